@@ -64,7 +64,7 @@ class EtcdElection final : public Election {
 };
 
 Task<Result<void>> EtcdElection::campaign() {
-  Duration pause = options_.backoff;
+  Backoff backoff(options_.backoff, kMaxElectionBackoff);
   std::string reported;
   for (;;) {
     if (is_leader()) co_return Result<void>();
@@ -83,7 +83,7 @@ Task<Result<void>> EtcdElection::campaign() {
     if (!won) problem = won.error();
     if (!waited) problem = waited.error();
     if (!problem) {
-      pause = options_.backoff;
+      backoff.reset();
       continue;
     }
     if (is_final(*problem)) co_return *problem;
@@ -92,8 +92,7 @@ Task<Result<void>> EtcdElection::campaign() {
       log::warn("etcd", "leader election failed; retrying", {{"error", *problem}});
     }
     gateway_.move_on();
-    co_await env_.clock->sleep_for(pause);
-    pause = std::min<Duration>(pause * 2, kMaxElectionBackoff);
+    co_await env_.clock->sleep_for(backoff.next());
   }
 }
 

@@ -23,7 +23,7 @@ void EtcdLog::set_online(bool online, const Error* problem) {
   online_ = online;
   connected_.set(online ? 1 : 0);
   if (online) log::info("etcd", "etcd is available again", {{"endpoint", gateway_.endpoint()}});
-  if (user_ != nullptr) user_->leader_changed();
+  if (listener_ != nullptr) listener_->leader_changed();
 }
 
 void EtcdLog::set_full(bool full) {
@@ -73,7 +73,7 @@ Error EtcdLog::replaced(const std::string& how) {
 }
 
 Task<void> EtcdLog::follow() {
-  Duration pause = options_.backoff;
+  Backoff backoff(options_.backoff, kMaxBackoff);
   for (;;) {
     followed_ = false;
     health_check_failed_ = false;
@@ -85,7 +85,7 @@ Task<void> EtcdLog::follow() {
       ended = anew.error();
     } else if (followed_) {
       // The watch was healthy, so reset the backoff and try the next endpoint.
-      pause = options_.backoff;
+      backoff.reset();
       const bool others = options_.endpoints.size() > 1;
       gateway_.move_on();
       Result<Revision> there = ended;
@@ -98,10 +98,10 @@ Task<void> EtcdLog::follow() {
     }
     set_online(false, &ended);
     gateway_.move_on();
+    const Duration pause = backoff.next();
     const auto jitter = static_cast<std::int64_t>(
         env_.random->below(static_cast<std::uint64_t>(pause.count() / 2 + 1)));
     co_await env_.clock->sleep_for(pause + Duration(jitter));
-    pause = std::min<Duration>(pause * 2, kMaxBackoff);
   }
 }
 
@@ -158,7 +158,7 @@ Result<void> EtcdLog::take(const WatchResponse& response, Folder& folder) {
     }
     next_ = folded.records.back().item->modified + 1;
     auto records = std::make_shared<std::vector<store::Record>>(std::move(folded.records));
-    user_->deliver(std::move(records));
+    listener_->deliver(std::move(records));
   }
   if (folded.foreign != 0) {
     return Error{Code::expired, "another client modified skiff's keys in etcd at revision " +
@@ -181,7 +181,7 @@ Task<Result<void>> EtcdLog::resync() {
   at.compacted = compacted_;
   at.resumable = listing->revision;
   next_ = listing->revision + 1;
-  user_->replace(at, std::move(listing->records));
+  listener_->replace(at, std::move(listing->records));
   relists_.add();
   co_return Result<void>();
 }

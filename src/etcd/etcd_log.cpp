@@ -65,7 +65,7 @@ Task<Result<EtcdLog::Recovered>> EtcdLog::replay(std::function<void(store::Recor
   next_ = listing.revision + 1;
   online_ = true;
   connected_.set(1);
-  if (user_ != nullptr) tasks_.spawn("etcd watch", follow());
+  if (listener_ != nullptr) tasks_.spawn("etcd watch", follow());
   if (options_.history > Duration::zero()) tasks_.spawn("etcd retention", retain());
   Recovered out;
   out.revision = listing.revision;

@@ -27,7 +27,7 @@ class EtcdLog final : public store::Log {
   Task<Result<void>> sync() override { co_return Result<void>(); }  // etcd has already synced
   Task<Result<void>> close() override;
 
-  void attach(store::LogListener& user) override { user_ = &user; }
+  void attach(store::LogListener& listener) override { listener_ = &listener; }
   store::LeaderRole leader_role() const override;
   Task<std::vector<Result<Revision>>> forward(std::vector<store::Op> ops) override;
   Task<Result<Revision>> barrier() override;
@@ -64,7 +64,7 @@ class EtcdLog final : public store::Log {
     store::Op op;
     std::shared_ptr<Call> call;
     std::shared_ptr<Job> next;  // next job for the same key and call; starts after this one
-    Result<Revision> verdict = Revision{0};
+    Result<Revision> result = Revision{0};
   };
   using JobPtr = std::shared_ptr<Job>;
   struct KeyState {  // of a key
@@ -78,7 +78,7 @@ class EtcdLog final : public store::Log {
     KeyState found;
   };
   Task<void> work();
-  void finish(const JobPtr& job, Result<Revision> verdict);
+  void finish(const JobPtr& job, Result<Revision> result);
   void fail_waiting(const Error& error);
   Task<Result<Revision>> decide(JobPtr job);
   Task<Result<KeyState>> inspect(std::string key, bool with_value);
@@ -105,7 +105,7 @@ class EtcdLog final : public store::Log {
   const EtcdOptions options_;
   Gateway gateway_;
   Codec codec_;
-  store::LogListener* user_ = nullptr;
+  store::LogListener* listener_ = nullptr;
 
   metrics::Registry own_metrics_;  // used if no registry is provided
   metrics::Gauge& connected_;

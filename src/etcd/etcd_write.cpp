@@ -15,7 +15,7 @@ using store::Op;
 
 std::string quoted(const Op& op) { return "\"" + op.key + "\""; }
 
-// The verdict of Op's contract.
+// The result of Op's contract.
 std::optional<Error> rejection(const Op& op, bool exists, Revision modified) {
   const bool erase = op.type == Op::Type::erase;
   const bool wanted = op.expect ? *op.expect != 0 : erase;
@@ -77,10 +77,10 @@ Task<std::vector<Result<Revision>>> EtcdLog::forward(std::vector<Op> ops) {
     tasks_.spawn("etcd writer", work());
   }
   while (call->left > 0) co_await call->done.wait();
-  std::vector<Result<Revision>> verdicts;
-  verdicts.reserve(jobs.size());
-  for (const JobPtr& job : jobs) verdicts.push_back(std::move(job->verdict));
-  co_return verdicts;
+  std::vector<Result<Revision>> results;
+  results.reserve(jobs.size());
+  for (const JobPtr& job : jobs) results.push_back(std::move(job->result));
+  co_return results;
 }
 
 Task<void> EtcdLog::work() {
@@ -88,16 +88,16 @@ Task<void> EtcdLog::work() {
     const JobPtr job = std::move(queue_.front());
     queue_.pop_front();
     working_.push_back(job);
-    Result<Revision> verdict = co_await decide(job);
+    Result<Revision> result = co_await decide(job);
     std::erase(working_, job);
     if (job->next) queue_.push_front(job->next);
-    finish(job, std::move(verdict));
+    finish(job, std::move(result));
   }
   --workers_;
 }
 
-void EtcdLog::finish(const JobPtr& job, Result<Revision> verdict) {
-  job->verdict = std::move(verdict);
+void EtcdLog::finish(const JobPtr& job, Result<Revision> result) {
+  job->result = std::move(result);
   job->next.reset();
   --queued_jobs_;
   queued_bytes_ -= cost(job->op);

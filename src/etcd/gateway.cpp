@@ -132,7 +132,7 @@ Gateway::Gateway(Env env, const EtcdOptions& options)
       options_(options),
       metrics_(env.metrics != nullptr ? *env.metrics : own_metrics_),
       client_(env, client_options(options)),
-      authenticated_(env.executor) {}
+      authenticating_(env.executor) {}
 
 http::ClientRequest Gateway::request_to(const std::string& path, std::string body) const {
   http::ClientRequest request;
@@ -147,21 +147,11 @@ http::ClientRequest Gateway::request_to(const std::string& path, std::string bod
   return request;
 }
 
-// One at a time: etcd spends much work on a password.
+// Concurrent callers share one attempt, because checking a password is expensive for etcd.
 Task<Result<void>> Gateway::authenticate() {
-  if (authenticating_) {
-    while (authenticating_) co_await authenticated_.wait();
-    co_return Result<void>{};
-  }
-  struct Busy {
-    Gateway& gateway;
-    explicit Busy(Gateway& g) : gateway(g) { gateway.authenticating_ = true; }
-    ~Busy() {
-      gateway.authenticating_ = false;
-      gateway.authenticated_.notify_all();
-    }
-  };
-  const Busy busy(*this);
+  const bool in_progress = authenticating_.locked();
+  const auto lock = co_await authenticating_.lock();
+  if (in_progress) co_return Result<void>{};
   api::Value login = api::Value::object();
   login.set("name", options_.user);
   login.set("password", options_.password);
@@ -172,7 +162,7 @@ Task<Result<void>> Gateway::authenticate() {
   if (!response) co_return unreachable(response.error()).error;
   if (response->status != 200) {
     const RpcError rejection = rpc_error_of(response->status, response->body);
-    if (rejection.error.message.find("authentication is not enabled") != std::string::npos) {
+    if (rejection.error.reason == kAuthenticationDisabled) {
       no_authentication_ = true;
       co_return Result<void>{};
     }
@@ -235,7 +225,7 @@ Task<Gateway::Attempt> Gateway::attempt_once(std::string path, std::string body,
 Task<Result<api::Value>> Gateway::call_with_timeout(Duration limit, std::string path,
                                                     std::string body, bool* maybe_done) {
   const TimePoint deadline = env_.clock->now() + limit;
-  Duration pause = kInitialDelay;
+  Backoff backoff(kInitialDelay, kMaxRetryBackoff);
   std::size_t broken = 0;  // attempts without a response from etcd
   bool renewed = false;
   for (;;) {
@@ -258,8 +248,7 @@ Task<Result<api::Value>> Gateway::call_with_timeout(Duration limit, std::string 
       if (++broken > options_.endpoints.size()) co_return error;
       continue;
     }
-    co_await env_.clock->sleep_for(pause);
-    pause = std::min(pause * 2, kMaxRetryBackoff);
+    co_await env_.clock->sleep_for(backoff.next());
   }
 }
 

@@ -6,6 +6,8 @@
 #include <optional>
 #include <string>
 
+#include "skiff/base/backoff.hpp"
+#include "skiff/base/mutex.hpp"
 #include "skiff/etcd/etcd.hpp"
 #include "skiff/http/client.hpp"
 #include "wire.hpp"
@@ -105,8 +107,7 @@ class Gateway {
   std::size_t at_ = 0;
   std::string token_;
   bool no_authentication_ = false;  // etcd has it switched off
-  bool authenticating_ = false;
-  Signal authenticated_;
+  Mutex authenticating_;
 };
 
 }  // namespace skiff::etcd

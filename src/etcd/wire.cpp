@@ -247,9 +247,10 @@ RpcError rpc_error_of(int http_status, std::string_view body) {
   return rpc_error_of_status((*value)["code"].as_int(), error->as_string());
 }
 
-bool is_no_space(const Error& error) { return contains(error.message, kFull); }
+bool is_no_space(const Error& error) { return error.reason == kNoSpace; }
 
-// The codes are gRPC's (google.golang.org/grpc/codes).
+// The codes are gRPC's (google.golang.org/grpc/codes). etcd uses one code for several causes, and
+// its own client also tells them apart by their text.
 RpcError rpc_error_of_status(std::int64_t code, std::string_view text) {
   const std::string reported = "etcd error: " + std::string(text.substr(0, 500));
   if (contains(text, "required revision has been compacted")) {
@@ -262,11 +263,11 @@ RpcError rpc_error_of_status(std::int64_t code, std::string_view text) {
     return {Error{Code::too_large, "the request exceeds etcd's size limit (--max-request-bytes)"}};
   }
   if (contains(text, "database space exceeded")) {
-    return {
-        Error{Code::unavailable,
-              std::string(kFull) +
-                  ": compact and defragment it, then disarm the NOSPACE "
-                  "alarm (etcdctl defrag; etcdctl alarm disarm), or raise --quota-backend-bytes"}};
+    return {make_error(
+        Code::unavailable, kNoSpace,
+        std::string(kFull) +
+            ": compact and defragment it, then disarm the NOSPACE "
+            "alarm (etcdctl defrag; etcdctl alarm disarm), or raise --quota-backend-bytes")};
   }
   if (contains(text, "invalid auth token") || contains(text, "revision in header is old") ||
       code == 16) {
@@ -275,8 +276,9 @@ RpcError rpc_error_of_status(std::int64_t code, std::string_view text) {
   if (contains(text, "user name is empty")) {
     return {Error{Code::unauthorized, "etcd requires a user and a password"}};
   }
-  if (contains(text, "authentication failed") || contains(text, "authentication is not enabled")) {
-    return {Error{Code::unauthorized, reported}};
+  if (contains(text, "authentication failed")) return {Error{Code::unauthorized, reported}};
+  if (contains(text, "authentication is not enabled")) {
+    return {make_error(Code::unauthorized, kAuthenticationDisabled, reported)};
   }
   if (code == 7) return {Error{Code::forbidden, reported}};
   if (contains(text, "requested lease not found")) return {Error{Code::not_found, reported}};

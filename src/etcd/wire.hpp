@@ -89,6 +89,9 @@ struct WatchResponse {
 // Parses one line of a watch response. An `{"error":...}` line yields the error of rpc_error_of().
 Result<WatchResponse> read_watch(std::string_view line);
 
+inline constexpr ErrorReason kNoSpace{"EtcdNoSpace"};
+inline constexpr ErrorReason kAuthenticationDisabled{"EtcdAuthenticationDisabled"};
+
 struct RpcError {
   Error error;
   bool transient = false;  // worth another try

@@ -9,9 +9,9 @@ namespace skiff::raft {
 enum class FrameType : std::uint8_t {
   core = 1,
   forward = 2,        // request, ops
-  verdicts = 3,       // request, verdicts
+  results = 3,        // request, results
   read = 4,           // request: asks for a read revision
-  revision = 5,       // request, verdict
+  revision = 5,       // request, result
   confirm = 6,        // term, round: asks to confirm leadership
   confirmed = 7,      // term, round: no newer leader is known
   change = 8,         // request, verb, server

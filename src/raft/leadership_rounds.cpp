@@ -17,14 +17,14 @@ bool LeadershipRounds::begin(TimePoint now, std::set<Id> voters) {
   ++number_;
   open_ = true;
   begun_ = now;
-  yes_ = std::move(voters);
+  confirmed_by_ = std::move(voters);
   return true;
 }
 
 bool LeadershipRounds::confirm(std::uint64_t round, Id voter, std::size_t voters) {
   if (!open_ || round != number_) return false;  // stale response
-  yes_.insert(voter);
-  if (yes_.size() <= voters / 2) return false;
+  confirmed_by_.insert(voter);
+  if (confirmed_by_.size() <= voters / 2) return false;
   open_ = false;
   std::erase_if(reads_, [&](const Read& read) {
     if (read.round <= round) read.waiter->finish({});
@@ -33,7 +33,7 @@ bool LeadershipRounds::confirm(std::uint64_t round, Id voter, std::size_t voters
   return true;
 }
 
-bool LeadershipRounds::give_up(TimePoint now, Duration timeout) {
+bool LeadershipRounds::abandon_if_expired(TimePoint now, Duration timeout) {
   if (!open_ || now - begun_ < timeout) return false;
   open_ = false;
   return true;

@@ -30,7 +30,7 @@ class LeadershipRounds {
   bool confirm(std::uint64_t round, Id voter, std::size_t voters);
   // Abandons a round that is still open after `timeout`, as when a message was lost. Returns true
   // if it did.
-  bool give_up(TimePoint now, Duration timeout);
+  bool abandon_if_expired(TimePoint now, Duration timeout);
   // Fails all waiters on loss of leadership or shutdown.
   void fail_all(const Error& reason);
 
@@ -44,7 +44,7 @@ class LeadershipRounds {
   std::uint64_t number_ = 0;
   bool open_ = false;
   TimePoint begun_;
-  std::set<Id> yes_;
+  std::set<Id> confirmed_by_;
 };
 
 }  // namespace skiff::raft

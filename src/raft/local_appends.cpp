@@ -55,7 +55,7 @@ void LocalAppends::fail(Index from, const Error& reason) {
   }
 }
 
-void LocalAppends::mark_submitted(const Waiter& waiter, Index last) {
+void LocalAppends::waiter_resumed(const Waiter& waiter, Index last) {
   if (!waiter.done) {
     const auto it = appends_.find(last);
     SKIFF_ASSERT(it != appends_.end(), "an append was removed without a result");
@@ -71,7 +71,7 @@ void LocalAppends::mark_submitted(const Waiter& waiter, Index last) {
   }
 }
 
-Task<void> LocalAppends::all_submitted() {
+Task<void> LocalAppends::wait_for_waiters() {
   while (succeeding_ > 0 || failing_ > 0) co_await resumed_signal_.wait();
 }
 

@@ -24,7 +24,7 @@ class LocalAppends {
    public:
     Ticket(LocalAppends& appends, WaiterPtr waiter, Index last)
         : appends_(appends), waiter_(std::move(waiter)), last_(last) {}
-    ~Ticket() { appends_.mark_submitted(*waiter_, last_); }
+    ~Ticket() { appends_.waiter_resumed(*waiter_, last_); }
     Ticket(const Ticket&) = delete;
     Ticket& operator=(const Ticket&) = delete;
     Task<Result<void>> outcome() const { return wait_for(waiter_); }
@@ -59,7 +59,7 @@ class LocalAppends {
   // Returns true if failed waiters have not yet resumed. Their entries may still commit.
   bool failing() const { return failing_ != 0; }
   // Waits until all notified waiters have resumed.
-  Task<void> all_submitted();
+  Task<void> wait_for_waiters();
 
  private:
   struct Append {
@@ -70,7 +70,7 @@ class LocalAppends {
   };
   using Appends = std::map<Index, Append>;  // by last index
   Appends::iterator erase(Appends::iterator it);
-  void mark_submitted(const Waiter& waiter, Index last);
+  void waiter_resumed(const Waiter& waiter, Index last);
 
   Executor executor_;
   std::function<void()> changed_;

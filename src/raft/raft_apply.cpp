@@ -24,7 +24,7 @@ Task<void> RaftLogImpl::apply_loop() {
       if (++turn % kEntriesPerIteration == 0) co_await yield();
       continue;
     }
-    settle();
+    after_event();
     start_flush();
     compact_when_due();
     co_await apply_signal_.wait();
@@ -90,7 +90,7 @@ Task<Result<void>> RaftLogImpl::apply_records(Index index) {
   auto decoded = decode_records(*entries_.at(index).data, options_.encryptor.get());
   if (!decoded) co_return decoded.error();
   // The store publishes its own records when append() resumes: they come first.
-  co_await appends_.all_submitted();
+  co_await appends_.wait_for_waiters();
   if (transfers_.installing() || applied_ + 1 != index) co_return Result<void>();
   std::vector<Record> fresh;
   for (Record& record : *decoded) {
@@ -102,7 +102,7 @@ Task<Result<void>> RaftLogImpl::apply_records(Index index) {
     applied_revision_ = fresh.back().item->modified;
     inner_.add(fresh);
     auto records = std::make_shared<const std::vector<Record>>(std::move(fresh));
-    if (user_ != nullptr) user_->deliver(std::move(records));
+    if (listener_ != nullptr) listener_->deliver(std::move(records));
   }
   entries_.take_records(index);
   change_signal_.notify_all();
@@ -128,12 +128,12 @@ Task<void> RaftLogImpl::flush_when_due() {
 
 // Compacts when the log is too large, or when lagging followers have caught up or failed.
 void RaftLogImpl::compact_when_due() {
-  if (forgetting_ || closed_) return;
+  if (compacting_ || closed_) return;
   const bool much = entries_.bytes() > 2 * options_.keep_bytes + retained_for_lagging_;
   const bool idle = retained_for_lagging_ == 0 || applied_ <= core_.snapshot_index() ||
                     min_match_index() < applied_;
   if (!much && idle) return;
-  forgetting_ = true;
+  compacting_ = true;
   tasks_.spawn("raft entries", compact_entries());
 }
 
@@ -181,13 +181,13 @@ Task<void> RaftLogImpl::compact_entries() {
     skiff_update update;
     if (core_.snapshot(mark.index, trailing, update) == 0) {
       process_update(update);
-      entries_.forget_before(core_.first());
+      entries_.discard_before(core_.first());
       disk_.put_snapshot(std::move(mark), entries_.first());
     }
   } else if (!synced) {
     co_await env_.clock->sleep_for(kRetryInner);
   }
-  forgetting_ = false;
+  compacting_ = false;
 }
 
 }  // namespace skiff::raft

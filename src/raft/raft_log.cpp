@@ -199,13 +199,13 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay(std::function<void(Reco
   started_ = true;
   options_.network->receive([this](std::string frame) { receive(std::move(frame)); });
   published_.leader_role = leader_role();
-  settle();
+  after_event();
   co_return *recovered;
 }
 
 // --- Writing.
 
-Error RaftLogImpl::not_leader_error() const {
+Error RaftLogImpl::write_rejection() const {
   if (closing_) return {Code::unavailable, "the server is stopping; nothing was written"};
   if (!broken_.empty()) return {Code::unavailable, broken_};
   if (!disk_.failure().empty()) return {Code::unavailable, disk_.failure()};
@@ -224,7 +224,7 @@ Result<Index> RaftLogImpl::submit_records(std::span<const Record> records, Recor
   entry.data =
       std::make_shared<const std::string>(encode_records(records, options_.encryptor.get()));
   skiff_update update;
-  if (core_.submit(entry, update) != 0) return not_leader_error();
+  if (core_.submit(entry, update) != 0) return write_rejection();
   const Index index = update.first;
   process_update(update, {&entry, 1}, index);
   entries_.keep_records(index, std::move(whole));
@@ -233,7 +233,7 @@ Result<Index> RaftLogImpl::submit_records(std::span<const Record> records, Recor
 }
 
 Task<Result<void>> RaftLogImpl::append(Records records) {
-  if (leader_role() != LeaderRole::here) co_return not_leader_error();
+  if (leader_role() != LeaderRole::here) co_return write_rejection();
   if (appends_.bytes() > options_.max_pending_bytes) {
     co_return Error{Code::too_many_requests, "the Raft replication queue is full"};
   }
@@ -265,7 +265,7 @@ Task<Result<void>> RaftLogImpl::append(Records records) {
     at = end;
   }
   const LocalAppends::Ticket ticket = appends_.add(span, total);
-  settle();
+  after_event();
   co_return co_await ticket.outcome();
 }
 
@@ -317,12 +317,12 @@ Task<Result<void>> RaftLogImpl::replace(Recovered, std::vector<Record>) {
 
 Task<Result<void>> RaftLogImpl::close() {
   if (started_ && leading() && core_.voters() > 1 && disk_.failure().empty()) {
-    const auto outcome = co_await hand_over(0);
+    const auto outcome = co_await transfer_and_wait(0);
     if (!outcome) log::warn("raft", "failed to transfer leadership", {{"error", outcome.error()}});
   }
   closing_ = true;
   if (started_) {
-    settle();
+    after_event();
     options_.network->receive({});
     const Error stopping{Code::unavailable, "the server is stopping"};
     appends_.fail(0, stopping);

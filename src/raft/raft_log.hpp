@@ -2,7 +2,7 @@
 //   Core              consensus                                    core.hpp
 //   EntryWindow       entries in memory                            storage/entry_window.hpp
 //   DiskQueue, Outbox pending writes, messages that wait for them  storage/disk_queue.hpp
-//   LocalAppends        the local store's pending appends            local_appends.hpp
+//   LocalAppends      the local store's pending appends            local_appends.hpp
 //   InnerLog          applies committed records to the database    storage/inner_log.hpp
 //   Requests          requests to and from other servers           requests.hpp
 //   LeadershipRounds  linearizable reads                           leadership_rounds.hpp
@@ -49,7 +49,7 @@ class RaftLogImpl final : public RaftLog {
   Task<Result<void>> compact(store::Revision revision) override;
   Task<Result<void>> sync() override;
   Task<Result<void>> close() override;
-  void attach(store::LogListener& user) override { user_ = &user; }
+  void attach(store::LogListener& listener) override { listener_ = &listener; }
   store::LeaderRole leader_role() const override;
   Task<std::vector<Result<store::Revision>>> forward(std::vector<store::Op> ops) override;
   Task<Result<store::Revision>> barrier() override;
@@ -73,21 +73,21 @@ class RaftLogImpl final : public RaftLog {
   Result<void> make_reset(Entries::Loaded& loaded, Entries::Batch& batch);
   Result<void> start_core();
   Result<Index> submit_records(std::span<const store::Record> records, store::Records whole);
-  Error not_leader_error() const;
+  Error write_rejection() const;
 
   // raft_steps.cpp
   void process_update(skiff_update& update, std::span<const Entry> given = {},
                       Index given_first = 0);
   void process_entries(const skiff_update& update, std::span<const Entry> given, Index given_first);
   void truncate(Index from);
-  void promise(const HardState& state);
+  void persist_state(const HardState& state);
   void send_core(const skiff_message& message);
   void send_append(const skiff_message& message, const Server& to);
   void send_frame(FrameType type, Id to, std::string_view payload);
   void send_frame_to(FrameType type, const Server& to, std::string_view payload);
-  void settle();  // at the end of whatever changed something
+  void after_event();  // rearms the timer and notifies observers
   void state_changed();
-  void arm();
+  void arm_timer();
   Task<void> sleep_then_tick(TimePoint when);
   void tick();
   void adapt_election_timeout();
@@ -117,8 +117,8 @@ class RaftLogImpl final : public RaftLog {
   unsigned trailing_entries(Index index);
 
   // raft_requests.cpp
-  Task<Result<OpResults>> pending_batch(FrameType type, std::string payload);
-  Task<Result<OpResults>> forward_some(std::vector<store::Op> ops);
+  Task<Result<OpResults>> request_leader(FrameType type, std::string payload);
+  Task<Result<OpResults>> forward_part(std::vector<store::Op> ops);
   Task<Result<store::Revision>> confirm_leadership();
   void next_round();
   void receive_request(FrameHeader header, std::string_view payload);
@@ -130,20 +130,20 @@ class RaftLogImpl final : public RaftLog {
   void receive_confirmed(const FrameHeader& header, std::string_view payload);
   // Returns true if this server is leader but has not yet applied all earlier entries.
   bool is_catching_up() const { return leading() && !closing_ && applied_ < term_first_; }
-  Task<bool> ready();
-  void respond(FrameType type, Id to, std::uint64_t request, const OpResults& verdicts);
+  Task<bool> wait_until_writable();
+  void respond(FrameType type, Id to, std::uint64_t request, const OpResults& results);
 
   // raft_members.cpp
   Task<Result<void>> change(Verb verb, Server server);
   Task<Result<void>> change_as_leader(Verb verb, Server server);
-  Task<Result<void>> add_here(Server server);
+  Task<Result<void>> add_as_leader(Server server);
   Task<Result<void>> promote_as_leader(Id id);
   Task<Result<void>> remove_as_leader(Id id);
   Task<Result<void>> check_removal(Id id);
   Task<Result<void>> check_majority(Servers servers);
   Task<Result<void>> submit_servers(Servers servers);
   Task<Result<void>> catch_up(Id id);
-  Task<Result<void>> hand_over(Id to);
+  Task<Result<void>> transfer_and_wait(Id to);
   void check_addresses();
   Task<void> update_addresses();
   Servers with_current_addresses() const;
@@ -168,7 +168,7 @@ class RaftLogImpl final : public RaftLog {
 
   Env env_;
   RaftOptions options_;
-  store::LogListener* user_ = nullptr;
+  store::LogListener* listener_ = nullptr;
   Signal apply_signal_;   // something may be applied now
   Signal change_signal_;  // anything of the core may have changed
   Signal status_signal_;
@@ -192,7 +192,7 @@ class RaftLogImpl final : public RaftLog {
   Index applied_ = 0;
   store::Revision applied_revision_ = 0;
   bool flushing_ = false;
-  bool forgetting_ = false;
+  bool compacting_ = false;
   std::size_t retained_for_lagging_ = 0;  // bytes of entries over `keep_bytes`
 
   // Leadership.
@@ -203,7 +203,7 @@ class RaftLogImpl final : public RaftLog {
   bool changing_ = false;  // a membership change is in progress
   TimePoint next_address_check_{};
   TimePoint next_resignation_{};
-  struct PublishedState {  // last published by settle()
+  struct PublishedState {  // last published by after_event()
     Id leader = 0;
     Term term = 0;
     store::LeaderRole leader_role = store::LeaderRole::none;

@@ -3,6 +3,7 @@
 
 #include "raft_log.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/scope_exit.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::raft {
@@ -89,7 +90,7 @@ Task<Result<void>> RaftLogImpl::change(Verb verb, Server server) {
       core_.voters() > 1) {
     SKIFF_CO_CHECK(co_await check_removal(server.id));
     // Let the next leader perform the change.
-    SKIFF_CO_CHECK(co_await hand_over(0));
+    SKIFF_CO_CHECK(co_await transfer_and_wait(0));
   }
   if (leader_role() == LeaderRole::here)
     co_return co_await change_as_leader(verb, std::move(server));
@@ -97,7 +98,7 @@ Task<Result<void>> RaftLogImpl::change(Verb verb, Server server) {
   put_number(payload, static_cast<std::uint64_t>(verb));
   put_number(payload, server.id);
   put_bytes(payload, server.address);
-  const auto response = co_await pending_batch(FrameType::change, std::move(payload));
+  const auto response = co_await request_leader(FrameType::change, std::move(payload));
   if (!response) co_return response.error();
   if (response->size() != 1) co_return Error{Code::unavailable, "the leader's response is corrupt"};
   if (!response->front()) co_return response->front().error();
@@ -107,8 +108,8 @@ Task<Result<void>> RaftLogImpl::change(Verb verb, Server server) {
 Task<void> RaftLogImpl::handle_change(FrameHeader header, std::uint64_t request, Verb verb,
                                       Server server) {
   ++responses_in_progress_;
-  Result<void> outcome = not_leader_error();
-  if (co_await ready()) {
+  Result<void> outcome = write_rejection();
+  if (co_await wait_until_writable()) {
     if (verb == Verb::remove && server.id == options_.id) {
       outcome = co_await change(verb, server);
     } else {
@@ -116,28 +117,25 @@ Task<void> RaftLogImpl::handle_change(FrameHeader header, std::uint64_t request,
     }
   }
   --responses_in_progress_;
-  OpResults verdicts;
+  OpResults results;
   if (outcome) {
-    verdicts.emplace_back(store::Revision{0});
+    results.emplace_back(store::Revision{0});
   } else {
-    verdicts.emplace_back(outcome.error());
+    results.emplace_back(outcome.error());
   }
-  respond(FrameType::changed, header.from, request, verdicts);
+  respond(FrameType::changed, header.from, request, results);
 }
 
 Task<Result<void>> RaftLogImpl::change_as_leader(Verb verb, Server server) {
   if (changing_) co_return Error{Code::conflict, "another membership change is in progress"};
-  struct Flag {
-    bool& flag;
-    explicit Flag(bool& f) : flag(f) { flag = true; }
-    ~Flag() { flag = false; }
-  } flag(changing_);
+  changing_ = true;
+  const ScopeExit ended([this] { changing_ = false; });
   if (core_.change_pending()) {
     co_return Error{Code::conflict, "another membership change is in progress"};
   }
   switch (verb) {
     case Verb::add:
-      co_return co_await add_here(std::move(server));
+      co_return co_await add_as_leader(std::move(server));
     case Verb::promote:
       co_return co_await promote_as_leader(server.id);
     case Verb::readdress:
@@ -147,7 +145,7 @@ Task<Result<void>> RaftLogImpl::change_as_leader(Verb verb, Server server) {
   }
 }
 
-Task<Result<void>> RaftLogImpl::add_here(Server server) {
+Task<Result<void>> RaftLogImpl::add_as_leader(Server server) {
   if (server.id == 0 || !is_address(server.address)) {
     co_return Error{Code::invalid, "'" + server.address + "' is not a valid server address"};
   }
@@ -188,7 +186,7 @@ Task<Result<void>> RaftLogImpl::catch_up(Id id) {
     co_return Error{Code::conflict, "another membership change is in progress"};
   }
   process_update(update);
-  settle();
+  after_event();
   auto wait = [](RaftLogImpl* log, Id server) -> Task<Result<void>> {
     for (;;) {
       const int state = log->core_.catch_up_state(server);
@@ -220,9 +218,9 @@ Task<Result<void>> RaftLogImpl::remove_as_leader(Id id) {
   std::erase_if(all, [&](const Server& s) { return s.id == id; });
   const auto outcome = co_await submit_servers(std::move(all));
   if (outcome) {
-    std::string sent_notice;
-    put_number(sent_notice, core_.term());
-    send_frame_to(FrameType::not_a_member, gone, sent_notice);
+    std::string notice;
+    put_number(notice, core_.term());
+    send_frame_to(FrameType::not_a_member, gone, notice);
   }
   co_return outcome;
 }
@@ -243,10 +241,10 @@ Task<Result<void>> RaftLogImpl::check_majority(Servers voters) {
   entry.kind = Entry::Kind::barrier;
   entry.data = std::make_shared<const std::string>();
   skiff_update update;
-  if (core_.submit(entry, update) != 0) co_return not_leader_error();
+  if (core_.submit(entry, update) != 0) co_return write_rejection();
   const Index index = update.first;
   process_update(update, {&entry, 1}, index);
-  settle();
+  after_event();
   std::vector<std::string> missing;
   auto wait = [&]() -> Task<Result<void>> {
     while (leading() && core_.term() == entry.term) {
@@ -258,7 +256,7 @@ Task<Result<void>> RaftLogImpl::check_majority(Servers voters) {
       if (2 * missing.size() < voters.size()) co_return Result<void>();
       co_await change_signal_.wait();
     }
-    co_return not_leader_error();
+    co_return write_rejection();
   };
   // The server that forwarded the change must get this answer before its own timeout.
   auto waiting =
@@ -281,12 +279,12 @@ Task<Result<void>> RaftLogImpl::submit_servers(Servers all) {
   if (rv == SKIFF_CONFLICT) {
     co_return Error{Code::conflict, "another membership change is in progress"};
   }
-  if (rv != 0) co_return not_leader_error();
+  if (rv != 0) co_return write_rejection();
   const Index index = update.first;
   process_update(update, {&entry, 1}, index);
   // Peers must be reachable before the change is committed.
   members_changed();
-  settle();
+  after_event();
   auto wait = [](RaftLogImpl* log, Index until, Term term) -> Task<Result<void>> {
     while (log->applied_ < until) {
       if (!log->leading() || log->core_.term() != term) {
@@ -315,10 +313,10 @@ Task<Result<void>> RaftLogImpl::transfer_leadership(Id to) {
     co_return Error{Code::conflict,
                     "this server is not the leader; send the request to the leader"};
   }
-  co_return co_await hand_over(to);
+  co_return co_await transfer_and_wait(to);
 }
 
-Task<Result<void>> RaftLogImpl::hand_over(Id to) {
+Task<Result<void>> RaftLogImpl::transfer_and_wait(Id to) {
   skiff_update update;
   const Term term = core_.term();
   const int rv = core_.transfer(to, update);
@@ -326,7 +324,7 @@ Task<Result<void>> RaftLogImpl::hand_over(Id to) {
     co_return Error{Code::conflict, "a leadership transfer is in progress"};
   if (rv != 0) co_return Error{Code::invalid, "no matching voter to transfer leadership to"};
   process_update(update);
-  settle();
+  after_event();
   auto wait = [](RaftLogImpl* log, Term before) -> Task<Result<void>> {
     for (;;) {
       const Core& core = log->core_;
@@ -348,7 +346,7 @@ Task<Result<void>> RaftLogImpl::hand_over(Id to) {
 }
 
 Task<Result<void>> RaftLogImpl::force_new_cluster() {
-  if (!started_ || closing_) co_return not_leader_error();
+  if (!started_ || closing_) co_return write_rejection();
   if (leading() || leader_role() == LeaderRole::elsewhere) {
     co_return Error{Code::conflict,
                     "the cluster still has a leader; remove the other servers instead"};
@@ -363,7 +361,7 @@ Task<Result<void>> RaftLogImpl::force_new_cluster() {
   started_ = true;
   options_.network->receive([this](std::string frame) { receive(std::move(frame)); });
   members_changed();
-  settle();
+  after_event();
   co_return outcome;
 }
 
@@ -377,7 +375,7 @@ Task<Result<void>> RaftLogImpl::reset_now() {
   }
   Entries::Batch batch;
   SKIFF_CO_CHECK(make_reset(have, batch));
-  promise(*batch.state);
+  persist_state(*batch.state);
   co_await disk_.wait_written(disk_.put_entries(batch.first, batch.entries));
   entries_.add(batch.first, batch.entries.front());
   was_leading_ = false;

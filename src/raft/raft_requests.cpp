@@ -22,14 +22,14 @@ Error unknown(std::string_view reason) {
 // --- Asking.
 
 // The error message states if the request was never sent.
-Task<Result<OpResults>> RaftLogImpl::pending_batch(FrameType type, std::string payload) {
+Task<Result<OpResults>> RaftLogImpl::request_leader(FrameType type, std::string payload) {
   const auto to = find(core_.leader());
-  if (leader_role() != LeaderRole::elsewhere || !to) co_return not_leader_error();
+  if (leader_role() != LeaderRole::elsewhere || !to) co_return write_rejection();
   if (requests_.size() >= options_.max_requests) {
     co_return Error{Code::too_many_requests,
                     "request not sent: the queue to the Raft leader is full"};
   }
-  Requests::PendingRequest request = requests_.pending_batch();
+  Requests::PendingRequest request = requests_.open();
   std::string body;
   put_fixed64(body, request.number());
   body += payload;
@@ -42,10 +42,10 @@ Task<Result<OpResults>> RaftLogImpl::pending_batch(FrameType type, std::string p
   co_return outcome.error();
 }
 
-Task<Result<OpResults>> RaftLogImpl::forward_some(std::vector<Op> ops) {
+Task<Result<OpResults>> RaftLogImpl::forward_part(std::vector<Op> ops) {
   std::string payload;
   put_ops(payload, ops);
-  auto response = co_await pending_batch(FrameType::forward, std::move(payload));
+  auto response = co_await request_leader(FrameType::forward, std::move(payload));
   if (response && response->size() != ops.size())
     co_return unknown("the leader's response is corrupt");
   co_return response;
@@ -53,8 +53,8 @@ Task<Result<OpResults>> RaftLogImpl::forward_some(std::vector<Op> ops) {
 
 Task<OpResults> RaftLogImpl::forward(std::vector<Op> ops) {
   OpResults out;
-  if (leader_role() == LeaderRole::here && user_ != nullptr)
-    co_return co_await user_->decide(std::move(ops));
+  if (leader_role() == LeaderRole::here && listener_ != nullptr)
+    co_return co_await listener_->decide(std::move(ops));
   for (std::size_t at = 0; at < ops.size();) {
     std::vector<Op> some;
     std::size_t bytes = 0;
@@ -63,12 +63,12 @@ Task<OpResults> RaftLogImpl::forward(std::vector<Op> ops) {
       some.push_back(std::move(ops[at++]));
     }
     const std::size_t count = some.size();
-    auto response = co_await forward_some(std::move(some));
+    auto response = co_await forward_part(std::move(some));
     if (!response) {
       out.insert(out.end(), count, response.error());
       continue;
     }
-    for (auto& verdict : *response) out.push_back(std::move(verdict));
+    for (auto& result : *response) out.push_back(std::move(result));
   }
   co_return out;
 }
@@ -76,9 +76,9 @@ Task<OpResults> RaftLogImpl::forward(std::vector<Op> ops) {
 void RaftLogImpl::receive_response(std::string_view payload) {
   WireReader in(payload);
   const std::uint64_t number = in.fixed(8);
-  OpResults verdicts;
-  if (get_results(in, verdicts) && in.done()) {
-    requests_.respond(number, std::move(verdicts));
+  OpResults results;
+  if (get_results(in, results) && in.done()) {
+    requests_.respond(number, std::move(results));
   } else {
     requests_.respond(number, unknown("the leader's response is corrupt"));
   }
@@ -86,14 +86,14 @@ void RaftLogImpl::receive_response(std::string_view payload) {
 
 // --- Incoming requests.
 
-void RaftLogImpl::respond(FrameType type, Id to, std::uint64_t request, const OpResults& verdicts) {
+void RaftLogImpl::respond(FrameType type, Id to, std::uint64_t request, const OpResults& results) {
   std::string body;
   put_fixed64(body, request);
-  put_results(body, verdicts);
+  put_results(body, results);
   send_frame(type, to, body);
 }
 
-Task<bool> RaftLogImpl::ready() {
+Task<bool> RaftLogImpl::wait_until_writable() {
   while (is_catching_up()) co_await change_signal_.wait();
   co_return leader_role() == LeaderRole::here;
 }
@@ -106,13 +106,13 @@ void RaftLogImpl::receive_request(FrameHeader header, std::string_view payload) 
   const bool elsewhere = leader_role() != LeaderRole::here && !is_catching_up();
   const Error reason =
       busy ? Error{Code::too_many_requests, "the leader is busy; the request was not applied"}
-           : not_leader_error();
+           : write_rejection();
   if (header.type == FrameType::forward) {
     auto ops = get_ops(in);
     if (!ops) {
       throttled_log_(header.address, "invalid message from Raft peer", ops.error());
     } else if (busy || elsewhere) {
-      respond(FrameType::verdicts, header.from, number, OpResults(ops->size(), reason));
+      respond(FrameType::results, header.from, number, OpResults(ops->size(), reason));
     } else {
       tasks_.spawn("raft forwarded", handle_forward(header, number, std::move(*ops)));
     }
@@ -141,24 +141,24 @@ void RaftLogImpl::receive_request(FrameHeader header, std::string_view payload) 
 Task<void> RaftLogImpl::handle_forward(FrameHeader header, std::uint64_t request,
                                        std::vector<Op> ops) {
   ++responses_in_progress_;
-  OpResults verdicts;
+  OpResults results;
   const std::size_t count = ops.size();
-  if (user_ != nullptr && co_await ready()) {
-    verdicts = co_await user_->decide(std::move(ops));
+  if (listener_ != nullptr && co_await wait_until_writable()) {
+    results = co_await listener_->decide(std::move(ops));
   } else {
-    verdicts.assign(count, not_leader_error());
+    results.assign(count, write_rejection());
   }
   --responses_in_progress_;
-  respond(FrameType::verdicts, header.from, request, verdicts);
+  respond(FrameType::results, header.from, request, results);
 }
 
 Task<void> RaftLogImpl::handle_read(FrameHeader header, std::uint64_t request) {
   ++responses_in_progress_;
-  OpResults verdicts;
-  (void)co_await ready();
-  verdicts.push_back(co_await confirm_leadership());
+  OpResults results;
+  (void)co_await wait_until_writable();
+  results.push_back(co_await confirm_leadership());
   --responses_in_progress_;
-  respond(FrameType::revision, header.from, request, verdicts);
+  respond(FrameType::revision, header.from, request, results);
 }
 
 // --- Read index (dissertation, 6.4). The leader records its commit index and confirms with a
@@ -167,7 +167,7 @@ Task<void> RaftLogImpl::handle_read(FrameHeader header, std::uint64_t request) {
 
 Task<Result<Revision>> RaftLogImpl::barrier() {
   if (leader_role() == LeaderRole::here) co_return co_await confirm_leadership();
-  const auto response = co_await pending_batch(FrameType::read, {});
+  const auto response = co_await request_leader(FrameType::read, {});
   if (leader_role() == LeaderRole::none) {
     co_return Error{Code::unavailable, "a majority of the servers cannot be reached"};
   }
@@ -177,7 +177,7 @@ Task<Result<Revision>> RaftLogImpl::barrier() {
 }
 
 Task<Result<Revision>> RaftLogImpl::confirm_leadership() {
-  if (leader_role() != LeaderRole::here) co_return not_leader_error();
+  if (leader_role() != LeaderRole::here) co_return write_rejection();
   // Other servers may already expose committed entries. Here, a multi-entry append becomes visible
   // atomically.
   const Index committed = core_.committed();

@@ -12,15 +12,16 @@ namespace {
 
 constexpr std::size_t kWindow = 4;  // parts that were not acknowledged yet
 constexpr std::size_t kRecordsPerRead = 1024;
-constexpr Duration kRepeat = std::chrono::seconds(1);
-constexpr int kTimeout = 15;                          // retries without a response
-constexpr int kFewer = 3;                             // of those once the server has everything
-constexpr Duration kGone = std::chrono::seconds(10);  // a peer silent for this long is down
+constexpr Duration kResendInterval = std::chrono::seconds(1);
+constexpr int kMaxResends = 15;     // retries without a response
+constexpr int kMaxSilentPolls = 3;  // of those once the server has everything
+constexpr Duration kPeerDownAfter =
+    std::chrono::seconds(10);  // a peer silent for this long is down
 
 }  // namespace
 
 bool RaftLogImpl::recently_active(Id id) const {
-  return peers_.contacted_within(id, env_.clock->now(), kGone);
+  return peers_.contacted_within(id, env_.clock->now(), kPeerDownAfter);
 }
 
 // --- To another server.
@@ -39,7 +40,7 @@ Task<void> RaftLogImpl::send_snapshot(Id to, Transfers::Outgoing out) {
     log::warn("raft", "failed to send snapshot; retrying",
               {{"server", to}, {"error", outcome.error()}});
     do {
-      co_await env_.clock->sleep_for(kRepeat);
+      co_await env_.clock->sleep_for(kResendInterval);
     } while (!out->stopped() && leading() && !recently_active(to));
   }
   transfers_.end(to, out);
@@ -102,11 +103,11 @@ Task<Result<void>> RaftLogImpl::wait_installed(Id to, Transfers::Outgoing out, s
     }
     co_return Result<void>();
   };
-  for (int silent = 0; silent < kFewer && leading(); ++silent) {
+  for (int silent = 0; silent < kMaxSilentPolls && leading(); ++silent) {
     const std::uint64_t received = out->ack_count();
     auto waiting = wait(this, to, out.get());
-    const auto done =
-        co_await with_timeout(*env_.clock, kRepeat, "snapshot installation", std::move(waiting));
+    const auto done = co_await with_timeout(*env_.clock, kResendInterval, "snapshot installation",
+                                            std::move(waiting));
     if (done) co_return Result<void>();
     if (out->ack_count() != received) silent = -1;
     send_frame(FrameType::snapshot, to, last);
@@ -130,13 +131,13 @@ Task<Result<void>> RaftLogImpl::wait_acked(Id to, Transfers::Outgoing out, std::
       co_return Error{Code::unavailable, "this server is no longer the leader"};
     }
     auto waiting = out->wait_beyond(out->acknowledged());
-    const auto received =
-        co_await with_timeout(*env_.clock, kRepeat, "snapshot acknowledgement", std::move(waiting));
+    const auto received = co_await with_timeout(*env_.clock, kResendInterval,
+                                                "snapshot acknowledgement", std::move(waiting));
     if (received) {
       silent = 0;
       continue;
     }
-    if (++silent > kTimeout) co_return Error{Code::unavailable, "the peer does not respond"};
+    if (++silent > kMaxResends) co_return Error{Code::unavailable, "the peer does not respond"};
     for (const std::string& payload : out->unacknowledged()) {
       send_frame(FrameType::snapshot, to, payload);
     }
@@ -233,12 +234,12 @@ Task<void> RaftLogImpl::install(std::shared_ptr<IncomingSnapshot> snapshot) {
   applied_ = mark.index;
   applied_revision_ = at.revision;
   transfers_.end_install();
-  if (user_ != nullptr) user_->replace(at, snapshot->take_records());
+  if (listener_ != nullptr) listener_->replace(at, snapshot->take_records());
   skiff_update update;
   if (core_.snapshot_persisted(update) == 0) process_update(update);
   log::info("raft", "snapshot installed", {{"index", mark.index}});
   apply_signal_.notify_all();
-  settle();
+  after_event();
 }
 
 }  // namespace skiff::raft

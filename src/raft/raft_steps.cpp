@@ -11,7 +11,7 @@ namespace {
 // Total entry bytes per message. A larger entry is sent alone.
 constexpr std::size_t kMessageBytes = 512U << 10U;
 constexpr Duration kRetryDisk = std::chrono::seconds(1);
-constexpr int kLost = 2;
+constexpr int kLostReports = 2;
 constexpr Duration kResignationRetry = std::chrono::seconds(5);
 
 }  // namespace
@@ -25,7 +25,7 @@ void RaftLogImpl::process_update(skiff_update& update, std::span<const Entry> gi
     HardState state = disk_.state();
     state.term = core_.term();
     state.vote = core_.vote();
-    promise(state);
+    persist_state(state);
   }
   if (update.n_entries > 0) process_entries(update, given, given_first);
   if (update.snapshot) {
@@ -41,7 +41,9 @@ void RaftLogImpl::process_update(skiff_update& update, std::span<const Entry> gi
 }
 
 // Later messages may depend on this state, so hold them until it is durable.
-void RaftLogImpl::promise(const HardState& state) { outbox_.hold_until(disk_.put_state(state)); }
+void RaftLogImpl::persist_state(const HardState& state) {
+  outbox_.hold_until(disk_.put_state(state));
+}
 
 void RaftLogImpl::truncate(Index from) {
   entries_.truncate(from);
@@ -145,10 +147,10 @@ void RaftLogImpl::state_changed() {
 }
 
 // Runs after every event: rearms timers and notifies observers.
-void RaftLogImpl::settle() {
+void RaftLogImpl::after_event() {
   if (!core_.started() || closed_) return;
   adapt_election_timeout();
-  arm();
+  arm_timer();
   const PublishedState before = published_;
   published_.leader = core_.leader();
   published_.term = core_.term();
@@ -159,15 +161,15 @@ void RaftLogImpl::settle() {
   }
   published_.leader_role = leader_role();
   const bool changed = published_ != before;
-  if (published_.leader_role != before.leader_role && user_ != nullptr && started_)
-    user_->leader_changed();
+  if (published_.leader_role != before.leader_role && listener_ != nullptr && started_)
+    listener_->leader_changed();
   if (changed) status_signal_.notify_all();
   check_addresses();
 }
 
 // --- Time.
 
-void RaftLogImpl::arm() {
+void RaftLogImpl::arm_timer() {
   if (closed_ || !started_) return;
   // A single-server cluster needs no heartbeats or election timeout.
   if (leading() && core_.size() == 1) return;
@@ -216,10 +218,10 @@ void RaftLogImpl::tick() {
     process_update(update);
   }
   // A message was lost, so start a new round.
-  if (rounds_.give_up(env_.clock->now(), options_.heartbeat)) next_round();
+  if (rounds_.abandon_if_expired(env_.clock->now(), options_.heartbeat)) next_round();
   if (retained_for_lagging_ > 0) compact_when_due();
   resign_if_stuck();
-  settle();
+  after_event();
 }
 
 // --- The disk: one write at a time, of everything that waits.
@@ -256,7 +258,7 @@ void RaftLogImpl::write_failed(const Error& error) {
     skiff_update update;
     if (core_.transfer(0, update) == 0) process_update(update);
   }
-  settle();
+  after_event();
   status_signal_.notify_all();
 }
 
@@ -273,7 +275,7 @@ void RaftLogImpl::written(const DiskQueue::Write& write) {
     skiff_update update;
     if (core_.persisted(write.batch.first + left - 1, update) == 0) process_update(update);
   }
-  settle();
+  after_event();
 }
 
 // --- Incoming frames.
@@ -296,7 +298,7 @@ bool RaftLogImpl::accept(const FrameHeader& header) {
         (header.type == FrameType::core || header.type == FrameType::snapshot)) {
       state.cluster = header.cluster;
       state.self = options_.id;
-      promise(state);
+      persist_state(state);
       log::info("raft", "joining cluster", {{"leader", header.address}});
     } else {
       throttled_log_(
@@ -320,7 +322,7 @@ void RaftLogImpl::receive(std::string bytes) {
   if (!accept(frame->header)) return;
   peers_.record_contact(frame->header.from, frame->header.address, env_.clock->now());
   receive_frame(frame->header, frame->payload);
-  settle();
+  after_event();
 }
 
 void RaftLogImpl::receive_frame(const FrameHeader& header, std::string_view payload) {
@@ -331,7 +333,7 @@ void RaftLogImpl::receive_frame(const FrameHeader& header, std::string_view payl
     case FrameType::read:
     case FrameType::change:
       return receive_request(header, payload);
-    case FrameType::verdicts:
+    case FrameType::results:
     case FrameType::revision:
     case FrameType::changed:
       return receive_response(payload);
@@ -359,9 +361,9 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
     const TimePoint now = env_.clock->now();
     if (!peer.notified_non_member || now - *peer.notified_non_member > std::chrono::seconds(1)) {
       peer.notified_non_member = now;
-      std::string sent_notice;
-      put_number(sent_notice, core_.term());
-      send_frame(FrameType::not_a_member, header.from, sent_notice);
+      std::string notice;
+      put_number(notice, core_.term());
+      send_frame(FrameType::not_a_member, header.from, notice);
     }
     return;
   }
@@ -376,7 +378,7 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
   skiff_update update;
   const int rv = core_.receive(m, update);
   // A single such result may just be old.
-  if (rv == SKIFF_LOST && ++peer.lost >= kLost) {
+  if (rv == SKIFF_LOST && ++peer.lost >= kLostReports) {
     peer.failure =
         "it lost entries that it had acknowledged: remove it, empty its data directory and rejoin "
         "it";

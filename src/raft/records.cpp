@@ -194,14 +194,14 @@ Error get_error(WireReader& in) {
   return {static_cast<Code>(code), std::move(message)};
 }
 
-void put_results(std::string& out, const OpResults& verdicts) {
-  put_number(out, verdicts.size());
-  for (const auto& verdict : verdicts) {
-    put_number(out, verdict ? 1 : 0);
-    if (verdict) {
-      put_signed(out, *verdict);
+void put_results(std::string& out, const OpResults& results) {
+  put_number(out, results.size());
+  for (const auto& result : results) {
+    put_number(out, result ? 1 : 0);
+    if (result) {
+      put_signed(out, *result);
     } else {
-      put_error(out, verdict.error());
+      put_error(out, result.error());
     }
   }
 }

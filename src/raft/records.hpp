@@ -22,7 +22,7 @@ void put_ops(std::string& out, const std::vector<store::Op>& ops);
 Result<std::vector<store::Op>> get_ops(WireReader& in);
 
 using OpResults = std::vector<Result<store::Revision>>;
-void put_results(std::string& out, const OpResults& verdicts);
+void put_results(std::string& out, const OpResults& results);
 bool get_results(WireReader& in, OpResults& out);
 
 void put_error(std::string& out, const Error& error);

@@ -2,7 +2,7 @@
 
 namespace skiff::raft {
 
-Requests::PendingRequest Requests::pending_batch() {
+Requests::PendingRequest Requests::open() {
   const std::uint64_t number = next_++;
   auto request = std::make_shared<Request>(executor_);
   const bool fresh = open_.emplace(number, request).second;
@@ -14,7 +14,7 @@ void Requests::respond(std::uint64_t number, Result<OpResults> result) {
   const auto it = open_.find(number);
   if (it == open_.end() || it->second->waiter->done) return;
   if (result) {
-    it->second->verdicts = std::move(*result);
+    it->second->results = std::move(*result);
     it->second->waiter->finish({});
   } else {
     it->second->waiter->finish(result.error());

@@ -16,7 +16,7 @@ class Requests {
   struct Request {
     explicit Request(Executor executor) : waiter(std::make_shared<Waiter>(std::move(executor))) {}
     WaiterPtr waiter;
-    OpResults verdicts;
+    OpResults results;
   };
 
  public:
@@ -30,7 +30,7 @@ class Requests {
     PendingRequest& operator=(const PendingRequest&) = delete;
     std::uint64_t number() const { return number_; }
     Task<Result<void>> responded() const { return wait_for(request_->waiter); }
-    OpResults take_results() { return std::move(request_->verdicts); }  // once answered
+    OpResults take_results() { return std::move(request_->results); }  // once answered
 
    private:
     Requests& requests_;
@@ -42,7 +42,7 @@ class Requests {
   Requests(Executor executor, std::uint64_t first) : executor_(std::move(executor)), next_(first) {}
 
   std::size_t size() const { return open_.size(); }
-  PendingRequest pending_batch();
+  PendingRequest open();
   // Ignores responses to unknown or completed requests.
   void respond(std::uint64_t number, Result<OpResults> result);
   void fail_all(const Error& reason);

@@ -62,7 +62,7 @@ MvccStore::~MvccStore() {
 }
 
 Task<Result<void>> MvccStore::replay() {
-  log_->attach(from_log_);
+  log_->attach(listener_);
   const int generation = generation_;
   // A snapshot installed during replay makes the remaining records obsolete.
   auto each = [this, generation](Record record) {
@@ -169,7 +169,7 @@ bool MvccStore::holds(const Guard& guard) const {
 }
 
 // Returns the slot that the Op supersedes (null or erased if none), or the reason for rejection.
-Result<const Slot*> MvccStore::verdict(const Op& op) const {
+Result<const Slot*> MvccStore::check(const Op& op) const {
   const auto quoted = [&] { return "\"" + op.key + "\""; };
   if (op.value.size() > options_.max_value_bytes) {
     return Error{Code::too_large, quoted() + " would have " + std::to_string(op.value.size()) +
@@ -203,7 +203,7 @@ Result<const Slot*> MvccStore::verdict(const Op& op) const {
 }
 
 Result<ItemPtr> MvccStore::accept(Op&& op, Batch& batch) {
-  SKIFF_TRY(const Slot* slot, verdict(op));
+  SKIFF_TRY(const Slot* slot, check(op));
   const Item* before = slot != nullptr && !slot->erased ? slot->item.get() : nullptr;
   const bool erase = op.type == Op::Type::erase;
   auto item = std::make_shared<Item>();
@@ -240,7 +240,7 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::commit(std::vector<Op> ops) {
   return decide(std::move(ops));
 }
 
-std::optional<Error> MvccStore::not_leader_error() const {
+std::optional<Error> MvccStore::write_rejection() const {
   if (closed_) return closed_error();
   if (waiting_bytes_ > options_.max_waiting_bytes) {
     return Error{Code::too_many_requests,
@@ -260,16 +260,16 @@ std::optional<Error> MvccStore::not_leader_error() const {
 }
 
 Task<std::vector<Result<ItemPtr>>> MvccStore::decide(std::vector<Op> ops) {
-  std::vector<Result<ItemPtr>> verdicts;
-  verdicts.reserve(ops.size());
-  std::optional<Error> rejection = not_leader_error();
+  std::vector<Result<ItemPtr>> results;
+  results.reserve(ops.size());
+  std::optional<Error> rejection = write_rejection();
   while (!rejection && !settled()) {
     co_await settled_signal_.wait();
-    rejection = not_leader_error();
+    rejection = write_rejection();
   }
   if (rejection) {
-    verdicts.assign(ops.size(), *rejection);
-    co_return verdicts;
+    results.assign(ops.size(), *rejection);
+    co_return results;
   }
   if (!gathering_) gathering_ = std::make_shared<Batch>(env_.executor);
   std::shared_ptr<Batch> batch = gathering_;
@@ -277,8 +277,8 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::decide(std::vector<Op> ops) {
   const std::size_t had_bytes = batch->bytes;
   Revision refused_by = 0;  // newest version on its way that an Op was refused for
   for (Op& op : ops) {
-    verdicts.push_back(accept(std::move(op), *batch));
-    if (verdicts.back()) continue;
+    results.push_back(accept(std::move(op), *batch));
+    if (results.back()) continue;
     // A refused Op is not moved from. NOLINTNEXTLINE(bugprone-use-after-move)
     const auto it = pending_.find(op.key);
     if (it != pending_.end()) refused_by = std::max(refused_by, it->second.item->modified);
@@ -287,7 +287,7 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::decide(std::vector<Op> ops) {
   if (batch->records->size() == had) {
     // A rejection must not expose an uncommitted write, and the caller will reread immediately, so
     // wait for the conflicting write.
-    if (refused_by == 0) co_return co_await confirm(std::move(ops), std::move(verdicts));
+    if (refused_by == 0) co_return co_await confirm(std::move(ops), std::move(results));
     if (in_flight_ && refused_by <= in_flight_->records->back().item->modified) batch = in_flight_;
   } else if (!writing_) {
     writing_ = true;
@@ -295,23 +295,23 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::decide(std::vector<Op> ops) {
   }
   while (!batch->done) co_await batch->finished.wait();
   if (batch->error) {
-    for (auto& v : verdicts) {
+    for (auto& v : results) {
       if (v || refused_by != 0 || log_->leader_role() != LeaderRole::here) v = *batch->error;
     }
   }
-  co_return verdicts;
+  co_return results;
 }
 
 // All operations were rejected against local state, which is stale if another server has become the
 // leader. Report the rejections only after confirming that the state is current.
 Task<std::vector<Result<ItemPtr>>> MvccStore::confirm(std::vector<Op> ops,
-                                                      std::vector<Result<ItemPtr>> verdicts) {
+                                                      std::vector<Result<ItemPtr>> results) {
   const Revision known = last_assigned_;
   const auto reached = co_await log_->barrier();
-  if (reached && *reached <= known) co_return verdicts;
+  if (reached && *reached <= known) co_return results;
   if (reached) co_return co_await commit(std::move(ops));
-  verdicts.assign(ops.size(), reached.error());
-  co_return verdicts;
+  results.assign(ops.size(), reached.error());
+  co_return results;
 }
 
 Task<void> MvccStore::write_batches() {

@@ -69,9 +69,9 @@ class MvccStore final : public Store {
  private:
   // Callbacks from a shared log. A separate class, because both interfaces have a
   // leader_changed().
-  class FromLog final : public LogListener {
+  class Listener final : public LogListener {
    public:
-    explicit FromLog(MvccStore& store) : store_(store) {}
+    explicit Listener(MvccStore& store) : store_(store) {}
     void deliver(Records records) override { store_.deliver(std::move(records)); }
     void replace(Recovered at, std::vector<Record> state) override {
       store_.replace(at, std::move(state));
@@ -79,7 +79,7 @@ class MvccStore final : public Store {
     Task<std::vector<Result<Revision>>> decide(std::vector<Op> ops) override {
       return store_.commit_forwarded(std::move(ops));
     }
-    void leader_changed() override { store_.leader_moved(); }
+    void leader_changed() override { store_.on_leader_changed(); }
 
    private:
     MvccStore& store_;
@@ -102,12 +102,12 @@ class MvccStore final : public Store {
 
   const Slot* newest(std::string_view key) const;
   bool holds(const Guard& guard) const;
-  Result<const Slot*> verdict(const Op& op) const;
+  Result<const Slot*> check(const Op& op) const;
   Result<ItemPtr> accept(Op&& op, Batch& batch);
   Task<std::vector<Result<ItemPtr>>> decide(std::vector<Op> ops);
   Task<std::vector<Result<ItemPtr>>> confirm(std::vector<Op> ops,
-                                             std::vector<Result<ItemPtr>> verdicts);
-  std::optional<Error> not_leader_error() const;
+                                             std::vector<Result<ItemPtr>> results);
+  std::optional<Error> write_rejection() const;
   Task<void> write_batches();
   void publish(const std::vector<Record>& records);
   void apply(const Record& record);
@@ -120,8 +120,8 @@ class MvccStore final : public Store {
   void deliver(Records records);
   void release_held();
   void replace(Recovered at, std::vector<Record> state);
-  void leader_moved();
-  void give_up();
+  void on_leader_changed();
+  void abandon_pending();
   bool settled() const { return held_.empty() && !(in_flight_ && in_flight_->done); }
   Task<std::vector<Result<Revision>>> commit_forwarded(std::vector<Op> ops);
   Task<std::vector<Result<ItemPtr>>> forward(std::vector<Op> ops);
@@ -150,7 +150,7 @@ class MvccStore final : public Store {
                    std::vector<Record>& out) const;
 
   Env env_;
-  FromLog from_log_{*this};  // before the log, which it outlives
+  Listener listener_{*this};  // before the log, which it outlives
   std::unique_ptr<Log> log_;
   StoreOptions options_;
   metrics::Registry own_metrics_;
@@ -179,7 +179,7 @@ class MvccStore final : public Store {
   bool closed_ = false;
 
   std::deque<Records> held_;  // delivered while an older append's outcome is unknown
-  std::map<Revision, std::shared_ptr<Signal>> until_;  // waiters by revision
+  std::map<Revision, std::shared_ptr<Signal>> revision_waiters_;  // waiters by revision
   Signal leader_signal_;
   Signal settled_signal_;
   int generation_ = 0;  // counts replaced states

@@ -3,22 +3,10 @@
 #include <algorithm>
 
 #include "mvcc_store.hpp"
+#include "skiff/base/scope_exit.hpp"
 
 namespace skiff::store {
 namespace {
-
-// Counts bytes as long as it lives.
-class Counted {
- public:
-  Counted(std::size_t& total, std::size_t bytes) : total_(total), bytes_(bytes) { total_ += bytes; }
-  Counted(const Counted&) = delete;
-  Counted& operator=(const Counted&) = delete;
-  ~Counted() { total_ -= bytes_; }
-
- private:
-  std::size_t& total_;
-  std::size_t bytes_;
-};
 
 // These errors imply a state that the caller is likely to read next.
 bool depends_on_state(const Error& error) {
@@ -52,7 +40,7 @@ void MvccStore::release_held() {
 }
 
 // In-flight writes were checked against a state that another leader now continues from.
-void MvccStore::give_up() {
+void MvccStore::abandon_pending() {
   pending_.clear();
   if (const auto batch = std::exchange(gathering_, nullptr)) {
     finish(*batch, Error{Code::unavailable,
@@ -65,19 +53,19 @@ void MvccStore::give_up() {
   }
 }
 
-void MvccStore::leader_moved() {
-  if (log_->leader_role() != LeaderRole::here) give_up();
+void MvccStore::on_leader_changed() {
+  if (log_->leader_role() != LeaderRole::here) abandon_pending();
   settled_signal_.notify_all();
   leader_signal_.notify_all();
   // Wake revision waiters, which cannot make progress without a connection.
-  for (const auto& [revision, signal] : until_) signal->notify_all();
+  for (const auto& [revision, signal] : revision_waiters_) signal->notify_all();
 }
 
 Task<void> MvccStore::leader_changed() { co_await leader_signal_.wait(); }
 
 void MvccStore::replace(Recovered at, std::vector<Record> state) {
   ++generation_;
-  give_up();
+  abandon_pending();
   if (at.revision < revision_) {
     log::warn("store", "replacing the store's state with an older revision",
               {{"revision", std::to_string(at.revision)},
@@ -104,10 +92,10 @@ void MvccStore::replace(Recovered at, std::vector<Record> state) {
 }
 
 Task<std::vector<Result<Revision>>> MvccStore::commit_forwarded(std::vector<Op> ops) {
-  const auto verdicts = co_await decide(std::move(ops));
+  const auto results = co_await decide(std::move(ops));
   std::vector<Result<Revision>> out;
-  out.reserve(verdicts.size());
-  for (const auto& v : verdicts) {
+  out.reserve(results.size());
+  for (const auto& v : results) {
     out.push_back(v ? Result<Revision>((*v)->modified) : Result<Revision>(v.error()));
   }
   co_return out;
@@ -128,13 +116,14 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::forward(std::vector<Op> ops) {
     keys.push_back(op.key);
     bytes += op.key.size() + op.value.size();
   }
-  const Counted waiting(waiting_bytes_, bytes);
-  const auto verdicts = co_await log_->forward(std::move(ops));
-  SKIFF_ASSERT(verdicts.size() == count,
+  waiting_bytes_ += bytes;
+  const ScopeExit answered([this, bytes] { waiting_bytes_ -= bytes; });
+  const auto results = co_await log_->forward(std::move(ops));
+  SKIFF_ASSERT(results.size() == count,
                "the number of results differs from the number of forwarded operations");
   Revision needed = 0;
   bool refused = false;
-  for (const auto& v : verdicts) {
+  for (const auto& v : results) {
     if (v) needed = std::max(needed, *v);
     if (!v && depends_on_state(v.error())) refused = true;
   }
@@ -147,7 +136,7 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::forward(std::vector<Op> ops) {
   const auto shown = co_await wait_visible(needed);
   if (!shown) behind = shown.error();
   for (std::size_t i = 0; i < count; ++i) {
-    const auto& v = verdicts[i];
+    const auto& v = results[i];
     if (v && shown) {
       out.push_back(co_await find_version(std::move(keys[i]), *v));
     } else if (v || (behind && depends_on_state(v.error()))) {
@@ -189,7 +178,7 @@ Task<Result<void>> MvccStore::wait_visible(Revision revision) {
     if (log_->leader_role() == LeaderRole::none) {
       co_return Error{Code::unavailable, "the connection to the other servers was lost"};
     }
-    std::shared_ptr<Signal>& signal = until_[revision];
+    std::shared_ptr<Signal>& signal = revision_waiters_[revision];
     if (!signal) signal = std::make_shared<Signal>(env_.executor);
     const std::shared_ptr<Signal> mine = signal;
     co_await mine->wait();
@@ -198,8 +187,9 @@ Task<Result<void>> MvccStore::wait_visible(Revision revision) {
 }
 
 void MvccStore::wake_readers() {
-  const auto end = closed_ ? until_.end() : until_.upper_bound(revision_);
-  for (auto it = until_.begin(); it != end; it = until_.erase(it)) it->second->notify_all();
+  const auto end = closed_ ? revision_waiters_.end() : revision_waiters_.upper_bound(revision_);
+  for (auto it = revision_waiters_.begin(); it != end; it = revision_waiters_.erase(it))
+    it->second->notify_all();
 }
 
 }  // namespace skiff::store

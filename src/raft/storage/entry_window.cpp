@@ -31,7 +31,7 @@ void EntryWindow::truncate(Index from) {
   }
 }
 
-void EntryWindow::forget_before(Index first) {
+void EntryWindow::discard_before(Index first) {
   SKIFF_ASSERT(first <= last() + 1, "cannot discard entries beyond the end of the log");
   for (; first_ < first; ++first_) {
     bytes_ -= cost(entries_.front().entry);

@@ -27,7 +27,7 @@ class EntryWindow {
 
   void add(Index index, Entry entry);  // the next one
   void truncate(Index from);           // `from` and all after it go
-  void forget_before(Index first);     // all before it go
+  void discard_before(Index first);    // all before it go
 
   // Caches the local store's records for an entry, to avoid decoding on apply. Null for other
   // servers' entries, or once taken.

@@ -76,26 +76,6 @@ std::vector<Record> without_superseded(std::vector<Record> all) {
 
 // --- The log.
 
-// Only one at a time works on it.
-class InnerLog::Lock {
- public:
-  static Task<std::unique_ptr<Lock>> take(InnerLog& log) {
-    while (log.busy_) co_await log.free_signal_.wait();
-    log.busy_ = true;
-    co_return std::unique_ptr<Lock>(new Lock(log));
-  }
-  ~Lock() {
-    log_.busy_ = false;
-    log_.free_signal_.notify_all();
-  }
-  Lock(const Lock&) = delete;
-  Lock& operator=(const Lock&) = delete;
-
- private:
-  explicit Lock(InnerLog& log) : log_(log) {}
-  InnerLog& log_;
-};
-
 InnerLog::InnerLog(Env env, std::unique_ptr<store::Log> log, Options options,
                    ThrottledLog& error_messages, std::function<void()> written)
     : env_(env),
@@ -104,7 +84,7 @@ InnerLog::InnerLog(Env env, std::unique_ptr<store::Log> log, Options options,
       throttled_log_(error_messages),
       written_(std::move(written)),
       flushed_at_(env.clock->now()),
-      free_signal_(env.executor),
+      mutex_(env.executor),
       tasks_(env.executor) {}
 
 void InnerLog::add(std::span<const Record> records) {
@@ -121,14 +101,14 @@ bool InnerLog::due() const {
 bool InnerLog::full() const { return buffer_.bytes() > kWaitingLimit * options_.bytes; }
 
 Task<Result<void>> InnerLog::flush() {
-  if (buffer_.empty() && !busy_) co_return Result<void>();
+  if (buffer_.empty() && !mutex_.locked()) co_return Result<void>();
   const auto waiter = std::make_shared<Waiter>(env_.executor);
   tasks_.spawn("raft inner log", write(waiter));
   co_return co_await wait_for(waiter);
 }
 
 Task<void> InnerLog::write(WaiterPtr waiter) {
-  const auto lock = co_await Lock::take(*this);
+  const auto lock = co_await mutex_.lock();
   if (buffer_.empty()) {
     waiter->finish({});
     co_return;
@@ -152,7 +132,7 @@ Task<void> InnerLog::write(WaiterPtr waiter) {
 }
 
 Task<void> InnerLog::replace(store::Recovered at, store::Records state) {
-  const auto lock = co_await Lock::take(*this);
+  const auto lock = co_await mutex_.lock();
   for (;;) {
     std::vector<Record> copy = *state;
     auto outcome = co_await log_->replace(at, std::move(copy));
@@ -168,7 +148,7 @@ Task<void> InnerLog::replace(store::Recovered at, store::Records state) {
 
 Task<Result<void>> InnerLog::close(bool flush_first) {
   co_await tasks_.join();
-  SKIFF_ASSERT(!busy_, "the inner log was closed while in use");
+  SKIFF_ASSERT(!mutex_.locked(), "the inner log was closed while in use");
   Result<void> outcome;
   if (flush_first) outcome = co_await flush();
   co_await tasks_.join();  // a task may signal before it exits

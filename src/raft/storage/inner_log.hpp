@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "skiff/base/env.hpp"
+#include "skiff/base/mutex.hpp"
 #include "skiff/store/log.hpp"
 #include "throttled_log.hpp"
 #include "waiter.hpp"
@@ -67,7 +68,6 @@ class InnerLog {
   const std::string& failure() const { return failure_; }  // the current error, or ""
 
  private:
-  class Lock;
   Task<void> write(WaiterPtr waiter);
 
   Env env_;
@@ -77,9 +77,8 @@ class InnerLog {
   std::function<void()> written_;
   InnerBuffer buffer_;
   TimePoint flushed_at_;
-  bool busy_ = false;
   std::string failure_;
-  Signal free_signal_;
+  Mutex mutex_;      // held while the log is written
   TaskGroup tasks_;  // never cancelled: they end when the log has answered
 };
 

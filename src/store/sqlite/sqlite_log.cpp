@@ -5,6 +5,7 @@
 #include <span>
 #include <thread>
 
+#include "skiff/base/scope_exit.hpp"
 #include "sqlite/sqlite_file.hpp"
 #include "sqlite/sqlite_open.hpp"
 
@@ -152,7 +153,13 @@ class SqliteLog final : public Log {
       ++compacting_;
     };
     co_await thread_.run(std::move(begin));
-    const StepSlot turn{this};
+    // Background steps pause meanwhile, so that an append waits for at most one step.
+    const ScopeExit resume_maintenance([this] {
+      thread_.post([this] {
+        --compacting_;
+        run_maintenance();
+      });
+    });
     for (bool more = true; more;) {
       auto job = [this]() -> Result<bool> {
         if (!file_->step_due(now_)) return false;
@@ -183,17 +190,6 @@ class SqliteLog final : public Log {
   }
 
  private:
-  // Only one compaction step runs at a time, so an append waits for at most one.
-  struct StepSlot {
-    SqliteLog* log;
-    ~StepSlot() {
-      log->thread_.post([log = log] {
-        --log->compacting_;
-        log->run_maintenance();
-      });
-    }
-  };
-
   Task<void> read_ahead(Channel<Result<std::vector<Record>>>* out) {
     for (bool more = true; more;) {
       auto job = [this] { return reader_->read(); };

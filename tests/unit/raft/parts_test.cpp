@@ -93,14 +93,14 @@ TEST_CASE("in-memory entries have no gaps or decreasing terms") {
   window.truncate(6);
   CHECK(window.last() == 5);
   window.add(6, entry(2));
-  window.forget_before(6);
+  window.discard_before(6);
   CHECK(window.first() == 6);
   CHECK(window.bytes() == 200);
-  window.forget_before(7);
+  window.discard_before(7);
   CHECK(window.empty());
   CHECK(window.last() == 6);
   CHECK(asserts([&] { window.add(8, entry(2)); }));
-  CHECK(asserts([&] { window.forget_before(8); }));
+  CHECK(asserts([&] { window.discard_before(8); }));
   CHECK(asserts([&] { window.at(6); }));
   window.add(7, entry(2));
   CHECK(asserts([&] { window.add(8, entry(1)); }));
@@ -198,8 +198,8 @@ TEST_CASE_METHOD(Parts, "nothing later is applied before an append has gone on")
   CHECK(asserts([&] { appends.add({7, 8}, 1); }));
 
   appends.succeed({3, 4});
-  const auto mark_submitted = start(appends.all_submitted());
-  CHECK((*first && *mark_submitted && one));
+  const auto waiter_resumed = start(appends.wait_for_waiters());
+  CHECK((*first && *waiter_resumed && one));
   appends.fail(6, {Code::unavailable, "another leads"});
   CHECK(appends.failing());  // notified, but not yet resumed
   loop.run();
@@ -219,7 +219,7 @@ TEST_CASE_METHOD(Parts, "nothing later is applied before an append has gone on")
 TEST_CASE_METHOD(Parts, "an answer reaches who asked, once") {
   Requests requests(executor, 41);
   {
-    Requests::PendingRequest request = requests.pending_batch();
+    Requests::PendingRequest request = requests.open();
     CHECK(request.number() == 41);
     requests.respond(40, OpResults{});  // nobody's
     requests.respond(41, OpResults{store::Revision{7}});
@@ -256,8 +256,8 @@ TEST_CASE_METHOD(Parts, "a read waits for a round that began after it") {
   CHECK_FALSE(late->done);
   REQUIRE(rounds.begin(loop.clock.now(), {1}));
   CHECK(asserts([&] { rounds.begin(loop.clock.now(), {1}); }));
-  CHECK_FALSE(rounds.give_up(loop.clock.now(), 1s));
-  CHECK(rounds.give_up(loop.clock.now() + 1s, 1s));
+  CHECK_FALSE(rounds.abandon_if_expired(loop.clock.now(), 1s));
+  CHECK(rounds.abandon_if_expired(loop.clock.now() + 1s, 1s));
   CHECK_FALSE(late->done);  // it waits for the next
   rounds.fail_all({Code::unavailable, "another leads"});
   CHECK((late->done && !late->outcome && rounds.waiting() == 0));
