@@ -11,6 +11,8 @@ constexpr std::size_t kFixed = 4 + 1 + 1 + 8;  // magic, version, type, checksum
 // A core message's flags hold the sender's disk latency above their first three bits.
 constexpr unsigned kLatencyShift = 3;
 constexpr std::uint64_t kMaxLatencyMs = 3'600'000;
+// Above the core's own 16 feature bits, where earlier builds ignore it.
+constexpr std::uint64_t kComparesState = 1U << 16U;
 
 }  // namespace
 
@@ -46,7 +48,7 @@ Result<Frame> parse_frame(std::string_view bytes) {
   if (get_fixed(bytes.data() + 6, 8) != store::checksum(bytes.substr(kFixed), type)) {
     return bad_request("a frame is corrupt");
   }
-  if (type < 1 || type > static_cast<unsigned>(FrameType::not_a_member)) {
+  if (type < 1 || type > static_cast<unsigned>(FrameType::verdict)) {
     return bad_request("a frame is of an unknown type");
   }
   WireReader in(bytes.substr(kFixed));
@@ -74,7 +76,7 @@ std::string encode_core(const skiff_message& m, std::span<const Entry> entries,
   const auto latency = static_cast<std::uint64_t>(disk_latency / std::chrono::milliseconds(1));
   put_number(out, (m.disrupt ? 1U : 0U) | (m.pre_vote ? 2U : 0U) | (m.granted ? 4U : 0U) |
                       latency << kLatencyShift);
-  put_number(out, m.features);
+  put_number(out, m.features | kComparesState);
   put_number(out, m.capacity);
   put_number(out, m.term);
   put_number(out, m.index);
@@ -101,7 +103,9 @@ Result<CoreMessage> decode_core(std::string_view payload) {
   m.pre_vote = (flags & 2U) != 0;
   m.granted = (flags & 4U) != 0;
   out.disk_latency = std::chrono::milliseconds(std::min(flags >> kLatencyShift, kMaxLatencyMs));
-  m.features = static_cast<std::uint16_t>(in.number());
+  const std::uint64_t features = in.number();
+  m.features = static_cast<std::uint16_t>(features);
+  out.compares_state = (features & kComparesState) != 0;
   m.capacity = static_cast<std::uint16_t>(in.number());
   m.term = in.number();
   m.index = in.number();
@@ -129,12 +133,38 @@ Result<CoreMessage> decode_core(std::string_view payload) {
   return out;
 }
 
+std::string encode_report(Index index, const StateReport& report) {
+  std::string out;
+  put_number(out, index);
+  put_fixed64(out, report.nonce);
+  put_number(out, (report.digest ? 1U : 0U) | (report.verified ? 2U : 0U));
+  if (report.digest) {
+    put_signed(out, report.digest->revision);
+    put_number(out, report.digest->keys);
+    put_fixed64(out, report.digest->hash);
+  }
+  return out;
+}
+
+StateReport get_report(WireReader& in) {
+  StateReport report;
+  report.nonce = in.fixed(8);
+  const std::uint64_t flags = in.number();
+  if ((flags & 1U) == 0) return report;
+  report.verified = (flags & 2U) != 0;
+  Digest& digest = report.digest.emplace();
+  digest.revision = in.signed_number();
+  digest.keys = in.number();
+  digest.hash = in.fixed(8);
+  return report;
+}
+
 std::string encode_part(const SnapshotPart& part) {
   std::string out;
   out.reserve(128 + part.records.size());
   put_fixed64(out, part.transfer);
   put_number(out, part.seq);
-  put_number(out, part.last ? 1 : 0);
+  put_number(out, (part.last ? 1U : 0U) | (part.repair ? 2U : 0U));
   put_number(out, part.term);
   if (part.seq == 0) {
     put_number(out, part.mark.index);
@@ -154,7 +184,9 @@ Result<SnapshotPart> decode_part(std::string_view payload) {
   SnapshotPart part;
   part.transfer = in.fixed(8);
   part.seq = in.number();
-  part.last = in.number() != 0;
+  const std::uint64_t flags = in.number();
+  part.last = (flags & 1U) != 0;
+  part.repair = (flags & 2U) != 0;
   part.term = in.number();
   if (part.seq == 0) {
     part.mark.index = in.number();

@@ -1,6 +1,7 @@
 // Raft wire frames, each holding a consensus message or an auxiliary one.
 #pragma once
 
+#include "comparison.hpp"
 #include "engine.h"
 #include "records.hpp"
 
@@ -19,6 +20,11 @@ enum class FrameType : std::uint8_t {
   snapshot = 10,      // one snapshot chunk
   snapshot_ack = 11,  // transfer, parts received in order
   not_a_member = 12,  // the recipient is not a member
+  commit = 13,  // a core message without entries that announces the commit index; not answered
+  comparison_wanted = 14,  // asks the leader to compare the servers' state
+  compare = 15,            // index, term: asks for a report
+  report = 16,             // index, StateReport
+  verdict = 17,            // index, term, the report's nonce, Integrity
 };
 
 struct FrameHeader {
@@ -41,18 +47,23 @@ Result<Frame> parse_frame(std::string_view bytes);
 struct CoreMessage {
   skiff_message fields{};  // without pointers
   std::vector<Entry> entries;
-  Duration disk_latency{};  // of the sender, in whole milliseconds
+  Duration disk_latency{};      // of the sender, in whole milliseconds
+  bool compares_state = false;  // the sender knows the frame types from `commit` on
 };
 std::string encode_core(const skiff_message& message, std::span<const Entry> entries,
                         Duration disk_latency = {});
 Result<CoreMessage> decode_core(std::string_view payload);
+
+std::string encode_report(Index index, const StateReport& report);
+StateReport get_report(WireReader& in);  // after the index
 
 // Parts carry the header in the first of them (seq 0).
 struct SnapshotPart {
   std::uint64_t transfer = 0;
   std::uint64_t seq = 0;
   bool last = false;
-  Term term = 0;  // of the leader
+  bool repair = false;  // replaces a damaged state, but no entries
+  Term term = 0;        // of the leader
   SnapshotMark mark;
   store::Recovered at;
   std::string_view records;  // encoded; may be empty

@@ -15,6 +15,9 @@ struct Peer {
   int lost = 0;                      // consecutive responses that contradict what it acknowledged
   std::string failure;
   std::optional<TimePoint> notified_non_member;  // when it was told that it is not a member
+  bool compares_state = true;                    // false for an earlier build
+  Integrity integrity = Integrity::verified;     // unless it has reported otherwise to this leader
+  Index announced_commit = 0;  // the highest commit index that this leader has sent it
 };
 
 class Peers {
@@ -27,6 +30,7 @@ class Peers {
     addresses_[from] = address;
   }
   Peer& operator[](Id id) { return peers_[id]; }
+  std::map<Id, Peer>& all() { return peers_; }
   const Peer* find(Id id) const {
     const auto it = peers_.find(id);
     return it == peers_.end() ? nullptr : &it->second;

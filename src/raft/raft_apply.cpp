@@ -20,6 +20,7 @@ Task<void> RaftLogImpl::apply_loop() {
   for (;;) {
     const bool applied = co_await apply_one();
     if (applied) {
+      send_due_reports();
       start_flush();
       if (++turn % kEntriesPerIteration == 0) co_await yield();
       continue;
@@ -35,7 +36,7 @@ Task<void> RaftLogImpl::apply_loop() {
 Task<bool> RaftLogImpl::apply_one() {
   const Index committed = core_.committed();
   const Index index = applied_ + 1;
-  if (transfers_.installing() || !broken_.empty() || inner_.full()) co_return false;
+  if (transfers_.installing() || !broken_.empty() || damaged() || inner_.full()) co_return false;
   if (committed < index || entries_.last() < index) co_return false;
   switch (entries_.at(index).kind) {
     case Entry::Kind::servers:
@@ -78,6 +79,7 @@ void RaftLogImpl::apply_own(LocalAppends::Span span) {
   for (Index i = span.first; i <= span.last; ++i) {
     const store::Records records = entries_.take_records(i);
     inner_.add(*records);
+    for (const Record& record : *records) digest_.apply(record);
     applied_revision_ = records->back().item->modified;
   }
   applied_ = span.last;
@@ -91,7 +93,7 @@ Task<Result<void>> RaftLogImpl::apply_records(Index index) {
   if (!decoded) co_return decoded.error();
   // The store publishes its own records when append() resumes: they come first.
   co_await appends_.wait_for_waiters();
-  if (transfers_.installing() || applied_ + 1 != index) co_return Result<void>();
+  if (transfers_.installing() || damaged() || applied_ + 1 != index) co_return Result<void>();
   std::vector<Record> fresh;
   for (Record& record : *decoded) {
     if (record.item->modified > applied_revision_) fresh.push_back(std::move(record));
@@ -101,6 +103,7 @@ Task<Result<void>> RaftLogImpl::apply_records(Index index) {
   if (!fresh.empty()) {
     applied_revision_ = fresh.back().item->modified;
     inner_.add(fresh);
+    for (const Record& record : fresh) digest_.apply(record);
     auto records = std::make_shared<const std::vector<Record>>(std::move(fresh));
     if (listener_ != nullptr) listener_->deliver(std::move(records));
   }
@@ -111,16 +114,18 @@ Task<Result<void>> RaftLogImpl::apply_records(Index index) {
 
 // Beside the applying: the database may take its time.
 void RaftLogImpl::start_flush() {
-  if (flushing_ || transfers_.installing() || !inner_.due()) return;
+  if (flushing_ || transfers_.installing() || damaged() || !inner_.due()) return;
   flushing_ = true;
   tasks_.spawn("raft database", flush_when_due());
 }
 
 Task<void> RaftLogImpl::flush_when_due() {
-  while (!transfers_.installing() && inner_.due()) {
+  while (!transfers_.installing() && !damaged() && inner_.due()) {
     const auto flushed = co_await inner_.flush();
-    // After a failed write, wait for disk space. The entries are retained meanwhile.
-    if (!flushed) co_await env_.clock->sleep_for(kRetryInner);
+    if (flushed) continue;
+    check_for_damage(flushed.error());
+    // Wait for disk space. The entries are retained meanwhile.
+    co_await env_.clock->sleep_for(kRetryInner);
   }
   flushing_ = false;
   apply_signal_.notify_all();
@@ -128,7 +133,7 @@ Task<void> RaftLogImpl::flush_when_due() {
 
 // Compacts when the log is too large, or when lagging followers have caught up or failed.
 void RaftLogImpl::compact_when_due() {
-  if (compacting_ || closed_) return;
+  if (compacting_ || closed_ || damaged()) return;
   const bool much = entries_.bytes() > 2 * options_.keep_bytes + retained_for_lagging_;
   const bool idle = retained_for_lagging_ == 0 || applied_ <= core_.snapshot_index() ||
                     min_match_index() < applied_;
@@ -171,11 +176,12 @@ Task<void> RaftLogImpl::compact_entries() {
   mark.servers = encode_servers(core_.committed_servers());
   mark.servers_index = core_.servers_index();
   mark.revision = applied_revision_;
-  Result<void> synced = co_await inner_.flush();
-  if (synced) synced = co_await inner_.log().sync();
+  const std::uint64_t state = nonce_;
+  const Result<void> synced = co_await sync();
   mark.term = entries_.term_of(mark.index);
-  const bool possible = synced && !transfers_.installing() && mark.index > core_.snapshot_index() &&
-                        mark.servers_index <= mark.index && mark.term != 0;
+  const bool possible = synced && !transfers_.installing() && state == nonce_ &&
+                        mark.index > core_.snapshot_index() && mark.servers_index <= mark.index &&
+                        mark.term != 0;
   if (possible) {
     const unsigned trailing = trailing_entries(mark.index);
     skiff_update update;

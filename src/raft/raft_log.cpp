@@ -3,6 +3,7 @@
 #include "storage/segments.hpp"
 
 #include "skiff/base/log.hpp"
+#include "skiff/store/format.hpp"
 
 namespace skiff::raft {
 
@@ -85,6 +86,10 @@ Task<Result<Entries::Loaded>> RaftLogImpl::prepare() {
                                         std::to_string(options_.id)};
   }
   Entries::Batch batch;
+  // Without a usable database, neither a reset nor a new cluster may change the entries.
+  if (options_.inner_damage && (options_.start == Start::reset || is_empty_state(loaded))) {
+    co_return *options_.inner_damage;
+  }
   if (options_.start == Start::reset) {
     SKIFF_CO_CHECK(make_reset(loaded, batch));
   } else if (options_.start == Start::bootstrap && is_empty_state(loaded)) {
@@ -117,6 +122,7 @@ Task<Result<Entries::Loaded>> RaftLogImpl::prepare() {
 // Replays the inner log, overlaid with committed entries that it does not contain yet.
 Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay_inner(
     const std::function<void(Record)>& each) {
+  if (options_.inner_damage) co_return *options_.inner_damage;
   std::map<std::string, Record> newer;
   std::vector<Record> tail;
   for (Index i = entries_.first(); i <= applied_; ++i) {
@@ -132,27 +138,44 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay_inner(
   std::function<void(Record)> filter = [&](Record record) {
     const auto it = newer.find(record.item->key);
     if (it != newer.end() && it->second.item->modified > record.item->modified) return;
+    digest_.apply(record);
     each(std::move(record));
   };
-  const auto recovered = co_await inner_.log().replay(std::move(filter));
+  const InnerLog::Handle inner = inner_.use();
+  const auto recovered = co_await inner->replay(std::move(filter));
   if (!recovered) co_return recovered.error();
   // Revisions have gaps, so the first retained record alone does not show that any are missing.
   const Revision expected = disk_.snapshot().revision;
   const bool bridged = !tail.empty() && tail.front().item->modified <= recovered->revision + 1;
   if (recovered->revision < expected && !bridged) {
-    co_return Error{Code::invalid, "the database is older than the Raft log: it ends at revision " +
-                                       std::to_string(recovered->revision) + ", but had reached " +
-                                       std::to_string(expected)};
+    co_return make_error(Code::invalid, store::kDamagedDatabase,
+                         "the database is older than the Raft log: it ends at revision " +
+                             std::to_string(recovered->revision) + ", but had reached " +
+                             std::to_string(expected));
   }
   Recovered out = *recovered;
   for (auto& [key, record] : newer) {
-    if (record.item->modified > recovered->revision && !record.erase) each(record);
+    if (record.item->modified <= recovered->revision || record.erase) continue;
+    digest_.apply(record);
+    each(record);
   }
   std::erase_if(tail, [&](const Record& r) { return r.item->modified <= recovered->revision; });
   if (!tail.empty()) out.revision = std::max(out.revision, tail.back().item->modified);
   inner_.add(tail);
   applied_revision_ = out.revision;
   co_return out;
+}
+
+// According to the newest configuration on disk. For use before the core has started.
+Result<bool> RaftLogImpl::has_other_voters() const {
+  const std::string* newest = &disk_.snapshot().servers;
+  for (Index i = std::max(entries_.first(), disk_.snapshot().index + 1); entries_.has(i); ++i) {
+    if (entries_.at(i).kind == Entry::Kind::servers) newest = entries_.at(i).data.get();
+  }
+  if (newest->empty()) return options_.start == Start::join;
+  SKIFF_TRY(const Servers servers, decode_servers(*newest));
+  return std::ranges::any_of(
+      servers, [this](const Server& s) { return s.id != options_.id && s.role == Role::voter; });
 }
 
 Result<void> RaftLogImpl::start_core() {
@@ -182,12 +205,19 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay(std::function<void(Reco
   disk_.loaded(loaded.state, loaded.snapshot);
   entries_.reset(loaded.first, loaded.entries);
   applied_ = std::max(loaded.snapshot.index, std::min(loaded.committed, entries_.last()));
-  const auto recovered = co_await replay_inner(each);
-  if (!recovered) co_return recovered.error();
+  Result<Recovered> recovered = co_await replay_inner(each);
+  if (!recovered) {
+    SKIFF_CO_TRY(const bool repairable, has_other_voters());
+    if (recovered.error().reason != store::kDamagedDatabase || !repairable) co_return recovered;
+    mark_damaged(recovered.error().message);
+    recovered = Recovered();
+    if (listener_ != nullptr) listener_->replace(*recovered, {});  // drops what was replayed
+  }
+  state_loaded(0);
   // A new cluster's snapshot is written before the inner log's revision is known.
   if (entries_.empty() && loaded.snapshot.index != 0 && loaded.snapshot.revision == 0 &&
       recovered->revision != 0) {
-    SKIFF_CO_CHECK(co_await inner_.log().sync());
+    SKIFF_CO_CHECK(co_await sync());
     SnapshotMark mark = loaded.snapshot;
     mark.revision = recovered->revision;
     disk_.put_snapshot(std::move(mark), entries_.first());
@@ -198,6 +228,7 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay(std::function<void(Reco
   tasks_.spawn("raft apply", apply_loop());
   started_ = true;
   options_.network->receive([this](std::string frame) { receive(std::move(frame)); });
+  compare_when_due();
   published_.leader_role = leader_role();
   after_event();
   co_return *recovered;
@@ -208,6 +239,7 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay(std::function<void(Reco
 Error RaftLogImpl::write_rejection() const {
   if (closing_) return {Code::unavailable, "the server is stopping; nothing was written"};
   if (!broken_.empty()) return {Code::unavailable, broken_};
+  if (!integrity_problem_.empty()) return unavailable("nothing was written: " + integrity_problem_);
   if (!disk_.failure().empty()) return {Code::unavailable, disk_.failure()};
   if (leading())
     return {Code::unavailable, "this server is still becoming the leader; nothing was written"};
@@ -271,6 +303,7 @@ Task<Result<void>> RaftLogImpl::append(Records records) {
 
 LeaderRole RaftLogImpl::leader_role() const {
   if (!started_ || closing_ || !broken_.empty() || removed_) return LeaderRole::none;
+  if (integrity_ != Integrity::verified) return LeaderRole::none;
   if (leading()) {
     const bool ready = applied_ >= term_first_ && !appends_.failing() && core_.transferee() == 0 &&
                        disk_.failure().empty();
@@ -285,26 +318,32 @@ LeaderRole RaftLogImpl::leader_role() const {
 
 // --- Reads delegated to the inner log.
 
+Task<Result<InnerLog::Handle>> RaftLogImpl::flushed_inner() {
+  if (!damaged()) SKIFF_CO_CHECK(co_await inner_.flush());
+  if (damaged()) co_return unavailable(integrity_problem_);
+  co_return inner_.use();
+}
+
 Task<Result<std::vector<Record>>> RaftLogImpl::history(store::Range range, Revision after,
                                                        Revision until, std::size_t limit) {
-  SKIFF_CO_CHECK(co_await inner_.flush());
-  co_return co_await inner_.log().history(std::move(range), after, until, limit);
+  SKIFF_CO_TRY(const InnerLog::Handle inner, co_await flushed_inner());
+  co_return co_await inner->history(std::move(range), after, until, limit);
 }
 
 Task<Result<std::vector<Record>>> RaftLogImpl::state(store::Range range, Revision at,
                                                      std::size_t limit) {
-  SKIFF_CO_CHECK(co_await inner_.flush());
-  co_return co_await inner_.log().state(std::move(range), at, limit);
+  SKIFF_CO_TRY(const InnerLog::Handle inner, co_await flushed_inner());
+  co_return co_await inner->state(std::move(range), at, limit);
 }
 
 Task<Result<void>> RaftLogImpl::compact(Revision revision) {
-  SKIFF_CO_CHECK(co_await inner_.flush());
-  co_return co_await inner_.log().compact(revision);
+  SKIFF_CO_TRY(const InnerLog::Handle inner, co_await flushed_inner());
+  co_return co_await inner->compact(revision);
 }
 
 Task<Result<void>> RaftLogImpl::sync() {
-  SKIFF_CO_CHECK(co_await inner_.flush());
-  co_return co_await inner_.log().sync();
+  SKIFF_CO_TRY(const InnerLog::Handle inner, co_await flushed_inner());
+  co_return co_await inner->sync();
 }
 
 Task<Result<void>> RaftLogImpl::replace(Recovered, std::vector<Record>) {
@@ -331,7 +370,7 @@ Task<Result<void>> RaftLogImpl::close() {
     for (const auto& [id, out] : transfers_.outgoing()) out->stop();
   }
   closed_ = true;
-  if (transfers_.installing()) inner_.discard();
+  if (transfers_.installing() || damaged()) inner_.discard();
   tasks_.cancel();
   co_await tasks_.join();
   Result<void> outcome = co_await inner_.close(started_ && !transfers_.installing());

@@ -9,6 +9,7 @@
 //   Transfers         snapshot transfers                           transfers.hpp
 //   DiskLatency       duration of log writes on all servers        disk_latency.hpp
 //   Peers             observed state of other servers              peers.hpp
+//   StateDigest       count and hash of the live keys              state_digest.hpp
 // The methods that coordinate them are split across files:
 //   raft_log.cpp       store::Log, start and stop
 //   raft_steps.cpp     driving the core: disk writes, messages, timers
@@ -16,8 +17,10 @@
 //   raft_requests.cpp  forwarded writes, linearizable reads
 //   raft_members.cpp   membership changes, leadership, status
 //   raft_snapshots.cpp sending and receiving snapshots
+//   raft_integrity.cpp comparing the servers' state, repair
 #pragma once
 
+#include "comparison.hpp"
 #include "core.hpp"
 #include "disk_latency.hpp"
 #include "frames.hpp"
@@ -45,7 +48,7 @@ class RaftLogImpl final : public RaftLog {
                                                    std::size_t limit) override;
   Task<Result<std::vector<store::Record>>> state(store::Range range, store::Revision at,
                                                  std::size_t limit) override;
-  store::Revision compacted() const override { return inner_.log().compacted(); }
+  store::Revision compacted() const override { return inner_.compacted(); }
   Task<Result<void>> compact(store::Revision revision) override;
   Task<Result<void>> sync() override;
   Task<Result<void>> close() override;
@@ -70,6 +73,8 @@ class RaftLogImpl final : public RaftLog {
   // raft_log.cpp
   Task<Result<Entries::Loaded>> prepare();
   Task<Result<Recovered>> replay_inner(const std::function<void(store::Record)>& each);
+  Result<bool> has_other_voters() const;
+  Task<Result<InnerLog::Handle>> flushed_inner();
   Result<void> make_reset(Entries::Loaded& loaded, Entries::Batch& batch);
   Result<void> start_core();
   Result<Index> submit_records(std::span<const store::Record> records, store::Records whole);
@@ -82,6 +87,7 @@ class RaftLogImpl final : public RaftLog {
   void truncate(Index from);
   void persist_state(const HardState& state);
   void send_core(const skiff_message& message);
+  void announce_commit();
   void send_append(const skiff_message& message, const Server& to);
   void send_frame(FrameType type, Id to, std::string_view payload);
   void send_frame_to(FrameType type, const Server& to, std::string_view payload);
@@ -128,8 +134,11 @@ class RaftLogImpl final : public RaftLog {
   void receive_response(std::string_view payload);
   void receive_confirm(const FrameHeader& header, std::string_view payload);
   void receive_confirmed(const FrameHeader& header, std::string_view payload);
-  // Returns true if this server is leader but has not yet applied all earlier entries.
-  bool is_catching_up() const { return leading() && !closing_ && applied_ < term_first_; }
+  // Returns true if this server is leader but has yet to apply all earlier entries or be verified.
+  bool is_catching_up() const {
+    if (!leading() || closing_ || !integrity_problem_.empty()) return false;
+    return applied_ < term_first_ || integrity_ == Integrity::unverified;
+  }
   Task<bool> wait_until_writable();
   void respond(FrameType type, Id to, std::uint64_t request, const OpResults& results);
 
@@ -153,10 +162,11 @@ class RaftLogImpl final : public RaftLog {
   PeerStatus peer_status(const Server& server) const;
 
   // raft_snapshots.cpp
-  void start_snapshot(Id to);
+  void start_snapshot(Id to, Index wanted);
   Task<void> send_snapshot(Id to, Transfers::Outgoing out);
   bool recently_active(Id id) const;
-  Task<Result<void>> send_state(Id to, Transfers::Outgoing out);
+  Task<Result<void>> send_state(Id to, Transfers::Outgoing out, bool repair);
+  Result<void> check_state_read(const Digest& read, const Digest& expected);
   Task<Result<void>> send_part(Id to, Transfers::Outgoing out, SnapshotPart part);
   Task<Result<void>> wait_acked(Id to, Transfers::Outgoing out, std::size_t at_most);
   Task<Result<void>> wait_installed(Id to, Transfers::Outgoing out, std::string last);
@@ -165,6 +175,27 @@ class RaftLogImpl final : public RaftLog {
   void offer_snapshot(const FrameHeader& header);
   void acknowledge(Id to, const SnapshotPart& part, std::uint64_t received);
   Task<void> install(std::shared_ptr<IncomingSnapshot> snapshot);
+
+  // raft_integrity.cpp
+  bool damaged() const { return integrity_ == Integrity::damaged; }
+  void set_integrity(Integrity integrity, std::string problem);
+  void mark_damaged(const std::string& cause);
+  void check_for_damage(const Error& error);
+  void state_loaded(Index index);
+  void adopt_snapshot(IncomingSnapshot& snapshot);
+  Task<void> repair(std::shared_ptr<IncomingSnapshot> snapshot);
+  Task<void> replace_inner(std::shared_ptr<IncomingSnapshot> snapshot);
+  void send_to_leader(FrameType type, std::string_view payload);
+  void request_comparison(const Peer& leader);
+  void report_when_applied(Index index);
+  void send_due_reports();
+  void send_report(Index index);
+  void accept_verdict(Integrity verdict, Index index);
+  void receive_comparison(FrameType type, Id from, std::string_view payload);
+  void send_to_member(FrameType type, Id to, std::string_view payload);
+  void compare_when_due();
+  void receive_report(Id from, Index index, const StateReport& report);
+  std::string integrity_problem_of(const Peer& peer) const;
 
   Env env_;
   RaftOptions options_;
@@ -194,6 +225,19 @@ class RaftLogImpl final : public RaftLog {
   bool flushing_ = false;
   bool compacting_ = false;
   std::size_t retained_for_lagging_ = 0;  // bytes of entries over `keep_bytes`
+
+  // Integrity of the applied state.
+  StateDigest digest_;
+  Integrity integrity_ = Integrity::unverified;
+  std::string integrity_problem_;  // set if disputed or damaged
+  std::uint64_t nonce_ = 0;        // see StateReport
+  Index loaded_index_ = 0;         // of the last snapshot installed
+  int wrong_reads_ = 0;  // consecutive reads of the inner log that did not match the digest
+  std::set<Index> requested_reports_;
+  TimePoint next_comparison_request_{};
+  std::map<Index, Comparison> comparisons_;  // of this leadership
+  std::optional<TimePoint> last_comparison_;
+  bool comparison_wanted_ = false;
 
   // Leadership.
   bool was_leading_ = false;

@@ -346,7 +346,7 @@ Task<Result<void>> RaftLogImpl::transfer_and_wait(Id to) {
 }
 
 Task<Result<void>> RaftLogImpl::force_new_cluster() {
-  if (!started_ || closing_) co_return write_rejection();
+  if (!started_ || closing_ || damaged()) co_return write_rejection();
   if (leading() || leader_role() == LeaderRole::elsewhere) {
     co_return Error{Code::conflict,
                     "the cluster still has a leader; remove the other servers instead"};
@@ -389,7 +389,7 @@ std::string RaftLogImpl::own_failure() const {
   if (!broken_.empty()) return broken_;
   if (!disk_.failure().empty()) return disk_.failure();
   if (latency_.stalled()) return "the disk does not complete writes of the Raft log";
-  return inner_.failure();
+  return inner_.failure().empty() ? integrity_problem_ : inner_.failure();
 }
 
 PeerStatus RaftLogImpl::peer_status(const Server& server) const {
@@ -416,8 +416,12 @@ PeerStatus RaftLogImpl::peer_status(const Server& server) const {
     out.failure = peer->failure;
   } else if ((leading() || out.leader) && (!out.last_contact || *out.last_contact > timeout)) {
     out.failure = out.last_contact ? "not responding" : "no response yet";
+  } else if (peer != nullptr && peer->integrity == Integrity::damaged) {
+    out.failure = integrity_problem_of(*peer);
   } else if (out.receiving_snapshot) {
     out.failure = "receiving a snapshot";
+  } else if (peer != nullptr) {
+    out.failure = integrity_problem_of(*peer);
   }
   out.healthy = out.failure.empty();
   return out;
@@ -449,10 +453,13 @@ RaftStatus RaftLogImpl::status() const {
   out.revision = applied_revision_;
   out.entry_bytes = entries_.bytes();
   out.quorum = leader_role() != LeaderRole::none;
+  out.integrity = integrity_;
   out.failure = own_failure();
   if (out.failure.empty() && removed_) out.failure = "this server was removed from the cluster";
   if (out.failure.empty() && !out.quorum && out.state != "joining") {
-    out.failure = "a majority of the servers cannot be reached";
+    const bool comparing = integrity_ == Integrity::unverified && out.leader != 0;
+    out.failure = comparing ? "waiting for a majority of the servers to verify this server's data"
+                            : "a majority of the servers cannot be reached";
   }
   for (const Server& server : core_.servers()) out.servers.push_back(peer_status(server));
   return out;

@@ -168,6 +168,7 @@ Task<void> RaftLogImpl::handle_read(FrameHeader header, std::uint64_t request) {
 Task<Result<Revision>> RaftLogImpl::barrier() {
   if (leader_role() == LeaderRole::here) co_return co_await confirm_leadership();
   const auto response = co_await request_leader(FrameType::read, {});
+  if (!integrity_problem_.empty()) co_return unavailable(integrity_problem_);
   if (leader_role() == LeaderRole::none) {
     co_return Error{Code::unavailable, "a majority of the servers cannot be reached"};
   }

@@ -3,6 +3,7 @@
 // when it is complete.
 #include "raft_log.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/store/format.hpp"
 
 namespace skiff::raft {
 
@@ -26,16 +27,20 @@ bool RaftLogImpl::recently_active(Id id) const {
 
 // --- To another server.
 
-// The core requests a snapshot only once, then waits for its installation.
-void RaftLogImpl::start_snapshot(Id to) {
+// The core requests a snapshot only once, then waits for its installation. `wanted` is the index
+// that it needs, or 0 to repair the server.
+void RaftLogImpl::start_snapshot(Id to, Index wanted) {
   if (closing_) return;
-  const auto out = transfers_.begin(to, core_.snapshot_index());
+  const auto out = transfers_.begin(to, wanted);
   if (out) tasks_.spawn("raft snapshot", send_snapshot(to, out));
 }
 
 Task<void> RaftLogImpl::send_snapshot(Id to, Transfers::Outgoing out) {
-  while (!out->stopped() && leading() && core_.matched(to) < out->wanted()) {
-    const auto outcome = co_await send_state(to, out);
+  // The receiver may be the only server that can verify this one, so the wait is bounded.
+  if (integrity_ != Integrity::verified) co_await env_.clock->sleep_for(options_.election_timeout);
+  bool repair = out->wanted() == 0;  // one attempt; a server that is still damaged reports it again
+  while (!out->stopped() && leading() && (repair || core_.matched(to) < out->wanted())) {
+    const auto outcome = co_await send_state(to, out, std::exchange(repair, false));
     if (outcome) continue;
     log::warn("raft", "failed to send snapshot; retrying",
               {{"server", to}, {"error", outcome.error()}});
@@ -48,8 +53,10 @@ Task<void> RaftLogImpl::send_snapshot(Id to, Transfers::Outgoing out) {
 }
 
 // The newest state that the inner log can be brought to: newer than the core thinks is fine.
-Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing out) {
+Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing out, bool repair) {
+  if (!integrity_problem_.empty()) co_return unavailable(integrity_problem_);
   SnapshotPart part;
+  part.repair = repair;
   out->begin(env_.random->next(), applied_);
   part.transfer = out->transfer();
   part.term = core_.term();
@@ -61,20 +68,26 @@ Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing out) {
   part.at.revision = applied_revision_;
   part.at.compacted = applied_revision_;
   part.at.resumable = applied_revision_;
-  const store::Revision revision = applied_revision_;
+  const Digest expected = digest_.at(applied_revision_);
+  Digest read{expected.revision};
   ++peers_[to].snapshots;
   if (part.mark.term == 0) co_return Error{Code::unavailable, "no entry has been applied yet"};
   log::info("raft", "sending a snapshot", {{"server", to}, {"index", part.mark.index}});
-  SKIFF_CO_CHECK(co_await inner_.flush());
+  SKIFF_CO_TRY(const InnerLog::Handle inner, co_await flushed_inner());
   std::vector<Record> records;
   std::size_t bytes = 0;
-  const auto state = inner_.log().read_state(store::Range(), revision);
+  const auto state = inner->read_state(store::Range(), expected.revision);
   for (bool more = true; more;) {
     auto some = co_await state->next(kRecordsPerRead);
-    if (!some) co_return some.error();
+    if (!some) {
+      check_for_damage(some.error());
+      co_return some.error();
+    }
     more = some->size() >= kRecordsPerRead;
     for (Record& record : *some) {
       if (record.erase) continue;
+      ++read.keys;
+      read.hash += hash_of(*record.item);
       bytes += record.item->value.size() + record.item->key.size() + 128;
       records.push_back(std::move(record));
       if (bytes < options_.snapshot_chunk_bytes) continue;
@@ -86,13 +99,27 @@ Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing out) {
       ++part.seq;
     }
   }
+  SKIFF_CO_CHECK(check_state_read(read, expected));
   const std::string encoded = encode_records(records, options_.encryptor.get());
   part.records = encoded;
   part.last = true;
   SKIFF_CO_CHECK(co_await send_part(to, out, part));
   std::string last = out->unacknowledged().back();
   SKIFF_CO_CHECK(co_await wait_acked(to, out, 0));
+  if (repair) co_return Result<void>();
   co_return co_await wait_installed(to, out, std::move(last));
+}
+
+// Damage that the database has suffered since the start must not reach another server. One mismatch
+// proves nothing: a volatile key from before the cluster was formed has no history, and is missed
+// if it is written during the read.
+Result<void> RaftLogImpl::check_state_read(const Digest& read, const Digest& expected) {
+  wrong_reads_ = read == expected ? 0 : wrong_reads_ + 1;
+  if (wrong_reads_ == 0) return {};
+  const Error error = make_error(Code::internal, store::kDamagedDatabase,
+                                 "the database does not contain what was written to it");
+  if (wrong_reads_ > 1) check_for_damage(error);
+  return error;
 }
 
 // Installing a large snapshot takes time. Resend the last part to poll the follower.
@@ -195,10 +222,16 @@ void RaftLogImpl::acknowledge(Id to, const SnapshotPart& part, std::uint64_t rec
   send_frame(FrameType::snapshot_ack, to, ack);
 }
 
-// The core decides whether it is wanted.
+// Unless it is a repair, the core decides whether it is wanted.
 void RaftLogImpl::offer_snapshot(const FrameHeader& header) {
   const std::shared_ptr<IncomingSnapshot> snapshot = transfers_.take_incoming();
   const SnapshotMark& mark = snapshot->mark();
+  if (snapshot->repair()) {
+    if (!damaged() || mark.index < applied_) return;
+    transfers_.begin_install(snapshot->transfer());
+    tasks_.spawn("raft repair", repair(snapshot));
+    return;
+  }
   skiff_message m{};
   m.type = SKIFF_SNAPSHOT;
   m.peer = header.from;
@@ -225,20 +258,16 @@ void RaftLogImpl::offer_snapshot(const FrameHeader& header) {
 // are skipped.
 Task<void> RaftLogImpl::install(std::shared_ptr<IncomingSnapshot> snapshot) {
   SnapshotMark mark = snapshot->mark();
-  const store::Recovered at = snapshot->at();
-  mark.revision = at.revision;
-  co_await inner_.replace(at, store::Records(snapshot, &snapshot->records()));
+  mark.revision = snapshot->at().revision;
+  co_await replace_inner(snapshot);
   const std::uint64_t write = disk_.put_received_snapshot(mark);
   entries_.reset(mark.index + 1);
   co_await disk_.wait_written(write);
   applied_ = mark.index;
-  applied_revision_ = at.revision;
-  transfers_.end_install();
-  if (listener_ != nullptr) listener_->replace(at, snapshot->take_records());
+  adopt_snapshot(*snapshot);
   skiff_update update;
   if (core_.snapshot_persisted(update) == 0) process_update(update);
   log::info("raft", "snapshot installed", {{"index", mark.index}});
-  apply_signal_.notify_all();
   after_event();
 }
 

@@ -73,16 +73,37 @@ void RaftLogImpl::process_entries(const skiff_update& update, std::span<const En
 
 void RaftLogImpl::send_core(const skiff_message& message) {
   if (message.type == SKIFF_SNAPSHOT) {
-    start_snapshot(message.peer);
+    start_snapshot(message.peer, core_.snapshot_index());
     return;
   }
   const auto to = find(message.peer);
   if (!to) return;
+  if (message.type == SKIFF_APPEND) {
+    Index& announced = peers_[message.peer].announced_commit;
+    announced = std::max(announced, std::min(message.commit, message.index + message.n_entries));
+  }
   if (message.type == SKIFF_APPEND && message.n_entries > 0) {
     send_append(message, *to);
     return;
   }
   send_frame_to(FrameType::core, *to, encode_core(message, {}, latency_.own()));
+}
+
+// The core would announce a commit only with the next entry or heartbeat, and forwarded writes and
+// barriers wait for it.
+void RaftLogImpl::announce_commit() {
+  if (!leading()) return;
+  for (auto& [id, peer] : peers_.all()) {
+    const Index index = std::min(core_.committed(), core_.matched(id));
+    if (index <= peer.announced_commit || !peer.compares_state || !entries_.has(index)) continue;
+    peer.announced_commit = index;
+    skiff_message message{};
+    message.type = SKIFF_APPEND;
+    message.term = core_.term();
+    message.index = message.commit = index;
+    message.log_term = entries_.term_of(index);
+    send_frame(FrameType::commit, id, encode_core(message, {}, latency_.own()));
+  }
 }
 
 // Splits large appends into several messages. A configuration entry always starts a message.
@@ -129,6 +150,8 @@ void RaftLogImpl::state_changed() {
     removed_ = false;  // the removal entry was never committed
     appends_.begin_leadership();
     peers_.begin_leadership();
+    comparisons_.clear();
+    last_comparison_.reset();
     log::info("raft", "became Raft leader", {{"term", core_.term()}, {"index", term_first_}});
   } else if (!leads && was_leading_) {
     log::warn("raft", "lost Raft leadership", {{"term", core_.term()}});
@@ -149,6 +172,8 @@ void RaftLogImpl::state_changed() {
 // Runs after every event: rearms timers and notifies observers.
 void RaftLogImpl::after_event() {
   if (!core_.started() || closed_) return;
+  announce_commit();
+  compare_when_due();
   adapt_election_timeout();
   arm_timer();
   const PublishedState before = published_;
@@ -328,6 +353,7 @@ void RaftLogImpl::receive(std::string bytes) {
 void RaftLogImpl::receive_frame(const FrameHeader& header, std::string_view payload) {
   switch (header.type) {
     case FrameType::core:
+    case FrameType::commit:
       return receive_core(header, payload);
     case FrameType::forward:
     case FrameType::read:
@@ -347,6 +373,11 @@ void RaftLogImpl::receive_frame(const FrameHeader& header, std::string_view payl
       return receive_ack(header, payload);
     case FrameType::not_a_member:
       return receive_non_member(header, payload);
+    case FrameType::comparison_wanted:
+    case FrameType::compare:
+    case FrameType::report:
+    case FrameType::verdict:
+      return receive_comparison(header.type, header.from, payload);
   }
 }
 
@@ -367,6 +398,7 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
     }
     return;
   }
+  peer.compares_state = message->compares_state;
   latency_.report(header.from, message->disk_latency);
   skiff_message& m = message->fields;
   m.peer = header.from;
@@ -392,10 +424,12 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
     peer.lost = 0;
     peer.failure.clear();
   }
+  if (header.type == FrameType::commit) update.n_messages = 0;
   process_update(update, message->entries, m.index + 1);
   if (m.type == SKIFF_APPEND && core_.leader() == header.from) {
     leader_contact_ = env_.clock->now();
     removed_ = false;
+    request_comparison(peers_[header.from]);
   }
 }
 

@@ -33,7 +33,12 @@ Task<Result<void>> OutgoingSnapshot::wait_beyond(std::uint64_t parts) {
 // --- From the leader.
 
 IncomingSnapshot::IncomingSnapshot(Id from, const SnapshotPart& first)
-    : from_(from), transfer_(first.transfer), term_(first.term), mark_(first.mark), at_(first.at) {
+    : from_(from),
+      transfer_(first.transfer),
+      term_(first.term),
+      repair_(first.repair),
+      mark_(first.mark),
+      at_(first.at) {
   SKIFF_ASSERT(first.seq == 0 && mark_.index != 0, "a snapshot must begin with its metadata");
 }
 

@@ -19,7 +19,7 @@ class OutgoingSnapshot {
   void begin(std::uint64_t transfer, Index index);
   std::uint64_t transfer() const { return transfer_; }
   Index index() const { return index_; }
-  // The minimum snapshot index that the core needs.
+  // The minimum snapshot index that the core needs; 0 for a repair.
   Index wanted() const { return wanted_; }
   void want(Index index) { wanted_ = index; }
 
@@ -58,6 +58,7 @@ class IncomingSnapshot {
   bool is(Id from, std::uint64_t transfer) const { return from == from_ && transfer == transfer_; }
   std::uint64_t transfer() const { return transfer_; }
   Term term() const { return term_; }  // of the leader
+  bool repair() const { return repair_; }
   const SnapshotMark& mark() const { return mark_; }
   const store::Recovered& at() const { return at_; }
 
@@ -72,6 +73,7 @@ class IncomingSnapshot {
   Id from_ = 0;
   std::uint64_t transfer_ = 0;
   Term term_ = 0;
+  bool repair_ = false;
   SnapshotMark mark_;
   store::Recovered at_;
   std::uint64_t received_ = 0;

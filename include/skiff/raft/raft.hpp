@@ -138,6 +138,15 @@ enum class Start : std::uint8_t {
   reset,
 };
 
+// What is known about a server's copy of the state. Only a verified server accepts writes and
+// barriers. All of them vote and store entries.
+enum class Integrity : std::uint8_t {
+  unverified,  // not compared with the other servers since it was loaded
+  verified,
+  disputed,  // differs from another server's, and no majority decides; nothing is replaced
+  damaged,   // unreadable, or differs from the majority's; a verified leader replaces it
+};
+
 struct RaftOptions {
   Id id = 0;
   std::string address;
@@ -146,6 +155,11 @@ struct RaftOptions {
   Network* network = nullptr;                         // outlives the log
   Entries* entries = nullptr;                         // outlives the log, which closes it
   std::shared_ptr<const store::Encryptor> encryptor;  // encrypts values in entries and in transit
+  // Why the inner log could not be opened, if it is damaged. `inner` is then a placeholder.
+  std::optional<Error> inner_damage;
+  // Called before a repair, after the inner log was destroyed. Moves its files away and opens an
+  // empty one; called again if it fails. If not set, the inner log is overwritten.
+  std::function<Result<std::unique_ptr<store::Log>>()> set_inner_aside;
 
   // A follower starts an election after one to two timeouts without a leader's message. A leader
   // steps down after one timeout without contact to a majority. Failover takes two to four
@@ -155,6 +169,8 @@ struct RaftOptions {
   Duration heartbeat = std::chrono::milliseconds(150);
   // For forward(), barrier() and membership changes.
   Duration request_timeout = std::chrono::seconds(10);
+  // Between comparisons of the servers' state while all are verified.
+  Duration comparison_interval = std::chrono::seconds(10);
 
   // Bytes of entries retained, in memory and on disk, for lagging followers; those further behind
   // get a snapshot. While a responsive follower is catching up or receiving a snapshot, the second
@@ -200,12 +216,17 @@ struct RaftStatus {
   std::size_t entry_bytes = 0;   // in memory
   bool quorum = false;           // writes are possible as far as this server knows
   std::string failure;           // the current problem, for example a full disk
+  Integrity integrity = Integrity::unverified;
   std::vector<PeerStatus> servers;
 };
 
 // Extends the store::Log contract: call append() only while leader_role() is `here`; forward() and
 // barrier() work on any server. Call attach() before replay(). close() transfers leadership first.
 // Use only on the event loop.
+//
+// If the inner log is damaged or older than the entries, replay() fails unless another voter
+// exists. Otherwise it yields an empty state, which must not be served, until a repair calls
+// replace().
 class RaftLog : public store::Log {
  public:
   virtual RaftStatus status() const = 0;

@@ -1,4 +1,5 @@
-// Rejection of the on-disk formats that predate the first release. Safe to call from any thread.
+// Errors for files that cannot be used: damaged databases, and the on-disk formats that predate the
+// first release. Safe to call from any thread.
 #pragma once
 
 #include <string>
@@ -6,6 +7,10 @@
 #include "skiff/base/result.hpp"
 
 namespace skiff::store {
+
+// The database's contents are corrupt, incomplete or not this cluster's. Trying again does not
+// help, but replacing the database does.
+inline constexpr ErrorReason kDamagedDatabase{"DamagedDatabase"};
 
 // The Code::invalid error for `what`, a path or a description, that has such a format.
 Error obsolete_format(const std::string& what);

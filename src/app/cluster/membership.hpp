@@ -40,7 +40,8 @@ class ClusterMembership {
   virtual Result<http::Handler*> connect(const Identity& /*identity*/) { return nullptr; }
   virtual Result<std::unique_ptr<store::Log>> open_log(
       std::shared_ptr<const store::Encryptor> encryptor) = 0;
-  // Returns once a joining server has received the cluster's state.
+  // Returns once the store has a state that may be served: a joining server has received it, and
+  // a damaged one is repaired.
   virtual Task<void> wait_for_state(store::Store* store);
   // `registry` outlives the tasks of start() and all requests.
   void know(registry::Registry& registry) noexcept { registry_ = &registry; }

@@ -6,15 +6,19 @@
 #include "cluster/apiserver_endpoints.hpp"
 #include "cluster/join.hpp"
 #include "cluster/shared_tokens.hpp"
+#include "process/data_dir.hpp"
 #include "process/start_error.hpp"
 #include "server/server.hpp"
 #include "server/store.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/store/format.hpp"
 
 namespace skiff::app {
 namespace {
 
 constexpr Duration kRetry = 1s;
+// Longer than an election. A server must also start without a quorum, or with a full disk.
+constexpr Duration kVerificationWait = 3s;
 
 std::string membership_path(const std::string& data_dir) { return data_dir + "/server.json"; }
 
@@ -172,11 +176,43 @@ Result<std::unique_ptr<store::Log>> RaftMembership::open_log(
   store::SqliteOptions sqlite = sqlite_options(options_, encryptor);
   // Acknowledged writes are already durable in the Raft log.
   sqlite.durability = store::Durability::relaxed;
-  SKIFF_TRY(auto inner, store::open_sqlite_log(env_, std::move(sqlite)));
-  return make_log(std::move(inner), std::move(encryptor));
+  raft::RaftOptions o;
+  o.encryptor = std::move(encryptor);
+  const bool had_database = !NodeRecord::read(options_.data_dir).datastore.empty();
+  if (const Result<void> present = check_not_lost(sqlite.path); had_database && !present) {
+    o.inner_damage = make_error(Code::invalid, store::kDamagedDatabase, present.error().message);
+  } else if (auto opened = store::open_sqlite_log(env_, sqlite)) {
+    o.inner = std::move(*opened);
+  } else if (opened.error().reason == store::kDamagedDatabase) {
+    o.inner_damage = opened.error();
+  } else {
+    return opened.error();
+  }
+  if (!o.inner) o.inner = store::make_memory_log();
+  o.set_inner_aside = [this, sqlite]() -> Result<std::unique_ptr<store::Log>> {
+    SKIFF_TRY(const std::string directory, set_database_aside(options_.data_dir));
+    log::warn("app", "moved the damaged database away", {{"directory", directory}});
+    return store::open_sqlite_log(env_, sqlite);
+  };
+  return make_log(std::move(o));
+}
+
+// The kubelet and the registry act on the local copy as soon as they start.
+Task<void> RaftMembership::wait_until_verified() {
+  const TimePoint deadline = env_.clock->now() + kVerificationWait;
+  for (bool advised = false;; co_await env_.clock->sleep_for(20ms)) {
+    const raft::RaftStatus status = log_->status();
+    if (status.integrity == raft::Integrity::verified) co_return;
+    if (env_.clock->now() < deadline) continue;
+    if (status.integrity == raft::Integrity::unverified) co_return;
+    if (std::exchange(advised, true)) continue;
+    log::error("app", "this server cannot start yet",
+               {{"error", with_recovery_advice(unavailable(status.failure), options_)}});
+  }
 }
 
 Task<void> RaftMembership::wait_for_state(store::Store* store) {
+  co_await wait_until_verified();
   if (arrived()) co_return;
   log::info("app", "waiting for the cluster's state");
   for (;;) {
@@ -199,22 +235,18 @@ Result<void> RaftMembership::set_identity(const Identity& identity) {
   return network_->set_tls(peer_tls(identity));
 }
 
-Result<std::unique_ptr<store::Log>> RaftMembership::make_log(
-    std::unique_ptr<store::Log> inner, std::shared_ptr<const store::Encryptor> encryptor) {
+Result<std::unique_ptr<store::Log>> RaftMembership::make_log(raft::RaftOptions o) {
   raft::EntriesOptions entries;
   entries.directory = options_.data_dir + "/raft";
   if (options_.durability == "relaxed") entries.durability = store::Durability::relaxed;
   SKIFF_TRY(entries_, raft::open_raft_entries(env_, std::move(entries)));
-  raft::RaftOptions o;
   o.id = me_.id;
   o.address = options_.own_url();
   o.start = options_.cluster_reset ? raft::Start::reset
             : me_.joins            ? raft::Start::join
                                    : raft::Start::bootstrap;
-  o.inner = std::move(inner);
   o.network = network_.get();
   o.entries = entries_.get();
-  o.encryptor = std::move(encryptor);
   if (options_.raft_election_interval > Duration::zero()) {
     o.election_timeout = options_.raft_election_interval;
     o.heartbeat = std::min(o.heartbeat, o.election_timeout / 3);

@@ -52,9 +52,6 @@ class RaftMembership final : public ClusterMembership {
   Result<std::unique_ptr<store::Log>> open_log(
       std::shared_ptr<const store::Encryptor> encryptor) override;
   Task<void> wait_for_state(store::Store* store) override;
-  // `inner`: this server's own database.
-  Result<std::unique_ptr<store::Log>> make_log(std::unique_ptr<store::Log> inner,
-                                               std::shared_ptr<const store::Encryptor> encryptor);
 
   // Writes this server's record, becomes a voter, maintains the kubernetes endpoints. `removed` is
   // called once, when this server is removed from the cluster.
@@ -79,6 +76,8 @@ class RaftMembership final : public ClusterMembership {
   bool arrived() const;
 
  private:
+  Result<std::unique_ptr<store::Log>> make_log(raft::RaftOptions options);
+  Task<void> wait_until_verified();
   Result<void> check_new_directory() const;
   Result<void> check_newcomer(const ServerRecord& newcomer) const;
   Task<Result<store::Revision>> write_record(ServerRecord record, store::Revision expect);

@@ -108,22 +108,41 @@ Result<void> check_state_is_present(const ServerOptions& options) {
   const std::string datastore = NodeRecord::read(directory).datastore;
   std::vector<const char*> required;
   // Both files are written only after a database was created.
-  if (!datastore.empty() || is_present(directory + "/state.db-mark") ||
-      is_present(directory + "/pki/encryption.json")) {
-    required.push_back("/state.db");
-  }
+  const bool had_database = !datastore.empty() || is_present(directory + "/state.db-mark") ||
+                            is_present(directory + "/pki/encryption.json");
+  // A member of a Raft cluster may get its database back from the others.
+  if (had_database && datastore != "raft") required.push_back("/state.db");
   if (!datastore.empty()) {
     required.insert(required.end(), {"/pki/ca.crt", "/pki/ca.key", "/pki/service-account.key"});
   }
   if (datastore == "raft") required.insert(required.end(), {"/server.json", "/raft"});
   for (const char* name : required) {
-    if (!is_missing_or_empty(directory + name)) continue;
-    const Error lost{Code::invalid, directory + name +
-                                        " is missing or empty, but this data directory has held a "
-                                        "cluster"};
-    return with_recovery_advice(lost, options);
+    const Result<void> present = check_not_lost(directory + name);
+    if (!present) return with_recovery_advice(present.error(), options);
   }
   return {};
+}
+
+Result<void> check_not_lost(const std::string& path) {
+  if (!is_missing_or_empty(path)) return {};
+  return invalid(path + " is missing or empty, but this data directory has held a cluster");
+}
+
+Result<std::string> set_database_aside(const std::string& data_dir) {
+  constexpr int kMaxKept = 3;
+  int number = 1;
+  const auto directory = [&] { return data_dir + "/damaged/" + std::to_string(number); };
+  while (number < kMaxKept && !is_missing_or_empty(directory())) ++number;
+  std::error_code ec;
+  fs::create_directories(directory(), ec);
+  if (ec) return errno_error(ec.value(), "failed to create " + directory());
+  // The database goes first: without it, the next start does not use what is left.
+  for (const char* name : {"/state.db", "/state.db-wal", "/state.db-shm", "/state.db-mark"}) {
+    if (!is_present(data_dir + name)) continue;
+    fs::rename(data_dir + name, directory() + name, ec);
+    if (ec) return errno_error(ec.value(), "failed to move " + data_dir + name);
+  }
+  return directory();
 }
 
 Error with_recovery_advice(Error error, const ServerOptions& options) {

@@ -31,6 +31,7 @@ constexpr std::string_view kDataEntries[] = {
     "cni",
     "created-snapshots",
     "crashes",
+    "damaged",
     "host-changes",
     "images",
     "images.lock",

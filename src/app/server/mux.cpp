@@ -2,24 +2,23 @@
 
 #include <algorithm>
 
+#include "skiff/api/value.hpp"
 #include "skiff/apiserver/bodies.hpp"
 
 namespace skiff::app {
 namespace {
 
-http::Response not_ready_response() {
+Task<void> reject(http::Exchange* exchange, Result<void> cause) {
+  std::string message = "the server is starting, or waits for the other servers";
+  if (!cause) message += ": " + cause.error().message;
   http::Buffers body;
-  body.push_back(http::Buffer::literal(
-      R"({"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure",)"
-      R"("message":"the server is starting, or waits for the other servers",)"
-      R"("reason":"ServiceUnavailable","details":{"retryAfterSeconds":1},"code":503})"));
+  body.emplace_back(
+      R"({"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure","message":)" +
+      api::to_json(api::Value(std::move(message))) +
+      R"(,"reason":"ServiceUnavailable","details":{"retryAfterSeconds":1},"code":503})");
   http::Response response = http::Response::make(503, "application/json", std::move(body));
   response.headers.add("Retry-After", "1");
-  return response;
-}
-
-Task<void> reject(http::Exchange* exchange) {
-  exchange->respond(not_ready_response());
+  exchange->respond(std::move(response));
   co_return;
 }
 
@@ -36,7 +35,7 @@ void Mux::mount(std::string prefix, http::Handler* handler) {
 // No coroutine itself: its frame would stand for as long as a watch lasts.
 Task<void> Mux::handle(http::Request request, http::Exchange& exchange) {
   http::Handler* handler = handler_of(request);
-  if (handler == nullptr) return reject(&exchange);
+  if (handler == nullptr) return reject(&exchange, check_ ? check_() : Result<void>());
   return handler->handle(std::move(request), exchange);
 }
 

@@ -2,6 +2,7 @@
 // listens, because servers must exchange Raft messages before the store and the API can open.
 #pragma once
 
+#include <functional>
 #include <string>
 #include <vector>
 
@@ -14,6 +15,8 @@ class Mux final : public http::BodyHandler {
   // Paths that begin with `prefix` go to `handler`, which is unmounted or outlives this; the
   // longest prefix wins. Null unmounts it, and such requests get 503.
   void mount(std::string prefix, http::Handler* handler);
+  // While `check` fails, its message is added to those responses. It is called on the event loop.
+  void explain_unavailability(std::function<Result<void>()> check) { check_ = std::move(check); }
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
   http::Authentication authenticate(const http::Request& header) override;
@@ -28,6 +31,7 @@ class Mux final : public http::BodyHandler {
     http::Handler* handler;
   };
   std::vector<Mount> mounts_;  // longest prefix first
+  std::function<Result<void>()> check_;
 };
 
 }  // namespace skiff::app

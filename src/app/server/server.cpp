@@ -134,6 +134,7 @@ class Server {
     SKIFF_CO_TRY(encryption_, Encryption::open(env_, options_));
     SKIFF_CO_CHECK(co_await open());
     if (options_.cluster_reset) co_return Result<void>();
+    mux_.explain_unavailability([this] { return membership_->check(); });
     co_await membership_->wait_for_state(store_.get());
     SKIFF_CO_CHECK(co_await start_api());
     SKIFF_CO_CHECK(write_startup_files());

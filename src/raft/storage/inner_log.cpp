@@ -84,8 +84,18 @@ InnerLog::InnerLog(Env env, std::unique_ptr<store::Log> log, Options options,
       throttled_log_(error_messages),
       written_(std::move(written)),
       flushed_at_(env.clock->now()),
+      released_(env.executor),
       mutex_(env.executor),
       tasks_(env.executor) {}
+
+void InnerLog::Release::operator()(store::Log*) const noexcept {
+  if (--owner->handles_ == 0) owner->released_.notify_all();
+}
+
+InnerLog::Handle InnerLog::use() {
+  ++handles_;
+  return Handle(log_.get(), Release{this});
+}
 
 void InnerLog::add(std::span<const Record> records) {
   if (buffer_.empty()) flushed_at_ = env_.clock->now();
@@ -129,6 +139,28 @@ Task<void> InnerLog::write(WaiterPtr waiter) {
   }
   written_();
   waiter->finish(outcome);
+}
+
+// The log is not closed, because that would write to it.
+Task<void> InnerLog::reopen(const std::function<Result<std::unique_ptr<store::Log>>()>* open) {
+  Mutex::Lock lock;
+  while (!lock || handles_ > 0) {
+    lock.reset();  // a holder may be waiting for flush()
+    while (handles_ > 0) co_await released_.wait();
+    lock = co_await mutex_.lock();
+  }
+  buffer_.clear();
+  log_ = store::make_memory_log();
+  for (;;) {
+    auto opened = (*open)();
+    if (opened) {
+      log_ = std::move(*opened);
+      co_return;
+    }
+    failure_ = "failed to create a new database: " + opened.error().message;
+    throttled_log_("repair", "failed to create a new database", opened.error());
+    co_await env_.clock->sleep_for(kRetry);
+  }
 }
 
 Task<void> InnerLog::replace(store::Recovered at, store::Records state) {

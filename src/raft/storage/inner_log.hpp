@@ -50,8 +50,14 @@ class InnerLog {
   InnerLog(Env env, std::unique_ptr<store::Log> log, Options options, ThrottledLog& error_messages,
            std::function<void()> written);
 
-  store::Log& log() { return *log_; }
-  const store::Log& log() const { return *log_; }
+  // Keeps reopen() from destroying the log while it is held.
+  struct Release {
+    InnerLog* owner;
+    void operator()(store::Log*) const noexcept;
+  };
+  using Handle = std::unique_ptr<store::Log, Release>;
+  Handle use();
+  store::Revision compacted() const { return log_->compacted(); }
 
   void add(std::span<const store::Record> records);
   bool due() const;   // a flush is due
@@ -59,6 +65,9 @@ class InnerLog {
   // Waits until all added records are in the log. Cancelling the caller does not cancel the write,
   // which would lose the records permanently.
   Task<Result<void>> flush();
+  // Drops the buffered records, destroys the log once it is unused, and calls `open` until it
+  // returns another one.
+  Task<void> reopen(const std::function<Result<std::unique_ptr<store::Log>>()>* open);
   // Replaces everything with another server's state, retrying until it succeeds.
   Task<void> replace(store::Recovered at, store::Records state);
   // Drops the buffered records, because the state is being replaced.
@@ -78,6 +87,8 @@ class InnerLog {
   InnerBuffer buffer_;
   TimePoint flushed_at_;
   std::string failure_;
+  std::size_t handles_ = 0;
+  Signal released_;
   Mutex mutex_;      // held while the log is written
   TaskGroup tasks_;  // never cancelled: they end when the log has answered
 };

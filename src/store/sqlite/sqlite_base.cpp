@@ -4,6 +4,7 @@
 #include <cstring>
 
 #include "record_codec.hpp"
+#include "skiff/store/format.hpp"
 
 namespace skiff::store {
 namespace {
@@ -57,8 +58,9 @@ Result<void> Connection::sync_wal() {
 }
 
 Error Connection::damaged(std::string_view reason) const {
-  return {Code::internal, "the database " + path() + " is corrupt (" + std::string(reason) +
-                              "); restore a snapshot"};
+  return make_error(
+      Code::internal, kDamagedDatabase,
+      "the database " + path() + " is corrupt (" + std::string(reason) + "); restore a snapshot");
 }
 
 Error Connection::error(int code, std::string_view doing) const {
@@ -148,7 +150,9 @@ Result<Record> Connection::decode(const RawRecord& raw) {
     }
     auto opened = options_->encryptor->open(item->key, item->value);
     if (!opened) {
-      return annotate(opened.error(), "failed to decrypt " + item->key + " in " + path());
+      Error error = annotate(opened.error(), "failed to decrypt " + item->key + " in " + path());
+      error.reason = kDamagedDatabase;  // it may be another cluster's
+      return error;
     }
     item->value = std::move(*opened);
   }

@@ -84,8 +84,9 @@ Result<void> SqliteFile::connect() {
   const std::string wal = path() + "-wal";
   const bool has_wal = vfs_->exists(wal);
   if (has_wal && !vfs_->exists(path())) {
-    return Error{Code::invalid, "found " + wal + " without its database " + path() +
-                                    "; copy both, or restore a snapshot"};
+    return make_error(
+        Code::invalid, kDamagedDatabase,
+        "found " + wal + " without its database " + path() + "; copy both, or restore a snapshot");
   }
   // SQLite would create a write-ahead log even to read the format. An open database has one.
   if (!has_wal) SKIFF_CHECK(reject_obsolete_database(path()));
@@ -119,10 +120,11 @@ Result<void> SqliteFile::connect() {
   if (format == 0) SKIFF_CHECK(create());
   const std::int64_t open = query_int("SELECT open FROM mark WHERE id=1", code);
   if (code == SQLITE_OK && open != 0 && !has_wal) {
-    return Error{Code::invalid, path() + " was copied without " + wal +
-                                    ", which contains the newest writes; copy both, or restore a "
-                                    "snapshot (to continue without those writes: echo > " +
-                                    wal + ")"};
+    return make_error(Code::invalid, kDamagedDatabase,
+                      path() + " was copied without " + wal +
+                          ", which contains the newest writes; copy both, or restore a "
+                          "snapshot (to continue without those writes: echo > " +
+                          wal + ")");
   }
   return {};
 }
@@ -137,9 +139,10 @@ Result<void> SqliteFile::check_format(std::int64_t& format) {
   if (code != SQLITE_OK) return error(code, "open");
   if (application == 0 && format == 0 && tables == 0) return {};
   if (application != kApplicationId || format == 0) {
-    return Error{Code::invalid, path() +
-                                    " is not a skiff database: choose another data directory, or "
-                                    "move the file away"};
+    return make_error(Code::invalid, kDamagedDatabase,
+                      path() +
+                          " is not a skiff database: choose another data directory, or "
+                          "move the file away");
   }
   if (format < kFormat) return obsolete_format(path());
   if (format > kFormat) {
@@ -243,11 +246,12 @@ Result<void> SqliteFile::check_nothing_lost(Revision newest) {
   const auto durable = durable_.read();
   if (!full()) durable_.remove();  // relaxed durability may lose acknowledged writes
   if (!durable || *durable <= newest) return {};
-  return Error{Code::internal, path() + " ends at revision " + std::to_string(newest) + ", but " +
-                                   std::to_string(*durable) + " was already on disk: " + path() +
-                                   "-wal is corrupt, missing or mismatched; restore both files, or "
-                                   "restore a snapshot (to continue without those writes: rm " +
-                                   mark_path(path()) + ")"};
+  return make_error(Code::internal, kDamagedDatabase,
+                    path() + " ends at revision " + std::to_string(newest) + ", but " +
+                        std::to_string(*durable) + " was already on disk: " + path() +
+                        "-wal is corrupt, missing or mismatched; restore both files, or "
+                        "restore a snapshot (to continue without those writes: rm " +
+                        mark_path(path()) + ")");
 }
 
 }  // namespace skiff::store

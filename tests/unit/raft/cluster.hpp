@@ -8,6 +8,7 @@
 #include <set>
 
 #include "skiff/raft/raft.hpp"
+#include "skiff/store/format.hpp"
 #include "storage/segments.hpp"
 #include "support/loop.hpp"
 
@@ -84,7 +85,9 @@ struct Disk {
   bool database_full = false;
   Duration latency = 1ms;  // of a write of entries
   Clock* slow = nullptr;   // by it, an append of the inner log takes a second, a replacement 20
+  bool corrupt = false;    // replay of the inner log fails after its first record
   int replacements = 0;
+  int set_aside = 0;
   int writes = 0;
 };
 
@@ -119,6 +122,7 @@ class FakeInner final : public store::Log {
     }
     for (auto& [key, r] : newest) {
       if (!r.erase) each(r);
+      if (disk_->corrupt) co_return make_error(Code::internal, store::kDamagedDatabase, "corrupt");
     }
     co_return out;
   }
@@ -304,6 +308,14 @@ struct Cluster {
     options.address = address(id);
     options.start = how;
     options.inner = std::make_unique<FakeInner>(node.disk);
+    options.set_inner_aside = [disk = node.disk]() -> Result<std::unique_ptr<store::Log>> {
+      ++disk->set_aside;
+      disk->records.clear();
+      disk->floor = {};
+      disk->synced = 0;
+      disk->corrupt = false;
+      return std::unique_ptr<store::Log>(std::make_unique<FakeInner>(disk));
+    };
     options.network = node.network.get();
     options.entries = node.entries.get();
     options.keep_bytes = keep_bytes;

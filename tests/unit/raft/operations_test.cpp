@@ -133,7 +133,7 @@ TEST_CASE("a standby that has just failed does not become the second voter", "[r
   CHECK(c.put(1, "a", "1").has_value());
 }
 
-TEST_CASE("a database is refused unless the log continues from it", "[raft]") {
+TEST_CASE("a database is repaired unless the log continues from it", "[raft]") {
   Cluster c;
   c.keep_bytes = 2000;
   c.apply_bytes = 500;
@@ -155,22 +155,22 @@ TEST_CASE("a database is refused unless the log continues from it", "[raft]") {
   }
   c.stop(3);
   const Disk intact = *c.nodes[3].disk;
-  int refused = 0;
+  int repaired = 0;
   for (std::size_t rows = 0; rows <= intact.records.size(); ++rows) {
     CAPTURE(rows);
     *c.nodes[3].disk = intact;
     c.nodes[3].disk->records.resize(rows);
     c.nodes[3].disk->floor = {};
-    if (c.start(3, Start::join)) {
-      c.loop.run(1s);
-      CHECK(c.nodes[3].user->values == c.nodes[1].user->values);
-    } else {
-      ++refused;
+    REQUIRE(c.start(3, Start::join).has_value());
+    if (status_at(c, 3).integrity == Integrity::damaged) {
+      ++repaired;
       CHECK(rows < intact.records.size());
     }
+    c.loop.run(1s);
+    CHECK(c.nodes[3].user->values == c.nodes[1].user->values);
     c.stop(3);
   }
-  CHECK(refused > 0);
+  CHECK(repaired > 0);
 }
 
 }  // namespace
