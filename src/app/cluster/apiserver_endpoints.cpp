@@ -59,9 +59,10 @@ api::Value slice_of(const std::vector<std::string>& addresses) {
   return doc;
 }
 
-Task<Result<void>> write_endpoints(registry::Registry* registry,
-                                   std::vector<std::string> addresses) {
+Task<Result<void>> write_endpoints(registry::Registry* registry, std::vector<std::string> addresses,
+                                   registry::LeadershipPtr leadership) {
   registry::WriteContext context;
+  context.leadership = std::move(leadership);
   context.user = std::make_shared<registry::User>(
       registry::User{.name = "system:apiserver", .groups = {"system:masters"}});
   const api::Resource* kinds[] = {api::find_resource("", "v1", "endpoints"),
@@ -114,7 +115,8 @@ std::vector<std::string> ApiServerEndpoints::published() const {
   return slice ? endpoint_urls(*registry::object_of(*slice)) : std::vector<std::string>();
 }
 
-Task<Result<void>> ApiServerEndpoints::sync(std::vector<std::string> members) {
+Task<Result<void>> ApiServerEndpoints::sync(std::vector<std::string> members,
+                                            registry::LeadershipPtr leadership) {
   std::vector<std::string> others = usable_endpoints(std::move(members), own_);
   std::erase(others, own_);
   const ReadinessQuery query;
@@ -136,7 +138,7 @@ Task<Result<void>> ApiServerEndpoints::sync(std::vector<std::string> members) {
   }
   wanted = usable_endpoints(std::move(wanted), own_);
   if (wanted.empty() || (written_ && wanted == current)) co_return Result<void>();
-  const Result<void> outcome = co_await write_endpoints(&registry_, std::move(wanted));
+  const Result<void> outcome = co_await write_endpoints(&registry_, std::move(wanted), leadership);
   written_ = outcome.has_value();
   co_return outcome;
 }

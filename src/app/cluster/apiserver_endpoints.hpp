@@ -30,7 +30,8 @@ class ApiServerEndpoints {
 
   // Probes `members` (https://HOST:PORT) and updates the endpoints. Removing one closes its
   // clients' connections, so that takes two consecutive failures. Call every kSyncPeriod.
-  Task<Result<void>> sync(std::vector<std::string> members);
+  // Nothing is written once `leadership` has ended.
+  Task<Result<void>> sync(std::vector<std::string> members, registry::LeadershipPtr leadership);
 
  private:
   std::vector<std::string> published() const;

@@ -117,8 +117,10 @@ Task<void> EtcdMembership::reconcile_endpoints() {
     while (!election_->is_leader()) co_await env_.clock->sleep_for(ApiServerEndpoints::kSyncPeriod);
     ApiServerEndpoints endpoints(*registry_, *peers_, options_.own_url());
     while (election_->is_leader()) {
+      const registry::LeadershipPtr term =
+          std::make_shared<LeadershipTerm>(registry_->store(), election_.get());
       const auto all = co_await election_->candidates();
-      if (all) co_await endpoints.sync(addresses_of(*all));
+      if (all) co_await endpoints.sync(addresses_of(*all), term);
       co_await env_.clock->sleep_for(ApiServerEndpoints::kSyncPeriod);
     }
   }

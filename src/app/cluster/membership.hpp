@@ -27,6 +27,28 @@ struct ServerRecord {
 // For connections from one server to another.
 http::TlsClientOptions peer_tls(const Identity& identity);
 
+// This server's current term as the leader. Call end() when the components that write under it are
+// told to stop, so that a write of theirs cannot pass under a later term of the same server.
+class LeadershipTerm final : public registry::Leadership {
+ public:
+  // `election` is null if the store's leader leads. Both outlive this.
+  LeadershipTerm(const store::Store& store, const etcd::Election* election)
+      : store_(store), election_(election), token_(election ? election->term() : 0) {}
+
+  bool is_held() const override {
+    if (ended_) return false;
+    return election_ ? election_->is_leader() : store_.leader_role() == store::LeaderRole::here;
+  }
+  store::Revision election_term() const override { return token_; }
+  void end() noexcept { ended_ = true; }
+
+ private:
+  const store::Store& store_;
+  const etcd::Election* election_;
+  store::Revision token_;
+  bool ended_ = false;
+};
+
 // Used on the event loop only. Outlives the store. Steps do nothing unless overridden.
 class ClusterMembership {
  public:

@@ -345,7 +345,8 @@ Task<void> RaftMembership::reconcile_endpoints() {
     while (store.leader_role() == store::LeaderRole::here) {
       std::vector<std::string> members;
       for (const raft::PeerStatus& p : log_->status().servers) members.push_back(p.server.address);
-      const Result<void> synced = co_await endpoints.sync(std::move(members));
+      const registry::LeadershipPtr term = std::make_shared<LeadershipTerm>(store, nullptr);
+      const Result<void> synced = co_await endpoints.sync(std::move(members), term);
       // A single server needs no polling.
       if (synced && log_->status().servers.size() == 1) co_await log_->status_changed();
       co_await env_.clock->sleep_for(ApiServerEndpoints::kSyncPeriod);

@@ -2,6 +2,7 @@
 
 #include <map>
 
+#include "cluster/membership.hpp"
 #include "server/aggregated_client.hpp"
 #include "server/builtins.hpp"
 #include "skiff/base/supervisor.hpp"
@@ -12,33 +13,12 @@
 
 namespace skiff::app {
 
-// Lasts until the components that write under it are told to stop, so that a write of theirs cannot
-// pass under a later term of the same server.
-class Leader::Term final : public registry::Leadership {
- public:
-  Term(const store::Store& store, const etcd::Election* election)
-      : store_(store), election_(election), token_(election ? election->term() : 0) {}
-
-  bool is_held() const override {
-    if (ended_) return false;
-    return election_ ? election_->is_leader() : store_.leader_role() == store::LeaderRole::here;
-  }
-  store::Revision election_term() const override { return token_; }
-  void end() noexcept { ended_ = true; }
-
- private:
-  const store::Store& store_;
-  const etcd::Election* election_;
-  store::Revision token_;
-  bool ended_ = false;
-};
-
 struct Leader::Components {
   Components(Env env, registry::Registry& registry, http::Handler& api,
              const etcd::Election* election)
       : registry(registry),
         api(api),
-        term(std::make_shared<Term>(registry.store(), election)),
+        term(std::make_shared<LeadershipTerm>(registry.store(), election)),
         fenced{.leadership = term},
         manager(registry, registry::component_user("system:kube-controller-manager"), fenced),
         scheduler_client(registry, registry::component_user("system:kube-scheduler"), fenced),
@@ -57,7 +37,7 @@ struct Leader::Components {
 
   registry::Registry& registry;
   http::Handler& api;
-  std::shared_ptr<Term> term;
+  std::shared_ptr<LeadershipTerm> term;
   registry::DirectClient::Options fenced;
   registry::DirectClient manager;  // reads for all controllers
   std::map<std::string, std::unique_ptr<AggregatedClient>> accounts;

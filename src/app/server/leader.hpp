@@ -33,7 +33,6 @@ class Leader {
   bool leading() const noexcept { return parts_ != nullptr; }
 
  private:
-  class Term;
   struct Components;
   Task<void> follow();
   Task<void> await_leadership();
