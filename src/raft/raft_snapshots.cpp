@@ -3,6 +3,7 @@
 // when it is complete.
 #include "raft_log.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/store/format.hpp"
 
 namespace skiff::raft {
 
@@ -12,34 +13,39 @@ namespace {
 
 constexpr std::size_t kWindow = 4;  // parts that were not acknowledged yet
 constexpr std::size_t kRecordsPerRead = 1024;
-constexpr Duration kRepeat = std::chrono::seconds(1);
-constexpr int kTimeout = 15;                          // retries without a response
-constexpr int kFewer = 3;                             // of those once the server has everything
-constexpr Duration kGone = std::chrono::seconds(10);  // a peer silent for this long is down
+constexpr Duration kResendInterval = std::chrono::seconds(1);
+constexpr int kMaxResends = 15;     // retries without a response
+constexpr int kMaxSilentPolls = 3;  // of those once the server has everything
+constexpr Duration kPeerDownAfter =
+    std::chrono::seconds(10);  // a peer silent for this long is down
 
 }  // namespace
 
 bool RaftLogImpl::recently_active(Id id) const {
-  return peers_.contacted_within(id, env_.clock->now(), kGone);
+  return peers_.contacted_within(id, env_.clock->now(), kPeerDownAfter);
 }
 
 // --- To another server.
 
-// The core requests a snapshot only once, then waits for its installation.
-void RaftLogImpl::start_snapshot(Id to) {
+// The core requests a snapshot only once, then waits for its installation. `wanted` is the index
+// that it needs, or 0 to repair the server.
+void RaftLogImpl::start_snapshot(Id to, Index wanted) {
   if (closing_) return;
-  const auto out = transfers_.begin(to, core_.snapshot_index());
+  const auto out = transfers_.begin(to, wanted);
   if (out) tasks_.spawn("raft snapshot", send_snapshot(to, out));
 }
 
 Task<void> RaftLogImpl::send_snapshot(Id to, Transfers::Outgoing out) {
-  while (!out->stopped() && leading() && core_.matched(to) < out->wanted()) {
-    const auto outcome = co_await send_state(to, out);
+  // The receiver may be the only server that can verify this one, so the wait is bounded.
+  if (integrity_ != Integrity::verified) co_await env_.clock->sleep_for(options_.election_timeout);
+  bool repair = out->wanted() == 0;  // one attempt; a server that is still damaged reports it again
+  while (!out->stopped() && leading() && (repair || core_.matched(to) < out->wanted())) {
+    const auto outcome = co_await send_state(to, out, std::exchange(repair, false));
     if (outcome) continue;
     log::warn("raft", "failed to send snapshot; retrying",
               {{"server", to}, {"error", outcome.error()}});
     do {
-      co_await env_.clock->sleep_for(kRepeat);
+      co_await env_.clock->sleep_for(kResendInterval);
     } while (!out->stopped() && leading() && !recently_active(to));
   }
   transfers_.end(to, out);
@@ -47,8 +53,10 @@ Task<void> RaftLogImpl::send_snapshot(Id to, Transfers::Outgoing out) {
 }
 
 // The newest state that the inner log can be brought to: newer than the core thinks is fine.
-Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing out) {
+Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing out, bool repair) {
+  if (!integrity_problem_.empty()) co_return unavailable(integrity_problem_);
   SnapshotPart part;
+  part.repair = repair;
   out->begin(env_.random->next(), applied_);
   part.transfer = out->transfer();
   part.term = core_.term();
@@ -60,20 +68,26 @@ Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing out) {
   part.at.revision = applied_revision_;
   part.at.compacted = applied_revision_;
   part.at.resumable = applied_revision_;
-  const store::Revision revision = applied_revision_;
+  const Digest expected = digest_.at(applied_revision_);
+  Digest read{expected.revision};
   ++peers_[to].snapshots;
   if (part.mark.term == 0) co_return Error{Code::unavailable, "no entry has been applied yet"};
   log::info("raft", "sending a snapshot", {{"server", to}, {"index", part.mark.index}});
-  SKIFF_CO_CHECK(co_await inner_.flush());
+  SKIFF_CO_TRY(const InnerLog::Handle inner, co_await flushed_inner());
   std::vector<Record> records;
   std::size_t bytes = 0;
-  const auto state = inner_.log().read_state(store::Range(), revision);
+  const auto state = inner->read_state(store::Range(), expected.revision);
   for (bool more = true; more;) {
     auto some = co_await state->next(kRecordsPerRead);
-    if (!some) co_return some.error();
+    if (!some) {
+      check_for_damage(some.error());
+      co_return some.error();
+    }
     more = some->size() >= kRecordsPerRead;
     for (Record& record : *some) {
       if (record.erase) continue;
+      ++read.keys;
+      read.hash += hash_of(*record.item);
       bytes += record.item->value.size() + record.item->key.size() + 128;
       records.push_back(std::move(record));
       if (bytes < options_.snapshot_chunk_bytes) continue;
@@ -85,13 +99,27 @@ Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing out) {
       ++part.seq;
     }
   }
+  SKIFF_CO_CHECK(check_state_read(read, expected));
   const std::string encoded = encode_records(records, options_.encryptor.get());
   part.records = encoded;
   part.last = true;
   SKIFF_CO_CHECK(co_await send_part(to, out, part));
   std::string last = out->unacknowledged().back();
   SKIFF_CO_CHECK(co_await wait_acked(to, out, 0));
+  if (repair) co_return Result<void>();
   co_return co_await wait_installed(to, out, std::move(last));
+}
+
+// Damage that the database has suffered since the start must not reach another server. One mismatch
+// proves nothing: a volatile key from before the cluster was formed has no history, and is missed
+// if it is written during the read.
+Result<void> RaftLogImpl::check_state_read(const Digest& read, const Digest& expected) {
+  wrong_reads_ = read == expected ? 0 : wrong_reads_ + 1;
+  if (wrong_reads_ == 0) return {};
+  const Error error = make_error(Code::internal, store::kDamagedDatabase,
+                                 "the database does not contain what was written to it");
+  if (wrong_reads_ > 1) check_for_damage(error);
+  return error;
 }
 
 // Installing a large snapshot takes time. Resend the last part to poll the follower.
@@ -102,11 +130,11 @@ Task<Result<void>> RaftLogImpl::wait_installed(Id to, Transfers::Outgoing out, s
     }
     co_return Result<void>();
   };
-  for (int silent = 0; silent < kFewer && leading(); ++silent) {
+  for (int silent = 0; silent < kMaxSilentPolls && leading(); ++silent) {
     const std::uint64_t received = out->ack_count();
     auto waiting = wait(this, to, out.get());
-    const auto done =
-        co_await with_timeout(*env_.clock, kRepeat, "snapshot installation", std::move(waiting));
+    const auto done = co_await with_timeout(*env_.clock, kResendInterval, "snapshot installation",
+                                            std::move(waiting));
     if (done) co_return Result<void>();
     if (out->ack_count() != received) silent = -1;
     send_frame(FrameType::snapshot, to, last);
@@ -130,13 +158,13 @@ Task<Result<void>> RaftLogImpl::wait_acked(Id to, Transfers::Outgoing out, std::
       co_return Error{Code::unavailable, "this server is no longer the leader"};
     }
     auto waiting = out->wait_beyond(out->acknowledged());
-    const auto received =
-        co_await with_timeout(*env_.clock, kRepeat, "snapshot acknowledgement", std::move(waiting));
+    const auto received = co_await with_timeout(*env_.clock, kResendInterval,
+                                                "snapshot acknowledgement", std::move(waiting));
     if (received) {
       silent = 0;
       continue;
     }
-    if (++silent > kTimeout) co_return Error{Code::unavailable, "the peer does not respond"};
+    if (++silent > kMaxResends) co_return Error{Code::unavailable, "the peer does not respond"};
     for (const std::string& payload : out->unacknowledged()) {
       send_frame(FrameType::snapshot, to, payload);
     }
@@ -194,10 +222,16 @@ void RaftLogImpl::acknowledge(Id to, const SnapshotPart& part, std::uint64_t rec
   send_frame(FrameType::snapshot_ack, to, ack);
 }
 
-// The core decides whether it is wanted.
+// Unless it is a repair, the core decides whether it is wanted.
 void RaftLogImpl::offer_snapshot(const FrameHeader& header) {
   const std::shared_ptr<IncomingSnapshot> snapshot = transfers_.take_incoming();
   const SnapshotMark& mark = snapshot->mark();
+  if (snapshot->repair()) {
+    if (!damaged() || mark.index < applied_) return;
+    transfers_.begin_install(snapshot->transfer());
+    tasks_.spawn("raft repair", repair(snapshot));
+    return;
+  }
   skiff_message m{};
   m.type = SKIFF_SNAPSHOT;
   m.peer = header.from;
@@ -224,21 +258,17 @@ void RaftLogImpl::offer_snapshot(const FrameHeader& header) {
 // are skipped.
 Task<void> RaftLogImpl::install(std::shared_ptr<IncomingSnapshot> snapshot) {
   SnapshotMark mark = snapshot->mark();
-  const store::Recovered at = snapshot->at();
-  mark.revision = at.revision;
-  co_await inner_.replace(at, store::Records(snapshot, &snapshot->records()));
+  mark.revision = snapshot->at().revision;
+  co_await replace_inner(snapshot);
   const std::uint64_t write = disk_.put_received_snapshot(mark);
   entries_.reset(mark.index + 1);
   co_await disk_.wait_written(write);
   applied_ = mark.index;
-  applied_revision_ = at.revision;
-  transfers_.end_install();
-  if (user_ != nullptr) user_->replace(at, snapshot->take_records());
+  adopt_snapshot(*snapshot);
   skiff_update update;
   if (core_.snapshot_persisted(update) == 0) process_update(update);
   log::info("raft", "snapshot installed", {{"index", mark.index}});
-  apply_signal_.notify_all();
-  settle();
+  after_event();
 }
 
 }  // namespace skiff::raft
