@@ -28,6 +28,7 @@ FlowControl::Options flow_options(const Options& options) {
 struct ApiServer::State {
   State(Env e, registry::Registry& r, ServiceAccountTokens* t, Options o)
       : env(e), registry(r), tokens(t), options(std::move(o)) {
+    for (const auto& plugin : options.admission_plugins) admission.add(plugin);
     registry.set_admission(&admission);
   }
   ~State() { registry.set_admission(nullptr); }
@@ -39,7 +40,7 @@ struct ApiServer::State {
 
   Authenticator authenticator{env, registry, tokens, options.static_tokens};
   Authorizer authorizer{registry.store(), configured_authorizers(options)};
-  AdmissionChain admission{env, registry, authorizer, options.own_node};
+  ServerAdmission admission{env, registry, authorizer, options.own_node};
   FlowControl flow_control{env, registry, flow_options(options)};
   Aggregator aggregator{env, registry, options.front_proxy};
   RemoteDiscovery remote_discovery{env, aggregator};
@@ -65,7 +66,7 @@ struct ApiServer::State {
                        tokens, version_json(options)},
       .skiff_api = {env, registry, authorizer, history, options.backups, options.git_version},
   };
-  Router router{env, registry, admission, flow_control, request_metrics, handlers};
+  Router router{env, registry, flow_control, request_metrics, handlers};
 
   AuthenticationFilter authentication{env, authenticator, options.access};
   FilterChain filters{env, registry, authentication, authorizer, options.access, router};

@@ -135,7 +135,7 @@ Task<void> Router::serve_long_running(std::unique_ptr<Context> c, http::Exchange
   } else if (c->info.subresource == "log") {
     done = co_await handlers_.pod_log.serve(c.get(), exchange);
   } else {
-    done = co_await admit_connection(&admission_, c.get());
+    done = co_await admit_connection(registry_, *c);
     if (done && c->info.subresource == "proxy") {
       done = co_await handlers_.proxy.serve(&c, exchange);
     } else if (done) {

@@ -33,11 +33,10 @@ struct Handlers {
 
 class Router {
  public:
-  Router(Env env, registry::Registry& registry, registry::Admission& admission,
-         FlowControl& flow_control, RequestMetrics& metrics, Handlers& handlers)
+  Router(Env env, registry::Registry& registry, FlowControl& flow_control, RequestMetrics& metrics,
+         Handlers& handlers)
       : env_(env),
         registry_(registry),
-        admission_(admission),
         flow_control_(flow_control),
         metrics_(metrics),
         handlers_(handlers) {}
@@ -56,7 +55,6 @@ class Router {
 
   Env env_;
   registry::Registry& registry_;
-  registry::Admission& admission_;
   FlowControl& flow_control_;
   RequestMetrics& metrics_;
   Handlers& handlers_;

@@ -1,5 +1,6 @@
 #include "core.hpp"
 
+#include "admission/plugins.hpp"
 #include "keys.hpp"
 #include "skiff/api/undo_trial.hpp"
 
@@ -14,6 +15,13 @@ store::Author Authors::of(const WriteContext& context) {
   auto author = std::make_shared<const std::string>(name);
   known_.emplace(std::move(name), author);
   return author;
+}
+
+void Core::set_admission(Admission* provider) {
+  admission = provider;
+  std::vector<PluginEntry> entries = admission::builtin_plugins(*this);
+  if (provider) std::ranges::move(provider->plugins(), std::back_inserter(entries));
+  chain.assign(std::move(entries), *options.admission);
 }
 
 ItemPtr Core::find(std::string_view group, std::string_view plural, std::string_view ns,

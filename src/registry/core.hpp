@@ -8,6 +8,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "admission/chain.hpp"
 #include "admission/event_rate_limit.hpp"
 #include "admission/quota_usage.hpp"
 #include "event_expiry.hpp"
@@ -44,6 +45,7 @@ struct Core {
   EventExpiry expiry;
   Authors authors;
   Admission* admission = nullptr;  // may be null
+  AdmissionChain chain;
   QuotaUsage quotas;
   EventRateLimiter event_rate;
   TaskGroup& tasks;  // of Registry::start()
@@ -93,8 +95,8 @@ struct Core {
     return true;
   }
   std::string now() const { return format_time(env.clock->wall()); }
-  // Returns true if an admission plugin is enabled.
-  bool has(Plugin plugin) const { return options.admission->has(plugin); }
+  // Also rebuilds `chain`.
+  void set_admission(Admission* provider);
 };
 
 // The context of one write.

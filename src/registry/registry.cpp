@@ -135,7 +135,7 @@ Task<Result<void>> Registry::start(TaskGroup& group) {
                ServiceAllocator::make(*s.env.random, s.options.service_cidr,
                                       s.options.node_port_min, s.options.node_port_max));
   s.core = std::make_unique<Core>(s.env, s.store, s.catalog, s.options, std::move(services), group);
-  s.core->admission = s.admission;
+  s.core->set_admission(s.admission);
   adopt_ranges(*s.core);
   adopt_services(*s.core);
   adopt_events(*s.core);
@@ -147,12 +147,26 @@ Task<Result<void>> Registry::start(TaskGroup& group) {
   co_return Result<void>();
 }
 
-void Registry::set_admission(Admission* admission) noexcept {
+void Registry::set_admission(Admission* admission) {
   state_->admission = admission;
-  if (state_->core) state_->core->admission = admission;
+  if (state_->core) state_->core->set_admission(admission);
 }
 
 Admission* Registry::admission() const noexcept { return state_->admission; }
+
+Task<Result<void>> Registry::admit_connection(Target target, Value options, WriteContext context) {
+  const AdmissionChain& chain = state_->core->chain;
+  const AdmissionRequest request{.operation = Operation::connect,
+                                 .target = &target,
+                                 .resource = target.resource.get(),
+                                 .context = &context,
+                                 .object = &options};
+  Task<Result<void>> mutating = chain.call_mutating_hooks(&request, nullptr);
+  SKIFF_CO_CHECK(co_await std::move(mutating));
+  ValidationProgress progress{.with_hooks = true, .only_hooks = true};
+  SKIFF_CO_CHECK(chain.validate(request, progress));
+  co_return co_await chain.resume_validation(&request, &progress);
+}
 
 Task<Result<Written>> Registry::create(Target target, Value object, WriteContext context) {
   Write write;

@@ -140,6 +140,9 @@ struct Options {
   // Authentication, authorization and audit configuration. If null, only RBAC and the cluster's own
   // tokens apply, and nothing is audited. Must outlive the server.
   Access* access = nullptr;
+  // Additional plugins, in order. They run after the built-in ones, and before policies, webhooks
+  // and ResourceQuota.
+  std::vector<std::shared_ptr<registry::AdmissionPlugin>> admission_plugins;
   std::vector<HealthCheck> checks;
   Backups* backups = nullptr;  // null disables snapshots; must outlive the server
   // Timeout for requests. Watches that specify none end after 30 to 60 minutes.

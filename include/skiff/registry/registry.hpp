@@ -225,6 +225,7 @@ struct Options {
 };
 
 class Admission;  // admission.hpp
+class AdmissionPlugin;
 
 enum class Consistency : std::uint8_t {
   linearizable,  // catch_up() first, unless the resourceVersion permits the local copy
@@ -243,9 +244,13 @@ class Registry {
   // `group`. If the store is shared and has no leader yet, they are written later. Call once,
   // before anything else; `group` must be joined before this object is destroyed.
   Task<Result<void>> start(TaskGroup& group);
-  // Sets the admission implementation, or null for none. It must outlive the registry's last write.
-  void set_admission(Admission* admission) noexcept;
+  // Connects the API server's authorizer and admission plugins, or null for none. Call while no
+  // write is being admitted. It must outlive the registry's last write.
+  void set_admission(Admission* admission);
   Admission* admission() const noexcept;
+  // Runs dynamic admission for exec, attach, port-forward or proxy. `options` is the request's
+  // PodExecOptions or the like.
+  Task<Result<void>> admit_connection(Target target, Value options, WriteContext context);
 
   // Writes. Once a write has been passed to the store, it is completed even if the caller is
   // cancelled. Before that, cancellation releases whatever it has reserved.

@@ -52,29 +52,60 @@ Error reject(const AdmissionRequest& request, const std::string& reason) {
   return rejection(request, Code::forbidden, reason);
 }
 
-// Checks the signature of a new CSR, which validation cannot do without the pki module. With
-// `restrict_subject`, refuses a client certificate for a group that would bypass RBAC.
-Result<void> admit_new_csr(const AdmissionRequest& request, bool restrict_subject) {
+bool is_csr(const AdmissionRequest& request) {
+  return request.object && request.resource->group == "certificates.k8s.io";
+}
+
+// Checks the signature too, which validation cannot do without the pki module.
+Result<pki::SigningRequest> parse_csr(const AdmissionRequest& request) {
+  const auto pem = base64_decode(CertificateSigningRequest(*request.object).spec().request());
+  auto parsed =
+      pem ? pki::SigningRequest::from_pem(*pem) : Result<pki::SigningRequest>(pem.error());
+  if (parsed) return parsed;
+  api::FieldErrors errors;
+  errors.invalid("spec.request", "<request data>", parsed.error().message);
+  return errors.to_error(request.resource->group, request.resource->kind,
+                         api::object_meta(*request.object).name());
+}
+
+// CertificateSubjectRestriction: refuses a client certificate for a group that would bypass RBAC.
+Result<void> admit_csr_subject(AccessChecks&, const AdmissionRequest& request) {
   constexpr std::string_view kSigner = "kubernetes.io/kube-apiserver-client";
   constexpr const char* kMasters = "system:masters";
-  const auto spec = CertificateSigningRequest(*request.object).spec();
-  const auto pem = base64_decode(spec.request());
-  const auto requested =
-      pem ? pki::SigningRequest::from_pem(*pem) : Result<pki::SigningRequest>(pem.error());
-  if (!requested) {
-    api::FieldErrors errors;
-    errors.invalid("spec.request", "<request data>", requested.error().message);
-    return errors.to_error(request.resource->group, request.resource->kind,
-                           api::object_meta(*request.object).name());
-  }
-  if (!restrict_subject || spec.signer_name() != kSigner) return {};
-  const auto& groups = requested->subject.organizations;
-  for (const std::string& group : groups) {
+  if (!is_csr(request) || request.old) return {};
+  if (CertificateSigningRequest(*request.object).spec().signer_name() != kSigner) return {};
+  SKIFF_TRY(const pki::SigningRequest requested, parse_csr(request));
+  for (const std::string& group : requested.subject.organizations) {
     if (group != kMasters && group != kServersGroup) continue;
     return reject(request, "use of " + std::string(kSigner) + " signer with " + group +
                                " group is not allowed");
   }
   return {};
+}
+
+Result<void> require_signer(AccessChecks& checks, const AdmissionRequest& request,
+                            std::string_view verb) {
+  const std::string& signer = CertificateSigningRequest(*request.old).spec().signer_name();
+  if (may_use_signer(checks, *request.context->user, verb, signer)) return {};
+  return Error{Code::forbidden, "certificatesigningrequests.certificates.k8s.io \"" +
+                                    request.target->name +
+                                    "\" is forbidden: user not permitted to " + std::string(verb) +
+                                    " requests with signerName \"" + signer + "\""};
+}
+
+Result<void> admit_csr_approval(AccessChecks& checks, const AdmissionRequest& request) {
+  if (!is_csr(request) || !request.old || request.target->subresource != "approval") return {};
+  return require_signer(checks, request, "approve");
+}
+
+Result<void> admit_csr_signing(AccessChecks& checks, const AdmissionRequest& request) {
+  if (!is_csr(request) || !request.old || request.target->subresource != "status") return {};
+  const auto before = CertificateSigningRequest(*request.old).status();
+  const auto status = CertificateSigningRequest(*request.object).status();
+  const bool same =
+      status.certificate() == before.certificate() &&
+      std::ranges::equal(status.conditions().json().items(), before.conditions().json().items());
+  return same ? Result<void>() : require_signer(checks, request, "sign");
 }
 
 // Updates to garbage collection fields grant no permissions.
@@ -102,49 +133,11 @@ std::vector<metav1::OwnerReference> newly_blocked(const AdmissionRequest& reques
   return out;
 }
 
-}  // namespace
-
-Task<Result<void>> AdmissionChain::authorize(const User* user, std::string_view verb,
-                                             const registry::Target* target,
-                                             const registry::ListOptions* options) {
-  Attributes a{.verb = std::string(verb),
-               .group = std::string(target->resource->group),
-               .resource = std::string(target->resource->plural),
-               .subresource = target->subresource,
-               .ns = target->ns,
-               .name = target->name};
-  a.narrow(options ? options->label_selector : "", options ? options->field_selector : "");
-  const Authorization result = co_await authorizer_.authorize_in_process(user, &a);
-  if (result.allowed()) co_return Result<void>();
-  co_return forbidden_error(*user, a);
-}
-
-Result<void> AdmissionChain::admit_certificate(AccessChecks& checks,
-                                               const AdmissionRequest& request) {
-  const std::string& subresource = request.target->subresource;
-  if (!request.old) return admit_new_csr(request, has(Plugin::certificate_subject_restriction));
-  if (subresource.empty()) return {};
-  const CertificateSigningRequest old(*request.old);
-  const bool approves = subresource == "approval";
-  const auto status = CertificateSigningRequest(*request.object).status();
-  const bool signs =
-      subresource == "status" && (status.certificate() != old.status().certificate() ||
-                                  !std::ranges::equal(status.conditions().json().items(),
-                                                      old.status().conditions().json().items()));
-  const Plugin plugin = approves ? Plugin::certificate_approval : Plugin::certificate_signing;
-  if ((!approves && !signs) || !has(plugin)) return {};
-  const std::string_view verb = approves ? "approve" : "sign";
-  const std::string& signer = old.spec().signer_name();
-  if (may_use_signer(checks, *request.context->user, verb, signer)) return {};
-  return Error{Code::forbidden, "certificatesigningrequests.certificates.k8s.io \"" +
-                                    request.target->name +
-                                    "\" is forbidden: user not permitted to " + std::string(verb) +
-                                    " requests with signerName \"" + signer + "\""};
-}
-
 // OwnerReferencesPermissionEnforcement: an owner reference lets the garbage collector delete the
 // object, and may keep its owner from going.
-Result<void> AdmissionChain::admit_owners(AccessChecks& checks, const AdmissionRequest& request) {
+Result<void> admit_owners(registry::Catalog& catalog, AccessChecks& checks,
+                          const AdmissionRequest& request) {
+  if (!request.object) return {};
   const registry::Target& target = *request.target;
   const User& user = *request.context->user;
   const auto before = api::object_meta(request.old).owner_references();
@@ -167,7 +160,7 @@ Result<void> AdmissionChain::admit_owners(AccessChecks& checks, const AdmissionR
     const std::string& version = owner.api_version();
     const std::size_t slash = version.find('/');
     const std::string group = slash == std::string::npos ? "" : version.substr(0, slash);
-    const api::ResourcePtr kind = registry_.catalog().find_kind(
+    const api::ResourcePtr kind = catalog.find_kind(
         group, slash == std::string::npos ? version : version.substr(slash + 1), owner.kind());
     const std::string what = version + ' ' + owner.kind();
     if (!kind) {
@@ -189,24 +182,20 @@ Result<void> AdmissionChain::admit_owners(AccessChecks& checks, const AdmissionR
   return {};
 }
 
-Result<void> AdmissionChain::check_permissions(AccessChecks& checks,
-                                               const AdmissionRequest& request) {
-  if (!request.context->user) return {};
-  const std::string node = NodeAuthorizer::node_of(*request.context->user);
-  if (!node.empty() && has(Plugin::node_restriction)) {
-    SKIFF_CHECK(
-        NodeAuthorizer::permit(registry_.store(), checks, node, request, node == own_node_));
-  }
+// The permissions that depend on the document. Upstream checks them outside of admission.
+Result<void> authorize_document(Authorizer& authorizer, AccessChecks& checks,
+                                const AdmissionRequest& request) {
   if (!request.object) return {};
   const api::Resource& resource = *request.resource;
   SKIFF_CHECK(admit_creation(checks, request));
-  if (has(Plugin::owner_references_permission_enforcement))
-    SKIFF_CHECK(admit_owners(checks, request));
   if (resource.group == "rbac.authorization.k8s.io" && !only_for_collection(request)) {
-    return authorizer_.check_escalation(checks, *request.context->user, resource,
-                                        request.target->ns, *request.object);
+    return authorizer.check_escalation(checks, *request.context->user, resource, request.target->ns,
+                                       *request.object);
   }
-  if (resource.group == "certificates.k8s.io") return admit_certificate(checks, request);
+  if (is_csr(request) && !request.old) {
+    const Result<pki::SigningRequest> parsed = parse_csr(request);
+    if (!parsed) return parsed.error();
+  }
   if (resource.group == "resource.k8s.io") return admit_claim_status(checks, request);
   if (resource.is("", "persistentvolumeclaims")) return admit_volume_restore(checks, request);
   if (resource.group == api::helm_chart::kGroup && !only_for_collection(request)) {
@@ -215,58 +204,130 @@ Result<void> AdmissionChain::check_permissions(AccessChecks& checks,
   return {};
 }
 
-std::optional<Result<void>> AdmissionChain::try_permit(const AdmissionRequest& request) {
-  AccessChecks checks(authorizer_);
-  Result<void> result = check_permissions(checks, request);
-  if (checks.pending() || (result && creates_or_approves_csr(request))) return std::nullopt;
-  return result;
-}
+// A plugin that asks the authorizer. It suspends only to call an authorization webhook. The
+// server's own writes, which have no user, pass.
+class PermissionPlugin final : public registry::AdmissionPlugin {
+ public:
+  using Check = std::function<Result<void>(AccessChecks&, const AdmissionRequest&)>;
+  PermissionPlugin(Authorizer& authorizer, Check check)
+      : authorizer_(authorizer), check_(std::move(check)) {}
 
-Task<Result<void>> AdmissionChain::permit(const AdmissionRequest* request) {
-  AccessChecks checks(authorizer_);
-  for (;;) {
-    Result<void> result = check_permissions(checks, *request);
-    if (checks.pending()) {
+  Result<Verdict> validate(const AdmissionRequest& request) override {
+    if (!request.context->user) return Verdict::admitted;
+    AccessChecks checks(authorizer_);
+    const Result<void> result = check_(checks, request);
+    if (checks.pending()) return Verdict::pending;
+    if (!result) return result.error();
+    return Verdict::admitted;
+  }
+  Task<Result<void>> validate_async(const AdmissionRequest* request) override {
+    for (AccessChecks checks(authorizer_);;) {
+      const Result<void> result = check_(checks, *request);
+      if (!checks.pending()) co_return result;
       co_await checks.resolve();
-    } else if (result && creates_or_approves_csr(*request)) {
-      co_return co_await admit_node_certificate(&registry_, &own_node_, request);
-    } else {
-      co_return result;
     }
   }
-}
 
-bool AdmissionChain::has_hooks(registry::Operation operation, const registry::Target& target) {
-  return policies_.any(operation, target) || webhooks_.any(operation, target);
-}
+ private:
+  Authorizer& authorizer_;
+  Check check_;
+};
 
-Task<Result<void>> AdmissionChain::mutate(AdmissionRequest request) {
-  if (!request.context->user) co_return Result<void>();
-  ReinvocationState rounds;
-  for (;;) {
-    if (has(Plugin::mutating_admission_policy))
-      SKIFF_CO_CHECK(co_await policies_.mutate(&request, &rounds));
-    if (has(Plugin::mutating_admission_webhook))
-      SKIFF_CO_CHECK(co_await webhooks_.mutate(&request, &rounds));
-    if (!rounds.next()) co_return Result<void>();
-    if (!request.readmit) continue;
-    const Value before = *request.object;
-    SKIFF_CO_CHECK(request.readmit());
-    if (*request.object != before) rounds.record_change();
+class NodeCertificatePlugin final : public registry::AdmissionPlugin {
+ public:
+  NodeCertificatePlugin(registry::Registry& registry, std::string own_node)
+      : registry_(registry), own_node_(std::move(own_node)) {}
+
+  Result<Verdict> validate(const AdmissionRequest& request) override {
+    return creates_or_approves_csr(request) ? Verdict::pending : Verdict::admitted;
   }
+  Task<Result<void>> validate_async(const AdmissionRequest* request) override {
+    return admit_node_certificate(&registry_, &own_node_, request);
+  }
+
+ private:
+  registry::Registry& registry_;
+  std::string own_node_;
+};
+
+enum class Phase : std::uint8_t { mutating, validating };
+
+// `Hooks` is Policies or Webhooks. They do not apply to the server's own writes.
+template <class Hooks>
+class HooksPlugin final : public registry::AdmissionPlugin {
+ public:
+  HooksPlugin(Hooks& hooks, Phase phase) : hooks_(hooks), phase_(phase) {}
+
+  bool has_hooks(registry::Operation operation, const registry::Target& target) override {
+    return hooks_.any(operation, target);
+  }
+  Task<Result<void>> mutate_async(const AdmissionRequest* request,
+                                  ReinvocationState* rounds) override {
+    if (phase_ == Phase::mutating && request->context->user) return hooks_.mutate(request, rounds);
+    return AdmissionPlugin::mutate_async(request, rounds);
+  }
+  Task<Result<void>> validate_async(const AdmissionRequest* request) override {
+    if (phase_ == Phase::validating && request->context->user) return hooks_.validate(request);
+    return AdmissionPlugin::validate_async(request);
+  }
+
+ private:
+  Hooks& hooks_;
+  Phase phase_;
+};
+
+}  // namespace
+
+Task<Result<void>> ServerAdmission::authorize(const User* user, std::string_view verb,
+                                              const registry::Target* target,
+                                              const registry::ListOptions* options) {
+  Attributes a{.verb = std::string(verb),
+               .group = std::string(target->resource->group),
+               .resource = std::string(target->resource->plural),
+               .subresource = target->subresource,
+               .ns = target->ns,
+               .name = target->name};
+  a.narrow(options ? options->label_selector : "", options ? options->field_selector : "");
+  const Authorization result = co_await authorizer_.authorize_in_process(user, &a);
+  if (result.allowed()) co_return Result<void>();
+  co_return forbidden_error(*user, a);
 }
 
-Task<Result<std::vector<Value>>> AdmissionChain::convert(api::ResourcePtr to,
-                                                         std::vector<Value> documents) {
+std::vector<registry::PluginEntry> ServerAdmission::plugins() {
+  const auto permission = [&](PermissionPlugin::Check check) {
+    return std::make_shared<PermissionPlugin>(authorizer_, std::move(check));
+  };
+  const auto hooks = []<class Hooks>(Hooks& source, Phase phase) {
+    return std::make_shared<HooksPlugin<Hooks>>(source, phase);
+  };
+  const auto restrict_node = [this](AccessChecks& checks, const AdmissionRequest& request) {
+    const std::string node = NodeAuthorizer::node_of(*request.context->user);
+    if (node.empty()) return Result<void>();
+    return NodeAuthorizer::permit(registry_.store(), checks, node, request, node == own_node_);
+  };
+  std::vector<registry::PluginEntry> out{
+      {Plugin::node_restriction, permission(restrict_node)},
+      {Plugin::authorization,
+       permission(std::bind_front(authorize_document, std::ref(authorizer_)))},
+      {Plugin::owner_references_permission_enforcement,
+       permission(std::bind_front(admit_owners, std::ref(registry_.catalog())))},
+      {Plugin::certificate_approval, permission(admit_csr_approval)},
+      {Plugin::certificate_signing, permission(admit_csr_signing)},
+      {Plugin::certificate_subject_restriction, permission(admit_csr_subject)},
+      {Plugin::mutating_admission_policy, hooks(policies_, Phase::mutating)},
+      {Plugin::mutating_admission_webhook, hooks(webhooks_, Phase::mutating)},
+      {Plugin::validating_admission_policy, hooks(policies_, Phase::validating)},
+      {Plugin::validating_admission_webhook, hooks(webhooks_, Phase::validating)}};
+  for (const auto& plugin : extensions_) out.push_back({Plugin::extensions, plugin});
+  // After the other extensions, because it binds the node's name.
+  out.push_back(
+      {Plugin::extensions, std::make_shared<NodeCertificatePlugin>(registry_, own_node_)});
+  return out;
+}
+
+Task<Result<std::vector<Value>>> ServerAdmission::convert(api::ResourcePtr to,
+                                                          std::vector<Value> documents) {
   return converter_.by_webhook(std::move(to), std::move(documents));
-}
-
-Task<Result<void>> AdmissionChain::validate(AdmissionRequest request) {
-  if (!request.context->user) co_return Result<void>();
-  if (has(Plugin::validating_admission_policy))
-    SKIFF_CO_CHECK(co_await policies_.validate(&request));
-  if (!has(Plugin::validating_admission_webhook)) co_return Result<void>();
-  co_return co_await webhooks_.validate(&request);
 }
 
 }  // namespace skiff::apiserver

@@ -12,6 +12,7 @@ namespace skiff::apiserver {
 
 using api::admissionv1::AdmissionResponse;
 using api::admissionv1::AdmissionReview;
+using registry::ReinvocationState;
 
 // The objects of a write, converted to the version that a rule matched. Null if absent.
 struct VersionedAttributes {
@@ -22,27 +23,6 @@ struct VersionedAttributes {
   // Accepts the object mutated by a webhook or policy, decoding and defaulting it like untrusted
   // client input. Its identity must not change.
   Result<void> change(api::Value next);
-};
-
-// Reinvocation: mutating admission runs a second round if the first changed the object. It includes
-// only webhooks and policies that opt in (reinvocationPolicy) and whose result was modified
-// afterwards.
-class ReinvocationState {
- public:
-  int round() const { return round_; }
-  bool is_due(const std::string& who) const {
-    const auto at = changes_seen_.find(who);
-    return round_ == 0 || (at != changes_seen_.end() && at->second != changes_);
-  }
-  void record_change() { ++changes_; }
-  void should_reinvoke(const std::string& who) { changes_seen_[who] = changes_; }
-  // False: there is no further round.
-  bool next() { return ++round_ == 1 && changes_ > 0; }
-
- private:
-  int round_ = 0;
-  int changes_ = 0;
-  std::map<std::string, int> changes_seen_;
 };
 
 // `pods "web" is forbidden: WHY`, with `reason` as its cause.

@@ -68,22 +68,12 @@ Task<Result<void>> forward_error(Context* c, http::ResponseStream* reply,
 
 }  // namespace
 
-Task<Result<void>> admit_connection(registry::Admission* admission, Context* c) {
-  const registry::Target target = target_of(*c);
-  if (!admission->has_hooks(registry::Operation::connect, target)) co_return Result<void>();
+Task<Result<void>> admit_connection(registry::Registry& registry, Context& c) {
   registry::WriteContext context;
-  context.user = c->user;
-  context.warnings = &c->warnings;
-  context.audit = c->audit;
-  Value options = options_document(*c);
-  registry::AdmissionRequest request;
-  request.operation = registry::Operation::connect;
-  request.target = &target;
-  request.resource = target.resource.get();
-  request.context = &context;
-  request.object = &options;
-  SKIFF_CO_CHECK(co_await admission->mutate(request));
-  co_return co_await admission->validate(request);
+  context.user = c.user;
+  context.warnings = &c.warnings;
+  context.audit = c.audit;
+  return registry.admit_connection(target_of(c), options_document(c), std::move(context));
 }
 
 Result<KubeletClient::Endpoint> ConnectHandler::endpoint_for(const Context& c) const {

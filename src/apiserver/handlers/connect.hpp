@@ -4,12 +4,11 @@
 
 #include "handlers/kubelet_client.hpp"
 #include "request_context.hpp"
-#include "skiff/registry/admission.hpp"
 
 namespace skiff::apiserver {
 
 // Runs admission webhooks and policies for a CONNECT operation, including proxy requests.
-Task<Result<void>> admit_connection(registry::Admission* admission, Context* c);
+Task<Result<void>> admit_connection(registry::Registry& registry, Context& c);
 
 class ConnectHandler {
  public:

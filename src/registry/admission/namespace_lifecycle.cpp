@@ -1,4 +1,4 @@
-// The NamespaceLifecycle admission plugin: rejects creates in a missing or terminating namespace.
+// NamespaceLifecycle and NamespaceExists reject creates in a missing or terminating namespace.
 #include "errors.hpp"
 #include "keys.hpp"
 #include "skiff/api/editors/meta.hpp"
@@ -20,25 +20,34 @@ bool is_namespace_terminating(const store::Item& ns) {
   return !scan::find(ns.value, {metadata.name, metadata.value.members().front().name}).empty();
 }
 
-}  // namespace
-
-Result<void> namespace_usable(Call& call, std::string_view name) {
-  const Core& core = call.core;
-  const WriteContext& context = call.context;
-  const api::Resource& resource = *call.target.resource;
+// Null if the write needs no stored namespace.
+Result<ItemPtr> find_namespace(Call& call) {
   const std::string& ns = call.target.ns;
-  const bool lifecycle = core.has(Plugin::namespace_lifecycle);
-  if (!resource.namespaced || context.bootstrap) return {};
-  if (!lifecycle && !core.has(Plugin::namespace_exists)) return {};
-  const ItemPtr item = core.find("", "namespaces", "", ns);
+  if (!call.target.resource->namespaced || call.context.bootstrap) return ItemPtr();
+  ItemPtr item = call.core.find("", "namespaces", "", ns);
   if (!item) {
-    if (core.find_for(context, "namespaces", "", ns)) return {};
+    if (call.core.find_for(call.context, "namespaces", "", ns)) return ItemPtr();
     static const api::Resource* namespaces = api::find_resource("", "v1", "namespaces");
     return errors::not_found(*namespaces, ns);
   }
   // Otherwise the object could outlive a namespace that another server has just deleted.
   call.require_unchanged(*item);
-  if (!lifecycle || !is_namespace_terminating(*item)) return {};
+  return item;
+}
+
+}  // namespace
+
+Result<void> require_namespace(Call& call, std::string_view) {
+  const Result<ItemPtr> item = find_namespace(call);
+  if (!item) return item.error();
+  return {};
+}
+
+Result<void> require_active_namespace(Call& call, std::string_view name) {
+  SKIFF_TRY(const ItemPtr item, find_namespace(call));
+  if (!item || !is_namespace_terminating(*item)) return {};
+  const api::Resource& resource = *call.target.resource;
+  const std::string& ns = call.target.ns;
   Error rejection = errors::forbidden(resource, name,
                                       "unable to create new content in namespace " +
                                           std::string(ns) + " because it is being terminated");

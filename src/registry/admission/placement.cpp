@@ -6,6 +6,7 @@
 
 #include "errors.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/selector.hpp"
@@ -164,6 +165,12 @@ Result<void> restrict_tolerations(Call& call, Value& pod, const Value* old) {
     const Value merged = merge(corev1::Pod(pod).spec().tolerations().json(), extra);
     api::edit<corev1::Pod>(pod).spec().set_tolerations(api::ListView<corev1::Toleration>(merged));
   }
+  return check_tolerations(call, pod);
+}
+
+Result<void> check_tolerations(const Call& call, const Value& pod) {
+  const AdmissionSettings& settings = *call.core.options.admission;
+  const Value annotations = annotations_of_namespace(call);
   SKIFF_TRY(const Value allowed,
             tolerations_of(annotations, kAllowedTolerations, settings.allowed_tolerations));
   if (allowed.empty()) return {};
@@ -215,15 +222,16 @@ Result<void> limit_anti_affinity(Call& call, Value& pod, const Value*) {
   return {};
 }
 
-void copy_topology(const Core& core, std::string_view node, Value& pod) {
-  if (node.empty() || !core.has(Plugin::pod_topology_labels)) return;
+void copy_topology(const Core& core, std::string_view node, Value& doc) {
+  if (node.empty()) return;
   const ItemPtr item = core.find("", "nodes", "", node);
   if (!item) return;
   const ObjectPtr object = object_of(item);
   const auto labels = api::object_meta(object->root()).labels();
   for (const std::string_view name : kTopology) {
     if (labels.contains(name)) {
-      api::edit<corev1::Pod>(pod).metadata().labels().set(name, labels[name]);
+      api::edit<api::metav1::PartialObjectMetadata>(doc).metadata().labels().set(name,
+                                                                                 labels[name]);
     }
   }
 }

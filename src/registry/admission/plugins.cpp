@@ -1,15 +1,18 @@
 #include "admission/plugins.hpp"
 
 #include "errors.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/base/offload.hpp"
 #include "strategy/strategy.hpp"
+#include "write/write.hpp"
 
 namespace skiff::registry::admission {
 namespace {
 
-// One plugin. Either phase may be null.
-struct Entry {
-  Plugin plugin;
+// A plugin that consists of functions. Either phase may be null.
+struct Steps {
+  Plugin position;
   bool (*handles)(const api::Resource& stored);
   Result<void> (*mutate)(Call& call, Value& doc, const Value* old);
   Result<void> (*validate)(Call& call, const AdmissionRequest& request);
@@ -42,13 +45,28 @@ Result<void> on_every_write(Call&, Value& doc, const Value*) {
   return {};
 }
 
-Result<void> require_namespace(Call& call, Value& doc) {
-  return namespace_usable(call, api::object_meta(doc).name());
+template <auto check>
+Result<void> check_namespace_of_new(Call& call, Value& doc, const Value* old) {
+  return old ? Result<void>() : check(call, api::object_meta(doc).name());
 }
 
-// NamespaceLifecycle includes this check.
-Result<void> require_existing_namespace(Call& call, Value& doc) {
-  return call.core.has(Plugin::namespace_lifecycle) ? Result<void>() : require_namespace(call, doc);
+// The namespace may have been deleted while steps were offloaded.
+template <auto check>
+Result<void> recheck_namespace(Call& call, const AdmissionRequest& request) {
+  const bool creates = request.operation == Operation::create && call.target.subresource.empty();
+  return creates && is_offloading() ? check(call, request.name()) : Result<void>();
+}
+
+// Later plugins, such as RuntimeClass, and webhooks add selectors and tolerations too.
+Result<void> validate_node_selector(Call& call, const AdmissionRequest& request) {
+  if (request.operation != Operation::create || !call.target.subresource.empty()) return {};
+  Value pod = *request.object;
+  return restrict_nodes(call, pod);
+}
+
+Result<void> validate_tolerations(Call& call, const AdmissionRequest& request) {
+  if (!request.object || !call.target.subresource.empty()) return {};
+  return check_tolerations(call, *request.object);
 }
 
 Result<void> set_pull_policies(Call&, Value& pod, const Value* old) {
@@ -77,11 +95,6 @@ Result<void> apply_priority(Call& call, Value& doc, const Value* old) {
   return on_create<priority>(call, doc, old);
 }
 
-Result<void> apply_topology(Call& call, Value& pod) {
-  copy_topology(call.core, api::corev1::Pod(pod).spec().node_name(), pod);
-  return {};
-}
-
 Result<void> limit_event_rate(Call& call, const AdmissionRequest& request) {
   if (!request.object || !call.target.subresource.empty()) return {};
   return call.core.event_rate.admit(request, call.core.env.clock->now());
@@ -96,55 +109,167 @@ Result<void> charge_quota(Call& call, const AdmissionRequest& request) {
   return call.core.quotas.admit(call, request);
 }
 
-// Each phase runs from top to bottom. ResourceQuota is last, because it reserves usage.
-constexpr Entry kOrder[] = {
-    {Plugin::namespace_lifecycle, any_kind, on_create<require_namespace>, nullptr},
-    {Plugin::namespace_exists, any_kind, on_create<require_existing_namespace>, nullptr},
-    {Plugin::pod_security, any_kind, nullptr, pod_security},
-    {Plugin::always_deny, any_kind, nullptr, deny_all},
-    {Plugin::always_pull_images, is_pods, set_pull_policies, validate_pull_policies},
+constexpr Steps kSteps[] = {
+    {Plugin::namespace_lifecycle, any_kind, check_namespace_of_new<require_active_namespace>,
+     recheck_namespace<require_active_namespace>},
+    {Plugin::namespace_exists, any_kind, check_namespace_of_new<require_namespace>,
+     recheck_namespace<require_namespace>},
+    {Plugin::limit_pod_hard_anti_affinity_topology, is_pods, limit_anti_affinity, nullptr},
     {Plugin::limit_ranger, is_limited, apply_limit_ranges, check_resized_limits},
     {Plugin::service_account, is_pods, on_create<service_account>, validate_secrets},
-    {Plugin::priority, has_priority, apply_priority, nullptr},
-    {Plugin::runtime_class, is_pods, on_create<runtime_class>, nullptr},
-    {Plugin::default_toleration_seconds, is_pods, on_every_write<default_tolerations>, nullptr},
-    {Plugin::limit_pod_hard_anti_affinity_topology, is_pods, limit_anti_affinity, nullptr},
-    {Plugin::pod_node_selector, is_pods, on_create<restrict_nodes>, nullptr},
-    {Plugin::pod_toleration_restriction, is_pods, restrict_tolerations, nullptr},
-    {Plugin::extended_resource_toleration, is_pods, on_every_write<tolerate_devices>, nullptr},
-    {Plugin::pod_topology_labels, is_pods, on_create<apply_topology>, nullptr},
-    {Plugin::pod_resize_validator, is_pods, nullptr, check_pod_resize},
     {Plugin::taint_nodes_by_condition, is_nodes, on_create<kinds::taint_unready_node>, nullptr},
+    {Plugin::always_pull_images, is_pods, set_pull_policies, validate_pull_policies},
+    {Plugin::pod_security, any_kind, nullptr, pod_security},
+    {Plugin::pod_node_selector, is_pods, on_create<restrict_nodes>, validate_node_selector},
+    {Plugin::priority, has_priority, apply_priority, nullptr},
+    {Plugin::default_toleration_seconds, is_pods, on_every_write<default_tolerations>, nullptr},
+    {Plugin::pod_toleration_restriction, is_pods, restrict_tolerations, validate_tolerations},
+    {Plugin::event_rate_limit, is_events, nullptr, limit_event_rate},
+    {Plugin::extended_resource_toleration, is_pods, on_every_write<tolerate_devices>, nullptr},
+    {Plugin::default_storage_class, is_claims, on_create<kinds::default_storage_class>, nullptr},
     {Plugin::storage_object_in_use_protection, is_storage, on_create<kinds::protect_storage>,
      nullptr},
-    {Plugin::default_storage_class, is_claims, on_create<kinds::default_storage_class>, nullptr},
     {Plugin::persistent_volume_claim_resize, is_claims, nullptr, check_claim_resize},
+    {Plugin::runtime_class, is_pods, on_create<runtime_class>, nullptr},
     {Plugin::default_ingress_class, is_ingresses, on_create<kinds::default_ingress_class>, nullptr},
     {Plugin::deny_service_external_ips, is_services, nullptr, check_external_ips},
-    {Plugin::event_rate_limit, is_events, nullptr, limit_event_rate},
+    {Plugin::pod_resize_validator, is_pods, nullptr, check_pod_resize},
     {Plugin::resource_quota, any_kind, nullptr, charge_quota},
+    {Plugin::always_deny, any_kind, nullptr, deny_all},
 };
 
-bool applies(const Entry& entry, const Call& call) {
-  return call.core.has(entry.plugin) && entry.handles(call.resource);
+bool is_for_binding(const AdmissionRequest& request) {
+  return request.target->subresource == "binding" || request.resource->is("", "bindings");
 }
+
+class StepsPlugin final : public AdmissionPlugin {
+ public:
+  StepsPlugin(Core& core, const Steps& steps) : core_(core), steps_(steps) {}
+
+  bool handles(const api::Resource& stored) const override { return steps_.handles(stored); }
+  Result<void> mutate(const AdmissionRequest& request) override {
+    if (!steps_.mutate || is_for_binding(request)) return {};
+    Call call = call_of(request);
+    return steps_.mutate(call, *request.object, request.old);
+  }
+  Result<Verdict> validate(const AdmissionRequest& request) override {
+    Call call = call_of(request);
+    if (steps_.validate) SKIFF_CHECK(steps_.validate(call, request));
+    return Verdict::admitted;
+  }
+
+ private:
+  Call call_of(const AdmissionRequest& r) const {
+    return {core_, *r.target, *r.resource, *r.context, *r.reservations};
+  }
+
+  Core& core_;
+  const Steps& steps_;
+};
+
+// The first object of a namespace creates it.
+class NamespaceAutoProvision final : public AdmissionPlugin {
+ public:
+  explicit NamespaceAutoProvision(Core& core) : core_(core) {}
+
+  bool needs_preparation(const Registry::Write& write, const WriteContext& context) override {
+    const std::string& ns = write.target.ns;
+    return write.type == Registry::Write::Type::create && !context.dry_run && !context.bootstrap &&
+           !ns.empty() && !core_.find("", "namespaces", "", ns);
+  }
+  Task<Result<void>> prepare(std::vector<const Registry::Write*> writes,
+                             WriteContext* context) override {
+    for (const Registry::Write* first : writes) {
+      if (!needs_preparation(*first, *context)) continue;
+      Registry::Write write;
+      write.type = Registry::Write::Type::create;
+      write.target.resource = core_.catalog.find("", "v1", "namespaces");
+      api::edit<api::metav1::PartialObjectMetadata>(write.object)
+          .metadata()
+          .set_name(first->target.ns);
+      WriteContext internal;
+      // If this fails, the object is rejected because its namespace is missing.
+      (void)co_await write_one(&core_, std::move(write), std::move(internal));
+    }
+    co_return Result<void>();
+  }
+
+ private:
+  Core& core_;
+};
+
+// A controller creates a namespace's default ServiceAccount a moment after the namespace.
+class DefaultAccountWait final : public AdmissionPlugin {
+ public:
+  explicit DefaultAccountWait(Core& core) : core_(core) {}
+
+  bool needs_preparation(const Registry::Write& write, const WriteContext&) override {
+    const Target& t = write.target;
+    const bool creates = write.type == Registry::Write::Type::create && t.subresource.empty();
+    if (!creates || !is_pods(*t.resource) || t.ns.empty()) return false;
+    const std::string& name = api::corev1::Pod(write.object).spec().service_account_name();
+    return (name.empty() || name == "default") && core_.find("", "namespaces", "", t.ns) &&
+           !core_.find("", "serviceaccounts", t.ns, "default");
+  }
+  Task<Result<void>> prepare(std::vector<const Registry::Write*> writes,
+                             WriteContext* context) override {
+    constexpr int kAttempts = 400;
+    constexpr Duration kPause = 5ms;
+    const auto waits = [&](const Registry::Write* w) { return needs_preparation(*w, *context); };
+    for (int i = 0; i < kAttempts && std::ranges::any_of(writes, waits); ++i) {
+      co_await core_.env.clock->sleep_for(kPause);
+    }
+    co_return Result<void>();
+  }
+
+ private:
+  Core& core_;
+};
+
+// A pod gets the labels of its Binding.
+class PodTopologyLabels final : public AdmissionPlugin {
+ public:
+  explicit PodTopologyLabels(Core& core) : core_(core) {}
+
+  bool handles(const api::Resource& r) const override { return is_pods(r) || r.is("", "bindings"); }
+  Result<void> mutate(const AdmissionRequest& request) override {
+    Value& doc = *request.object;
+    if (is_for_binding(request)) {
+      copy_topology(core_, api::corev1::Binding(doc).target().name(), doc);
+    } else if (!request.old) {
+      copy_topology(core_, api::corev1::Pod(doc).spec().node_name(), doc);
+    }
+    return {};
+  }
+
+ private:
+  Core& core_;
+};
 
 }  // namespace
 
-Result<void> mutate(Call& call, Value& doc, const Value* old) {
-  if (const auto prepare = strategy_of(call.resource).before_admission) prepare(call, doc, old);
-  for (const Entry& entry : kOrder) {
-    if (entry.mutate && applies(entry, call)) SKIFF_CHECK(entry.mutate(call, doc, old));
+std::vector<PluginEntry> builtin_plugins(Core& core) {
+  std::vector<PluginEntry> out{
+      {Plugin::namespace_auto_provision, std::make_shared<NamespaceAutoProvision>(core)},
+      {Plugin::service_account, std::make_shared<DefaultAccountWait>(core)},
+      {Plugin::pod_topology_labels, std::make_shared<PodTopologyLabels>(core)}};
+  for (const Steps& steps : kSteps) {
+    out.push_back({steps.position, std::make_shared<StepsPlugin>(core, steps)});
   }
-  return {};
+  return out;
 }
 
-Result<void> validate(Call& call, const AdmissionRequest& request) {
-  if (call.context.bootstrap) return {};
-  for (const Entry& entry : kOrder) {
-    if (entry.validate && applies(entry, call)) SKIFF_CHECK(entry.validate(call, request));
-  }
-  return {};
+Result<void> mutate(Call& call, Value& doc, const Value* old) {
+  const AdmissionRequest request{.operation = old ? Operation::update : Operation::create,
+                                 .target = &call.target,
+                                 .resource = &call.resource,
+                                 .context = &call.context,
+                                 .object = &doc,
+                                 .old = old,
+                                 .reservations = &call.reservations};
+  const auto before_admission = strategy_of(call.resource).before_admission;
+  if (before_admission && !is_for_binding(request)) before_admission(call, doc, old);
+  return call.core.chain.mutate(request);
 }
 
 }  // namespace skiff::registry::admission

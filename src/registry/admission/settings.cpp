@@ -7,6 +7,7 @@
 #include <array>
 
 #include "skiff/api/selector.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -20,43 +21,45 @@ struct Row {
   bool on;
 };
 
-// In the order of Plugin.
+// In the order of Plugin. A row without a name cannot be disabled.
 constexpr std::array<Row, static_cast<std::size_t>(Plugin::count_)> kPlugins{{
     {"AlwaysAdmit", false},
-    {"AlwaysDeny", false},
+    {"NamespaceAutoProvision", false},
+    {"NamespaceLifecycle", true},
+    {"NamespaceExists", false},
+    {"LimitPodHardAntiAffinityTopology", false},
+    {"LimitRanger", true},
+    {"ServiceAccount", true},
+    {"NodeRestriction", true},
+    {"", true},  // authorization
+    {"TaintNodesByCondition", true},
     {"AlwaysPullImages", false},
+    {"PodSecurity", true},
+    {"PodNodeSelector", false},
+    {"Priority", true},
+    {"DefaultTolerationSeconds", true},
+    {"PodTolerationRestriction", false},
+    {"EventRateLimit", false},
+    {"ExtendedResourceToleration", false},
+    {"DefaultStorageClass", true},
+    {"StorageObjectInUseProtection", true},
+    {"OwnerReferencesPermissionEnforcement", false},
+    {"PersistentVolumeClaimResize", true},
+    {"RuntimeClass", true},
     {"CertificateApproval", true},
     {"CertificateSigning", true},
     {"CertificateSubjectRestriction", true},
     {"DefaultIngressClass", true},
-    {"DefaultStorageClass", true},
-    {"DefaultTolerationSeconds", true},
     {"DenyServiceExternalIPs", false},
-    {"EventRateLimit", false},
-    {"ExtendedResourceToleration", false},
-    {"LimitPodHardAntiAffinityTopology", false},
-    {"LimitRanger", true},
+    {"PodTopologyLabels", true},
+    {"PodResizeValidator", true},
+    {"", true},  // extensions
     {"MutatingAdmissionPolicy", true},
     {"MutatingAdmissionWebhook", true},
-    {"NamespaceAutoProvision", false},
-    {"NamespaceExists", false},
-    {"NamespaceLifecycle", true},
-    {"NodeRestriction", true},
-    {"OwnerReferencesPermissionEnforcement", false},
-    {"PersistentVolumeClaimResize", true},
-    {"PodNodeSelector", false},
-    {"PodResizeValidator", true},
-    {"PodSecurity", true},
-    {"PodTolerationRestriction", false},
-    {"PodTopologyLabels", true},
-    {"Priority", true},
-    {"ResourceQuota", true},
-    {"RuntimeClass", true},
-    {"ServiceAccount", true},
-    {"StorageObjectInUseProtection", true},
-    {"TaintNodesByCondition", true},
     {"ValidatingAdmissionPolicy", true},
     {"ValidatingAdmissionWebhook", true},
+    {"ResourceQuota", true},
+    {"AlwaysDeny", false},
 }};
 
 // Upstream's plugins for kinds and fields that v1.36 does not serve by default. Enabling or
@@ -66,14 +69,17 @@ constexpr std::string_view kInactivePlugins[] = {"ClusterTrustBundleAttest", "Jo
                                                  "PodGroupProtection", "PodGroupWorkloadExists"};
 
 std::string all_names() {
-  std::string out;
-  for (const Row& row : kPlugins) out += (out.empty() ? "" : ", ") + std::string(row.name);
-  return out;
+  std::vector<std::string> names;
+  for (const Row& row : kPlugins) {
+    if (!row.name.empty()) names.emplace_back(row.name);
+  }
+  std::ranges::sort(names);
+  return join(names, ", ");
 }
 
 Result<std::size_t> index_of(std::string_view name, std::string_view flag) {
   const auto at = std::find_if(kPlugins.begin(), kPlugins.end(),
-                               [&](const Row& row) { return row.name == name; });
+                               [&](const Row& row) { return !name.empty() && row.name == name; });
   if (at != kPlugins.end()) return static_cast<std::size_t>(at - kPlugins.begin());
   return bad_request(std::string(flag) + ": unknown admission plugin " + std::string(name) +
                      "; available plugins: " + all_names());

@@ -118,7 +118,7 @@ Result<void> default_storage_class(Call& call, Value& doc);
 Result<void> default_ingress_class(Call& call, Value& doc);
 }  // namespace kinds
 
-// Steps of admission plugins. admission/plugins.cpp says when, and in which order, they run.
+// Steps of admission plugins. admission/plugins.cpp says for which writes they run.
 namespace admission {
 Result<void> service_account(Call& call, Value& pod);
 Result<void> priority(Call& call, Value& pod);
@@ -128,9 +128,10 @@ void default_tolerations(Value& pod);
 Result<void> limit_anti_affinity(Call& call, Value& pod, const Value* old);
 Result<void> restrict_nodes(const Call& call, Value& pod);
 Result<void> restrict_tolerations(Call& call, Value& pod, const Value* old);
+Result<void> check_tolerations(const Call& call, const Value& pod);  // against the allowed ones
 void tolerate_devices(Value& pod);
-// Copies the node's zone and region to the pod.
-void copy_topology(const Core& core, std::string_view node, Value& pod);
+// Copies the node's zone and region to the labels of a Pod or Binding.
+void copy_topology(const Core& core, std::string_view node, Value& doc);
 // `old` is null for a new pod.
 void pull_always(Value& pod, const Value* old);
 Result<void> check_pull_policies(const Call& call, const Value& pod, const Value* old);
@@ -149,8 +150,9 @@ Result<void> pod_security(Call& call, const AdmissionRequest& request);
 void keep_added(Value& pod, const Value& old);
 Result<void> limit_ranges(Call& call, Value& doc);
 Result<void> check_limit_ranges(Call& call, const Value& doc);  // without giving defaults
-// Whether the target's namespace can take the new object `name`.
-Result<void> namespace_usable(Call& call, std::string_view name);
+// Fail unless the namespace of the new object `name` exists, or exists and is not terminating.
+Result<void> require_namespace(Call& call, std::string_view name);
+Result<void> require_active_namespace(Call& call, std::string_view name);
 }  // namespace admission
 
 }  // namespace skiff::registry

@@ -45,7 +45,7 @@ struct Batch {
   WriteContext context;
   // The local copy is known to have every write that was acknowledged before the batch began.
   bool current;
-  bool waited_for_accounts = false;
+  std::vector<const AdmissionPlugin*> prepared;  // whose prepare() has been called
   KeyLocks::Guard locks;  // of the current round; released after the jobs' reservations
   std::vector<Job> jobs;
 };

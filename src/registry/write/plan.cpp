@@ -1,6 +1,5 @@
 #include "write/plan.hpp"
 
-#include "admission/plugins.hpp"
 #include "conversion.hpp"
 #include "decode_offloaded.hpp"
 #include "errors.hpp"
@@ -337,7 +336,7 @@ Result<void> draft(Core& core, Write& write, const WriteContext& context, Plan& 
   switch (write.type) {
     case Write::Type::create:
       if (t.subresource == "binding" || is_binding(*t.resource)) {
-        return draft_binding(core, write, plan);
+        return draft_binding(core, write, context, plan);
       }
       if (t.subresource == "eviction") return draft_eviction(core, write, plan);
       if (t.subresource == "token") return draft_token(core, write, plan);
@@ -360,6 +359,7 @@ AdmissionRequest admission_request(const Write& write, const WriteContext& conte
   request.target = &write.target;
   request.resource = &keys::stored(*write.target.resource);
   request.context = &context;
+  request.reservations = &plan.reservations;
   if (plan.operation != Operation::remove) request.object = &plan.document;
   if (plan.operation == Operation::remove) request.delete_options = &write.delete_options;
   if (plan.replaces && plan.operation != Operation::create) {
@@ -375,14 +375,10 @@ Result<void> finish(Core& core, const Write& write, const WriteContext& context,
   Call call{core, write.target, keys::stored(*write.target.resource), context, plan.reservations};
   SKIFF_CHECK(plan.finish(call, write, plan));
   // A request for a token writes nothing, and has to be permitted all the same.
-  if (plan.ops.empty() && plan.operation != Operation::create) return {};
-  const AdmissionRequest request = admission_request(write, context, plan);
-  if (core.admission) {
-    const std::optional<Result<void>> permitted = core.admission->try_permit(request);
-    plan.needs_permit = !permitted.has_value();
-    if (permitted.has_value() && permitted->has_error()) return permitted->error();
-  }
-  return admission::validate(call, request);
+  const bool unchanged = plan.ops.empty() && plan.operation != Operation::create;
+  plan.validation.only_hooks = unchanged || context.bootstrap;
+  if (plan.validation.only_hooks && !plan.validation.with_hooks) return {};
+  return core.chain.validate(admission_request(write, context, plan), plan.validation);
 }
 
 }  // namespace skiff::registry

@@ -58,8 +58,7 @@ struct Plan {
   ItemPtr (*render)(const Target& target, const ItemPtr& item) = nullptr;
   bool created = false;
   bool removed = false;
-  // Admission::permit() has yet to allow the write.
-  bool needs_permit = false;
+  ValidationProgress validation;
   Reservations reservations;
 };
 
@@ -80,7 +79,7 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
 Result<void> draft_update(Core& core, Write& write, const WriteContext& context, Plan& plan);
 Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, Plan& plan);
 Result<void> draft_remove(Core& core, Write& write, const WriteContext& context, Plan& plan);
-Result<void> draft_binding(Core& core, Write& write, Plan& plan);
+Result<void> draft_binding(Core& core, Write& write, const WriteContext& context, Plan& plan);
 Result<void> draft_eviction(Core& core, Write& write, Plan& plan);
 Result<void> draft_token(Core& core, Write& write, Plan& plan);
 // plan.document is a decoded Scale that replaces what is seen of plan.replaces now.

@@ -60,13 +60,13 @@ Result<void> fill_status(const api::Resource& resource, const Strategy& strategy
   return {};
 }
 
-Result<void> check_can_hold(Call& call, std::string_view name) {
+Result<void> check_definition_active(const Call& call) {
   const api::Resource& served = *call.target.resource;
   if (served.custom) {
     const api::ResourcePtr current = call.core.catalog.stored(served.group, served.plural);
     if (!current || current->custom->terminating) return terminating_definition();
   }
-  return admission::namespace_usable(call, name);
+  return {};
 }
 
 void inherit_labels(Value& doc) {
@@ -94,8 +94,8 @@ Result<void> finish_create(Call& call, const Write& write, Plan& plan) {
     return errors::already_exists(*write.target.resource, name);
   }
   SKIFF_CHECK(add_put(call, std::move(key), 0, plan));
-  // The namespace or the CRD may have been deleted while steps were offloaded.
-  if (is_offloading()) SKIFF_CHECK(check_can_hold(call, name));
+  // The CRD may have been deleted while steps were offloaded.
+  if (is_offloading()) SKIFF_CHECK(check_definition_active(call));
   plan.created = true;
   return {};
 }

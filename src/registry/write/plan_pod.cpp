@@ -1,4 +1,5 @@
 // The pod subresources binding and eviction.
+#include "admission/plugins.hpp"
 #include "errors.hpp"
 #include "keys.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
@@ -157,7 +158,6 @@ Result<void> finish_binding(Call& call, const Write&, Plan& plan) {
       metadata.member(map).set(m.name, m.value);
     }
   }
-  admission::copy_topology(call.core, binding["target"]["name"].as_string(), doc);
   doc.member("status").erase("nominatedNodeName");
   set_true_condition(doc, "PodScheduled", "", "", call.core.now());
   plan.ops.push_back(put_op(pods_resource(), *item, doc));
@@ -177,7 +177,7 @@ Result<void> draft_request(Core& core, Write& write, const std::string& pod, Pla
 
 }  // namespace
 
-Result<void> draft_binding(Core& core, Write& write, Plan& plan) {
+Result<void> draft_binding(Core& core, Write& write, const WriteContext& context, Plan& plan) {
   const Target& target = write.target;
   const Value& binding = write.object;
   const std::string& given = binding["metadata"]["name"].as_string();
@@ -192,7 +192,9 @@ Result<void> draft_binding(Core& core, Write& write, Plan& plan) {
   if (binding["target"]["name"].as_string().empty()) problems.required("target.name");
   if (!problems.empty()) return problems.to_error("", "Binding", name);
   plan.finish = finish_binding;
-  return draft_request(core, write, name, plan);
+  SKIFF_CHECK(draft_request(core, write, name, plan));
+  Call call{core, target, *target.resource, context, plan.reservations};
+  return admission::mutate(call, plan.document, nullptr);
 }
 
 namespace {

@@ -37,13 +37,21 @@ Task<Result<void>> convert_replaced(Core* core, const Write* write, Plan* plan) 
 
 Task<Result<void>> run_mutating_admission(Core* core, const Write* write,
                                           const WriteContext* context, Plan* plan) {
-  AdmissionRequest request = admission_request(*write, *context, *plan);
+  const AdmissionRequest request = admission_request(*write, *context, *plan);
+  std::function<Result<void>()> reinvoke;
   Call call{*core, write->target, *request.resource, *context, plan->reservations};
   if (request.object && plan->is_object && call.target.subresource.empty()) {
     // So a container that a webhook adds gets its token and its default limits too.
-    request.readmit = [&] { return admission::mutate(call, plan->document, request.old); };
+    reinvoke = [&] { return admission::mutate(call, plan->document, request.old); };
   }
-  co_return co_await core->admission->mutate(request);
+  Task<Result<void>> mutating = core->chain.call_mutating_hooks(&request, std::move(reinvoke));
+  co_return co_await std::move(mutating);
+}
+
+Task<Result<void>> resume_validation(Core* core, const Write* write, const WriteContext* context,
+                                     Plan* plan) {
+  const AdmissionRequest request = admission_request(*write, *context, *plan);
+  co_return co_await core->chain.resume_validation(&request, &plan->validation);
 }
 
 // About the memory of the documents that a write works on, in bytes. Some small requests can cause
@@ -91,6 +99,7 @@ Result<void> check_no_version(const Plan& plan) {
 Task<Result<void>> prepare_with_admission(Core* core, Write* write, const WriteContext* context,
                                           Plan* plan, KeyLocks::Guard* guard,
                                           const std::vector<std::string>* keys) {
+  plan->validation.with_hooks = true;
   SKIFF_CO_CHECK(co_await convert_replaced(core, write, plan));
   const bool large = size_of_work(*core, *write) >= kLargeWriteBytes;
   if (large) {
@@ -107,11 +116,7 @@ Task<Result<void>> prepare_with_admission(Core* core, Write* write, const WriteC
     SKIFF_CO_CHECK(finish(*core, *write, *context, *plan));
   }
   *guard = {};
-  const AdmissionRequest request = admission_request(*write, *context, *plan);
-  if (plan->needs_permit) {
-    SKIFF_CO_CHECK(co_await core->admission->permit(&request));
-  }
-  SKIFF_CO_CHECK(co_await core->admission->validate(request));
+  SKIFF_CO_CHECK(co_await resume_validation(core, write, context, plan));
   SKIFF_CO_CHECK(check_no_version(*plan));
   if (!keys->empty()) *guard = co_await core->locks.lock(*keys);
   co_return Result<void>();
@@ -126,9 +131,8 @@ Task<Result<void>> prepare_write(Core* core, Write* write, const WriteContext* c
     if (core->should_yield(bytes)) co_await yield();
     SKIFF_CO_CHECK(run_halves(Half::both, *core, *write, *context, *plan));
   }
-  if (plan->needs_permit) {
-    const AdmissionRequest request = admission_request(*write, *context, *plan);
-    SKIFF_CO_CHECK(co_await core->admission->permit(&request));
+  if (plan->validation.suspended) {
+    SKIFF_CO_CHECK(co_await resume_validation(core, write, context, plan));
   }
   co_return check_no_version(*plan);
 }
@@ -154,7 +158,7 @@ Task<Result<void>> fail_to_prepare(Error error) { co_return error; }
 
 bool needs_external_admission(const Core& core, const Write& write) {
   return core.admission && (converts_by_webhook(*write.target.resource) ||
-                            core.admission->has_hooks(operation_of(write), write.target));
+                            core.chain.has_hooks(operation_of(write), write.target));
 }
 
 // Not a coroutine itself: every write passes here, and a frame is an allocation.

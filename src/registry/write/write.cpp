@@ -25,9 +25,6 @@ using Stage = Job::Stage;
 constexpr int kMaxAttempts = 16;
 constexpr int kMaxSharedAttempts = 256;
 constexpr Duration kRaceWait = 2ms;
-// The controller makes a namespace's default account a moment after the namespace.
-constexpr int kAccountAttempts = 400;
-constexpr Duration kAccountWait = 5ms;
 
 Written write_result(const Target& target, const Plan& plan, const ItemPtr& item) {
   Written out;
@@ -188,48 +185,34 @@ Task<void> catch_up(Batch* batch) {
   }
 }
 
-// --- Objects that a write needs, and that may be about to appear.
+// --- Preparation by admission plugins.
 
-bool waits_for_service_account(const Core& core, const Write& write) {
-  const Target& t = write.target;
-  const bool pod = t.resource->is("", "pods");
-  if (!core.has(Plugin::service_account)) return false;
-  if (write.type != Write::Type::create || !t.subresource.empty() || !pod || t.ns.empty()) {
-    return false;
+// Returns the waiting writes for which `plugin` has yet to prepare.
+std::vector<const Write*> unprepared_writes(const Batch& batch, AdmissionPlugin& plugin) {
+  std::vector<const Write*> writes;
+  if (std::ranges::count(batch.prepared, &plugin) > 0) return writes;
+  for (const Job& job : batch.jobs) {
+    if (job.stage == Stage::waiting && plugin.needs_preparation(job.write, batch.context)) {
+      writes.push_back(&job.write);
+    }
   }
-  const std::string& name = write.object["spec"]["serviceAccountName"].as_string();
-  if (!name.empty() && name != "default") return false;
-  return core.find("", "namespaces", "", t.ns) &&
-         !core.find("", "serviceaccounts", t.ns, "default");
+  return writes;
 }
 
-bool waits_for_service_accounts(const Batch& batch) {
-  return !batch.waited_for_accounts && std::ranges::any_of(batch.jobs, [&](const Job& job) {
-    return job.stage == Stage::waiting && waits_for_service_account(*batch.core, job.write);
+bool needs_preparation(const Batch& batch) {
+  return std::ranges::any_of(batch.core->chain.plugins(), [&](const auto& plugin) {
+    return !unprepared_writes(batch, *plugin).empty();
   });
 }
 
-Task<void> wait_for_service_accounts(Batch* batch) {
-  for (int i = 0; i < kAccountAttempts && waits_for_service_accounts(*batch); ++i) {
-    co_await batch->core->env.clock->sleep_for(kAccountWait);
-  }
-  batch->waited_for_accounts = true;
-}
-
-// NamespaceAutoProvision: the first object of a namespace makes it.
-Task<void> make_namespaces(Batch* batch) {
-  Core* core = batch->core;
-  for (const Job& job : batch->jobs) {
-    const std::string& ns = job.write.target.ns;
-    const bool creates = job.stage == Stage::waiting && job.write.type == Write::Type::create;
-    if (!creates || ns.empty() || core->find("", "namespaces", "", ns)) continue;
-    Write write;
-    write.type = Write::Type::create;
-    write.target.resource = core->catalog.find("", "v1", "namespaces");
-    write.object = Value::object({{"metadata", Value::object({{"name", ns}})}});
-    // If this fails, the object is rejected because its namespace is missing.
-    WriteContext nobody;
-    co_await write_one(core, std::move(write), std::move(nobody));
+Task<void> prepare_admission(Batch* batch) {
+  for (const auto& plugin : batch->core->chain.plugins()) {
+    std::vector<const Write*> writes = unprepared_writes(*batch, *plugin);
+    if (writes.empty()) continue;
+    batch->prepared.push_back(plugin.get());
+    Task<Result<void>> preparing = plugin->prepare(std::move(writes), &batch->context);
+    const Result<void> prepared = co_await std::move(preparing);
+    if (!prepared) fail_remaining(*batch, prepared.error());
   }
 }
 
@@ -336,14 +319,11 @@ Task<void> run_batch(BatchPtr batch) {
   if (core->store.leader_role() == store::LeaderRole::none) fail_remaining(*batch, no_quorum());
   TrialObjects trial(core);
   const Revision undone = api::undo_trial_revision(context.manager, context.dry_run);
-  const bool provisions =
-      undone <= 0 && !context.bootstrap && core->has(Plugin::namespace_auto_provision);
   for (;;) {
     if (core->options.shared) co_await catch_up(batch.get());
     if (!any_at(*batch, Stage::waiting)) co_return;
     if (undone > 0) co_await load_trial_objects(batch.get(), &trial, undone);
-    if (provisions) co_await make_namespaces(batch.get());
-    if (waits_for_service_accounts(*batch)) co_await wait_for_service_accounts(batch.get());
+    if (needs_preparation(*batch)) co_await prepare_admission(batch.get());
     const std::vector<std::string> keys = select_round(*batch);
     if (!keys.empty()) batch->locks = co_await core->locks.lock(keys);
     for (Job& job : batch->jobs) {

@@ -70,8 +70,9 @@ inline http::Request to_request(Call call, const std::string& user) {
 
 class Cluster {
  public:
-  Cluster() : env_{io_.get_executor(), &clock_, &random_, &metrics_, &blocking_} {
-    run(boot());
+  explicit Cluster(apiserver::Options options = {})
+      : env_{io_.get_executor(), &clock_, &random_, &metrics_, &blocking_} {
+    run(boot(&options));
     api_->set_ready();
   }
   ~Cluster() {
@@ -136,7 +137,7 @@ class Cluster {
     io_.restart();
     if (io_.poll_one() == 0) clock_.advance_to_next();
   }
-  Task<void> boot() {
+  Task<void> boot(apiserver::Options* api_options) {
     store::StoreOptions store_options;
     auto opened = co_await store::Store::open(env_, store::make_memory_log(), store_options);
     store_ = std::move(opened.value());
@@ -149,11 +150,10 @@ class Cluster {
     const auto started = co_await registry_->start(group_);
     started.value();
     client_ = std::make_unique<registry::DirectClient>(*registry_, registry::master_user("test"));
-    apiserver::Options api_options;
-    api_options.static_tokens.push_back({"admin", {"admin", "", {"system:masters"}, {}}});
-    api_options.static_tokens.push_back({"jane", {"jane", "", {"developers"}, {}}});
+    api_options->static_tokens.push_back({"admin", {"admin", "", {"system:masters"}, {}}});
+    api_options->static_tokens.push_back({"jane", {"jane", "", {"developers"}, {}}});
     api_ = std::make_unique<apiserver::ApiServer>(env_, *registry_, tokens_.get(),
-                                                  std::move(api_options));
+                                                  std::move(*api_options));
   }
   Task<void> close() { co_await store_->close(); }
 

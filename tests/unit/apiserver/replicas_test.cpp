@@ -432,27 +432,24 @@ TEST_CASE("writes without a quorum fail at once") {
   CHECK(r.status(1, "DELETE", kMaps + "/c") == 200);
 }
 
-// Holds each write in validating admission until `open` is set.
-class SlowAdmission final : public registry::Admission {
+// Holds each write in validating admission, after ResourceQuota, until `open` is set.
+class SlowAdmission final : public registry::Admission, public registry::AdmissionPlugin {
  public:
   explicit SlowAdmission(Clock& clock) : clock_(clock) {}
   Task<Result<void>> authorize(const registry::User*, std::string_view, const registry::Target*,
                                const registry::ListOptions*) override {
     co_return Result<void>();
   }
-  std::optional<Result<void>> try_permit(const registry::AdmissionRequest&) override {
-    return Result<void>();
-  }
-  Task<Result<void>> permit(const registry::AdmissionRequest*) override {
-    co_return Result<void>();
+  std::vector<registry::PluginEntry> plugins() override {
+    const std::shared_ptr<AdmissionPlugin> unowned(std::shared_ptr<void>(), this);
+    return {{registry::Plugin::resource_quota, unowned}};
   }
   bool has_hooks(registry::Operation, const registry::Target&) override { return true; }
-  Task<Result<void>> mutate(registry::AdmissionRequest) override { co_return Result<void>(); }
   Task<Result<std::vector<api::Value>>> convert(api::ResourcePtr,
                                                 std::vector<api::Value> documents) override {
     co_return documents;
   }
-  Task<Result<void>> validate(registry::AdmissionRequest) override {
+  Task<Result<void>> validate_async(const registry::AdmissionRequest*) override {
     ++calls;
     while (!open) co_await clock_.sleep_for(1s);
     co_return verdict;
