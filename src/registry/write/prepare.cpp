@@ -21,6 +21,14 @@ Operation operation_of(const Write& write) {
   }
 }
 
+// Whether an update or patch creates the object if it does not exist.
+bool may_turn_into_create(const Write& write) {
+  if (!write.target.subresource.empty()) return false;
+  if (write.type == Write::Type::patch) return write.patch_type == api::PatchType::apply;
+  return write.type == Write::Type::update &&
+         strategy_of(keys::stored(*write.target.resource)).create_on_update;
+}
+
 // Converts the existing object to the API version of the request.
 Task<Result<void>> convert_replaced(Core* core, const Write* write, Plan* plan) {
   const Target& target = write->target;
@@ -157,8 +165,10 @@ Task<Result<void>> fail_to_prepare(Error error) { co_return error; }
 }  // namespace
 
 bool needs_external_admission(const Core& core, const Write& write) {
-  return core.admission && (converts_by_webhook(*write.target.resource) ||
-                            core.chain.has_hooks(operation_of(write), write.target));
+  if (!core.admission) return false;
+  return converts_by_webhook(*write.target.resource) ||
+         core.chain.has_hooks(operation_of(write), write.target) ||
+         (may_turn_into_create(write) && core.chain.has_hooks(Operation::create, write.target));
 }
 
 // Not a coroutine itself: every write passes here, and a frame is an allocation.

@@ -68,6 +68,20 @@ TEST_CASE("additional plugins run before policies, and policies before ResourceQ
   CHECK(responds("refused", "by extension"));
 }
 
+TEST_CASE("a rule for CREATE matches an apply or a PUT that creates the object") {
+  Cluster c;
+  deny_creation(c, "endpoints");
+  const std::string path = "/api/v1/namespaces/default/endpoints/e";
+  const std::string body = R"({"apiVersion":"v1","kind":"Endpoints","metadata":{"name":"e"}})";
+  for (const Recorder& response :
+       {c.send("PATCH", path + "?fieldManager=m", body, "application/apply-patch+yaml"),
+        c.send("PUT", path, body)}) {
+    INFO(response.body);
+    CHECK(response.body.find("by policy") != std::string::npos);
+  }
+  CHECK(c.get(path).status == 404);
+}
+
 TEST_CASE("a node may only report that the directory of its volume is used or missing") {
   Cluster c;
   const std::string before = GENERATE("null", R"("unused")", R"("missing")");
