@@ -82,6 +82,10 @@ void finish_response(Context& c, http::Response& response) {
 
 Task<void> reject(std::unique_ptr<Context> c, http::Exchange* exchange, Error reason) {
   http::Response rejection = status_response(reason);
+  // On a new connection, a load balancer can choose a server that is able to serve the watch.
+  if (reason.code == Code::unavailable && c->info.verb == "watch") {
+    rejection.headers.add("Connection", "close");
+  }
   finish_response(*c, rejection);
   exchange->respond(std::move(rejection));
   co_return;

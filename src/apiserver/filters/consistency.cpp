@@ -33,9 +33,13 @@ bool is_plain_write(registry::Catalog& catalog, const Context& c) {
 
 }  // namespace
 
+bool allows_stale(const http::Request& request) {
+  return request.headers.get("Skiff-Allow-Stale") == "true";
+}
+
 Freshness freshness_of(const registry::Registry& registry, const Context& c) {
   if (reads_state(c)) {
-    if (c.request.headers.get("Skiff-Allow-Stale") == "true") return Freshness::preferred;
+    if (allows_stale(c.request)) return Freshness::preferred;
     const http::Query& query = c.request.query;
     const bool versioned = c.info.is_resource && query.get("continue").empty() &&
                            !registry.needs_catch_up(query.get("resourceVersion"));

@@ -24,4 +24,7 @@ bool has_credentials(const http::Request& request);
 // For a request that the local copy allows: whether it may go on although that copy may be behind.
 bool may_skip_barrier(registry::Registry& registry, const Context& c);
 
+// Whether the client accepts the local copy if there is no quorum.
+bool allows_stale(const http::Request& request);
+
 }  // namespace skiff::apiserver

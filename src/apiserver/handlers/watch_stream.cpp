@@ -1,5 +1,6 @@
 #include "handlers/watch_stream.hpp"
 
+#include "filters/consistency.hpp"
 #include "handlers/encoding.hpp"
 #include "handlers/watch_socket.hpp"
 #include "serializer/protobuf.hpp"
@@ -20,6 +21,7 @@ constexpr Duration kEach = std::chrono::milliseconds(1);
 constexpr std::size_t kMany = 8;                   // minimum sample for a rate estimate
 constexpr std::size_t kMaxPartBytes = 512 * 1024;  // of objects encoded in one loop iteration
 constexpr Duration kBusy = std::chrono::seconds(1);
+constexpr Duration kMaxWithoutLeader = std::chrono::seconds(3);  // longer than an election
 
 std::string_view opening(WatchEvent::Type type) {
   switch (type) {
@@ -78,6 +80,22 @@ class WatchSession {
         protobuf_events_(protobuf_events),
         pacer_(pacer),
         spread_(static_cast<std::uint32_t>(env.random->below(512))) {}
+
+  ~WatchSession() {
+    if (members_) members_->erase(this);
+  }
+
+  // Keeps this in `members` while it exists, and enables stop(). Call before run().
+  void join(std::unordered_set<WatchSession*>& members, const Executor& executor) {
+    stopped_ = std::make_unique<Signal>(executor);
+    members_ = &members;
+    members.insert(this);
+  }
+  // Ends the watch as its timeout would, so that the client resumes without listing again.
+  void stop() {
+    end_ = clock_.now();
+    stopped_->notify_all();
+  }
 
   Task<void> run() { return socket_ ? race(socket_->wait_for_close(), send_all()) : send_all(); }
 
@@ -186,7 +204,11 @@ class WatchSession {
   Task<void> keep() {
     while (true) {
       const TimePoint next = std::min(end_, clock_.now() + bookmark_interval_);
-      co_await clock_.sleep_until(next);
+      if (stopped_) {
+        co_await race(clock_.sleep_until(next), stopped_->wait());
+      } else {
+        co_await clock_.sleep_until(next);
+      }
       const bool over = clock_.now() >= end_;
       // Bookmarks are unnecessary while events are being sent.
       if (!writing_ && !unsent_) {
@@ -213,6 +235,8 @@ class WatchSession {
   Duration bookmark_interval_;
   TimePoint end_;
   Signal idle_;
+  std::unique_ptr<Signal> stopped_;  // see join()
+  std::unordered_set<WatchSession*>* members_ = nullptr;
   WatchThrottle& pace_;
   EventCache& protobuf_events_;
   Pacer& pacer_;
@@ -227,6 +251,10 @@ class WatchSession {
 };
 
 namespace {
+
+Task<void> wait_for_leader(store::Store* store) {
+  while (store->leader_role() == store::LeaderRole::none) co_await store->leader_changed();
+}
 
 struct WatchRequest {
   registry::ListOptions options;
@@ -287,6 +315,10 @@ Task<Result<std::shared_ptr<WatchSession>>> WatchHandler::begin(Context* c,
                     "application/vnd.kubernetes.protobuf"};
   }
   SKIFF_CO_TRY(const WatchRequest wanted, parse_options(*c, default_timeout_, *env_.random));
+  const bool requires_leader = registry_.options().shared && !allows_stale(c->request);
+  if (requires_leader && registry_.store().leader_role() == store::LeaderRole::none) {
+    SKIFF_CO_CHECK(co_await registry_.catch_up());
+  }
   const TimePoint end = env_.clock->now() + wanted.timeout;
   registry::Target target = target_of(*c);
   target.name.clear();
@@ -307,9 +339,21 @@ Task<Result<std::shared_ptr<WatchSession>>> WatchHandler::begin(Context* c,
     finish_response(*c, head);
     SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
   }
-  co_return std::make_shared<WatchSession>(env_, *exchange, std::move(socket), std::move(watcher),
-                                           p, bookmark_interval_, end, throttle_, protobuf_events_,
-                                           registry_.pacer());
+  auto session = std::make_shared<WatchSession>(env_, *exchange, std::move(socket),
+                                                std::move(watcher), p, bookmark_interval_, end,
+                                                throttle_, protobuf_events_, registry_.pacer());
+  if (requires_leader) session->join(requiring_leader_, env_.executor);
+  co_return session;
+}
+
+Task<void> WatchHandler::end_watches_without_leader() {
+  store::Store& store = registry_.store();
+  for (;;) {
+    while (store.leader_role() != store::LeaderRole::none) co_await store.leader_changed();
+    co_await race(env_.clock->sleep_for(kMaxWithoutLeader), wait_for_leader(&store));
+    if (store.leader_role() != store::LeaderRole::none) continue;
+    for (WatchSession* session : requiring_leader_) session->stop();
+  }
 }
 
 Task<void> WatchHandler::run(WatchSession* session) { return session->run(); }

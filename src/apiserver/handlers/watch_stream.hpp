@@ -2,6 +2,8 @@
 // literals, so that an event costs its watchers a reference and a system call.
 #pragma once
 
+#include <unordered_set>
+
 #include "filters/history_access.hpp"
 #include "handlers/watch_throttle.hpp"
 #include "request_context.hpp"
@@ -25,6 +27,9 @@ class WatchHandler {
   Task<Result<std::shared_ptr<WatchSession>>> begin(Context* c, http::Exchange* exchange);
   // Sends events until the watch ends. Does not need the Context.
   static Task<void> run(WatchSession* session);
+  // Ends the watches whenever this server has had no leader for a few seconds, so that their
+  // clients go to another server (etcd: require-leader). Runs until cancelled.
+  Task<void> end_watches_without_leader();
 
  private:
   Env env_;
@@ -34,6 +39,7 @@ class WatchHandler {
   Duration bookmark_interval_;
   WatchThrottle throttle_;
   EventCache protobuf_events_;
+  std::unordered_set<WatchSession*> requiring_leader_;
 };
 
 }  // namespace skiff::apiserver

@@ -84,6 +84,7 @@ Task<Result<void>> Http1::send(Outgoing out) {
 void Http1::respond(Response response) {
   SKIFF_ENSURE(form_ == Form::none, "a response was already sent");
   form_ = Form::whole;
+  if (response.headers.has_token("Connection", "close")) keep_alive_ = false;
   response_ = std::move(response);
 }
 

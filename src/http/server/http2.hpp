@@ -43,6 +43,8 @@ class Http2 final : public Protocol {
   void handler_returned();
   // An exchange's handler has returned and its stream is closed. Once for each.
   void exchange_ended();
+  // Sends GOAWAY: no new requests are accepted, and the client learns which to retry.
+  void go_away();
   // Marks the connection as lost.
   void lose();
   Signal& progress() noexcept { return progress_; }  // a body made progress
@@ -61,8 +63,6 @@ class Http2 final : public Protocol {
   bool over() const noexcept;
   void begin_exchange(std::int32_t stream);
   void remove_closed();
-  // Sends GOAWAY: no new requests are accepted, and the client learns which to retry.
-  void go_away();
   // Counts a frame that causes work without progress. Returns false if there are too many.
   bool allow_idle_frame();
 

@@ -218,6 +218,7 @@ void Http2Exchange::finish() {
 void Http2Exchange::respond(Response response) {
   SKIFF_ENSURE(form_ == Form::none, "a response was already sent");
   form_ = Form::whole;
+  if (response.headers.has_token("Connection", "close")) http2_.go_away();
   response_ = std::move(response);
 }
 

@@ -30,6 +30,7 @@ class Replicas {
 
   store::testing::SharedLog& log(std::size_t n) { return *shared->servers.at(int(n) + 1); }
   registry::Registry& registry(std::size_t n) { return *servers_.at(n).registry; }
+  apiserver::ApiServer& api(std::size_t n) { return *servers_.at(n).api; }
   store::Store& store(std::size_t n) { return *servers_.at(n).store; }
 
   static Call call(std::string method, std::string target, std::string body = "") {

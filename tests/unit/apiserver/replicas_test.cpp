@@ -412,6 +412,39 @@ TEST_CASE("a read waits for an election") {
   CHECK(response.status == 200);
 }
 
+TEST_CASE("a server without a leader ends its watches and refuses to resume them") {
+  Replicas r;
+  r.api(1).start(r.tasks);
+  const std::string path =
+      kMaps + "?watch=1&resourceVersion=" + std::to_string(r.store(1).revision());
+  Call allow_stale = Replicas::call("GET", path);
+  allow_stale.headers.add("Skiff-Allow-Stale", "true");
+  Recorder watch, stale_watch;
+  TaskGroup group(r.env.executor);
+  group.spawn("watch", r.serve(1, Replicas::call("GET", path), "admin", &watch));
+  group.spawn("stale watch", r.serve(1, allow_stale, "admin", &stale_watch));
+  r.clock.run_for(r.io, 1s);
+  const auto set_leader = [&](int leader, Duration then) {
+    r.shared->leader = leader;
+    r.log(1).announce();
+    r.clock.run_for(r.io, then);
+  };
+  set_leader(0, 2s);  // an election
+  set_leader(1, 10s);
+  CHECK(group.size() == 2);
+
+  set_leader(0, 4s);
+  CHECK(group.names() == std::vector<std::string>{"stale watch"});
+  CHECK(watch.status == 200);
+  CHECK(watch.body.empty());
+  CHECK_FALSE(watch.aborted);
+  const Recorder resumed = r.send(1, Replicas::call("GET", path + "&timeoutSeconds=30"));
+  CHECK(resumed.status == 503);
+  CHECK(resumed.headers.get("Connection") == "close");
+  group.cancel();
+  r.run(group.join());
+}
+
 TEST_CASE("writes without a quorum fail at once") {
   Replicas r;
   must(r, "POST", kMaps, named("c"));

@@ -92,6 +92,10 @@ Task<void> TestHandler::handle(Request request, Exchange& exchange) {
   const std::string path = request.path;
   if (path == "/hello") {
     exchange.respond(Response::text(200, "hello\n"));
+  } else if (path == "/close") {
+    Response response = Response::text(503, "closing\n");
+    response.headers.add("Connection", "close");
+    exchange.respond(std::move(response));
   } else if (path == "/echo") {
     exchange.respond(echo(std::move(request)));
   } else if (path == "/bytes") {

@@ -38,12 +38,12 @@ struct TestServer : ThreadedServer {
   static std::size_t thread_count() { return GENERATE(0U, 2U); }
 };
 
-// Paths: /hello, /echo (the body, and what was asked as headers), /bytes?n=N, /list?n=N (many
-// pieces), /stream?n=N, /known?n=N&send=M (announces N bytes, sends M), /abort, /watch (until
-// cancelled), /flood (writes until it fails), /slow?ms=N, /none (no answer), /throw, /whoami
-// (client certificate), /upgrade (echoes bytes), /read?most=N (reads the body itself, at least N
-// bytes of it unless it is shorter, and says how many), /wait (a plain answer after release is
-// set).
+// Paths: /hello, /close (asks to close the connection), /echo (the body, and what was asked as
+// headers), /bytes?n=N, /list?n=N (many pieces), /stream?n=N, /known?n=N&send=M (announces N bytes,
+// sends M), /abort, /watch (until cancelled), /flood (writes until it fails), /slow?ms=N, /none (no
+// answer), /throw, /whoami (client certificate), /upgrade (echoes bytes), /read?most=N (reads the
+// body itself, at least N bytes of it unless it is shorter, and says how many), /wait (a plain
+// answer after release is set).
 class TestHandler : public BodyHandler {
  public:
   explicit TestHandler(Env e) : env(std::move(e)) {}

@@ -110,6 +110,7 @@ class SharedLog final : public Log {
   }
 
   void attach(LogListener& user) override { user_ = &user; }
+  void announce() { user_->leader_changed(); }  // call after changing the role
   LeaderRole leader_role() const override {
     if (cut || state_->leader == 0) return LeaderRole::none;
     return state_->leader == number_ ? LeaderRole::here : LeaderRole::elsewhere;

@@ -255,6 +255,16 @@ TEST_CASE("shutdown sends GOAWAY, ends watches and finishes responses") {
   loop.run(body());
 }
 
+TEST_CASE("a response with Connection: close comes with GOAWAY") {
+  with_server(tls_options(), false,
+              [](Loop&, TestHandler&, TestServer&, Http2Client& c) -> Task<void> {
+                const auto closing = c.get("/close");
+                CHECK(co_await c.until_ended(closing));
+                CHECK(c.answer(closing).body == "closing\n");
+                CHECK(c.goaway() == NGHTTP2_NO_ERROR);
+              });
+}
+
 TEST_CASE("an idle HTTP/2 connection is closed with GOAWAY") {
   ServerOptions options = tls_options();
   options.limits.idle = 200ms;
