@@ -104,7 +104,9 @@ Value document_of(std::string_view type, std::string_view body) {
 
 AuditEntry::AuditEntry(Audit& audit, AuditPolicy::AuditDecision verdict,
                        const AuditedRequest& about)
-    : audit_(audit), verdict_(verdict) {
+    : audit_(audit),
+      verdict_(verdict),
+      tenant_(about.user ? registry::tenant_of(about.user->name) : "") {
   const http::Request& request = *about.request;
   fields_.reserve(kTypicalEventBytes);
   fields_ = R"({"kind":"Event","apiVersion":"audit.k8s.io/v1")";
@@ -178,7 +180,7 @@ void AuditEntry::emit(AuditStage stage) {
     append_event_text(line, value);
   }
   line += annotated ? "}}" : "}";
-  audit_.keep(std::move(line));
+  audit_.record(std::move(line), tenant_);
 }
 
 // Records the Status of an error response, or just the code otherwise.
@@ -233,10 +235,10 @@ std::unique_ptr<AuditEntry> Audit::begin(const AuditedRequest& about) {
   return std::make_unique<AuditEntry>(*this, verdict, about);
 }
 
-void Audit::keep(std::string line) {
+void Audit::record(std::string line, std::string_view tenant) {
   if (events_) events_->add();
   if (log_) log_->write(line);
-  if (sender_) sender_->send(std::move(line));
+  if (sender_) sender_->send(std::move(line), tenant);
 }
 
 void AuditedExchange::respond(http::Response response) {

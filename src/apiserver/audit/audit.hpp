@@ -42,6 +42,7 @@ class AuditEntry {
 
   class Audit& audit_;
   AuditPolicy::AuditDecision verdict_;
+  std::string tenant_;            // of the authenticated user; "" if there is none
   std::string fields_;            // what all stages have in common, as an unclosed JSON object
   std::size_t stage_offset_ = 0;  // where the stage belongs in `fields_`
   std::string status_;            // responseStatus as JSON, once it is known
@@ -62,7 +63,7 @@ class Audit {
 
  private:
   friend class AuditEntry;
-  void keep(std::string line);
+  void record(std::string line, std::string_view tenant);
 
   Env env_;
   AuditPolicy policy_;

@@ -1,5 +1,7 @@
 #include "audit/webhook_backend.hpp"
 
+#include "skiff/base/text.hpp"
+
 namespace skiff::apiserver {
 namespace {
 
@@ -12,7 +14,11 @@ constexpr int kAttempts = 5;
 }  // namespace
 
 AuditWebhookBackend::AuditWebhookBackend(Env env, client::ClusterAccess access)
-    : env_(env), client_(env, access), url_(access.server), arrived_(env.executor) {
+    : env_(env),
+      client_(env, access),
+      url_(access.server),
+      buffer_(kMaxWaiting, Shares::WhenLargest::refuse),
+      arrived_(env.executor) {
   if (env_.metrics) {
     lost_ =
         &env_.metrics->counter("apiserver_audit_error_total",
@@ -20,13 +26,26 @@ AuditWebhookBackend::AuditWebhookBackend(Env env, client::ClusterAccess access)
   }
 }
 
-void AuditWebhookBackend::send(std::string event) {
-  if (waiting_.size() >= kMaxWaiting) {
+void AuditWebhookBackend::send(std::string event, std::string_view tenant) {
+  Shares::Lease lease = buffer_.acquire(tenant);
+  if (!lease) {
     if (lost_) lost_->add();
     return;
   }
-  waiting_.push_back(std::move(event));
+  const auto at = waiting_.insert(waiting_.end(), Waiting{std::move(event), std::move(lease)});
+  at->lease.on_revoked([this, at] {
+    if (lost_) lost_->add();
+    waiting_.erase(at);
+  });
   if (waiting_.size() == 1) arrived_.notify_all();
+}
+
+std::vector<std::string> AuditWebhookBackend::take_batch() {
+  std::vector<std::string> batch;
+  for (; !waiting_.empty() && batch.size() < kMaxInBatch; waiting_.pop_front()) {
+    batch.push_back(std::move(waiting_.front().event));
+  }
+  return batch;
 }
 
 Task<bool> AuditWebhookBackend::deliver(std::string body) {
@@ -52,17 +71,12 @@ Task<void> AuditWebhookBackend::run() {
   for (;;) {
     while (waiting_.empty()) co_await arrived_.wait();
     if (waiting_.size() < kMaxInBatch) co_await env_.clock->sleep_for(kBatchWait);
-    const std::size_t count = std::min(waiting_.size(), kMaxInBatch);
+    const std::vector<std::string> batch = take_batch();
     std::string body =
         R"({"kind":"EventList","apiVersion":"audit.k8s.io/v1","metadata":{},"items":[)";
-    for (std::size_t i = 0; i < count; ++i) {
-      if (i != 0) body += ',';
-      body += waiting_[i];
-    }
-    body += "]}";
-    waiting_.erase(waiting_.begin(), waiting_.begin() + static_cast<std::ptrdiff_t>(count));
+    body.append(join(batch, ",")).append("]}");
     const bool delivered = co_await deliver(std::move(body));
-    if (!delivered && lost_) lost_->add(static_cast<double>(count));
+    if (!delivered && lost_) lost_->add(static_cast<double>(batch.size()));
   }
 }
 

@@ -1,11 +1,13 @@
 // The audit webhook backend, which sends events in batches ("Webhook backend").
 #pragma once
 
+#include <list>
 #include <memory>
 #include <string>
 #include <vector>
 
 #include "skiff/base/env.hpp"
+#include "skiff/base/shares.hpp"
 #include "webhook_request.hpp"
 
 namespace skiff::apiserver {
@@ -14,17 +16,25 @@ class AuditWebhookBackend {
  public:
   AuditWebhookBackend(Env env, client::ClusterAccess access);
 
-  void send(std::string event);  // JSON
+  // Queues a JSON event. When the buffer is full, the tenant with the most events loses some.
+  void send(std::string event, std::string_view tenant);
+  // Removes the oldest events, as many as fit in a batch.
+  std::vector<std::string> take_batch();
   // Runs until cancelled. Undeliverable batches are retried a few times, then dropped.
   Task<void> run();
 
  private:
+  struct Waiting {
+    std::string event;
+    Shares::Lease lease;
+  };
   Task<bool> deliver(std::string body);
 
   Env env_;
   KubeconfigWebhook client_;
   std::string url_;
-  std::vector<std::string> waiting_;
+  Shares buffer_;
+  std::list<Waiting> waiting_;  // oldest first
   Signal arrived_;
   metrics::Counter* lost_ = nullptr;
 };

@@ -48,6 +48,30 @@ http::Response response_with(int status, std::string body) {
 
 }  // namespace
 
+TEST_CASE("one tenant cannot push another's events out of the webhook's buffer") {
+  test::Loop loop;
+  client::ClusterAccess access;
+  access.server = "http://127.0.0.1:1";
+  Audit audit(loop.env, {}, nullptr, std::make_unique<AuditWebhookBackend>(loop.env, access));
+  const auto request_by = [&](const std::string& name) {
+    const http::Request request;
+    const RequestInfo info;
+    const registry::User user{.name = name};
+    AuditEntry(audit, {.level = AuditLevel::metadata}, {&request, &info, &user}).received();
+  };
+  request_by("jane");
+  for (int i = 0; i < 10'100; ++i) request_by("system:serviceaccount:flood:a" + std::to_string(i));
+  request_by("jane");
+  request_by("system:serviceaccount:flood:last");
+  std::size_t all = 0, of_jane = 0;
+  for (std::vector<std::string> batch; !(batch = audit.sender()->take_batch()).empty();) {
+    all += batch.size();
+    for (const std::string& event : batch) of_jane += event.find("jane") != std::string::npos;
+  }
+  CHECK(all == 10'000);
+  CHECK(of_jane == 2);
+}
+
 TEST_CASE("no text from a client can add fields or lines to the audit log") {
   for (const std::string text : {"plain", "\"}{\"verb\":\"get", "a\\", "a\nb", "\xc3\xa9"}) {
     http::Request request;
