@@ -61,10 +61,6 @@ Verdict ClientCertificates::check(const Policy& policy, const http::Request& req
   if (policy.subject_pattern && !re2::RE2::PartialMatch(result.subject, *policy.subject_pattern)) {
     return DirectResponse{403, "The subject of the client certificate is not allowed."};
   }
-  for (const char* name :
-       {"ssl-client-verify", "ssl-client-subject-dn", "ssl-client-issuer-dn", "ssl-client-cert"}) {
-    to_backend.remove.emplace_back(name);
-  }
   const std::string outcome = result.error.empty() ? "SUCCESS" : "FAILED:" + result.error;
   to_backend.add.emplace_back("ssl-client-verify", presented ? outcome : "NONE");
   if (!presented) return {};

@@ -12,7 +12,7 @@ class ClientCertificates {
  public:
   explicit ClientCertificates(Env env) : env_(env) {}
 
-  // `policy` has `client_auth`. Replaces the ssl-client-* headers in `to_backend`.
+  // `policy` has `client_auth`. Adds the ssl-client-* headers to `to_backend`.
   Verdict check(const Policy& policy, const http::Request& request, const Route& route,
                 HeaderChanges& to_backend);
 

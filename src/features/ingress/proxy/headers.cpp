@@ -31,14 +31,16 @@ constexpr std::string_view kProxyHeaders[] = {"forwarded",
                                               "x-original-forwarded-for",
                                               "x-real-ip",
                                               "x-scheme"};
+// Only ClientCertificates sets these, on an Ingress that verifies client certificates.
+constexpr std::string_view kClientCertificatePrefix = "ssl-client-";
 // The others of these families may come from an earlier proxy, but only in their usual spelling.
-constexpr std::string_view kProxyHeaderPrefixes[] = {"ssl-client-", "x-auth-request-",
-                                                     "x-forwarded-", "x-original-"};
+constexpr std::string_view kProxyHeaderPrefixes[] = {"x-auth-request-", "x-forwarded-",
+                                                     "x-original-"};
 
 bool is_untrusted(std::string_view name, const Route& route) {
   const auto is = [&](std::string_view other) { return http::same_header_name(name, other); };
   const auto starts = [&](std::string_view p) { return http::header_name_starts_with(name, p); };
-  return std::ranges::any_of(kProxyHeaders, is) ||
+  return std::ranges::any_of(kProxyHeaders, is) || starts(kClientCertificatePrefix) ||
          (http::is_ambiguous_header_name(name) &&
           (route.drops_ambiguous_headers || std::ranges::any_of(kProxyHeaderPrefixes, starts)));
 }
