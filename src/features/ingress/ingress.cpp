@@ -9,8 +9,10 @@
 
 #include "catalog.hpp"
 #include "listeners.hpp"
+#include "log_rotation.hpp"
 #include "process.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/unique_fd.hpp"
 
 namespace skiff::ingress {
 namespace {
@@ -21,15 +23,19 @@ constexpr Duration kStableRun = 1min;  // of a restarted proxy
 constexpr Duration kLogCheckPeriod = 60s;
 constexpr off_t kLogSize = 64 * 1024 * 1024;
 
-// Opens the access log, rotating it first if it is full. Returns -1 if there is none.
-int open_log(const std::string& path) {
+// Opens the access log, rotating it first if it is full.
+Result<UniqueFd> open_log(const std::string& path) {
   std::error_code ignored;
   std::filesystem::create_directories(std::filesystem::path(path).parent_path(), ignored);
   struct stat state {};
   if (::stat(path.c_str(), &state) == 0 && state.st_size > kLogSize) {
-    ::rename(path.c_str(), (path + ".1").c_str());
+    if (const Result<void> rotated = rotate_log(path); !rotated) {
+      log::warn("ingress", "failed to rotate the ingress access log", {{"error", rotated.error()}});
+    }
   }
-  return ::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0640);
+  UniqueFd fd(::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0640));
+  if (!fd) return errno_error(errno, path);
+  return fd;
 }
 
 }  // namespace
@@ -143,19 +149,16 @@ struct Ingress::State {
   Task<Result<void>> send_log() {
     log_old = false;
     if (options.log_file.empty()) co_return Result<void>{};
-    const int fd = open_log(options.log_file);
-    if (fd < 0) {
-      log::warn("ingress", "failed to open the ingress access log",
-                {{"error", errno_error(errno, options.log_file)}});
+    const Result<UniqueFd> fd = open_log(options.log_file);
+    if (!fd) {
+      log::warn("ingress", "failed to open the ingress access log", {{"error", fd.error()}});
       co_return Result<void>{};
     }
     api::Value frame = api::Value::object({{"log", true}});
-    const Result<void> sent = co_await process->send(std::move(frame), fd);
-    ::close(fd);
-    co_return sent;
+    co_return co_await process->send(std::move(frame), fd->get());
   }
 
-  Task<void> rotate_log() {
+  Task<void> watch_log() {
     for (;;) {
       co_await env.clock->sleep_for(kLogCheckPeriod);
       struct stat state {};
@@ -189,7 +192,7 @@ Ingress::~Ingress() = default;
 
 void Ingress::start(TaskGroup& group) {
   group.spawn("ingress", state_->run(&group));
-  if (!state_->options.log_file.empty()) group.spawn("ingress log", state_->rotate_log());
+  if (!state_->options.log_file.empty()) group.spawn("ingress log", state_->watch_log());
 }
 
 }  // namespace skiff::ingress
