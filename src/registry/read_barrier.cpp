@@ -1,6 +1,7 @@
 #include "read_barrier.hpp"
 
 #include "skiff/base/contain.hpp"
+#include "skiff/base/scope_exit.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -29,17 +30,14 @@ Task<Result<void>> ReadBarrier::wait() {
 }
 
 Task<void> ReadBarrier::run_rounds() {
-  struct FailRemaining {  // when the registry's tasks are cancelled
-    ReadBarrier& barrier;
-    ~FailRemaining() {
-      for (std::shared_ptr<Round>* slot : {&barrier.running_, &barrier.next_}) {
-        const std::shared_ptr<Round> round = std::exchange(*slot, nullptr);
-        if (!round) continue;
-        round->outcome.emplace(not_current("the server is stopping"));
-        round->ended.notify_all();
-      }
+  const ScopeExit fail_remaining([this] {  // when the registry's tasks are cancelled
+    for (std::shared_ptr<Round>* slot : {&running_, &next_}) {
+      const std::shared_ptr<Round> round = std::exchange(*slot, nullptr);
+      if (!round) continue;
+      round->outcome.emplace(not_current("the server is stopping"));
+      round->ended.notify_all();
     }
-  } const remaining{*this};
+  });
   while ((running_ = std::exchange(next_, nullptr))) {
     // A round that has waited for a slow predecessor still gets time for one attempt.
     const Duration left = running_->created + kBarrierTimeout - env_.clock->now();

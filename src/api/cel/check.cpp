@@ -5,6 +5,7 @@
 #include "cel/syntax.hpp"
 #include "skiff/base/budget.hpp"
 #include "skiff/base/time_limit.hpp"
+#include "cel/error_reasons.hpp"
 
 namespace skiff::api::cel {
 namespace {
@@ -177,7 +178,11 @@ class Checker {
           return signatures_of("resource").front().result;
         }
         const auto at = from->fields.find(n.text);
-        if (at == from->fields.end()) return bad(n, "undefined field '" + n.text + "'");
+        if (at == from->fields.end()) {
+Error error = bad(n, "undefined field '" + n.text + "'");
+error.reason = kUndefinedField;
+return error;
+}
         return at->second;
       }
       default:

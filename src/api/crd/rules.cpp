@@ -6,6 +6,7 @@
 #include "skiff/api/cel.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/base/time_limit.hpp"
+#include "cel/error_reasons.hpp"
 
 namespace skiff::api::custom {
 namespace {
@@ -115,7 +116,7 @@ class RuleWalk {
       return quoted +
              "no further validation rules will be run due to call cost exceeds limit for rule: " +
              name;
-    if (error.message.starts_with("no such overload"))
+    if (error.reason == cel::kNoOverload)
       return quoted +
              "call arguments did not match a supported operator, function or macro signature for "
              "rule: " +

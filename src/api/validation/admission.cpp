@@ -7,6 +7,7 @@
 #include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
+#include "cel/error_reasons.hpp"
 
 namespace skiff::api {
 namespace {
@@ -151,7 +152,7 @@ class PolicyExpressions {
   void check(const Path& path, const std::string& text, ResultKind wanted = ResultKind::dyn) const {
     check_expression(errors_, path, text, names_, wanted);
     const auto checked = cel::check(text, types_);
-    if (!checked && checked.error().message.find("undefined field") != std::string::npos)
+    if (!checked && checked.error().reason == cel::kUndefinedField)
       errors_.invalid(path, text, "compilation failed: " + checked.error().message);
   }
 

@@ -170,7 +170,7 @@ Task<void> RemoteDiscovery::refresh() {
     by_name_.clear();
     co_return;
   }
-  while (fetching_) co_await done_.wait();
+  const auto lock = co_await fetching_.lock();
   TaskGroup group(env_.executor);
   for (const ApiServicePtr& service : services) {
     const CacheEntry& known = by_name_[service->name];
@@ -180,11 +180,7 @@ Task<void> RemoteDiscovery::refresh() {
       group.spawn("discovery of " + service->name,
                   contain(env_, "apiserver", service->name, send_request(service)));
   }
-  if (group.size() == 0) co_return;
-  fetching_ = true;
-  co_await wait_for_all(&group);
-  fetching_ = false;
-  done_.notify_all();
+  if (group.size() > 0) co_await wait_for_all(&group);
 }
 
 }  // namespace skiff::apiserver

@@ -2,13 +2,14 @@
 #pragma once
 
 #include "aggregator/aggregator.hpp"
+#include "skiff/base/mutex.hpp"
 
 namespace skiff::apiserver {
 
 class RemoteDiscovery {
  public:
   RemoteDiscovery(Env env, Aggregator& aggregator)
-      : env_(env), aggregator_(aggregator), done_(env.executor) {}
+      : env_(env), aggregator_(aggregator), fetching_(env.executor) {}
 
   // Concurrently refetches missing and stale documents. Returns without suspending if there are
   // none.
@@ -41,8 +42,7 @@ class RemoteDiscovery {
   Aggregator& aggregator_;
   std::map<std::string, CacheEntry> by_name_;
   std::uint64_t generation_ = 1;
-  bool fetching_ = false;
-  Signal done_;
+  Mutex fetching_;
 };
 
 // The `resources` of an APIVersionDiscovery from those of an older APIResourceList. Pure.

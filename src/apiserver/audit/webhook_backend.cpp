@@ -1,6 +1,7 @@
 #include "audit/webhook_backend.hpp"
 
 #include "skiff/base/text.hpp"
+#include "skiff/base/backoff.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -9,6 +10,7 @@ constexpr std::size_t kMaxWaiting = 10'000;  // events; upstream's buffer
 constexpr std::size_t kMaxInBatch = 400;
 constexpr Duration kBatchWait = 1s;
 constexpr Duration kInitialRetry = 1s;
+constexpr Duration kMaxRetry = 8s;
 constexpr int kAttempts = 5;
 
 }  // namespace
@@ -49,7 +51,7 @@ std::vector<std::string> AuditWebhookBackend::take_batch() {
 }
 
 Task<bool> AuditWebhookBackend::deliver(std::string body) {
-  Duration wait = kInitialRetry;
+  Backoff backoff(kInitialRetry, kMaxRetry);
   for (int attempt = 1;; ++attempt) {
     http::ClientRequest request;
     request.method = http::Method::post;
@@ -62,8 +64,7 @@ Task<bool> AuditWebhookBackend::deliver(std::string body) {
     log::warn("apiserver", "failed to send audit events to the webhook",
               {{"to", url_}, {"error", reason}});
     if (attempt == kAttempts) co_return false;
-    co_await env_.clock->sleep_for(wait);
-    wait *= 2;
+    co_await env_.clock->sleep_for(backoff.next());
   }
 }
 

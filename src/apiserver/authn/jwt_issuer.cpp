@@ -6,6 +6,7 @@
 #include "skiff/base/text.hpp"
 #include "skiff/http/proxy.hpp"
 #include "skiff/pki/keys.hpp"
+#include "skiff/base/scope_exit.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -157,13 +158,10 @@ Task<void> JwtIssuer::refresh() {
   if (last_fetch_ && now - *last_fetch_ < kRefetch) co_return;
   last_fetch_ = now;
   fetching_ = true;
-  struct Done {
-    JwtIssuer* issuer;
-    ~Done() {
-      issuer->fetching_ = false;
-      issuer->fetched_.notify_all();
-    }
-  } done{this};
+  const ScopeExit done([this] {
+ fetching_ = false;
+ fetched_.notify_all();
+ });
   const Result<void> fetched = co_await fetch();
   if (!fetched) {
     log::warn("apiserver", "failed to fetch the OIDC issuer's keys",

@@ -7,6 +7,7 @@
 #include "filters/impersonation.hpp"
 #include "handlers/history.hpp"
 #include "router.hpp"
+#include "skiff/base/scope_exit.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -114,10 +115,7 @@ Task<void> FilterChain::with_audit(std::unique_ptr<Context> context, http::Excha
 Task<void> FilterChain::dispatch_audited(std::unique_ptr<Context> context, http::Exchange* exchange,
                                          Result<void> allowed, std::unique_ptr<AuditEntry> entry) {
   // Also when the client leaves a stream, which ends this task.
-  struct End {
-    AuditEntry& entry;
-    ~End() { entry.completed(); }
-  } end{*entry};
+  const ScopeExit complete([&] { entry->completed(); });
   Task<void> capturing = entry->capture_request(
       &context->request, context->real_user ? context->real_user->name : std::string());
   co_await std::move(capturing);

@@ -17,16 +17,8 @@ Task<Result<void>> check_consistent_read(Clock* clock, store::Store* store) {
 // queue to the leader.
 Task<void> HealthHandler::read_store() {
   const std::uint64_t before = reads_;
-  while (reading_ && reads_ == before) co_await read_ended_.wait();
+  const auto lock = co_await reading_.lock();
   if (reads_ != before) co_return;
-  struct Reading {
-    HealthHandler* handler;
-    ~Reading() {
-      handler->reading_ = false;
-      handler->read_ended_.notify_all();
-    }
-  } reading{this};
-  reading_ = true;
   const Result<void> read = co_await check_consistent_read(clock_, &store_);
   if (last_read_ && !read) log::warn("apiserver", "not ready", {{"error", read.error()}});
   last_read_ = read;

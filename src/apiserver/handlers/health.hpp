@@ -2,13 +2,14 @@
 #pragma once
 
 #include "request_context.hpp"
+#include "skiff/base/mutex.hpp"
 
 namespace skiff::apiserver {
 
 class HealthHandler {
  public:
   HealthHandler(Env env, store::Store& store, const std::vector<HealthCheck>& checks)
-      : clock_(env.clock), store_(store), checks_(checks), read_ended_(env.executor) {}
+      : clock_(env.clock), store_(store), checks_(checks), reading_(env.executor) {}
 
   // `kind` is "healthz", "livez" or "readyz".
   Task<http::Response> serve(const Context* c, std::string_view kind);
@@ -24,10 +25,9 @@ class HealthHandler {
   store::Store& store_;
   const std::vector<HealthCheck>& checks_;
   bool ready_ = false;
-  bool reading_ = false;
   std::uint64_t reads_ = 0;  // completed
   Result<void> last_read_;
-  Signal read_ended_;
+  Mutex reading_;
 };
 
 }  // namespace skiff::apiserver

@@ -150,15 +150,7 @@ Task<Result<http::Response>> HistoryHandler::serve(Context* c) {
   options.limit = static_cast<std::size_t>(limit == 0 ? kMaxChanges : std::min(limit, kMaxChanges));
   SKIFF_CO_TRY(options.after, number(q, "after", 0));
   SKIFF_CO_TRY(options.until, number(q, "until", 0));
-  while (busy_) co_await idle_.wait();
-  busy_ = true;
-  struct Release {
-    HistoryHandler* handler;
-    ~Release() {
-      handler->busy_ = false;
-      handler->idle_.notify_all();
-    }
-  } const release{this};
+  const auto lock = co_await reading_.lock();
   if (MemoryMonitor::available() < MemoryMonitor::limit() / 8) co_return low_memory_error();
   SKIFF_CO_TRY(const store::Revision start, co_await history_access_.history_start(c));
   options.after = std::max(options.after, start);

@@ -4,6 +4,7 @@
 #include "authz/authorizer.hpp"
 #include "filters/history_access.hpp"
 #include "request_context.hpp"
+#include "skiff/base/mutex.hpp"
 
 namespace skiff::apiserver {
 
@@ -18,7 +19,7 @@ class HistoryHandler {
       : registry_(registry),
         authorizer_(authorizer),
         history_access_(history_access),
-        idle_(env.executor) {}
+        reading_(env.executor) {}
 
   // Requires c->history.
   Task<Result<http::Response>> serve(Context* c);
@@ -30,8 +31,7 @@ class HistoryHandler {
   Authorizer& authorizer_;
   HistoryAccess& history_access_;
   // Requests take turns, because each may read a large share of the available memory from the log.
-  bool busy_ = false;
-  Signal idle_;
+  Mutex reading_;
 };
 
 }  // namespace skiff::apiserver

@@ -50,22 +50,12 @@ const char* name_of(EventLimit::Type type) {
 }  // namespace
 
 EventRateLimiter::EventRateLimiter(const std::vector<EventLimit>& limits) {
-  for (const EventLimit& limit : limits) limits_.push_back({limit, {}, {}});
+  for (const EventLimit& limit : limits) limits_.push_back({limit, LruMap<Bucket>(limit.buckets)});
 }
 
 bool EventRateLimiter::Buckets::take(const std::string& key, TimePoint now) {
-  const auto at = by_key.find(key);
-  if (at == by_key.end()) {
-    if (order.size() >= limit.buckets) {
-      by_key.erase(order.back().key);
-      order.pop_back();
-    }
-    order.push_front({key, limit.burst, now});
-    by_key.emplace(order.front().key, order.begin());
-  } else {
-    order.splice(order.begin(), order, at->second);
-  }
-  Bucket& bucket = order.front();
+  if (!by_key.find(key)) by_key[key] = {limit.burst, now};
+  Bucket& bucket = by_key[key];
   const std::chrono::duration<double> since = now - bucket.filled;
   bucket.tokens = std::min(limit.burst, bucket.tokens + since.count() * limit.per_second);
   bucket.filled = now;

@@ -1,13 +1,13 @@
 // The EventRateLimit admission plugin: limits Event writes globally or per writer.
 #pragma once
 
-#include <list>
 #include <string>
-#include <unordered_map>
 #include <vector>
+#include <deque>
 
 #include "skiff/base/clock.hpp"
 #include "skiff/registry/admission_settings.hpp"
+#include "skiff/base/lru_map.hpp"
 
 namespace skiff::registry {
 
@@ -23,19 +23,16 @@ class EventRateLimiter {
 
  private:
   struct Bucket {
-    std::string key;
     double tokens = 0;
     TimePoint filled{};
   };
-  // The buckets of one limit, the one used last in front.
   struct Buckets {
     EventLimit limit;
-    std::list<Bucket> order;
-    std::unordered_map<std::string_view, std::list<Bucket>::iterator> by_key;  // names in `order`
+    LruMap<Bucket> by_key;
 
     bool take(const std::string& key, TimePoint now);
   };
-  std::vector<Buckets> limits_;
+  std::deque<Buckets> limits_;
 };
 
 }  // namespace skiff::registry

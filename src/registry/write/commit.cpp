@@ -9,6 +9,7 @@
 #include "write/allocations.hpp"
 #include "write/batch.hpp"
 #include "write/quota_reservation.hpp"
+#include "skiff/base/scope_exit.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -199,13 +200,10 @@ struct Completion {
 };
 
 Task<void> run_commit(BatchPtr batch, std::shared_ptr<Completion> completion) {
-  struct Notify {
-    Completion& completion;
-    ~Notify() {
-      completion.done = true;
-      completion.signal.notify_all();
-    }
-  } const notify{*completion};
+  const ScopeExit notify([&] {
+ completion->done = true;
+ completion->signal.notify_all();
+ });
   try {
     if (batch->core->options.shared) {
       co_await commit_shared(batch.get());

@@ -1,6 +1,7 @@
 #include "write/quota_reservation.hpp"
 
 #include "write/allocations.hpp"
+#include "skiff/base/backoff.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -44,7 +45,7 @@ std::vector<ItemPtr> QuotaReservation::earlier() const {
 Task<Result<store::Guard>> QuotaReservation::confirm(const QuotaRequest* request,
                                                      const QuotaCharges* charges) {
   const TimePoint deadline = core_.env.clock->now() + kReservationWait;
-  for (Duration pause = 2ms;; pause = std::min<Duration>(2 * pause, 50ms)) {
+  for (Backoff backoff(2ms, 50ms);;) {
     SKIFF_CO_CHECK(core_.quotas.recheck(core_, *request, confirmed_));
     // A reservation whose objects are committed counts twice until it is released, which can only
     // make this write wait.
@@ -58,7 +59,7 @@ Task<Result<store::Guard>> QuotaReservation::confirm(const QuotaRequest* request
     }
     if (others.empty() || core_.quotas.recheck(core_, *request, in_flight)) break;
     if (core_.env.clock->now() < deadline) {
-      co_await core_.env.clock->sleep_for(pause);
+      co_await core_.env.clock->sleep_for(backoff.next());
     } else {
       SKIFF_CO_CHECK(co_await erase_items(&core_, others));
     }

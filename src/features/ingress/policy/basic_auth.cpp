@@ -3,6 +3,7 @@
 #include "skiff/base/text.hpp"
 #include "skiff/pki/kdf.hpp"
 #include "skiff/pki/password.hpp"
+#include "skiff/base/scope_exit.hpp"
 
 namespace skiff::ingress {
 namespace {
@@ -18,7 +19,7 @@ DirectResponse basic_challenge(std::string_view realm) {
 }  // namespace
 
 BasicAuthenticator::BasicAuthenticator(Env env, std::string_view htpasswd)
-    : mac_key_(env.random->uuid()), hashed_(env.executor) {
+    : mac_key_(env.random->uuid()), hashing_(env.executor) {
   for (std::string_view line : split_nonempty(htpasswd, "\n")) {
     const std::string_view name = next_token(line, ':');
     users_.emplace(name, User{std::string(line), ""});
@@ -49,20 +50,11 @@ Task<Verdict> BasicAuthenticator::check(std::string authorization, std::string r
 
 Task<bool> BasicAuthenticator::verify(User* user, std::string password, std::string mac,
                                       SharedThread* hashing, std::string ns) {
-  struct Turn {
-    BasicAuthenticator& owner;
-    bool taken = false;
-    ~Turn() {
-      --owner.waiting_;
-      if (!taken) return;
-      owner.hashing_ = false;
-      owner.hashed_.notify_all();
-    }
-  } turn{*this};
   ++waiting_;
-  while (hashing_ && mac != user->verified) co_await hashed_.wait();
+  const ScopeExit leave([this] { --waiting_; });
+  if (mac == user->verified) co_return true;
+  const auto lock = co_await hashing_.lock();
   if (mac == user->verified) co_return true;  // by a concurrent request
-  hashing_ = turn.taken = true;
   bool matches = false;
   Task<void> verifying =
       hashing->run(std::move(ns), [&] { matches = pki::verify_password(password, user->hash); });

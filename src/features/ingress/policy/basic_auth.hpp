@@ -7,6 +7,7 @@
 #include "policy/verdict.hpp"
 #include "shared_thread.hpp"
 #include "skiff/base/env.hpp"
+#include "skiff/base/mutex.hpp"
 
 namespace skiff::ingress {
 
@@ -31,9 +32,8 @@ class BasicAuthenticator {
 
   std::string mac_key_;
   std::map<std::string, User, std::less<>> users_;
-  bool hashing_ = false;
   std::size_t waiting_ = 0;
-  Signal hashed_;
+  Mutex hashing_;
 };
 
 }  // namespace skiff::ingress

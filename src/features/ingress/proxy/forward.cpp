@@ -8,6 +8,7 @@
 #include "proxy/headers.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/websocket.hpp"
+#include "skiff/base/scope_exit.hpp"
 
 namespace skiff::ingress {
 namespace {
@@ -151,11 +152,7 @@ Task<void> Forwarder::handle(http::Request request, http::Exchange& exchange) {
   auto* body = dynamic_cast<http::BodyReader*>(&exchange);
   if (body != nullptr && body->body_follows()) work.body = body;
   // Written also when the client leaves and this coroutine is ended.
-  struct Note {
-    AccessLog& log;
-    const AccessLogEntry& visit;
-    ~Note() { log.add(visit); }
-  } const note{log_, work.visit};
+  const ScopeExit log_request([&] { log_.add(work.visit); });
   std::string queue;
   if (!routing_.find_on_loop(work.request, work, queue)) {
     Task<void> finding = routing_.find_on_thread(&work.request, &work, std::move(queue));

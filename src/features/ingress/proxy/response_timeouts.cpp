@@ -5,6 +5,7 @@
 #include <boost/asio/redirect_error.hpp>
 
 #include "proxy/transports.hpp"
+#include "skiff/base/scope_exit.hpp"
 
 namespace skiff::ingress {
 namespace {
@@ -65,15 +66,10 @@ Task<ResponseTimeouts::Response> ResponseTimeouts::wait(Task<Response> call, Dur
   state->deadline = env_.clock->now() + timeout;
   state->probed = std::move(probed);
   schedule_next_check(state);
-  struct Guard {
-    ResponseTimeouts* self;
-    Call& call;
-    asio::cancellation_slot& slot;
-    ~Guard() {
-      slot.clear();
-      self->remove(call);
-    }
-  } const guard{this, *state, slot};
+  const ScopeExit done([&] {
+ slot.clear();
+ remove(*state);
+ });
   // The call has a signal of its own, so that cancelling it does not cancel the caller.
   if (slot.is_connected()) {
     slot.assign([signal = &state->signal](asio::cancellation_type type) { signal->emit(type); });
