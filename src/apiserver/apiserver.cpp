@@ -28,6 +28,7 @@ FlowControl::Options flow_options(const Options& options) {
 struct ApiServer::State {
   State(Env e, registry::Registry& r, ServiceAccountTokens* t, Options o)
       : env(e), registry(r), tokens(t), options(std::move(o)) {
+    for (const auto& plugin : options.admission_plugins) admission.add(plugin);
     registry.set_admission(&admission);
   }
   ~State() { registry.set_admission(nullptr); }
@@ -39,7 +40,7 @@ struct ApiServer::State {
 
   Authenticator authenticator{env, registry, tokens, options.static_tokens};
   Authorizer authorizer{registry.store(), configured_authorizers(options)};
-  AdmissionChain admission{env, registry, authorizer, options.own_node};
+  ServerAdmission admission{env, registry, authorizer, options.own_node};
   FlowControl flow_control{env, registry, flow_options(options)};
   Aggregator aggregator{env, registry, options.front_proxy};
   RemoteDiscovery remote_discovery{env, aggregator};
@@ -65,7 +66,7 @@ struct ApiServer::State {
                        tokens, version_json(options)},
       .skiff_api = {env, registry, authorizer, history, options.backups, options.git_version},
   };
-  Router router{env, registry, admission, flow_control, request_metrics, handlers};
+  Router router{env, registry, flow_control, request_metrics, handlers};
 
   AuthenticationFilter authentication{env, authenticator, options.access};
   FilterChain filters{env, registry, authentication, authorizer, options.access, router};
@@ -91,6 +92,9 @@ std::string ApiServer::tenant(const http::Request& header) {
 
 void ApiServer::start(TaskGroup& group) {
   group.spawn("pace of requests", state_->flow_control.pace());
+  if (state_->registry.options().shared) {
+    group.spawn("watches without a leader", state_->handlers.watch.end_watches_without_leader());
+  }
   if (state_->options.front_proxy_ca_pem.empty()) return;
   FrontProxyTrust trust{state_->options.client_ca_pem, state_->options.front_proxy_ca_pem};
   group.spawn("the front proxy's trust",

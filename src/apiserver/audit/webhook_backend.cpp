@@ -1,5 +1,8 @@
 #include "audit/webhook_backend.hpp"
 
+#include "skiff/base/text.hpp"
+#include "skiff/base/backoff.hpp"
+
 namespace skiff::apiserver {
 namespace {
 
@@ -7,12 +10,17 @@ constexpr std::size_t kMaxWaiting = 10'000;  // events; upstream's buffer
 constexpr std::size_t kMaxInBatch = 400;
 constexpr Duration kBatchWait = 1s;
 constexpr Duration kInitialRetry = 1s;
+constexpr Duration kMaxRetry = 8s;
 constexpr int kAttempts = 5;
 
 }  // namespace
 
 AuditWebhookBackend::AuditWebhookBackend(Env env, client::ClusterAccess access)
-    : env_(env), client_(env, access), url_(access.server), arrived_(env.executor) {
+    : env_(env),
+      client_(env, access),
+      url_(access.server),
+      buffer_(kMaxWaiting, Shares::WhenLargest::refuse),
+      arrived_(env.executor) {
   if (env_.metrics) {
     lost_ =
         &env_.metrics->counter("apiserver_audit_error_total",
@@ -20,17 +28,30 @@ AuditWebhookBackend::AuditWebhookBackend(Env env, client::ClusterAccess access)
   }
 }
 
-void AuditWebhookBackend::send(std::string event) {
-  if (waiting_.size() >= kMaxWaiting) {
+void AuditWebhookBackend::send(std::string event, std::string_view tenant) {
+  Shares::Lease lease = buffer_.acquire(tenant);
+  if (!lease) {
     if (lost_) lost_->add();
     return;
   }
-  waiting_.push_back(std::move(event));
+  const auto at = waiting_.insert(waiting_.end(), Waiting{std::move(event), std::move(lease)});
+  at->lease.on_revoked([this, at] {
+    if (lost_) lost_->add();
+    waiting_.erase(at);
+  });
   if (waiting_.size() == 1) arrived_.notify_all();
 }
 
+std::vector<std::string> AuditWebhookBackend::take_batch() {
+  std::vector<std::string> batch;
+  for (; !waiting_.empty() && batch.size() < kMaxInBatch; waiting_.pop_front()) {
+    batch.push_back(std::move(waiting_.front().event));
+  }
+  return batch;
+}
+
 Task<bool> AuditWebhookBackend::deliver(std::string body) {
-  Duration wait = kInitialRetry;
+  Backoff backoff(kInitialRetry, kMaxRetry);
   for (int attempt = 1;; ++attempt) {
     http::ClientRequest request;
     request.method = http::Method::post;
@@ -43,8 +64,7 @@ Task<bool> AuditWebhookBackend::deliver(std::string body) {
     log::warn("apiserver", "failed to send audit events to the webhook",
               {{"to", url_}, {"error", reason}});
     if (attempt == kAttempts) co_return false;
-    co_await env_.clock->sleep_for(wait);
-    wait *= 2;
+    co_await env_.clock->sleep_for(backoff.next());
   }
 }
 
@@ -52,17 +72,12 @@ Task<void> AuditWebhookBackend::run() {
   for (;;) {
     while (waiting_.empty()) co_await arrived_.wait();
     if (waiting_.size() < kMaxInBatch) co_await env_.clock->sleep_for(kBatchWait);
-    const std::size_t count = std::min(waiting_.size(), kMaxInBatch);
+    const std::vector<std::string> batch = take_batch();
     std::string body =
         R"({"kind":"EventList","apiVersion":"audit.k8s.io/v1","metadata":{},"items":[)";
-    for (std::size_t i = 0; i < count; ++i) {
-      if (i != 0) body += ',';
-      body += waiting_[i];
-    }
-    body += "]}";
-    waiting_.erase(waiting_.begin(), waiting_.begin() + static_cast<std::ptrdiff_t>(count));
+    body.append(join(batch, ",")).append("]}");
     const bool delivered = co_await deliver(std::move(body));
-    if (!delivered && lost_) lost_->add(static_cast<double>(count));
+    if (!delivered && lost_) lost_->add(static_cast<double>(batch.size()));
   }
 }
 

@@ -412,6 +412,39 @@ TEST_CASE("a read waits for an election") {
   CHECK(response.status == 200);
 }
 
+TEST_CASE("a server without a leader ends its watches and refuses to resume them") {
+  Replicas r;
+  r.api(1).start(r.tasks);
+  const std::string path =
+      kMaps + "?watch=1&resourceVersion=" + std::to_string(r.store(1).revision());
+  Call allow_stale = Replicas::call("GET", path);
+  allow_stale.headers.add("Skiff-Allow-Stale", "true");
+  Recorder watch, stale_watch;
+  TaskGroup group(r.env.executor);
+  group.spawn("watch", r.serve(1, Replicas::call("GET", path), "admin", &watch));
+  group.spawn("stale watch", r.serve(1, allow_stale, "admin", &stale_watch));
+  r.clock.run_for(r.io, 1s);
+  const auto set_leader = [&](int leader, Duration then) {
+    r.shared->leader = leader;
+    r.log(1).announce();
+    r.clock.run_for(r.io, then);
+  };
+  set_leader(0, 2s);  // an election
+  set_leader(1, 10s);
+  CHECK(group.size() == 2);
+
+  set_leader(0, 4s);
+  CHECK(group.names() == std::vector<std::string>{"stale watch"});
+  CHECK(watch.status == 200);
+  CHECK(watch.body.empty());
+  CHECK_FALSE(watch.aborted);
+  const Recorder resumed = r.send(1, Replicas::call("GET", path + "&timeoutSeconds=30"));
+  CHECK(resumed.status == 503);
+  CHECK(resumed.headers.get("Connection") == "close");
+  group.cancel();
+  r.run(group.join());
+}
+
 TEST_CASE("writes without a quorum fail at once") {
   Replicas r;
   must(r, "POST", kMaps, named("c"));
@@ -432,27 +465,24 @@ TEST_CASE("writes without a quorum fail at once") {
   CHECK(r.status(1, "DELETE", kMaps + "/c") == 200);
 }
 
-// Holds each write in validating admission until `open` is set.
-class SlowAdmission final : public registry::Admission {
+// Holds each write in validating admission, after ResourceQuota, until `open` is set.
+class SlowAdmission final : public registry::Admission, public registry::AdmissionPlugin {
  public:
   explicit SlowAdmission(Clock& clock) : clock_(clock) {}
   Task<Result<void>> authorize(const registry::User*, std::string_view, const registry::Target*,
                                const registry::ListOptions*) override {
     co_return Result<void>();
   }
-  std::optional<Result<void>> try_permit(const registry::AdmissionRequest&) override {
-    return Result<void>();
-  }
-  Task<Result<void>> permit(const registry::AdmissionRequest*) override {
-    co_return Result<void>();
+  std::vector<registry::PluginEntry> plugins() override {
+    const std::shared_ptr<AdmissionPlugin> unowned(std::shared_ptr<void>(), this);
+    return {{registry::Plugin::resource_quota, unowned}};
   }
   bool has_hooks(registry::Operation, const registry::Target&) override { return true; }
-  Task<Result<void>> mutate(registry::AdmissionRequest) override { co_return Result<void>(); }
   Task<Result<std::vector<api::Value>>> convert(api::ResourcePtr,
                                                 std::vector<api::Value> documents) override {
     co_return documents;
   }
-  Task<Result<void>> validate(registry::AdmissionRequest) override {
+  Task<Result<void>> validate_async(const registry::AdmissionRequest*) override {
     ++calls;
     while (!open) co_await clock_.sleep_for(1s);
     co_return verdict;
