@@ -12,7 +12,6 @@
 #include "codec/yaml_scalar.hpp"
 #include "member_index.hpp"
 #include "skiff/api/value.hpp"
-#include "skiff/api/yaml.hpp"
 #include "skiff/base/budget.hpp"
 #include "skiff/base/text.hpp"
 
@@ -60,7 +59,6 @@ class Reader {
 
   // The next document; false at the end of the stream.
   Result<bool> next(Value& document);
-  void use_yaml12_booleans() { yaml12_booleans_ = true; }
 
  private:
   struct Frame {
@@ -99,7 +97,6 @@ class Reader {
   std::size_t copied_ = 0;
   Budget nesting_{kMaxNestingCost};
   std::optional<Value> root_;
-  bool yaml12_booleans_ = false;
 };
 
 Reader::Reader(std::string_view text, ParseLimits limits, std::vector<std::string>* duplicates)
@@ -204,11 +201,7 @@ Result<YamlScalar> Reader::resolve(const yaml_event_t& event) const {
   const std::string_view text(reinterpret_cast<const char*>(s.value), s.length);
   if (s.tag == nullptr) {
     if (s.plain_implicit == 0) return YamlScalar{YamlTag::string, text};
-    YamlScalar node = resolve_yaml(text);
-    const bool is_word = yaml12_booleans_ && node.tag == YamlTag::boolean &&
-                         !iequals(text, "true") && !iequals(text, "false");
-    if (is_word) return YamlScalar{YamlTag::string, text};
-    return node;
+    return resolve_yaml(text);
   }
   const std::string_view tag(reinterpret_cast<const char*>(s.tag));
   if (!tag.starts_with(kTagPrefix)) return YamlScalar{YamlTag::string, text};
@@ -402,13 +395,6 @@ Result<Value> parse_yaml(std::string_view text, ParseLimits limits,
 Result<std::vector<Value>> parse_yaml_stream(std::string_view text, ParseLimits limits) {
   SKIFF_CHECK(check_size(text, limits));
   Reader reader(text, limits, nullptr);
-  return read_documents(reader);
-}
-
-Result<std::vector<Value>> parse_yaml12_stream(std::string_view text, ParseLimits limits) {
-  SKIFF_CHECK(check_size(text, limits));
-  Reader reader(text, limits, nullptr);
-  reader.use_yaml12_booleans();
   return read_documents(reader);
 }
 

@@ -1,6 +1,5 @@
 // Uses API discovery to resolve kinds without a built-in schema, such as custom resources.
 #include "kinds.hpp"
-#include "kustomize/kustomize.hpp"
 #include "session.hpp"
 #include "skiff/api/selector.hpp"
 
@@ -125,8 +124,7 @@ Task<Result<std::vector<Named>>> find_name(Session* s, std::string word) {
 
 Task<Result<std::vector<Value>>> find_manifests(Session* s) {
   const Request& r = s->request;
-  SKIFF_CO_TRY(auto documents, r.kustomization.empty() ? read_manifests(r.files, r.recursive)
-                                                       : kustomize::build(r.kustomization));
+  SKIFF_CO_TRY(auto documents, read_manifests(r.files, r.recursive));
   // For expose, --selector is the Service's.
   SKIFF_CO_TRY(const auto selector,
                api::LabelSelector::parse(r.verb == "expose" ? "" : r.selector));

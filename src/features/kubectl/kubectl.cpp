@@ -3,12 +3,10 @@
 
 #include <algorithm>
 #include <cstdio>
-#include <fstream>
 #include <map>
 
 #include "cmd/config.hpp"
 #include "errors.hpp"
-#include "kustomize/kustomize.hpp"
 #include "output.hpp"
 #include "skiff/base/program.hpp"
 #include "skiff/base/terminal.hpp"
@@ -70,7 +68,6 @@ Result<void> check_arguments(const Request& r) {
                                                                   {"config view", 1},
                                                                   {"diff", 0},
                                                                   {"events", 0},
-                                                                  {"kustomize", 1},
                                                                   {"proxy", 0},
                                                                   {"replace", 0},
                                                                   {"top", 2},
@@ -90,14 +87,16 @@ Result<void> check_arguments(const Request& r) {
   return {};
 }
 
+Error kustomize_unavailable() {
+  return bad_request(
+      "skiff kubectl does not include Kustomize; use the real kubectl, or pipe the output of "
+      "`kubectl kustomize` or `kustomize build` to -f -");
+}
+
 // Checks and normalizes the parsed command line.
 Result<void> prepare(Request& r) {
-  if (!r.kustomization.empty()) {
-    if (!r.files.empty()) return bad_request("only one of -f or -k can be specified");
-    if (r.recursive) return bad_request("the -k flag can't be used with -f or -R");
-    r.files = {r.kustomization};
-  }
-  if (r.verb != "kustomize" && r.verb != "explain") {
+  if (!r.kustomization.empty()) return kustomize_unavailable();
+  if (r.verb != "explain") {
     SKIFF_TRY(r.output, resolve_format(r.output, r.options.text("template")));
   }
   if (r.dry_run != "none" && r.dry_run != "client" && r.dry_run != "server") {
@@ -108,24 +107,6 @@ Result<void> prepare(Request& r) {
     return bad_request("--validate must be strict, warn or ignore");
   }
   return check_arguments(r);
-}
-
-// `kubectl kustomize`, whose -o names a file.
-Result<void> print_kustomization(const Request& r) {
-  const std::string& restrictor = r.options.text("load-restrictor");
-  if (restrictor != "LoadRestrictionsRootOnly" && restrictor != "LoadRestrictionsNone") {
-    return bad_request(
-        "--load-restrictor must be LoadRestrictionsRootOnly or LoadRestrictionsNone");
-  }
-  SKIFF_TRY(const auto objects, kustomize::build(r.words.empty() ? "." : r.words[0],
-                                                 restrictor == "LoadRestrictionsRootOnly"));
-  std::string text;
-  for (const api::Value& object : objects) {
-    text += (text.empty() ? "" : "---\n") + api::to_yaml(object);
-  }
-  if (r.output.empty() ? write_data(text) : !(std::ofstream(r.output) << text << std::flush).fail())
-    return {};
-  return errno_error(errno, "failed to write " + (r.output.empty() ? "the output" : r.output));
 }
 
 // Reads the words before the cursor. Returns false if the next one is not a verb, type or name.
@@ -214,6 +195,7 @@ int kubectl_main(std::vector<std::string> args, ClusterResolver resolver) {
     request.verb = *verb;
     args.erase(verb);
   }
+  if (request.verb == "kustomize") return print_failure(kustomize_unavailable());
   const Entry* entry = nullptr;
   for (const Entry& e : verbs()) {
     if (request.verb == e.name) entry = &e;
@@ -237,10 +219,6 @@ int kubectl_main(std::vector<std::string> args, ClusterResolver resolver) {
                          request.after_dashes.end());
   }
   if (const auto prepared = prepare(request); !prepared) return print_failure(prepared.error());
-  if (request.verb == "kustomize") {
-    const auto printed = print_kustomization(request);
-    return printed ? 0 : print_failure(printed.error());
-  }
   if (request.options.on("client")) {
     if (!request.output.empty())
       return print_failure(bad_request("--client has no output formats"));

@@ -55,7 +55,7 @@ struct Request {
   std::string selector;
   std::string field_selector;
   std::vector<std::string> files;
-  std::string kustomization;  // -k; also the only element of `files`
+  std::string kustomization;  // -k, which is refused
   bool recursive = false;
   bool watch = false;
   bool no_headers = false;

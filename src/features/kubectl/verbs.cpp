@@ -8,9 +8,8 @@ constexpr Entry kVerbs[] = {
     {"get", run_get,
      "get TYPE[,TYPE...] [NAME...] | TYPE/NAME...  [-o FORMAT] [-A] [-l LABELS] [-w]"},
     {"describe", run_describe, "describe TYPE [NAME...] | TYPE/NAME"},
-    {"apply", run_apply, "apply -f FILE|DIRECTORY|- | -k DIRECTORY  [--server-side]"},
-    {"diff", run_diff, "diff -f FILE | -k DIRECTORY"},
-    {"kustomize", nullptr, "kustomize [DIRECTORY] [-o FILE]"},
+    {"apply", run_apply, "apply -f FILE|DIRECTORY|-  [--server-side]"},
+    {"diff", run_diff, "diff -f FILE"},
     {"create", run_create, "create -f FILE | TYPE NAME [FLAGS]"},
     {"run", run_run, "run NAME --image=IMAGE [-- ARGUMENTS]"},
     {"expose", run_expose, "expose TYPE NAME --port=PORT"},
@@ -164,9 +163,6 @@ constexpr VerbEntry kRows[] = {
      "template", Kind::text, "TEMPLATE",
      "template for -o go-template (the default) or -o jsonpath"},
     {"diff ", "show-secrets", Kind::on, "", "do not mask the data of Secrets"},
-    {"kustomize ", "load-restrictor", Kind::text, "NAME",
-     "LoadRestrictionsNone allows files outside the kustomization's directory", '\0',
-     "LoadRestrictionsRootOnly"},
     {"debug ", "image", Kind::text, "IMAGE", "image of the debug container"},
     {"debug ", "target", Kind::text, "NAME", "container whose processes the debug container sees"},
     {"debug ", "profile", Kind::text, "NAME",
@@ -262,11 +258,6 @@ std::span<const Entry> verbs() { return kVerbs; }
 
 void add_flags(Flags& f, Request& r, bool* show_help) {
   const auto is = [&](const char* verbs) { return has(verbs, r.verb); };
-  if (is("kustomize ")) {
-    add_rows(f, r);
-    f.add("output", &r.output, "FILE", "file to write to (default: standard output)", 'o');
-    return f.add("help", show_help, "", "show this help", 'h');
-  }
   f.add("kubeconfig", &r.kubeconfig, "FILE",
         "kubeconfig file (default: $KUBECONFIG, then skiff's own, then ~/.kube/config)");
   f.add("context", &r.context, "NAME", "kubeconfig context to use");
@@ -289,7 +280,7 @@ void add_flags(Flags& f, Request& r, bool* show_help) {
   } else if (!is("exec attach cp top explain port-forward events auth config version proxy ")) {
     f.add("filename", &r.files, "FILE", "manifest file or directory; - for standard input", 'f');
     f.add("recursive", &r.recursive, "", "read the directories given with -f recursively", 'R');
-    f.add("kustomize", &r.kustomization, "DIRECTORY", "kustomization to use instead of -f", 'k');
+    f.add("kustomize", &r.kustomization, "DIRECTORY", "not supported; use the real kubectl", 'k');
   }
   if (is("logs exec attach cp set debug "))
     f.add("container", &r.container, "NAME", "container name", 'c');
@@ -364,7 +355,7 @@ Task<Result<int>> run_complete(Session* s) {
     for (const Entry& e : kVerbs) std::printf("%s\n", e.name);
     co_return 0;
   }
-  if (has("kustomize proxy ", words[0])) co_return 0;
+  if (words[0] == "proxy") co_return 0;
   const bool pods = has("logs exec attach port-forward cp debug ", words[0]);
   if (words.size() == 1 && !pods) {
     SKIFF_CO_CHECK(co_await discover_kinds(s));

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compares -k, diff, describe, Go templates, debug and proxy of `skiff kubectl` with those of kubectl."""
+"""Compares diff, describe, Go templates, debug and proxy of `skiff kubectl` with those of kubectl."""
 import difflib
 import http.client
 import json
@@ -64,23 +64,21 @@ OBJECTS = "\n---\n".join(
         ),
     ]
 )
-KUSTOMIZATION = """
-namespace: shop
-resources: [objects.yaml]
-generatorOptions: {disableNameSuffixHash: true}
-configMapGenerator: [{name: settings, literals: [a=%s, b.c=<two>, e=]}]
-secretGenerator: [{name: login, literals: [password=%s, user=me]}]
+SETTINGS = """
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: settings}, data: {a: "%s", b.c: <two>, e: ""}}
+---
+{apiVersion: v1, kind: Secret, metadata: {name: login}, type: Opaque, data: {password: %s, user: bWU=}}
 """
 
 # Commands that change nothing.
 READS = r"""
-apply -k app -o name
-apply -k app --dry-run=client -o name
-get -k app -o name
-diff -k app
-diff -k changed
-delete -k app --dry-run=client
-apply -k app -f x
+-n shop apply -f app -o name
+-n shop apply -f app --dry-run=client -o name
+-n shop get -f app -o name
+-n shop diff -f app
+-n shop diff -f changed
+-n shop delete -f app --dry-run=client
 -n shop describe ingress web
 -n shop describe job once
 -n shop describe cronjob yearly
@@ -103,7 +101,7 @@ get ns shop kube-system default
 -n shop get cm,secret -o go-template='{{range .items}}{{.metadata.name}}{{"\n"}}{{end}}'
 create configmap x --dry-run=client -o go-template='{{.metadata.name}}'
 -n shop describe cronjob year
-apply -k app -l a=b
+-n shop apply -f app -l a=b
 -n shop patch cm settings -p '{"data":{"a":"1"}}'
 -n shop rollout history deploy/web --revision=1
 -n shop autoscale deploy web --max=2 --cpu=50% --memory=64 --dry-run=server -o jsonpath={.spec}
@@ -188,12 +186,11 @@ def compare(lines):
 def start():
     cluster.start()
     cluster.import_busybox()
-    for name, values in ("app", (1, "old")), ("changed", (2, "new")):
+    for name, values in ("app", (1, "b2xk")), ("changed", (2, "bmV3")):
         (cluster.data / name).mkdir()
-        (cluster.data / name / "objects.yaml").write_text("# YAML\n" + OBJECTS)
-        (cluster.data / name / "kustomization.yaml").write_text(KUSTOMIZATION % values)
+        (cluster.data / name / "objects.yaml").write_text("# YAML\n" + OBJECTS + SETTINGS % values)
     (cluster.data / "template.txt").write_text("{{range $k, $v := .data -}}\n  {{$k}}\n{{end}}")
-    done = run(SKIFF, "apply -k app")
+    done = run(SKIFF, "-n shop apply -f app")
     check(done.returncode == 0, done.stderr)
     pod = harness.busybox_pod(
         "box", "echo hello; exec sleep 1000", container={"readinessProbe": {"exec": {"command": ["true"]}}}
@@ -210,6 +207,12 @@ def start():
 
 def output_matches_kubectl():
     compare([line + " --show-events=false" * ("describe" in line) for line in READS.strip().splitlines()])
+
+
+def kustomize_points_to_kubectl():
+    for line in "apply -k app", "kustomize app":
+        done = run(SKIFF, line)
+        check(done.returncode == 1 and "use the real kubectl" in done.stderr, f"{line}: {done.stderr}")
 
 
 def templates_match_kubectl():
@@ -392,7 +395,7 @@ def completion_runs_no_names():
         "kubectl get -n sh": "shop",
         "kubectl logs -f b": "box",
         "kubectl apply -f ''": "",
-        "kubectl kus": "kustomize",
+        "kubectl rollo": "rollout",
         "und": "undo",
     }.items():
         check(complete(line) == expected, f"{line}: {complete(line)}")
@@ -483,6 +486,7 @@ raise SystemExit(
         [
             start,
             output_matches_kubectl,
+            kustomize_points_to_kubectl,
             templates_match_kubectl,
             a_crd_is_applied_before_its_objects_are_known,
             mistakes_change_nothing,
