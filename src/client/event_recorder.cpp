@@ -3,6 +3,7 @@
 #include <list>
 
 #include "skiff/base/lru_map.hpp"
+#include "skiff/base/shares.hpp"
 #include "skiff/client/reconcile.hpp"
 #include "wait.hpp"
 
@@ -28,6 +29,7 @@ struct Record {
   bool created = false;
   bool pending = false;
   TimePoint last{};
+  Shares::Lease queued;  // its place among the pending records
 };
 
 struct AggregateRecord {
@@ -76,6 +78,7 @@ struct EventRecorder::State {
   std::list<Record> records;  // most recently used first
   std::map<std::string, std::list<Record>::iterator> by_key;
   std::deque<std::list<Record>::iterator> pending;
+  Shares pending_shares{kMaxPending, Shares::WhenLargest::refuse};  // by namespace
   LruMap<AggregateRecord> similar{kMaxRecords};
   LruMap<Bucket> buckets{kMaxRecords};
   std::uint64_t sequence = 0;
@@ -85,6 +88,7 @@ struct EventRecorder::State {
   bool combine(const std::string& similar_key, const std::string& message);
   void sweep();
   void evict();
+  void enqueue(std::list<Record>::iterator record);
   Value make(Value involved, std::string_view type, std::string_view reason, std::string message);
   void record(const Value& about, std::string_view type, std::string_view reason,
               std::string message, std::string_view field_path);
@@ -146,6 +150,20 @@ void EventRecorder::State::evict() {
   }
 }
 
+// When the queue is full, the namespace with the most pending Events loses one.
+void EventRecorder::State::enqueue(std::list<Record>::iterator record) {
+  if (record->pending) return;
+  record->queued = pending_shares.acquire(api::ObjectView(record->event).ns());
+  if (!record->queued) return;
+  record->queued.on_revoked([this, record] {
+    record->pending = false;
+    std::erase(pending, record);
+  });
+  record->pending = true;
+  pending.push_back(record);
+  changed.notify();
+}
+
 Value EventRecorder::State::make(Value involved, std::string_view type, std::string_view reason,
                                  std::string message) {
   const WallTime now = env.clock->wall() + std::chrono::microseconds(sequence++ % 1000);
@@ -192,7 +210,6 @@ void EventRecorder::State::record(const Value& about, std::string_view type,
     ++record->count;
     record->event.set("message", std::move(message));
   } else {
-    if (pending.size() >= kMaxPending) return;
     if (known != by_key.end()) known->second->key.clear();  // too old to count on: a new object
     records.push_front({key, make(std::move(involved), type, reason, std::move(message))});
     record = records.begin();
@@ -203,10 +220,7 @@ void EventRecorder::State::record(const Value& about, std::string_view type,
   record->last = now;
   record->event.set("lastTimestamp", format_time(env.clock->wall()));
   record->event.set("count", record->count);
-  if (record->pending || pending.size() >= kMaxPending) return;
-  record->pending = true;
-  pending.push_back(record);
-  changed.notify();
+  enqueue(record);
 }
 
 Write EventRecorder::State::write_for(const Record& record) const {
@@ -234,12 +248,11 @@ void EventRecorder::State::finished(std::list<Record>::iterator record,
   log::debug("client", "failed to record Event", {{"error", result.error()}});
   const bool expired_on_server = record->created && result.error().code == Code::not_found;
   record->created = false;
-  if (!expired_on_server || record->pending || pending.size() >= kMaxPending) return;
+  if (!expired_on_server || record->pending) return;
   record->count = 1;
   record->event.set("count", 1);
   record->event.set("firstTimestamp", record->event["lastTimestamp"]);
-  record->pending = true;
-  pending.push_back(record);
+  enqueue(record);
 }
 
 Task<void> EventRecorder::State::run() {
@@ -258,6 +271,7 @@ Task<void> EventRecorder::State::run() {
     while (!pending.empty() && taken.size() < kMaxBatch) {
       taken.push_back(pending.front());
       pending.pop_front();
+      taken.back()->queued = Shares::Lease();
       writes.push_back(write_for(*taken.back()));
     }
     // Still marked pending, so that nothing evicts them while the write is under way; what is
@@ -268,10 +282,7 @@ Task<void> EventRecorder::State::run() {
     for (std::size_t i = 0; i < taken.size() && i < results.size(); ++i) {
       taken[i]->pending = false;
       finished(taken[i], results[i]);
-      if (taken[i]->count != counts[i] && !taken[i]->pending && pending.size() < kMaxPending) {
-        taken[i]->pending = true;
-        pending.push_back(taken[i]);
-      }
+      if (taken[i]->count != counts[i]) enqueue(taken[i]);
     }
   }
 }

@@ -136,3 +136,21 @@ TEST_CASE("rejected Events are not retried") {
   f.loop.run(1s);
   CHECK(f.api.all(kEvents).size() == 1);
 }
+
+TEST_CASE("a namespace that fills the queue does not keep out the Events of another") {
+  Fixture f;
+  const auto flood = [&](const std::string& prefix) {
+    for (int i = 0; i < 1500; ++i) {
+      f.recorder.event(pod(prefix + std::to_string(i)), "Normal", "Started", "noise");
+    }
+  };
+  flood("before");
+  Value other = pod("x");
+  other.member("metadata").set("namespace", "b");
+  f.recorder.event(other, "Warning", "Failed", "important");
+  flood("after");
+  f.loop.run(10s);
+  const auto events = f.api.all(kEvents);
+  CHECK(events.size() == 1000);
+  CHECK(std::ranges::count_if(events, [](const auto& event) { return event->ns() == "b"; }) == 1);
+}
