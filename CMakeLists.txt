@@ -20,7 +20,7 @@ include(cmake/sanitizers.cmake)
 include(cmake/modules.cmake)
 
 # Each module and the modules it may depend on, lowest first (docs/ARCHITECTURE.md).
-skiff_module(base        LIBS skiff::asio skiff::fmt)
+skiff_module(base        LIBS skiff::asio skiff::context skiff::fmt)
 skiff_module(linux       COLD MODULES base LIBS skiff::seccomp)
 skiff_module(http        MODULES base LIBS skiff::tls skiff::zlib skiff::http2)
 skiff_module(grpc        COLD MODULES base LIBS skiff::http2)

@@ -62,6 +62,7 @@ endfunction()
 skiff_dependency(asio LIBS Threads::Threads
   DEFINITIONS BOOST_ASIO_SEPARATE_COMPILATION BOOST_BEAST_SEPARATE_COMPILATION BOOST_ASIO_NO_DEPRECATED
               BOOST_ALL_NO_LIB)
+skiff_dependency(context LIBS boost_context)
 skiff_dependency(fmt)
 if(SKIFF_STATIC)
   skiff_dependency(tls LIBS ssl crypto zstd z)  # OpenSSL 3.2 and later can compress certificates

@@ -1,5 +1,6 @@
 // Tells AddressSanitizer and ThreadSanitizer about switches between the event loop's stack and one
-// fiber. Without a sanitizer, it does nothing.
+// fiber. Without a sanitizer, it does nothing. Boost.Context does this only in its ucontext
+// implementation, which Debian does not build.
 #pragma once
 
 #include <cstddef>

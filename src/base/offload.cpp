@@ -1,10 +1,12 @@
 #include "skiff/base/offload.hpp"
 
 #include <sys/mman.h>
-#include <ucontext.h>
+
+#include <boost/context/fiber.hpp>
 
 #include "fiber_annotations.hpp"
 #include "skiff/base/memory.hpp"
+#include "skiff/base/scope_exit.hpp"
 #include "skiff/base/time_limit.hpp"
 #include "watched_step.hpp"
 
@@ -17,90 +19,111 @@ constexpr std::size_t kGuardBytes = kMiB;
 constexpr std::size_t kMaxDocumentBytes = 128 * kMiB;
 constexpr std::size_t kMinStepBytes = kMiB / 2;  // ordinary requests work however short memory is
 
-// A thread, and a stack for the function whose steps it runs.
+namespace context = boost::context;
+
+// A StackAllocator of Boost.Context. Its own has a guard of one page, which a library that was
+// compiled without stack clash protection can skip.
+struct GuardedStack {
+  static context::stack_context allocate() {
+    void* memory = ::mmap(nullptr, kGuardBytes + kStackBytes, PROT_NONE,
+                          MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK, -1, 0);
+    if (memory == MAP_FAILED) throw std::bad_alloc();
+    char* bottom = static_cast<char*>(memory) + kGuardBytes;
+    const context::stack_context stack{kStackBytes, bottom + kStackBytes};
+    if (::mprotect(bottom, kStackBytes, PROT_READ | PROT_WRITE) == 0) return stack;
+    deallocate(stack);
+    throw std::bad_alloc();
+  }
+  static void deallocate(const context::stack_context& stack) noexcept {
+    ::munmap(static_cast<char*>(stack.sp) - kStackBytes - kGuardBytes, kGuardBytes + kStackBytes);
+  }
+};
+
+// A thread, and a fiber for the functions whose steps it runs.
 class Worker {
  public:
-  Worker() {
-    memory_ = ::mmap(nullptr, kGuardBytes + kStackBytes, PROT_NONE,
-                     MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK, -1, 0);
-    if (memory_ == MAP_FAILED) throw std::bad_alloc();
-    if (::mprotect(stack(), kStackBytes, PROT_READ | PROT_WRITE) != 0) {
-      ::munmap(memory_, kGuardBytes + kStackBytes);
-      throw std::bad_alloc();
-    }
+  explicit Worker(OffloadPool::Pause pause)
+      : thread_(pause ? 0 : 1),
+        pause_(std::move(pause)),
+        stack_(GuardedStack::allocate()),
+        fiber_(std::allocator_arg, context::preallocated(stack_.sp, stack_.size, stack_),
+               GuardedStack(), std::bind_front(&Worker::run_functions, this)) {}
+  // Without a function, the fiber returns.
+  ~Worker() {
+    if (!function_) resume();
   }
-  ~Worker() { ::munmap(memory_, kGuardBytes + kStackBytes); }
   Worker(const Worker&) = delete;
   Worker& operator=(const Worker&) = delete;
 
   Task<Result<void>> run(std::function<Result<void>()> function);
-  // Called on the separate stack; returns when `step` has run on the thread.
+  // Called on the fiber; returns when `step` has run on the thread.
   void suspend(std::function<void()> step);
 
-  static inline thread_local Worker* running = nullptr;  // NOLINT: whose stack this thread is on
+  static inline thread_local Worker* running = nullptr;  // NOLINT: whose fiber this thread is on
   std::string flow;                                      // of the function that it runs
 
  private:
-  void* stack() const { return static_cast<char*>(memory_) + kGuardBytes; }
-  [[gnu::no_sanitize_thread]] static void enter();
-  void prepare();
+  context::fiber run_functions(context::fiber&& loop);
   void resume();
+  void switch_to_loop();
 
-  BlockingPool thread_{1};
-  void* memory_ = nullptr;
-  ucontext_t loop_{}, suspended_{};
+  BlockingPool thread_;
+  OffloadPool::Pause pause_;
   [[no_unique_address]] FiberAnnotations annotations_;
   std::function<Result<void>()> function_;
   std::function<void()> step_;  // empty once the function has returned
   Result<void> result_;
   std::exception_ptr error_;
+  context::stack_context stack_;  // owned by fiber_
+  context::fiber loop_;           // valid on the fiber
+  context::fiber fiber_;          // valid on the loop
 };
 
-void Worker::enter() {
-  Worker& self = *running;
-  self.annotations_.entered_fiber();
-  try {
-    self.result_ = self.function_();
-  } catch (...) {
-    self.error_ = std::current_exception();
+context::fiber Worker::run_functions(context::fiber&& loop) {
+  annotations_.entered_fiber();
+  loop_ = std::move(loop);
+  while (function_) {
+    try {
+      result_ = function_();
+    } catch (const context::detail::forced_unwind&) {
+      throw;  // how Boost.Context destroys a suspended fiber
+    } catch (...) {
+      error_ = std::current_exception();
+    }
+    switch_to_loop();
   }
-  self.annotations_.leaving_fiber(true);
-}
-
-void Worker::prepare() {
-  ::getcontext(&suspended_);
-  suspended_.uc_stack.ss_sp = stack();
-  suspended_.uc_stack.ss_size = kStackBytes;
-  suspended_.uc_link = &loop_;
-  ::makecontext(&suspended_, enter, 0);
-  // Otherwise AddressSanitizer would forget the redzones on this stack at every switch.
-  suspended_.uc_stack = {};
+  annotations_.leaving_fiber(true);
+  return std::move(loop_);
 }
 
 void Worker::resume() {
   step_ = nullptr;
   running = this;
-  annotations_.leaving_loop(stack(), kStackBytes);
-  ::swapcontext(&loop_, &suspended_);
+  annotations_.leaving_loop(static_cast<char*>(stack_.sp) - stack_.size, stack_.size);
+  fiber_ = std::move(fiber_).resume();
   annotations_.entered_loop();
   running = nullptr;
 }
 
+void Worker::switch_to_loop() {
+  annotations_.leaving_fiber(false);
+  loop_ = std::move(loop_).resume();
+  annotations_.entered_fiber();
+}
+
 void Worker::suspend(std::function<void()> step) {
   step_ = std::move(step);
-  annotations_.leaving_fiber(false);
-  ::swapcontext(&suspended_, &loop_);
-  annotations_.entered_fiber();
+  switch_to_loop();
   if (error_) std::rethrow_exception(std::exchange(error_, nullptr));
 }
 
 Task<Result<void>> Worker::run(std::function<Result<void>()> function) {
   function_ = std::move(function);
-  prepare();
   resume();
   while (step_) {
     // The function is always resumed, even after a cancellation, so that its stack unwinds.
     try {
+      if (pause_) co_await pause_();
       Task<void> running_step = thread_.run(std::move(step_));
       co_await std::move(running_step);
     } catch (...) {
@@ -178,15 +201,17 @@ struct OffloadPool::State {
   }
 
   std::size_t threads = 0;
+  Pause pause;
   std::size_t running = 0;
   std::uint64_t turns = 0;
   std::map<std::string, Flow> flows;
   std::vector<std::unique_ptr<Worker>> idle;
 };
 
-OffloadPool::OffloadPool(std::size_t threads) : state_(std::make_unique<State>()) {
+OffloadPool::OffloadPool(std::size_t threads, Pause pause) : state_(std::make_unique<State>()) {
   SKIFF_ASSERT(offload_pool == nullptr && threads > 0, "expected one pool with threads");
   state_->threads = threads;
+  state_->pause = std::move(pause);
   state_->idle.reserve(threads);
   offload_pool = state_.get();
 }
@@ -199,7 +224,7 @@ Task<Result<void>> run_offloading(std::string flow, std::function<Result<void>()
   OffloadPool::State::Ticket ticket(*offload_pool, flow, executor);
   while (!ticket.granted) co_await ticket.granted_signal.wait();
   if (ticket.pool.idle.empty()) {
-    ticket.worker = std::make_unique<Worker>();
+    ticket.worker = std::make_unique<Worker>(ticket.pool.pause);
   } else {
     ticket.worker = std::move(ticket.pool.idle.back());
     ticket.pool.idle.pop_back();
@@ -225,10 +250,8 @@ Result<void> offload_step(StepOutput output, Result<void> (*call)(void*), void* 
   Result<void> result;
   bool timed_out = false;
   const auto run = [&] {
-    struct Scope {
-      Scope() { in_step = true; }
-      ~Scope() { in_step = false; }
-    } const scope;
+    in_step = true;
+    const ScopeExit leave([] { in_step = false; });
     try {
       const AllocationLimit allocations(bytes);
       result = call(step);
@@ -246,6 +269,7 @@ Result<void> offload_step(StepOutput output, Result<void> (*call)(void*), void* 
   } else {
     Worker::running->suspend([&run, output] {
       on_worker = true;
+      const ScopeExit leave([] { on_worker = false; });
       const WatchedStep watched(output);
       run();
     });

@@ -7,10 +7,10 @@
 //   }
 //   result = large ? co_await run_offloading(user, [&] { return write(doc); }) : write(doc);
 //
-// run_offloading() runs its function on the loop's thread, but on a separate stack, which offload()
+// run_offloading() runs its function on the loop's thread, but on a fiber, which offload()
 // suspends. So offload() is a suspension point like co_await: shared state may change across it.
 // Everywhere else offload() runs its step inline, which keeps small requests on the fast path.
-// See docs/decisions/0026-memory-and-offloading.md.
+// See docs/internals/event-loop.md.
 #pragma once
 
 #include <functional>
@@ -23,12 +23,15 @@
 namespace skiff {
 
 // The worker threads, which are started on demand. At most one instance per event loop thread. It
-// must outlive the tasks that call run_offloading(). Without one, as in simulations, all steps run
-// inline.
+// must outlive the tasks that call run_offloading(). Without one, all steps run inline.
 class OffloadPool {
  public:
+  using Pause = std::function<Task<void>()>;
+
   // `threads` is also the number of functions that run_offloading() has in progress at once.
-  explicit OffloadPool(std::size_t threads);
+  // A simulation passes `pause`: there are then no threads, and each step runs on the event loop
+  // after that task, so that the caller suspends where it does in production.
+  explicit OffloadPool(std::size_t threads, Pause pause = nullptr);
   ~OffloadPool();
   OffloadPool(const OffloadPool&) = delete;
   OffloadPool& operator=(const OffloadPool&) = delete;

@@ -22,8 +22,6 @@ NOT_APPLICABLE = {
     "release_files": "packages the static release binary",
     "protobuf_files": "does not run skiff",
 }
-# The first use of swapcontext() prints this, even if the switch is annotated.
-HARMLESS = "ASan doesn't fully support makecontext/swapcontext"
 
 
 def main(sanitizer, binary, name, *arguments):
@@ -46,7 +44,7 @@ def main(sanitizer, binary, name, *arguments):
             "SKIFF_SANITIZER_REPORTS": own.name,
         }
         status = subprocess.run([harness.ROOT / "tests/e2e/run", name, *arguments], env=env).returncode
-        reports = "".join(line for line in [*own, *others] if HARMLESS not in line)
+        reports = "".join([*own, *others])
     if reports.strip():
         sys.exit(f"FAIL: sanitizer reports:\n{reports}")
     sys.exit(status)

@@ -2,6 +2,7 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+#include "skiff/base/clock.hpp"
 #include "skiff/base/memory.hpp"
 
 namespace skiff {
@@ -108,3 +109,27 @@ TEST_CASE("offload: while memory is short, a large step is told to try again") {
 
 }  // namespace
 }  // namespace skiff
+
+TEST_CASE("offload: in a simulation, a step suspends its caller and runs on the loop's thread") {
+  asio::io_context io;
+  VirtualClock clock;
+  const OffloadPool pool(1, [&] { return clock.sleep_for(1s); });
+  TaskGroup group(io.get_executor());
+  std::vector<std::thread::id> steps;
+  const std::function<Result<void>()> function = [&]() -> Result<void> {
+    const auto step = [&] { steps.push_back(std::this_thread::get_id()); };
+    SKIFF_CHECK(offload(step));
+    return offload(step);
+  };
+  const auto request = [&]() -> Task<void> {
+    Task<Result<void>> running = run_offloading("a", function);
+    const Result<void> result = co_await std::move(running);
+    CHECK(result.has_value());
+  };
+  group.spawn("request", request());
+  clock.run_for(io, 1500ms);
+  CHECK(steps.size() == 1);
+  clock.run_for(io, 1s);
+  CHECK(steps == std::vector(2, std::this_thread::get_id()));
+  CHECK(!is_on_worker());
+}
