@@ -10,6 +10,8 @@
 #include <charconv>
 #include <limits>
 
+#include "skiff/base/scope_exit.hpp"
+
 namespace skiff {
 
 Task<void> Clock::wait_for_wall_step() {
@@ -65,11 +67,7 @@ Task<void> VirtualClock::sleep_until(TimePoint when) {
                            asio::steady_timer::time_point::max());
   const auto key = std::pair(when, next_++);
   sleepers_.emplace(key, &timer);
-  struct Guard {
-    VirtualClock* clock;
-    std::pair<TimePoint, std::uint64_t> key;
-    ~Guard() { clock->sleepers_.erase(key); }
-  } const guard{this, key};
+  const ScopeExit remove([&] { sleepers_.erase(key); });
   boost::system::error_code ignored;
   co_await timer.async_wait(asio::redirect_error(asio::use_awaitable, ignored));
   const auto state = co_await asio::this_coro::cancellation_state;
@@ -80,11 +78,8 @@ Task<void> VirtualClock::sleep_until(TimePoint when) {
 
 Task<void> VirtualClock::wait_for_wall_step() {
   Signal stepped(co_await asio::this_coro::executor);
-  struct Guard {
-    std::list<Signal*>& waiters;
-    std::list<Signal*>::iterator entry;
-    ~Guard() { waiters.erase(entry); }
-  } const guard{step_waiters_, step_waiters_.insert(step_waiters_.end(), &stepped)};
+  const auto entry = step_waiters_.insert(step_waiters_.end(), &stepped);
+  const ScopeExit remove([&] { step_waiters_.erase(entry); });
   co_await stepped.wait();
 }
 

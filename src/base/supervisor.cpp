@@ -4,6 +4,7 @@
 #include <boost/asio/post.hpp>
 #include <boost/asio/this_coro.hpp>
 
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
 #include "strand.hpp"
@@ -96,10 +97,11 @@ void restart(SupervisedComponent* c) {
 
 Task<void> restart_on_failure(SupervisedComponent* c) {
   const bool& restarts = c->strand->supervisor->restarts;
-  for (Duration delay = kInitialRestartDelay;; delay = std::min(2 * delay, kMaxRestartDelay)) {
+  for (Backoff backoff(kInitialRestartDelay, kMaxRestartDelay);;) {
     const TimePoint started = c->env.clock->now();
     while (!c->error || !restarts) co_await c->failed.wait();
-    if (c->env.clock->now() - started >= kStableRun) delay = kInitialRestartDelay;
+    if (c->env.clock->now() - started >= kStableRun) backoff.reset();
+    const Duration delay = backoff.next();
     c->teardown.spawn("teardown", tear_down(c));
     co_await race(c->teardown.join(), abort_if_stuck(c));
     if (!restarts) continue;

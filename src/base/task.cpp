@@ -14,6 +14,7 @@
 #include <boost/asio/this_coro.hpp>
 #include <boost/system/system_error.hpp>
 
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/log.hpp"
 #include "stack_dump.hpp"
@@ -236,14 +237,14 @@ Task<void> contain(Env env, std::string_view component, std::string subject, Tas
 
 Task<void> retry_on_exception(Env env, std::string_view component, std::string subject,
                               std::function<Task<void>()> start) {
-  for (Duration delay = 1s;; delay = std::min<Duration>(2 * delay, 1min)) {
+  for (Backoff backoff(1s, 1min);;) {
     try {
       co_await start();
       co_return;
     } catch (...) {
       contain_exception(env, component, subject);
     }
-    co_await env.clock->sleep_for(delay);
+    co_await env.clock->sleep_for(backoff.next());
   }
 }
 

@@ -5,6 +5,7 @@
 #include <unordered_map>
 
 #include "skiff/base/contain.hpp"
+#include "skiff/base/scope_exit.hpp"
 #include "skiff/base/supervisor.hpp"
 #include "skiff/client/reflector.hpp"
 #include "wait.hpp"
@@ -126,10 +127,7 @@ struct Informer::State final : WatchSink {
   }
 
   Task<void> run() {
-    struct Guard {
-      bool* started;
-      ~Guard() { *started = false; }
-    } const guard{&started};
+    const ScopeExit stopped([this] { started = false; });
     Task<void> reflecting = reflect(env, client, ref, options, this);
     co_await std::move(reflecting);
   }

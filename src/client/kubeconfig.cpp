@@ -1,22 +1,12 @@
 // Loads kubeconfig files.
 #include <filesystem>
-#include <fstream>
-#include <sstream>
 
+#include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/client/http_client.hpp"
 
 namespace skiff::client {
 namespace {
-
-Result<std::string> read_file(const std::filesystem::path& path) {
-  std::ifstream in(path, std::ios::binary);
-  if (!in) return errno_error(errno, "failed to read " + path.string());
-  std::ostringstream text;
-  text << in.rdbuf();
-  if (in.bad()) return errno_error(errno, "failed to read " + path.string());
-  return std::move(text).str();
-}
 
 // The entry called `name` of a list like clusters, users, contexts; null when absent.
 const Value& named(const Value& list, std::string_view name, const char* member) {
@@ -38,7 +28,7 @@ Result<std::string> data_or_file(const Value& from, const std::string& field,
   }
   const std::string& file = from[field].as_string();
   if (file.empty()) return std::string();
-  return read_file(dir / file);
+  return files::read(dir / file);
 }
 
 Result<void> read_user(const Value& user, const std::filesystem::path& dir, ClusterAccess& out) {
@@ -54,7 +44,7 @@ Result<void> read_user(const Value& user, const std::filesystem::path& dir, Clus
   out.token = user["token"].as_string();
   const std::string& token_file = user["tokenFile"].as_string();
   if (out.token.empty() && !token_file.empty()) {
-    SKIFF_TRY(out.token, read_file(dir / token_file));
+    SKIFF_TRY(out.token, files::read(dir / token_file));
     while (!out.token.empty() && (out.token.back() == '\n' || out.token.back() == '\r')) {
       out.token.pop_back();
     }
@@ -63,7 +53,7 @@ Result<void> read_user(const Value& user, const std::filesystem::path& dir, Clus
 }
 
 Result<ClusterAccess> read_config(const std::string& path, const std::string& wanted) {
-  SKIFF_TRY(const std::string text, read_file(path));
+  SKIFF_TRY(const std::string text, files::read(path));
   auto parsed = api::parse_yaml(text);
   if (!parsed) return annotate(parsed.error(), path);
   const Value& config = *parsed;

@@ -1,14 +1,15 @@
 // The rate-limited work queue (upstream: workqueue).
 #include <set>
 
+#include "skiff/base/backoff.hpp"
+#include "skiff/base/scope_exit.hpp"
 #include "skiff/client/reconcile.hpp"
 #include "wait.hpp"
 
 namespace skiff::client {
 namespace {
 
-constexpr Duration kInitialDelay = 5ms;
-constexpr Duration kMaxDelay = 1000s;
+constexpr Backoff kRetryBackoff(5ms, 1000s);
 constexpr Duration kClockStep = 1s;  // smaller steps of the wall clock are ignored
 
 // The names upstream's workqueue exports, so that existing dashboards read them.
@@ -132,9 +133,9 @@ void WorkQueue::add_after(api::NamespacedName key, Duration delay) {
 
 void WorkQueue::add_rate_limited(api::NamespacedName key) {
   const unsigned failures = state_->failures[key]++;
-  const Duration delay = failures < 18 ? kInitialDelay * (1L << failures) : kMaxDelay;
+  const Duration delay = kRetryBackoff.after(failures + 1);
   if (state_->metrics.retries != nullptr) state_->metrics.retries->add();
-  add_after(std::move(key), std::min(delay, kMaxDelay));
+  add_after(std::move(key), delay);
 }
 
 void WorkQueue::forget(const api::NamespacedName& key) { state_->failures.erase(key); }
@@ -156,12 +157,8 @@ Task<std::optional<api::NamespacedName>> WorkQueue::get() {
       continue;
     }
     state->timekeeper = true;
-    struct Guard {
-      State* state;
-      ~Guard() { state->timekeeper = false; }
-    };
     {
-      const Guard guard{state.get()};
+      const ScopeExit resign([&] { state->timekeeper = false; });
       Clock* clock = state->env.clock;
       const TimePoint when = state->due.begin()->first;
       Task<void> waiting = state->changed.wait_until(seen, clock, when);

@@ -2,16 +2,15 @@
 #include "skiff/linux/resolv_conf.hpp"
 
 #include <algorithm>
-#include <fstream>
 #include <sstream>
 
+#include "skiff/base/files.hpp"
 #include "skiff/linux/netlink.hpp"
 
 namespace skiff::sys {
 namespace {
 
 constexpr const char* kSystemdResolvConf = "/run/systemd/resolve/resolv.conf";
-constexpr std::size_t kMaxBytes = 64U << 10U;
 
 std::vector<std::string> split_fields(std::string_view line) {
   std::vector<std::string> words;
@@ -21,12 +20,10 @@ std::vector<std::string> split_fields(std::string_view line) {
   return words;
 }
 
+// Empty if the file cannot be read.
 std::string read_text(const std::string& path) {
-  std::ifstream in(path, std::ios::binary);
-  std::string text(kMaxBytes, '\0');
-  in.read(text.data(), static_cast<std::streamsize>(text.size()));
-  text.resize(static_cast<std::size_t>(std::max<std::streamsize>(in.gcount(), 0)));
-  return text;
+  Result<std::string> text = files::read(path);
+  return text ? std::move(*text) : "";
 }
 
 bool only_loopback(const ResolvConf& conf) {

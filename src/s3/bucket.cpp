@@ -7,6 +7,7 @@
 #include "error_response.hpp"
 #include "file.hpp"
 #include "sign.hpp"
+#include "skiff/base/backoff.hpp"
 #include "skiff/http/proxy.hpp"
 #include "skiff/pki/keys.hpp"
 #include "xml.hpp"
@@ -20,7 +21,7 @@ constexpr std::uint64_t kMaxParts = 9'000;  // the API's limit is 10,000
 constexpr Duration kRequestLimit = 5min;    // a part of 8 MiB passes at 30 KB/s
 constexpr Duration kIdleTimeout = 2min;     // while reading a response
 constexpr int kAttempts = 6;
-constexpr Duration kInitialDelay = 1s;
+constexpr Backoff kRetryBackoff(1s, 1min);
 constexpr std::size_t kMaxPages = 1'000;
 constexpr std::size_t kMaxResponseBytes = 8 * kMebibyte;
 
@@ -109,7 +110,7 @@ Task<Result<http::ClientRequest>> Bucket::prepare(Call call) {
 // False after the last attempt; else returns when it is time for the next.
 Task<bool> Bucket::later(int attempt) {
   if (attempt + 1 >= kAttempts) co_return false;
-  const Duration pause = kInitialDelay * (1 << attempt);
+  const Duration pause = kRetryBackoff.after(attempt + 1);
   // Add jitter, so that servers do not retry at the same time.
   const auto more = static_cast<std::uint64_t>(pause.count() / 2);
   co_await env_.clock->sleep_for(pause + Duration(env_.random->below(more)));

@@ -1,10 +1,12 @@
 // Lets pure work that is usually cheap run on the event loop, and stops it if it is not, so that
 // the caller can repeat it on a worker thread. The work is counted, not timed, so simulations stay
-// deterministic. See docs/decisions/0046-loop-allowance.md.
+// deterministic. See docs/internals/event-loop.md.
 #pragma once
 
 #include <cstddef>
 #include <utility>
+
+#include "skiff/base/scope_exit.hpp"
 
 namespace skiff {
 
@@ -18,10 +20,7 @@ class LoopAllowance {
   template <class F>
   bool attempt(F work) {
     if (spent_ > kWork) return false;
-    struct Scope {
-      LoopAllowance* outer;
-      ~Scope() { current_ = outer; }
-    } const scope{std::exchange(current_, this)};
+    const ScopeExit restore([outer = std::exchange(current_, this)] { current_ = outer; });
     try {
       work();
     } catch (const Exceeded&) {

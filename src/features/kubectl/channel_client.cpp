@@ -1,5 +1,6 @@
 #include "channel_client.hpp"
 
+#include "skiff/base/mutex.hpp"
 #include "skiff/http/websocket.hpp"
 
 namespace skiff::kubectl {
@@ -21,10 +22,9 @@ Task<Result<std::unique_ptr<http::ResponseStream>>> request_upgrade(Session* s, 
 
 struct ChannelClient::State {
   State(Env env, std::unique_ptr<http::WebSocket> s)
-      : socket(std::move(s)), written(env.executor) {}
+      : socket(std::move(s)), write_mutex(env.executor) {}
   std::unique_ptr<http::WebSocket> socket;
-  Signal written;
-  bool writing = false;
+  Mutex write_mutex;
   std::array<char, 32 << 10> buffer;
   int channel = -1;  // of the message that is being read; -1 before its first byte
 };
@@ -63,14 +63,10 @@ Task<Result<std::optional<ChannelClient::Piece>>> ChannelClient::next() {
 }
 
 Task<Result<void>> ChannelClient::send(std::string message) {
-  while (state_->writing) co_await state_->written.wait();
-  state_->writing = true;
+  const auto lock = co_await state_->write_mutex.lock();
   http::Buffers frame;
   frame.emplace_back(std::move(message));
-  const Result<void> done = co_await state_->socket->write(std::move(frame));
-  state_->writing = false;
-  state_->written.notify_all();
-  co_return done;
+  co_return co_await state_->socket->write(std::move(frame));
 }
 
 Task<Result<void>> ChannelClient::write(int channel, std::string bytes) {

@@ -1,10 +1,10 @@
 #include "generate.hpp"
 
 #include <filesystem>
-#include <fstream>
 #include <sstream>
 
 #include "skiff/api/schema.hpp"
+#include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::kubectl {
@@ -36,11 +36,9 @@ std::vector<std::string> flag_values(const std::vector<std::string>& values) {
 }
 
 Result<std::string> read_file(const std::string& path) {
-  std::ifstream in(path, std::ios::binary);
-  if (!in) return bad_request("error reading " + path + ": no such file or directory");
-  std::stringstream text;
-  text << in.rdbuf();
-  return text.str();
+  Result<std::string> text = files::read(path);
+  if (text || text.error().code != Code::not_found) return text;
+  return bad_request("error reading " + path + ": no such file or directory");
 }
 
 // --from-literal, --from-file and --from-env-file: key to bytes.

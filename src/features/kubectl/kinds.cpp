@@ -80,9 +80,8 @@ std::vector<std::string> known_words() {
 
 // `the server doesn't have a resource type "deploymnet"` gets a guess.
 Error guess(Error error) {
-  const std::size_t open = error.message.find("resource type \"");
-  if (open == std::string::npos) return error;
-  const std::size_t begin = error.message.find('"', open) + 1;
+  if (error.reason != kUnknownResourceType) return error;
+  const std::size_t begin = error.message.find('"') + 1;
   const std::string word = error.message.substr(begin, error.message.rfind('"') - begin);
   const std::string meant = nearest(word, known_words());
   if (!meant.empty()) error.message += "\n\nDid you mean this?\n\t" + meant;
@@ -110,7 +109,7 @@ Task<Result<void>> discover_kinds(Session* s) {
 
 Task<Result<std::vector<Named>>> find_names(Session* s, std::vector<std::string> words) {
   auto names = parse_names(words);
-  const bool unknown = !names && names.error().message.find("resource type") != std::string::npos;
+  const bool unknown = !names && names.error().reason == kUnknownResourceType;
   if (!unknown) co_return names;
   SKIFF_CO_CHECK(co_await discover_kinds(s));
   names = parse_names(words);

@@ -7,7 +7,6 @@
 
 #include <cerrno>
 #include <filesystem>
-#include <fstream>
 #include <sstream>
 #include <utility>
 
@@ -167,14 +166,10 @@ Result<void> replace_file(const std::string& path, std::string_view text) {
 }
 
 Result<Value> read_config(const std::string& path) {
-  std::error_code ec;
-  std::ifstream in(path, std::ios::binary);
-  if (!in && !fs::exists(path, ec)) return Value::object();
-  if (!in) in.open(path, std::ios::binary);  // it may have been created just now
-  std::stringstream text;
-  text << in.rdbuf();
-  if (!in) return Error{Code::forbidden, "failed to read the file"};
-  SKIFF_TRY(auto documents, api::parse_yaml_stream(text.str()));
+  const Result<std::string> text = files::read(path);
+  if (!text && text.error().code == Code::not_found) return Value::object();
+  if (!text) return text.error();
+  SKIFF_TRY(auto documents, api::parse_yaml_stream(*text));
   if (documents.empty()) return Value::object();
   if (documents.size() > 1 || !documents[0].is_object()) {
     return Error{Code::bad_request, "not a valid kubeconfig"};

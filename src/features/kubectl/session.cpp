@@ -6,12 +6,12 @@
 #include <cctype>
 #include <cstdlib>
 #include <filesystem>
-#include <fstream>
 #include <iostream>
 #include <sstream>
 
 #include "errors.hpp"
 #include "skiff/api/schedule.hpp"
+#include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::kubectl {
@@ -68,16 +68,19 @@ Result<void> add_resources(const std::string& list, const std::string& name,
     }
     const Resource* r = resolve_kind(word);
     if (r == nullptr) {
-      return bad_request("the server doesn't have a resource type \"" + word + "\"");
+      return make_error(Code::bad_request, kUnknownResourceType,
+                        "the server doesn't have a resource type \"" + word + "\"");
     }
     out.push_back({r, name});
   }
   return {};
 }
 
+constexpr std::size_t kMaxManifestBytes = 256U << 20U;
+
 Result<void> read_stream(const std::string& name, const std::string& text,
                          std::vector<Value>& out) {
-  auto documents = api::parse_yaml_stream(text, {1U << 28U, 1000});
+  auto documents = api::parse_yaml_stream(text, {kMaxManifestBytes, 1000});
   if (!documents) return annotate(documents.error(), "error parsing " + name);
   for (Value& d : *documents) {
     if (d["kind"].as_string() == "List") {
@@ -90,11 +93,12 @@ Result<void> read_stream(const std::string& name, const std::string& text,
 }
 
 Result<void> read_manifest(const fs::path& path, std::vector<Value>& out) {
-  std::ifstream in(path);
-  if (!in) return bad_request("the path \"" + path.string() + "\" does not exist");
-  std::stringstream text;
-  text << in.rdbuf();
-  return read_stream(path.string(), text.str(), out);
+  const Result<std::string> text = files::read(path, kMaxManifestBytes);
+  if (!text && text.error().code == Code::not_found) {
+    return bad_request("the path \"" + path.string() + "\" does not exist");
+  }
+  if (!text) return text.error();
+  return read_stream(path.string(), *text, out);
 }
 
 bool is_manifest(const fs::path& path) {

@@ -109,6 +109,7 @@ class Session {
 // The file that --kubeconfig names, else $KUBECONFIG, else skiff's own if it can be read, else
 // ~/.kube/config.
 std::string find_kubeconfig(const std::string& given);
+inline constexpr ErrorReason kUnknownResourceType{"UnknownResourceType"};
 // "deploy", "deployments.apps", "deployment/web", "po,svc", "all". bad_request worded as kubectl
 // words it.
 Result<std::vector<Named>> parse_names(const std::vector<std::string>& words);

@@ -4,6 +4,7 @@
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/fnv.hpp"
 #include "skiff/base/seconds.hpp"
 
@@ -159,9 +160,7 @@ Value over(const api::Object& pod, int code, const std::string& now) {
 }
 
 Duration back_off(std::int64_t restarted) {
-  Duration out = kInitialBackOff;
-  for (std::int64_t i = 0; i < restarted && out < kMaxBackOff; ++i) out *= 2;
-  return std::min(out, kMaxBackOff);
+  return Backoff(kInitialBackOff, kMaxBackOff).after(restarted + 1);
 }
 
 // Returns the time remaining in `span`, which started at `begin`.

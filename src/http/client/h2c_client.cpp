@@ -7,6 +7,7 @@
 #include <map>
 
 #include "server/http2_messages.hpp"
+#include "skiff/base/scope_exit.hpp"
 #include "skiff/base/text.hpp"
 #include "sockets.hpp"
 #include "stream.hpp"
@@ -368,14 +369,10 @@ struct H2cClient::State : std::enable_shared_from_this<State> {
   }
 
   static Task<void> run(std::shared_ptr<State> self, Links::iterator at) {
-    struct End {
-      Links& links;
-      Links::iterator at;
-      ~End() {
-        at->second->close();
-        links.erase(at);
-      }
-    } const end{self->links, at};
+    const ScopeExit end([&] {
+      at->second->close();
+      self->links.erase(at);
+    });
     co_await at->second->run();
   }
 

@@ -8,6 +8,7 @@
 #include "server/http2.hpp"
 #include "server/remote_handler.hpp"
 #include "skiff/base/contain.hpp"
+#include "skiff/base/scope_exit.hpp"
 #include "sockets.hpp"
 
 namespace skiff::http {
@@ -118,16 +119,13 @@ void Connection::cancel() {
 }
 
 Task<void> Connection::run(Version plain) {
-  struct Closer {
-    Connection* self;
-    ~Closer() {
-      self->disarm();
-      self->stream.shutdown_write();
-      self->stream.close();
-      self->core.ended.push_back(self);
-      self->core.connection_closed.notify_all();
-    }
-  } const closer{this};
+  const ScopeExit close_connection([this] {
+    disarm();
+    stream.shutdown_write();
+    stream.close();
+    core.ended.push_back(this);
+    core.connection_closed.notify_all();
+  });
   Version version = plain;
   try {
     const bool opened = co_await open(&version);

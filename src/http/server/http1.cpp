@@ -2,6 +2,8 @@
 
 #include <boost/asio/this_coro.hpp>
 
+#include "skiff/base/scope_exit.hpp"
+
 namespace skiff::http {
 namespace {
 
@@ -29,10 +31,8 @@ void Http1::stop() {
 }
 
 Task<void> Http1::serve() {
-  struct End {
-    Http1* self;
-    ~End() { ++self->exchange_; }  // a monitor still there has nothing to watch any more
-  } const end{this};
+  // Tells a monitor that is still running that its exchange has ended.
+  const ScopeExit end([this] { ++exchange_; });
   while (!core_.stopping) {
     const Next next = co_await next_request();
     if (next == Next::reject) co_await reject();

@@ -5,6 +5,7 @@
 #include <boost/asio/this_coro.hpp>
 
 #include "server/connection.hpp"
+#include "skiff/base/scope_exit.hpp"
 
 namespace skiff::http {
 
@@ -287,13 +288,10 @@ Task<ClientIdentity> RemoteHandler::identify(Request header, Connection* connect
   const auto query = std::make_shared<Query>();
   query->header.store(std::make_shared<const Request>(std::move(header)));
   query->answered = &connection->identified_or_evicted;
-  struct Abandon {
-    Query& query;
-    ~Abandon() {
-      query.header.store(nullptr);
-      query.answered = nullptr;
-    }
-  } const abandon{*query};
+  const ScopeExit abandon([&] {
+    query->header.store(nullptr);
+    query->answered = nullptr;
+  });
   to_loop_.send([this, query, authenticated = connection->memory.is_authenticated()] {
     const std::shared_ptr<const Request> request = query->header.load();
     if (!request) return;
@@ -346,11 +344,8 @@ void RemoteHandler::spawn_handler(const std::shared_ptr<Call>& call) noexcept {
 
 Task<void> RemoteHandler::run_handler(std::shared_ptr<Call> call) {
   RemoteExchange exchange(*this, call);
-  struct Finish {
-    RemoteExchange& exchange;
-    bool failed = true;
-    ~Finish() { exchange.finish(failed); }
-  } on_return{exchange};
+  bool failed = true;
+  const ScopeExit finish([&] { exchange.finish(failed); });
   std::exception_ptr error;
   try {
     Task<void> handling = handler_.handle(std::move(call->request), exchange);
@@ -358,7 +353,7 @@ Task<void> RemoteHandler::run_handler(std::shared_ptr<Call> call) {
   } catch (...) {
     error = std::current_exception();
   }
-  on_return.failed = !handler_succeeded(error);
+  failed = !handler_succeeded(error);
 }
 
 void RemoteHandler::finish(const std::shared_ptr<Call>& call, std::optional<Response> response,

@@ -1,7 +1,7 @@
 // Channels over WebSocket: the first byte of a message names its channel.
+#include "skiff/base/mutex.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/channels.hpp"
-#include "write_lock.hpp"
 
 namespace skiff::http {
 namespace {
@@ -11,7 +11,7 @@ constexpr std::uint32_t kClose = 255;
 class MessageChannels final : public Channels {
  public:
   MessageChannels(Env env, std::unique_ptr<WebSocket> socket, Subprotocol form)
-      : socket_(std::move(socket)), form_(form), write_lock_(env.executor) {}
+      : socket_(std::move(socket)), form_(form), write_mutex_(env.executor) {}
 
   Task<Result<Event>> next() override {
     for (;;) {
@@ -27,7 +27,7 @@ class MessageChannels final : public Channels {
   }
 
   Task<Result<void>> write(std::uint32_t channel, std::string bytes) override {
-    const WriteLock::Guard turn = co_await write_lock_.wait();
+    const auto lock = co_await write_mutex_.lock();
     Buffers message;
     if (form_.base64) {
       message.emplace_back(static_cast<char>('0' + channel) + base64_encode(bytes));
@@ -91,7 +91,7 @@ class MessageChannels final : public Channels {
 
   std::unique_ptr<WebSocket> socket_;
   Subprotocol form_;
-  WriteLock write_lock_;
+  Mutex write_mutex_;
   std::string buffer_ = std::string(1024, '\0');
   std::optional<std::uint32_t> channel_;  // of the message that is being read
   std::string digits_;                    // of its base64, not yet decoded

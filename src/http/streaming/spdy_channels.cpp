@@ -1,7 +1,7 @@
 // Channels over SPDY, identified by stream ID.
+#include "skiff/base/mutex.hpp"
 #include "skiff/http/channels.hpp"
 #include "streaming/spdy_frames.hpp"
-#include "write_lock.hpp"
 
 namespace skiff::http {
 namespace {
@@ -12,7 +12,7 @@ using spdy::FrameType;
 
 class SpdyChannels final : public Channels {
  public:
-  SpdyChannels(Env env, ByteStream* bytes) : bytes_(bytes), write_lock_(env.executor) {}
+  SpdyChannels(Env env, ByteStream* bytes) : bytes_(bytes), write_mutex_(env.executor) {}
 
   Task<Result<Event>> next() override {
     for (;;) {
@@ -58,7 +58,7 @@ class SpdyChannels final : public Channels {
   static Error over() { return {Code::canceled, "the client disconnected"}; }
 
   Task<Result<void>> send(std::string head, std::string bytes) {
-    const WriteLock::Guard turn = co_await write_lock_.wait();
+    const auto lock = co_await write_mutex_.lock();
     Buffers out;
     out.emplace_back(std::move(head));
     if (!bytes.empty()) out.emplace_back(std::move(bytes));
@@ -68,7 +68,7 @@ class SpdyChannels final : public Channels {
 
   // The headers of replies are compressed in the order in which they are sent.
   Task<Result<void>> accept(std::uint32_t stream) {
-    const WriteLock::Guard turn = co_await write_lock_.wait();
+    const auto lock = co_await write_mutex_.lock();
     Buffers out;
     out.emplace_back(encoder_.syn_reply(stream, Headers()));
     const Result<void> sent = co_await bytes_->write(std::move(out));
@@ -108,7 +108,7 @@ class SpdyChannels final : public Channels {
   }
 
   ByteStream* bytes_;
-  WriteLock write_lock_;
+  Mutex write_mutex_;
   spdy::Decoder decoder_;
   Encoder encoder_;
   std::string input_;

@@ -2,10 +2,9 @@
 #include "cmd/config.hpp"
 
 #include <cstdio>
-#include <fstream>
-#include <sstream>
 
 #include "output.hpp"
+#include "skiff/base/files.hpp"
 #include "skiff/kubectl/kubeconfig_file.hpp"
 
 namespace skiff::kubectl {
@@ -116,11 +115,12 @@ int set_context(const std::string& path, const Value& config, const Request& r,
 
 int config_main(const Request& request, bool namespace_given) {
   const std::string path = find_kubeconfig(request.kubeconfig);
-  std::ifstream in(path);
-  if (!in) return fail("stat " + path + ": no such file or directory");
-  std::stringstream text;
-  text << in.rdbuf();
-  auto config = api::parse_yaml(text.str());
+  const auto text = files::read(path);
+  if (!text && text.error().code == Code::not_found) {
+    return fail("stat " + path + ": no such file or directory");
+  }
+  if (!text) return fail(text.error().message);
+  auto config = api::parse_yaml(*text);
   if (!config) return fail(config.error().message);
   const std::string what = request.words.empty() ? "" : request.words[0];
   if (what == "get-contexts") return print_contexts(*config, request);

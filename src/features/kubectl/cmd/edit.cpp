@@ -6,11 +6,11 @@
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
-#include <sstream>
 
 #include "output.hpp"
 #include "session.hpp"
 #include "skiff/api/patch.hpp"
+#include "skiff/base/files.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -74,10 +74,9 @@ Task<Result<void>> edit_one(Session* s, Target target) {
                       << before;
   if (run_shell(editor() + " " + quoted(file)) != 0)
     co_return bad_request("the editor failed: " + editor());
-  std::stringstream text;
-  text << std::ifstream(file).rdbuf();
+  SKIFF_CO_TRY(const std::string text, files::read(file));
   SKIFF_CO_TRY(const Value old, api::parse_yaml(before));
-  SKIFF_CO_TRY(const Value wanted, api::parse_yaml(text.str()));
+  SKIFF_CO_TRY(const Value wanted, api::parse_yaml(text));
   if (wanted.is_null() || wanted == old) {
     std::printf("Edit cancelled, no changes made.\n");
     co_return Result<void>();
@@ -117,9 +116,7 @@ Task<Result<int>> run_patch(Session* s) {
   std::string text = s->request.options.text("patch");
   const std::string& file = s->request.options.text("patch-file");
   if (!file.empty()) {
-    std::stringstream in;
-    in << std::ifstream(file).rdbuf();
-    text = in.str();
+    SKIFF_CO_TRY(text, files::read(file));
   }
   if (text.empty())
     co_return bad_request(
