@@ -121,8 +121,14 @@ Result<void> Authorizer::check_escalation(AccessChecks& checks, const User& user
     a.name = rbacv1::RoleBinding(doc).role_ref().name();
     if (checks.allows(user, a)) return {};
     const std::vector<PolicyRule>* rules = rbac_.role(cluster, ns, a.name);
-    if (rules) granted = *rules;
-    if (!rules) return forbidden_error(user, a);
+    if (!rules) {
+      Error error = forbidden_error(user, a);
+      ErrorDetails details = error.details ? *error.details : ErrorDetails();
+      details.causes.push_back({"RoleNotFound", "the role does not exist", "roleRef"});
+      error.details = std::make_shared<const ErrorDetails>(std::move(details));
+      return error;
+    }
+    granted = *rules;
   } else {
     if (checks.allows(user, a)) return {};
     granted = PolicyRule::parse(rbacv1::Role(doc).rules());

@@ -13,6 +13,13 @@
 namespace skiff::kubectl {
 namespace {
 
+// Whether the path of one of the error's causes contains `field`.
+bool names_field(const Error& error, std::string_view field) {
+  return error.details && std::ranges::any_of(error.details->causes, [&](const Cause& cause) {
+           return cause.field.find(field) != std::string::npos;
+         });
+}
+
 using api::Value;
 
 std::string compacted_error(std::int64_t revision, std::int64_t compacted) {
@@ -61,11 +68,10 @@ Task<Result<void>> recreate(Session* s, const RestoreStep* step, client::Ref ref
   Value other = step->document;
   for (int attempt = 0; attempt < 2 && !done && done.error().code == Code::invalid; ++attempt) {
     // If an address or node port is now in use, let the cluster allocate another.
-    const std::string& message = done.error().message;
-    if (message.find("clusterIP") != std::string::npos) {
+    if (names_field(done.error(), "clusterIP")) {
       other.member("spec").erase("clusterIP");
       other.member("spec").erase("clusterIPs");
-    } else if (message.find("nodePort") != std::string::npos) {
+    } else if (names_field(done.error(), "nodePort")) {
       for (Value& port : other.member("spec").member("ports").mutable_items())
         port.erase("nodePort");
     } else {
@@ -251,7 +257,7 @@ Task<std::string> deleted_definitions(Session* s, std::int64_t revision) {
 Task<Result<void>> try_step(Session* s, const RestoreStep* step, std::span<RestoreStep> steps,
                             std::int64_t revision) {
   const Result<void> tried = co_await perform(s, step, revision);
-  if (tried || tried.error().message.find("cannot bind") == std::string::npos) co_return tried;
+  if (tried || !has_cause(tried.error(), "RoleNotFound")) co_return tried;
   const auto creates_role = [step](const RestoreStep& other) {
     return other.type == RestoreStep::Type::create &&
            other.resource->is("rbac.authorization.k8s.io", "roles") &&
