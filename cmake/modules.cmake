@@ -73,6 +73,9 @@ function(skiff_module name)
 
   if(name STREQUAL "base")
     target_precompile_headers(skiff_base PRIVATE ${root}/pch.hpp)
+    if(CMAKE_DISABLE_PRECOMPILE_HEADERS)  # for clang's tools, which cannot read GCC's
+      target_compile_options(skiff_base PUBLIC "$<$<COMPILE_LANGUAGE:CXX>:-include${root}/pch.hpp>")
+    endif()
   elseif(ARG_COLD)
     target_compile_options(skiff_${name} PRIVATE ${SKIFF_COLD_OPTIONS})
     target_precompile_headers(skiff_${name} REUSE_FROM skiff_cold_pch)

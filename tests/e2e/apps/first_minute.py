@@ -2,16 +2,13 @@
 """The basic workflow, with a real kubectl: a Deployment and a Service, a rolling update that loses
 no request, images imported and pulled, and a server that is killed under load."""
 import collections
-import json
-import os
-import pathlib
 import shutil
 import sys
 import threading
 import time
 
 import harness
-from harness import Cluster, Failure, Registry, check, http_get, wait_for
+from harness import Cluster, Registry, check, http_get, wait_for
 
 harness.fetch_kubectl()
 harness.enter_namespace()

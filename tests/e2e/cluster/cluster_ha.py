@@ -12,7 +12,7 @@ import time
 import harness
 import slowdown
 from harness import check, wait_for
-from multinode import TestCluster, Server, run
+from multinode import TestCluster, Server
 
 harness.fetch_kubectl()
 harness.enter_namespace()

@@ -3,7 +3,6 @@
 used, and hurt. What was acknowledged must be there afterwards, and watches tell everything once."""
 import http.client
 import json
-import os
 import pathlib
 import shutil
 import signal

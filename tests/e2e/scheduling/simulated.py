@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
 """Simulated nodes beside a real one, and a whole cluster in virtual time."""
 import json
-import subprocess
 import sys
 import tempfile
 
