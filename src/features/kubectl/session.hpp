@@ -55,7 +55,7 @@ struct Request {
   std::string selector;
   std::string field_selector;
   std::vector<std::string> files;
-  std::string kustomization;  // -k; also the only element of `files`
+  std::string kustomization;  // -k, which is refused
   bool recursive = false;
   bool watch = false;
   bool no_headers = false;
@@ -106,6 +106,7 @@ class Session {
   Task<Result<http::ClientResponse>> get(std::string path, std::string accept);
 };
 
+inline constexpr ErrorReason kUnknownResourceType{"UnknownResourceType"};
 // "deploy", "deployments.apps", "deployment/web", "po,svc", "all". bad_request worded as kubectl
 // words it.
 Result<std::vector<Named>> parse_names(const std::vector<std::string>& words);
