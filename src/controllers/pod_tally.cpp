@@ -21,12 +21,8 @@ ScanPacer::ScanPacer(const Env& env, std::string controller) {
 }
 
 bool ScanPacer::examine(std::size_t objects) {
-  constexpr std::size_t kObjectsPerYield = 500;  // a few milliseconds
   if (examined_ != nullptr) examined_->add(static_cast<double>(objects));
-  since_yield_ += objects;
-  if (since_yield_ < kObjectsPerYield) return false;
-  since_yield_ = 0;
-  return true;
+  return work_.add(objects);
 }
 
 // A pod is removed from the lists only after set() has returned, so an exception loses no change.

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "controller.hpp"
+#include "skiff/base/pacer.hpp"
 
 namespace skiff::controllers {
 
@@ -21,7 +22,7 @@ class ScanPacer {
 
  private:
   metrics::Counter* examined_ = nullptr;
-  std::size_t since_yield_ = 0;
+  YieldCounter work_{500};  // a few milliseconds
 };
 
 // False if informers skip the events or the index entries of a quarantined object. State that is

@@ -50,7 +50,8 @@ struct Core {
   EventRateLimiter event_rate;
   TaskGroup& tasks;  // of Registry::start()
   ReadBarrier barrier;
-  std::size_t work_bytes = 0;  // see should_yield()
+  // Bytes of documents. In-process clients make many calls without suspending.
+  YieldCounter work{512 * 1024};
   mutable Pacer pacer;
   // Objects of earlier revisions that writes in progress have loaded from the log, because
   // admission reads synchronously.
@@ -86,14 +87,6 @@ struct Core {
   // Every stored object of a kind, or of one namespace of it.
   std::vector<ItemPtr> all(std::string_view group, std::string_view plural,
                            std::string_view ns) const;
-  // Counts work on documents of that size. In-process clients make many calls without suspending,
-  // so the caller must yield when this returns true.
-  bool should_yield(std::size_t bytes) {
-    constexpr std::size_t kYieldBytes = 512 * 1024;
-    if ((work_bytes += bytes) <= kYieldBytes) return false;
-    work_bytes = 0;
-    return true;
-  }
   std::string now() const { return format_time(env.clock->wall()); }
   // Also rebuilds `chain`.
   void set_admission(Admission* provider);

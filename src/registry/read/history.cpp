@@ -150,7 +150,7 @@ Task<Result<History>> read_history(Core* core, Target target, HistoryOptions opt
     }
   }
   for (Change& c : out.changes) {
-    if (core->should_yield(c.item->value.size())) co_await yield();
+    if (core->work.add(c.item->value.size())) co_await yield();
     c.item = checked_item(*c.resource, c.item);
     if (c.previous) c.previous = checked_item(*c.resource, c.previous);
   }

@@ -136,7 +136,7 @@ Task<Result<void>> prepare_write(Core* core, Write* write, const WriteContext* c
   if (bytes >= kLargeWriteBytes) {
     SKIFF_CO_CHECK(co_await offload_halves(Half::both, core, write, context, plan));
   } else {
-    if (core->should_yield(bytes)) co_await yield();
+    if (core->work.add(bytes)) co_await yield();
     SKIFF_CO_CHECK(run_halves(Half::both, *core, *write, *context, *plan));
   }
   if (plan->validation.suspended) {
