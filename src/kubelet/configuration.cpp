@@ -1,10 +1,8 @@
 // Parses KubeletConfiguration files.
-#include "configuration.hpp"
-
-#include "api_types.hpp"
-#include "eviction/pressure.hpp"
+#include "common/api_types.hpp"
+#include "common/duration_field.hpp"
+#include "node/pressure.hpp"
 #include "skiff/api/quantity.hpp"
-#include "skiff/api/schedule.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/kubelet/kubelet.hpp"
 #include "skiff/linux/netlink.hpp"
@@ -186,12 +184,6 @@ Result<void> check(const Options& o) {
 }
 
 }  // namespace
-
-Result<Duration> parse_duration(std::string_view field, std::string_view text) {
-  if (text.empty()) return field_error(field, "a duration is missing");
-  if (auto parsed = api::parse_go_duration(text)) return parsed;
-  return field_error(field, "\"" + std::string(text) + "\" is not a valid duration, such as 1m30s");
-}
 
 std::string default_eviction_hard(std::int64_t memory_bytes) {
   constexpr std::string_view kUpstream = "100Mi";

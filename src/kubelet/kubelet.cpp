@@ -3,12 +3,12 @@
 
 #include <sys/stat.h>
 
+#include "common/plugin_watcher.hpp"
 #include "devices/device_plugins.hpp"
 #include "devices/pod_resources_api.hpp"
 #include "eviction/eviction_manager.hpp"
 #include "images/peer_mirror.hpp"
-#include "node.hpp"
-#include "plugin_watcher.hpp"
+#include "node/node.hpp"
 #include "pod/static_pods.hpp"
 #include "pod/terminal_state.hpp"
 #include "pod/worker.hpp"
@@ -17,6 +17,7 @@
 #include "skiff/kubelet/pod_logs.hpp"
 #include "volumes/csi_volumes.hpp"
 #include "volumes/local_volumes.hpp"
+#include "common/pod.hpp"
 
 namespace skiff::kubelet {
 

@@ -1,11 +1,11 @@
 // Fuzzes the kubelet's external inputs: gRPC messages, files in volumes and settings.
+#include "common/node_usage.hpp"
 #include "devices/cdi.hpp"
-#include "eviction/pressure.hpp"
 #include "fuzz.hpp"
-#include "pod/environment.hpp"
+#include "node/pressure.hpp"
 #include "pod/static_pods.hpp"
 #include "skiff/grpc/message.hpp"
-#include "stats/node_usage.hpp"
+#include "spec/environment.hpp"
 
 using namespace skiff;
 using namespace skiff::kubelet;

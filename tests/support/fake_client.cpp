@@ -100,7 +100,9 @@ FakeClient::~FakeClient() {
 void FakeClient::publish(const Ref& ref, WatchEvent::Type type, ObjectPtr object,
                          ObjectPtr previous) {
   Event event{{type, std::move(object), revision}, std::move(previous), type_key(ref)};
-  for (Stream* stream : streams_) stream->offer(event);
+  if (!watches_are_silent) {
+    for (Stream* stream : streams_) stream->offer(event);
+  }
   history_.push_back(std::move(event));
 }
 

@@ -54,6 +54,8 @@ class FakeClient final : public client::Client {
   // Asked before every write ("create", "update", "patch", "remove"); an Error refuses it.
   std::function<std::optional<Error>(std::string_view verb, const Ref& ref)> check_admission;
 
+  bool watches_are_silent = false;  // running watches miss the changes made meanwhile
+
   std::int64_t revision = 0;
   std::size_t writes = 0;   // accepted
   std::size_t batches = 0;  // calls of batch()

@@ -96,7 +96,7 @@ def missing_security_tests(tests):
     text = (ROOT / "docs/security.md").read_text()
     known = (
         tests
-        | {"unit." + path.name for path in ROOT.glob("tests/unit/*")}
+        | {"unit." + path.name for path in (*ROOT.glob("tests/unit/*"), *ROOT.glob("tests/unit/features/*"))}
         | {path.stem for path in ROOT.glob("tests/**/*_test.cpp")}
     )
     known |= {"testdata/" + path.name for path in ROOT.glob("tests/unit/*/testdata/*")}

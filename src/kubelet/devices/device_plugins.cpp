@@ -8,6 +8,7 @@
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/grpc/message.hpp"
+#include "common/pod.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -216,7 +217,7 @@ Task<Result<void>> DeviceManager::allocate_resource(PodPtr pod, std::string cont
     co_return Error{Code::unavailable, "requested number of devices unavailable for " + resource};
   }
   ids.resize(static_cast<std::size_t>(count));
-  const corev1::Container init = item_named(pod->spec().init_containers(), container);
+  const corev1::Container init = find_named(pod->spec().init_containers(), container);
   const bool reusable = init.is_set() && !api::is_sidecar(init);
   // Reserve the devices while the plugin is being called.
   allocations_.push_back({uid, container, resource, ids, "", false, reusable});
@@ -244,7 +245,7 @@ Task<Result<void>> DeviceManager::allocate_resource(PodPtr pod, std::string cont
 Task<Result<DeviceEdits>> DeviceManager::allocate(ObjectPtr object, std::string container) {
   const PodPtr pod(std::move(object));
   DeviceEdits out;
-  for (const auto& [resource, count] : extended_resources(container_named(*pod, container))) {
+  for (const auto& [resource, count] : extended_resources(find_container(*pod, container))) {
     // After a restart, earlier allocations are valid even before the plugin registers again.
     const bool allocated = find(pod->uid(), container, resource) != nullptr;
     if (!allocated && !resources_.contains(resource)) continue;

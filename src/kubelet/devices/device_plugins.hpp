@@ -13,11 +13,11 @@
 #include <optional>
 #include <string>
 
-#include "api_types.hpp"
+#include "common/api_types.hpp"
 #include "devices/cdi.hpp"
-#include "pod/admission.hpp"
 #include "skiff/grpc/grpc.hpp"
 #include "skiff/kubelet/kubelet.hpp"
+#include "spec/admission.hpp"
 
 namespace skiff::kubelet {
 

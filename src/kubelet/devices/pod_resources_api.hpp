@@ -2,7 +2,7 @@
 // plugins which container has which devices (k8s.io/kubelet/pkg/apis/podresources/v1).
 #pragma once
 
-#include "api_types.hpp"
+#include "common/api_types.hpp"
 #include "devices/device_plugins.hpp"
 #include "devices/resource_claims.hpp"
 

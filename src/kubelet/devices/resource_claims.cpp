@@ -9,6 +9,7 @@
 #include "skiff/client/resource.hpp"
 #include "skiff/grpc/grpc.hpp"
 #include "skiff/grpc/message.hpp"
+#include "common/pod.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -31,7 +32,7 @@ constexpr std::pair<std::string_view, std::string_view> kServices[] = {
 // Returns "" if the claim is not created yet, and nullopt if none is needed.
 std::optional<std::string> claim_name(corev1::Pod pod, corev1::PodResourceClaim entry) {
   if (entry.has_resource_claim_name()) return entry.resource_claim_name();
-  const auto status = item_named(pod.status().resource_claim_statuses(), entry.name());
+  const auto status = find_named(pod.status().resource_claim_statuses(), entry.name());
   if (status.is_set() && !status.has_resource_claim_name()) return std::nullopt;
   return status.resource_claim_name();
 }
@@ -49,7 +50,7 @@ std::vector<std::string> claim_names(corev1::Pod pod) {
 
 // The ResourceClaim that a container's entry refers to, like claim_name().
 std::optional<std::string> claim_name(corev1::Pod pod, corev1::ResourceClaim reference) {
-  const auto entry = item_named(pod.spec().resource_claims(), reference.name());
+  const auto entry = find_named(pod.spec().resource_claims(), reference.name());
   return entry.is_set() ? claim_name(pod, entry) : std::nullopt;
 }
 
@@ -268,7 +269,7 @@ std::map<std::string, std::vector<DraManager::AssignedDevice>> DraManager::assig
 Task<Result<DeviceEdits>> DraManager::edits(ObjectPtr object, std::string container) {
   const PodPtr pod(std::move(object));
   DeviceEdits out;
-  const auto requests = requests_of(*pod, container_named(*pod, container));
+  const auto requests = requests_of(*pod, find_container(*pod, container));
   std::vector<std::string> names;  // unique CDI device names
   for (const auto& [name, request] : requests) {
     const auto devices = prepared_devices(*pod, name, request);

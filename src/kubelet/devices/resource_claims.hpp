@@ -13,10 +13,10 @@
 #include <string>
 #include <vector>
 
-#include "api_types.hpp"
+#include "common/api_types.hpp"
+#include "common/plugin_watcher.hpp"
 #include "devices/cdi.hpp"
 #include "devices/device_health.hpp"
-#include "plugin_watcher.hpp"
 #include "skiff/api/views/resource.hpp"
 #include "skiff/base/keyed_mutex.hpp"
 #include "skiff/client/client.hpp"

@@ -2,13 +2,14 @@
 
 #include <fmt/format.h>
 
+#include "common/operation_metrics.hpp"
 #include "eviction/storage_limits.hpp"
-#include "pod/container_config.hpp"
-#include "pod/resources.hpp"
 #include "skiff/runtime/image_origin.hpp"
-#include "stats/operations.hpp"
+#include "spec/container_config.hpp"
+#include "spec/resources.hpp"
 #include "volumes/layout.hpp"
 #include "volumes/mount_points.hpp"
+#include "common/pod.hpp"
 
 namespace skiff::kubelet {
 namespace {

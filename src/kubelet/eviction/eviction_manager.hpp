@@ -7,9 +7,9 @@
 #include <set>
 #include <string>
 
-#include "eviction/pressure.hpp"
 #include "eviction/storage_limits.hpp"
-#include "node.hpp"
+#include "node/node.hpp"
+#include "node/pressure.hpp"
 #include "pod/worker.hpp"
 #include "skiff/linux/file_tree.hpp"
 #include "volumes/local_volumes.hpp"

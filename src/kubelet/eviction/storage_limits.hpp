@@ -5,7 +5,7 @@
 #include <map>
 #include <string>
 
-#include "api_types.hpp"
+#include "common/api_types.hpp"
 
 namespace skiff::kubelet {
 

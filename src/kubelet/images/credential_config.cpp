@@ -5,7 +5,7 @@
 #include <filesystem>
 #include <set>
 
-#include "configuration.hpp"
+#include "common/duration_field.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/kubelet/kubelet.hpp"

@@ -1,7 +1,7 @@
 #include "images/credential_providers.hpp"
 
-#include "configuration.hpp"
-#include "pod/token.hpp"
+#include "common/duration_field.hpp"
+#include "common/token.hpp"
 #include "skiff/api/views/authentication.hpp"
 #include "skiff/client/resource.hpp"
 #include "skiff/linux/program.hpp"

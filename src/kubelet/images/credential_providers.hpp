@@ -6,9 +6,9 @@
 #include <string>
 #include <vector>
 
-#include "api_types.hpp"
-#include "object_cache.hpp"
-#include "pod/pod.hpp"
+#include "common/api_types.hpp"
+#include "common/object_cache.hpp"
+#include "common/pod.hpp"
 #include "skiff/base/isolated_calls.hpp"
 #include "skiff/kubelet/kubelet.hpp"
 

@@ -6,6 +6,7 @@
 
 #include "skiff/base/text.hpp"
 #include "skiff/runtime/image_names.hpp"
+#include "common/pod.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -43,7 +44,7 @@ Result<ImagePuller::PullRequest> ImagePuller::pull_request_of(std::string image,
 
 Result<ImagePuller::PullRequest> ImagePuller::request_for(corev1::Pod pod,
                                                           const std::string& container) {
-  const corev1::Container spec = container_named(pod, container);
+  const corev1::Container spec = find_container(pod, container);
   if (!spec.is_set()) return Error{Code::invalid, "container " + container + " not found"};
   return pull_request_of(spec.image(), spec.image_pull_policy(),
                          container_field(pod.json(), container));
@@ -88,7 +89,7 @@ Task<PullOutcome> ImagePuller::ensure(ObjectPtr object, std::string container) {
     PullRequest copy = *request;
     co_return co_await ensure_image(pod, std::move(copy));
   }
-  const std::string& image = container_named(*pod, container).image();
+  const std::string& image = find_container(*pod, container).image();
   PullOutcome out;
   out.problem = {"InvalidImageName",
                  "Failed to apply default image tag \"" + image + "\": " + request.error().message,
@@ -101,7 +102,7 @@ Task<PullOutcome> ImagePuller::ensure(ObjectPtr object, std::string container) {
 Task<PullOutcome> ImagePuller::ensure_volume(ObjectPtr object, std::string container,
                                              std::string volume) {
   const PodPtr pod(std::move(object));
-  const auto source = item_named(pod->spec().volumes(), volume).image();
+  const auto source = find_named(pod->spec().volumes(), volume).image();
   const auto request = pull_request_of(source.reference(), source.pull_policy(),
                                        container_field(pod->json(), container));
   if (request) {

@@ -5,10 +5,10 @@
 #include <set>
 #include <string>
 
-#include "api_types.hpp"
+#include "common/api_types.hpp"
+#include "common/object_cache.hpp"
+#include "common/pod.hpp"
 #include "images/credential_providers.hpp"
-#include "object_cache.hpp"
-#include "pod/pod.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/client/reconcile.hpp"
 #include "skiff/runtime/images.hpp"

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "api_types.hpp"
+#include "common/api_types.hpp"
 #include "skiff/client/typed_informer.hpp"
 #include "skiff/http/client.hpp"
 #include "skiff/kubelet/kubelet.hpp"

@@ -6,7 +6,7 @@
 #include <map>
 #include <string>
 
-#include "pod/resources.hpp"
+#include "spec/resources.hpp"
 
 namespace skiff::kubelet {
 

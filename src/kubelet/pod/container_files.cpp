@@ -3,7 +3,7 @@
 #include <filesystem>
 #include <fstream>
 
-#include "pod/hostname.hpp"
+#include "spec/hostname.hpp"
 
 namespace skiff::kubelet {
 namespace {

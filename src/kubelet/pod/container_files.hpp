@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "pod/pod.hpp"
+#include "common/pod.hpp"
 #include "skiff/runtime/runtime.hpp"
 
 namespace skiff::kubelet {

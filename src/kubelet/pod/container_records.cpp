@@ -2,14 +2,14 @@
 
 #include <filesystem>
 
-#include "pod/container_config.hpp"
+#include "common/operation_metrics.hpp"
 #include "pod/container_files.hpp"
 #include "pod/log_files.hpp"
-#include "server/logs.hpp"
+#include "pod/log_reader.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
-#include "stats/operations.hpp"
+#include "spec/container_config.hpp"
 
 namespace skiff::kubelet {
 namespace {

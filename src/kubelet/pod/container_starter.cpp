@@ -1,12 +1,12 @@
 #include "pod/container_starter.hpp"
 
-#include "pod/container_config.hpp"
+#include "common/operation_metrics.hpp"
 #include "pod/container_files.hpp"
 #include "pod/lifecycle_hooks.hpp"
 #include "pod/log_files.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/runtime/error_reasons.hpp"
-#include "stats/operations.hpp"
+#include "spec/container_config.hpp"
 
 namespace skiff::kubelet {
 namespace {

@@ -6,7 +6,7 @@
 #include <optional>
 #include <string>
 
-#include "context.hpp"
+#include "pod/context.hpp"
 #include "pod/lifecycle.hpp"
 #include "pod/sync_trigger.hpp"
 

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "pod/pod.hpp"
+#include "common/pod.hpp"
 #include "prober/health.hpp"
 #include "skiff/runtime/runtime.hpp"
 

@@ -1,7 +1,7 @@
 #include "pod/pod_volumes.hpp"
 
+#include "common/operation_metrics.hpp"
 #include "skiff/base/contain.hpp"
-#include "stats/operations.hpp"
 #include "volumes/csi_volumes.hpp"
 
 namespace skiff::kubelet {

@@ -1,12 +1,12 @@
 #include "pod/sandbox.hpp"
 
-#include "pod/container_config.hpp"
-#include "pod/dns.hpp"
+#include "common/operation_metrics.hpp"
 #include "pod/log_files.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/views/node.hpp"
 #include "skiff/client/resource.hpp"
-#include "stats/operations.hpp"
+#include "spec/container_config.hpp"
+#include "spec/dns.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -194,7 +194,7 @@ Task<bool> PodSandbox::stop() {
   co_return detached.has_value() && stopped.has_value();
 }
 
-Task<void> PodSandbox::remove_all() {
+Task<void> PodSandbox::remove_with_containers() {
   std::vector<std::string> all = retired_;
   if (exists()) all.push_back(id_);
   // After the worker has ended, the kubelet retries the removal of any that are left.

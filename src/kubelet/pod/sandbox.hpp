@@ -38,7 +38,7 @@ class PodSandbox {
   // The same for a pod that has ended; the sandbox stays current. Returns false after a failure.
   Task<bool> stop();
   // Removes all sandboxes of the pod, with their containers.
-  Task<void> remove_all();
+  Task<void> remove_with_containers();
 
  private:
   Task<Result<runtime::SandboxConfig>> make_config();

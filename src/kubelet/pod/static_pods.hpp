@@ -6,7 +6,7 @@
 #include <map>
 #include <string>
 
-#include "pod/pod.hpp"
+#include "common/pod.hpp"
 #include "pod/status_writer.hpp"
 #include "skiff/client/informer.hpp"
 #include "skiff/kubelet/kubelet.hpp"

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "pod/plan.hpp"
-#include "pod/resources.hpp"
+#include "spec/resources.hpp"
 
 namespace skiff::kubelet {
 

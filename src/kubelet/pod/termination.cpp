@@ -78,7 +78,7 @@ Task<bool> PodWorker::clean_up() {
   co_return true;
 }
 
-Task<void> PodWorker::remove() {
+Task<void> PodWorker::remove_from_node() {
   Clock& clock = *ctx_.env.clock;
   const std::string uid = pod_->uid();
   co_await stopper_.stop_all();
@@ -98,7 +98,7 @@ Task<void> PodWorker::remove() {
     if (clock.now() >= give_up && !devices && !ctx_.volumes.holds(uid)) break;
     co_await clock.sleep_for(1s);
   }
-  co_await sandbox_.remove_all();
+  co_await sandbox_.remove_with_containers();
   auto remove_files = [&root = ctx_.options.root_dir, uid] {
     remove_pod_logs(root, [&](const std::string& other) { return other == uid; });
     (void)remove_terminal_state(root, uid);  // the kubelet retries after the worker has ended

@@ -1,10 +1,10 @@
 #include "pod/worker.hpp"
 
-#include "pod/admission.hpp"
+#include "common/operation_metrics.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/supervisor.hpp"
 #include "skiff/client/resource.hpp"
-#include "stats/operations.hpp"
+#include "spec/admission.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -166,7 +166,7 @@ Task<void> PodWorker::manage() {
   const Activity activity("termination", key.ns, key.name, "v1/pods", uid);
   // After a forced deletion it cannot crash repeatedly: the next process finds only an orphan.
   while (activity.quarantined() && !pod_.removed()) co_await trigger.wait(TimePoint::max());
-  Task<void> removing = pod_.retry([this] { return remove(); });
+  Task<void> removing = pod_.retry([this] { return remove_from_node(); });
   co_await std::move(removing);
 }
 

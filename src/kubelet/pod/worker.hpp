@@ -77,7 +77,7 @@ class PodWorker {
   // The sync of a pod that may not run again, but still exists.
   Task<TimePoint> sync_terminating();
   // Stops a deleted pod, removes all that it has on the node, and then removes it from the API.
-  Task<void> remove();
+  Task<void> remove_from_node();
   // Frees everything but the containers' records and logs. Returns false if anything is left.
   Task<bool> clean_up();
   // Calls clean_up() until it has succeeded once.

@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include "node.hpp"
+#include "node/node.hpp"
 
 namespace skiff::kubelet {
 namespace {

@@ -5,10 +5,10 @@
 #include <map>
 #include <string>
 
-#include "api_types.hpp"
+#include "common/api_types.hpp"
+#include "pod/log_reader.hpp"
 #include "pod/worker.hpp"
 #include "server/auth.hpp"
-#include "server/logs.hpp"
 #include "server/streams.hpp"
 #include "skiff/http/server.hpp"
 #include "stats/stats.hpp"

@@ -7,10 +7,10 @@
 #include <string>
 #include <vector>
 
-#include "api_types.hpp"
-#include "pod/pod.hpp"
+#include "common/api_types.hpp"
+#include "common/node_usage.hpp"
+#include "common/pod.hpp"
 #include "skiff/kubelet/kubelet.hpp"
-#include "stats/node_usage.hpp"
 #include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {

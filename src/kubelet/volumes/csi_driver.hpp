@@ -6,10 +6,10 @@
 #include <set>
 #include <string>
 
+#include "common/node_usage.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/env.hpp"
 #include "skiff/grpc/message.hpp"
-#include "stats/node_usage.hpp"
 
 namespace skiff::kubelet {
 

@@ -1,6 +1,6 @@
 #include "volumes/csi_volumes.hpp"
 
-#include "pod/token.hpp"
+#include "common/token.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/quantity.hpp"
@@ -10,6 +10,7 @@
 #include "volumes/csi_checkpoint.hpp"
 #include "volumes/layout.hpp"
 #include "volumes/volumes.hpp"
+#include "common/pod.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -43,7 +44,7 @@ bool is_attached_and_in_use(corev1::Node node, const std::string& key) {
   const std::string name = "kubernetes.io/csi/" + key;
   const auto status = node.status();
   return status.volumes_in_use().contains(name) &&
-         item_named(status.volumes_attached(), name).is_set();
+         find_named(status.volumes_attached(), name).is_set();
 }
 
 }  // namespace

@@ -14,7 +14,7 @@
 #include <set>
 #include <string>
 
-#include "object_cache.hpp"
+#include "common/object_cache.hpp"
 #include "skiff/api/views/storage.hpp"
 #include "skiff/client/typed_informer.hpp"
 #include "skiff/kubelet/kubelet.hpp"

@@ -7,11 +7,12 @@
 
 #include <filesystem>
 
-#include "pod/resources.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/text.hpp"
+#include "spec/resources.hpp"
 #include "volumes/mount_points.hpp"
+#include "common/pod.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -102,8 +103,8 @@ bool is_unused_storage(corev1::Pod pod, corev1::Volume volume) {
   if (type != VolumeType::claim && type != VolumeType::csi) return false;
   for (const auto containers : api::container_lists(pod.spec())) {
     for (const corev1::Container container : containers) {
-      if (item_named(container.volume_mounts(), volume.name()).is_set()) return false;
-      if (item_named(container.volume_devices(), volume.name()).is_set()) return false;
+      if (find_named(container.volume_mounts(), volume.name()).is_set()) return false;
+      if (find_named(container.volume_devices(), volume.name()).is_set()) return false;
     }
   }
   return true;

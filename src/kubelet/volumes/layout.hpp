@@ -4,7 +4,7 @@
 
 #include <string>
 
-#include "api_types.hpp"
+#include "common/api_types.hpp"
 
 namespace skiff::kubelet {
 

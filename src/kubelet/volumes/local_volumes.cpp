@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <set>
 
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/local_path.hpp"
@@ -15,6 +16,7 @@ namespace {
 
 constexpr const char* kFinalizer = api::local_path::kProvisioner;
 constexpr Duration kDirectoryCheckPeriod = 30s;
+constexpr Duration kExpiryRetryPeriod = 10min;
 constexpr Duration kPurgeLimit = 1min;
 constexpr Duration kSyncLimit = 3s;  // delays evictions
 
@@ -31,6 +33,17 @@ bool awaits_release(corev1::PersistentVolume volume) {
 
 bool is_marked_missing(corev1::PersistentVolume volume) {
   return volume.annotations()[api::local_path::kDirectory] == api::local_path::kMissing;
+}
+
+// The retained data that these volumes can take back. A restored snapshot or an undo brings back a
+// volume before its data is moved back, and that move can fail.
+std::set<std::string> referenced_names(const std::vector<Ptr<corev1::PersistentVolume>>& volumes) {
+  std::set<std::string> names;
+  for (const auto& volume : volumes) {
+    if (awaits_release(*volume)) continue;
+    for (std::string& name : restorable_names(*volume)) names.insert(std::move(name));
+  }
+  return names;
 }
 
 // Blocks.
@@ -97,28 +110,25 @@ Task<void> LocalVolumes::check_directories() {
   }
 }
 
-// A restored snapshot or an undo brings back a volume before its data is moved back, and that move
-// can fail.
-bool LocalVolumes::is_referenced(const std::string& released_name) const {
-  for (const VolumePtr& volume : volumes_.all()) {
-    if (awaits_release(*volume)) continue;
-    if (std::ranges::count(restorable_names(*volume), released_name) > 0) return true;
-  }
-  return false;
-}
-
-Task<Result<std::vector<ReleasedVolume>>> LocalVolumes::list_unreferenced() {
+Task<Result<std::vector<ReleasedVolume>>> LocalVolumes::list_unreferenced(Offline offline) {
   auto list = [dir = options_.storage_dir]() -> Result<std::vector<ReleasedVolume>> {
     return list_released_volumes(dir);
   };
   auto listing = storage_.run("list", kVolumeCallLimit, std::move(list));
   SKIFF_CO_TRY(std::vector<ReleasedVolume> released, co_await std::move(listing));
-  std::erase_if(released, [this](const ReleasedVolume& v) { return is_referenced(v.name); });
+  if (released.empty()) co_return released;
+  // The cache can be behind, for example until the watch notices that a snapshot was restored.
+  auto reading = with_timeout(*env_.clock, kSyncLimit, "listing PersistentVolumes",
+                              volumes_.uncached().list("", on_node(options_.node_name)));
+  const auto current = co_await std::move(reading);
+  if (!current && offline == Offline::fail) co_return current.error();
+  const auto referenced = referenced_names(current ? current->items : volumes_.list());
+  std::erase_if(released, [&](const ReleasedVolume& v) { return referenced.contains(v.name); });
   co_return released;
 }
 
 Task<bool> LocalVolumes::purge(std::string released_name) {
-  if (is_referenced(released_name)) co_return false;  // since it was listed
+  if (referenced_names(volumes_.list()).contains(released_name)) co_return false;  // since the list
   auto remove = [dir = options_.storage_dir, released_name] {
     return purge_released_volume(dir, released_name);
   };
@@ -134,8 +144,11 @@ Task<bool> LocalVolumes::purge(std::string released_name) {
 Task<bool> LocalVolumes::purge_oldest() {
   if (!volumes_.synced()) co_await race(volumes_.wait_synced(), env_.clock->sleep_for(kSyncLimit));
   if (!volumes_.synced()) co_return false;
-  const Result<std::vector<ReleasedVolume>> released = co_await list_unreferenced();
-  if (!released) co_return false;
+  const auto released = co_await list_unreferenced(Offline::use_cache);
+  if (!released) {
+    log::warn("kubelet", "failed to list retained volume data", {{"error", released.error()}});
+    co_return false;
+  }
   const TimePoint end = env_.clock->now() + kPurgeLimit;
   for (const ReleasedVolume& volume : *released) {
     Task<bool> purging = purge(volume.name);
@@ -163,22 +176,26 @@ Task<void> LocalVolumes::expire() {
       log::warn("kubelet", "failed to remove the retained data of deleted volumes",
                 {{"error", finished.error()}});
     }
-    const Result<std::vector<ReleasedVolume>> released = co_await list_unreferenced();
+    const auto released = co_await list_unreferenced(Offline::fail);
     if (released && released->empty()) {
       while (changes_ == seen) co_await changed_.wait();
       continue;
     }
-    // The minimum delay applies when the oldest volume cannot be removed.
-    WallTime next = env_.clock->wall() + 10s;
-    if (released) {
-      for (const ReleasedVolume& volume : *released) {
-        if (volume.released_at + retention >= env_.clock->wall()) break;
-        Task<bool> purging = purge(volume.name);
-        co_await std::move(purging);
-      }
-      next = std::max<WallTime>(released->front().released_at + retention, next);
+    if (!released) {
+      log::warn("kubelet", "retained volume data does not expire for now",
+                {{"error", released.error()}});
+      co_await env_.clock->sleep_for(kExpiryRetryPeriod);
+      continue;
     }
-    co_await env_.clock->sleep_until_wall(next);
+    for (const ReleasedVolume& volume : *released) {
+      if (volume.released_at + retention >= env_.clock->wall()) break;
+      Task<bool> purging = purge(volume.name);
+      co_await std::move(purging);
+    }
+    // The minimum delay applies when the oldest volume cannot be removed.
+    const WallTime next =
+        std::max<WallTime>(released->front().released_at + retention, env_.clock->wall() + 10s);
+    if (changes_ == seen) co_await race(changed_.wait(), env_.clock->sleep_until_wall(next));
   }
 }
 

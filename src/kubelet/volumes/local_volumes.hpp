@@ -37,9 +37,10 @@ class LocalVolumes final : public client::Reconciler {
   // Periodically enqueues the volumes whose directory has disappeared or reappeared.
   Task<void> check_directories();
   Task<void> expire();
+  // What to do if the API server does not answer.
+  enum class Offline { fail, use_cache };
   // The retained data that no PersistentVolume names, oldest first. Requires a synced cache.
-  Task<Result<std::vector<ReleasedVolume>>> list_unreferenced();
-  bool is_referenced(const std::string& released_name) const;
+  Task<Result<std::vector<ReleasedVolume>>> list_unreferenced(Offline offline);
   // Logs a failure. Returns true if the data is gone.
   Task<bool> purge(std::string released_name);
   void wake_expiry();

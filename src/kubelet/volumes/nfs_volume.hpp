@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "api_types.hpp"
+#include "common/api_types.hpp"
 #include "skiff/base/result.hpp"
 
 namespace skiff::kubelet {

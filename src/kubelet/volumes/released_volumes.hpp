@@ -12,7 +12,7 @@
 #include <string>
 #include <vector>
 
-#include "api_types.hpp"
+#include "common/api_types.hpp"
 #include "skiff/base/clock.hpp"
 
 namespace skiff::kubelet {

@@ -10,7 +10,7 @@
 #include <filesystem>
 #include <set>
 
-#include "pod/token.hpp"
+#include "common/token.hpp"
 #include "skiff/api/views/authentication.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/file_tree.hpp"
@@ -21,6 +21,7 @@
 #include "volumes/layout.hpp"
 #include "volumes/mount_points.hpp"
 #include "volumes/nfs_volume.hpp"
+#include "common/pod.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -482,7 +483,7 @@ Task<Result<void>> VolumeManager::mount_image(ObjectPtr pod, std::string volume,
 Task<Result<std::string>> VolumeManager::read_file(ObjectPtr pod, std::string volume,
                                                    std::string path) {
   const corev1::Pod view(pod->root());
-  const corev1::Volume found = item_named(view.spec().volumes(), volume);
+  const corev1::Volume found = find_named(view.spec().volumes(), volume);
   if (!found.is_set()) co_return invalid("volume " + volume + " not found");
   auto read = [root = path_of(view, found), path] { return read_inside(root, path); };
   auto reading = isolated("read " + pod->uid() + "/" + volume + "/" + path, std::move(read));
@@ -552,7 +553,7 @@ Result<std::vector<runtime::Mount>> VolumeManager::mounts(const Value& pod_json,
   const corev1::Pod pod(pod_json);
   std::vector<runtime::Mount> out;
   for (const corev1::VolumeMount m : corev1::Container(container).volume_mounts()) {
-    const corev1::Volume volume = item_named(pod.spec().volumes(), m.name());
+    const corev1::Volume volume = find_named(pod.spec().volumes(), m.name());
     if (!volume.is_set()) return invalid("volume " + m.name() + " not found");
     runtime::Mount mount;
     mount.container_path = m.mount_path();
@@ -586,7 +587,7 @@ Result<std::vector<runtime::Device>> VolumeManager::devices(const Value& pod_jso
   const corev1::Pod pod(pod_json);
   std::vector<runtime::Device> out;
   for (const corev1::VolumeDevice device : corev1::Container(container).volume_devices()) {
-    const corev1::Volume volume = item_named(pod.spec().volumes(), device.name());
+    const corev1::Volume volume = find_named(pod.spec().volumes(), device.name());
     if (!volume.is_set()) return invalid("volume " + device.name() + " not found");
     const std::string path = path_of(pod, volume);
     if (path.empty()) return not_set_up(volume);

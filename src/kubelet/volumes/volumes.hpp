@@ -17,15 +17,15 @@
 #include <string>
 #include <vector>
 
-#include "api_types.hpp"
-#include "object_cache.hpp"
-#include "pod/environment.hpp"
-#include "pod/pod.hpp"
+#include "common/api_types.hpp"
+#include "common/node_usage.hpp"
+#include "common/object_cache.hpp"
+#include "common/pod.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/base/isolated_calls.hpp"
 #include "skiff/base/keyed_mutex.hpp"
 #include "skiff/runtime/runtime.hpp"
-#include "stats/node_usage.hpp"
+#include "spec/environment.hpp"
 #include "volumes/nfs_volume.hpp"
 
 namespace skiff::kubelet {

@@ -18,7 +18,7 @@ namespace {
 Document<Pod> new_pod(const char* name) {
   Document<Pod> pod;
   pod.edit().metadata().set_namespace("a").set_name(name).labels().set("app", "web");
-  pod.edit().spec().set_node_name("n1");
+  pod.edit().spec().set_hostname("h1");
   return pod;
 }
 
@@ -40,7 +40,7 @@ TEST_CASE("a typed resource reads and writes objects of its kind") {
   const client::Resource<Pod> pods(api);
   const Ptr<Pod> created = complete(loop, pods.create(new_pod("web"))).value();
   CHECK(created->kind() == "Pod");
-  CHECK(created->spec().node_name() == "n1");
+  CHECK(created->spec().hostname() == "h1");
   for (const auto [key, value] : created->labels()) CHECK(std::string(key) + value == "appweb");
 
   const auto unlabel = [](api::Editor<Pod> pod) { pod.metadata().labels().erase("app"); };
@@ -71,7 +71,7 @@ TEST_CASE("a cached resource records its writes, and skips those that change not
   client::InformerFactory informers(loop.env, api);
   test::Tasks tasks(loop);
   const client::CachedResource<Pod> pods(api, informers);
-  pods.add_index("node", [](Pod pod) { return std::vector{pod.spec().node_name()}; });
+  pods.add_index("host", [](Pod pod) { return std::vector{pod.spec().hostname()}; });
   int added = 0;
   pods.add_handler([&](const Ptr<Pod>& previous, const Ptr<Pod>&) { added += !previous; });
   informers.start(tasks.group);
@@ -82,7 +82,7 @@ TEST_CASE("a cached resource records its writes, and skips those that change not
   loop.run(1s);
   CHECK(created.settled());
   CHECK(added == 1);
-  CHECK(pods.by_index("node", "n1") == pods.list());
+  CHECK(pods.by_index("host", "h1") == pods.list());
   for (const Ptr<Pod>& pod : pods.all()) CHECK(pod->name() == "web");
 
   const Ptr<Pod> pod = pods.get("a", "web");

@@ -3,7 +3,7 @@
 #include <filesystem>
 #include <fstream>
 
-#include "server/logs.hpp"
+#include "pod/log_reader.hpp"
 #include "server/node_api.hpp"
 #include "support/loop.hpp"
 #include "volumes/volumes.hpp"

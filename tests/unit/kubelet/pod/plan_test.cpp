@@ -1,6 +1,6 @@
 #include <catch2/catch_test_macros.hpp>
 
-#include "pod/resources.hpp"
+#include "spec/resources.hpp"
 #include "unit/kubelet/builders.hpp"
 
 using namespace skiff;

@@ -75,3 +75,17 @@ TEST_CASE("retained data is purged only once no PersistentVolume is known to nam
   CHECK(std::filesystem::exists(node.path(".released/app_pvc-1")));
   CHECK_FALSE(std::filesystem::exists(node.path(".released/app_pvc-2")));
 }
+
+TEST_CASE("retained data is not purged for a PersistentVolume that the cache lacks") {
+  NodeWithLocalVolume node;
+  const api::Value volume = node.server.find(node.ref)->root();
+  node.server.patch_now(node.ref, api::parse_yaml("metadata: {finalizers: null}").value()).value();
+  node.server.remove_now(node.ref).value();
+  node.volumes->start(node.tasks.group);
+  node.loop.run(1s);
+
+  node.server.watches_are_silent = true;
+  node.server.create_now(node.ref, volume).value();
+  std::filesystem::create_directories(node.path(".released/app_pvc-1"));
+  CHECK_FALSE(node.purge_oldest());
+}

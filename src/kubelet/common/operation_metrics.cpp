@@ -1,0 +1,110 @@
+#include "common/operation_metrics.hpp"
+
+#include "common/api_types.hpp"
+#include "common/pod.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+using Names = std::vector<std::string>;
+
+void observe_since(const Env& env, TimePoint began, const char* name, const char* help,
+                   Names labels = {}, Names values = {}) {
+  if (env.metrics == nullptr) return;
+  env.metrics
+      ->histogram(name, help,
+                  {0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300},
+                  std::move(labels), std::move(values))
+      .observe(std::chrono::duration<double>(env.clock->now() - began).count());
+}
+
+void add_to(const Env& env, const char* name, const char* help, Names labels = {},
+            Names values = {}, double amount = 1) {
+  if (env.metrics == nullptr) return;
+  env.metrics->counter(name, help, std::move(labels), std::move(values)).add(amount);
+}
+
+const char* container_type(const Value& pod, const std::string& name) {
+  const auto spec = corev1::Pod(pod).spec();
+  if (find_named(spec.ephemeral_containers(), name).is_set()) return "ephemeral_container";
+  return find_named(spec.init_containers(), name).is_set() ? "init_container" : "container";
+}
+
+bool has_user_namespace(const Value& pod) {
+  const auto spec = corev1::Pod(pod).spec();
+  return spec.has_host_users() && !spec.host_users();
+}
+
+void count_user_namespace_error(const Env& env, const Value& pod) {
+  add_to(env, "kubelet_started_user_namespaced_pods_errors_total",
+         "Number of errors when starting pods in a user namespace.", {}, {},
+         has_user_namespace(pod) ? 1 : 0);
+}
+
+}  // namespace
+
+void record_runtime_operation(const Env& env, const char* type, TimePoint began, bool succeeded) {
+  observe_since(env, began, "kubelet_runtime_operations_duration_seconds",
+                "Duration of container runtime operations in seconds.", {"operation_type"}, {type});
+  add_to(env, "kubelet_runtime_operations_total", "Number of container runtime operations.",
+         {"operation_type"}, {type});
+  add_to(env, "kubelet_runtime_operations_errors_total",
+         "Number of failed container runtime operations.", {"operation_type"}, {type},
+         succeeded ? 0 : 1);
+}
+
+void record_volume_mount(const Env& env, TimePoint began, bool succeeded) {
+  observe_since(env, began, "storage_operation_duration_seconds",
+                "Time to set up the volumes of a pod in seconds.", {"operation_name", "status"},
+                {"volume_mount", succeeded ? "success" : "fail-unknown"});
+}
+
+void record_pod_sync(const Env& env, TimePoint began, bool creates) {
+  observe_since(env, began, "kubelet_pod_worker_duration_seconds",
+                "Time to sync one pod in seconds.", {"operation_type"},
+                {creates ? "create" : "sync"});
+}
+
+void record_pod_start(const Env& env, TimePoint began) {
+  observe_since(env, began, "kubelet_pod_start_duration_seconds",
+                "Time from first seeing a pod until it is running, in seconds.");
+}
+
+void count_started_pod(const Env& env, const Value& pod) {
+  add_to(env, "kubelet_started_pods_total", "Number of pod sandboxes started.");
+  add_to(env, "kubelet_started_user_namespaced_pods_total",
+         "Number of pods started in a user namespace.", {}, {}, has_user_namespace(pod) ? 1 : 0);
+}
+
+void count_sandbox_error(const Env& env, const Value& pod) {
+  add_to(env, "kubelet_started_pods_errors_total", "Number of errors when starting pod sandboxes.");
+  count_user_namespace_error(env, pod);
+}
+
+void count_container_error(const Env& env, const Value& pod, const std::string& name,
+                           const std::string& code) {
+  add_to(env, "kubelet_started_containers_errors_total",
+         "Number of errors when starting containers.", {"container_type", "code"},
+         {container_type(pod, name), code});
+  count_user_namespace_error(env, pod);
+}
+
+void count_started_container(const Env& env, const Value& pod, const std::string& name) {
+  add_to(env, "kubelet_started_containers_total", "Number of containers started.",
+         {"container_type"}, {container_type(pod, name)});
+}
+
+void count_terminated_container(const Env& env, const Value& pod,
+                                const runtime::ContainerStatus& status) {
+  add_to(
+      env, "kubelet_terminated_containers_total", "Number of containers that terminated.",
+      {"container_type", "exit_code", "reason"},
+      {container_type(pod, status.config.name), std::to_string(status.exit_code), status.reason});
+}
+
+void count_eviction(const Env& env, const std::string& signal) {
+  add_to(env, "kubelet_evictions", "Number of pods evicted under node pressure.",
+         {"eviction_signal"}, {signal});
+}
+
+}  // namespace skiff::kubelet

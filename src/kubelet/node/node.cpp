@@ -1,0 +1,376 @@
+#include "node/node.hpp"
+
+#include <sys/statvfs.h>
+#include <sys/utsname.h>
+#include <unistd.h>
+
+#include "node/pressure.hpp"
+#include "pod/status_writer.hpp"
+#include "skiff/api/editors/coordination.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/helpers/condition_updates.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/quantity.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/linux/cgroup.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+using api::Quantity;
+using api::Value;
+using StatusEditor = api::Editor<corev1::NodeStatus>;
+
+constexpr Duration kLeaseInterval = 10s;
+constexpr int kLeaseSeconds = 40;
+constexpr Duration kStatusInterval = 5min;
+constexpr std::size_t kMaxImages = 50;  // as many as upstream reports
+
+std::string first_line(const char* path) {
+  const Result<std::string> text = files::read(path);
+  return text ? text->substr(0, text->find('\n')) : "";
+}
+
+std::string os_release_name() {
+  constexpr std::string_view kKey = "PRETTY_NAME=";
+  const Result<std::string> text = files::read("/etc/os-release");
+  if (!text) return "Linux";
+  for (const std::string_view line : split_nonempty<std::string_view>(*text, "\n")) {
+    if (!line.starts_with(kKey)) continue;
+    std::string name(line.substr(kKey.size()));
+    std::erase(name, '"');
+    return name;
+  }
+  return "Linux";
+}
+
+std::string go_architecture(const std::string& machine) {
+  if (machine == "x86_64") return "amd64";
+  if (machine == "aarch64") return "arm64";
+  if (machine.rfind("arm", 0) == 0) return "arm";
+  return machine;
+}
+
+std::string in_kibibytes(std::int64_t bytes) { return std::to_string(bytes / 1024) + "Ki"; }
+
+// Returns `capacity` minus reservations and the eviction threshold.
+std::string allocatable_of(const std::string& capacity, const Options& options,
+                           const std::string& resource) {
+  auto left = *Quantity::parse(capacity);
+  const auto reserved = options.reserved.find(resource);
+  if (reserved != options.reserved.end()) left = left - *Quantity::parse(reserved->second);
+  const auto thresholds = parse_thresholds(options.eviction_hard);
+  for (const Threshold& t : thresholds ? *thresholds : std::vector<Threshold>()) {
+    if (resource != "memory" || t.signal != "memory.available" || t.fraction > 0) continue;
+    left = left - *Quantity::parse(std::to_string(t.quantity));
+  }
+  if (left.negative()) return "0";
+  return resource == "memory" ? in_kibibytes(left.value()) : left.to_string();
+}
+
+// Happens after a suspend or network partition. Pods are evicted unless the status is updated.
+bool is_marked_unknown(corev1::Node node) {
+  return api::find_condition(node.status(), "Ready").status() == "Unknown";
+}
+
+}  // namespace
+
+Document<corev1::Taint> parse_taint(const std::string& text) {
+  const std::size_t colon = std::min(text.rfind(':'), text.size());
+  const std::size_t equals = std::min(text.find('='), colon);
+  const Value effect(text.substr(std::min(colon + 1, text.size())));
+  Document<corev1::Taint> taint;
+  taint.edit().set_key(text.substr(0, equals));
+  if (equals + 1 < colon) taint.edit().set_value(text.substr(equals + 1, colon - equals - 1));
+  taint.edit().set_effect(corev1::TaintEffect(effect));
+  return taint;
+}
+
+MachineInfo read_machine(const std::string& data_dir) {
+  MachineInfo m;
+  m.cpus = ::sysconf(_SC_NPROCESSORS_ONLN);
+  m.memory_bytes = static_cast<std::int64_t>(::sysconf(_SC_PHYS_PAGES)) * ::sysconf(_SC_PAGESIZE);
+  struct statvfs fs {};
+  if (::statvfs(data_dir.c_str(), &fs) == 0) {
+    m.disk_bytes = static_cast<std::int64_t>(fs.f_blocks) * static_cast<std::int64_t>(fs.f_frsize);
+  }
+  m.machine_id = first_line("/etc/machine-id");
+  m.boot_id = first_line("/proc/sys/kernel/random/boot_id");
+  m.system_uuid = first_line("/sys/class/dmi/id/product_uuid");
+  if (m.system_uuid.empty()) m.system_uuid = m.machine_id;
+  utsname names{};
+  ::uname(&names);
+  m.kernel_version = names.release;
+  m.architecture = go_architecture(names.machine);
+  m.os_image = os_release_name();
+  return m;
+}
+
+NodeReporter::NodeReporter(Env env, client::Client& client, runtime::Runtime& runtime,
+                           runtime::ImageStore& images, const Options& options)
+    : env_(env),
+      nodes_(client),
+      leases_(client),
+      runtime_(runtime),
+      images_(images),
+      options_(options),
+      machine_(read_machine(options.root_dir)) {
+  capacity_ = {{"cpu", std::to_string(machine_.cpus)},
+               {"memory", in_kibibytes(machine_.memory_bytes)},
+               {"ephemeral-storage", in_kibibytes(machine_.disk_bytes)},
+               {"pods", std::to_string(options.max_pods)}};
+  // Reserve 10% of the disk, as upstream.
+  const std::string disk = std::to_string(machine_.disk_bytes / 10 * 9);
+  allocatable_ = {{"cpu", allocatable_of(capacity_["cpu"], options, "cpu")},
+                  {"ephemeral-storage", allocatable_of(disk, options, "ephemeral-storage")},
+                  {"pods", std::to_string(options.max_pods)}};
+  std::int64_t without_huge_pages = machine_.memory_bytes;
+  for (const auto& [page, bytes] : sys::huge_pages(sys::real_system())) {
+    const std::string name = "hugepages-" + api::Quantity::parse(in_kibibytes(page))->to_string();
+    capacity_[name] = allocatable_[name] = api::Quantity::parse(in_kibibytes(bytes))->to_string();
+    without_huge_pages -= bytes;
+  }
+  allocatable_["memory"] = allocatable_of(in_kibibytes(without_huge_pages), options, "memory");
+}
+
+void NodeReporter::set_network_ready(bool ready, std::string message) {
+  network_ready_ = ready;
+  network_message_ = std::move(message);
+}
+
+void NodeReporter::add_conditions(corev1::NodeStatus before, StatusEditor status) const {
+  const std::string now = format_time(env_.clock->wall());
+  const runtime::RuntimeInfo info = runtime_.info();
+  const bool ready = info.ready && network_ready_;
+  const std::string why_not = !info.ready ? info.message : network_message_;
+  const auto add = [&](const char* type, bool value, const char* reason, std::string message) {
+    const char* text = value ? "True" : "False";
+    const std::string since =
+        api::transition_time(api::find_condition(before, type).json(), text, now);
+    status.conditions()
+        .add()
+        .set_type(type)
+        .set_status(text)
+        .set_last_heartbeat_time(now)
+        .set_last_transition_time(since)
+        .set_reason(reason)
+        .set_message(std::move(message));
+  };
+  const auto pressure = [&](const char* type, const char* bad, const char* bad_message,
+                            const char* good, const char* good_message) {
+    const bool holds = pressures_ != nullptr && pressures_->contains(type);
+    add(type, holds, holds ? bad : good, holds ? bad_message : good_message);
+  };
+  pressure("MemoryPressure", "KubeletHasInsufficientMemory",
+           "kubelet has insufficient memory available", "KubeletHasSufficientMemory",
+           "kubelet has sufficient memory available");
+  pressure("DiskPressure", "KubeletHasDiskPressure", "kubelet has disk pressure",
+           "KubeletHasNoDiskPressure", "kubelet has no disk pressure");
+  pressure("PIDPressure", "KubeletHasInsufficientPID", "kubelet has insufficient PID available",
+           "KubeletHasSufficientPID", "kubelet has sufficient PID available");
+  add("Ready", ready, ready ? "KubeletReady" : "KubeletNotReady",
+      ready ? "kubelet is posting ready status" : why_not);
+}
+
+void NodeReporter::add_extras(corev1::NodeStatus before, StatusEditor status) {
+  const Extras extras = read_extras_ ? read_extras_() : Extras();
+  // Devices from an earlier run are unavailable until their plugin registers again.
+  for (const auto [key, amount] : before.capacity()) {
+    const std::string name(key);
+    const bool extended = name.find('/') != std::string::npos;
+    if (reported_ || !extended || extras.devices.contains(name)) continue;
+    status.capacity().set(name, Value("0"));
+    status.allocatable().set(name, Value("0"));
+  }
+  for (const auto& [name, count] : extras.devices) {
+    status.capacity().set(name, Value(std::to_string(count.capacity)));
+    status.allocatable().set(name, Value(std::to_string(count.healthy)));
+  }
+  if (extras.volumes_in_use.empty() && before.volumes_in_use().empty()) return;
+  status.set_volumes_in_use(extras.volumes_in_use);
+}
+
+void NodeReporter::add_node_info(StatusEditor status) const {
+  const runtime::RuntimeInfo info = runtime_.info();
+  status.node_info()
+      .set_machine_id(machine_.machine_id)
+      .set_system_uuid(machine_.system_uuid)
+      .set_boot_id(machine_.boot_id)
+      .set_kernel_version(machine_.kernel_version)
+      .set_os_image(machine_.os_image)
+      .set_container_runtime_version(info.name + "://" + info.version)
+      .set_kubelet_version(options_.version)
+      .set_kube_proxy_version("")
+      .set_operating_system("linux")
+      .set_architecture(machine_.architecture);
+  status.features().set_supplemental_groups_policy(true);
+  for (const char* name : {"", "skiff"}) {
+    const auto features = status.runtime_handlers().add().set_name(name).features();
+    features.set_recursive_read_only_mounts(true).set_user_namespaces(true);
+  }
+  for (const std::string& name : info.handlers) status.runtime_handlers().add().set_name(name);
+}
+
+Task<Document<corev1::NodeStatus>> NodeReporter::make_status(corev1::NodeStatus before) {
+  Document<corev1::NodeStatus> out;
+  const StatusEditor status = out.edit();
+  for (const auto& [name, amount] : capacity_) status.capacity().set(name, Value(amount));
+  for (const auto& [name, amount] : allocatable_) status.allocatable().set(name, Value(amount));
+  add_extras(before, status);
+  add_conditions(before, status);
+  for (const std::string& ip : {options_.node_ip, options_.second_node_ip}) {
+    if (!ip.empty()) status.addresses().add().set_type("InternalIP").set_address(ip);
+  }
+  status.addresses().add().set_type("Hostname").set_address(options_.node_name);
+  status.daemon_endpoints().kubelet_endpoint().set_port(options_.port);
+  add_node_info(status);
+  status.images().reset();
+  if (const auto list = co_await images_.list()) {
+    for (const runtime::Image& image : *list) {
+      if (out->images().size() == kMaxImages) break;
+      std::vector<std::string> names = image.digests;
+      names.insert(names.end(), image.tags.begin(), image.tags.end());
+      status.images().add().set_names(names).set_size_bytes(image.size);
+    }
+  }
+  co_return out;
+}
+
+Document<corev1::Node> NodeReporter::make_node() const {
+  Document<corev1::Node> node;
+  const auto metadata = node.edit().metadata().set_name(options_.node_name);
+  const auto labels = metadata.labels();
+  labels.set("beta.kubernetes.io/arch", machine_.architecture);
+  labels.set("beta.kubernetes.io/os", "linux");
+  labels.set("kubernetes.io/arch", machine_.architecture);
+  labels.set("kubernetes.io/hostname", options_.node_name);
+  labels.set("kubernetes.io/os", "linux");
+  for (const auto& [key, value] : options_.node_labels) labels.set(key, value);
+  // Publishes the directory in which the local-path provisioner creates volumes.
+  metadata.annotations().set("skiff.io/local-path", options_.storage_dir);
+  for (const auto& [key, value] : options_.node_annotations) {
+    if (!value.empty()) metadata.annotations().set(key, value);
+  }
+  return node;
+}
+
+Task<void> NodeReporter::register_node() {
+  for (std::string last_failure;;) {
+    Result<Ptr<corev1::Node>> known = co_await nodes_.get(key_);
+    Document<corev1::Node> node = make_node();
+    if (!known && known.error().code == Code::not_found) {
+      Document<corev1::NodeStatus> status = co_await make_status(api::absent<corev1::NodeStatus>());
+      if (!network_ready_) status.edit().clear_conditions();
+      node.edit().set_status(std::move(status));
+      for (const std::string& text : options_.node_taints) {
+        node.edit().spec().taints().add(parse_taint(text));
+      }
+      auto creating = nodes_.create(std::move(node));
+      known = co_await std::move(creating);
+    } else if (known) {
+      Value annotations = node->annotations().json();
+      for (const auto& [key, value] : options_.node_annotations) {
+        if (value.empty()) annotations.set(key, Value());  // which a merge patch removes
+      }
+      node.edit().metadata().set_annotations(api::MapView<std::string>(annotations));
+      auto patching = nodes_.patch(key_, api::PatchType::merge, std::move(node));
+      known = co_await std::move(patching);
+    }
+    if (known && !network_ready_) co_return;
+    if (known && co_await write_status()) co_return;
+    if (!known && last_failure != known.error().message) {
+      last_failure = known.error().message;
+      log::warn("kubelet", "failed to register node; retrying", {{"error", known.error()}});
+    }
+    co_await env_.clock->sleep_for(1s);
+  }
+}
+
+Task<void> NodeReporter::report() {
+  for (;;) {
+    const Result<void> written = co_await write_status();
+    if (written) co_return;
+    log::warn("kubelet", "failed to update node status", {{"error", written.error()}});
+    co_await env_.clock->sleep_for(1s);
+  }
+}
+
+Task<void> NodeReporter::try_report() {
+  const Result<void> written =
+      co_await with_timeout(*env_.clock, 2s, "node status", write_status());
+  outdated_ = !written;
+}
+
+Task<Result<void>> NodeReporter::write_status() {
+  const Mutex::Lock lock = co_await status_mutex_.lock();
+  SKIFF_CO_TRY(const auto node, co_await nodes_.get(key_));
+  const corev1::NodeStatus before = node->status();
+  Document<corev1::NodeStatus> status = co_await make_status(before);
+  reported_ = true;
+  // Skip updates that change only heartbeat times: the Lease already shows liveness.
+  Document<corev1::NodeStatus> without_heartbeat = status;
+  for (const auto& condition : without_heartbeat.edit().conditions().items()) {
+    condition.clear_last_heartbeat_time();
+  }
+  const TimePoint now = env_.clock->now();
+  if (!covers(before.json(), without_heartbeat.json())) {
+    // Patches merge addresses by their type, which the two of a dual-stack node share.
+    status.edit().addresses().add().json().set("$patch", "replace");
+    Document<corev1::Node> patch;
+    patch.edit().set_status(std::move(status));
+    auto patching = nodes_.patch(key_, api::PatchType::strategic, std::move(patch), "status");
+    SKIFF_CO_CHECK(co_await std::move(patching));
+  }
+  status_written_ = now;
+  co_return Result<void>();
+}
+
+Task<void> NodeReporter::renew_lease() {
+  const api::NamespacedName key{"kube-node-lease", options_.node_name};
+  const std::string now = format_micro_time(env_.clock->wall());
+  if (!lease_) {
+    const auto known = co_await leases_.get(key);
+    if (known) lease_ = *known;
+  }
+  Document<api::coordinationv1::Lease> next;
+  if (lease_) {
+    next = Document(*lease_);
+  } else {
+    next.edit().metadata().set_name(key.name).set_namespace(key.ns);
+    if (const auto node = co_await nodes_.get(key_)) {
+      const auto owner = next.edit().metadata().owner_references().add();
+      owner.set_api_version("v1").set_kind("Node").set_name(key_.name).set_uid((*node)->uid());
+    }
+    next.edit().spec().set_lease_duration_seconds(kLeaseSeconds);
+  }
+  next.edit().spec().set_holder_identity(options_.node_name).set_renew_time(now);
+  auto writing = lease_ ? leases_.update(std::move(next)) : leases_.create(std::move(next));
+  const auto written = co_await std::move(writing);
+  if (written) {
+    lease_ = *written;
+  } else {
+    lease_ = nullptr;  // conflict or deleted: read it again
+    log::debug("kubelet", "failed to renew node lease", {{"error", written.error()}});
+  }
+}
+
+Task<void> NodeReporter::run() {
+  for (;;) {
+    co_await renew_lease();
+    const auto node = co_await nodes_.get(key_);
+    const bool due = outdated_ || env_.clock->now() - status_written_ >= kStatusInterval ||
+                     (node && is_marked_unknown(**node));
+    // The first report waits until the pod network is ready, or has taken too long.
+    if (reported_ && due) {
+      outdated_ = false;
+      const Result<void> written = co_await write_status();
+      outdated_ = outdated_ || !written;
+      if (!written)
+        log::warn("kubelet", "failed to update node status", {{"error", written.error()}});
+    }
+    co_await env_.clock->sleep_for(kLeaseInterval);
+  }
+}
+
+}  // namespace skiff::kubelet

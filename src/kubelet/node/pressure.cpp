@@ -1,0 +1,115 @@
+#include "node/pressure.hpp"
+
+#include <algorithm>
+#include <charconv>
+#include <tuple>
+
+#include "skiff/api/quantity.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+struct Reading {
+  std::uint64_t available = 0;
+  std::uint64_t capacity = 0;
+};
+
+struct SignalDefinition {
+  std::string_view name;
+  const char* condition;
+  const char* resource;
+  Reading (*read)(const Signals&);
+};
+
+Reading memory(const Signals& s) { return {s.node.memory_available, s.node.memory_total}; }
+Reading bytes(const Signals& s) { return {s.disk.available, s.disk.capacity}; }
+Reading inodes(const Signals& s) { return {s.disk.inodes_free, s.disk.inodes}; }
+Reading pids(const Signals& s) {
+  return {s.node.max_processes - std::min(s.node.max_processes, s.node.processes),
+          s.node.max_processes};
+}
+
+constexpr SignalDefinition kSignals[] = {
+    {"memory.available", "MemoryPressure", "memory", memory},
+    {"nodefs.available", "DiskPressure", "ephemeral-storage", bytes},
+    {"nodefs.inodesFree", "DiskPressure", "inodes", inodes},
+    {"imagefs.available", "DiskPressure", "ephemeral-storage", bytes},
+    {"imagefs.inodesFree", "DiskPressure", "inodes", inodes},
+    {"pid.available", "PIDPressure", "pids", pids},
+};
+
+const SignalDefinition* find_signal(std::string_view name) {
+  const auto* it = std::find_if(std::begin(kSignals), std::end(kSignals),
+                                [&](const SignalDefinition& s) { return s.name == name; });
+  return it == std::end(kSignals) ? nullptr : it;
+}
+
+Result<Threshold> parse_threshold(std::string_view text) {
+  const auto bad = [&](const char* reason) {
+    return Error{Code::bad_request, "eviction threshold \"" + std::string(text) + "\": " + reason};
+  };
+  const std::size_t less = text.find('<');
+  if (less == std::string_view::npos) return bad("expected SIGNAL<QUANTITY or SIGNAL<PERCENT%");
+  Threshold t;
+  t.signal = text.substr(0, less);
+  t.text = text.substr(less + 1);
+  if (find_signal(t.signal) == nullptr) return bad("unknown signal");
+  if (t.text.ends_with('%')) {
+    double percent = 0;
+    const char* end = t.text.data() + t.text.size() - 1;
+    const auto [at, error] = std::from_chars(t.text.data(), end, percent);
+    if (error != std::errc() || at != end || percent < 0 || percent >= 100) {
+      return bad("the percentage must be between 0 and 100");
+    }
+    t.fraction = percent / 100;
+    return t;
+  }
+  const auto quantity = api::Quantity::parse(t.text);
+  if (!quantity || quantity->negative()) return bad("not a quantity");
+  t.quantity = static_cast<std::uint64_t>(quantity->value());
+  return t;
+}
+
+}  // namespace
+
+Result<std::vector<Threshold>> parse_thresholds(std::string_view text) {
+  std::vector<Threshold> out;
+  while (!text.empty()) {
+    const std::string_view one = text.substr(0, text.find(','));
+    text.remove_prefix(std::min(text.size(), one.size() + 1));
+    if (one.empty()) continue;
+    SKIFF_TRY(Threshold t, parse_threshold(one));
+    out.push_back(std::move(t));
+  }
+  return out;
+}
+
+std::vector<ThresholdBreach> thresholds_met(const std::vector<Threshold>& thresholds,
+                                            const Signals& signals) {
+  std::vector<ThresholdBreach> out;
+  for (const Threshold& t : thresholds) {
+    const SignalDefinition* signal = find_signal(t.signal);
+    const Reading now = signal->read(signals);
+    const auto minimum =
+        t.quantity + static_cast<std::uint64_t>(t.fraction * static_cast<double>(now.capacity));
+    // Skip file systems that report no capacity.
+    if (now.capacity == 0 || now.available >= minimum) continue;
+    out.push_back({signal->condition, signal->resource, t.text, now.available, t.signal});
+  }
+  return out;
+}
+
+std::size_t rank_for_eviction(const std::vector<Candidate>& candidates) {
+  const auto rank = [](const Candidate& c) {
+    const bool exceeds_request = c.usage > c.request;
+    const std::int64_t excess =
+        static_cast<std::int64_t>(c.usage) - static_cast<std::int64_t>(c.request);
+    return std::tuple(!exceeds_request, c.priority, -excess);
+  };
+  const auto it =
+      std::min_element(candidates.begin(), candidates.end(),
+                       [&](const Candidate& a, const Candidate& b) { return rank(a) < rank(b); });
+  return static_cast<std::size_t>(it - candidates.begin());
+}
+
+}  // namespace skiff::kubelet

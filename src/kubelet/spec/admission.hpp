@@ -1,0 +1,38 @@
+// Kubelet pod admission: a pod that this node cannot run fails immediately with a reason, however
+// it was scheduled.
+#pragma once
+
+#include <optional>
+#include <set>
+#include <string>
+
+#include "common/pod.hpp"
+
+namespace skiff::kubelet {
+
+struct Rejection {
+  std::string reason;  // SysctlForbidden, PodOSNotSupported, ... : the pod's status.reason
+  std::string message;
+};
+
+// Checks the pod's OS, sysctls and AppArmor profiles. Reads whether the kernel has AppArmor.
+std::optional<Rejection> check_admission(corev1::Pod pod);
+
+// Whether the pod has a nodeSelector or a required node affinity.
+bool has_node_constraints(corev1::Pod pod);
+// A pod that sets nodeName bypasses the scheduler, so the kubelet checks these as well.
+std::optional<Rejection> check_node_affinity(corev1::Pod pod, corev1::Node node);
+
+// Rejects non-critical pods under node pressure. Under memory pressure alone, it rejects only
+// BestEffort pods that do not tolerate it.
+std::optional<Rejection> check_under_pressure(corev1::Pod pod,
+                                              const std::set<std::string>& pressures);
+
+// Returns the container's AppArmor profile for sys::apparmor_profile, or "" if none is requested.
+std::string apparmor_of(corev1::Pod pod, corev1::Container container);
+
+// "kernel/shm_rmid_forced" and "kernel.shm_rmid_forced" name the same sysctl (sysctl.d(5)): the
+// first separator decides how the others are read. The result has dots between its parts.
+std::string sysctl_name(std::string name);
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,149 @@
+#include "spec/container_config.hpp"
+
+#include "skiff/runtime/image_user.hpp"
+#include "spec/admission.hpp"
+#include "spec/hostname.hpp"
+#include "spec/resources.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+constexpr std::size_t kMaxHostname = 64;  // the kernel's
+
+Result<void> check_non_root(const runtime::SecurityContext& security, const std::string& image_user,
+                            const std::string& who) {
+  if (security.run_as_user) {
+    if (*security.run_as_user != 0) return {};
+    return invalid("container's runAsUser breaks non-root policy " + who);
+  }
+  const auto uid = runtime::image_uid(image_user);
+  if (uid == 0) {
+    return invalid("container has runAsNonRoot and image will run as root " + who);
+  }
+  if (!uid) {
+    const std::string user = image_user.substr(0, image_user.find(':'));
+    return invalid("container has runAsNonRoot and image has non-numeric user (" + user +
+                   "), cannot verify user is non-root " + who);
+  }
+  return {};
+}
+
+Result<runtime::SecurityContext> security_context(corev1::Pod pod, corev1::Container container,
+                                                  const runtime::Image& image) {
+  runtime::SecurityContext s;
+  const auto own = container.security_context();
+  // The container's settings take precedence over the pod's.
+  const auto of_pod = pod.spec().security_context();
+  s.privileged = own.privileged();
+  s.no_new_privileges =
+      own.has_allow_privilege_escalation() && !own.allow_privilege_escalation() && !s.privileged;
+  s.read_only_root = own.read_only_root_filesystem();
+  s.add_capabilities = api::to_vector(own.capabilities().add());
+  s.drop_capabilities = api::to_vector(own.capabilities().drop());
+  if (of_pod.has_run_as_user()) s.run_as_user = of_pod.run_as_user();
+  if (own.has_run_as_user()) s.run_as_user = own.run_as_user();
+  if (of_pod.has_run_as_group()) s.run_as_group = of_pod.run_as_group();
+  if (own.has_run_as_group()) s.run_as_group = own.run_as_group();
+  for (const auto g : of_pod.supplemental_groups()) {
+    s.supplemental_groups.push_back(g);
+  }
+  if (of_pod.has_fs_group()) s.supplemental_groups.push_back(of_pod.fs_group());
+  s.strict_supplemental_groups =
+      of_pod.supplemental_groups_policy() == corev1::SupplementalGroupsPolicy::kStrict;
+  const auto seccomp = own.has_seccomp_profile() ? own.seccomp_profile() : of_pod.seccomp_profile();
+  if (seccomp.type() == corev1::SeccompProfileType::kUnconfined)
+    s.seccomp.type = runtime::SeccompType::unconfined;
+  if (seccomp.type() == corev1::SeccompProfileType::kLocalhost) {
+    s.seccomp = {runtime::SeccompType::localhost, seccomp.localhost_profile()};
+  }
+  s.apparmor = apparmor_of(pod, container);
+  const auto selinux =
+      own.has_se_linux_options() ? own.se_linux_options() : of_pod.se_linux_options();
+  for (const auto& [part, value] : selinux.json().members()) {
+    if (!s.privileged) s.selinux[part] = value.as_string();
+  }
+  if (own.proc_mount() == corev1::ProcMountType::kUnmasked) {
+    s.masked_paths.emplace();
+    s.readonly_paths.emplace();
+  }
+  if (own.has_run_as_non_root() ? own.run_as_non_root() : of_pod.run_as_non_root()) {
+    const std::string who =
+        "(pod: \"" + pod_label(pod) + "\", container: " + container.name() + ")";
+    SKIFF_CHECK(check_non_root(s, image.config.user, who));
+  }
+  return s;
+}
+
+}  // namespace
+
+std::string log_directory_name(corev1::Pod pod) {
+  return pod.ns() + "_" + pod.name() + "_" + pod.uid();
+}
+
+std::string container_log_name(const std::string& container, int attempt) {
+  return container + "/" + std::to_string(attempt) + ".log";
+}
+
+Result<runtime::SandboxConfig> sandbox_config(corev1::Pod pod, const Options& options,
+                                              std::uint32_t attempt) {
+  const auto spec = pod.spec();
+  runtime::SandboxConfig c;
+  c.name = pod.name();
+  c.name_space = pod.ns();
+  c.uid = pod.uid();
+  c.attempt = attempt;
+  for (const auto [key, value] : pod.labels()) c.labels[std::string(key)] = value;
+  for (const auto [key, value] : pod.annotations()) c.annotations[std::string(key)] = value;
+  c.host_network = spec.host_network();
+  c.host_pid = spec.host_pid();
+  c.host_ipc = spec.host_ipc();
+  c.share_process_namespace = spec.share_process_namespace();
+  if (!c.host_network) {
+    const HostName name = host_name_of(pod, options.cluster_domain);
+    c.hostname = spec.set_hostname_as_fqdn() ? name.full() : name.host;
+    if (c.hostname.size() > kMaxHostname) {
+      return invalid("failed to construct FQDN from pod hostname and cluster domain, FQDN " +
+                     c.hostname + " is too long (" + std::to_string(kMaxHostname) +
+                     " characters is the max, " + std::to_string(c.hostname.size()) +
+                     " characters requested)");
+    }
+  }
+  c.user_namespace = spec.has_host_users() && !spec.host_users();
+  c.log_directory = options.log_dir + "/" + log_directory_name(pod);
+  c.qos_class = qos_class_of(pod);
+  c.resources = pod_resources(pod);
+  if (options.pod_pids_limit > 0) c.resources.pids_limit = options.pod_pids_limit;
+  for (const auto s : spec.security_context().sysctls()) {
+    c.sysctls[sysctl_name(s.name())] = s.value();
+  }
+  return c;
+}
+
+Result<runtime::ContainerConfig> container_config(corev1::Pod pod, corev1::Container container,
+                                                  const runtime::Image& image,
+                                                  const Environment& environment) {
+  runtime::ContainerConfig c;
+  c.name = container.name();
+  c.image = container.image();
+  c.image_id = image.id;
+  c.image_config = image.config;
+  c.rootfs.lower_dirs = image.layers;
+  Budget expanded(environment.max_bytes());
+  for (const std::string& part : container.command()) {
+    SKIFF_TRY(c.command.emplace_back(), expand(part, environment, expanded));
+  }
+  for (const std::string& part : container.args()) {
+    SKIFF_TRY(c.args.emplace_back(), expand(part, environment, expanded));
+  }
+  c.working_dir = container.working_dir();
+  c.env.assign(environment.begin(), environment.end());
+  c.stdin_open = container.stdin_();
+  c.stdin_once = container.stdin_once();
+  c.tty = container.tty();
+  c.stop_signal = container.lifecycle().stop_signal().str();
+  c.resources = container_resources(pod, container);
+  SKIFF_TRY(c.security, security_context(pod, container, image));
+  return c;
+}
+
+}  // namespace skiff::kubelet
