@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 
 #include "common/plugin_watcher.hpp"
+#include "common/pod.hpp"
 #include "devices/device_plugins.hpp"
 #include "devices/pod_resources_api.hpp"
 #include "eviction/eviction_manager.hpp"
@@ -17,7 +18,6 @@
 #include "skiff/kubelet/pod_logs.hpp"
 #include "volumes/csi_volumes.hpp"
 #include "volumes/local_volumes.hpp"
-#include "common/pod.hpp"
 
 namespace skiff::kubelet {
 
@@ -74,7 +74,7 @@ class Kubelet::Impl {
         services_(informers.get(resources::kServices)),
         peers_(std::make_shared<PeerImageMirror>(
             env, client::TypedInformer<corev1::Node>(informers), options_)),
-        pods_(env, client, resources::kPods, on_node(options_.node_name)),
+        pod_informer_(env, client, resources::kPods, on_node(options_.node_name)),
         static_pods_(env, client, pods_, statuses_, options_),
         context_{env,
                  client,
@@ -210,7 +210,7 @@ class Kubelet::Impl {
   Task<void> shut_down_pods(bool critical, Duration grace, bool terminate) {
     std::vector<std::shared_ptr<PodWorker>> ending;
     for (const auto& worker : workers()) {
-      const bool is_critical = PodPtr(worker->pod())->spec().priority() >= kSystemCriticalPriority;
+      const bool is_critical = worker->pod()->spec().priority() >= kSystemCriticalPriority;
       if (is_critical != critical) continue;
       if (terminate && worker->runs() && !is_static_uid(worker->pod()->uid())) {
         worker->end("Terminated", "Pod was terminated in response to imminent node shutdown.",
@@ -313,7 +313,7 @@ class Kubelet::Impl {
     if (options_.autonomous) start_plugins(group);  // pods need their CSI drivers offline too
     group->spawn("runtime events", watch_runtime());
     group->spawn("clock steps", watch_clock());
-    pods_.start(*group);
+    pod_informer_.start(*group);
     local_volumes_.start(*group);  // eviction needs it, also if a full disk blocks the registration
     co_await race(wait_synced(), env_.clock->sleep_for(kApiTimeout));
     co_await static_pods_.load();
@@ -358,15 +358,15 @@ class Kubelet::Impl {
   Task<void> start_api_pods() {
     const std::vector<PodPtr> adopted = all_pods();
     co_await adopt(false);
-    pods_.add_handler([this](const ObjectPtr& old, const ObjectPtr& now) {
+    pods_.add_handler([this](const PodPtr& old, const PodPtr& now) {
       on_pod(old, now && !is_mirror_pod(*now) ? now : nullptr);
     });
     // The handler does not hear of pods that were deleted during the adoption.
     for (const PodPtr& pod : adopted) {
-      const ObjectPtr cached = pods_.get(pod->key());
+      const PodPtr cached = pods_.get(pod->key());
       if (is_static_uid(pod->uid()) || (cached && cached->uid() == pod->uid())) continue;
-      on_pod(nullptr, pod.object());
-      on_pod(pod.object(), nullptr);
+      on_pod(nullptr, pod);
+      on_pod(pod, nullptr);
     }
   }
 
@@ -388,8 +388,8 @@ class Kubelet::Impl {
   // Assigns the state left by a previous kubelet to its pods, and removes orphans: either for the
   // static pods or for the others.
   Task<void> adopt(bool static_pods) {
-    std::map<std::string, ObjectPtr> known;
-    for (const PodPtr& pod : all_pods()) known[pod->uid()] = pod.object();
+    std::map<std::string, PodPtr> known;
+    for (const PodPtr& pod : all_pods()) known[pod->uid()] = pod;
     const auto selected = [&](const std::string& uid) { return is_static_uid(uid) == static_pods; };
     std::vector<std::string> orphans;
     for (const runtime::SandboxStatus& sandbox : runtime_.list_sandboxes()) {
@@ -448,13 +448,13 @@ class Kubelet::Impl {
     co_return uids;
   }
 
-  PodWorker& worker(const ObjectPtr& pod) {
+  PodWorker& worker(const PodPtr& pod) {
     auto& slot = workers_[pod->uid()];
     if (!slot) slot = std::make_shared<PodWorker>(context_, pod);
     return *slot;
   }
 
-  void on_pod(const ObjectPtr& old, const ObjectPtr& now) {
+  void on_pod(const PodPtr& old, const PodPtr& now) {
     if (old && (!now || now->uid() != old->uid())) {
       const auto it = workers_.find(old->uid());
       if (it != workers_.end()) it->second->update(nullptr);
@@ -475,7 +475,7 @@ class Kubelet::Impl {
     co_await worker->run();
     // While the pod is cached, an outdated version of it must not start another worker, which would
     // overwrite the last status.
-    const ObjectPtr cached = pods_.get(worker->pod()->key());
+    const PodPtr cached = pods_.get(worker->pod()->key());
     if (cached && cached->uid() == uid) finished_.insert(uid);
     workers_.erase(uid);
     co_await remove_leftovers(uid);
@@ -509,7 +509,7 @@ class Kubelet::Impl {
   }
 
   PodWorker* find(const std::string& ns, const std::string& name) {
-    ObjectPtr pod = pods_.get(ns, name);
+    PodPtr pod = pods_.get(ns, name);
     if (!pod || is_mirror_pod(*pod)) pod = static_pods_.find({ns, name});
     const auto it = pod ? workers_.find(pod->uid()) : workers_.end();
     return it != workers_.end() ? it->second.get() : nullptr;
@@ -517,9 +517,8 @@ class Kubelet::Impl {
 
   // The static pods and those from the API, without mirror pods.
   std::vector<PodPtr> all_pods() {
-    std::vector<PodPtr> out;
-    for (const ObjectPtr& pod : static_pods_.all()) out.emplace_back(pod);
-    for (const auto& [key, pod] : pods_.all()) {
+    std::vector<PodPtr> out = static_pods_.all();
+    for (const PodPtr& pod : pods_.all()) {
       if (!is_mirror_pod(*pod)) out.emplace_back(pod);
     }
     return out;
@@ -548,7 +547,8 @@ class Kubelet::Impl {
   http::Client probes_;
   client::Informer& services_;
   std::shared_ptr<PeerImageMirror> peers_;
-  client::Informer pods_;
+  client::Informer pod_informer_;
+  client::TypedInformer<corev1::Pod> pods_{pod_informer_};
   StaticPods static_pods_;
   Context context_;
   NodeApi api_;

@@ -24,18 +24,18 @@ void add_to(const Env& env, const char* name, const char* help, Names labels = {
   env.metrics->counter(name, help, std::move(labels), std::move(values)).add(amount);
 }
 
-const char* container_type(const Value& pod, const std::string& name) {
-  const auto spec = corev1::Pod(pod).spec();
+const char* container_type(corev1::Pod pod, const std::string& name) {
+  const auto spec = pod.spec();
   if (find_named(spec.ephemeral_containers(), name).is_set()) return "ephemeral_container";
   return find_named(spec.init_containers(), name).is_set() ? "init_container" : "container";
 }
 
-bool has_user_namespace(const Value& pod) {
-  const auto spec = corev1::Pod(pod).spec();
+bool has_user_namespace(corev1::Pod pod) {
+  const auto spec = pod.spec();
   return spec.has_host_users() && !spec.host_users();
 }
 
-void count_user_namespace_error(const Env& env, const Value& pod) {
+void count_user_namespace_error(const Env& env, corev1::Pod pod) {
   add_to(env, "kubelet_started_user_namespaced_pods_errors_total",
          "Number of errors when starting pods in a user namespace.", {}, {},
          has_user_namespace(pod) ? 1 : 0);
@@ -70,18 +70,18 @@ void record_pod_start(const Env& env, TimePoint began) {
                 "Time from first seeing a pod until it is running, in seconds.");
 }
 
-void count_started_pod(const Env& env, const Value& pod) {
+void count_started_pod(const Env& env, corev1::Pod pod) {
   add_to(env, "kubelet_started_pods_total", "Number of pod sandboxes started.");
   add_to(env, "kubelet_started_user_namespaced_pods_total",
          "Number of pods started in a user namespace.", {}, {}, has_user_namespace(pod) ? 1 : 0);
 }
 
-void count_sandbox_error(const Env& env, const Value& pod) {
+void count_sandbox_error(const Env& env, corev1::Pod pod) {
   add_to(env, "kubelet_started_pods_errors_total", "Number of errors when starting pod sandboxes.");
   count_user_namespace_error(env, pod);
 }
 
-void count_container_error(const Env& env, const Value& pod, const std::string& name,
+void count_container_error(const Env& env, corev1::Pod pod, const std::string& name,
                            const std::string& code) {
   add_to(env, "kubelet_started_containers_errors_total",
          "Number of errors when starting containers.", {"container_type", "code"},
@@ -89,12 +89,12 @@ void count_container_error(const Env& env, const Value& pod, const std::string& 
   count_user_namespace_error(env, pod);
 }
 
-void count_started_container(const Env& env, const Value& pod, const std::string& name) {
+void count_started_container(const Env& env, corev1::Pod pod, const std::string& name) {
   add_to(env, "kubelet_started_containers_total", "Number of containers started.",
          {"container_type"}, {container_type(pod, name)});
 }
 
-void count_terminated_container(const Env& env, const Value& pod,
+void count_terminated_container(const Env& env, corev1::Pod pod,
                                 const runtime::ContainerStatus& status) {
   add_to(
       env, "kubelet_terminated_containers_total", "Number of containers that terminated.",

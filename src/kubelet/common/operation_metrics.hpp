@@ -11,13 +11,13 @@ void record_runtime_operation(const Env& env, const char* type, TimePoint began,
 void record_volume_mount(const Env& env, TimePoint began, bool succeeded);
 void record_pod_sync(const Env& env, TimePoint began, bool creates);
 void record_pod_start(const Env& env, TimePoint began);
-void count_started_pod(const Env& env, const Value& pod);
-void count_started_container(const Env& env, const Value& pod, const std::string& name);
-void count_sandbox_error(const Env& env, const Value& pod);
+void count_started_pod(const Env& env, corev1::Pod pod);
+void count_started_container(const Env& env, corev1::Pod pod, const std::string& name);
+void count_sandbox_error(const Env& env, corev1::Pod pod);
 // `code` is the container's waiting reason, such as "RunContainerError".
-void count_container_error(const Env& env, const Value& pod, const std::string& name,
+void count_container_error(const Env& env, corev1::Pod pod, const std::string& name,
                            const std::string& code);
-void count_terminated_container(const Env& env, const Value& pod,
+void count_terminated_container(const Env& env, corev1::Pod pod,
                                 const runtime::ContainerStatus& status);
 void count_eviction(const Env& env, const std::string& signal);
 

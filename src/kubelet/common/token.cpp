@@ -4,8 +4,8 @@
 
 namespace skiff::kubelet {
 
-Task<Result<ObjectPtr>> request_token(client::Client* client, ObjectPtr pod, std::string audience,
-                                      std::int64_t seconds) {
+Task<Result<TokenRequestPtr>> request_token(client::Client* client, PodPtr pod,
+                                            std::string audience, std::int64_t seconds) {
   api::Document<api::authenticationv1::TokenRequest> request;
   request.edit().set_api_version("authentication.k8s.io/v1").set_kind("TokenRequest");
   const auto spec = request.edit().spec();
@@ -17,10 +17,12 @@ Task<Result<ObjectPtr>> request_token(client::Client* client, ObjectPtr pod, std
       .set_api_version("v1")
       .set_name(pod->name())
       .set_uid(pod->uid());
-  const std::string& account = corev1::Pod(pod->root()).spec().service_account_name();
+  const std::string& account = pod->spec().service_account_name();
   const client::Ref ref =
       client::resources::kServiceAccounts.at(pod->ns(), account.empty() ? "default" : account);
-  return client->create(ref.sub("token"), std::move(request).release());
+  auto creating = client->create(ref.sub("token"), std::move(request).release());
+  SKIFF_CO_TRY(ObjectPtr response, co_await std::move(creating));
+  co_return TokenRequestPtr(std::move(response));
 }
 
 }  // namespace skiff::kubelet

@@ -4,11 +4,11 @@
 #include <filesystem>
 #include <set>
 
+#include "common/pod.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/grpc/message.hpp"
-#include "common/pod.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -188,8 +188,7 @@ DeviceManager::DeviceAllocation* DeviceManager::find(const std::string& uid,
   return nullptr;
 }
 
-std::optional<Rejection> DeviceManager::check_admission(const Value& pod_json) const {
-  const corev1::Pod pod(pod_json);
+std::optional<Rejection> DeviceManager::check_admission(corev1::Pod pod) const {
   std::map<std::string, std::int64_t> wanted;
   for (const corev1::Container c : pod.spec().containers()) {
     for (const auto& [name, count] : extended_resources(c)) wanted[name] += count;
@@ -242,8 +241,7 @@ Task<Result<void>> DeviceManager::allocate_resource(PodPtr pod, std::string cont
   co_return Result<void>();
 }
 
-Task<Result<DeviceEdits>> DeviceManager::allocate(ObjectPtr object, std::string container) {
-  const PodPtr pod(std::move(object));
+Task<Result<DeviceEdits>> DeviceManager::allocate(PodPtr pod, std::string container) {
   DeviceEdits out;
   for (const auto& [resource, count] : extended_resources(find_container(*pod, container))) {
     // After a restart, earlier allocations are valid even before the plugin registers again.

@@ -38,10 +38,10 @@ class DeviceManager {
   std::map<std::string, Count> counts() const;  // by resource, "example.com/gpu"
 
   // Returns a rejection if the pod's device requests cannot be met.
-  std::optional<Rejection> check_admission(const Value& pod) const;
+  std::optional<Rejection> check_admission(corev1::Pod pod) const;
   // Allocates devices to the container and returns their edits. A restarted container gets the same
   // devices.
-  Task<Result<DeviceEdits>> allocate(ObjectPtr pod, std::string container);
+  Task<Result<DeviceEdits>> allocate(PodPtr pod, std::string container);
   void release(const std::string& uid);
   // Returns the container's allocatedResourcesStatus (device health).
   Value health(const std::string& uid, const std::string& container) const;

@@ -3,13 +3,13 @@
 #include <algorithm>
 #include <boost/asio/local/stream_protocol.hpp>
 
+#include "common/pod.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/client/resource.hpp"
 #include "skiff/grpc/grpc.hpp"
 #include "skiff/grpc/message.hpp"
-#include "common/pod.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -148,8 +148,7 @@ Task<Result<Ptr<resourcev1::ResourceClaim>>> DraManager::read_claim(PodPtr pod,
   co_return *claim;
 }
 
-Task<Result<void>> DraManager::prepare(ObjectPtr pod_object) {
-  const PodPtr pod(std::move(pod_object));
+Task<Result<void>> DraManager::prepare(PodPtr pod) {
   std::vector<std::string> uids;
   std::vector<Ptr<resourcev1::ResourceClaim>> found;
   const std::vector<std::string> names = claim_names(*pod);
@@ -266,8 +265,7 @@ std::map<std::string, std::vector<DraManager::AssignedDevice>> DraManager::assig
   return out;
 }
 
-Task<Result<DeviceEdits>> DraManager::edits(ObjectPtr object, std::string container) {
-  const PodPtr pod(std::move(object));
+Task<Result<DeviceEdits>> DraManager::edits(PodPtr pod, std::string container) {
   DeviceEdits out;
   const auto requests = requests_of(*pod, find_container(*pod, container));
   std::vector<std::string> names;  // unique CDI device names
@@ -335,10 +333,9 @@ void DraManager::on_health(std::function<void(const std::string&)> callback) {
   });
 }
 
-Value DraManager::health(const api::Object& object, const Value& container) const {
-  const corev1::Pod pod(object.root());
+Value DraManager::health(corev1::Pod pod, corev1::Container container) const {
   Value out = Value::array();
-  for (const corev1::ResourceClaim reference : corev1::Container(container).resources().claims()) {
+  for (const corev1::ResourceClaim reference : container.resources().claims()) {
     const std::string& request = reference.request();
     const auto claim = claim_name(pod, reference);
     const auto devices = claim ? prepared_devices(pod, *claim, request) : std::nullopt;

@@ -42,9 +42,9 @@ class DraManager {
   Task<void> stop() { return health_.stop(); }
 
   // Prepares the pod's claims. Call before starting the pod; a no-op if already prepared.
-  Task<Result<void>> prepare(ObjectPtr pod);
+  Task<Result<void>> prepare(PodPtr pod);
   // Returns a container's device edits from the pod's claims.
-  Task<Result<DeviceEdits>> edits(ObjectPtr pod, std::string container);
+  Task<Result<DeviceEdits>> edits(PodPtr pod, std::string container);
   // Call after the pod has terminated. Other pods must not get the devices until this succeeds.
   Task<Result<void>> unprepare(std::string uid);
   // Whether any claim is prepared for the pod.
@@ -52,7 +52,7 @@ class DraManager {
   // The UIDs of all such pods.
   std::set<std::string> pods() const;
   // Returns the container's allocatedResourcesStatus (device health).
-  Value health(const api::Object& pod, const Value& container) const;
+  Value health(corev1::Pod pod, corev1::Container container) const;
   // Called with the uid of a pod for which that has changed.
   void on_health(std::function<void(const std::string&)> callback);
   struct AssignedDevice {

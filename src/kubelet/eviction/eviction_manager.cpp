@@ -3,13 +3,13 @@
 #include <fmt/format.h>
 
 #include "common/operation_metrics.hpp"
+#include "common/pod.hpp"
 #include "eviction/storage_limits.hpp"
 #include "skiff/runtime/image_origin.hpp"
 #include "spec/container_config.hpp"
 #include "spec/resources.hpp"
 #include "volumes/layout.hpp"
 #include "volumes/mount_points.hpp"
-#include "common/pod.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -28,7 +28,7 @@ std::string empty_dirs_of(const Options& options, corev1::Pod pod) {
   return volume_directory(options.root_dir, pod.uid(), VolumeType::empty_dir);
 }
 std::string logs_of(const Options& options, corev1::Pod pod) {
-  return options.log_dir + "/" + log_directory_name(pod.json()) + "/";
+  return options.log_dir + "/" + log_directory_name(pod) + "/";
 }
 std::string directory_of(const Options& options, corev1::Pod pod) {
   return options.root_dir + "/pods/" + pod.uid();
@@ -151,7 +151,7 @@ std::vector<ThresholdBreach> EvictionManager::overdue(const std::vector<Threshol
 Task<void> EvictionManager::check_storage() {
   const auto workers = workers_();
   for (const auto& worker : workers) {
-    const PodPtr pod(worker->pod());
+    const PodPtr pod = worker->pod();
     if (!worker->runs() || !has_storage_limits(*pod)) continue;
     auto measure = [pod, volumes = empty_dirs_of(options_, *pod), logs = logs_of(options_, *pod),
                     directory = directory_of(options_, *pod)]() -> Result<PodStorageUsage> {
@@ -203,13 +203,13 @@ Task<bool> EvictionManager::evict_one(ThresholdBreach breach, Duration grace) {
   const auto workers = workers_();
   std::vector<Candidate> candidates;
   for (const auto& worker : workers) {
-    const PodPtr pod(worker->pod());
+    const PodPtr pod = worker->pod();
     if (!worker->runs() || pod->spec().priority() >= kSystemCriticalPriority) continue;
     if (is_static_uid(pod->uid())) continue;  // nothing would replace it
     Candidate c;
     c.uid = pod->uid();
     c.priority = pod->spec().priority();
-    if (memory) c.request = static_cast<std::uint64_t>(requests_of(pod->json()).memory_bytes);
+    if (memory) c.request = static_cast<std::uint64_t>(requests_of(*pod).memory_bytes);
     for (const runtime::ContainerUsage& u :
          usages ? *usages : std::vector<runtime::ContainerUsage>()) {
       if (u.sandbox_id != worker->sandbox()) continue;

@@ -68,7 +68,7 @@ Task<runtime::Keyring> CredentialProviders::credentials(PodPtr pod, std::string 
       log::error("kubelet", "image credential provider failed",
                  {{"provider", provider.name},
                   {"image", image},
-                  {"pod", pod_label(pod->json())},
+                  {"pod", pod_label(*pod)},
                   {"error", keys.error()}});
     }
   }
@@ -95,10 +95,9 @@ Task<Result<std::optional<CredentialProviders::Account>>> CredentialProviders::a
       co_return std::nullopt;
     }
   }
-  SKIFF_CO_TRY(
-      const ObjectPtr response,
-      co_await request_token(&client_, pod.object(), provider->token_audience, kTokenSeconds));
-  out.token = api::authenticationv1::TokenRequest(response->root()).status().token();
+  SKIFF_CO_TRY(const TokenRequestPtr response,
+               co_await request_token(&client_, pod, provider->token_audience, kTokenSeconds));
+  out.token = response->status().token();
   out.key = key_of({pod->ns(), name, account->uid(), api::to_json(out.annotations)});
   out.owner = "ServiceAccount:" + account->uid();
   // Credentials cached per token apply only to this pod.

@@ -4,9 +4,9 @@
 
 #include <algorithm>
 
+#include "common/pod.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/runtime/image_names.hpp"
-#include "common/pod.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -46,8 +46,7 @@ Result<ImagePuller::PullRequest> ImagePuller::request_for(corev1::Pod pod,
                                                           const std::string& container) {
   const corev1::Container spec = find_container(pod, container);
   if (!spec.is_set()) return Error{Code::invalid, "container " + container + " not found"};
-  return pull_request_of(spec.image(), spec.image_pull_policy(),
-                         container_field(pod.json(), container));
+  return pull_request_of(spec.image(), spec.image_pull_policy(), container_field(pod, container));
 }
 
 // An imported or built-in image with a short name has no source registry. Pulling it from the
@@ -61,8 +60,7 @@ bool ImagePuller::always_pulls(const PullRequest& request, const runtime::Image&
   return !own && !default_registry_.empty();
 }
 
-Task<bool> ImagePuller::would_pull(ObjectPtr object, std::string container) {
-  const PodPtr pod(std::move(object));
+Task<bool> ImagePuller::would_pull(PodPtr pod, std::string container) {
   const auto request = request_for(*pod, container);
   if (!request) co_return false;
   auto finding = usable_image(pod, *request);
@@ -82,8 +80,7 @@ Task<std::optional<runtime::Image>> ImagePuller::usable_image(PodPtr pod, PullRe
   co_return std::move(*local);
 }
 
-Task<PullOutcome> ImagePuller::ensure(ObjectPtr object, std::string container) {
-  const PodPtr pod(std::move(object));
+Task<PullOutcome> ImagePuller::ensure(PodPtr pod, std::string container) {
   const auto request = request_for(*pod, container);
   if (request) {
     PullRequest copy = *request;
@@ -95,16 +92,15 @@ Task<PullOutcome> ImagePuller::ensure(ObjectPtr object, std::string container) {
                  "Failed to apply default image tag \"" + image + "\": " + request.error().message,
                  TimePoint::max()};
   events_.event(*pod, "Warning", "InspectFailed", out.problem.message,
-                container_field(pod->json(), container));
+                container_field(*pod, container));
   co_return out;
 }
 
-Task<PullOutcome> ImagePuller::ensure_volume(ObjectPtr object, std::string container,
+Task<PullOutcome> ImagePuller::ensure_volume(PodPtr pod, std::string container,
                                              std::string volume) {
-  const PodPtr pod(std::move(object));
   const auto source = find_named(pod->spec().volumes(), volume).image();
-  const auto request = pull_request_of(source.reference(), source.pull_policy(),
-                                       container_field(pod->json(), container));
+  const auto request =
+      pull_request_of(source.reference(), source.pull_policy(), container_field(*pod, container));
   if (request) {
     PullRequest copy = *request;
     co_return co_await ensure_image(pod, std::move(copy));

@@ -34,11 +34,11 @@ class ImagePuller {
   ImagePuller(Env env, client::Client& client, runtime::ImageStore& images, ObjectCache& objects,
               client::EventRecorder& events, const Options& options);
 
-  Task<PullOutcome> ensure(ObjectPtr pod, std::string container);
+  Task<PullOutcome> ensure(PodPtr pod, std::string container);
   // The image of an image volume that the container mounts (KEP-4639).
-  Task<PullOutcome> ensure_volume(ObjectPtr pod, std::string container, std::string volume);
+  Task<PullOutcome> ensure_volume(PodPtr pod, std::string container, std::string volume);
   // Whether ensure() would have to fetch the image (or is waiting to).
-  Task<bool> would_pull(ObjectPtr pod, std::string container);
+  Task<bool> would_pull(PodPtr pod, std::string container);
   Task<Result<runtime::Image>> find_local(std::string id) { return images_.resolve(std::move(id)); }
   void forget(const std::string& pod_uid);
 

@@ -178,7 +178,7 @@ Task<void> ContainerRecords::read_termination_messages() {
       if (text.empty() && from_log) text = log_tail(exited.log_path, 80, 2048);
       return text;
     };
-    if (container.is_set()) count_terminated_container(ctx_.env, pod_->json(), *status);
+    if (container.is_set()) count_terminated_container(ctx_.env, *pod_, *status);
     std::string text = co_await ctx_.env.blocking->run(std::move(read));
     // The file is deleted with the pod's directory, so keep the message already reported.
     if (text.empty()) text = reported_message(*pod_, status->id);

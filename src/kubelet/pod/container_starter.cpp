@@ -113,10 +113,10 @@ std::optional<TimePoint> ContainerStarter::back_off_until(corev1::Container cont
 }
 
 Task<std::optional<PullOutcome>> ContainerStarter::pull(std::string name) {
-  Task<bool> checking = ctx_.puller.would_pull(pod_.ptr().object(), name);
+  Task<bool> checking = ctx_.puller.would_pull(pod_.ptr(), name);
   const bool slow = co_await std::move(checking);
   if (slow) pod_.publish_status();
-  Task<PullOutcome> pulling = ctx_.puller.ensure(pod_.ptr().object(), name);
+  Task<PullOutcome> pulling = ctx_.puller.ensure(pod_.ptr(), name);
   co_return co_await race_for(std::move(pulling), pod_.wait_stopping());
 }
 
@@ -139,12 +139,12 @@ Task<std::optional<PullError>> ContainerStarter::mount_image_volumes(std::string
   for (const auto mount : find_container(*pod, name).volume_mounts()) {
     const std::string& volume = mount.name();
     if (!find_named(pod->spec().volumes(), volume).has_image()) continue;
-    Task<PullOutcome> pulling = ctx_.puller.ensure_volume(pod.object(), name, volume);
+    Task<PullOutcome> pulling = ctx_.puller.ensure_volume(pod, name, volume);
     const auto outcome = co_await race_for(std::move(pulling), pod_.wait_stopping());
     if (!outcome) co_return PullError{"ContainerCreating", "", TimePoint::max()};
     if (!outcome->image) co_return outcome->problem;
     const runtime::Image& image = *outcome->image;
-    auto mounting = ctx_.volumes.mount_image(pod.object(), volume, image.id, image.layers);
+    auto mounting = ctx_.volumes.mount_image(pod, volume, image.id, image.layers);
     const Result<void> mounted = co_await std::move(mounting);
     if (!mounted) {
       co_return PullError{kCreateError, mounted.error().message,
@@ -157,7 +157,7 @@ Task<std::optional<PullError>> ContainerStarter::mount_image_volumes(std::string
 
 Error ContainerStarter::report_failure(const std::string& name, const char* reason,
                                        const Error& error) {
-  count_container_error(ctx_.env, pod_->json(), name, reason);
+  count_container_error(ctx_.env, *pod_, name, reason);
   waiting_[name] = {reason, error.message};
   pod_.event("Warning", "Failed", "Error: " + error.message, name);
   return error;
@@ -186,23 +186,23 @@ Task<Result<runtime::ContainerConfig>> ContainerStarter::make_config(PodPtr pod,
   auto config = container_config(*pod, container, image, *environment);
   if (!config) co_return report_failure(name, kConfigError, config.error());
   environments_.set_used(name, env_and_args_bytes(*config));
-  auto mounts = ctx_.volumes.mounts(pod->json(), container.json(), *environment);
+  auto mounts = ctx_.volumes.mounts(*pod, container, *environment);
   if (!mounts) co_return report_failure(name, kConfigError, mounts.error());
   const int attempt = containers_.next_attempt(name);
   const auto files = co_await write_files(pod, name, attempt);
   if (!files) co_return report_failure(name, kCreateError, files.error());
   config->mounts = std::move(*mounts);
   config->mounts.insert(config->mounts.end(), files->begin(), files->end());
-  const auto devices = ctx_.volumes.devices(pod->json(), container.json());
+  const auto devices = ctx_.volumes.devices(*pod, container);
   if (!devices) co_return report_failure(name, kConfigError, devices.error());
   config->devices.insert(config->devices.end(), devices->begin(), devices->end());
   if (ctx_.devices != nullptr) {
-    const auto edits = co_await ctx_.devices->allocate(pod.object(), name);
+    const auto edits = co_await ctx_.devices->allocate(pod, name);
     if (!edits) co_return report_failure(name, kConfigError, edits.error());
     edits->apply(*config);
   }
   if (ctx_.claims != nullptr) {
-    const auto edits = co_await ctx_.claims->edits(pod.object(), name);
+    const auto edits = co_await ctx_.claims->edits(pod, name);
     if (!edits) co_return report_failure(name, kConfigError, edits.error());
     edits->apply(*config);
   }
@@ -247,7 +247,7 @@ Task<Result<void>> ContainerStarter::create_and_start(std::string name, runtime:
   const int attempt = static_cast<int>(config.attempt);
   auto locking = ctx_.volumes.lock(pod->uid());
   VolumeManager::Lock lock = co_await std::move(locking);
-  const Result<void> prepared = co_await ctx_.volumes.prepare_mounts(pod.object(), &config);
+  const Result<void> prepared = co_await ctx_.volumes.prepare_mounts(pod, &config);
   if (!prepared) co_return report_failure(name, kCreateError, prepared.error());
   auto creating =
       unless_blocked(name, ctx_.runtime.create_container(sandbox_.id(), std::move(config)));
@@ -265,7 +265,7 @@ Task<Result<void>> ContainerStarter::create_and_start(std::string name, runtime:
   const Result<void> started =
       co_await measure_runtime(ctx_.env, "start_container", std::move(starting));
   lock.reset();
-  count_started_container(ctx_.env, pod->json(), name);
+  count_started_container(ctx_.env, *pod, name);
   co_await link_log(name);
   co_await containers_.prune(name);
   if (!started) co_return report_failure(name, "RunContainerError", started.error());

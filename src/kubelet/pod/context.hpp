@@ -48,7 +48,7 @@ struct Context {
     out.second_host_ip = options.second_node_ip;
     out.node_allocatable = allocatable;
     for (const auto& [key, service] : services.all()) out.services.push_back(service);
-    out.read_file = [&files = volumes](ObjectPtr pod, std::string volume, std::string path) {
+    out.read_file = [&files = volumes](PodPtr pod, std::string volume, std::string path) {
       return files.read_file(std::move(pod), std::move(volume), std::move(path));
     };
     return out;

@@ -7,8 +7,7 @@
 namespace skiff::kubelet {
 
 Task<Result<void>> PodVolumes::set_up() {
-  return ctx_.volumes.set_up(pod_.ptr().object(),
-                             ctx_.sources(sandbox_.ip(), sandbox_.second_ip()));
+  return ctx_.volumes.set_up(pod_.ptr(), ctx_.sources(sandbox_.ip(), sandbox_.second_ip()));
 }
 
 Task<Result<void>> PodVolumes::mount(bool report_unavailable) {

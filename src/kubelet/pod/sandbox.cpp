@@ -109,7 +109,7 @@ Task<Result<runtime::SandboxConfig>> PodSandbox::make_config() {
 Task<Result<void>> PodSandbox::create() {
   const Result<void> created = co_await run();
   if (!created) {
-    count_sandbox_error(ctx_.env, pod_->json());
+    count_sandbox_error(ctx_.env, *pod_);
     pod_.event("Warning", "FailedCreatePodSandBox",
                "Failed to create pod sandbox: " + created.error().message);
   }
@@ -127,7 +127,7 @@ Task<Result<void>> PodSandbox::run() {
   };
   SKIFF_CO_CHECK(co_await ctx_.env.blocking->run(std::move(create_logs)));
   SKIFF_CO_TRY(runtime::SandboxConfig config, co_await make_config());
-  count_started_pod(ctx_.env, pod_->json());
+  count_started_pod(ctx_.env, *pod_);
   Task<Result<std::string>> running = ctx_.runtime.run_sandbox(std::move(config));
   SKIFF_CO_TRY(id_, co_await measure_runtime(ctx_.env, "run_podsandbox", std::move(running)));
   if (host_network) co_return Result<void>();

@@ -35,7 +35,7 @@ void merge_status(api::Editor<corev1::PodStatus> status, const StatusPatch& patc
   status.conditions().erase_if([](corev1::PodCondition c) { return c.json().has("$patch"); });
 }
 
-bool is_mirror_of(const api::Object& mirror, corev1::Pod pod) {
+bool is_mirror_of(corev1::Pod mirror, corev1::Pod pod) {
   return is_mirror_pod(mirror) && mirror.annotations()[kHash].as_string() == pod.uid();
 }
 
@@ -82,7 +82,7 @@ Result<api::Document<corev1::Pod>> static_pod(std::string_view text, const std::
   return api::Document<corev1::Pod>(std::move(value));
 }
 
-bool is_mirror_pod(const api::Object& pod) {
+bool is_mirror_pod(corev1::Pod pod) {
   return pod.annotations().has(kMirror) && pod.annotations()[kSource].as_string() == "file";
 }
 
@@ -96,7 +96,7 @@ Task<void> StaticPods::Trigger::wait() {
   fired = false;
 }
 
-StaticPods::StaticPods(Env env, client::Client& client, client::Informer& pods,
+StaticPods::StaticPods(Env env, client::Client& client, client::TypedInformer<corev1::Pod>& pods,
                        StatusWriter& statuses, const Options& options)
     : env_(env),
       client_(client),
@@ -145,7 +145,7 @@ Task<void> StaticPods::load() {
   for (const auto& [key, manifest] : manifests_) {
     api::Document<corev1::Pod> pod = manifest;
     // Keep the start time across restarts, if the API server is reachable.
-    const PodPtr mirror(pods_.get(key));
+    const PodPtr mirror = pods_.get(key);
     if (mirror->annotations()[kHash] == pod->uid() && mirror->status().has_start_time()) {
       pod.edit().status().set_start_time(mirror->status().start_time());
     }
@@ -153,10 +153,10 @@ Task<void> StaticPods::load() {
   }
 }
 
-void StaticPods::start(TaskGroup& group, client::Informer::Handler handler) {
+void StaticPods::start(TaskGroup& group, Handler handler) {
   handler_ = std::move(handler);
-  for (const auto& [key, entry] : entries_) handler_(nullptr, entry.pod.object());
-  pods_.add_handler([this](const ObjectPtr& old, const ObjectPtr& now) { on_mirror(old, now); });
+  for (const auto& [key, entry] : entries_) handler_(nullptr, entry.pod);
+  pods_.add_handler([this](const PodPtr& old, const PodPtr& now) { on_mirror(old, now); });
   if (!options_.static_pods.empty()) group.spawn("static pod manifests", watch_manifests());
   group.spawn("static pods", run_pods());
   group.spawn("mirror pods", run_mirrors());
@@ -167,15 +167,15 @@ void StaticPods::finished(const std::string& uid) {
   if (std::erase_if(entries_, matches) > 0) pods_changed_.fire();
 }
 
-std::vector<ObjectPtr> StaticPods::all() const {
-  std::vector<ObjectPtr> out;
-  for (const auto& [key, entry] : entries_) out.push_back(entry.pod.object());
+std::vector<PodPtr> StaticPods::all() const {
+  std::vector<PodPtr> out;
+  for (const auto& [key, entry] : entries_) out.push_back(entry.pod);
   return out;
 }
 
-ObjectPtr StaticPods::find(const api::NamespacedName& key) const {
+PodPtr StaticPods::find(const api::NamespacedName& key) const {
   const auto it = entries_.find(key);
-  return it == entries_.end() ? nullptr : it->second.pod.object();
+  return it == entries_.end() ? nullptr : it->second.pod;
 }
 
 Task<void> StaticPods::watch_manifests() {
@@ -204,7 +204,7 @@ Task<void> StaticPods::run_pods() {
 
 void StaticPods::replace(Entry& entry, api::Document<corev1::Pod> pod) {
   const PodPtr old = std::exchange(entry.pod, make_pod(std::move(pod)));
-  handler_(old.object(), entry.pod.object());
+  handler_(old, entry.pod);
 }
 
 void StaticPods::sync_pods() {
@@ -224,7 +224,7 @@ void StaticPods::sync_pods() {
   }
 }
 
-void StaticPods::on_mirror(const ObjectPtr& old, const ObjectPtr& now) {
+void StaticPods::on_mirror(const PodPtr& old, const PodPtr& now) {
   if (!is_mirror_pod(now ? *now : *old)) return;
   mirrors_changed_.fire();
   const auto it = now ? entries_.end() : entries_.find(old->key());
@@ -234,14 +234,14 @@ void StaticPods::on_mirror(const ObjectPtr& old, const ObjectPtr& now) {
 }
 
 Task<Result<void>> StaticPods::delete_stale_mirrors() {
-  std::vector<ObjectPtr> stale;
-  for (const auto& [key, mirror] : pods_.all()) {
+  std::vector<PodPtr> stale;
+  for (const PodPtr& mirror : pods_.all()) {
     if (!is_mirror_pod(*mirror)) continue;
-    const PodPtr pod(find(key));
+    const PodPtr pod = find(mirror->key());
     if (!pod || !is_mirror_of(*mirror, *pod) || mirror->deleting()) stale.push_back(mirror);
   }
-  for (const ObjectPtr& mirror : stale) {
-    auto deleting = statuses_.finish(PodPtr(mirror), std::nullopt);
+  for (const PodPtr& mirror : stale) {
+    auto deleting = statuses_.finish(mirror, std::nullopt);
     SKIFF_CO_CHECK(co_await std::move(deleting));
     statuses_.forget(mirror->uid());
   }
@@ -252,9 +252,9 @@ Task<Result<void>> StaticPods::sync_mirror(api::NamespacedName key) {
   const auto it = entries_.find(key);
   if (it == entries_.end()) co_return Result<void>();
   const PodPtr pod = it->second.pod;
-  if (const ObjectPtr mirror = pods_.get(key)) {
+  if (const PodPtr mirror = pods_.get(key)) {
     const bool current = is_mirror_of(*mirror, *pod) && !mirror->deleting();
-    if (current && it->second.status) statuses_.set(PodPtr(mirror), *it->second.status);
+    if (current && it->second.status) statuses_.set(mirror, *it->second.status);
     co_return Result<void>();
   }
   if (pod->deleting() || it->second.restart) co_return Result<void>();
@@ -284,8 +284,8 @@ Task<void> StaticPods::run_mirrors() {
   co_await pods_.wait_synced();
   for (std::string last_failure;;) {
     Result<void> outcome = co_await delete_stale_mirrors();
-    const std::vector<ObjectPtr> pods = all();
-    for (const ObjectPtr& pod : pods) {
+    const std::vector<PodPtr> pods = all();
+    for (const PodPtr& pod : pods) {
       auto syncing = sync_mirror(pod->key());
       const Result<void> synced = co_await std::move(syncing);
       if (!synced) outcome = synced;

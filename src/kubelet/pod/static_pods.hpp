@@ -9,6 +9,7 @@
 #include "common/pod.hpp"
 #include "pod/status_writer.hpp"
 #include "skiff/client/informer.hpp"
+#include "skiff/client/typed_informer.hpp"
 #include "skiff/kubelet/kubelet.hpp"
 
 namespace skiff::kubelet {
@@ -18,24 +19,27 @@ namespace skiff::kubelet {
 Result<api::Document<corev1::Pod>> static_pod(std::string_view text, const std::string& node);
 
 // Returns true if `pod`, which comes from the API, is the mirror of a static pod.
-bool is_mirror_pod(const api::Object& pod);
+bool is_mirror_pod(corev1::Pod pod);
 
 class StaticPods {
  public:
+  // Either pod may be null.
+  using Handler = std::function<void(const PodPtr& previous, const PodPtr& current)>;
+
   // `pods` has this node's pods. All references must outlive this object.
-  StaticPods(Env env, client::Client& client, client::Informer& pods, StatusWriter& statuses,
-             const Options& options);
+  StaticPods(Env env, client::Client& client, client::TypedInformer<corev1::Pod>& pods,
+             StatusWriter& statuses, const Options& options);
 
   // Reads the manifests. Call once, before start().
   Task<void> load();
   // Passes the loaded pods and all later changes to `handler`, and maintains the mirror pods. A pod
   // whose manifest changed or is gone gets a deletionTimestamp and stays until finished().
-  void start(TaskGroup& group, client::Informer::Handler handler);
+  void start(TaskGroup& group, Handler handler);
   // Reports that nothing is left of the pod with this UID. Other UIDs are ignored.
   void finished(const std::string& uid);
 
-  std::vector<ObjectPtr> all() const;
-  ObjectPtr find(const api::NamespacedName& key) const;  // null when absent
+  std::vector<PodPtr> all() const;
+  PodPtr find(const api::NamespacedName& key) const;  // null when absent
 
  private:
   using Manifests = std::map<api::NamespacedName, api::Document<corev1::Pod>>;
@@ -59,17 +63,17 @@ class StaticPods {
   Task<void> run_pods();
   void sync_pods();
   void replace(Entry& entry, api::Document<corev1::Pod> pod);
-  void on_mirror(const ObjectPtr& old, const ObjectPtr& now);
+  void on_mirror(const PodPtr& old, const PodPtr& now);
   Task<void> run_mirrors();
   Task<Result<void>> delete_stale_mirrors();
   Task<Result<void>> sync_mirror(api::NamespacedName key);
 
   Env env_;
   client::Client& client_;
-  client::Informer& pods_;
+  client::TypedInformer<corev1::Pod>& pods_;
   StatusWriter& statuses_;
   const Options& options_;
-  client::Informer::Handler handler_;
+  Handler handler_;
   Manifests manifests_;
   std::map<api::NamespacedName, Entry> entries_;
   Trigger pods_changed_;

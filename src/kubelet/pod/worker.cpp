@@ -25,13 +25,13 @@ std::optional<Rejection> admit_new_pod(const Context& ctx, corev1::Pod pod,
   if (!is_static_uid(pod.uid())) {
     if (auto rejection = check_under_pressure(pod, ctx.pressures)) return rejection;
   }
-  return ctx.devices != nullptr ? ctx.devices->check_admission(pod.json()) : std::nullopt;
+  return ctx.devices != nullptr ? ctx.devices->check_admission(pod) : std::nullopt;
 }
 
 void add_device_health(const Context& ctx, const PodPtr& pod, StatusInput& input) {
   for (const auto container : pod->spec().containers()) {
     Value all = Value::array();
-    if (ctx.claims != nullptr) all = ctx.claims->health(*pod.object(), container.json());
+    if (ctx.claims != nullptr) all = ctx.claims->health(*pod, container);
     if (ctx.devices != nullptr) {
       const Value of_plugins = ctx.devices->health(pod->uid(), container.name());
       for (const Value& resource : of_plugins.items()) all.push_back(resource);
@@ -54,9 +54,9 @@ corev1::ContainerStatus reported_status(corev1::Pod pod, const std::string& id) 
 
 }  // namespace
 
-PodWorker::PodWorker(const Context& context, ObjectPtr pod)
+PodWorker::PodWorker(const Context& context, PodPtr pod)
     : ctx_(context),
-      pod_(context, PodPtr(std::move(pod)), [this] { publish_status(); }),
+      pod_(context, std::move(pod), [this] { publish_status(); }),
       prober_(ctx_.env, ctx_.runtime, ctx_.probes, ctx_.events, [this] { request_sync(); }) {}
 
 PodWorker::~PodWorker() = default;
@@ -68,9 +68,9 @@ void PodWorker::adopt(const runtime::SandboxStatus& sandbox,
     containers_.add(c.config.name, c.id, static_cast<int>(c.config.attempt));
 }
 
-void PodWorker::update(ObjectPtr pod) {
+void PodWorker::update(PodPtr pod) {
   if (pod) {
-    resize_.update(PodPtr(std::move(pod)));
+    resize_.update(std::move(pod));
   } else {
     pod_.set_removed();
     ctx_.allocations.release(pod_->uid());
@@ -292,8 +292,8 @@ Task<Result<void>> PodWorker::create_sandbox() {
   // Attaching a volume, and a driver that starts together with the pod, take a few attempts.
   SKIFF_CO_CHECK(co_await volumes_.mount(sandbox_failures_ >= 3));
   if (ctx_.claims != nullptr) {
-    const ObjectPtr object = pod();
-    if (const Result<void> prepared = co_await ctx_.claims->prepare(object); !prepared) {
+    const PodPtr current = pod();
+    if (const Result<void> prepared = co_await ctx_.claims->prepare(current); !prepared) {
       pod_.event("Warning", "FailedPrepareDynamicResources",
                  "Failed to prepare dynamic resources: prepare dynamic resources: " +
                      prepared.error().message);

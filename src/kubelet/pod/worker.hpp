@@ -15,7 +15,7 @@ namespace skiff::kubelet {
 class PodWorker {
  public:
   // `context` must outlive the worker.
-  PodWorker(const Context& context, ObjectPtr pod);
+  PodWorker(const Context& context, PodPtr pod);
   ~PodWorker();
 
   // Takes over a sandbox, with its containers, that an earlier kubelet left. Call before run().
@@ -26,7 +26,7 @@ class PodWorker {
   Task<void> run();
 
   // Takes the newest version of the pod; null if it was removed from the API.
-  void update(ObjectPtr pod);
+  void update(PodPtr pod);
   // Something that the pod depends on changed: a container exited, a ConfigMap was updated, ...
   void request_sync() { pod_.notify_changed(); }
   // Retries a deferred resize after resources were freed on the node.
@@ -40,7 +40,7 @@ class PodWorker {
   void suspend(Duration grace);
 
   // The pod with its allocated resources.
-  ObjectPtr pod() const { return pod_.ptr().object(); }
+  PodPtr pod() const { return pod_.ptr(); }
   // Returns true if any container is running.
   bool runs() const { return !containers_.running().empty(); }
   // The sandbox's ID, or "".

@@ -25,9 +25,6 @@ Result<runtime::ContainerConfig> container_config(corev1::Pod pod, corev1::Conta
 
 // NAMESPACE_NAME_UID, below the log directory.
 std::string log_directory_name(corev1::Pod pod);
-inline std::string log_directory_name(const Value& pod) {
-  return log_directory_name(corev1::Pod(pod));
-}
 // "NAME/ATTEMPT.log", relative to that directory.
 std::string container_log_name(const std::string& container, int attempt);
 

@@ -26,7 +26,7 @@ struct EnvironmentSources {
   std::vector<api::ObjectPtr> services;                 // of all namespaces
   std::map<std::string, std::string> node_allocatable;  // resourceFieldRef without a limit
   // fileKeyRef: a file in one of the pod's volumes; not_found when there is none.
-  std::function<Task<Result<std::string>>(api::ObjectPtr pod, std::string volume, std::string path)>
+  std::function<Task<Result<std::string>>(PodPtr pod, std::string volume, std::string path)>
       read_file;
   std::size_t max_bytes = kMaxExpandedBytes;
 };
@@ -88,17 +88,5 @@ Result<std::string> downward_field(corev1::Pod pod, const std::string& path,
 Result<std::string> downward_resource(corev1::Pod pod, const std::string& container,
                                       corev1::ResourceFieldSelector reference,
                                       const EnvironmentSources& sources);
-
-// The same for untyped documents.
-inline Result<std::string> downward_field(const Value& pod, const std::string& path,
-                                          const EnvironmentSources& sources) {
-  return downward_field(corev1::Pod(pod), path, sources);
-}
-inline Result<std::string> downward_resource(const Value& pod, const std::string& container,
-                                             const Value& reference,
-                                             const EnvironmentSources& sources) {
-  return downward_resource(corev1::Pod(pod), container, corev1::ResourceFieldSelector(reference),
-                           sources);
-}
 
 }  // namespace skiff::kubelet

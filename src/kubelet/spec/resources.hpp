@@ -15,9 +15,6 @@ runtime::Resources container_resources(corev1::Pod pod, corev1::Container contai
 // The pod cgroup's settings. It is limited by pod-level limits, or else only if every container has
 // limits.
 runtime::Resources pod_resources(corev1::Pod pod);
-inline runtime::Resources pod_resources(const Value& pod) {
-  return pod_resources(corev1::Pod(pod));
-}
 
 struct Amounts {
   std::int64_t cpu_milli = 0;
@@ -27,7 +24,6 @@ struct Amounts {
 
 // The pod's peak requests including overhead, as the scheduler counts them.
 Amounts requests_of(corev1::Pod pod);
-inline Amounts requests_of(const Value& pod) { return requests_of(corev1::Pod(pod)); }
 
 // The QoS class as the runtime spells it: guaranteed, burstable or besteffort.
 std::string qos_class_of(corev1::Pod pod);

@@ -1,5 +1,6 @@
 #include "volumes/csi_volumes.hpp"
 
+#include "common/pod.hpp"
 #include "common/token.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/conditions.hpp"
@@ -10,7 +11,6 @@
 #include "volumes/csi_checkpoint.hpp"
 #include "volumes/layout.hpp"
 #include "volumes/volumes.hpp"
-#include "common/pod.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -245,7 +245,7 @@ Task<Result<Strings>> CsiVolumes::read_secret(api::NamespacedName key) {
 
 // KEP-2047: tokens of the pod's account, for drivers that act in its name.
 Task<Result<void>> CsiVolumes::add_tokens(MountPtr mount) {
-  const ObjectPtr pod = mount->pod.object();
+  const PodPtr pod = mount->pod;
   const auto csi_driver = mount->csi_driver;
   const auto requests = csi_driver->spec().token_requests();
   if (requests.empty()) co_return Result<void>();
@@ -254,9 +254,9 @@ Task<Result<void>> CsiVolumes::add_tokens(MountPtr mount) {
     const std::string& audience = request.audience();
     const std::int64_t seconds =
         request.has_expiration_seconds() ? request.expiration_seconds() : 3600;
-    SKIFF_CO_TRY(const ObjectPtr response,
+    SKIFF_CO_TRY(const TokenRequestPtr response,
                  co_await request_token(&client_, pod, audience, seconds));
-    tokens.set(audience, api::authenticationv1::TokenRequest(response->root()).status().json());
+    tokens.set(audience, response->status().json());
   }
   Strings& destination = csi_driver->spec().service_account_token_in_secrets()
                              ? mount->secret_tokens

@@ -7,12 +7,12 @@
 
 #include <filesystem>
 
+#include "common/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/text.hpp"
 #include "spec/resources.hpp"
 #include "volumes/mount_points.hpp"
-#include "common/pod.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -21,7 +21,7 @@ namespace fs = std::filesystem;
 
 // The size is the pod's memory limit, or sizeLimit if that is smaller.
 std::string tmpfs_options(corev1::Pod pod, corev1::EmptyDirVolumeSource source) {
-  std::int64_t size = pod_resources(pod.json()).memory_limit_bytes;
+  std::int64_t size = pod_resources(pod).memory_limit_bytes;
   const auto limit = api::Quantity::parse(source.size_limit().as_string_or("0"));
   if (limit && limit->value() > 0 && (size <= 0 || limit->value() < size)) size = limit->value();
   return size > 0 ? "mode=0777,size=" + std::to_string(size) : "mode=0777";

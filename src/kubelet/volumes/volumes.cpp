@@ -10,6 +10,7 @@
 #include <filesystem>
 #include <set>
 
+#include "common/pod.hpp"
 #include "common/token.hpp"
 #include "skiff/api/views/authentication.hpp"
 #include "skiff/base/text.hpp"
@@ -21,7 +22,6 @@
 #include "volumes/layout.hpp"
 #include "volumes/mount_points.hpp"
 #include "volumes/nfs_volume.hpp"
-#include "common/pod.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -206,8 +206,7 @@ std::string VolumeManager::path_of(corev1::Pod pod, corev1::Volume volume) const
   return volume_directory(is_in_memory(type) ? memory_ : root_, pod.uid(), type) + volume.name();
 }
 
-Task<Result<void>> VolumeManager::set_up(ObjectPtr object, EnvironmentSources sources) {
-  const PodPtr pod(std::move(object));
+Task<Result<void>> VolumeManager::set_up(PodPtr pod, EnvironmentSources sources) {
   Result<void> result;
   ProjectedSize size;
   std::size_t ready = 0;
@@ -231,9 +230,7 @@ std::size_t VolumeManager::count_set_up(const std::string& uid) const {
   return it == set_up_counts_.end() ? 0 : it->second;
 }
 
-Task<Result<void>> VolumeManager::prepare_mounts(ObjectPtr object,
-                                                 runtime::ContainerConfig* container) {
-  const PodPtr pod(std::move(object));
+Task<Result<void>> VolumeManager::prepare_mounts(PodPtr pod, runtime::ContainerConfig* container) {
   std::set<std::string> volumes;
   std::vector<ClaimPath> claims;
   std::vector<corev1::HostPathVolumeSource> host_paths;
@@ -403,13 +400,12 @@ Result<void> VolumeManager::add_downward(corev1::Pod pod,
   for (const corev1::DownwardAPIVolumeFile item : items) {
     const std::string& path = item.field_ref().field_path();
     if (item.has_field_ref() && !content.fields.contains(path)) {
-      SKIFF_TRY(std::string formatted, downward_field(pod.json(), path, sources));
+      SKIFF_TRY(std::string formatted, downward_field(pod, path, sources));
       content.fields.emplace(path, std::move(formatted));
     }
-    Result<std::string> text =
-        item.has_field_ref()
-            ? Result<std::string>(content.fields.at(path))
-            : downward_resource(pod.json(), "", item.resource_field_ref().json(), sources);
+    Result<std::string> text = item.has_field_ref()
+                                   ? Result<std::string>(content.fields.at(path))
+                                   : downward_resource(pod, "", item.resource_field_ref(), sources);
     if (!text) return text.error();
     SKIFF_CHECK(content.add(item.path(), {std::move(*text), content.mode_of(item)}));
   }
@@ -430,9 +426,9 @@ Task<Result<void>> VolumeManager::add_token(PodPtr pod,
       offset_changed(*env_.clock, token.clock_offset)) {
     token.clock_offset = wall_offset(*env_.clock);
     const TimePoint requested = env_.clock->now();
-    Result<ObjectPtr> response = co_await request_token(&client_, pod.object(), audience, seconds);
+    const auto response = co_await request_token(&client_, pod, audience, seconds);
     if (response) {
-      const api::authenticationv1::TokenRequest granted((*response)->root());
+      const api::authenticationv1::TokenRequest granted = **response;
       // The API server may grant a shorter lifetime than was requested.
       const std::chrono::seconds lifetime(
           granted.spec().has_expiration_seconds() ? granted.spec().expiration_seconds() : seconds);
@@ -466,7 +462,7 @@ Task<Result<void>> VolumeManager::set_up_nfs(PodPtr pod, std::string volume, Nfs
   co_return Result<void>();
 }
 
-Task<Result<void>> VolumeManager::mount_image(ObjectPtr pod, std::string volume, std::string image,
+Task<Result<void>> VolumeManager::mount_image(PodPtr pod, std::string volume, std::string image,
                                               std::vector<std::string> layers) {
   if (layers.size() == 1) {
     image_paths_[pod->uid()][volume] = layers.front();
@@ -480,12 +476,11 @@ Task<Result<void>> VolumeManager::mount_image(ObjectPtr pod, std::string volume,
   co_return co_await env_.blocking->run(std::move(mount));
 }
 
-Task<Result<std::string>> VolumeManager::read_file(ObjectPtr pod, std::string volume,
+Task<Result<std::string>> VolumeManager::read_file(PodPtr pod, std::string volume,
                                                    std::string path) {
-  const corev1::Pod view(pod->root());
-  const corev1::Volume found = find_named(view.spec().volumes(), volume);
+  const corev1::Volume found = find_named(pod->spec().volumes(), volume);
   if (!found.is_set()) co_return invalid("volume " + volume + " not found");
-  auto read = [root = path_of(view, found), path] { return read_inside(root, path); };
+  auto read = [root = path_of(*pod, found), path] { return read_inside(root, path); };
   auto reading = isolated("read " + pod->uid() + "/" + volume + "/" + path, std::move(read));
   co_return co_await std::move(reading);
 }
@@ -547,12 +542,11 @@ Task<std::vector<std::string>> VolumeManager::pods_on_disk() {
   co_return co_await env_.blocking->run(std::move(list));
 }
 
-Result<std::vector<runtime::Mount>> VolumeManager::mounts(const Value& pod_json,
-                                                          const Value& container,
+Result<std::vector<runtime::Mount>> VolumeManager::mounts(corev1::Pod pod,
+                                                          corev1::Container container,
                                                           const Environment& environment) const {
-  const corev1::Pod pod(pod_json);
   std::vector<runtime::Mount> out;
-  for (const corev1::VolumeMount m : corev1::Container(container).volume_mounts()) {
+  for (const corev1::VolumeMount m : container.volume_mounts()) {
     const corev1::Volume volume = find_named(pod.spec().volumes(), m.name());
     if (!volume.is_set()) return invalid("volume " + m.name() + " not found");
     runtime::Mount mount;
@@ -582,11 +576,10 @@ Result<std::vector<runtime::Mount>> VolumeManager::mounts(const Value& pod_json,
   return out;
 }
 
-Result<std::vector<runtime::Device>> VolumeManager::devices(const Value& pod_json,
-                                                            const Value& container) const {
-  const corev1::Pod pod(pod_json);
+Result<std::vector<runtime::Device>> VolumeManager::devices(corev1::Pod pod,
+                                                            corev1::Container container) const {
   std::vector<runtime::Device> out;
-  for (const corev1::VolumeDevice device : corev1::Container(container).volume_devices()) {
+  for (const corev1::VolumeDevice device : container.volume_devices()) {
     const corev1::Volume volume = find_named(pod.spec().volumes(), device.name());
     if (!volume.is_set()) return invalid("volume " + device.name() + " not found");
     const std::string path = path_of(pod, volume);

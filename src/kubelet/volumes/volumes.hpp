@@ -60,7 +60,7 @@ class VolumeManager {
 
   // Makes or refreshes every volume of the pod; idempotent. A volume that fails does not keep the
   // others from being refreshed. Returns the first error, worded for a FailedMount event.
-  Task<Result<void>> set_up(ObjectPtr pod, EnvironmentSources sources);
+  Task<Result<void>> set_up(PodPtr pod, EnvironmentSources sources);
   // Unmounts and removes all that set_up made. Success when nothing is there.
   Task<Result<void>> tear_down(std::string uid);
   // Pods that have something on disk.
@@ -68,13 +68,13 @@ class VolumeManager {
 
   // Makes an image's files the content of an image volume (KEP-4639), read-only: for containers
   // that start from now on.
-  Task<Result<void>> mount_image(ObjectPtr pod, std::string volume, std::string image,
+  Task<Result<void>> mount_image(PodPtr pod, std::string volume, std::string image,
                                  std::vector<std::string> layers);
   // Reads a file of at most 1 MiB from one of the pod's volumes. Symlinks cannot escape the volume.
-  Task<Result<std::string>> read_file(ObjectPtr pod, std::string volume, std::string path);
+  Task<Result<std::string>> read_file(PodPtr pod, std::string volume, std::string path);
 
   // The container's mounts of these volumes. Fails with invalid for a malformed subPath.
-  Result<std::vector<runtime::Mount>> mounts(const Value& pod, const Value& container,
+  Result<std::vector<runtime::Mount>> mounts(corev1::Pod pod, corev1::Container container,
                                              const Environment& environment) const;
   // While the lock is held, set_up() does not replace the pod's files. An update removes the
   // directory that a subPath was resolved to, so it must not overlap with a container's start.
@@ -82,9 +82,9 @@ class VolumeManager {
   Task<Lock> lock(const std::string& uid) { return pod_locks_.lock(uid); }
   // Checks that the sources of one container's mounts are still there, because the runtime would
   // create them empty, and applies prepare_nested_mounts(). Requires the lock.
-  Task<Result<void>> prepare_mounts(ObjectPtr pod, runtime::ContainerConfig* container);
+  Task<Result<void>> prepare_mounts(PodPtr pod, runtime::ContainerConfig* container);
   // The container's block devices among these volumes.
-  Result<std::vector<runtime::Device>> devices(const Value& pod, const Value& container) const;
+  Result<std::vector<runtime::Device>> devices(corev1::Pod pod, corev1::Container container) const;
   // Returns true if the pod still has CSI volumes to unpublish.
   bool holds(const std::string& uid) const;
   // Returns how many of the pod's volumes the latest set_up() succeeded for.

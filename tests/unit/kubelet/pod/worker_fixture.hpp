@@ -85,9 +85,9 @@ struct Node {
     REQUIRE(api.create_now(kPod, std::move(pod)).has_value());
     events.start(tasks.group);
     tasks.group.spawn("statuses", statuses.run());
-    worker = std::make_unique<PodWorker>(context, api.find(kPod));
+    worker = std::make_unique<PodWorker>(context, PodPtr(api.find(kPod)));
     pods.add_handler([this](const ObjectPtr&, const ObjectPtr& now) {
-      if (!ended) worker->update(now);
+      if (!ended) worker->update(PodPtr(now));
     });
     pods.start(tasks.group);
     objects.on_change([this](const std::string&) { worker->request_sync(); });
@@ -109,7 +109,7 @@ struct Node {
     loop.run();
     statuses.forget("u1");
     volumes.forget("u1");
-    worker = std::make_unique<PodWorker>(context, api.find(kPod));
+    worker = std::make_unique<PodWorker>(context, PodPtr(api.find(kPod)));
     for (const auto& [id, sandbox] : runtime.sandboxes) {
       std::vector<runtime::ContainerStatus> containers;
       for (const auto& entry : runtime.containers) {

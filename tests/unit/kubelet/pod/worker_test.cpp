@@ -207,7 +207,7 @@ TEST_CASE("a deleted pod with finalizers keeps its terminal phase") {
   CHECK(node.container()["state"]["terminated"]["exitCode"].as_int() == 137);
 
   // A second worker for it does not overwrite the status.
-  node.worker = std::make_unique<PodWorker>(node.context, node.api.find(kPod));
+  node.worker = std::make_unique<PodWorker>(node.context, PodPtr(node.api.find(kPod)));
   node.ended = false;
   node.start();
   node.loop.run(1min);
