@@ -1,4 +1,4 @@
-"""Drives the load generator api_load.cpp against the API server on port 6443."""
+"""Drives the load generator api_load.cpp against an API server on 127.0.0.1."""
 import select
 import subprocess
 
@@ -12,10 +12,10 @@ TIMEOUT = 120
 class Load:
     """One run of api_load, which has opened its connections once the constructor returns."""
 
-    def __init__(self, mode, path, connections, *arguments, credential=TOKEN):
+    def __init__(self, mode, path, connections, *arguments, credential=TOKEN, port=6443):
         self.name = f"{mode} {path}"
         self.process = subprocess.Popen(
-            [PROGRAM, "6443", credential, mode, path, str(connections), *map(str, arguments)],
+            [PROGRAM, str(port), credential, mode, path, str(connections), *map(str, arguments)],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             bufsize=0,
@@ -43,9 +43,12 @@ class Load:
         check(words[0] == word, f"{self.name}: want '{word}' from the load generator, got {words}")
         return int(words[1])
 
+    def begin(self):
+        self.process.stdin.write(b"\n")
+
     def run(self):
         """Sends the requests and returns their number."""
-        self.process.stdin.write(b"\n")
+        self.begin()
         return self.expect("done")
 
     def figures(self):

@@ -35,19 +35,21 @@ ROWS = (
     "connections",
     "nodes",
     "scheduling",
+    "ha",
 )
+API_PORT, SCHEDULER_PORT = 6443, 10259
 PODS = "/api/v1/namespaces/default/pods"
 # No controller creates service accounts or removes the taints of new nodes.
-COMMON_FLAGS = ["--bind-address", "127.0.0.1", "--disable-admission-plugins", "ServiceAccount,TaintNodesByCondition"]
+COMMON_FLAGS = ["--disable-admission-plugins", "ServiceAccount,TaintNodesByCondition"]
 
 TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 TLS.check_hostname, TLS.verify_mode = False, ssl.CERT_NONE
 TLS.set_ecdh_curve("X25519")
 
 
-def get(path, port=6443):
+def get(path, port=API_PORT):
     with contextlib.closing(http.client.HTTPSConnection("127.0.0.1", port, timeout=60, context=TLS)) as connection:
-        connection.request("GET", path, headers={"Authorization": "Bearer " + TOKEN} if port == 6443 else {})
+        connection.request("GET", path, headers={"Authorization": "Bearer " + TOKEN} if port != SCHEDULER_PORT else {})
         response = connection.getresponse()
         return response.status, response.read()
 
@@ -71,7 +73,8 @@ def manifest(kind, prefix=None, **spec):
 class ControlPlane:
     """Server processes with an empty data directory. Entering it starts them and waits for /readyz."""
 
-    def __init__(self):
+    def __init__(self, count):
+        self.ports = range(API_PORT, API_PORT + count)
         self.data = pathlib.Path(tempfile.mkdtemp(prefix="skiff-bench-"))
         self.processes = []
         (self.data / "tokens").write_text(f"{TOKEN},admin,1,system:masters\n")
@@ -81,7 +84,8 @@ class ControlPlane:
         try:
             began = time.monotonic()
             self.start()
-            self.wait_until_ready(6443)
+            for port in self.ports:
+                self.wait_until_ready(port)
             self.start_seconds, self.start_mb = time.monotonic() - began, self.resident_mb()
             self.start_scheduler()
         except BaseException:
@@ -93,7 +97,7 @@ class ControlPlane:
         for process in self.processes:
             process.kill()
             process.wait()
-        harness.remove_files(harness.state_dir(self.data / "data"), self.data)
+        harness.remove_files(*(harness.state_dir(self.data / str(port)) for port in self.ports), self.data)
 
     def spawn(self, *command):
         with open(self.data / "log", "ab") as log:
@@ -125,55 +129,50 @@ class Skiff(ControlPlane):
     binary = os.environ.get("SKIFF", harness.ROOT / "build" / "skiff")
 
     def start(self):
-        self.spawn(
-            self.binary,
-            "server",
-            "--data-dir",
-            self.data / "data",
-            "--disable",
-            "kubelet,proxy,network,controllers",
-            *self.flags,
-        )
+        for port in self.ports:
+            flags = [*self.flags, "--data-dir", self.data / str(port), "--https-port", str(port)]
+            if len(self.ports) > 1:
+                flags += ["--node-name", f"server-{port}", "--token", TOKEN + "-to-join-with"]
+                flags += ["--cluster-init"] if port == API_PORT else ["--server", f"https://127.0.0.1:{API_PORT}"]
+            self.spawn(self.binary, "server", "--disable", "kubelet,proxy,network,controllers", *flags)
+            self.wait_until_ready(port)
 
 
 class Upstream(ControlPlane):
-    def __init__(self, programs):
-        super().__init__()
+    def __init__(self, count, programs):
+        super().__init__(count)
         self.programs = programs
         self.key = self.data / "service-account.key"
         subprocess.run(["openssl", "genrsa", "-out", self.key, "2048"], check=True, capture_output=True)
 
     def start(self):
-        etcd = "http://127.0.0.1:2379"
-        self.spawn(
-            self.programs / "etcd",
-            "--data-dir",
-            self.data / "etcd",
-            "--listen-client-urls",
-            etcd,
-            "--advertise-client-urls",
-            etcd,
-        )
-        self.spawn(
-            self.programs / "kube-apiserver",
-            "--etcd-servers",
-            etcd,
-            "--cert-dir",
-            self.data / "certificates",
-            "--advertise-address",
-            "127.0.0.1",
-            "--endpoint-reconciler-type",
-            "none",
-            "--authorization-mode",
-            "RBAC",
-            "--service-account-key-file",
-            self.key,
-            "--service-account-signing-key-file",
-            self.key,
-            "--service-account-issuer",
-            "bench",
-            *self.flags,
-        )
+        clients = {port: f"http://127.0.0.1:{port + 1000}" for port in self.ports}
+        peers = {port: f"http://127.0.0.1:{port + 2000}" for port in self.ports}
+        for port in self.ports:
+            self.spawn(
+                self.programs / "etcd",
+                f"--name={port}",
+                f"--data-dir={self.data / str(port)}",
+                f"--listen-client-urls={clients[port]}",
+                f"--advertise-client-urls={clients[port]}",
+                f"--listen-peer-urls={peers[port]}",
+                f"--initial-advertise-peer-urls={peers[port]}",
+                "--initial-cluster=" + ",".join(f"{name}={url}" for name, url in peers.items()),
+            )
+        for port in self.ports:
+            self.spawn(
+                self.programs / "kube-apiserver",
+                f"--secure-port={port}",
+                f"--etcd-servers={clients[port]}",
+                f"--cert-dir={self.data}/certificates-{port}",
+                "--advertise-address=127.0.0.1",
+                "--endpoint-reconciler-type=none",
+                "--authorization-mode=RBAC",
+                f"--service-account-key-file={self.key}",
+                f"--service-account-signing-key-file={self.key}",
+                "--service-account-issuer=bench",
+                *self.flags,
+            )
 
     def start_scheduler(self):
         kubeconfig = self.data / "kubeconfig"
@@ -205,7 +204,7 @@ class Upstream(ControlPlane):
             "--kube-api-burst",
             "10000",
         )
-        self.wait_until_ready(10259)
+        self.wait_until_ready(SCHEDULER_PORT)
 
 
 @dataclasses.dataclass
@@ -256,19 +255,37 @@ class Benchmark:
     def run(self):
         if self.wants("start"):
             yield from self.starts()
-        if self.wants(*ROWS[1:-2]):
-            with self.new_servers() as self.servers:
+        if self.wants(*ROWS[1:-3]):
+            with self.new_servers(1) as self.servers:
                 yield from self.requests()
                 yield from self.watches()
                 yield from self.connections()
         if self.wants("nodes", "scheduling"):
-            with self.new_servers() as self.servers:
+            with self.new_servers(1) as self.servers:
                 yield from self.scheduling()
+        if self.wants("ha"):
+            with self.new_servers(3) as self.servers:
+                yield from self.spread_creates()
+
+    def spread_creates(self):
+        count = self.scaled(3000)
+        for label, resource_name, spec in (("ConfigMap", "configmaps", {}), ("Pod", "pods", {"schedulerName": "none"})):
+            with contextlib.ExitStack() as stack:
+                loads = []
+                for port in self.servers.ports:
+                    body = manifest(label.lower(), f"at-{port}", **spec)
+                    path = f"/api/v1/namespaces/default/{resource_name}"
+                    loads.append(stack.enter_context(Load("post", path, 21, count, body, port=port)))
+                meter = Meter(self.servers)
+                for load in loads:
+                    load.begin()
+                figure = meter.rate(sum(load.expect("done") for load in loads))
+            yield f"{label} creates/s on three servers, 21 connections to each", figure
 
     def starts(self):
         starts = []
         for _ in range(self.scaled(3)):
-            with self.new_servers() as servers:
+            with self.new_servers(1) as servers:
                 starts.append(servers)
         yield "First start until `/readyz` succeeds", Figure(statistics.median(s.start_seconds for s in starts), "s")
         yield "Resident memory after startup", Figure(statistics.median(s.start_mb for s in starts), "MB")
@@ -425,7 +442,7 @@ def main():
 
     skiff, upstream, versions = measure("skiff", Skiff), {}, []
     if not arguments.skiff_only:
-        upstream = measure("upstream", lambda: Upstream(arguments.upstream))
+        upstream = measure("upstream", lambda count: Upstream(count, arguments.upstream))
         versions = [
             subprocess.check_output([arguments.upstream / name, "--version"], text=True).splitlines()[0]
             for name in ("kube-apiserver", "etcd")
