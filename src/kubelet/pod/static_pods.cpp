@@ -36,7 +36,7 @@ void merge_status(api::Editor<corev1::PodStatus> status, const StatusPatch& patc
 }
 
 bool is_mirror_of(corev1::Pod mirror, corev1::Pod pod) {
-  return is_mirror_pod(mirror) && mirror.annotations()[kHash].as_string() == pod.uid();
+  return is_mirror_pod(mirror) && mirror.annotations()[kHash] == pod.uid();
 }
 
 PodPtr make_pod(api::Document<corev1::Pod> pod) {
@@ -83,7 +83,7 @@ Result<api::Document<corev1::Pod>> static_pod(std::string_view text, const std::
 }
 
 bool is_mirror_pod(corev1::Pod pod) {
-  return pod.annotations().has(kMirror) && pod.annotations()[kSource].as_string() == "file";
+  return pod.annotations().contains(kMirror) && pod.annotations()[kSource] == "file";
 }
 
 void StaticPods::Trigger::fire() {
