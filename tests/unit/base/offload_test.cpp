@@ -107,9 +107,6 @@ TEST_CASE("offload: while memory is short, a large step is told to try again") {
   CHECK(offload(large).error().code == Code::too_many_requests);
 }
 
-}  // namespace
-}  // namespace skiff
-
 TEST_CASE("offload: in a simulation, a step suspends its caller and runs on the loop's thread") {
   asio::io_context io;
   VirtualClock clock;
@@ -133,3 +130,6 @@ TEST_CASE("offload: in a simulation, a step suspends its caller and runs on the 
   CHECK(steps == std::vector(2, std::this_thread::get_id()));
   CHECK(!is_on_worker());
 }
+
+}  // namespace
+}  // namespace skiff
