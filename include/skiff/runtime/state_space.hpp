@@ -9,11 +9,19 @@
 
 namespace skiff::runtime {
 
-// Up to this size, a pod's volumes or a container's configuration may use the reserve.
+// Up to this size, a pod's volumes may use the reserve, and so may its containers' configurations.
 inline constexpr std::uint64_t kSmallStateBytes = 256U << 10U;
 
-// Fails with too_large if writing `bytes` in `directory` would use the reserve: the last half of
-// the file system, but at most 256 MiB. Blocks.
-Result<void> check_state_space(const std::string& directory, std::uint64_t bytes);
+// What is already held of one kind, volumes or configurations, in bytes.
+struct StateUsage {
+  std::uint64_t pod = 0;
+  std::uint64_t name_space = 0;  // includes `pod`
+};
+
+// Whether a pod may write `bytes` more in `directory`. Beyond kSmallStateBytes, it must leave free
+// the reserve, which is half of the file system but at most 256 MiB, and as much again as its
+// namespace holds. So a namespace gets at most half of what the others have left. Fails with
+// too_large. Blocks.
+Result<void> check_state_space(const std::string& directory, std::uint64_t bytes, StateUsage held);
 
 }  // namespace skiff::runtime

@@ -223,16 +223,14 @@ Result<void> prepare_nested_mounts(const std::set<std::string>& volumes,
 }
 
 Result<void> write_atomically(const std::string& directory, const VolumeFiles& files,
-                              std::int64_t fs_group, SpaceCheck check) {
+                              std::int64_t fs_group, std::optional<runtime::StateUsage> held) {
   const fs::path root(directory);
   const fs::path data = root / "..data";
   std::error_code ec;
   fs::create_directories(root, ec);
   if (ec) return errno_error(ec.value(), "mkdir " + directory);
   if (fs::exists(data, ec) && is_up_to_date(data, files)) return link_names(root, "..data");
-  if (check == SpaceCheck::keep_reserve) {
-    SKIFF_CHECK(runtime::check_state_space(directory, tmpfs_bytes(files)));
-  }
+  if (held) SKIFF_CHECK(runtime::check_state_space(directory, tmpfs_bytes(files), *held));
 
   std::string fresh = (root / "..XXXXXX").string();
   if (::mkdtemp(fresh.data()) == nullptr) return errno_error(errno, "mkdir " + fresh);

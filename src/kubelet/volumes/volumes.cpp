@@ -138,12 +138,6 @@ bool offset_changed(const Clock& clock, Duration earlier) {
 
 }  // namespace
 
-// Of the volumes of one pod that come from the API.
-struct VolumeManager::ProjectedSize {
-  Budget all{kMaxProjectedBytes};
-  std::uint64_t in_memory = 0;
-};
-
 struct VolumeManager::Content {
   Content(Budget* budget, int mode) : bytes(budget), default_mode(mode) {}
   template <class Item>
@@ -208,13 +202,13 @@ std::string VolumeManager::path_of(corev1::Pod pod, corev1::Volume volume) const
 
 Task<Result<void>> VolumeManager::set_up(PodPtr pod, EnvironmentSources sources) {
   Result<void> result;
-  ProjectedSize size;
+  Budget budget(kMaxProjectedBytes);  // of the volumes that come from the API
   std::size_t ready = 0;
   const auto volumes = pod->spec().volumes();
   for (const corev1::Volume volume : volumes) {
-    if (size.all.exceeded()) break;
+    if (budget.exceeded()) break;
     if (is_unused_storage(*pod, volume)) continue;
-    Result<void> done = co_await set_up_one(pod, volume, &sources, &size);
+    Result<void> done = co_await set_up_one(pod, volume, &sources, &budget);
     ready += done ? 1U : 0U;
     if (!done && result) {
       result =
@@ -266,10 +260,9 @@ Task<Result<void>> VolumeManager::prepare_mounts(PodPtr pod, runtime::ContainerC
 }
 
 Task<Result<void>> VolumeManager::set_up_one(PodPtr pod, corev1::Volume volume,
-                                             const EnvironmentSources* sources,
-                                             ProjectedSize* size) {
+                                             const EnvironmentSources* sources, Budget* budget) {
   const VolumeType type = volume_type(volume);
-  if (is_from_api(type)) co_return co_await set_up_from_api(pod, volume, sources, size);
+  if (is_from_api(type)) co_return co_await set_up_from_api(pod, volume, sources, budget);
   if (type == VolumeType::claim) co_return co_await set_up_claim(pod, volume);
   if (type == VolumeType::image) co_return Result<void>();  // pulled when a container needs it
   if (type == VolumeType::empty_dir) {
@@ -300,9 +293,9 @@ Task<Result<void>> VolumeManager::set_up_one(PodPtr pod, corev1::Volume volume,
 
 Task<Result<void>> VolumeManager::set_up_from_api(PodPtr pod, corev1::Volume volume,
                                                   const EnvironmentSources* sources,
-                                                  ProjectedSize* size) {
+                                                  Budget* budget) {
   const VolumeType type = volume_type(volume);
-  Content content(&size->all, default_mode_of(volume));
+  Content content(budget, default_mode_of(volume));
   if (type == VolumeType::projected) {
     const auto projections = volume.projected().sources();
     for (const corev1::VolumeProjection projection : projections) {
@@ -320,18 +313,38 @@ Task<Result<void>> VolumeManager::set_up_from_api(PodPtr pod, corev1::Volume vol
   }
   Task<Lock> locking = lock(pod->uid());
   const Lock held = co_await std::move(locking);
-  if (is_in_memory(type)) size->in_memory += tmpfs_bytes(content.files);
-  const bool large = is_in_memory(type) && size->in_memory > runtime::kSmallStateBytes;
+  const std::uint64_t bytes = tmpfs_bytes(content.files);
+  std::optional<runtime::StateUsage> usage;
+  if (is_in_memory(type)) usage = state_usage(*pod, volume.name());
   auto write = [path = path_of(*pod, volume), files = std::move(content.files),
-                group = fs_group_of(*pod), large,
+                group = fs_group_of(*pod), usage,
                 top = (is_in_memory(type) ? memory_ : root_) + "/pods/" + pod->uid(),
                 visible = volume_directory(root_, pod->uid(), type)]() -> Result<void> {
     SKIFF_CHECK(make_directory(top, 0750, -1));  // the files' modes are for the pod's users
-    SKIFF_CHECK(
-        write_atomically(path, files, group, large ? SpaceCheck::keep_reserve : SpaceCheck::none));
+    SKIFF_CHECK(write_atomically(path, files, group, usage));
     return link_volume(path, visible);
   };
-  co_return co_await env_.blocking->run(std::move(write));
+  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(write)));
+  if (usage) {
+    InMemory& written = in_memory_[pod->uid()];
+    written.ns = pod->ns();
+    written.bytes[volume.name()] = bytes;
+  }
+  co_return Result<void>();
+}
+
+runtime::StateUsage VolumeManager::state_usage(corev1::Pod pod, const std::string& volume) const {
+  runtime::StateUsage usage;
+  for (const auto& [uid, other] : in_memory_) {
+    if (other.ns != pod.ns()) continue;
+    const bool own = uid == pod.uid();
+    for (const auto& [name, bytes] : other.bytes) {
+      if (own && name == volume) continue;
+      usage.name_space += bytes;
+      if (own) usage.pod += bytes;
+    }
+  }
+  return usage;
 }
 
 Task<Result<void>> VolumeManager::add_projection(PodPtr pod, corev1::VolumeProjection source,
@@ -506,6 +519,7 @@ void VolumeManager::forget(const std::string& uid) {
   image_paths_.erase(uid);
   claim_paths_.erase(uid);
   set_up_counts_.erase(uid);
+  in_memory_.erase(uid);
   std::erase_if(exclusive_claims_, [&](const auto& entry) { return entry.second == uid; });
   objects_.release(uid);
 }

@@ -22,9 +22,11 @@
 #include "common/object_cache.hpp"
 #include "common/pod.hpp"
 #include "skiff/base/backoff.hpp"
+#include "skiff/base/budget.hpp"
 #include "skiff/base/isolated_calls.hpp"
 #include "skiff/base/keyed_mutex.hpp"
 #include "skiff/runtime/runtime.hpp"
+#include "skiff/runtime/state_space.hpp"
 #include "spec/environment.hpp"
 #include "volumes/nfs_volume.hpp"
 
@@ -144,15 +146,16 @@ class VolumeManager {
   // Empty if the volume has no PVC.
   static std::string claim_name(corev1::Pod pod, corev1::Volume volume);
   struct Content;  // the files of one volume, charged to the budget of the pod
-  struct ProjectedSize;
   struct ObjectSource;
   static Error unsupported_source(api::View source);
   // The views that the following functions take are parts of `pod`.
   Task<Result<void>> set_up_nfs(PodPtr pod, std::string volume, NfsShare share);
   Task<Result<void>> set_up_one(PodPtr pod, corev1::Volume volume,
-                                const EnvironmentSources* sources, ProjectedSize* size);
+                                const EnvironmentSources* sources, Budget* budget);
+  // What the volumes other than `volume` hold in the state directory.
+  runtime::StateUsage state_usage(corev1::Pod pod, const std::string& volume) const;
   Task<Result<void>> set_up_from_api(PodPtr pod, corev1::Volume volume,
-                                     const EnvironmentSources* sources, ProjectedSize* size);
+                                     const EnvironmentSources* sources, Budget* budget);
   Task<Result<void>> add_projection(PodPtr pod, corev1::VolumeProjection source,
                                     const EnvironmentSources* sources, Content* content);
   Task<Result<void>> add_object(PodPtr pod, ObjectSource source, Content* content);
@@ -172,7 +175,12 @@ class VolumeManager {
   std::map<std::string, std::string>
       exclusive_claims_;                              // UID of a ReadWriteOncePod claim -> pod UID
   std::map<std::string, std::size_t> set_up_counts_;  // by pod UID
-  KeyedMutex pod_locks_{env_.executor};               // by pod UID
+  struct InMemory {
+    std::string ns;
+    std::map<std::string, std::uint64_t> bytes;  // by volume
+  };
+  std::map<std::string, InMemory> in_memory_;                   // by pod UID
+  KeyedMutex pod_locks_{env_.executor};                         // by pod UID
   std::map<std::string, std::map<std::string, Token>> tokens_;  // by pod UID, then by request
   // pod uid -> image volume -> directory
   std::map<std::string, std::map<std::string, std::string>> image_paths_;
@@ -181,12 +189,10 @@ class VolumeManager {
   IsolatedCalls calls_{env_, kVolumeResultRetention};
 };
 
-enum class SpaceCheck : std::uint8_t { none, keep_reserve };  // see runtime::check_state_space()
-
 // Writes `files` below `directory` as described above; nothing happens when they are there already.
-// Blocking.
+// Pass `held` if the directory is in the state directory. Blocks.
 Result<void> write_atomically(const std::string& directory, const VolumeFiles& files,
-                              std::int64_t fs_group, SpaceCheck check = SpaceCheck::none);
+                              std::int64_t fs_group, std::optional<runtime::StateUsage> held = {});
 // The space that `files` take on a tmpfs, which allocates whole pages.
 std::uint64_t tmpfs_bytes(const VolumeFiles& files);
 

@@ -240,10 +240,11 @@ Result<PreparedContainer> prepare_steps(const ContainerStart& s, const HostPaths
   SKIFF_CHECK(relabel_files(s, context.root, in.selinux.layers));
   const std::string json = api::to_json(config);
   const std::size_t bytes = 2 * json.size();  // container.json is about as large
-  if (bytes > kSmallStateBytes) SKIFF_CHECK(check_state_space(dir, bytes));
+  SKIFF_CHECK(check_state_space(dir, bytes, s.state_usage));
   SKIFF_CHECK(write_text(dir + "/config.json", json));
   SKIFF_CHECK(make_cgroup(s, config));
   PreparedContainer out;
+  out.state_bytes = bytes;
   SKIFF_TRY(out.plan, s.executor->launch(config, context));
   out.user = in.user.uid;
   out.group = in.user.gid;
@@ -260,6 +261,7 @@ Result<PreparedContainer> prepare_steps(const ContainerStart& s, const HostPaths
   Value& canonical = record.set("canonicalSources", Value::array());
   for (const auto& source : context.canonical_sources) canonical.push_back(source);
   record.set("overlay", s.overlay);
+  record.set("stateBytes", static_cast<std::int64_t>(bytes));
   record.set("config", to_value(s.config));
   SKIFF_CHECK(write_text(dir + "/container.json", api::to_json(record)));
   return out;

@@ -93,6 +93,18 @@ OciExecutor* RuntimeImpl::executor_for(const std::string& handler) const {
   return executor.get();
 }
 
+StateUsage RuntimeImpl::state_usage(const SandboxConfig& pod) const {
+  StateUsage usage;
+  for (const auto& [id, container] : containers_) {
+    const auto owner = sandboxes_.find(container->status.sandbox_id);
+    if (owner == sandboxes_.end()) continue;
+    const SandboxConfig& other = owner->second->status.config;
+    if (other.name_space == pod.name_space) usage.name_space += container->state_bytes;
+    if (other.uid == pod.uid) usage.pod += container->state_bytes;
+  }
+  return usage;
+}
+
 ContainerStart RuntimeImpl::container_start(const SandboxRecord& sandbox,
                                             const ContainerRecord& c) const {
   ContainerStart start;
@@ -171,13 +183,16 @@ Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_i
   c->status.log_path = absolute_log_path(sandbox->status.config, config);
   c->status.config = std::move(config);
   c->overlay = overlay_;
-  auto work = [start = container_start(*sandbox, *c), paths = std::move(paths)] {
+  ContainerStart start = container_start(*sandbox, *c);
+  start.state_usage = state_usage(sandbox->status.config);
+  auto work = [start = std::move(start), paths = std::move(paths)] {
     return prepare_container(start, paths);
   };
   auto preparing =
       isolated_.run("prepare " + c->status.id, IsolatedCalls::kNoLimit, std::move(work));
   SKIFF_CO_TRY(PreparedContainer prepared, co_await std::move(preparing));
   c->plan = std::move(prepared.plan);
+  c->state_bytes = prepared.state_bytes;
   c->status.user = prepared.user;
   c->status.group = prepared.group;
   c->status.groups = std::move(prepared.groups);

@@ -9,6 +9,7 @@
 #include "skiff/linux/cgroup.hpp"
 #include "skiff/runtime/executor.hpp"
 #include "skiff/runtime/runtime.hpp"
+#include "skiff/runtime/state_space.hpp"
 #include "spec/oci_config.hpp"
 
 namespace skiff::runtime {
@@ -110,8 +111,10 @@ struct ContainerStart {
   std::string seccomp_root;
   sys::Cgroups* cgroups = nullptr;
   OciExecutor* executor = nullptr;
+  StateUsage state_usage;  // of the other containers
 };
 struct PreparedContainer {
+  std::uint64_t state_bytes = 0;
   LaunchPlan plan;
   std::int64_t user = 0, group = 0;
   std::vector<std::int64_t> groups;

@@ -304,6 +304,7 @@ Task<Result<void>> RuntimeImpl::recover() {
       c->status.user = fc.record["user"].as_int();
       c->status.group = fc.record["group"].as_int();
       for (const auto& g : fc.record["groups"].items()) c->status.groups.push_back(g.as_int());
+      c->state_bytes = static_cast<std::uint64_t>(fc.record["stateBytes"].as_int());
       c->overlay = fc.record["overlay"].as_bool(true);
       const auto& log_path = c->status.config.log_path;
       if (!log_path.empty()) {

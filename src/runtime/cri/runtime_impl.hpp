@@ -34,6 +34,7 @@ struct ContainerRecord {
   ContainerStatus status;
   std::optional<LaunchPlan> plan;  // until it is started
   bool overlay = true;
+  std::uint64_t state_bytes = 0;  // see check_state_space()
   Mutex mutex;
   Signal changed;
 };
@@ -134,6 +135,7 @@ class RuntimeImpl final : public Runtime {
 
   Result<SandboxPtr> find_sandbox(const std::string& id) const;
   Result<ContainerPtr> find_container(const std::string& id) const;
+  StateUsage state_usage(const SandboxConfig& pod) const;
   ContainerStart container_start(const SandboxRecord& sandbox, const ContainerRecord& c) const;
   OciExecutor* executor_for(const std::string& handler) const;
   std::vector<std::string> containers_of(const std::string& sandbox_id) const;

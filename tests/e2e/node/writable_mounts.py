@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
 """Every writable mount in a container's mount table is bounded, or counts against the pod's ephemeral-storage limit.
 The node's runtime directory is a small tmpfs, like /run on a small device."""
-import base64
 import json
 import os
 import shutil
@@ -58,7 +57,7 @@ def fill(path):
 
 def start():
     os.mkdir(node.state)
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=8m", "tmpfs", node.state], check=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=16m", "tmpfs", node.state], check=True)
     node.start()
     node.wait_for_service_account()
     node.load(name=IMAGE, Volumes={"/declared": {}})
@@ -125,35 +124,41 @@ def eviction_frees_the_space():
     wait_for("the removal of what evicted pods wrote", lambda: not large())
 
 
+def create_secret(name, size, namespace="default"):
+    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, "namespace": namespace}}
+    node.kubectl("create", "-f", "-", stdin=json.dumps({**secret, "stringData": {"key": "x" * size}}))
+
+
 def large_secrets_leave_room_for_other_pods():
-    node.kubectl(
-        "create",
-        "-f",
-        "-",
-        stdin=json.dumps(
-            {
-                "apiVersion": "v1",
-                "kind": "Secret",
-                "metadata": {"name": "large"},
-                "data": {"key": base64.b64encode(b"x" * 1_000_000).decode()},
-            }
-        ),
-    )
+    def readers(count, secret):
+        shared = {"image": IMAGE, "command": ["sleep", "1000"], "envFrom": [{"secretRef": {"name": secret}}]}
+        return [{"name": f"c{i}", **shared} for i in range(count)]
+
+    def wait_for_refusal(pod):
+        events = ("get", "events", f"--field-selector=involvedObject.name={pod}")
+        wait_for(f"the refusal of {pod}", lambda: "too little free space" in node.kubectl(*events).stdout)
+
+    create_secret("large", 1_000_000)
+    create_secret("medium", 100_000)
     node.create_pod(
         "greedy",
         volumes=[{"name": f"v{i}", "secret": {"secretName": "large"}} for i in range(10)],
         containers=[{"name": "main", "image": IMAGE}],
     )
-    node.create_pod(
-        "verbose",
-        containers=[{"name": f"c{i}", "image": IMAGE, "envFrom": [{"secretRef": {"name": "large"}}]} for i in range(4)],
+    wait_for_refusal("greedy")
+    create_secret("large", 1_000_000, "kube-public")
+    neighbor = {
+        "volumes": [{"name": "v", "secret": {"secretName": "large"}}],
+        "containers": [{"name": "main", "image": IMAGE, "command": ["sleep", "1000"]}],
+    }
+    node.apply(
+        {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "n", "namespace": "kube-public"}, "spec": neighbor}
     )
-    for pod in ("greedy", "verbose"):
-        wait_for(
-            f"the refusal of {pod}",
-            lambda: "too little free space"
-            in node.kubectl("get", "events", f"--field-selector=involvedObject.name={pod}").stdout,
-        )
+    node.kubectl("wait", "-n", "kube-public", "pod/n", "--for=condition=Ready", "--timeout=90s")
+
+    for pod, containers in (("verbose", readers(4, "large")), ("numerous", readers(30, "medium"))):
+        node.create_pod(pod, containers=containers)
+        wait_for_refusal(pod)
     create("later", "true")
     node.wait_until_ready("later")
 
