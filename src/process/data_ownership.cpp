@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <functional>
 
 #include "skiff/api/value.hpp"
 #include "skiff/base/atomic_file.hpp"
@@ -65,12 +66,20 @@ constexpr std::string_view kDataEntries[] = {
     "uploaded-snapshots",
 };
 
+// The directories from which a running skiff removes whatever it does not know.
+constexpr std::string_view kCleanedDirectories[] = {
+    "images/blobs", "images/checksums",   "images/ingest",     "images/layers",
+    "kubelet/pods", "runtime/containers", "runtime/sandboxes",
+};
+
 // Includes temporary files, and the files that a restore has replaced.
-bool is_data_entry(std::string_view name) {
+bool is_data_entry(const std::string& data_dir, std::string_view name) {
   if (name.starts_with("saving-")) return parse_integer(name.substr(7)).has_value();
+  std::error_code ec;
+  const bool is_file = std::filesystem::is_regular_file(data_dir + "/" + std::string(name), ec);
   name = name.substr(0, name.find(".replaced-"));
   for (const std::string_view suffix : {".part", ".new"}) {
-    if (name.ends_with(suffix)) name.remove_suffix(suffix.size());
+    if (is_file && name.ends_with(suffix)) name.remove_suffix(suffix.size());
   }
   return std::ranges::count(kDataEntries, name) != 0;
 }
@@ -90,6 +99,22 @@ Result<std::vector<std::string>> entry_names(const std::string& directory) {
   }
   std::ranges::sort(names);
   return names;
+}
+
+Result<void> check_no_foreign_files(const std::string& data_dir) {
+  // Uninstalling keeps the image store if its directory was there first, such as a mount point.
+  std::error_code ec;
+  const bool has_image_store = std::filesystem::exists(data_dir + "/images/builtin", ec) &&
+                               std::filesystem::exists(data_dir + "/images/packed", ec);
+  for (const std::string_view name : kCleanedDirectories) {
+    if (has_image_store && name.starts_with("images/")) continue;
+    const std::string path = data_dir + "/" + std::string(name);
+    SKIFF_TRY(const std::vector<std::string> inside, entry_names(path));
+    if (inside.empty()) continue;
+    return invalid(path + " holds files that skiff did not create and would delete; move them, " +
+                   "or choose another --data-dir");
+  }
+  return {};
 }
 
 std::string owner_path(const std::string& data_dir) {
@@ -168,6 +193,7 @@ Result<void> remove_data_entry(const std::string& path) {
 
 Result<void> claim_data_dir(const std::string& data_dir) {
   if (read_ownership(data_dir)) return make_data_dir(data_dir);
+  SKIFF_CHECK(check_no_foreign_files(data_dir));
   Ownership ownership;
   ownership.created = sys::missing_directories(data_dir);
   if (struct stat status{}; ::stat(data_dir.c_str(), &status) == 0) {
@@ -176,7 +202,7 @@ Result<void> claim_data_dir(const std::string& data_dir) {
   SKIFF_CHECK(make_data_dir(data_dir));
   SKIFF_TRY(const std::vector<std::string> names, entry_names(data_dir));
   for (const std::string& name : names) {
-    if (is_data_entry(name) && !is_taken_over(name) && name != kOwnerFile) {
+    if (is_data_entry(data_dir, name) && !is_taken_over(name) && name != kOwnerFile) {
       ownership.found.push_back(name);
     }
   }
@@ -189,8 +215,8 @@ Result<DataEntries> list_data(const std::string& data_dir) {
   SKIFF_TRY(const std::vector<std::string> names, entry_names(data_dir));
   DataEntries out;
   for (const std::string& name : names) {
-    const bool own =
-        ownership && is_data_entry(name) && std::ranges::count(ownership->found, name) == 0;
+    const bool own = ownership && is_data_entry(data_dir, name) &&
+                     std::ranges::count(ownership->found, name) == 0;
     (own ? out.own : out.foreign).push_back(name);
   }
   return out;
@@ -206,7 +232,7 @@ Result<void> remove_data(const std::string& data_dir) {
   }
   for (const std::string& name : entries.own) SKIFF_CHECK(remove_data_entry(data_dir + "/" + name));
   // An entry that skiff shared with the administrator may hold the cluster's files.
-  if (std::ranges::none_of(entries.foreign, is_data_entry)) {
+  if (std::ranges::none_of(entries.foreign, std::bind_front(is_data_entry, data_dir))) {
     ::chmod(data_dir.c_str(), static_cast<mode_t>(ownership->mode));
   }
   for (const std::string& directory : ownership->created) ::rmdir(directory.c_str());

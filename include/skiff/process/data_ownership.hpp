@@ -10,6 +10,7 @@
 namespace skiff::process {
 
 // Like make_data_dir(). The first call also records what was there before, in DATA_DIR/owner.json.
+// It fails if skiff would delete some of that, such as the files of kubelet/pods.
 Result<void> claim_data_dir(const std::string& data_dir);
 
 // The names in a data directory, sorted.

@@ -227,6 +227,17 @@ def a_directory_that_skiff_never_used_is_kept():
     check_host_is_as_before()
 
 
+def files_that_skiff_would_clean_up_are_refused():
+    for name in ("images/layers/map.png", "kubelet/pods/other/file"):
+        mine = HOME / "shared" / name
+        mine.parent.mkdir(parents=True)
+        mine.write_text("mine")
+        command = ["skiff", "server", "--data-dir", HOME / "shared"]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=30)
+        check(done.returncode == 1 and "did not create" in done.stderr and mine.exists(), done.stderr)
+        shutil.rmtree(HOME / "shared")
+
+
 def a_proxy_without_rules_turns_localnet_off():
     server = start_by_hand("--disable", "ingress")
     use(DISK, ports=[30080])
@@ -247,11 +258,13 @@ def a_proxy_without_rules_turns_localnet_off():
 
 def uninstall_without_a_service_manager_keeps_foreign_files():
     (DISK / "state.db.backup").write_text("mine")
+    (DISK / "storage.new").mkdir()
     skiff("uninstall", "--data-dir", DISK, "--keep-data")
     check((DISK / "state.db").exists() and not localnet() and "skiff0" not in sh("ip link"), "--keep-data")
     said = skiff("uninstall", "--data-dir", DISK).stdout
-    check("logs, photos, state.db.backup" in said, said)
+    check("logs, photos, state.db.backup, storage.new" in said, said)
     (DISK / "state.db.backup").unlink()
+    (DISK / "storage.new").rmdir()
     check(DISK.stat().st_mode & 0o77 == 0, "a directory that skiff shared with its owner was opened to others")
     DISK.chmod(0o755)
     check_host_is_as_before()
@@ -291,6 +304,7 @@ sys.exit(
             a_terminal_is_asked_before_data_is_deleted,
             uninstall_after_a_crash_restores_the_host,
             a_directory_that_skiff_never_used_is_kept,
+            files_that_skiff_would_clean_up_are_refused,
             a_proxy_without_rules_turns_localnet_off,
             uninstall_without_a_service_manager_keeps_foreign_files,
             uninstall_removes_the_cgroup_mounts_of_a_host_without_any,
