@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <cstdio>
 
+#include "skiff/api/views/rbac.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/connection.hpp"
@@ -188,7 +189,12 @@ Task<Result<std::vector<std::pair<Ref, client::ObjectPtr>>>> bindings(client::Ht
 Task<Result<void>> remove(Env env, UserArguments requested) {
   SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, requested));
   std::string prefix = prefix_of(requested.words[1]);
-  SKIFF_CO_TRY(const auto found, co_await bindings(client.get(), std::move(prefix)));
+  SKIFF_CO_TRY(auto found, co_await bindings(client.get(), std::move(prefix)));
+  // The prefix of "oidc" also matches the bindings of "oidc:bob".
+  std::erase_if(found, [&](const auto& entry) {
+    const auto subjects = api::rbacv1::RoleBinding(entry.second->root()).subjects();
+    return subjects[0].name() != requested.words[1];
+  });
   if (found.empty()) {
     co_return Error{Code::not_found,
                     requested.words[1] + " has no role bindings created by skiff user add"};

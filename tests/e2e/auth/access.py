@@ -204,6 +204,13 @@ class Test:
         check("cannot delete" in refused, refused)
         check("cannot list" in jane("get", "pods", "-A").stderr, "jane sees no other namespace")
 
+        data = ("--data-dir", str(self.cluster.data))
+        for name in ("oidc", "oidc:bob"):
+            self.cluster.skiff_command("user", "add", name, "--role", "view", *data)
+        self.cluster.skiff_command("user", "rm", "oidc", *data)
+        users = self.cluster.skiff_command("user", "ls", *data).stdout.split()
+        check("oidc:bob" in users and "oidc" not in users, users)
+
     def tokens_of_a_provider_count(self):
         token = self.provider.token(sub="17", groups=["dev"])
         shown = self.as_token(token, "auth", "whoami", "-o", "json")
