@@ -23,6 +23,7 @@ FILES = {
     "more.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: map}\ndata: {a: '2'}\n",
     "roles.yaml": "apiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\nmetadata: {name: reader}\n"
     "rules: [{apiGroups: [''], resources: [pods, pods/log], verbs: [get]}]\n",
+    "kustomization.yaml": "namePrefix: k-\nresources: [map.yaml]\n",
     "box.yaml": "apiVersion: v1\nkind: Pod\nmetadata: {name: box, labels: {app: box}}\nspec: {terminationGracePeriodSeconds: 0, containers: [{"
     "name: box, image: 'local/busybox:1', stdin: true, command: [sh, -c, 'while sleep 1; do echo tick; done']}]}\n",
 }
@@ -89,6 +90,9 @@ get configmap map -o go-template={{.data.a}} => ^3
 patch configmap map --type=merge -p '{"data":{"b":"9"}}' => patched
 replace -f $DIR/map.yaml => configmap/map replaced
 replace --force -f $DIR/map.yaml => configmap/map replaced
+kustomize $DIR => name: k-map
+apply -k $DIR => configmap/k-map created
+delete -k $DIR => deleted
 label pod box colour=red => labeled
 annotate pod box note=well => annotated
 set env deployment/web A=B => env updated
