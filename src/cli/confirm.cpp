@@ -1,22 +1,27 @@
 #include "skiff/cli/confirm.hpp"
 
+#include <fcntl.h>
 #include <unistd.h>
 
+#include <cerrno>
 #include <cstdio>
 
+#include "skiff/base/terminal.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/base/unique_fd.hpp"
 
 namespace skiff::cli {
 
 Result<void> confirm_deletion(const std::string& target) {
   if (::isatty(STDIN_FILENO) != 1) return {};
-  // If standard error is redirected, the question goes to standard output.
-  // The streams that escape control characters have no fileno().
-  const bool on_stderr = ::isatty(STDERR_FILENO) == 1;
-  if (!on_stderr && ::isatty(STDOUT_FILENO) != 1) return {};
-  std::FILE* terminal = on_stderr ? stderr : stdout;
-  std::fprintf(terminal, "Delete %s? [y/N] ", target.c_str());
-  std::fflush(terminal);
+  // Not on standard output or error, which may be redirected, as in `2>&1 | tee log`.
+  std::fflush(nullptr);
+  const char* name = ::ttyname(STDIN_FILENO);
+  const UniqueFd reopened(name != nullptr ? ::open(name, O_WRONLY | O_NOCTTY | O_CLOEXEC) : -1);
+  const int terminal = reopened.get() >= 0 ? reopened.get() : STDIN_FILENO;
+  if (::dprintf(terminal, "Delete %s? [y/N] ", escape_controls(target).c_str()) < 0) {
+    return errno_error(errno, "failed to ask on the terminal; pass --yes to delete without asking");
+  }
   std::string line;
   for (int c = std::getchar(); c != EOF && c != '\n'; c = std::getchar()) {
     line += static_cast<char>(c);

@@ -7,8 +7,8 @@
 
 namespace skiff::cli {
 
-// On a terminal, asks whether to delete `target` and fails unless the answer is yes. Elsewhere, as
-// in a script, succeeds. Blocks.
+// If standard input is a terminal, asks there whether to delete `target`, and fails unless the
+// answer is yes. Otherwise succeeds. Blocks.
 Result<void> confirm_deletion(const std::string& target);
 
 }  // namespace skiff::cli

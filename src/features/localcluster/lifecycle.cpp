@@ -1,5 +1,6 @@
 // skiff ls, pause, resume, stop, start, down: commands for existing local clusters.
 #include <fmt/format.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <csignal>
@@ -122,7 +123,10 @@ bool has_context_in(const cli::LocalCluster& cluster, const std::string& kubecon
 
 // Under sudo, the invoking user's clusters are found too.
 bool is_of_invoking_user(const cli::LocalCluster& cluster) {
-  return cli::sudo_user() && !cluster.directory().starts_with(cli::clusters_directory());
+  if (!cli::sudo_user()) return false;
+  struct stat status {};
+  if (::stat(cluster.directory().c_str(), &status) == 0 && status.st_uid != 0) return true;
+  return !cluster.directory().starts_with(cli::clusters_directory());
 }
 
 // The cluster that `skiff down` means without a name. The current context says nothing about that:

@@ -35,12 +35,13 @@ def contexts():
     return user.kubectl("config", "get-contexts", "-o", "name").split()
 
 
-def on_terminal(line, answer):
+def on_terminal(line, answer, redirected=False):
     """Returns the exit code and the output."""
     ours, theirs = pty.openpty()
     os.write(ours, answer.encode())
+    sink = subprocess.DEVNULL if redirected else theirs
     done = subprocess.run(
-        [user.skiff, *line.split()], env=user.env, stdin=theirs, stdout=theirs, stderr=theirs, timeout=120
+        [user.skiff, *line.split()], env=user.env, stdin=theirs, stdout=sink, stderr=sink, timeout=120
     )
     os.close(theirs)
     output = b""
@@ -112,6 +113,8 @@ def a_terminal_is_asked():
     ):
         code, output = on_terminal(line, "\n")
         check(code == 1 and target in output and "[y/N]" in output and names() == ["precious"], output)
+    code, output = on_terminal("down precious", "\n", redirected=True)
+    check(code == 1 and "[y/N]" in output and names() == ["precious"], output)
 
 
 def a_mount_is_not_entered():

@@ -123,8 +123,8 @@ class Developer(LocalCluster):
         (self.home / name).parent.mkdir(parents=True, exist_ok=True)
         (self.home / name).write_text(text)
 
-    def sudo(self, *words, ok=True):
-        env = {"HOME": str(self.root_data), "PATH": os.environ["PATH"], "SUDO_UID": str(UID)}
+    def sudo(self, *words, ok=True, **preserved):
+        env = {"HOME": str(self.root_data), "PATH": os.environ["PATH"], "SUDO_UID": str(UID), **preserved}
         done = subprocess.run([self.skiff, *words], capture_output=True, text=True, env=env, cwd=self.home, timeout=90)
         check(not ok or done.returncode == 0, f"sudo skiff {' '.join(words)}: {done.stdout}{done.stderr}")
         return done.stdout
@@ -506,6 +506,7 @@ def stop_restore_and_start():
     )
     dev.sudo("down", "--all")
     dev.sudo("down", "shop", ok=False)
+    dev.sudo("down", "shop", ok=False, SKIFF_CLUSTERS=str(dev.cluster.parent))
     check(dev.cluster.exists(), "sudo deleted a rootless cluster")
     dev.up("down", "shop")
     check(not dev.cluster.exists(), "files are left")

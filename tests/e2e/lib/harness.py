@@ -61,7 +61,9 @@ def enter_namespace():
             # This machine's HTTP proxy is unreachable from the namespace.
             env = {key: value for key, value in os.environ.items() if not key.lower().endswith("_proxy")}
             env.update(SKIFF_E2E_NETNS=name, KUBECACHEDIR=kinds)
-            done = subprocess.run(["ip", "netns", "exec", name, sys.executable] + sys.argv, env=env)
+            # With the developer's terminal as its input, a command that deletes data would ask.
+            command = ["ip", "netns", "exec", name, sys.executable, *sys.argv]
+            done = subprocess.run(command, env=env, stdin=subprocess.DEVNULL)
         code = done.returncode
     finally:
         subprocess.run(["ip", "netns", "del", name])
