@@ -78,7 +78,7 @@ READS = r"""
 -n shop get -f app -o name
 -n shop diff -f app
 -n shop diff -f changed
--n shop delete -f app --dry-run=client
+delete -f app --dry-run=client
 -n shop describe ingress web
 -n shop describe job once
 -n shop describe cronjob yearly
