@@ -23,6 +23,15 @@ enum class VolumeType : std::uint8_t {
   unsupported,
 };
 VolumeType volume_type(corev1::Volume volume);
+// Whether the kubelet keeps the files of such a volume on a tmpfs.
+constexpr bool is_in_memory(VolumeType type) {
+  return type == VolumeType::secret || type == VolumeType::downward_api ||
+         type == VolumeType::projected;
+}
+// Whether its files come from API objects.
+constexpr bool is_from_api(VolumeType type) {
+  return type == VolumeType::config_map || is_in_memory(type);
+}
 // The name of the field that is set in a Volume, VolumeProjection or PersistentVolumeSpec, such as
 // "iscsi"; "" if there is none.
 std::string source_field_name(api::View source);

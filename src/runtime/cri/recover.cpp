@@ -101,6 +101,25 @@ WallTime created(const api::Value& record) {
   return t ? *t : WallTime{};
 }
 
+ContainerPtr recovered_container(skiff::Executor executor, const SandboxStatus& sandbox,
+                                 const FoundContainer& found) {
+  auto c = std::make_shared<ContainerRecord>(std::move(executor));
+  c->status.id = found.id;
+  c->status.sandbox_id = sandbox.id;
+  c->status.config = container_config(found.record["config"]);
+  c->status.created_at = created(found.record);
+  c->status.user = found.record["user"].as_int();
+  c->status.group = found.record["group"].as_int();
+  for (const auto& g : found.record["groups"].items()) c->status.groups.push_back(g.as_int());
+  c->state_bytes = static_cast<std::uint64_t>(found.record["stateBytes"].as_int());
+  c->overlay = found.record["overlay"].as_bool(true);
+  const auto& log_path = c->status.config.log_path;
+  if (!log_path.empty()) {
+    c->status.log_path = sandbox.config.log_directory + "/" + log_path;
+  }
+  return c;
+}
+
 // Removes what belongs to no known sandbox or container.
 void sweep_files(const Layout& layout, const std::set<std::string>& sandboxes,
                  const std::set<std::string>& containers, const std::set<std::string>& pod_groups,
@@ -295,22 +314,8 @@ Task<Result<void>> RuntimeImpl::recover() {
     sandbox->status.created_at = created(f.record);
     if (!sandbox->status.config.host_network) sandbox->status.netns_path = layout_.netns(f.id);
     sandboxes_[f.id] = sandbox;
-    for (auto& fc : f.containers) {
-      auto c = std::make_shared<ContainerRecord>(env_.executor);
-      c->status.id = fc.id;
-      c->status.sandbox_id = f.id;
-      c->status.config = container_config(fc.record["config"]);
-      c->status.created_at = created(fc.record);
-      c->status.user = fc.record["user"].as_int();
-      c->status.group = fc.record["group"].as_int();
-      for (const auto& g : fc.record["groups"].items()) c->status.groups.push_back(g.as_int());
-      c->state_bytes = static_cast<std::uint64_t>(fc.record["stateBytes"].as_int());
-      c->overlay = fc.record["overlay"].as_bool(true);
-      const auto& log_path = c->status.config.log_path;
-      if (!log_path.empty()) {
-        c->status.log_path = sandbox->status.config.log_directory + "/" + log_path;
-      }
-      containers_[fc.id] = c;
+    for (const auto& fc : f.containers) {
+      containers_[fc.id] = recovered_container(env_.executor, sandbox->status, fc);
     }
     sandbox->released = f.stopped;
     if (f.stopped) {
