@@ -7,14 +7,14 @@
 #include <set>
 
 #include "healthz.hpp"
-#include "nftables/table.hpp"
 #include "programming_latency.hpp"
 #include "skiff/base/activity.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/linux/host_changes.hpp"
 #include "skiff/linux/nft_drift.hpp"
 #include "sysctls.hpp"
-#include "userspace/balancer.hpp"
+#include "table.hpp"
+#include "userspace/userspace_proxy.hpp"
 
 namespace skiff::proxy {
 

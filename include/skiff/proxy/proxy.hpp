@@ -18,7 +18,7 @@
 // transaction is followed by a rebuild, with back-off, and so is a change by another program.
 //
 // If nftables is unavailable or not permitted, a userspace proxy forwards connections to the same
-// endpoints (Options::userspace; src/proxy/userspace/balancer.hpp lists the differences).
+// endpoints (Options::userspace; src/proxy/userspace/userspace_proxy.hpp lists the differences).
 //
 // Use only on the event loop; netlink runs in env.blocking.
 #pragma once

@@ -7,9 +7,9 @@
 #include <netinet/in.h>
 #include <sys/socket.h>
 
+#include "model/socket_address.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/unique_fd.hpp"
-#include "userspace/frontend_socket.hpp"
 
 namespace skiff::proxy {
 namespace {

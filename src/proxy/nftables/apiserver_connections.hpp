@@ -6,7 +6,7 @@
 #include <optional>
 #include <set>
 
-#include "model.hpp"
+#include "model/services.hpp"
 #include "skiff/base/env.hpp"
 
 namespace skiff::proxy {

@@ -5,7 +5,7 @@
 #include <set>
 #include <vector>
 
-#include "model.hpp"
+#include "model/services.hpp"
 #include "skiff/linux/netlink.hpp"
 
 namespace skiff::proxy {

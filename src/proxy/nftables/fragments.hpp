@@ -4,7 +4,7 @@
 #include <cstdint>
 #include <string>
 
-#include "model.hpp"
+#include "model/services.hpp"
 #include "nftables/ruleset.hpp"
 #include "skiff/linux/ip_header.hpp"
 

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <set>
 
-#include "host_ports.hpp"
 #include "nftables/fragments.hpp"
 
 namespace skiff::proxy {

@@ -15,7 +15,8 @@
 #include <string_view>
 #include <vector>
 
-#include "model.hpp"
+#include "model/host_ports.hpp"
+#include "model/services.hpp"
 #include "skiff/linux/firewall.hpp"
 #include "skiff/linux/ip_header.hpp"
 #include "skiff/linux/nft_state.hpp"
@@ -37,13 +38,6 @@ using firewall::kMasqueradeMark;
 enum class FrontendKind : std::uint8_t { service_ips, node_ports, local_ips, local_node_ports };
 std::string_view name_of(FrontendKind front);  // the map's name too
 bool by_node_port(FrontendKind front);
-
-// The endpoints traffic is spread over: number i leads to targets[i].
-struct Pool {
-  std::uint32_t id = 0;  // key of its elements in `endpoints`
-  std::vector<Target> targets;
-  bool operator==(const Pool&) const = default;
-};
 
 // All that a picker needs to know of a pool.
 struct PoolShape {
@@ -75,5 +69,7 @@ void write_skeleton(nft::Batch& batch, const Options& options, const nft::IpHead
 // that the traffic policies do not need is empty.
 Items items_of(const ServicePort& port, const Backends& backends, const Pool& cluster,
                const Pool& local, const std::vector<Target>& on_this_node, Pickers& pickers);
+// The same for a hostPort; `pool` holds its target.
+Items items_of(const HostPort& port, const Pool& pool, Pickers& pickers);
 
 }  // namespace skiff::proxy

@@ -1,18 +1,13 @@
-// Frontend sockets, and conversion to and from socket addresses.
+// The listening sockets of the userspace proxy.
 #pragma once
 
-#include <boost/asio/ip/udp.hpp>
 #include <vector>
 
+#include "model/socket_address.hpp"
 #include "skiff/base/result.hpp"
 #include "userspace/frontend_filter.hpp"
 
 namespace skiff::proxy {
-
-using SocketAddress = asio::ip::udp::endpoint;  // of either protocol
-
-SocketAddress socket_address(const Target& target);
-Target target_of(const SocketAddress& address);  // IPv4 in IPv6 as IPv4
 
 // Opens a frontend's socket in the calling thread's network namespace, with the filter in place
 // before any client can connect. Frontends may share a port. Fails with Code::conflict if another

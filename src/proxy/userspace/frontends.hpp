@@ -1,5 +1,5 @@
-// The frontends of the userspace proxy (balancer.hpp), equivalent to the nftables table's entries.
-// Pure functions.
+// The frontends of the userspace proxy (userspace_proxy.hpp), equivalent to the nftables table's
+// entries. Pure functions.
 #pragma once
 
 #include <compare>
@@ -9,9 +9,8 @@
 #include <set>
 #include <vector>
 
-#include "host_ports.hpp"
-#include "model.hpp"
-#include "nftables/ruleset.hpp"
+#include "model/host_ports.hpp"
+#include "model/services.hpp"
 
 namespace skiff::proxy {
 

@@ -2,8 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
-#include "nftables/table.hpp"
 #include "skiff/base/clock.hpp"
+#include "table.hpp"
 #include "userspace/endpoint_selector.hpp"
 #include "userspace/frontend_filter.hpp"
 

@@ -56,6 +56,13 @@ struct Target {
   auto operator<=>(const Target&) const = default;
 };
 
+// The endpoints over which traffic is balanced.
+struct Pool {
+  std::uint32_t id = 0;  // unique in its IP family
+  std::vector<Target> targets;
+  bool operator==(const Pool&) const = default;
+};
+
 struct Endpoint {
   Target target;
   bool ready = false;

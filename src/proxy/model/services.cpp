@@ -1,4 +1,4 @@
-#include "model.hpp"
+#include "model/services.hpp"
 #include "skiff/base/text.hpp"
 
 #include <fmt/format.h>

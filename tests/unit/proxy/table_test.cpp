@@ -1,4 +1,4 @@
-#include "nftables/table.hpp"
+#include "table.hpp"
 
 #include <catch2/catch_test_macros.hpp>
 

@@ -1,4 +1,4 @@
-#include "model.hpp"
+#include "model/services.hpp"
 
 #include <catch2/catch_test_macros.hpp>
 

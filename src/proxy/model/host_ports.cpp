@@ -1,4 +1,4 @@
-#include "host_ports.hpp"
+#include "model/host_ports.hpp"
 #include "skiff/api/helpers/pod.hpp"
 
 namespace skiff::proxy {

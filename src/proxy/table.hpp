@@ -7,14 +7,13 @@
 #include <vector>
 
 #include "health_ports.hpp"
-#include "host_ports.hpp"
+#include "model/host_ports.hpp"
+#include "model/services.hpp"
 #include "nftables/apiserver_connections.hpp"
 #include "nftables/conntrack.hpp"
-#include "userspace/frontends.hpp"
-
-#include "model.hpp"
 #include "nftables/ruleset.hpp"
 #include "skiff/api/object.hpp"
+#include "userspace/frontends.hpp"
 
 namespace skiff::proxy {
 

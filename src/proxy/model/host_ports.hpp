@@ -5,8 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "model.hpp"
-#include "nftables/ruleset.hpp"
+#include "model/services.hpp"
 
 namespace skiff::proxy {
 
@@ -22,8 +21,5 @@ struct HostPort {
 // Those of a pod that has its address of the family and has not ended. Pods in the host's network
 // have their ports themselves.
 std::vector<HostPort> host_ports(const api::Value& pod, bool v6 = false);
-
-// Returns its nftables entries; `pool` holds its target.
-Items items_of(const HostPort& port, const Pool& pool, Pickers& pickers);
 
 }  // namespace skiff::proxy

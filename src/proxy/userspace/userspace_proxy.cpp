@@ -1,4 +1,4 @@
-#include "userspace/balancer.hpp"
+#include "userspace/userspace_proxy.hpp"
 
 #include <fmt/format.h>
 #include <sys/socket.h>

@@ -1,4 +1,4 @@
-#include "nftables/table.hpp"
+#include "table.hpp"
 
 #include <algorithm>
 
