@@ -46,13 +46,13 @@ class HealthPorts::Port final : public http::Handler {
 HealthPorts::HealthPorts(Env env, bool v6) : env_(env), address_(v6 ? "::" : "0.0.0.0") {}
 HealthPorts::~HealthPorts() = default;
 
-Task<void> HealthPorts::follow(HealthMap wanted) {
-  std::vector<api::NamespacedName> leaving;
+Task<void> HealthPorts::sync(HealthMap wanted) {
+  std::vector<api::NamespacedName> obsolete;
   for (const auto& [service, port] : ports_) {
     const auto it = wanted.find(service);
-    if (it == wanted.end() || it->second.port != port->port()) leaving.push_back(service);
+    if (it == wanted.end() || it->second.port != port->port()) obsolete.push_back(service);
   }
-  for (const auto& service : leaving) {
+  for (const auto& service : obsolete) {
     const std::unique_ptr<Port> port = std::move(ports_.extract(service).mapped());
     co_await port->stop();
   }
@@ -74,7 +74,7 @@ Task<void> HealthPorts::follow(HealthMap wanted) {
 
 Task<void> HealthPorts::stop() {
   HealthMap none;
-  return follow(std::move(none));
+  return sync(std::move(none));
 }
 
 }  // namespace skiff::proxy

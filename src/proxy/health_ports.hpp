@@ -28,7 +28,7 @@ class HealthPorts {
   ~HealthPorts();  // after stop()
 
   // Opens and closes ports to match `wanted`. A port in use is logged and retried on the next call.
-  Task<void> follow(HealthMap wanted);
+  Task<void> sync(HealthMap wanted);
   Task<void> stop();
 
  private:

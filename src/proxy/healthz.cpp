@@ -1,6 +1,5 @@
 #include "healthz.hpp"
 
-#include "skiff/api/helpers/views.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/proxy/proxy.hpp"
 
@@ -37,9 +36,9 @@ void Healthz::record_sync(bool succeeded) {
   if (succeeded) last_updated_ = env_.clock->wall();
 }
 
-void Healthz::set_node(const api::Object& node) {
+void Healthz::set_node(api::corev1::Node node) {
   eligible_ = !node.deleting();
-  for (const auto taint : api::corev1::Node(node.root()).spec().taints()) {
+  for (const auto taint : node.spec().taints()) {
     if (taint.key() == "ToBeDeletedByClusterAutoscaler") eligible_ = false;
   }
 }

@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/api/object.hpp"
+#include "skiff/api/views/core.hpp"
 #include "skiff/http/server.hpp"
 
 namespace skiff::proxy {
@@ -22,7 +22,7 @@ class Healthz final : public http::Handler {
   void listen();
   Task<void> stop();
   void record_sync(bool succeeded);
-  void set_node(const api::Object& node);
+  void set_node(api::corev1::Node node);
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
 

@@ -7,8 +7,8 @@ namespace {
 
 constexpr std::size_t kMaxTriggers = 10000;  // syncs can keep failing
 
-const std::string& trigger_time(const api::Object& slice) {
-  return slice.annotations()["endpoints.kubernetes.io/last-change-trigger-time"].as_string();
+const std::string& trigger_time(api::discoveryv1::EndpointSlice slice) {
+  return slice.annotations()["endpoints.kubernetes.io/last-change-trigger-time"];
 }
 
 }  // namespace
@@ -21,11 +21,12 @@ ProgrammingLatency::ProgrammingLatency(Env env) : env_(env), started_(env.clock-
       {0.01, 0.05, 0.1, 0.25, 0.5, 1, 2, 5, 10, 30, 60, 120, 300});
 }
 
-void ProgrammingLatency::slice_changed(const api::Object* before, const api::Object& now) {
+void ProgrammingLatency::slice_changed(api::discoveryv1::EndpointSlice before,
+                                       api::discoveryv1::EndpointSlice now) {
   if (seconds_ == nullptr || triggers_.size() >= kMaxTriggers) return;
-  if (now.labels().has("service.kubernetes.io/headless")) return;  // it has no rules
+  if (now.labels().contains("service.kubernetes.io/headless")) return;  // it has no rules
   const std::string& text = trigger_time(now);
-  if (text.empty() || (before != nullptr && trigger_time(*before) == text)) return;
+  if (text.empty() || trigger_time(before) == text) return;
   // The first list contains changes from long before this process started.
   const Result<WallTime> time = parse_clamped_time(text);
   if (time && *time >= started_) triggers_.push_back(*time);

@@ -4,7 +4,7 @@
 
 #include <vector>
 
-#include "skiff/api/object.hpp"
+#include "skiff/api/views/discovery.hpp"
 #include "skiff/base/env.hpp"
 
 namespace skiff::proxy {
@@ -14,8 +14,8 @@ class ProgrammingLatency {
  public:
   explicit ProgrammingLatency(Env env);
 
-  // `before` is null for a new EndpointSlice.
-  void slice_changed(const api::Object* before, const api::Object& now);
+  // `before` is not set for a new EndpointSlice.
+  void slice_changed(api::discoveryv1::EndpointSlice before, api::discoveryv1::EndpointSlice now);
   // The sync includes all changes so far. If it fails, they count toward the next one.
   void sync_started() noexcept { syncing_ = triggers_.size(); }
   void sync_succeeded();

@@ -9,7 +9,9 @@
 #include "healthz.hpp"
 #include "programming_latency.hpp"
 #include "skiff/base/activity.hpp"
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/client/typed_informer.hpp"
 #include "skiff/linux/host_changes.hpp"
 #include "skiff/linux/nft_drift.hpp"
 #include "sysctls.hpp"
@@ -19,30 +21,35 @@
 namespace skiff::proxy {
 
 using api::NamespacedName;
-using client::ObjectPtr;
+using api::Ptr;
+using client::TypedInformer;
+using corev1::Node;
+using corev1::Pod;
+using corev1::Service;
+using discoveryv1::EndpointSlice;
 
 namespace {
 
 constexpr const char* kZoneLabel = "topology.kubernetes.io/zone";
 constexpr const char* kServiceLabel = "kubernetes.io/service-name";
-constexpr const char* kIndex = "service-name";  // DNS has the same
-constexpr Duration kInitialRetry = 1s, kLastRetry = 1min;
+constexpr const char* kIndex = "service-name";  // shared with the DNS server
+constexpr Duration kInitialRetry = 1s, kMaxRetry = 1min;
 constexpr Duration kSysctlPeriod = 5s, kLinkEventDelay = 1s;
 
-client::ListOptions of_node(const std::string& name) {
+client::ListOptions on_node(const std::string& name) {
   client::ListOptions options;
   options.field_selector = "spec.nodeName=" + name;
   return options;
 }
 
-client::ListOptions called(const std::string& name) {
+client::ListOptions with_name(const std::string& name) {
   client::ListOptions options;
   options.field_selector = "metadata.name=" + name;
   return options;
 }
 
-NamespacedName service_of(const api::Object& slice) {
-  return {slice.ns(), slice.labels()[kServiceLabel].as_string()};
+NamespacedName service_of(EndpointSlice slice) {
+  return {slice.ns(), slice.labels()[kServiceLabel]};
 }
 
 constexpr std::size_t kLargeService = 1000;  // endpoints
@@ -54,7 +61,7 @@ Duration sync_pause(std::size_t endpoints) {
                             std::chrono::microseconds(40) * static_cast<std::int64_t>(endpoints));
 }
 
-std::exception_ptr exception_of(const std::function<void()>& work) {
+std::exception_ptr catch_exception(const std::function<void()>& work) {
   try {
     work();
     return nullptr;
@@ -100,11 +107,11 @@ struct Kernel {
     }
   }
 
-  Result<std::size_t> clear_conntrack(bool v6, const std::vector<UdpFrontends>& fronts) {
+  Result<std::size_t> clear_conntrack(bool v6, const std::vector<UdpFrontends>& frontends) {
     if (!conntrack) {
       SKIFF_TRY(conntrack, netlink::Conntrack::open());
     }
-    return delete_stale(*conntrack, v6, fronts);
+    return delete_stale(*conntrack, v6, frontends);
   }
 };
 
@@ -116,11 +123,10 @@ std::vector<Table> tables_for(const Options& options) {
   return tables;
 }
 
-std::set<IpAddress> addresses_of(const client::ObjectPtr& node) {
+std::set<IpAddress> addresses_of(Node node) {
   std::set<IpAddress> all;
-  if (!node) return all;
-  for (const api::Value& a : (*node)["status"]["addresses"].items()) {
-    if (const auto ip = IpAddress::parse(a["address"].as_string())) all.insert(*ip);
+  for (const auto entry : node.status().addresses()) {
+    if (const auto ip = IpAddress::parse(entry.address())) all.insert(*ip);
   }
   return all;
 }
@@ -131,10 +137,10 @@ struct Proxy::State {
   State(Env e, client::InformerFactory& factory, Options o)
       : env(e),
         options(std::move(o)),
-        services(factory.get(client::resources::kServices)),
-        slices(factory.get(client::resources::kEndpointSlices)),
-        pods(factory.get(client::resources::kPods, of_node(options.node_name))),
-        node(factory.get(client::resources::kNodes, called(options.node_name))),
+        services(factory),
+        slices(factory),
+        pods(factory, on_node(options.node_name)),
+        node(factory, with_name(options.node_name)),
         health(e, options.cluster_cidr.of(true) != nullptr),
         healthz(e, options.health_address, options.health_port,
                 options.userspace ? "userspace" : "nftables"),
@@ -145,26 +151,26 @@ struct Proxy::State {
         changed(e.executor),
         idle(e.executor) {
     if (!options.userspace) return;
-    balancer = std::make_unique<UserspaceProxy>(e, options.cluster_cidr);
-    nodes = &factory.get(client::resources::kNodes);
+    userspace_proxy = std::make_unique<UserspaceProxy>(e, options.cluster_cidr);
+    nodes.emplace(factory);
   }
 
   Env env;
   Options options;
-  client::Informer& services;
-  client::Informer& slices;
-  client::Informer& pods;  // this node's
-  client::Informer& node;  // this one alone
+  TypedInformer<Service> services;
+  TypedInformer<EndpointSlice> slices;
+  TypedInformer<Pod> pods;   // on this node
+  TypedInformer<Node> node;  // only this node
   HealthPorts health;
   Healthz healthz;
-  std::vector<Table> tables;  // one a family
+  std::vector<Table> tables;  // one per IP family
   nft::RulesetWatcher watcher;
   ProgrammingLatency latency;
   ApiServerConnections apiserver_connections;
   std::optional<nft::Check> due_check;
   std::shared_ptr<Kernel> kernel = std::make_shared<Kernel>();
-  std::unique_ptr<UserspaceProxy> balancer;  // used instead of nftables
-  client::Informer* nodes = nullptr;         // all of them, for the balancer
+  std::unique_ptr<UserspaceProxy> userspace_proxy;  // used instead of nftables
+  std::optional<TypedInformer<Node>> nodes;         // all nodes, for the userspace proxy
   std::set<NamespacedName> dirty, dirty_pods;
   std::optional<std::string> zone;  // of the Node; a worker thread may be using the tables
   bool first_sync = true;
@@ -177,52 +183,52 @@ struct Proxy::State {
   metrics::Histogram* seconds = nullptr;
   metrics::Counter* failures = nullptr;
 
-  void mark(const NamespacedName& service) {
+  void mark_dirty(const NamespacedName& service) {
     if (service.name.empty()) return;
     dirty.insert(service);
     changed.notify_all();
   }
 
-  void record_sync_duration(TimePoint begun) const {
+  void record_sync_duration(TimePoint started) const {
     if (seconds == nullptr) return;
-    seconds->observe(std::chrono::duration<double>(env.clock->now() - begun).count());
+    seconds->observe(std::chrono::duration<double>(env.clock->now() - started).count());
   }
 
-  void ingest_pods() {
+  void update_pods() {
     for (const auto& key : std::exchange(dirty_pods, {})) {
-      const ObjectPtr pod = pods.get(key);
+      const Ptr<Pod> pod = pods.get(key);
       const auto add = [&] {
-        for (Table& t : tables) t.update_pod(key, &pod->root());
+        for (Table& t : tables) t.update_pod(key, *pod);
       };
       if (pod && isolate({"rules", "v1/pods", key.ns, key.name, pod->uid()}, add)) continue;
-      for (Table& t : tables) t.update_pod(key, nullptr);
+      for (Table& t : tables) t.update_pod(key, api::absent<Pod>());
     }
   }
 
-  void watch(metrics::Registry* registry) {
-    slices.add_index(kIndex, [](const api::Object& o) {
-      return std::vector<std::string>{service_of(o).to_string()};
+  void add_handlers(metrics::Registry* registry) {
+    slices.add_index(kIndex, [](EndpointSlice slice) {
+      return std::vector<std::string>{service_of(slice).to_string()};
     });
-    services.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
-      mark((now ? now : before)->key());
+    services.add_handler([this](const Ptr<Service>& before, const Ptr<Service>& now) {
+      mark_dirty((now ? now : before)->key());
     });
-    slices.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
-      if (before) mark(service_of(*before));
-      if (now) mark(service_of(*now));
-      if (now) latency.slice_changed(before.get(), *now);
+    slices.add_handler([this](const Ptr<EndpointSlice>& before, const Ptr<EndpointSlice>& now) {
+      if (before) mark_dirty(service_of(*before));
+      if (now) mark_dirty(service_of(*now));
+      if (now) latency.slice_changed(*before, *now);
     });
-    pods.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
+    pods.add_handler([this](const Ptr<Pod>& before, const Ptr<Pod>& now) {
       dirty_pods.insert((now ? now : before)->key());
       changed.notify_all();
     });
-    node.add_handler([this](const ObjectPtr&, const ObjectPtr& now) {
+    node.add_handler([this](const Ptr<Node>&, const Ptr<Node>& now) {
       if (!now) return;
       healthz.set_node(*now);
-      const std::string& label = now->labels()[kZoneLabel].as_string();
+      const std::string& label = now->labels()[kZoneLabel];
       if (std::exchange(zone, label) == label) return;
-      for (const auto& [key, service] : services.all()) mark(key);
+      for (const Ptr<Service>& service : services.all()) mark_dirty(service->key());
     });
-    if (nodes != nullptr) watch_nodes();
+    if (nodes) watch_nodes();
     if (registry == nullptr) return;
     seconds = &registry->histogram("kubeproxy_sync_proxy_rules_duration_seconds",
                                    "SyncProxyRules latency in seconds",
@@ -233,28 +239,28 @@ struct Proxy::State {
   }
 
   void watch_nodes() {
-    nodes->add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
-      if (addresses_of(before) == addresses_of(now)) return;
+    nodes->add_handler([this](const Ptr<Node>& before, const Ptr<Node>& now) {
+      if (addresses_of(*before) == addresses_of(*now)) return;
       rebuild = true;
       changed.notify_all();
     });
   }
 
   Task<void> run();
-  Task<void> follow();
+  Task<void> sync_loop();
   Task<void> watch_ruleset();
   Task<void> watch_sysctls();
   Task<void> watch_links();
   Task<void> verify();
-  Task<void> balance();
-  Task<void> ingest_services();
-  Task<std::size_t> ingest_service(const NamespacedName* key);
+  Task<void> sync_userspace();
+  Task<void> update_services();
+  Task<std::size_t> update_service(const NamespacedName* key);
   Task<bool> sync();
-  Task<bool> write(Table* table, bool whole);
+  Task<bool> write(Table* table, bool full_sync);
   Task<bool> write_without_largest(Table* table);
-  Task<bool> apply(nft::Batch batch, bool whole, bool v6);
-  Task<void> clear_conntrack(bool v6, std::vector<UdpFrontends> fronts);
-  HealthMap health_of_all() const;
+  Task<bool> apply(nft::Batch batch, bool full_sync, bool v6);
+  Task<void> clear_conntrack(bool v6, std::vector<UdpFrontends> frontends);
+  HealthMap health_check_ports() const;
 };
 
 Task<void> Proxy::State::watch_ruleset() {
@@ -311,7 +317,7 @@ Task<void> Proxy::State::verify() {
   rebuild = true;
 }
 
-Task<void> Proxy::State::ingest_services() {
+Task<void> Proxy::State::update_services() {
   for (Table& t : tables) {
     if (zone) t.set_zone(*zone);
   }
@@ -319,7 +325,7 @@ Task<void> Proxy::State::ingest_services() {
   std::size_t since_yield = 0;
   const std::set<NamespacedName> keys = std::exchange(dirty, {});
   for (const NamespacedName& key : keys) {
-    const std::size_t endpoints = co_await ingest_service(&key);
+    const std::size_t endpoints = co_await update_service(&key);
     if (endpoints > kLargeService) large_endpoints += endpoints;
     if ((since_yield += endpoints) <= kLargeService) continue;
     since_yield = 0;
@@ -331,61 +337,62 @@ Task<void> Proxy::State::ingest_services() {
 // Returns the number of endpoints. Only this task uses the tables, so a large Service is computed
 // on a worker thread. The first sync stays on the loop, where a crash is attributed to its Service,
 // which can then be quarantined.
-Task<std::size_t> Proxy::State::ingest_service(const NamespacedName* key) {
-  const ObjectPtr service = services.get(*key);
-  const std::vector<ObjectPtr> held = slices.by_index(kIndex, key->to_string());
-  std::vector<const api::Value*> documents;
+Task<std::size_t> Proxy::State::update_service(const NamespacedName* key) {
+  const Ptr<Service> service = services.get(*key);
+  const std::vector<Ptr<EndpointSlice>> service_slices = slices.by_index(kIndex, key->to_string());
+  // Objects are parsed on first use, which must happen on the loop.
+  std::vector<EndpointSlice> views;
   std::size_t endpoints = 0;
-  for (const ObjectPtr& slice : held) {
-    documents.push_back(&slice->root());
-    endpoints += (*slice)["endpoints"].size();
+  for (const Ptr<EndpointSlice>& slice : service_slices) {
+    views.push_back(*slice);
+    endpoints += slice->endpoints().size();
   }
   bool added = false;
   if (service) {
     const Activity::View activity{"rules", "v1/services", key->ns, key->name, service->uid()};
-    const auto add = [&, root = &service->root()] {
-      for (Table& t : tables) t.update(*key, root, documents);
+    const auto add = [&, view = *service] {
+      for (Table& t : tables) t.update(*key, view, views);
     };
     if (endpoints <= kLargeService || first_sync) {
       added = isolate(activity, add);
     } else if (isolate(activity, [] {})) {  // not quarantined
-      auto work = [&add] { return exception_of(add); };
+      auto work = [&add] { return catch_exception(add); };
       const std::exception_ptr error = co_await env.blocking->run(std::move(work));
       added = !error || isolate(activity, [&error] { std::rethrow_exception(error); });
     }
   }
   if (!added) {
-    for (Table& t : tables) t.update(*key, nullptr, documents);
+    for (Table& t : tables) t.remove(*key);
   }
   co_return endpoints;
 }
 
-// One transaction a family for everything dirty; false when the kernel refused one.
+// Writes all pending changes in one transaction per IP family. False if the kernel refused one.
 Task<bool> Proxy::State::sync() {
   latency.sync_started();
-  co_await ingest_services();
-  ingest_pods();
-  const bool whole = std::exchange(rebuild, false);
+  co_await update_services();
+  update_pods();
+  const bool full_sync = std::exchange(rebuild, false);
   statistics.service_ports = statistics.endpoints = 0;
   for (const Table& t : tables) {
     statistics.service_ports += t.service_ports();
     statistics.endpoints += t.endpoints();
   }
   bool done = true;
-  if (balancer) {
-    co_await balance();
+  if (userspace_proxy) {
+    co_await sync_userspace();
   } else {
     for (Table& t : tables) {
-      bool written = co_await write(&t, whole);
-      if (!written && whole) written = co_await write_without_largest(&t);
+      bool written = co_await write(&t, full_sync);
+      if (!written && full_sync) written = co_await write_without_largest(&t);
       done = written && done;
     }
   }
   healthz.record_sync(done);
   if (!done) co_return false;
   latency.sync_succeeded();
-  HealthMap ports = health_of_all();
-  co_await health.follow(std::move(ports));
+  HealthMap ports = health_check_ports();
+  co_await health.sync(std::move(ports));
   co_return true;
 }
 
@@ -404,24 +411,24 @@ Task<bool> Proxy::State::write_without_largest(Table* table) {
 }
 
 // Applies the tables to the userspace proxy.
-Task<void> Proxy::State::balance() {
+Task<void> Proxy::State::sync_userspace() {
   Frontends frontends;
   for (Table& t : tables) {
     (void)t.take_changes();
-    (void)t.take_udp();
+    (void)t.take_udp_changes();
     t.add_frontends(frontends);
   }
   std::set<IpAddress> others;
-  for (const auto& [key, object] : nodes->all()) {
-    if (object->name() != options.node_name) others.merge(addresses_of(object));
+  for (const Ptr<Node>& other : nodes->all()) {
+    if (other->name() != options.node_name) others.merge(addresses_of(*other));
   }
-  const TimePoint begun = env.clock->now();
-  co_await balancer->follow(std::move(frontends), std::move(others));
-  record_sync_duration(begun);
+  const TimePoint started = env.clock->now();
+  co_await userspace_proxy->sync(std::move(frontends), std::move(others));
+  record_sync_duration(started);
 }
 
 // An endpoint has an address in each family, and counts once.
-HealthMap Proxy::State::health_of_all() const {
+HealthMap Proxy::State::health_check_ports() const {
   HealthMap all;
   for (const Table& t : tables) {
     for (const auto& [key, seen] : t.health()) {
@@ -432,36 +439,36 @@ HealthMap Proxy::State::health_of_all() const {
   return all;
 }
 
-Task<bool> Proxy::State::write(Table* table, bool whole) {
+Task<bool> Proxy::State::write(Table* table, bool full_sync) {
   const nft::IpHeader ip = nft::ip_header(table->v6());
   nft::Batch batch(ip.family, options.table);
-  if (whole) write_skeleton(batch, options, ip);
-  std::function<void()> add_changes = [table, whole, &batch] {
-    (whole ? table->take_everything() : table->take_changes()).write(batch);
+  if (full_sync) write_base_rules(batch, options, ip);
+  std::function<void()> add_changes = [table, full_sync, &batch] {
+    (full_sync ? table->take_everything() : table->take_changes()).write(batch);
   };
   if (table->endpoints() > kLargeService) {
     co_await env.blocking->run(std::move(add_changes));
   } else {
     add_changes();
   }
-  auto udp = table->take_udp();
+  auto udp = table->take_udp_changes();
   if (!batch.empty()) {
-    const auto begun = env.clock->now();
-    const bool done = co_await apply(std::move(batch), whole, ip.v6);
-    record_sync_duration(begun);
+    const auto started = env.clock->now();
+    const bool done = co_await apply(std::move(batch), full_sync, ip.v6);
+    record_sync_duration(started);
     if (!done) co_return false;
   }
   if (!udp.empty()) co_await clear_conntrack(ip.v6, std::move(udp));
-  if (table->apiserver()) co_await apiserver_connections.follow(*table->apiserver());
+  if (table->apiserver()) co_await apiserver_connections.sync(*table->apiserver());
   co_return true;
 }
 
-Task<bool> Proxy::State::apply(nft::Batch batch, bool whole, bool v6) {
+Task<bool> Proxy::State::apply(nft::Batch batch, bool full_sync, bool v6) {
   const std::size_t operations = batch.operations();
-  const bool localnet = whole && !v6 && options.localhost_node_ports;
-  auto work = [kernel = kernel, batch = std::move(batch), whole, localnet]() mutable {
+  const bool localnet = full_sync && !v6 && options.localhost_node_ports;
+  auto work = [kernel = kernel, batch = std::move(batch), full_sync, localnet]() mutable {
     auto done = kernel->apply(std::move(batch));
-    if (done && whole) apply_sysctls(localnet, true);
+    if (done && full_sync) apply_sysctls(localnet, true);
     // The rule that guards 127.0.0.0/8 may be missing until a rebuild succeeds.
     if (!done && localnet) (void)sys::restore_host_sysctl(sys::kRouteLocalnet);
     return done;
@@ -469,7 +476,7 @@ Task<bool> Proxy::State::apply(nft::Batch batch, bool whole, bool v6) {
   auto done = co_await env.blocking->run(std::move(work));
   if (done) {
     ++statistics.transactions;
-    if (whole) ++statistics.rebuilds;
+    if (full_sync) ++statistics.rebuilds;
     statistics.last_bytes = *done;
     statistics.last_operations = operations;
     if (!failure.empty()) log::info("proxy", "Service rule sync recovered");
@@ -478,8 +485,8 @@ Task<bool> Proxy::State::apply(nft::Batch batch, bool whole, bool v6) {
   }
   ++statistics.failures;
   if (failures != nullptr) failures->add();
-  // Another program flushed the table. An immediate rebuild repairs it.
-  const auto level = whole ? log::Level::error : log::Level::warn;
+  // An incremental change fails if another program flushed the table, which a rebuild repairs.
+  const auto level = full_sync ? log::Level::error : log::Level::warn;
   if (failure != done.error().message && log::enabled(level)) {
     log::write(level, "proxy", "failed to sync Service rules", {{"error", done.error()}});
   }
@@ -488,12 +495,12 @@ Task<bool> Proxy::State::apply(nft::Batch batch, bool whole, bool v6) {
   co_return false;
 }
 
-Task<void> Proxy::State::clear_conntrack(bool v6, std::vector<UdpFrontends> fronts) {
-  auto work = [kernel = kernel, v6, fronts = std::move(fronts)] {
-    return kernel->clear_conntrack(v6, fronts);
+Task<void> Proxy::State::clear_conntrack(bool v6, std::vector<UdpFrontends> frontends) {
+  auto work = [kernel = kernel, v6, frontends = std::move(frontends)] {
+    return kernel->clear_conntrack(v6, frontends);
   };
   auto done = co_await env.blocking->run(std::move(work));
-  // A kernel without ctnetlink: such flows end by their own timeout.
+  // Without ctnetlink, stale flows expire by their timeout.
   if (!done)
     log::debug("proxy", "failed to delete stale UDP conntrack entries", {{"error", done.error()}});
 }
@@ -501,7 +508,7 @@ Task<void> Proxy::State::clear_conntrack(bool v6, std::vector<UdpFrontends> fron
 Task<void> Proxy::State::run() {
   std::exception_ptr stopped;
   try {
-    co_await follow();
+    co_await sync_loop();
   } catch (...) {
     stopped = std::current_exception();
   }
@@ -509,22 +516,22 @@ Task<void> Proxy::State::run() {
   co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
   co_await health.stop();
   co_await healthz.stop();
-  if (balancer) co_await balancer->stop();
+  if (userspace_proxy) co_await userspace_proxy->stop();
   std::rethrow_exception(stopped);
 }
 
-Task<void> Proxy::State::follow() {
+Task<void> Proxy::State::sync_loop() {
   healthz.listen();
   co_await services.wait_synced();
   co_await slices.wait_synced();
   co_await pods.wait_synced();
-  if (balancer) {
+  if (userspace_proxy) {
     co_await nodes->wait_synced();
     auto work = [kernel = kernel, name = options.table] { kernel->remove_table(name); };
     co_await env.blocking->run(std::move(work));
   }
-  for (const auto& [key, object] : services.all()) dirty.insert(key);
-  Duration retry = kInitialRetry;
+  for (const Ptr<Service>& service : services.all()) dirty.insert(service->key());
+  Backoff backoff(kInitialRetry, kMaxRetry);
   bool first_failure = true;
   for (;;) {
     if (dirty.empty() && dirty_pods.empty() && !rebuild && !due_check) {
@@ -533,10 +540,10 @@ Task<void> Proxy::State::follow() {
       co_await changed.wait();
       working = true;
     }
-    co_await yield();  // the rest of this turn's events belong to the same transaction
+    co_await yield();  // so that pending events join the same transaction
     co_await verify();
     if (co_await sync()) {
-      retry = kInitialRetry;
+      backoff.reset();
       first_failure = true;
       if (large_endpoints > 0) co_await env.clock->sleep_for(sync_pause(large_endpoints));
       continue;
@@ -546,15 +553,14 @@ Task<void> Proxy::State::follow() {
     if (std::exchange(first_failure, false)) continue;
     working = false;
     idle.notify_all();
-    co_await env.clock->sleep_for(retry);
+    co_await env.clock->sleep_for(backoff.next());
     working = true;
-    retry = std::min(retry * 2, kLastRetry);
   }
 }
 
 Proxy::Proxy(Env env, client::InformerFactory& informers, Options options)
     : state_(std::make_unique<State>(env, informers, std::move(options))) {
-  state_->watch(env.metrics);
+  state_->add_handlers(env.metrics);
 }
 
 Proxy::~Proxy() = default;

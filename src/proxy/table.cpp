@@ -10,18 +10,16 @@ namespace {
 constexpr std::size_t kMaxServiceElements = 200'000, kLargeServiceElements = 500;
 
 // Addresses, source ranges and endpoints each multiply with the number of ports.
-std::size_t estimate_elements(const api::Value& service,
-                              const std::vector<const api::Value*>& slices) {
+std::size_t estimate_elements(corev1::Service service,
+                              const std::vector<discoveryv1::EndpointSlice>& slices) {
   constexpr std::size_t kRangesPerElement = 8;  // by memory use
-  const api::Value& spec = service["spec"];
-  const std::size_t ports = spec["ports"].items().size();
-  std::size_t count = ports * (1 + spec["externalIPs"].items().size() +
-                               service["status"]["loadBalancer"]["ingress"].items().size() +
-                               spec["loadBalancerSourceRanges"].items().size() / kRangesPerElement);
-  for (const api::Value* slice : slices) {
-    count +=
-        std::min(ports, (*slice)["ports"].items().size()) * (*slice)["endpoints"].items().size();
-  }
+  const auto spec = service.spec();
+  const std::size_t ports = spec.ports().size();
+  std::size_t count =
+      ports * (1 + spec.external_ips().size() + service.status().load_balancer().ingress().size() +
+               spec.load_balancer_source_ranges().size() / kRangesPerElement);
+  for (const auto slice : slices)
+    count += std::min(ports, slice.ports().size()) * slice.endpoints().size();
   return count;
 }
 
@@ -39,7 +37,7 @@ std::optional<api::NamespacedName> Table::remove_largest() {
   const auto size = [](const auto& entry) { return entry.second; };
   const api::NamespacedName key = std::ranges::max_element(large_services_, {}, size)->first;
   log_oversized_service(key, "the kernel refused the table");
-  update(key, nullptr, {});
+  remove(key);
   return key;
 }
 
@@ -52,18 +50,19 @@ std::set<Target> Table::targets(const Port& port) {
 void Table::record_udp(Port& port) {
   if (port.spec.protocol != Protocol::udp) return;
   UdpFrontends now{{{port.spec.cluster_ip, port.spec.port}}, port.spec.node_port, targets(port)};
-  for (const auto& a : port.spec.external_ips) now.fronts.insert({a, port.spec.port});
-  for (const auto& a : port.spec.load_balancer_ips) now.fronts.insert({a, port.spec.port});
+  for (const auto& a : port.spec.external_ips) now.frontends.insert({a, port.spec.port});
+  for (const auto& a : port.spec.load_balancer_ips) now.frontends.insert({a, port.spec.port});
   const UdpFrontends before = std::exchange(port.udp, now);
   UdpFrontends removed;
-  std::ranges::set_difference(before.fronts, now.fronts,
-                              std::inserter(removed.fronts, removed.fronts.end()));
+  std::ranges::set_difference(before.frontends, now.frontends,
+                              std::inserter(removed.frontends, removed.frontends.end()));
   if (before.node_port != now.node_port) removed.node_port = before.node_port;
   if (removed != UdpFrontends()) udp_.push_back(std::move(removed));
   const bool lost = !std::ranges::includes(now.live, before.live);
   // Clients that sent before a frontend had endpoints have untranslated flows.
-  const bool opened = !now.live.empty() && (before.live.empty() || before.fronts != now.fronts ||
-                                            before.node_port != now.node_port);
+  const bool opened =
+      !now.live.empty() && (before.live.empty() || before.frontends != now.frontends ||
+                            before.node_port != now.node_port);
   if (lost || opened) udp_.push_back(std::move(now));
 }
 
@@ -89,15 +88,16 @@ void Table::remove_port(const std::string& id) {
 }
 
 void Table::update_port(Port& port, const SlicePorts& slices) {
-  const NodeTopology place{options_.node_name, options_.zone};
-  const auto endpoints = endpoints_of(port.spec, slices, place);
-  const Backends backends = choose(endpoints, place);
-  port.any = backends.any;
+  const NodeTopology topology{options_.node_name, options_.zone};
+  const auto endpoints = endpoints_of(port.spec, slices, topology);
+  const Backends backends = categorize_endpoints(endpoints, topology);
+  port.has_endpoints = backends.has_endpoints;
   endpoints_ -= port.cluster.targets.size() + port.local.targets.size();
   const std::vector<Target> none;
   port.cluster.targets =
-      arrange(port.cluster.targets, port.spec.uses_cluster() ? backends.cluster : none);
-  port.local.targets = arrange(port.local.targets, port.spec.uses_local() ? backends.local : none);
+      reorder_targets(port.cluster.targets, port.spec.uses_cluster() ? backends.cluster : none);
+  port.local.targets =
+      reorder_targets(port.local.targets, port.spec.uses_local() ? backends.local : none);
   endpoints_ += port.cluster.targets.size() + port.local.targets.size();
   record_udp(port);
   if (port.spec.is_apiserver() && !port.cluster.targets.empty()) {
@@ -115,7 +115,7 @@ void Table::update_port(Port& port, const SlicePorts& slices) {
 
 void Table::add_frontends(Frontends& out) const {
   for (const auto& [id, port] : ports_) {
-    proxy::add_frontends(port.spec, port.cluster, port.local, port.any, out);
+    proxy::add_frontends(port.spec, port.cluster, port.local, port.has_endpoints, out);
   }
   for (const auto& [key, ports] : pods_) {
     for (const PodPort& port : ports) proxy::add_frontends(port.spec, port.pool, out);
@@ -139,19 +139,18 @@ void Table::update_health(const api::NamespacedName& key, const std::vector<std:
 
 void Table::record_udp(const PodPort& port, bool live) {
   if (port.spec.protocol != Protocol::udp) return;
-  UdpFrontends fronts;
-  if (live) fronts.live.insert(port.spec.target);
+  UdpFrontends frontends;
+  if (live) frontends.live.insert(port.spec.target);
   if (port.spec.host_ip) {
-    fronts.fronts.insert({*port.spec.host_ip, port.spec.port});
+    frontends.frontends.insert({*port.spec.host_ip, port.spec.port});
   } else {
-    fronts.node_port = port.spec.port;
+    frontends.node_port = port.spec.port;
   }
-  udp_.push_back(std::move(fronts));
+  udp_.push_back(std::move(frontends));
 }
 
-void Table::update_pod(const api::NamespacedName& key, const api::Value* pod) {
-  std::vector<HostPort> wanted;
-  if (pod != nullptr) wanted = host_ports(*pod, v6_);
+void Table::update_pod(const api::NamespacedName& key, corev1::Pod pod) {
+  const std::vector<HostPort> wanted = host_ports(pod, v6_);
   std::vector<PodPort>& known = pods_[key];
   const bool same = std::equal(known.begin(), known.end(), wanted.begin(), wanted.end(),
                                [](const PodPort& a, const HostPort& b) { return a.spec == b; });
@@ -174,14 +173,14 @@ void Table::update_pod(const api::NamespacedName& key, const api::Value* pod) {
   if (known.empty()) pods_.erase(key);
 }
 
-void Table::update(const api::NamespacedName& key, const api::Value* service,
-                   const std::vector<const api::Value*>& slices) {
+void Table::update(const api::NamespacedName& key, corev1::Service service,
+                   const std::vector<discoveryv1::EndpointSlice>& slices) {
   std::vector<ServicePort> wanted;
-  const std::size_t elements = service == nullptr ? 0 : estimate_elements(*service, slices);
+  const std::size_t elements = estimate_elements(service, slices);
   if (elements > kMaxServiceElements) {
     log_oversized_service(key, "it needs too many nftables elements");
-  } else if (service != nullptr) {
-    wanted = proxy::service_ports(*service, v6_);
+  } else {
+    wanted = proxy::service_ports(service, v6_);
   }
   large_services_.erase(key);
   if (!wanted.empty() && elements >= kLargeServiceElements) large_services_[key] = elements;
@@ -196,8 +195,8 @@ void Table::update(const api::NamespacedName& key, const api::Value* service,
   }
   const SlicePorts slice_ports = index_ports(slices);
   for (auto& spec : wanted) {
-    auto [it, fresh] = ports_.try_emplace(spec.id());
-    if (fresh) {
+    auto [it, inserted] = ports_.try_emplace(spec.id());
+    if (inserted) {
       it->second.cluster.id = next_pool_++;
       it->second.local.id = next_pool_++;
     }

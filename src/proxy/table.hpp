@@ -1,5 +1,5 @@
-// All services on their way into the table of a family: documents in, changes out. Belongs to
-// the loop.
+// The Services and hostPorts of one IP family, from which nftables changes or the userspace proxy's
+// frontends are computed. Not thread-safe.
 #pragma once
 
 #include <map>
@@ -12,7 +12,6 @@
 #include "nftables/apiserver_connections.hpp"
 #include "nftables/conntrack.hpp"
 #include "nftables/ruleset.hpp"
-#include "skiff/api/object.hpp"
 #include "userspace/frontends.hpp"
 
 namespace skiff::proxy {
@@ -25,13 +24,14 @@ class Table {
   // Sets this node's zone. After a change, all Services must be resynced.
   void set_zone(const std::string& zone) { options_.zone = zone; }
 
-  // Takes in the present state of one service; null `service`: it is gone. A service that would
+  // Sets the current state of a Service; one that is not set has been deleted. A Service that would
   // need too many elements is logged and gets none.
-  void update(const api::NamespacedName& key, const api::Value* service,
-              const std::vector<const api::Value*>& slices);
+  void update(const api::NamespacedName& key, corev1::Service service,
+              const std::vector<discoveryv1::EndpointSlice>& slices);
+  void remove(const api::NamespacedName& key) { update(key, api::absent<corev1::Service>(), {}); }
 
-  // The same for a pod of this node, which may have ports of the node's (hostPort).
-  void update_pod(const api::NamespacedName& key, const api::Value* pod);
+  // The same for the hostPorts of a pod on this node.
+  void update_pod(const api::NamespacedName& key, corev1::Pod pod);
 
   // Call when the kernel has refused the whole table. Removes the largest service until its next
   // update() and returns its key; empty if no service is large.
@@ -41,7 +41,7 @@ class Table {
   // Also marks all UDP ports as changed, because flows may have begun while the table was missing.
   Changes take_everything();
   // UDP ports whose frontends or endpoints changed since the last call.
-  std::vector<UdpFrontends> take_udp() { return std::exchange(udp_, {}); }
+  std::vector<UdpFrontends> take_udp_changes() { return std::exchange(udp_, {}); }
   // The Service default/kubernetes as of the last time that it had endpoints in this family.
   const std::optional<ApiServerPort>& apiserver() const noexcept { return apiserver_; }
 
@@ -58,7 +58,7 @@ class Table {
   struct Port {
     ServicePort spec;
     Pool cluster, local;
-    bool any = false;                 // some endpoint could be reached from somewhere
+    bool has_endpoints = false;       // on any node
     std::set<IpAddress> local_ready;  // addresses of ready endpoints on this node
     UdpFrontends udp;                 // as of the last update
   };
@@ -78,8 +78,8 @@ class Table {
   RulesetState ruleset_;
   Pickers pickers_;
   std::map<std::string, Port> ports_;                                 // by ServicePort::id()
-  std::map<api::NamespacedName, std::vector<std::string>> services_;  // their ports
-  std::map<api::NamespacedName, std::vector<PodPort>> pods_;          // those that have any
+  std::map<api::NamespacedName, std::vector<std::string>> services_;  // the ids of their ports
+  std::map<api::NamespacedName, std::vector<PodPort>> pods_;          // pods with hostPorts
   std::map<api::NamespacedName, std::size_t> large_services_;         // estimated elements
   HealthMap health_;
   std::vector<UdpFrontends> udp_;

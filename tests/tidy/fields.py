@@ -37,6 +37,7 @@ OTHERS = (
     "simulated/scenario.cpp",  # the scenario of skiff sim
     "scheduler/configuration.cpp",  # KubeSchedulerConfiguration
     "scheduler/extender.cpp",  # scheduler extender requests and responses
+    "proxy/health",  # health check responses
     "network/cni",  # the Container Network Interface
     "dns/settings.cpp",  # settings in a ConfigMap
 )
@@ -74,6 +75,7 @@ NAMES = {
 TYPED_ONLY = (
     "api/helpers/",
     "api/reference_grant.",
+    "src/proxy/",
     "apiserver/authz/",
     "apiserver/admission/",
     "apiserver/access/webhooks.",

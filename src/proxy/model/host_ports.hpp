@@ -18,8 +18,8 @@ struct HostPort {
   bool operator==(const HostPort&) const = default;
 };
 
-// Those of a pod that has its address of the family and has not ended. Pods in the host's network
-// have their ports themselves.
-std::vector<HostPort> host_ports(const api::Value& pod, bool v6 = false);
+// Returns the pod's mappings in one IP family. Empty if it has no address of that family, has
+// terminated, or uses the host network.
+std::vector<HostPort> host_ports(corev1::Pod pod, bool v6 = false);
 
 }  // namespace skiff::proxy

@@ -1,19 +1,18 @@
 #include "model/services.hpp"
-#include "skiff/base/text.hpp"
 
 #include <fmt/format.h>
 
 #include <algorithm>
 #include <map>
 
+#include "skiff/base/text.hpp"
+
 namespace skiff::proxy {
 
-using api::Value;
-
-std::optional<Protocol> parse_protocol(std::string_view text) {
-  if (text.empty() || text == "TCP") return Protocol::tcp;
-  if (text == "UDP") return Protocol::udp;
-  if (text == "SCTP") return Protocol::sctp;
+std::optional<Protocol> protocol_of(corev1::Protocol protocol) {
+  if (protocol.empty() || protocol == corev1::Protocol::kTCP) return Protocol::tcp;
+  if (protocol == corev1::Protocol::kUDP) return Protocol::udp;
+  if (protocol == corev1::Protocol::kSCTP) return Protocol::sctp;
   return std::nullopt;
 }
 
@@ -35,54 +34,55 @@ std::string ServicePort::id() const {
 
 namespace {
 
-std::optional<IpAddress> address_of(const Value& text, bool v6) {
-  const auto a = IpAddress::parse(text.as_string());
+std::optional<IpAddress> address_of(std::string_view text, bool v6) {
+  const auto a = IpAddress::parse(text);
   if (!a || a->v6 != v6 || a->unspecified()) return std::nullopt;
   return *a;
 }
 
-std::optional<IpAddress> cluster_ip(const Value& spec, bool v6) {
-  for (const auto& ip : spec["clusterIPs"].items()) {
+std::optional<IpAddress> cluster_ip(corev1::ServiceSpec spec, bool v6) {
+  for (const std::string& ip : spec.cluster_ips()) {
     if (const auto a = address_of(ip, v6)) return a;
   }
-  return address_of(spec["clusterIP"], v6);
+  return address_of(spec.cluster_ip(), v6);
 }
 
-std::vector<IpAddress> load_balancer_ips(const Value& service, bool v6) {
+std::vector<IpAddress> load_balancer_ips(corev1::Service service, bool v6) {
   std::vector<IpAddress> ips;
-  if (service["spec"]["type"].as_string() != "LoadBalancer") return ips;
-  for (const auto& ingress : service["status"]["loadBalancer"]["ingress"].items()) {
-    // ipMode Proxy: the balancer must see the traffic first (KEP-1860).
-    if (ingress["ipMode"].as_string_or("VIP") != "VIP") continue;
-    if (const auto a = address_of(ingress["ip"], v6)) ips.push_back(*a);
+  if (service.spec().type() != corev1::ServiceType::kLoadBalancer) return ips;
+  for (const auto ingress : service.status().load_balancer().ingress()) {
+    // With ipMode Proxy, traffic must go through the load balancer (KEP-1860).
+    const auto mode = ingress.ip_mode();
+    if (!mode.empty() && mode != corev1::LoadBalancerIPMode::kVIP) continue;
+    if (const auto a = address_of(ingress.ip(), v6)) ips.push_back(*a);
   }
   return ips;
 }
 
-bool in_range(std::int64_t port) { return port > 0 && port < 65'536; }
-
-ServicePort common(const Value& service, const IpAddress& ip) {
-  const Value& spec = service["spec"];
+// The fields that all ports of the Service share.
+ServicePort base_port(corev1::Service service, const IpAddress& ip) {
+  const auto spec = service.spec();
   ServicePort p;
-  p.ns = service["metadata"]["namespace"].as_string();
-  p.service = service["metadata"]["name"].as_string();
+  p.ns = service.ns();
+  p.service = service.name();
   p.cluster_ip = ip;
-  p.internal_local = spec["internalTrafficPolicy"].as_string() == "Local";
-  p.external_local = spec["externalTrafficPolicy"].as_string() == "Local";
-  const auto health_port = spec["healthCheckNodePort"].as_int();
-  if (p.external_local && spec["type"].as_string() == "LoadBalancer" && in_range(health_port)) {
-    p.health_port = static_cast<std::uint16_t>(health_port);
+  p.internal_local = spec.internal_traffic_policy() == corev1::ServiceInternalTrafficPolicy::kLocal;
+  p.external_local = spec.external_traffic_policy() == corev1::ServiceExternalTrafficPolicy::kLocal;
+  if (p.external_local && spec.type() == corev1::ServiceType::kLoadBalancer &&
+      is_valid_port(spec.health_check_node_port())) {
+    p.health_port = static_cast<std::uint16_t>(spec.health_check_node_port());
   }
-  if (spec["sessionAffinity"].as_string() == "ClientIP") {
-    const auto seconds = spec["sessionAffinityConfig"]["clientIP"]["timeoutSeconds"].as_int(10'800);
+  if (spec.session_affinity() == corev1::ServiceAffinity::kClientIP) {
+    const auto config = spec.session_affinity_config().client_ip();
+    const std::int64_t seconds = config.has_timeout_seconds() ? config.timeout_seconds() : 10'800;
     p.affinity_seconds = static_cast<std::uint32_t>(std::clamp<std::int64_t>(seconds, 1, 86'400));
   }
-  for (const auto& ip_value : spec["externalIPs"].items()) {
-    if (const auto a = address_of(ip_value, ip.v6)) p.external_ips.push_back(*a);
+  for (const std::string& external : spec.external_ips()) {
+    if (const auto a = address_of(external, ip.v6)) p.external_ips.push_back(*a);
   }
   p.load_balancer_ips = load_balancer_ips(service, ip.v6);
-  for (const auto& range : spec["loadBalancerSourceRanges"].items()) {
-    const auto prefix = Prefix::parse(trim(range.as_string()));
+  for (const std::string& range : spec.load_balancer_source_ranges()) {
+    const auto prefix = Prefix::parse(trim(range));
     // Invalid ranges and those of the other IP family match no client, but still restrict access.
     p.limits_sources = true;
     if (prefix && prefix->address.v6 == ip.v6) p.source_ranges.push_back(*prefix);
@@ -92,24 +92,21 @@ ServicePort common(const Value& service, const IpAddress& ip) {
 
 }  // namespace
 
-std::vector<ServicePort> service_ports(const Value& service, bool v6) {
-  const Value& spec = service["spec"];
-  if (spec["type"].as_string() == "ExternalName") return {};
-  if (service["metadata"]["labels"].has("service.kubernetes.io/service-proxy-name")) return {};
-  const auto ip = cluster_ip(spec, v6);
+std::vector<ServicePort> service_ports(corev1::Service service, bool v6) {
+  if (service.spec().type() == corev1::ServiceType::kExternalName) return {};
+  if (service.labels().contains("service.kubernetes.io/service-proxy-name")) return {};
+  const auto ip = cluster_ip(service.spec(), v6);
   if (!ip) return {};
-  const ServicePort base = common(service, *ip);
+  const ServicePort base = base_port(service, *ip);
   std::vector<ServicePort> ports;
-  for (const auto& item : spec["ports"].items()) {
-    const auto protocol = parse_protocol(item["protocol"].as_string());
-    const auto number = item["port"].as_int();
-    const auto node_port = item["nodePort"].as_int();
-    if (!protocol || !in_range(number)) continue;
+  for (const auto port : service.spec().ports()) {
+    const auto protocol = protocol_of(port.protocol());
+    if (!protocol || !is_valid_port(port.port())) continue;
     ServicePort p = base;
-    p.port_name = item["name"].as_string();
+    p.port_name = port.name();
     p.protocol = *protocol;
-    p.port = static_cast<std::uint16_t>(number);
-    if (in_range(node_port)) p.node_port = static_cast<std::uint16_t>(node_port);
+    p.port = static_cast<std::uint16_t>(port.port());
+    if (is_valid_port(port.node_port())) p.node_port = static_cast<std::uint16_t>(port.node_port());
     ports.push_back(std::move(p));
   }
   return ports;
@@ -117,60 +114,52 @@ std::vector<ServicePort> service_ports(const Value& service, bool v6) {
 
 namespace {
 
-std::vector<std::string> hint_names(const Value& hints) {
-  std::vector<std::string> names;
-  for (const auto& h : hints.items()) names.push_back(h["name"].as_string());
-  return names;
-}
-
-std::optional<Endpoint> endpoint_of(const Value& item, const ServicePort& service,
-                                    std::uint16_t port, const NodeTopology& place) {
-  const auto address = address_of(item["addresses"][std::size_t{0}], service.cluster_ip.v6);
+std::optional<Endpoint> endpoint_of(discoveryv1::Endpoint endpoint, const ServicePort& service,
+                                    std::uint16_t port, const NodeTopology& topology) {
+  const auto address = address_of(endpoint.addresses()[0], service.cluster_ip.v6);
   if (!address) return std::nullopt;
-  const Value& conditions = item["conditions"];
+  const auto conditions = endpoint.conditions();
   Endpoint e;
   e.target = {*address, port};
   // Absent means ready; absent serving follows ready (discovery.k8s.io/v1 EndpointConditions).
-  e.ready = conditions["ready"].as_bool(true);
-  e.serving = conditions["serving"].as_bool(e.ready);
-  e.terminating = conditions["terminating"].as_bool(false);
-  e.local = !place.node.empty() && item["nodeName"].as_string() == place.node;
-  e.zone_hints = hint_names(item["hints"]["forZones"]);
-  e.node_hints = hint_names(item["hints"]["forNodes"]);
+  e.ready = !conditions.has_ready() || conditions.ready();
+  e.serving = conditions.has_serving() ? conditions.serving() : e.ready;
+  e.terminating = conditions.terminating();
+  e.local = !topology.node.empty() && endpoint.node_name() == topology.node;
+  for (const auto zone : endpoint.hints().for_zones()) e.zone_hints.push_back(zone.name());
+  for (const auto node : endpoint.hints().for_nodes()) e.node_hints.push_back(node.name());
   return e;
 }
 
 }  // namespace
 
-SlicePorts index_ports(const std::vector<const Value*>& slices) {
+SlicePorts index_ports(const std::vector<discoveryv1::EndpointSlice>& slices) {
   SlicePorts ports;
-  for (const Value* slice : slices) {
-    if ((*slice)["metadata"]["labels"].has("service.kubernetes.io/headless")) continue;
-    for (const Value& p : (*slice)["ports"].items()) {
-      ports.emplace(p["name"].as_string(), SlicePort{slice, &p});
-    }
+  for (const auto slice : slices) {
+    if (slice.labels().contains("service.kubernetes.io/headless")) continue;
+    for (const auto port : slice.ports()) ports.emplace(port.name(), SlicePort{slice, port});
   }
   return ports;
 }
 
 std::vector<Endpoint> endpoints_of(const ServicePort& port, const SlicePorts& slices,
-                                   const NodeTopology& place) {
+                                   const NodeTopology& topology) {
+  using discoveryv1::AddressType;
   std::map<Target, Endpoint> found;
-  const std::string_view type = port.cluster_ip.v6 ? "IPv6" : "IPv4";
+  const auto type = port.cluster_ip.v6 ? AddressType::kIPv6 : AddressType::kIPv4;
   for (auto [named, end] = slices.equal_range(port.port_name); named != end; ++named) {
-    const Value& slice = *named->second.slice;
-    const Value& p = *named->second.port;
-    const auto number = p["port"].as_int();
-    if (slice["addressType"].as_string() != type || !in_range(number) ||
-        parse_protocol(p["protocol"].as_string()) != port.protocol) {
+    const auto [slice, slice_port] = named->second;
+    const std::int64_t number = slice_port.port();
+    if (slice.address_type() != type || !is_valid_port(number) ||
+        protocol_of(slice_port.protocol()) != port.protocol) {
       continue;
     }
-    for (const auto& item : slice["endpoints"].items()) {
-      auto e = endpoint_of(item, port, static_cast<std::uint16_t>(number), place);
+    for (const auto endpoint : slice.endpoints()) {
+      auto e = endpoint_of(endpoint, port, static_cast<std::uint16_t>(number), topology);
       if (!e) continue;
-      // While an endpoint moves between slices it is in both: the ready one is right.
-      const auto [it, fresh] = found.try_emplace(e->target, *e);
-      if (!fresh && e->ready && !it->second.ready) it->second = std::move(*e);
+      // While an endpoint moves between slices it is in both; prefer the ready entry.
+      const auto [it, inserted] = found.try_emplace(e->target, *e);
+      if (!inserted && e->ready && !it->second.ready) it->second = std::move(*e);
     }
   }
   std::vector<Endpoint> endpoints;
@@ -184,20 +173,20 @@ bool contains(const std::vector<std::string>& names, const std::string& name) {
   return !name.empty() && std::find(names.begin(), names.end(), name) != names.end();
 }
 
-// Hints count only when all have them and one is for us: anything else is a cluster half-way
-// through changing its mind.
+// Hints apply only if every ready endpoint has them and one is for this node or zone. Otherwise
+// they are probably being updated.
 bool hints_apply(const std::vector<const Endpoint*>& ready,
                  std::vector<std::string> Endpoint::*hints, const std::string& name) {
-  bool ours = false;
+  bool matched = false;
   for (const auto* e : ready) {
     if ((e->*hints).empty()) return false;
-    ours = ours || contains(e->*hints, name);
+    matched = matched || contains(e->*hints, name);
   }
-  return ours;
+  return matched;
 }
 
 std::vector<const Endpoint*> filter_by_hints(const std::vector<const Endpoint*>& ready,
-                                             const NodeTopology& place) {
+                                             const NodeTopology& topology) {
   const auto keep = [&](std::vector<std::string> Endpoint::*hints, const std::string& name) {
     std::vector<const Endpoint*> kept;
     for (const auto* e : ready) {
@@ -205,11 +194,11 @@ std::vector<const Endpoint*> filter_by_hints(const std::vector<const Endpoint*>&
     }
     return kept;
   };
-  if (hints_apply(ready, &Endpoint::node_hints, place.node)) {
-    return keep(&Endpoint::node_hints, place.node);
+  if (hints_apply(ready, &Endpoint::node_hints, topology.node)) {
+    return keep(&Endpoint::node_hints, topology.node);
   }
-  if (hints_apply(ready, &Endpoint::zone_hints, place.zone)) {
-    return keep(&Endpoint::zone_hints, place.zone);
+  if (hints_apply(ready, &Endpoint::zone_hints, topology.zone)) {
+    return keep(&Endpoint::zone_hints, topology.zone);
   }
   return ready;
 }
@@ -222,21 +211,21 @@ std::vector<Target> targets(const std::vector<const Endpoint*>& endpoints) {
 
 }  // namespace
 
-Backends choose(const std::vector<Endpoint>& endpoints, const NodeTopology& place) {
-  std::vector<const Endpoint*> ready, leaving, local_ready, local_leaving;
+Backends choose(const std::vector<Endpoint>& endpoints, const NodeTopology& topology) {
+  std::vector<const Endpoint*> ready, terminating, local_ready, local_terminating;
   for (const auto& e : endpoints) {
     if (e.ready) {
       ready.push_back(&e);
       if (e.local) local_ready.push_back(&e);
     } else if (e.serving && e.terminating) {
-      leaving.push_back(&e);
-      if (e.local) local_leaving.push_back(&e);
+      terminating.push_back(&e);
+      if (e.local) local_terminating.push_back(&e);
     }
   }
   Backends b;
-  b.any = !ready.empty() || !leaving.empty();
-  b.cluster = targets(ready.empty() ? leaving : filter_by_hints(ready, place));
-  b.local = targets(local_ready.empty() ? local_leaving : local_ready);
+  b.has_endpoints = !ready.empty() || !terminating.empty();
+  b.cluster = targets(ready.empty() ? terminating : filter_by_hints(ready, topology));
+  b.local = targets(local_ready.empty() ? local_terminating : local_ready);
   return b;
 }
 

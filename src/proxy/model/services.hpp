@@ -9,17 +9,21 @@
 #include <string>
 #include <vector>
 
-#include "skiff/api/value.hpp"
+#include "skiff/api/views/discovery.hpp"
 #include "skiff/linux/netlink.hpp"
 
 namespace skiff::proxy {
 
+namespace corev1 = api::corev1;
+namespace discoveryv1 = api::discoveryv1;
 using netlink::IpAddress;
 using netlink::Prefix;
 
 enum class Protocol : std::uint8_t { tcp = 6, udp = 17, sctp = 132 };
-std::optional<Protocol> parse_protocol(std::string_view text);  // "" is TCP
+std::optional<Protocol> protocol_of(corev1::Protocol protocol);  // unset is TCP
 std::string_view name_of(Protocol p);
+
+inline bool is_valid_port(std::int64_t port) { return port > 0 && port < 65'536; }
 
 // One port of a service that has a cluster IP.
 struct ServicePort {
@@ -74,30 +78,30 @@ struct Endpoint {
 
 // The ports of a Service in one family; empty for headless services, ExternalName, and services
 // that name another proxy (label service.kubernetes.io/service-proxy-name).
-std::vector<ServicePort> service_ports(const api::Value& service, bool v6 = false);
+std::vector<ServicePort> service_ports(corev1::Service service, bool v6 = false);
 
-// A node's topology.
+// The name and zone of this node.
 struct NodeTopology {
   std::string node, zone;
 };
 
 // The ports of a Service's EndpointSlices by name. The slices must outlive it.
 struct SlicePort {
-  const api::Value* slice;
-  const api::Value* port;
+  discoveryv1::EndpointSlice slice;
+  discoveryv1::EndpointPort port;
 };
 using SlicePorts = std::multimap<std::string_view, SlicePort>;
-SlicePorts index_ports(const std::vector<const api::Value*>& slices);
+SlicePorts index_ports(const std::vector<discoveryv1::EndpointSlice>& slices);
 
 // The endpoints of one service port in these slices, without duplicates, in order of address.
 std::vector<Endpoint> endpoints_of(const ServicePort& port, const SlicePorts& slices,
-                                   const NodeTopology& place);
+                                   const NodeTopology& topology);
 
 // The endpoints of a Service port under its traffic policies.
 struct Backends {
   std::vector<Target> cluster;  // policy Cluster
   std::vector<Target> local;    // policy Local
-  bool any = false;             // some endpoint could be reached from somewhere
+  bool has_endpoints = false;   // on any node
 
   const std::vector<Target>& internal(const ServicePort& p) const {
     return p.internal_local ? local : cluster;
@@ -108,6 +112,6 @@ struct Backends {
 };
 // Ready endpoints; where there is none, those that serve while terminating (KEP-1669); narrowed by
 // hints when every ready endpoint has them (KEP-2433, KEP-3015).
-Backends choose(const std::vector<Endpoint>& endpoints, const NodeTopology& place);
+Backends categorize_endpoints(const std::vector<Endpoint>& endpoints, const NodeTopology& topology);
 
 }  // namespace skiff::proxy

@@ -77,7 +77,7 @@ Result<std::size_t> reset_stale_connections(const ApiServerPort& port) {
 
 }  // namespace
 
-Task<void> ApiServerConnections::follow(ApiServerPort port) {
+Task<void> ApiServerConnections::sync(ApiServerPort port) {
   // The first sync includes servers that left while skiff was not running.
   const bool lost = !known_ || !std::ranges::includes(port.live, known_->live);
   known_ = port;

@@ -23,7 +23,7 @@ class ApiServerConnections {
 
   // Call on the event loop after each sync, once the rules lead to `port.live`. Failures are
   // logged.
-  Task<void> follow(ApiServerPort port);
+  Task<void> sync(ApiServerPort port);
 
  private:
   Env env_;

@@ -10,30 +10,30 @@ using nft::Hook;
 using nft::Part;
 
 constexpr int kPriorityFirewall = nft::kPriorityDstnat - 10;
-// Affinity remembers at most this many clients; more are spread like those of any service.
+// Affinity remembers at most this many clients; further ones get no affinity.
 constexpr std::uint32_t kAffinityClients = 262'144;
 constexpr FrontendKind kFrontendKinds[] = {FrontendKind::service_ips, FrontendKind::node_ports,
                                            FrontendKind::local_ips, FrontendKind::local_node_ports};
 
 void write_sets(nft::Batch& batch, Part address) {
-  const std::vector<Part> front{address, Part::protocol, Part::port};
+  const std::vector<Part> frontend{address, Part::protocol, Part::port};
   const std::vector<Part> node_port{Part::protocol, Part::port};
   const std::vector<Part> target{address, Part::port};
   for (const FrontendKind f : kFrontendKinds) {
     // unused, pool, its size, affinity in seconds, masquerading
     batch.add_set({.name = std::string(name_of(f)),
-                   .key = by_node_port(f) ? node_port : front,
+                   .key = by_node_port(f) ? node_port : frontend,
                    .value = std::vector(5, Part::mark)});
     batch.add_set({.name = picker_map(f), .key = {Part::mark, Part::mark}, .verdicts = true});
   }
-  batch.add_set({.name = "firewalled", .key = front, .verdicts = true});
+  batch.add_set({.name = "firewalled", .key = frontend, .verdicts = true});
   batch.add_set({.name = "endpoints", .key = {Part::mark, Part::mark}, .value = target});
   batch.add_set({.name = "cluster-ips", .key = {address}});
   batch.add_set({.name = "hairpin", .key = {address, address}});
-  batch.add_set({.name = "held", .key = front});
-  batch.add_set({.name = "refused", .key = front});
+  batch.add_set({.name = "held", .key = frontend});
+  batch.add_set({.name = "refused", .key = frontend});
   batch.add_set({.name = "refused-node-ports", .key = node_port});
-  batch.add_set({.name = "dropped", .key = front});
+  batch.add_set({.name = "dropped", .key = frontend});
   batch.add_set({.name = "dropped-node-ports", .key = node_port});
   const std::vector<Part> member{Part::mark, Part::port, address};  // a pool and one of its targets
   batch.add_set({.name = "sticky", .key = member});
@@ -52,46 +52,49 @@ void write_sets(nft::Batch& batch, Part address) {
 // A packet that is evaluated during a commit sees the old rules, and old or new map elements. If
 // the pool's size changes, it may find no picker, or one that has no rules yet. It then goes to
 // index 0, which every nonempty pool has, instead of being refused.
-void write_pick(nft::Batch& batch, const IpHeader& ip, FrontendKind front, const Rule& clients,
+void write_pick(nft::Batch& batch, const IpHeader& ip, FrontendKind frontend, const Rule& clients,
                 const std::string& comment) {
-  const std::string map(name_of(front)), fallback = map + "/fallback";
+  const std::string map(name_of(frontend)), fallback = map + "/fallback";
   batch.add_chain(fallback);
-  const RulesPtr to_first = Pickers(ip.v6).get(front, {.count = 1});
+  const RulesPtr to_first = Pickers(ip.v6).get(frontend, {.count = 1});
   for (const Rule& rule : *to_first) batch.add_rule(fallback, rule);
   Rule pick = clients;
-  look_up_frontend(pick, ip, front)
-      .verdict_map(picker_map(front), kCount)
+  look_up_frontend(pick, ip, frontend)
+      .verdict_map(picker_map(frontend), kCount)
       .comment(comment + "meta mark stands for the size and affinity in @" + map);
   batch.add_rule("services", pick);
   batch.add_rule("services", Rule(clients).verdict(jump(fallback)));
 }
 
-Rule& masquerades(Rule& rule, const IpHeader& ip, FrontendKind front, std::uint32_t flag) {
-  return look_up_frontend(rule, ip, front)
+Rule& match_masquerade_flag(Rule& rule, const IpHeader& ip, FrontendKind frontend,
+                            std::uint32_t flag) {
+  return look_up_frontend(rule, ip, frontend)
       .bitwise(kFlags, kFlags, word(flag), word(0))
       .compare_u32(Compare::neq, kFlags, 0);
 }
 
 // The comments explain the placeholders that nft(8) prints; see look_up_frontend().
 //
-// Clients on this side of the balancer are not what policy Local is for: they go on to every
-// endpoint, as they would through the cluster IP. A pool of size 0 has none on this node.
-void write_front(nft::Batch& batch, const IpHeader& ip, const Prefix* cluster, FrontendKind front,
-                 FrontendKind local) {
+// externalTrafficPolicy Local applies only to external clients: pods and the node itself reach
+// every endpoint, as through the cluster IP. A local pool of size 0 has no endpoint on this node.
+void write_frontend_rules(nft::Batch& batch, const IpHeader& ip, const Prefix* cluster,
+                          FrontendKind frontend, FrontendKind local) {
   Rule outside;
   if (cluster != nullptr) nft::match_range(outside, ip.source, *cluster, Compare::neq, kScratch);
   from_this_node(outside, false);
-  const std::string flags = "; meta mark stands for the flags in @" + std::string(name_of(front));
+  const std::string flags =
+      "; meta mark stands for the flags in @" + std::string(name_of(frontend));
   write_pick(batch, ip, local, outside, "policy Local; ");
   Rule all;
-  mark_for_masquerade(masquerades(all, ip, front, kMasqueradeAll))
+  mark_for_masquerade(match_masquerade_flag(all, ip, frontend, kMasqueradeAll))
       .comment("masquerade all clients" + flags);
   batch.add_rule("services", all);
   Rule node;
-  mark_for_masquerade(from_this_node(masquerades(node, ip, front, kMasqueradeNode), true))
+  mark_for_masquerade(
+      from_this_node(match_masquerade_flag(node, ip, frontend, kMasqueradeNode), true))
       .comment("masquerade the node itself" + flags);
   batch.add_rule("services", node);
-  write_pick(batch, ip, front, Rule(), "");
+  write_pick(batch, ip, frontend, Rule(), "");
 }
 
 Prefix loopback_of(bool v6) {
@@ -108,17 +111,18 @@ void write_services(nft::Batch& batch, const Options& options, const IpHeader& i
     mark_for_masquerade(outside).comment("clients from outside the cluster");
     batch.add_rule("services", outside);
   }
-  write_front(batch, ip, cluster, FrontendKind::service_ips, FrontendKind::local_ips);
+  write_frontend_rules(batch, ip, cluster, FrontendKind::service_ips, FrontendKind::local_ips);
   // Packets from ::1 cannot leave the host, regardless of sysctls.
   if (!options.localhost_node_ports || ip.v6) {
     Rule loopback;
     nft::match_range(loopback, ip.destination, loopback_of(ip.v6), Compare::eq, kScratch);
     batch.add_rule("services", loopback.verdict(ret()));
   }
-  write_front(batch, ip, cluster, FrontendKind::node_ports, FrontendKind::local_node_ports);
-  const nft::Element nowhere{netlink::Bytes(8), {}, ret(), ""};
-  batch.add_elements(picker_map(FrontendKind::local_ips), {&nowhere, 1});
-  batch.add_elements(picker_map(FrontendKind::local_node_ports), {&nowhere, 1});
+  write_frontend_rules(batch, ip, cluster, FrontendKind::node_ports,
+                       FrontendKind::local_node_ports);
+  const nft::Element empty_pool{netlink::Bytes(8), {}, ret(), ""};
+  batch.add_elements(picker_map(FrontendKind::local_ips), {&empty_pool, 1});
+  batch.add_elements(picker_map(FrontendKind::local_node_ports), {&empty_pool, 1});
   batch.add_chain("prerouting", BaseChain{"nat", Hook::prerouting, nft::kPriorityDstnat});
   batch.add_rule("prerouting", Rule().verdict(jump("services")));
   batch.add_chain("output", BaseChain{"nat", Hook::output, nft::kPriorityDstnat});
@@ -145,7 +149,7 @@ void write_masquerading(nft::Batch& batch, const IpHeader& ip) {
 }
 
 void write_rejections(nft::Batch& batch, const IpHeader& ip) {
-  // Both mean "connection refused" to clients; resets are not limited in number.
+  // Both mean "connection refused" to clients; unlike ICMP errors, resets are not rate-limited.
   batch.add_chain("refuse");
   Rule tcp;
   tcp.meta(Meta::l4proto, Reg{0})
@@ -155,7 +159,7 @@ void write_rejections(nft::Batch& batch, const IpHeader& ip) {
   batch.add_rule("refuse", Rule().reject(ip.family));
 
   batch.add_chain("no-endpoints");
-  const auto front = [&](std::string_view set, const Verdict& verdict) {
+  const auto frontend = [&](std::string_view set, const Verdict& verdict) {
     Rule rule;
     batch.add_rule("no-endpoints", load_frontend(rule, ip).in_set(set, kKey).verdict(verdict));
   };
@@ -163,27 +167,27 @@ void write_rejections(nft::Batch& batch, const IpHeader& ip) {
     Rule rule;
     batch.add_rule("no-endpoints", load_node_port(rule).in_set(set, kKey).verdict(verdict));
   };
-  front("held", ret());  // arrived, though the address is a service's
-  front("refused", go("refuse"));
-  front("dropped", drop());
-  node_port("refused-node-ports", go("refuse"));
+  frontend("held", ret());  // cluster IPs that are assigned to the node (DNS)
+  frontend("refused", go_to("refuse"));
+  frontend("dropped", drop());
+  node_port("refused-node-ports", go_to("refuse"));
   node_port("dropped-node-ports", drop());
   // A packet that still targets a cluster IP here matched no Service port.
   Rule no_port;
   no_port.payload(Base::network, ip.destination, ip.size, kKey)
       .in_set("cluster-ips", kKey)
-      .verdict(go("refuse"))
+      .verdict(go_to("refuse"))
       .comment("no such port on this cluster IP");
   batch.add_rule("no-endpoints", no_port);
-  const auto hooked = [&](std::string_view name, Hook hook) {
+  const auto add_base_chain = [&](std::string_view name, Hook hook) {
     batch.add_chain(name, BaseChain{"filter", hook, nft::kPriorityFilter});
     Rule rule;
     only_new(rule).verdict(jump("no-endpoints"));
     batch.add_rule(name, rule);
   };
-  hooked("filter-input", Hook::input);
-  hooked("filter-forward", Hook::forward);
-  hooked("filter-output", Hook::output);
+  add_base_chain("filter-input", Hook::input);
+  add_base_chain("filter-forward", Hook::forward);
+  add_base_chain("filter-output", Hook::output);
 }
 
 void write_guards(nft::Batch& batch, const Options& options, const IpHeader& ip) {
@@ -206,7 +210,7 @@ void write_guards(nft::Batch& batch, const Options& options, const IpHeader& ip)
 
 }  // namespace
 
-void write_skeleton(nft::Batch& batch, const Options& options, const IpHeader& ip) {
+void write_base_rules(nft::Batch& batch, const Options& options, const IpHeader& ip) {
   batch.add_table();
   batch.delete_table();
   batch.add_table();

@@ -2,17 +2,17 @@
 
 namespace skiff::proxy {
 
-bool stale(const netlink::Flow& flow, const std::vector<UdpFrontends>& changed,
-           const std::set<IpAddress>& own) {
-  const Target front{flow.original.destination, flow.original.destination_port};
-  const Target back{flow.reply.source, flow.reply.source_port};
+bool is_stale(const netlink::Flow& flow, const std::vector<UdpFrontends>& changed,
+              const std::set<IpAddress>& local_addresses) {
+  const Target frontend{flow.original.destination, flow.original.destination_port};
+  const Target backend{flow.reply.source, flow.reply.source_port};
   for (const auto& c : changed) {
     // An untranslated flow to one of this host's addresses began before the port had an endpoint.
-    const bool missed =
-        !c.live.empty() && (front.address.loopback() || own.contains(front.address));
+    const bool missed = !c.live.empty() &&
+                        (frontend.address.loopback() || local_addresses.contains(frontend.address));
     const bool by_node_port =
-        c.node_port != 0 && front.port == c.node_port && (front != back || missed);
-    if ((c.fronts.contains(front) || by_node_port) && !c.live.contains(back)) return true;
+        c.node_port != 0 && frontend.port == c.node_port && (frontend != backend || missed);
+    if ((c.frontends.contains(frontend) || by_node_port) && !c.live.contains(backend)) return true;
   }
   return false;
 }
@@ -21,12 +21,13 @@ Result<std::size_t> delete_stale(netlink::Conntrack& conntrack, bool v6,
                                  const std::vector<UdpFrontends>& changed) {
   SKIFF_TRY(auto route, netlink::Route::open());
   SKIFF_TRY(const auto addresses, route.addresses());
-  std::set<IpAddress> own;
-  for (const netlink::LinkAddress& a : addresses) own.insert(a.prefix.address);
+  std::set<IpAddress> local_addresses;
+  for (const netlink::LinkAddress& a : addresses) local_addresses.insert(a.prefix.address);
   std::vector<netlink::Flow> found;
   SKIFF_CHECK(conntrack.for_each(v6, static_cast<std::uint8_t>(Protocol::udp),
                                  [&](const netlink::Flow& flow) {
-                                   if (stale(flow, changed, own)) found.push_back(flow);
+                                   if (is_stale(flow, changed, local_addresses))
+                                     found.push_back(flow);
                                  }));
   for (const auto& flow : found) {
     auto gone = conntrack.remove(flow);

@@ -10,20 +10,20 @@
 
 namespace skiff::proxy {
 
-// The frontends of one UDP service port and the endpoints it may still lead to.
+// The frontends of one UDP service port and its current endpoints.
 struct UdpFrontends {
-  std::set<Target> fronts;  // cluster IP, external addresses
+  std::set<Target> frontends;  // cluster IP, external addresses
   std::uint16_t node_port = 0;
   std::set<Target> live;
   bool operator==(const UdpFrontends&) const = default;
 };
 
 // Returns true if the flow entered through one of the frontends and leads to none of the endpoints.
-// `own` lists this host's addresses. Pure.
-bool stale(const netlink::Flow& flow, const std::vector<UdpFrontends>& changed,
-           const std::set<IpAddress>& own = {});
+// `local_addresses` lists this host's addresses. Pure.
+bool is_stale(const netlink::Flow& flow, const std::vector<UdpFrontends>& changed,
+              const std::set<IpAddress>& local_addresses = {});
 
-// Deletes stale flows of a family; how many. Blocking.
+// Deletes the stale flows of an IP family and returns their number. Blocking.
 Result<std::size_t> delete_stale(netlink::Conntrack& conntrack, bool v6,
                                  const std::vector<UdpFrontends>& changed);
 

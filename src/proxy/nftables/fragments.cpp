@@ -35,14 +35,14 @@ Rule& only_new(Rule& rule) {
       .compare_u32(Compare::neq, kScratch, 0);
 }
 
-Rule& look_up_frontend(Rule& rule, const IpHeader& ip, FrontendKind front) {
-  if (by_node_port(front)) {
+Rule& look_up_frontend(Rule& rule, const IpHeader& ip, FrontendKind frontend) {
+  if (by_node_port(frontend)) {
     load_node_port(rule);
   } else {
     load_frontend(rule, ip);
   }
   for (const Reg reg : {kPool, kCount, kAffinity, kFlags}) rule.meta(Meta::mark, reg);
-  return rule.map(name_of(front), kKey, kFrontend);
+  return rule.map(name_of(frontend), kKey, kFrontend);
 }
 
 Rule& from_this_node(Rule& rule, bool yes) {

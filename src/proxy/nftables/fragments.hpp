@@ -26,17 +26,18 @@ inline constexpr std::uint32_t kTypeLocal = 2;        // RTN_LOCAL
 inline constexpr std::uint32_t kMasqueradeAll = 1;   // every client
 inline constexpr std::uint32_t kMasqueradeNode = 2;  // the node itself
 
+// The bytes of a 32-bit register.
 netlink::Bytes word(std::uint32_t v);
 
 // Register assignments. An IPv6 address takes four registers, an IPv4 address one.
-inline constexpr Reg kKey{0};       // frontend map key: up to six registers
-inline constexpr Reg kFrontend{5};  // that map's value: an unused word (see look_up_frontend),
-inline constexpr Reg kPool{6};      //   the pool,
-inline constexpr Reg kCount{7};     //   its size; the number drawn takes its place,
-inline constexpr Reg kAffinity{8};  //   seconds,
-inline constexpr Reg kFlags{9};     //   masquerading
-inline constexpr Reg kDrawn{9};     // in pickers: the pool and the number drawn
-inline constexpr Reg kTarget{11};   // the endpoint's address and port
+inline constexpr Reg kKey{0};        // frontend map key: up to six registers
+inline constexpr Reg kFrontend{5};   // that map's value: an unused word (see look_up_frontend),
+inline constexpr Reg kPool{6};       //   the pool,
+inline constexpr Reg kCount{7};      //   its size; replaced by the random index,
+inline constexpr Reg kAffinity{8};   //   seconds,
+inline constexpr Reg kFlags{9};      //   masquerading
+inline constexpr Reg kPoolIndex{9};  // in pickers: the pool and the random index
+inline constexpr Reg kTarget{11};    // the endpoint's address and port
 // With affinity: the pool again, and the endpoint. nft 1.0 fails to load a rule that stores a field
 // after an IPv6 address, so the port comes first.
 inline constexpr Reg kSticky{10}, kStickyPort{11}, kStickyAddress{12};
@@ -52,14 +53,14 @@ Rule& load_node_port(Rule& rule);
 // key, because they do not know its length. They attribute the value only to its first register. So
 // that register is not used in keys, and the others are loaded with placeholders of the right
 // length, which the lookup overwrites. `nft list` shows the placeholders: "meta mark".
-Rule& look_up_frontend(Rule& rule, const IpHeader& ip, FrontendKind front);
+Rule& look_up_frontend(Rule& rule, const IpHeader& ip, FrontendKind frontend);
 // The rest use kScratch and leave the others alone.
 Rule& mark_for_masquerade(Rule& rule);
 Rule& only_new(Rule& rule);
 Rule& from_this_node(Rule& rule, bool yes);
 
 inline Verdict jump(std::string chain) { return {Verdict::Type::jump, std::move(chain)}; }
-inline Verdict go(std::string chain) { return {Verdict::Type::go, std::move(chain)}; }
+inline Verdict go_to(std::string chain) { return {Verdict::Type::go, std::move(chain)}; }
 inline Verdict drop() { return {Verdict::Type::drop, ""}; }
 inline Verdict ret() { return {Verdict::Type::ret, ""}; }
 

@@ -11,25 +11,25 @@ namespace {
 
 // Rules cannot share registers, so each repeats the frontend lookup. `nft -f` accepts the
 // translation of a port only in a rule that matches one protocol.
-Rule look_up(const IpHeader& ip, FrontendKind front, Protocol protocol) {
+Rule look_up(const IpHeader& ip, FrontendKind frontend, Protocol protocol) {
   Rule rule;
   rule.meta(Meta::l4proto, kScratch)
       .compare(Compare::eq, kScratch, netlink::Bytes{static_cast<std::uint8_t>(protocol)});
-  look_up_frontend(rule, ip, front);
+  look_up_frontend(rule, ip, frontend);
   return rule.comment(
-      fmt::format("meta mark stands for the pool in @{} and a random index", name_of(front)));
+      fmt::format("meta mark stands for the pool in @{} and a random index", name_of(frontend)));
 }
 
-// kDrawn.. = the pool and a random index. `nft -f` has no key type that matches a random number, so
-// it is copied behind placeholders, from one register earlier; see look_up_frontend().
-Rule draw(Rule rule, std::uint32_t count) {
+// kPoolIndex.. = the pool and a random index. `nft -f` has no key type that matches a random
+// number, so it is copied behind placeholders, from one register earlier; see look_up_frontend().
+Rule pick_random_index(Rule rule, std::uint32_t count) {
   return rule.random(count, kCount)
       .meta(Meta::mark, kSticky)
       .bitwise(kFrontend, kAffinity, netlink::Bytes(12, 0xff), netlink::Bytes(12, 0));
 }
 
 Rule to_endpoint(Rule rule, const IpHeader& ip) {
-  return rule.map("endpoints", kDrawn, kTarget).dnat(ip.family, kTarget, ip.behind(kTarget));
+  return rule.map("endpoints", kPoolIndex, kTarget).dnat(ip.family, kTarget, ip.behind(kTarget));
 }
 
 // kSticky.. = the pool and target in `map`. The placeholders are as in look_up_frontend().
@@ -40,7 +40,7 @@ Rule& map_to_member(Rule& rule, const IpHeader& ip, std::string_view map, Reg ke
       .bitwise(kPool, kSticky, word(~0U), word(0));
 }
 
-// kKey.. = pool and client, which the map `affinity` knows.
+// kKey.. = pool and client, the key of the map `affinity`.
 Rule& load_client(Rule& rule, const IpHeader& ip) {
   return rule.bitwise(kPool, kKey, word(~0U), word(0))
       .payload(Base::network, ip.source, ip.size, Reg{1});
@@ -50,15 +50,15 @@ void add_affinity(std::vector<Rule>& rules, const IpHeader& ip, const Rule& foun
                   const PoolShape& shape) {
   const std::uint64_t timeout = std::uint64_t{shape.affinity_seconds} * 1000;
   // The client's last endpoint, as long as the pool still has it.
-  Rule again = found;
-  map_to_member(load_client(again, ip), ip, "affinity", kKey)
+  Rule reuse = found;
+  map_to_member(load_client(reuse, ip), ip, "affinity", kKey)
       .in_set("sticky", kSticky)
       .change_set(Rule::SetOp::update, "affinity", kKey, kSticky, timeout);
-  rules.push_back(again.dnat(ip.family, kStickyAddress, kStickyPort));
+  rules.push_back(reuse.dnat(ip.family, kStickyAddress, kStickyPort));
   // An update does not replace an existing element's value, so delete it first. If the map is full,
   // the next rule serves the client without affinity.
-  Rule remember = draw(found, shape.count);
-  map_to_member(load_client(remember, ip), ip, "sticky-endpoints", kDrawn)
+  Rule remember = pick_random_index(found, shape.count);
+  map_to_member(load_client(remember, ip), ip, "sticky-endpoints", kPoolIndex)
       .change_set(Rule::SetOp::remove, "affinity", kKey, kSticky, 0)
       .change_set(Rule::SetOp::update, "affinity", kKey, kSticky, timeout);
   rules.push_back(remember.dnat(ip.family, kStickyAddress, kStickyPort));
@@ -66,8 +66,8 @@ void add_affinity(std::vector<Rule>& rules, const IpHeader& ip, const Rule& foun
 
 }  // namespace
 
-std::string_view name_of(FrontendKind front) {
-  switch (front) {
+std::string_view name_of(FrontendKind frontend) {
+  switch (frontend) {
     case FrontendKind::service_ips:
       return "service-ips";
     case FrontendKind::node_ports:
@@ -80,26 +80,26 @@ std::string_view name_of(FrontendKind front) {
   return "";
 }
 
-bool by_node_port(FrontendKind front) {
-  return front == FrontendKind::node_ports || front == FrontendKind::local_node_ports;
+bool by_node_port(FrontendKind frontend) {
+  return frontend == FrontendKind::node_ports || frontend == FrontendKind::local_node_ports;
 }
 
-std::string picker_map(FrontendKind front) { return fmt::format("pick-{}", name_of(front)); }
+std::string picker_map(FrontendKind frontend) { return fmt::format("pick-{}", name_of(frontend)); }
 
-std::string picker_name(FrontendKind front, const PoolShape& shape) {
+std::string picker_name(FrontendKind frontend, const PoolShape& shape) {
   return shape.affinity_seconds == 0
-             ? fmt::format("{}/{}", name_of(front), shape.count)
-             : fmt::format("{}/{}/{}s", name_of(front), shape.count, shape.affinity_seconds);
+             ? fmt::format("{}/{}", name_of(frontend), shape.count)
+             : fmt::format("{}/{}/{}s", name_of(frontend), shape.count, shape.affinity_seconds);
 }
 
-RulesPtr Pickers::get(FrontendKind front, const PoolShape& shape) {
-  auto& cached = cache_[picker_name(front, shape)];
+RulesPtr Pickers::get(FrontendKind frontend, const PoolShape& shape) {
+  auto& cached = cache_[picker_name(frontend, shape)];
   if (cached) return cached;
   std::vector<Rule> rules;
   for (const Protocol protocol : {Protocol::tcp, Protocol::udp, Protocol::sctp}) {
-    const Rule found = look_up(ip_, front, protocol);
+    const Rule found = look_up(ip_, frontend, protocol);
     if (shape.affinity_seconds != 0) add_affinity(rules, ip_, found, shape);
-    rules.push_back(to_endpoint(draw(found, shape.count), ip_));
+    rules.push_back(to_endpoint(pick_random_index(found, shape.count), ip_));
   }
   cached = std::make_shared<const std::vector<Rule>>(std::move(rules));
   return cached;

@@ -7,20 +7,21 @@
 
 namespace skiff::proxy {
 
-std::vector<Target> arrange(const std::vector<Target>& before, const std::vector<Target>& wanted) {
+std::vector<Target> reorder_targets(const std::vector<Target>& before,
+                                    const std::vector<Target>& wanted) {
   const std::set<Target> want(wanted.begin(), wanted.end());
   const std::set<Target> had(before.begin(), before.end());
-  std::vector<Target> fresh;
+  std::vector<Target> added;
   for (const auto& t : want) {
-    if (!had.contains(t)) fresh.push_back(t);
+    if (!had.contains(t)) added.push_back(t);
   }
   std::vector<std::optional<Target>> slots(before.begin(), before.end());
-  auto next = fresh.begin();
+  auto next = added.begin();
   for (auto& slot : slots) {
     if (want.contains(*slot)) continue;
-    slot = next != fresh.end() ? std::optional(*next++) : std::nullopt;
+    slot = next != added.end() ? std::optional(*next++) : std::nullopt;
   }
-  for (; next != fresh.end(); ++next) slots.emplace_back(*next);
+  for (; next != added.end(); ++next) slots.emplace_back(*next);
   for (std::size_t i = 0; i < slots.size();) {
     if (!slots.back()) {
       slots.pop_back();
@@ -46,10 +47,10 @@ netlink::Bytes target_bytes(const Target& t) {
   return b;
 }
 
-// One service port on its way into Items.
-class Writer {
+// Collects the nftables entries of one Service port.
+class ItemsWriter {
  public:
-  Writer(const ServicePort& port, Pickers& pickers) : port_(port), pickers_(pickers) {}
+  ItemsWriter(const ServicePort& port, Pickers& pickers) : port_(port), pickers_(pickers) {}
 
   Slot slot(std::string set, const IpAddress& ip) const {
     Slot slot{std::move(set), {}};
@@ -66,7 +67,7 @@ class Writer {
   }
 
   // Maps an address or node port to a pool, through the selection chain for the pool's size.
-  void lead(FrontendKind front, Slot slot, const Pool& pool, std::uint32_t flags) {
+  void map_to_pool(FrontendKind frontend, Slot slot, const Pool& pool, std::uint32_t flags) {
     const auto count = static_cast<std::uint32_t>(pool.targets.size());
     const PoolShape shape{count, count == 0 ? 0 : port_.affinity_seconds};
     Held held;
@@ -74,13 +75,13 @@ class Writer {
       nft::append_mark(held.value, v);
     }
     items_.elements[std::move(slot)] = std::move(held);
-    if (count == 0) return;  // to the verdict the skeleton has for those
-    Slot picker{picker_map(front), {}};
+    if (count == 0) return;  // the base rules have the verdict for empty pools
+    Slot picker{picker_map(frontend), {}};
     nft::append_mark(picker.key, shape.count);
     nft::append_mark(picker.key, shape.affinity_seconds);
-    const std::string chain = picker_name(front, shape);
+    const std::string chain = picker_name(frontend, shape);
     items_.elements[std::move(picker)] = {{}, jump(chain)};  // a fallback follows the jump
-    items_.chains[chain] = pickers_.get(front, shape);
+    items_.chains[chain] = pickers_.get(frontend, shape);
   }
 
   void add_pool(const Pool& pool) {
@@ -122,7 +123,7 @@ class Writer {
     const std::string chain = "firewall/" + port_.id();
     items_.chains[chain] = std::make_shared<const std::vector<Rule>>(std::move(rules));
     for (const auto& a : port_.load_balancer_ips) {
-      items_.elements[slot("firewalled", a)] = {{}, go(chain)};
+      items_.elements[slot("firewalled", a)] = {{}, go_to(chain)};
     }
   }
 
@@ -135,25 +136,26 @@ class Writer {
 };
 
 // Node port and addresses for clients from outside.
-void add_external(Writer& w, const ServicePort& port, const Backends& backends, const Pool& cluster,
-                  const Pool& local, const std::string& absent) {
+void add_external(ItemsWriter& w, const ServicePort& port, const Backends& backends,
+                  const Pool& cluster, const Pool& local, const std::string& reject_set) {
   const std::uint32_t flags = port.external_local ? kMasqueradeNode : kMasqueradeAll;
   const bool served = !backends.external(port).empty();
   std::vector<IpAddress> addresses = port.external_ips;
   addresses.insert(addresses.end(), port.load_balancer_ips.begin(), port.load_balancer_ips.end());
   for (const auto& a : addresses) {
-    if (!served) w.add_to_set(w.slot(absent, a));
-    if (!backends.any) continue;
-    w.lead(FrontendKind::service_ips, w.slot("service-ips", a), cluster, flags);
-    if (port.external_local) w.lead(FrontendKind::local_ips, w.slot("local-ips", a), local, 0);
+    if (!served) w.add_to_set(w.slot(reject_set, a));
+    if (!backends.has_endpoints) continue;
+    w.map_to_pool(FrontendKind::service_ips, w.slot("service-ips", a), cluster, flags);
+    if (port.external_local)
+      w.map_to_pool(FrontendKind::local_ips, w.slot("local-ips", a), local, 0);
   }
   if (port.node_port != 0) {
-    if (!served) w.add_to_set(w.node_port_slot(absent + "-node-ports"));
-    if (backends.any) {
-      w.lead(FrontendKind::node_ports, w.node_port_slot("node-ports"), cluster, flags);
+    if (!served) w.add_to_set(w.node_port_slot(reject_set + "-node-ports"));
+    if (backends.has_endpoints) {
+      w.map_to_pool(FrontendKind::node_ports, w.node_port_slot("node-ports"), cluster, flags);
     }
-    if (backends.any && port.external_local) {
-      w.lead(FrontendKind::local_node_ports, w.node_port_slot("local-node-ports"), local, 0);
+    if (backends.has_endpoints && port.external_local) {
+      w.map_to_pool(FrontendKind::local_node_ports, w.node_port_slot("local-node-ports"), local, 0);
     }
   }
   if (port.limits_sources && !port.load_balancer_ips.empty()) w.add_firewall();
@@ -163,11 +165,11 @@ void add_external(Writer& w, const ServicePort& port, const Backends& backends, 
 
 Items items_of(const ServicePort& port, const Backends& backends, const Pool& cluster,
                const Pool& local, const std::vector<Target>& on_this_node, Pickers& pickers) {
-  Writer w(port, pickers);
+  ItemsWriter w(port, pickers);
   Slot ip{"cluster-ips", {}};
   nft::append_part(ip.key, port.cluster_ip);
   w.add_to_set(std::move(ip));
-  // A cluster IP that is its own endpoint is held by the nodes themselves (DNS).
+  // A cluster IP that is its own endpoint is assigned to every node (DNS).
   const Target itself{port.cluster_ip, port.port};
   if (std::find(cluster.targets.begin(), cluster.targets.end(), itself) != cluster.targets.end()) {
     w.add_to_set(w.slot("held", port.cluster_ip));
@@ -177,31 +179,32 @@ Items items_of(const ServicePort& port, const Backends& backends, const Pool& cl
 
   // Reject if there are no endpoints at all. Drop if the traffic policy excludes all of them, so
   // that clients retry and an external load balancer picks another node.
-  const std::string absent = backends.any ? "dropped" : "refused";
+  const std::string reject_set = backends.has_endpoints ? "dropped" : "refused";
   if (backends.internal(port).empty()) {
-    w.add_to_set(w.slot(absent, port.cluster_ip));
+    w.add_to_set(w.slot(reject_set, port.cluster_ip));
   } else {
-    w.lead(FrontendKind::service_ips, w.slot("service-ips", port.cluster_ip),
-           port.internal_local ? local : cluster, 0);
+    w.map_to_pool(FrontendKind::service_ips, w.slot("service-ips", port.cluster_ip),
+                  port.internal_local ? local : cluster, 0);
   }
   for (const auto& t : on_this_node) {
     w.add_hairpin(t.address);
   }
-  if (port.externally_accessible()) add_external(w, port, backends, cluster, local, absent);
+  if (port.externally_accessible()) add_external(w, port, backends, cluster, local, reject_set);
   return w.take();
 }
 
 Items items_of(const HostPort& port, const Pool& pool, Pickers& pickers) {
-  ServicePort front;
-  front.protocol = port.protocol;
-  front.port = front.node_port = port.port;
-  Writer w(front, pickers);
+  ServicePort frontend;
+  frontend.protocol = port.protocol;
+  frontend.port = frontend.node_port = port.port;
+  ItemsWriter w(frontend, pickers);
   w.add_pool(pool);
   // Host traffic may come from 127.0.0.1, which pods cannot reply to.
   if (port.host_ip) {
-    w.lead(FrontendKind::service_ips, w.slot("service-ips", *port.host_ip), pool, kMasqueradeNode);
+    w.map_to_pool(FrontendKind::service_ips, w.slot("service-ips", *port.host_ip), pool,
+                  kMasqueradeNode);
   } else {
-    w.lead(FrontendKind::node_ports, w.node_port_slot("node-ports"), pool, kMasqueradeNode);
+    w.map_to_pool(FrontendKind::node_ports, w.node_port_slot("node-ports"), pool, kMasqueradeNode);
   }
   w.add_hairpin(port.target.address);
   return w.take();

@@ -2,7 +2,7 @@
 //
 //   prerouting, output (nat) -> services: masquerade marks, then a frontend map gives the pool and
 //                               its size; the picker for pools of that size takes over
-//   pickers, one chain per size -> draw a number, find the endpoint in `endpoints`, dnat
+//   pickers, one chain per size -> pick a random index, find the endpoint in `endpoints`, dnat
 //   fallbacks                -> dnat to the pool's first endpoint, if a commit changed the pool
 //                               while the packet was evaluated
 //   postrouting (nat)        -> masquerade marked and hairpin traffic
@@ -36,37 +36,38 @@ using firewall::kMasqueradeMark;
 // The frontend types, each with a map: by address, by node port; the local ones are for clients
 // from outside under externalTrafficPolicy Local.
 enum class FrontendKind : std::uint8_t { service_ips, node_ports, local_ips, local_node_ports };
-std::string_view name_of(FrontendKind front);  // the map's name too
-bool by_node_port(FrontendKind front);
+std::string_view name_of(FrontendKind frontend);  // the map's name too
+bool by_node_port(FrontendKind frontend);
 
 // All that a picker needs to know of a pool.
 struct PoolShape {
   std::uint32_t count = 0;
   std::uint32_t affinity_seconds = 0;  // 0: no affinity
 };
-std::string picker_map(FrontendKind front);
-std::string picker_name(FrontendKind front, const PoolShape& shape);
+std::string picker_map(FrontendKind frontend);
+std::string picker_name(FrontendKind frontend, const PoolShape& shape);
 
-// The pickers' rules, made once each.
+// The pickers' rules, cached by pool shape.
 class Pickers {
  public:
   explicit Pickers(bool v6 = false) : ip_(nft::ip_header(v6)) {}
-  RulesPtr get(FrontendKind front, const PoolShape& shape);
+  RulesPtr get(FrontendKind frontend, const PoolShape& shape);
 
  private:
   nft::IpHeader ip_;
   std::map<std::string, RulesPtr> cache_;
 };
 
-// Those of `before` that are still wanted keep their numbers as far as possible, so that few
-// elements change: gaps are filled with new ones, then from the end.
-std::vector<Target> arrange(const std::vector<Target>& before, const std::vector<Target>& wanted);
+// Orders `wanted` so that targets of `before` keep their index as far as possible, and few elements
+// change. Gaps are filled with new targets, then from the end.
+std::vector<Target> reorder_targets(const std::vector<Target>& before,
+                                    const std::vector<Target>& wanted);
 
-// Replaces the table of a family, as it stands empty of services.
-void write_skeleton(nft::Batch& batch, const Options& options, const nft::IpHeader& ip);
+// Replaces an IP family's table with one that has no Services.
+void write_base_rules(nft::Batch& batch, const Options& options, const nft::IpHeader& ip);
 
-// Returns a Service port's nftables entries. The pools hold the arranged result of choose(); one
-// that the traffic policies do not need is empty.
+// Returns a Service port's nftables entries. The pools hold the reordered result of
+// categorize_endpoints(); one that the traffic policies do not need is empty.
 Items items_of(const ServicePort& port, const Backends& backends, const Pool& cluster,
                const Pool& local, const std::vector<Target>& on_this_node, Pickers& pickers);
 // The same for a hostPort; `pool` holds its target.

@@ -13,22 +13,22 @@ class EndpointSelector {
  public:
   explicit EndpointSelector(Env env) : env_(env) {}
 
-  // Any endpoint of the pool; with affinity the client's last one, as long as the pool has it.
+  // A random endpoint of the pool; with affinity the client's last one, as long as the pool has it.
   // Empty when the pool is.
   std::optional<Target> choose(const Pool& pool, std::uint32_t affinity_seconds,
                                const IpAddress& client);
   // Drops the client's affinity after its endpoint failed.
-  void forget(const Pool& pool, const IpAddress& client) { last_.erase({pool.id, client}); }
+  void forget(const Pool& pool, const IpAddress& client) { affinities_.erase({pool.id, client}); }
 
  private:
-  struct Last {
+  struct Affinity {
     Target target;
     TimePoint until;
   };
   void prune();
 
   Env env_;
-  std::map<std::pair<std::uint32_t, IpAddress>, Last> last_;  // by pool and client
+  std::map<std::pair<std::uint32_t, IpAddress>, Affinity> affinities_;  // by pool and client
   std::size_t prune_at_ = 1024;
 };
 

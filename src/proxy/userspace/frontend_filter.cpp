@@ -39,7 +39,7 @@ void match(std::vector<sock_filter>& out, const Prefix& range, std::uint32_t yes
 }
 
 // Drops packets whose source is outside `ranges`.
-void demand(std::vector<sock_filter>& out, const std::vector<Prefix>& ranges, bool v6) {
+void require_source(std::vector<sock_filter>& out, const std::vector<Prefix>& ranges, bool v6) {
   std::vector<sock_filter> rest{BPF_STMT(BPF_RET | BPF_K, kDrop)};
   // Build backwards, so that jump offsets are known.
   for (auto range = ranges.rbegin(); range != ranges.rend(); ++range) {
@@ -54,28 +54,29 @@ void demand(std::vector<sock_filter>& out, const std::vector<Prefix>& ranges, bo
 
 }  // namespace
 
-std::vector<sock_filter> frontend_filter(const Frontend& frontend, bool v6, const LocalLink& near) {
-  const sock_filter take = BPF_STMT(BPF_RET | BPF_K, kAccept);
+std::vector<sock_filter> frontend_filter(const Frontend& frontend, bool v6,
+                                         const LocalSources& local_sources) {
+  const sock_filter accept = BPF_STMT(BPF_RET | BPF_K, kAccept);
   const sock_filter drop = BPF_STMT(BPF_RET | BPF_K, kDrop);
   if (frontend.inside.targets.empty() && frontend.outside.targets.empty()) return {drop};
-  const bool only_near = frontend.outside.targets.empty();
-  if (!frontend.sources && !only_near) return {};
+  const bool local_only = frontend.outside.targets.empty();
+  if (!frontend.sources && !local_only) return {};
 
   std::vector<sock_filter> out;
   out.push_back(load(static_cast<std::uint32_t>(SKF_AD_OFF + SKF_AD_IFINDEX)));
   out.push_back(BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, kLoopback, 0, 1));
-  out.push_back(take);
-  if (const Prefix* node = near.node.of(v6)) {
+  out.push_back(accept);
+  if (const Prefix* node = local_sources.node.of(v6)) {
     match(out, *node, 1);
     out.push_back(BPF_STMT(BPF_JMP | BPF_JA, 1));
-    out.push_back(take);
+    out.push_back(accept);
   }
-  if (frontend.sources) demand(out, *frontend.sources, v6);
-  if (only_near) {
-    const Prefix* cluster = near.cluster.of(v6);
-    demand(out, cluster != nullptr ? std::vector{*cluster} : std::vector<Prefix>(), v6);
+  if (frontend.sources) require_source(out, *frontend.sources, v6);
+  if (local_only) {
+    const Prefix* cluster = local_sources.cluster.of(v6);
+    require_source(out, cluster != nullptr ? std::vector{*cluster} : std::vector<Prefix>(), v6);
   }
-  out.push_back(take);
+  out.push_back(accept);
   return out;
 }
 

@@ -11,14 +11,15 @@
 
 namespace skiff::proxy {
 
-// The dedicated link and source addresses of traffic that originates on the node.
-struct LocalLink {
+// The source addresses of clients inside the cluster.
+struct LocalSources {
   netlink::Ranges cluster;  // pods' addresses
   netlink::Ranges node;     // as the services' namespace sees the node
 };
 
 // Returns a frontend's BPF filter for TCP and UDP packets of its family; empty if all clients are
 // allowed. Pure.
-std::vector<sock_filter> frontend_filter(const Frontend& frontend, bool v6, const LocalLink& near);
+std::vector<sock_filter> frontend_filter(const Frontend& frontend, bool v6,
+                                         const LocalSources& local_sources);
 
 }  // namespace skiff::proxy

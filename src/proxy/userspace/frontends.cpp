@@ -4,22 +4,22 @@
 
 namespace skiff::proxy {
 
-void add_frontends(const ServicePort& port, const Pool& cluster, const Pool& local, bool any,
-                   Frontends& out) {
+void add_frontends(const ServicePort& port, const Pool& cluster, const Pool& local,
+                   bool has_endpoints, Frontends& out) {
   const Target itself{port.cluster_ip, port.port};
-  // A cluster IP that is its own endpoint is held by the nodes themselves (DNS).
-  const bool held =
+  // A cluster IP that is its own endpoint is assigned to every node (DNS).
+  const bool on_node =
       std::find(cluster.targets.begin(), cluster.targets.end(), itself) != cluster.targets.end();
-  if (!held) out.addresses.insert(port.cluster_ip);
+  if (!on_node) out.addresses.insert(port.cluster_ip);
   const auto open = [&](std::optional<IpAddress> address, std::uint16_t number, Frontend frontend) {
-    if (!any) return;
+    if (!has_endpoints) return;
     const FrontendKey key{port.cluster_ip.v6, address, port.protocol, number};
     out.open.try_emplace(key, std::move(frontend));
   };
-  const Pool& within = port.internal_local ? local : cluster;
-  if (!held)
+  const Pool& internal = port.internal_local ? local : cluster;
+  if (!on_node)
     open(port.cluster_ip, port.port,
-         {within, within, port.affinity_seconds, {}, port.is_apiserver()});
+         {internal, internal, port.affinity_seconds, {}, port.is_apiserver()});
 
   const Frontend external{
       cluster, port.external_local ? local : cluster, port.affinity_seconds, {}};
@@ -27,11 +27,11 @@ void add_frontends(const ServicePort& port, const Pool& cluster, const Pool& loc
     out.addresses.insert(a);
     open(a, port.port, external);
   }
-  Frontend balanced = external;
-  if (port.limits_sources) balanced.sources = port.source_ranges;
+  Frontend load_balancer = external;
+  if (port.limits_sources) load_balancer.sources = port.source_ranges;
   for (const IpAddress& a : port.load_balancer_ips) {
     out.addresses.insert(a);
-    open(a, port.port, balanced);
+    open(a, port.port, load_balancer);
   }
   if (port.node_port != 0) open(std::nullopt, port.node_port, external);
 }

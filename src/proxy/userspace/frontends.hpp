@@ -36,12 +36,12 @@ struct Frontends {
   std::set<IpAddress> addresses;  // Service IPs; ports without a frontend refuse clients
 };
 
-// Adds a Service port's frontends. `any` is true if it has a reachable endpoint anywhere. If not,
-// there is no frontend and clients are refused, whereas a frontend without endpoints lets them time
-// out.
-void add_frontends(const ServicePort& port, const Pool& cluster, const Pool& local, bool any,
-                   Frontends& out);
-// The same for a port of the node that leads to a pod.
+// Adds a Service port's frontends. `has_endpoints` is true if it has a reachable endpoint anywhere.
+// If not, there is no frontend and clients are refused, whereas a frontend without endpoints lets
+// them time out.
+void add_frontends(const ServicePort& port, const Pool& cluster, const Pool& local,
+                   bool has_endpoints, Frontends& out);
+// The same for a hostPort.
 void add_frontends(const HostPort& port, const Pool& pool, Frontends& out);
 
 }  // namespace skiff::proxy

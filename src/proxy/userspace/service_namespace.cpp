@@ -28,20 +28,16 @@ Prefix link_range(bool v6) {
   return v6 ? *Prefix::parse("fd73:6b69:6666::/126") : *Prefix::parse("169.254.43.0/30");
 }
 
-Prefix end_of(bool v6, std::uint64_t which) {
+Prefix link_address(bool v6, std::uint64_t which) {
   const Prefix range = link_range(v6);
   return {netlink::nth_address(range, which), range.length};
 }
 
-Prefix alone(const IpAddress& a) { return {a, static_cast<std::uint8_t>(a.v6 ? 128 : 32)}; }
+Prefix host_prefix(const IpAddress& a) { return {a, static_cast<std::uint8_t>(a.v6 ? 128 : 32)}; }
 
-Result<void> up(Route& route, int link) {
-  netlink::LinkChange change;
-  change.up = true;
-  return route.change_link(link, change);
-}
+Result<void> set_link_up(Route& route, int link) { return route.change_link(link, {.up = true}); }
 
-// Only the addresses that it is given, and at once.
+// Enables IPv6 without autoconfiguration and without the delay of duplicate address detection.
 Result<void> prepare_v6(const std::string& link) {
   const std::string base = "net/ipv6/conf/" + link;
   SKIFF_CHECK(netlink::write_sysctl(base + "/disable_ipv6", "0"));
@@ -53,7 +49,8 @@ Result<void> prepare_v6(const std::string& link) {
 
 netlink::Ranges ServiceNamespace::node() {
   netlink::Ranges ranges;
-  for (const bool v6 : {false, true}) ranges.list.push_back(alone(end_of(v6, 1).address));
+  for (const bool v6 : {false, true})
+    ranges.list.push_back(host_prefix(link_address(v6, 1).address));
   return ranges;
 }
 
@@ -66,12 +63,12 @@ Result<std::unique_ptr<ServiceNamespace>> ServiceNamespace::make(bool v4, bool v
     if (fd < 0) number = errno;
   }).join();
   if (fd < 0) return errno_error(number, "failed to create a network namespace for services");
-  std::unique_ptr<ServiceNamespace> space(new ServiceNamespace(fd, v4, v6));
-  SKIFF_CHECK(space->reconnect());
-  return space;
+  std::unique_ptr<ServiceNamespace> netns(new ServiceNamespace(fd, v4, v6));
+  SKIFF_CHECK(netns->reconnect());
+  return netns;
 }
 
-bool ServiceNamespace::passes() const {
+bool ServiceNamespace::link_running() const {
   auto outside = Route::open();
   auto inside = Route::open(path());
   if (!outside || !inside) return true;
@@ -93,10 +90,10 @@ std::string ServiceNamespace::drift() const {
   const auto routes = outside->routes();
   if (!addresses || !routes) return "";
   for (const bool v6 : {false, true}) {
-    if (!(v6 ? v6_ : v4_) || std::ranges::count(*addresses, end_of(v6, 1)) > 0) continue;
-    return "address " + end_of(v6, 1).to_string() + " is missing";
+    if (!(v6 ? v6_ : v4_) || std::ranges::count(*addresses, link_address(v6, 1)) > 0) continue;
+    return "address " + link_address(v6, 1).to_string() + " is missing";
   }
-  std::set<IpAddress> unrouted = held_;
+  std::set<IpAddress> unrouted = assigned_;
   for (const RouteEntry& r : *routes) {
     if (r.destination) unrouted.erase(r.destination->address);
   }
@@ -104,10 +101,10 @@ std::string ServiceNamespace::drift() const {
 }
 
 Result<void> ServiceNamespace::reconnect() {
-  held_.clear();
+  assigned_.clear();
   SKIFF_TRY(Route outside, Route::open());
-  if (const auto former = outside.link(kOuter)) {
-    SKIFF_CHECK(outside.delete_link(former->index));
+  if (const auto existing = outside.link(kOuter)) {
+    SKIFF_CHECK(outside.delete_link(existing->index));
   }
   netlink::VethPair pair;
   pair.name = kOuter;
@@ -123,52 +120,52 @@ Result<void> ServiceNamespace::reconnect() {
     SKIFF_CHECK(prepare_v6(kOuter));
     SKIFF_CHECK(netlink::in_netns(path(), [] { return prepare_v6(kInner); }));
   }
-  SKIFF_CHECK(up(inside, 1));
-  SKIFF_CHECK(up(inside, inner_));
-  SKIFF_CHECK(up(outside, outer_));
+  SKIFF_CHECK(set_link_up(inside, 1));
+  SKIFF_CHECK(set_link_up(inside, inner_));
+  SKIFF_CHECK(set_link_up(outside, outer_));
   for (const bool family : {false, true}) {
     if (!(family ? v6_ : v4_)) continue;
-    SKIFF_CHECK(outside.add_address(outer_, end_of(family, 1)));
-    SKIFF_CHECK(inside.add_address(inner_, end_of(family, 2)));
-    RouteEntry back;
-    back.gateway = end_of(family, 1).address;
-    back.interface = inner_;
-    SKIFF_CHECK(inside.add_route(back));
+    SKIFF_CHECK(outside.add_address(outer_, link_address(family, 1)));
+    SKIFF_CHECK(inside.add_address(inner_, link_address(family, 2)));
+    RouteEntry default_route;
+    default_route.gateway = link_address(family, 1).address;
+    default_route.interface = inner_;
+    SKIFF_CHECK(inside.add_route(default_route));
   }
   return {};
 }
 
-Result<void> ServiceNamespace::change(Route& inside, Route& outside, const IpAddress& address,
-                                      bool held) const {
-  RouteEntry there;
-  there.destination = alone(address);
-  there.gateway = end_of(address.v6, 2).address;
-  there.interface = outer_;
-  there.source = end_of(address.v6, 1).address;
-  if (held) {
-    SKIFF_CHECK(inside.add_address(inner_, alone(address)));
-    return outside.add_route(there);
+Result<void> ServiceNamespace::change_address(Route& inside, Route& outside,
+                                              const IpAddress& address, bool assigned) const {
+  RouteEntry route;
+  route.destination = host_prefix(address);
+  route.gateway = link_address(address.v6, 2).address;
+  route.interface = outer_;
+  route.source = link_address(address.v6, 1).address;
+  if (assigned) {
+    SKIFF_CHECK(inside.add_address(inner_, host_prefix(address)));
+    return outside.add_route(route);
   }
-  SKIFF_CHECK(outside.delete_route(there));
-  return inside.delete_address(inner_, alone(address));
+  SKIFF_CHECK(outside.delete_route(route));
+  return inside.delete_address(inner_, host_prefix(address));
 }
 
-Result<void> ServiceNamespace::hold(const std::set<IpAddress>& addresses) {
-  if (addresses == held_) return {};
+Result<void> ServiceNamespace::set_addresses(const std::set<IpAddress>& addresses) {
+  if (addresses == assigned_) return {};
   SKIFF_TRY(Route inside, Route::open(path()));
   SKIFF_TRY(Route outside, Route::open());
-  std::vector<IpAddress> leaving;
-  for (const IpAddress& a : held_) {
-    if (!addresses.contains(a)) leaving.push_back(a);
+  std::vector<IpAddress> obsolete;
+  for (const IpAddress& a : assigned_) {
+    if (!addresses.contains(a)) obsolete.push_back(a);
   }
-  for (const IpAddress& a : leaving) {
-    held_.erase(a);
-    SKIFF_CHECK(change(inside, outside, a, false));
+  for (const IpAddress& a : obsolete) {
+    assigned_.erase(a);
+    SKIFF_CHECK(change_address(inside, outside, a, false));
   }
   for (const IpAddress& a : addresses) {
-    if (held_.contains(a)) continue;
-    SKIFF_CHECK(change(inside, outside, a, true));
-    held_.insert(a);
+    if (assigned_.contains(a)) continue;
+    SKIFF_CHECK(change_address(inside, outside, a, true));
+    assigned_.insert(a);
   }
   return {};
 }

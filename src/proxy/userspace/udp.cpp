@@ -12,10 +12,10 @@ namespace skiff::proxy {
 namespace {
 
 // Matches the kernel's conntrack timeouts.
-constexpr Duration kOnce = 30s, kOften = 2min;
+constexpr Duration kUnrepliedTimeout = 30s, kRepliedTimeout = 2min;
 constexpr Duration kSweep = 5s;
 constexpr std::size_t kMaxFlows = 16'384;
-constexpr int kAtOnce = 64;
+constexpr int kDatagramsPerWakeup = 64;
 constexpr std::size_t kPacketBytes = 65'536;
 
 // Each flow has a socket and a task.
@@ -36,7 +36,7 @@ class Datagram {
   Datagram(const Datagram&) = delete;
   Datagram& operator=(const Datagram&) = delete;
 
-  // False when none waits.
+  // Returns false if no datagram is pending.
   bool receive(int fd, SocketAddress* from, IpAddress* requested) {
     head_.msg_name = from->data();
     head_.msg_namelen = static_cast<socklen_t>(from->capacity());
@@ -150,7 +150,7 @@ Task<void> UdpProxy::serve(std::shared_ptr<Descriptor> frontend, Choose choose) 
     co_await frontend->async_wait(Descriptor::wait_read,
                                   asio::redirect_error(asio::use_awaitable, ec));
     if (ec) break;
-    for (int i = 0; i < kAtOnce; ++i) {
+    for (int i = 0; i < kDatagramsPerWakeup; ++i) {
       SocketAddress client;
       IpAddress requested;
       Datagram datagram(packet_.data(), packet_.size());
@@ -191,7 +191,7 @@ void UdpProxy::forget(const Key& key, const Flow* flow) {
   if (known != flows_.end() && known->second.get() == flow) flows_.erase(known);
 }
 
-void UdpProxy::keep(const Descriptor* frontend, const std::set<Target>& live) {
+void UdpProxy::close_stale_flows(const Descriptor* frontend, const std::set<Target>& live) {
   std::erase_if(flows_, [&](const auto& entry) {
     const bool gone = std::get<0>(entry.first) == frontend && !live.contains(entry.second->target);
     if (gone) entry.second->socket.close();
@@ -202,7 +202,8 @@ void UdpProxy::keep(const Descriptor* frontend, const std::set<Target>& live) {
 void UdpProxy::expire_idle() {
   const TimePoint now = env_.clock->now();
   std::erase_if(flows_, [&](const auto& entry) {
-    const bool gone = now - entry.second->used > (entry.second->responded ? kOften : kOnce);
+    const bool gone =
+        now - entry.second->used > (entry.second->responded ? kRepliedTimeout : kUnrepliedTimeout);
     if (gone) entry.second->socket.close();
     return gone;
   });

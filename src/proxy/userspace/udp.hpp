@@ -27,7 +27,7 @@ class UdpProxy {
   // Serves the frontend's socket until that is closed or the group is cancelled.
   Task<void> serve(std::shared_ptr<Descriptor> frontend, Choose choose);
   // Ends a frontend's flows whose endpoint is not in `live`.
-  void keep(const Descriptor* frontend, const std::set<Target>& live);
+  void close_stale_flows(const Descriptor* frontend, const std::set<Target>& live);
 
  private:
   struct Flow;

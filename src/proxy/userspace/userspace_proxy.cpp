@@ -17,7 +17,7 @@ namespace skiff::proxy {
 namespace {
 
 constexpr int kAttempts = 3;
-constexpr Duration kTimeout = 5s, kPause = 100ms;
+constexpr Duration kConnectTimeout = 5s, kAcceptRetryDelay = 100ms;
 constexpr Duration kLinkTimeout = 3s, kLinkDelay = 2ms;
 
 // How many connections may be relayed. Each has two buffers and two file descriptors.
@@ -29,13 +29,13 @@ std::size_t connection_capacity() {
 
 // Accessed only from the blocking pool, by one thread at a time.
 struct KernelState {
-  std::unique_ptr<ServiceNamespace> space;
-  std::string failure;  // why there is none
+  std::unique_ptr<ServiceNamespace> netns;
+  std::string failure;  // why `netns` is null
 };
 
 struct OpenRequest {
   FrontendKey key;
-  bool outside = false;  // on the node itself, not in the services' namespace
+  bool on_host = false;  // otherwise in the Service namespace
   std::vector<sock_filter> filter;
   Result<int> socket = 0;
 };
@@ -48,12 +48,12 @@ Result<std::set<IpAddress>> own_addresses() {
   return own;
 }
 
-// Both families' links: a service may get an address of either later.
-Result<void> make_space(KernelState& kernel_state) {
-  if (kernel_state.space) {
-    const std::string change = kernel_state.space->drift();
+// Sets up both IP families, because a Service may get an address of either later.
+Result<void> ensure_namespace(KernelState& kernel_state) {
+  if (kernel_state.netns) {
+    const std::string change = kernel_state.netns->drift();
     if (change.empty()) return {};
-    SKIFF_CHECK(kernel_state.space->reconnect());
+    SKIFF_CHECK(kernel_state.netns->reconnect());
     log::warn("proxy", "restored the link to Service IPs, which was changed externally",
               {{"change", change}});
     return {};
@@ -61,24 +61,24 @@ Result<void> make_space(KernelState& kernel_state) {
   auto created = ServiceNamespace::make(true, true);
   if (!created) created = ServiceNamespace::make(true, false);  // a machine without IPv6
   if (!created) return created.error();
-  kernel_state.space = std::move(*created);
+  kernel_state.netns = std::move(*created);
   return {};
 }
 
-void open_all(const KernelState& kernel_state, std::vector<OpenRequest>& openings) {
-  const auto open = [&openings](bool outside) {
-    for (OpenRequest& o : openings) {
-      if (o.outside == outside) o.socket = open_frontend(o.key, o.filter);
+void open_all(const KernelState& kernel_state, std::vector<OpenRequest>& requests) {
+  const auto open = [&requests](bool on_host) {
+    for (OpenRequest& o : requests) {
+      if (o.on_host == on_host) o.socket = open_frontend(o.key, o.filter);
     }
     return Result<void>();
   };
   (void)open(true);
-  const Result<void> entered = kernel_state.space ? netlink::in_netns(kernel_state.space->path(),
+  const Result<void> entered = kernel_state.netns ? netlink::in_netns(kernel_state.netns->path(),
                                                                       [&] { return open(false); })
                                                   : Error{Code::unavailable, kernel_state.failure};
   if (entered) return;
-  for (OpenRequest& o : openings) {
-    if (!o.outside) o.socket = entered.error();
+  for (OpenRequest& o : requests) {
+    if (!o.on_host) o.socket = entered.error();
   }
 }
 
@@ -93,34 +93,33 @@ struct UserspaceProxy::State {
   // An open frontend.
   struct Listener {
     std::shared_ptr<Descriptor> socket;
-    bool outside = false;
+    bool on_host = false;
     Frontend rules;
   };
   using ListenerPtr = std::shared_ptr<Listener>;
 
-  State(Env e, netlink::Ranges cluster)
-      : env(e), tasks(e.executor), selector(e), datagrams(e, tasks) {
-    near.cluster = std::move(cluster);
-    near.node = ServiceNamespace::node();
+  State(Env e, netlink::Ranges cluster) : env(e), tasks(e.executor), selector(e), udp(e, tasks) {
+    local_sources.cluster = std::move(cluster);
+    local_sources.node = ServiceNamespace::node();
   }
 
   Env env;
   TaskGroup tasks;
   EndpointSelector selector;
-  UdpProxy datagrams;
+  UdpProxy udp;
   Shares connections{connection_capacity(), Shares::WhenLargest::refuse};  // by client address
-  LocalLink near;
+  LocalSources local_sources;
   std::shared_ptr<KernelState> kernel_state = std::make_shared<KernelState>();
   std::set<IpAddress> own;  // the node's addresses
   std::map<FrontendKey, ListenerPtr> listeners;
-  std::map<Target, TaskGroup> closable;  // the relays of frontends with `closes_removed`
+  std::map<Target, TaskGroup> relays_by_endpoint;  // the relays of frontends with `closes_removed`
   std::map<FrontendKey, std::string> error_messages;
   std::string failure;
   bool running = false;  // packets pass between the node and the services' namespace
 
   bool is_local_source(const IpAddress& client) const {
-    return client.loopback() || own.contains(client) || near.cluster.contains(client) ||
-           near.node.contains(client);
+    return client.loopback() || own.contains(client) || local_sources.cluster.contains(client) ||
+           local_sources.node.contains(client);
   }
   std::optional<Target> choose(const Listener& listener, const IpAddress& client) {
     const Frontend& frontend = listener.rules;
@@ -130,34 +129,34 @@ struct UserspaceProxy::State {
 
   void close(const FrontendKey& key);
   void change(const FrontendKey& key, Listener& listener, Frontend frontend);
-  void install(OpenRequest& opening, Frontend frontend);
+  void install(OpenRequest& request, Frontend frontend);
   void report_error(const FrontendKey& key, const std::string& reason);
-  Task<void> prepare(std::set<IpAddress> addresses, std::set<IpAddress> others);
+  Task<void> prepare(std::set<IpAddress> addresses, std::set<IpAddress> other_nodes);
   Task<void> accept(ListenerPtr listener);
-  Task<void> lead(ListenerPtr listener, int fd);
+  Task<void> relay_client(ListenerPtr listener, int fd);
   Task<bool> connect(TcpSocket* socket, Target target);
 };
 
 void UserspaceProxy::State::close(const FrontendKey& key) {
   const auto it = listeners.find(key);
   if (it == listeners.end()) return;
-  datagrams.keep(it->second->socket.get(), {});
+  udp.close_stale_flows(it->second->socket.get(), {});
   it->second->socket->close();
   listeners.erase(it);
 }
 
 void UserspaceProxy::State::change(const FrontendKey& key, Listener& listener, Frontend frontend) {
   if (listener.rules == frontend) return;
-  const Result<void> limited =
-      set_filter(listener.socket->native_handle(), frontend_filter(frontend, key.v6, near));
+  const Result<void> limited = set_filter(listener.socket->native_handle(),
+                                          frontend_filter(frontend, key.v6, local_sources));
   if (!limited) return report_error(key, limited.error().message);
   if (key.protocol == Protocol::udp) {
     std::set<Target> live(frontend.inside.targets.begin(), frontend.inside.targets.end());
     live.insert(frontend.outside.targets.begin(), frontend.outside.targets.end());
-    datagrams.keep(listener.socket.get(), live);
+    udp.close_stale_flows(listener.socket.get(), live);
   }
   if (frontend.closes_removed) {
-    for (auto& [target, relays] : closable) {
+    for (auto& [target, relays] : relays_by_endpoint) {
       if (std::ranges::count(frontend.inside.targets, target) == 0) relays.cancel();
     }
   }
@@ -169,17 +168,17 @@ void UserspaceProxy::State::report_error(const FrontendKey& key, const std::stri
   log::warn("proxy", "failed to open Service port", {{"port", text_of(key)}, {"error", reason}});
 }
 
-void UserspaceProxy::State::install(OpenRequest& opening, Frontend frontend) {
-  const FrontendKey& key = opening.key;
-  if (!opening.socket) {
+void UserspaceProxy::State::install(OpenRequest& request, Frontend frontend) {
+  const FrontendKey& key = request.key;
+  if (!request.socket) {
     // A missing namespace is reported once, not per frontend.
-    if (opening.outside || failure.empty()) report_error(key, opening.socket.error().message);
+    if (request.on_host || failure.empty()) report_error(key, request.socket.error().message);
     return;
   }
   error_messages.erase(key);
-  auto socket = std::make_shared<Descriptor>(env.executor, *opening.socket);
+  auto socket = std::make_shared<Descriptor>(env.executor, *request.socket);
   auto listener =
-      std::make_shared<Listener>(Listener{socket, opening.outside, std::move(frontend)});
+      std::make_shared<Listener>(Listener{socket, request.on_host, std::move(frontend)});
   listeners.emplace(key, listener);
   if (key.protocol == Protocol::tcp) {
     tasks.spawn("Service frontend", accept(listener));
@@ -187,7 +186,7 @@ void UserspaceProxy::State::install(OpenRequest& opening, Frontend frontend) {
     UdpProxy::Choose where = [this, listener](const IpAddress& client) {
       return choose(*listener, client);
     };
-    tasks.spawn("Service frontend", datagrams.serve(socket, std::move(where)));
+    tasks.spawn("Service frontend", udp.serve(socket, std::move(where)));
   }
 }
 
@@ -201,9 +200,9 @@ Task<void> UserspaceProxy::State::accept(ListenerPtr listener) {
     const int fd =
         ::accept4(frontend->native_handle(), nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK);
     if (fd >= 0) {
-      tasks.spawn("client of a service", lead(listener, fd));
+      tasks.spawn("client of a service", relay_client(listener, fd));
     } else if (errno != EAGAIN && errno != ECONNABORTED) {
-      co_await env.clock->sleep_for(kPause);  // out of descriptors or memory
+      co_await env.clock->sleep_for(kAcceptRetryDelay);  // out of descriptors or memory
     }
   }
 }
@@ -216,7 +215,7 @@ Task<bool> UserspaceProxy::State::connect(TcpSocket* socket, Target target) {
   co_return !ec;
 }
 
-Task<void> UserspaceProxy::State::lead(ListenerPtr listener, int fd) {
+Task<void> UserspaceProxy::State::relay_client(ListenerPtr listener, int fd) {
   // The address family does not matter for reads and writes.
   TcpSocket client(env.executor, asio::ip::tcp::v4(), fd);
   SocketAddress peer;
@@ -230,11 +229,12 @@ Task<void> UserspaceProxy::State::lead(ListenerPtr listener, int fd) {
     if (!target) break;
     TcpSocket endpoint(env.executor);
     Task<bool> connecting = connect(&endpoint, *target);
-    const auto reached = co_await race_for(std::move(connecting), env.clock->sleep_for(kTimeout));
+    const auto reached =
+        co_await race_for(std::move(connecting), env.clock->sleep_for(kConnectTimeout));
     if (!lease) break;
     if (reached && *reached) {
       TaskGroup& group = listener->rules.closes_removed
-                             ? closable.try_emplace(*target, env.executor).first->second
+                             ? relays_by_endpoint.try_emplace(*target, env.executor).first->second
                              : tasks;
       relay(group, std::move(client), std::move(endpoint), std::move(lease));
       co_return;
@@ -243,35 +243,35 @@ Task<void> UserspaceProxy::State::lead(ListenerPtr listener, int fd) {
     selector.forget(listener->rules.outside, from);
   }
   boost::system::error_code ignored;
-  client.set_option(asio::socket_base::linger(true, 0), ignored);  // broken off, not ended
+  client.set_option(asio::socket_base::linger(true, 0), ignored);  // closes with a reset
 }
 
 // Assigns the virtual IPs in the Service network namespace.
 Task<void> UserspaceProxy::State::prepare(std::set<IpAddress> addresses,
-                                          std::set<IpAddress> others) {
+                                          std::set<IpAddress> other_nodes) {
   auto inspect = [] { return own_addresses(); };
   auto found = co_await env.blocking->run(std::move(inspect));
   if (found) own = std::move(*found);
   std::erase_if(addresses,
-                [&](const IpAddress& a) { return own.contains(a) || others.contains(a); });
+                [&](const IpAddress& a) { return own.contains(a) || other_nodes.contains(a); });
   auto work = [kernel_state = kernel_state, addresses = std::move(addresses)] {
-    Result<void> done = make_space(*kernel_state);
-    if (done) done = kernel_state->space->hold(addresses);
+    Result<void> done = ensure_namespace(*kernel_state);
+    if (done) done = kernel_state->netns->set_addresses(addresses);
     kernel_state->failure = done ? "" : done.error().message;
     return done;
   };
-  const Result<void> held = co_await env.blocking->run(std::move(work));
-  auto passes = [kernel_state = kernel_state] {
-    return kernel_state->space && kernel_state->space->passes();
+  const Result<void> assigned = co_await env.blocking->run(std::move(work));
+  auto link_running = [kernel_state = kernel_state] {
+    return kernel_state->netns && kernel_state->netns->link_running();
   };
-  for (Duration waited{}; held && !running && waited < kLinkTimeout; waited += kLinkDelay) {
-    running = co_await env.blocking->run(passes);
+  for (Duration waited{}; assigned && !running && waited < kLinkTimeout; waited += kLinkDelay) {
+    running = co_await env.blocking->run(link_running);
     if (!running) co_await env.clock->sleep_for(kLinkDelay);
   }
-  const std::string now = held ? "" : held.error().message;
-  if (!held && now != failure) {
+  const std::string now = assigned ? "" : assigned.error().message;
+  if (!assigned && now != failure) {
     log::error("proxy", "failed to set up Service IPs; only NodePorts work on this node",
-               {{"error", held.error()}});
+               {{"error", assigned.error()}});
   }
   failure = now;
 }
@@ -280,30 +280,31 @@ UserspaceProxy::UserspaceProxy(Env env, netlink::Ranges cluster)
     : state_(std::make_unique<State>(env, std::move(cluster))) {}
 UserspaceProxy::~UserspaceProxy() = default;
 
-Task<void> UserspaceProxy::follow(Frontends wanted, std::set<IpAddress> others) {
+Task<void> UserspaceProxy::sync(Frontends wanted, std::set<IpAddress> other_nodes) {
   State& s = *state_;
-  co_await s.prepare(std::move(wanted.addresses), others);
-  const auto outside = [&s](const FrontendKey& key) {
+  co_await s.prepare(std::move(wanted.addresses), other_nodes);
+  const auto on_host = [&s](const FrontendKey& key) {
     return !key.address || s.own.contains(*key.address);
   };
-  std::vector<FrontendKey> leaving;
+  std::vector<FrontendKey> obsolete;
   for (const auto& [key, listener] : s.listeners) {
-    if (!wanted.open.contains(key) || listener->outside != outside(key)) leaving.push_back(key);
+    if (!wanted.open.contains(key) || listener->on_host != on_host(key)) obsolete.push_back(key);
   }
-  for (const FrontendKey& key : leaving) s.close(key);
-  std::vector<OpenRequest> openings;
+  for (const FrontendKey& key : obsolete) s.close(key);
+  std::vector<OpenRequest> requests;
   for (auto& [key, frontend] : wanted.open) {
     const auto known = s.listeners.find(key);
     if (known != s.listeners.end()) {
       s.change(key, *known->second, std::move(frontend));
-    } else if (!key.address || !others.contains(*key.address) || outside(key)) {
-      openings.push_back({key, outside(key), frontend_filter(frontend, key.v6, s.near), 0});
+    } else if (!key.address || !other_nodes.contains(*key.address) || on_host(key)) {
+      requests.push_back(
+          {key, on_host(key), frontend_filter(frontend, key.v6, s.local_sources), 0});
     }
   }
-  if (openings.empty()) co_return;
-  auto work = [kernel_state = s.kernel_state, openings = std::move(openings)]() mutable {
-    open_all(*kernel_state, openings);
-    return std::move(openings);
+  if (requests.empty()) co_return;
+  auto work = [kernel_state = s.kernel_state, requests = std::move(requests)]() mutable {
+    open_all(*kernel_state, requests);
+    return std::move(requests);
   };
   std::vector<OpenRequest> opened = co_await s.env.blocking->run(std::move(work));
   for (OpenRequest& o : opened) s.install(o, std::move(wanted.open.at(o.key)));
@@ -314,11 +315,11 @@ Task<void> UserspaceProxy::stop() {
   while (!s.listeners.empty()) s.close(FrontendKey(s.listeners.begin()->first));
   s.tasks.cancel();
   co_await s.tasks.join();
-  for (auto& entry : s.closable) {
+  for (auto& entry : s.relays_by_endpoint) {
     entry.second.cancel();
     co_await entry.second.join();
   }
-  auto work = [kernel_state = s.kernel_state] { kernel_state->space.reset(); };
+  auto work = [kernel_state = s.kernel_state] { kernel_state->netns.reset(); };
   co_await s.env.blocking->run(std::move(work));
 }
 

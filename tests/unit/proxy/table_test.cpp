@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+#include "skiff/api/editor.hpp"
+
 using namespace skiff;
 using namespace skiff::proxy;
 
@@ -16,17 +18,19 @@ std::vector<Target> targets(std::initializer_list<int> last) {
 
 Held bytes(std::uint8_t b) { return {{b}, std::nullopt}; }
 
-api::Value service(int number, const char* more = "") {
-  return *api::parse_yaml("metadata: {namespace: d, name: s" + std::to_string(number) +
-                          "}\nspec: {clusterIP: 10.43." + std::to_string(number / 250) + "." +
-                          std::to_string(number % 250 + 1) + ", ports: [{port: 80" + more + "}]}");
+api::Document<corev1::Service> service(int number, const char* more = "") {
+  return api::Document<corev1::Service>(
+      *api::parse_yaml("metadata: {namespace: d, name: s" + std::to_string(number) +
+                       "}\nspec: {clusterIP: 10.43." + std::to_string(number / 250) + "." +
+                       std::to_string(number % 250 + 1) + ", ports: [{port: 80" + more + "}]}"));
 }
 
-api::Value slice(std::initializer_list<int> last, const char* protocol = "TCP") {
+api::Document<discoveryv1::EndpointSlice> slice(std::initializer_list<int> last,
+                                                const char* protocol = "TCP") {
   std::string text = "addressType: IPv4\nports: [{port: 8080, protocol: " + std::string(protocol) +
                      "}]\nendpoints: [";
   for (const int l : last) text += "{addresses: [10.42.0." + std::to_string(l) + "]},";
-  return *api::parse_yaml(text + "]");
+  return api::Document<discoveryv1::EndpointSlice>(*api::parse_yaml(text + "]"));
 }
 
 struct Count {
@@ -42,7 +46,7 @@ Count count(const Changes& c) {
 
 }  // namespace
 
-TEST_CASE("endpoints keep their numbers as far as possible") {
+TEST_CASE("endpoints keep their indexes as far as possible") {
   struct Case {
     std::vector<Target> before, wanted, after;
   };
@@ -57,7 +61,7 @@ TEST_CASE("endpoints keep their numbers as far as possible") {
            Case{targets({1, 2}), {}, {}},
            Case{targets({1, 2, 3}), targets({7, 8, 9, 10}), targets({7, 8, 9, 10})},
        }) {
-    CHECK(arrange(c.before, c.wanted) == c.after);
+    CHECK(reorder_targets(c.before, c.wanted) == c.after);
   }
 }
 
@@ -74,12 +78,12 @@ TEST_CASE("the ruleset state nets changes and shares slots") {
     state.set("b", {{{"chain-b", none}}, {{x, bytes(2)}}});
     CHECK(state.take_changes().empty());
   }
-  SECTION("to and fro is nothing") {
+  SECTION("removing and adding again changes nothing") {
     state.set("b", {});
     state.set("b", {{{"chain-b", none}}, {{x, bytes(2)}}});
     CHECK(state.take_changes().empty());
   }
-  SECTION("a changed value is taken out and put in") {
+  SECTION("a changed value is removed and added") {
     state.set("b", {{{"chain-b", none}}, {{x, bytes(3)}}});
     CHECK(count(state.take_changes()) == Count{0, 1, 1, 0});
   }
@@ -107,7 +111,7 @@ TEST_CASE("the ruleset state nets changes and shares slots") {
     state.set("a", {});
     CHECK(count(state.take_changes()) == Count{0, 0, 0, 1});
   }
-  SECTION("gone is gone") {
+  SECTION("removing the only owner removes everything") {
     state.set("b", {});
     CHECK(count(state.take_changes()) == Count{0, 1, 0, 1});
     CHECK(state.take_everything().empty());
@@ -121,15 +125,15 @@ TEST_CASE("the cost of a change does not depend on the number of services") {
     const auto three = slice({2, 3, 4}), four = slice({2, 3, 4, 5});
     for (int i = 0; i < services; ++i) {
       const auto s = service(i);
-      table.update({"d", "s" + std::to_string(i)}, &s, {&three});
+      table.update({"d", "s" + std::to_string(i)}, *s, {*three});
     }
     CHECK(table.endpoints() == static_cast<std::size_t>(services) * 3);
     table.take_changes();
     const auto s = service(0), other = service(1);
-    table.update({"d", "s0"}, &s, {&four});
-    // The first of its size brings the picker, and the verdict that leads there.
+    table.update({"d", "s0"}, *s, {*four});
+    // The first pool of a size adds its picker and the verdict that jumps to it.
     CHECK(count(table.take_changes()) == Count{1, 1, 3, 0});
-    table.update({"d", "s1"}, &other, {&four});
+    table.update({"d", "s1"}, *other, {*four});
     const auto changes = table.take_changes();
     CHECK(count(changes) == Count{0, 1, 2, 0});  // an endpoint more, and the new size
     nft::Batch batch(nft::Family::ipv4, "t");
@@ -145,14 +149,14 @@ TEST_CASE("the life cycle of a Service") {
   const auto none = slice({}), two = slice({2, 3}), one = slice({3});
   const api::NamespacedName key{"d", "s1"};
 
-  table.update(key, &s, {&none});
+  table.update(key, *s, {*none});
   auto changes = table.take_changes();
   CHECK(changes.chains.empty());
   CHECK(changes.added.contains("refused"));
   CHECK(changes.added.contains("refused-node-ports"));
   CHECK_FALSE(changes.added.contains("service-ips"));
 
-  table.update(key, &s, {&two});
+  table.update(key, *s, {*two});
   changes = table.take_changes();
   CHECK(changes.chains.size() == 2);  // pickers for two, by address and by node port
   CHECK(changes.removed.contains("refused"));
@@ -160,7 +164,7 @@ TEST_CASE("the life cycle of a Service") {
   CHECK(changes.added["node-ports"].size() == 1);
   CHECK(changes.added["endpoints"].size() == 2);
 
-  table.update(key, &s, {&one});
+  table.update(key, *s, {*one});
   changes = table.take_changes();
   CHECK(changes.chains.size() == 2);
   CHECK(changes.dropped_chains.size() == 2);
@@ -169,7 +173,7 @@ TEST_CASE("the life cycle of a Service") {
   CHECK(changes.removed["endpoints"].size() == 2);  // 2 at [0]; 3 moves from [1] to [0]
   CHECK(changes.added["endpoints"].size() == 1);
 
-  table.update(key, nullptr, {});
+  table.remove(key);
   changes = table.take_changes();
   CHECK(changes.dropped_chains.size() == 2);
   CHECK(table.service_ports() == 0);
@@ -177,16 +181,16 @@ TEST_CASE("the life cycle of a Service") {
   CHECK(table.take_everything().empty());
 }
 
-TEST_CASE("UDP flows are forgotten when their endpoint is gone") {
+TEST_CASE("UDP flows are stale when their endpoint is gone") {
   Table table({});
   const auto s = service(1, ", protocol: UDP, nodePort: 30053");
   const auto two = slice({2, 3}, "UDP"), one = slice({3}, "UDP");
-  table.update({"d", "s1"}, &s, {&two});
-  table.take_udp();
-  table.update({"d", "s1"}, &s, {&two});
-  CHECK(table.take_udp().empty());
-  table.update({"d", "s1"}, &s, {&one});
-  const auto udp = table.take_udp();
+  table.update({"d", "s1"}, *s, {*two});
+  table.take_udp_changes();
+  table.update({"d", "s1"}, *s, {*two});
+  CHECK(table.take_udp_changes().empty());
+  table.update({"d", "s1"}, *s, {*one});
+  const auto udp = table.take_udp_changes();
   REQUIRE(udp.size() == 1);
 
   const auto ip = [](const char* text) { return *IpAddress::parse(text); };
@@ -197,19 +201,19 @@ TEST_CASE("UDP flows are forgotten when their endpoint is gone") {
     bool stale;
   };
   for (const auto& c : {
-           Case{"led to the one that is gone", "10.43.0.2", "10.42.0.2", 80, 8080, true},
-           Case{"led to the one that stays", "10.43.0.2", "10.42.0.3", 80, 8080, false},
+           Case{"to the removed endpoint", "10.43.0.2", "10.42.0.2", 80, 8080, true},
+           Case{"to the remaining endpoint", "10.43.0.2", "10.42.0.3", 80, 8080, false},
            Case{"another service", "10.43.0.3", "10.42.0.2", 80, 8080, false},
            Case{"another port", "10.43.0.2", "10.42.0.2", 81, 8080, false},
            Case{"by node port", "192.0.2.1", "10.42.0.2", 30053, 8080, true},
            Case{"a program's own port", "192.0.2.1", "192.0.2.1", 30053, 30053, false},
-           Case{"not led anywhere yet", "10.43.0.2", "10.43.0.2", 80, 80, true},
+           Case{"not translated", "10.43.0.2", "10.43.0.2", 80, 80, true},
        }) {
     CAPTURE(c.what);
     netlink::Flow flow;
     flow.protocol = 17;
     flow.original = {ip("10.42.0.9"), ip(c.front), 40000, c.front_port};
     flow.reply = {ip(c.back), ip("10.42.0.9"), c.back_port, 40000};
-    CHECK(stale(flow, udp) == c.stale);
+    CHECK(is_stale(flow, udp) == c.stale);
   }
 }

@@ -2,12 +2,17 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+#include "skiff/api/editor.hpp"
+
 using namespace skiff;
 using namespace skiff::proxy;
 
 namespace {
 
-api::Value yaml(std::string_view text) { return *api::parse_yaml(text); }
+template <class T = corev1::Service>
+api::Document<T> yaml(std::string_view text) {
+  return api::Document<T>(*api::parse_yaml(text));
+}
 
 std::string names(const std::vector<Target>& targets) {
   std::string out;
@@ -32,7 +37,7 @@ spec:
 }  // namespace
 
 TEST_CASE("Services are converted to ports") {
-  const auto ports = service_ports(yaml(kWeb));
+  const auto ports = service_ports(*yaml(kWeb));
   REQUIRE(ports.size() == 2);
   CHECK(ports[0].id() == "shop/web/tcp/80");
   CHECK(ports[0].node_port == 30080);
@@ -60,12 +65,12 @@ TEST_CASE("Services of another proxy are ignored") {
            Case{"nothing", "{}"},
        }) {
     CAPTURE(c.what);
-    CHECK(service_ports(yaml(c.document)).empty());
+    CHECK(service_ports(*yaml(c.document)).empty());
   }
 }
 
 TEST_CASE("policies, affinity and load balancer addresses") {
-  const auto ports = service_ports(yaml(R"(
+  const auto ports = service_ports(*yaml(R"(
 metadata: {namespace: shop, name: web}
 spec:
   type: LoadBalancer
@@ -88,30 +93,30 @@ status: {loadBalancer: {ingress: [{ip: 192.0.2.9}, {ip: 192.0.2.10, ipMode: Prox
   CHECK(p.internal_local);
   CHECK(p.external_local);
   CHECK(p.source_ranges.size() == 1);
-  CHECK(p.uses_cluster());  // clients on this side of the balancer
+  CHECK(p.uses_cluster());  // for pods and the node itself
   CHECK(p.uses_local());
 }
 
 TEST_CASE("endpoints are those of the port, without duplicates") {
-  const auto port = service_ports(yaml(kWeb))[0];
-  const auto a = yaml(R"(
+  const auto port = service_ports(*yaml(kWeb))[0];
+  const auto a = yaml<discoveryv1::EndpointSlice>(R"(
 addressType: IPv4
 ports: [{name: http, port: 8080, protocol: TCP}, {name: dns, port: 5353, protocol: UDP}]
 endpoints:
 - {addresses: [10.42.0.3], nodeName: n1}
 - {addresses: [10.42.0.2], conditions: {ready: false, serving: true, terminating: true}}
 )");
-  const auto b = yaml(R"(
+  const auto b = yaml<discoveryv1::EndpointSlice>(R"(
 addressType: IPv4
 ports: [{name: http, port: 8080}]
 endpoints: [{addresses: [10.42.0.2], conditions: {ready: true}}]
 )");
-  const auto six = yaml(R"(
+  const auto six = yaml<discoveryv1::EndpointSlice>(R"(
 addressType: IPv6
 ports: [{name: http, port: 8080}]
 endpoints: [{addresses: ['fd00::2']}]
 )");
-  const auto endpoints = endpoints_of(port, index_ports({&a, &b, &six}), {"n1", ""});
+  const auto endpoints = endpoints_of(port, index_ports({*a, *b, *six}), {"n1", ""});
   REQUIRE(endpoints.size() == 2);
   CHECK(endpoints[0].target.address.to_string() == "10.42.0.2");
   CHECK(endpoints[0].ready);  // the ready one of two
@@ -142,12 +147,12 @@ TEST_CASE("which endpoints get traffic") {
        "10.0.0.2:80",
        true},
       {"not ready", {{1, ""}, {2, "s"}}, "", "", false},
-      {"leaving ones only when no other is ready",
+      {"terminating ones only when no other is ready",
        {{1, "r"}, {2, "stl"}},
        "10.0.0.1:80",
        "10.0.0.2:80",
        true},
-      {"leaving ones", {{1, "st"}, {2, "t"}}, "10.0.0.1:80", "", true},
+      {"terminating ones", {{1, "st"}, {2, "t"}}, "10.0.0.1:80", "", true},
       {"zone hints", {{1, "r", {"za"}}, {2, "r", {"zb"}}}, "10.0.0.1:80", "", true},
       {"zone hints not on all", {{1, "r", {"za"}}, {2, "r"}}, "10.0.0.1:80 10.0.0.2:80", "", true},
       {"no hint for us", {{1, "r", {"zb"}}, {2, "r", {"zb"}}}, "10.0.0.1:80 10.0.0.2:80", "", true},
@@ -171,9 +176,9 @@ TEST_CASE("which endpoints get traffic") {
       e.node_hints = g.nodes;
       endpoints.push_back(e);
     }
-    const auto b = choose(endpoints, {"n1", "za"});
+    const auto b = categorize_endpoints(endpoints, {"n1", "za"});
     CHECK(names(b.cluster) == c.cluster);
     CHECK(names(b.local) == c.local);
-    CHECK(b.any == c.any);
+    CHECK(b.has_endpoints == c.any);
   }
 }

@@ -22,7 +22,7 @@ Frontends frontends_of(const std::string& spec, const std::string& endpoints) {
                                         "}, status: {loadBalancer: {ingress: [{ip: 192.0.2.9}]}}}");
   const auto slice = *api::parse_yaml("{addressType: IPv4, ports: [{port: 8080}], endpoints: [" +
                                       endpoints + "]}");
-  table.update({"d", "web"}, &service, {&slice});
+  table.update({"d", "web"}, corev1::Service(service), {discoveryv1::EndpointSlice(slice)});
   Frontends frontends;
   table.add_frontends(frontends);
   return frontends;
@@ -57,17 +57,17 @@ TEST_CASE("a service has a frontend for each of its addresses, and one on the no
 }
 
 TEST_CASE("a Service without endpoints has no frontend, and Local policy holds external clients") {
-  const LocalLink near{*netlink::Prefix::parse("10.42.0.0/16"), {}};
+  const LocalSources local_sources{*netlink::Prefix::parse("10.42.0.0/16"), {}};
   CHECK(frontends_of(kBalanced, "").open.empty());
   CHECK(frontends_of(kBalanced, "").addresses.size() == 2);
   const Frontends frontends = frontends_of(kBalanced, kThere);
-  CHECK(frontend_filter(frontends.open.at(at("10.43.0.10", 80)), false, near).empty());
+  CHECK(frontend_filter(frontends.open.at(at("10.43.0.10", 80)), false, local_sources).empty());
   const Frontend& node_port = frontends.open.at(at(nullptr, 30080));
   CHECK(node_port.outside.targets.empty());
-  CHECK(frontend_filter(node_port, false, near).size() > 1);
-  Frontend shut = node_port;
-  shut.inside.targets.clear();
-  CHECK(frontend_filter(shut, false, near).size() == 1);
+  CHECK(frontend_filter(node_port, false, local_sources).size() > 1);
+  Frontend no_endpoints = node_port;
+  no_endpoints.inside.targets.clear();
+  CHECK(frontend_filter(no_endpoints, false, local_sources).size() == 1);
 }
 
 TEST_CASE("an address that belongs to the node is not intercepted") {
@@ -81,11 +81,11 @@ TEST_CASE("session affinity lasts until the endpoint is removed or it times out"
   VirtualClock clock;
   SeededRandom random(7);
   asio::io_context io;
-  EndpointSelector chooser(Env{io.get_executor(), &clock, &random, nullptr, nullptr});
+  EndpointSelector selector(Env{io.get_executor(), &clock, &random, nullptr, nullptr});
   Pool pool{1, {}};
   for (int i = 2; i < 34; ++i) pool.targets.push_back({ip("10.42.0.2"), std::uint16_t(i)});
   const IpAddress client = ip("10.42.0.99");
-  const auto draw = [&](std::uint32_t seconds) { return chooser.choose(pool, seconds, client); };
+  const auto draw = [&](std::uint32_t seconds) { return selector.choose(pool, seconds, client); };
   std::set<std::optional<Target>> drawn;
   for (int i = 0; i < 40; ++i) drawn.insert(draw(0));
   CHECK(drawn.size() > 10);
