@@ -2,12 +2,11 @@
 // loop.
 #pragma once
 
-#include <list>
 #include <optional>
-#include <unordered_map>
 
 #include "message.hpp"
 #include "skiff/base/clock.hpp"
+#include "skiff/base/lru_map.hpp"
 
 namespace skiff::dns {
 
@@ -20,23 +19,20 @@ struct QueryKey {
 
 class Cache {
  public:
-  explicit Cache(std::size_t capacity) : capacity_(capacity) {}
+  explicit Cache(std::size_t capacity) : entries_(capacity) {}
 
   // Returns the cached response, with TTLs reduced by its age.
   std::optional<Message> find(const QueryKey& requested, TimePoint now);
   // Caches positive and negative responses, and ignores all others.
-  void put(const QueryKey& requested, const Message& answer, TimePoint now);
+  void put(const QueryKey& requested, const Message& response, TimePoint now);
   std::size_t size() const noexcept { return entries_.size(); }
 
  private:
   struct Entry {
-    std::string key;
-    Message answer;
-    TimePoint since, until;
+    Message response;
+    TimePoint stored, expires;
   };
-  std::size_t capacity_;
-  std::list<Entry> entries_;  // most recently used first
-  std::unordered_map<std::string_view, std::list<Entry>::iterator> by_key_;  // keys in entries_
+  LruMap<Entry> entries_;
 };
 
 }  // namespace skiff::dns

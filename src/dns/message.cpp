@@ -27,7 +27,7 @@ const Layout* layout_of(std::uint16_t type) {
   return it == std::end(kLayouts) ? nullptr : it;
 }
 
-// Reads on from a position; the first failure sticks.
+// Reads a packet sequentially. After the first failure, all reads fail.
 class Reader {
  public:
   explicit Reader(std::string_view packet) : packet_(packet) {}
@@ -53,8 +53,7 @@ class Reader {
     return high << 16U | u16();
   }
 
-  // A name; compressed ones go on further up in the packet, and only ever further up, so that every
-  // name has an end.
+  // Appends a name to `out`. Compression pointers must point backwards, which rules out loops.
   void name(Name& out) {
     const std::size_t begin = out.size();
     std::size_t at = at_;
@@ -140,7 +139,7 @@ class Writer {
         append_u16(out_, static_cast<std::uint16_t>(0xc000U | known->second));
         return;
       }
-      if (out_.size() < 0x4000 && names_.size() < kMaxEntries) {
+      if (out_.size() < 0x4000 && names_.size() < kMaxCompressedNames) {
         names_.emplace_back(name, static_cast<std::uint16_t>(out_.size()));
       }
       const auto length = static_cast<std::size_t>(static_cast<unsigned char>(name[0])) + 1;
@@ -168,7 +167,8 @@ class Writer {
   bool full() const { return full_; }
 
  private:
-  static constexpr std::size_t kMaxEntries = 64;  // names looked through for each one written
+  static constexpr std::size_t kMaxCompressedNames =
+      64;  // compression targets, searched for each name
 
   void record(const Record& r) {
     name(r.name);
@@ -285,7 +285,7 @@ std::string encode(const Message& m, std::size_t limit) {
   const std::uint16_t answers = w.records(m.answer);
   const std::uint16_t authorities = w.full() ? std::uint16_t{0} : w.records(m.authority);
   const bool truncated = m.truncated || w.full();
-  // Left out, additional records are no loss.
+  // Omitting additional records does not set the TC flag (RFC 2181 section 9).
   std::uint16_t additional = w.full() ? std::uint16_t{0} : w.records(m.additional);
   if (m.edns) {
     append_edns(out, m);

@@ -19,7 +19,7 @@ using Name = std::string;
 // "web.default.svc" or "web.default.svc." to its wire form; invalid for labels that are empty or
 // longer than 63 bytes.
 Result<Name> name_from_text(std::string_view text);
-// For logs and tests: "web.default.svc."; dots and strange bytes within a label as \DDD.
+// For logs and tests: "web.default.svc."; dots and unprintable bytes within a label as \DDD.
 std::string text_of(std::string_view name);
 Name lower(Name name);
 bool same_name(std::string_view a, std::string_view b) noexcept;  // case-insensitive
@@ -61,7 +61,7 @@ struct Record {
 
 // The contents of the OPT record. Its options are ignored.
 struct Edns {
-  std::uint16_t payload = 1232;  // the longest datagram the sender takes
+  std::uint16_t payload = 1232;  // the largest datagram that the sender accepts
   std::uint8_t version = 0;
   bool dnssec_ok = false;
 };
@@ -86,13 +86,13 @@ inline constexpr std::size_t kHeader = 12;
 inline constexpr std::size_t kMaxMessage = 65'535;
 inline constexpr std::uint16_t kSafePayload = 1232;  // avoids fragmentation (RFC 9715)
 
-// Messages with one question; anything else, as anything malformed, is Code::bad_request.
+// Fails with bad_request if the message is malformed or does not have exactly one question.
 Result<Message> parse_message(std::string_view packet);
 
 // Encodes at most `limit` bytes, and sets `truncated` if records had to be omitted.
 std::string encode(const Message& message, std::size_t limit = kMaxMessage);
 
-// Data of records.
+// Append in network byte order.
 void append_u16(std::string& to, std::uint16_t v);
 void append_u32(std::string& to, std::uint32_t v);
 

@@ -3,7 +3,7 @@
 namespace skiff::dns {
 namespace {
 
-constexpr std::size_t kMaxEntries = 4096;  // cached responses
+constexpr std::size_t kCacheSize = 4096;  // responses
 constexpr int kMaxAliases = 8;
 
 // Returns the error code for queries that are rejected regardless of the name.
@@ -33,37 +33,37 @@ Message reply_to(const Message& query) {
 }
 
 Resolver::Resolver(Env env, const Zone& zone, Upstream& upstream)
-    : env_(env), zone_(zone), upstream_(upstream), cache_(kMaxEntries) {}
+    : env_(env), zone_(zone), upstream_(upstream), cache_(kCacheSize) {}
 
 // Follows CNAMEs as far as in-memory data allows.
 Resolver::Resolution Resolver::begin(const Message& query) {
-  Resolution p{reply_to(query), {query.question, false, query.checking_disabled}, false};
-  p.next.dnssec_ok = query.edns && query.edns->dnssec_ok;
+  Resolution r{reply_to(query), {query.question, false, query.checking_disabled}, false};
+  r.next.dnssec_ok = query.edns && query.edns->dnssec_ok;
   if (const auto rcode = rejection(query)) {
-    p.reply.rcode = *rcode;
-    p.done = true;
-    return p;
+    r.reply.rcode = *rcode;
+    r.done = true;
+    return r;
   }
   const std::uint16_t wanted = query.question.type;
-  for (int i = 0; zone_.owns(p.next.question.name); ++i) {
-    zone_.answer(p.next.question, p.reply);
-    const auto& answer = p.reply.answer;
+  for (int i = 0; zone_.owns(r.next.question.name); ++i) {
+    zone_.answer(r.next.question, r.reply);
+    const auto& answer = r.reply.answer;
     const bool alias = !answer.empty() && answer.back().type == type::cname;
     if (!alias || wanted == type::cname || wanted == type::any || i == kMaxAliases) {
-      p.done = true;
-      return p;
+      r.done = true;
+      return r;
     }
-    p.next.question.name = answer.back().data;
+    r.next.question.name = answer.back().data;
   }
-  if (answer_host(p.next.question, p.reply)) {
-    p.done = true;
-  } else if (auto known = cache_.find(p.next, env_.clock->now())) {
-    finish(p, std::move(*known));
+  if (answer_host(r.next.question, r.reply)) {
+    r.done = true;
+  } else if (auto cached = cache_.find(r.next, env_.clock->now())) {
+    finish(r, std::move(*cached));
   } else if (!query.recursion_desired) {
-    if (p.reply.answer.empty()) p.reply.rcode = Rcode::refused;
-    p.done = true;
+    if (r.reply.answer.empty()) r.reply.rcode = Rcode::refused;
+    r.done = true;
   }
-  return p;
+  return r;
 }
 
 bool Resolver::answer_host(const Question& question, Message& reply) const {
@@ -78,41 +78,41 @@ bool Resolver::answer_host(const Question& question, Message& reply) const {
   return !addresses.empty();
 }
 
-void Resolver::finish(Resolution& p, Message found) const {
-  Message& reply = p.reply;
-  const bool alone = reply.answer.empty();
+void Resolver::finish(Resolution& r, Message response) const {
+  Message& reply = r.reply;
+  const bool no_alias = reply.answer.empty();
   reply.authoritative = false;
-  reply.authentic = alone && found.authentic;
-  reply.truncated = found.truncated;
+  reply.authentic = no_alias && response.authentic;
+  reply.truncated = response.truncated;
   // Extended RCODEs concern only our exchange with the upstream server.
-  reply.rcode = found.rcode > Rcode{15} ? Rcode::server_failure : found.rcode;
+  reply.rcode = response.rcode > Rcode{15} ? Rcode::server_failure : response.rcode;
   const auto append = [](std::vector<Record>& to, std::vector<Record>& from) {
     to.insert(to.end(), std::make_move_iterator(from.begin()), std::make_move_iterator(from.end()));
   };
-  append(reply.answer, found.answer);
-  append(reply.authority, found.authority);
-  append(reply.additional, found.additional);
-  p.done = true;
+  append(reply.answer, response.answer);
+  append(reply.authority, response.authority);
+  append(reply.additional, response.additional);
+  r.done = true;
 }
 
 std::optional<Message> Resolver::resolve_local(const Message& query) {
-  Resolution p = begin(query);
-  if (!p.done) return std::nullopt;
-  return std::move(p.reply);
+  Resolution r = begin(query);
+  if (!r.done) return std::nullopt;
+  return std::move(r.reply);
 }
 
 Task<Message> Resolver::answer(Message query) {
-  Resolution p = begin(query);
-  if (p.done) co_return std::move(p.reply);
-  QueryKey requested = p.next;
-  Result<Message> found = co_await upstream_.exchange(requested);
-  if (found) {
-    cache_.put(p.next, *found, env_.clock->now());
-    finish(p, std::move(*found));
+  Resolution r = begin(query);
+  if (r.done) co_return std::move(r.reply);
+  QueryKey requested = r.next;
+  Result<Message> response = co_await upstream_.exchange(requested);
+  if (response) {
+    cache_.put(r.next, *response, env_.clock->now());
+    finish(r, std::move(*response));
   } else {
-    p.reply.rcode = Rcode::server_failure;
+    r.reply.rcode = Rcode::server_failure;
   }
-  co_return std::move(p.reply);
+  co_return std::move(r.reply);
 }
 
 }  // namespace skiff::dns

@@ -30,7 +30,7 @@ class Resolver {
   };
   Resolution begin(const Message& query);
   bool answer_host(const Question& question, Message& reply) const;
-  void finish(Resolution& pursuit, Message found) const;
+  void finish(Resolution& resolution, Message response) const;
 
   Env env_;
   const Zone& zone_;

@@ -11,7 +11,7 @@
 
 #include "port_redirect.hpp"
 #include "resolver.hpp"
-#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/views/core.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/shares.hpp"
@@ -24,13 +24,13 @@ using boost::system::error_code;
 using Descriptor = asio::posix::stream_descriptor;
 
 constexpr std::size_t kBatchSize = 32;
-constexpr std::size_t kMaxQuery = 1280;    // bytes; questions are short
-constexpr std::size_t kMaxWaiting = 1000;  // questions that wait for other servers
+constexpr std::size_t kMaxQuery = 1280;    // bytes
+constexpr std::size_t kMaxWaiting = 1000;  // queries that wait for upstream nameservers
 constexpr std::size_t kMaxStreams = 500;   // TCP connections
-constexpr Duration kIdle = 10s;            // TCP idle timeout
+constexpr Duration kIdleTimeout = 10s;     // TCP idle timeout
 
 // An IPv4 or IPv6 socket address.
-union Endpoint {
+union SocketAddress {
   sockaddr any;
   sockaddr_in v4;
   sockaddr_in6 v6;
@@ -42,8 +42,8 @@ union Endpoint {
   }
 };
 
-Endpoint address_of(const netlink::IpAddress& address, std::uint16_t port) {
-  Endpoint out{};
+SocketAddress socket_address(const netlink::IpAddress& address, std::uint16_t port) {
+  SocketAddress out{};
   if (address.v6) {
     out.v6.sin6_family = AF_INET6;
     out.v6.sin6_port = htons(port);
@@ -57,7 +57,7 @@ Endpoint address_of(const netlink::IpAddress& address, std::uint16_t port) {
 }
 
 Result<int> open_port(const netlink::IpAddress& address, std::uint16_t port, int kind) {
-  const Endpoint a = address_of(address, port);
+  const SocketAddress a = socket_address(address, port);
   const int fd = ::socket(a.any.sa_family, kind | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
   if (fd < 0) return errno_error(errno, "failed to open a socket for DNS");
   const int on = 1;
@@ -75,8 +75,8 @@ Result<int> open_port(const netlink::IpAddress& address, std::uint16_t port, int
   return errno_error(number, "failed to listen on " + where);
 }
 
-// Returns true if the address was missing.
-Result<bool> hold_address(const netlink::IpAddress& address) {
+// Assigns the address to lo. Returns true if it was missing.
+Result<bool> assign_address(const netlink::IpAddress& address) {
   SKIFF_TRY(auto route, netlink::Route::open());
   SKIFF_TRY(const auto lo, route.link("lo"));
   const netlink::Prefix wanted{address, static_cast<std::uint8_t>(address.v6 ? 128 : 32)};
@@ -88,48 +88,48 @@ Result<bool> hold_address(const netlink::IpAddress& address) {
 }
 
 // A batch of datagrams and their source addresses.
-struct Row {
-  Row() {
+struct Queries {
+  Queries() {
     for (std::size_t i = 0; i < kBatchSize; ++i) {
-      parts[i] = {bytes[i].data(), bytes[i].size()};
-      heads[i] = {};
-      heads[i].msg_hdr.msg_name = &peers[i];
-      heads[i].msg_hdr.msg_iov = &parts[i];
-      heads[i].msg_hdr.msg_iovlen = 1;
+      buffers[i] = {bytes[i].data(), bytes[i].size()};
+      headers[i] = {};
+      headers[i].msg_hdr.msg_name = &peers[i];
+      headers[i].msg_hdr.msg_iov = &buffers[i];
+      headers[i].msg_hdr.msg_iovlen = 1;
     }
   }
   // Returns the number of datagrams received; 0 if none are pending.
   std::size_t receive(int fd) {
-    for (auto& h : heads) h.msg_hdr.msg_namelen = sizeof(Endpoint);
-    const int n = ::recvmmsg(fd, heads.data(), kBatchSize, MSG_DONTWAIT, nullptr);
+    for (auto& h : headers) h.msg_hdr.msg_namelen = sizeof(SocketAddress);
+    const int n = ::recvmmsg(fd, headers.data(), kBatchSize, MSG_DONTWAIT, nullptr);
     return n < 0 ? 0 : static_cast<std::size_t>(n);
   }
-  std::string_view packet(std::size_t i) const { return {bytes[i].data(), heads[i].msg_len}; }
+  std::string_view packet(std::size_t i) const { return {bytes[i].data(), headers[i].msg_len}; }
 
   std::array<std::array<char, kMaxQuery>, kBatchSize> bytes;
-  std::array<Endpoint, kBatchSize> peers{};
-  std::array<iovec, kBatchSize> parts{};
-  std::array<mmsghdr, kBatchSize> heads{};
+  std::array<SocketAddress, kBatchSize> peers{};
+  std::array<iovec, kBatchSize> buffers{};
+  std::array<mmsghdr, kBatchSize> headers{};
 };
 
 // A batch of outgoing responses. Datagrams are dropped if the socket buffer is full.
 struct Replies {
-  void add(const Endpoint& to, std::string packet) {
+  void add(const SocketAddress& to, std::string packet) {
     packets[count] = std::move(packet);
     peers[count] = to;
-    parts[count] = {packets[count].data(), packets[count].size()};
-    heads[count] = {};
-    heads[count].msg_hdr.msg_name = &peers[count];
-    heads[count].msg_hdr.msg_namelen = to.size();
-    heads[count].msg_hdr.msg_iov = &parts[count];
-    heads[count].msg_hdr.msg_iovlen = 1;
+    buffers[count] = {packets[count].data(), packets[count].size()};
+    headers[count] = {};
+    headers[count].msg_hdr.msg_name = &peers[count];
+    headers[count].msg_hdr.msg_namelen = to.size();
+    headers[count].msg_hdr.msg_iov = &buffers[count];
+    headers[count].msg_hdr.msg_iovlen = 1;
     ++count;
   }
   void send(int fd) {
     std::size_t sent = 0;
     while (sent < count) {
       const int n =
-          ::sendmmsg(fd, heads.data() + sent, static_cast<unsigned>(count - sent), MSG_DONTWAIT);
+          ::sendmmsg(fd, headers.data() + sent, static_cast<unsigned>(count - sent), MSG_DONTWAIT);
       // Skip a datagram that fails, so that the others are still sent.
       sent += n > 0 ? static_cast<std::size_t>(n) : 1;
     }
@@ -138,9 +138,9 @@ struct Replies {
 
   std::size_t count = 0;
   std::array<std::string, kBatchSize> packets;
-  std::array<Endpoint, kBatchSize> peers{};
-  std::array<iovec, kBatchSize> parts{};
-  std::array<mmsghdr, kBatchSize> heads{};
+  std::array<SocketAddress, kBatchSize> peers{};
+  std::array<iovec, kBatchSize> buffers{};
+  std::array<mmsghdr, kBatchSize> headers{};
 };
 
 std::size_t datagram_limit(const Message& query) {
@@ -162,7 +162,7 @@ std::string error_reply(std::string_view packet) {
   const Rcode rcode = opcode == 0 ? Rcode::format_error : Rcode::not_implemented;
   reply[2] = static_cast<char>(static_cast<unsigned char>(packet[2]) | 0x80U);
   reply[3] = static_cast<char>(rcode);
-  std::fill(reply.begin() + 4, reply.end(), '\0');  // it repeats nothing
+  std::fill(reply.begin() + 4, reply.end(), '\0');  // no question and no records
   return reply;
 }
 
@@ -176,13 +176,14 @@ struct Server::State {
         zone(informers, domain ? *domain : Name(1, '\0'), options),
         upstream(env, options.addresses, options.resolv_conf),
         resolver(env, zone, upstream),
-        nodes(informers.get(client::resources::kNodes)) {
+        nodes(informers) {
     resolver.set_hosts([this](const Name& name) { return host_addresses(name); });
-    const client::Ref ref = client::resources::kConfigMaps.in("kube-system");
-    client::ListOptions only;
-    only.field_selector = "metadata.name=kube-dns";
-    informers.get(ref, only).add_handler(
-        [this](const client::ObjectPtr&, const client::ObjectPtr& now) { configure(now); });
+    using api::corev1::ConfigMap;
+    client::ListOptions by_name;
+    by_name.field_selector = "metadata.name=kube-dns";
+    const client::TypedInformer<ConfigMap> config(
+        informers.get(client::ref_of<ConfigMap>().in("kube-system"), by_name));
+    config.add_handler([this](const auto&, const api::Ptr<ConfigMap>& now) { configure(*now); });
     if (env.metrics == nullptr) return;
     requests = &env.metrics->counter("coredns_dns_requests_total", "Counter of DNS requests made.");
   }
@@ -193,25 +194,24 @@ struct Server::State {
   Zone zone;
   Upstream upstream;
   Resolver resolver;
-  client::Informer& nodes;
+  client::TypedInformer<api::corev1::Node> nodes;
   std::map<Name, std::vector<netlink::IpAddress>> hosts;
   struct Port {
     Descriptor datagrams, listener;
     std::optional<PortRedirect> redirect;  // unless nftables is unavailable
   };
-  std::vector<std::unique_ptr<Port>> ports;  // one an address
+  std::vector<std::unique_ptr<Port>> ports;  // one per address
   TaskGroup* tasks = nullptr;
   // By client address. A server may close idle connections (RFC 7766 section 6.2.3).
   Shares waiting{kMaxWaiting, Shares::WhenLargest::refuse};
   Shares streams{kMaxStreams, Shares::WhenLargest::replace_oldest};
   metrics::Counter* requests = nullptr;
 
-  void configure(const client::ObjectPtr& map) {
-    static const api::Value none;
+  void configure(api::corev1::ConfigMap config) {
     std::string problem;
-    Settings settings = Settings::parse(map ? (*map)["data"] : none, &problem);
+    Settings settings = Settings::parse(config.data(), &problem);
     hosts = std::move(settings.hosts);
-    upstream.set(std::move(settings));
+    upstream.configure(std::move(settings));
     if (problem.empty()) return;
     log::warn("dns", "invalid entry in ConfigMap kube-system/kube-dns", {{"error", problem}});
   }
@@ -222,9 +222,8 @@ struct Server::State {
     const std::vector<std::string_view> labels = labels_of(name);
     std::vector<netlink::IpAddress> addresses;
     if (labels.size() != 1) return addresses;
-    const client::ObjectPtr node = nodes.get("", std::string(labels.front()));
-    if (!node) return addresses;
-    for (const auto entry : api::corev1::Node(node->root()).status().addresses()) {
+    const auto node = nodes.get("", std::string(labels.front()));
+    for (const auto entry : node->status().addresses()) {
       if (entry.type() != "InternalIP") continue;
       if (const auto a = netlink::IpAddress::parse(entry.address())) addresses.push_back(*a);
     }
@@ -242,16 +241,17 @@ struct Server::State {
     return {};
   }
 
-  Task<void> keep_addresses();
+  Task<void> watch_addresses();
   Task<void> serve_datagrams(Descriptor* socket);
   Task<void> accept(Descriptor* listener);
   Task<void> serve_stream(asio::ip::tcp::socket socket, Shares::Lease lease);
   Task<void> answer_queries(asio::ip::tcp::socket* socket, Shares::Lease* lease);
-  Task<void> resolve_async(Message query, Endpoint to, int fd, Shares::Lease lease);
-  void ingest(std::string_view packet, const Endpoint& from, int fd, Replies& replies);
+  Task<void> forward_query(Message query, SocketAddress to, int fd, Shares::Lease lease);
+  void handle_datagram(std::string_view packet, const SocketAddress& from, int fd,
+                       Replies& replies);
 };
 
-Task<void> Server::State::keep_addresses() {
+Task<void> Server::State::watch_addresses() {
   const auto monitor = netlink::RouteMonitor::open(env.executor);
   if (!monitor) {
     log::warn("dns", "failed to watch for address changes", {{"error", monitor.error()}});
@@ -261,7 +261,7 @@ Task<void> Server::State::keep_addresses() {
     co_await (*monitor)->next();
     co_await env.clock->sleep_for(1s);
     for (const netlink::IpAddress& address : options.addresses) {
-      auto work = [address] { return hold_address(address); };
+      auto work = [address] { return assign_address(address); };
       const Result<bool> added = co_await env.blocking->run(std::move(work));
       if (!added) {
         log::warn("dns", "failed to restore the DNS server's address", {{"error", added.error()}});
@@ -273,8 +273,8 @@ Task<void> Server::State::keep_addresses() {
   }
 }
 
-void Server::State::ingest(std::string_view packet, const Endpoint& from, int fd,
-                           Replies& replies) {
+void Server::State::handle_datagram(std::string_view packet, const SocketAddress& from, int fd,
+                                    Replies& replies) {
   auto query = parse_message(packet);
   if (!query) {
     std::string reply = error_reply(packet);
@@ -286,14 +286,15 @@ void Server::State::ingest(std::string_view packet, const Endpoint& from, int fd
   Shares::Lease lease;
   if (!reply) lease = waiting.acquire(from.host());
   if (lease) {
-    tasks->spawn("DNS question", resolve_async(std::move(*query), from, fd, std::move(lease)));
+    tasks->spawn("DNS query", forward_query(std::move(*query), from, fd, std::move(lease)));
     return;
   }
   if (!reply) reply = server_failure(*query);
   replies.add(from, encode(*reply, datagram_limit(*query)));
 }
 
-Task<void> Server::State::resolve_async(Message query, Endpoint to, int fd, Shares::Lease lease) {
+Task<void> Server::State::forward_query(Message query, SocketAddress to, int fd,
+                                        Shares::Lease lease) {
   try {
     Task<Message> resolving = resolver.answer(query);
     std::optional<Message> reply = co_await race_for(std::move(resolving), lease.revoked());
@@ -307,14 +308,14 @@ Task<void> Server::State::resolve_async(Message query, Endpoint to, int fd, Shar
 
 Task<void> Server::State::serve_datagrams(Descriptor* socket) {
   const int fd = socket->native_handle();
-  const auto row = std::make_unique<Row>();
+  const auto queries = std::make_unique<Queries>();
   const auto replies = std::make_unique<Replies>();
   for (;;) {
     co_await socket->async_wait(Descriptor::wait_read, asio::use_awaitable);
-    const std::size_t n = row->receive(fd);
+    const std::size_t n = queries->receive(fd);
     for (std::size_t i = 0; i < n; ++i) {
       try {
-        ingest(row->packet(i), row->peers[i], fd, *replies);
+        handle_datagram(queries->packet(i), queries->peers[i], fd, *replies);
       } catch (...) {
         contain_exception(env, "dns", "query");
       }
@@ -327,7 +328,7 @@ Task<void> Server::State::serve_datagrams(Descriptor* socket) {
 Task<void> Server::State::accept(Descriptor* listener) {
   for (;;) {
     co_await listener->async_wait(Descriptor::wait_read, asio::use_awaitable);
-    Endpoint peer{};
+    SocketAddress peer{};
     socklen_t size = sizeof peer;
     const int fd =
         ::accept4(listener->native_handle(), &peer.any, &size, SOCK_CLOEXEC | SOCK_NONBLOCK);
@@ -347,18 +348,18 @@ namespace {
 
 // Reads the next query. Returns "" on EOF or error.
 Task<std::string> read_framed(asio::ip::tcp::socket* socket) {
-  std::string into(2, '\0');
+  std::string packet(2, '\0');
   error_code ec;
-  co_await asio::async_read(*socket, asio::buffer(into),
+  co_await asio::async_read(*socket, asio::buffer(packet),
                             asio::redirect_error(asio::use_awaitable, ec));
   if (ec) co_return "";
-  const std::size_t size = static_cast<std::size_t>(static_cast<unsigned char>(into[0])) << 8U |
-                           static_cast<unsigned char>(into[1]);
+  const std::size_t size = static_cast<std::size_t>(static_cast<unsigned char>(packet[0])) << 8U |
+                           static_cast<unsigned char>(packet[1]);
   if (size < kHeader || size > kMaxQuery) co_return "";
-  into.assign(size, '\0');
-  co_await asio::async_read(*socket, asio::buffer(into),
+  packet.assign(size, '\0');
+  co_await asio::async_read(*socket, asio::buffer(packet),
                             asio::redirect_error(asio::use_awaitable, ec));
-  co_return ec ? "" : into;
+  co_return ec ? "" : packet;
 }
 
 Task<bool> write_framed(asio::ip::tcp::socket* socket, std::string packet) {
@@ -380,7 +381,7 @@ Task<void> Server::State::serve_stream(asio::ip::tcp::socket socket, Shares::Lea
 Task<void> Server::State::answer_queries(asio::ip::tcp::socket* socket, Shares::Lease* lease) {
   for (;;) {
     Task<std::string> reading = read_framed(socket);
-    const auto packet = co_await race_for(std::move(reading), env.clock->sleep_for(kIdle));
+    const auto packet = co_await race_for(std::move(reading), env.clock->sleep_for(kIdleTimeout));
     if (!packet || packet->empty()) break;
     lease->touch();
     if (requests != nullptr) requests->add();
@@ -393,7 +394,7 @@ Task<void> Server::State::answer_queries(asio::ip::tcp::socket* socket, Shares::
     }
     if (reply.empty()) break;
     Task<bool> writing = write_framed(socket, std::move(reply));
-    const auto written = co_await race_for(std::move(writing), env.clock->sleep_for(kIdle));
+    const auto written = co_await race_for(std::move(writing), env.clock->sleep_for(kIdleTimeout));
     if (!written || !*written) break;
   }
 }
@@ -408,7 +409,7 @@ Result<void> Server::listen() {
     return annotate(state_->domain.error(), "--cluster-domain " + o.domain);
   }
   for (const netlink::IpAddress& address : o.addresses) {
-    SKIFF_CHECK(hold_address(address));
+    SKIFF_CHECK(assign_address(address));
     const PortRedirect redirect(address, o.port);
     if (state_->open(address, kRedirectedPort)) {
       if (redirect.install()) {
@@ -425,10 +426,10 @@ Result<void> Server::listen() {
 
 void Server::start(TaskGroup& group) {
   state_->tasks = &group;
-  group.spawn("DNS address watcher", state_->keep_addresses());
+  group.spawn("DNS address watcher", state_->watch_addresses());
   for (const auto& port : state_->ports) {
-    group.spawn("DNS by datagrams", state_->serve_datagrams(&port->datagrams));
-    group.spawn("DNS by connections", state_->accept(&port->listener));
+    group.spawn("DNS over UDP", state_->serve_datagrams(&port->datagrams));
+    group.spawn("DNS over TCP", state_->accept(&port->listener));
     if (port->redirect) group.spawn("DNS ruleset watcher", port->redirect->watch(state_->env));
   }
 }

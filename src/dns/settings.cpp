@@ -7,11 +7,11 @@ namespace skiff::dns {
 namespace {
 
 // "10.0.0.1", "10.0.0.1:5353", "[fd00::1]:5353".
-std::optional<Peer> peer_of(std::string_view text) {
-  Peer peer;
-  if (const auto alone = netlink::IpAddress::parse(text)) {
-    peer.address = *alone;
-    return peer;
+std::optional<Nameserver> parse_nameserver(std::string_view text) {
+  Nameserver server;
+  if (const auto without_port = netlink::IpAddress::parse(text)) {
+    server.address = *without_port;
+    return server;
   }
   const std::size_t colon = text.rfind(':');
   if (colon == std::string_view::npos) return std::nullopt;
@@ -19,17 +19,17 @@ std::optional<Peer> peer_of(std::string_view text) {
   std::string_view host = text.substr(0, colon);
   if (host.starts_with('[') && host.ends_with(']')) host = host.substr(1, host.size() - 2);
   const auto address = netlink::IpAddress::parse(host);
-  peer.port = parse_integer<std::uint16_t>(port).value_or(0);
-  if (!address || peer.port == 0) return std::nullopt;
-  peer.address = *address;
-  return peer;
+  server.port = parse_integer<std::uint16_t>(port).value_or(0);
+  if (!address || server.port == 0) return std::nullopt;
+  server.address = *address;
+  return server;
 }
 
-std::vector<Peer> peers_of(const api::Value& list, std::string* problem) {
-  std::vector<Peer> out;
+std::vector<Nameserver> parse_nameservers(const api::Value& list, std::string* problem) {
+  std::vector<Nameserver> out;
   for (const api::Value& item : list.items()) {
-    if (const auto peer = peer_of(item.as_string())) {
-      out.push_back(*peer);
+    if (const auto server = parse_nameserver(item.as_string())) {
+      out.push_back(*server);
     } else {
       *problem = "\"" + item.as_string() + "\" is not a valid DNS server address";
     }
@@ -37,9 +37,9 @@ std::vector<Peer> peers_of(const api::Value& list, std::string* problem) {
   return out;
 }
 
-api::Value json_of(const api::Value& text, const char* key, std::string* problem) {
-  if (text.as_string().empty()) return {};
-  auto value = api::parse_json(text.as_string());
+api::Value parse_json_entry(api::MapView<std::string> data, const char* key, std::string* problem) {
+  if (data[key].empty()) return {};
+  auto value = api::parse_json(data[key]);
   if (value) return std::move(*value);
   *problem = std::string(key) + ": " + value.error().message;
   return {};
@@ -62,22 +62,21 @@ void parse_hosts(std::string_view text, Settings& out, std::string* problem) {
 
 }  // namespace
 
-Settings Settings::parse(const api::Value& data, std::string* problem) {
+Settings Settings::parse(api::MapView<std::string> data, std::string* problem) {
   Settings out;
-  parse_hosts(data["hosts"].as_string(), out, problem);
-  out.servers =
-      peers_of(json_of(data["upstreamNameservers"], "upstreamNameservers", problem), problem);
-  const api::Value stubs = json_of(data["stubDomains"], "stubDomains", problem);
+  parse_hosts(data["hosts"], out, problem);
+  out.servers = parse_nameservers(parse_json_entry(data, "upstreamNameservers", problem), problem);
+  const api::Value stubs = parse_json_entry(data, "stubDomains", problem);
   for (const api::Member& stub : stubs.members()) {
     const auto domain = name_from_text(stub.name);
-    std::vector<Peer> peers = peers_of(stub.value, problem);
+    std::vector<Nameserver> servers = parse_nameservers(stub.value, problem);
     if (!domain) *problem = "\"" + std::string(stub.name) + "\" is not a valid domain";
-    if (domain && !peers.empty()) out.stubs.emplace(lower(*domain), std::move(peers));
+    if (domain && !servers.empty()) out.stubs.emplace(lower(*domain), std::move(servers));
   }
   return out;
 }
 
-const std::vector<Peer>* Settings::stub_for(const Name& name) const {
+const std::vector<Nameserver>* Settings::stub_for(const Name& name) const {
   if (stubs.empty()) return nullptr;
   std::string_view rest = name;
   for (;;) {

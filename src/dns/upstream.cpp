@@ -22,66 +22,66 @@ constexpr Duration kTimeout = 1500ms;  // for one server; stub resolvers wait 5 
 constexpr Duration kReloadPeriod = 30s, kReloadPeriodAfterFailure = 1s;
 constexpr std::size_t kMaxAttempts = 3;
 
-asio::ip::address address_of(const Peer& peer) {
-  if (peer.address.v6) return asio::ip::address_v6(peer.address.bytes, peer.zone);
-  return asio::ip::address_v4(peer.address.v4_value());
+asio::ip::address address_of(const Nameserver& server) {
+  if (server.address.v6) return asio::ip::address_v6(server.address.bytes, server.zone);
+  return asio::ip::address_v4(server.address.v4_value());
 }
 
-Error failed(const error_code& ec) { return {Code::unavailable, "DNS: " + ec.message()}; }
+Error socket_error(const error_code& ec) { return {Code::unavailable, "DNS: " + ec.message()}; }
 
 // Datagrams can be spoofed, so accept only a response that matches the query.
-bool answers(const Message& m, const QueryKey& requested, std::uint16_t id) {
+bool matches_query(const Message& m, const QueryKey& requested, std::uint16_t id) {
   return m.response && m.id == id && m.question.type == requested.question.type &&
          m.question.klass == requested.question.klass &&
          same_name(m.question.name, requested.question.name);
 }
 
 // Each query uses a new socket, so that its source port is unpredictable (RFC 5452).
-Task<Result<Message>> query_udp(Executor executor, Peer peer, std::string packet,
+Task<Result<Message>> query_udp(Executor executor, Nameserver server, std::string packet,
                                 QueryKey requested, std::uint16_t id) {
   asio::ip::udp::socket socket(executor);
-  const asio::ip::udp::endpoint to(address_of(peer), peer.port);
+  const asio::ip::udp::endpoint to(address_of(server), server.port);
   error_code ec;
   socket.open(to.protocol(), ec);
   if (!ec) socket.connect(to, ec);
   if (!ec) socket.send(asio::buffer(packet), 0, ec);
-  std::string into(4096, '\0');
+  std::string received(4096, '\0');
   while (!ec) {
     const std::size_t n = co_await socket.async_receive(
-        asio::buffer(into), asio::redirect_error(asio::use_awaitable, ec));
+        asio::buffer(received), asio::redirect_error(asio::use_awaitable, ec));
     if (ec) break;
-    auto message = parse_message(std::string_view(into).substr(0, n));
-    if (message && answers(*message, requested, id)) co_return std::move(*message);
+    auto message = parse_message(std::string_view(received).substr(0, n));
+    if (message && matches_query(*message, requested, id)) co_return std::move(*message);
   }
-  co_return failed(ec);
+  co_return socket_error(ec);
 }
 
-Task<Result<Message>> query_tcp(Executor executor, Peer peer, std::string packet,
+Task<Result<Message>> query_tcp(Executor executor, Nameserver server, std::string packet,
                                 QueryKey requested, std::uint16_t id) {
   asio::ip::tcp::socket socket(executor);
   error_code ec;
-  const asio::ip::tcp::endpoint to(address_of(peer), peer.port);
+  const asio::ip::tcp::endpoint to(address_of(server), server.port);
   co_await socket.async_connect(to, asio::redirect_error(asio::use_awaitable, ec));
-  if (ec) co_return failed(ec);
+  if (ec) co_return socket_error(ec);
   std::string framed;
   append_u16(framed, static_cast<std::uint16_t>(packet.size()));
   framed += packet;
   co_await asio::async_write(socket, asio::buffer(framed),
                              asio::redirect_error(asio::use_awaitable, ec));
-  if (ec) co_return failed(ec);
-  std::string into(2, '\0');
-  co_await asio::async_read(socket, asio::buffer(into),
+  if (ec) co_return socket_error(ec);
+  std::string received(2, '\0');
+  co_await asio::async_read(socket, asio::buffer(received),
                             asio::redirect_error(asio::use_awaitable, ec));
-  if (ec) co_return failed(ec);
-  const std::size_t size = static_cast<std::size_t>(static_cast<unsigned char>(into[0])) << 8U |
-                           static_cast<unsigned char>(into[1]);
-  into.assign(size, '\0');
-  co_await asio::async_read(socket, asio::buffer(into),
+  if (ec) co_return socket_error(ec);
+  const std::size_t size = static_cast<std::size_t>(static_cast<unsigned char>(received[0])) << 8U |
+                           static_cast<unsigned char>(received[1]);
+  received.assign(size, '\0');
+  co_await asio::async_read(socket, asio::buffer(received),
                             asio::redirect_error(asio::use_awaitable, ec));
-  if (ec) co_return failed(ec);
-  auto message = parse_message(into);
+  if (ec) co_return socket_error(ec);
+  auto message = parse_message(received);
   if (!message) co_return message.error();
-  if (!answers(*message, requested, id)) {
+  if (!matches_query(*message, requested, id)) {
     co_return Error{Code::unavailable, "DNS: the response does not match the query"};
   }
   co_return std::move(*message);
@@ -103,26 +103,26 @@ Task<void> Upstream::refresh() {
   sys::ResolvConf conf = co_await env_.blocking->run(std::move(read));
   read_at_ = now;
   if (conf.servers.empty()) conf.servers = {"127.0.0.1"};  // the default in resolv.conf(5)
-  std::vector<Peer> peers;
+  std::vector<Nameserver> servers;
   for (std::string_view text : conf.servers) {
     const auto address = netlink::IpAddress::parse(next_token(text, '%'));
     if (!address || std::ranges::find(own_, *address) != own_.end()) continue;
     const unsigned named = text.empty() ? 0 : ::if_nametoindex(std::string(text).c_str());
-    peers.push_back({*address, 53, parse_integer<unsigned>(text).value_or(named)});
+    servers.push_back({*address, 53, parse_integer<unsigned>(text).value_or(named)});
   }
-  if (peers == peers_) co_return;
-  peers_ = std::move(peers);
-  good_ = 0;
+  if (servers == host_servers_) co_return;
+  host_servers_ = std::move(servers);
+  preferred_ = 0;
 }
 
-Task<Result<Message>> Upstream::query_server(Peer peer, std::string packet, QueryKey requested,
-                                             std::uint16_t id) {
-  Task<Result<Message>> udp = query_udp(env_.executor, peer, packet, requested, id);
+Task<Result<Message>> Upstream::query_server(Nameserver server, std::string packet,
+                                             QueryKey requested, std::uint16_t id) {
+  Task<Result<Message>> udp = query_udp(env_.executor, server, packet, requested, id);
   Result<Message> answer = co_await with_timeout(*env_.clock, kTimeout, "DNS", std::move(udp));
   if (!answer || !answer->truncated) co_return answer;
-  Task<Result<Message>> tcp = query_tcp(env_.executor, peer, packet, requested, id);
-  Result<Message> whole = co_await with_timeout(*env_.clock, kTimeout, "DNS", std::move(tcp));
-  co_return whole ? std::move(whole) : std::move(answer);  // a part is better than nothing
+  Task<Result<Message>> tcp = query_tcp(env_.executor, server, packet, requested, id);
+  Result<Message> complete = co_await with_timeout(*env_.clock, kTimeout, "DNS", std::move(tcp));
+  co_return complete ? std::move(complete) : std::move(answer);  // else the truncated response
 }
 
 Task<Result<Message>> Upstream::exchange(QueryKey requested) {
@@ -134,23 +134,23 @@ Task<Result<Message>> Upstream::exchange(QueryKey requested) {
   query.question = requested.question;
   query.edns = Edns{kSafePayload, 0, requested.dnssec_ok};
   const std::string packet = encode(query);
-  const std::vector<Peer>* stub = settings_.stub_for(requested.question.name);
-  const std::vector<Peer> peers = stub != nullptr             ? *stub
-                                  : settings_.servers.empty() ? peers_
-                                                              : settings_.servers;
-  const bool usual = peers == peers_;
-  const std::size_t first = usual ? good_ : 0;
+  const std::vector<Nameserver>* stub = settings_.stub_for(requested.question.name);
+  const std::vector<Nameserver> servers = stub != nullptr             ? *stub
+                                          : settings_.servers.empty() ? host_servers_
+                                                                      : settings_.servers;
+  const bool from_resolv_conf = servers == host_servers_;
+  const std::size_t first = from_resolv_conf ? preferred_ : 0;
   Result<Message> answer = Error{Code::unavailable, "DNS: no upstream server is configured"};
-  for (std::size_t i = 0; i < std::min(peers.size(), kMaxAttempts); ++i) {
-    const std::size_t index = (first + i) % peers.size();
-    answer = co_await query_server(peers[index], packet, requested, query.id);
+  for (std::size_t i = 0; i < std::min(servers.size(), kMaxAttempts); ++i) {
+    const std::size_t index = (first + i) % servers.size();
+    answer = co_await query_server(servers[index], packet, requested, query.id);
     const bool useful =
         answer && answer->rcode != Rcode::server_failure && answer->rcode != Rcode::refused;
     if (!useful) continue;
-    if (usual && index < peers_.size()) good_ = index;
+    if (from_resolv_conf && index < host_servers_.size()) preferred_ = index;
     break;
   }
-  if (usual) failed_ = !answer;
+  if (from_resolv_conf) failed_ = !answer;
   co_return answer;
 }
 

@@ -7,30 +7,30 @@
 #include <vector>
 
 #include "cache.hpp"
-#include "skiff/api/value.hpp"
+#include "skiff/api/view.hpp"
 #include "skiff/base/env.hpp"
 #include "skiff/linux/netlink.hpp"
 
 namespace skiff::dns {
 
-struct Peer {
+struct Nameserver {
   netlink::IpAddress address;
   std::uint16_t port = 53;
   unsigned zone = 0;  // the interface index of a link-local address
-  bool operator==(const Peer&) const = default;
+  bool operator==(const Nameserver&) const = default;
 };
 
 // Nameservers that override resolv.conf, and additional hosts.
 struct Settings {
-  std::vector<Peer> servers;                              // empty: those of resolv.conf
-  std::map<Name, std::vector<Peer>> stubs;                // by domain, in lower case
+  std::vector<Nameserver> servers;                        // empty: those of resolv.conf
+  std::map<Name, std::vector<Nameserver>> stubs;          // by domain, in lower case
   std::map<Name, std::vector<netlink::IpAddress>> hosts;  // by name, in lower case
   bool operator==(const Settings&) const = default;
 
   // Parses the ConfigMap's `data`. Invalid entries are skipped and reported in `problem`.
-  static Settings parse(const api::Value& data, std::string* problem);
+  static Settings parse(api::MapView<std::string> data, std::string* problem);
   // Returns the nameservers of the longest matching stub domain.
-  const std::vector<Peer>* stub_for(const Name& name) const;
+  const std::vector<Nameserver>* stub_for(const Name& name) const;
 };
 
 class Upstream {
@@ -43,20 +43,20 @@ class Upstream {
   // periodically, since laptops change networks. Fails with unavailable if none responds.
   Task<Result<Message>> exchange(QueryKey requested);
 
-  void set(Settings settings) { settings_ = std::move(settings); }
+  void configure(Settings settings) { settings_ = std::move(settings); }
 
  private:
   Task<void> refresh();
-  Task<Result<Message>> query_server(Peer peer, std::string packet, QueryKey requested,
+  Task<Result<Message>> query_server(Nameserver server, std::string packet, QueryKey requested,
                                      std::uint16_t id);
 
   Env env_;
   std::vector<netlink::IpAddress> own_;
   std::string resolv_conf_;
   Settings settings_;
-  std::vector<Peer> peers_;
-  std::size_t good_ = 0;  // index of the one that answered last
-  bool failed_ = false;   // none of them answered the last query
+  std::vector<Nameserver> host_servers_;  // from resolv.conf
+  std::size_t preferred_ = 0;             // index of the one that answered last
+  bool failed_ = false;                   // none of them answered the last query
   std::optional<TimePoint> read_at_;
 };
 

@@ -5,8 +5,9 @@
 
 namespace skiff::dns {
 
-using api::Value;
-using client::ObjectPtr;
+using api::Ptr;
+using api::corev1::Service;
+using api::discoveryv1::EndpointSlice;
 using netlink::IpAddress;
 
 namespace {
@@ -15,29 +16,26 @@ constexpr std::uint32_t kTtl = 5;  // seconds; short because endpoints change of
 constexpr std::string_view kSchemaVersion = "1.1.0";
 constexpr const char* kServiceLabel = "kubernetes.io/service-name";
 constexpr const char* kHeadlessLabel = "service.kubernetes.io/headless";
-constexpr const char* kByService = "service-name";  // the proxy's too
+constexpr const char* kByService = "service-name";  // shared with the service proxy
 constexpr const char* kByAddress = "dns/address";
 constexpr std::string_view kReverse4("\7in-addr\4arpa\0", 14);
 constexpr std::string_view kReverse6("\3ip6\4arpa\0", 10);
 
 using Labels = std::span<const std::string_view>;
 
-bool is_headless(const Value& service) {
-  return service["spec"]["clusterIP"].as_string() == "None";
-}
+bool is_headless(Service service) { return service.spec().cluster_ip() == "None"; }
 
-std::vector<IpAddress> cluster_ips(const Value& service) {
+std::vector<IpAddress> cluster_ips(Service service) {
   std::vector<IpAddress> ips;
-  const Value& spec = service["spec"];
-  for (const Value& text : spec["clusterIPs"].items()) {
-    if (const auto ip = IpAddress::parse(text.as_string())) ips.push_back(*ip);
+  for (const std::string& text : service.spec().cluster_ips()) {
+    if (const auto ip = IpAddress::parse(text)) ips.push_back(*ip);
   }
   if (!ips.empty()) return ips;
-  if (const auto ip = IpAddress::parse(spec["clusterIP"].as_string())) ips.push_back(*ip);
+  if (const auto ip = IpAddress::parse(service.spec().cluster_ip())) ips.push_back(*ip);
   return ips;
 }
 
-// "10-42-0-7": what an endpoint without a host name is called.
+// "10-42-0-7": the name of an endpoint without a hostname.
 std::string dashed(const IpAddress& ip) {
   std::string text = ip.to_string();
   for (char& c : text) {
@@ -60,7 +58,7 @@ void prepend(Name& name, std::string_view label) {
   name.insert(name.begin(), static_cast<char>(label.size()));
 }
 
-// "7.0.42.10.in-addr.arpa", or 32 half-bytes below ip6.arpa.
+// "7.0.42.10.in-addr.arpa", or 32 nibbles below ip6.arpa.
 std::optional<IpAddress> address_of_reverse(const Name& name) {
   const bool v6 = is_below(name, kReverse6);
   if (!v6 && !is_below(name, kReverse4)) return std::nullopt;
@@ -81,23 +79,26 @@ std::optional<IpAddress> address_of_reverse(const Name& name) {
   return ip;
 }
 
-std::string protocol_label(const Value& port) {
-  std::string label = "_" + std::string(port["protocol"].as_string_or("TCP"));
-  return lower(std::move(label));
+std::string protocol_label(api::corev1::Protocol protocol) {
+  return protocol.empty() ? "_tcp" : lower("_" + protocol.str());
 }
 
-std::vector<std::string> addresses_of_headless(const api::Object& slice) {
+api::NamespacedName service_of(EndpointSlice slice) {
+  return {slice.ns(), slice.labels()[kServiceLabel]};
+}
+
+std::vector<std::string> addresses_of_headless(EndpointSlice slice) {
   std::vector<std::string> keys;
-  if (!slice.labels().has(kHeadlessLabel)) return keys;
-  for (const Value& endpoint : slice["endpoints"].items()) {
-    for (const Value& ip : endpoint["addresses"].items()) keys.push_back(ip.as_string());
+  if (!slice.labels().contains(kHeadlessLabel)) return keys;
+  for (const auto endpoint : slice.endpoints()) {
+    for (const std::string& ip : endpoint.addresses()) keys.push_back(ip);
   }
   return keys;
 }
 
 }  // namespace
 
-// One question on its way through the zone.
+// Collects the records that answer one question.
 class Zone::Lookup {
  public:
   Lookup(const Zone& zone, const Question& question, Message& reply)
@@ -107,11 +108,11 @@ class Zone::Lookup {
 
   void reverse(const IpAddress& ip) {
     const std::string text = ip.to_string();
-    for (const ObjectPtr& service : zone_.services_.by_index(kByAddress, text)) {
+    for (const Ptr<Service>& service : zone_.services_.by_index(kByAddress, text)) {
       add(type::ptr, service_name(service->key()));
     }
-    for (const ObjectPtr& slice : zone_.slices_.by_index(kByAddress, text)) {
-      const Name service = service_name({slice->ns(), slice->labels()[kServiceLabel].as_string()});
+    for (const Ptr<EndpointSlice>& slice : zone_.slices_.by_index(kByAddress, text)) {
+      const Name service = service_name(service_of(*slice));
       for_each_endpoint(*slice, [&](const IpAddress& address, const std::string& host) {
         if (address != ip) return;
         Name name = service;
@@ -125,8 +126,8 @@ class Zone::Lookup {
   void forward(Labels labels) {
     if (labels.empty()) return apex();
     const std::string_view last = labels.back();
-    if (last == "svc") return services(labels.first(labels.size() - 1));
-    if (last == "pod") return pods(labels.first(labels.size() - 1));
+    if (last == "svc") return lookup_below_svc(labels.first(labels.size() - 1));
+    if (last == "pod") return lookup_below_pod(labels.first(labels.size() - 1));
     if (last == "dns-version" && labels.size() == 1) {
       std::string text(1, static_cast<char>(kSchemaVersion.size()));
       add(type::txt, text.append(kSchemaVersion));
@@ -141,27 +142,25 @@ class Zone::Lookup {
     Name mailbox = zone_.domain_;
     prepend(mailbox, "hostmaster");
     Record r{owner, type::soa, kInternet, kTtl, name_server() + mailbox};
-    // Serial, refresh, retry, expire, and how long a "no" may be remembered.
+    // Serial, refresh, retry, expire, and the TTL of negative responses.
     for (const std::uint32_t v : {1U, 7200U, 1800U, 86'400U, kTtl}) append_u32(r.data, v);
     return r;
   }
 
  private:
   template <class F>
-  static void for_each_endpoint(const api::Object& slice, const F& visit) {
-    for (const Value& endpoint : slice["endpoints"].items()) {
+  static void for_each_endpoint(EndpointSlice slice, const F& visit) {
+    for (const auto endpoint : slice.endpoints()) {
       // Absent means ready. Services that publish unready addresses have them as ready here.
-      if (!endpoint["conditions"]["ready"].as_bool(true)) continue;
-      for (const Value& text : endpoint["addresses"].items()) {
-        const auto ip = IpAddress::parse(text.as_string());
-        if (!ip) continue;
-        const std::string& host = endpoint["hostname"].as_string();
-        visit(*ip, host.empty() ? dashed(*ip) : host);
+      if (endpoint.conditions().has_ready() && !endpoint.conditions().ready()) continue;
+      for (const std::string& text : endpoint.addresses()) {
+        const auto ip = IpAddress::parse(text);
+        if (ip) visit(*ip, endpoint.hostname().empty() ? dashed(*ip) : endpoint.hostname());
       }
     }
   }
 
-  std::vector<ObjectPtr> slices_of(const api::Object& service) const {
+  std::vector<Ptr<EndpointSlice>> slices_of(Service service) const {
     return zone_.slices_.by_index(kByService, service.key().to_string());
   }
 
@@ -219,83 +218,82 @@ class Zone::Lookup {
     add(type::soa, std::move(r.data));
   }
 
-  // [rest...] service namespace
-  void services(Labels labels) {
+  // `labels`: [port and protocol, or hostname,] Service, namespace.
+  void lookup_below_svc(Labels labels) {
     if (labels.empty()) return void(exists_ = true);
     const std::string ns(labels.back());
     if (labels.size() == 1) {
-      const auto& all = zone_.services_.all();
+      const auto& all = zone_.services_.untyped().all();
       const auto first = all.lower_bound({ns, ""});
       exists_ = first != all.end() && first->first.ns == ns;
       return;
     }
-    const ObjectPtr service = zone_.services_.get(ns, std::string(labels[labels.size() - 2]));
+    const Ptr<Service> service = zone_.services_.get(ns, std::string(labels[labels.size() - 2]));
     if (!service) return;
     const Labels rest = labels.first(labels.size() - 2);
-    if (rest.empty()) return whole(*service);
-    if (rest.size() == 1 && !rest[0].starts_with('_')) return endpoint(*service, rest[0]);
-    if (rest.size() == 1) return protocol(*service, rest[0]);
-    if (rest.size() == 2) ports(*service, rest[0], rest[1]);
+    if (rest.empty()) return lookup_service(*service);
+    if (rest.size() == 1 && !rest[0].starts_with('_')) return lookup_hostname(*service, rest[0]);
+    if (rest.size() == 1) return lookup_protocol(*service, rest[0]);
+    if (rest.size() == 2) lookup_srv(*service, rest[0], rest[1]);
   }
 
-  void whole(const api::Object& service) {
+  void lookup_service(Service service) {
     exists_ = true;
-    const Value& spec = service["spec"];
-    if (spec["type"].as_string() == "ExternalName") {
-      if (const auto target = name_from_text(spec["externalName"].as_string())) {
+    if (service.spec().type() == api::corev1::ServiceType::kExternalName) {
+      if (const auto target = name_from_text(service.spec().external_name())) {
         add(type::cname, *target);
       }
       return;
     }
-    if (question_.type == type::srv) return ports(service, "", "");
-    for (const IpAddress& ip : cluster_ips(service.root())) add_address(ip);
-    if (!is_headless(service.root())) return;
-    for (const ObjectPtr& slice : slices_of(service)) {
+    if (question_.type == type::srv) return lookup_srv(service, "", "");
+    for (const IpAddress& ip : cluster_ips(service)) add_address(ip);
+    if (!is_headless(service)) return;
+    for (const Ptr<EndpointSlice>& slice : slices_of(service)) {
       for_each_endpoint(*slice, [&](const IpAddress& ip, const std::string&) { add_address(ip); });
     }
   }
 
-  void endpoint(const api::Object& service, std::string_view host) {
-    if (!is_headless(service.root())) return;
-    for (const ObjectPtr& slice : slices_of(service)) {
+  void lookup_hostname(Service service, std::string_view host) {
+    if (!is_headless(service)) return;
+    for (const Ptr<EndpointSlice>& slice : slices_of(service)) {
       for_each_endpoint(*slice, [&](const IpAddress& ip, const std::string& name) {
         if (name == host) add_address(ip);
       });
     }
   }
 
-  // Nothing is called _tcp.web..., but names below it may exist.
-  void protocol(const api::Object& service, std::string_view label) {
-    for (const Value& port : service["spec"]["ports"].items()) {
-      exists_ = exists_ || (protocol_label(port) == label && !port["name"].as_string().empty());
+  // _tcp.web... has no records, but exists if names below it do.
+  void lookup_protocol(Service service, std::string_view label) {
+    for (const auto port : service.spec().ports()) {
+      exists_ = exists_ || (protocol_label(port.protocol()) == label && !port.name().empty());
     }
   }
 
-  // "" for either label: every port.
-  void ports(const api::Object& service, std::string_view name, std::string_view protocol) {
-    const auto wanted = [&](const Value& port) {
+  // An empty `name` means every port.
+  void lookup_srv(Service service, std::string_view name, std::string_view protocol) {
+    const auto wanted = [&](auto port) {
       if (name.empty()) return true;
-      return protocol_label(port) == protocol && "_" + port["name"].as_string() == name;
+      return protocol_label(port.protocol()) == protocol && "_" + port.name() == name;
     };
     const Name own = service_name(service.key());
-    if (!is_headless(service.root())) {
-      for (const Value& port : service["spec"]["ports"].items()) {
+    if (!is_headless(service)) {
+      for (const auto port : service.spec().ports()) {
         if (!wanted(port)) continue;
-        for (const IpAddress& ip : cluster_ips(service.root())) {
-          add_srv(port["port"].as_int(), 100, own, ip);
+        for (const IpAddress& ip : cluster_ips(service)) {
+          add_srv(port.port(), 100, own, ip);
         }
       }
       return;
     }
-    for (const ObjectPtr& slice : slices_of(service)) {
-      for (const Value& port : (*slice)["ports"].items()) {
+    for (const Ptr<EndpointSlice>& slice : slices_of(service)) {
+      for (const auto port : slice->ports()) {
         if (full() || (exists_ && question_.type != type::srv && question_.type != type::any))
           return;
         if (!wanted(port)) continue;
         for_each_endpoint(*slice, [&](const IpAddress& ip, const std::string& host) {
           Name target = own;
           prepend(target, host);
-          add_srv(port["port"].as_int(), 100, target, ip);
+          add_srv(port.port(), 100, target, ip);
         });
       }
     }
@@ -303,7 +301,7 @@ class Zone::Lookup {
 
   // ADDRESS.NAMESPACE. The pod's existence is not verified, because every node would have to cache
   // all pods. Only pod addresses resolve, so these names cannot point elsewhere.
-  void pods(Labels labels) {
+  void lookup_below_pod(Labels labels) {
     if (labels.size() < 2) return void(exists_ = true);
     if (labels.size() != 2) return;
     const auto ip = undashed(labels[0]);
@@ -318,21 +316,20 @@ class Zone::Lookup {
 };
 
 Zone::Zone(client::InformerFactory& informers, Name domain, const Options& options)
-    : services_(informers.get(client::resources::kServices)),
-      slices_(informers.get(client::resources::kEndpointSlices)),
+    : services_(informers),
+      slices_(informers),
       domain_(lower(std::move(domain))),
       addresses_(options.addresses),
       cluster_cidr_(options.cluster_cidr),
       service_cidr_(options.service_cidr) {
-  services_.add_index(kByAddress, [](const api::Object& service) {
+  services_.add_index(kByAddress, [](Service service) {
     std::vector<std::string> keys;
-    for (const IpAddress& ip : cluster_ips(service.root())) keys.push_back(ip.to_string());
+    for (const IpAddress& ip : cluster_ips(service)) keys.push_back(ip.to_string());
     return keys;
   });
   slices_.add_index(kByAddress, addresses_of_headless);
-  slices_.add_index(kByService, [](const api::Object& slice) {
-    const api::NamespacedName key{slice.ns(), slice.labels()[kServiceLabel].as_string()};
-    return std::vector<std::string>{key.to_string()};
+  slices_.add_index(kByService, [](EndpointSlice slice) {
+    return std::vector<std::string>{service_of(slice).to_string()};
   });
 }
 
@@ -358,7 +355,7 @@ void Zone::answer(const Question& question, Message& reply) const {
   }
   reply.rcode = lookup.exists() ? Rcode::ok : Rcode::no_such_name;
   if (reply.answer.size() == before) reply.authority.push_back(lookup.soa(apex));
-  // Clients that take the first address are spread over all. Questions' ids are random.
+  // Rotates by the random query ID, to spread clients that use only the first address.
   const auto first = reply.answer.begin() + static_cast<std::ptrdiff_t>(before);
   const std::size_t count = reply.answer.size() - before;
   if (count > 1) std::rotate(first, first + reply.id % count, reply.answer.end());

@@ -11,14 +11,15 @@
 #include <span>
 
 #include "message.hpp"
-#include "skiff/client/informer.hpp"
+#include "skiff/api/views/discovery.hpp"
+#include "skiff/client/typed_informer.hpp"
 #include "skiff/dns/dns.hpp"
 
 namespace skiff::dns {
 
 class Zone {
  public:
-  // Adds its indexes: before the informers start.
+  // Adds indexes to the informers, so construct before they start.
   Zone(client::InformerFactory& informers, Name domain, const Options& options);
 
   // Returns true if the zone is authoritative for this name.
@@ -29,8 +30,8 @@ class Zone {
  private:
   class Lookup;
 
-  client::Informer& services_;
-  client::Informer& slices_;
+  client::TypedInformer<api::corev1::Service> services_;
+  client::TypedInformer<api::discoveryv1::EndpointSlice> slices_;
   Name domain_;
   std::vector<netlink::IpAddress> addresses_;  // of the server
   netlink::Ranges cluster_cidr_, service_cidr_;

@@ -76,6 +76,7 @@ TYPED_ONLY = (
     "api/helpers/",
     "api/reference_grant.",
     "src/proxy/",
+    "src/dns/",
     "apiserver/authz/",
     "apiserver/admission/",
     "apiserver/access/webhooks.",

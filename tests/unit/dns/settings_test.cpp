@@ -12,7 +12,7 @@ stubDomains: '{"Corp.example": ["[fd00::1]:53"], "lab.corp.example.": ["192.0.2.
 )");
   REQUIRE(data.has_value());
   std::string problem;
-  const Settings s = Settings::parse(*data, &problem);
+  const Settings s = Settings::parse(api::MapView<std::string>(*data), &problem);
   CHECK(problem == "\"x..y\" is not a valid domain");
   REQUIRE(s.servers.size() == 2);
   CHECK(s.servers[1].port == 5353);
