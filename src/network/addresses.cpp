@@ -11,7 +11,7 @@ namespace skiff::network {
 using netlink::IpAddress;
 
 Result<AddressPool> AddressPool::create(const netlink::Prefix& prefix) {
-  constexpr std::uint8_t kMax = 32;  // bits of numbers: more pods than any node has
+  constexpr std::uint8_t kMaxBits = 32;  // host bits in use: more than any node needs
   const bool v6 = prefix.address.v6;
   if (v6 ? prefix.length > 126 : prefix.length > 30 || prefix.length < 8) {
     return Error{Code::invalid,
@@ -20,12 +20,12 @@ Result<AddressPool> AddressPool::create(const netlink::Prefix& prefix) {
                              "is {}",
                              prefix.to_string())};
   }
-  const int bits = std::min<int>((v6 ? 128 : 32) - prefix.length, kMax);
+  const int bits = std::min<int>((v6 ? 128 : 32) - prefix.length, kMaxBits);
   const std::uint64_t count = std::uint64_t{1} << static_cast<unsigned>(bits);
   return AddressPool(netlink::network_of(prefix), count - (v6 ? 1 : 2));
 }
 
-Result<IpAddress> AddressPool::take() {
+Result<IpAddress> AddressPool::allocate() {
   const std::uint64_t count = last_ - 1;
   for (std::uint64_t tried = 0; tried < count; ++tried) {
     const IpAddress candidate = netlink::nth_address(range_, next_);
@@ -39,7 +39,7 @@ Result<IpAddress> AddressPool::take() {
                            netlink::nth_address(range_, last_).to_string())};
 }
 
-bool AddressPool::take(const IpAddress& address) { return taken_.insert(address).second; }
+bool AddressPool::reserve(const IpAddress& address) { return taken_.insert(address).second; }
 
 void AddressPool::deallocate(const IpAddress& address) { taken_.erase(address); }
 
@@ -53,7 +53,7 @@ netlink::MacAddress mac_of(const IpAddress& address) {
           last[3]};
 }
 
-std::string alias_of(const Owner& owner) {
+std::string alias_of(const VethOwner& owner) {
   std::string addresses;
   for (const IpAddress& a : owner.addresses) {
     addresses += (addresses.empty() ? "" : ",") + a.to_string();
@@ -61,13 +61,13 @@ std::string alias_of(const Owner& owner) {
   return fmt::format("skiff {} {}", addresses, owner.pod_id);
 }
 
-std::optional<Owner> owner_of(std::string_view alias) {
-  constexpr std::string_view kMark = "skiff ";
-  if (!alias.starts_with(kMark)) return std::nullopt;
-  alias.remove_prefix(kMark.size());
+std::optional<VethOwner> owner_of(std::string_view alias) {
+  constexpr std::string_view kAliasPrefix = "skiff ";
+  if (!alias.starts_with(kAliasPrefix)) return std::nullopt;
+  alias.remove_prefix(kAliasPrefix.size());
   const auto space = alias.find(' ');
   if (space == std::string_view::npos || space + 1 == alias.size()) return std::nullopt;
-  Owner owner{{}, std::string(alias.substr(space + 1)), 0};
+  VethOwner owner{{}, std::string(alias.substr(space + 1)), 0};
   for (std::string_view list = alias.substr(0, space);;) {
     const std::size_t comma = list.find(',');
     const auto address = IpAddress::parse(list.substr(0, comma));

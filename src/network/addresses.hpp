@@ -18,13 +18,13 @@ namespace skiff::network {
 class AddressPool {
  public:
   // IPv4 from /8 to /30, IPv6 up to /126. The network, its first host (the gateway) and IPv4's
-  // broadcast are never given.
+  // broadcast are never allocated.
   static Result<AddressPool> create(const netlink::Prefix& prefix);
 
   // Code::unavailable when none is free.
-  Result<netlink::IpAddress> take();
-  // Marks an address as taken; false when it was already. One outside the prefix is remembered too.
-  bool take(const netlink::IpAddress& address);
+  Result<netlink::IpAddress> allocate();
+  // Marks an address as allocated, even one outside the prefix. False if it already was.
+  bool reserve(const netlink::IpAddress& address);
   void deallocate(const netlink::IpAddress& address);
 
   netlink::IpAddress gateway() const { return netlink::nth_address(range_, 1); }
@@ -34,7 +34,7 @@ class AddressPool {
  private:
   AddressPool(const netlink::Prefix& range, std::uint64_t last) : range_(range), last_(last) {}
   netlink::Prefix range_;
-  std::uint64_t last_, next_ = 2;  // numbers of addresses in the range
+  std::uint64_t last_, next_ = 2;  // indexes into the range
   std::set<netlink::IpAddress> taken_;
 };
 
@@ -46,12 +46,12 @@ std::string host_interface(std::string_view pod_id);
 netlink::MacAddress mac_of(const netlink::IpAddress& address);
 
 // The data encoded in the alias of a host-side veth. Parsing yields nothing for foreign links.
-struct Owner {
+struct VethOwner {
   std::vector<netlink::IpAddress> addresses;  // at least one, at most one of each family
   std::string pod_id;
-  int link = 0;  // the host's end, where it is there
+  int link = 0;  // the index of the host-side veth, or 0
 };
-std::string alias_of(const Owner& owner);
-std::optional<Owner> owner_of(std::string_view alias);
+std::string alias_of(const VethOwner& owner);
+std::optional<VethOwner> owner_of(std::string_view alias);
 
 }  // namespace skiff::network

@@ -10,7 +10,8 @@
 
 namespace skiff::network {
 
-// Concurrent operations on one pod would race on its link.
+// Marks a pod as busy until destroyed, unless it already is. Concurrent operations on one pod would
+// race on its link.
 class Busy {
  public:
   Busy(std::set<std::string>& set, const std::string& id)
@@ -20,7 +21,7 @@ class Busy {
   ~Busy() {
     if (entry_.second) set_.erase(id_);
   }
-  bool ours() const { return entry_.second; }
+  bool acquired() const { return entry_.second; }
 
  private:
   std::set<std::string>& set_;

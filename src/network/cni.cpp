@@ -20,8 +20,8 @@ using api::Value;
 constexpr std::size_t kMaxConcurrent = 4;  // concurrent plugin processes
 constexpr Duration kConfigPollPeriod = 250ms, kCniRetryDelay = 5s;
 
-// Sorted; none when there is no such directory.
-std::vector<std::string> names_in(const std::string& directory) {
+// Sorted; empty if the directory does not exist.
+std::vector<std::string> list_sorted(const std::string& directory) {
   std::vector<std::string> names;
   sys::real_system().list_directory(directory.c_str(), names);
   std::ranges::sort(names);
@@ -31,7 +31,7 @@ std::vector<std::string> names_in(const std::string& directory) {
 Result<Value> load_config(const std::string& directory) {
   Error none{Code::unavailable,
              "no CNI configuration in " + directory + ": install a network plugin"};
-  for (const std::string& name : names_in(directory)) {
+  for (const std::string& name : list_sorted(directory)) {
     if (!name.ends_with(".conflist") && !name.ends_with(".conf") && !name.ends_with(".json"))
       continue;
     const std::string path = directory + "/" + name;
@@ -52,7 +52,7 @@ class Chain {
   Result<PodAddress> add(const Value& wanted) {
     SKIFF_CHECK(load());
     if (record_.has("result")) return cni::address_of(record_["result"], options_.v6_first);
-    SKIFF_CHECK(remove());  // a try that was cut short: no ADD may follow another
+    SKIFF_CHECK(remove());  // after an interrupted attempt: ADD must not follow ADD
     SKIFF_TRY(const Value config, load_config(options_.config_dir));
     for (const Value& plugin : config["plugins"].items()) SKIFF_CHECK(program_of(plugin));
     SKIFF_CHECK(loopback_up(wanted["netns"].as_string()));
@@ -77,10 +77,10 @@ class Chain {
     SKIFF_CHECK(load());
     if (record_.is_null()) return {};
     if (!sys::is_namespace(record_["netns"].as_string())) record_.erase("netns");
-    const bool knows_previous = record_["config"]["cniVersion"].as_string() >= "0.4.0";
-    const Value previous = knows_previous ? record_["result"] : Value();
+    const bool takes_prev_result = record_["config"]["cniVersion"].as_string() >= "0.4.0";
+    const Value previous = takes_prev_result ? record_["result"] : Value();
     const auto plugins = record_["config"]["plugins"].items();
-    // One that fails must not keep those before it from giving the address back.
+    // A failing plugin must not keep the remaining ones from releasing the address.
     Result<void> outcome;
     for (auto plugin = plugins.rbegin(); plugin != plugins.rend(); ++plugin) {
       const auto done = call("DEL", *plugin, previous);
@@ -131,24 +131,25 @@ class Chain {
     program.input =
         api::to_json(cni::request(record_["config"], plugin, record_["capabilities"], previous));
     program.limit = 2min;
-    auto end = sys::run_program(program);
-    if (end && end->status == 0) return std::move(end->output);
-    return Error{Code::unavailable, fmt::format("plugin type=\"{}\" failed ({}): {}",
-                                                plugin["type"].as_string(), lower(command),
-                                                end ? cni::error_message(end->output, end->errors)
-                                                    : end.error().message)};
+    auto result = sys::run_program(program);
+    if (result && result->status == 0) return std::move(result->output);
+    return Error{
+        Code::unavailable,
+        fmt::format(
+            "plugin type=\"{}\" failed ({}): {}", plugin["type"].as_string(), lower(command),
+            result ? cni::error_message(result->output, result->errors) : result.error().message)};
   }
 
   const CniOptions& options_;
   std::string id_;
   std::string file_;
-  Value record_;  // netns, arguments, capabilities, config; result once all have answered
+  Value record_;  // netns, arguments, capabilities, config; result once all plugins succeeded
 };
 
 }  // namespace
 
 struct CniNetwork::State {
-  State(Env e, CniOptions o) : env(e), options(std::move(o)), abandoned_one(env.executor) {}
+  State(Env e, CniOptions o) : env(e), options(std::move(o)), abandoned_added(env.executor) {}
 
   Task<void> poll_config() {
     auto load = [this] { return load_config(options.config_dir); };
@@ -157,8 +158,8 @@ struct CniNetwork::State {
   }
 
   Task<Result<void>> detach(std::string id) {
-    const Busy mine(busy, id);
-    if (!mine.ours()) co_return busy_error(id);
+    const Busy operation(busy, id);
+    if (!operation.acquired()) co_return busy_error(id);
     auto remove = [this, id] { return Chain(options, id).remove(); };
     const Result<void> done = co_await threads.run(std::move(remove));
     if (done) {
@@ -166,14 +167,14 @@ struct CniNetwork::State {
     } else if (abandoned.insert(id).second) {
       log::warn("network", "failed to detach sandbox from the network; retrying",
                 {{"sandbox", id}, {"error", done.error()}});
-      abandoned_one.notify_all();
+      abandoned_added.notify_all();
     }
     co_return done;
   }
 
   Task<void> sweep() {
     for (;;) {
-      while (abandoned.empty()) co_await abandoned_one.wait();
+      while (abandoned.empty()) co_await abandoned_added.wait();
       const std::set<std::string> ids = abandoned;
       for (const std::string& id : ids) co_await detach(id);
       co_await env.clock->sleep_for(kCniRetryDelay);
@@ -182,10 +183,10 @@ struct CniNetwork::State {
 
   Env env;
   const CniOptions options;
-  std::string failure;  // with the configuration
+  std::string failure;  // why there is no usable configuration
   std::set<std::string> busy;
   std::set<std::string> abandoned;  // attached, but no longer needed
-  Signal abandoned_one;
+  Signal abandoned_added;
   BlockingPool threads{kMaxConcurrent};
 };
 
@@ -194,7 +195,7 @@ CniNetwork::CniNetwork(Env env, CniOptions options)
 CniNetwork::~CniNetwork() = default;
 
 Task<void> CniNetwork::open(std::set<std::string> live) {
-  auto list = [this] { return names_in(state_->options.state_dir); };
+  auto list = [this] { return list_sorted(state_->options.state_dir); };
   const std::vector<std::string> ids = co_await state_->threads.run(std::move(list));
   for (const std::string& id : ids) {
     const bool half_written = id.find('.') != std::string::npos;
@@ -219,8 +220,8 @@ Task<Result<void>> CniNetwork::wait_ready() {
 }
 
 Task<Result<PodAddress>> CniNetwork::attach(Sandbox sandbox) {
-  const Busy mine(state_->busy, sandbox.id);
-  if (!mine.ours()) co_return busy_error(sandbox.id);
+  const Busy operation(state_->busy, sandbox.id);
+  if (!operation.acquired()) co_return busy_error(sandbox.id);
   Value wanted;
   wanted.set("netns", sandbox.netns_path);
   wanted.set("arguments", cni::arguments(sandbox));

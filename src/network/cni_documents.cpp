@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "skiff/api/views/core.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::network::cni {
@@ -10,7 +11,7 @@ namespace {
 constexpr std::string_view kVersions[] = {"0.1.0", "0.2.0", "0.3.0", "0.3.1",
                                           "0.4.0", "1.0.0", "1.1.0"};
 
-// The newest that both the file and we know. Files from before there were versions name none.
+// Returns the newest version that both the file and skiff support. The oldest files name none.
 std::string version_of(const Value& file) {
   std::string newest;
   for (const std::string_view known : kVersions) {
@@ -20,16 +21,16 @@ std::string version_of(const Value& file) {
   return newest;
 }
 
-Value port_mappings(const api::Object& pod) {
+Value port_mappings(api::corev1::Pod pod) {
   Value out;
-  for (const char* list : {"initContainers", "containers"}) {
-    for (const Value& container : pod["spec"][list].items()) {
-      for (const Value& port : container["ports"].items()) {
-        if (port["hostPort"].as_int() == 0) continue;
-        out.push_back(Value::object({{"hostPort", port["hostPort"]},
-                                     {"containerPort", port["containerPort"]},
-                                     {"protocol", lower(port["protocol"].as_string())},
-                                     {"hostIP", port["hostIP"].as_string()}}));
+  for (const auto containers : {pod.spec().init_containers(), pod.spec().containers()}) {
+    for (const auto container : containers) {
+      for (const auto port : container.ports()) {
+        if (port.host_port() == 0) continue;
+        out.push_back(Value::object({{"hostPort", port.host_port()},
+                                     {"containerPort", port.container_port()},
+                                     {"protocol", lower(port.protocol().str())},
+                                     {"hostIP", port.host_ip()}}));
       }
     }
   }
@@ -38,13 +39,13 @@ Value port_mappings(const api::Object& pod) {
 
 Value rates(const Bandwidth& bandwidth) {
   Value out;
-  for (const auto& [way, rate] :
+  for (const auto& [direction, rate] :
        {std::pair("ingress", bandwidth.ingress), std::pair("egress", bandwidth.egress)}) {
     if (rate == 0) continue;
     // In bits: a tenth of a second's worth, and no less than the largest packet of a veth.
     constexpr std::uint64_t kMinBurst = 1U << 20U, kMaxBurst = INT32_MAX;
-    out.set(std::string(way) + "Rate", rate);
-    out.set(std::string(way) + "Burst", std::clamp(rate / 10, kMinBurst, kMaxBurst));
+    out.set(std::string(direction) + "Rate", rate);
+    out.set(std::string(direction) + "Burst", std::clamp(rate / 10, kMinBurst, kMaxBurst));
   }
   return out;
 }
@@ -77,9 +78,11 @@ std::string arguments(const Sandbox& sandbox) {
 }
 
 Value capabilities(const Sandbox& sandbox, bool host_ports) {
-  return Value::object({{"bandwidth", rates(sandbox.bandwidth)},
-                        {"portMappings", host_ports ? port_mappings(*sandbox.pod) : Value()},
-                        {"io.kubernetes.cri.pod-annotations", sandbox.pod->annotations()}});
+  return Value::object(
+      {{"bandwidth", rates(sandbox.bandwidth)},
+       {"portMappings",
+        host_ports ? port_mappings(api::corev1::Pod(sandbox.pod->root())) : Value()},
+       {"io.kubernetes.cri.pod-annotations", sandbox.pod->annotations()}});
 }
 
 Value request(const Value& config, const Value& plugin, const Value& capabilities,
@@ -102,8 +105,8 @@ Result<PodAddress> address_of(const Value& result, bool v6_first) {
   const auto take = [&](const Value& text) {
     const auto prefix = netlink::Prefix::parse(text.as_string());
     if (!prefix) return;
-    auto& place = prefix->address.v6 == v6_first ? first : second;
-    if (!place) place = prefix->address;
+    auto& slot = prefix->address.v6 == v6_first ? first : second;
+    if (!slot) slot = prefix->address;
   };
   for (const Value& ip : result["ips"].items()) {
     const Value& link = result["interfaces"][static_cast<std::size_t>(ip["interface"].as_int(-1))];

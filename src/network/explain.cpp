@@ -8,23 +8,19 @@
 namespace skiff::network {
 namespace {
 
-using api::ObjectPtr;
+using PodPtr = api::Ptr<api::corev1::Pod>;
+using Policies = std::span<const api::Ptr<api::networkingv1::NetworkPolicy>>;
 
-struct PolicyPeer {
-  const api::Object* object = nullptr;  // null: outside
-  std::optional<PolicyPod> pod;
-};
-
-bool is_in(const PolicyPods& group, const PolicyPeer& peer, const NamespaceLabels& labels_of) {
-  if (peer.object == nullptr) return false;
-  const bool there = group.namespaces ? group.namespaces->matches(labels_of(peer.object->ns()))
-                                      : group.ns == peer.object->ns();
-  return there && group.pods.matches(peer.object->labels());
+bool selects(const PolicyPods& group, const PodPtr& pod, const NamespaceLabels& labels_of) {
+  if (!pod) return false;
+  const bool in_namespace = group.namespaces
+                                ? group.namespaces->matches(labels_of(pod->ns()).json())
+                                : group.ns == pod->ns();
+  return in_namespace && group.pods.matches(pod->labels().json());
 }
 
-bool is_in(const PolicyBlock& block, const PolicyPeer& peer) {
-  if (peer.object == nullptr) return false;
-  const auto pod = policy_pod(peer.object->root(), block.cidr.address.v6);
+bool selects(const PolicyBlock& block, const PodPtr& peer) {
+  const auto pod = policy_pod(*peer, block.cidr.address.v6);
   return pod && block.cidr.contains(pod->address) &&
          std::ranges::none_of(block.except,
                               [&](const Prefix& p) { return p.contains(pod->address); });
@@ -38,56 +34,51 @@ bool covers(const PolicyPort& port, const Connection& c, const PolicyPod* target
          });
 }
 
-// The policies that close `own` in this direction, when none of them lets the connection through.
-std::string denied_by(const api::Object& own, const PolicyPeer& other, const PolicyPod* target,
-                      bool ingress, const Connection& c, std::span<const ObjectPtr> policies,
+// Names the policies that isolate `pod` in this direction, or returns "" if one allows the
+// connection.
+std::string denied_by(api::corev1::Pod pod, const PodPtr& peer, const PolicyPod* target,
+                      bool ingress, const Connection& c, Policies policies,
                       const NamespaceLabels& labels_of) {
   std::string names;
-  for (const ObjectPtr& document : policies) {
-    const Policy policy = parse_policy(document->root());
-    const bool concerns = policy.ns == own.ns() && policy.pods.matches(own.labels()) &&
+  for (const auto& document : policies) {
+    const Policy policy = parse_policy(*document);
+    const bool isolates = policy.ns == pod.ns() && policy.pods.matches(pod.labels().json()) &&
                           (ingress ? policy.ingress : policy.egress);
-    if (!concerns) continue;
+    if (!isolates) continue;
     names += (names.empty() ? "" : ", ") + document->key().to_string();
     for (const PolicyRule& rule : ingress ? policy.in : policy.out) {
-      const bool whom =
+      const bool peer_matches =
           rule.anyone ||
           std::ranges::any_of(rule.pods,
-                              [&](const PolicyPods& p) { return is_in(p, other, labels_of); }) ||
-          std::ranges::any_of(rule.blocks, [&](const PolicyBlock& b) { return is_in(b, other); });
-      const bool port = rule.ports.empty() ||
-                        std::ranges::any_of(
-                            rule.ports, [&](const PolicyPort& p) { return covers(p, c, target); });
-      if (whom && port) return "";
+                              [&](const PolicyPods& p) { return selects(p, peer, labels_of); }) ||
+          std::ranges::any_of(rule.blocks, [&](const PolicyBlock& b) { return selects(b, peer); });
+      const bool port_matches =
+          rule.ports.empty() || std::ranges::any_of(rule.ports, [&](const PolicyPort& p) {
+            return covers(p, c, target);
+          });
+      if (peer_matches && port_matches) return "";
     }
   }
   return names;
 }
 
-PolicyPeer peer_of(const api::Object* pod) {
-  if (pod == nullptr) return {};
-  auto known = policy_pod(pod->root(), false);
-  if (!known) known = policy_pod(pod->root(), true);
-  return {pod, std::move(known)};
-}
-
 }  // namespace
 
-std::string denial_reason(const Connection& c, std::span<const ObjectPtr> policies,
+std::string denial_reason(const Connection& c, Policies policies,
                           const NamespaceLabels& labels_of) {
-  const PolicyPeer from = peer_of(c.from);
-  const PolicyPeer to = peer_of(c.to);
-  const PolicyPod* target = to.pod ? &*to.pod : nullptr;
+  auto destination = policy_pod(*c.to, false);
+  if (!destination) destination = policy_pod(*c.to, true);
+  const PolicyPod* target = destination ? &*destination : nullptr;
   const std::string port = "port " + std::to_string(c.port);
-  if (c.from != nullptr) {
-    const std::string names = denied_by(*c.from, to, target, false, c, policies, labels_of);
+  if (c.from) {
+    const std::string names = denied_by(*c.from, c.to, target, false, c, policies, labels_of);
     if (!names.empty()) {
       return "egress from " + c.from->key().to_string() + " is limited by NetworkPolicy " + names +
              ", and no egress rule allows " + port + " to the destination";
     }
   }
-  if (c.to != nullptr) {
-    const std::string names = denied_by(*c.to, from, target, true, c, policies, labels_of);
+  if (c.to) {
+    const std::string names = denied_by(*c.to, c.from, target, true, c, policies, labels_of);
     if (!names.empty()) {
       return "ingress to " + c.to->key().to_string() + " is limited by NetworkPolicy " + names +
              ", and no ingress rule allows " + port + " from the source";

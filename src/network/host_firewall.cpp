@@ -1,14 +1,19 @@
 #include "skiff/network/host_firewall.hpp"
 
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/helpers/merge_patch.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/client/typed_informer.hpp"
 #include "skiff/linux/nft_drift.hpp"
 
 namespace skiff::network {
 
+using api::corev1::Node;
+
 struct HostFirewall::State {
   Env env;
-  client::Client& client;
-  client::Informer& nodes;
+  client::Resource<Node> node_client;
+  client::TypedInformer<Node> nodes;
   std::string node_name;
   firewall::PodTraffic traffic;
   bool nftables;
@@ -65,27 +70,26 @@ struct HostFirewall::State {
     }
   }
 
-  // Returns the patch that makes the Node match the report, or null.
-  api::Value patch() const {
-    const api::ObjectPtr node = nodes.get("", node_name);
-    api::Value patch;
+  // Returns the patch that makes the Node match the report, unless it does.
+  std::optional<api::Document<Node>> patch() const {
+    const api::Ptr<Node> node = nodes.get("", node_name);
+    std::optional<api::Document<Node>> patch;
     if (!node || !report) return patch;
     for (const auto& [key, text] : {std::pair(kFirewallProblemAnnotation, report->problem),
                                     std::pair(kFirewallCommandAnnotation, report->command)}) {
-      if (node->annotations()[key].as_string() == text) continue;
-      patch.member("metadata")
-          .member("annotations")
-          .set(key, text.empty() ? api::Value() : api::Value(text));
+      if (node->annotations()[key] == text) continue;
+      if (!patch) patch.emplace();
+      api::patch_annotation(patch->edit().metadata(), key, text);
     }
     return patch;
   }
 
   Task<void> publish() {
-    const client::Ref ref = client::resources::kNodes.at("", node_name);
+    const api::NamespacedName key{"", node_name};
     for (;;) {
-      while (patch().is_null()) co_await changed.wait();
-      api::Value document = patch();
-      const auto done = co_await client.patch(ref, api::PatchType::merge, std::move(document));
+      while (!patch()) co_await changed.wait();
+      auto patching = node_client.patch(key, api::PatchType::merge, *patch());
+      const auto done = co_await std::move(patching);
       if (!done) log::debug("network", "failed to annotate the Node", {{"error", done.error()}});
       const Duration pause = done ? 1s : 10s;
       co_await env.clock->sleep_for(pause);
@@ -95,10 +99,11 @@ struct HostFirewall::State {
 
 HostFirewall::HostFirewall(Env env, client::Client& client, client::InformerFactory& informers,
                            std::string node_name, firewall::PodTraffic traffic, bool nftables)
-    : state_(new State{env, client, informers.get(client::resources::kNodes), std::move(node_name),
-                       std::move(traffic), nftables, Signal(env.executor), std::nullopt}) {
+    : state_(new State{env, client::Resource<Node>(client), client::TypedInformer<Node>(informers),
+                       std::move(node_name), std::move(traffic), nftables, Signal(env.executor),
+                       std::nullopt}) {
   state_->nodes.add_handler(
-      [state = state_.get()](const api::ObjectPtr&, const api::ObjectPtr& node) {
+      [state = state_.get()](const api::Ptr<Node>&, const api::Ptr<Node>& node) {
         if (node && node->name() == state->node_name) state->changed.notify_all();
       });
 }

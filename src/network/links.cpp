@@ -7,9 +7,10 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <fstream>
 
+#include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/linux/bridge_port.hpp"
 #include "skiff/linux/host_changes.hpp"
 #include "skiff/linux/ip_header.hpp"
@@ -25,8 +26,8 @@ using netlink::RouteEntry;
 
 constexpr std::string_view kPodInterface = "eth0";
 
-Result<netlink::Link> bridge_link(netlink::Route& route, const Options& options,
-                                  const IpAddress& gateway) {
+Result<netlink::Link> ensure_bridge(netlink::Route& route, const Options& options,
+                                    const IpAddress& gateway) {
   auto link = route.link(options.bridge);
   if (!link && link.error().code == Code::not_found) {
     const std::uint32_t mtu = options.mtu != 0 ? options.mtu : uplink_mtu(route);
@@ -53,15 +54,15 @@ nft::Batch masquerade_table(const Options& options, const Prefix& pod_cidr) {
   batch.add_chain("postrouting",
                   nft::BaseChain{"nat", nft::Hook::postrouting, nft::kPrioritySrcnat});
   const Prefix* cluster = options.cluster_cidr.of(ip.v6);
-  nft::Rule leave;
-  nft::match_range(leave, ip.source, pod_cidr, nft::Compare::eq, r);
-  nft::match_range(leave, ip.destination, cluster != nullptr ? *cluster : pod_cidr,
+  nft::Rule egress;
+  nft::match_range(egress, ip.source, pod_cidr, nft::Compare::eq, r);
+  nft::match_range(egress, ip.destination, cluster != nullptr ? *cluster : pod_cidr,
                    nft::Compare::neq, r);
   netlink::Bytes bridge;
   nft::append_ifname(bridge, options.bridge);
-  leave.meta(nft::Meta::oifname, r).compare(nft::Compare::neq, r, bridge);
-  leave.masquerade().comment("masquerade pod egress");
-  batch.add_rule("postrouting", leave);
+  egress.meta(nft::Meta::oifname, r).compare(nft::Compare::neq, r, bridge);
+  egress.masquerade().comment("masquerade pod egress");
+  batch.add_rule("postrouting", egress);
   return batch;
 }
 
@@ -77,7 +78,7 @@ std::vector<Prefix> wanted_addresses(const Options& options, const Ranges& pod_c
   }
   for (const IpAddress& a : options.node_addresses) {
     const bool gateway = std::ranges::any_of(addresses, [&](auto& p) { return p.address == a; });
-    if (!gateway) addresses.push_back(alone(a));
+    if (!gateway) addresses.push_back(host_prefix(a));
   }
   return addresses;
 }
@@ -91,9 +92,9 @@ bool link_local(const IpAddress& a) {
   return a.v6 && a.bytes[0] == 0xfe && (a.bytes[1] & 0xc0U) == 0x80;
 }
 
-// Addresses of a former pod CIDR go, unless a pod still has one of them as its gateway.
-Result<void> bridge_addresses(netlink::Route& route, int bridge, const std::vector<Prefix>& wanted,
-                              bool have_pods) {
+// Removes the addresses of a former pod CIDR only if no pod can still use one as its gateway.
+Result<void> sync_bridge_addresses(netlink::Route& route, int bridge,
+                                   const std::vector<Prefix>& wanted, bool have_pods) {
   const auto is_in = [](const Prefix& p, const std::vector<Prefix>& list) {
     return std::find(list.begin(), list.end(), p) != list.end();
   };
@@ -130,9 +131,9 @@ bool has_form_of_host_interface(const std::string& name) {
          name.find_first_not_of("0123456789abcdef", kHostPrefix.size()) == std::string::npos;
 }
 
-Result<std::vector<Owner>> list_attachments(netlink::Route& route) {
+Result<std::vector<VethOwner>> list_attachments(netlink::Route& route) {
   SKIFF_TRY(const auto links, route.links());
-  std::vector<Owner> pods;
+  std::vector<VethOwner> pods;
   for (const auto& l : links) {
     if (l.kind != "veth" || !has_form_of_host_interface(l.name)) continue;
     auto owner = owner_of(l.alias);
@@ -140,22 +141,22 @@ Result<std::vector<Owner>> list_attachments(netlink::Route& route) {
       pods.push_back(std::move(*owner));
       pods.back().link = l.index;
     } else if (l.alias.empty()) {
-      // A crash between making the pair and naming its owner.
+      // Left by a crash between creating the pair and setting its alias.
       SKIFF_CHECK(route.delete_link(l.index));
     }
   }
   return pods;
 }
 
-// Whether pods are kept from sending in another's name.
-bool protect_existing(const std::vector<Owner>& pods, std::vector<Port> ports) {
-  for (const Owner& pod : pods) ports.push_back({host_interface(pod.pod_id), pod.addresses});
-  const Result<void> guarded = commit_batch(anti_spoofing_table(ports));
-  if (guarded) return true;
+// Returns true if the anti-spoofing table was installed.
+bool install_anti_spoofing(const std::vector<VethOwner>& pods, std::vector<Port> ports) {
+  for (const VethOwner& pod : pods) ports.push_back({host_interface(pod.pod_id), pod.addresses});
+  const Result<void> anti_spoofing = commit_batch(anti_spoofing_table(ports));
+  if (anti_spoofing) return true;
   log::warn("network",
             "failed to install anti-spoofing rules; pods can spoof source addresses and bypass "
             "NetworkPolicies",
-            {{"error", guarded.error()}});
+            {{"error", anti_spoofing.error()}});
   return false;
 }
 
@@ -170,7 +171,7 @@ Result<void> write_ipv6_sysctl(const std::string& link, const char* name, const 
 // The bridge handles frames for the reserved addresses 01:80:c2:00:00:0X without its prerouting
 // hook: it learns their source, and passes them to the host's IP stack through the port itself.
 // Therefore the port does not learn, has no IPv6, and fails every reverse path check.
-Result<void> connect_port(netlink::Route& route, int link, int bridge, const Owner& owner) {
+Result<void> connect_port(netlink::Route& route, int link, int bridge, const VethOwner& owner) {
   const std::string name = host_interface(owner.pod_id);
   SKIFF_CHECK(write_ipv6_sysctl(name, "disable_ipv6", "1"));
   SKIFF_CHECK(netlink::write_sysctl("net/ipv4/conf/" + name + "/rp_filter", "1"));
@@ -186,9 +187,9 @@ Result<void> connect_port(netlink::Route& route, int link, int bridge, const Own
 
 std::vector<sys::Sysctl> forwarding_sysctls(const std::string& bridge, bool v6) {
   if (v6) return {{"net/ipv6/conf/all/forwarding", "1"}};
-  // Pods of one node talk through us by design. Redirects to a direct path would break services,
-  // and even unsent ones use up the allowance of ICMP errors. A link redirects unless "all" and its
-  // own setting are off, so no other link is touched.
+  // Traffic between pods of one node is routed by design. Redirects to a direct path would break
+  // services, and even unsent ones use up the allowance of ICMP errors. A link redirects unless
+  // "all" and its own setting are off, so no other link is touched.
   return {{"net/ipv4/ip_forward", "1"},
           {"net/ipv4/conf/" + bridge + "/forwarding", "1"},
           {"net/ipv4/conf/all/send_redirects", "0"},
@@ -227,7 +228,7 @@ Result<void> prepare_v6(const std::string& link) {
 
 }  // namespace
 
-Prefix alone(const IpAddress& a) { return {a, static_cast<std::uint8_t>(a.v6 ? 128 : 32)}; }
+Prefix host_prefix(const IpAddress& a) { return {a, static_cast<std::uint8_t>(a.v6 ? 128 : 32)}; }
 
 std::uint32_t uplink_mtu(netlink::Route& route) {
   const auto routes = route.routes();
@@ -245,13 +246,13 @@ std::uint32_t uplink_mtu(netlink::Route& route) {
 Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs, std::vector<Port> known) {
   SKIFF_TRY(auto route, netlink::Route::open());
   SKIFF_TRY(const auto link,
-            bridge_link(route, options, netlink::nth_address(pod_cidrs.list.front(), 1)));
+            ensure_bridge(route, options, netlink::nth_address(pod_cidrs.list.front(), 1)));
   if (pod_cidrs.of(true) != nullptr) SKIFF_CHECK(prepare_v6(options.bridge));
   SKIFF_CHECK(write_ipv6_sysctl(options.bridge, "accept_ra", "0"));
   SKIFF_TRY(auto pods, list_attachments(route));
-  const bool guarded = options.nftables && protect_existing(pods, std::move(known));
-  SKIFF_CHECK(
-      bridge_addresses(route, link.index, wanted_addresses(options, pod_cidrs), !pods.empty()));
+  const bool anti_spoofing = options.nftables && install_anti_spoofing(pods, std::move(known));
+  SKIFF_CHECK(sync_bridge_addresses(route, link.index, wanted_addresses(options, pod_cidrs),
+                                    !pods.empty()));
   LinkChange change;
   if (!link.up) change.up = true;
   if (options.mtu != 0 && link.mtu != options.mtu) change.mtu = options.mtu;
@@ -271,12 +272,12 @@ Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs, std::vect
     }
     if (options.nftables) SKIFF_CHECK(commit_batch(masquerade_table(options, range)));
   }
-  for (const Owner& pod : pods) {
+  for (const VethOwner& pod : pods) {
     // The kernel removes the veth pair of a deleted namespace at any time.
     const Result<void> connected = connect_port(route, pod.link, link.index, pod);
     if (!connected && connected.error().code != Code::not_found) return connected.error();
   }
-  return Bridge{link.index, change.mtu.value_or(link.mtu), std::move(pods), guarded};
+  return Bridge{link.index, change.mtu.value_or(link.mtu), std::move(pods), anti_spoofing};
 }
 
 std::string sysctl_drift(const Options& options, const Ranges& pod_cidrs) {
@@ -343,7 +344,7 @@ Port port_of(const VethConfig& p) { return {p.host_interface, p.owner.addresses}
 
 Result<void> set_up_host_veth(netlink::Route& route, const VethConfig& p) {
   SKIFF_TRY(const auto link, route.link(p.host_interface));
-  if (p.guarded) SKIFF_CHECK(commit_batch(allow_port(port_of(p))));
+  if (p.anti_spoofing) SKIFF_CHECK(commit_batch(allow_port(port_of(p))));
   return connect_port(route, link.index, p.bridge, p.owner);
 }
 
@@ -358,7 +359,7 @@ Result<void> set_up_pod_veth(const VethConfig& p) {
     SKIFF_CHECK(netlink::in_netns(p.netns_path, [] { return prepare_v6("eth0"); }));
   }
   for (const IpAddress& a : addresses) {
-    SKIFF_CHECK(route.add_address(eth0.index, alone(a)));
+    SKIFF_CHECK(route.add_address(eth0.index, host_prefix(a)));
   }
   SKIFF_CHECK(route.change_link(eth0.index, up));
   for (const IpAddress& a : p.gateways) {
@@ -366,7 +367,7 @@ Result<void> set_up_pod_veth(const VethConfig& p) {
         std::ranges::any_of(addresses, [&](const IpAddress& own) { return own.v6 == a.v6; });
     if (!needed) continue;
     RouteEntry gateway;
-    gateway.destination = alone(a);
+    gateway.destination = host_prefix(a);
     gateway.interface = eth0.index;
     gateway.link_scope = true;
     SKIFF_CHECK(route.add_route(gateway));
@@ -378,8 +379,9 @@ Result<void> set_up_pod_veth(const VethConfig& p) {
   return {};
 }
 
-// Each end of the pair sends no faster than the other may receive.
-Result<void> limit(const std::string& netns_path, std::string_view link, std::uint64_t rate) {
+// Limits what a link sends, in bits per second. The host-side veth sends the pod's ingress.
+Result<void> limit_bandwidth(const std::string& netns_path, std::string_view link,
+                             std::uint64_t rate) {
   if (rate == 0) return {};
   SKIFF_TRY(auto route, netlink::Route::open(netns_path));
   SKIFF_TRY(const auto found, route.link(link));
@@ -404,8 +406,8 @@ Result<void> attach_veth(const VethConfig& p) {
   if (!result) return result;
   result = set_up_host_veth(route, p);
   if (result) result = set_up_pod_veth(p);
-  if (result) result = limit("", p.host_interface, p.bandwidth.ingress);
-  if (result) result = limit(p.netns_path, kPodInterface, p.bandwidth.egress);
+  if (result) result = limit_bandwidth("", p.host_interface, p.bandwidth.ingress);
+  if (result) result = limit_bandwidth(p.netns_path, kPodInterface, p.bandwidth.egress);
   // Cleanup is best effort; return the original error.
   if (!result) (void)detach_veth(p);
   return result;
@@ -437,7 +439,7 @@ std::vector<VethConfig> missing_veths(std::vector<VethConfig> veths) {
   return veths;
 }
 
-bool passes(const std::string& host_interface) {
+bool link_running(const std::string& host_interface) {
   auto route = netlink::Route::open();
   if (!route) return false;
   const auto link = route->link(host_interface);
@@ -449,17 +451,19 @@ namespace {
 // if_inet6 of proc(5): address, number of the link, prefix, scope, flags, name; all in hexadecimal.
 bool none_tentative(std::string_view link) {
   constexpr unsigned kTentative = 0x40;
-  std::ifstream in("/proc/thread-self/net/if_inet6");
-  for (std::string address, index, prefix, scope, flags, name;
-       in >> address >> index >> prefix >> scope >> flags >> name;) {
-    if (name == link && (std::stoul(flags, nullptr, 16) & kTentative) != 0) return false;
+  const auto text = files::read("/proc/thread-self/net/if_inet6");
+  if (!text) return true;
+  for (const std::string_view line : split(*text, '\n')) {
+    const auto fields = split_nonempty(line, " ");
+    if (fields.size() != 6 || fields[5] != link) continue;
+    if ((std::stoul(std::string(fields[4]), nullptr, 16) & kTentative) != 0) return false;
   }
   return true;
 }
 
 }  // namespace
 
-bool settled(const VethConfig& p) {
+bool ipv6_ready(const VethConfig& p) {
   const bool v6 = std::ranges::any_of(p.owner.addresses, &IpAddress::v6);
   if (!v6) return true;
   const auto probe = [] {
@@ -474,7 +478,7 @@ Result<void> detach_veth(const VethConfig& p) {
   if (!link && link.error().code != Code::not_found) return link.error();
   if (link) SKIFF_CHECK(route.delete_link(link->index));
   // This fails if the entries are missing. Leftover entries are found by table_drift().
-  if (p.guarded) (void)commit_batch(remove_port(port_of(p)));
+  if (p.anti_spoofing) (void)commit_batch(remove_port(port_of(p)));
   return {};
 }
 
@@ -489,7 +493,7 @@ std::string find_overlap(const Ranges& ranges) {
     const auto link = std::ranges::find(*links, a.link, &netlink::Link::index);
     if (link == links->end() || link->name.starts_with("skiff")) continue;
     // A host address on a dummy interface is how NodeLocal DNSCache serves a cluster IP.
-    if (link->kind == "dummy" && a.prefix == alone(a.prefix.address)) continue;
+    if (link->kind == "dummy" && a.prefix == host_prefix(a.prefix.address)) continue;
     return fmt::format("{} on {}", a.prefix.to_string(), link->name);
   }
   return "";
@@ -497,9 +501,9 @@ std::string find_overlap(const Ranges& ranges) {
 
 Result<void> check() {
   SKIFF_TRY(auto route, netlink::Route::open());
-  const Result<void> may = route.change_link(1, {});  // changes nothing
-  if (may) return may;
-  return annotate(may.error(), "links need CAP_NET_ADMIN: run skiff as root");
+  const Result<void> permitted = route.change_link(1, {});  // changes nothing
+  if (permitted) return permitted;
+  return annotate(permitted.error(), "links need CAP_NET_ADMIN: run skiff as root");
 }
 
 }  // namespace skiff::network

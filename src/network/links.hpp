@@ -13,15 +13,15 @@
 
 namespace skiff::network {
 
-Prefix alone(const IpAddress& address);  // with /32 or /128
-// That of the default route's link, else 1500.
+Prefix host_prefix(const IpAddress& address);  // with /32 or /128
+// The MTU of the default route's link, else 1500.
 std::uint32_t uplink_mtu(netlink::Route& route);
 
 struct Bridge {
   int index = 0;
   std::uint32_t mtu = 0;
-  std::vector<Owner> pods;  // attached already
-  bool guarded = false;     // see anti_spoofing.hpp
+  std::vector<VethOwner> pods;  // attached already
+  bool anti_spoofing = false;   // see anti_spoofing.hpp
 };
 
 // Creates or completes the shared network state, and reconnects the pods. `known` are pods that may
@@ -41,29 +41,29 @@ Result<std::string> table_drift(const Options& options, const Ranges& pod_cidrs,
 Result<void> delete_unmasqueraded_flows(const Options& options, const Ranges& pod_cidrs);
 
 struct VethConfig {
-  Owner owner;
+  VethOwner owner;
   std::vector<IpAddress> gateways;  // the bridge's addresses, one per IP family
   std::string host_interface;
   std::string netns_path;
   int bridge = 0;
   std::string bridge_name;
   std::uint32_t mtu = 1500;
-  bool guarded = false;
+  bool anti_spoofing = false;
   Bandwidth bandwidth;
 };
 
 // Connects a pod. Leaves nothing behind when it fails.
-Result<void> attach_veth(const VethConfig& attach_veth);
-// Whether the namespace holds the address on eth0 and the host's end is there.
+Result<void> attach_veth(const VethConfig& veth);
+// Whether the pod's eth0 has its address and the host-side veth exists.
 bool is_attached(const VethConfig& veth);
 // Returns those whose host end is gone although their network namespace still exists.
 std::vector<VethConfig> missing_veths(std::vector<VethConfig> veths);
 // Returns true once the host-side veth forwards packets. The kernel enables a bridge port
 // asynchronously.
-bool passes(const std::string& host_interface);
+bool link_running(const std::string& host_interface);
 // Returns true once the IPv6 addresses of the pod and its gateway are usable. Neighbor discovery
 // before then fails and costs a one-second delay.
-bool settled(const VethConfig& veth);
+bool ipv6_ready(const VethConfig& veth);
 Result<void> detach_veth(const VethConfig& veth);
 
 }  // namespace skiff::network

@@ -9,21 +9,22 @@
 #include "busy.hpp"
 #include "links.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/mutex.hpp"
 
 namespace skiff::network {
 
 struct Network::State {
   State(Env e, Options o)
-      : env(e), options(std::move(o)), started(env.executor), unlocked(env.executor) {}
+      : env(e), options(std::move(o)), started(env.executor), mutex(env.executor) {}
 
   Env env;
   Options options;
-  Signal started, unlocked;
-  bool locked = false;         // see lock()
+  Signal started;
+  Mutex mutex;                 // see lock()
   bool repair_failed = false;  // retried periodically
   std::string repair_error;
   Ranges pod_cidrs;
-  std::vector<AddressPool> pools;  // one a family; empty before the start
+  std::vector<AddressPool> pools;  // one per IP family; empty before start()
   Bridge bridge;
   // A pod is recorded before its veth pair is created, so its address stays reserved until it is
   // detached, even if setup is interrupted.
@@ -31,7 +32,7 @@ struct Network::State {
   std::map<std::string, Sandbox> sandboxes;  // of the attached pods, to recreate their veth pairs
   std::set<std::string> busy;
 
-  static PodAddress describe(const Owner& owner) {
+  static PodAddress address_of(const VethOwner& owner) {
     PodAddress out{owner.addresses.front(), std::nullopt, host_interface(owner.pod_id)};
     if (owner.addresses.size() > 1) out.second = owner.addresses.back();
     return out;
@@ -47,7 +48,7 @@ struct Network::State {
     veth.bridge = bridge.index;
     veth.bridge_name = options.bridge;
     veth.mtu = bridge.mtu;
-    veth.guarded = bridge.guarded;
+    veth.anti_spoofing = bridge.anti_spoofing;
     return veth;
   }
 
@@ -59,13 +60,13 @@ struct Network::State {
   }
 
   // Returns false if any of them is already allocated.
-  bool hold(const std::vector<IpAddress>& addresses) {
-    bool fresh = true;
+  bool reserve(const std::vector<IpAddress>& addresses) {
+    bool all_free = true;
     for (const IpAddress& a : addresses) {
       AddressPool* pool = pool_of(a);
-      if (pool != nullptr) fresh = pool->take(a) && fresh;
+      if (pool != nullptr) all_free = pool->reserve(a) && all_free;
     }
-    return fresh;
+    return all_free;
   }
 
   void deallocate(const std::vector<IpAddress>& addresses) {
@@ -74,18 +75,18 @@ struct Network::State {
     }
   }
 
-  // An address of each family, or none.
-  Result<std::vector<IpAddress>> take() {
-    std::vector<IpAddress> taken;
+  // Allocates an address of each IP family, or none at all.
+  Result<std::vector<IpAddress>> allocate() {
+    std::vector<IpAddress> allocated;
     for (AddressPool& pool : pools) {
-      const Result<IpAddress> one = pool.take();
+      const Result<IpAddress> one = pool.allocate();
       if (!one) {
-        deallocate(taken);
+        deallocate(allocated);
         return one.error();
       }
-      taken.push_back(*one);
+      allocated.push_back(*one);
     }
-    return taken;
+    return allocated;
   }
 
   void forget(const std::string& pod_id) {
@@ -102,7 +103,8 @@ struct Network::State {
     return all;
   }
 
-  Task<std::shared_ptr<void>> lock();
+  Task<Mutex::Lock> lock();
+  Task<void> wait_unlocked() { const Mutex::Lock held = co_await mutex.lock(); }
   Task<std::string> find_drift(bool links);
   Task<void> repair(std::string change);
   Task<void> reconcile(bool links);
@@ -123,13 +125,8 @@ constexpr Duration kSysctlPeriod = 5s, kLinkEventDelay = 500ms;
 
 // Waits until no pod is being attached or detached, and delays new such operations until the result
 // is destroyed.
-Task<std::shared_ptr<void>> Network::State::lock() {
-  while (locked) co_await unlocked.wait();
-  locked = true;
-  const std::shared_ptr<void> held(nullptr, [this](void*) {
-    locked = false;
-    unlocked.notify_all();
-  });
+Task<Mutex::Lock> Network::State::lock() {
+  Mutex::Lock held = co_await mutex.lock();
   while (!busy.empty()) co_await env.clock->sleep_for(kLinkDelay);
   co_return held;
 }
@@ -145,9 +142,10 @@ Task<std::string> Network::State::find_drift(bool links) {
 
 // Requires the lock.
 Task<void> Network::State::repair(std::string change) {
-  auto work = [o = options, cidrs = pod_cidrs, known = ports(), guarded = bridge.guarded] {
+  auto work = [o = options, cidrs = pod_cidrs, known = ports(),
+               anti_spoofing = bridge.anti_spoofing] {
     Result<Bridge> done = set_up(o, cidrs, known);
-    if (done && guarded && !done->guarded)
+    if (done && anti_spoofing && !done->anti_spoofing)
       done = Error{Code::unavailable, "no anti-spoofing rules"};
     // Without ctnetlink, such flows end by their own timeout.
     if (done && o.nftables) (void)delete_unmasqueraded_flows(o, cidrs);
@@ -170,7 +168,7 @@ Task<void> Network::State::reconcile(bool links) {
   std::string change = co_await find_drift(links);
   if (change.empty()) co_return;
   // A pod that is being attached or detached can look like drift, so check again.
-  const std::shared_ptr<void> held = co_await lock();
+  const Mutex::Lock held = co_await lock();
   change = co_await find_drift(links);
   if (!change.empty()) co_await repair(std::move(change));
 }
@@ -190,7 +188,7 @@ Task<std::vector<VethConfig>> Network::State::find_missing_veths() {
 Task<void> Network::State::restore_veths() {
   std::vector<VethConfig> missing = co_await find_missing_veths();
   if (missing.empty()) co_return;
-  const std::shared_ptr<void> held = co_await lock();
+  const Mutex::Lock held = co_await lock();
   missing = co_await find_missing_veths();
   for (const VethConfig& veth : missing) {
     auto connect = [&veth] { return attach_veth(veth); };
@@ -231,7 +229,7 @@ Task<void> Network::State::watch_sysctls() {
       co_await reconcile(false);
       continue;
     }
-    const std::shared_ptr<void> held = co_await lock();
+    const Mutex::Lock held = co_await lock();
     std::string change = "an earlier repair failed";
     co_await repair(std::move(change));
   }
@@ -244,14 +242,14 @@ Task<void> Network::State::watch_ruleset() {
     nft::Check check = co_await watcher.next();
     if (repair_failed) continue;
     // Comparing contents needs the lock. Waiting for it would delay pods that are starting.
-    std::shared_ptr<void> held;
+    Mutex::Lock held;
     const bool full = check == nft::Check::contents && busy.empty();
     if (full) held = co_await lock();
     if (!full && check == nft::Check::contents) watcher.postpone();
     if (!full) check = nft::Check::existence;
-    auto work = [o = options, cidrs = pod_cidrs, known = ports(), guarded = bridge.guarded, check] {
-      return table_drift(o, cidrs, guarded ? &known : nullptr, check);
-    };
+    auto work = [o = options, cidrs = pod_cidrs, known = ports(),
+                 anti_spoofing = bridge.anti_spoofing,
+                 check] { return table_drift(o, cidrs, anti_spoofing ? &known : nullptr, check); };
     const Result<std::string> change = co_await env.blocking->run(std::move(work));
     if (!change) {
       log::debug("network", "failed to verify nftables rules", {{"error", change.error()}});
@@ -302,7 +300,7 @@ Task<Result<void>> Network::start(Ranges pod_cidrs) {
   }
   if (pools.empty()) co_return Error{Code::invalid, "the pod network needs a pod CIDR"};
   const auto options = state->options;
-  const std::shared_ptr<void> held_lock = co_await state->lock();
+  const Mutex::Lock lock = co_await state->lock();
   auto work = [options, pod_cidrs, known = state->ports()] {
     return set_up(options, pod_cidrs, known);
   };
@@ -311,14 +309,14 @@ Task<Result<void>> Network::start(Ranges pod_cidrs) {
   state->pools = std::move(pools);
   state->pod_cidrs = pod_cidrs;
   state->bridge = std::move(*bridge);
-  for (const auto& [id, held] : state->pods) state->hold(held.all());
+  for (const auto& [id, address] : state->pods) state->reserve(address.all());
   for (const auto& owner : state->bridge.pods) {
     if (state->pods.contains(owner.pod_id)) continue;
-    if (!state->hold(owner.addresses)) {
+    if (!state->reserve(owner.addresses)) {
       log::error("network", "duplicate pod IP address",
                  {{"address", owner.addresses.front().to_string()}, {"pod", owner.pod_id}});
     }
-    state->pods.emplace(owner.pod_id, State::describe(owner));
+    state->pods.emplace(owner.pod_id, State::address_of(owner));
   }
   log::info("network", "pod network ready",
             {{"bridge", state->options.bridge},
@@ -336,11 +334,11 @@ std::vector<Attachment> Network::attachments() const {
 
 Task<Result<std::vector<Attachment>>> Network::recover(std::set<std::string> live) {
   const auto state = state_;
-  std::vector<std::string> dead;
+  std::vector<std::string> stale;
   for (const auto& [id, address] : state->pods) {
-    if (!live.contains(id)) dead.push_back(id);
+    if (!live.contains(id)) stale.push_back(id);
   }
-  for (const auto& id : dead) {
+  for (const auto& id : stale) {
     auto gone = co_await detach(id);
     if (!gone) co_return gone.error();
   }
@@ -358,9 +356,9 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
                       "the pod network is not ready: this node has no pod CIDR yet"};
     }
   }
-  while (state->locked) co_await state->unlocked.wait();
+  co_await state->wait_unlocked();
   const Busy busy(state->busy, pod_id);
-  if (!busy.ours()) co_return busy_error(pod_id);
+  if (!busy.acquired()) co_return busy_error(pod_id);
 
   const auto known = state->pods.find(pod_id);
   if (known != state->pods.end()) {
@@ -376,10 +374,10 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
     auto removed = co_await state->env.blocking->run(std::move(remove));
     if (!removed) co_return removed.error();
   } else {
-    auto taken = state->take();
-    if (!taken) co_return taken.error();
-    const Owner owner{std::move(*taken), pod_id, 0};
-    state->pods.emplace(pod_id, State::describe(owner));
+    auto allocated = state->allocate();
+    if (!allocated) co_return allocated.error();
+    const VethOwner owner{std::move(*allocated), pod_id, 0};
+    state->pods.emplace(pod_id, State::address_of(owner));
   }
 
   const PodAddress address = state->pods.at(pod_id);
@@ -392,7 +390,7 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
     co_return annotate(result.error(), "failed to attach pod " + pod_id);
   }
   state->sandboxes[pod_id] = {pod_id, sandbox.netns_path, sandbox.bandwidth, nullptr};
-  auto inspect = [p] { return passes(p.host_interface) && settled(p); };
+  auto inspect = [p] { return link_running(p.host_interface) && ipv6_ready(p); };
   for (Duration waited{}; waited < kLinkTimeout; waited += kLinkDelay) {
     if (co_await state->env.blocking->run(inspect)) break;
     co_await state->env.clock->sleep_for(kLinkDelay);
@@ -402,9 +400,9 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
 
 Task<Result<void>> Network::detach(std::string pod_id) {
   const auto state = state_;
-  while (state->locked) co_await state->unlocked.wait();
+  co_await state->wait_unlocked();
   const Busy busy(state->busy, pod_id);
-  if (!busy.ours()) co_return busy_error(pod_id);
+  if (!busy.acquired()) co_return busy_error(pod_id);
   if (!state->pods.contains(pod_id)) co_return Result<void>{};
   const VethConfig p = state->veth_config_for(pod_id, state->pods.at(pod_id), "");
   auto remove = [p] { return detach_veth(p); };

@@ -4,22 +4,27 @@
 #include <netinet/in.h>
 
 #include "policy_table.hpp"
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/client/typed_informer.hpp"
 #include "skiff/linux/nft_drift.hpp"
 #include "skiff/network/policy_metrics.hpp"
 
 namespace skiff::network {
 
 using api::NamespacedName;
-using client::ObjectPtr;
-namespace resources = client::resources;
+using api::Ptr;
+using api::corev1::Namespace;
+using api::corev1::Node;
+using api::corev1::Pod;
+using api::networkingv1::NetworkPolicy;
+using client::TypedInformer;
 
 namespace {
 
-const client::Ref kPolicies{"networking.k8s.io", "v1", "networkpolicies"};
-constexpr Duration kInitialRetry = 1s, kLastRetry = 1min, kPolicySyncTimeout = 10s;
+constexpr Duration kInitialRetry = 1s, kMaxRetry = 1min, kPolicySyncTimeout = 10s;
 
-client::ListOptions of_node(const std::string& name) {
+client::ListOptions on_node(const std::string& name) {
   client::ListOptions options;
   options.field_selector = "spec.nodeName=" + name;
   return options;
@@ -27,7 +32,7 @@ client::ListOptions of_node(const std::string& name) {
 
 // The labels by which NetworkPolicies select the Ingress proxy of k3s or skiff.
 api::Value proxy_labels() {
-  return api::Value::object({{"app", "skiff-ingress"}, {"app.kubernetes.io/name", "traefik"}});
+  return api::Value::object({{"app.kubernetes.io/name", "traefik"}, {"app", "skiff-ingress"}});
 }
 
 PolicyPod dns_server(const IpAddress& address) {
@@ -38,13 +43,13 @@ PolicyPod dns_server(const IpAddress& address) {
 
 // The source addresses of a node's host traffic: its node IPs and the first address of each pod
 // CIDR.
-std::vector<IpAddress> node_source_addresses(const api::Object& node) {
+std::vector<IpAddress> node_source_addresses(Node node) {
   std::vector<IpAddress> out;
-  for (const api::Value& a : node["status"]["addresses"].items()) {
-    if (const auto address = IpAddress::parse(a["address"].as_string())) out.push_back(*address);
+  for (const auto entry : node.status().addresses()) {
+    if (const auto address = IpAddress::parse(entry.address())) out.push_back(*address);
   }
-  for (const api::Value& cidr : node["spec"]["podCIDRs"].items()) {
-    const auto range = Prefix::parse(cidr.as_string());
+  for (const std::string& cidr : node.spec().pod_cidrs()) {
+    const auto range = Prefix::parse(cidr);
     if (range) out.push_back(netlink::nth_address(*range, 1));
   }
   return out;
@@ -74,9 +79,9 @@ struct Kernel {
       SKIFF_TRY(socket, netlink::open_socket(netlink::Protocol::netfilter));
     }
     expected.record(batch);
-    auto done = nft::commit(*socket, std::move(batch));
-    if (!done) socket.reset();
-    return done;
+    auto result = nft::commit(*socket, std::move(batch));
+    if (!result) socket.reset();
+    return result;
   }
 };
 
@@ -87,8 +92,8 @@ struct PolicyController::State {
       : env(e),
         factory(f),
         options(std::move(o)),
-        policies(f.get(kPolicies)),
-        local_pods(f.get(resources::kPods, of_node(options.node_name))),
+        policies(f),
+        local_pods(f, on_node(options.node_name)),
         tables(tables_for(options.cluster_cidr)),
         watcher(e),
         changed(e.executor),
@@ -97,10 +102,10 @@ struct PolicyController::State {
   Env env;
   client::InformerFactory& factory;
   PolicyOptions options;
-  client::Informer& policies;
-  client::Informer& local_pods;
+  TypedInformer<NetworkPolicy> policies;
+  TypedInformer<Pod> local_pods;
   TaskGroup* group = nullptr;
-  std::vector<PolicyTable> tables;  // one a family
+  std::vector<PolicyTable> tables;  // one per IP family
   std::shared_ptr<Kernel> kernel = std::make_shared<Kernel>();
   nft::RulesetWatcher watcher;
   std::optional<nft::Check> due_check;
@@ -108,13 +113,13 @@ struct PolicyController::State {
   std::map<NamespacedName, std::vector<IpAddress>> addresses;
   bool active = false;  // the table exists, and all pods are watched
   bool dirty = true, rebuild = true;
-  std::uint64_t wanted = 1, done = 0;  // changes counted, and those in the kernel
+  std::uint64_t generation = 1, applied_generation = 0;  // of all changes, and those in the kernel
   Signal changed, applied;
   std::string failure;
 
-  void touch() {
+  void mark_dirty() {
     dirty = true;
-    ++wanted;
+    ++generation;
     changed.notify_all();
   }
 
@@ -125,19 +130,19 @@ struct PolicyController::State {
     });
   }
 
-  void update_local(const NamespacedName& key, const ObjectPtr& pod) {
+  void update_local(const NamespacedName& key, const Ptr<Pod>& pod) {
     const auto given = addresses.find(key);
     for (PolicyTable& table : tables) {
-      std::optional<PolicyPod> known;
+      std::optional<PolicyPod> entry;
       if (pod && given != addresses.end()) {
-        known = policy_pod(pod->root(), table.ip().v6, given->second);
+        entry = policy_pod(*pod, table.ip().v6, given->second);
       } else if (pod) {
-        known = policy_pod(pod->root(), table.ip().v6);
-        if (known && held_by_another(key, known->address)) known.reset();
+        entry = policy_pod(*pod, table.ip().v6);
+        if (entry && held_by_another(key, entry->address)) entry.reset();
       }
-      table.set_pod(key, std::move(known), true);
+      table.set_pod(key, std::move(entry), true);
     }
-    touch();
+    mark_dirty();
   }
 
   void set_address(const NamespacedName& key, const IpAddress& address, PolicyPod pod) {
@@ -146,17 +151,17 @@ struct PolicyController::State {
     }
   }
 
-  void watch() {
-    policies.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
+  void add_handlers() {
+    policies.add_handler([this](const Ptr<NetworkPolicy>& before, const Ptr<NetworkPolicy>& now) {
       for (PolicyTable& table : tables) {
-        table.set_policy((now ? now : before)->key(), now ? &now->root() : nullptr);
+        table.set_policy((now ? now : before)->key(), *now);
       }
-      touch();
+      mark_dirty();
     });
-    local_pods.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
+    local_pods.add_handler([this](const Ptr<Pod>& before, const Ptr<Pod>& now) {
       const NamespacedName key = (now ? now : before)->key();
       // A static pod keeps running when its mirror pod is deleted.
-      if (!now && before->annotations().has("kubernetes.io/config.mirror") &&
+      if (!now && before->annotations().contains("kubernetes.io/config.mirror") &&
           addresses.contains(key))
         return;
       if (!now) addresses.erase(key);
@@ -168,42 +173,41 @@ struct PolicyController::State {
   }
 
   // Requests of Ingresses come from the nodes' proxies.
-  void update_proxy(const ObjectPtr& before, const ObjectPtr& now) {
-    const auto old = before ? node_source_addresses(*before) : std::vector<IpAddress>();
-    const auto fresh = now ? node_source_addresses(*now) : std::vector<IpAddress>();
-    if (old == fresh) return;
+  void update_proxy(const Ptr<Node>& before, const Ptr<Node>& now) {
+    const auto previous = node_source_addresses(*before);
+    const auto current = node_source_addresses(*now);
+    if (previous == current) return;
     const std::string& name = (now ? now : before)->name();
-    for (std::size_t i = 0; i < std::max(old.size(), fresh.size()); ++i) {
+    for (std::size_t i = 0; i < std::max(previous.size(), current.size()); ++i) {
       const NamespacedName key{"kube-system", "the proxy of " + name + " " + std::to_string(i)};
       for (PolicyTable& table : tables) table.set_pod(key, std::nullopt, false);
-      if (i < fresh.size()) set_address(key, fresh[i], PolicyPod{fresh[i], proxy_labels(), {}});
+      if (i < current.size())
+        set_address(key, current[i], PolicyPod{current[i], proxy_labels(), {}});
     }
-    touch();
+    mark_dirty();
   }
 
-  // From the first policy on: all namespaces, and the pods of other nodes.
+  // Starts to watch namespaces, nodes and the pods of other nodes, once a policy exists.
   Task<void> activate() {
-    client::Informer& namespaces = factory.get(resources::kNamespaces);
-    client::Informer& pods = factory.get(resources::kPods);
-    namespaces.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
+    const TypedInformer<Namespace> namespaces(factory);
+    const TypedInformer<Pod> pods(factory);
+    namespaces.add_handler([this](const Ptr<Namespace>& before, const Ptr<Namespace>& now) {
       for (PolicyTable& table : tables) {
-        table.set_namespace((now ? now : before)->name(), now ? &now->labels() : nullptr);
+        table.set_namespace((now ? now : before)->name(), now ? &now->labels().json() : nullptr);
       }
-      touch();
+      mark_dirty();
     });
-    pods.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
-      const api::Object& pod = now ? *now : *before;
-      if (pod["spec"]["nodeName"].as_string() == options.node_name) return;
+    pods.add_handler([this](const Ptr<Pod>& before, const Ptr<Pod>& now) {
+      const Pod pod = now ? *now : *before;
+      if (pod.spec().node_name() == options.node_name) return;
       for (PolicyTable& table : tables) {
-        std::optional<PolicyPod> known;
-        if (now) known = policy_pod(now->root(), table.ip().v6);
-        table.set_pod(pod.key(), std::move(known), false);
+        table.set_pod(pod.key(), policy_pod(*now, table.ip().v6), false);
       }
-      touch();
+      mark_dirty();
     });
-    client::Informer& nodes = factory.get(resources::kNodes);
+    const TypedInformer<Node> nodes(factory);
     nodes.add_handler(
-        [this](const ObjectPtr& before, const ObjectPtr& now) { update_proxy(before, now); });
+        [this](const Ptr<Node>& before, const Ptr<Node>& now) { update_proxy(before, now); });
     factory.start(*group);
     co_await nodes.wait_synced();
     co_await namespaces.wait_synced();
@@ -212,28 +216,28 @@ struct PolicyController::State {
     group->spawn("network policy ruleset watcher", watch_ruleset());
   }
 
-  // Without nftables: a pod that is to be closed does not start open.
-  Task<Result<void>> require_no_policy(ObjectPtr pod) {
+  // Without nftables, a pod that a policy isolates must not start.
+  Task<Result<void>> require_no_policy(Ptr<Pod> pod) {
     co_await policies.wait_synced();
-    if (!tables.front().selects(pod->ns(), pod->labels())) co_return Result<void>();
+    if (!tables.front().selects(pod->ns(), pod->labels().json())) co_return Result<void>();
     co_return Error{Code::unavailable,
                     "a NetworkPolicy selects this pod, and this machine has no nftables to enforce "
                     "it; load nf_tables, or run the pod on another node"};
   }
 
-  Task<Result<void>> in_effect(std::uint64_t turn) {
-    while (done < turn) co_await applied.wait();
+  Task<Result<void>> wait_applied(std::uint64_t target) {
+    while (applied_generation < target) co_await applied.wait();
     co_return Result<void>();
   }
 
-  // Returns the changes to one IP family's table. `whole` rebuilds the table.
-  nft::Batch batch_for(PolicyTable& table, bool whole) const {
+  // Returns the changes to one IP family's table. `full_sync` rebuilds the table.
+  nft::Batch batch_for(PolicyTable& table, bool full_sync) const {
     nft::Batch batch(table.ip().family, options.table);
     if (active) {
-      if (whole) write_policy_skeleton(batch, table.ip());
-      const nft::Changes changes = whole ? table.take_everything() : table.take_changes();
+      if (full_sync) write_base_rules(batch, table.ip());
+      const nft::Changes changes = full_sync ? table.take_everything() : table.take_changes();
       changes.write(batch);
-    } else if (whole) {  // clean up after a previous run
+    } else if (full_sync) {  // clean up after a previous run
       batch.add_table();
       batch.delete_table();
     }
@@ -290,36 +294,36 @@ Task<void> PolicyController::State::verify() {
 }
 
 Task<bool> PolicyController::State::sync() {
-  const std::uint64_t up_to = wanted;
+  const std::uint64_t up_to = generation;
   dirty = false;
   if (!active && tables.front().policies() > 0) co_await activate();
   for (PolicyTable& table : tables) {
     // The number of slices is bounded, because other changes may keep adding pods.
-    for (std::size_t slices = active ? table.settle_some() : 0; slices > 0; --slices) {
+    for (std::size_t slices = active ? table.recompute_some() : 0; slices > 0; --slices) {
       co_await yield();
-      if (table.settle_some() == 0) break;
+      if (table.recompute_some() == 0) break;
     }
   }
-  const bool whole = std::exchange(rebuild, false);
+  const bool full_sync = std::exchange(rebuild, false);
   std::vector<nft::Batch> batches;
-  for (PolicyTable& table : tables) batches.push_back(batch_for(table, whole));
-  bool reported = false;
+  for (PolicyTable& table : tables) batches.push_back(batch_for(table, full_sync));
+  bool written = false;
   for (std::size_t i = 0; i < batches.size(); ++i) {
     if (batches[i].empty()) continue;
     bool ok = co_await apply(std::move(batches[i]));
     // In a user namespace, for example, a batch cannot exceed net.core.wmem_max.
-    while (!ok && whole && tables[i].disable_largest()) {
+    while (!ok && full_sync && tables[i].disable_largest()) {
       nft::Batch smaller = batch_for(tables[i], true);
       ok = co_await apply(std::move(smaller));
     }
     if (!ok) co_return false;
-    reported = true;
+    written = true;
   }
-  if (reported && !failure.empty()) {
+  if (written && !failure.empty()) {
     log::info("network", "network policy enforcement recovered");
     failure.clear();
   }
-  done = up_to;
+  applied_generation = up_to;
   applied.notify_all();
   co_return true;
 }
@@ -328,30 +332,29 @@ Task<void> PolicyController::State::run() {
   co_await policies.wait_synced();
   co_await local_pods.wait_synced();
   if (!options.nftables) co_return;
-  Duration retry = kInitialRetry;
+  Backoff backoff(kInitialRetry, kMaxRetry);
   bool first_failure = true;
   for (;;) {
     if (!dirty && !due_check) co_await changed.wait();
-    co_await yield();  // the rest of this turn's events belong to the same transaction
+    co_await yield();  // so that pending events join the same transaction
     co_await verify();
     const bool synced = co_await sync();
     if (env.metrics != nullptr) policy_sync_failing(*env.metrics).set(synced ? 0 : 1);
     if (synced) {
-      retry = kInitialRetry;
+      backoff.reset();
       first_failure = true;
       continue;
     }
     // Rebuild a table that differs from the expected state.
     if (std::exchange(first_failure, false)) continue;
-    co_await env.clock->sleep_for(retry);
-    retry = std::min(retry * 2, kLastRetry);
+    co_await env.clock->sleep_for(backoff.next());
   }
 }
 
 PolicyController::PolicyController(Env env, client::InformerFactory& informers,
                                    PolicyOptions options)
     : state_(std::make_unique<State>(env, informers, std::move(options))) {
-  state_->watch();
+  state_->add_handlers();
 }
 PolicyController::~PolicyController() = default;
 
@@ -363,21 +366,23 @@ void PolicyController::start(TaskGroup& group) {
   group.spawn("network policies", state_->run());
 }
 
-Task<Result<void>> PolicyController::protect(ObjectPtr pod, std::vector<IpAddress> addresses) {
+Task<Result<void>> PolicyController::protect(api::ObjectPtr object,
+                                             std::vector<IpAddress> addresses) {
   State& s = *state_;
-  if (!s.options.nftables) co_return co_await s.require_no_policy(std::move(pod));
+  const Ptr<Pod> pod(std::move(object));
+  if (!s.options.nftables) co_return co_await s.require_no_policy(pod);
   for (auto it = s.addresses.begin(); it != s.addresses.end();) {
-    const bool former = it->first != pod->key() &&
-                        std::ranges::find_first_of(it->second, addresses) != it->second.end();
-    if (former) {
+    const bool reassigned = it->first != pod->key() &&
+                            std::ranges::find_first_of(it->second, addresses) != it->second.end();
+    if (reassigned) {
       for (PolicyTable& table : s.tables) table.set_pod(it->first, std::nullopt, true);
     }
-    it = former ? s.addresses.erase(it) : std::next(it);
+    it = reassigned ? s.addresses.erase(it) : std::next(it);
   }
   s.addresses[pod->key()] = std::move(addresses);
   s.update_local(pod->key(), pod);
-  const std::uint64_t turn = s.wanted;
-  Task<Result<void>> waiting = s.in_effect(turn);
+  const std::uint64_t target = s.generation;
+  Task<Result<void>> waiting = s.wait_applied(target);
   const Result<void> ok = co_await with_timeout(*s.env.clock, kPolicySyncTimeout,
                                                 "network policies", std::move(waiting));
   if (ok) co_return ok;

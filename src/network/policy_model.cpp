@@ -3,85 +3,92 @@
 #include <netinet/in.h>
 
 #include <algorithm>
+
 #include "skiff/api/helpers/pod.hpp"
 
 namespace skiff::network {
 
 using api::LabelSelector;
-using api::Value;
+using api::networkingv1::NetworkPolicy;
+namespace corev1 = api::corev1;
+namespace networkingv1 = api::networkingv1;
 
 namespace {
 
-std::optional<std::uint8_t> protocol_of(const Value& value) {
-  const std::string_view text = value.as_string_or("TCP");
-  if (text == "TCP") return IPPROTO_TCP;
-  if (text == "UDP") return IPPROTO_UDP;
-  if (text == "SCTP") return IPPROTO_SCTP;
+std::optional<std::uint8_t> protocol_of(corev1::Protocol protocol) {
+  if (protocol.empty() || protocol == corev1::Protocol::kTCP) return IPPROTO_TCP;
+  if (protocol == corev1::Protocol::kUDP) return IPPROTO_UDP;
+  if (protocol == corev1::Protocol::kSCTP) return IPPROTO_SCTP;
   return std::nullopt;
 }
 
 // An invalid selector matches nothing, like an absent one.
-LabelSelector selector_of(const Value& document) {
-  const auto selector = LabelSelector::from(document);
-  return selector ? *selector : LabelSelector::from(Value()).value();
+LabelSelector selector_of(api::metav1::LabelSelector document) {
+  const auto selector = LabelSelector::from(document.json());
+  return selector ? *selector : LabelSelector::from(api::Value()).value();
 }
 
-bool in_range(std::int64_t port) { return port > 0 && port < 65'536; }
+bool is_valid_port(std::int64_t port) { return port > 0 && port < 65'536; }
 
-void add_port(const Value& item, std::vector<PolicyPort>& ports) {
-  const auto protocol = protocol_of(item["protocol"]);
+void add_port(networkingv1::NetworkPolicyPort entry, std::vector<PolicyPort>& ports) {
+  const auto protocol = protocol_of(entry.protocol());
   if (!protocol) return;
   PolicyPort p;
   p.protocol = *protocol;
-  const Value& port = item["port"];
-  if (port.is_string()) {
-    p.name = port.as_string();
-  } else if (!port.is_null()) {
-    const std::int64_t last = item["endPort"].as_int(port.as_int());
-    if (!in_range(port.as_int()) || !in_range(last)) return;
-    p.first = static_cast<std::uint16_t>(port.as_int());
+  if (entry.port().is_string()) {
+    p.name = entry.port().as_string();
+  } else if (entry.has_port()) {
+    const std::int64_t first = entry.port().as_int();
+    const std::int64_t last = entry.has_end_port() ? entry.end_port() : first;
+    if (!is_valid_port(first) || !is_valid_port(last)) return;
+    p.first = static_cast<std::uint16_t>(first);
     p.last = static_cast<std::uint16_t>(last);
   }
   ports.push_back(std::move(p));
 }
 
-void add_peer(const Value& peer, const std::string& ns, PolicyRule& rule) {
-  if (const Value* block = peer.find("ipBlock"); block != nullptr && !block->is_null()) {
-    const auto cidr = Prefix::parse((*block)["cidr"].as_string());
+void add_peer(networkingv1::NetworkPolicyPeer peer, const std::string& ns, PolicyRule& rule) {
+  if (peer.has_ip_block()) {
+    const auto cidr = Prefix::parse(peer.ip_block().cidr());
     if (!cidr) return;
-    PolicyBlock b{*cidr, {}};
-    for (const Value& text : (*block)["except"].items()) {
-      const auto except = Prefix::parse(text.as_string());
+    PolicyBlock block{*cidr, {}};
+    for (const std::string& text : peer.ip_block().except()) {
+      const auto except = Prefix::parse(text);
       if (!except) return;  // skipping only the exception would allow its addresses
-      if (except->address.v6 == cidr->address.v6) b.except.push_back(*except);
+      if (except->address.v6 == cidr->address.v6) block.except.push_back(*except);
     }
-    rule.blocks.push_back(std::move(b));
+    rule.blocks.push_back(std::move(block));
     return;
   }
   PolicyPods pods;
-  if (peer["namespaceSelector"].is_null()) {
-    pods.ns = ns;
+  if (peer.has_namespace_selector()) {
+    pods.namespaces = selector_of(peer.namespace_selector());
   } else {
-    pods.namespaces = selector_of(peer["namespaceSelector"]);
+    pods.ns = ns;
   }
-  if (!peer["podSelector"].is_null()) {
-    pods.pods = selector_of(peer["podSelector"]);
-  }
+  if (peer.has_pod_selector()) pods.pods = selector_of(peer.pod_selector());
   rule.pods.push_back(std::move(pods));
 }
 
-std::vector<PolicyRule> rules_of(const Value& list, const char* peers, const std::string& ns) {
-  std::vector<PolicyRule> rules;
-  for (const Value& item : list.items()) {
-    PolicyRule rule;
-    rule.anyone = item[peers].empty();
-    for (const Value& peer : item[peers].items()) add_peer(peer, ns, rule);
-    for (const Value& port : item["ports"].items()) add_port(port, rule.ports);
-    // Ports were named, and none of them makes sense: without this the rule would open all.
-    if (rule.ports.empty() && !item["ports"].empty()) continue;
-    rules.push_back(std::move(rule));
+void add_rule(api::ListView<networkingv1::NetworkPolicyPeer> peers,
+              api::ListView<networkingv1::NetworkPolicyPort> ports, const std::string& ns,
+              std::vector<PolicyRule>& rules) {
+  PolicyRule rule;
+  rule.anyone = peers.empty();
+  for (const auto peer : peers) add_peer(peer, ns, rule);
+  for (const auto port : ports) add_port(port, rule.ports);
+  // If all its ports are invalid, the rule would allow every port.
+  if (!rule.ports.empty() || ports.empty()) rules.push_back(std::move(rule));
+}
+
+std::vector<IpAddress> pod_ips(corev1::PodStatus status) {
+  std::vector<IpAddress> out;
+  for (const auto entry : status.pod_ips()) {
+    if (const auto address = IpAddress::parse(entry.ip())) out.push_back(*address);
   }
-  return rules;
+  const auto primary = IpAddress::parse(status.pod_ip());
+  if (out.empty() && primary) out.push_back(*primary);
+  return out;
 }
 
 }  // namespace
@@ -93,65 +100,43 @@ std::string PolicyPods::to_string() const {
   return ns + "|" + (namespaces ? "{" + text(*namespaces) + "}" : "") + "|" + text(pods);
 }
 
-Policy parse_isolation(const Value& document) {
-  const Value& spec = document["spec"];
+Policy parse_isolation(NetworkPolicy document) {
+  const auto spec = document.spec();
+  const auto types = spec.policy_types();
   Policy p;
-  p.ns = document["metadata"]["namespace"].as_string();
-  p.pods = selector_of(spec["podSelector"]);
-  if (spec["policyTypes"].empty()) {
-    p.ingress = true;
-    p.egress = !spec["egress"].empty();
-  }
-  for (const Value& type : spec["policyTypes"].items()) {
-    p.ingress = p.ingress || type.as_string() == "Ingress";
-    p.egress = p.egress || type.as_string() == "Egress";
-  }
+  p.ns = document.ns();
+  p.pods = selector_of(spec.pod_selector());
+  p.ingress = types.empty() || types.contains(networkingv1::PolicyType::kIngress);
+  p.egress =
+      types.empty() ? !spec.egress().empty() : types.contains(networkingv1::PolicyType::kEgress);
   return p;
 }
 
-Policy parse_policy(const Value& document) {
-  const Value& spec = document["spec"];
+Policy parse_policy(NetworkPolicy document) {
   Policy p = parse_isolation(document);
-  if (p.ingress) p.in = rules_of(spec["ingress"], "from", p.ns);
-  if (p.egress) p.out = rules_of(spec["egress"], "to", p.ns);
+  if (p.ingress) {
+    for (const auto rule : document.spec().ingress())
+      add_rule(rule.from(), rule.ports(), p.ns, p.in);
+  }
+  if (p.egress) {
+    for (const auto rule : document.spec().egress()) add_rule(rule.to(), rule.ports(), p.ns, p.out);
+  }
   return p;
 }
 
-namespace {
-
-std::vector<IpAddress> addresses_of(const Value& status) {
-  std::vector<IpAddress> out;
-  for (const Value& ip : status["podIPs"].items()) {
-    if (const auto address = IpAddress::parse(ip["ip"].as_string())) out.push_back(*address);
-  }
-  const auto only = IpAddress::parse(status["podIP"].as_string());
-  if (out.empty() && only) out.push_back(*only);
-  return out;
-}
-
-}  // namespace
-
-std::optional<PolicyPod> policy_pod(const Value& pod, bool v6,
-                                    const std::vector<IpAddress>& given) {
-  const std::string& phase = pod["status"]["phase"].as_string();
-  if (api::is_terminal_phase(phase) || pod["spec"]["hostNetwork"].as_bool()) {
-    return std::nullopt;
-  }
-  const auto addresses = given.empty() ? addresses_of(pod["status"]) : given;
-  const auto own = std::ranges::find(addresses, v6, &IpAddress::v6);
-  if (own == addresses.end()) return std::nullopt;
-  PolicyPod p;
-  p.address = *own;
-  p.labels = pod["metadata"]["labels"];
-  p.uid = pod["metadata"]["uid"].as_string();
-  for (const char* list : {"containers", "initContainers"}) {
-    for (const Value& container : pod["spec"][list].items()) {
-      for (const Value& port : container["ports"].items()) {
-        const auto protocol = protocol_of(port["protocol"]);
-        const std::string& name = port["name"].as_string();
-        const std::int64_t number = port["containerPort"].as_int();
-        if (!protocol || name.empty() || !in_range(number)) continue;
-        p.ports.push_back({name, *protocol, static_cast<std::uint16_t>(number)});
+std::optional<PolicyPod> policy_pod(corev1::Pod pod, bool v6, const std::vector<IpAddress>& given) {
+  if (api::is_pod_terminal(pod) || pod.spec().host_network()) return std::nullopt;
+  const auto addresses = given.empty() ? pod_ips(pod.status()) : given;
+  const auto address = std::ranges::find(addresses, v6, &IpAddress::v6);
+  if (address == addresses.end()) return std::nullopt;
+  PolicyPod p{*address, pod.labels().json(), {}, pod.uid()};
+  for (const auto containers : {pod.spec().containers(), pod.spec().init_containers()}) {
+    for (const auto container : containers) {
+      for (const auto port : container.ports()) {
+        const auto protocol = protocol_of(port.protocol());
+        if (!protocol || port.name().empty() || !is_valid_port(port.container_port())) continue;
+        p.ports.push_back(
+            {port.name(), *protocol, static_cast<std::uint16_t>(port.container_port())});
       }
     }
   }

@@ -1,12 +1,12 @@
-// NetworkPolicies and pods as small structs. Pure.
+// The parts of NetworkPolicies and pods that enforcement needs. Pure functions.
 #pragma once
 
 #include <optional>
 #include <string>
 #include <vector>
 
-#include "skiff/api/object.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/api/views/networking.hpp"
 #include "skiff/linux/netlink.hpp"
 
 namespace skiff::network {
@@ -22,18 +22,18 @@ struct PolicyPort {
   auto operator<=>(const PolicyPort&) const = default;
 };
 
-// Addresses of a block without its exceptions.
+// An ipBlock peer.
 struct PolicyBlock {
   Prefix cidr;
   std::vector<Prefix> except;
 };
 
-// Pods by selectors: those of one namespace, or of all that `namespaces` selects.
+// A peer that selects pods: in namespace `ns`, or in those that `namespaces` selects.
 struct PolicyPods {
   std::string ns;
   std::optional<api::LabelSelector> namespaces;
   api::LabelSelector pods;
-  std::string to_string() const;  // equal text, equal pods
+  std::string to_string() const;  // equal strings select the same pods
 };
 
 // One ingress or egress rule: its peers and ports.
@@ -53,9 +53,9 @@ struct Policy {
 };
 
 // Invalid parts allow no traffic.
-Policy parse_policy(const api::Value& document);
+Policy parse_policy(api::networkingv1::NetworkPolicy document);
 // The same without its rules: it isolates its pods and allows nothing.
-Policy parse_isolation(const api::Value& document);
+Policy parse_isolation(api::networkingv1::NetworkPolicy document);
 
 // A port that a pod's containers name.
 struct NamedPort {
@@ -73,7 +73,7 @@ struct PolicyPod {
 
 // Returns the pod with its address of one family, or nullopt if it uses the host network, has
 // terminated or has no such address. `given` supplies addresses not yet in its status.
-std::optional<PolicyPod> policy_pod(const api::Value& pod, bool v6,
+std::optional<PolicyPod> policy_pod(api::corev1::Pod pod, bool v6,
                                     const std::vector<IpAddress>& given = {});
 
 }  // namespace skiff::network

@@ -20,7 +20,7 @@ using nft::Slot;
 
 namespace {
 
-constexpr std::uint32_t kDestinationPort = 2;  // in those of TCP, UDP and SCTP
+constexpr std::uint32_t kDestinationPort = 2;  // offset in the headers of TCP, UDP and SCTP
 
 netlink::Bytes mark(std::uint32_t v) {
   netlink::Bytes bytes;
@@ -39,7 +39,7 @@ Rule with_id(Rule rule, std::uint32_t id) {
   return rule.meta(nft::Meta::mark, Reg{1}).load(Reg{0}, value).comment(comment);
 }
 
-const nft::Verdict kPass{nft::Verdict::Type::accept, ""};
+const nft::Verdict kAccept{nft::Verdict::Type::accept, ""};
 
 // Per policy and direction. The kernel looks sets up in a list, and every group may have an element
 // for each pod of the cluster.
@@ -95,14 +95,15 @@ void log_oversized_policy(const NamespacedName& key, std::string_view cause) {
 }
 
 // Returns true if the number of namespaces changes to or from one.
-bool count_use(std::map<std::string, std::size_t>& uses, const std::string& ns, bool on) {
-  const std::size_t before = uses.size();
-  if (on) {
-    ++uses[ns];
-  } else if (const auto it = uses.find(ns); it != uses.end() && --it->second == 0) {
-    uses.erase(it);
+bool count_reference(std::map<std::string, std::size_t>& references, const std::string& ns,
+                     bool add) {
+  const std::size_t before = references.size();
+  if (add) {
+    ++references[ns];
+  } else if (const auto it = references.find(ns); it != references.end() && --it->second == 0) {
+    references.erase(it);
   }
-  return uses.empty() || (before == 1) != (uses.size() == 1);
+  return references.empty() || (before == 1) != (references.size() == 1);
 }
 
 nft::Items drop_all_traffic(const IpAddress& address) {
@@ -123,11 +124,7 @@ std::string chain_name(std::string_view direction, const std::string& ns,
   return fmt::format("{}/{}/{:016x}", direction, ns, hash);
 }
 
-}  // namespace
-
-namespace {
-
-// Without these a pod that may send nothing would not even find its gateway (RFC 4861).
+// Without neighbor discovery (RFC 4861), a pod isolated for egress could not find its gateway.
 void allow_ndp(nft::Batch& batch) {
   constexpr std::uint8_t kFirst = 133, kLast = 137;
   Rule rule;
@@ -135,14 +132,14 @@ void allow_ndp(nft::Batch& batch) {
   rule.payload(Base::transport, 0, 1, Reg{0})
       .compare(Compare::gte, Reg{0}, netlink::Bytes{kFirst})
       .compare(Compare::lte, Reg{0}, netlink::Bytes{kLast})
-      .verdict(kPass)
+      .verdict(kAccept)
       .comment("neighbour discovery");
   batch.add_rule("input", rule);
 }
 
 }  // namespace
 
-void write_policy_skeleton(nft::Batch& batch, const nft::IpHeader& ip) {
+void write_base_rules(nft::Batch& batch, const nft::IpHeader& ip) {
   using nft::Part;
   batch.add_table();
   batch.delete_table();
@@ -161,19 +158,19 @@ void write_policy_skeleton(nft::Batch& batch, const nft::IpHeader& ip) {
                                            std::tuple{"input", nft::Hook::input, true},
                                            std::tuple{"output", nft::Hook::output, false}}) {
     batch.add_chain(name, nft::BaseChain{"filter", hook, nft::kPriorityFilter});
-    Rule known;
-    known.ct_state(Reg{0})
+    Rule established;
+    established.ct_state(Reg{0})
         .bitwise(Reg{0}, Reg{0}, mark(nft::kCtEstablished | nft::kCtRelated), mark(0))
         .compare_u32(Compare::neq, Reg{0}, 0)
-        .verdict(kPass)
+        .verdict(kAccept)
         .comment("established and related connections");
-    batch.add_rule(name, known);
+    batch.add_rule(name, established);
     if (ip.v6 && hook == nft::Hook::input) allow_ndp(batch);
     Rule self;
     self.payload(Base::network, ip.source, ip.size, Reg{0})
         .payload(Base::network, ip.destination, ip.size, ip.behind(Reg{0}))
         .in_set("selves", Reg{0})
-        .verdict(kPass)
+        .verdict(kAccept)
         .comment("always allow a pod to reach itself");
     batch.add_rule(name, self);
     Rule dispatch;
@@ -187,78 +184,79 @@ void write_policy_skeleton(nft::Batch& batch, const nft::IpHeader& ip) {
   }
 }
 
-void PolicyTable::touch_pods(const std::string& ns) {
+void PolicyTable::mark_pods_dirty(const std::string& ns) {
   auto it = ns.empty() ? pods_.begin() : pods_.lower_bound({ns, ""});
   for (; it != pods_.end() && (ns.empty() || it->first.ns == ns); ++it) dirty_.insert(it->first);
 }
 
-void PolicyTable::use_group(const std::vector<PolicyPods>& selectors, const std::string& ns,
-                            bool on) {
+void PolicyTable::count_group_reference(const std::vector<PolicyPods>& selectors,
+                                        const std::string& ns, bool add) {
   if (selectors.empty()) return;
   const std::string key = group_key(selectors);
   auto& group = groups_[key];
-  if (!count_use(group.uses, ns, on)) return;
+  if (!count_reference(group.references, ns, add)) return;
   // Each selector is for the policy's namespace or, with "", for any.
-  touched_namespaces_.insert(std::ranges::min_element(selectors, {}, &PolicyPods::ns)->ns);
-  if (group.uses.empty()) {
+  dirty_namespaces_.insert(std::ranges::min_element(selectors, {}, &PolicyPods::ns)->ns);
+  if (group.references.empty()) {
     groups_.erase(key);
   } else if (group.id == 0) {
-    group.what = selectors;
+    group.value = selectors;
     group.id = next_id_++;
   }
 }
 
-void PolicyTable::use_names(std::set<std::string> names, const std::string& ns, bool on) {
+void PolicyTable::count_named_ports_reference(std::set<std::string> names, const std::string& ns,
+                                              bool add) {
   if (names.empty()) return;
-  auto& used = names_[names];
-  if (!count_use(used.uses, ns, on)) return;
-  touched_namespaces_.insert("");
-  if (used.uses.empty()) {
-    names_.erase(names);
+  auto& used = named_ports_[names];
+  if (!count_reference(used.references, ns, add)) return;
+  dirty_namespaces_.insert("");
+  if (used.references.empty()) {
+    named_ports_.erase(names);
   } else if (used.id == 0) {
     used.id = next_id_++;
   }
 }
 
-void PolicyTable::use(const Policy& policy, bool on) {
+void PolicyTable::count_references(const Policy& policy, bool add) {
   for (const auto* rules : {&policy.in, &policy.out}) {
     for (const PolicyRule& rule : *rules) {
-      use_group(rule.pods, policy.ns, on);
-      use_names(named_ports(rule), policy.ns, on);
+      count_group_reference(rule.pods, policy.ns, add);
+      count_named_ports_reference(named_ports(rule), policy.ns, add);
     }
   }
 }
 
-void PolicyTable::set_policy(const NamespacedName& key, const Value* document) {
+void PolicyTable::set_policy(const NamespacedName& key, api::networkingv1::NetworkPolicy document) {
   if (const auto it = policies_.find(key); it != policies_.end() && it->second.disabled) {
     enable_all();
   }
   const auto previous = policies_.extract(key);
   // Add the new policy before removing the old one, so that shared state is kept.
-  if (document != nullptr) {
+  if (document.is_set()) {
     CompiledPolicy& next = policies_[key];
     bool compiled = false;
-    const std::string& uid = (*document)["metadata"]["uid"].as_string();
+    const std::string& uid = document.uid();
     isolate({"rules", "networking.k8s.io/v1/networkpolicies", key.ns, key.name, uid}, [&] {
-      next.policy = parse_policy(*document);
-      use(next.policy, true);
+      next.policy = parse_policy(document);
+      count_references(next.policy, true);
       compiled = compile(key, Direction::in, next) && compile(key, Direction::out, next);
       if (!compiled) log_oversized_policy(key, "too many rules");
     });
     if (!compiled) {
-      use(next.policy, false);
-      next = CompiledPolicy{.policy = parse_isolation(*document)};
+      count_references(next.policy, false);
+      next = CompiledPolicy{.policy = parse_isolation(document)};
     }
   }
-  if (previous) use(previous.mapped().policy, false);
+  if (previous) count_references(previous.mapped().policy, false);
   chains_.clear();
   overflowing_.erase(key.ns);
-  touch_pods(key.ns);
+  mark_pods_dirty(key.ns);
 }
 
 void PolicyTable::enable_all() {
   for (auto& [key, compiled] : policies_) {
-    if (std::exchange(compiled.disabled, false)) touch_pods(key.ns);
+    if (std::exchange(compiled.disabled, false)) mark_pods_dirty(key.ns);
   }
   chains_.clear();
 }
@@ -277,7 +275,7 @@ bool PolicyTable::disable_largest() {
     if (compiled.disabled || compiled.bytes < largest / 4 * 3) continue;
     compiled.disabled = true;
     log_oversized_policy(key, "the kernel refused the table");
-    touch_pods(key.ns);
+    mark_pods_dirty(key.ns);
   }
   chains_.clear();
   return true;
@@ -298,7 +296,7 @@ void PolicyTable::set_namespace(const std::string& name, const Value* labels) {
   } else {
     namespaces_.insert_or_assign(name, *labels);
   }
-  touch_pods(name);
+  mark_pods_dirty(name);
 }
 
 void PolicyTable::set_pod(const NamespacedName& key, std::optional<PolicyPod> pod, bool local) {
@@ -351,7 +349,7 @@ std::vector<Rule> PolicyTable::match_ports(const PolicyRule& rule, const Rule& p
   if (const auto names = named_ports(rule); !names.empty()) {
     const Reg protocol = ip_.behind(Reg{2});
     const Reg number{static_cast<std::uint8_t>(protocol.index + 1)};
-    out.push_back(with_id(peer, names_.at(names).id)
+    out.push_back(with_id(peer, named_ports_.at(names).id)
                       .payload(Base::network, ip_.destination, ip_.size, Reg{2})
                       .meta(nft::Meta::l4proto, protocol)
                       .payload(Base::transport, kDestinationPort, 2, number)
@@ -383,7 +381,7 @@ bool PolicyTable::compile(const NamespacedName& key, Direction direction,
     if (!rule.pods.empty()) groups.insert(group_key(rule.pods));
     for (const Rule& peer : match_peers(rule, direction, key.ns, items.sets)) {
       for (Rule& match : match_ports(rule, peer, key.ns, items.sets)) {
-        rules.push_back(std::move(match.verdict(kPass)));
+        rules.push_back(std::move(match.verdict(kAccept)));
         compiled.bytes += kRuleOverheadBytes + rules.back().expressions().size();
       }
     }
@@ -401,9 +399,9 @@ bool PolicyTable::compile(const NamespacedName& key, Direction direction,
   return true;
 }
 
-// Has the pod's packets go through the chain of those policies that select it; if there are any.
-void PolicyTable::close(const NamespacedName& key, const PolicyPod& pod, Direction direction,
-                        nft::Items& items) {
+// Sends the pod's packets through the chain of the policies that select it, if any do.
+void PolicyTable::isolate_pod(const NamespacedName& key, const PolicyPod& pod, Direction direction,
+                              nft::Items& items) {
   std::vector<Rule> rules;
   std::vector<std::string> names;
   for (auto it = policies_.lower_bound({key.ns, ""});
@@ -440,30 +438,30 @@ void PolicyTable::add_memberships(const NamespacedName& key, const PolicyPod& po
   // Elements only allow traffic, so leaving some out fails closed. A group that several namespaces
   // use is not limited, or one of them could displace it for the others.
   std::map<std::string_view, std::size_t> counts;
-  const auto fits = [&](const std::map<std::string, std::size_t>& uses) {
-    if (uses.size() > 1) return true;
-    const std::size_t count = ++counts[uses.begin()->first];
-    if (count == kMaxGroupsOfPod + 1 && overflowing_.insert(uses.begin()->first).second) {
+  const auto fits = [&](const std::map<std::string, std::size_t>& references) {
+    if (references.size() > 1) return true;
+    const std::size_t count = ++counts[references.begin()->first];
+    if (count == kMaxGroupsOfPod + 1 && overflowing_.insert(references.begin()->first).second) {
       log::error("network",
                  "failed to apply some NetworkPolicy rules: too many match one pod; merge them",
-                 {{"namespace", uses.begin()->first}, {"pod", key.to_string()}});
+                 {{"namespace", references.begin()->first}, {"pod", key.to_string()}});
     }
     return count <= kMaxGroupsOfPod;
   };
   for (const auto& [text, group] : groups_) {
     const auto matches = [&](const PolicyPods& pods) { return in_group(pods, key.ns, pod); };
-    if (std::ranges::none_of(group.what, matches) || !fits(group.uses)) continue;
+    if (std::ranges::none_of(group.value, matches) || !fits(group.references)) continue;
     Slot peer{"peers", mark(group.id)};
     nft::append_part(peer.key, pod.address);
     items.elements[std::move(peer)] = {};
   }
-  if (names_.empty()) return;
+  if (named_ports_.empty()) return;
   std::multimap<std::string, const NamedPort*> ports;
   for (const NamedPort& port : pod.ports) ports.emplace(port_key(port.name, port.protocol), &port);
-  for (const auto& [names, group] : names_) {
+  for (const auto& [names, group] : named_ports_) {
     for (const std::string& name : names) {
       const auto [first, last] = ports.equal_range(name);
-      for (auto it = first; it != last && fits(group.uses); ++it) {
+      for (auto it = first; it != last && fits(group.references); ++it) {
         Slot named{"named", mark(group.id)};
         nft::append_part(named.key, pod.address);
         nft::append_protocol(named.key, it->second->protocol);
@@ -482,36 +480,36 @@ void PolicyTable::update_pod(const NamespacedName& key) {
     const bool local = it->second.local;
     const bool computed = isolate({"rules", "v1/pods", key.ns, key.name, pod.uid}, [&] {
       add_memberships(key, pod, items);
-      if (local) close(key, pod, Direction::in, items);
-      if (local) close(key, pod, Direction::out, items);
+      if (local) isolate_pod(key, pod, Direction::in, items);
+      if (local) isolate_pod(key, pod, Direction::out, items);
     });
     if (!computed) items = local ? drop_all_traffic(pod.address) : nft::Items();
   }
   ruleset_.set(key.to_string(), std::move(items));
 }
 
-std::size_t PolicyTable::settle_some() {
+std::size_t PolicyTable::recompute_some() {
   constexpr std::size_t kComparisons = 50'000, kCostOfPod = 50;
-  for (const std::string& ns : std::exchange(touched_namespaces_, {})) touch_pods(ns);
+  for (const std::string& ns : std::exchange(dirty_namespaces_, {})) mark_pods_dirty(ns);
   for (std::size_t spent = 0; spent < kComparisons && !dirty_.empty();) {
     update_pod(dirty_.extract(dirty_.begin()).value());
-    spent += kCostOfPod + groups_.size() + names_.size() + policies_.size();
+    spent += kCostOfPod + groups_.size() + named_ports_.size() + policies_.size();
   }
   return dirty_.size();
 }
 
-void PolicyTable::settle() {
-  while (settle_some() > 0) {
+void PolicyTable::recompute_all() {
+  while (recompute_some() > 0) {
   }
 }
 
 nft::Changes PolicyTable::take_changes() {
-  settle();
+  recompute_all();
   return ruleset_.take_changes();
 }
 
 nft::Changes PolicyTable::take_everything() {
-  settle();
+  recompute_all();
   return ruleset_.take_everything();
 }
 

@@ -27,7 +27,7 @@
 namespace skiff::network {
 
 // Replaces a family's table with one that has no policies.
-void write_policy_skeleton(nft::Batch& batch, const nft::IpHeader& ip);
+void write_base_rules(nft::Batch& batch, const nft::IpHeader& ip);
 
 // Covers one IP family. Pod addresses and IP blocks of the other family are ignored.
 class PolicyTable {
@@ -35,15 +35,15 @@ class PolicyTable {
   explicit PolicyTable(bool v6 = false) : ip_(nft::ip_header(v6)) {}
 
   const nft::IpHeader& ip() const noexcept { return ip_; }
-  // Null: it is gone.
-  void set_policy(const api::NamespacedName& key, const api::Value* document);
+  // A document that is not set, or null labels, mean that the object was deleted.
+  void set_policy(const api::NamespacedName& key, api::networkingv1::NetworkPolicy document);
   void set_namespace(const std::string& name, const api::Value* labels);
   // `local`: it runs on this node.
   void set_pod(const api::NamespacedName& key, std::optional<PolicyPod> pod, bool local);
 
   // Recomputes the rules of changed pods for a few milliseconds, and returns how many pods are
   // left. The next two functions recompute those at once.
-  std::size_t settle_some();
+  std::size_t recompute_some();
   nft::Changes take_changes();
   nft::Changes take_everything();
   // Call when the kernel has refused the whole table. Disables the allow rules of the largest
@@ -51,7 +51,7 @@ class PolicyTable {
   // all of them again and returns false.
   bool disable_largest();
   std::size_t policies() const noexcept { return policies_.size(); }
-  // Whether some policy is about pods with these labels.
+  // Whether any policy selects pods with these labels.
   bool selects(const std::string& ns, const api::Value& labels) const;
 
  private:
@@ -60,10 +60,10 @@ class PolicyTable {
     bool local = false;
   };
   template <class T>
-  struct Used {
-    T what;
+  struct Referenced {
+    T value;
     std::uint32_t id = 0;
-    std::map<std::string, std::size_t> uses;  // by namespace
+    std::map<std::string, std::size_t> references;  // by namespace
   };
   enum class Direction : std::uint8_t { in, out };
 
@@ -74,16 +74,17 @@ class PolicyTable {
     bool disabled = false;
   };
 
-  void use(const Policy& policy, bool on);
-  void use_group(const std::vector<PolicyPods>& selectors, const std::string& ns, bool on);
-  void use_names(std::set<std::string> names, const std::string& ns, bool on);
+  void count_references(const Policy& policy, bool add);
+  void count_group_reference(const std::vector<PolicyPods>& selectors, const std::string& ns,
+                             bool add);
+  void count_named_ports_reference(std::set<std::string> names, const std::string& ns, bool add);
   void enable_all();
-  void touch_pods(const std::string& ns);  // "": of all namespaces
-  void settle();
+  void mark_pods_dirty(const std::string& ns);  // "": of all namespaces
+  void recompute_all();
   void update_pod(const api::NamespacedName& key);
   void add_memberships(const api::NamespacedName& key, const PolicyPod& pod, nft::Items& items);
-  void close(const api::NamespacedName& key, const PolicyPod& pod, Direction direction,
-             nft::Items& items);
+  void isolate_pod(const api::NamespacedName& key, const PolicyPod& pod, Direction direction,
+                   nft::Items& items);
   // False if the policy exceeds a limit.
   bool compile(const api::NamespacedName& key, Direction direction, CompiledPolicy& compiled) const;
   std::vector<nft::Rule> match_peers(const PolicyRule& rule, Direction direction,
@@ -96,12 +97,12 @@ class PolicyTable {
   std::map<api::NamespacedName, CompiledPolicy> policies_;
   std::map<std::string, api::Value> namespaces_;  // labels
   std::map<api::NamespacedName, Entry> pods_;
-  std::map<std::string, Used<std::vector<PolicyPods>>> groups_;  // by group_key()
-  std::map<std::set<std::string>, Used<std::monostate>> names_;  // by named_ports()
-  std::map<std::string, nft::RulesPtr> chains_;  // made since the last change of a policy
+  std::map<std::string, Referenced<std::vector<PolicyPods>>> groups_;        // by group_key()
+  std::map<std::set<std::string>, Referenced<std::monostate>> named_ports_;  // by named_ports()
+  std::map<std::string, nft::RulesPtr> chains_;  // cached until a policy changes
   std::set<api::NamespacedName> dirty_;
-  std::set<std::string> touched_namespaces_;  // whose pods are dirty too; "" for all
-  std::set<std::string> overflowing_;         // namespaces logged since the last change of a policy
+  std::set<std::string> dirty_namespaces_;  // whose pods are dirty too; "" for all
+  std::set<std::string> overflowing_;       // namespaces logged since the last change of a policy
   std::uint32_t next_id_ = 1;
   nft::RulesetState ruleset_;
 };

@@ -2,12 +2,13 @@
 
 #include <algorithm>
 #include <tuple>
+
 #include "skiff/base/text.hpp"
 
 namespace skiff::network {
 namespace {
 
-using api::Value;
+using api::corev1::Node;
 using netlink::IpAddress;
 using netlink::LinkAddress;
 using netlink::Prefix;
@@ -17,10 +18,10 @@ bool overlap(const Prefix& a, const Prefix& b) {
   return a.contains(b.address) || b.contains(a.address);
 }
 
-netlink::Ranges ranges_of(const api::Object& node) {
+netlink::Ranges pod_cidrs_of(Node node) {
   netlink::Ranges out;
-  for (const Value& text : node["spec"]["podCIDRs"].items()) {
-    const auto range = Prefix::parse(text.as_string());
+  for (const std::string& text : node.spec().pod_cidrs()) {
+    const auto range = Prefix::parse(text);
     if (range && out.of(range->address.v6) == nullptr) {
       out.list.push_back(netlink::network_of(*range));
     }
@@ -28,18 +29,18 @@ netlink::Ranges ranges_of(const api::Object& node) {
   return out;
 }
 
-// Those of a family first.
-std::vector<IpAddress> addresses_of(const api::Object& node, bool v6) {
+// Those of the given IP family come first.
+std::vector<IpAddress> internal_ips(Node node, bool v6) {
   std::vector<IpAddress> out;
-  for (const Value& a : node["status"]["addresses"].items()) {
-    if (a["type"].as_string() != "InternalIP") continue;
-    if (const auto address = IpAddress::parse(a["address"].as_string())) out.push_back(*address);
+  for (const auto entry : node.status().addresses()) {
+    if (entry.type() != "InternalIP") continue;
+    if (const auto address = IpAddress::parse(entry.address())) out.push_back(*address);
   }
   std::stable_partition(out.begin(), out.end(), [&](const IpAddress& a) { return a.v6 == v6; });
   return out;
 }
 
-// The link whose network the address is in; of several, that with the narrowest.
+// Returns the link on which the address is on-link, by the longest prefix.
 std::optional<int> link_to(const IpAddress& address, const KernelState& now,
                            const std::string& bridge) {
   const LinkAddress* best = nullptr;
@@ -56,13 +57,13 @@ std::optional<int> link_to(const IpAddress& address, const KernelState& now,
   return best->link;
 }
 
-bool holds(const KernelState& now, const IpAddress& address) {
+bool has_address(const KernelState& now, const IpAddress& address) {
   return std::any_of(now.addresses.begin(), now.addresses.end(),
                      [&](const LinkAddress& a) { return a.prefix.address == address; });
 }
 
-// Whether this machine has an address of the family that others may know.
-bool reaches_out(const KernelState& now, bool v6) {
+// Whether this machine has a routable address of the IP family.
+bool has_routable_address(const KernelState& now, bool v6) {
   return std::ranges::any_of(now.addresses, [&](const LinkAddress& a) {
     const IpAddress& ip = a.prefix.address;
     const bool link_local = ip.v6 && ip.bytes[0] == 0xfe && (ip.bytes[1] & 0xc0U) == 0x80;
@@ -71,31 +72,31 @@ bool reaches_out(const KernelState& now, bool v6) {
 }
 
 // Returns the peer's on-link address and its interface. A gateway must have the route's IP family.
-std::optional<std::pair<IpAddress, int>> neighbour(const Peer& peer, const KernelState& now,
-                                                   const LocalNode& here) {
+std::optional<std::pair<IpAddress, int>> on_link_gateway(const Peer& peer, const KernelState& now,
+                                                         const LocalNode& local) {
   for (const IpAddress& address : peer.addresses) {
     if (address.v6 != peer.range.address.v6) continue;
-    if (const auto link = link_to(address, now, here.bridge)) return std::pair(address, *link);
+    if (const auto link = link_to(address, now, local.bridge)) return std::pair(address, *link);
   }
   return std::nullopt;
 }
 
-// Into the tunnel, as long as the address is another machine's. Packets of one family may travel in
-// those of the other.
+// Returns a route through the tunnel to one of the peer's addresses that this host does not have.
+// The inner and outer IP families may differ.
 std::optional<RouteEntry> tunnel_to(const Peer& peer, const KernelState& now,
-                                    const LocalNode& here) {
+                                    const LocalNode& local) {
   const auto link = std::find_if(now.links.begin(), now.links.end(), [&](const netlink::Link& l) {
-    return l.name == here.tunnel && l.up;
+    return l.name == local.tunnel && l.up;
   });
-  const Prefix* own = here.ranges.of(peer.range.address.v6);
+  const Prefix* own = local.ranges.of(peer.range.address.v6);
   if (link == now.links.end() || own == nullptr) return std::nullopt;
   // Host traffic uses the bridge address as its source, so that replies return through the tunnel.
   // That address appears shortly after startup.
   const IpAddress source = netlink::nth_address(*own, 1);
-  if (!holds(now, source)) return std::nullopt;
+  if (!has_address(now, source)) return std::nullopt;
   for (const IpAddress& address : peer.addresses) {
-    const bool here_too = holds(now, address) || here.ranges.contains(address);
-    if (address.loopback() || here_too || !reaches_out(now, address.v6)) continue;
+    const bool is_local = has_address(now, address) || local.ranges.contains(address);
+    if (address.loopback() || is_local || !has_routable_address(now, address.v6)) continue;
     RouteEntry route;
     route.gateway = peer.range.address;
     route.interface = link->index;
@@ -111,27 +112,28 @@ bool same_route(const RouteEntry& a, const RouteEntry& b) {
          a.tunnel == b.tunnel && a.source == b.source;
 }
 
-bool has(const std::vector<RouteEntry>& list, const RouteEntry& route) {
+bool contains_route(const std::vector<RouteEntry>& list, const RouteEntry& route) {
   return std::any_of(list.begin(), list.end(),
                      [&](const RouteEntry& r) { return same_route(r, route); });
 }
 
-void compare(const std::vector<RouteEntry>& wanted, const KernelState& now, RouteChanges& work) {
+void diff_routes(const std::vector<RouteEntry>& wanted, const KernelState& now,
+                 RouteChanges& changes) {
   std::vector<RouteEntry> ours;
   for (const RouteEntry& r : now.routes) {
     if (r.protocol == kRouteProtocol) ours.push_back(r);
   }
   for (const RouteEntry& r : ours) {
-    if (!has(wanted, r)) work.remove.push_back(r);
+    if (!contains_route(wanted, r)) changes.remove.push_back(r);
   }
   for (const RouteEntry& r : wanted) {
-    if (!has(ours, r)) work.add.push_back(r);
+    if (!contains_route(ours, r)) changes.add.push_back(r);
   }
 }
 
-std::optional<netlink::WireGuard::Key> key_of(const api::Object& node) {
+std::optional<netlink::WireGuard::Key> public_key_of(Node node) {
   netlink::WireGuard::Key key{};
-  const auto bytes = base64_decode(node.annotations()[kKeyAnnotation].as_string());
+  const auto bytes = base64_decode(node.annotations()[kKeyAnnotation]);
   if (!bytes || bytes->size() != key.size()) return std::nullopt;
   std::memcpy(key.data(), bytes->data(), key.size());
   return key;
@@ -139,7 +141,7 @@ std::optional<netlink::WireGuard::Key> key_of(const api::Object& node) {
 
 }  // namespace
 
-std::vector<Peer> peers_of(std::span<const api::ObjectPtr> nodes, const RouteOptions& options) {
+std::vector<Peer> peers_of(std::span<const api::Ptr<Node>> nodes, const RouteOptions& options) {
   std::vector<Prefix> seen = local_cidrs(nodes, options).list;
   const auto outside = [&](const Prefix& range) {
     if (options.cluster_cidr.empty()) return false;
@@ -148,26 +150,26 @@ std::vector<Peer> peers_of(std::span<const api::ObjectPtr> nodes, const RouteOpt
            range.length < cluster->length;
   };
   std::vector<Peer> peers;
-  for (const api::ObjectPtr& node : nodes) {
+  for (const api::Ptr<Node>& node : nodes) {
     if (node->name() == options.node_name) continue;
-    const netlink::Ranges ranges = ranges_of(*node);
+    const netlink::Ranges ranges = pod_cidrs_of(*node);
     for (const Prefix& range : ranges.list) {
-      std::vector<IpAddress> addresses = addresses_of(*node, range.address.v6);
+      std::vector<IpAddress> addresses = internal_ips(*node, range.address.v6);
       const bool taken =
           std::ranges::any_of(seen, [&](const Prefix& other) { return overlap(other, range); });
       if (addresses.empty() || outside(range) || taken) continue;
       seen.push_back(range);
       peers.push_back({node->name(), range, std::move(addresses), tunnel_mac(ranges.list.front()),
-                       key_of(*node)});
+                       public_key_of(*node)});
     }
   }
   std::ranges::stable_sort(peers, {}, &Peer::name);
   return peers;
 }
 
-netlink::Ranges local_cidrs(std::span<const api::ObjectPtr> nodes, const RouteOptions& options) {
-  for (const api::ObjectPtr& node : nodes) {
-    if (node->name() == options.node_name) return ranges_of(*node);
+netlink::Ranges local_cidrs(std::span<const api::Ptr<Node>> nodes, const RouteOptions& options) {
+  for (const api::Ptr<Node>& node : nodes) {
+    if (node->name() == options.node_name) return pod_cidrs_of(*node);
   }
   return {};
 }
@@ -180,8 +182,8 @@ netlink::MacAddress tunnel_mac(const Prefix& range) {
 }
 
 RouteChanges plan_routes(std::span<const Peer> peers, const KernelState& now,
-                         const LocalNode& here) {
-  RouteChanges work;
+                         const LocalNode& local) {
+  RouteChanges changes;
   std::vector<RouteEntry> wanted;
   const auto routed_by_others = [&](const Prefix& range) {
     return std::any_of(now.routes.begin(), now.routes.end(), [&](const RouteEntry& r) {
@@ -191,25 +193,26 @@ RouteChanges plan_routes(std::span<const Peer> peers, const KernelState& now,
   for (const Peer& peer : peers) {
     if (routed_by_others(peer.range)) continue;
     RouteEntry route;
-    if (const auto beside = neighbour(peer, now, here)) {
-      std::tie(route.gateway, route.interface) = *beside;
-    } else if (const auto tunnel = tunnel_to(peer, now, here)) {
+    if (const auto gateway = on_link_gateway(peer, now, local)) {
+      std::tie(route.gateway, route.interface) = *gateway;
+    } else if (const auto tunnel = tunnel_to(peer, now, local)) {
       route = *tunnel;
-      work.tunnelled.push_back(peer.range);
+      changes.tunnelled.push_back(peer.range);
     } else {
-      if (work.far.empty() || work.far.back() != peer.name) work.far.push_back(peer.name);
+      if (changes.unreachable.empty() || changes.unreachable.back() != peer.name)
+        changes.unreachable.push_back(peer.name);
       continue;
     }
     route.destination = peer.range;
     route.protocol = kRouteProtocol;
     wanted.push_back(route);
   }
-  compare(wanted, now, work);
-  return work;
+  diff_routes(wanted, now, changes);
+  return changes;
 }
 
 WireGuardPeers wireguard_peers(std::span<const Peer> peers) {
-  constexpr std::uint16_t kKeepalive = 25;  // seconds: a NAT in between keeps the way back open
+  constexpr std::uint16_t kKeepalive = 25;  // seconds; keeps NAT mappings alive
   WireGuardPeers out;
   for (const Peer& peer : peers) {
     if (!peer.key) continue;
@@ -220,10 +223,10 @@ WireGuardPeers wireguard_peers(std::span<const Peer> peers) {
 }
 
 RouteChanges plan_wireguard_routes(const netlink::Ranges& cluster, int link, const KernelState& now,
-                                   const LocalNode& here) {
+                                   const LocalNode& local) {
   std::vector<RouteEntry> wanted;
   for (const Prefix& range : cluster.list) {
-    const Prefix* own = here.ranges.of(range.address.v6);
+    const Prefix* own = local.ranges.of(range.address.v6);
     // Leaves no addresses for other nodes.
     if (own != nullptr && own->length <= range.length) continue;
     RouteEntry route;
@@ -231,17 +234,17 @@ RouteChanges plan_wireguard_routes(const netlink::Ranges& cluster, int link, con
     route.interface = link;
     route.protocol = kRouteProtocol;
     // Policies on other nodes know this one by its bridge's address.
-    if (own != nullptr && holds(now, netlink::nth_address(*own, 1)))
+    if (own != nullptr && has_address(now, netlink::nth_address(*own, 1)))
       route.source = netlink::nth_address(*own, 1);
     wanted.push_back(route);
   }
-  RouteChanges work;
-  compare(wanted, now, work);
-  // Adding replaces: between a removal and an addition packets would take the default route.
-  std::erase_if(work.remove, [&](const RouteEntry& r) {
+  RouteChanges changes;
+  diff_routes(wanted, now, changes);
+  // Changed routes are replaced, because after a removal packets would take the default route.
+  std::erase_if(changes.remove, [&](const RouteEntry& r) {
     return std::ranges::count(wanted, r.destination, &RouteEntry::destination) > 0;
   });
-  return work;
+  return changes;
 }
 
 }  // namespace skiff::network

@@ -1,34 +1,36 @@
 // Computes the desired routes to other nodes' pod CIDRs. Pure functions.
 #pragma once
 
+#include <map>
 #include <span>
 #include <string>
 #include <vector>
 
-#include <map>
-#include "skiff/api/object.hpp"
+#include "skiff/api/views/core.hpp"
 #include "skiff/linux/netlink.hpp"
 #include "skiff/linux/wireguard.hpp"
 #include "skiff/network/routes.hpp"
 
 namespace skiff::network {
 
-// A range of pod addresses, and the node that has it.
+// A pod CIDR of another node.
 struct Peer {
   std::string name;
-  netlink::Prefix range;                       // its network's address
+  netlink::Prefix range;                       // without host bits
   std::vector<netlink::IpAddress> addresses;   // the node's; those of the range's family first
   netlink::MacAddress mac{};                   // of the node's end of the tunnel
-  std::optional<netlink::WireGuard::Key> key;  // its public one
+  std::optional<netlink::WireGuard::Key> key;  // public
 };
 
 // Returns the other nodes' routable pod CIDRs, by name. Omits CIDRs that overlap this node's or an
 // earlier node's, or that exceed the cluster CIDR.
-std::vector<Peer> peers_of(std::span<const api::ObjectPtr> nodes, const RouteOptions& options);
+std::vector<Peer> peers_of(std::span<const api::Ptr<api::corev1::Node>> nodes,
+                           const RouteOptions& options);
 
 // This node's own ranges; empty until its Node has one.
-netlink::Ranges local_cidrs(std::span<const api::ObjectPtr> nodes, const RouteOptions& options);
-// The address of a node's end of the tunnel, from the first of its ranges.
+netlink::Ranges local_cidrs(std::span<const api::Ptr<api::corev1::Node>> nodes,
+                            const RouteOptions& options);
+// The MAC address of a node's tunnel link, derived from its first pod CIDR.
 netlink::MacAddress tunnel_mac(const netlink::Prefix& range);
 
 // The kernel's current network state.
@@ -40,12 +42,12 @@ struct KernelState {
 
 struct RouteChanges {
   std::vector<netlink::RouteEntry> remove, add;  // in this order
-  std::vector<std::string> far;                  // unreachable nodes: not on-link, and no tunnel
+  std::vector<std::string> unreachable;          // nodes: not on-link, and no tunnel
   std::vector<netlink::Prefix> tunnelled;        // ranges behind the tunnel
   bool operator==(const RouteChanges&) const = default;
 };
 
-// How to get to this node's pods, and its tunnel if it has one.
+// This node's link names and pod CIDRs.
 struct LocalNode {
   std::string bridge;
   std::string tunnel;
@@ -54,15 +56,15 @@ struct LocalNode {
 
 // CIDRs that have a foreign route are left alone.
 RouteChanges plan_routes(std::span<const Peer> peers, const KernelState& now,
-                         const LocalNode& here);
+                         const LocalNode& local);
 
 inline constexpr std::uint16_t kWireGuardPort = 51820;
 using WireGuardPeers = std::map<netlink::WireGuard::Key, netlink::WireGuard::Peer>;
 
-// Those that have a key.
+// Returns the peers that have published a key.
 WireGuardPeers wireguard_peers(std::span<const Peer> peers);
-// One route for each family, of the cluster's whole range into the WireGuard link.
+// Plans one route per IP family, of the cluster CIDR to the WireGuard link.
 RouteChanges plan_wireguard_routes(const netlink::Ranges& cluster, int link, const KernelState& now,
-                                   const LocalNode& here);
+                                   const LocalNode& local);
 
 }  // namespace skiff::network

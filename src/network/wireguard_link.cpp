@@ -8,13 +8,13 @@ namespace {
 
 using netlink::WireGuard;
 
-Result<WireGuard::Key> key_of(int link) {
+Result<WireGuard::Key> ensure_key(int link) {
   SKIFF_TRY(auto device, WireGuard::open(link));
   SKIFF_TRY(auto status, device.status());
   if (!status.public_key) {
-    WireGuard::Key fresh{};
-    SystemRandom().fill(fresh);
-    SKIFF_CHECK(device.listen(fresh, kWireGuardPort));
+    WireGuard::Key private_key{};
+    SystemRandom().fill(private_key);
+    SKIFF_CHECK(device.listen(private_key, kWireGuardPort));
     SKIFF_TRY(status, device.status());
   }
   if (!status.public_key) return Error{Code::internal, "failed to set the WireGuard private key"};
@@ -30,7 +30,7 @@ Result<int> WireGuardLink::set_up(netlink::Route& route, const netlink::Ranges& 
                     "kernel WireGuard support is required (Linux 5.6, CONFIG_WIREGUARD)");
   }
   SKIFF_TRY(const auto link, route.link(kName));
-  SKIFF_TRY(const WireGuard::Key key, key_of(link.index));
+  SKIFF_TRY(const WireGuard::Key key, ensure_key(link.index));
   public_key_ = base64_encode(std::string(key.begin(), key.end()));
   const std::uint32_t mtu = uplink_mtu(route) - kOverhead;
   if (!link.up || link.mtu != mtu) {
@@ -38,11 +38,12 @@ Result<int> WireGuardLink::set_up(netlink::Route& route, const netlink::Ranges& 
     if (!up)
       return annotate(up.error(), "WireGuard needs the UDP port " + std::to_string(kWireGuardPort));
   }
-  // Masqueraded packets come from the link's own address, and peers take only those of our range.
+  // Masqueraded packets come from the link's own address, and peers accept only this node's pod
+  // CIDRs.
   for (const Prefix& range : own.list)
-    SKIFF_CHECK(route.add_address(link.index, alone(range.address)));
-  SKIFF_TRY(const auto held, route.addresses(link.index));
-  for (const Prefix& address : held) {
+    SKIFF_CHECK(route.add_address(link.index, host_prefix(range.address)));
+  SKIFF_TRY(const auto assigned, route.addresses(link.index));
+  for (const Prefix& address : assigned) {
     if (!own.empty() && !own.contains(address.address))
       SKIFF_CHECK(route.delete_address(link.index, address));
   }

@@ -12,7 +12,7 @@ class WireGuardLink {
   static constexpr const char* kName = "skiff-wg";
   static constexpr std::uint32_t kOverhead = 80;  // encapsulation bytes per packet, over IPv6
 
-  // Makes what is missing of the link, its key and its addresses in `own`. Returns its index.
+  // Creates the link, its key and its addresses in `own`, where missing. Returns its index.
   Result<int> set_up(netlink::Route& route, const netlink::Ranges& own);
   // Updates only changed peers, because the kernel may have learned a newer endpoint.
   Result<void> set_peers(int link, WireGuardPeers wanted);

@@ -77,6 +77,7 @@ TYPED_ONLY = (
     "api/reference_grant.",
     "src/proxy/",
     "src/dns/",
+    "src/network/",
     "apiserver/authz/",
     "apiserver/admission/",
     "apiserver/access/webhooks.",

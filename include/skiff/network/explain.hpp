@@ -5,21 +5,21 @@
 #include <span>
 #include <string>
 
-#include "skiff/api/object.hpp"
+#include "skiff/api/views/networking.hpp"
 
 namespace skiff::network {
 
 struct Connection {
-  const api::Object* from = nullptr;  // pods; null for an endpoint outside the cluster
-  const api::Object* to = nullptr;
-  std::uint16_t port = 0;  // destination port on the pod
+  api::Ptr<api::corev1::Pod> from, to;  // null for an endpoint outside the cluster
+  std::uint16_t port = 0;               // destination port on the pod
   std::uint8_t protocol = 6;
 };
 
-using NamespaceLabels = std::function<const api::Value&(const std::string& ns)>;
+using NamespaceLabels = std::function<api::MapView<std::string>(const std::string& ns)>;
 
 // Returns a message that names the NetworkPolicy blocking the connection, or "" if it is allowed.
-std::string denial_reason(const Connection& connection, std::span<const api::ObjectPtr> policies,
+std::string denial_reason(const Connection& connection,
+                          std::span<const api::Ptr<api::networkingv1::NetworkPolicy>> policies,
                           const NamespaceLabels& labels_of);
 
 }  // namespace skiff::network

@@ -12,7 +12,7 @@ AddressPool pool_of(std::string_view prefix) {
   return *AddressPool::create(*Prefix::parse(prefix));
 }
 std::string next(AddressPool& pool) {
-  const auto a = pool.take();
+  const auto a = pool.allocate();
   return a ? a->to_string() : "none";
 }
 }  // namespace
@@ -28,7 +28,7 @@ TEST_CASE("a released address is reused last") {
   CHECK(next(pool) == "10.42.0.6");
   CHECK(next(pool) == "10.42.0.2");
   CHECK(next(pool) == "none");
-  CHECK(pool.take().error().code == Code::unavailable);
+  CHECK(pool.allocate().error().code == Code::unavailable);
 }
 
 TEST_CASE("a prefix need not be written as its network") {
@@ -50,8 +50,8 @@ TEST_CASE("IPv6 ranges have no broadcast address and may be huge") {
 
 TEST_CASE("an address in use is not allocated") {
   auto pool = pool_of("10.42.0.0/29");
-  CHECK(pool.take(*IpAddress::parse("10.42.0.2")));
-  CHECK_FALSE(pool.take(*IpAddress::parse("10.42.0.2")));
+  CHECK(pool.reserve(*IpAddress::parse("10.42.0.2")));
+  CHECK_FALSE(pool.reserve(*IpAddress::parse("10.42.0.2")));
   CHECK(next(pool) == "10.42.0.3");
 }
 
@@ -72,7 +72,7 @@ TEST_CASE("interface names fit the limit, and aliases identify the pod") {
   CHECK(owner->pod_id == id);
   REQUIRE(owner->addresses.size() == 1);
   CHECK(owner->addresses.front().to_string() == "10.42.0.9");
-  const Owner two{{*IpAddress::parse("10.42.0.9"), *IpAddress::parse("fd00:42::9")}, id, 0};
+  const VethOwner two{{*IpAddress::parse("10.42.0.9"), *IpAddress::parse("fd00:42::9")}, id, 0};
   CHECK(owner_of(alias_of(two))->addresses == two.addresses);
   for (const char* other :
        {"", "eth", "skiff ", "skiff 10.42.0.9", "skiff 10.42.0.9 ", "skiff x y"}) {

@@ -4,13 +4,15 @@
 
 using namespace skiff;
 using namespace skiff::network;
+using api::networkingv1::NetworkPolicy;
 
 namespace {
 
-api::ObjectPtr object(std::string_view yaml) {
+template <class T = api::corev1::Pod>
+api::Ptr<T> object(std::string_view yaml) {
   auto value = api::parse_yaml(yaml);
   REQUIRE(value.has_value());
-  return api::Object::make(std::move(*value));
+  return api::Ptr<T>(api::Object::make(std::move(*value)));
 }
 
 }  // namespace
@@ -23,21 +25,24 @@ TEST_CASE("a denied connection names the responsible policies") {
       "{metadata: {name: queue, namespace: shop, labels: {app: queue}}, status: {podIP: "
       "10.42.0.3}, "
       "spec: {containers: [{ports: [{name: http, containerPort: 8080}]}]}}");
-  const std::vector<api::ObjectPtr> policies = {
-      object("{metadata: {name: nothing, namespace: shop}, "
-             "spec: {podSelector: {}, policyTypes: [Ingress, Egress]}}"),
-      object(
+  const std::vector<api::Ptr<NetworkPolicy>> policies = {
+      object<NetworkPolicy>("{metadata: {name: nothing, namespace: shop}, "
+                            "spec: {podSelector: {}, policyTypes: [Ingress, Egress]}}"),
+      object<NetworkPolicy>(
           "{metadata: {name: queue, namespace: shop}, spec: {podSelector: {matchLabels: {app: "
           "queue}}, ingress: [{from: [{podSelector: {matchLabels: {app: front}}}], ports: [{port: "
           "http}]}]}}"),
-      object("{metadata: {name: front, namespace: shop}, spec: {podSelector: {matchLabels: {app: "
-             "front}}, policyTypes: [Egress], egress: [{to: [{ipBlock: {cidr: 10.42.0.0/24}}]}]}}"),
+      object<NetworkPolicy>(
+          "{metadata: {name: front, namespace: shop}, spec: {podSelector: {matchLabels: {app: "
+          "front}}, policyTypes: [Egress], egress: [{to: [{ipBlock: {cidr: 10.42.0.0/24}}]}]}}"),
   };
-  const api::Value none;
-  const NamespaceLabels labels_of = [&](const std::string&) -> const api::Value& { return none; };
-  const auto reason = [&](const api::ObjectPtr& from, const api::ObjectPtr& to,
-                          std::uint16_t port) {
-    return denial_reason({from.get(), to.get(), port}, policies, labels_of);
+
+  const NamespaceLabels labels_of = [](const std::string&) {
+    return api::absent<api::MapView<std::string>>();
+  };
+  const auto reason = [&](const api::Ptr<api::corev1::Pod>& from,
+                          const api::Ptr<api::corev1::Pod>& to, std::uint16_t port) {
+    return denial_reason({from, to, port}, policies, labels_of);
   };
   CHECK(reason(front, queue, 8080).empty());
   CHECK(reason(front, queue, 80).find("shop/nothing, shop/queue") != std::string::npos);

@@ -4,15 +4,23 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+#include "skiff/api/editor.hpp"
+
 using namespace skiff;
 using namespace skiff::network;
+using api::networkingv1::NetworkPolicy;
 
 namespace {
 
 api::Value yaml(const std::string& text) { return api::parse_yaml(text).value(); }
 
-api::Value policy(const std::string& spec) {
-  return yaml("{metadata: {namespace: x, name: p}, spec: " + spec + "}");
+api::Document<NetworkPolicy> policy(const std::string& spec) {
+  return api::Document<NetworkPolicy>(
+      yaml("{metadata: {namespace: x, name: p}, spec: " + spec + "}"));
+}
+
+api::Document<api::corev1::Pod> pod_document(const std::string& text) {
+  return api::Document<api::corev1::Pod>(yaml(text));
 }
 
 PolicyPod pod(int number, const char* app) {
@@ -40,11 +48,11 @@ std::size_t members(const nft::Changes& changes, const std::string& set) {
 
 TEST_CASE("NetworkPolicy parsing") {
   const Policy p = parse_policy(
-      policy("{podSelector: {matchLabels: {app: web}}, policyTypes: [Ingress], ingress: [{from: "
-             "[{podSelector: {}}, {namespaceSelector: {}}, {ipBlock: {cidr: 192.0.2.0/24, except: "
-             "[192.0.2.7/32]}}], ports: [{port: 80}, {port: 90, endPort: 99, protocol: UDP}, "
-             "{port: http}, "
-             "{protocol: SCTP}]}, {}]}"));
+      *policy("{podSelector: {matchLabels: {app: web}}, policyTypes: [Ingress], ingress: [{from: "
+              "[{podSelector: {}}, {namespaceSelector: {}}, {ipBlock: {cidr: 192.0.2.0/24, except: "
+              "[192.0.2.7/32]}}], ports: [{port: 80}, {port: 90, endPort: 99, protocol: UDP}, "
+              "{port: http}, "
+              "{protocol: SCTP}]}, {}]}"));
   CHECK(p.ingress);
   CHECK_FALSE(p.egress);
   REQUIRE(p.in.size() == 2);
@@ -63,36 +71,39 @@ TEST_CASE("NetworkPolicy parsing") {
 }
 
 TEST_CASE("unset policyTypes are derived from the rules") {
-  CHECK(parse_policy(policy("{podSelector: {}}")).ingress);
-  CHECK_FALSE(parse_policy(policy("{podSelector: {}}")).egress);
-  CHECK(parse_policy(policy("{podSelector: {}, egress: [{}]}")).egress);
+  CHECK(parse_policy(*policy("{podSelector: {}}")).ingress);
+  CHECK_FALSE(parse_policy(*policy("{podSelector: {}}")).egress);
+  CHECK(parse_policy(*policy("{podSelector: {}, egress: [{}]}")).egress);
 }
 
 TEST_CASE("invalid rules allow nothing") {
-  CHECK(parse_policy(policy("{podSelector: {}, ingress: [{ports: [{port: 0}]}]}")).in.empty());
+  CHECK(parse_policy(*policy("{podSelector: {}, ingress: [{ports: [{port: 0}]}]}")).in.empty());
   const Policy p =
-      parse_policy(policy("{podSelector: {}, ingress: [{from: [{ipBlock: {cidr: x}}]}]}"));
+      parse_policy(*policy("{podSelector: {}, ingress: [{from: [{ipBlock: {cidr: x}}]}]}"));
   REQUIRE(p.in.size() == 1);
   CHECK_FALSE(p.in[0].anyone);
 }
 
 TEST_CASE("pods that no policy selects") {
-  CHECK(policy_pod(yaml("{status: {podIP: 10.42.0.2, phase: Running}}"), false, {}).has_value());
-  CHECK_FALSE(policy_pod(yaml("{status: {phase: Pending}}"), false, {}).has_value());
-  CHECK_FALSE(
-      policy_pod(yaml("{status: {podIP: 10.42.0.2, phase: Failed}}"), false, {}).has_value());
-  CHECK_FALSE(policy_pod(yaml("{spec: {hostNetwork: true}, status: {podIP: 192.0.2.1}}"), false, {})
+  CHECK(policy_pod(*pod_document("{status: {podIP: 10.42.0.2, phase: Running}}"), false, {})
+            .has_value());
+  CHECK_FALSE(policy_pod(*pod_document("{status: {phase: Pending}}"), false, {}).has_value());
+  CHECK_FALSE(policy_pod(*pod_document("{status: {podIP: 10.42.0.2, phase: Failed}}"), false, {})
                   .has_value());
-  CHECK(policy_pod(yaml("{status: {phase: Pending}}"), false, {IpAddress::v4(1)}).has_value());
+  CHECK_FALSE(policy_pod(*pod_document("{spec: {hostNetwork: true}, status: {podIP: 192.0.2.1}}"),
+                         false, {})
+                  .has_value());
+  CHECK(policy_pod(*pod_document("{status: {phase: Pending}}"), false, {IpAddress::v4(1)})
+            .has_value());
 }
 
 TEST_CASE("adding and removing pods changes only set elements") {
   for (const int others : {10, 1000}) {
     PolicyTable table;
-    const api::Value some = policy(
+    const auto some = policy(
         "{podSelector: {matchLabels: {app: web}}, ingress: [{from: [{podSelector: {matchLabels: "
         "{app: client}}}], ports: [{port: http}]}]}");
-    table.set_policy({"x", "p"}, &some);
+    table.set_policy({"x", "p"}, *some);
     for (int i = 0; i < others; ++i) {
       table.set_pod({"x", "p" + std::to_string(i)}, pod(i, i % 2 == 0 ? "client" : "web"), i < 10);
     }
@@ -109,7 +120,7 @@ TEST_CASE("adding and removing pods changes only set elements") {
     table.set_pod({"x", "new"}, std::nullopt, false);
     CHECK(elements(table.take_changes()) == 2);
 
-    table.set_policy({"x", "p"}, nullptr);
+    table.set_policy({"x", "p"}, api::absent<NetworkPolicy>());
     (void)table.take_changes();
     CHECK(table.take_everything().empty());
   }
@@ -117,9 +128,9 @@ TEST_CASE("adding and removing pods changes only set elements") {
 
 TEST_CASE("namespace selectors follow label changes") {
   PolicyTable table;
-  const api::Value some = policy(
+  const auto some = policy(
       "{podSelector: {}, ingress: [{from: [{namespaceSelector: {matchLabels: {team: a}}}]}]}");
-  table.set_policy({"x", "p"}, &some);
+  table.set_policy({"x", "p"}, *some);
   table.set_pod({"y", "client"}, pod(1, "client"), false);
   CHECK(members(table.take_everything(), "peers") == 0);
   const api::Value a = yaml("{team: a}"), b = yaml("{team: b}");
@@ -131,16 +142,16 @@ TEST_CASE("namespace selectors follow label changes") {
 
 TEST_CASE("IPv6 exceptions become an interval set that is deleted with its policy") {
   PolicyTable table(true);
-  const api::Value some = policy(
+  const auto some = policy(
       "{podSelector: {}, ingress: [{from: [{ipBlock: {cidr: '::/0', except: ['::/127', '::10/124', "
       "'::12/128', '::20/128', '::30/128']}}]}]}");
-  table.set_policy({"x", "p"}, &some);
+  table.set_policy({"x", "p"}, *some);
   table.set_pod({"x", "a"}, PolicyPod{*IpAddress::parse("fd00::1"), {}, {}}, true);
   const nft::Changes changes = table.take_changes();
   REQUIRE(changes.sets.size() == 1);
   const nft::Intervals expected{{2, 0xf}, {0x21, 0x2f}, {0x31, ~nft::Interval::Number{0}}};
   CHECK(changes.sets.begin()->second->intervals == expected);
-  table.set_policy({"x", "p"}, nullptr);
+  table.set_policy({"x", "p"}, api::absent<NetworkPolicy>());
   CHECK(table.take_changes().dropped_sets.size() == 1);
 }
 
@@ -149,10 +160,10 @@ TEST_CASE("when the kernel refuses the table, only large policies fail closed") 
   std::string rules;
   for (int port = 1; port < 200; ++port)
     rules += "{ports: [{port: " + std::to_string(port) + "}]},";
-  const api::Value large = policy("{podSelector: {}, ingress: [" + rules + "]}");
-  const api::Value small = policy("{podSelector: {}, ingress: [{}]}");
-  table.set_policy({"x", "p"}, &large);
-  table.set_policy({"y", "p"}, &small);
+  const auto large = policy("{podSelector: {}, ingress: [" + rules + "]}");
+  const auto small = policy("{podSelector: {}, ingress: [{}]}");
+  table.set_policy({"x", "p"}, *large);
+  table.set_policy({"y", "p"}, *small);
   table.set_pod({"x", "a"}, pod(1, "a"), true);
   table.set_pod({"y", "b"}, pod(2, "b"), true);
   CHECK(table.take_changes().chains.size() == 4);

@@ -21,8 +21,8 @@ std::vector<std::string> parts_of(const std::string& text) {
 }
 
 // "name=range,range@address,address ...": "-" for what a Node does not say.
-std::vector<api::ObjectPtr> nodes_of(const std::string& text) {
-  std::vector<api::ObjectPtr> out;
+std::vector<api::Ptr<api::corev1::Node>> nodes_of(const std::string& text) {
+  std::vector<api::Ptr<api::corev1::Node>> out;
   std::istringstream words(text);
   for (std::string word; words >> word;) {
     const auto equals = word.find('=');
@@ -38,7 +38,7 @@ std::vector<api::ObjectPtr> nodes_of(const std::string& text) {
     for (const std::string& a : parts_of(address == "-" ? "" : address)) {
       doc += R"(,{"type":"InternalIP","address":")" + a + R"("})";
     }
-    out.push_back(api::Object::make(*api::parse_json(doc + "]}}")));
+    out.emplace_back(api::Object::make(*api::parse_json(doc + "]}}")));
   }
   return out;
 }
@@ -79,7 +79,7 @@ std::string text_of(const RouteChanges& work) {
   };
   add("-", work.remove);
   add("+", work.add);
-  for (const std::string& name : work.far) out += "far:" + name + " ";
+  for (const std::string& name : work.unreachable) out += "far:" + name + " ";
   return out;
 }
 
@@ -193,9 +193,9 @@ TEST_CASE("nodes behind a router are reached by the tunnel") {
   tunnel.name = "skiff-vxlan";
   tunnel.up = true;
   now.links.push_back(tunnel);
-  const LocalNode here{"skiff0", "skiff-vxlan", {*Prefix::parse("10.42.0.0/24")}};
+  const LocalNode local{"skiff0", "skiff-vxlan", {*Prefix::parse("10.42.0.0/24")}};
   const auto plan = [&](const char* nodes) {
-    return plan_routes(peers_of(nodes_of(nodes), options()), now, here);
+    return plan_routes(peers_of(nodes_of(nodes), options()), now, local);
   };
   const RouteChanges work = plan("a=10.42.1.0/24@203.0.113.2 b=10.42.2.0/24@192.0.2.2");
   CHECK(text_of(work) == "+10.42.1.0/24>10.42.1.0%9 +10.42.2.0/24>192.0.2.2%2 ");
@@ -223,13 +223,13 @@ TEST_CASE("WireGuard's peers are the nodes with a key, each with all its ranges"
   auto nodes = nodes_of(
       "a=10.42.1.0/24,fd00:42:0:1::/64@192.0.2.1 b=10.42.2.0/24@192.0.2.2 "
       "c=10.42.3.0/24@192.0.2.3");
-  const auto show = [](api::ObjectPtr& node, const std::string& key) {
-    api::Value doc = node->root();
+  const auto publish_key = [](api::Ptr<api::corev1::Node>& node, const std::string& key) {
+    api::Value doc = node->json();
     doc.member("metadata").member("annotations").set(kKeyAnnotation, key);
-    node = api::Object::make(std::move(doc));
+    node = api::Ptr<api::corev1::Node>(api::Object::make(std::move(doc)));
   };
-  show(nodes[0], std::string(42, 'B') + "A=");
-  show(nodes[1], "c2hvcnQ=");
+  publish_key(nodes[0], std::string(42, 'B') + "A=");
+  publish_key(nodes[1], "c2hvcnQ=");
   const WireGuardPeers peers = wireguard_peers(peers_of(nodes, options()));
   REQUIRE(peers.size() == 1);
   CHECK(peers.begin()->second.address.to_string() == "192.0.2.1");
@@ -238,16 +238,16 @@ TEST_CASE("WireGuard's peers are the nodes with a key, each with all its ranges"
 
 TEST_CASE("with WireGuard, the cluster route is kept and plain routes are removed") {
   const auto cluster = *netlink::Ranges::parse("10.42.0.0/16");
-  const LocalNode here{"skiff0", "skiff-vxlan", *netlink::Ranges::parse("10.42.0.0/24")};
+  const LocalNode local{"skiff0", "skiff-vxlan", *netlink::Ranges::parse("10.42.0.0/24")};
   const RouteEntry plain{.destination = *Prefix::parse("10.42.1.0/24"), .protocol = kRouteProtocol};
   KernelState now;
-  now.routes = plan_wireguard_routes(cluster, 7, now, here).add;
+  now.routes = plan_wireguard_routes(cluster, 7, now, local).add;
   now.routes.push_back(plain);
   now.addresses.push_back({3, *Prefix::parse("10.42.0.1/24")});
-  const RouteChanges work = plan_wireguard_routes(cluster, 7, now, here);
+  const RouteChanges work = plan_wireguard_routes(cluster, 7, now, local);
   CHECK(work.remove == std::vector{plain});
   REQUIRE(work.add.size() == 1);
   CHECK(work.add.front().source == *IpAddress::parse("10.42.0.1"));
   now.routes = work.add;
-  CHECK(plan_wireguard_routes(cluster, 7, now, here) == RouteChanges());
+  CHECK(plan_wireguard_routes(cluster, 7, now, local) == RouteChanges());
 }
