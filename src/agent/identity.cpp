@@ -3,10 +3,12 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "skiff/api/editors/certificates.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/yaml_file.hpp"
+#include "skiff/client/resource.hpp"
 #include "skiff/http/proxy.hpp"
 #include "skiff/membership/join.hpp"
 #include "skiff/membership/shared_tokens.hpp"
@@ -17,8 +19,9 @@ namespace skiff::agent {
 namespace {
 
 using api::Value;
+using api::certificatesv1::KeyUsage;
+using Csr = api::certificatesv1::CertificateSigningRequest;
 
-const client::Ref kRequests{"certificates.k8s.io", "v1", "certificatesigningrequests"};
 constexpr const char* kNodeClient = "kubernetes.io/kube-apiserver-client-kubelet";
 constexpr const char* kNodeServer = "kubernetes.io/kubelet-serving";
 constexpr Duration kTimeout = 20s;  // the wait is logged after this time
@@ -34,40 +37,39 @@ std::string user_name(const process::ServerOptions& options) {
 // The contents and signer of a CSR.
 struct CsrSpec {
   const char* signer;
-  const char* purpose;
+  KeyUsage::Constant usage;
   std::vector<std::string> dns_names;
   std::vector<std::string> addresses;
 };
 
-Value request_for(const CsrSpec& csr_spec, const std::string& csr_pem) {
-  Value spec =
-      Value::object({{"request", base64_encode(csr_pem)}, {"signerName", csr_spec.signer}});
-  spec.set("usages", Value::array({"digital signature", csr_spec.purpose}));
-  Value doc = Value::object(
-      {{"apiVersion", "certificates.k8s.io/v1"}, {"kind", "CertificateSigningRequest"}});
-  doc.set("metadata", Value::object({{"generateName", "node-csr-"}}));
-  doc.set("spec", std::move(spec));
-  return doc;
+api::Document<Csr> request_for(const CsrSpec& csr_spec, const std::string& csr_pem) {
+  api::Document<Csr> request;
+  request.edit().metadata().set_generate_name("node-csr-");
+  const auto spec = request.edit().spec();
+  spec.set_request(base64_encode(csr_pem)).set_signer_name(csr_spec.signer);
+  spec.usages().add(KeyUsage::kDigitalSignature);
+  spec.usages().add(csr_spec.usage);
+  return request;
 }
 
 // Returns the issued certificate, or "" while the CSR is pending.
-Result<std::string> certificate_in(const api::Object& request) {
-  const Value& status = request["status"];
-  for (const Value& c : status["conditions"].items()) {
-    const std::string& type = c["type"].as_string();
-    if (type != "Denied" && type != "Failed") continue;
-    return Error{Code::forbidden, "the node's CertificateSigningRequest was rejected (" + type +
-                                      ", " + request.name() + "): " + c["message"].as_string()};
+Result<std::string> certificate_in(Csr request) {
+  for (const auto c : request.status().conditions()) {
+    if (c.type() != "Denied" && c.type() != "Failed") continue;
+    return Error{Code::forbidden, "the node's CertificateSigningRequest was rejected (" + c.type() +
+                                      ", " + request.name() + "): " + c.message()};
   }
-  return base64_decode(status["certificate"].as_string());
+  return base64_decode(request.status().certificate());
 }
 
 Task<Result<std::string>> await_certificate(Env env, client::Client* client, std::string name) {
   const TimePoint begin = env.clock->now();
+  const client::Resource<Csr> requests(*client);
+  const api::NamespacedName key{"", name};
   bool warned = false;
   for (Backoff backoff(50ms, 5s);;) {
     co_await env.clock->sleep_for(backoff.next());
-    const Result<client::ObjectPtr> request = co_await client->get(kRequests.at("", name));
+    const Result<api::Ptr<Csr>> request = co_await requests.get(key);
     // Old requests are garbage-collected, and a clock step can make any request look old.
     if (!request && request.error().code == Code::not_found) {
       co_return unavailable("the node's CertificateSigningRequest " + name + " was deleted");
@@ -86,10 +88,10 @@ Task<Result<std::string>> await_certificate(Env env, client::Client* client, std
 Task<Result<pki::KeyPair>> obtain(Env env, client::Client* client, std::string user,
                                   pki::PrivateKey key, CsrSpec csr_spec) {
   const pki::Subject subject{std::move(user), {"system:nodes"}};
-  Value request = request_for(
+  const client::Resource<Csr> requests(*client);
+  api::Document<Csr> request = request_for(
       csr_spec, pki::make_signing_request(key, subject, csr_spec.dns_names, csr_spec.addresses));
-  SKIFF_CO_TRY(const client::ObjectPtr created,
-               co_await client->create(kRequests, std::move(request)));
+  SKIFF_CO_TRY(const api::Ptr<Csr> created, co_await requests.create(std::move(request)));
   const std::string name = created->name();
   SKIFF_CO_TRY(std::string certificate, co_await await_certificate(env, client, name));
   co_return pki::KeyPair{std::move(certificate), key.to_pem()};
@@ -123,7 +125,7 @@ Task<Result<pki::KeyPair>> obtain_client(Env env, client::Client* client,
                                          process::ServerOptions options) {
   SKIFF_CO_TRY(const pki::PrivateKey key, load_or_create_node_key(env, options));
   const std::string user = user_name(options);
-  const CsrSpec spec{kNodeClient, "client auth", {}, {}};
+  const CsrSpec spec{kNodeClient, KeyUsage::kClientAuth, {}, {}};
   co_return co_await obtain(env, client, user, key, spec);
 }
 
@@ -133,7 +135,7 @@ Task<Result<pki::KeyPair>> obtain_serving(Env env, client::Client* client,
                                           process::ServerOptions options) {
   const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
   const std::string user = user_name(options);
-  CsrSpec spec{kNodeServer, "server auth", {options.node_name}, addresses_of(options)};
+  CsrSpec spec{kNodeServer, KeyUsage::kServerAuth, {options.node_name}, addresses_of(options)};
   auto pair = co_await obtain(env, client, user, key, spec);
   if (pair || pair.error().code != Code::forbidden || spec.addresses.empty()) co_return pair;
   log::warn("app", "requesting a kubelet serving certificate without IP addresses",

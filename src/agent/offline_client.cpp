@@ -1,5 +1,7 @@
 #include "offline_client.hpp"
 
+#include "skiff/api/editors/authentication.hpp"
+#include "skiff/api/editors/discovery.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/client/http_client.hpp"
@@ -8,6 +10,7 @@
 namespace skiff::agent {
 namespace {
 
+using api::authenticationv1::TokenRequest;
 using Verb = CachedResponse::Verb;
 
 constexpr Duration kFallbackTimeout = 5s;
@@ -31,17 +34,17 @@ std::string list_key(const client::Ref& ref, const api::ListOptions& options) {
 }
 
 // Sets an EndpointSlice endpoint from its pod's status, as the EndpointSlice controller would.
-void apply_pod_status(api::Value& endpoint, const api::Value& status, bool v6) {
+void apply_pod_status(api::Editor<api::discoveryv1::Endpoint> endpoint,
+                      api::corev1::PodStatus status, bool v6) {
   bool ready = false;
-  for (const api::Value& entry : status["podIPs"].items()) {
-    const std::string& ip = entry["ip"].as_string();
+  for (const auto entry : status.pod_ips()) {
+    const std::string& ip = entry.ip();
     if (ip.empty() || (ip.find(':') != std::string::npos) != v6) continue;
-    endpoint.set("addresses", api::Value::array({ip}));
-    ready = api::find_condition(status, "Ready")["status"].as_string() == "True";
+    endpoint.set_addresses(std::vector{ip});
+    ready = api::find_condition(status, "Ready").status() == "True";
   }
-  api::Value& conditions = endpoint.member("conditions");
-  conditions.set("serving", ready);
-  conditions.set("ready", ready && !conditions["terminating"].as_bool());
+  const auto conditions = endpoint.conditions();
+  conditions.set_serving(ready).set_ready(ready && !conditions.view().terminating());
 }
 
 }  // namespace
@@ -287,9 +290,10 @@ Task<std::vector<Result<api::ObjectPtr>>> OfflineClient::batch(std::vector<clien
   if (!offline_) co_return co_await server_.batch(std::move(writes));
   for (const client::Write& write : writes) {
     if (write.ref.resource != "pods" || write.ref.subresource != "status") continue;
-    Value& status = statuses_[write.object["metadata"]["uid"].as_string()];
-    if (status == write.object["status"]) continue;
-    status = write.object["status"];
+    const api::corev1::Pod pod(write.object);
+    Value& status = statuses_[pod.uid()];
+    if (status == pod.status().json()) continue;
+    status = pod.status().json();
     changed_.notify_all();
   }
   co_return std::vector<Result<ObjectPtr>>(writes.size(), offline_error());
@@ -300,22 +304,23 @@ api::ObjectPtr OfflineClient::localized(const ObjectPtr& object) const {
     // The kubelet asks again before this lifetime is over, and so gets a valid token soon after the
     // outage ends.
     Value request = object->root();
-    request.member("spec").set("expirationSeconds", 30);
+    api::edit<TokenRequest>(request).spec().set_expiration_seconds(30);
     return api::Object::make(std::move(request));
   }
-  if (object->kind() != "EndpointSlice" || (*object)["endpoints"].empty()) return object;
-  Value slice = object->root();
-  const bool v6 = slice["addressType"].as_string() == "IPv6";
+  const api::discoveryv1::EndpointSlice cached(object->root());
+  if (cached.kind() != "EndpointSlice" || cached.endpoints().empty()) return object;
+  api::Document slice(cached);
+  const bool v6 = cached.address_type() == api::discoveryv1::AddressType::kIPv6;
   bool is_local = false;
-  for (Value& endpoint : slice.member("endpoints").mutable_items()) {
-    const auto status = statuses_.find(endpoint["targetRef"]["uid"].as_string());
+  for (const auto endpoint : slice.edit().endpoints().items()) {
+    const auto status = statuses_.find(endpoint.view().target_ref().uid());
     if (status == statuses_.end()) continue;
-    apply_pod_status(endpoint, status->second, v6);
+    apply_pod_status(endpoint, api::corev1::PodStatus(status->second), v6);
     is_local = true;
   }
   if (!is_local) return object;
-  slice.member("metadata").set("resourceVersion", kOfflineVersion);
-  return api::Object::make(std::move(slice));
+  slice.edit().metadata().set_resource_version(kOfflineVersion);
+  return api::Object::make(std::move(slice).release());
 }
 
 bool OfflineClient::has_pod(const std::string& uid) const {
@@ -341,8 +346,8 @@ Task<void> OfflineClient::collect_garbage() {
       if (response->verb == Verb::list) {
         unused = response->watches == 0 && !std::exchange(response->used, false);
       } else if (response->verb == Verb::token) {
-        const ObjectPtr request = response->objects.begin()->second;
-        unused = !has_pod((*request)["spec"]["boundObjectRef"]["uid"].as_string());
+        const api::Ptr<TokenRequest> request(response->objects.begin()->second);
+        unused = !has_pod(request->spec().bound_object_ref().uid());
       } else {
         co_await get(response->ref);  // removes an object that is deleted or no longer readable
       }

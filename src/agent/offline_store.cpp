@@ -2,6 +2,7 @@
 
 #include <filesystem>
 
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/scope_exit.hpp"
@@ -41,7 +42,7 @@ std::string OfflineStore::encode(const CachedResponse& response) const {
   api::Value& objects = out.member("objects");
   for (const auto& [name, object] : response.objects) {
     api::Value& copy = objects.push_back(object->root());
-    copy.member("metadata").erase("managedFields");
+    api::edit<api::metav1::PartialObjectMetadata>(copy).metadata().clear_managed_fields();
   }
   return api::to_json(out);
 }

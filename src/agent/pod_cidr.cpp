@@ -1,5 +1,6 @@
 #include "skiff/agent/pod_cidr.hpp"
 
+#include "skiff/api/views/core.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
@@ -17,8 +18,8 @@ constexpr Duration kPodCidrRetry = 5s;
 
 Ranges pod_cidrs_of(const api::Object& node) {
   Ranges out;
-  for (const api::Value& text : node["spec"]["podCIDRs"].items()) {
-    const auto range = netlink::Prefix::parse(text.as_string());
+  for (const std::string& text : api::corev1::Node(node.root()).spec().pod_cidrs()) {
+    const auto range = netlink::Prefix::parse(text);
     if (range && out.of(range->address.v6) == nullptr) out.list.push_back(*range);
   }
   return out;

@@ -1,6 +1,8 @@
 #include "skiff/agent/problems.hpp"
 
 #include "skiff/agent/addresses.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/helpers/merge_patch.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/cgroup.hpp"
 #include "skiff/network/network.hpp"
@@ -54,15 +56,15 @@ Task<void> NodeProblems::run() {
                  {{"address", overlap}});
     }
     overlap_ = overlap;
-    const api::ObjectPtr node = nodes_->get("", node_name_);
+    const api::Ptr<api::corev1::Node> node(nodes_->get("", node_name_));
     node_due_ = node_due_ || node || env_.clock->now() >= registered_by;
     const api::Value problems = current();
-    api::Value text;
-    if (!problems.empty()) text = api::to_json(problems);
+    const std::string text = problems.empty() ? "" : api::to_json(problems);
     if (node && node->annotations()[kProblemsAnnotation] != text) {
-      api::Value patch;
-      patch.member("metadata").member("annotations").set(kProblemsAnnotation, std::move(text));
-      const auto done = co_await client_.patch(ref, api::PatchType::merge, std::move(patch));
+      api::Document<api::corev1::Node> patch;
+      api::patch_annotation(patch.edit().metadata(), kProblemsAnnotation, text);
+      const auto done =
+          co_await client_.patch(ref, api::PatchType::merge, std::move(patch).release());
       if (!done) log::debug("app", "failed to annotate the Node", {{"error", done.error()}});
     }
     const Duration pause = node_due_ ? kProblemsPeriod : 1s;
