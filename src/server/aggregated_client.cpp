@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/client/watch_line.hpp"
 
 namespace skiff::server {
@@ -21,15 +22,16 @@ bool is_review(const client::Ref& ref) {
 }
 
 api::Value body_of(const client::DeleteOptions& options) {
-  api::Value out = api::Value::object({{"apiVersion", "v1"}, {"kind", "DeleteOptions"}});
+  using api::metav1::DeletionPropagation;
+  api::Document<api::metav1::DeleteOptions> body;
+  const auto out = body.edit().set_api_version("v1").set_kind("DeleteOptions");
   if (!options.propagation_policy.empty()) {
-    out.set("propagationPolicy", options.propagation_policy);
+    out.set_propagation_policy(DeletionPropagation::Constant{options.propagation_policy});
   }
-  if (!options.uid.empty()) out.member("preconditions").set("uid", options.uid);
-  if (!options.resource_version.empty()) {
-    out.member("preconditions").set("resourceVersion", options.resource_version);
-  }
-  return out;
+  if (!options.uid.empty()) out.preconditions().set_uid(options.uid);
+  if (!options.resource_version.empty())
+    out.preconditions().set_resource_version(options.resource_version);
+  return std::move(body).release();
 }
 
 // Watches an aggregated API server by long polling: each request returns the changes, and the next
@@ -84,12 +86,11 @@ Task<Result<client::List>> AggregatedClient::list(client::Ref ref, client::ListO
   if (!options.continue_token.empty()) query.emplace_back("continue", options.continue_token);
   if (!options.label_selector.empty()) query.emplace_back("labelSelector", options.label_selector);
   SKIFF_CO_TRY(api::Value found, co_await api_.get(plain_path(ref), std::move(query)));
+  const api::metav1::PartialObjectMetadataList page(found);
   client::List out;
-  out.resource_version = found["metadata"]["resourceVersion"].as_string();
-  out.continue_token = found["metadata"]["continue"].as_string();
-  for (const api::Value& item : found["items"].items()) {
-    out.items.push_back(api::Object::make(item));
-  }
+  out.resource_version = page.metadata().resource_version();
+  out.continue_token = page.metadata().continue_();
+  for (const auto item : page.items()) out.items.push_back(api::Object::make(item.json()));
   co_return out;
 }
 

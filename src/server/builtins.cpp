@@ -1,6 +1,8 @@
 #include "builtins.hpp"
 
 #include "skiff/api/helpers/builtins.hpp"
+#include "skiff/api/views/discovery.hpp"
+#include "skiff/api/views/storage.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/feature/builtin_objects.hpp"
 
@@ -22,10 +24,11 @@ Task<Result<void>> sync_dns(client::Client* client, std::string addresses) {
   }
   const std::string first(split(addresses, ',').front());
   const ObjectPredicate outdated_service = [first](const api::Object& o) {
-    return o["spec"]["selector"].empty() && o["spec"]["clusterIP"].as_string() != first;
+    const auto spec = api::corev1::Service(o.root()).spec();
+    return spec.selector().empty() && spec.cluster_ip() != first;
   };
   const ObjectPredicate outdated_slice = [first](const api::Object& o) {
-    return o["endpoints"][std::size_t{0}]["addresses"][std::size_t{0}].as_string() != first;
+    return api::discoveryv1::EndpointSlice(o.root()).endpoints()[0].addresses()[0] != first;
   };
   const Ref service = client::resources::kServices.at("kube-system", "kube-dns");
   SKIFF_CO_CHECK(co_await remove_builtin_object(client, service, outdated_service));
@@ -38,7 +41,7 @@ Task<Result<void>> sync_storage_class(client::Client* client, bool enabled) {
   Value document = api::local_path_class();
   const Ref ref = classes.of(document);
   const ObjectPredicate is_builtin = [](const api::Object& o) {
-    return o["provisioner"].as_string() == api::kLocalPathProvisioner;
+    return api::storagev1::StorageClass(o.root()).provisioner() == api::kLocalPathProvisioner;
   };
   if (!enabled) co_return co_await remove_builtin_object(client, ref, is_builtin);
   Result<ObjectPtr> present = co_await client->get(ref);

@@ -81,6 +81,8 @@ TYPED_ONLY = (
     "agent/blocked_ports.",
     "agent/offline_client.",
     "agent/pod_cidr.",
+    "server/aggregated_client.",
+    "server/builtins.",
     "apiserver/authz/",
     "apiserver/admission/",
     "apiserver/access/webhooks.",
