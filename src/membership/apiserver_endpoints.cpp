@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
+#include "skiff/api/editors/discovery.hpp"
 #include "skiff/api/schema.hpp"
-#include "skiff/api/views/discovery.hpp"
 #include "skiff/client/endpoints.hpp"
 #include "skiff/membership/readiness.hpp"
 
@@ -15,48 +15,37 @@ std::string host_of(const std::string& address) {
   return url ? url->host : "";
 }
 
-api::Value port_of(const std::string& address) {
+// Endpoints and EndpointSlices each have their own EndpointPort.
+template <class Port>
+void set_https_port(api::Editor<Port> port, const std::string& address) {
   const auto url = http::Url::parse(address);
-  return api::Value::object({{"name", "https"},
-                             {"port", static_cast<std::int64_t>(url ? url->port : 6443)},
-                             {"protocol", "TCP"}});
-}
-
-api::Value object(std::string_view version, std::string_view kind, std::string_view label,
-                  std::string_view value) {
-  api::Value metadata = api::Value::object({{"name", "kubernetes"}, {"namespace", "default"}});
-  metadata.set("labels", api::Value::object({{label, value}}));
-  api::Value doc = api::Value::object({{"apiVersion", version}, {"kind", kind}});
-  doc.set("metadata", std::move(metadata));
-  return doc;
+  port.set_name("https").set_port(url ? url->port : 6443).set_protocol(api::corev1::Protocol::kTCP);
 }
 
 api::Value endpoints_of(const std::vector<std::string>& addresses) {
-  api::Value doc = object("v1", "Endpoints", "endpointslice.kubernetes.io/skip-mirror", "true");
-  api::Value ips = api::Value::array();
-  for (const std::string& a : addresses) ips.push_back(api::Value::object({{"ip", host_of(a)}}));
-  api::Value subset = api::Value::object();
-  subset.set("addresses", std::move(ips));
-  subset.set("ports", api::Value::array({port_of(addresses.front())}));
-  doc.set("subsets", api::Value::array({std::move(subset)}));
-  return doc;
+  api::Document<api::corev1::Endpoints> endpoints;
+  const auto metadata = endpoints.edit().metadata().set_name("kubernetes").set_namespace("default");
+  metadata.labels().set("endpointslice.kubernetes.io/skip-mirror", "true");
+  const auto subset = endpoints.edit().subsets().add();
+  for (const std::string& a : addresses) subset.addresses().add().set_ip(host_of(a));
+  set_https_port(subset.ports().add(), addresses.front());
+  return std::move(endpoints).release();
 }
 
 api::Value slice_of(const std::vector<std::string>& addresses) {
-  api::Value doc =
-      object("discovery.k8s.io/v1", "EndpointSlice", "kubernetes.io/service-name", "kubernetes");
+  using api::discoveryv1::AddressType;
+  api::Document<api::discoveryv1::EndpointSlice> slice;
+  const auto metadata = slice.edit().metadata().set_name("kubernetes").set_namespace("default");
+  metadata.labels().set("kubernetes.io/service-name", "kubernetes");
   const bool v6 = host_of(addresses.front()).find(':') != std::string::npos;
-  doc.set("addressType", v6 ? "IPv6" : "IPv4");
-  api::Value list = api::Value::array();
+  slice.edit().set_address_type(v6 ? AddressType::kIPv6 : AddressType::kIPv4);
   for (const std::string& a : addresses) {
-    api::Value one = api::Value::object();
-    one.set("addresses", api::Value::array({host_of(a)}));
-    one.set("conditions", api::Value::object({{"ready", true}}));
-    list.push_back(std::move(one));
+    const auto endpoint = slice.edit().endpoints().add();
+    endpoint.addresses().add(host_of(a));
+    endpoint.conditions().set_ready(true);
   }
-  doc.set("endpoints", std::move(list));
-  doc.set("ports", api::Value::array({port_of(addresses.front())}));
-  return doc;
+  set_https_port(slice.edit().ports().add(), addresses.front());
+  return std::move(slice).release();
 }
 
 Task<Result<void>> write_endpoints(registry::Registry* registry, std::vector<std::string> addresses,

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/editors/core.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/offset_clock.hpp"
 #include "skiff/base/seconds.hpp"
@@ -35,7 +36,7 @@ std::string random_word(Random& random, std::size_t length) {
 }
 
 std::string decoded(const api::Value& secret, std::string_view field) {
-  auto text = base64_decode(secret["data"][field].as_string());
+  auto text = base64_decode(api::corev1::Secret(secret).data()[field]);
   return text ? std::move(*text) : std::string();
 }
 
@@ -163,19 +164,16 @@ JoinToken make_join_token(Random& random, std::string cluster_id) {
 
 api::Value token_secret(const JoinToken& token, WallTime expires, std::string_view description,
                         JoinRole who) {
-  const auto encoded = [](std::string_view text) { return base64_encode(text); };
-  api::Value data = api::Value::object({{"token-id", encoded(token.id)},
-                                        {"token-secret", encoded(token.secret)},
-                                        {"expiration", encoded(format_time(expires))},
-                                        {"description", encoded(description)},
-                                        {"usage-bootstrap-authentication", encoded("true")}});
-  if (who == JoinRole::server) data.set("usage-skiff-join-server", encoded("true"));
-  api::Value doc = api::Value::object({{"apiVersion", "v1"}, {"kind", "Secret"}});
-  doc.set("metadata", api::Value::object(
-                          {{"name", "bootstrap-token-" + token.id}, {"namespace", "kube-system"}}));
-  doc.set("type", "bootstrap.kubernetes.io/token");
-  doc.set("data", std::move(data));
-  return doc;
+  api::Document<api::corev1::Secret> secret;
+  secret.edit().metadata().set_name("bootstrap-token-" + token.id).set_namespace("kube-system");
+  const auto data = secret.edit().set_type("bootstrap.kubernetes.io/token").data();
+  data.set("token-id", base64_encode(token.id));
+  data.set("token-secret", base64_encode(token.secret));
+  data.set("expiration", base64_encode(format_time(expires)));
+  data.set("description", base64_encode(description));
+  data.set("usage-bootstrap-authentication", base64_encode("true"));
+  if (who == JoinRole::server) data.set("usage-skiff-join-server", base64_encode("true"));
+  return std::move(secret).release();
 }
 
 Result<void> check_token(const api::Value& document, std::string_view secret, WallTime now) {

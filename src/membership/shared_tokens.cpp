@@ -1,5 +1,6 @@
 #include "skiff/membership/shared_tokens.hpp"
 
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/text.hpp"
@@ -53,7 +54,8 @@ registry::Target shared_token_target(JoinRole role) {
 std::string stored_proof(registry::Registry& registry, JoinRole role) {
   const auto item = registry.get(shared_token_target(role));
   if (!item) return "";
-  const auto proof = base64_decode((*registry::object_of(*item))["data"][kProofField].as_string());
+  const api::Ptr<api::corev1::Secret> secret(registry::object_of(*item));
+  const auto proof = base64_decode(secret->data()[kProofField]);
   return proof ? *proof : "";
 }
 
@@ -152,7 +154,7 @@ Task<Result<void>> SharedTokens::store_token(JoinRole role, std::string secret) 
   const DerivedToken derived = derive_token(key, cluster_id_, role);
   if (stored_proof(registry_, role) == derived.proof) co_return Result<void>();
   api::Value document = token_secret(derived.token, kSharedTokenExpiry, "pre-shared token", role);
-  document.member("data").set(kProofField, base64_encode(derived.proof));
+  api::edit<api::corev1::Secret>(document).data().set(kProofField, base64_encode(derived.proof));
   if (registry_.get(target)) {
     SKIFF_CO_CHECK(co_await registry_.update(std::move(target), std::move(document), context));
   } else {

@@ -4,6 +4,7 @@
 #include <list>
 
 #include "skiff/api/schema.hpp"
+#include "skiff/api/views/core.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/base/scope_exit.hpp"
@@ -22,9 +23,9 @@ constexpr Duration kMinProbeInterval = 1s;
 constexpr Duration kMaxProbeInterval = 10s;
 const std::string kLocal = "127.0.0.1:";
 
-std::string address_of(const api::Object& node) {
-  for (const api::Value& a : node["status"]["addresses"].items()) {
-    if (a["type"].as_string() == "InternalIP") return a["address"].as_string();
+std::string address_of(api::corev1::Node node) {
+  for (const auto a : node.status().addresses()) {
+    if (a.type() == "InternalIP") return a.address();
   }
   return "";
 }
@@ -93,9 +94,10 @@ std::string TunnelServer::node_of(const http::Request& request) const {
 Task<bool> TunnelServer::reachable(std::string name, std::string peer) {
   const auto item = registry_.get({api::find_resource("", "v1", "nodes"), "", name, ""});
   if (!item) co_return false;
-  const registry::ObjectPtr node = registry::object_of(*item);
+  const api::Ptr<api::corev1::Node> node(registry::object_of(*item));
   if (address_of(*node) != peer) co_return false;
-  const auto port = (*node)["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_int(10250);
+  const auto endpoint = node->status().daemon_endpoints().kubelet_endpoint();
+  const std::int64_t port = endpoint.is_set() ? endpoint.port() : 10250;
   const auto connected = co_await TcpStream::connect(env_, peer, static_cast<std::uint16_t>(port),
                                                      kDirectConnectTimeout);
   co_return connected.has_value();

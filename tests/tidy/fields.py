@@ -83,6 +83,8 @@ TYPED_ONLY = (
     "agent/pod_cidr.",
     "server/aggregated_client.",
     "server/builtins.",
+    "membership/apiserver_endpoints.",
+    "membership/tunnel_server.",
     "apiserver/authz/",
     "apiserver/admission/",
     "apiserver/access/webhooks.",
