@@ -85,6 +85,7 @@ TYPED_ONLY = (
     "server/builtins.",
     "membership/apiserver_endpoints.",
     "membership/tunnel_server.",
+    "features/simulated/",
     "apiserver/authz/",
     "apiserver/admission/",
     "apiserver/access/webhooks.",

@@ -1,5 +1,6 @@
 // The embeddable in-memory control plane (skiff/simulated/cluster.hpp).
 #include "skiff/simulated/cluster.hpp"
+#include "skiff/api/views/meta.hpp"
 #include "skiff/registry/direct_client.hpp"
 
 namespace skiff::simulated {
@@ -118,9 +119,10 @@ struct Cluster::State {
   }
 
   Task<Result<void>> apply_one(api::Value document) {
-    const auto gv = api::GroupVersion::parse(document["apiVersion"].as_string());
-    const std::string& kind = document["kind"].as_string();
-    const std::string what = kind + " " + document["metadata"]["name"].as_string();
+    const api::metav1::PartialObjectMetadata object(document);
+    const auto gv = api::GroupVersion::parse(object.api_version());
+    const std::string& kind = object.kind();
+    const std::string what = kind + " " + object.name();
     if (!gv) co_return annotate(gv.error(), what);
     const TimePoint end = env.clock->now() + kKindTimeout;
     api::ResourcePtr resource;
@@ -147,9 +149,9 @@ struct Cluster::State {
 
   Task<Result<void>> apply_all(std::vector<api::Value> documents) {
     for (api::Value& document : documents) {
-      if (document["kind"].as_string() == "List") {
-        for (const api::Value& item : document["items"].items()) {
-          SKIFF_CO_CHECK(co_await apply_one(item));
+      if (const api::metav1::PartialObjectMetadataList list(document); list.kind() == "List") {
+        for (const auto item : list.items()) {
+          SKIFF_CO_CHECK(co_await apply_one(item.json()));
         }
         continue;
       }

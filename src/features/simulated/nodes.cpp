@@ -8,13 +8,15 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/simulated_node.hpp"
+#include "skiff/client/typed_informer.hpp"
 
 namespace skiff::simulated {
 namespace {
 
 using api::NamespacedName;
-using api::ObjectPtr;
-using api::Value;
+using api::Ptr;
+using api::corev1::Node;
+using api::corev1::Pod;
 using client::Write;
 
 constexpr const char* kPodsByNode = "spec.nodeName";
@@ -22,51 +24,44 @@ constexpr const char* kCreatedAtStart = "skiff.io/simulated-at-start";  // a lab
 constexpr std::size_t kBatch = 100;  // a batch occupies the event loop for its whole length
 constexpr Duration kRetryDelay = 1s;
 
-// The size of a large server. Users can apply their own Node objects for other sizes.
-Value default_resources() {
-  return Value::object(
-      {{"cpu", "32"}, {"memory", "256Gi"}, {"ephemeral-storage", "1Ti"}, {"pods", "110"}});
-}
-
-Value conditions(const std::string& now) {
-  Value out = Value::array();
-  for (const char* type : {"MemoryPressure", "DiskPressure", "PIDPressure", "Ready"}) {
-    const bool ready = std::string_view(type) == "Ready";
-    Value c = Value::object({{"type", type}, {"status", ready ? "True" : "False"}});
-    c.set("reason", "Simulated");
-    c.set("message", "this node is simulated");
-    c.set("lastHeartbeatTime", now);
-    c.set("lastTransitionTime", now);
-    out.push_back(std::move(c));
-  }
-  return out;
-}
-
 // Fills in the status fields that make a node schedulable.
-Value complete_status(const Value& status, const std::string& now) {
-  Value out = status.is_null() ? Value::object() : status;
-  if (out["capacity"].empty()) out.set("capacity", default_resources());
-  if (out["allocatable"].empty()) out.set("allocatable", out["capacity"]);
-  out.set("conditions", conditions(now));
-  return out;
+void complete_status(api::Editor<api::corev1::NodeStatus> status, const std::string& now) {
+  // The size of a large server. Users can apply their own Node objects for other sizes.
+  constexpr std::pair<const char*, const char*> kCapacity[] = {
+      {"cpu", "32"}, {"memory", "256Gi"}, {"ephemeral-storage", "1Ti"}, {"pods", "110"}};
+  if (status.view().capacity().empty()) {
+    for (const auto& [resource, amount] : kCapacity)
+      status.capacity().set(resource, api::Value(amount));
+  }
+  if (status.view().allocatable().empty()) status.set_allocatable(status.view().capacity());
+  status.conditions().reset();
+  for (const std::string_view type : {"MemoryPressure", "DiskPressure", "PIDPressure", "Ready"}) {
+    status.conditions()
+        .add()
+        .set_type(type)
+        .set_status(type == "Ready" ? "True" : "False")
+        .set_reason("Simulated")
+        .set_message("this node is simulated")
+        .set_last_heartbeat_time(now)
+        .set_last_transition_time(now);
+  }
 }
 
-Value new_node(const std::string& name, std::int64_t number, const std::string& now) {
+api::Document<Node> new_node(const std::string& name, std::int64_t number, const std::string& now) {
   constexpr std::int64_t kZones = 3;
-  Value labels = Value::object({{"kubernetes.io/hostname", name},
-                                {"kubernetes.io/os", "linux"},
-                                {"kubernetes.io/arch", "amd64"},
-                                {kCreatedAtStart, "true"}});
+  api::Document<Node> node;
+  const auto metadata = node.edit().metadata().set_name(name);
+  const auto labels = metadata.labels();
+  labels.set("kubernetes.io/hostname", name);
+  labels.set("kubernetes.io/os", "linux");
+  labels.set("kubernetes.io/arch", "amd64");
+  labels.set(kCreatedAtStart, "true");
   labels.set("topology.kubernetes.io/region", "sim");
   labels.set("topology.kubernetes.io/zone", "sim-" + std::string(1, "abc"[number % kZones]));
-  Value metadata = Value::object({{"name", name}, {"labels", std::move(labels)}});
-  metadata.set("annotations", Value::object({{api::kSimulatedNode, "true"}}));
-  Value out = Value::object({{"metadata", std::move(metadata)}});
-  out.set("status", complete_status(Value(), now));
-  return out;
+  metadata.annotations().set(api::kSimulatedNode, "true");
+  complete_status(node.edit().status(), now);
+  return node;
 }
-
-bool is_ready(const api::Object& node) { return api::is_ready(node.root()); }
 
 }  // namespace
 
@@ -83,55 +78,55 @@ struct Nodes::State {
       : env(env_),
         client(client_),
         options(std::move(options_)),
-        nodes(informers.get(client::resources::kNodes)),
-        pods(informers.get(client::resources::kPods)),
-        more(env_.executor) {
-    pods.add_index(kPodsByNode, [](const api::Object& pod) {
-      const std::string& node = pod["spec"]["nodeName"].as_string();
+        nodes(informers),
+        pods(informers),
+        work_added(env_.executor) {
+    pods.add_index(kPodsByNode, [](Pod pod) {
+      const std::string& node = pod.spec().node_name();
       return node.empty() ? std::vector<std::string>() : std::vector<std::string>{node};
     });
-    nodes.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
+    nodes.add_handler([this](const Ptr<Node>& before, const Ptr<Node>& now) {
       if (now) node_changed(before, *now);
     });
     pods.add_handler(
-        [this](const ObjectPtr& before, const ObjectPtr& now) { pod_changed(before, now); });
+        [this](const Ptr<Pod>& before, const Ptr<Pod>& now) { pod_changed(before, now); });
   }
 
   bool is_simulated(const std::string& node) const {
-    const ObjectPtr found = node.empty() ? nullptr : nodes.get("", node);
-    return found && api::is_simulated(found->root());
+    const Ptr<Node> found = node.empty() ? nullptr : nodes.get("", node);
+    return found && api::is_simulated(found->json());
   }
 
-  void node_changed(const ObjectPtr& before, const api::Object& node) {
-    if (!api::is_simulated(node.root())) return;
-    if (!is_ready(node)) {
-      waking.push_back(node.name());
-      more.notify_all();
+  void node_changed(const Ptr<Node>& before, Node node) {
+    if (!api::is_simulated(node.json())) return;
+    if (!api::is_ready(node)) {
+      not_ready.push_back(node.name());
+      work_added.notify_all();
     }
-    if (before && api::is_simulated(before->root())) return;
-    for (const ObjectPtr& pod : pods.by_index(kPodsByNode, node.name())) plan(*pod);
+    if (before && api::is_simulated(before->json())) return;
+    for (const Ptr<Pod>& pod : pods.by_index(kPodsByNode, node.name())) plan(*pod);
   }
 
-  void pod_changed(const ObjectPtr& before, const ObjectPtr& now) {
-    const api::Object& pod = now ? *now : *before;
-    const std::string& address = pod["status"]["podIP"].as_string();
-    if (!address.empty()) addresses.set(address, now && !api::is_pod_terminal(now->root()));
-    if (now && is_simulated(pod["spec"]["nodeName"].as_string())) plan(pod);
+  void pod_changed(const Ptr<Pod>& before, const Ptr<Pod>& now) {
+    const Pod pod = now ? *now : *before;
+    const std::string& address = pod.status().pod_ip();
+    if (!address.empty()) addresses.set(address, now && !api::is_pod_terminal(*now));
+    if (now && is_simulated(pod.spec().node_name())) plan(pod);
   }
 
-  void plan(const api::Object& pod) {
+  void plan(Pod pod) {
     const auto step = next_step(pod, rule_for(options.rules, pod), "", env.clock->wall());
     if (!step) return;
     due.push({env.clock->now() + step->after, pod.key(), pod.resource_version()});
-    more.notify_all();
+    work_added.notify_all();
   }
 
   // Returns the write for a due step, or nullopt if the step is stale.
   std::optional<Write> write_for_step(const Due& next) {
-    const ObjectPtr pod = pods.get(next.pod);
+    const Ptr<Pod> pod = pods.get(next.pod);
     if (!pod || pod->resource_version() != next.revision) return std::nullopt;
-    if (!is_simulated((*pod)["spec"]["nodeName"].as_string())) return std::nullopt;
-    const bool starts = (*pod)["status"]["startTime"].is_null() && !pod->deleting();
+    if (!is_simulated(pod->spec().node_name())) return std::nullopt;
+    const bool starts = !pod->status().has_start_time() && !pod->deleting();
     const std::string address = starts ? addresses.take() : "";
     auto step = next_step(*pod, rule_for(options.rules, *pod), address, env.clock->wall());
     if (!step) return std::nullopt;
@@ -145,8 +140,10 @@ struct Nodes::State {
     }
     write.type = Write::Type::patch;
     write.ref.subresource = "status";
-    write.object = Value::object({{"metadata", Value::object({{"uid", pod->uid()}})}});
-    write.object.set("status", std::move(step->status));
+    api::Document<Pod> patch;
+    patch.edit().metadata().set_uid(pod->uid());
+    patch.edit().set_status(std::move(step->status));
+    write.object = std::move(patch).release();
     return write;
   }
 
@@ -166,24 +163,27 @@ struct Nodes::State {
     for (std::size_t i = 0; i < results.size(); ++i) {
       if (results[i]) continue;
       const Code code = results[i].error().code;
-      if (code == Code::not_found || code == Code::conflict) continue;  // it has changed: see there
+      if (code == Code::not_found || code == Code::conflict)
+        continue;  // its next change is planned
       steps[i].when = env.clock->now() + kRetryDelay;
       due.push(steps[i]);
     }
   }
 
   // Initializes nodes that have not been simulated yet.
-  Task<void> wake_nodes() {
+  Task<void> make_nodes_ready() {
     std::vector<Write> writes;
     const std::string now = format_time(env.clock->wall());
-    while (!waking.empty() && writes.size() < kBatch) {
-      const ObjectPtr node = nodes.get("", waking.back());
-      waking.pop_back();
-      if (!node || is_ready(*node) || !api::is_simulated(node->root())) continue;
+    while (!not_ready.empty() && writes.size() < kBatch) {
+      const Ptr<Node> node = nodes.get("", not_ready.back());
+      not_ready.pop_back();
+      if (!node || api::is_ready(*node) || !api::is_simulated(node->json())) continue;
       Write write;
       write.type = Write::Type::patch;
       write.ref = client::resources::kNodes.at("", node->name()).sub("status");
-      write.object = Value::object({{"status", complete_status((*node)["status"], now)}});
+      api::Document<Node> patch;
+      complete_status(patch.edit().set_status(node->status()).status(), now);
+      write.object = std::move(patch).release();
       writes.push_back(std::move(write));
     }
     if (writes.empty()) co_return;
@@ -198,15 +198,15 @@ struct Nodes::State {
   Task<void> run_pods() {
     co_await pods.wait_synced();  // until then, some addresses in use are unknown
     for (;;) {
-      while (!waking.empty()) co_await wake_nodes();
+      while (!not_ready.empty()) co_await make_nodes_ready();
       if (due.empty()) {
-        co_await more.wait();
+        co_await work_added.wait();
         continue;
       }
       const TimePoint next = due.top().when;
       if (next > env.clock->now()) {
         Task<void> time = env.clock->sleep_until(next);
-        co_await race(std::move(time), more.wait());
+        co_await race(std::move(time), work_added.wait());
         continue;
       }
       co_await write_steps();
@@ -223,16 +223,16 @@ struct Nodes::State {
       if (nodes.get("", name)) continue;
       Write write;
       write.ref = client::resources::kNodes;
-      write.object = new_node(name, i, now);
+      write.object = new_node(name, i, now).release();
       writes.push_back(std::move(write));
     }
-    for (const auto& [key, node] : nodes.all()) {
-      if (!node->labels().has(kCreatedAtStart)) continue;
-      const std::string number = key.name.substr(key.name.rfind('-') + 1);
+    for (const Ptr<Node>& node : nodes.all()) {
+      if (!node->labels().contains(kCreatedAtStart)) continue;
+      const std::string number = node->name().substr(node->name().rfind('-') + 1);
       if (std::atoll(number.c_str()) < options.nodes) continue;
       Write write;
       write.type = Write::Type::remove;
-      write.ref = client::resources::kNodes.at(key);
+      write.ref = client::resources::kNodes.at(node->key());
       writes.push_back(std::move(write));
     }
     while (!writes.empty()) {
@@ -252,11 +252,11 @@ struct Nodes::State {
   Env env;
   client::Client& client;
   Options options;
-  client::Informer& nodes;
-  client::Informer& pods;
-  Signal more;
+  client::TypedInformer<Node> nodes;
+  client::TypedInformer<Pod> pods;
+  Signal work_added;
   std::priority_queue<Due> due;
-  std::vector<std::string> waking;  // names of nodes
+  std::vector<std::string> not_ready;  // names of simulated nodes
   Addresses addresses;
 };
 

@@ -4,7 +4,7 @@
 #include <optional>
 #include <string>
 
-#include "skiff/api/object.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/base/clock.hpp"
 #include "skiff/simulated/nodes.hpp"
 
@@ -13,15 +13,14 @@ namespace skiff::simulated {
 struct Step {
   Duration after{};  // from now
   bool remove = false;
-  api::Value status;  // to be written, unless it is removed
+  api::Document<api::corev1::PodStatus> status;  // a merge patch, unless `remove`
 };
 
-// The rule for a pod: the first that selects it, else one with nothing special.
-const Rule& rule_for(const std::vector<Rule>& rules, const api::Object& pod);
+// Returns the first rule that selects the pod, or the default rule.
+const Rule& rule_for(const std::vector<Rule>& rules, api::corev1::Pod pod);
 
-// Nothing: the pod stays as it is. `address` is what it gets when it starts; a pod that has one
-// keeps it.
-std::optional<Step> next_step(const api::Object& pod, const Rule& rule, const std::string& address,
+// Returns nullopt if the pod stays as it is. `address` is used only when the pod first starts.
+std::optional<Step> next_step(api::corev1::Pod pod, const Rule& rule, const std::string& address,
                               WallTime now);
 
 }  // namespace skiff::simulated

@@ -7,21 +7,22 @@
 
 #include "commands.hpp"
 #include "report.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/base/fnv.hpp"
 #include "skiff/cli/flags.hpp"
+#include "skiff/client/resource.hpp"
 #include "skiff/simulated/cluster.hpp"
 
 namespace skiff::simulated {
 namespace {
 
 using api::Quantity;
-using api::Value;
-using client::resources::kEvents;
-using client::resources::kNodes;
-using client::resources::kPods;
+using api::corev1::Event;
+using api::corev1::Node;
+using api::corev1::Pod;
 
 constexpr int kSamples = 240;
 
@@ -39,18 +40,19 @@ double share(const Quantity& part, const Quantity& whole) {
   return all == 0 ? 0 : static_cast<double>(part.milli_value()) / all;
 }
 
-std::vector<api::ObjectPtr> all_of(Cluster& cluster, const client::Ref& ref) {
-  auto list = cluster.run(cluster.client().list(ref, {}));
-  return list ? std::move(list->items) : std::vector<api::ObjectPtr>();
+template <class T>
+std::vector<api::Ptr<T>> list_all(Cluster& cluster) {
+  auto list = cluster.run(client::Resource<T>(cluster.client()).list(""));
+  return list ? std::move(list->items) : std::vector<api::Ptr<T>>();
 }
 
-void count_pod(const Value& pod, SimSample& out) {
-  const std::string& phase = pod["status"]["phase"].as_string();
+void count_pod(Pod pod, SimSample& out) {
+  const std::string& phase = pod.status().phase();
   if (phase == "Succeeded") {
     ++out.succeeded;
   } else if (phase == "Failed") {
     ++out.failed;
-  } else if (pod["spec"]["nodeName"].as_string().empty()) {
+  } else if (pod.spec().node_name().empty()) {
     ++out.pending;
   } else {
     ++(api::is_ready(pod) ? out.running : out.starting);
@@ -60,36 +62,34 @@ void count_pod(const Value& pod, SimSample& out) {
 SimSample take_sample(Cluster& cluster, Duration at) {
   SimSample out;
   out.at = at;
-  Amount wanted;
-  Amount there;
+  Amount requested;
+  Amount allocatable;
   std::set<std::string> ready;
-  for (const api::ObjectPtr& node : all_of(cluster, kNodes)) {
-    if (!api::is_ready(node->root())) continue;
+  for (const auto& node : list_all<Node>(cluster)) {
+    if (!api::is_ready(*node)) continue;
     ready.insert(node->name());
-    there.add(api::amounts_of((*node)["status"]["allocatable"]));
+    allocatable.add(api::amounts_of(node->status().allocatable().json()));
   }
   out.ready_nodes = static_cast<std::int64_t>(ready.size());
-  for (const api::ObjectPtr& pod : all_of(cluster, kPods)) {
-    count_pod(pod->root(), out);
-    const std::string& phase = (*pod)["status"]["phase"].as_string();
-    const bool over = api::is_terminal_phase(phase);
-    if (!over && ready.contains((*pod)["spec"]["nodeName"].as_string())) {
-      wanted.add(api::pod_requests(pod->root()));
+  for (const auto& pod : list_all<Pod>(cluster)) {
+    count_pod(*pod, out);
+    if (!api::is_pod_terminal(*pod) && ready.contains(pod->spec().node_name())) {
+      requested.add(api::pod_requests(pod->json()));
     }
   }
-  out.cpu = share(wanted.cpu, there.cpu);
-  out.memory = share(wanted.memory, there.memory);
+  out.cpu = share(requested.cpu, allocatable.cpu);
+  out.memory = share(requested.memory, allocatable.memory);
   return out;
 }
 
 std::vector<SimProblem> problems(Cluster& cluster) {
   std::map<std::string, SimProblem> by_reason;
-  for (const api::ObjectPtr& event : all_of(cluster, kEvents)) {
-    if ((*event)["type"].as_string() != "Warning") continue;
-    SimProblem& p = by_reason[(*event)["reason"].as_string()];
-    p.reason = (*event)["reason"].as_string();
-    p.message = (*event)["message"].as_string();
-    p.count += std::max<std::int64_t>((*event)["count"].as_int(), 1);
+  for (const auto& event : list_all<Event>(cluster)) {
+    if (event->type() != "Warning") continue;
+    SimProblem& p = by_reason[event->reason()];
+    p.reason = event->reason();
+    p.message = event->message();
+    p.count += std::max<std::int64_t>(event->count(), 1);
   }
   std::vector<SimProblem> out;
   for (auto& [reason, p] : by_reason) out.push_back(std::move(p));
@@ -100,9 +100,9 @@ std::vector<SimProblem> problems(Cluster& cluster) {
 // A hash of the name, node and phase of every pod.
 std::string checksum(Cluster& cluster) {
   std::uint64_t hash = kFnv64OffsetBasis;
-  for (const api::ObjectPtr& pod : all_of(cluster, kPods)) {
-    const std::string text = pod->key().to_string() + '@' + (*pod)["spec"]["nodeName"].as_string() +
-                             '/' + (*pod)["status"]["phase"].as_string() + '\n';
+  for (const auto& pod : list_all<Pod>(cluster)) {
+    const std::string text =
+        pod->key().to_string() + '@' + pod->spec().node_name() + '/' + pod->status().phase() + '\n';
     hash = fnv1a_64(text, hash);
   }
   char text[17];
@@ -118,11 +118,10 @@ Result<void> apply_event(Cluster& cluster, const SimEvent& event) {
   }
   const char* value = event.kind == SimEvent::Kind::silent ? "silent" : "true";
   for (const std::string& node : event.nodes) {
-    const Value note = Value::object({{"skiff.io/simulated", value}});
-    const Value change = Value::object({{"metadata", Value::object({{"annotations", note}})}});
-    const client::WriteOptions options;
-    const auto done = cluster.run(
-        cluster.client().patch(kNodes.at("", node), api::PatchType::merge, change, options));
+    api::Document<Node> patch;
+    patch.edit().metadata().annotations().set("skiff.io/simulated", value);
+    const client::Resource<Node> nodes(cluster.client());
+    const auto done = cluster.run(nodes.patch({"", node}, api::PatchType::merge, std::move(patch)));
     if (!done) return done.error();
   }
   return {};

@@ -119,10 +119,10 @@ TEST_CASE("watchers see the final status of a deleted pod") {
   const auto pod = api::Object::make(parse(R"({"metadata":{"name":"p","uid":"u","finalizers":["x"],
       "deletionTimestamp":"2026-01-01T00:00:00Z"},"spec":{"containers":[{"name":"c"}]},
       "status":{"phase":"Running","startTime":"2026-01-01T00:00:00Z"}})"));
-  const auto step = simulated::next_step(*pod, {}, "", WallTime{});
+  const auto step = simulated::next_step(api::corev1::Pod(pod->root()), {}, "", WallTime{});
   REQUIRE(step.has_value());
   CHECK_FALSE(step->remove);
-  CHECK(step->status["phase"].as_string() == "Failed");
+  CHECK(step->status->phase() == "Failed");
 }
 
 }  // namespace skiff::test
