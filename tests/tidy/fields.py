@@ -86,6 +86,7 @@ TYPED_ONLY = (
     "membership/apiserver_endpoints.",
     "membership/tunnel_server.",
     "features/simulated/",
+    "diagnostics/workloads.",
     "apiserver/authz/",
     "apiserver/admission/",
     "apiserver/access/webhooks.",

@@ -4,54 +4,67 @@
 #include "commands.hpp"
 #include "skiff/api/ingress_support.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/api/views/discovery.hpp"
 #include "skiff/base/program.hpp"
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/cli/output_flag.hpp"
 #include "skiff/cli/quoting.hpp"
 #include "skiff/client/http_client.hpp"
+#include "skiff/client/resource.hpp"
 #include "skiff/network/explain.hpp"
 #include "skiff/network/routes.hpp"
 
 namespace skiff::diagnostics {
 namespace {
 
-using api::ObjectPtr;
+using api::Ptr;
 using api::Value;
-namespace resources = client::resources;
+namespace corev1 = api::corev1;
+namespace networkingv1 = api::networkingv1;
 
-using Objects = std::vector<ObjectPtr>;
+template <class T>
+using Objects = std::vector<Ptr<T>>;
 
-// The cluster as it is at one moment.
+// The objects that the checks read.
 struct Cluster {
-  Objects nodes, pods, services, slices, ingresses, ingress_classes, policies, namespaces, secrets;
-
-  const api::Object* find(const Objects& list, const std::string& ns,
-                          const std::string& name) const {
-    for (const ObjectPtr& o : list) {
-      if (o->ns() == ns && o->name() == name) return o.get();
-    }
-    return nullptr;
-  }
+  Objects<corev1::Node> nodes;
+  Objects<corev1::Pod> pods;
+  Objects<corev1::Service> services;
+  Objects<api::discoveryv1::EndpointSlice> slices;
+  Objects<networkingv1::Ingress> ingresses;
+  Objects<networkingv1::IngressClass> ingress_classes;
+  Objects<networkingv1::NetworkPolicy> policies;
+  Objects<corev1::Namespace> namespaces;
+  Objects<corev1::Secret> secrets;
 };
 
-Task<Result<void>> read(client::Client* client, Cluster* cluster) {
-  const std::pair<client::Ref, Objects*> wanted[] = {
-      {resources::kNodes, &cluster->nodes},
-      {resources::kPods, &cluster->pods},
-      {resources::kServices, &cluster->services},
-      {resources::kEndpointSlices, &cluster->slices},
-      {{"networking.k8s.io", "v1", "ingresses"}, &cluster->ingresses},
-      {{"networking.k8s.io", "v1", "ingressclasses"}, &cluster->ingress_classes},
-      {{"networking.k8s.io", "v1", "networkpolicies"}, &cluster->policies},
-      {resources::kNamespaces, &cluster->namespaces},
-      {resources::kSecrets, &cluster->secrets}};
-  for (const auto& [ref, into] : wanted) {
-    const client::ListOptions all;
-    auto listed = co_await client->list(ref, all);
-    if (!listed) co_return listed.error();
-    *into = std::move(listed->items);
+template <class T>
+Ptr<T> find_object(const Objects<T>& objects, std::string_view ns, std::string_view name) {
+  for (const Ptr<T>& object : objects) {
+    if (object->ns() == ns && object->name() == name) return object;
   }
+  return nullptr;
+}
+
+template <class T>
+Task<Result<void>> list_into(client::Client* client, Objects<T>* out) {
+  auto listing = client::Resource<T>(*client).list("");
+  SKIFF_CO_TRY(auto listed, co_await std::move(listing));
+  *out = std::move(listed.items);
+  co_return Result<void>();
+}
+
+Task<Result<void>> read(client::Client* client, Cluster* cluster) {
+  SKIFF_CO_CHECK(co_await list_into(client, &cluster->nodes));
+  SKIFF_CO_CHECK(co_await list_into(client, &cluster->pods));
+  SKIFF_CO_CHECK(co_await list_into(client, &cluster->services));
+  SKIFF_CO_CHECK(co_await list_into(client, &cluster->slices));
+  SKIFF_CO_CHECK(co_await list_into(client, &cluster->ingresses));
+  SKIFF_CO_CHECK(co_await list_into(client, &cluster->ingress_classes));
+  SKIFF_CO_CHECK(co_await list_into(client, &cluster->policies));
+  SKIFF_CO_CHECK(co_await list_into(client, &cluster->namespaces));
+  SKIFF_CO_CHECK(co_await list_into(client, &cluster->secrets));
   co_return Result<void>();
 }
 
@@ -66,66 +79,69 @@ struct CheckCounts {
   }
 };
 
-std::size_t ready_endpoints(const Cluster& cluster, const api::Object& service) {
-  std::size_t ready = 0;
-  for (const ObjectPtr& slice : cluster.slices) {
-    const bool its = slice->ns() == service.ns() &&
-                     slice->labels()["kubernetes.io/service-name"].as_string() == service.name();
-    if (!its) continue;
-    for (const Value& e : (*slice)["endpoints"].items()) {
-      if (e["conditions"]["ready"].as_bool(true)) ++ready;
+bool has_ready_endpoints(const Cluster& cluster, corev1::Service service) {
+  for (const auto& slice : cluster.slices) {
+    if (slice->ns() != service.ns() ||
+        slice->labels()["kubernetes.io/service-name"] != service.name())
+      continue;
+    for (const auto endpoint : slice->endpoints()) {
+      if (!endpoint.conditions().has_ready() || endpoint.conditions().ready()) return true;
     }
   }
-  return ready;
+  return false;
 }
 
-// Why a Service leads nowhere; "" when it does not.
-std::string failure_of(const Cluster& cluster, const api::Object& service) {
-  const Value& selector = service["spec"]["selector"];
-  if (service["spec"]["type"].as_string() == "ExternalName") return "";
-  if (ready_endpoints(cluster, service) > 0) return "";
-  if (selector.empty()) return "it has no selector and no endpoints";
-  const auto matching = api::LabelSelector::from_map(selector);
-  std::size_t pods = 0;
-  for (const ObjectPtr& pod : cluster.pods) {
-    if (pod->ns() == service.ns() && matching.matches(pod->labels())) ++pods;
+Objects<corev1::Pod> selected_pods(const Cluster& cluster, corev1::Service service) {
+  Objects<corev1::Pod> pods;
+  if (service.spec().selector().empty()) return pods;
+  const auto selector = api::LabelSelector::from_map(service.spec().selector().json());
+  for (const auto& pod : cluster.pods) {
+    if (pod->ns() == service.ns() && selector.matches(pod->labels().json())) pods.push_back(pod);
   }
-  if (pods == 0) return "no pod has the labels " + matching.to_string();
+  return pods;
+}
+
+// Returns why a Service has no ready endpoints, or "" if it has some or needs none.
+std::string failure_of(const Cluster& cluster, corev1::Service service) {
+  const auto selector = service.spec().selector();
+  if (service.spec().type() == corev1::ServiceType::kExternalName) return "";
+  if (has_ready_endpoints(cluster, service)) return "";
+  if (selector.empty()) return "it has no selector and no endpoints";
+  const std::size_t pods = selected_pods(cluster, service).size();
+  if (pods == 0)
+    return "no pod has the labels " + api::LabelSelector::from_map(selector.json()).to_string();
   return std::to_string(pods) + " pods match, and none is ready";
 }
 
-void report_ingress(const Cluster& cluster, const api::Object& ingress, CheckCounts& tally) {
+void report_ingress(const Cluster& cluster, networkingv1::Ingress ingress, CheckCounts& tally) {
   std::string failure;
-  for (const Value& rule : ingress["spec"]["rules"].items()) {
-    for (const Value& path : rule["http"]["paths"].items()) {
-      const std::string& name = path["backend"]["service"]["name"].as_string();
-      const api::Object* service = cluster.find(cluster.services, ingress.ns(), name);
-      if (path["backend"].has("resource")) {
+  for (const auto rule : ingress.spec().rules()) {
+    for (const auto path : rule.http().paths()) {
+      const std::string& name = path.backend().service().name();
+      const auto service = find_object(cluster.services, ingress.ns(), name);
+      if (path.backend().has_resource()) {
         failure = "its resource backend is not a Service";
-      } else if (service == nullptr) {
+      } else if (!service) {
         failure = "there is no Service " + name;
       } else if (const std::string reason = failure_of(cluster, *service); !reason.empty()) {
         failure = "Service " + name + " has no ready endpoints: " + reason;
       }
     }
   }
-  for (const Value& tls : ingress["spec"]["tls"].items()) {
-    const std::string& name = tls["secretName"].as_string();
-    if (!name.empty() && cluster.find(cluster.secrets, ingress.ns(), name) == nullptr) {
+  for (const auto tls : ingress.spec().tls()) {
+    const std::string& name = tls.secret_name();
+    if (!name.empty() && !find_object(cluster.secrets, ingress.ns(), name)) {
       failure = "there is no Secret " + name + " with its certificate";
     }
   }
   const auto controller_of = [&](std::string_view name) -> std::string_view {
-    const api::Object* known = cluster.find(cluster.ingress_classes, "", std::string(name));
-    if (known == nullptr) return "";
-    return (*known)["spec"]["controller"].as_string();
+    return find_object(cluster.ingress_classes, "", name)->spec().controller();
   };
-  if (failure.empty() && api::is_builtin_ingress(ingress.root(), controller_of)) {
+  if (failure.empty() && api::is_builtin_ingress(ingress.json(), controller_of)) {
     const auto service_of = [&](const std::string& name) {
-      const api::Object* service = cluster.find(cluster.services, ingress.ns(), name);
-      return service != nullptr ? service->root() : Value();
+      return find_object(cluster.services, ingress.ns(), name)->json();
     };
-    failure = api::unsupported_with_backends(ingress.root(), service_of).rejection_message();
+    failure = api::unsupported_with_backends(ingress.json(), service_of).rejection_message();
   }
   const std::string who = "Ingress " + ingress.key().to_string();
   tally.report(failure.empty(),
@@ -133,11 +149,11 @@ void report_ingress(const Cluster& cluster, const api::Object& ingress, CheckCou
 }
 
 void report_encryption(const Cluster& cluster, CheckCounts& tally) {
-  const auto encrypts = [](const ObjectPtr& node) {
-    return node->annotations().has(network::kKeyAnnotation);
+  const auto encrypts = [](const auto& node) {
+    return node->annotations().contains(network::kKeyAnnotation);
   };
   if (std::ranges::none_of(cluster.nodes, encrypts)) return;
-  for (const ObjectPtr& node : cluster.nodes) {
+  for (const auto& node : cluster.nodes) {
     tally.report(encrypts(node),
                  "node " + node->name() +
                      (encrypts(node) ? " encrypts pod traffic to other nodes"
@@ -147,34 +163,34 @@ void report_encryption(const Cluster& cluster, CheckCounts& tally) {
 }
 
 void report_cluster(const Cluster& cluster, CheckCounts& tally) {
-  for (const ObjectPtr& node : cluster.nodes) {
-    const std::string& range = (*node)["spec"]["podCIDR"].as_string();
+  for (const auto& node : cluster.nodes) {
+    const std::string& range = node->spec().pod_cidr();
     tally.report(
         !range.empty(),
         "node " + node->name() + (range.empty() ? " has no pod CIDR" : " has pod CIDR " + range));
-    if ((*node)["metadata"]["annotations"]["skiff.io/service-proxy"].as_string() == "userspace") {
+    if (node->annotations()["skiff.io/service-proxy"] == "userspace") {
       tally.report(true, "node " + node->name() +
                              " uses the userspace Service proxy: client IPs are not preserved");
     }
   }
   report_encryption(cluster, tally);
-  for (const ObjectPtr& service : cluster.services) {
+  for (const auto& service : cluster.services) {
     const std::string reason = failure_of(cluster, *service);
     const std::string who = "Service " + service->key().to_string();
     tally.report(reason.empty(), reason.empty() ? who + " has endpoints" : who + ": " + reason);
-    const bool waits = (*service)["spec"]["type"].as_string() == "LoadBalancer" &&
-                       (*service)["status"]["loadBalancer"]["ingress"].empty();
+    const bool waits = service->spec().type() == corev1::ServiceType::kLoadBalancer &&
+                       service->status().load_balancer().ingress().empty();
     if (waits) tally.report(false, who + " has no external address yet; see kubectl describe");
   }
-  for (const ObjectPtr& ingress : cluster.ingresses) report_ingress(cluster, *ingress, tally);
+  for (const auto& ingress : cluster.ingresses) report_ingress(cluster, *ingress, tally);
 }
 
 // "namespace/name:port"; the namespace may be left out.
-struct ServiceRef {
+struct EndpointRef {
   std::string ns = "default", name;
   std::uint16_t port = 0;
 
-  explicit ServiceRef(std::string text) {
+  explicit EndpointRef(std::string text) {
     if (const auto colon = text.rfind(':'); colon != std::string::npos) {
       port = static_cast<std::uint16_t>(std::atoi(text.c_str() + colon + 1));
       text.resize(colon);
@@ -185,56 +201,49 @@ struct ServiceRef {
   }
 };
 
-// The port of the pod that a Service's port leads to.
-std::uint16_t port_behind(const api::Object& service, const api::Object& pod, std::uint16_t port) {
-  for (const Value& p : service["spec"]["ports"].items()) {
-    if (port != 0 && p["port"].as_int() != port) continue;
-    const Value& target = p["targetPort"];
+// The port of the pod that a Service's port targets.
+std::uint16_t target_port(corev1::Service service, corev1::Pod pod, std::uint16_t port) {
+  for (const auto p : service.spec().ports()) {
+    if (port != 0 && p.port() != port) continue;
+    const Value& target = p.target_port();
     if (target.is_int()) return static_cast<std::uint16_t>(target.as_int());
-    for (const Value& container : pod["spec"]["containers"].items()) {
-      for (const Value& named : container["ports"].items()) {
-        if (named["name"].as_string() != target.as_string()) continue;
-        return static_cast<std::uint16_t>(named["containerPort"].as_int());
+    for (const auto container : pod.spec().containers()) {
+      for (const auto named : container.ports()) {
+        if (named.name() == target.as_string())
+          return static_cast<std::uint16_t>(named.container_port());
       }
     }
-    return static_cast<std::uint16_t>(p["port"].as_int());
+    return static_cast<std::uint16_t>(p.port());
   }
   return 0;
 }
 
 void report_path(const Cluster& cluster, const std::string& from, const std::string& to,
                  CheckCounts& tally) {
-  const ServiceRef here(from), there(to);
-  const api::Object* sender = cluster.find(cluster.pods, here.ns, here.name);
-  if (sender == nullptr && from != "outside") {
+  const EndpointRef source(from), destination(to);
+  const auto sender = find_object(cluster.pods, source.ns, source.name);
+  if (!sender && from != "outside") {
     return tally.report(false,
                         "there is no pod " + from + "; use \"outside\" for an external client");
   }
-  const api::Object* service = cluster.find(cluster.services, there.ns, there.name);
-  Objects targets;
-  for (const ObjectPtr& pod : cluster.pods) {
-    const bool selected =
-        service != nullptr && pod->ns() == there.ns && !(*service)["spec"]["selector"].empty() &&
-        api::LabelSelector::from_map((*service)["spec"]["selector"]).matches(pod->labels());
-    if (selected || (service == nullptr && pod->key() == api::NamespacedName{there.ns, there.name}))
-      targets.push_back(pod);
-  }
-  if (service != nullptr) {
+  const auto service = find_object(cluster.services, destination.ns, destination.name);
+  Objects<corev1::Pod> targets;
+  if (service) {
+    targets = selected_pods(cluster, *service);
     const std::string reason = failure_of(cluster, *service);
     if (!reason.empty())
       tally.report(false, "Service " + service->key().to_string() + ": " + reason);
-  }
-  if (targets.empty() && service == nullptr) {
+  } else if (const auto pod = find_object(cluster.pods, destination.ns, destination.name)) {
+    targets.push_back(pod);
+  } else {
     return tally.report(false, "there is neither a Service nor a pod " + to);
   }
-  const network::NamespaceLabels labels_of = [&](const std::string& ns) -> const Value& {
-    static const Value none;
-    const api::Object* found = cluster.find(cluster.namespaces, "", ns);
-    return found == nullptr ? none : found->labels();
+  const network::NamespaceLabels labels_of = [&](const std::string& ns) {
+    return find_object(cluster.namespaces, "", ns)->labels();
   };
-  for (const ObjectPtr& pod : targets) {
-    network::Connection c{sender, pod.get(), there.port};
-    if (service != nullptr) c.port = port_behind(*service, *pod, there.port);
+  for (const auto& pod : targets) {
+    network::Connection c{sender, pod, destination.port};
+    if (service) c.port = target_port(*service, *pod, destination.port);
     const std::string reason = network::denial_reason(c, cluster.policies, labels_of);
     const std::string way = from + " to " + pod->key().to_string();
     tally.report(reason.empty(),

@@ -8,8 +8,11 @@
 
 #include <cstdio>
 
+#include "skiff/api/editors/authorization.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/output_flag.hpp"
+#include "skiff/client/resource.hpp"
 #include "skiff/pki/certificate.hpp"
 
 namespace skiff::diagnostics {
@@ -37,7 +40,7 @@ using Check = Task<Finding> (*)(const Probe* probe);
 struct Row {
   const char* id;
   const char* title;
-  Check check;              // null: `reason` says how it is
+  Check check;              // null: `reason` explains why there is no check
   const char* reason = "";  // starts with "?" if a manual check is needed
 };
 
@@ -112,17 +115,18 @@ Task<Finding> profiling(const Probe* p) {
 // Asks the API server whether a user is authorized for an action.
 Task<Result<bool>> is_allowed(client::HttpClient* client, std::string user, std::string group,
                               const char* verb, const char* resource) {
-  Value attributes = Value::object({{"namespace", "kube-system"}, {"verb", verb}});
-  attributes.set("resource", resource);
-  attributes.set("name", "skiff-check-security");
-  Value spec = Value::object({{"user", user}, {"groups", Value::array({group})}});
-  spec.set("resourceAttributes", std::move(attributes));
-  Value review =
-      Value::object({{"apiVersion", "authorization.k8s.io/v1"}, {"kind", "SubjectAccessReview"}});
-  review.set("spec", std::move(spec));
-  const client::Ref at{"authorization.k8s.io", "v1", "subjectaccessreviews"};
-  SKIFF_CO_TRY(const auto response, co_await client->create(at, std::move(review)));
-  co_return (*response)["status"]["allowed"].as_bool();
+  using api::authorizationv1::SubjectAccessReview;
+  api::Document<SubjectAccessReview> review;
+  const auto spec = review.edit().spec().set_user(user);
+  spec.groups().add(group);
+  spec.resource_attributes()
+      .set_namespace("kube-system")
+      .set_verb(verb)
+      .set_resource(resource)
+      .set_name("skiff-check-security");
+  const client::Resource<SubjectAccessReview> reviews(*client);
+  SKIFF_CO_TRY(const auto response, co_await reviews.create(std::move(review)));
+  co_return response->status().allowed();
 }
 
 Task<Finding> rbac_enabled(const Probe* p) {
@@ -149,12 +153,13 @@ Task<Finding> secrets_encrypted(const Probe* p) {
 }
 
 // Objects cannot be created in a missing namespace, and a pod needs its ServiceAccount.
-Task<Finding> pod_security_enforced(const Probe* p) {
+Task<Finding> namespace_admission_enabled(const Probe* p) {
   const client::Ref at{"", "v1", "configmaps", "skiff-check-security-nowhere"};
-  Value document = Value::object({{"metadata", Value::object({{"name", "a"}})}});
+  api::Document<api::corev1::ConfigMap> document;
+  document.edit().metadata().set_name("a");
   client::WriteOptions options;
   options.dry_run = true;
-  const auto created = co_await p->client->create(at, std::move(document), options);
+  const auto created = co_await p->client->create(at, std::move(document).release(), options);
   co_return evaluate(!created, created ? "objects can be created in nonexistent namespaces"
                                        : "objects in nonexistent namespaces are rejected");
 }
@@ -184,7 +189,7 @@ const Row kRows[] = {
     {"1.2.9", "Events are rate-limited", nullptr,
      "? API Priority and Fairness limits every client"},
     {"1.2.11", "Images are always pulled", nullptr, "? recommended if tenants share nodes"},
-    {"1.2.12-13", "ServiceAccount and namespace admission is enabled", pod_security_enforced},
+    {"1.2.12-13", "ServiceAccount and namespace admission is enabled", namespace_admission_enabled},
     {"1.2.15", "No profiling", profiling},
     {"1.2.16-19", "Audit logs are written, rotated and retained", audit_file},
     {"1.2.20", "Requests time out", nullptr, "after a minute, unless they are streams"},

@@ -15,10 +15,7 @@ namespace skiff::diagnostics {
 namespace {
 
 using api::Value;
-
-const Value& condition(const Value& object, std::string_view type) {
-  return api::find_condition(object["status"], type);
-}
+using api::corev1::Node;
 
 void add_reported_warnings(const Value& warnings, Health& out) {
   for (const Value& warning : warnings.items()) {
@@ -32,38 +29,37 @@ constexpr std::pair<const char*, const char*> kPressureAdvice[] = {
      "free space on that node; skiff never removes imported images (skiff image ls) or volumes"},
     {"PIDPressure", "find the pod that starts too many processes, or raise kernel.pid_max"}};
 
-void check_node(const Value& node, Health& out) {
+void check_node(Node node, Health& out) {
   for (const char* key : {"skiff.io/quarantine", agent::kProblemsAnnotation}) {
-    const auto listed = api::parse_json(node["metadata"]["annotations"][key].as_string());
+    const auto listed = api::parse_json(node.annotations()[key]);
     if (listed) add_reported_warnings(*listed, out);
   }
-  const std::string& name = node["metadata"]["name"].as_string();
-  const Value& ready = condition(node, "Ready");
-  const std::string& local_cluster = node["metadata"]["labels"][api::kLocalCluster].as_string();
-  if (ready["status"].as_string() != "True" && !local_cluster.empty()) {
+  const std::string& name = node.name();
+  const auto ready = api::find_condition(node.status(), "Ready");
+  const std::string& local_cluster = node.labels()[api::kLocalCluster];
+  if (ready.status() != "True" && !local_cluster.empty()) {
     out.warnings.push_back(
-        {"node " + name + " is not ready: " + ready["message"].as_string(),
+        {"node " + name + " is not ready: " + ready.message(),
          "skiff up " + cli::shell_word(local_cluster) + " starts nodes that have stopped"});
-  } else if (ready["status"].as_string() != "True") {
-    out.warnings.push_back({"node " + name + " is not ready: " + ready["message"].as_string(),
+  } else if (ready.status() != "True") {
+    out.warnings.push_back({"node " + name + " is not ready: " + ready.message(),
                             "restart skiff on that node; if the machine is permanently lost: skiff "
                             "kubectl delete node " +
                                 cli::shell_word(name)});
-  } else if (node["spec"]["unschedulable"].as_bool()) {
+  } else if (node.spec().unschedulable()) {
     out.warnings.push_back(
         {"node " + name + " is cordoned", "skiff kubectl uncordon " + cli::shell_word(name)});
   }
-  const Value& annotations = node["metadata"]["annotations"];
-  if (annotations.has(network::kFirewallProblemAnnotation)) {
+  const auto annotations = node.annotations();
+  if (annotations.contains(network::kFirewallProblemAnnotation)) {
     out.warnings.push_back(
-        {"node " + name + ": " + annotations[network::kFirewallProblemAnnotation].as_string(),
-         "on that node, run: " + annotations[network::kFirewallCommandAnnotation].as_string()});
+        {"node " + name + ": " + annotations[network::kFirewallProblemAnnotation],
+         "on that node, run: " + annotations[network::kFirewallCommandAnnotation]});
   }
   for (const auto& [type, advice] : kPressureAdvice) {
-    const Value& pressure = condition(node, type);
-    if (pressure["status"].as_string() != "True") continue;
-    out.warnings.push_back(
-        {"node " + name + " has " + type + ": " + pressure["message"].as_string(), advice});
+    const auto pressure = api::find_condition(node.status(), type);
+    if (pressure.status() != "True") continue;
+    out.warnings.push_back({"node " + name + " has " + type + ": " + pressure.message(), advice});
   }
 }
 
@@ -114,8 +110,8 @@ void check_server(const Value& server, Health& out) {
 }
 
 // Only the server's node counts: other nodes can write their own annotations.
-void add_moved_ports(const Value& node, Health& out) {
-  const auto metadata = api::object_meta(node);
+void add_moved_ports(Node node, Health& out) {
+  const auto metadata = node.metadata();
   if (!metadata.labels().contains("node-role.kubernetes.io/control-plane")) return;
   const auto ports = api::parse_json(metadata.annotations()[api::kForwardedPorts]);
   const auto targets = api::parse_json(metadata.annotations()[api::kForwardedTargets]);
@@ -137,11 +133,10 @@ std::string counted(std::size_t n, const char* what) {
 std::vector<Health::Warning> machine_warnings(const Value& server, const Value& nodes) {
   Health out;
   check_server(server, out);
-  for (const Value& node : nodes["items"].items()) {
+  for (const Node node : api::corev1::NodeList(nodes).items()) {
     std::size_t next = out.warnings.size();
     check_node(node, out);
-    while (next < out.warnings.size())
-      out.warnings[next++].node = node["metadata"]["name"].as_string();
+    while (next < out.warnings.size()) out.warnings[next++].node = node.name();
   }
   for (Health::Warning& warning : out.warnings) {
     warning.what = cli::one_line(std::move(warning.what));
@@ -162,18 +157,19 @@ std::string with_cluster_flags(std::string advice, const std::string& flags) {
 }
 
 Health cluster_health(const Value& server, const Value& nodes, const Workloads& workloads) {
-  const Value& pods = workloads.pods;
+  const auto pods = api::corev1::PodList(workloads.pods).items();
   Health out;
   out.warnings = machine_warnings(server, nodes);
   std::size_t ready = 0;
-  for (const Value& node : nodes["items"].items()) {
-    ready += condition(node, "Ready")["status"].as_string() == "True" ? 1U : 0U;
+  for (const Node node : api::corev1::NodeList(nodes).items()) {
+    ready += api::is_ready(node) ? 1U : 0U;
     add_moved_ports(node, out);
   }
-  out.nodes = counted(nodes["items"].size(), "node") + ", " + std::to_string(ready) + " ready";
+  out.nodes = counted(api::corev1::NodeList(nodes).items().size(), "node") + ", " +
+              std::to_string(ready) + " ready";
   std::map<std::string, std::size_t> phases;
-  for (const Value& pod : pods["items"].items()) {
-    ++phases[cli::one_line(lower(pod["status"]["phase"].as_string()))];
+  for (const auto pod : pods) {
+    ++phases[cli::one_line(lower(pod.status().phase()))];
   }
   for (WorkloadProblem& problem : diagnose(workloads)) {
     out.warnings.push_back({std::move(problem.what), std::move(problem.advice)});
@@ -181,7 +177,7 @@ Health cluster_health(const Value& server, const Value& nodes, const Workloads& 
   for (const std::string& message : workloads.unreadable) {
     out.warnings.push_back({cli::one_line(message), "use credentials that can list them"});
   }
-  out.pods = counted(pods["items"].size(), "pod");
+  out.pods = counted(pods.size(), "pod");
   const char* separator = ": ";
   for (const auto& [phase, count] : phases) {
     out.pods += std::exchange(separator, ", ") + std::to_string(count) + " " + phase;

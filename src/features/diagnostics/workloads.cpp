@@ -42,15 +42,14 @@ std::string pull_failure_cause(const std::string& message) {
 class Diagnosis {
  public:
   explicit Diagnosis(const Workloads& workloads) : in_(workloads) {
-    for (const Value& item : in_.events["items"].items()) {
-      const corev1::Event event(item);
+    for (const auto event : corev1::EventList(in_.events).items()) {
       const Value*& latest = warnings_[event.involved_object().uid()];
       if (latest == nullptr || corev1::Event(*latest).last_timestamp() <= event.last_timestamp()) {
-        latest = &item;
+        latest = &event.json();
       }
       if (event.message().starts_with("Liveness probe") ||
           event.message().starts_with("Startup probe")) {
-        failed_probes_.emplace(event.involved_object().uid(), &item);
+        failed_probes_.emplace(event.involved_object().uid(), event);
       }
     }
   }
@@ -58,10 +57,8 @@ class Diagnosis {
   std::vector<WorkloadProblem> run() {
     check_pods();
     check_controllers();
-    for (const Value& item : in_.claims["items"].items()) {
-      const corev1::PersistentVolumeClaim claim(item);
-      const corev1::PersistentVolumeClaimCondition missing(
-          api::find_condition(claim.status().json(), api::local_path::kDataMissing));
+    for (const auto claim : corev1::PersistentVolumeClaimList(in_.claims).items()) {
+      const auto missing = api::find_condition(claim.status(), api::local_path::kDataMissing);
       if (missing.is_set()) {
         add("", "persistentvolumeclaims", "pvc", claim.metadata(),
             {api::local_path::kDataMissing, "has no data: " + missing.message(),
@@ -93,7 +90,7 @@ class Diagnosis {
                            const std::string& time) const {
     const auto [first, last] = failed_probes_.equal_range(pod.metadata().uid());
     for (auto it = first; it != last; ++it) {
-      const corev1::Event event(*it->second);
+      const corev1::Event event = it->second;
       const bool same = event.involved_object().field_path().ends_with("{" + container + "}");
       if (same && event.last_timestamp() >= time) return event.message();
     }
@@ -181,14 +178,14 @@ class Diagnosis {
     for (const auto c : status.container_statuses()) {
       if (auto found = check_container(pod, c, false)) return found;
     }
-    const corev1::PodCondition scheduled(api::find_condition(status.json(), "PodScheduled"));
+    const auto scheduled = api::find_condition(status, "PodScheduled");
     if (scheduled.reason() == "Unschedulable") {
       const std::string& message = scheduled.message();
       return Symptom{"Unschedulable",
                      "is unschedulable: " + message.substr(0, message.find(" preemption: ")),
                      "skiff why " + address_of(pod.metadata())};
     }
-    if (api::is_ready(pod.json())) return {};
+    if (api::is_ready(pod)) return {};
     const bool late = older_than(pod.metadata().creation_timestamp(), kSettleTime);
     if (status.phase() == "Pending") {
       const bool blocked = event.is_set() && event.reason().starts_with("Failed") &&
@@ -203,8 +200,7 @@ class Diagnosis {
 
   void check_pods() {
     std::map<std::string, std::pair<std::size_t, int>> groups;  // index in out_, further pods
-    for (const Value& item : in_.pods["items"].items()) {
-      const corev1::Pod pod(item);
+    for (const auto pod : corev1::PodList(in_.pods).items()) {
       const auto owner = pod.metadata().owner_references()[0];
       // A Job retries its failed pods, and reports when it gives up.
       if (owner.kind() == "Job" && pod.status().phase() == "Failed") continue;
@@ -225,11 +221,9 @@ class Diagnosis {
   }
 
   void check_controllers() {
-    for (const Value& item : in_.replica_sets["items"].items()) {
-      const api::appsv1::ReplicaSet set(item);
-      if (!api::is_condition_true(item, "ReplicaFailure")) continue;
-      const api::appsv1::ReplicaSetCondition failure(
-          api::find_condition(set.status().json(), "ReplicaFailure"));
+    for (const auto set : api::appsv1::ReplicaSetList(in_.replica_sets).items()) {
+      if (!api::is_condition_true(set, "ReplicaFailure")) continue;
+      const auto failure = api::find_condition(set.status(), "ReplicaFailure");
       const auto owner = set.metadata().owner_references()[0];
       const std::string of = owner.is_set() ? "of " + owner.kind() + " " + owner.name() + " " : "";
       add("apps", "replicasets", "replicaset", set.metadata(),
@@ -242,36 +236,33 @@ class Diagnosis {
       add(group, resource, kind, object,
           {"FailedCreate", "cannot create pods: " + event.message()});
     };
-    for (const Value& item : in_.stateful_sets["items"].items()) {
-      const api::appsv1::StatefulSet set(item);
+    for (const auto set : api::appsv1::StatefulSetList(in_.stateful_sets).items()) {
       check_creation("apps", "statefulsets", "statefulset", set.metadata(),
                      set.status().replicas() < set.spec().replicas());
     }
-    for (const Value& item : in_.daemon_sets["items"].items()) {
-      const api::appsv1::DaemonSet set(item);
+    for (const auto set : api::appsv1::DaemonSetList(in_.daemon_sets).items()) {
       const auto status = set.status();
       check_creation("apps", "daemonsets", "daemonset", set.metadata(),
                      status.current_number_scheduled() < status.desired_number_scheduled() ||
                          status.observed_generation() < set.metadata().generation());
     }
-    for (const Value& item : in_.jobs["items"].items()) {
-      const api::batchv1::Job job(item);
-      if (api::is_condition_true(item, "Failed")) {
-        const api::batchv1::JobCondition failed(api::find_condition(job.status().json(), "Failed"));
+    for (const auto job : api::batchv1::JobList(in_.jobs).items()) {
+      if (api::is_condition_true(job, "Failed")) {
+        const auto failed = api::find_condition(job.status(), "Failed");
         add("batch", "jobs", "job", job.metadata(),
             {failed.reason(), "failed: " + failed.message(),
              "skiff kubectl logs -n " + cli::shell_word(job.metadata().namespace_()) + " " +
                  cli::shell_word("job/" + job.metadata().name())});
       } else {
         check_creation("batch", "jobs", "job", job.metadata(),
-                       job.status().active() == 0 && !api::is_condition_true(item, "Complete"));
+                       job.status().active() == 0 && !api::is_condition_true(job, "Complete"));
       }
     }
   }
 
   const Workloads& in_;
   std::map<std::string, const Value*> warnings_;  // the latest warning Event by object UID
-  std::multimap<std::string, const Value*> failed_probes_;  // Events by pod UID
+  std::multimap<std::string, corev1::Event> failed_probes_;  // Events by pod UID
   std::vector<WorkloadProblem> out_;
 };
 
