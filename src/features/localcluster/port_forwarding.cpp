@@ -1,7 +1,9 @@
 #include "port_forwarding.hpp"
 
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/forwarded_ports.hpp"
 #include "skiff/base/atomic_file.hpp"
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/process/flag_list.hpp"
 #include "skiff/process/options.hpp"
@@ -259,19 +261,18 @@ Task<void> PortForwarder::annotate_node(client::Client* client) {
   client::WriteOptions options;
   options.field_manager = "skiff-supervisor";
   api::Value written;
-  for (Duration pause = 20ms; !stopping_;) {
+  for (Backoff backoff(20ms, 2s); !stopping_;) {
     const api::Value ports = node_annotations();
     if (ports == written) {
       co_await changed_.wait();
       continue;
     }
-    api::Value patch;
-    patch.member("metadata").set("annotations", ports);
-    const auto patched = co_await client->patch(node, api::PatchType::merge, patch, options);
+    api::Document<api::corev1::Node> patch;
+    patch.edit().metadata().set_annotations(api::MapView<std::string>(ports));
+    const auto patched = co_await client->patch(node, api::PatchType::merge, patch.json(), options);
     if (patched) written = ports;
     if (patched) continue;
-    co_await env_.clock->sleep_for(pause);  // the node may not have registered yet
-    pause = std::min<Duration>(2 * pause, 2s);
+    co_await env_.clock->sleep_for(backoff.next());  // the node may not have registered yet
   }
 }
 

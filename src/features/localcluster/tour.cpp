@@ -10,6 +10,7 @@
 
 #include "commands.hpp"
 #include "operations.hpp"
+#include "skiff/api/views/core.hpp"
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/cli/local_cluster.hpp"
@@ -155,7 +156,8 @@ class Tour {
   }
 
   std::string first_pod() {
-    return pods()["items"][std::size_t{0}]["metadata"]["name"].as_string();
+    const api::Value list = pods();
+    return api::corev1::PodList(list).items()[0].name();
   }
 
   // Waits until three pods are running again and the lost ones are deleted.
@@ -164,10 +166,9 @@ class Tour {
     constexpr useconds_t kPause = 100'000;
     for (int i = 0; i < kTries && !failed_; ++i, ::usleep(kPause)) {
       const api::Value list = pods();
-      const auto all = list["items"].items();
-      const bool good = std::all_of(all.begin(), all.end(), [](const api::Value& pod) {
-        const api::Value& status = pod["status"]["containerStatuses"][std::size_t{0}];
-        return pod["metadata"]["deletionTimestamp"].is_null() && status["ready"].as_bool();
+      const auto all = api::corev1::PodList(list).items();
+      const bool good = std::ranges::all_of(all, [](api::corev1::Pod pod) {
+        return !pod.deleting() && pod.status().container_statuses()[0].ready();
       });
       if (good && all.size() == 3) return;
     }

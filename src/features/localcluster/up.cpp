@@ -16,6 +16,7 @@
 #include "commands.hpp"
 #include "node_root.hpp"
 #include "operations.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/base/text.hpp"
@@ -207,21 +208,20 @@ Task<Result<void>> remove_node(Env env, cli::LocalCluster cluster, client::HttpC
 // Sets the node labels of `after`, and removes those that only `before` has.
 Task<Result<void>> apply_labels(client::HttpClient* client, std::vector<std::string> before,
                                 cli::LocalClusterSettings after) {
-  std::map<std::string, Value> patches;
+  std::map<std::string, Value> changes;  // by node; null removes a label
   for (const auto* labels : {&before, &after.labels}) {
     for (std::string_view rest : *labels) {
       const std::string node(next_token(rest, ':'));
       const std::string_view key = next_token(rest, '=');
       if (cli::node_number(node) > after.nodes) continue;
-      patches[node]
-          .member("metadata")
-          .member("labels")
-          .set(key, labels == &before ? Value() : Value(rest));
+      changes[node].set(key, labels == &before ? Value() : Value(rest));
     }
   }
-  for (const auto& [node, patch] : patches) {
+  for (const auto& [node, labels] : changes) {
+    api::Document<api::corev1::Node> patch;
+    patch.edit().metadata().set_labels(api::MapView<std::string>(labels));
     const client::Ref ref = client::resources::kNodes.at("", node);
-    const auto patched = co_await client->patch(ref, api::PatchType::merge, patch);
+    const auto patched = co_await client->patch(ref, api::PatchType::merge, patch.json());
     if (!patched) co_return annotate(patched.error(), "--labels");
   }
   co_return Result<void>();
@@ -230,14 +230,14 @@ Task<Result<void>> apply_labels(client::HttpClient* client, std::vector<std::str
 // Tells tools such as Tilt where to push images (KEP-1755).
 Task<Result<void>> announce_registry(client::HttpClient* client, std::int64_t port) {
   const Value hosting = Value::object({{"host", "localhost:" + std::to_string(port)}});
-  Value map = Value::object({{"apiVersion", "v1"}, {"kind", "ConfigMap"}});
-  map.member("metadata").set("name", "local-registry-hosting");
-  map.member("data").set("localRegistryHosting.v1", api::to_yaml(hosting));
+  api::Document<api::corev1::ConfigMap> map;
+  map.edit().metadata().set_name("local-registry-hosting");
+  map.edit().data().set("localRegistryHosting.v1", api::to_yaml(hosting));
   const client::Ref ref =
       client::resources::kConfigMaps.at("kube-public", "local-registry-hosting");
   client::WriteOptions options;
   options.field_manager = "skiff-up";
-  SKIFF_CO_CHECK(co_await client->patch(ref, api::PatchType::apply, map, options));
+  SKIFF_CO_CHECK(co_await client->patch(ref, api::PatchType::apply, map.json(), options));
   co_return Result<void>();
 }
 
