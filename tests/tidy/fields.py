@@ -87,6 +87,7 @@ TYPED_ONLY = (
     "membership/tunnel_server.",
     "features/simulated/",
     "diagnostics/workloads.",
+    "backup/fork_nodes.",
     "apiserver/authz/",
     "apiserver/admission/",
     "apiserver/access/webhooks.",

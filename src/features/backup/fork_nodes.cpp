@@ -1,77 +1,69 @@
 #include "fork_nodes.hpp"
 
+#include "skiff/api/editors/core.hpp"
+
 namespace skiff::backup {
 namespace {
 
-using api::Value;
+using api::corev1::Pod;
 
 constexpr Duration kWatchRetry = 1s;
 
-Value condition(std::string_view type, const std::string& now) {
-  return Value::object({{"type", type}, {"status", "True"}, {"lastTransitionTime", now}});
+// Returns a merge patch with the status that a kubelet would report for `pod` once it is running.
+api::Document<Pod> running_patch(Pod pod, const std::string& now) {
+  api::Document<Pod> patch;
+  const auto status = patch.edit().status().set_phase("Running").set_start_time(now);
+  for (const char* type : {"PodScheduled", "Initialized", "ContainersReady", "Ready"}) {
+    status.conditions().add().set_type(type).set_status("True").set_last_transition_time(now);
+  }
+  for (const auto c : pod.spec().containers()) {
+    const auto container = status.container_statuses().add();
+    container.set_name(c.name()).set_image(c.image()).set_image_id("");
+    container.set_ready(true).set_started(true).set_restart_count(0);
+    container.state().running().set_started_at(now);
+  }
+  return patch;
 }
 
-Task<void> handle(Env env, client::Client* client, client::ObjectPtr pod) {
-  const Value& doc = pod->root();
-  if (doc["spec"]["nodeName"].as_string().empty()) co_return;
-  const client::Ref ref = client::resources::kPods.at(pod->ns(), pod->name());
-  if (doc["metadata"].find("deletionTimestamp") != nullptr) {
+Task<void> sync_pod(Env env, client::Client* client, client::ObjectPtr object) {
+  const Pod pod(object->root());
+  if (pod.spec().node_name().empty()) co_return;
+  const client::Ref ref = client::resources::kPods.at(pod.key());
+  if (pod.deleting()) {
     client::DeleteOptions now;
     now.grace_period_seconds = 0;
-    now.uid = doc["metadata"]["uid"].as_string();
+    now.uid = pod.uid();
     (void)co_await client->remove(ref, now);  // NotFound is fine
     co_return;
   }
-  const std::string& phase = doc["status"]["phase"].as_string();
+  const std::string& phase = pod.status().phase();
   if (!phase.empty() && phase != "Pending") co_return;
-  Value patch = running_status(doc, env.clock->wall());
+  api::Value patch = running_patch(pod, format_time(env.clock->wall())).release();
   (void)co_await client->patch(ref.sub("status"), api::PatchType::merge, std::move(patch));
 }
 
-Task<Result<void>> follow(Env env, client::Client* client) {
+Task<Result<void>> watch_pods(Env env, client::Client* client) {
   client::ListOptions options;
   SKIFF_CO_TRY(const client::List pods, co_await client->list(client::resources::kPods, options));
-  for (const client::ObjectPtr& pod : pods.items) co_await handle(env, client, pod);
+  for (const client::ObjectPtr& pod : pods.items) co_await sync_pod(env, client, pod);
   options.resource_version = pods.resource_version;
   SKIFF_CO_TRY(const auto stream, co_await client->watch(client::resources::kPods, options));
   for (;;) {
     SKIFF_CO_TRY(const auto events, co_await stream->next());
     for (const client::WatchEvent& e : events) {
-      const bool there =
+      const bool exists =
           e.type == client::WatchEvent::Type::added || e.type == client::WatchEvent::Type::modified;
-      if (there) co_await handle(env, client, e.object);
+      if (exists) co_await sync_pod(env, client, e.object);
     }
   }
 }
 
 }  // namespace
 
-Value running_status(const Value& pod, WallTime wall) {
-  const std::string now = format_time(wall);
-  Value conditions = Value::array();
-  for (const std::string_view type : {"PodScheduled", "Initialized", "ContainersReady", "Ready"}) {
-    conditions.push_back(condition(type, now));
-  }
-  Value containers = Value::array();
-  for (const Value& c : pod["spec"]["containers"].items()) {
-    Value running = Value::object({{"running", Value::object({{"startedAt", now}})}});
-    Value one = Value::object({{"name", c["name"]}, {"image", c["image"]}, {"imageID", ""}});
-    one.set("ready", true);
-    one.set("started", true);
-    one.set("restartCount", 0);
-    one.set("state", std::move(running));
-    containers.push_back(std::move(one));
-  }
-  Value status = Value::object({{"phase", "Running"}, {"startTime", now}});
-  status.set("conditions", std::move(conditions));
-  status.set("containerStatuses", std::move(containers));
-  return Value::object({{"status", std::move(status)}});
-}
-
 Task<void> simulate_kubelets(Env env, client::Client* client) {
   for (;;) {
     // Start over after any error, such as an expired watch.
-    (void)co_await follow(env, client);
+    (void)co_await watch_pods(env, client);
     co_await env.clock->sleep_for(kWatchRetry);
   }
 }

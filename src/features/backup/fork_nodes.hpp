@@ -9,7 +9,4 @@ namespace skiff::backup {
 // other node behavior is simulated. `client` must outlive this.
 Task<void> simulate_kubelets(Env env, client::Client* client);
 
-// Returns a merge patch with the status that a kubelet would report for `pod` once it is running.
-api::Value running_status(const api::Value& pod, WallTime now);
-
 }  // namespace skiff::backup

@@ -1,6 +1,7 @@
 #include "server_snapshots.hpp"
 
 #include "encrypted_snapshot.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/membership/join.hpp"
 
 namespace skiff::backup {
@@ -107,9 +108,9 @@ void ServerSnapshots::notify(const char* place, const std::string& failure) {
                 {"place"}, {place})
       .add();
   if (!events_) return;
-  api::Value node = api::Value::object({{"apiVersion", "v1"}, {"kind", "Node"}});
-  node.set("metadata", api::Value::object({{"name", node_}, {"uid", node_}}));
-  events_->event(node, "Warning", "SnapshotFailed", failure);
+  api::Document<api::corev1::Node> node;
+  node.edit().metadata().set_name(node_).set_uid(node_);
+  events_->event(*node, "Warning", "SnapshotFailed", failure);
 }
 
 std::vector<std::string> ServerSnapshots::failures() const {
