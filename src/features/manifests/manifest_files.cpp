@@ -9,7 +9,7 @@
 #include <filesystem>
 #include <set>
 
-#include "skiff/api/object.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/base/unique_fd.hpp"
@@ -20,6 +20,7 @@ namespace {
 
 namespace fs = std::filesystem;
 using api::Value;
+using api::metav1::PartialObjectMetadata;
 
 constexpr std::size_t kMaxFile = 32U << 20U;  // definitions of a large operator have several MB
 constexpr std::size_t kMaxFiles = 5000;
@@ -78,14 +79,15 @@ ManifestFile read_one(const fs::path& path) {
 }
 
 // Namespaces and CRDs are applied first, because other objects may depend on them.
-int rank(const Value& document) {
-  const std::string& kind = document["kind"].as_string();
+int apply_order(const Value& document) {
+  const std::string& kind = PartialObjectMetadata(document).kind();
   if (kind == "Namespace") return 0;
   return kind == "CustomResourceDefinition" ? 1 : 2;
 }
 
 Result<void> add(Value document, std::size_t number, std::vector<Value>& out) {
-  const std::string& kind = document["kind"].as_string();
+  const PartialObjectMetadata object(document);
+  const std::string& kind = object.kind();
   if (kind.ends_with("List") && document["items"].is_array()) {
     for (Value& item : document.member("items").mutable_items()) {
       SKIFF_CHECK(add(std::move(item), number, out));
@@ -93,18 +95,21 @@ Result<void> add(Value document, std::size_t number, std::vector<Value>& out) {
     return {};
   }
   const char* missing = nullptr;
-  if (document["metadata"]["name"].as_string().empty()) missing = "metadata.name";
+  if (object.name().empty()) missing = "metadata.name";
   if (kind.empty()) missing = "kind";
-  if (document["apiVersion"].as_string().empty()) missing = "apiVersion";
+  if (object.api_version().empty()) missing = "apiVersion";
   if (missing != nullptr) {
     return Error{Code::bad_request, "document " + std::to_string(number) + " has no " + missing};
   }
   // Drop server-populated fields, in case the manifest was exported from a cluster.
   document.erase("status");
-  for (const char* live :
-       {"managedFields", "resourceVersion", "uid", "creationTimestamp", "generation", "selfLink"}) {
-    document.member("metadata").erase(live);
-  }
+  const auto metadata = api::edit<PartialObjectMetadata>(document).metadata();
+  metadata.clear_managed_fields();
+  metadata.clear_resource_version();
+  metadata.clear_uid();
+  metadata.clear_creation_timestamp();
+  metadata.clear_generation();
+  metadata.clear_self_link();
   out.push_back(std::move(document));
   return {};
 }
@@ -163,14 +168,13 @@ Result<std::vector<Value>> parse_manifest(std::string_view text) {
   }
   if (out.empty()) return Error{Code::bad_request, "the file defines no objects"};
   std::stable_sort(out.begin(), out.end(),
-                   [](const Value& a, const Value& b) { return rank(a) < rank(b); });
+                   [](const Value& a, const Value& b) { return apply_order(a) < apply_order(b); });
   return out;
 }
 
 ManifestObject ManifestObject::of(const Value& document) {
-  const Value& metadata = document["metadata"];
-  return {document["apiVersion"].as_string(), document["kind"].as_string(),
-          metadata["namespace"].as_string(), metadata["name"].as_string()};
+  const PartialObjectMetadata object(document);
+  return {object.api_version(), object.kind(), object.ns(), object.name()};
 }
 
 ManifestObject ManifestObject::from_record(const Value& record) {

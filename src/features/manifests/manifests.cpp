@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
-#include "skiff/api/views/meta.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/linux/directory_watcher.hpp"
 #include "skiff/registry/scan.hpp"
@@ -112,27 +112,27 @@ void ManifestController::start(TaskGroup& group) {
 }
 
 Task<void> ManifestController::run() {
-  sys::DirectoryWatcher notices(env_);
+  sys::DirectoryWatcher watcher(env_);
   std::vector<std::string> watched;
   Backoff backoff(kInitialRetry, kResyncPeriod);
   for (;;) {
     auto read = [directories = options_.directories] { return read_manifests(directories); };
     ManifestFiles seen = co_await env_.blocking->run(std::move(read));
-    const bool noticed = notices.watch(seen.directories);
+    const bool watching = watcher.watch(seen.directories);
     // Rescan to find files that were created in a new directory before it was watched.
     if (seen.directories != watched) {
       watched = seen.directories;
       continue;
     }
     const bool missing = seen.directories.size() < options_.directories.size();
-    const bool blind = seen.has_links || missing || !noticed;
+    const bool must_poll = seen.has_links || missing || !watching;
     const bool settled = co_await sync_files(std::move(seen));
     std::optional<Duration> limit;
-    if (blind) limit = kPollPeriod;
+    if (must_poll) limit = kPollPeriod;
     if (!addons_.empty()) limit = kResyncPeriod;
     if (!settled) limit = backoff.next();
     if (settled) backoff.reset();
-    const bool changed = co_await notices.changed(limit);
+    const bool changed = co_await watcher.changed(limit);
     if (changed) co_await env_.clock->sleep_for(kSettleDelay);
   }
 }
@@ -384,7 +384,9 @@ Task<Result<void>> ManifestController::apply_object(Value document,
   }
   target.ns = object.ns;
   target.name = object.name;
-  if (!object.ns.empty()) document.member("metadata").set("namespace", object.ns);
+  if (!object.ns.empty()) {
+    api::edit<api::metav1::PartialObjectMetadata>(document).metadata().set_namespace(object.ns);
+  }
   registry::WriteContext context;
   context.force = true;
   registry::User user;
@@ -511,13 +513,15 @@ Task<Result<void>> ManifestController::update_addon(const ManifestFile* file, Ou
   const bool same_status = last["status"] == condition["status"];
   condition.set("lastTransitionTime", api::transition_time(last, good ? "True" : "False",
                                                            format_time(env_.clock->wall())));
-  Value next = Value::object({{"apiVersion", "k3s.cattle.io/v1"}, {"kind", "Addon"}});
-  next.set("metadata", before["metadata"]);
-  next.member("metadata").set("name", file->name);
-  next.member("metadata").set("namespace", kNamespace);
+  using api::metav1::PartialObjectMetadata;
+  Value next;
+  const auto header =
+      api::edit<PartialObjectMetadata>(next).set_api_version("k3s.cattle.io/v1").set_kind("Addon");
+  header.set_metadata(PartialObjectMetadata(before).metadata());
+  header.metadata().set_name(file->name).set_namespace(kNamespace);
   next.set("spec", Value::object({{"source", file->path}, {"checksum", file->checksum}}));
-  const bool news = !(last["message"] == condition["message"]) || !same_status ||
-                    !(before["spec"] == next["spec"]);
+  const bool changed = !(last["message"] == condition["message"]) || !same_status ||
+                       !(before["spec"] == next["spec"]);
   Value& status = next.member("status");
   status.set("conditions", Value::array({std::move(condition)}));
   status.set(kObjects, records_of(outcome.objects));
@@ -534,7 +538,7 @@ Task<Result<void>> ManifestController::update_addon(const ManifestFile* file, Ou
   }
   if (!written) co_return written.error();
   addons_.insert_or_assign(file->name, *written);
-  if (!news) co_return Result<void>();
+  if (!changed) co_return Result<void>();
   const std::string what = good ? "Applied manifest at " : "Manifest at ";
   const std::string detail = outcome.message.empty() ? "" : ": " + outcome.message;
   events_.event(**written, good ? "Normal" : "Warning", good ? "AppliedManifest" : outcome.reason,
