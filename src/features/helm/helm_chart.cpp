@@ -10,11 +10,14 @@
 #include "skiff/base/backoff.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/client/cached_resource.hpp"
 
 namespace skiff::helm {
 namespace {
 
 using api::NamespacedName;
+using api::Ptr;
+using api::batchv1::Job;
 using client::Informer;
 using client::Outcome;
 using client::Ref;
@@ -30,12 +33,8 @@ constexpr Duration kInitialWait = 50ms;  // for the kinds to be served
 constexpr Duration kMaxWait = 10s;
 constexpr Duration kSecretPollPeriod = 60s;
 
-const Value& job_end_of(const Value& job, const char* type) {
-  return api::find_condition(job["status"], type)["status"];
-}
-
-bool is_job_of(const api::Object& job, const api::Object& chart) {
-  return job.labels()[kHelmChartLabel].as_string() == chart.name();
+bool is_job_of(Job job, const api::Object& chart) {
+  return job.labels()[kHelmChartLabel] == chart.name();
 }
 
 class HelmController final : public controllers::LoopController {
@@ -46,7 +45,7 @@ class HelmController final : public controllers::LoopController {
         own_(context.env, *context.client),
         charts_(own_.get(kCharts)),
         configs_(own_.get(kConfigs)),
-        jobs_(informer(resources::kJobs)) {}
+        jobs_(*context.client, informer(resources::kJobs)) {}
 
   std::string_view name() const override { return "helm"; }
 
@@ -59,9 +58,9 @@ class HelmController final : public controllers::LoopController {
     };
     charts_.add_handler(enqueue);
     configs_.add_handler(enqueue);
-    jobs_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      const api::Object& job = current ? *current : *previous;
-      const std::string& chart = job.labels()[kHelmChartLabel].as_string();
+    jobs_.add_handler([&queue](const Ptr<Job>& previous, const Ptr<Job>& current) {
+      const Job job = current ? *current : *previous;
+      const std::string& chart = job.labels()[kHelmChartLabel];
       if (!chart.empty()) queue.add({job.ns(), chart});
     });
   }
@@ -70,13 +69,13 @@ class HelmController final : public controllers::LoopController {
 
  private:
   Task<void> begin(TaskGroup* group);
-  Task<Result<void>> define();
+  Task<Result<void>> create_crds();
   Task<HelmSecrets> secrets_of(const api::Object* chart, const Value* config);
   Task<Result<ObjectPtr>> with_static_content(ObjectPtr chart);
   Task<Result<Outcome>> install(ObjectPtr chart);
   Task<Result<Outcome>> uninstall(ObjectPtr chart);
   Task<Result<bool>> is_released(const api::Object* chart);
-  Task<Result<void>> make(HelmInstall plan, Outcome* outcome);
+  Task<Result<void>> create_job(HelmInstall plan, Outcome* outcome);
   Task<Result<Outcome>> set_finalizer(ObjectPtr chart, bool desired);
   Task<Result<void>> clean_up(const api::Object* chart);
 
@@ -84,14 +83,14 @@ class HelmController final : public controllers::LoopController {
   client::InformerFactory own_;
   Informer& charts_;
   Informer& configs_;
-  Informer& jobs_;
+  client::CachedResource<Job> jobs_;
 };
 
-Task<Result<void>> HelmController::define() {
+Task<Result<void>> HelmController::create_crds() {
   std::vector<Value> definitions = helm_definitions();
   for (Value& definition : definitions) {
     const Ref& all = resources::kCustomResourceDefinitions;
-    const Ref at = all.at("", definition["metadata"]["name"].as_string());
+    const Ref at = all.at("", api::ObjectView(definition).name());
     const auto present = co_await context_.client->get(at);
     if (present) continue;
     if (present.error().code != Code::not_found) co_return present.error();
@@ -110,7 +109,7 @@ Task<Result<void>> HelmController::define() {
 Task<void> HelmController::begin(TaskGroup* group) {
   co_await context_.informers->wait_synced();
   for (Backoff backoff(kInitialWait, kMaxWait);;) {
-    const Result<void> defined = co_await define();
+    const Result<void> defined = co_await create_crds();
     if (defined) break;
     co_await context_.env.clock->sleep_for(backoff.next());
   }
@@ -131,8 +130,7 @@ Task<Result<Outcome>> HelmController::reconcile(NamespacedName key) {
   }
   if (!chart || !helm_unmanaged(chart->root()).empty()) co_return outcome;
   if (chart->deleting()) co_return co_await uninstall(chart);
-  const auto finalizers = chart->metadata()["finalizers"].items();
-  if (std::find(finalizers.begin(), finalizers.end(), Value(kFinalizer)) == finalizers.end()) {
+  if (!api::ObjectView(chart->root()).has_finalizer(kFinalizer)) {
     co_return co_await set_finalizer(chart, true);
   }
   co_return co_await install(chart);
@@ -144,7 +142,7 @@ Task<HelmSecrets> HelmController::secrets_of(const api::Object* chart, const Val
   for (const std::string& name : names) {
     const Ref at = resources::kSecrets.at(chart->ns(), name);
     const auto secret = co_await context_.client->get(at);
-    if (secret) out.push_back(*secret);
+    if (secret) out.emplace_back(*secret);
   }
   co_return out;
 }
@@ -163,42 +161,42 @@ Task<Result<ObjectPtr>> HelmController::with_static_content(ObjectPtr chart) {
   if (archive.size() > kMaxBytes) co_return bad_request(path + " is larger than 750 KiB");
   Value next = chart->root();
   next.member("spec").set("chartContent", base64_encode(archive));
-  co_return api::Object::make(std::move(next));
+  co_return api::Object::create_job(std::move(next));
 }
 
 Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
   Outcome outcome;
   const ObjectPtr config = configs_.get(chart->key());
   const Value none;
-  const Value& more = config ? config->root() : none;
-  const HelmSecrets secrets = co_await secrets_of(chart.get(), &more);
+  const Value& overrides = config ? config->root() : none;
+  const HelmSecrets secrets = co_await secrets_of(chart.get(), &overrides);
   const Result<ObjectPtr> complete = co_await with_static_content(chart);
   if (!complete) {
     event(*chart, "Warning", "ChartUnavailable", complete.error().message);
     outcome.requeue_after = kMaxWait;
     co_return outcome;
   }
-  HelmInstall plan = plan_install(**complete, more, secrets, settings_);
-  const ObjectPtr job = jobs_.get(chart->ns(), install_job_name(chart->root()));
+  HelmInstall plan = plan_install(**complete, overrides, secrets, settings_);
+  const Ptr<Job> job = jobs_.get(chart->ns(), install_job_name(chart->root()));
   if (job && !is_job_of(*job, *chart)) {
     event(*chart, "Warning", "JobConflict",
           "the Job " + job->name() + " does not belong to this HelmChart; delete or rename it");
     outcome.requeue_after = kMaxWait;
     co_return outcome;
   }
-  if (job && !job->deleting() && job->annotations()[kHelmHash].as_string() != plan.hash) {
+  if (job && !job->deleting() && job->annotations()[kHelmHash] != plan.hash) {
     client::DeleteOptions options;
     options.propagation_policy = "Foreground";  // wait for its pod to terminate
     options.uid = job->uid();
     const Ref at = resources::kJobs.at(job->key());
     const auto removed = co_await context_.client->remove(at, options);
     if (!removed && removed.error().code != Code::not_found) co_return removed.error();
-    outcome.removed(jobs_, *job);
+    outcome.removed(jobs_.untyped(), *job.object());
     co_return outcome;  // recreated after the deletion
   }
   if (job && job->deleting()) co_return outcome;
   if (!job) {
-    SKIFF_CO_CHECK(co_await make(std::move(plan), &outcome));
+    SKIFF_CO_CHECK(co_await create_job(std::move(plan), &outcome));
     event(*chart, "Normal", "ApplyJob",
           "Applying HelmChart using Job " + chart->ns() + "/" + install_job_name(chart->root()));
     if (!helm_is_privileged(chart->root())) {
@@ -208,7 +206,7 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
                 chart->ns() + ":" + helm_account_name(chart->root()));
     }
   }
-  Value status = helm_status(chart->root(), job ? job->root() : none);
+  Value status = helm_status(chart->root(), *job);
   const std::string failed = api::find_condition(status, "Failed")["status"].as_string();
   if (failed == "True" &&
       api::find_condition((*chart)["status"], "Failed")["status"].as_string() != failed) {
@@ -220,26 +218,23 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
   co_return outcome;
 }
 
-Task<Result<void>> HelmController::make(HelmInstall plan, Outcome* outcome) {
+Task<Result<void>> HelmController::create_job(HelmInstall plan, Outcome* outcome) {
   client::WriteOptions options;
   options.field_manager = kHelmController;
   options.force = true;
   for (Value& object : plan.needed) {
-    const std::string& kind = object["kind"].as_string();
+    const api::metav1::PartialObjectMetadata header(object);
+    const std::string& kind = header.kind();
     const Ref* all = kind == "ServiceAccount" ? &resources::kServiceAccounts
                      : kind == "Secret"       ? &resources::kSecrets
                      : kind == "ConfigMap"    ? &resources::kConfigMaps
                                               : &kBindings;
-    const Value& metadata = object["metadata"];
-    const Ref at = all->at(metadata["namespace"].as_string(), metadata["name"].as_string());
+    const Ref at = all->at(header.key());
     const auto applied =
         co_await context_.client->patch(at, api::PatchType::apply, std::move(object), options);
     if (!applied) co_return applied.error();
   }
-  const Ref at = resources::kJobs.in(plan.job["metadata"]["namespace"].as_string());
-  const auto created = co_await create(at, std::move(plan.job));
-  if (!created) co_return created.error();
-  outcome->wrote(jobs_, **created);
+  SKIFF_CO_CHECK(co_await jobs_.create(std::move(plan.job), outcome));
   co_return Result<void>();
 }
 
@@ -257,11 +252,10 @@ Task<Result<bool>> HelmController::is_released(const api::Object* chart) {
 
 Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
   Outcome outcome;
-  const auto finalizers = chart->metadata()["finalizers"].items();
-  if (std::find(finalizers.begin(), finalizers.end(), Value(kFinalizer)) == finalizers.end()) {
+  if (!api::ObjectView(chart->root()).has_finalizer(kFinalizer)) {
     co_return outcome;
   }
-  const ObjectPtr installing = jobs_.get(chart->ns(), install_job_name(chart->root()));
+  const Ptr<Job> installing = jobs_.get(chart->ns(), install_job_name(chart->root()));
   if (installing && is_job_of(*installing, *chart)) {
     if (installing->deleting()) co_return outcome;
     client::DeleteOptions options;
@@ -269,11 +263,11 @@ Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
     const Ref at = resources::kJobs.at(installing->key());
     const auto removed = co_await context_.client->remove(at, options);
     if (!removed && removed.error().code != Code::not_found) co_return removed.error();
-    outcome.removed(jobs_, *installing);
+    outcome.removed(jobs_.untyped(), *installing.object());
     co_return outcome;
   }
-  const ObjectPtr job = jobs_.get(chart->ns(), uninstall_job_name(chart->root()));
-  const bool done = job && job_end_of(job->root(), "Complete").as_string() == "True";
+  const Ptr<Job> job = jobs_.get(chart->ns(), uninstall_job_name(chart->root()));
+  const bool done = api::is_condition_true(*job, "Complete");
   SKIFF_CO_TRY(const bool released, co_await is_released(chart.get()));
   if (done || (!job && !released)) {
     SKIFF_CO_CHECK(co_await clean_up(chart.get()));
@@ -281,7 +275,7 @@ Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
   }
   if (job) co_return outcome;
   HelmInstall plan = plan_uninstall(*chart, settings_);
-  const Result<void> created = co_await make(std::move(plan), &outcome);
+  const Result<void> created = co_await create_job(std::move(plan), &outcome);
   // Deleting the namespace also deletes the release's objects in it.
   if (!created && has_cause(created.error(), "NamespaceTerminating"))
     co_return co_await set_finalizer(chart, false);
@@ -310,9 +304,10 @@ Task<Result<void>> HelmController::clean_up(const api::Object* chart) {
 Task<Result<Outcome>> HelmController::set_finalizer(ObjectPtr chart, bool desired) {
   Outcome outcome;
   Value next = chart->root();
-  auto& all = next.member("metadata").member("finalizers").mutable_items();
-  std::erase(all, Value(kFinalizer));
-  if (desired) all.emplace_back(kFinalizer);
+  const auto finalizers =
+      api::edit<api::metav1::PartialObjectMetadata>(next).metadata().finalizers();
+  finalizers.erase_if([](const std::string& name) { return name == kFinalizer; });
+  if (desired) finalizers.add(kFinalizer);
   const Ref at = kCharts.at(chart->key());
   const auto written = co_await update(at, std::move(next));
   if (!written && written.error().code != Code::not_found) co_return written.error();

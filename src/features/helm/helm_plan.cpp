@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/editors/rbac.hpp"
 #include "skiff/api/helm_chart.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/seconds.hpp"
@@ -12,32 +13,35 @@
 namespace skiff::helm {
 namespace {
 
+namespace corev1 = api::corev1;
+using api::Document;
+using api::Editor;
+
 constexpr const char* kUnmanaged = "helmcharts.helm.cattle.io/unmanaged";
 constexpr const char* kManagedBy = "helmcharts.cattle.io/managed-by";
 constexpr const char* kValuesType = "helmcharts.helm.cattle.io/values";
 
 const std::string& text(const Value& spec, const char* field) { return spec[field].as_string(); }
 
-std::string name_of(const Value& chart) { return chart["metadata"]["name"].as_string(); }
-std::string ns_of(const Value& chart) { return chart["metadata"]["namespace"].as_string(); }
+std::string name_of(const Value& chart) { return api::ObjectView(chart).name(); }
+std::string ns_of(const Value& chart) { return api::ObjectView(chart).ns(); }
 
 std::string values_name(const Value& chart) { return "chart-values-" + name_of(chart); }
 std::string content_name(const Value& chart) { return "chart-content-" + name_of(chart); }
 
-Value pair(const std::string& name, const std::string& value) {
-  return Value::object({{"name", name}, {"value", value}});
+// Uninstall objects have no owner, because the chart's deletion may be waiting for its dependents.
+template <class T>
+Document<T> owned_object(const api::Object& chart, const std::string& name) {
+  Document<T> object;
+  const auto metadata = object.edit().metadata().set_name(name).set_namespace(chart.ns());
+  if (chart.deleting()) return object;
+  const Value owner = controllers::controller_reference(chart);
+  metadata.owner_references().add(api::metav1::OwnerReference(owner));
+  return object;
 }
 
-Value mount(const char* name, const char* path) {
-  return Value::object({{"name", name}, {"mountPath", path}});
-}
-
-Value object(const char* api_version, const char* kind, const std::string& ns,
-             const std::string& name) {
-  Value metadata = Value::object({{"name", name}});
-  if (!ns.empty()) metadata.set("namespace", ns);
-  return Value::object(
-      {{"apiVersion", api_version}, {"kind", kind}, {"metadata", std::move(metadata)}});
+Editor<corev1::Container> helm_container(Editor<corev1::PodSpec> pod) {
+  return pod.containers().items().front();
 }
 
 // helm splits --set-string at commas that no backslash precedes.
@@ -59,8 +63,8 @@ bool is_typed(const Value& value) {
   return word == "true" || word == "false" || word == "null";
 }
 
-Value install_arguments(const Value& spec) {
-  Value args = Value::array({"install"});
+std::vector<std::string> install_arguments(const Value& spec) {
+  std::vector<std::string> args{"install"};
   const auto add = [&](const char* flag, const std::string& value) {
     args.push_back(flag);
     if (!value.empty()) args.push_back(value);
@@ -84,7 +88,8 @@ Value install_arguments(const Value& spec) {
   return args;
 }
 
-Value environment(const Value& chart, const Value& config, const HelmSettings& settings) {
+void add_environment(api::ListEditor<corev1::EnvVar> env, const Value& chart, const Value& config,
+                     const HelmSettings& settings) {
   const Value& spec = chart["spec"];
   const auto flag = [&](const char* field) {
     return std::string(spec[field].as_bool() ? "true" : "false");
@@ -96,38 +101,41 @@ Value environment(const Value& chart, const Value& config, const HelmSettings& s
   };
   std::string reference = text(spec, "chart");
   if (!text(spec, "repo").empty()) reference = name_of(chart) + "/" + reference;
-  Value env = Value::array();
-  env.push_back(pair("NAME", name_of(chart)));
-  env.push_back(pair("VERSION", text(spec, "version")));
-  env.push_back(pair("REPO", text(spec, "repo")));
-  env.push_back(pair("HELM_DRIVER", chosen("driver", "secret")));
-  env.push_back(pair("CHART_NAMESPACE", ns_of(chart)));
-  env.push_back(pair("CHART", reference));
-  env.push_back(pair("HELM_VERSION", text(spec, "helmVersion")));
-  env.push_back(pair("TARGET_NAMESPACE", helm_target_namespace(chart)));
-  env.push_back(pair("AUTH_PASS_CREDENTIALS", flag("authPassCredentials")));
-  env.push_back(pair("INSECURE_SKIP_TLS_VERIFY", flag("insecureSkipTLSVerify")));
-  env.push_back(pair("PLAIN_HTTP", flag("plainHTTP")));
-  if (!text(spec, "timeout").empty()) env.push_back(pair("TIMEOUT", text(spec, "timeout")));
-  for (const auto& [name, value] : settings.environment) env.push_back(pair(name, value));
+  const auto add = [&](const std::string& name, const std::string& value) {
+    env.add().set_name(name).set_value(value);
+  };
+  add("NAME", name_of(chart));
+  add("VERSION", text(spec, "version"));
+  add("REPO", text(spec, "repo"));
+  add("HELM_DRIVER", chosen("driver", "secret"));
+  add("CHART_NAMESPACE", ns_of(chart));
+  add("CHART", reference);
+  add("HELM_VERSION", text(spec, "helmVersion"));
+  add("TARGET_NAMESPACE", helm_target_namespace(chart));
+  add("AUTH_PASS_CREDENTIALS", flag("authPassCredentials"));
+  add("INSECURE_SKIP_TLS_VERIFY", flag("insecureSkipTLSVerify"));
+  add("PLAIN_HTTP", flag("plainHTTP"));
+  if (!text(spec, "timeout").empty()) add("TIMEOUT", text(spec, "timeout"));
+  for (const auto& [name, value] : settings.environment) add(name, value);
   if (spec["bootstrap"].as_bool()) {
     // The chart may provide the Service proxy, so the Job cannot use the cluster IP.
-    Value host = Value::object({{"name", "KUBERNETES_SERVICE_HOST"}});
-    host.member("valueFrom").member("fieldRef").set("fieldPath", "status.hostIP");
-    env.push_back(std::move(host));
-    env.push_back(pair("KUBERNETES_SERVICE_PORT", std::to_string(settings.api_port)));
-    env.push_back(pair("BOOTSTRAP", "true"));
+    env.add()
+        .set_name("KUBERNETES_SERVICE_HOST")
+        .value_from()
+        .field_ref()
+        .set_field_path("status.hostIP");
+    add("KUBERNETES_SERVICE_PORT", std::to_string(settings.api_port));
+    add("BOOTSTRAP", "true");
   }
-  env.push_back(pair("FAILURE_POLICY", chosen("failurePolicy", "reinstall")));
-  env.push_back(pair("SERVER_SIDE", chosen("serverSide", "auto")));
+  add("FAILURE_POLICY", chosen("failurePolicy", "reinstall"));
+  add("SERVER_SIDE", chosen("serverSide", "auto"));
   const Value& forced = config["spec"]["forceConflicts"];
   const bool force = forced.is_null() ? spec["forceConflicts"].as_bool() : forced.as_bool();
-  env.push_back(pair("FORCE_CONFLICTS", force ? "true" : "false"));
-  return env;
+  add("FORCE_CONFLICTS", force ? "true" : "false");
 }
 
 // The Job's default pod template, before the HelmChart's overrides.
-Value pod_template(const Value& chart, const HelmSettings& settings) {
+Document<corev1::PodTemplateSpec> pod_template(const Value& chart, const HelmSettings& settings) {
   static const Value base = *api::parse_yaml(R"(
 metadata: {annotations: {}}
 spec:
@@ -169,64 +177,60 @@ nodeAffinity:
     - matchExpressions: [{key: node-role.kubernetes.io/control-plane, operator: Exists}]
 )");
   const Value& spec = chart["spec"];
-  Value out = base;
-  out.member("metadata").set("labels", Value::object({{kHelmChartLabel, name_of(chart)}}));
-  Value& pod = out.member("spec");
-  pod.set("serviceAccountName", helm_account_name(chart));
-  Value& container = pod.member("containers").mutable_items().front();
+  Document<corev1::PodTemplateSpec> out(base);
+  out.edit().metadata().labels().set(kHelmChartLabel, name_of(chart));
+  const auto pod = out.edit().spec().set_service_account_name(helm_account_name(chart));
   const std::string& image = text(spec, "jobImage");
-  container.set("image", image.empty() ? settings.job_image : image);
+  helm_container(pod).set_image(image.empty() ? settings.job_image : image);
   if (spec["bootstrap"].as_bool()) {
-    pod.set("hostNetwork", true);
-    pod.set("tolerations", bootstrap_tolerations);
-    pod.set("affinity", bootstrap_affinity);
+    pod.set_host_network(true);
+    pod.set_tolerations(api::ListView<corev1::Toleration>(bootstrap_tolerations));
+    pod.set_affinity(corev1::Affinity(bootstrap_affinity));
   }
-  if (spec["podSecurityContext"].is_object()) {
-    pod.set("securityContext", spec["podSecurityContext"]);
+  if (const Value& context = spec["podSecurityContext"]; context.is_object()) {
+    pod.set_security_context(corev1::PodSecurityContext(context));
   }
-  if (spec["securityContext"].is_object()) {
-    container.set("securityContext", spec["securityContext"]);
+  if (const Value& context = spec["securityContext"]; context.is_object()) {
+    helm_container(pod).set_security_context(corev1::SecurityContext(context));
   }
   return out;
 }
 
-void add_volume(Value& pod, const char* name, const char* path, Value source) {
-  source.set("name", name);
-  pod.member("volumes").push_back(std::move(source));
-  pod.member("containers")
-      .mutable_items()
-      .front()
-      .member("volumeMounts")
-      .push_back(mount(name, path));
+// Adds a volume that is mounted at `path`. The caller sets its source.
+Editor<corev1::Volume> add_volume(Editor<corev1::PodSpec> pod, const char* name, const char* path) {
+  helm_container(pod).volume_mounts().add().set_name(name).set_mount_path(path);
+  return pod.volumes().add().set_name(name);
 }
 
-// Credentials and CAs that the chart's repository needs.
-void add_access(Value& pod, const Value& spec) {
-  const std::string& auth = text(spec["authSecret"], "name");
-  if (!auth.empty()) {
-    Value source = Value::object({{"secretName", auth}});
-    add_volume(pod, "auth", "/auth", Value::object({{"secret", std::move(source)}}));
+// Mounts the credentials and CAs that the chart's repository needs.
+void add_credentials(Editor<corev1::PodSpec> pod, const Value& spec) {
+  if (const std::string& auth = text(spec["authSecret"], "name"); !auth.empty()) {
+    add_volume(pod, "auth", "/auth").secret().set_secret_name(auth);
   }
-  const std::string& docker = text(spec["dockerRegistrySecret"], "name");
-  if (!docker.empty()) {
-    Value item = Value::object({{"key", ".dockerconfigjson"}, {"path", "config.json"}});
-    Value source = Value::object({{"secretName", docker}});
-    source.set("items", Value::array({std::move(item)}));
-    add_volume(pod, "dockerconfig", "/home/klipper-helm/.docker",
-               Value::object({{"secret", std::move(source)}}));
+  if (const std::string& docker = text(spec["dockerRegistrySecret"], "name"); !docker.empty()) {
+    const auto secret = add_volume(pod, "dockerconfig", "/home/klipper-helm/.docker").secret();
+    secret.set_secret_name(docker)
+        .items()
+        .add()
+        .set_key(".dockerconfigjson")
+        .set_path("config.json");
   }
-  const std::string& authorities = text(spec["repoCAConfigMap"], "name");
-  if (!authorities.empty()) {
-    Value source = Value::object({{"name", authorities}});
-    add_volume(pod, "ca-files", "/ca-files", Value::object({{"configMap", std::move(source)}}));
+  if (const std::string& ca = text(spec["repoCAConfigMap"], "name"); !ca.empty()) {
+    add_volume(pod, "ca-files", "/ca-files").config_map().set_name(ca);
   }
 }
 
-// The Secret with a chart's own values, and the volume that shows them beside those of others, in
-// the order in which they override each other.
+// The Secret with a chart's own values, and the volume that projects it and the chart's other
+// Secrets to files whose names sort in order of precedence.
 class Values {
  public:
-  explicit Values(const Value& chart) : own_(values_name(chart)) {}
+  explicit Values(const api::Object& chart)
+      : secret_(owned_object<corev1::Secret>(chart, values_name(chart.root()))) {
+    // The empty map and list are part of the hash.
+    const Value no_data = Value::object();
+    secret_.edit().set_type(kValuesType).set_data(api::MapView<std::string>(no_data));
+    volume_.edit().sources().add().secret().set_name(secret_->name()).items().reset();
+  }
 
   // `level`: "0" for the chart, "1" for its config.
   void add(const Value& spec, const char* level, const char* kind) {
@@ -241,86 +245,64 @@ class Values {
     }
     std::size_t number = 1;
     for (const Value& secret : spec["valuesSecrets"].items()) {
-      if (secret["keys"].empty() || secret["name"].as_string() == own_) continue;
-      Value items = Value::array();
+      if (secret["keys"].empty() || secret["name"].as_string() == secret_->name()) continue;
+      const auto source = volume_.edit().sources().add().secret().set_name(text(secret, "name"));
       for (const Value& key : secret["keys"].items()) {
         std::string index = std::to_string(++number);
         index.insert(0, 3 - std::min<std::size_t>(index.size(), 3), '0');
-        items.push_back(Value::object(
-            {{"key", key}, {"path", prefix + index + "-" + owner + "-ValuesSecret.yaml"}}));
+        source.items()
+            .add()
+            .set_key(key.as_string())
+            .set_path(prefix + index + "-" + owner + "-ValuesSecret.yaml");
       }
-      Value source = Value::object({{"name", secret["name"]}, {"items", std::move(items)}});
-      if (secret["ignoreUpdates"].as_bool()) source.set("optional", true);
-      others_.push_back(Value::object({{"secret", std::move(source)}}));
+      if (secret["ignoreUpdates"].as_bool()) source.set_optional(true);
     }
   }
   void put(const std::string& key, const std::string& path, const std::string& content) {
-    data_.set(key, base64_encode(content));
-    items_.push_back(Value::object({{"key", key}, {"path", path}}));
+    secret_.edit().data().set(key, base64_encode(content));
+    volume_.edit().sources().items().front().secret().items().add().set_key(key).set_path(path);
   }
 
-  Value secret(const std::string& ns) const {
-    Value out = object("v1", "Secret", ns, own_);
-    out.set("type", kValuesType);
-    out.set("data", data_);
-    return out;
-  }
-  Value volume() const {
-    Value sources = Value::array();
-    Value own = Value::object({{"name", own_}, {"items", items_}});
-    sources.push_back(Value::object({{"secret", std::move(own)}}));
-    for (const Value& other : others_.items()) sources.push_back(other);
-    Value projected = Value::object({{"sources", std::move(sources)}});
-    return Value::object({{"projected", std::move(projected)}});
-  }
+  corev1::Secret secret() const { return *secret_; }
+  corev1::ProjectedVolumeSource volume() const { return *volume_; }
 
  private:
-  std::string own_;
-  Value data_ = Value::object();
-  Value items_ = Value::array();
-  Value others_ = Value::array();
+  Document<corev1::Secret> secret_;
+  Document<corev1::ProjectedVolumeSource> volume_;
 };
 
-// Uninstall objects have no owner, because the chart's deletion may be waiting for its dependents.
-void set_owner(Value& object, const api::Object& chart) {
-  if (chart.deleting()) return;
-  object.member("metadata")
-      .set("ownerReferences", Value::array({controllers::controller_reference(chart)}));
-}
-
-Value job_of(const api::Object& chart, const std::string& name, Value pod, std::string* hash) {
-  const Value& spec = chart["spec"];
-  Value job = object("batch/v1", "Job", chart.ns(), name);
-  set_owner(job, chart);
-  Value& metadata = job.member("metadata");
-  metadata.set("labels", Value::object({{kHelmChartLabel, chart.name()}}));
-  std::string all = *hash;
-  controllers::append_canonical_json(all, pod);
-  controllers::append_canonical_json(all, spec["backOffLimit"]);
-  *hash = "SHA256=" + pki::sha256_hex(all);
-  metadata.set("annotations", Value::object({{kHelmHash, *hash}}));
-  pod.member("metadata").member("annotations").set(kHelmHash, *hash);
-  Value body = Value::object({{"backoffLimit", spec["backOffLimit"].as_int(1000)}});
-  body.set("template", std::move(pod));
-  job.set("spec", std::move(body));
+// `hash` holds the other inputs, and receives the hash of all of them.
+Document<api::batchv1::Job> job_of(const api::Object& chart, const std::string& name,
+                                   Document<corev1::PodTemplateSpec> pod, std::string* hash) {
+  const Value& backoff_limit = chart["spec"]["backOffLimit"];
+  controllers::append_canonical_json(*hash, pod.json());
+  controllers::append_canonical_json(*hash, backoff_limit);
+  *hash = "SHA256=" + pki::sha256_hex(*hash);
+  pod.edit().metadata().annotations().set(kHelmHash, *hash);
+  auto job = owned_object<api::batchv1::Job>(chart, name);
+  job.edit().metadata().labels().set(kHelmChartLabel, chart.name());
+  job.edit().metadata().annotations().set(kHelmHash, *hash);
+  job.edit().spec().set_backoff_limit(backoff_limit.as_int(1000)).set_template(std::move(pod));
   return job;
 }
 
+// The Job's ServiceAccount, and its ClusterRoleBinding if it gets one.
 std::vector<Value> account_of(const api::Object& chart) {
-  Value account = object("v1", "ServiceAccount", chart.ns(), helm_account_name(chart.root()));
-  set_owner(account, chart);
+  const std::string account = helm_account_name(chart.root());
   std::vector<Value> out;
-  out.push_back(std::move(account));
+  out.push_back(owned_object<corev1::ServiceAccount>(chart, account).release());
   if (!helm_is_privileged(chart.root())) return out;
-  Value binding = object("rbac.authorization.k8s.io/v1", "ClusterRoleBinding", "",
-                         helm_binding_name(chart.root()));
-  binding.set("roleRef", Value::object({{"apiGroup", "rbac.authorization.k8s.io"},
-                                        {"kind", "ClusterRole"},
-                                        {"name", api::helm_chart::kPrivilegedRole}}));
-  Value subject = Value::object({{"kind", "ServiceAccount"}, {"namespace", chart.ns()}});
-  subject.set("name", helm_account_name(chart.root()));
-  binding.set("subjects", Value::array({std::move(subject)}));
-  out.push_back(std::move(binding));
+  Document<api::rbacv1::ClusterRoleBinding> binding;
+  binding.edit().metadata().set_name(helm_binding_name(chart.root()));
+  const auto role = binding.edit().role_ref().set_api_group("rbac.authorization.k8s.io");
+  role.set_kind("ClusterRole").set_name(api::helm_chart::kPrivilegedRole);
+  binding.edit()
+      .subjects()
+      .add()
+      .set_kind("ServiceAccount")
+      .set_namespace(chart.ns())
+      .set_name(account);
+  out.push_back(std::move(binding).release());
   return out;
 }
 
@@ -342,9 +324,9 @@ std::string helm_target_namespace(const Value& chart) {
 
 std::string helm_unmanaged(const Value& chart) {
   const Value& spec = chart["spec"];
-  const Value& annotations = chart["metadata"]["annotations"];
-  if (annotations.has(kUnmanaged)) return "it is annotated as unmanaged";
-  const std::string& manager = annotations[kManagedBy].as_string();
+  const auto annotations = api::ObjectView(chart).annotations();
+  if (annotations.contains(kUnmanaged)) return "it is annotated as unmanaged";
+  const std::string& manager = annotations[kManagedBy];
   if (!manager.empty() && manager != kHelmController) return manager + " manages it";
   if (text(spec, "chart").empty() && text(spec, "chartContent").empty()) {
     return "it specifies no chart";
@@ -368,34 +350,30 @@ HelmInstall plan_install(const api::Object& chart, const Value& config, const He
   const Value& root = chart.root();
   const Value& spec = root["spec"];
   HelmInstall out;
-  Values values(root);
+  Values values(chart);
   values.add(spec, "0", "HelmChart");
   values.add(config["spec"], "1", "HelmChartConfig");
   if (!text(spec, "repoCA").empty()) values.put("RepoCA", "ca-file.pem", text(spec, "repoCA"));
 
-  Value pod = pod_template(root, settings);
-  Value& body = pod.member("spec");
-  Value& container = body.member("containers").mutable_items().front();
-  container.set("args", install_arguments(spec));
-  container.set("env", environment(root, config, settings));
-  add_access(body, spec);
-  add_volume(body, "values", "/config", values.volume());
-  Value content = object("v1", "ConfigMap", chart.ns(), content_name(root));
-  if (!text(spec, "chartContent").empty()) {
-    content.set("data", Value::object({{chart.name() + ".tgz.base64", spec["chartContent"]}}));
+  auto content = owned_object<corev1::ConfigMap>(chart, content_name(root));
+  if (const std::string& archive = text(spec, "chartContent"); !archive.empty()) {
+    content.edit().data().set(chart.name() + ".tgz.base64", archive);
   }
-  Value source = Value::object({{"name", content_name(root)}});
-  add_volume(body, "content", "/chart", Value::object({{"configMap", std::move(source)}}));
+  Document<corev1::PodTemplateSpec> pod = pod_template(root, settings);
+  const auto pod_spec = pod.edit().spec();
+  add_environment(helm_container(pod_spec).set_args(install_arguments(spec)).env(), root, config,
+                  settings);
+  add_credentials(pod_spec, spec);
+  add_volume(pod_spec, "values", "/config").set_projected(values.volume());
+  add_volume(pod_spec, "content", "/chart").config_map().set_name(content->name());
 
+  controllers::append_canonical_json(out.hash, values.secret().data().json());
+  controllers::append_canonical_json(out.hash, content->data().json());
+  for (const auto& secret : secrets)
+    controllers::append_canonical_json(out.hash, secret->data().json());
   out.needed = account_of(chart);
-  out.needed.push_back(values.secret(chart.ns()));
-  out.needed.push_back(std::move(content));
-  for (std::size_t i = out.needed.size() - 2; i < out.needed.size(); ++i) {
-    set_owner(out.needed[i], chart);
-    controllers::append_canonical_json(out.hash, out.needed[i]["data"]);
-  }
-  for (const ObjectPtr& secret : secrets)
-    controllers::append_canonical_json(out.hash, (*secret)["data"]);
+  out.needed.push_back(values.secret().json());
+  out.needed.push_back(std::move(content).release());
   out.job = job_of(chart, install_job_name(root), std::move(pod), &out.hash);
   return out;
 }
@@ -403,27 +381,26 @@ HelmInstall plan_install(const api::Object& chart, const Value& config, const He
 HelmInstall plan_uninstall(const api::Object& chart, const HelmSettings& settings) {
   HelmInstall out;
   const Value none;
-  Value pod = pod_template(chart.root(), settings);
-  Value& container = pod.member("spec").member("containers").mutable_items().front();
-  container.set("args", Value::array({"delete"}));
-  container.set("env", environment(chart.root(), none, settings));
+  Document<corev1::PodTemplateSpec> pod = pod_template(chart.root(), settings);
+  const auto container = helm_container(pod.edit().spec());
+  container.args().add("delete");
+  add_environment(container.env(), chart.root(), none, settings);
   out.needed = account_of(chart);
   out.job = job_of(chart, uninstall_job_name(chart.root()), std::move(pod), &out.hash);
   return out;
 }
 
-Value helm_status(const Value& chart, const Value& job) {
+Value helm_status(const Value& chart, api::batchv1::Job job) {
   const std::string name = install_job_name(chart);
   Value created = Value::object({{"type", "JobCreated"}, {"status", "True"}});
   created.set("reason", "Job created");
   created.set("message", "Applying HelmChart using Job " + ns_of(chart) + "/" + name);
   Value failed = Value::object({{"type", "Failed"}, {"status", "False"}});
-  const Value& end = api::find_condition(job["status"], "Failed");
-  if (end["status"].as_string() == "True") {
+  const auto failure = api::find_condition(job.status(), "Failed");
+  if (failure.status() == "True") {
     failed.set("status", "True");
     failed.set("reason", "Job failed");
-    failed.set("message",
-               "Job " + ns_of(chart) + "/" + name + " failed: " + end["message"].as_string());
+    failed.set("message", "Job " + ns_of(chart) + "/" + name + " failed: " + failure.message());
   }
   Value status = Value::object({{"jobName", name}});
   status.set("conditions", Value::array({std::move(created), std::move(failed)}));

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "helm.hpp"
+#include "skiff/api/editors/batch.hpp"
 
 namespace skiff::helm {
 
@@ -17,14 +18,13 @@ using api::Value;
 inline constexpr const char* kHelmHash = "helmcharts.helm.cattle.io/configHash";
 inline constexpr const char* kHelmChartLabel = "helmcharts.helm.cattle.io/chart";
 
-// Secrets that spec.valuesSecrets of the chart and of its config name, by name; those that are not
-// there are missing.
-using HelmSecrets = std::vector<ObjectPtr>;
+// Secrets that spec.valuesSecrets of the chart and of its config name, as far as they exist.
+using HelmSecrets = std::vector<api::Ptr<api::corev1::Secret>>;
 
 struct HelmInstall {
   std::string hash;           // hash of all of helm's inputs
   std::vector<Value> needed;  // the Job's dependencies: values, chart, ServiceAccount and RBAC
-  Value job;
+  api::Document<api::batchv1::Job> job;
 };
 
 // Returns "" if this controller manages the chart, else the reason why not.
@@ -47,8 +47,8 @@ bool helm_is_privileged(const Value& chart);
 std::string helm_binding_name(const Value& chart);
 std::string helm_target_namespace(const Value& chart);
 
-// status of a chart whose Job is `job` (null: not made yet).
-Value helm_status(const Value& chart, const Value& job);
+// Returns the chart's status. `job` is not set if it has not been created yet.
+Value helm_status(const Value& chart, api::batchv1::Job job);
 
 inline constexpr const char* kHelmController = "helm-controller";
 

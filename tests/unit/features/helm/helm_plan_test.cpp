@@ -20,7 +20,7 @@ api::ObjectPtr chart(const std::string& spec, const std::string& metadata = "") 
 const HelmSettings kSettings{"example/helm:1", {{"HTTP_PROXY", "http://proxy"}}};
 
 const Value& container(const HelmInstall& plan) {
-  return plan.job["spec"]["template"]["spec"]["containers"][std::size_t{0}];
+  return plan.job.json()["spec"]["template"]["spec"]["containers"][std::size_t{0}];
 }
 
 std::string variable(const HelmInstall& plan, const std::string& name) {
@@ -57,7 +57,7 @@ TEST_CASE("a HelmChart produces the Job that its image expects") {
   CHECK(*base64_decode(values["HelmChartValuesContent"].as_string()) == "image: {tag: master}\n");
   CHECK(needed(plan, "ClusterRoleBinding")["subjects"][std::size_t{0}]["name"].as_string() ==
         "helm-web");
-  CHECK(plan.job["metadata"]["name"].as_string() == "helm-install-web");
+  CHECK(plan.job.json()["metadata"]["name"].as_string() == "helm-install-web");
 }
 
 TEST_CASE("HelmChartConfig values and failure policy override the chart's") {
@@ -68,7 +68,7 @@ TEST_CASE("HelmChartConfig values and failure policy override the chart's") {
   const HelmInstall plan = plan_install(*c, config, {}, kSettings);
   CHECK(variable(plan, "FAILURE_POLICY") == "abort");
   std::vector<std::string> paths;
-  for (const Value& volume : plan.job["spec"]["template"]["spec"]["volumes"].items()) {
+  for (const Value& volume : plan.job.json()["spec"]["template"]["spec"]["volumes"].items()) {
     for (const Value& source : volume["projected"]["sources"].items()) {
       for (const Value& item : source["secret"]["items"].items()) {
         paths.push_back(item["path"].as_string());
@@ -93,7 +93,8 @@ TEST_CASE("only release-relevant fields change a HelmChart's hash") {
     CAPTURE(other);
     CHECK(one != hash(other));
   }
-  const auto secret = api::Object::make(*api::parse_yaml("data: {a: QQ==}"));
+  const api::Ptr<api::corev1::Secret> secret(
+      api::Object::make(*api::parse_yaml("data: {a: QQ==}")));
   CHECK(one != plan_install(*chart("  chart: x\n"), Value(), {secret}, kSettings).hash);
 }
 
@@ -101,7 +102,7 @@ TEST_CASE("uninstall Jobs have no owner, so that foreground deletion cannot dead
   const auto c = chart("  chart: x\n", ", deletionTimestamp: \"2026-01-01T00:00:00Z\"");
   const HelmInstall plan = plan_uninstall(*c, kSettings);
   CHECK(api::to_json(container(plan)["args"]) == R"(["delete"])");
-  CHECK_FALSE(plan.job["metadata"].has("ownerReferences"));
+  CHECK_FALSE(plan.job.json()["metadata"].has("ownerReferences"));
   CHECK_FALSE(needed(plan, "ServiceAccount")["metadata"].has("ownerReferences"));
 }
 
@@ -127,11 +128,12 @@ TEST_CASE("HelmCharts managed by another controller are skipped") {
 
 TEST_CASE("a failed Job shows in the chart's status") {
   const auto c = chart("  chart: x\n");
-  CHECK(api::find_condition(helm_status(c->root(), Value()), "Failed")["status"].as_string() ==
-        "False");
+  CHECK(api::find_condition(helm_status(c->root(), api::absent<api::batchv1::Job>()),
+                            "Failed")["status"]
+            .as_string() == "False");
   const Value job = *api::parse_yaml(
       "status: {conditions: [{type: Failed, status: \"True\", message: too often}]}");
-  const Value status = helm_status(c->root(), job);
+  const Value status = helm_status(c->root(), api::batchv1::Job(job));
   CHECK(api::find_condition(status, "Failed")["status"].as_string() == "True");
   CHECK(api::find_condition(status, "Failed")["message"].as_string().ends_with("too often"));
 }
