@@ -161,7 +161,7 @@ Task<Result<ObjectPtr>> HelmController::with_static_content(ObjectPtr chart) {
   if (archive.size() > kMaxBytes) co_return bad_request(path + " is larger than 750 KiB");
   Value next = chart->root();
   next.member("spec").set("chartContent", base64_encode(archive));
-  co_return api::Object::create_job(std::move(next));
+  co_return api::Object::make(std::move(next));
 }
 
 Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
