@@ -6,7 +6,7 @@
 #include <optional>
 #include <set>
 
-#include "model.hpp"
+#include "model/services.hpp"
 #include "skiff/base/env.hpp"
 
 namespace skiff::proxy {
@@ -23,7 +23,7 @@ class ApiServerConnections {
 
   // Call on the event loop after each sync, once the rules lead to `port.live`. Failures are
   // logged.
-  Task<void> follow(ApiServerPort port);
+  Task<void> sync(ApiServerPort port);
 
  private:
   Env env_;
