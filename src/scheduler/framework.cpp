@@ -4,7 +4,7 @@
 
 #include "cycle.hpp"
 #include "plugins/plugins.hpp"
-#include "storage.hpp"
+#include "plugins/storage.hpp"
 
 namespace skiff::scheduler {
 namespace {

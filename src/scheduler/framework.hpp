@@ -12,7 +12,7 @@
 
 namespace skiff::scheduler {
 
-class Storage;  // storage.hpp
+class Storage;  // plugins/storage.hpp
 
 // Preemption candidates: the victims' UIDs by node.
 using VictimsByNode = std::map<std::string, std::vector<std::string>>;

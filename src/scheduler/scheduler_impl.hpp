@@ -5,11 +5,11 @@
 #include "cycle.hpp"
 #include "devices/devices.hpp"
 #include "extender.hpp"
+#include "plugins/storage.hpp"
 #include "preemption.hpp"
 #include "queue.hpp"
 #include "skiff/client/reconcile.hpp"
 #include "status_writes.hpp"
-#include "storage.hpp"
 
 namespace skiff::scheduler {
 

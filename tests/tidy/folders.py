@@ -37,7 +37,6 @@ KNOWN = {
     ("registry", "registry/strategy"),
     ("registry", "registry/write"),
     ("registry/read", "registry/write"),
-    ("scheduler", "scheduler/plugins"),
 }
 
 

@@ -1,8 +1,8 @@
 // The built-in scheduler plugins by name.
 #include "plugins/dynamic_resources.hpp"
 #include "plugins/plugins.hpp"
+#include "plugins/storage.hpp"
 #include "plugins/volumes.hpp"
-#include "storage.hpp"
 
 namespace skiff::scheduler::plugins {
 namespace {

@@ -1,7 +1,8 @@
 // Scheduler plugins for the constraints of PVCs and volumes.
 #pragma once
 
-#include "storage.hpp"
+#include "plugins/storage.hpp"
+#include "skiff/scheduler/plugin.hpp"
 
 namespace skiff::scheduler::plugins {
 

@@ -1,4 +1,4 @@
-#include "storage.hpp"
+#include "plugins/storage.hpp"
 
 #include <algorithm>
 

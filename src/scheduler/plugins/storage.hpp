@@ -8,8 +8,8 @@
 #include <string>
 #include <vector>
 
-#include "framework.hpp"
 #include "skiff/client/informer.hpp"
+#include "skiff/scheduler/snapshot.hpp"
 
 namespace skiff::scheduler {
 
