@@ -1,5 +1,5 @@
-// The binding cycle. Most pods are bound in one batch; those that involve a bind plugin or an
-// extender are bound individually.
+// The binding cycle. Most pods are bound in one batch; those that involve a binding cycle plugin or
+// an extender are bound individually.
 #include "scheduler_impl.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/log.hpp"
@@ -11,27 +11,28 @@ using api::ObjectPtr;
 Task<void> Scheduler::Impl::write(Batch batch) {
   if (batch.writes.empty()) co_return;
   const std::vector<Result<ObjectPtr>> results = co_await client_.batch(std::move(batch.writes));
-  for (std::size_t i = 0; i < results.size(); ++i) settle(batch.made[i], results[i]);
+  for (std::size_t i = 0; i < results.size(); ++i)
+    handle_write_result(batch.purposes[i], results[i]);
 }
 
-void Scheduler::Impl::settle(const Attempt& attempt, const Result<ObjectPtr>& result) {
-  if (attempt.what == Attempt::Action::note) return;  // the informer delivers the update
-  const std::string& uid = attempt.pod->uid;
-  if (attempt.what == Attempt::Action::rejection) {
-    // If the write failed, the change that the pod waits for may never come.
-    const bool failed = !result && result.error().code != Code::not_found;
-    queue_.failed(uid, failed, attempt.retry_on);
-    return;
+void Scheduler::Impl::handle_write_result(const WritePurpose& purpose,
+                                          const Result<ObjectPtr>& result) {
+  if (purpose.action == WritePurpose::Action::none) return;  // the informer delivers the update
+  const std::string& uid = purpose.pod->uid;
+  if (purpose.action == WritePurpose::Action::rejection) {
+    // If the write failed, the event that the pod waits for may never come.
+    if (!result && result.error().code != Code::not_found) return queue_.retry_after_backoff(uid);
+    return queue_.add_unschedulable(uid, purpose.retry_on);
   }
-  if (attempt.what == Attempt::Action::preemption) {
+  if (purpose.action == WritePurpose::Action::preemption) {
     if (result || result.error().code == Code::not_found) return;
     log::warn("scheduler", "failed to delete preemption victim",
-              {{"pod", attempt.pod->key.to_string()}, {"error", result.error()}});
+              {{"pod", purpose.pod->key.to_string()}, {"error", result.error()}});
     snapshot_.unmark_victim(uid);
-    queue_.wake(change::pod_deleted);
+    queue_.move_to_active_or_backoff(cluster_event::pod_deleted);
     return;
   }
-  finish_binding(attempt.pod, attempt.node, result ? Result<void>() : result.error());
+  finish_binding(purpose.pod, purpose.node, result ? Result<void>() : result.error());
 }
 
 void Scheduler::Impl::finish_binding(const PodInfoPtr& pod, const std::string& node,
@@ -45,32 +46,30 @@ void Scheduler::Impl::finish_binding(const PodInfoPtr& pod, const std::string& n
     queue_.done(pod->uid);
     return;
   }
-  snapshot_.forget(pod->uid);
+  snapshot_.forget_pod(pod->uid);
   const Code code = result.error().code;
-  if (code == Code::not_found || code == Code::conflict) {
-    // The pod was deleted or bound elsewhere; the informer delivers the update.
-    queue_.failed(pod->uid, code == Code::conflict);
-    return;
-  }
+  // The pod was deleted or bound elsewhere; the informer delivers the update.
+  if (code == Code::not_found) return queue_.add_unschedulable(pod->uid);
+  if (code == Code::conflict) return queue_.retry_after_backoff(pod->uid);
   count_failure(failed_, pod->uid);
   log::warn("scheduler", "binding failed",
             {{"pod", pod->key.to_string()}, {"error", result.error()}});
   events.event(*pod->object, "Warning", "FailedScheduling", result.error().message);
-  queue_.failed(pod->uid, true);
+  queue_.retry_after_backoff(pod->uid);
 }
 
 bool Scheduler::Impl::binds_individually(const ProfileState& profile, const PodInfo& pod) const {
   const bool by_extender = std::ranges::any_of(extenders_, [&](const auto& extender) {
     return !extender->options().bind_verb.empty() && extender->is_interested(pod);
   });
-  return by_extender || !profile.framework.binders(pod).empty();
+  return by_extender || !profile.framework.binding_plugins(pod).empty();
 }
 
 // Runs bind plugins until one binds the pod, falling back to the default binding.
-Task<Result<void>> Scheduler::Impl::run_bind_plugins(std::vector<BindPlugin*> binders,
-                                                     PodInfoPtr pod, std::string node) {
-  for (BindPlugin* binder : binders) {
-    SKIFF_CO_TRY(const bool done, co_await binder->bind(pod, node));
+Task<Result<void>> Scheduler::Impl::run_bind_plugins(
+    std::vector<BindingCyclePlugin*> binding_plugins, PodInfoPtr pod, std::string node) {
+  for (BindingCyclePlugin* plugin : binding_plugins) {
+    SKIFF_CO_TRY(const bool done, co_await plugin->bind(pod, node));
     if (done) co_return Result<void>();
   }
   for (const auto& extender : extenders_) {
@@ -78,7 +77,7 @@ Task<Result<void>> Scheduler::Impl::run_bind_plugins(std::vector<BindPlugin*> bi
     if (done) co_return Result<void>();
   }
   std::vector<client::Write> writes;
-  writes.push_back(binding(*pod, node));
+  writes.push_back(binding_write(*pod, node));
   const auto results = co_await client_.batch(std::move(writes));
   if (!results.front()) co_return results.front().error();
   co_return Result<void>();
@@ -86,36 +85,40 @@ Task<Result<void>> Scheduler::Impl::run_bind_plugins(std::vector<BindPlugin*> bi
 
 Task<void> Scheduler::Impl::bind_individually(ProfileState* profile, PodInfoPtr pod,
                                               std::string node) {
-  const std::vector<BindPlugin*> binders = profile->framework.binders(*pod);
+  const std::vector<BindingCyclePlugin*> binding_plugins = profile->framework.binding_plugins(*pod);
   Status status;
-  Changes retry_on = change::any;
+  ClusterEvents retry_on = cluster_event::all;
   Result<void> bound;
   try {
-    for (BindPlugin* binder : binders) {
-      status = co_await binder->permit(pod, node);
-      if (status.fits) continue;
-      retry_on = binder->retry_on();
+    for (BindingCyclePlugin* plugin : binding_plugins) {
+      status = co_await plugin->permit(pod, node);
+      if (status.is_success()) continue;
+      retry_on = plugin->events_to_register();
       break;
     }
-    if (status.fits) bound = co_await run_bind_plugins(binders, pod, node);
+    if (status.is_success()) bound = co_await run_bind_plugins(binding_plugins, pod, node);
   } catch (...) {
     bound = contain_exception(env_, "scheduler", pod->key.to_string());
   }
-  const bool done = status.fits && bound.has_value();
-  for (BindPlugin* binder : binders) binder->finished(*pod, node, done);
-  if (status.fits) {
+  const bool done = status.is_success() && bound.has_value();
+  for (BindingCyclePlugin* plugin : binding_plugins) {
+    if (done) {
+      plugin->post_bind(*pod, node);
+    } else {
+      plugin->unreserve(*pod, node);
+    }
+  }
+  if (status.is_success()) {
     finish_binding(pod, node, bound);
     co_return;
   }
-  snapshot_.forget(pod->uid);
+  snapshot_.forget_pod(pod->uid);
   count_failure(unschedulable_, pod->uid);
-  std::string message;
-  for (const std::string& reason : status.reasons)
-    message += (message.empty() ? "" : ", ") + reason;
+  const std::string message = status.message();
   profile->events->event(*pod->object, "Warning", "FailedScheduling", message);
   Batch batch;
-  batch.add(unschedulable(*pod, message, "", env_.clock->wall()),
-            {Attempt::Action::rejection, pod, "", retry_on});
+  batch.add(unschedulable_patch(*pod, message, "", env_.clock->wall()),
+            {WritePurpose::Action::rejection, pod, "", retry_on});
   co_await write(std::move(batch));
 }
 

@@ -19,7 +19,7 @@ constexpr std::string_view kPoints[] = {"preEnqueue", "queueSort", "preFilter", 
                                         "postFilter", "preScore",  "score",     "reserve",
                                         "permit",     "preBind",   "bind",      "postBind"};
 
-const PluginUse kDefaults[] = {{"SchedulingGates"},
+const PluginRef kDefaults[] = {{"SchedulingGates"},
                                {"PrioritySort"},
                                {"NodeUnschedulable"},
                                {"NodeName"},
@@ -50,25 +50,25 @@ Result<void> check_fields(const Value& document, const std::string& path, Names 
   return {};
 }
 
-void remove(std::vector<PluginUse>& from, const Value& disabled) {
+void remove(std::vector<PluginRef>& from, const Value& disabled) {
   for (const Value& item : disabled.items()) {
     const std::string& name = item["name"].as_string();
-    std::erase_if(from, [&](const PluginUse& use) { return name == "*" || use.name == name; });
+    std::erase_if(from, [&](const PluginRef& use) { return name == "*" || use.name == name; });
   }
 }
 
-std::vector<PluginUse> enabled(const Value& set) {
-  std::vector<PluginUse> out;
+std::vector<PluginRef> enabled(const Value& set) {
+  std::vector<PluginRef> out;
   for (const Value& item : set["enabled"].items()) {
     out.push_back({item["name"].as_string(), std::max<std::int64_t>(1, item["weight"].as_int())});
   }
   return out;
 }
 
-// One that is there already keeps its place and takes the new weight.
-void merge(std::vector<PluginUse>& into, const std::vector<PluginUse>& more) {
-  for (const PluginUse& use : more) {
-    const auto at = std::ranges::find(into, use.name, &PluginUse::name);
+// A plugin that is already enabled keeps its position and takes the new weight.
+void merge(std::vector<PluginRef>& into, const std::vector<PluginRef>& more) {
+  for (const PluginRef& use : more) {
+    const auto at = std::ranges::find(into, use.name, &PluginRef::name);
     if (at == into.end()) {
       into.push_back(use);
     } else {
@@ -97,16 +97,16 @@ Result<void> read_plugins(const Value& plugins, const std::string& path, Profile
     }
     SKIFF_CHECK(check_set(m.value, path + "." + point));
   }
-  std::vector<PluginUse> everywhere(std::begin(kDefaults), std::end(kDefaults));
-  remove(everywhere, plugins["multiPoint"]["disabled"]);
-  merge(everywhere, enabled(plugins["multiPoint"]));
+  std::vector<PluginRef> multi_point(std::begin(kDefaults), std::end(kDefaults));
+  remove(multi_point, plugins["multiPoint"]["disabled"]);
+  merge(multi_point, enabled(plugins["multiPoint"]));
   for (const std::string_view point : kPoints) {
-    std::vector<PluginUse> rest = everywhere;
+    std::vector<PluginRef> rest = multi_point;
     remove(rest, plugins[point]["disabled"]);
     // Plugins enabled explicitly for this extension point come first.
-    std::vector<PluginUse> uses = enabled(plugins[point]);
-    for (const PluginUse& use : rest) {
-      if (std::ranges::find(uses, use.name, &PluginUse::name) == uses.end()) uses.push_back(use);
+    std::vector<PluginRef> uses = enabled(plugins[point]);
+    for (const PluginRef& use : rest) {
+      if (std::ranges::find(uses, use.name, &PluginRef::name) == uses.end()) uses.push_back(use);
     }
     out.plugins.insert_or_assign(std::string(point), std::move(uses));
   }
@@ -118,14 +118,15 @@ Result<std::int64_t> percentage(const Value& v, const std::string& path) {
   return bad_request(path + ".percentageOfNodesToScore: expected a number from 0 to 100");
 }
 
-Result<Profile> read_profile(const Value& v, const std::string& path, std::int64_t share) {
+Result<Profile> read_profile(const Value& v, const std::string& path,
+                             std::int64_t default_percentage) {
   SKIFF_CHECK(check_fields(
       v, path, {"schedulerName", "percentageOfNodesToScore", "plugins", "pluginConfig"}));
   Profile out;
   out.scheduler_name = v["schedulerName"].as_string();
-  out.percentage_of_nodes = share;
+  out.percentage_of_nodes_to_score = default_percentage;
   if (v.has("percentageOfNodesToScore")) {
-    SKIFF_TRY(out.percentage_of_nodes, percentage(v["percentageOfNodesToScore"], path));
+    SKIFF_TRY(out.percentage_of_nodes_to_score, percentage(v["percentageOfNodesToScore"], path));
   }
   SKIFF_CHECK(read_plugins(v["plugins"], path + ".plugins", out));
   for (const Value& config : v["pluginConfig"].items()) {
@@ -139,18 +140,19 @@ Result<Profile> read_profile(const Value& v, const std::string& path, std::int64
 }
 
 Result<std::vector<Profile>> read_profiles(const Value& document) {
-  SKIFF_TRY(const std::int64_t share, percentage(document["percentageOfNodesToScore"], ""));
+  SKIFF_TRY(const std::int64_t default_percentage,
+            percentage(document["percentageOfNodesToScore"], ""));
   const auto profiles = document["profiles"].items();
   std::vector<Profile> out;
   if (profiles.empty()) {
     out.emplace_back();
-    out.back().percentage_of_nodes = share;
+    out.back().percentage_of_nodes_to_score = default_percentage;
     return out;
   }
   std::set<std::string> names;
   for (std::size_t i = 0; i < profiles.size(); ++i) {
     const std::string path = "profiles[" + std::to_string(i) + "]";
-    SKIFF_TRY(Profile profile, read_profile(profiles[i], path, share));
+    SKIFF_TRY(Profile profile, read_profile(profiles[i], path, default_percentage));
     if (profile.scheduler_name.empty() && profiles.size() == 1) {
       profile.scheduler_name = "default-scheduler";
     }
@@ -225,14 +227,14 @@ Result<ExtenderOptions> read_extender(const Value& v, const Configuration::ReadP
 
 Profile::Profile() {
   for (const std::string_view point : kPoints) {
-    plugins.emplace(point, std::vector<PluginUse>(std::begin(kDefaults), std::end(kDefaults)));
+    plugins.emplace(point, std::vector<PluginRef>(std::begin(kDefaults), std::end(kDefaults)));
   }
 }
 
 bool Profile::uses(std::string_view point, std::string_view plugin) const {
   const auto at = plugins.find(point);
   return at != plugins.end() &&
-         std::ranges::find(at->second, plugin, &PluginUse::name) != at->second.end();
+         std::ranges::find(at->second, plugin, &PluginRef::name) != at->second.end();
 }
 
 Result<Configuration> Configuration::parse(const Value& document, const ReadPem& read) {
@@ -247,10 +249,10 @@ Result<Configuration> Configuration::parse(const Value& document, const ReadPem&
        "podMaxBackoffSeconds", "profiles", "extenders", "delayCacheUntilActive"}));
   Configuration out;
   SKIFF_TRY(out.profiles, read_profiles(document));
-  std::size_t binders = 0;
+  std::size_t binding_plugins = 0;
   for (const Value& extender : document["extenders"].items()) {
     SKIFF_TRY(ExtenderOptions options, read_extender(extender, read));
-    if (!options.bind_verb.empty() && ++binders > 1) {
+    if (!options.bind_verb.empty() && ++binding_plugins > 1) {
       return bad_request("extenders: only one can have a bindVerb");
     }
     out.extenders.push_back(std::move(options));

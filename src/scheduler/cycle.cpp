@@ -2,181 +2,194 @@
 
 namespace skiff::scheduler {
 namespace {
-constexpr const char* kOtherNode = "node(s) didn't match Pod's node affinity/selector";
+constexpr const char* kNotPinnedNode = "node(s) didn't match Pod's node affinity/selector";
 constexpr std::size_t kMaxTemplates = 16;  // each is updated when a pod is added or removed
 }  // namespace
 
-Cycle::Cycle(const Framework& framework, const PodInfo& pod, const Snapshot& snapshot)
+SchedulingCycle::SchedulingCycle(const Framework& framework, const PodInfo& pod,
+                                 const Snapshot& snapshot)
     : framework_(framework), snapshot_(snapshot), pod_(&pod), state_(framework.plugins_.size()) {
-  for (const auto& plugin : framework.plugins_) plugin->prepare(state_, pod, snapshot);
-  for (std::size_t i = 0; i < framework.filters_.size(); ++i) all_.push_back(i);
+  for (const auto& plugin : framework.plugins_) plugin->pre_filter(state_, pod, snapshot);
+  for (std::size_t i = 0; i < framework.filter_plugins_.size(); ++i) all_filters_.push_back(i);
   choose_filters();
 }
 
-void Cycle::next(const PodInfo& pod) {
+void SchedulingCycle::reuse_for(const PodInfo& pod) {
   pod_ = &pod;
   nominated_node_ = snapshot_.nominated_node_of(pod.uid);
   for (std::size_t slot = 0; slot < framework_.plugins_.size(); ++slot) {
     const Plugin& plugin = *framework_.plugins_[slot];
-    if (plugin.sharing() != Sharing::nothing) continue;
-    state_.set(slot, nullptr);
-    plugin.prepare(state_, pod, snapshot_);
+    if (plugin.reuse() != Reuse::nothing) continue;
+    state_.write(slot, nullptr);
+    plugin.pre_filter(state_, pod, snapshot_);
   }
   // Reasons can contain pod-specific names, such as a claim's, so bound the cache.
-  constexpr std::size_t kMaxRefusals = 64;
-  if (rejections_.size() > kMaxRefusals) {
+  constexpr std::size_t kMaxRejections = 64;
+  if (rejections_.size() > kMaxRejections) {
     rejections_.clear();
     filter_results_.clear();
   }
   filter_results_.resize(snapshot_.nodes().size(), kUnknown);
   scored_.resize(filter_results_.size());
-  scores_.resize(framework_.scorers_.size());
+  scores_.resize(framework_.score_plugins_.size());
   choose_filters();
 }
 
-bool Cycle::keeps(const Plugin& plugin) const {
-  return !filter_results_.empty() && plugin.sharing() == Sharing::results;
+bool SchedulingCycle::caches(const Plugin& plugin) const {
+  return !filter_results_.empty() && plugin.reuse() == Reuse::results;
 }
 
-void Cycle::choose_filters() {
-  kept_.clear();
+void SchedulingCycle::choose_filters() {
+  cached_filters_.clear();
   uncached_filters_.clear();
-  // A pod that is only nominated is in no state yet, and may have something against this one.
-  const bool may_skip = !snapshot_.nominates_anti_affinity();
-  for (const std::size_t i : all_) {
-    const FilterPlugin& plugin = *framework_.filters_[i];
-    if (keeps(plugin)) {
-      kept_.push_back(i);
-    } else if (!may_skip || !plugin.skips(state_, *pod_)) {
+  // No plugin's state includes nominated pods, whose anti-affinity may still reject this pod.
+  const bool may_skip = !snapshot_.has_nominated_anti_affinity();
+  for (const std::size_t i : all_filters_) {
+    const FilterPlugin& plugin = *framework_.filter_plugins_[i];
+    if (caches(plugin)) {
+      cached_filters_.push_back(i);
+    } else if (!may_skip || !plugin.should_skip(state_, *pod_)) {
       uncached_filters_.push_back(i);
     }
   }
 }
 
-void Cycle::moved(const PodInfo& other, const NodeInfo& node, int change) {
+void SchedulingCycle::pod_count_changed(const PodInfo& other, const NodeInfo& node, int delta) {
   for (const auto& plugin : framework_.plugins_) {
-    if (plugin->sharing() != Sharing::nothing) plugin->moved(state_, *pod_, other, node, change);
+    if (plugin->reuse() == Reuse::nothing) continue;
+    if (delta > 0) {
+      plugin->add_pod(state_, *pod_, other, node);
+    } else {
+      plugin->remove_pod(state_, *pod_, other, node);
+    }
   }
-  touched(node);
+  invalidate(node);
 }
 
-void Cycle::touched(const NodeInfo& node) {
+void SchedulingCycle::invalidate(const NodeInfo& node) {
   if (filter_results_.empty()) return;
   filter_results_[node.position] = kUnknown;
   scored_[node.position] = 0;
-  if (!evictions_.empty()) evictions_[node.position].reset();
+  if (!candidates_.empty()) candidates_[node.position].reset();
 }
 
-std::shared_ptr<const Eviction>* Cycle::eviction(const NodeInfo& node) {
+std::shared_ptr<const PreemptionCandidate>* SchedulingCycle::cached_candidate(
+    const NodeInfo& node) {
   if (filter_results_.empty() || !uncached_filters_.empty() || &node == nominated_node_)
     return nullptr;
-  evictions_.resize(filter_results_.size());
-  return &evictions_[node.position];
+  candidates_.resize(filter_results_.size());
+  return &candidates_[node.position];
 }
 
-void Cycle::add(NodeInfo& node, const PodInfoPtr& other) {
+void SchedulingCycle::add_pod(NodeInfo& node, const PodInfoPtr& other) {
   node.add_pod(other);
-  for (const auto& plugin : framework_.plugins_) plugin->moved(state_, *pod_, *other, node, 1);
+  for (const auto& plugin : framework_.plugins_) plugin->add_pod(state_, *pod_, *other, node);
 }
 
-void Cycle::remove(NodeInfo& node, const PodInfo& other) {
+void SchedulingCycle::remove_pod(NodeInfo& node, const PodInfo& other) {
   const PodInfoPtr removed = node.remove_pod(other.uid);
   if (!removed) return;
-  for (const auto& plugin : framework_.plugins_) plugin->moved(state_, *pod_, *removed, node, -1);
+  for (const auto& plugin : framework_.plugins_) plugin->remove_pod(state_, *pod_, *removed, node);
 }
 
-Cycle::FilterResult Cycle::first_rejection(const Filters& filters, const NodeInfo& node) {
+SchedulingCycle::FilterResult SchedulingCycle::run_filters(const Filters& filters,
+                                                           const NodeInfo& node) {
   for (const std::size_t i : filters) {
-    Status verdict = framework_.filters_[i]->filter(state_, *pod_, node);
-    if (verdict.fits) continue;
+    Status status = framework_.filter_plugins_[i]->filter(state_, *pod_, node);
+    if (status.is_success()) continue;
     auto known = std::ranges::find_if(
-        rejections_, [&](const Rejection& r) { return r.filter == i && r.verdict == verdict; });
-    if (known == rejections_.end()) known = rejections_.insert(known, {std::move(verdict), i});
+        rejections_, [&](const Rejection& r) { return r.filter == i && r.status == status; });
+    if (known == rejections_.end()) known = rejections_.insert(known, {std::move(status), i});
     return static_cast<FilterResult>(known - rejections_.begin());
   }
   return kFits;
 }
 
-Cycle::FilterResult Cycle::with_nominated_pods(const Filters& filters, NodeInfo& node) {
-  if (node.nominated.empty()) return first_rejection(filters, node);
-  std::vector<PodInfoPtr> promised;
-  for (const PodInfoPtr& other : node.nominated) {
-    if (other->uid != pod_->uid && other->priority >= pod_->priority) promised.push_back(other);
+SchedulingCycle::FilterResult SchedulingCycle::run_filters_with_nominated_pods(
+    const Filters& filters, NodeInfo& node) {
+  if (node.nominated_pods.empty()) return run_filters(filters, node);
+  std::vector<PodInfoPtr> nominated;
+  for (const PodInfoPtr& other : node.nominated_pods) {
+    if (other->uid != pod_->uid && other->priority >= pod_->priority) nominated.push_back(other);
   }
-  for (const PodInfoPtr& other : promised) add(node, other);
-  const FilterResult result = first_rejection(filters, node);
-  for (const PodInfoPtr& other : promised) remove(node, *other);
+  for (const PodInfoPtr& other : nominated) add_pod(node, other);
+  const FilterResult result = run_filters(filters, node);
+  for (const PodInfoPtr& other : nominated) remove_pod(node, *other);
   // Nominated pods may never be bound, so the pod must also fit without them.
-  return result != kFits || promised.empty() ? result : first_rejection(filters, node);
+  return result != kFits || nominated.empty() ? result : run_filters(filters, node);
 }
 
-Status Cycle::filter(NodeInfo& node) {
-  const FilterResult result = with_nominated_pods(all_, node);
-  return result == kFits ? Status::yes() : rejections_[result].verdict;
+Status SchedulingCycle::filter(NodeInfo& node) {
+  const FilterResult result = run_filters_with_nominated_pods(all_filters_, node);
+  return result == kFits ? Status::success() : rejections_[result].status;
 }
 
-Cycle::FilterResult Cycle::filter_result_for(std::size_t position) {
+SchedulingCycle::FilterResult SchedulingCycle::filter_result_for(std::size_t position) {
   NodeInfo& node = *snapshot_.nodes()[position];
-  if (kept_.empty()) return with_nominated_pods(uncached_filters_, node);
-  if (&node == nominated_node_) return with_nominated_pods(all_, node);
-  FilterResult& kept = filter_results_[position];
-  if (kept == kUnknown) kept = with_nominated_pods(kept_, node);
-  if (uncached_filters_.empty()) return kept;
-  if (kept == kFits) return with_nominated_pods(uncached_filters_, node);
-  // The reason is that of the first filter that has one.
-  return rejections_[kept].filter < uncached_filters_.front() ? kept
-                                                              : with_nominated_pods(all_, node);
+  if (cached_filters_.empty()) return run_filters_with_nominated_pods(uncached_filters_, node);
+  if (&node == nominated_node_) return run_filters_with_nominated_pods(all_filters_, node);
+  FilterResult& cached = filter_results_[position];
+  if (cached == kUnknown) cached = run_filters_with_nominated_pods(cached_filters_, node);
+  if (uncached_filters_.empty()) return cached;
+  if (cached == kFits) return run_filters_with_nominated_pods(uncached_filters_, node);
+  // Report the first filter that rejects the node, which may be an uncached one.
+  return rejections_[cached].filter < uncached_filters_.front()
+             ? cached
+             : run_filters_with_nominated_pods(all_filters_, node);
 }
 
-Search Cycle::search(std::uint64_t tie_breaker) {
-  Search out;
+FilterOutcome SchedulingCycle::find_nodes_that_fit(std::uint64_t tie_breaker) {
+  FilterOutcome out;
   const auto& nodes = snapshot_.nodes();
-  // False when no other node can help.
+  // Returns false if the remaining nodes need not be filtered.
   const auto inspect = [&](std::size_t position) {
     const FilterResult result = filter_result_for(position);
     if (result == kFits) {
-      out.fitting.push_back(nodes[position]);
+      out.feasible.push_back(nodes[position]);
       return true;
     }
     Rejection& rejection = rejections_[result];
     ++rejection.nodes;
-    if (!rejection.verdict.lasting) out.crowded.push_back(nodes[position]);
-    return !rejection.verdict.for_all;
+    if (rejection.status.code == StatusCode::unschedulable)
+      out.preemption_nodes.push_back(nodes[position]);
+    return rejection.status.code != StatusCode::error;
   };
   for (Rejection& rejection : rejections_) rejection.nodes = 0;
   if (pod_->pinned_nodes.empty() && !nodes.empty()) {
-    const std::size_t enough = framework_.enough(nodes.size());
+    const std::size_t nodes_to_find = framework_.nodes_to_find(nodes.size());
     // Start at a varying place, so that sampling in large clusters does not always see the same
     // nodes.
     const std::size_t start = tie_breaker % nodes.size();
-    for (std::size_t i = start; i < start + nodes.size() && out.fitting.size() < enough; ++i) {
+    for (std::size_t i = start; i < start + nodes.size() && out.feasible.size() < nodes_to_find;
+         ++i) {
       if (!inspect(i < nodes.size() ? i : i - nodes.size())) break;
     }
   } else {
     std::size_t seen = 0;
     for (const std::string& name : pod_->pinned_nodes) {
       const NodeInfo* node = snapshot_.find(name);
-      if (node == nullptr || node->position == NodeInfo::kNoDomain) continue;
+      if (node == nullptr || !node->exists()) continue;
       ++seen;
       if (!inspect(node->position)) break;
     }
-    if (nodes.size() > seen) out.reasons[kOtherNode] += nodes.size() - seen;
-    out.retry_on = change::node_added;
+    if (nodes.size() > seen) out.reasons[kNotPinnedNode] += nodes.size() - seen;
+    out.retry_on = cluster_event::node_added;
   }
   for (const Rejection& rejection : rejections_) {
     if (rejection.nodes == 0) continue;
-    const Changes retry_on = framework_.filters_[rejection.filter]->retry_on();
-    if (rejection.verdict.for_all) {
-      return {{}, {}, {{rejection.verdict.reasons.front(), nodes.size()}}, retry_on};
+    const ClusterEvents retry_on =
+        framework_.filter_plugins_[rejection.filter]->events_to_register();
+    if (rejection.status.code == StatusCode::error) {
+      return {{}, {}, {{rejection.status.reasons.front(), nodes.size()}}, retry_on};
     }
     out.retry_on |= retry_on;
-    for (const std::string& reason : rejection.verdict.reasons)
+    for (const std::string& reason : rejection.status.reasons)
       out.reasons[reason] += rejection.nodes;
   }
   return out;
 }
 
-std::vector<std::int64_t> Cycle::totals(const std::vector<NodeInfo*>& nodes) {
+std::vector<std::int64_t> SchedulingCycle::prioritize_nodes(const std::vector<NodeInfo*>& nodes) {
   const std::size_t count = nodes.size();
   const std::vector<const NodeInfo*> view(nodes.begin(), nodes.end());
   std::vector<std::size_t> positions(count);
@@ -187,63 +200,65 @@ std::vector<std::int64_t> Cycle::totals(const std::vector<NodeInfo*>& nodes) {
   }
   std::vector<std::int64_t> out(count);
   std::vector<std::int64_t> scores(count);
-  for (std::size_t s = 0; s < framework_.scorers_.size(); ++s) {
-    const auto [plugin, weight] = framework_.scorers_[s];
-    if (keeps(*plugin)) {
-      std::vector<std::int64_t>& kept = scores_[s];
-      kept.resize(scored_.size());
-      for (const NodeInfo* node : stale) kept[node->position] = plugin->score(state_, *pod_, *node);
-      for (std::size_t i = 0; i < count; ++i) scores[i] = kept[positions[i]];
+  for (std::size_t s = 0; s < framework_.score_plugins_.size(); ++s) {
+    const auto [plugin, weight] = framework_.score_plugins_[s];
+    if (caches(*plugin)) {
+      std::vector<std::int64_t>& cached = scores_[s];
+      cached.resize(scored_.size());
+      for (const NodeInfo* node : stale)
+        cached[node->position] = plugin->score(state_, *pod_, *node);
+      for (std::size_t i = 0; i < count; ++i) scores[i] = cached[positions[i]];
     } else {
-      if (plugin->skips(state_, *pod_)) continue;
+      if (plugin->should_skip(state_, *pod_)) continue;
       for (std::size_t i = 0; i < count; ++i) scores[i] = plugin->score(state_, *pod_, *nodes[i]);
     }
-    plugin->normalize(state_, *pod_, view, scores);
+    plugin->normalize_score(state_, *pod_, view, scores);
     for (std::size_t i = 0; i < count; ++i) out[i] += weight * scores[i];
   }
   return out;
 }
 
-Placement Cycle::place(std::uint64_t tie_breaker) {
+ScheduleResult SchedulingCycle::schedule_pod(std::uint64_t tie_breaker) {
   // The nominated node, on which pods were preempted for this one.
-  NodeInfo* own = pod_->nominated_node.empty() ? nullptr : snapshot_.find(pod_->nominated_node);
-  if (own != nullptr && own->position != NodeInfo::kNoDomain && filter(*own).fits) {
-    return {own, {}, {}};
+  NodeInfo* nominated =
+      pod_->nominated_node.empty() ? nullptr : snapshot_.find(pod_->nominated_node);
+  if (nominated != nullptr && nominated->exists() && filter(*nominated).is_success()) {
+    return {nominated, {}, {}};
   }
-  Search found = search(tie_breaker);
-  if (found.fitting.empty()) {
+  FilterOutcome found = find_nodes_that_fit(tie_breaker);
+  if (found.feasible.empty()) {
     return {nullptr, unschedulable_message(snapshot_.nodes().size(), found.reasons),
-            std::move(found.crowded), found.retry_on};
+            std::move(found.preemption_nodes), found.retry_on};
   }
-  if (found.fitting.size() == 1) return {found.fitting.front(), {}, {}};
-  return {found.fitting[pick(totals(found.fitting), tie_breaker)], {}, {}};
+  if (found.feasible.size() == 1) return {found.feasible.front(), {}, {}};
+  return {found.feasible[select_host(prioritize_nodes(found.feasible), tie_breaker)], {}, {}};
 }
 
-Templates::Templates(const Framework& framework, Snapshot& snapshot)
+CycleCache::CycleCache(const Framework& framework, Snapshot& snapshot)
     : framework_(framework), snapshot_(snapshot) {
   snapshot.add_observer(*this);
 }
 
-Cycle& Templates::cycle_for(const PodInfoPtr& pod) {
+SchedulingCycle& CycleCache::cycle_for(const PodInfoPtr& pod) {
   const auto known =
       std::ranges::find_if(recent_, [&](const Entry& e) { return e.pod->same_template(*pod); });
   if (known != recent_.end()) {
     recent_.splice(recent_.begin(), recent_, known);
-    known->cycle.next(*pod);
+    known->cycle.reuse_for(*pod);
     known->pod = pod;
   } else {
     if (recent_.size() == kMaxTemplates) recent_.pop_back();
-    recent_.push_front({pod, Cycle(framework_, *pod, snapshot_)});
+    recent_.push_front({pod, SchedulingCycle(framework_, *pod, snapshot_)});
   }
   return recent_.front().cycle;
 }
 
-void Templates::moved(const PodInfo& pod, const NodeInfo& node, int change) {
-  for (Entry& entry : recent_) entry.cycle.moved(pod, node, change);
+void CycleCache::pod_count_changed(const PodInfo& pod, const NodeInfo& node, int delta) {
+  for (Entry& entry : recent_) entry.cycle.pod_count_changed(pod, node, delta);
 }
 
-void Templates::touched(const NodeInfo& node) {
-  for (Entry& entry : recent_) entry.cycle.touched(node);
+void CycleCache::nominations_or_victims_changed(const NodeInfo& node) {
+  for (Entry& entry : recent_) entry.cycle.invalidate(node);
 }
 
 }  // namespace skiff::scheduler

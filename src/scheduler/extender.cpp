@@ -12,7 +12,7 @@ namespace {
 
 using api::Value;
 
-constexpr std::int64_t kMaxExtenderScore = 10;  // that an extender gives
+constexpr std::int64_t kMaxExtenderScore = 10;
 
 http::ClientOptions client_options(const ExtenderOptions& o) {
   http::ClientOptions out;
@@ -32,9 +32,9 @@ const Value& field(const Value& document, std::string_view name) {
   return none;
 }
 
-Value described(const VictimsByNode& ways, const Snapshot& snapshot, bool only_uids) {
+Value encode_victims(const VictimsByNode& candidates, const Snapshot& snapshot, bool only_uids) {
   Value out = Value::object();
-  for (const auto& [name, uids] : ways) {
+  for (const auto& [name, uids] : candidates) {
     const NodeInfo* node = snapshot.find(name);
     if (node == nullptr) continue;
     Value pods = Value::array();
@@ -55,7 +55,7 @@ Extender::Extender(Env env, ExtenderOptions options)
 bool Extender::is_interested(const PodInfo& pod) const {
   return options_.resources.empty() ||
          std::ranges::any_of(options_.resources, [&](const std::string& name) {
-           return pod.requests.extended.contains(name);
+           return pod.requests.scalar.contains(name);
          });
 }
 
@@ -76,24 +76,24 @@ Task<Result<Value>> Extender::send_request(std::string verb, Value body) {
   co_return api::parse_json(result->body);
 }
 
-Value Extender::arguments(const PodInfo& pod, const std::vector<Candidate>& nodes) const {
+Value Extender::arguments(const PodInfo& pod, const std::vector<ExtenderNode>& nodes) const {
   Value out = Value::object({{"Pod", pod.object->root()}});
   Value list = Value::array();
   if (options_.node_cache_capable) {
-    for (const Candidate& node : nodes) list.push_back(node.name);
+    for (const ExtenderNode& node : nodes) list.push_back(node.name);
     out.set("Nodes", nullptr);
     out.set("NodeNames", std::move(list));
     return out;
   }
-  for (const Candidate& node : nodes) list.push_back(node.node->root());
+  for (const ExtenderNode& node : nodes) list.push_back(node.node->root());
   out.set("Nodes", Value::object({{"metadata", Value::object()}, {"items", std::move(list)}}));
   out.set("NodeNames", nullptr);
   return out;
 }
 
-Task<Result<Extender::Filtered>> Extender::filter(PodInfoPtr pod, std::vector<Candidate> nodes) {
+Task<Result<Extender::Filtered>> Extender::filter(PodInfoPtr pod, std::vector<ExtenderNode> nodes) {
   Filtered out;
-  for (const Candidate& node : nodes) out.nodes.push_back(node.name);
+  for (const ExtenderNode& node : nodes) out.nodes.push_back(node.name);
   if (options_.filter_verb.empty() || nodes.empty()) co_return out;
   Value body = arguments(*pod, nodes);
   std::string verb = options_.filter_verb;
@@ -124,7 +124,7 @@ Task<Result<Extender::Filtered>> Extender::filter(PodInfoPtr pod, std::vector<Ca
 }
 
 Task<std::map<std::string, std::int64_t>> Extender::prioritize(PodInfoPtr pod,
-                                                               std::vector<Candidate> nodes) {
+                                                               std::vector<ExtenderNode> nodes) {
   std::map<std::string, std::int64_t> out;
   if (options_.prioritize_verb.empty() || nodes.empty()) co_return out;
   Value body = arguments(*pod, nodes);
@@ -142,24 +142,25 @@ Task<std::map<std::string, std::int64_t>> Extender::prioritize(PodInfoPtr pod,
   co_return out;
 }
 
-Task<Result<VictimsByNode>> Extender::preempt(PodInfoPtr pod, VictimsByNode ways,
+Task<Result<VictimsByNode>> Extender::preempt(PodInfoPtr pod, VictimsByNode candidates,
                                               const Snapshot* snapshot) {
-  if (options_.preempt_verb.empty() || ways.empty() || !is_interested(*pod)) co_return ways;
+  if (options_.preempt_verb.empty() || candidates.empty() || !is_interested(*pod))
+    co_return candidates;
   Value body = Value::object({{"Pod", pod->object->root()}});
   body.set(options_.node_cache_capable ? "NodeNameToMetaVictims" : "NodeNameToVictims",
-           described(ways, *snapshot, options_.node_cache_capable));
+           encode_victims(candidates, *snapshot, options_.node_cache_capable));
   std::string verb = options_.preempt_verb;
   const auto result = co_await send_request(std::move(verb), std::move(body));
-  if (!result && options_.ignorable) co_return ways;
+  if (!result && options_.ignorable) co_return candidates;
   if (!result) co_return result.error();
-  VictimsByNode agreed;
+  VictimsByNode accepted;
   for (const api::Member& node : field(*result, "NodeNameToMetaVictims").members()) {
-    if (!ways.contains(node.name)) continue;
-    std::vector<std::string>& uids = agreed[node.name];
+    if (!candidates.contains(node.name)) continue;
+    std::vector<std::string>& uids = accepted[node.name];
     for (const Value& victim : field(node.value, "Pods").items())
       uids.push_back(field(victim, "UID").as_string());
   }
-  co_return agreed;
+  co_return accepted;
 }
 
 Task<Result<bool>> Extender::bind(PodInfoPtr pod, std::string node) {

@@ -14,7 +14,7 @@
 namespace skiff::scheduler {
 
 // A node as sent to extenders.
-struct Candidate {
+struct ExtenderNode {
   std::string name;
   api::ObjectPtr node;
 };
@@ -27,23 +27,24 @@ class Extender {
   const ExtenderOptions& options() const noexcept { return options_; }
 
   struct Filtered {
-    std::vector<std::string> nodes;  // that are left
+    std::vector<std::string> nodes;  // that passed
     std::map<std::string, std::size_t> reasons;
   };
-  // All of them when it does not filter, or does not answer and may be ignored.
-  Task<Result<Filtered>> filter(PodInfoPtr pod, std::vector<Candidate> nodes);
+  // All nodes pass if the extender has no filterVerb, or fails and is ignorable.
+  Task<Result<Filtered>> filter(PodInfoPtr pod, std::vector<ExtenderNode> nodes);
   // Returns scores by node, on the same scale as plugin scores; empty if the extender fails.
   Task<std::map<std::string, std::int64_t>> prioritize(PodInfoPtr pod,
-                                                       std::vector<Candidate> nodes);
+                                                       std::vector<ExtenderNode> nodes);
   // Returns the preemption candidates that the extender accepts, with its victims. Returns all if
   // it has no preemptVerb, or is unreachable and ignorable.
-  Task<Result<VictimsByNode>> preempt(PodInfoPtr pod, VictimsByNode ways, const Snapshot* snapshot);
-  // Whether it has bound the pod: those without a bindVerb never do.
+  Task<Result<VictimsByNode>> preempt(PodInfoPtr pod, VictimsByNode candidates,
+                                      const Snapshot* snapshot);
+  // Returns true if it has bound the pod, and false if it has no bindVerb or is not interested.
   Task<Result<bool>> bind(PodInfoPtr pod, std::string node);
 
  private:
   Task<Result<api::Value>> send_request(std::string verb, api::Value body);
-  api::Value arguments(const PodInfo& pod, const std::vector<Candidate>& nodes) const;
+  api::Value arguments(const PodInfo& pod, const std::vector<ExtenderNode>& nodes) const;
 
   ExtenderOptions options_;
   http::Client client_;

@@ -13,6 +13,12 @@ constexpr std::size_t kMinFeasibleNodes = 100;
 constexpr std::size_t kManyNodes = 10'000;
 }  // namespace
 
+std::string Status::message() const {
+  std::string out;
+  for (const std::string& reason : reasons) out += (out.empty() ? "" : ", ") + reason;
+  return out;
+}
+
 std::string unschedulable_message(std::size_t nodes,
                                   const std::map<std::string, std::size_t>& reasons) {
   if (nodes == 0) return "no nodes available to schedule pods";
@@ -27,7 +33,7 @@ std::string unschedulable_message(std::size_t nodes,
   return out + ".";
 }
 
-void normalize_by_max(std::vector<std::int64_t>& scores, bool reverse) {
+void default_normalize_score(std::vector<std::int64_t>& scores, bool reverse) {
   const std::int64_t max = scores.empty() ? 0 : *std::max_element(scores.begin(), scores.end());
   for (auto& s : scores) {
     if (max == 0) {
@@ -39,153 +45,155 @@ void normalize_by_max(std::vector<std::int64_t>& scores, bool reverse) {
   }
 }
 
-std::size_t nodes_to_find(std::size_t all_nodes) {
+std::size_t num_feasible_nodes_to_find(std::size_t all_nodes) {
   if (all_nodes <= kMinFeasibleNodes) return all_nodes;
   const std::size_t drop = all_nodes / 125;
   const std::size_t percent = drop >= 45 ? 5 : 50 - drop;
   return std::max(std::min(all_nodes, kManyNodes) * percent / 100, kMinFeasibleNodes);
 }
 
-std::size_t pick(const std::vector<std::int64_t>& totals, std::uint64_t tie_breaker) {
+std::size_t select_host(const std::vector<std::int64_t>& totals, std::uint64_t tie_breaker) {
   const std::int64_t top = *std::max_element(totals.begin(), totals.end());
   std::vector<std::size_t> winners;
   for (std::size_t i = 0; i < totals.size(); ++i) {
     if (totals[i] == top) winners.push_back(i);
   }
-  // Other bits than those that chose where to begin, which would always find the same of two nodes.
+  // The low bits chose where filtering started. Reusing them would always select the same of two
+  // nodes.
   return winners[(tie_breaker >> 32) % winners.size()];
 }
 
 Framework::Framework(const Storage* storage) : Framework(make(Profile(), storage, {}).value()) {}
 
 Result<Framework> Framework::make(const Profile& profile, const Storage* storage,
-                                  const std::map<std::string, PluginFactory>& more) {
+                                  const std::map<std::string, PluginFactory>& out_of_tree) {
   Framework out{Empty()};
-  out.percentage_ = profile.percentage_of_nodes;
-  out.preempts_ = profile.uses("postFilter", "DefaultPreemption");
+  out.percentage_ = profile.percentage_of_nodes_to_score;
+  out.default_preemption_ = profile.uses("postFilter", "DefaultPreemption");
   std::set<std::string> created;
   for (const auto& [point, uses] : profile.plugins) {
-    for (const PluginUse& use : uses) {
+    for (const PluginRef& use : uses) {
       if (!created.insert(use.name).second) continue;
       const auto args = profile.args.find(use.name);
       const api::Value none;
       const api::Value& configured = args != profile.args.end() ? args->second : none;
-      const auto own = more.find(use.name);
-      auto plugin = own != more.end() ? own->second(configured)
-                                      : plugins::make(use.name, configured, storage);
+      const auto own = out_of_tree.find(use.name);
+      auto plugin = own != out_of_tree.end() ? own->second(configured)
+                                             : plugins::make(use.name, configured, storage);
       if (!plugin) return annotate(plugin.error(), profile.scheduler_name + ": " + use.name);
-      if (*plugin == nullptr) continue;  // something that this framework does by itself
+      if (*plugin == nullptr) continue;  // built into the scheduler
       (*plugin)->set_slot(out.plugins_.size());
       out.plugins_.push_back(std::move(*plugin));
     }
   }
-  int orders = profile.uses("queueSort", "PrioritySort") ? 1 : 0;
+  int queue_sorts = profile.uses("queueSort", "PrioritySort") ? 1 : 0;
   for (const auto& plugin : out.plugins_) {
     out.register_plugin(profile, plugin.get());
-    if (out.order_ == plugin.get()) ++orders;
+    if (out.queue_sort_plugin_ == plugin.get()) ++queue_sorts;
   }
-  if (orders != 1) {
-    return Error{
-        Code::bad_request,
-        profile.scheduler_name + ": queueSort: expected one plugin, not " + std::to_string(orders)};
+  if (queue_sorts != 1) {
+    return Error{Code::bad_request, profile.scheduler_name +
+                                        ": queueSort: expected one plugin, not " +
+                                        std::to_string(queue_sorts)};
   }
-  // Cheap ones first, as the default profile lists them.
-  const auto place_of = [&](const Plugin* plugin) {
+  // Filters run in the profile's order. The default profile lists the cheap ones first.
+  const auto index_of = [&](const Plugin* plugin) {
     const auto& order = profile.plugins.find("filter")->second;
-    return std::ranges::find(order, plugin->name(), &PluginUse::name) - order.begin();
+    return std::ranges::find(order, plugin->name(), &PluginRef::name) - order.begin();
   };
-  std::ranges::stable_sort(out.filters_, {}, place_of);
+  std::ranges::stable_sort(out.filter_plugins_, {}, index_of);
   return out;
 }
 
 void Framework::register_plugin(const Profile& profile, Plugin* plugin) {
   const std::string_view name = plugin->name();
-  if (const auto* gate = dynamic_cast<GatePlugin*>(plugin);
+  if (const auto* gate = dynamic_cast<PreEnqueuePlugin*>(plugin);
       gate && profile.uses("preEnqueue", name)) {
-    gates_.push_back(gate);
+    pre_enqueue_plugins_.push_back(gate);
   }
   if (const auto* filter = dynamic_cast<FilterPlugin*>(plugin);
       filter && profile.uses("filter", name)) {
-    filters_.push_back(filter);
+    filter_plugins_.push_back(filter);
   }
   const auto* order = dynamic_cast<QueueSortPlugin*>(plugin);
-  if (order != nullptr && profile.uses("queueSort", name)) order_ = order;
-  auto* helper = dynamic_cast<PostFilterPlugin*>(plugin);
-  if (helper != nullptr && profile.uses("postFilter", name)) post_filters_.push_back(helper);
+  if (order != nullptr && profile.uses("queueSort", name)) queue_sort_plugin_ = order;
+  auto* post_filter = dynamic_cast<PostFilterPlugin*>(plugin);
+  if (post_filter != nullptr && profile.uses("postFilter", name))
+    post_filter_plugins_.push_back(post_filter);
   if (const auto* scorer = dynamic_cast<ScorePlugin*>(plugin)) {
-    for (const PluginUse& use : profile.plugins.find("score")->second) {
-      if (use.name == name) scorers_.push_back({scorer, use.weight});
+    for (const PluginRef& use : profile.plugins.find("score")->second) {
+      if (use.name == name) score_plugins_.push_back({scorer, use.weight});
     }
   }
-  auto* binder = dynamic_cast<BindPlugin*>(plugin);
+  auto* binding = dynamic_cast<BindingCyclePlugin*>(plugin);
   const bool binds = profile.uses("permit", name) || profile.uses("preBind", name) ||
                      profile.uses("bind", name) || profile.uses("reserve", name);
-  if (binder != nullptr && binds) binders_.push_back(binder);
+  if (binding != nullptr && binds) binding_plugins_.push_back(binding);
 }
 
-std::string Framework::holds(const PodInfo& pod) const {
-  for (const GatePlugin* gate : gates_) {
-    std::string reason = gate->holds(pod);
-    if (!reason.empty()) return reason;
+Status Framework::run_pre_enqueue_plugins(const PodInfo& pod) const {
+  for (const PreEnqueuePlugin* plugin : pre_enqueue_plugins_) {
+    Status status = plugin->pre_enqueue(pod);
+    if (!status.is_success()) return status;
   }
-  return "";
+  return Status::success();
 }
 
-std::optional<std::string> Framework::post_filter(const PodInfo& pod,
-                                                  const Snapshot& snapshot) const {
-  for (PostFilterPlugin* plugin : post_filters_) {
+std::optional<std::string> Framework::run_post_filter_plugins(const PodInfo& pod,
+                                                              const Snapshot& snapshot) const {
+  for (PostFilterPlugin* plugin : post_filter_plugins_) {
     if (auto node = plugin->post_filter(pod, snapshot)) return node;
   }
   return std::nullopt;
 }
 
-std::vector<BindPlugin*> Framework::binders(const PodInfo& pod) const {
-  std::vector<BindPlugin*> out;
-  for (BindPlugin* binder : binders_) {
-    if (binder->is_interested(pod)) out.push_back(binder);
+std::vector<BindingCyclePlugin*> Framework::binding_plugins(const PodInfo& pod) const {
+  std::vector<BindingCyclePlugin*> out;
+  for (BindingCyclePlugin* plugin : binding_plugins_) {
+    if (plugin->is_interested(pod)) out.push_back(plugin);
   }
   return out;
 }
 
-std::size_t Framework::enough(std::size_t nodes) const {
-  if (percentage_ == 0) return nodes_to_find(nodes);
+std::size_t Framework::nodes_to_find(std::size_t nodes) const {
+  if (percentage_ == 0) return num_feasible_nodes_to_find(nodes);
   const std::size_t share = nodes * static_cast<std::size_t>(percentage_) / 100;
   return std::min(nodes, std::max(share, kMinFeasibleNodes));
 }
 
-Placement Framework::place(const PodInfo& pod, const Snapshot& snapshot,
-                           std::uint64_t tie_breaker) const {
-  return Cycle(*this, pod, snapshot).place(tie_breaker);
+ScheduleResult Framework::schedule_pod(const PodInfo& pod, const Snapshot& snapshot,
+                                       std::uint64_t tie_breaker) const {
+  return SchedulingCycle(*this, pod, snapshot).schedule_pod(tie_breaker);
 }
 
 std::vector<NodeReport> Framework::explain(const PodInfo& pod, const Snapshot& snapshot) const {
-  const Cycle cycle(*this, pod, snapshot);
+  const SchedulingCycle cycle(*this, pod, snapshot);
   const CycleState& state = cycle.state();
   std::vector<NodeReport> out(snapshot.nodes().size());
-  std::vector<const NodeInfo*> fitting;
+  std::vector<const NodeInfo*> feasible;
   std::vector<NodeReport*> reports;
   for (std::size_t i = 0; i < out.size(); ++i) {
     const NodeInfo& node = *snapshot.nodes()[i];
     out[i].node = node.name;
-    for (const FilterPlugin* plugin : filters_) {
+    for (const FilterPlugin* plugin : filter_plugins_) {
       Status status = plugin->filter(state, pod, node);
-      if (status.fits) continue;
+      if (status.is_success()) continue;
       out[i].rejections.push_back({std::string(plugin->name()), std::move(status.reasons),
                                    plugin->advice(state, pod, node)});
     }
     if (!out[i].rejections.empty()) continue;
-    fitting.push_back(&node);
+    feasible.push_back(&node);
     reports.push_back(&out[i]);
   }
-  std::vector<std::int64_t> scores(fitting.size());
-  for (const Scored& scored : scorers_) {
-    for (std::size_t i = 0; i < fitting.size(); ++i) {
-      scores[i] = scored.plugin->score(state, pod, *fitting[i]);
+  std::vector<std::int64_t> scores(feasible.size());
+  for (const WeightedPlugin& weighted : score_plugins_) {
+    for (std::size_t i = 0; i < feasible.size(); ++i) {
+      scores[i] = weighted.plugin->score(state, pod, *feasible[i]);
     }
-    scored.plugin->normalize(state, pod, fitting, scores);
-    for (std::size_t i = 0; i < fitting.size(); ++i) {
-      const std::int64_t score = scored.weight * scores[i];
-      reports[i]->scores.emplace_back(scored.plugin->name(), score);
+    weighted.plugin->normalize_score(state, pod, feasible, scores);
+    for (std::size_t i = 0; i < feasible.size(); ++i) {
+      const std::int64_t score = weighted.weight * scores[i];
+      reports[i]->scores.emplace_back(weighted.plugin->name(), score);
       reports[i]->total += score;
     }
   }

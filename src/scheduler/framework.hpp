@@ -17,22 +17,22 @@ class Storage;  // plugins/storage.hpp
 // Preemption candidates: the victims' UIDs by node.
 using VictimsByNode = std::map<std::string, std::vector<std::string>>;
 
-struct Placement {
-  NodeInfo* node = nullptr;  // null: does not fit
-  std::string message;       // then why, as upstream words it
-  // Nodes where it might fit if some of their pods went away.
-  std::vector<NodeInfo*> crowded;
+struct ScheduleResult {
+  NodeInfo* node = nullptr;  // null if the pod is unschedulable
+  std::string message;       // why it is, in upstream's words
+  // The nodes where preemption might help.
+  std::vector<NodeInfo*> preemption_nodes;
   // The cluster events that may make it schedulable.
-  Changes retry_on = change::any;
+  ClusterEvents retry_on = cluster_event::all;
   // Set if extenders were called. Preemption is then limited to these candidates.
-  std::optional<VictimsByNode> agreed = {};
+  std::optional<VictimsByNode> extender_candidates = {};
 };
 
 // "0/3 nodes are available: 1 Insufficient cpu, 2 node(s) were unschedulable."
 std::string unschedulable_message(std::size_t nodes,
                                   const std::map<std::string, std::size_t>& reasons);
 
-class Cycle;  // cycle.hpp
+class SchedulingCycle;  // cycle.hpp
 
 class Framework {
  public:
@@ -40,52 +40,55 @@ class Framework {
   // outlive this object.
   explicit Framework(const Storage* storage = nullptr);
   // Fails with bad_request if the profile misconfigures a plugin or names one that is neither built
-  // in nor in `more`.
+  // in nor in `out_of_tree`.
   static Result<Framework> make(const Profile& profile, const Storage* storage,
-                                const std::map<std::string, PluginFactory>& more);
+                                const std::map<std::string, PluginFactory>& out_of_tree);
 
-  // Picks the best node for `pod`. Ties are broken by `tie_breaker` (any number). Leaves the
-  // snapshot as it was.
-  Placement place(const PodInfo& pod, const Snapshot& snapshot, std::uint64_t tie_breaker) const;
+  // Selects the best node for `pod`. Ties are broken by `tie_breaker` (any number). Leaves the
+  // snapshot unchanged.
+  ScheduleResult schedule_pod(const PodInfo& pod, const Snapshot& snapshot,
+                              std::uint64_t tie_breaker) const;
 
   // Returns each plugin's result for every node.
   std::vector<NodeReport> explain(const PodInfo& pod, const Snapshot& snapshot) const;
 
-  // Returns why the pod is gated, or "".
-  std::string holds(const PodInfo& pod) const;
-  const QueueSortPlugin* order() const noexcept { return order_; }  // null: PrioritySort
-  // That of the first PostFilterPlugin that has one.
-  std::optional<std::string> post_filter(const PodInfo& pod, const Snapshot& snapshot) const;
-  bool preempts() const noexcept { return preempts_; }
-  // Returns the bind plugins that apply to the pod.
-  std::vector<BindPlugin*> binders(const PodInfo& pod) const;
+  // Returns the first rejection, or success.
+  Status run_pre_enqueue_plugins(const PodInfo& pod) const;
+  // Null for PrioritySort.
+  const QueueSortPlugin* queue_sort_plugin() const noexcept { return queue_sort_plugin_; }
+  // Returns the first result that is not nullopt.
+  std::optional<std::string> run_post_filter_plugins(const PodInfo& pod,
+                                                     const Snapshot& snapshot) const;
+  bool uses_default_preemption() const noexcept { return default_preemption_; }
+  // Returns those that are interested in the pod.
+  std::vector<BindingCyclePlugin*> binding_plugins(const PodInfo& pod) const;
 
  private:
-  friend class Cycle;
-  struct Scored {
+  friend class SchedulingCycle;
+  struct WeightedPlugin {
     const ScorePlugin* plugin;
     std::int64_t weight;
   };
   struct Empty {};
-  explicit Framework(Empty /*nothing yet*/) {}
+  explicit Framework(Empty /*no plugins*/) {}
   void register_plugin(const Profile& profile, Plugin* plugin);
-  std::size_t enough(std::size_t nodes) const;
+  std::size_t nodes_to_find(std::size_t nodes) const;
 
   std::vector<std::unique_ptr<Plugin>> plugins_;
-  std::vector<const GatePlugin*> gates_;
-  std::vector<const FilterPlugin*> filters_;
-  const QueueSortPlugin* order_ = nullptr;
-  std::vector<PostFilterPlugin*> post_filters_;
-  std::vector<Scored> scorers_;
-  std::vector<BindPlugin*> binders_;
+  std::vector<const PreEnqueuePlugin*> pre_enqueue_plugins_;
+  std::vector<const FilterPlugin*> filter_plugins_;
+  const QueueSortPlugin* queue_sort_plugin_ = nullptr;
+  std::vector<PostFilterPlugin*> post_filter_plugins_;
+  std::vector<WeightedPlugin> score_plugins_;
+  std::vector<BindingCyclePlugin*> binding_plugins_;
   std::int64_t percentage_ = 0;
-  bool preempts_ = true;
+  bool default_preemption_ = true;
 };
 
-// The first of the best by `totals`, or another as good, by `tie_breaker`.
-std::size_t pick(const std::vector<std::int64_t>& totals, std::uint64_t tie_breaker);
+// Returns the index of the highest score. `tie_breaker` selects among equal ones.
+std::size_t select_host(const std::vector<std::int64_t>& totals, std::uint64_t tie_breaker);
 
-// How many fitting nodes are enough before scoring starts (upstream's adaptive percentage).
-std::size_t nodes_to_find(std::size_t all_nodes);
+// The number of feasible nodes at which filtering stops (upstream's adaptive percentage).
+std::size_t num_feasible_nodes_to_find(std::size_t all_nodes);
 
 }  // namespace skiff::scheduler

@@ -20,8 +20,8 @@ void add_label_keys(LabelSelector& selector, const Value& keys, const Value& lab
   }
 }
 
-PodAffinityTerm affinity_term(const Value& term, const PodInfo& pod) {
-  PodAffinityTerm out;
+AffinityTerm affinity_term(const Value& term, const PodInfo& pod) {
+  AffinityTerm out;
   if (auto selector = LabelSelector::from(term["labelSelector"]))
     out.selector = std::move(*selector);
   add_label_keys(out.selector, term["matchLabelKeys"], pod.labels, LabelSelector::Operator::in);
@@ -39,8 +39,8 @@ PodAffinityTerm affinity_term(const Value& term, const PodInfo& pod) {
   return out;
 }
 
-std::vector<PodAffinityTerm> affinity_terms(const Value& list, const PodInfo& pod) {
-  std::vector<PodAffinityTerm> out;
+std::vector<AffinityTerm> affinity_terms(const Value& list, const PodInfo& pod) {
+  std::vector<AffinityTerm> out;
   for (const Value& item : list.items()) {
     const bool weighted = item.has("podAffinityTerm");
     out.push_back(affinity_term(weighted ? item["podAffinityTerm"] : item, pod));
@@ -61,7 +61,7 @@ Resources to_resources(const api::ResourceList& amounts) {
     } else if (name == "pods") {
       r.pods = amount.value();
     } else {
-      r.extended[name] = amount.value();
+      r.scalar[name] = amount.value();
     }
   }
   return r;
@@ -147,14 +147,14 @@ void Resources::add(const Resources& o) {
   milli_cpu += o.milli_cpu;
   memory += o.memory;
   ephemeral_storage += o.ephemeral_storage;
-  for (const auto& [name, amount] : o.extended) extended[name] += amount;
+  for (const auto& [name, amount] : o.scalar) scalar[name] += amount;
 }
 
 void Resources::subtract(const Resources& o) {
   milli_cpu -= o.milli_cpu;
   memory -= o.memory;
   ephemeral_storage -= o.ephemeral_storage;
-  for (const auto& [name, amount] : o.extended) extended[name] -= amount;
+  for (const auto& [name, amount] : o.scalar) scalar[name] -= amount;
 }
 
 Resources Resources::parse(const Value& quantities) {
@@ -177,7 +177,7 @@ PodInfo::PodInfo(api::ObjectPtr pod) : object(std::move(pod)) {
   scheduler_name = spec["schedulerName"].as_string();
   if (const Value* owner = api::controller_of(root)) controller_uid = (*owner)["uid"].as_string();
   priority = spec["priority"].as_int();
-  preempts = spec["preemptionPolicy"].as_string() != "Never";
+  can_preempt = spec["preemptionPolicy"].as_string() != "Never";
   nominated_node = root["status"]["nominatedNodeName"].as_string();
   start_time = root["status"]["startTime"].as_string();
   terminal = api::is_pod_terminal(root);
@@ -187,7 +187,7 @@ PodInfo::PodInfo(api::ObjectPtr pod) : object(std::move(pod)) {
   requests = to_resources(api::pod_requests(root));
   nonzero_requests = to_resources(api::pod_requests(root, scoring_defaults()));
   collect_ports(spec, host_ports);
-  claims = claims_of(*object);
+  pvc_names = claims_of(*object);
   for (const char* list : {"initContainers", "containers"}) {
     for (const Value& c : spec[list].items()) images.push_back(with_tag(c["image"].as_string()));
   }
@@ -198,15 +198,17 @@ PodInfo::PodInfo(api::ObjectPtr pod) : object(std::move(pod)) {
   if (const auto& required = node_affinity.terms.required) pinned_nodes = pinned(*required);
   const Value& with = spec["affinity"]["podAffinity"];
   const Value& against = spec["affinity"]["podAntiAffinity"];
-  affinity = affinity_terms(with["requiredDuringSchedulingIgnoredDuringExecution"], *this);
-  anti_affinity = affinity_terms(against["requiredDuringSchedulingIgnoredDuringExecution"], *this);
-  preferred_affinity =
+  required_affinity_terms =
+      affinity_terms(with["requiredDuringSchedulingIgnoredDuringExecution"], *this);
+  required_anti_affinity_terms =
+      affinity_terms(against["requiredDuringSchedulingIgnoredDuringExecution"], *this);
+  preferred_affinity_terms =
       affinity_terms(with["preferredDuringSchedulingIgnoredDuringExecution"], *this);
-  preferred_anti_affinity =
+  preferred_anti_affinity_terms =
       affinity_terms(against["preferredDuringSchedulingIgnoredDuringExecution"], *this);
   for (const Value& c : spec["topologySpreadConstraints"].items()) {
-    spread.push_back(SpreadConstraint::parse(c));
-    add_label_keys(spread.back().selector, c["matchLabelKeys"], labels,
+    spread_constraints.push_back(SpreadConstraint::parse(c));
+    add_label_keys(spread_constraints.back().selector, c["matchLabelKeys"], labels,
                    LabelSelector::Operator::in);
   }
 }

@@ -12,14 +12,14 @@
 namespace skiff::scheduler {
 
 // The disruptions that a PodDisruptionBudget still allows.
-struct Budget {
+struct DisruptionBudget {
   api::LabelSelector selector;
   std::int64_t allowed = 0;
-  std::set<std::string> evicted;  // pods it has been charged for
+  std::set<std::string> disrupted_pods;  // names of the pods that `allowed` already accounts for
 
-  static Budget from(const api::Object& budget);
+  static DisruptionBudget from(const api::Object& budget);
 };
-using Budgets = std::map<api::NamespacedName, Budget>;
+using DisruptionBudgets = std::map<api::NamespacedName, DisruptionBudget>;
 
 struct Preemption {
   NodeInfo* node = nullptr;  // null if preemption would not help
@@ -29,16 +29,16 @@ struct Preemption {
 };
 
 // Finds the best node for preemption: fewest PDB violations, then lowest victim priority, then
-// fewest victims. `crowded` lists the nodes where removing pods might help. Leaves the snapshot
-// unchanged.
-Preemption select_victims(Cycle& cycle, const std::vector<NodeInfo*>& crowded,
-                          const Budgets& budgets, std::uint64_t tie_breaker);
+// fewest victims. Leaves the snapshot unchanged.
+Preemption select_victims(SchedulingCycle& cycle, const std::vector<NodeInfo*>& preemption_nodes,
+                          const DisruptionBudgets& budgets, std::uint64_t tie_breaker);
 
-// The two phases of make_room(), for calling extenders in between. Nodes and pods deleted meanwhile
-// are skipped.
-VictimsByNode preemption_candidates(Cycle& cycle, const std::vector<NodeInfo*>& crowded,
-                                    const Budgets& budgets, std::uint64_t tie_breaker);
-Preemption select_candidate(const VictimsByNode& ways, const Snapshot& snapshot,
-                            const Budgets& budgets);
+// The two phases of select_victims(), for calling extenders in between. Nodes and pods deleted
+// meanwhile are skipped.
+VictimsByNode preemption_candidates(SchedulingCycle& cycle,
+                                    const std::vector<NodeInfo*>& preemption_nodes,
+                                    const DisruptionBudgets& budgets, std::uint64_t tie_breaker);
+Preemption select_candidate(const VictimsByNode& candidates, const Snapshot& snapshot,
+                            const DisruptionBudgets& budgets);
 
 }  // namespace skiff::scheduler

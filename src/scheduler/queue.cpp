@@ -3,7 +3,7 @@
 namespace skiff::scheduler {
 namespace {
 
-bool has(Changes changes, std::size_t kind) { return (changes >> kind & 1U) != 0; }
+bool has(ClusterEvents events, std::size_t kind) { return (events >> kind & 1U) != 0; }
 
 bool same_for_scheduling(const PodInfo& a, const PodInfo& b) {
   return a.object->root()["spec"] == b.object->root()["spec"] && a.labels == b.labels &&
@@ -13,51 +13,48 @@ bool same_for_scheduling(const PodInfo& a, const PodInfo& b) {
 }  // namespace
 
 SchedulingQueue::SchedulingQueue(Env env, Duration initial_backoff, Duration max_backoff)
-    : env_(env),
-      initial_backoff_(initial_backoff),
-      max_backoff_(max_backoff),
-      changed_(env.executor) {}
+    : env_(env), backoff_(initial_backoff, max_backoff), changed_(env.executor) {}
 
 bool SchedulingQueue::Order::operator()(const Entry* one, const Entry* other) const {
   const auto before = [this](const Entry* a, const Entry* b) {
-    return plugin ? plugin->before(*a->pod, *b->pod) : a->pod->priority > b->pod->priority;
+    return plugin ? plugin->less(*a->pod, *b->pod) : a->pod->priority > b->pod->priority;
   };
   return before(one, other) || (!before(other, one) && one->arrival < other->arrival);
 }
 
-void SchedulingQueue::leave(Entry& e) {
-  if (e.place == SubQueue::active) active_.erase(&e);
-  if (e.place == SubQueue::backoff) backoff_.erase({e.ready_at, e.pod->uid});
-  if (e.place != SubQueue::unschedulable) return;
-  for (std::size_t kind = 0; kind < kKinds; ++kind) {
-    if (has(e.retry_on, kind)) waiting_[kind].erase(e.pod->uid);
+void SchedulingQueue::unlink(Entry& e) {
+  if (e.sub_queue == SubQueue::active) active_queue_.erase(&e);
+  if (e.sub_queue == SubQueue::backoff) backoff_queue_.erase({e.backoff_expiry, e.pod->uid});
+  if (e.sub_queue != SubQueue::unschedulable) return;
+  for (std::size_t kind = 0; kind < kEventKinds; ++kind) {
+    if (has(e.retry_on, kind)) unschedulable_pods_[kind].erase(e.pod->uid);
   }
-  for (const std::string& claim : e.pod->claims) {
-    waiting_by_claim_.erase({e.pod->key.ns, claim, e.pod->uid});
+  for (const std::string& claim : e.pod->pvc_names) {
+    unschedulable_by_pvc_.erase({e.pod->key.ns, claim, e.pod->uid});
   }
 }
 
 void SchedulingQueue::activate(Entry& e) {
-  leave(e);
-  e.place = SubQueue::active;
-  active_.insert(&e);
+  unlink(e);
+  e.sub_queue = SubQueue::active;
+  active_queue_.insert(&e);
   changed_.notify_all();
 }
 
 void SchedulingQueue::back_off(Entry& e) {
-  leave(e);
-  // It is in no list any more: activate() must not look for it there.
-  e.place = SubQueue::in_flight;
-  if (e.ready_at <= env_.clock->now()) {
+  unlink(e);
+  // It is in no sub-queue now, and activate() must not unlink it again.
+  e.sub_queue = SubQueue::in_flight;
+  if (e.backoff_expiry <= env_.clock->now()) {
     activate(e);
     return;
   }
-  e.place = SubQueue::backoff;
-  backoff_.insert({e.ready_at, e.pod->uid});
+  e.sub_queue = SubQueue::backoff;
+  backoff_queue_.insert({e.backoff_expiry, e.pod->uid});
   changed_.notify_all();
 }
 
-void SchedulingQueue::set(PodInfoPtr pod) {
+void SchedulingQueue::add_or_update(PodInfoPtr pod) {
   const auto it = entries_.find(pod->uid);
   if (it == entries_.end()) {
     if (pod->gated) return;
@@ -69,33 +66,33 @@ void SchedulingQueue::set(PodInfoPtr pod) {
   }
   Entry& e = it->second;
   const bool same = same_for_scheduling(*e.pod, *pod);
-  if (e.place == SubQueue::active) active_.erase(&e);
+  if (e.sub_queue == SubQueue::active) active_queue_.erase(&e);
   e.pod = std::move(pod);
-  if (e.place == SubQueue::active) {
-    active_.insert(&e);
-  } else if (!same && e.place == SubQueue::unschedulable) {
+  if (e.sub_queue == SubQueue::active) {
+    active_queue_.insert(&e);
+  } else if (!same && e.sub_queue == SubQueue::unschedulable) {
     back_off(e);
   } else if (!same) {
-    e.woken = true;
+    e.requeue = true;
   }
 }
 
 void SchedulingQueue::remove(const std::string& uid) {
   const auto it = entries_.find(uid);
   if (it == entries_.end()) return;
-  leave(it->second);
+  unlink(it->second);
   entries_.erase(it);
 }
 
 std::vector<PodInfoPtr> SchedulingQueue::pop(std::size_t limit) {
-  promote_due();
+  flush_backoff_queue();
   std::vector<PodInfoPtr> out;
-  while (out.size() < limit && !active_.empty()) {
-    Entry& e = **active_.begin();
-    active_.erase(active_.begin());
-    e.place = SubQueue::in_flight;
-    e.woken = false;
-    e.taken_at = changes_;
+  while (out.size() < limit && !active_queue_.empty()) {
+    Entry& e = **active_queue_.begin();
+    active_queue_.erase(active_queue_.begin());
+    e.sub_queue = SubQueue::in_flight;
+    e.requeue = false;
+    e.events_at_pop = event_count_;
     e.popped_at = env_.clock->now();
     if (!e.first_popped_at) e.first_popped_at = e.popped_at;
     out.push_back(e.pod);
@@ -105,67 +102,78 @@ std::vector<PodInfoPtr> SchedulingQueue::pop(std::size_t limit) {
 
 std::optional<SchedulingQueue::Elapsed> SchedulingQueue::elapsed(const std::string& uid) const {
   const auto it = entries_.find(uid);
-  if (it == entries_.end() || it->second.place != SubQueue::in_flight) return std::nullopt;
+  if (it == entries_.end() || it->second.sub_queue != SubQueue::in_flight) return std::nullopt;
   const TimePoint now = env_.clock->now();
   return Elapsed{now - it->second.popped_at, now - *it->second.first_popped_at};
 }
 
 void SchedulingQueue::done(const std::string& uid) {
   const auto it = entries_.find(uid);
-  if (it != entries_.end() && it->second.place == SubQueue::in_flight) entries_.erase(it);
+  if (it != entries_.end() && it->second.sub_queue == SubQueue::in_flight) entries_.erase(it);
 }
 
-bool SchedulingQueue::missed_event(const Entry& e, Changes retry_on) const {
-  for (std::size_t kind = 0; kind < kKinds; ++kind) {
-    if (has(retry_on, kind) && last_change_[kind] > e.taken_at) return true;
+bool SchedulingQueue::missed_event(const Entry& e, ClusterEvents retry_on) const {
+  for (std::size_t kind = 0; kind < kEventKinds; ++kind) {
+    if (has(retry_on, kind) && last_event_[kind] > e.events_at_pop) return true;
   }
   return false;
 }
 
-void SchedulingQueue::failed(const std::string& uid, bool retry, Changes retry_on) {
+SchedulingQueue::Entry* SchedulingQueue::fail_attempt(const std::string& uid) {
   const auto it = entries_.find(uid);
-  if (it == entries_.end() || it->second.place != SubQueue::in_flight) return;
+  if (it == entries_.end() || it->second.sub_queue != SubQueue::in_flight) return nullptr;
   Entry& e = it->second;
-  constexpr int kMaxDoublings = 20;
-  const int doublings = std::min(e.attempts++, kMaxDoublings);
-  e.ready_at = env_.clock->now() + std::min(initial_backoff_ * (1 << doublings), max_backoff_);
+  e.backoff_expiry = env_.clock->now() + backoff_.after(++e.attempts);
+  return &e;
+}
+
+void SchedulingQueue::retry_after_backoff(const std::string& uid) {
+  if (Entry* e = fail_attempt(uid)) back_off(*e);
+}
+
+void SchedulingQueue::add_unschedulable(const std::string& uid, ClusterEvents retry_on) {
+  Entry* failed = fail_attempt(uid);
+  if (failed == nullptr) return;
+  Entry& e = *failed;
   // Without a hint, retry on any cluster event.
-  if (retry_on == 0) retry_on = change::any;
-  if (retry || e.woken || missed_event(e, retry_on)) {
+  if (retry_on == 0) retry_on = cluster_event::all;
+  if (e.requeue || missed_event(e, retry_on)) {
     back_off(e);
     return;
   }
-  e.place = SubQueue::unschedulable;
+  e.sub_queue = SubQueue::unschedulable;
   e.retry_on = retry_on;
-  for (std::size_t kind = 0; kind < kKinds; ++kind) {
-    if (has(retry_on, kind)) waiting_[kind].insert(uid);
+  for (std::size_t kind = 0; kind < kEventKinds; ++kind) {
+    if (has(retry_on, kind)) unschedulable_pods_[kind].insert(uid);
   }
-  if ((retry_on & change::storage) == 0) return;
-  for (const std::string& claim : e.pod->claims)
-    waiting_by_claim_.insert({e.pod->key.ns, claim, uid});
+  if ((retry_on & cluster_event::storage) == 0) return;
+  for (const std::string& claim : e.pod->pvc_names)
+    unschedulable_by_pvc_.insert({e.pod->key.ns, claim, uid});
 }
 
-void SchedulingQueue::record_change(Changes what) {
-  ++changes_;
-  for (std::size_t kind = 0; kind < kKinds; ++kind) {
-    if (has(what, kind)) last_change_[kind] = changes_;
+void SchedulingQueue::record_event(ClusterEvents events) {
+  ++event_count_;
+  for (std::size_t kind = 0; kind < kEventKinds; ++kind) {
+    if (has(events, kind)) last_event_[kind] = event_count_;
   }
 }
 
-void SchedulingQueue::wake_users_of(const std::string& ns, const std::string& claim) {
-  record_change(change::storage);
+void SchedulingQueue::move_pvc_users(const std::string& ns, const std::string& claim) {
+  record_event(cluster_event::storage);
   for (;;) {
-    const auto at = waiting_by_claim_.lower_bound({ns, claim, ""});
-    if (at == waiting_by_claim_.end() || (*at)[0] != ns || (*at)[1] != claim) return;
-    requeue_pod(waiting_by_claim_.extract(at).value()[2]);
+    const auto at = unschedulable_by_pvc_.lower_bound({ns, claim, ""});
+    if (at == unschedulable_by_pvc_.end() || (*at)[0] != ns || (*at)[1] != claim) return;
+    requeue_pod(unschedulable_by_pvc_.extract(at).value()[2]);
   }
 }
 
-void SchedulingQueue::wake(Changes what, const std::function<bool(const PodInfo&)>& may_fit) {
-  record_change(what);
-  for (std::size_t kind = 0; kind < kKinds; ++kind) {
-    if (!has(what, kind)) continue;
-    const std::vector<std::string> uids(waiting_[kind].begin(), waiting_[kind].end());
+void SchedulingQueue::move_to_active_or_backoff(
+    ClusterEvents events, const std::function<bool(const PodInfo&)>& may_fit) {
+  record_event(events);
+  for (std::size_t kind = 0; kind < kEventKinds; ++kind) {
+    if (!has(events, kind)) continue;
+    const std::vector<std::string> uids(unschedulable_pods_[kind].begin(),
+                                        unschedulable_pods_[kind].end());
     for (const std::string& uid : uids) {
       Entry& e = entries_.at(uid);
       if (!may_fit || may_fit(*e.pod)) back_off(e);
@@ -176,28 +184,28 @@ void SchedulingQueue::wake(Changes what, const std::function<bool(const PodInfo&
 void SchedulingQueue::requeue_pod(const std::string& uid) {
   const auto it = entries_.find(uid);
   if (it == entries_.end()) return;
-  if (it->second.place == SubQueue::unschedulable) {
+  if (it->second.sub_queue == SubQueue::unschedulable) {
     back_off(it->second);
-  } else if (it->second.place == SubQueue::in_flight) {
-    it->second.woken = true;
+  } else if (it->second.sub_queue == SubQueue::in_flight) {
+    it->second.requeue = true;
   }
 }
 
-void SchedulingQueue::promote_due() {
+void SchedulingQueue::flush_backoff_queue() {
   const TimePoint now = env_.clock->now();
-  while (!backoff_.empty() && backoff_.begin()->first <= now) {
-    activate(entries_.at(backoff_.begin()->second));
+  while (!backoff_queue_.empty() && backoff_queue_.begin()->first <= now) {
+    activate(entries_.at(backoff_queue_.begin()->second));
   }
 }
 
 Task<void> SchedulingQueue::wait() {
   for (;;) {
-    promote_due();
-    if (!active_.empty()) co_return;
-    if (backoff_.empty()) {
+    flush_backoff_queue();
+    if (!active_queue_.empty()) co_return;
+    if (backoff_queue_.empty()) {
       co_await changed_.wait();
     } else {
-      const TimePoint due = backoff_.begin()->first;
+      const TimePoint due = backoff_queue_.begin()->first;
       co_await race(changed_.wait(), env_.clock->sleep_until(due));
     }
   }

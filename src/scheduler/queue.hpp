@@ -1,5 +1,5 @@
-// The scheduling queue: active pods by priority and arrival, pods in backoff, and unschedulable
-// pods that wait for a cluster event.
+// The scheduling queue: the active queue, ordered by priority and arrival; the backoff queue; and
+// the unschedulable pods, which wait for a cluster event.
 #pragma once
 
 #include <array>
@@ -10,6 +10,7 @@
 #include <unordered_map>
 #include <unordered_set>
 
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/env.hpp"
 #include "skiff/scheduler/plugin.hpp"
 
@@ -21,29 +22,31 @@ class SchedulingQueue {
   explicit SchedulingQueue(Env env, Duration initial_backoff = std::chrono::seconds(1),
                            Duration max_backoff = std::chrono::seconds(10));
 
-  // Before the first pod comes. Null: by priority.
-  void sort_by(const QueueSortPlugin* plugin) { active_ = Active(Order{plugin}); }
+  // Call before the first pod is added. Null sorts by priority.
+  void sort_by(const QueueSortPlugin* plugin) { active_queue_ = ActiveQueue(Order{plugin}); }
 
-  // A new or changed pending pod. One that was found unschedulable becomes active again only if its
-  // spec, labels or annotations changed: its own status updates must not wake it.
-  void set(PodInfoPtr pod);
+  // An unschedulable pod is requeued only if its spec, labels or annotations changed, and so not by
+  // the scheduler's own status updates.
+  void add_or_update(PodInfoPtr pod);
   void remove(const std::string& uid);
 
-  // Up to `limit` active pods in order; they are in flight until done(), failed() or remove().
+  // Returns up to `limit` active pods in order. Each is in flight until done(),
+  // add_unschedulable(), retry_after_backoff() or remove().
   std::vector<PodInfoPtr> pop(std::size_t limit);
   void done(const std::string& uid);
-  // Requeues a pod that did not fit or could not be bound. It waits for its backoff and an event in
-  // `retry_on`, which may have occurred while it was in flight. With `retry` (a transient error),
-  // the backoff is enough.
-  void failed(const std::string& uid, bool retry, Changes retry_on = change::any);
+  // The pod waits for its backoff and for an event in `retry_on`, which may have occurred while it
+  // was in flight.
+  void add_unschedulable(const std::string& uid, ClusterEvents retry_on = cluster_event::all);
+  // For a transient error: the pod waits for its backoff only.
+  void retry_after_backoff(const std::string& uid);
 
   // Requeues the pods that this cluster event may help, filtered by `may_fit` if set. The cost is
   // proportional to their number.
-  void wake(Changes what, const std::function<bool(const PodInfo&)>& may_fit = {});
-  // Like wake(change::storage), for the users of one PVC. The cost is proportional to their number.
-  void wake_users_of(const std::string& ns, const std::string& claim);
-  void requeue_all() { wake(change::any); }
-  // One pod, whatever it waits for.
+  void move_to_active_or_backoff(ClusterEvents events,
+                                 const std::function<bool(const PodInfo&)>& may_fit = {});
+  // The same for cluster_event::storage and the users of one PVC.
+  void move_pvc_users(const std::string& ns, const std::string& claim);
+  // The same for one pod, whichever events it waits for.
   void requeue_pod(const std::string& uid);
 
   // Waits until pop() has something. Ends only by cancellation.
@@ -56,47 +59,49 @@ class SchedulingQueue {
   // Returns nullopt unless the pod is in flight.
   std::optional<Elapsed> elapsed(const std::string& uid) const;
 
-  std::size_t waiting() const noexcept { return entries_.size(); }
-  bool holds(const std::string& uid) const { return entries_.contains(uid); }
+  std::size_t size() const noexcept { return entries_.size(); }
+  bool contains(const std::string& uid) const { return entries_.contains(uid); }
 
  private:
   enum class SubQueue : std::uint8_t { active, backoff, unschedulable, in_flight };
   struct Entry {
     PodInfoPtr pod;
-    SubQueue place = SubQueue::active;
+    SubQueue sub_queue = SubQueue::active;
     int attempts = 0;
-    TimePoint ready_at{};
+    TimePoint backoff_expiry{};
     TimePoint popped_at{};
     std::optional<TimePoint> first_popped_at;
     std::uint64_t arrival = 0;
-    Changes retry_on = 0;        // unschedulable: it stands in these lists of waiting_
-    std::uint64_t taken_at = 0;  // in flight: number of the last change before it was taken
-    bool woken = false;          // in flight: it changed itself
+    ClusterEvents retry_on = 0;       // unschedulable: its sets in unschedulable_pods_
+    std::uint64_t events_at_pop = 0;  // in flight: event_count_ when it was popped
+    bool requeue = false;             // in flight: needs no event to be retried
   };
   struct Order {
     const QueueSortPlugin* plugin;
     bool operator()(const Entry* one, const Entry* other) const;
   };
-  using Active = std::set<Entry*, Order>;
-  static constexpr std::size_t kKinds = 10;  // of changes
-  void leave(Entry& e);
+  using ActiveQueue = std::set<Entry*, Order>;
+  static constexpr std::size_t kEventKinds = 10;  // bits of ClusterEvents
+  // Starts the backoff of a pod that is in flight. Returns null for other pods.
+  Entry* fail_attempt(const std::string& uid);
+  // Removes the entry from its sub-queue.
+  void unlink(Entry& e);
   void activate(Entry& e);
-  void record_change(Changes what);
+  void record_event(ClusterEvents events);
   void back_off(Entry& e);
-  void promote_due();
-  bool missed_event(const Entry& e, Changes retry_on) const;
+  void flush_backoff_queue();
+  bool missed_event(const Entry& e, ClusterEvents retry_on) const;
 
   Env env_;
-  Duration initial_backoff_;
-  Duration max_backoff_;
+  Backoff backoff_;
   std::unordered_map<std::string, Entry> entries_;  // by uid
-  Active active_{Order{nullptr}};
-  std::set<std::pair<TimePoint, std::string>> backoff_;
-  std::array<std::unordered_set<std::string>, kKinds> waiting_;  // by kind of change
-  // The namespace, PVC and UID of the pods that wait for change::storage.
-  std::set<std::array<std::string, 3>> waiting_by_claim_;
-  std::array<std::uint64_t, kKinds> last_change_{};
-  std::uint64_t changes_ = 0;
+  ActiveQueue active_queue_{Order{nullptr}};
+  std::set<std::pair<TimePoint, std::string>> backoff_queue_;
+  std::array<std::unordered_set<std::string>, kEventKinds> unschedulable_pods_;  // by event
+  // The namespace, PVC and UID of the pods that wait for cluster_event::storage.
+  std::set<std::array<std::string, 3>> unschedulable_by_pvc_;
+  std::array<std::uint64_t, kEventKinds> last_event_{};
+  std::uint64_t event_count_ = 0;
   std::uint64_t arrivals_ = 0;
   Signal changed_;
 };

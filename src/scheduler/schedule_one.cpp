@@ -10,20 +10,20 @@ bool Scheduler::Impl::uses_extenders(const PodInfo& pod) const {
   return std::ranges::any_of(extenders_, [&](const auto& e) { return e->is_interested(pod); });
 }
 
-Placement Scheduler::Impl::place(ProfileState& profile, const PodInfoPtr& pod,
-                                 std::uint64_t tie_breaker) {
+ScheduleResult Scheduler::Impl::schedule_pod(ProfileState& profile, const PodInfoPtr& pod,
+                                             std::uint64_t tie_breaker) {
   const TimePoint start = env_.clock->now();
-  Placement placement = profile.templates->cycle_for(pod).place(tie_breaker);
+  ScheduleResult result = profile.cycles->cycle_for(pod).schedule_pod(tie_breaker);
   latency_.observe(std::chrono::duration<double>(env_.clock->now() - start).count());
-  return placement;
+  return result;
 }
 
 // For a pod that needs devices or extenders. Call Devices::end_attempt() after using the result.
-Task<Result<Placement>> Scheduler::Impl::schedule_suspending(ProfileState* profile,
-                                                             PodInfoPtr pod) {
+Task<Result<ScheduleResult>> Scheduler::Impl::schedule_suspending(ProfileState* profile,
+                                                                  PodInfoPtr pod) {
   const std::uint64_t tie_breaker = env_.random->next();
   if (devices_.concerns(*pod)) SKIFF_CO_CHECK(co_await search_devices(profile, pod, tie_breaker));
-  if (!uses_extenders(*pod)) co_return place(*profile, pod, tie_breaker);
+  if (!uses_extenders(*pod)) co_return schedule_pod(*profile, pod, tie_breaker);
   co_return co_await schedule_with_extenders(profile, pod, tie_breaker);
 }
 
@@ -34,9 +34,10 @@ Task<Result<void>> Scheduler::Impl::search_devices(ProfileState* profile, PodInf
   attempt->set_postponing(true);
   for (;;) {
     if (const NodeInfo* own = snapshot_.find(pod->nominated_node)) attempt->search(*pod, *own);
-    const Search found = profile->templates->cycle_for(pod).search(tie_breaker);
-    if (found.fitting.empty() && pod->preempts && profile->framework.preempts()) {
-      for (const NodeInfo* node : found.crowded) attempt->search(*pod, *node);
+    const FilterOutcome found = profile->cycles->cycle_for(pod).find_nodes_that_fit(tie_breaker);
+    if (found.feasible.empty() && pod->can_preempt &&
+        profile->framework.uses_default_preemption()) {
+      for (const NodeInfo* node : found.preemption_nodes) attempt->search(*pod, *node);
     }
     if (!attempt->has_postponed()) break;
     const Result<void> searched = co_await attempt->run_postponed();
@@ -47,29 +48,29 @@ Task<Result<void>> Scheduler::Impl::search_devices(ProfileState* profile, PodInf
 }
 
 // Nodes can change during extender calls, so they are tracked by name and rechecked afterwards.
-Task<Result<Placement>> Scheduler::Impl::schedule_with_extenders(ProfileState* profile,
-                                                                 PodInfoPtr pod,
-                                                                 std::uint64_t tie_breaker) {
-  std::vector<Candidate> candidates;
-  Placement none;
+Task<Result<ScheduleResult>> Scheduler::Impl::schedule_with_extenders(ProfileState* profile,
+                                                                      PodInfoPtr pod,
+                                                                      std::uint64_t tie_breaker) {
+  std::vector<ExtenderNode> candidates;
+  ScheduleResult result;
   std::map<std::string, std::size_t> reasons;
   {
-    Cycle& cycle = profile->templates->cycle_for(pod);
-    Search found = cycle.search(tie_breaker);
-    for (const NodeInfo* node : found.fitting) {
+    SchedulingCycle& cycle = profile->cycles->cycle_for(pod);
+    FilterOutcome found = cycle.find_nodes_that_fit(tie_breaker);
+    for (const NodeInfo* node : found.feasible) {
       candidates.push_back({node->name, nodes_.get("", node->name)});
     }
     reasons = std::move(found.reasons);
     if (candidates.empty()) {
-      none.crowded = std::move(found.crowded);
-      none.retry_on = found.retry_on;
+      result.preemption_nodes = std::move(found.preemption_nodes);
+      result.retry_on = found.retry_on;
     }
   }
-  std::map<std::string, std::int64_t> points;
+  std::map<std::string, std::int64_t> extender_scores;
   for (const auto& extender : extenders_) {
     if (!extender->is_interested(*pod) || candidates.empty()) continue;
     SKIFF_CO_TRY(Extender::Filtered left, co_await extender->filter(pod, candidates));
-    std::erase_if(candidates, [&](const Candidate& candidate) {
+    std::erase_if(candidates, [&](const ExtenderNode& candidate) {
       return std::ranges::find(left.nodes, candidate.name) == left.nodes.end();
     });
     for (const auto& [reason, count] : left.reasons) reasons[reason] += count;
@@ -77,52 +78,55 @@ Task<Result<Placement>> Scheduler::Impl::schedule_with_extenders(ProfileState* p
   for (const auto& extender : extenders_) {
     if (!extender->is_interested(*pod)) continue;
     const auto given = co_await extender->prioritize(pod, candidates);
-    for (const auto& [node, score] : given) points[node] += score;
+    for (const auto& [node, score] : given) extender_scores[node] += score;
   }
-  Cycle& cycle = profile->templates->cycle_for(pod);
-  std::vector<NodeInfo*> fitting;
-  for (const Candidate& candidate : candidates) {
+  SchedulingCycle& cycle = profile->cycles->cycle_for(pod);
+  std::vector<NodeInfo*> feasible;
+  for (const ExtenderNode& candidate : candidates) {
     NodeInfo* node = snapshot_.find(candidate.name);
-    const bool there = node != nullptr && node->position != NodeInfo::kNoDomain;
-    if (there && cycle.filter(*node).fits) fitting.push_back(node);
+    if (node != nullptr && node->exists() && cycle.filter(*node).is_success())
+      feasible.push_back(node);
   }
-  if (fitting.empty()) {
-    none.message = unschedulable_message(snapshot_.nodes().size(), reasons);
-    co_return co_await preempt_with_extenders(profile, pod, std::move(none));
+  if (feasible.empty()) {
+    result.message = unschedulable_message(snapshot_.nodes().size(), reasons);
+    co_return co_await preempt_with_extenders(profile, pod, std::move(result));
   }
-  std::vector<std::int64_t> totals = cycle.totals(fitting);
-  for (std::size_t i = 0; i < fitting.size(); ++i) totals[i] += points[fitting[i]->name];
-  none.node = fitting[pick(totals, tie_breaker)];
-  co_return none;
+  std::vector<std::int64_t> totals = cycle.prioritize_nodes(feasible);
+  for (std::size_t i = 0; i < feasible.size(); ++i) totals[i] += extender_scores[feasible[i]->name];
+  result.node = feasible[select_host(totals, tie_breaker)];
+  co_return result;
 }
 
-Task<Result<Placement>> Scheduler::Impl::preempt_with_extenders(ProfileState* profile,
-                                                                PodInfoPtr pod, Placement none) {
-  if (!profile->framework.preempts() || !pod->preempts || waits_for_victims(*pod)) co_return none;
-  VictimsByNode ways = preemption_candidates(profile->templates->cycle_for(pod), none.crowded,
-                                             budgets_, env_.random->next());
-  if (ways.empty()) co_return none;
-  none.crowded.clear();  // nodes may be deleted during the extender call
+Task<Result<ScheduleResult>> Scheduler::Impl::preempt_with_extenders(ProfileState* profile,
+                                                                     PodInfoPtr pod,
+                                                                     ScheduleResult result) {
+  if (!profile->framework.uses_default_preemption() || !pod->can_preempt || waits_for_victims(*pod))
+    co_return result;
+  VictimsByNode candidates = preemption_candidates(
+      profile->cycles->cycle_for(pod), result.preemption_nodes, budgets_, env_.random->next());
+  if (candidates.empty()) co_return result;
+  result.preemption_nodes.clear();  // nodes may be deleted during the extender call
   for (const auto& extender : extenders_) {
-    SKIFF_CO_TRY(ways, co_await extender->preempt(pod, std::move(ways), &snapshot_));
+    SKIFF_CO_TRY(candidates, co_await extender->preempt(pod, std::move(candidates), &snapshot_));
   }
-  none.agreed = std::move(ways);
-  co_return none;
+  result.extender_candidates = std::move(candidates);
+  co_return result;
 }
 
 // Adds the writes for a successful or failed scheduling attempt to `batch`.
-void Scheduler::Impl::decide(ProfileState& profile, const PodInfoPtr& pod, Placement placement,
-                             Batch& batch) {
-  if (placement.node != nullptr) {
-    const std::string& node = placement.node->name;
+void Scheduler::Impl::handle_result(ProfileState& profile, const PodInfoPtr& pod,
+                                    ScheduleResult result, Batch& batch) {
+  if (result.node != nullptr) {
+    const std::string& node = result.node->name;
     if (set_selected_node(pod, node, batch)) return;
-    snapshot_.assume(pod, node);
+    snapshot_.assume_pod(pod, node);
     if (binds_individually(profile, *pod)) {
-      // Before the next pod is looked at: it must not get the same.
-      for (BindPlugin* binder : profile.framework.binders(*pod)) binder->reserved(*pod, node);
+      // Reserve runs now, so that the next pod is not given the same resources.
+      for (BindingCyclePlugin* plugin : profile.framework.binding_plugins(*pod))
+        plugin->reserve(*pod, node);
       tasks_->spawn("binding", bind_individually(&profile, pod, node));
     } else {
-      batch.add(binding(*pod, node), {Attempt::Action::binding, pod, node});
+      batch.add(binding_write(*pod, node), {WritePurpose::Action::binding, pod, node});
     }
     return;
   }
@@ -130,42 +134,43 @@ void Scheduler::Impl::decide(ProfileState& profile, const PodInfoPtr& pod, Place
   if (devices_.concerns(*pod)) {
     if (auto write = devices_.deallocation_write(*pod, snapshot_)) batch.add(std::move(*write), {});
   }
-  std::string message = placement.message;
-  const std::string nominated = preempt(profile, pod, placement, message, batch);
+  std::string message = result.message;
+  const std::string nominated = preempt(profile, pod, result, message, batch);
   // A nominated pod also waits for its victims to be deleted.
-  if (!nominated.empty()) placement.retry_on |= change::pod_deleted;
+  if (!nominated.empty()) result.retry_on |= cluster_event::pod_deleted;
   profile.events->event(*pod->object, "Warning", "FailedScheduling", message);
   if (marked_unschedulable(*pod, message, nominated)) {
-    queue_.failed(pod->uid, false, placement.retry_on);
+    queue_.add_unschedulable(pod->uid, result.retry_on);
     return;
   }
-  batch.add(unschedulable(*pod, message, nominated, env_.clock->wall()),
-            {Attempt::Action::rejection, pod, "", placement.retry_on});
+  batch.add(unschedulable_patch(*pod, message, nominated, env_.clock->wall()),
+            {WritePurpose::Action::rejection, pod, "", result.retry_on});
 }
 
 // Sets the selected node on WaitForFirstConsumer PVCs. The pod is bound after they are.
 bool Scheduler::Impl::set_selected_node(const PodInfoPtr& pod, const std::string& node,
                                         Batch& batch) {
-  if (pod->claims.empty()) return false;
+  if (pod->pvc_names.empty()) return false;
   const StorageDemand demand = storage_.demand_of(*pod);
-  if (demand.settled()) return false;
-  for (const ObjectPtr& claim : demand.undecided) {
-    batch.add(notify_node(*claim, node), {Attempt::Action::rejection, pod, "", change::storage});
+  if (demand.all_bound()) return false;
+  for (const ObjectPtr& claim : demand.unbound_claims) {
+    batch.add(selected_node_patch(*claim, node),
+              {WritePurpose::Action::rejection, pod, "", cluster_event::storage});
   }
-  if (demand.undecided.empty()) queue_.failed(pod->uid, false, change::storage);
+  if (demand.unbound_claims.empty()) queue_.add_unschedulable(pod->uid, cluster_event::storage);
   return true;
 }
 
 // Preempts lower-priority pods. Returns the node, or "" with the reason appended to `message`.
 std::string Scheduler::Impl::preempt(ProfileState& profile, const PodInfoPtr& pod,
-                                     const Placement& placement, std::string& message,
+                                     const ScheduleResult& result, std::string& message,
                                      Batch& batch) {
-  if (const auto node = profile.framework.post_filter(*pod, snapshot_)) {
-    snapshot_.nominate(pod, *node);
+  if (const auto node = profile.framework.run_post_filter_plugins(*pod, snapshot_)) {
+    snapshot_.add_nominated_pod(pod, *node);
     return *node;
   }
-  if (snapshot_.nodes().empty() || !profile.framework.preempts()) return "";
-  if (!pod->preempts) {
+  if (snapshot_.nodes().empty() || !profile.framework.uses_default_preemption()) return "";
+  if (!pod->can_preempt) {
     message += " preemption: not eligible due to preemptionPolicy=Never.";
     return "";
   }
@@ -173,32 +178,33 @@ std::string Scheduler::Impl::preempt(ProfileState& profile, const PodInfoPtr& po
     message += " preemption: not eligible due to a terminating pod on the nominated node.";
     return pod->nominated_node;
   }
-  const Preemption preemption_plan =
-      placement.agreed ? select_candidate(*placement.agreed, snapshot_, budgets_)
-                       : select_victims(profile.templates->cycle_for(pod), placement.crowded,
-                                        budgets_, env_.random->next());
-  if (preemption_plan.node == nullptr) {
-    message += " preemption: " + preemption_plan.message;
-    snapshot_.clear_nomination(pod->uid);
+  const Preemption preemption =
+      result.extender_candidates
+          ? select_candidate(*result.extender_candidates, snapshot_, budgets_)
+          : select_victims(profile.cycles->cycle_for(pod), result.preemption_nodes, budgets_,
+                           env_.random->next());
+  if (preemption.node == nullptr) {
+    message += " preemption: " + preemption.message;
+    snapshot_.delete_nominated_pod(pod->uid);
     return "";
   }
-  const std::string& node = preemption_plan.node->name;
-  for (const PodInfoPtr& victim : preemption_plan.victims) {
+  const std::string& node = preemption.node->name;
+  for (const PodInfoPtr& victim : preemption.victims) {
     snapshot_.mark_victim(victim->uid);
-    batch.add(disruption_target(*victim, profile.name, env_.clock->wall()), {});
-    batch.add(removal(*victim), {Attempt::Action::preemption, victim, ""});
+    batch.add(disruption_target_patch(*victim, profile.name, env_.clock->wall()), {});
+    batch.add(delete_write(*victim), {WritePurpose::Action::preemption, victim, ""});
     profile.events->event(*victim->object, "Normal", "Preempted",
                           "Preempted by pod " + pod->uid + " on node " + node);
   }
   // Clear the nominations of lower-priority pods on this node.
-  const std::vector<PodInfoPtr> others = preemption_plan.node->nominated;
+  const std::vector<PodInfoPtr> others = preemption.node->nominated_pods;
   for (const PodInfoPtr& other : others) {
     if (other->priority >= pod->priority) continue;
-    snapshot_.clear_nomination(other->uid);
-    batch.add(no_nomination(*other), {});
+    snapshot_.delete_nominated_pod(other->uid);
+    batch.add(clear_nomination_patch(*other), {});
     queue_.requeue_pod(other->uid);
   }
-  snapshot_.nominate(pod, node);
+  snapshot_.add_nominated_pod(pod, node);
   return node;
 }
 

@@ -15,28 +15,30 @@ using api::ObjectPtr;
 using api::Value;
 namespace resources = client::resources;
 
-constexpr Duration kMaxTimeSlice = std::chrono::milliseconds(5);  // requests wait for it
+constexpr Duration kMaxTimeSlice =
+    std::chrono::milliseconds(5);  // between yields to the event loop
 constexpr const char* kPodsByResourceClaim = "scheduler: device claim";
 
-// Returns the changes to a Node that may make pods schedulable. Ignores heartbeats.
-Changes changes_of(const api::Object& old, const api::Object& now) {
-  Changes out = 0;
-  if (old.labels() != now.labels()) out |= change::node_labels;
+// Returns the events of a Node update that may make pods schedulable. Ignores heartbeats.
+ClusterEvents events_of(const api::Object& old, const api::Object& now) {
+  ClusterEvents out = 0;
+  if (old.labels() != now.labels()) out |= cluster_event::node_labels;
   const Value& before = old["spec"];
   const Value& after = now["spec"];
   if (before["taints"] != after["taints"] || before["unschedulable"] != after["unschedulable"]) {
-    out |= change::node_taints;
+    out |= cluster_event::node_taints;
   }
-  if (old["status"]["allocatable"] != now["status"]["allocatable"]) out |= change::node_resources;
+  if (old["status"]["allocatable"] != now["status"]["allocatable"])
+    out |= cluster_event::node_allocatable;
   return out;
 }
 
-bool is_placed(const ObjectPtr& pod) {
+bool is_assigned(const ObjectPtr& pod) {
   return pod && !(*pod)["spec"]["nodeName"].as_string().empty();
 }
 
 // Excludes extender-managed resources from the node fit check.
-void leave_to_extenders(const std::vector<ExtenderOptions>& extenders, Profile& profile) {
+void ignore_extender_resources(const std::vector<ExtenderOptions>& extenders, Profile& profile) {
   for (const ExtenderOptions& extender : extenders) {
     for (const std::string& name : extender.ignored_resources) {
       profile.args["NodeResourcesFit"].member("ignoredResources").push_back(name);
@@ -55,7 +57,7 @@ Scheduler::Impl::Impl(Env env, client::Client& client, client::InformerFactory& 
       nodes_(informers.get(resources::kNodes)),
       pods_(informers.get(resources::kPods)),
       storage_(informers,
-               [this](const std::string& ns, const std::string& claim) { on_claim(ns, claim); }),
+               [this](const std::string& ns, const std::string& claim) { on_pvc(ns, claim); }),
       devices_(env, client, informers,
                [this](const ObjectPtr& old, const ObjectPtr& now) { on_resource_claim(old, now); }),
       queue_(env, options_.configuration.initial_backoff, options_.configuration.max_backoff),
@@ -75,19 +77,20 @@ Scheduler::Impl::Impl(Env env, client::Client& client, client::InformerFactory& 
     extenders_.push_back(std::make_unique<Extender>(env, extender));
   }
   options_.plugins.try_emplace("DynamicResources", [this](const Value& args) -> Result<PluginPtr> {
-    SKIFF_TRY(const Duration wait_timeout, plugins::DynamicResources::wait_timeout(args));
-    devices_.set_timeout(wait_timeout);
+    SKIFF_TRY(const Duration binding_timeout, plugins::DynamicResources::binding_timeout(args));
+    devices_.set_timeout(binding_timeout);
     return PluginPtr(std::make_unique<plugins::DynamicResources>(devices_));
   });
   for (Profile profile : options_.configuration.profiles) {
-    leave_to_extenders(options_.configuration.extenders, profile);
+    ignore_extender_resources(options_.configuration.extenders, profile);
     profile_states_.push_back(std::make_unique<ProfileState>(ProfileState{
         profile.scheduler_name, Framework::make(profile, &storage_, options_.plugins).value(),
         std::make_unique<client::EventRecorder>(env, client, profile.scheduler_name)}));
-    profile_states_.back()->templates =
-        std::make_unique<Templates>(profile_states_.back()->framework, snapshot_);
+    profile_states_.back()->cycles =
+        std::make_unique<CycleCache>(profile_states_.back()->framework, snapshot_);
   }
-  if (!profile_states_.empty()) queue_.sort_by(profile_states_.front()->framework.order());
+  if (!profile_states_.empty())
+    queue_.sort_by(profile_states_.front()->framework.queue_sort_plugin());
   add_handlers();
 }
 
@@ -98,7 +101,7 @@ void Scheduler::Impl::add_handlers() {
   informers_.get(resources::kPodDisruptionBudgets)
       .add_handler([this](const ObjectPtr& old, const ObjectPtr& now) {
         if (now) {
-          budgets_.insert_or_assign(now->key(), Budget::from(*now));
+          budgets_.insert_or_assign(now->key(), DisruptionBudget::from(*now));
         } else {
           budgets_.erase(old->key());
         }
@@ -119,7 +122,7 @@ void Scheduler::Impl::add_handlers() {
   });
   pods_.add_handler([this](const ObjectPtr& old, const ObjectPtr& now) {
     on_pod(old, now);
-    pending_.set(static_cast<double>(queue_.waiting()));
+    pending_.set(static_cast<double>(queue_.size()));
   });
 }
 
@@ -149,13 +152,13 @@ void Scheduler::Impl::observe_scheduled(const std::string& uid) {
 void Scheduler::Impl::on_node(const ObjectPtr& old, const ObjectPtr& now) {
   if (!now) {
     snapshot_.remove_node(old->name());
-    queue_.wake(change::node_deleted);
+    queue_.move_to_active_or_backoff(cluster_event::node_deleted);
     return;
   }
-  const Changes changes = old ? changes_of(*old, *now) : change::node_added;
+  const ClusterEvents changes = old ? events_of(*old, *now) : cluster_event::node_added;
   if (changes == 0 && (*old)["status"]["images"] == (*now)["status"]["images"]) return;
   snapshot_.set_node(*now);
-  if (changes != 0) queue_.wake(changes);
+  if (changes != 0) queue_.move_to_active_or_backoff(changes);
 }
 
 void Scheduler::Impl::on_namespace(const ObjectPtr& old, const ObjectPtr& now) {
@@ -164,34 +167,37 @@ void Scheduler::Impl::on_namespace(const ObjectPtr& old, const ObjectPtr& now) {
     return;
   }
   snapshot_.set_namespace(now->name(), now->labels());
-  if (!old || old->labels() != now->labels()) queue_.wake(change::namespaces);
+  if (!old || old->labels() != now->labels())
+    queue_.move_to_active_or_backoff(cluster_event::namespaces);
 }
 
-// `claim` of "": a volume that any may get.
-void Scheduler::Impl::on_claim(const std::string& ns, const std::string& claim) {
-  if (!claim.empty()) return queue_.wake_users_of(ns, claim);
-  queue_.wake(change::storage, [](const PodInfo& pod) { return !pod.claims.empty(); });
+// An empty `claim` means that any PVC may have become usable.
+void Scheduler::Impl::on_pvc(const std::string& ns, const std::string& claim) {
+  if (!claim.empty()) return queue_.move_pvc_users(ns, claim);
+  queue_.move_to_active_or_backoff(cluster_event::storage,
+                                   [](const PodInfo& pod) { return !pod.pvc_names.empty(); });
 }
 
 // Two null arguments mean that the available devices changed.
 void Scheduler::Impl::on_resource_claim(const ObjectPtr& old, const ObjectPtr& now) {
   if (!old && !now) {
-    std::set<std::string, std::less<>> claimable;
-    for (const auto& [resource, device_class] : devices_.resources()) claimable.insert(resource);
-    snapshot_.set_claimable(std::move(claimable));
-    return queue_.wake(change::devices);
+    std::set<std::string, std::less<>> dra_resources;
+    for (const auto& [resource, device_class] : devices_.resources())
+      dra_resources.insert(resource);
+    snapshot_.set_dra_resources(std::move(dra_resources));
+    return queue_.move_to_active_or_backoff(cluster_event::devices);
   }
   const std::string claim = (now ? now : old)->key().to_string();
   const std::vector<ObjectPtr> users = pods_.by_index(kPodsByResourceClaim, claim);
   for (const ObjectPtr& pod : users) {
-    // It may have been held back until this claim is there.
-    if (!old && !is_placed(pod)) on_pod(pod, pod);
+    // PreEnqueue may have rejected the pod because this claim did not exist.
+    if (!old && !is_assigned(pod)) on_pod(pod, pod);
   }
   const auto has_devices = [](const ObjectPtr& c) {
     return c && (*c)["status"]["allocation"].is_object();
   };
   const bool freed = has_devices(old) && !has_devices(now);
-  queue_.wake(change::devices, [&](const PodInfo& pod) {
+  queue_.move_to_active_or_backoff(cluster_event::devices, [&](const PodInfo& pod) {
     return freed || std::ranges::any_of(
                         users, [&](const ObjectPtr& user) { return user->uid() == pod.uid; });
   });
@@ -208,7 +214,7 @@ void Scheduler::Impl::on_pod(const ObjectPtr& old, const ObjectPtr& now) {
     queue_.remove(old->uid());
     snapshot_.remove_pod(old->uid());
     snapshot_.unmark_victim(old->uid());
-    if (is_placed(old)) queue_.wake(change::pod_deleted);
+    if (is_assigned(old)) queue_.move_to_active_or_backoff(cluster_event::pod_deleted);
     return;
   }
   if (old && old->uid() != now->uid()) {
@@ -221,32 +227,32 @@ void Scheduler::Impl::on_pod(const ObjectPtr& old, const ObjectPtr& now) {
     return on_pending(old, std::move(pod));
   if (!pod->node_name.empty()) observe_scheduled(pod->uid);
   queue_.remove(pod->uid);
-  const bool was_placed = is_placed(old);
+  const bool was_assigned = is_assigned(old);
   const bool ended = pod->terminal && (!old || !api::is_pod_terminal(old->root()));
   // A pod that shrinks frees its resources only once its status reports the new size.
   const bool resized =
-      was_placed && ((*old)["spec"] != (*now)["spec"] ||
-                     api::pod_requests(old->root()) != api::pod_requests(now->root()));
+      was_assigned && ((*old)["spec"] != (*now)["spec"] ||
+                       api::pod_requests(old->root()) != api::pod_requests(now->root()));
   const bool moved =
-      !was_placed || old->labels() != now->labels() || old->deleting() != now->deleting();
+      !was_assigned || old->labels() != now->labels() || old->deleting() != now->deleting();
   snapshot_.set_pod(std::move(pod));
   if (ended || resized) {
-    queue_.wake(change::pod_deleted);
+    queue_.move_to_active_or_backoff(cluster_event::pod_deleted);
   } else if (moved) {
-    queue_.wake(change::pod_added);
+    queue_.move_to_active_or_backoff(cluster_event::pod_added);
   }
 }
 
 void Scheduler::Impl::on_pending(const ObjectPtr& old, PodInfoPtr pod) {
-  // One whose binding was accepted is done with: this is only an older state of it.
-  if (snapshot_.assumed(pod->uid) && !queue_.holds(pod->uid)) return;
+  // The pod is already bound, and this update is older than its binding.
+  if (snapshot_.is_assumed_pod(pod->uid) && !queue_.contains(pod->uid)) return;
   if (!pod->nominated_node.empty()) {
-    snapshot_.nominate(pod, pod->nominated_node);
+    snapshot_.add_nominated_pod(pod, pod->nominated_node);
   } else if (old && !(*old)["status"]["nominatedNodeName"].is_null()) {
-    snapshot_.clear_nomination(pod->uid);
+    snapshot_.delete_nominated_pod(pod->uid);
   }
-  if (profile_state_of(pod->scheduler_name)->framework.holds(*pod).empty())
-    queue_.set(std::move(pod));
+  if (profile_state_of(pod->scheduler_name)->framework.run_pre_enqueue_plugins(*pod).is_success())
+    queue_.add_or_update(std::move(pod));
 }
 
 void Scheduler::Impl::start(TaskGroup& group) {
@@ -257,46 +263,46 @@ void Scheduler::Impl::start(TaskGroup& group) {
 
 Task<void> Scheduler::Impl::run() {
   co_await informers_.wait_synced();
-  TimePoint turn_began = env_.clock->now();  // spans batches, which do not have to suspend
+  TimePoint slice_start = env_.clock->now();  // spans batches, which do not have to suspend
   for (;;) {
     co_await queue_.wait();
     const std::vector<PodInfoPtr> pods = queue_.pop(options_.max_batch);
     Batch batch;
     for (const PodInfoPtr& pod : pods) {
-      if (env_.clock->now() - turn_began > kMaxTimeSlice) {
+      if (env_.clock->now() - slice_start > kMaxTimeSlice) {
         co_await yield();
-        turn_began = env_.clock->now();
+        slice_start = env_.clock->now();
       }
-      if (!queue_.holds(pod->uid)) continue;  // deleted or bound concurrently
+      if (!queue_.contains(pod->uid)) continue;  // deleted or bound concurrently
       ProfileState* profile = profile_state_of(pod->scheduler_name);
       const Activity activity("scheduling", pod->key.ns, pod->key.name, "v1/pods", pod->uid);
       if (activity.quarantined()) {
-        queue_.failed(pod->uid, true);
+        queue_.retry_after_backoff(pod->uid);
         continue;
       }
       try {
         if (uses_extenders(*pod)) {
-          // Those before it need not wait until an extender has answered.
+          // The earlier pods of the batch need not wait for the extender.
           Batch ready = std::exchange(batch, Batch());
           co_await write(std::move(ready));
         } else if (!devices_.concerns(*pod)) {
-          decide(*profile, pod, place(*profile, pod, env_.random->next()), batch);
+          handle_result(*profile, pod, schedule_pod(*profile, pod, env_.random->next()), batch);
           continue;
         }
-        auto placement = co_await schedule_suspending(profile, pod);
-        if (!queue_.holds(pod->uid)) {
+        auto result = co_await schedule_suspending(profile, pod);
+        if (!queue_.contains(pod->uid)) {
           // It was deleted or bound meanwhile.
-        } else if (placement) {
-          decide(*profile, pod, std::move(*placement), batch);
+        } else if (result) {
+          handle_result(*profile, pod, std::move(*result), batch);
         } else {
           count_failure(failed_, pod->uid);
           profile->events->event(*pod->object, "Warning", "FailedScheduling",
-                                 placement.error().message);
-          queue_.failed(pod->uid, true);
+                                 result.error().message);
+          queue_.retry_after_backoff(pod->uid);
         }
       } catch (...) {
         const Error error = contain_exception(env_, "scheduler", pod->key.to_string());
-        profile->templates->changed();  // a cached cycle may be partly updated
+        profile->cycles->cluster_changed();  // a cached cycle may be partly updated
         finish_binding(pod, "", error);
       }
       devices_.end_attempt();
@@ -322,7 +328,7 @@ Result<Explanation> Scheduler::Impl::explain(const api::NamespacedName& key) {
   root.member("spec").erase("nodeName");
   const PodInfo pod(api::Object::make(std::move(root)));
   snapshot_.remove_pod(pod.uid);
-  out.held_by = profile->framework.holds(pod);
+  out.gated_reason = profile->framework.run_pre_enqueue_plugins(pod).message();
   out.nodes = profile->framework.explain(pod, snapshot_);
   snapshot_.set_pod(std::make_shared<const PodInfo>(object));
   return out;
@@ -338,7 +344,7 @@ Result<void> Scheduler::check(const Options& options) {
   std::set<std::string> orders;
   for (const Profile& profile : options.configuration.profiles) {
     SKIFF_TRY(const Framework framework, Framework::make(profile, nullptr, options.plugins));
-    orders.emplace(framework.order() ? framework.order()->name() : "");
+    orders.emplace(framework.queue_sort_plugin() ? framework.queue_sort_plugin()->name() : "");
   }
   if (orders.size() > 1)
     return Error{Code::bad_request, "queueSort: must be the same in all profiles"};

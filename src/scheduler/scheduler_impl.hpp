@@ -1,5 +1,5 @@
-// The scheduler's internal state. Events update the snapshot and wake the queue (scheduler.cpp);
-// pods are placed (schedule_one.cpp) and bound (binding.cpp).
+// The scheduler's internal state. Events update the snapshot and the queue (scheduler.cpp); pods
+// are assigned a node (schedule_one.cpp) and bound (binding.cpp).
 #pragma once
 
 #include "cycle.hpp"
@@ -18,7 +18,7 @@ struct ProfileState {
   std::string name;  // the schedulerName of its pods
   Framework framework;
   std::unique_ptr<client::EventRecorder> events;
-  std::unique_ptr<Templates> templates = {};
+  std::unique_ptr<CycleCache> cycles = {};
 };
 
 class Scheduler::Impl {
@@ -29,20 +29,20 @@ class Scheduler::Impl {
   Result<Explanation> explain(const api::NamespacedName& key);
 
  private:
-  // The scheduling attempt that a write in a batch belongs to.
-  struct Attempt {
-    enum class Action : std::uint8_t { binding, rejection, preemption, note };
-    Action what = Action::note;
-    PodInfoPtr pod;    // for preemption, the victim
-    std::string node;  // binding
-    Changes retry_on = change::any;
+  // Why a write is in a batch, which determines what is done with its result.
+  struct WritePurpose {
+    enum class Action : std::uint8_t { binding, rejection, preemption, none };
+    Action action = Action::none;
+    PodInfoPtr pod;                               // for a preemption, the victim
+    std::string node;                             // for a binding
+    ClusterEvents retry_on = cluster_event::all;  // for a rejection
   };
   struct Batch {
     std::vector<client::Write> writes;
-    std::vector<Attempt> made;
-    void add(client::Write write, Attempt attempt) {
+    std::vector<WritePurpose> purposes;
+    void add(client::Write write, WritePurpose purpose) {
       writes.push_back(std::move(write));
-      made.push_back(std::move(attempt));
+      purposes.push_back(std::move(purpose));
     }
   };
 
@@ -59,7 +59,7 @@ class Scheduler::Impl {
   void observe_scheduled(const std::string& uid);
   void on_node(const api::ObjectPtr& old, const api::ObjectPtr& now);
   void on_namespace(const api::ObjectPtr& old, const api::ObjectPtr& now);
-  void on_claim(const std::string& ns, const std::string& claim);
+  void on_pvc(const std::string& ns, const std::string& claim);
   void on_resource_claim(const api::ObjectPtr& old, const api::ObjectPtr& now);
   void on_pod(const api::ObjectPtr& old, const api::ObjectPtr& now);
   void on_pending(const api::ObjectPtr& old, PodInfoPtr pod);
@@ -68,17 +68,19 @@ class Scheduler::Impl {
 
   // schedule_one.cpp
   bool uses_extenders(const PodInfo& pod) const;
-  Task<Result<Placement>> schedule_suspending(ProfileState* profile, PodInfoPtr pod);
+  Task<Result<ScheduleResult>> schedule_suspending(ProfileState* profile, PodInfoPtr pod);
   Task<Result<void>> search_devices(ProfileState* profile, PodInfoPtr pod,
                                     std::uint64_t tie_breaker);
-  Placement place(ProfileState& profile, const PodInfoPtr& pod, std::uint64_t tie_breaker);
-  Task<Result<Placement>> schedule_with_extenders(ProfileState* profile, PodInfoPtr pod,
-                                                  std::uint64_t tie_breaker);
-  Task<Result<Placement>> preempt_with_extenders(ProfileState* profile, PodInfoPtr pod,
-                                                 Placement none);
-  void decide(ProfileState& profile, const PodInfoPtr& pod, Placement placement, Batch& batch);
+  ScheduleResult schedule_pod(ProfileState& profile, const PodInfoPtr& pod,
+                              std::uint64_t tie_breaker);
+  Task<Result<ScheduleResult>> schedule_with_extenders(ProfileState* profile, PodInfoPtr pod,
+                                                       std::uint64_t tie_breaker);
+  Task<Result<ScheduleResult>> preempt_with_extenders(ProfileState* profile, PodInfoPtr pod,
+                                                      ScheduleResult result);
+  void handle_result(ProfileState& profile, const PodInfoPtr& pod, ScheduleResult result,
+                     Batch& batch);
   bool set_selected_node(const PodInfoPtr& pod, const std::string& node, Batch& batch);
-  std::string preempt(ProfileState& profile, const PodInfoPtr& pod, const Placement& placement,
+  std::string preempt(ProfileState& profile, const PodInfoPtr& pod, const ScheduleResult& result,
                       std::string& message, Batch& batch);
   bool waits_for_victims(const PodInfo& pod) const;
 
@@ -86,9 +88,9 @@ class Scheduler::Impl {
   Task<void> write(Batch batch);
   bool binds_individually(const ProfileState& profile, const PodInfo& pod) const;
   Task<void> bind_individually(ProfileState* profile, PodInfoPtr pod, std::string node);
-  Task<Result<void>> run_bind_plugins(std::vector<BindPlugin*> binders, PodInfoPtr pod,
-                                      std::string node);
-  void settle(const Attempt& attempt, const Result<api::ObjectPtr>& result);
+  Task<Result<void>> run_bind_plugins(std::vector<BindingCyclePlugin*> binding_plugins,
+                                      PodInfoPtr pod, std::string node);
+  void handle_write_result(const WritePurpose& purpose, const Result<api::ObjectPtr>& result);
   void finish_binding(const PodInfoPtr& pod, const std::string& node, const Result<void>& result);
 
   Env env_;
@@ -102,7 +104,7 @@ class Scheduler::Impl {
   std::vector<std::unique_ptr<ProfileState>> profile_states_;
   std::vector<std::unique_ptr<Extender>> extenders_;
   Snapshot snapshot_;
-  Budgets budgets_;
+  DisruptionBudgets budgets_;
   SchedulingQueue queue_;
   TaskGroup* tasks_ = nullptr;
   metrics::Histogram& latency_;

@@ -9,9 +9,9 @@ namespace {
 constexpr const char* kZone = "topology.kubernetes.io/zone";
 
 template <class Key>
-void add_to(std::unordered_map<Key, std::size_t>& counts, const Key& key, int change) {
+void add_to(std::unordered_map<Key, std::size_t>& counts, const Key& key, int delta) {
   std::size_t& n = counts[key];
-  n = change > 0 ? n + 1 : n - 1;
+  n = delta > 0 ? n + 1 : n - 1;
   if (n == 0) counts.erase(key);
 }
 }  // namespace
@@ -42,7 +42,7 @@ void NodeInfo::set_node(const api::Object& node) {
 void NodeInfo::add_pod(PodInfoPtr pod) {
   requested.add(pod->requests);
   nonzero_requested.add(pod->nonzero_requests);
-  if (pod->has_affinity()) ++affinity_pods;
+  if (pod->has_affinity()) ++pods_with_affinity;
   pods.push_back(std::move(pod));
 }
 
@@ -52,7 +52,7 @@ PodInfoPtr NodeInfo::remove_pod(const std::string& uid) {
   if (it == pods.end()) return nullptr;
   requested.subtract((*it)->requests);
   nonzero_requested.subtract((*it)->nonzero_requests);
-  if ((*it)->has_affinity()) --affinity_pods;
+  if ((*it)->has_affinity()) --pods_with_affinity;
   std::swap(*it, pods.back());
   PodInfoPtr removed = std::move(pods.back());
   pods.pop_back();
@@ -70,27 +70,29 @@ std::shared_ptr<const Topology> Snapshot::topology(const std::string& label) con
   constexpr std::size_t kMaxLabels = 64;  // pods may name any
   if (topologies_.size() == kMaxLabels) topologies_.clear();
   auto created = std::make_shared<Topology>();
-  for (const NodeInfo* node : order_) created->set(*node, node->label(label));
+  for (const NodeInfo* node : nodes_) created->set(*node, node->label(label));
   return topologies_[label] = std::move(created);
 }
 
-void Snapshot::touched(const NodeInfo* node) {
-  if (node == nullptr || node->position == NodeInfo::kNoDomain) return;
-  for (Observer* observer : observers_) observer->touched(*node);
+void Snapshot::nominations_or_victims_changed(const NodeInfo* node) {
+  if (node == nullptr || !node->exists()) return;
+  for (Observer* observer : observers_) observer->nominations_or_victims_changed(*node);
 }
 
-void Snapshot::changed() {
-  for (Observer* observer : observers_) observer->changed();
+void Snapshot::cluster_changed() {
+  for (Observer* observer : observers_) observer->cluster_changed();
 }
 
 void Snapshot::mark_victim(const std::string& uid) {
   victims_.insert(uid);
-  if (const auto at = pod_node_.find(uid); at != pod_node_.end()) touched(find(at->second));
+  if (const auto at = pod_node_.find(uid); at != pod_node_.end())
+    nominations_or_victims_changed(find(at->second));
 }
 
 void Snapshot::unmark_victim(const std::string& uid) {
   victims_.erase(uid);
-  if (const auto at = pod_node_.find(uid); at != pod_node_.end()) touched(find(at->second));
+  if (const auto at = pod_node_.find(uid); at != pod_node_.end())
+    nominations_or_victims_changed(find(at->second));
 }
 
 NodeInfo* Snapshot::find(const std::string& name) const {
@@ -101,40 +103,40 @@ NodeInfo* Snapshot::find(const std::string& name) const {
 void Snapshot::set_node(const api::Object& node) {
   auto& info = by_name_[node.name()];
   if (!info) info = std::make_unique<NodeInfo>();
-  if (info->position == NodeInfo::kNoDomain) {
-    info->position = order_.size();
-    order_.push_back(info.get());
+  if (!info->exists()) {
+    info->position = nodes_.size();
+    nodes_.push_back(info.get());
   } else {
     count_node(*info, -1);
   }
   info->set_node(node);
   count_node(*info, 1);
   for (const auto& [label, topology] : topologies_) topology->set(*info, info->label(label));
-  changed();
+  cluster_changed();
 }
 
-void Snapshot::count_node(const NodeInfo& node, int change) {
-  for (const auto& [image, size] : node.images) add_to(image_nodes_, image, change);
-  if (const std::string* zone = node.label(kZone)) add_to(zones_, *zone, change);
+void Snapshot::count_node(const NodeInfo& node, int delta) {
+  for (const auto& [image, size] : node.images) add_to(image_nodes_, image, delta);
+  if (const std::string* zone = node.label(kZone)) add_to(zones_, *zone, delta);
 }
 
 void Snapshot::remove_node(const std::string& name) {
   const auto it = by_name_.find(name);
   if (it == by_name_.end()) return;
   NodeInfo& node = *it->second;
-  if (node.position == NodeInfo::kNoDomain) return;
+  if (!node.exists()) return;
   count_node(node, -1);
   topologies_.clear();
-  changed();
-  // The last one takes its place: order means nothing.
-  order_[node.position] = order_.back();
-  order_[node.position]->position = node.position;
-  order_.pop_back();
-  node.position = NodeInfo::kNoDomain;
+  cluster_changed();
+  // The order of nodes is arbitrary, so the last one fills the gap.
+  nodes_[node.position] = nodes_.back();
+  nodes_[node.position]->position = node.position;
+  nodes_.pop_back();
+  node.position = NodeInfo::kNoPosition;
   if (node.pods.empty()) by_name_.erase(it);
 }
 
-void Snapshot::place(PodInfoPtr pod, const std::string& node) {
+void Snapshot::add_pod(PodInfoPtr pod, const std::string& node) {
   auto& info = by_name_[node];
   if (!info) {  // a pod can be seen before its node
     info = std::make_unique<NodeInfo>();
@@ -142,26 +144,27 @@ void Snapshot::place(PodInfoPtr pod, const std::string& node) {
   }
   pod_node_[pod->uid] = node;
   ++priorities_[pod->priority];
-  count(*pod, *info, 1);
+  count_pod(*pod, *info, 1);
   info->add_pod(std::move(pod));
 }
 
-void Snapshot::count(const PodInfo& pod, const NodeInfo& node, int change) {
-  if (node.position != NodeInfo::kNoDomain) {
-    for (Observer* observer : observers_) observer->moved(pod, node, change);
+void Snapshot::count_pod(const PodInfo& pod, const NodeInfo& node, int delta) {
+  if (node.exists()) {
+    for (Observer* observer : observers_) observer->pod_count_changed(pod, node, delta);
   }
-  if (pod.has_affinity()) affinity_pods_ = change > 0 ? affinity_pods_ + 1 : affinity_pods_ - 1;
+  if (pod.has_affinity())
+    pods_with_affinity_ = delta > 0 ? pods_with_affinity_ + 1 : pods_with_affinity_ - 1;
   if (pod.deleting || pod.controller_uid.empty()) return;
-  const auto family = siblings_.try_emplace(pod.controller_uid).first;
-  const auto here = family->second.try_emplace(&node, 0).first;
-  here->second += change;
-  if (here->second == 0) family->second.erase(here);
-  if (family->second.empty()) siblings_.erase(family);
+  const auto controller = pods_by_controller_.try_emplace(pod.controller_uid).first;
+  const auto here = controller->second.try_emplace(&node, 0).first;
+  here->second += delta;
+  if (here->second == 0) controller->second.erase(here);
+  if (controller->second.empty()) pods_by_controller_.erase(controller);
 }
 
 void Snapshot::remove_pod(const std::string& uid) {
   assumed_.erase(uid);
-  clear_nomination(uid);
+  delete_nominated_pod(uid);
   const auto it = pod_node_.find(uid);
   if (it == pod_node_.end()) return;
   const auto node = by_name_.find(it->second);
@@ -169,10 +172,9 @@ void Snapshot::remove_pod(const std::string& uid) {
     if (const PodInfoPtr removed = node->second->remove_pod(uid)) {
       const auto at = priorities_.find(removed->priority);
       if (--at->second == 0) priorities_.erase(at);
-      count(*removed, *node->second, -1);
+      count_pod(*removed, *node->second, -1);
     }
-    const bool exists = node->second->position != NodeInfo::kNoDomain;
-    if (node->second->pods.empty() && !exists) by_name_.erase(node);
+    if (node->second->pods.empty() && !node->second->exists()) by_name_.erase(node);
   }
   pod_node_.erase(it);
 }
@@ -183,17 +185,17 @@ void Snapshot::set_pod(PodInfoPtr pod) {
   remove_pod(pod->uid);
   if (pod->node_name.empty() || pod->terminal) return;
   const std::string node = pod->node_name;
-  place(std::move(pod), node);
+  add_pod(std::move(pod), node);
 }
 
-void Snapshot::nominate(PodInfoPtr pod, const std::string& node) {
-  clear_nomination(pod->uid);
+void Snapshot::add_nominated_pod(PodInfoPtr pod, const std::string& node) {
+  delete_nominated_pod(pod->uid);
   NodeInfo* info = find(node);
   if (info == nullptr) return;
   nominated_[pod->uid] = node;
-  if (!pod->anti_affinity.empty()) repelling_.insert(pod->uid);
-  info->nominated.push_back(std::move(pod));
-  touched(info);
+  if (!pod->required_anti_affinity_terms.empty()) nominated_with_anti_affinity_.insert(pod->uid);
+  info->nominated_pods.push_back(std::move(pod));
+  nominations_or_victims_changed(info);
 }
 
 const NodeInfo* Snapshot::nominated_node_of(const std::string& uid) const {
@@ -201,35 +203,35 @@ const NodeInfo* Snapshot::nominated_node_of(const std::string& uid) const {
   return at != nominated_.end() ? find(at->second) : nullptr;
 }
 
-void Snapshot::clear_nomination(const std::string& uid) {
+void Snapshot::delete_nominated_pod(const std::string& uid) {
   const auto at = nominated_.find(uid);
   if (at == nominated_.end()) return;
   if (NodeInfo* node = find(at->second)) {
-    std::erase_if(node->nominated, [&](const PodInfoPtr& pod) { return pod->uid == uid; });
-    touched(node);
+    std::erase_if(node->nominated_pods, [&](const PodInfoPtr& pod) { return pod->uid == uid; });
+    nominations_or_victims_changed(node);
   }
-  repelling_.erase(uid);
+  nominated_with_anti_affinity_.erase(uid);
   nominated_.erase(at);
 }
 
-void Snapshot::assume(const PodInfoPtr& pod, const std::string& node) {
+void Snapshot::assume_pod(const PodInfoPtr& pod, const std::string& node) {
   remove_pod(pod->uid);
-  place(pod, node);
+  add_pod(pod, node);
   assumed_[pod->uid] = node;
 }
 
-void Snapshot::forget(const std::string& uid) {
+void Snapshot::forget_pod(const std::string& uid) {
   if (assumed_.contains(uid)) remove_pod(uid);
 }
 
 void Snapshot::set_namespace(const std::string& name, Value labels) {
   namespaces_[name] = std::move(labels);
-  changed();
+  cluster_changed();
 }
 
 void Snapshot::remove_namespace(const std::string& name) {
   namespaces_.erase(name);
-  changed();
+  cluster_changed();
 }
 
 const Value& Snapshot::namespace_labels(const std::string& name) const {
@@ -239,7 +241,7 @@ const Value& Snapshot::namespace_labels(const std::string& name) const {
 }
 
 void Snapshot::set_service(const api::NamespacedName& key, const Value& selector) {
-  changed();
+  cluster_changed();
   if (selector.empty()) {
     services_.erase(key);
   } else {
@@ -247,7 +249,7 @@ void Snapshot::set_service(const api::NamespacedName& key, const Value& selector
   }
 }
 
-api::LabelSelector Snapshot::services_of(const PodInfo& pod) const {
+api::LabelSelector Snapshot::service_selector_of(const PodInfo& pod) const {
   api::LabelSelector out;
   for (auto at = services_.lower_bound({pod.key.ns, ""});
        at != services_.end() && at->first.ns == pod.key.ns; ++at) {
@@ -257,10 +259,10 @@ api::LabelSelector Snapshot::services_of(const PodInfo& pod) const {
   return out;
 }
 
-const PodCountsByNode& Snapshot::siblings(const std::string& controller_uid) const {
+const PodCountsByNode& Snapshot::pods_of_controller(const std::string& controller_uid) const {
   static const PodCountsByNode kNone;
-  const auto it = siblings_.find(controller_uid);
-  return it != siblings_.end() ? it->second : kNone;
+  const auto it = pods_by_controller_.find(controller_uid);
+  return it != pods_by_controller_.end() ? it->second : kNone;
 }
 
 std::size_t Snapshot::nodes_with_image(const std::string& image) const {
@@ -268,7 +270,7 @@ std::size_t Snapshot::nodes_with_image(const std::string& image) const {
   return it != image_nodes_.end() ? it->second : 0;
 }
 
-bool term_matches(const PodAffinityTerm& term, const PodInfo& pod, const Snapshot& snapshot) {
+bool term_matches(const AffinityTerm& term, const PodInfo& pod, const Snapshot& snapshot) {
   const bool in_namespace =
       std::find(term.namespaces.begin(), term.namespaces.end(), pod.key.ns) !=
           term.namespaces.end() ||

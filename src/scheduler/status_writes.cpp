@@ -37,7 +37,7 @@ client::Write status_patch(const PodInfo& pod) {
 
 }  // namespace
 
-client::Write binding(const PodInfo& pod, const std::string& node) {
+client::Write binding_write(const PodInfo& pod, const std::string& node) {
   client::Write w;
   w.type = client::Write::Type::create;
   w.ref = resources::kPods.at(pod.key).sub("binding");
@@ -56,8 +56,8 @@ bool marked_unschedulable(const PodInfo& pod, const std::string& message,
          c["message"].as_string() == message && pod.nominated_node == nominated_node;
 }
 
-client::Write unschedulable(const PodInfo& pod, const std::string& message,
-                            const std::string& nominated_node, WallTime now) {
+client::Write unschedulable_patch(const PodInfo& pod, const std::string& message,
+                                  const std::string& nominated_node, WallTime now) {
   client::Write w = status_patch(pod);
   Value& status = w.object.member("status");
   status.set(
@@ -69,13 +69,14 @@ client::Write unschedulable(const PodInfo& pod, const std::string& message,
   return w;
 }
 
-client::Write no_nomination(const PodInfo& pod) {
+client::Write clear_nomination_patch(const PodInfo& pod) {
   client::Write w = status_patch(pod);
   w.object.member("status").set("nominatedNodeName", nullptr);
   return w;
 }
 
-client::Write disruption_target(const PodInfo& pod, const std::string& scheduler, WallTime now) {
+client::Write disruption_target_patch(const PodInfo& pod, const std::string& scheduler,
+                                      WallTime now) {
   client::Write w = status_patch(pod);
   const std::string message = scheduler + ": preempting to accommodate a higher priority pod";
   w.object.member("status").set(
@@ -84,7 +85,7 @@ client::Write disruption_target(const PodInfo& pod, const std::string& scheduler
   return w;
 }
 
-client::Write removal(const PodInfo& pod) {
+client::Write delete_write(const PodInfo& pod) {
   client::Write w;
   w.type = client::Write::Type::remove;
   w.ref = resources::kPods.at(pod.key);

@@ -17,7 +17,8 @@ class EvenNodes final : public scheduler::FilterPlugin {
   scheduler::Status filter(const scheduler::CycleState&, const scheduler::PodInfo&,
                            const scheduler::NodeInfo& node) const override {
     const bool even = std::string_view("02468").find(node.name.back()) != std::string_view::npos;
-    return even ? scheduler::Status::yes() : scheduler::Status::never("node(s) were odd");
+    return even ? scheduler::Status::success()
+                : scheduler::Status::unschedulable_and_unresolvable("node(s) were odd");
   }
 };
 

@@ -13,7 +13,8 @@ class Even final : public scheduler::FilterPlugin {
   scheduler::Status filter(const scheduler::CycleState&, const scheduler::PodInfo&,
                            const scheduler::NodeInfo& node) const override {
     const bool even = (node.name.back() - '0') % 2 == 0;
-    return even ? scheduler::Status::yes() : scheduler::Status::never("node(s) were odd");
+    return even ? scheduler::Status::success()
+                : scheduler::Status::unschedulable_and_unresolvable("node(s) were odd");
   }
 };
 

@@ -14,7 +14,8 @@
 
 namespace skiff::scheduler {
 
-struct PluginUse {
+// A plugin that is enabled at an extension point.
+struct PluginRef {
   std::string name;
   std::int64_t weight = 1;  // score weight
 };
@@ -23,9 +24,9 @@ struct PluginUse {
 struct Profile {
   std::string scheduler_name = "default-scheduler";
   // percentageOfNodesToScore. 0 selects a percentage that decreases with cluster size.
-  std::int64_t percentage_of_nodes = 0;
+  std::int64_t percentage_of_nodes_to_score = 0;
   // Maps an extension point's name in the configuration ("filter") to its plugins, in order.
-  std::map<std::string, std::vector<PluginUse>, std::less<>> plugins;
+  std::map<std::string, std::vector<PluginRef>, std::less<>> plugins;
   std::map<std::string, api::Value, std::less<>> args;  // by plugin name
 
   // The default plugins with upstream's weights.

@@ -19,8 +19,8 @@ struct Resources {
   std::int64_t milli_cpu = 0;
   std::int64_t memory = 0;
   std::int64_t ephemeral_storage = 0;
-  std::int64_t pods = 0;                         // allocatable only
-  std::map<std::string, std::int64_t> extended;  // devices, huge pages
+  std::int64_t pods = 0;                       // allocatable only
+  std::map<std::string, std::int64_t> scalar;  // extended resources and huge pages
 
   void add(const Resources& other);
   void subtract(const Resources& other);
@@ -40,7 +40,7 @@ struct HostPort {
   bool operator==(const HostPort&) const = default;
 };
 
-struct PodAffinityTerm {
+struct AffinityTerm {
   api::LabelSelector selector;
   std::vector<std::string> namespaces;            // resolved: own namespace when none is given
   std::optional<api::LabelSelector> ns_selector;  // on namespaces' labels
@@ -70,28 +70,28 @@ struct PodInfo {
   std::string scheduler_name;
   std::string controller_uid;  // "" without a controller
   std::int64_t priority = 0;
-  bool preempts = true;        // preemptionPolicy allows preempting other pods
+  bool can_preempt = true;     // preemptionPolicy allows preempting other pods
   std::string nominated_node;  // status.nominatedNodeName
   std::string start_time;      // status.startTime; "" if not started
   bool terminal = false;       // Succeeded or Failed: holds no resources
   bool deleting = false;
-  bool gated = false;
+  bool gated = false;  // has schedulingGates
   api::Value labels;
   Resources requests;
-  // Requests for scoring: containers without requests count as 100m and 200 MB each.
+  // Requests for scoring: containers without requests count as 100m and 200Mi each.
   Resources nonzero_requests;
   std::vector<Toleration> tolerations;
   std::vector<HostPort> host_ports;
-  std::vector<std::string> images;  // of all containers, with their tags
-  std::vector<std::string> claims;  // names of the PVCs that it uses
+  std::vector<std::string> images;     // of all containers, with their tags
+  std::vector<std::string> pvc_names;  // including those of ephemeral volumes
   api::PodNodeAffinity node_affinity;
   // The node names allowed by required node affinity (DaemonSet pods name one). Empty: any.
   std::vector<std::string> pinned_nodes;
-  std::vector<PodAffinityTerm> affinity;
-  std::vector<PodAffinityTerm> anti_affinity;
-  std::vector<PodAffinityTerm> preferred_affinity;
-  std::vector<PodAffinityTerm> preferred_anti_affinity;
-  std::vector<SpreadConstraint> spread;
+  std::vector<AffinityTerm> required_affinity_terms;
+  std::vector<AffinityTerm> required_anti_affinity_terms;
+  std::vector<AffinityTerm> preferred_affinity_terms;
+  std::vector<AffinityTerm> preferred_anti_affinity_terms;
+  std::vector<SpreadConstraint> spread_constraints;
 
   // Returns true if namespace, controller, labels, priority, requests, ports, images, tolerations
   // and all node and pod constraints are equal. Volumes and devices may differ.
@@ -99,8 +99,8 @@ struct PodInfo {
   bool tolerates(const Taint& taint) const;
   // Returns true if the pod has any required or preferred inter-pod (anti-)affinity.
   bool has_affinity() const {
-    return !affinity.empty() || !anti_affinity.empty() || !preferred_affinity.empty() ||
-           !preferred_anti_affinity.empty();
+    return !required_affinity_terms.empty() || !required_anti_affinity_terms.empty() ||
+           !preferred_affinity_terms.empty() || !preferred_anti_affinity_terms.empty();
   }
 };
 

@@ -1,10 +1,9 @@
 // The scheduler (upstream: kube-scheduler): a queue, a cluster snapshot, and filter and score
 // plugins.
 //
-// Pods are scheduled in batches: all pending pods are placed in sequence in one event loop
-// iteration, each seeing the earlier placements. Their bindings are sent as one Client::batch,
-// which is one disk write. Semantics follow the scheduling framework (KEP-624) and its default
-// plugins.
+// Pods are scheduled in batches: pending pods are scheduled in sequence, each seeing the earlier
+// ones as assumed. Their bindings are sent as one Client::batch, which is one disk write. Semantics
+// follow the scheduling framework (KEP-624) and its default plugins.
 //
 // It can be customized with KubeSchedulerConfiguration profiles, custom plugins (plugin.hpp), HTTP
 // extenders, or a second scheduler for pods that name it.
@@ -23,7 +22,7 @@ namespace skiff::scheduler {
 struct Options {
   Configuration configuration;
   std::map<std::string, PluginFactory> plugins;  // additional plugins by name
-  std::size_t max_batch = 100;                   // pods bound in one event loop iteration
+  std::size_t max_batch = 100;                   // pods bound by one Client::batch
 };
 
 // The plugins' results for one node.
@@ -41,16 +40,16 @@ struct NodeReport {
 
 // Explains a pod's placement, or why it is unschedulable.
 struct Explanation {
-  std::string scheduler;  // the pod's scheduler name
-  std::string node;       // the assigned node, or ""
-  std::string held_by;    // why the pod is gated, or ""
+  std::string scheduler;     // the pod's scheduler name
+  std::string node;          // the assigned node, or ""
+  std::string gated_reason;  // why the pod is gated, or ""
   std::vector<NodeReport> nodes;
 };
 
 class Scheduler {
  public:
   // Registers its informers with the factory: construct before InformerFactory::start(). `options`
-  // have to pass check().
+  // must pass check().
   Scheduler(Env env, client::Client& client, client::InformerFactory& informers, Options options);
   ~Scheduler();
 

@@ -1,7 +1,7 @@
-// The scheduler's view of the cluster: nodes with the pods on them, including pods that were just
-// placed ("assumed") and whose binding is not yet in the caches. It changes only between
-// placements, so within one event loop iteration it is a consistent snapshot without being copied.
-// Plugins read it.
+// The scheduler's view of the cluster: nodes with their pods, including assumed pods, whose binding
+// is not yet in the informers' caches, and nominated pods. It is upstream's cache, snapshot and pod
+// nominator in one: it changes only between scheduling cycles, so it is consistent without being
+// copied. Plugins read it.
 #pragma once
 
 #include <map>
@@ -17,11 +17,11 @@
 namespace skiff::scheduler {
 
 struct NodeInfo {
-  static constexpr std::size_t kNoDomain = static_cast<std::size_t>(-1);
+  static constexpr std::size_t kNoPosition = static_cast<std::size_t>(-1);
 
   std::string name;
-  // Index among existing nodes; kNoDomain if only its pods are known.
-  std::size_t position = kNoDomain;
+  // Index among existing nodes; kNoPosition if only its pods are known.
+  std::size_t position = kNoPosition;
   api::Value labels;
   std::vector<Taint> taints;
   bool unschedulable = false;
@@ -31,13 +31,14 @@ struct NodeInfo {
   std::vector<PodInfoPtr> pods;
   Resources requested;
   Resources nonzero_requested;
-  std::size_t affinity_pods = 0;      // pods with inter-pod (anti-)affinity
-  std::vector<PodInfoPtr> nominated;  // pods nominated to this node by preemption
+  std::size_t pods_with_affinity = 0;      // pods with inter-pod (anti-)affinity
+  std::vector<PodInfoPtr> nominated_pods;  // waiting for their preemption victims
 
-  const std::string* label(const std::string& key) const;
+  bool exists() const noexcept { return position != kNoPosition; }
+  const std::string* label(const std::string& key) const;  // null if absent
   void set_node(const api::Object& node);
   void add_pod(PodInfoPtr pod);
-  PodInfoPtr remove_pod(const std::string& uid);  // null: not here
+  PodInfoPtr remove_pod(const std::string& uid);  // null if it is not on this node
 };
 
 // The number of one controller's pods on each node, excluding terminating pods.
@@ -62,12 +63,12 @@ class Snapshot {
   class Observer {
    public:
     virtual ~Observer() = default;
-    // `pod` was added to (`change` 1) or removed from (-1) an existing node.
-    virtual void moved(const PodInfo& pod, const NodeInfo& node, int change) = 0;
+    // `pod` was added to (`delta` 1) or removed from (-1) an existing node.
+    virtual void pod_count_changed(const PodInfo& pod, const NodeInfo& node, int delta) = 0;
     // The nominated or terminating pods of an existing node changed.
-    virtual void touched(const NodeInfo& node) = 0;
+    virtual void nominations_or_victims_changed(const NodeInfo& node) = 0;
     // A node, namespace or Service changed.
-    virtual void changed() = 0;
+    virtual void cluster_changed() = 0;
   };
   // `observer` must stay alive as long as the snapshot can change.
   void add_observer(Observer& observer) { observers_.push_back(&observer); }
@@ -78,16 +79,19 @@ class Snapshot {
   // Updates a pod, replacing its assumed state. Terminal and unassigned pods are removed.
   void set_pod(PodInfoPtr pod);
   void remove_pod(const std::string& uid);
-  // Assumes that the pod is on `node`, until set_pod() confirms it or forget() reverts it.
-  void assume(const PodInfoPtr& pod, const std::string& node);
-  void forget(const std::string& uid);
-  bool assumed(const std::string& uid) const { return assumed_.contains(uid); }
+  // Assumes that the pod is on `node`, until set_pod() confirms it or forget_pod() reverts it.
+  void assume_pod(const PodInfoPtr& pod, const std::string& node);
+  void forget_pod(const std::string& uid);
+  bool is_assumed_pod(const std::string& uid) const { return assumed_.contains(uid); }
 
-  // Nominates a pending pod to `node`, reserving resources until withdrawn or the pod is scheduled.
-  void nominate(PodInfoPtr pod, const std::string& node);
-  void clear_nomination(const std::string& uid);
+  // Reserves resources on `node` for a pending pod, until it is scheduled or the nomination
+  // deleted.
+  void add_nominated_pod(PodInfoPtr pod, const std::string& node);
+  void delete_nominated_pod(const std::string& uid);
   const NodeInfo* nominated_node_of(const std::string& uid) const;  // null: none
-  bool nominates_anti_affinity() const noexcept { return !repelling_.empty(); }
+  bool has_nominated_anti_affinity() const noexcept {
+    return !nominated_with_anti_affinity_.empty();
+  }
   // Marks a preemption victim as terminating before the caches show it. unmark_victim() reverts
   // this.
   void mark_victim(const std::string& uid);
@@ -96,17 +100,19 @@ class Snapshot {
     return pod.deleting || victims_.contains(pod.uid);
   }
   // Returns true if any scheduled pod has a lower priority.
-  bool has_below(std::int64_t priority) const {
+  bool has_pods_below(std::int64_t priority) const {
     return !priorities_.empty() && priorities_.begin()->first < priority;
   }
 
   // Sets the extended resources that a ResourceClaim can provide on nodes that do not advertise
   // them.
-  void set_claimable(std::set<std::string, std::less<>> resources) {
-    claimable_ = std::move(resources);
-    changed();
+  void set_dra_resources(std::set<std::string, std::less<>> resources) {
+    dra_resources_ = std::move(resources);
+    cluster_changed();
   }
-  const std::set<std::string, std::less<>>& claimable() const noexcept { return claimable_; }
+  const std::set<std::string, std::less<>>& dra_resources() const noexcept {
+    return dra_resources_;
+  }
 
   void set_namespace(const std::string& name, api::Value labels);
   void remove_namespace(const std::string& name);
@@ -116,46 +122,46 @@ class Snapshot {
   void set_service(const api::NamespacedName& key, const api::Value& selector);
   void remove_service(const api::NamespacedName& key) { set_service(key, {}); }
   // Returns the merged selectors of all Services that match the pod; empty if none does.
-  api::LabelSelector services_of(const PodInfo& pod) const;
-  const PodCountsByNode& siblings(const std::string& controller_uid) const;
-  std::size_t zones() const noexcept { return zones_.size(); }
+  api::LabelSelector service_selector_of(const PodInfo& pod) const;
+  const PodCountsByNode& pods_of_controller(const std::string& controller_uid) const;
+  std::size_t zone_count() const noexcept { return zones_.size(); }
 
-  const std::vector<NodeInfo*>& nodes() const noexcept { return order_; }
+  const std::vector<NodeInfo*>& nodes() const noexcept { return nodes_; }
   NodeInfo* find(const std::string& name) const;
   std::size_t nodes_with_image(const std::string& image) const;
   // The result is valid until a node changes.
   std::shared_ptr<const Topology> topology(const std::string& label) const;
   // The number of scheduled pods with inter-pod (anti-)affinity.
-  std::size_t affinity_pods() const noexcept { return affinity_pods_; }
+  std::size_t pods_with_affinity() const noexcept { return pods_with_affinity_; }
 
  private:
-  void place(PodInfoPtr pod, const std::string& node);
-  void count(const PodInfo& pod, const NodeInfo& node, int change);
-  void count_node(const NodeInfo& node, int change);
-  void touched(const NodeInfo* node);
-  void changed();
+  void add_pod(PodInfoPtr pod, const std::string& node);
+  void count_pod(const PodInfo& pod, const NodeInfo& node, int delta);
+  void count_node(const NodeInfo& node, int delta);
+  void nominations_or_victims_changed(const NodeInfo* node);
+  void cluster_changed();
 
   // A NodeInfo outlives its Node while pods are still known on it.
   std::unordered_map<std::string, std::unique_ptr<NodeInfo>> by_name_;
-  std::vector<NodeInfo*> order_;                            // nodes that exist
-  std::unordered_map<std::string, std::string> pod_node_;   // pod uid -> node name
-  std::unordered_map<std::string, std::string> assumed_;    // pod uid -> node name
-  std::unordered_map<std::string, std::string> nominated_;  // pod uid -> node name
-  std::unordered_set<std::string> repelling_;               // nominated pods with anti-affinity
-  std::unordered_set<std::string> victims_;                 // pod uids
-  std::map<std::int64_t, std::size_t> priorities_;          // priority -> number of scheduled pods
-  std::set<std::string, std::less<>> claimable_;
+  std::vector<NodeInfo*> nodes_;                                  // nodes that exist
+  std::unordered_map<std::string, std::string> pod_node_;         // pod uid -> node name
+  std::unordered_map<std::string, std::string> assumed_;          // pod uid -> node name
+  std::unordered_map<std::string, std::string> nominated_;        // pod uid -> node name
+  std::unordered_set<std::string> nominated_with_anti_affinity_;  // pod uids
+  std::unordered_set<std::string> victims_;                       // pod uids
+  std::map<std::int64_t, std::size_t> priorities_;  // priority -> number of scheduled pods
+  std::set<std::string, std::less<>> dra_resources_;
   std::map<std::string, api::Value> namespaces_;
   std::unordered_map<std::string, std::size_t> image_nodes_;
-  std::unordered_map<std::string, std::size_t> zones_;         // zone -> number of nodes
-  std::unordered_map<std::string, PodCountsByNode> siblings_;  // by the controller's uid
+  std::unordered_map<std::string, std::size_t> zones_;                   // zone -> number of nodes
+  std::unordered_map<std::string, PodCountsByNode> pods_by_controller_;  // by the controller's uid
   std::map<api::NamespacedName, api::LabelSelector> services_;
-  std::size_t affinity_pods_ = 0;
+  std::size_t pods_with_affinity_ = 0;
   mutable std::map<std::string, std::shared_ptr<Topology>> topologies_;  // built lazily
   std::vector<Observer*> observers_;
 };
 
 // Whether `term`'s selector and namespaces match `pod`.
-bool term_matches(const PodAffinityTerm& term, const PodInfo& pod, const Snapshot& snapshot);
+bool term_matches(const AffinityTerm& term, const PodInfo& pod, const Snapshot& snapshot);
 
 }  // namespace skiff::scheduler

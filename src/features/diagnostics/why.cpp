@@ -79,7 +79,8 @@ Task<Result<void>> run_why(Env env, WhyArguments q) {
 }  // namespace
 
 std::string verdict_of(const Explanation& e, const api::NamespacedName& pod) {
-  if (!e.held_by.empty()) return pod.to_string() + " is blocked from scheduling: " + e.held_by;
+  if (!e.gated_reason.empty())
+    return pod.to_string() + " is blocked from scheduling: " + e.gated_reason;
   const auto best = std::ranges::max_element(e.nodes, {}, [](const NodeReport& node) {
     return node.rejections.empty() ? node.total : -1;
   });
@@ -109,7 +110,7 @@ Value document_of(const scheduler::Explanation& e, const api::NamespacedName& po
   }
   Value out = Value::object({{"verdict", verdict_of(e, pod)}, {"scheduler", e.scheduler}});
   out.set("node", e.node);
-  out.set("heldBy", e.held_by);
+  out.set("heldBy", e.gated_reason);
   out.set("nodes", std::move(nodes));
   return out;
 }

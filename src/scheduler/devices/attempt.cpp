@@ -7,8 +7,8 @@ namespace skiff::scheduler {
 Result<Allocator>& DeviceAttempt::allocator_for(const PodInfo& pod, const NodeInfo& node) {
   ResourceClasses lacking;
   for (const auto& [resource, device_class] : demand_.extended) {
-    const auto own = node.allocatable.extended.find(resource);
-    const bool has = own != node.allocatable.extended.end() && own->second > 0;
+    const auto own = node.allocatable.scalar.find(resource);
+    const bool has = own != node.allocatable.scalar.end() && own->second > 0;
     if (!has) lacking.emplace(resource, device_class);
   }
   const auto known = allocators_.find(lacking);

@@ -166,7 +166,7 @@ void Devices::list_resources() {
 
 ResourceClasses Devices::extended_of(const PodInfo& pod) const {
   ResourceClasses out;
-  for (const auto& [resource, amount] : pod.requests.extended) {
+  for (const auto& [resource, amount] : pod.requests.scalar) {
     const auto known = resources_.find(resource);
     if (amount > 0 && known != resources_.end()) out.insert(*known);
   }
@@ -281,7 +281,7 @@ void Devices::reserve(const PodInfo& pod, const std::string& node, const Allocat
   }
 }
 
-void Devices::settle(const PodInfo& pod) {
+void Devices::release_unwritten(const PodInfo& pod) {
   bool freed = false;
   for (auto at = reservations_.begin(); at != reservations_.end();) {
     // A written allocation stays assumed until the informer shows it.

@@ -72,14 +72,15 @@ class Devices {
   // Returns the attempt that has begun for the pod, or else a new one for immediate use.
   std::shared_ptr<DeviceAttempt> attempt_for(const PodInfo& pod) const;
 
-  // Assumes the allocation for the pod, until the claims reflect it or settle() reverts it.
+  // Assumes the allocation for the pod, until the claims reflect it or release_unwritten() reverts
+  // it.
   void reserve(const PodInfo& pod, const std::string& node, const Allocator& allocator,
                const Choice& choice);
   // Writes the assumed allocations, reserves all ResourceClaims for the pod, and waits until the
   // devices are ready. Fails with conflict after a concurrent update.
   Task<Result<void>> bind(PodInfoPtr pod);
   // Call when the pod was bound or binding failed.
-  void settle(const PodInfo& pod);
+  void release_unwritten(const PodInfo& pod);
 
   // Returns a write that deallocates an otherwise unused claim which keeps the pod off other nodes,
   // or nullopt.

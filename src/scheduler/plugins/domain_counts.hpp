@@ -11,7 +11,7 @@ class DomainCounts {
       : topology_(snapshot.topology(key)), counts_(topology_->size()) {}
 
   const Topology& topology() const noexcept { return *topology_; }
-  // Whether the node has the label. One without is in no domain: nothing counts there.
+  // Whether the node has the label. Pods on other nodes are not counted.
   bool covers(const NodeInfo& node) const { return topology_->domain_of(node) != Topology::kNone; }
   std::int64_t at(const NodeInfo& node) const {
     return covers(node) ? counts_[topology_->domain_of(node)] : 0;

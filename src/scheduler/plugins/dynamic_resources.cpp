@@ -4,7 +4,7 @@
 
 namespace skiff::scheduler::plugins {
 
-Result<Duration> DynamicResources::wait_timeout(const api::Value& args) {
+Result<Duration> DynamicResources::binding_timeout(const api::Value& args) {
   const api::Value& text = args["bindingTimeout"];
   if (text.is_null()) return std::chrono::minutes(10);
   SKIFF_TRY(const Duration out, api::parse_go_duration(text.as_string()));
@@ -12,42 +12,46 @@ Result<Duration> DynamicResources::wait_timeout(const api::Value& args) {
   return Error{Code::bad_request, "bindingTimeout: expected at least 1s"};
 }
 
-std::string DynamicResources::holds(const PodInfo& pod) const {
-  return Devices::requests_devices(*pod.object) ? devices_.waits_for(*pod.object) : "";
+Status DynamicResources::pre_enqueue(const PodInfo& pod) const {
+  std::string reason = devices_.waits_for(*pod.object);
+  if (reason.empty()) return Status::success();
+  return Status::unschedulable_and_unresolvable(std::move(reason));
 }
 
-void DynamicResources::prepare(CycleState& cycle, const PodInfo& pod, const Snapshot&) const {
+void DynamicResources::pre_filter(CycleState& cycle, const PodInfo& pod, const Snapshot&) const {
   last_.reset();
   if (!devices_.concerns(pod)) return;
   last_ = devices_.attempt_for(pod);
   auto state = std::make_unique<State>();
   state->attempt = last_;
-  cycle.set(slot_, std::move(state));
+  cycle.write(slot_, std::move(state));
 }
 
 Status DynamicResources::filter(const CycleState& cycle, const PodInfo& pod,
                                 const NodeInfo& node) const {
-  const auto* state = cycle.get<State>(slot_);
-  if (state == nullptr) return Status::yes();
+  const auto* state = cycle.read<State>(slot_);
+  if (state == nullptr) return Status::success();
   DeviceAttempt& attempt = *state->attempt;
-  if (!attempt.demand().missing.empty()) return Status::never(attempt.demand().missing);
+  if (!attempt.demand().missing.empty())
+    return Status::unschedulable_and_unresolvable(attempt.demand().missing);
   for (const DeviceDemand::Held& held : attempt.demand().held) {
-    if (!held.usable_on(node)) return Status::never("resourceclaim not available on the node");
+    if (!held.usable_on(node))
+      return Status::unschedulable_and_unresolvable("resourceclaim not available on the node");
   }
   const Result<Allocator>& allocator = attempt.allocator_for(pod, node);
-  if (!allocator) return Status::never(allocator.error().message);
+  if (!allocator) return Status::unschedulable_and_unresolvable(allocator.error().message);
   // A postponed node counts as feasible, so that no more are postponed than the cycle needs.
   const DeviceAttempt::Outcome* outcome = attempt.search(pod, node);
-  if (outcome == nullptr || outcome->choice) return Status::yes();
+  if (outcome == nullptr || outcome->choice) return Status::success();
   const Error& error = outcome->choice.error();
   // Trying other nodes would hide an invalid claim or class.
-  return error.code == Code::bad_request ? Status::wrong(error.message)
-                                         : Status::never(error.message);
+  return error.code == Code::bad_request ? Status::error(error.message)
+                                         : Status::unschedulable_and_unresolvable(error.message);
 }
 
 std::string DynamicResources::advice(const CycleState& cycle, const PodInfo& pod,
                                      const NodeInfo& node) const {
-  const auto* state = cycle.get<State>(slot_);
+  const auto* state = cycle.read<State>(slot_);
   if (state == nullptr || !state->attempt->demand().missing.empty()) return "";
   for (const DeviceDemand::Held& held : state->attempt->demand().held) {
     if (!held.usable_on(node))
@@ -59,7 +63,7 @@ std::string DynamicResources::advice(const CycleState& cycle, const PodInfo& pod
 
 std::int64_t DynamicResources::score(const CycleState& cycle, const PodInfo&,
                                      const NodeInfo& node) const {
-  const auto* state = cycle.get<State>(slot_);
+  const auto* state = cycle.read<State>(slot_);
   const DeviceAttempt::Outcome* found = state ? state->attempt->outcome(node.name) : nullptr;
   if (found == nullptr || !found->choice) return 0;
   std::int64_t sum = 0;
@@ -69,13 +73,13 @@ std::int64_t DynamicResources::score(const CycleState& cycle, const PodInfo&,
   return sum;
 }
 
-void DynamicResources::normalize(const CycleState&, const PodInfo&,
-                                 const std::vector<const NodeInfo*>&,
-                                 std::vector<std::int64_t>& scores) const {
-  normalize_by_max(scores, false);
+void DynamicResources::normalize_score(const CycleState&, const PodInfo&,
+                                       const std::vector<const NodeInfo*>&,
+                                       std::vector<std::int64_t>& scores) const {
+  default_normalize_score(scores, false);
 }
 
-void DynamicResources::reserved(const PodInfo& pod, const std::string& node) {
+void DynamicResources::reserve(const PodInfo& pod, const std::string& node) {
   const std::shared_ptr<DeviceAttempt> attempt = std::move(last_);
   if (!attempt || attempt->pod_uid() != pod.uid) return;
   const DeviceAttempt::Outcome* found = attempt->outcome(node);
@@ -87,8 +91,12 @@ Task<Result<bool>> DynamicResources::bind(PodInfoPtr pod, std::string /*node*/) 
   co_return false;  // the pod itself is bound like any other
 }
 
-void DynamicResources::finished(const PodInfo& pod, const std::string& /*node*/, bool /*bound*/) {
-  devices_.settle(pod);
+void DynamicResources::post_bind(const PodInfo& pod, const std::string& /*node*/) {
+  devices_.release_unwritten(pod);
+}
+
+void DynamicResources::unreserve(const PodInfo& pod, const std::string& /*node*/) {
+  devices_.release_unwritten(pod);
 }
 
 }  // namespace skiff::scheduler::plugins

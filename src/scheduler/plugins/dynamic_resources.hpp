@@ -7,40 +7,44 @@
 
 namespace skiff::scheduler::plugins {
 
-class DynamicResources final : public GatePlugin,
+class DynamicResources final : public PreEnqueuePlugin,
                                public FilterPlugin,
                                public ScorePlugin,
-                               public BindPlugin {
+                               public BindingCyclePlugin {
  public:
   // Returns DynamicResourcesArgs.bindingTimeout (default 10 minutes). filterTimeout is ignored,
   // because the search has its own limits.
-  static Result<Duration> wait_timeout(const api::Value& args);
+  static Result<Duration> binding_timeout(const api::Value& args);
 
   explicit DynamicResources(Devices& devices) : devices_(devices) {}
   std::string_view name() const override { return "DynamicResources"; }
-  bool skips(const CycleState& state, const PodInfo&) const override { return !state.has(slot_); }
-  Changes retry_on() const override {
-    return change::node_added | change::node_labels | change::node_resources | change::devices;
+  bool should_skip(const CycleState& state, const PodInfo&) const override {
+    return !state.contains(slot_);
   }
-  std::string holds(const PodInfo&) const override;
-  void prepare(CycleState&, const PodInfo&, const Snapshot&) const override;
+  ClusterEvents events_to_register() const override {
+    return cluster_event::node_added | cluster_event::node_labels |
+           cluster_event::node_allocatable | cluster_event::devices;
+  }
+  Status pre_enqueue(const PodInfo&) const override;
+  void pre_filter(CycleState&, const PodInfo&, const Snapshot&) const override;
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
-  void normalize(const CycleState&, const PodInfo&, const std::vector<const NodeInfo*>&,
-                 std::vector<std::int64_t>&) const override;
+  void normalize_score(const CycleState&, const PodInfo&, const std::vector<const NodeInfo*>&,
+                       std::vector<std::int64_t>&) const override;
   bool is_interested(const PodInfo& pod) const override { return devices_.concerns(pod); }
-  void reserved(const PodInfo&, const std::string& node) override;
+  void reserve(const PodInfo&, const std::string& node) override;
   Task<Result<bool>> bind(PodInfoPtr, std::string node) override;
-  void finished(const PodInfo&, const std::string& node, bool bound) override;
+  void post_bind(const PodInfo&, const std::string& node) override;
+  void unreserve(const PodInfo&, const std::string& node) override;
 
  private:
-  struct State final : PluginState {
+  struct State final : StateData {
     std::shared_ptr<DeviceAttempt> attempt;
   };
 
   Devices& devices_;
-  // reserved() follows the filters at once.
+  // The attempt of the last pre_filter(), for reserve(), which has no CycleState.
   mutable std::shared_ptr<DeviceAttempt> last_;
 };
 

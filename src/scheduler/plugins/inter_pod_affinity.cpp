@@ -7,7 +7,7 @@ namespace {
 
 using CountsByKey = std::map<std::string, DomainCounts>;
 
-struct AffinityState final : PluginState {
+struct AffinityState final : StateData {
   std::vector<DomainCounts> affinity;       // per required affinity term of the pod
   std::vector<DomainCounts> anti_affinity;  // per required anti-affinity term of the pod
   CountsByKey existing_anti_affinity;       // existing pods that forbid a domain
@@ -22,7 +22,7 @@ struct AffinityState final : PluginState {
   }
 };
 
-bool matches_all(const std::vector<PodAffinityTerm>& terms, const PodInfo& pod,
+bool matches_all(const std::vector<AffinityTerm>& terms, const PodInfo& pod,
                  const Snapshot& snapshot) {
   return std::all_of(terms.begin(), terms.end(),
                      [&](const auto& term) { return term_matches(term, pod, snapshot); });
@@ -32,97 +32,103 @@ bool matches_all(const std::vector<PodAffinityTerm>& terms, const PodInfo& pod,
 
 Result<PluginPtr> InterPodAffinity::make(const api::Value& args) {
   auto out = std::make_unique<InterPodAffinity>();
-  out->required_weight_ = args["hardPodAffinityWeight"].as_int(1);
-  out->only_own_terms_ = args["ignorePreferredTermsOfExistingPods"].as_bool();
-  if (out->required_weight_ < 0 || out->required_weight_ > kMaxNodeScore) {
+  out->hard_pod_affinity_weight_ = args["hardPodAffinityWeight"].as_int(1);
+  out->ignore_preferred_terms_of_existing_pods_ =
+      args["ignorePreferredTermsOfExistingPods"].as_bool();
+  if (out->hard_pod_affinity_weight_ < 0 || out->hard_pod_affinity_weight_ > kMaxNodeScore) {
     return Error{Code::bad_request, "hardPodAffinityWeight: not in valid range [0, 100]"};
   }
   return PluginPtr(std::move(out));
 }
 
-void InterPodAffinity::prepare(CycleState& cycle, const PodInfo& pod,
-                               const Snapshot& snapshot) const {
+void InterPodAffinity::pre_filter(CycleState& cycle, const PodInfo& pod,
+                                  const Snapshot& snapshot) const {
   auto state = std::make_unique<AffinityState>();
-  for (const auto& term : pod.affinity) state->affinity.emplace_back(snapshot, term.topology_key);
-  for (const auto& term : pod.anti_affinity) {
+  for (const auto& term : pod.required_affinity_terms)
+    state->affinity.emplace_back(snapshot, term.topology_key);
+  for (const auto& term : pod.required_anti_affinity_terms) {
     state->anti_affinity.emplace_back(snapshot, term.topology_key);
   }
-  state->matches_self = matches_all(pod.affinity, pod, snapshot);
+  state->matches_self = matches_all(pod.required_affinity_terms, pod, snapshot);
   state->snapshot = &snapshot;
-  cycle.set(slot_, std::move(state));
-  // Most clusters have no affinity at all: then no pod needs to be looked at.
-  if (!pod.has_affinity() && snapshot.affinity_pods() == 0) return;
+  cycle.write(slot_, std::move(state));
+  // In most clusters no pod has affinity terms, and so none needs to be examined.
+  if (!pod.has_affinity() && snapshot.pods_with_affinity() == 0) return;
   for (const NodeInfo* node : snapshot.nodes()) {
-    if (!pod.has_affinity() && node->affinity_pods == 0) continue;
-    for (const PodInfoPtr& other : node->pods) moved(cycle, pod, *other, *node, 1);
+    if (!pod.has_affinity() && node->pods_with_affinity == 0) continue;
+    for (const PodInfoPtr& other : node->pods) update_with_pod(cycle, pod, *other, *node, 1);
   }
 }
 
-bool InterPodAffinity::skips(const CycleState& cycle, const PodInfo& pod) const {
-  const auto* state = cycle.get<AffinityState>(slot_);
+bool InterPodAffinity::should_skip(const CycleState& cycle, const PodInfo& pod) const {
+  const auto* state = cycle.read<AffinityState>(slot_);
   return !pod.has_affinity() && state->existing_anti_affinity.empty() && state->preferred.empty();
 }
 
-void InterPodAffinity::moved(CycleState& cycle, const PodInfo& pod, const PodInfo& other,
-                             const NodeInfo& node, int change) const {
-  AffinityState& state = *cycle.edit<AffinityState>(slot_);
+void InterPodAffinity::update_with_pod(CycleState& cycle, const PodInfo& pod, const PodInfo& other,
+                                       const NodeInfo& node, int delta) const {
+  AffinityState& state = *cycle.read<AffinityState>(slot_);
   const Snapshot& snapshot = *state.snapshot;
-  // Only a pod that every required term means makes its domains fit.
-  if (matches_all(pod.affinity, other, snapshot)) {
-    for (DomainCounts& counts : state.affinity) counts.add(node, change);
+  // Only a pod that matches all required terms counts.
+  if (matches_all(pod.required_affinity_terms, other, snapshot)) {
+    for (DomainCounts& counts : state.affinity) counts.add(node, delta);
   }
-  for (std::size_t i = 0; i < pod.anti_affinity.size(); ++i) {
-    if (term_matches(pod.anti_affinity[i], other, snapshot)) {
-      state.anti_affinity[i].add(node, change);
+  for (std::size_t i = 0; i < pod.required_anti_affinity_terms.size(); ++i) {
+    if (term_matches(pod.required_anti_affinity_terms[i], other, snapshot)) {
+      state.anti_affinity[i].add(node, delta);
     }
   }
-  const auto weigh = [&](CountsByKey& into, const PodAffinityTerm& term, const PodInfo& meant,
+  const auto weigh = [&](CountsByKey& into, const AffinityTerm& term, const PodInfo& target,
                          std::int64_t weight) {
-    if (!term_matches(term, meant, snapshot)) return;
+    if (!term_matches(term, target, snapshot)) return;
     const std::string& key = term.topology_key;
-    into.try_emplace(key, snapshot, key).first->second.add(node, change * weight);
+    into.try_emplace(key, snapshot, key).first->second.add(node, delta * weight);
   };
-  const auto preferences = [&](const PodInfo& of, const PodInfo& meant) {
-    for (const auto& t : of.preferred_affinity) weigh(state.preferred, t, meant, t.weight);
-    for (const auto& t : of.preferred_anti_affinity) weigh(state.preferred, t, meant, -t.weight);
+  const auto preferences = [&](const PodInfo& of, const PodInfo& target) {
+    for (const auto& t : of.preferred_affinity_terms) weigh(state.preferred, t, target, t.weight);
+    for (const auto& t : of.preferred_anti_affinity_terms)
+      weigh(state.preferred, t, target, -t.weight);
   };
-  for (const auto& term : other.anti_affinity) weigh(state.existing_anti_affinity, term, pod, 1);
-  for (const auto& term : other.affinity) weigh(state.preferred, term, pod, required_weight_);
+  for (const auto& term : other.required_anti_affinity_terms)
+    weigh(state.existing_anti_affinity, term, pod, 1);
+  for (const auto& term : other.required_affinity_terms)
+    weigh(state.preferred, term, pod, hard_pod_affinity_weight_);
   preferences(pod, other);
-  if (!only_own_terms_ || pod.has_affinity()) preferences(other, pod);
+  if (!ignore_preferred_terms_of_existing_pods_ || pod.has_affinity()) preferences(other, pod);
 }
 
 Status InterPodAffinity::filter(const CycleState& cycle, const PodInfo&,
                                 const NodeInfo& node) const {
-  const auto* state = cycle.get<AffinityState>(slot_);
-  for (const DomainCounts& near : state->affinity) {
-    if (!near.covers(node) || (near.at(node) == 0 && !state->first_of_its_group())) {
-      return Status::never("node(s) didn't match pod affinity rules");
+  const auto* state = cycle.read<AffinityState>(slot_);
+  for (const DomainCounts& counts : state->affinity) {
+    if (!counts.covers(node) || (counts.at(node) == 0 && !state->first_of_its_group())) {
+      return Status::unschedulable_and_unresolvable("node(s) didn't match pod affinity rules");
     }
   }
-  for (const DomainCounts& shunned : state->anti_affinity) {
-    if (shunned.at(node) > 0) return Status::no("node(s) didn't match pod anti-affinity rules");
+  for (const DomainCounts& counts : state->anti_affinity) {
+    if (counts.at(node) > 0)
+      return Status::unschedulable("node(s) didn't match pod anti-affinity rules");
   }
-  for (const auto& [key, repelling] : state->existing_anti_affinity) {
-    if (repelling.at(node) > 0) {
-      return Status::no("node(s) didn't satisfy existing pods anti-affinity rules");
+  for (const auto& [key, counts] : state->existing_anti_affinity) {
+    if (counts.at(node) > 0) {
+      return Status::unschedulable("node(s) didn't satisfy existing pods anti-affinity rules");
     }
   }
-  return Status::yes();
+  return Status::success();
 }
 
 std::int64_t InterPodAffinity::score(const CycleState& cycle, const PodInfo&,
                                      const NodeInfo& node) const {
   std::int64_t sum = 0;
-  for (const auto& [key, weights] : cycle.get<AffinityState>(slot_)->preferred) {
+  for (const auto& [key, weights] : cycle.read<AffinityState>(slot_)->preferred) {
     sum += weights.at(node);
   }
   return sum;
 }
 
-void InterPodAffinity::normalize(const CycleState&, const PodInfo&,
-                                 const std::vector<const NodeInfo*>&,
-                                 std::vector<std::int64_t>& scores) const {
+void InterPodAffinity::normalize_score(const CycleState&, const PodInfo&,
+                                       const std::vector<const NodeInfo*>&,
+                                       std::vector<std::int64_t>& scores) const {
   if (scores.empty()) return;
   const auto [min, max] = std::minmax_element(scores.begin(), scores.end());
   const std::int64_t low = *min;

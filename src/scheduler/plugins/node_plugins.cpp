@@ -6,24 +6,25 @@ namespace {
 
 const Taint kUnschedulableTaint{"node.kubernetes.io/unschedulable", "", "NoSchedule"};
 
-struct ImageSpread final : PluginState {
+struct ImageSpread final : StateData {
   std::vector<double> share;  // fraction of nodes that have each image
 };
 
-bool is_untolerated(const Taint& taint) {
+bool forbids_scheduling(const Taint& taint) {
   return taint.effect == "NoSchedule" || taint.effect == "NoExecute";
 }
 
 }  // namespace
 
-std::string SchedulingGates::holds(const PodInfo& pod) const {
-  return pod.gated ? "waiting for its scheduling gates to be removed" : "";
+Status SchedulingGates::pre_enqueue(const PodInfo& pod) const {
+  if (!pod.gated) return Status::success();
+  return Status::unschedulable_and_unresolvable("waiting for its scheduling gates to be removed");
 }
 
 Status NodeUnschedulable::filter(const CycleState&, const PodInfo& pod,
                                  const NodeInfo& node) const {
-  if (!node.unschedulable || pod.tolerates(kUnschedulableTaint)) return Status::yes();
-  return Status::never("node(s) were unschedulable");
+  if (!node.unschedulable || pod.tolerates(kUnschedulableTaint)) return Status::success();
+  return Status::unschedulable_and_unresolvable("node(s) were unschedulable");
 }
 
 std::string NodeUnschedulable::advice(const CycleState&, const PodInfo&,
@@ -32,25 +33,25 @@ std::string NodeUnschedulable::advice(const CycleState&, const PodInfo&,
 }
 
 Status NodeName::filter(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {
-  if (pod.node_name.empty() || pod.node_name == node.name) return Status::yes();
-  return Status::never("node(s) didn't match the requested node name");
+  if (pod.node_name.empty() || pod.node_name == node.name) return Status::success();
+  return Status::unschedulable_and_unresolvable("node(s) didn't match the requested node name");
 }
 
 Status TaintToleration::filter(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {
   for (const Taint& taint : node.taints) {
-    if (is_untolerated(taint) && !pod.tolerates(taint)) {
+    if (forbids_scheduling(taint) && !pod.tolerates(taint)) {
       // Do not name the taint, which could disclose node details to the pod's user.
-      return Status::never("node(s) had untolerated taint(s)");
+      return Status::unschedulable_and_unresolvable("node(s) had untolerated taint(s)");
     }
   }
-  return Status::yes();
+  return Status::success();
 }
 
 std::string TaintToleration::advice(const CycleState&, const PodInfo& pod,
                                     const NodeInfo& node) const {
   std::string out;
   for (const Taint& taint : node.taints) {
-    if (!is_untolerated(taint) || pod.tolerates(taint)) continue;
+    if (!forbids_scheduling(taint) || pod.tolerates(taint)) continue;
     out += (out.empty() ? "the pod must tolerate " : ", ") + taint.key +
            (taint.value.empty() ? "" : "=" + taint.value) + ":" + taint.effect;
   }
@@ -64,20 +65,22 @@ std::int64_t TaintToleration::score(const CycleState&, const PodInfo& pod,
   });
 }
 
-void TaintToleration::normalize(const CycleState&, const PodInfo&,
-                                const std::vector<const NodeInfo*>&,
-                                std::vector<std::int64_t>& scores) const {
-  normalize_by_max(scores, true);
+void TaintToleration::normalize_score(const CycleState&, const PodInfo&,
+                                      const std::vector<const NodeInfo*>&,
+                                      std::vector<std::int64_t>& scores) const {
+  default_normalize_score(scores, true);
 }
 
 NodeAffinity::NodeAffinity(const api::Value& added) : added_(NodeAffinityTerms::parse(added)) {}
 
 Status NodeAffinity::filter(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {
   if (!added_.allows(node.labels, node.name)) {
-    return Status::never("node(s) didn't match scheduler-enforced node affinity");
+    return Status::unschedulable_and_unresolvable(
+        "node(s) didn't match scheduler-enforced node affinity");
   }
-  if (pod.node_affinity.allows(node.labels, node.name)) return Status::yes();
-  return Status::never("node(s) didn't match Pod's node affinity/selector");
+  if (pod.node_affinity.allows(node.labels, node.name)) return Status::success();
+  return Status::unschedulable_and_unresolvable(
+      "node(s) didn't match Pod's node affinity/selector");
 }
 
 std::string NodeAffinity::advice(const CycleState&, const PodInfo& pod,
@@ -97,9 +100,10 @@ std::int64_t NodeAffinity::score(const CycleState&, const PodInfo& pod,
          added_.weight_of(node.labels, node.name);
 }
 
-void NodeAffinity::normalize(const CycleState&, const PodInfo&, const std::vector<const NodeInfo*>&,
-                             std::vector<std::int64_t>& scores) const {
-  normalize_by_max(scores, false);
+void NodeAffinity::normalize_score(const CycleState&, const PodInfo&,
+                                   const std::vector<const NodeInfo*>&,
+                                   std::vector<std::int64_t>& scores) const {
+  default_normalize_score(scores, false);
 }
 
 namespace {
@@ -118,15 +122,15 @@ bool wants_port(const std::vector<HostPort>& wanted, const HostPort& used) {
 }  // namespace
 
 Status NodePorts::filter(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {
-  if (pod.host_ports.empty()) return Status::yes();
+  if (pod.host_ports.empty()) return Status::success();
   for (const PodInfoPtr& other : node.pods) {
     for (const HostPort& used : other->host_ports) {
       if (wants_port(pod.host_ports, used)) {
-        return Status::no("node(s) didn't have free ports for the requested pod ports");
+        return Status::unschedulable("node(s) didn't have free ports for the requested pod ports");
       }
     }
   }
-  return Status::yes();
+  return Status::success();
 }
 
 std::string NodePorts::advice(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {
@@ -139,7 +143,8 @@ std::string NodePorts::advice(const CycleState&, const PodInfo& pod, const NodeI
   return "";
 }
 
-void ImageLocality::prepare(CycleState& state, const PodInfo& pod, const Snapshot& snapshot) const {
+void ImageLocality::pre_filter(CycleState& state, const PodInfo& pod,
+                               const Snapshot& snapshot) const {
   // Weight each image by the fraction of nodes that have it, so that a single node does not attract
   // every pod. See score().
   auto spread = std::make_unique<ImageSpread>();
@@ -147,7 +152,7 @@ void ImageLocality::prepare(CycleState& state, const PodInfo& pod, const Snapsho
   for (const std::string& image : pod.images) {
     spread->share.push_back(static_cast<double>(snapshot.nodes_with_image(image)) / nodes);
   }
-  state.set(slot_, std::move(spread));
+  state.write(slot_, std::move(spread));
 }
 
 std::int64_t ImageLocality::score(const CycleState& state, const PodInfo& pod,
@@ -155,7 +160,7 @@ std::int64_t ImageLocality::score(const CycleState& state, const PodInfo& pod,
   constexpr std::int64_t kMin = 23LL << 20;
   const std::int64_t max =
       (1000LL << 20) * static_cast<std::int64_t>(std::max<std::size_t>(1, pod.images.size()));
-  const auto* spread = state.get<ImageSpread>(slot_);
+  const auto* spread = state.read<ImageSpread>(slot_);
   std::int64_t bytes = 0;
   for (std::size_t i = 0; i < pod.images.size(); ++i) {
     const auto it = node.images.find(pod.images[i]);

@@ -15,18 +15,20 @@ namespace skiff::scheduler::plugins {
 Result<PluginPtr> make(const std::string& name, const api::Value& args, const Storage* storage);
 
 // spec.schedulingGates.
-class SchedulingGates final : public GatePlugin {
+class SchedulingGates final : public PreEnqueuePlugin {
  public:
   std::string_view name() const override { return "SchedulingGates"; }
-  std::string holds(const PodInfo&) const override;
+  Status pre_enqueue(const PodInfo&) const override;
 };
 
 // Nodes marked by `kubectl cordon`, unless the pod tolerates that.
 class NodeUnschedulable final : public FilterPlugin {
  public:
   std::string_view name() const override { return "NodeUnschedulable"; }
-  Sharing sharing() const override { return Sharing::results; }
-  Changes retry_on() const override { return change::node_added | change::node_taints; }
+  Reuse reuse() const override { return Reuse::results; }
+  ClusterEvents events_to_register() const override {
+    return cluster_event::node_added | cluster_event::node_taints;
+  }
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 };
@@ -35,23 +37,25 @@ class NodeUnschedulable final : public FilterPlugin {
 class NodeName final : public FilterPlugin {
  public:
   std::string_view name() const override { return "NodeName"; }
-  Sharing sharing() const override { return Sharing::results; }
-  Changes retry_on() const override { return change::node_added; }
+  Reuse reuse() const override { return Reuse::results; }
+  ClusterEvents events_to_register() const override { return cluster_event::node_added; }
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 };
 
-// Refuses untolerated NoSchedule and NoExecute taints; prefers fewer untolerated PreferNoSchedule
+// Rejects untolerated NoSchedule and NoExecute taints; prefers fewer untolerated PreferNoSchedule
 // ones.
 class TaintToleration final : public FilterPlugin, public ScorePlugin {
  public:
   std::string_view name() const override { return "TaintToleration"; }
-  Sharing sharing() const override { return Sharing::results; }
-  Changes retry_on() const override { return change::node_added | change::node_taints; }
+  Reuse reuse() const override { return Reuse::results; }
+  ClusterEvents events_to_register() const override {
+    return cluster_event::node_added | cluster_event::node_taints;
+  }
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
-  void normalize(const CycleState&, const PodInfo&, const std::vector<const NodeInfo*>&,
-                 std::vector<std::int64_t>&) const override;
+  void normalize_score(const CycleState&, const PodInfo&, const std::vector<const NodeInfo*>&,
+                       std::vector<std::int64_t>&) const override;
 };
 
 // spec.nodeSelector and spec.affinity.nodeAffinity, and what the profile adds for every pod.
@@ -60,13 +64,15 @@ class NodeAffinity final : public FilterPlugin, public ScorePlugin {
   // `added`: args.addedAffinity, a NodeAffinity.
   explicit NodeAffinity(const api::Value& added = {});
   std::string_view name() const override { return "NodeAffinity"; }
-  Sharing sharing() const override { return Sharing::results; }
-  Changes retry_on() const override { return change::node_added | change::node_labels; }
+  Reuse reuse() const override { return Reuse::results; }
+  ClusterEvents events_to_register() const override {
+    return cluster_event::node_added | cluster_event::node_labels;
+  }
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
-  void normalize(const CycleState&, const PodInfo&, const std::vector<const NodeInfo*>&,
-                 std::vector<std::int64_t>&) const override;
+  void normalize_score(const CycleState&, const PodInfo&, const std::vector<const NodeInfo*>&,
+                       std::vector<std::int64_t>&) const override;
 
  private:
   NodeAffinityTerms added_;
@@ -76,8 +82,10 @@ class NodeAffinity final : public FilterPlugin, public ScorePlugin {
 class NodePorts final : public FilterPlugin {
  public:
   std::string_view name() const override { return "NodePorts"; }
-  Sharing sharing() const override { return Sharing::results; }
-  Changes retry_on() const override { return change::node_added | change::pod_deleted; }
+  Reuse reuse() const override { return Reuse::results; }
+  ClusterEvents events_to_register() const override {
+    return cluster_event::node_added | cluster_event::pod_deleted;
+  }
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 };
@@ -96,23 +104,28 @@ struct WeightedResource {
 // Requests against allocatable. Scores by how full a node would be.
 class NodeResourcesFit final : public FilterPlugin, public ScorePlugin {
  public:
-  enum class Strategy : std::uint8_t { least_allocated, most_allocated, by_shape };
+  enum class Strategy : std::uint8_t {
+    least_allocated,
+    most_allocated,
+    requested_to_capacity_ratio
+  };
   NodeResourcesFit() = default;
   static Result<PluginPtr> make(const api::Value& args);
   std::string_view name() const override { return "NodeResourcesFit"; }
-  Sharing sharing() const override { return Sharing::results; }
-  Changes retry_on() const override {
-    return change::node_added | change::node_resources | change::pod_deleted | change::devices;
+  Reuse reuse() const override { return Reuse::results; }
+  ClusterEvents events_to_register() const override {
+    return cluster_event::node_added | cluster_event::node_allocatable |
+           cluster_event::pod_deleted | cluster_event::devices;
   }
-  void prepare(CycleState&, const PodInfo&, const Snapshot&) const override;
+  void pre_filter(CycleState&, const PodInfo&, const Snapshot&) const override;
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 
  private:
   bool ignores(const std::string& resource) const;
-  bool leaves_to_claims(const CycleState&, const std::string& resource, const NodeInfo&) const;
-  std::int64_t rate(std::int64_t used, std::int64_t capacity) const;
+  bool left_to_dra(const CycleState&, const std::string& resource, const NodeInfo&) const;
+  std::int64_t score_resource(std::int64_t used, std::int64_t capacity) const;
 
   Strategy strategy_ = Strategy::least_allocated;
   std::vector<WeightedResource> resources_ = WeightedResource::list({});
@@ -126,7 +139,7 @@ class NodeResourcesBalancedAllocation final : public ScorePlugin {
   explicit NodeResourcesBalancedAllocation(const api::Value& resources = {})
       : resources_(WeightedResource::list(resources)) {}
   std::string_view name() const override { return "NodeResourcesBalancedAllocation"; }
-  Sharing sharing() const override { return Sharing::results; }
+  Reuse reuse() const override { return Reuse::results; }
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 
  private:
@@ -134,62 +147,83 @@ class NodeResourcesBalancedAllocation final : public ScorePlugin {
 };
 
 // topologySpreadConstraints (KEP-895). Pods without any are spread over nodes and zones with the
-// others of their controller or Service, or as the profile says.
+// other pods of their controller or Services, or by the profile's default constraints.
 class PodTopologySpread final : public FilterPlugin, public ScorePlugin {
  public:
   PodTopologySpread() = default;
   static Result<PluginPtr> make(const api::Value& args);
   std::string_view name() const override { return "PodTopologySpread"; }
-  Sharing sharing() const override { return Sharing::state; }
-  bool skips(const CycleState&, const PodInfo&) const override;
-  Changes retry_on() const override {
-    return change::node_added | change::node_deleted | change::node_labels | change::node_taints |
-           change::pod_deleted | change::pod_added;
+  Reuse reuse() const override { return Reuse::state; }
+  bool should_skip(const CycleState&, const PodInfo&) const override;
+  ClusterEvents events_to_register() const override {
+    return cluster_event::node_added | cluster_event::node_deleted | cluster_event::node_labels |
+           cluster_event::node_taints | cluster_event::pod_deleted | cluster_event::pod_added;
   }
-  void prepare(CycleState&, const PodInfo&, const Snapshot&) const override;
-  void moved(CycleState&, const PodInfo&, const PodInfo&, const NodeInfo&, int) const override;
+  void pre_filter(CycleState&, const PodInfo&, const Snapshot&) const override;
+  void add_pod(CycleState& state, const PodInfo& pod, const PodInfo& other,
+               const NodeInfo& node) const override {
+    update_with_pod(state, pod, other, node, 1);
+  }
+  void remove_pod(CycleState& state, const PodInfo& pod, const PodInfo& other,
+                  const NodeInfo& node) const override {
+    update_with_pod(state, pod, other, node, -1);
+  }
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
-  void normalize(const CycleState&, const PodInfo&, const std::vector<const NodeInfo*>&,
-                 std::vector<std::int64_t>&) const override;
+  void normalize_score(const CycleState&, const PodInfo&, const std::vector<const NodeInfo*>&,
+                       std::vector<std::int64_t>&) const override;
 
  private:
+  void update_with_pod(CycleState&, const PodInfo&, const PodInfo&, const NodeInfo&,
+                       int delta) const;
+
   bool system_defaulted_ = true;            // else: by these, which may be none
   std::vector<SpreadConstraint> defaults_;  // without selectors
 };
 
-// podAffinity and podAntiAffinity, of the pod and of the pods that run already.
+// podAffinity and podAntiAffinity, of the pod and of existing pods.
 class InterPodAffinity final : public FilterPlugin, public ScorePlugin {
  public:
   InterPodAffinity() = default;
   static Result<PluginPtr> make(const api::Value& args);
   std::string_view name() const override { return "InterPodAffinity"; }
-  Sharing sharing() const override { return Sharing::state; }
-  bool skips(const CycleState&, const PodInfo&) const override;
-  Changes retry_on() const override {
-    return change::node_added | change::node_labels | change::pod_deleted | change::pod_added |
-           change::namespaces;
+  Reuse reuse() const override { return Reuse::state; }
+  bool should_skip(const CycleState&, const PodInfo&) const override;
+  ClusterEvents events_to_register() const override {
+    return cluster_event::node_added | cluster_event::node_labels | cluster_event::pod_deleted |
+           cluster_event::pod_added | cluster_event::namespaces;
   }
-  void prepare(CycleState&, const PodInfo&, const Snapshot&) const override;
-  void moved(CycleState&, const PodInfo&, const PodInfo&, const NodeInfo&, int) const override;
+  void pre_filter(CycleState&, const PodInfo&, const Snapshot&) const override;
+  void add_pod(CycleState& state, const PodInfo& pod, const PodInfo& other,
+               const NodeInfo& node) const override {
+    update_with_pod(state, pod, other, node, 1);
+  }
+  void remove_pod(CycleState& state, const PodInfo& pod, const PodInfo& other,
+                  const NodeInfo& node) const override {
+    update_with_pod(state, pod, other, node, -1);
+  }
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
-  void normalize(const CycleState&, const PodInfo&, const std::vector<const NodeInfo*>&,
-                 std::vector<std::int64_t>&) const override;
+  void normalize_score(const CycleState&, const PodInfo&, const std::vector<const NodeInfo*>&,
+                       std::vector<std::int64_t>&) const override;
 
  private:
+  void update_with_pod(CycleState&, const PodInfo&, const PodInfo&, const NodeInfo&,
+                       int delta) const;
+
   // The score of an existing pod's required affinity for the new pod (hardPodAffinityWeight).
-  std::int64_t required_weight_ = 1;
-  bool only_own_terms_ = false;  // preferences of existing pods count only for pods with some
+  std::int64_t hard_pod_affinity_weight_ = 1;
+  bool ignore_preferred_terms_of_existing_pods_ =
+      false;  // preferences of existing pods count only for pods with some
 };
 
 // Prefers nodes that already hold the pod's images.
 class ImageLocality final : public ScorePlugin {
  public:
   std::string_view name() const override { return "ImageLocality"; }
-  Sharing sharing() const override { return Sharing::results; }
-  void prepare(CycleState&, const PodInfo&, const Snapshot&) const override;
+  Reuse reuse() const override { return Reuse::results; }
+  void pre_filter(CycleState&, const PodInfo&, const Snapshot&) const override;
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 };
 

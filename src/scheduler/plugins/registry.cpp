@@ -20,12 +20,12 @@ Result<PluginPtr> with_args(const Value& args, const Storage* /*storage*/) {
 }
 
 template <class T>
-Result<PluginPtr> of_volumes(const Value& /*args*/, const Storage* storage) {
+Result<PluginPtr> with_storage(const Value& /*args*/, const Storage* storage) {
   return storage != nullptr ? PluginPtr(std::make_unique<T>(*storage)) : PluginPtr();
 }
 
 // Placeholder for behavior built into the scheduler, so that a profile can disable it.
-Result<PluginPtr> inherent(const Value& /*args*/, const Storage* /*storage*/) {
+Result<PluginPtr> built_into_scheduler(const Value& /*args*/, const Storage* /*storage*/) {
   return PluginPtr();
 }
 
@@ -36,7 +36,7 @@ struct BuiltIn {
 
 constexpr BuiltIn kBuiltIn[] = {
     {"SchedulingGates", plain<SchedulingGates>},
-    {"PrioritySort", inherent},
+    {"PrioritySort", built_into_scheduler},
     {"NodeUnschedulable", plain<NodeUnschedulable>},
     {"NodeName", plain<NodeName>},
     {"TaintToleration", plain<TaintToleration>},
@@ -46,25 +46,25 @@ constexpr BuiltIn kBuiltIn[] = {
      }},
     {"NodePorts", plain<NodePorts>},
     {"NodeResourcesFit", with_args<NodeResourcesFit>},
-    {"VolumeRestrictions", of_volumes<VolumeRestrictions>},
-    {"NodeVolumeLimits", of_volumes<NodeVolumeLimits>},
-    {"VolumeBinding", of_volumes<VolumeBinding>},
-    {"VolumeZone", of_volumes<VolumeZone>},
+    {"VolumeRestrictions", with_storage<VolumeRestrictions>},
+    {"NodeVolumeLimits", with_storage<NodeVolumeLimits>},
+    {"VolumeBinding", with_storage<VolumeBinding>},
+    {"VolumeZone", with_storage<VolumeZone>},
     {"PodTopologySpread", with_args<PodTopologySpread>},
     {"InterPodAffinity", with_args<InterPodAffinity>},
     // The scheduler makes it itself, with the devices it knows: here only its args are looked at.
     {"DynamicResources",
      [](const Value& args, const Storage*) -> Result<PluginPtr> {
-       SKIFF_CHECK(DynamicResources::wait_timeout(args));
+       SKIFF_CHECK(DynamicResources::binding_timeout(args));
        return PluginPtr();
      }},
-    {"DefaultPreemption", inherent},
+    {"DefaultPreemption", built_into_scheduler},
     {"NodeResourcesBalancedAllocation",
      [](const Value& args, const Storage*) -> Result<PluginPtr> {
        return PluginPtr(std::make_unique<NodeResourcesBalancedAllocation>(args["resources"]));
      }},
     {"ImageLocality", plain<ImageLocality>},
-    {"DefaultBinder", inherent},
+    {"DefaultBinder", built_into_scheduler},
 };
 
 }  // namespace

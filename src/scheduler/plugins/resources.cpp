@@ -13,8 +13,8 @@ using api::Value;
 constexpr std::int64_t kShapeScores = 10;  // shape scores range from 0 to 10
 
 std::int64_t amount_of(const Resources& r, const std::string& name) {
-  const auto at = r.extended.find(name);
-  return at != r.extended.end() ? at->second : 0;
+  const auto at = r.scalar.find(name);
+  return at != r.scalar.end() ? at->second : 0;
 }
 
 // How evenly the resources of a node are used.
@@ -26,7 +26,7 @@ class Balance {
     squares_ += share * share;
     ++count_;
   }
-  // 100 when all are used to the same degree; less by their standard deviation.
+  // 100 if all have the same utilization, reduced by the standard deviation.
   std::int64_t score() const {
     if (count_ == 0) return kMaxNodeScore;
     const double mean = sum_ / count_;
@@ -41,12 +41,12 @@ class Balance {
   int count_ = 0;
 };
 
-// Extended resources that a claim can bring (DynamicResources).
-struct ClaimableState final : PluginState {
+// The pod's extended resources that a ResourceClaim can provide.
+struct DraResourcesState final : StateData {
   std::set<std::string> resources;
 };
 
-std::string shown(const std::string& resource, std::int64_t amount) {
+std::string format_amount(const std::string& resource, std::int64_t amount) {
   if (resource == "cpu") return api::Quantity::milli(amount).to_string();
   const bool bytes = resource == "memory" || resource == "ephemeral-storage";
   const auto format = bytes ? api::Quantity::Format::binary_si : api::Quantity::Format::decimal_si;
@@ -99,7 +99,7 @@ Result<PluginPtr> NodeResourcesFit::make(const Value& args) {
   if (type == "MostAllocated") {
     out->strategy_ = Strategy::most_allocated;
   } else if (type == "RequestedToCapacityRatio") {
-    out->strategy_ = Strategy::by_shape;
+    out->strategy_ = Strategy::requested_to_capacity_ratio;
     for (const Value& point : strategy["requestedToCapacityRatio"]["shape"].items()) {
       const std::int64_t used = point["utilization"].as_int();
       if (!out->shape_.empty() && used <= out->shape_.back().first) {
@@ -122,19 +122,19 @@ bool NodeResourcesFit::ignores(const std::string& resource) const {
   });
 }
 
-void NodeResourcesFit::prepare(CycleState& cycle, const PodInfo& pod,
-                               const Snapshot& snapshot) const {
-  if (pod.requests.extended.empty() || snapshot.claimable().empty()) return;
-  auto state = std::make_unique<ClaimableState>();
-  for (const auto& [name, amount] : pod.requests.extended) {
-    if (snapshot.claimable().contains(name)) state->resources.insert(name);
+void NodeResourcesFit::pre_filter(CycleState& cycle, const PodInfo& pod,
+                                  const Snapshot& snapshot) const {
+  if (pod.requests.scalar.empty() || snapshot.dra_resources().empty()) return;
+  auto state = std::make_unique<DraResourcesState>();
+  for (const auto& [name, amount] : pod.requests.scalar) {
+    if (snapshot.dra_resources().contains(name)) state->resources.insert(name);
   }
-  if (!state->resources.empty()) cycle.set(slot_, std::move(state));
+  if (!state->resources.empty()) cycle.write(slot_, std::move(state));
 }
 
-bool NodeResourcesFit::leaves_to_claims(const CycleState& cycle, const std::string& resource,
-                                        const NodeInfo& node) const {
-  const auto* state = cycle.get<ClaimableState>(slot_);
+bool NodeResourcesFit::left_to_dra(const CycleState& cycle, const std::string& resource,
+                                   const NodeInfo& node) const {
+  const auto* state = cycle.read<DraResourcesState>(slot_);
   return state != nullptr && state->resources.contains(resource) &&
          amount_of(node.allocatable, resource) == 0;
 }
@@ -142,30 +142,30 @@ bool NodeResourcesFit::leaves_to_claims(const CycleState& cycle, const std::stri
 Status NodeResourcesFit::filter(const CycleState& cycle, const PodInfo& pod,
                                 const NodeInfo& node) const {
   Status status;
-  const auto refuse = [&](std::string reason, bool lasting = false) {
-    status.fits = false;
-    status.lasting = status.lasting || lasting;
+  const auto reject = [&](std::string reason, bool unresolvable = false) {
+    if (status.is_success()) status.code = StatusCode::unschedulable;
+    if (unresolvable) status.code = StatusCode::unschedulable_and_unresolvable;
     status.reasons.push_back(std::move(reason));
   };
   const Resources& want = pod.requests;
   const Resources& have = node.allocatable;
   const Resources& used = node.requested;
-  if (static_cast<std::int64_t>(node.pods.size()) + 1 > have.pods) refuse("Too many pods");
+  if (static_cast<std::int64_t>(node.pods.size()) + 1 > have.pods) reject("Too many pods");
   if (want.milli_cpu > 0 && want.milli_cpu > have.milli_cpu - used.milli_cpu) {
-    refuse("Insufficient cpu", want.milli_cpu > have.milli_cpu);
+    reject("Insufficient cpu", want.milli_cpu > have.milli_cpu);
   }
   if (want.memory > 0 && want.memory > have.memory - used.memory) {
-    refuse("Insufficient memory", want.memory > have.memory);
+    reject("Insufficient memory", want.memory > have.memory);
   }
   if (want.ephemeral_storage > 0 &&
       want.ephemeral_storage > have.ephemeral_storage - used.ephemeral_storage) {
-    refuse("Insufficient ephemeral-storage", want.ephemeral_storage > have.ephemeral_storage);
+    reject("Insufficient ephemeral-storage", want.ephemeral_storage > have.ephemeral_storage);
   }
-  for (const auto& [name, amount] : want.extended) {
+  for (const auto& [name, amount] : want.scalar) {
     const std::int64_t all = amount_of(have, name);
     const std::int64_t left = all - amount_of(used, name);
     if (amount <= 0 || amount <= left || ignores(name)) continue;
-    if (!leaves_to_claims(cycle, name, node)) refuse("Insufficient " + name, amount > all);
+    if (!left_to_dra(cycle, name, node)) reject("Insufficient " + name, amount > all);
   }
   return status;
 }
@@ -177,9 +177,9 @@ std::string NodeResourcesFit::advice(const CycleState&, const PodInfo& pod,
                            std::int64_t used) {
     if (want <= 0 || want <= have - used || ignores(name)) return;
     if (!out.empty()) out += "; ";
-    out += "the pod requests " + shown(name, want) + " " + name + ", " +
-           shown(name, std::max<std::int64_t>(0, have - used)) + " of " + shown(name, have) +
-           " is free";
+    out += "the pod requests " + format_amount(name, want) + " " + name + ", " +
+           format_amount(name, std::max<std::int64_t>(0, have - used)) + " of " +
+           format_amount(name, have) + " is free";
   };
   const Resources& have = node.allocatable;
   const Resources& used = node.requested;
@@ -187,14 +187,14 @@ std::string NodeResourcesFit::advice(const CycleState&, const PodInfo& pod,
   compare("memory", pod.requests.memory, have.memory, used.memory);
   compare("ephemeral-storage", pod.requests.ephemeral_storage, have.ephemeral_storage,
           used.ephemeral_storage);
-  for (const auto& [name, amount] : pod.requests.extended) {
+  for (const auto& [name, amount] : pod.requests.scalar) {
     compare(name, amount, amount_of(have, name), amount_of(used, name));
   }
   return out;
 }
 
 // 0..100 for one resource.
-std::int64_t NodeResourcesFit::rate(std::int64_t used, std::int64_t capacity) const {
+std::int64_t NodeResourcesFit::score_resource(std::int64_t used, std::int64_t capacity) const {
   if (strategy_ == Strategy::least_allocated) {
     return used > capacity ? 0 : (capacity - used) * kMaxNodeScore / capacity;
   }
@@ -214,7 +214,7 @@ std::int64_t NodeResourcesFit::score(const CycleState&, const PodInfo& pod,
                                      const NodeInfo& node) const {
   // RequestedToCapacityRatio uses actual requests. The other strategies also spread pods without
   // requests.
-  const bool exact = strategy_ == Strategy::by_shape;
+  const bool exact = strategy_ == Strategy::requested_to_capacity_ratio;
   const Resources& used = exact ? node.requested : node.nonzero_requested;
   const Resources& want = exact ? pod.requests : pod.nonzero_requests;
   std::int64_t sum = 0;
@@ -223,7 +223,7 @@ std::int64_t NodeResourcesFit::score(const CycleState&, const PodInfo& pod,
     const std::int64_t wanted = r.of(want);
     const std::int64_t capacity = r.of(node.allocatable);
     if (capacity <= 0 || (wanted == 0 && r.kind == WeightedResource::Kind::extended)) continue;
-    const std::int64_t rated = rate(r.of(used) + wanted, capacity);
+    const std::int64_t rated = score_resource(r.of(used) + wanted, capacity);
     if (exact && rated == 0) continue;  // ignored, as upstream
     sum += rated * r.weight;
     weights += r.weight;
@@ -235,16 +235,16 @@ std::int64_t NodeResourcesBalancedAllocation::score(const CycleState&, const Pod
                                                     const NodeInfo& node) const {
   Balance before;
   Balance after;
-  bool asks = false;
+  bool has_requests = false;
   for (const WeightedResource& r : resources_) {
     const std::int64_t wanted = r.of(pod.requests);
     const std::int64_t capacity = r.of(node.allocatable);
-    asks = asks || wanted > 0;
+    has_requests = has_requests || wanted > 0;
     if (capacity <= 0 || (wanted == 0 && r.kind == WeightedResource::Kind::extended)) continue;
     before.add(r.of(node.requested), capacity);
     after.add(r.of(node.requested) + wanted, capacity);
   }
-  if (!asks) return 0;  // a best-effort pod cannot unbalance a node
+  if (!has_requests) return 0;  // a best-effort pod cannot unbalance a node
   // Scores the improvement in balance that the pod causes; no change scores 75.
   return kMaxNodeScore / 2 + (kMaxNodeScore / 2 + after.score() - before.score()) / 2;
 }

@@ -38,7 +38,7 @@ bool volume_fits(const api::Object& volume, const NodeInfo& node) {
   return api::volume_allows_node(volume.root(), node.labels, node.name);
 }
 
-client::Write notify_node(const api::Object& claim, const std::string& node) {
+client::Write selected_node_patch(const api::Object& claim, const std::string& node) {
   client::Write w;
   w.type = client::Write::Type::patch;
   w.ref = resources::kPersistentVolumeClaims.at(claim.key());
@@ -86,7 +86,7 @@ Storage::Storage(client::InformerFactory& informers,
 
 StorageDemand Storage::demand_of(const PodInfo& pod) const {
   StorageDemand out;
-  for (const std::string& name : pod.claims) {
+  for (const std::string& name : pod.pvc_names) {
     const ObjectPtr claim = claims_.get(pod.key.ns, name);
     if (!claim) {
       out.missing = "persistentvolumeclaim \"" + name + "\" not found";
@@ -114,9 +114,9 @@ StorageDemand Storage::demand_of(const PodInfo& pod) const {
       return out;
     }
     if (node.empty()) {
-      out.undecided.push_back(claim);
+      out.unbound_claims.push_back(claim);
     } else {
-      out.selected.push_back(node);
+      out.selected_nodes.push_back(node);
     }
   }
   return out;
@@ -148,12 +148,12 @@ bool Storage::has_capacity(const api::Object& claim, const api::Object& storage_
     const Value& limit = (*c)["maximumVolumeSize"];
     const auto capacity_left =
         api::Quantity::parse((limit.is_null() ? (*c)["capacity"] : limit).as_string());
-    const auto near = api::LabelSelector::from((*c)["nodeTopology"]);
-    return capacity_left && *capacity_left >= size && near && near->matches(node.labels);
+    const auto counts = api::LabelSelector::from((*c)["nodeTopology"]);
+    return capacity_left && *capacity_left >= size && counts && counts->matches(node.labels);
   });
 }
 
-bool Storage::is_for_one_pod(const std::string& ns, const std::string& name) const {
+bool Storage::is_read_write_once_pod(const std::string& ns, const std::string& name) const {
   const ObjectPtr claim = claims_.get(ns, name);
   return claim && std::ranges::any_of((*claim)["spec"]["accessModes"].items(), [](const Value& m) {
            return m.as_string() == "ReadWriteOncePod";
@@ -161,7 +161,7 @@ bool Storage::is_for_one_pod(const std::string& ns, const std::string& name) con
 }
 
 void Storage::add_csi_volumes(const PodInfo& pod, std::set<CsiVolume>& out) const {
-  for (const std::string& name : pod.claims) {
+  for (const std::string& name : pod.pvc_names) {
     const ObjectPtr claim = claims_.get(pod.key.ns, name);
     if (!claim) continue;
     const std::string& volume_name = (*claim)["spec"]["volumeName"].as_string();

@@ -15,11 +15,11 @@ namespace skiff::scheduler {
 
 // The storage that a pod's PVCs request.
 struct StorageDemand {
-  std::string missing;                    // why it can run nowhere yet; "" otherwise
-  std::vector<api::ObjectPtr> volumes;    // bound to its claims
-  std::vector<api::ObjectPtr> undecided;  // PVCs that need a selected node
-  std::vector<std::string> selected;      // nodes already selected for its PVCs
-  bool settled() const { return undecided.empty() && selected.empty(); }
+  std::string missing;                         // why it can run nowhere yet; "" otherwise
+  std::vector<api::ObjectPtr> volumes;         // bound to its claims
+  std::vector<api::ObjectPtr> unbound_claims;  // PVCs that need a selected node
+  std::vector<std::string> selected_nodes;     // nodes already selected for its PVCs
+  bool all_bound() const { return unbound_claims.empty() && selected_nodes.empty(); }
 };
 
 struct CsiVolume {
@@ -39,7 +39,7 @@ class Storage {
   // Returns why neither a static PV nor a provisioner can satisfy the PVC on this node, or "".
   std::string_view conflict_reason(const api::Object& claim, const NodeInfo& node) const;
   // A claim of the access mode ReadWriteOncePod.
-  bool is_for_one_pod(const std::string& ns, const std::string& claim) const;
+  bool is_read_write_once_pod(const std::string& ns, const std::string& claim) const;
   // The volumes of CSI drivers that a pod has or will have.
   void add_csi_volumes(const PodInfo& pod, std::set<CsiVolume>& out) const;
   // Driver -> how many of its volumes the node can attach.
@@ -59,7 +59,7 @@ class Storage {
 };
 
 // Sets the PVC's selected node, which triggers provisioning.
-client::Write notify_node(const api::Object& claim, const std::string& node);
+client::Write selected_node_patch(const api::Object& claim, const std::string& node);
 
 // Whether the volume can be used on the node.
 bool volume_fits(const api::Object& volume, const NodeInfo& node);

@@ -10,41 +10,42 @@ namespace {
 
 constexpr const char* kZone = "topology.kubernetes.io/zone";
 // maxSkew of the default constraints.
-constexpr std::int64_t kSkewOfNodes = 3;
-constexpr std::int64_t kSkewOfZones = 5;
+constexpr std::int64_t kHostnameMaxSkew = 3;
+constexpr std::int64_t kZoneMaxSkew = 5;
 
 // Matching pods per domain (value of the topology key) for one constraint.
-struct Counted {
-  Counted(SpreadConstraint c, const Snapshot& snapshot)
+struct ConstraintCounts {
+  ConstraintCounts(SpreadConstraint c, const Snapshot& snapshot)
       : constraint(std::move(c)),
         pods(snapshot, constraint.topology_key),
         eligible(snapshot.nodes().size()) {}
 
   // With fewer than minDomains domains, the missing ones count as empty.
   std::int64_t minimum() const {
-    return levels.empty() || domains < constraint.min_domains ? 0 : levels.begin()->first;
+    return domains_by_count.empty() || domains < constraint.min_domains
+               ? 0
+               : domains_by_count.begin()->first;
   }
   void add(const NodeInfo& node, std::int64_t amount) {
     if (amount == 0 || !eligible[node.position]) return;
-    const auto level = levels.find(pods.at(node));
-    if (--level->second == 0) levels.erase(level);
+    const auto level = domains_by_count.find(pods.at(node));
+    if (--level->second == 0) domains_by_count.erase(level);
     pods.add(node, amount);
-    ++levels[pods.at(node)];
+    ++domains_by_count[pods.at(node)];
   }
 
   SpreadConstraint constraint;
   DomainCounts pods;
-  std::vector<bool> eligible;                   // nodes whose pods count, by position
-  std::int64_t domains = 0;                     // with such a node
-  std::map<std::int64_t, std::int64_t> levels;  // a number of pods -> domains that have it
+  std::vector<bool> eligible;                             // nodes whose pods count, by position
+  std::int64_t domains = 0;                               // with such a node
+  std::map<std::int64_t, std::int64_t> domains_by_count;  // pod count -> number of domains
   double weight = 0;
   bool self_match = false;
 };
 
-// Pods without constraints of their own, spread with the others of their kind by the system's
-// defaults.
-struct Family {
-  Family(SpreadConstraint c, const Snapshot& snapshot)
+// For a pod without constraints: the pods of its controller or Services, by node and by zone.
+struct SystemDefaultCounts {
+  SystemDefaultCounts(SpreadConstraint c, const Snapshot& snapshot)
       : members(std::move(c)), nodes(snapshot.nodes().size()), zones(snapshot, kZone) {}
   void add(const NodeInfo& node, std::int64_t amount) {
     nodes[node.position] += amount;
@@ -58,10 +59,10 @@ struct Family {
   double zone_weight = 0;
 };
 
-struct SpreadState final : PluginState {
-  std::vector<Counted> hard;
-  std::vector<Counted> soft;
-  std::unique_ptr<Family> family;
+struct SpreadState final : StateData {
+  std::vector<ConstraintCounts> hard;
+  std::vector<ConstraintCounts> soft;
+  std::unique_ptr<SystemDefaultCounts> system_defaults;
 };
 
 // A constraint over few domains weighs less than one over many.
@@ -86,7 +87,7 @@ std::int64_t matching_pods(const SpreadConstraint& c, const PodInfo& pod, const 
                        [&](const PodInfoPtr& other) { return counts_pod(c, pod, *other); });
 }
 
-// Nodes that lack the label of any constraint of that strength are no domain of the others either.
+// A node counts for the hard (or soft) constraints only if it has the labels of all of them.
 bool has_all_keys(const std::vector<SpreadConstraint>& constraints, bool hard,
                   const NodeInfo& node) {
   return std::all_of(constraints.begin(), constraints.end(), [&](const SpreadConstraint& c) {
@@ -94,9 +95,9 @@ bool has_all_keys(const std::vector<SpreadConstraint>& constraints, bool hard,
   });
 }
 
-Counted count(const SpreadConstraint& c, const std::vector<SpreadConstraint>& all,
-              const PodInfo& pod, const Snapshot& snapshot) {
-  Counted out(c, snapshot);
+ConstraintCounts count(const SpreadConstraint& c, const std::vector<SpreadConstraint>& all,
+                       const PodInfo& pod, const Snapshot& snapshot) {
+  ConstraintCounts out(c, snapshot);
   out.self_match = !c.controller_uid.empty() || c.selector.matches(pod.labels);
   std::vector<bool> seen(out.pods.topology().size());
   for (const NodeInfo* node : snapshot.nodes()) {
@@ -105,7 +106,7 @@ Counted count(const SpreadConstraint& c, const std::vector<SpreadConstraint>& al
     if (const std::uint32_t domain = out.pods.topology().domain_of(*node); !seen[domain]) {
       seen[domain] = true;
       ++out.domains;
-      ++out.levels[0];
+      ++out.domains_by_count[0];
     }
     out.add(*node, matching_pods(c, pod, *node));
   }
@@ -113,18 +114,19 @@ Counted count(const SpreadConstraint& c, const std::vector<SpreadConstraint>& al
   return out;
 }
 
-// Returns null for pods that have no owner or are pinned to one node.
-std::unique_ptr<Family> family_of(const PodInfo& pod, const Snapshot& snapshot) {
+// Returns null for pods that have neither a controller nor a Service, or are pinned to one node.
+std::unique_ptr<SystemDefaultCounts> count_for_system_defaults(const PodInfo& pod,
+                                                               const Snapshot& snapshot) {
   if (pod.pinned_nodes.size() == 1) return nullptr;
   const bool owned = !pod.controller_uid.empty();
   SpreadConstraint members;
   members.controller_uid = pod.controller_uid;
-  if (!owned) members.selector = snapshot.services_of(pod);
+  if (!owned) members.selector = snapshot.service_selector_of(pod);
   if (!owned && members.selector.empty()) return nullptr;
-  auto out = std::make_unique<Family>(members, snapshot);
+  auto out = std::make_unique<SystemDefaultCounts>(members, snapshot);
   if (owned) {
-    for (const auto& [node, pods] : snapshot.siblings(pod.controller_uid)) {
-      if (node->position != NodeInfo::kNoDomain) out->add(*node, pods);
+    for (const auto& [node, pods] : snapshot.pods_of_controller(pod.controller_uid)) {
+      if (node->exists()) out->add(*node, pods);
     }
   } else {
     for (const NodeInfo* node : snapshot.nodes()) {
@@ -132,7 +134,7 @@ std::unique_ptr<Family> family_of(const PodInfo& pod, const Snapshot& snapshot) 
     }
   }
   out->node_weight = weight_of(snapshot.nodes().size());
-  out->zone_weight = weight_of(snapshot.zones());
+  out->zone_weight = weight_of(snapshot.zone_count());
   return out;
 }
 
@@ -160,99 +162,101 @@ Result<PluginPtr> PodTopologySpread::make(const api::Value& args) {
   return PluginPtr(std::move(out));
 }
 
-void PodTopologySpread::prepare(CycleState& state, const PodInfo& pod,
-                                const Snapshot& snapshot) const {
+void PodTopologySpread::pre_filter(CycleState& state, const PodInfo& pod,
+                                   const Snapshot& snapshot) const {
   auto spread = std::make_unique<SpreadState>();
   std::vector<SpreadConstraint> defaults;
-  if (pod.spread.empty() && system_defaulted_) {
-    spread->family = family_of(pod, snapshot);
-  } else if (pod.spread.empty() && !defaults_.empty()) {
-    const api::LabelSelector selector = snapshot.services_of(pod);
+  if (pod.spread_constraints.empty() && system_defaulted_) {
+    spread->system_defaults = count_for_system_defaults(pod, snapshot);
+  } else if (pod.spread_constraints.empty() && !defaults_.empty()) {
+    const api::LabelSelector selector = snapshot.service_selector_of(pod);
     if (!pod.controller_uid.empty() || !selector.empty()) defaults = defaults_;
     for (SpreadConstraint& c : defaults) {
       c.selector = selector;
       c.controller_uid = pod.controller_uid;
     }
   }
-  const auto& constraints = pod.spread.empty() ? defaults : pod.spread;
+  const auto& constraints = pod.spread_constraints.empty() ? defaults : pod.spread_constraints;
   for (const SpreadConstraint& c : constraints) {
     (c.hard ? spread->hard : spread->soft).push_back(count(c, constraints, pod, snapshot));
   }
-  state.set(slot_, std::move(spread));
+  state.write(slot_, std::move(spread));
 }
 
-void PodTopologySpread::moved(CycleState& state, const PodInfo& pod, const PodInfo& other,
-                              const NodeInfo& node, int change) const {
-  SpreadState& spread = *state.edit<SpreadState>(slot_);
+void PodTopologySpread::update_with_pod(CycleState& state, const PodInfo& pod, const PodInfo& other,
+                                        const NodeInfo& node, int delta) const {
+  SpreadState& spread = *state.read<SpreadState>(slot_);
   for (auto* constraints : {&spread.hard, &spread.soft}) {
-    for (Counted& counted : *constraints) {
-      if (counts_pod(counted.constraint, pod, other)) counted.add(node, change);
+    for (ConstraintCounts& counts : *constraints) {
+      if (counts_pod(counts.constraint, pod, other)) counts.add(node, delta);
     }
   }
-  Family* family = spread.family.get();
-  if (family != nullptr && counts_pod(family->members, pod, other)) family->add(node, change);
+  SystemDefaultCounts* system_defaults = spread.system_defaults.get();
+  if (system_defaults != nullptr && counts_pod(system_defaults->members, pod, other))
+    system_defaults->add(node, delta);
 }
 
-bool PodTopologySpread::skips(const CycleState& state, const PodInfo&) const {
-  const auto* spread = state.get<SpreadState>(slot_);
-  return spread->hard.empty() && spread->soft.empty() && !spread->family;
+bool PodTopologySpread::should_skip(const CycleState& state, const PodInfo&) const {
+  const auto* spread = state.read<SpreadState>(slot_);
+  return spread->hard.empty() && spread->soft.empty() && !spread->system_defaults;
 }
 
 Status PodTopologySpread::filter(const CycleState& state, const PodInfo&,
                                  const NodeInfo& node) const {
-  for (const Counted& counted : state.get<SpreadState>(slot_)->hard) {
-    if (!counted.pods.covers(node)) {
-      return Status::never(
+  for (const ConstraintCounts& counts : state.read<SpreadState>(slot_)->hard) {
+    if (!counts.pods.covers(node)) {
+      return Status::unschedulable_and_unresolvable(
           "node(s) didn't match pod topology spread constraints (missing required label)");
     }
-    const std::int64_t here = counted.pods.at(node) + (counted.self_match ? 1 : 0);
-    if (here - counted.minimum() > counted.constraint.max_skew) {
-      return Status::no("node(s) didn't match pod topology spread constraints");
+    const std::int64_t here = counts.pods.at(node) + (counts.self_match ? 1 : 0);
+    if (here - counts.minimum() > counts.constraint.max_skew) {
+      return Status::unschedulable("node(s) didn't match pod topology spread constraints");
     }
   }
-  return Status::yes();
+  return Status::success();
 }
 
 std::string PodTopologySpread::advice(const CycleState& state, const PodInfo&,
                                       const NodeInfo& node) const {
-  for (const Counted& counted : state.get<SpreadState>(slot_)->hard) {
-    const SpreadConstraint& c = counted.constraint;
+  for (const ConstraintCounts& counts : state.read<SpreadState>(slot_)->hard) {
+    const SpreadConstraint& c = counts.constraint;
     const std::string* domain = node.label(c.topology_key);
     if (domain == nullptr) return "the node has no label " + c.topology_key;
-    const std::int64_t here = counted.pods.at(node);
-    if (here + (counted.self_match ? 1 : 0) - counted.minimum() <= c.max_skew) continue;
+    const std::int64_t here = counts.pods.at(node);
+    if (here + (counts.self_match ? 1 : 0) - counts.minimum() <= c.max_skew) continue;
     return c.topology_key + "=" + *domain + " has " + std::to_string(here) +
-           " matching pods, the minimum across domains is " + std::to_string(counted.minimum()) +
+           " matching pods, the minimum across domains is " + std::to_string(counts.minimum()) +
            ", maxSkew is " + std::to_string(c.max_skew);
   }
   return "";
 }
 
-// Lower is better here; normalize() turns it round.
+// Lower is better here; normalize_score() reverses the order.
 std::int64_t PodTopologySpread::score(const CycleState& state, const PodInfo&,
                                       const NodeInfo& node) const {
-  const auto* spread = state.get<SpreadState>(slot_);
+  const auto* spread = state.read<SpreadState>(slot_);
   double sum = 0;
-  for (const Counted& counted : spread->soft) {
-    if (!counted.pods.covers(node)) return INT64_MAX;
-    sum += penalty(counted.pods.at(node), counted.weight, counted.constraint.max_skew);
+  for (const ConstraintCounts& counts : spread->soft) {
+    if (!counts.pods.covers(node)) return INT64_MAX;
+    sum += penalty(counts.pods.at(node), counts.weight, counts.constraint.max_skew);
   }
-  if (spread->family) {
-    const Family& family = *spread->family;
-    sum += penalty(family.nodes[node.position], family.node_weight, kSkewOfNodes);
-    if (family.zones.covers(node)) {
-      sum += penalty(family.zones.at(node), family.zone_weight, kSkewOfZones);
+  if (spread->system_defaults) {
+    const SystemDefaultCounts& system_defaults = *spread->system_defaults;
+    sum += penalty(system_defaults.nodes[node.position], system_defaults.node_weight,
+                   kHostnameMaxSkew);
+    if (system_defaults.zones.covers(node)) {
+      sum += penalty(system_defaults.zones.at(node), system_defaults.zone_weight, kZoneMaxSkew);
     }
   }
-  constexpr double kFine = 100;  // scale factor to preserve precision
-  return static_cast<std::int64_t>(sum * kFine);
+  constexpr double kScale = 100;  // scale factor to preserve precision
+  return static_cast<std::int64_t>(sum * kScale);
 }
 
-void PodTopologySpread::normalize(const CycleState& state, const PodInfo&,
-                                  const std::vector<const NodeInfo*>&,
-                                  std::vector<std::int64_t>& scores) const {
-  const auto* spread = state.get<SpreadState>(slot_);
-  if (spread->soft.empty() && !spread->family) return;  // nothing to score
+void PodTopologySpread::normalize_score(const CycleState& state, const PodInfo&,
+                                        const std::vector<const NodeInfo*>&,
+                                        std::vector<std::int64_t>& scores) const {
+  const auto* spread = state.read<SpreadState>(slot_);
+  if (spread->soft.empty() && !spread->system_defaults) return;  // nothing to score
   std::int64_t min = INT64_MAX;
   std::int64_t max = 0;
   for (const std::int64_t s : scores) {

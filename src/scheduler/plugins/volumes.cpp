@@ -8,21 +8,21 @@ namespace {
 using api::ObjectPtr;
 using api::Value;
 
-struct DemandState final : PluginState {
+struct DemandState final : StateData {
   StorageDemand demand;
 };
 
-struct ExclusiveState final : PluginState {
-  std::set<std::string> claims;  // that only one pod can use
-  std::int64_t used = 0;         // how often others use them
+struct ExclusiveState final : StateData {
+  std::set<std::string> claims;  // with the access mode ReadWriteOncePod
+  std::int64_t used = 0;         // their uses by other pods
   std::vector<Value> disks;
 };
 
-struct DriverState final : PluginState {
+struct DriverState final : StateData {
   std::set<CsiVolume> volumes;
 };
 
-struct ZoneState final : PluginState {
+struct ZoneState final : StateData {
   std::vector<std::pair<std::string, std::string>> labels;  // volume labels; "__" separates values
 };
 
@@ -34,12 +34,12 @@ constexpr std::string_view kZoneLabels[][2] = {
 };
 
 std::int64_t uses(const PodInfo& pod, const std::set<std::string>& claims) {
-  return std::count_if(pod.claims.begin(), pod.claims.end(),
+  return std::count_if(pod.pvc_names.begin(), pod.pvc_names.end(),
                        [&](const std::string& claim) { return claims.contains(claim); });
 }
 
-// Disks that are attached to one machine and written by one pod; several may read.
-bool same_disk(const Value& a, const Value& b) {
+// Two pods on a node can share a disk only if both read it, and an EBS volume not at all.
+bool disks_conflict(const Value& a, const Value& b) {
   const auto both = [&](const char* kind) { return a[kind].is_object() && b[kind].is_object(); };
   const auto read_only = [&](const char* kind) {
     return a[kind]["readOnly"].as_bool() && b[kind]["readOnly"].as_bool();
@@ -66,50 +66,52 @@ bool is_disk(const Value& volume) {
          volume.has("iscsi") || volume.has("rbd");
 }
 
-bool has_one_of(std::string_view list, std::string_view wanted) {
-  constexpr std::string_view kBetween = "__";
+bool contains_zone(std::string_view list, std::string_view wanted) {
+  constexpr std::string_view kSeparator = "__";
   for (;;) {
-    const std::size_t end = list.find(kBetween);
+    const std::size_t end = list.find(kSeparator);
     if (list.substr(0, end) == wanted) return true;
     if (end == std::string_view::npos) return false;
-    list.remove_prefix(end + kBetween.size());
+    list.remove_prefix(end + kSeparator.size());
   }
 }
 
 }  // namespace
 
-void VolumeBinding::prepare(CycleState& cycle, const PodInfo& pod, const Snapshot&) const {
-  if (pod.claims.empty()) return;
+void VolumeBinding::pre_filter(CycleState& cycle, const PodInfo& pod, const Snapshot&) const {
+  if (pod.pvc_names.empty()) return;
   auto state = std::make_unique<DemandState>();
   state->demand = storage_.demand_of(pod);
-  cycle.set(slot_, std::move(state));
+  cycle.write(slot_, std::move(state));
 }
 
 Status VolumeBinding::filter(const CycleState& cycle, const PodInfo&, const NodeInfo& node) const {
-  const auto* state = cycle.get<DemandState>(slot_);
-  if (state == nullptr) return Status::yes();
+  const auto* state = cycle.read<DemandState>(slot_);
+  if (state == nullptr) return Status::success();
   const StorageDemand& demand = state->demand;
-  if (!demand.missing.empty()) return Status::never(demand.missing);
-  for (const std::string& selected : demand.selected) {
-    if (selected != node.name) return Status::never("node(s) had volume node affinity conflict");
+  if (!demand.missing.empty()) return Status::unschedulable_and_unresolvable(demand.missing);
+  for (const std::string& selected : demand.selected_nodes) {
+    if (selected != node.name)
+      return Status::unschedulable_and_unresolvable("node(s) had volume node affinity conflict");
   }
   for (const ObjectPtr& volume : demand.volumes) {
     if (!volume_fits(*volume, node)) {
-      return Status::never("node(s) had volume node affinity conflict");
+      return Status::unschedulable_and_unresolvable("node(s) had volume node affinity conflict");
     }
   }
-  for (const ObjectPtr& claim : demand.undecided) {
+  for (const ObjectPtr& claim : demand.unbound_claims) {
     const std::string_view conflict_reason = storage_.conflict_reason(*claim, node);
-    if (!conflict_reason.empty()) return Status::never(std::string(conflict_reason));
+    if (!conflict_reason.empty())
+      return Status::unschedulable_and_unresolvable(std::string(conflict_reason));
   }
-  return Status::yes();
+  return Status::success();
 }
 
-void VolumeRestrictions::prepare(CycleState& cycle, const PodInfo& pod,
-                                 const Snapshot& snapshot) const {
+void VolumeRestrictions::pre_filter(CycleState& cycle, const PodInfo& pod,
+                                    const Snapshot& snapshot) const {
   auto state = std::make_unique<ExclusiveState>();
-  for (const std::string& name : pod.claims) {
-    if (storage_.is_for_one_pod(pod.key.ns, name)) state->claims.insert(name);
+  for (const std::string& name : pod.pvc_names) {
+    if (storage_.is_read_write_once_pod(pod.key.ns, name)) state->claims.insert(name);
   }
   for (const Value& volume : (*pod.object)["spec"]["volumes"].items()) {
     if (is_disk(volume)) state->disks.push_back(volume);
@@ -121,64 +123,65 @@ void VolumeRestrictions::prepare(CycleState& cycle, const PodInfo& pod,
       if (other->key.ns == pod.key.ns) state->used += uses(*other, state->claims);
     }
   }
-  cycle.set(slot_, std::move(state));
+  cycle.write(slot_, std::move(state));
 }
 
-void VolumeRestrictions::moved(CycleState& cycle, const PodInfo& pod, const PodInfo& other,
-                               const NodeInfo&, int change) const {
-  auto* state = cycle.edit<ExclusiveState>(slot_);
+void VolumeRestrictions::update_with_pod(CycleState& cycle, const PodInfo& pod,
+                                         const PodInfo& other, const NodeInfo&, int delta) const {
+  auto* state = cycle.read<ExclusiveState>(slot_);
   if (state == nullptr || other.key.ns != pod.key.ns) return;
-  state->used += change * uses(other, state->claims);
+  state->used += delta * uses(other, state->claims);
 }
 
 Status VolumeRestrictions::filter(const CycleState& cycle, const PodInfo&,
                                   const NodeInfo& node) const {
-  const auto* state = cycle.get<ExclusiveState>(slot_);
-  if (state == nullptr) return Status::yes();
+  const auto* state = cycle.read<ExclusiveState>(slot_);
+  if (state == nullptr) return Status::success();
   for (const Value& volume : state->disks) {
     for (const PodInfoPtr& other : node.pods) {
       for (const Value& there : (*other->object)["spec"]["volumes"].items()) {
-        if (same_disk(volume, there)) return Status::no("node(s) had no available disk");
+        if (disks_conflict(volume, there))
+          return Status::unschedulable("node(s) had no available disk");
       }
     }
   }
-  if (state->used == 0) return Status::yes();
-  return Status::no(
+  if (state->used == 0) return Status::success();
+  return Status::unschedulable(
       "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already "
       "in-use by another pod");
 }
 
-void NodeVolumeLimits::prepare(CycleState& cycle, const PodInfo& pod, const Snapshot&) const {
+void NodeVolumeLimits::pre_filter(CycleState& cycle, const PodInfo& pod, const Snapshot&) const {
   auto state = std::make_unique<DriverState>();
   storage_.add_csi_volumes(pod, state->volumes);
-  if (!state->volumes.empty()) cycle.set(slot_, std::move(state));
+  if (!state->volumes.empty()) cycle.write(slot_, std::move(state));
 }
 
 Status NodeVolumeLimits::filter(const CycleState& cycle, const PodInfo&,
                                 const NodeInfo& node) const {
-  const auto* state = cycle.get<DriverState>(slot_);
-  if (state == nullptr) return Status::yes();
+  const auto* state = cycle.read<DriverState>(slot_);
+  if (state == nullptr) return Status::success();
   const auto limits = storage_.volume_limits(node.name);
-  if (limits.empty()) return Status::yes();
+  if (limits.empty()) return Status::success();
   std::set<CsiVolume> attached;
   for (const PodInfoPtr& other : node.pods) storage_.add_csi_volumes(*other, attached);
   const std::size_t before = attached.size();
   attached.insert(state->volumes.begin(), state->volumes.end());
-  if (attached.size() == before) return Status::yes();  // all of them are there
+  if (attached.size() == before) return Status::success();  // all are attached already
   for (const auto& [driver, limit] : limits) {
     const auto of_driver = [&name = driver](const CsiVolume& volume) {
       return volume.driver == name;
     };
     const bool wanted = std::ranges::any_of(state->volumes, of_driver);
     if (wanted && std::ranges::count_if(attached, of_driver) > limit) {
-      return Status::no("node(s) exceed max volume count");
+      return Status::unschedulable("node(s) exceed max volume count");
     }
   }
-  return Status::yes();
+  return Status::success();
 }
 
-void VolumeZone::prepare(CycleState& cycle, const PodInfo& pod, const Snapshot&) const {
-  if (pod.claims.empty()) return;
+void VolumeZone::pre_filter(CycleState& cycle, const PodInfo& pod, const Snapshot&) const {
+  if (pod.pvc_names.empty()) return;
   auto state = std::make_unique<ZoneState>();
   for (const ObjectPtr& volume : storage_.demand_of(pod).volumes) {
     for (const auto& label : kZoneLabels) {
@@ -186,23 +189,23 @@ void VolumeZone::prepare(CycleState& cycle, const PodInfo& pod, const Snapshot&)
       if (value != nullptr) state->labels.emplace_back(label[1], value->as_string());
     }
   }
-  if (!state->labels.empty()) cycle.set(slot_, std::move(state));
+  if (!state->labels.empty()) cycle.write(slot_, std::move(state));
 }
 
 Status VolumeZone::filter(const CycleState& cycle, const PodInfo&, const NodeInfo& node) const {
-  const auto* state = cycle.get<ZoneState>(slot_);
-  if (state == nullptr) return Status::yes();
-  // Clusters of a single zone need not name it.
+  const auto* state = cycle.read<ZoneState>(slot_);
+  if (state == nullptr) return Status::success();
+  // Nodes of a single-zone cluster need no zone labels.
   const bool named = std::ranges::any_of(
       kZoneLabels, [&](const auto& label) { return node.labels.has(label[0]); });
-  if (!named) return Status::yes();
+  if (!named) return Status::success();
   for (const auto& [key, values] : state->labels) {
     const std::string* here = node.label(key);
-    if (here == nullptr || !has_one_of(values, *here)) {
-      return Status::never("node(s) had no available volume zone");
+    if (here == nullptr || !contains_zone(values, *here)) {
+      return Status::unschedulable_and_unresolvable("node(s) had no available volume zone");
     }
   }
-  return Status::yes();
+  return Status::success();
 }
 
 }  // namespace skiff::scheduler::plugins

@@ -11,45 +11,60 @@ class VolumeBinding final : public FilterPlugin {
  public:
   explicit VolumeBinding(const Storage& storage) : storage_(storage) {}
   std::string_view name() const override { return "VolumeBinding"; }
-  bool skips(const CycleState& state, const PodInfo&) const override { return !state.has(slot_); }
-  Changes retry_on() const override {
-    return change::node_added | change::node_labels | change::storage;
+  bool should_skip(const CycleState& state, const PodInfo&) const override {
+    return !state.contains(slot_);
   }
-  void prepare(CycleState&, const PodInfo&, const Snapshot&) const override;
+  ClusterEvents events_to_register() const override {
+    return cluster_event::node_added | cluster_event::node_labels | cluster_event::storage;
+  }
+  void pre_filter(CycleState&, const PodInfo&, const Snapshot&) const override;
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 
  private:
   const Storage& storage_;
 };
 
-// Volumes that only one pod can have at a time: claims of ReadWriteOncePod, and disks that two pods
-// cannot share on a node.
+// Enforces ReadWriteOncePod claims, and disks that two pods on a node cannot share.
 class VolumeRestrictions final : public FilterPlugin {
  public:
   explicit VolumeRestrictions(const Storage& storage) : storage_(storage) {}
   std::string_view name() const override { return "VolumeRestrictions"; }
-  bool skips(const CycleState& state, const PodInfo&) const override { return !state.has(slot_); }
-  Changes retry_on() const override {
-    return change::node_added | change::pod_deleted | change::storage;
+  bool should_skip(const CycleState& state, const PodInfo&) const override {
+    return !state.contains(slot_);
   }
-  void prepare(CycleState&, const PodInfo&, const Snapshot&) const override;
-  void moved(CycleState&, const PodInfo&, const PodInfo&, const NodeInfo&, int) const override;
+  ClusterEvents events_to_register() const override {
+    return cluster_event::node_added | cluster_event::pod_deleted | cluster_event::storage;
+  }
+  void pre_filter(CycleState&, const PodInfo&, const Snapshot&) const override;
+  void add_pod(CycleState& state, const PodInfo& pod, const PodInfo& other,
+               const NodeInfo& node) const override {
+    update_with_pod(state, pod, other, node, 1);
+  }
+  void remove_pod(CycleState& state, const PodInfo& pod, const PodInfo& other,
+                  const NodeInfo& node) const override {
+    update_with_pod(state, pod, other, node, -1);
+  }
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 
  private:
+  void update_with_pod(CycleState&, const PodInfo&, const PodInfo&, const NodeInfo&,
+                       int delta) const;
+
   const Storage& storage_;
 };
 
-// How many volumes of a CSI driver a node can attach, as its CSINode says.
+// Enforces the limit on each CSI driver's attached volumes in the node's CSINode.
 class NodeVolumeLimits final : public FilterPlugin {
  public:
   explicit NodeVolumeLimits(const Storage& storage) : storage_(storage) {}
   std::string_view name() const override { return "NodeVolumeLimits"; }
-  bool skips(const CycleState& state, const PodInfo&) const override { return !state.has(slot_); }
-  Changes retry_on() const override {
-    return change::node_added | change::pod_deleted | change::storage;
+  bool should_skip(const CycleState& state, const PodInfo&) const override {
+    return !state.contains(slot_);
   }
-  void prepare(CycleState&, const PodInfo&, const Snapshot&) const override;
+  ClusterEvents events_to_register() const override {
+    return cluster_event::node_added | cluster_event::pod_deleted | cluster_event::storage;
+  }
+  void pre_filter(CycleState&, const PodInfo&, const Snapshot&) const override;
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 
  private:
@@ -61,11 +76,13 @@ class VolumeZone final : public FilterPlugin {
  public:
   explicit VolumeZone(const Storage& storage) : storage_(storage) {}
   std::string_view name() const override { return "VolumeZone"; }
-  bool skips(const CycleState& state, const PodInfo&) const override { return !state.has(slot_); }
-  Changes retry_on() const override {
-    return change::node_added | change::node_labels | change::storage;
+  bool should_skip(const CycleState& state, const PodInfo&) const override {
+    return !state.contains(slot_);
   }
-  void prepare(CycleState&, const PodInfo&, const Snapshot&) const override;
+  ClusterEvents events_to_register() const override {
+    return cluster_event::node_added | cluster_event::node_labels | cluster_event::storage;
+  }
+  void pre_filter(CycleState&, const PodInfo&, const Snapshot&) const override;
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 
  private:

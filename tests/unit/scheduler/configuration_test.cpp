@@ -26,9 +26,9 @@ std::string rejection(const std::string& rest) {
   return good ? "accepted" : good.error().message;
 }
 
-std::string names(const std::vector<PluginUse>& uses) {
+std::string names(const std::vector<PluginRef>& uses) {
   std::string out;
-  for (const PluginUse& use : uses) {
+  for (const PluginRef& use : uses) {
     out += (out.empty() ? "" : " ") + use.name + ":" + std::to_string(use.weight);
   }
   return out;
@@ -43,7 +43,7 @@ std::string choice(const std::string& rest) {
   snapshot.set_node(*node("half"));
   snapshot.set_pod(pod("there", requesting("{cpu: '1', memory: 2Gi}"), "{}", "half"));
   const auto asks = pod("p", requesting("{cpu: 500m, memory: 1Gi}"));
-  return framework.place(*asks, snapshot, 0).node->name;
+  return framework.schedule_pod(*asks, snapshot, 0).node->name;
 }
 
 }  // namespace
@@ -68,8 +68,8 @@ TEST_CASE("profiles choose their plugins") {
   CHECK(configuration->initial_backoff == 2s);
   const Profile& plain = configuration->profiles[0];
   const Profile& bare = configuration->profiles[1];
-  CHECK(plain.percentage_of_nodes == 30);
-  CHECK(bare.percentage_of_nodes == 100);
+  CHECK(plain.percentage_of_nodes_to_score == 30);
+  CHECK(bare.percentage_of_nodes_to_score == 100);
   CHECK(plain.uses("filter", "ImageLocality"));
   CHECK(!bare.uses("filter", "ImageLocality"));
   CHECK(names(bare.plugins.at("score")) == "NodeResourcesFit:5 TaintToleration:1");
@@ -120,8 +120,8 @@ TEST_CASE("a profile's own node affinity holds for every pod") {
   const Framework framework = Framework::make(profile, nullptr, {}).value();
   Snapshot snapshot;
   snapshot.set_node(*node("n"));
-  CHECK(framework.place(*pod("p"), snapshot, 0).message ==
+  CHECK(framework.schedule_pod(*pod("p"), snapshot, 0).message ==
         "0/1 nodes are available: 1 node(s) didn't match scheduler-enforced node affinity.");
   snapshot.set_node(*node("n", "{team: blue}"));
-  CHECK(framework.place(*pod("p"), snapshot, 0).node != nullptr);
+  CHECK(framework.schedule_pod(*pod("p"), snapshot, 0).node != nullptr);
 }

@@ -76,10 +76,10 @@ class RandomCluster {
   }
 
   api::Value some_template(bool terms) {
-    const std::string asks =
+    const std::string containers =
         builders::requesting(fmt::format("{{cpu: {}m}}", 300 + 300 * below(2)));
-    const std::string spec =
-        fmt::format("{{{} priority: {}, {}", terms ? some_term() : "", below(3), asks.substr(1));
+    const std::string spec = fmt::format("{{{} priority: {}, {}", terms ? some_term() : "",
+                                         below(3), containers.substr(1));
     api::Value pod = builders::pod_value("p", spec, some_labels());
     if (below(2) == 0) {
       pod.member("metadata")
@@ -105,10 +105,10 @@ std::int64_t pods_near(const Snapshot& snapshot, const NodeInfo& node, const std
 }
 
 void check_rules(const Snapshot& snapshot, const PodInfo& pod, const NodeInfo& node) {
-  for (const PodAffinityTerm& term : pod.anti_affinity) {
+  for (const AffinityTerm& term : pod.required_anti_affinity_terms) {
     REQUIRE(pods_near(snapshot, node, term.topology_key, term.selector) == 0);
   }
-  for (const SpreadConstraint& c : pod.spread) {
+  for (const SpreadConstraint& c : pod.spread_constraints) {
     const std::int64_t here = pods_near(snapshot, node, c.topology_key, c.selector) +
                               (c.selector.matches(pod.labels) ? 1 : 0);
     for (const NodeInfo* other : snapshot.nodes()) {
@@ -127,36 +127,37 @@ TEST_CASE("cached results for a pod template match a full scheduling cycle") {
   for (unsigned seed = 0; seed < 200; ++seed) {
     RandomCluster cluster(seed);
     Snapshot& snapshot = cluster.snapshot;
-    Templates templates(framework, snapshot);
+    CycleCache templates(framework, snapshot);
     for (std::uint64_t step = 0; step < 150; ++step) {
       CAPTURE(seed, step);
       cluster.change();
       const PodInfoPtr pod = cluster.pending();
-      Cycle& kept = templates.cycle_for(pod);
-      Cycle anew(framework, *pod, snapshot);
-      const Search found = kept.search(step);
-      const Search expected = anew.search(step);
-      REQUIRE(found.fitting == expected.fitting);
-      REQUIRE(found.crowded == expected.crowded);
+      SchedulingCycle& cached = templates.cycle_for(pod);
+      SchedulingCycle fresh(framework, *pod, snapshot);
+      const FilterOutcome found = cached.find_nodes_that_fit(step);
+      const FilterOutcome expected = fresh.find_nodes_that_fit(step);
+      REQUIRE(found.feasible == expected.feasible);
+      REQUIRE(found.preemption_nodes == expected.preemption_nodes);
       REQUIRE(found.reasons == expected.reasons);
-      REQUIRE(kept.totals(found.fitting) == anew.totals(found.fitting));
-      for (NodeInfo* node : found.fitting) {
-        REQUIRE(anew.filter(*node).fits);  // by the filters that were skipped too
+      REQUIRE(cached.prioritize_nodes(found.feasible) == fresh.prioritize_nodes(found.feasible));
+      for (NodeInfo* node : found.feasible) {
+        REQUIRE(fresh.filter(*node).is_success());  // by the filters that were skipped too
         check_rules(snapshot, *pod, *node);
       }
-      if (!found.fitting.empty()) {
-        snapshot.assume(pod, found.fitting[cluster.below(found.fitting.size())]->name);
+      if (!found.feasible.empty()) {
+        snapshot.assume_pod(pod, found.feasible[cluster.below(found.feasible.size())]->name);
         ++placed;
         continue;
       }
-      const Preemption room = select_victims(kept, found.crowded, {}, step);
-      const Preemption expected_room = select_victims(anew, found.crowded, {}, step);
-      REQUIRE(room.node == expected_room.node);
-      REQUIRE(room.victims == expected_room.victims);
-      if (room.node == nullptr) continue;
-      for (const PodInfoPtr& victim : room.victims) snapshot.mark_victim(victim->uid);
-      victims += room.victims.size();
-      snapshot.nominate(pod, room.node->name);
+      const Preemption preemption = select_victims(cached, found.preemption_nodes, {}, step);
+      const Preemption expected_preemption =
+          select_victims(fresh, found.preemption_nodes, {}, step);
+      REQUIRE(preemption.node == expected_preemption.node);
+      REQUIRE(preemption.victims == expected_preemption.victims);
+      if (preemption.node == nullptr) continue;
+      for (const PodInfoPtr& victim : preemption.victims) snapshot.mark_victim(victim->uid);
+      victims += preemption.victims.size();
+      snapshot.add_nominated_pod(pod, preemption.node->name);
       cluster.waiting = pod;
     }
   }

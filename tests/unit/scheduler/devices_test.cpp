@@ -361,7 +361,7 @@ TEST_CASE("a pod is not scheduled before its ResourceClaim exists") {
   f.add_pod("p", "late");
   f.loop.run(5s);
   CHECK(f.message("p").empty());
-  CHECK(f.scheduler.explain({"a", "p"})->held_by == "resourceclaim \"late\" not found");
+  CHECK(f.scheduler.explain({"a", "p"})->gated_reason == "resourceclaim \"late\" not found");
   f.add_claim("late");
   f.loop.run(1s);
   CHECK(f.node_of("p") == "n2");

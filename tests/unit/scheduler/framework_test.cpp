@@ -27,7 +27,7 @@ struct Cluster {
   }
   // Returns the chosen node, or the reason why the pod is unschedulable.
   std::string place(const PodInfoPtr& p, std::uint64_t tie_breaker = 0) const {
-    const Placement placement = framework.place(*p, snapshot, tie_breaker);
+    const ScheduleResult placement = framework.schedule_pod(*p, snapshot, tie_breaker);
     return placement.node != nullptr ? placement.node->name : placement.message;
   }
 };
@@ -248,19 +248,19 @@ TEST_CASE("topology spread constraints") {
 
 TEST_CASE("score normalization") {
   std::vector<std::int64_t> scores = {0, 5, 10};
-  normalize_by_max(scores, false);
+  default_normalize_score(scores, false);
   CHECK(scores == std::vector<std::int64_t>{0, 50, 100});
   scores = {0, 5, 10};
-  normalize_by_max(scores, true);
+  default_normalize_score(scores, true);
   CHECK(scores == std::vector<std::int64_t>{100, 50, 0});
   scores = {0, 0};
-  normalize_by_max(scores, true);
+  default_normalize_score(scores, true);
   CHECK(scores == std::vector<std::int64_t>{100, 100});
 
   plugins::InterPodAffinity affinity;
   const CycleState state(1);
   scores = {-10, 0, 10};
-  affinity.normalize(state, *pod("p"), {}, scores);
+  affinity.normalize_score(state, *pod("p"), {}, scores);
   CHECK(scores == std::vector<std::int64_t>{0, 50, 100});
 }
 
@@ -282,11 +282,11 @@ TEST_CASE("resource scores") {
 }
 
 TEST_CASE("percentageOfNodesToScore") {
-  CHECK(nodes_to_find(3) == 3);
-  CHECK(nodes_to_find(100) == 100);
-  CHECK(nodes_to_find(1000) == 420);
-  CHECK(nodes_to_find(5000) == 500);
-  CHECK(nodes_to_find(10000) == 500);
+  CHECK(num_feasible_nodes_to_find(3) == 3);
+  CHECK(num_feasible_nodes_to_find(100) == 100);
+  CHECK(num_feasible_nodes_to_find(1000) == 420);
+  CHECK(num_feasible_nodes_to_find(5000) == 500);
+  CHECK(num_feasible_nodes_to_find(10000) == 500);
 }
 
 TEST_CASE("assumed pods use resources until they are confirmed or forgotten") {
@@ -294,16 +294,16 @@ TEST_CASE("assumed pods use resources until they are confirmed or forgotten") {
   c.with(node("a"));
   const auto p = pod("p", requesting("{cpu: '2'}"));
   const auto q = pod("q", requesting("{cpu: '1'}"));
-  c.snapshot.assume(p, "a");
+  c.snapshot.assume_pod(p, "a");
   CHECK(c.place(q) == "0/1 nodes are available: 1 Insufficient cpu.");
   c.snapshot.set_pod(p);  // an older state of it, without its node
   CHECK(c.place(q) == "0/1 nodes are available: 1 Insufficient cpu.");
-  c.snapshot.forget("uid-p");
+  c.snapshot.forget_pod("uid-p");
   CHECK(c.place(q) == "a");
-  c.snapshot.assume(p, "a");
+  c.snapshot.assume_pod(p, "a");
   c.with(pod("p", requesting("{cpu: '2'}"), "{}", "a"));
-  CHECK_FALSE(c.snapshot.assumed("uid-p"));
-  c.snapshot.forget("uid-p");  // confirmed: nothing to take back
+  CHECK_FALSE(c.snapshot.is_assumed_pod("uid-p"));
+  c.snapshot.forget_pod("uid-p");  // confirmed: nothing to take back
   CHECK(c.place(q) == "0/1 nodes are available: 1 Insufficient cpu.");
   c.snapshot.remove_pod("uid-p");
   CHECK(c.place(q) == "a");

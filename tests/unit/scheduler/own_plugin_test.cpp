@@ -13,22 +13,22 @@ using client::resources::kPods;
 
 namespace {
 
-// Pods go to nodes of their own colour, and prefer those that are called first in the alphabet.
+// Pods go to nodes of their own colour, and prefer those whose names sort first.
 class Colour final : public scheduler::FilterPlugin, public scheduler::ScorePlugin {
  public:
   explicit Colour(std::string label) : label_(std::move(label)) {}
   std::string_view name() const override { return "Colour"; }
-  scheduler::Changes retry_on() const override {
-    return scheduler::change::node_added | scheduler::change::node_labels;
+  scheduler::ClusterEvents events_to_register() const override {
+    return scheduler::cluster_event::node_added | scheduler::cluster_event::node_labels;
   }
   scheduler::Status filter(const scheduler::CycleState&, const scheduler::PodInfo& pod,
                            const scheduler::NodeInfo& node) const override {
     SKIFF_ENSURE(pod.key.name != "faulty", "injected failure");
     const std::string* colour = node.label(label_);
     if (colour != nullptr && *colour == pod.labels[label_].as_string()) {
-      return scheduler::Status::yes();
+      return scheduler::Status::success();
     }
-    return scheduler::Status::never("node(s) had another colour");
+    return scheduler::Status::unschedulable_and_unresolvable("node(s) had another colour");
   }
   std::int64_t score(const scheduler::CycleState&, const scheduler::PodInfo&,
                      const scheduler::NodeInfo& node) const override {
@@ -40,32 +40,30 @@ class Colour final : public scheduler::FilterPlugin, public scheduler::ScorePlug
 };
 
 // Delays binding until two pods are waiting.
-class Pairs final : public scheduler::BindPlugin {
+class Pairs final : public scheduler::BindingCyclePlugin {
  public:
-  Pairs(Env env, int* undone) : both_(env.executor), undone_(undone) {}
+  Pairs(Env env, int* unreserved) : both_(env.executor), unreserved_(unreserved) {}
   std::string_view name() const override { return "Pairs"; }
-  void reserved(const scheduler::PodInfo&, const std::string&) override {
+  void reserve(const scheduler::PodInfo&, const std::string&) override {
     if (++waiting_ == 2) both_.notify_all();
   }
   Task<scheduler::Status> permit(scheduler::PodInfoPtr, std::string) override {
     while (waiting_ < 2) co_await both_.wait();
-    co_return scheduler::Status::yes();
+    co_return scheduler::Status::success();
   }
-  void finished(const scheduler::PodInfo&, const std::string&, bool bound) override {
-    if (!bound) ++*undone_;
-  }
+  void unreserve(const scheduler::PodInfo&, const std::string&) override { ++*unreserved_; }
 
  private:
   int waiting_ = 0;
   Signal both_;
-  int* undone_;
+  int* unreserved_;
 };
 
 // Sorts pods in reverse alphabetical order, and nominates a future node for unschedulable pods.
-class Usher final : public scheduler::QueueSortPlugin, public scheduler::PostFilterPlugin {
+class ReverseOrder final : public scheduler::QueueSortPlugin, public scheduler::PostFilterPlugin {
  public:
-  std::string_view name() const override { return "Usher"; }
-  bool before(const scheduler::PodInfo& one, const scheduler::PodInfo& other) const override {
+  std::string_view name() const override { return "ReverseOrder"; }
+  bool less(const scheduler::PodInfo& one, const scheduler::PodInfo& other) const override {
     return one.key.name > other.key.name;
   }
   std::optional<std::string> post_filter(const scheduler::PodInfo&,
@@ -80,7 +78,7 @@ struct World {
   client::InformerFactory informers{loop.env, api};
   std::unique_ptr<scheduler::Scheduler> scheduler;
   test::Tasks tasks{loop};
-  int undone = 0;
+  int unreserved = 0;
 
   void start(const std::string& profile) {
     const auto document = api::parse_yaml(
@@ -93,10 +91,10 @@ struct World {
       return scheduler::PluginPtr(std::make_unique<Colour>(args["label"].as_string()));
     };
     options.plugins["Pairs"] = [this](const api::Value&) -> Result<scheduler::PluginPtr> {
-      return scheduler::PluginPtr(std::make_unique<Pairs>(loop.env, &undone));
+      return scheduler::PluginPtr(std::make_unique<Pairs>(loop.env, &unreserved));
     };
-    options.plugins["Usher"] = [](const api::Value&) -> Result<scheduler::PluginPtr> {
-      return scheduler::PluginPtr(std::make_unique<Usher>());
+    options.plugins["ReverseOrder"] = [](const api::Value&) -> Result<scheduler::PluginPtr> {
+      return scheduler::PluginPtr(std::make_unique<ReverseOrder>());
     };
     REQUIRE(scheduler::Scheduler::check(options).has_value());
     scheduler = std::make_unique<scheduler::Scheduler>(loop.env, api, informers, options);
@@ -156,7 +154,7 @@ TEST_CASE("a Permit plugin can delay binding") {
   w.loop.run(1s);
   CHECK(w.node_of("p") == "a");
   CHECK(w.node_of("q") == "a");
-  CHECK(w.undone == 0);
+  CHECK(w.unreserved == 0);
 }
 
 TEST_CASE("custom QueueSort and PostFilter plugins") {
@@ -164,7 +162,8 @@ TEST_CASE("custom QueueSort and PostFilter plugins") {
   w.node("small", "red");
   for (char name = 'a'; name <= 'k'; ++name) w.pod({name}, "red");  // one too many
   w.start(
-      "{schedulerName: own, plugins: {multiPoint: {enabled: [{name: Usher}], disabled: [{name: "
+      "{schedulerName: own, plugins: {multiPoint: {enabled: [{name: ReverseOrder}], disabled: "
+      "[{name: "
       "PrioritySort}]}}}");
   CHECK(w.node_of("k") == "small");
   const api::Value status = (*w.api.find(kPods.at("default", "a")))["status"];

@@ -66,8 +66,8 @@ TEST_CASE("extended resources and huge pages are counted by name") {
   const auto p = pod("p",
                      "{containers: [{resources: {requests: {example.com/gpu: '2'}}},"
                      "{resources: {requests: {example.com/gpu: '1', hugepages-2Mi: 4Mi}}}]}");
-  CHECK(p->requests.extended.at("example.com/gpu") == 3);
-  CHECK(p->requests.extended.at("hugepages-2Mi") == 4 << 20);
+  CHECK(p->requests.scalar.at("example.com/gpu") == 3);
+  CHECK(p->requests.scalar.at("hugepages-2Mi") == 4 << 20);
 }
 
 TEST_CASE("tolerations") {
@@ -176,10 +176,10 @@ TEST_CASE("pod affinity terms resolve their namespaces") {
   for (const Row& row : rows) {
     INFO(row.what);
     const auto p = pod("p", row.spec);
-    REQUIRE(p->affinity.size() == 1);
-    CHECK(term_matches(p->affinity[0], *near, snapshot) == row.own);
-    CHECK(term_matches(p->affinity[0], other, snapshot) == row.other);
-    CHECK_FALSE(term_matches(p->affinity[0], *unlike, snapshot));
+    REQUIRE(p->required_affinity_terms.size() == 1);
+    CHECK(term_matches(p->required_affinity_terms[0], *near, snapshot) == row.own);
+    CHECK(term_matches(p->required_affinity_terms[0], other, snapshot) == row.other);
+    CHECK_FALSE(term_matches(p->required_affinity_terms[0], *unlike, snapshot));
   }
 }
 
@@ -187,8 +187,8 @@ TEST_CASE("a term without a selector means no pod") {
   const auto p = pod("p",
                      "{affinity: {podAntiAffinity: "
                      "{requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: z}]}}}");
-  REQUIRE(p->anti_affinity.size() == 1);
-  CHECK_FALSE(term_matches(p->anti_affinity[0], *pod("q"), Snapshot()));
+  REQUIRE(p->required_anti_affinity_terms.size() == 1);
+  CHECK_FALSE(term_matches(p->required_anti_affinity_terms[0], *pod("q"), Snapshot()));
 }
 
 TEST_CASE("host ports") {
@@ -225,5 +225,5 @@ status:
 )")
                                            .value()));
   CHECK(info.requests.milli_cpu == 2000);
-  CHECK(info.requests.extended.at("hugepages-2Mi") == 4 << 20);
+  CHECK(info.requests.scalar.at("hugepages-2Mi") == 4 << 20);
 }

@@ -23,15 +23,15 @@ PodInfoPtr pod(const std::string& name, int priority, const std::string& cpu,
 struct Cluster {
   Snapshot snapshot;
   Framework framework;
-  Budgets budgets;
+  DisruptionBudgets budgets;
 
   // "n1: a b", or why not.
   std::string select_victims(const PodInfoPtr& p, std::uint64_t tie_breaker = 0) const {
-    const Placement placement = framework.place(*p, snapshot, tie_breaker);
+    const ScheduleResult placement = framework.schedule_pod(*p, snapshot, tie_breaker);
     if (placement.node != nullptr) return "fits on " + placement.node->name;
-    Cycle cycle(framework, *p, snapshot);
+    SchedulingCycle cycle(framework, *p, snapshot);
     const Preemption room =
-        scheduler::select_victims(cycle, placement.crowded, budgets, tie_breaker);
+        scheduler::select_victims(cycle, placement.preemption_nodes, budgets, tie_breaker);
     if (room.node == nullptr) return room.message;
     std::string out = room.node->name + ":";
     for (const PodInfoPtr& victim : room.victims) out += " " + victim->key.name;
@@ -40,7 +40,7 @@ struct Cluster {
   void budget(const std::string& app, int allowed) {
     const std::string text = "{spec: {selector: {matchLabels: {app: " + app +
                              "}}}, status: {disruptionsAllowed: " + std::to_string(allowed) + "}}";
-    budgets[{"a", app}] = Budget::from(*api::Object::make(api::parse_yaml(text).value()));
+    budgets[{"a", app}] = DisruptionBudget::from(*api::Object::make(api::parse_yaml(text).value()));
   }
 };
 
@@ -90,13 +90,13 @@ TEST_CASE("preemption selects victims") {
 TEST_CASE("capacity reserved for a nominated pod is not given to lower-priority pods") {
   Cluster c;
   c.snapshot.set_node(*builders::node("n1"));
-  c.snapshot.nominate(pod("high", 5, "1500m"), "n1");
+  c.snapshot.add_nominated_pod(pod("high", 5, "1500m"), "n1");
   CHECK(c.select_victims(pod("p", 1, "1")) ==
         "0/1 nodes are available: 1 No preemption victims found for incoming pod.");
   CHECK(c.select_victims(pod("p", 1, "500m")) == "fits on n1");
   CHECK(c.select_victims(pod("p", 6, "1")) == "fits on n1");
   CHECK(c.select_victims(pod("high", 5, "2")) == "fits on n1");
-  c.snapshot.clear_nomination("uid-high");
+  c.snapshot.delete_nominated_pod("uid-high");
   CHECK(c.select_victims(pod("p", 1, "1")) == "fits on n1");
 }
 
@@ -140,11 +140,12 @@ TEST_CASE("the set of victims is sufficient and minimal") {
     }
     c.budget("a", below(3));
     const PodInfoPtr p = pod("p", below(6), std::to_string(1 + below(20)) + "00m");
-    const Placement before = c.framework.place(*p, c.snapshot, 0);
+    const ScheduleResult before = c.framework.schedule_pod(*p, c.snapshot, 0);
     if (before.node != nullptr) continue;
-    Cycle trials(c.framework, *p, c.snapshot);
-    const Preemption room = select_victims(trials, before.crowded, c.budgets, random.next());
-    CHECK(c.framework.place(*p, c.snapshot, 0).message == before.message);
+    SchedulingCycle trials(c.framework, *p, c.snapshot);
+    const Preemption room =
+        select_victims(trials, before.preemption_nodes, c.budgets, random.next());
+    CHECK(c.framework.schedule_pod(*p, c.snapshot, 0).message == before.message);
     if (room.node == nullptr) continue;
     ++made_room;
     REQUIRE_FALSE(room.victims.empty());
@@ -155,8 +156,8 @@ TEST_CASE("the set of victims is sufficient and minimal") {
       c.snapshot.remove_pod(victim->uid);
     }
     const auto fits = [&] {
-      Cycle cycle(c.framework, *p, c.snapshot);
-      return cycle.filter(*c.snapshot.find(node)).fits;
+      SchedulingCycle cycle(c.framework, *p, c.snapshot);
+      return cycle.filter(*c.snapshot.find(node)).is_success();
     };
     CHECK(fits());
     for (const PodInfoPtr& victim : room.victims) {

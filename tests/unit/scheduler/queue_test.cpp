@@ -20,17 +20,18 @@ struct Fixture {
     for (const PodInfoPtr& p : queue.pop(limit)) out += (out.empty() ? "" : " ") + p->key.name;
     return out;
   }
-  void fail(const std::string& name, bool retry = false) { queue.failed("uid-" + name, retry); }
+  void fail(const std::string& name) { queue.add_unschedulable("uid-" + name); }
+  void fail_transiently(const std::string& name) { queue.retry_after_backoff("uid-" + name); }
 };
 
 }  // namespace
 
 TEST_CASE("pods leave the queue by priority, then by arrival") {
   Fixture f;
-  f.queue.set(pod("a"));
-  f.queue.set(pod("b", "{priority: 10}"));
-  f.queue.set(pod("c"));
-  f.queue.set(pod("d", "{priority: 10}"));
+  f.queue.add_or_update(pod("a"));
+  f.queue.add_or_update(pod("b", "{priority: 10}"));
+  f.queue.add_or_update(pod("c"));
+  f.queue.add_or_update(pod("d", "{priority: 10}"));
   CHECK(f.pop(3) == "b d a");
   CHECK(f.pop() == "c");
   CHECK(f.pop().empty());
@@ -38,18 +39,18 @@ TEST_CASE("pods leave the queue by priority, then by arrival") {
 
 TEST_CASE("an unschedulable pod waits for the cluster to change, and for its back-off") {
   Fixture f;
-  f.queue.set(pod("a"));
+  f.queue.add_or_update(pod("a"));
   CHECK(f.pop() == "a");
   f.fail("a");
   f.loop.run(1h);
   CHECK(f.pop().empty());
-  f.queue.requeue_all();
+  f.queue.move_to_active_or_backoff(cluster_event::all);
   CHECK(f.pop() == "a");  // the back-off is long over
 
   // 2 s, 4 s, 8 s, then 10 s each.
   for (const int seconds : {2, 4, 8, 10, 10}) {
     f.fail("a");
-    f.queue.requeue_all();
+    f.queue.move_to_active_or_backoff(cluster_event::all);
     f.loop.run(std::chrono::milliseconds(seconds * 1000 - 1));
     CHECK(f.pop().empty());
     f.loop.run(1ms);
@@ -59,9 +60,9 @@ TEST_CASE("an unschedulable pod waits for the cluster to change, and for its bac
 
 TEST_CASE("a transient error needs only the back-off") {
   Fixture f;
-  f.queue.set(pod("a"));
+  f.queue.add_or_update(pod("a"));
   f.pop();
-  f.fail("a", true);
+  f.fail_transiently("a");
   CHECK(f.pop().empty());
   f.loop.run(1s);
   CHECK(f.pop() == "a");
@@ -69,10 +70,10 @@ TEST_CASE("a transient error needs only the back-off") {
 
 TEST_CASE("a change while a pod is in flight is not lost") {
   Fixture f;
-  f.queue.set(pod("a"));
+  f.queue.add_or_update(pod("a"));
   f.pop();
-  SECTION("of the cluster") { f.queue.requeue_all(); }
-  SECTION("of the pod") { f.queue.set(pod("a", "{}", "{new: label}")); }
+  SECTION("of the cluster") { f.queue.move_to_active_or_backoff(cluster_event::all); }
+  SECTION("of the pod") { f.queue.add_or_update(pod("a", "{}", "{new: label}")); }
   f.fail("a");
   f.loop.run(1s);
   CHECK(f.pop() == "a");
@@ -80,42 +81,43 @@ TEST_CASE("a change while a pod is in flight is not lost") {
 
 TEST_CASE("only a change that matters wakes an unschedulable pod") {
   Fixture f;
-  f.queue.set(pod("a"));
+  f.queue.add_or_update(pod("a"));
   f.pop();
   f.fail("a");
   f.loop.run(10s);
   auto notified = builders::pod_value("a");
   notified.member("status").set("conditions", api::parse_yaml("[{type: PodScheduled}]").value());
-  f.queue.set(std::make_shared<const PodInfo>(api::Object::make(std::move(notified))));
+  f.queue.add_or_update(std::make_shared<const PodInfo>(api::Object::make(std::move(notified))));
   CHECK(f.pop().empty());
-  f.queue.wake(change::any, [](const PodInfo& p) { return p.has_affinity(); });
+  f.queue.move_to_active_or_backoff(cluster_event::all,
+                                    [](const PodInfo& p) { return p.has_affinity(); });
   CHECK(f.pop().empty());
-  f.queue.set(pod("a", "{nodeSelector: {a: b}}"));
+  f.queue.add_or_update(pod("a", "{nodeSelector: {a: b}}"));
   CHECK(f.pop() == "a");
 }
 
 TEST_CASE("a gated pod is not queued until its gates are gone") {
   Fixture f;
-  f.queue.set(pod("a", "{schedulingGates: [{name: x}]}"));
-  CHECK(f.queue.waiting() == 0);
+  f.queue.add_or_update(pod("a", "{schedulingGates: [{name: x}]}"));
+  CHECK(f.queue.size() == 0);
   CHECK(f.pop().empty());
-  f.queue.set(pod("a"));
+  f.queue.add_or_update(pod("a"));
   CHECK(f.pop() == "a");
 }
 
 TEST_CASE("a deleted pod is not requeued") {
   Fixture f;
-  f.queue.set(pod("a"));
-  f.queue.set(pod("b"));
-  f.queue.set(pod("c"));
+  f.queue.add_or_update(pod("a"));
+  f.queue.add_or_update(pod("b"));
+  f.queue.add_or_update(pod("c"));
   f.queue.remove("uid-b");
   CHECK(f.pop() == "a c");
   f.queue.remove("uid-a");
-  f.fail("a", true);
+  f.fail_transiently("a");
   f.queue.done("uid-c");
   f.loop.run(1min);
   CHECK(f.pop().empty());
-  CHECK(f.queue.waiting() == 0);
+  CHECK(f.queue.size() == 0);
 }
 
 TEST_CASE("a waiting consumer is woken by a new pod or an expired back-off") {
@@ -134,10 +136,10 @@ TEST_CASE("a waiting consumer is woken by a new pod or an expired back-off") {
   tasks.group.spawn("waiter", Waiter::run(&f.queue, &woken));
   f.loop.run(10s);
   CHECK(woken == 0);
-  f.queue.set(pod("a"));
+  f.queue.add_or_update(pod("a"));
   f.loop.run();
   CHECK(woken == 1);
-  f.fail("a", true);
+  f.fail_transiently("a");
   f.loop.run(999ms);
   CHECK(woken == 1);
   f.loop.run(1ms);
@@ -146,9 +148,9 @@ TEST_CASE("a waiting consumer is woken by a new pod or an expired back-off") {
 
 TEST_CASE("a waiting consumer can be cancelled during a back-off") {
   Fixture f;
-  f.queue.set(pod("a"));
+  f.queue.add_or_update(pod("a"));
   f.pop();
-  f.fail("a", true);
+  f.fail_transiently("a");
   skiff::test::Tasks tasks(f.loop);
   tasks.group.spawn("waiter", f.queue.wait());
   f.loop.run(10ms);
@@ -164,19 +166,20 @@ TEST_CASE("a change of a PVC wakes only its users that wait for storage") {
     return pod(name, "{volumes: [{name: d, persistentVolumeClaim: {claimName: " + claim + "}}]}");
   };
   const std::string ns = user("a", "data")->key.ns;
-  for (const char* name : {"a", "b", "removed", "too-large"}) f.queue.set(user(name, "data"));
-  f.queue.set(user("c", "other"));
+  for (const char* name : {"a", "b", "removed", "too-large"})
+    f.queue.add_or_update(user(name, "data"));
+  f.queue.add_or_update(user("c", "other"));
   f.pop();
   for (const char* name : {"a", "b", "c", "removed"}) f.fail(name);
-  f.queue.failed("uid-too-large", false, change::any & ~change::storage);
+  f.queue.add_unschedulable("uid-too-large", cluster_event::all & ~cluster_event::storage);
   f.queue.remove("uid-removed");
   f.loop.run(10s);
-  f.queue.wake_users_of("elsewhere", "data");
+  f.queue.move_pvc_users("elsewhere", "data");
   CHECK(f.pop().empty());
-  f.queue.wake_users_of(ns, "data");
+  f.queue.move_pvc_users(ns, "data");
   CHECK(f.pop() == "a b");
 
-  f.queue.wake_users_of(ns, "data");  // while they are in flight
+  f.queue.move_pvc_users(ns, "data");  // while they are in flight
   f.fail("a");
   f.loop.run(10s);
   CHECK(f.pop() == "a");
