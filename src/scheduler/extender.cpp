@@ -40,7 +40,7 @@ Value encode_victims(const VictimsByNode& candidates, const Snapshot& snapshot, 
     Value pods = Value::array();
     for (const PodInfoPtr& pod : node->pods) {
       if (std::ranges::find(uids, pod->uid) == uids.end()) continue;
-      pods.push_back(only_uids ? Value::object({{"UID", pod->uid}}) : pod->object->root());
+      pods.push_back(only_uids ? Value::object({{"UID", pod->uid}}) : pod->object->json());
     }
     out.set(name, Value::object({{"Pods", std::move(pods)}}));
   }
@@ -77,7 +77,7 @@ Task<Result<Value>> Extender::send_request(std::string verb, Value body) {
 }
 
 Value Extender::arguments(const PodInfo& pod, const std::vector<ExtenderNode>& nodes) const {
-  Value out = Value::object({{"Pod", pod.object->root()}});
+  Value out = Value::object({{"Pod", pod.object->json()}});
   Value list = Value::array();
   if (options_.node_cache_capable) {
     for (const ExtenderNode& node : nodes) list.push_back(node.name);
@@ -85,7 +85,7 @@ Value Extender::arguments(const PodInfo& pod, const std::vector<ExtenderNode>& n
     out.set("NodeNames", std::move(list));
     return out;
   }
-  for (const ExtenderNode& node : nodes) list.push_back(node.node->root());
+  for (const ExtenderNode& node : nodes) list.push_back(node.node->json());
   out.set("Nodes", Value::object({{"metadata", Value::object()}, {"items", std::move(list)}}));
   out.set("NodeNames", nullptr);
   return out;
@@ -114,7 +114,7 @@ Task<Result<Extender::Filtered>> Extender::filter(PodInfoPtr pod, std::vector<Ex
     }
   } else {
     for (const Value& node : field(field(*result, "Nodes"), "items").items()) {
-      out.nodes.push_back(node["metadata"]["name"].as_string());
+      out.nodes.push_back(corev1::Node(node).name());
     }
   }
   for (const char* list : {"FailedNodes", "FailedAndUnresolvableNodes"}) {
@@ -146,7 +146,7 @@ Task<Result<VictimsByNode>> Extender::preempt(PodInfoPtr pod, VictimsByNode cand
                                               const Snapshot* snapshot) {
   if (options_.preempt_verb.empty() || candidates.empty() || !is_interested(*pod))
     co_return candidates;
-  Value body = Value::object({{"Pod", pod->object->root()}});
+  Value body = Value::object({{"Pod", pod->object->json()}});
   body.set(options_.node_cache_capable ? "NodeNameToMetaVictims" : "NodeNameToVictims",
            encode_victims(candidates, *snapshot, options_.node_cache_capable));
   std::string verb = options_.preempt_verb;

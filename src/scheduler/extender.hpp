@@ -16,7 +16,7 @@ namespace skiff::scheduler {
 // A node as sent to extenders.
 struct ExtenderNode {
   std::string name;
-  api::ObjectPtr node;
+  Ptr<corev1::Node> node;
 };
 
 class Extender {

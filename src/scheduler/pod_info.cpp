@@ -2,6 +2,7 @@
 #include "skiff/scheduler/pod_info.hpp"
 
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/pod_resources.hpp"
 
 namespace skiff::scheduler {
@@ -12,41 +13,43 @@ using api::Value;
 
 // matchLabelKeys and mismatchLabelKeys (KEP-3633) add the incoming pod's own label values to the
 // selector.
-void add_label_keys(LabelSelector& selector, const Value& keys, const Value& labels,
+void add_label_keys(LabelSelector& selector, api::ListView<std::string> keys, const Value& labels,
                     LabelSelector::Operator op) {
-  for (const Value& key : keys.items()) {
-    const Value* value = labels.find(key.as_string());
-    if (value != nullptr) selector.add({key.as_string(), op, {value->as_string()}});
+  for (const std::string& key : keys) {
+    if (const Value* value = labels.find(key)) selector.add({key, op, {value->as_string()}});
   }
 }
 
-AffinityTerm affinity_term(const Value& term, const PodInfo& pod) {
+AffinityTerm affinity_term(corev1::PodAffinityTerm term, const PodInfo& pod) {
   AffinityTerm out;
-  if (auto selector = LabelSelector::from(term["labelSelector"]))
+  if (auto selector = LabelSelector::from(term.label_selector().json()))
     out.selector = std::move(*selector);
-  add_label_keys(out.selector, term["matchLabelKeys"], pod.labels, LabelSelector::Operator::in);
-  add_label_keys(out.selector, term["mismatchLabelKeys"], pod.labels,
+  add_label_keys(out.selector, term.match_label_keys(), pod.labels, LabelSelector::Operator::in);
+  add_label_keys(out.selector, term.mismatch_label_keys(), pod.labels,
                  LabelSelector::Operator::not_in);
-  for (const Value& ns : term["namespaces"].items()) out.namespaces.push_back(ns.as_string());
-  if (term.has("namespaceSelector")) {
-    if (auto selector = LabelSelector::from(term["namespaceSelector"])) {
+  out.namespaces = api::to_vector(term.namespaces());
+  if (term.has_namespace_selector()) {
+    if (auto selector = LabelSelector::from(term.namespace_selector().json())) {
       out.ns_selector = std::move(*selector);
     }
   } else if (out.namespaces.empty()) {
     out.namespaces.push_back(pod.key.ns);
   }
-  out.topology_key = term["topologyKey"].as_string();
+  out.topology_key = term.topology_key();
   return out;
 }
 
-std::vector<AffinityTerm> affinity_terms(const Value& list, const PodInfo& pod) {
-  std::vector<AffinityTerm> out;
-  for (const Value& item : list.items()) {
-    const bool weighted = item.has("podAffinityTerm");
-    out.push_back(affinity_term(weighted ? item["podAffinityTerm"] : item, pod));
-    if (weighted) out.back().weight = item["weight"].as_int();
+// `Affinity` is PodAffinity or PodAntiAffinity.
+template <class Affinity>
+void read_affinity_terms(Affinity affinity, const PodInfo& pod, std::vector<AffinityTerm>& required,
+                         std::vector<AffinityTerm>& preferred) {
+  for (const auto term : affinity.required_during_scheduling_ignored_during_execution()) {
+    required.push_back(affinity_term(term, pod));
   }
-  return out;
+  for (const auto weighted : affinity.preferred_during_scheduling_ignored_during_execution()) {
+    preferred.push_back(affinity_term(weighted.pod_affinity_term(), pod));
+    preferred.back().weight = weighted.weight();
+  }
 }
 
 Resources to_resources(const api::ResourceList& amounts) {
@@ -73,18 +76,19 @@ const api::ResourceOptions& scoring_defaults() {
   return options;
 }
 
-void collect_ports(const Value& spec, std::vector<HostPort>& out) {
-  for (const char* list : {"containers", "initContainers"}) {
-    for (const Value& c : spec[list].items()) {
-      if (list[0] == 'i' && !api::is_sidecar(c)) continue;
-      for (const Value& p : c["ports"].items()) {
-        if (p["hostPort"].as_int() <= 0) continue;
-        out.push_back({std::string(p["protocol"].as_string_or("TCP")),
-                       std::string(p["hostIP"].as_string_or("0.0.0.0")), p["hostPort"].as_int()});
-      }
+void collect_ports(corev1::PodSpec spec, std::vector<HostPort>& out) {
+  const auto collect = [&](corev1::Container container) {
+    for (const corev1::ContainerPort p : container.ports()) {
+      if (p.host_port() <= 0) continue;
+      out.push_back({p.protocol().empty() ? "TCP" : p.protocol().str(),
+                     p.host_ip().empty() ? "0.0.0.0" : p.host_ip(), p.host_port()});
     }
+  };
+  for (const corev1::Container c : spec.containers()) collect(c);
+  for (const corev1::Container c : spec.init_containers()) {
+    if (api::is_sidecar(c)) collect(c);
   }
-  // NodePorts searches them.
+  // NodePorts uses binary search.
   std::ranges::sort(out, {}, [](const HostPort& p) { return std::tie(p.protocol, p.port, p.ip); });
 }
 
@@ -96,20 +100,17 @@ std::string with_tag(const std::string& image) {
   return tagged ? image : image + ":latest";
 }
 
-std::vector<std::string> claims_of(const api::Object& pod) {
+std::vector<std::string> pvc_names_of(corev1::Pod pod) {
   std::vector<std::string> out;
-  for (const Value& volume : pod["spec"]["volumes"].items()) {
-    const std::string& claim = volume["persistentVolumeClaim"]["claimName"].as_string();
+  for (const corev1::Volume volume : pod.spec().volumes()) {
+    const std::string& claim = volume.persistent_volume_claim().claim_name();
     if (!claim.empty()) out.push_back(claim);
-    // The claim of an ephemeral volume is made for it, under this name.
-    if (volume["ephemeral"].is_object()) {
-      out.push_back(pod.name() + "-" + volume["name"].as_string());
-    }
+    if (volume.has_ephemeral()) out.push_back(pod.name() + "-" + volume.name());
   }
   return out;
 }
 
-// Names that a term requires of its node; nothing when it leaves the name open.
+// Returns the node names that the term allows, or nullopt if it allows any.
 std::optional<std::vector<std::string>> names_of(const api::NodeSelectorTerm& term) {
   for (const LabelSelector::Requirement& r : term.fields) {
     if (r.key == "metadata.name" && r.op == LabelSelector::Operator::in) return r.values;
@@ -131,15 +132,17 @@ std::vector<std::string> pinned(const std::vector<api::NodeSelectorTerm>& terms)
 
 }  // namespace
 
-SpreadConstraint SpreadConstraint::parse(const Value& c) {
+SpreadConstraint SpreadConstraint::parse(corev1::TopologySpreadConstraint c) {
+  constexpr auto kHonor = corev1::NodeInclusionPolicy::kHonor;
   SpreadConstraint out;
-  out.max_skew = c["maxSkew"].as_int(1);
-  out.topology_key = c["topologyKey"].as_string();
-  out.hard = c["whenUnsatisfiable"].as_string() != "ScheduleAnyway";
-  if (auto selector = LabelSelector::from(c["labelSelector"])) out.selector = std::move(*selector);
-  out.min_domains = c["minDomains"].as_int(1);
-  out.honor_affinity = c["nodeAffinityPolicy"].as_string_or("Honor") == "Honor";
-  out.honor_taints = c["nodeTaintsPolicy"].as_string_or("Ignore") == "Honor";
+  if (c.max_skew() != 0) out.max_skew = c.max_skew();
+  out.topology_key = c.topology_key();
+  out.hard = c.when_unsatisfiable() != corev1::UnsatisfiableConstraintAction::kScheduleAnyway;
+  if (auto selector = LabelSelector::from(c.label_selector().json()))
+    out.selector = std::move(*selector);
+  if (c.has_min_domains()) out.min_domains = c.min_domains();
+  out.honor_affinity = c.node_affinity_policy().empty() || c.node_affinity_policy() == kHonor;
+  out.honor_taints = c.node_taints_policy() == kHonor;
   return out;
 }
 
@@ -157,8 +160,8 @@ void Resources::subtract(const Resources& o) {
   for (const auto& [name, amount] : o.scalar) scalar[name] -= amount;
 }
 
-Resources Resources::parse(const Value& quantities) {
-  return to_resources(api::amounts_of(quantities));
+Resources Resources::parse(api::MapView<Value> quantities) {
+  return to_resources(api::amounts_of(quantities.json()));
 }
 
 bool HostPort::conflicts(const HostPort& o) const {
@@ -168,47 +171,39 @@ bool HostPort::conflicts(const HostPort& o) const {
   return port == o.port && protocol == o.protocol && (ip == o.ip || any(ip) || any(o.ip));
 }
 
-PodInfo::PodInfo(api::ObjectPtr pod) : object(std::move(pod)) {
-  const Value& root = object->root();
-  const Value& spec = root["spec"];
-  key = object->key();
-  uid = object->uid();
-  node_name = spec["nodeName"].as_string();
-  scheduler_name = spec["schedulerName"].as_string();
-  if (const Value* owner = api::controller_of(root)) controller_uid = (*owner)["uid"].as_string();
-  priority = spec["priority"].as_int();
-  can_preempt = spec["preemptionPolicy"].as_string() != "Never";
-  nominated_node = root["status"]["nominatedNodeName"].as_string();
-  start_time = root["status"]["startTime"].as_string();
-  terminal = api::is_pod_terminal(root);
-  deleting = object->deleting();
-  gated = !spec["schedulingGates"].empty();
-  labels = object->labels();
-  requests = to_resources(api::pod_requests(root));
-  nonzero_requests = to_resources(api::pod_requests(root, scoring_defaults()));
+PodInfo::PodInfo(Ptr<corev1::Pod> source) : object(std::move(source)) {
+  const corev1::Pod pod = *object;
+  const corev1::PodSpec spec = pod.spec();
+  key = pod.key();
+  uid = pod.uid();
+  node_name = spec.node_name();
+  scheduler_name = spec.scheduler_name();
+  controller_uid = api::controller_of(pod).uid();
+  priority = spec.priority();
+  can_preempt = spec.preemption_policy() != corev1::PreemptionPolicy::kNever;
+  nominated_node = pod.status().nominated_node_name();
+  start_time = pod.status().start_time();
+  terminal = api::is_pod_terminal(pod);
+  deleting = pod.deleting();
+  gated = !spec.scheduling_gates().empty();
+  labels = pod.labels().json();
+  requests = to_resources(api::pod_requests(pod.json()));
+  nonzero_requests = to_resources(api::pod_requests(pod.json(), scoring_defaults()));
   collect_ports(spec, host_ports);
-  pvc_names = claims_of(*object);
-  for (const char* list : {"initContainers", "containers"}) {
-    for (const Value& c : spec[list].items()) images.push_back(with_tag(c["image"].as_string()));
+  pvc_names = pvc_names_of(pod);
+  for (const auto containers : {spec.init_containers(), spec.containers()}) {
+    for (const corev1::Container c : containers) images.push_back(with_tag(c.image()));
   }
-  for (const Value& t : spec["tolerations"].items()) {
-    tolerations.push_back(Toleration::parse(t));
-  }
-  node_affinity = api::PodNodeAffinity::parse(spec);
+  for (const auto t : spec.tolerations()) tolerations.push_back(Toleration::parse(t.json()));
+  node_affinity = api::PodNodeAffinity::parse(spec.json());
   if (const auto& required = node_affinity.terms.required) pinned_nodes = pinned(*required);
-  const Value& with = spec["affinity"]["podAffinity"];
-  const Value& against = spec["affinity"]["podAntiAffinity"];
-  required_affinity_terms =
-      affinity_terms(with["requiredDuringSchedulingIgnoredDuringExecution"], *this);
-  required_anti_affinity_terms =
-      affinity_terms(against["requiredDuringSchedulingIgnoredDuringExecution"], *this);
-  preferred_affinity_terms =
-      affinity_terms(with["preferredDuringSchedulingIgnoredDuringExecution"], *this);
-  preferred_anti_affinity_terms =
-      affinity_terms(against["preferredDuringSchedulingIgnoredDuringExecution"], *this);
-  for (const Value& c : spec["topologySpreadConstraints"].items()) {
+  read_affinity_terms(spec.affinity().pod_affinity(), *this, required_affinity_terms,
+                      preferred_affinity_terms);
+  read_affinity_terms(spec.affinity().pod_anti_affinity(), *this, required_anti_affinity_terms,
+                      preferred_anti_affinity_terms);
+  for (const auto c : spec.topology_spread_constraints()) {
     spread_constraints.push_back(SpreadConstraint::parse(c));
-    add_label_keys(spread_constraints.back().selector, c["matchLabelKeys"], labels,
+    add_label_keys(spread_constraints.back().selector, c.match_label_keys(), labels,
                    LabelSelector::Operator::in);
   }
 }
@@ -219,9 +214,9 @@ bool PodInfo::same_template(const PodInfo& other) const {
                     p.nonzero_requests, p.host_ports, p.images, p.node_name);
   };
   const auto terms = [](const PodInfo& p) {
-    const Value& spec = (*p.object)["spec"];
-    return std::tie(spec["tolerations"], spec["nodeSelector"], spec["affinity"],
-                    spec["topologySpreadConstraints"]);
+    const corev1::PodSpec spec = p.object->spec();
+    return std::tuple(spec.tolerations(), spec.node_selector(), spec.affinity(),
+                      spec.topology_spread_constraints());
   };
   return projected(*this) == projected(other) && terms(*this) == terms(other);
 }

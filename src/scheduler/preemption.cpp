@@ -174,15 +174,13 @@ Preemption pick_one_node(const Candidates& candidates, const Snapshot& snapshot)
 
 }  // namespace
 
-DisruptionBudget DisruptionBudget::from(const api::Object& budget) {
+DisruptionBudget DisruptionBudget::from(api::policyv1::PodDisruptionBudget budget) {
   DisruptionBudget out;
-  if (auto selector = api::LabelSelector::from(budget["spec"]["selector"])) {
+  if (auto selector = api::LabelSelector::from(budget.spec().selector().json())) {
     out.selector = std::move(*selector);
   }
-  out.allowed = budget["status"]["disruptionsAllowed"].as_int();
-  for (const api::Member& m : budget["status"]["disruptedPods"].members()) {
-    out.disrupted_pods.insert(m.name);
-  }
+  out.allowed = budget.status().disruptions_allowed();
+  for (const auto [pod, time] : budget.status().disrupted_pods()) out.disrupted_pods.emplace(pod);
   return out;
 }
 

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "cycle.hpp"
+#include "skiff/api/views/policy.hpp"
 
 namespace skiff::scheduler {
 
@@ -17,7 +18,7 @@ struct DisruptionBudget {
   std::int64_t allowed = 0;
   std::set<std::string> disrupted_pods;  // names of the pods that `allowed` already accounts for
 
-  static DisruptionBudget from(const api::Object& budget);
+  static DisruptionBudget from(api::policyv1::PodDisruptionBudget budget);
 };
 using DisruptionBudgets = std::map<api::NamespacedName, DisruptionBudget>;
 

@@ -6,7 +6,7 @@ namespace {
 bool has(ClusterEvents events, std::size_t kind) { return (events >> kind & 1U) != 0; }
 
 bool same_for_scheduling(const PodInfo& a, const PodInfo& b) {
-  return a.object->root()["spec"] == b.object->root()["spec"] && a.labels == b.labels &&
+  return a.object->spec() == b.object->spec() && a.labels == b.labels &&
          a.object->annotations() == b.object->annotations() && a.deleting == b.deleting;
 }
 

@@ -4,8 +4,6 @@
 
 namespace skiff::scheduler {
 
-using api::ObjectPtr;
-
 bool Scheduler::Impl::uses_extenders(const PodInfo& pod) const {
   return std::ranges::any_of(extenders_, [&](const auto& e) { return e->is_interested(pod); });
 }
@@ -151,13 +149,13 @@ void Scheduler::Impl::handle_result(ProfileState& profile, const PodInfoPtr& pod
 bool Scheduler::Impl::set_selected_node(const PodInfoPtr& pod, const std::string& node,
                                         Batch& batch) {
   if (pod->pvc_names.empty()) return false;
-  const StorageDemand demand = storage_.demand_of(*pod);
-  if (demand.all_bound()) return false;
-  for (const ObjectPtr& claim : demand.unbound_claims) {
+  const PodVolumeClaims claims = storage_.claims_of(*pod);
+  if (claims.all_bound()) return false;
+  for (const auto& claim : claims.unbound_claims) {
     batch.add(selected_node_patch(*claim, node),
               {WritePurpose::Action::rejection, pod, "", cluster_event::storage});
   }
-  if (demand.unbound_claims.empty()) queue_.add_unschedulable(pod->uid, cluster_event::storage);
+  if (claims.unbound_claims.empty()) queue_.add_unschedulable(pod->uid, cluster_event::storage);
   return true;
 }
 

@@ -1,8 +1,10 @@
 // The scheduler's event handlers and main loop (upstream: kube-scheduler).
 #include "skiff/scheduler/scheduler.hpp"
 
+#include "plugins/args.hpp"
 #include "plugins/dynamic_resources.hpp"
 #include "scheduler_impl.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/base/activity.hpp"
@@ -11,37 +13,32 @@
 namespace skiff::scheduler {
 namespace {
 
-using api::ObjectPtr;
-using api::Value;
-namespace resources = client::resources;
+using client::TypedInformer;
 
 constexpr Duration kMaxTimeSlice =
     std::chrono::milliseconds(5);  // between yields to the event loop
-constexpr const char* kPodsByResourceClaim = "scheduler: device claim";
+constexpr const char* kPodsByResourceClaim = "scheduler: pods by ResourceClaim";
 
 // Returns the events of a Node update that may make pods schedulable. Ignores heartbeats.
-ClusterEvents events_of(const api::Object& old, const api::Object& now) {
+ClusterEvents events_of(corev1::Node old, corev1::Node now) {
   ClusterEvents out = 0;
   if (old.labels() != now.labels()) out |= cluster_event::node_labels;
-  const Value& before = old["spec"];
-  const Value& after = now["spec"];
-  if (before["taints"] != after["taints"] || before["unschedulable"] != after["unschedulable"]) {
+  if (old.spec().taints() != now.spec().taints() ||
+      old.spec().unschedulable() != now.spec().unschedulable()) {
     out |= cluster_event::node_taints;
   }
-  if (old["status"]["allocatable"] != now["status"]["allocatable"])
+  if (old.status().allocatable() != now.status().allocatable())
     out |= cluster_event::node_allocatable;
   return out;
 }
 
-bool is_assigned(const ObjectPtr& pod) {
-  return pod && !(*pod)["spec"]["nodeName"].as_string().empty();
-}
+bool is_assigned(const Ptr<corev1::Pod>& pod) { return !pod->spec().node_name().empty(); }
 
 // Excludes extender-managed resources from the node fit check.
 void ignore_extender_resources(const std::vector<ExtenderOptions>& extenders, Profile& profile) {
   for (const ExtenderOptions& extender : extenders) {
     for (const std::string& name : extender.ignored_resources) {
-      profile.args["NodeResourcesFit"].member("ignoredResources").push_back(name);
+      plugins::NodeResourcesFitArgs::add_ignored_resource(profile.args["NodeResourcesFit"], name);
     }
   }
 }
@@ -54,12 +51,14 @@ Scheduler::Impl::Impl(Env env, client::Client& client, client::InformerFactory& 
       client_(client),
       options_(std::move(options)),
       informers_(informers),
-      nodes_(informers.get(resources::kNodes)),
-      pods_(informers.get(resources::kPods)),
+      nodes_(informers),
+      pods_(informers),
       storage_(informers,
                [this](const std::string& ns, const std::string& claim) { on_pvc(ns, claim); }),
-      devices_(env, client, informers,
-               [this](const ObjectPtr& old, const ObjectPtr& now) { on_resource_claim(old, now); }),
+      devices_(
+          env, client, informers,
+          [this](const auto& old, const auto& now) { on_resource_claim(old, now); },
+          [this] { on_devices_changed(); }),
       queue_(env, options_.configuration.initial_backoff, options_.configuration.max_backoff),
       latency_(env.metrics->histogram("scheduler_scheduling_algorithm_duration_seconds",
                                       "Time in seconds to schedule one pod, excluding binding.",
@@ -76,11 +75,12 @@ Scheduler::Impl::Impl(Env env, client::Client& client, client::InformerFactory& 
   for (const ExtenderOptions& extender : options_.configuration.extenders) {
     extenders_.push_back(std::make_unique<Extender>(env, extender));
   }
-  options_.plugins.try_emplace("DynamicResources", [this](const Value& args) -> Result<PluginPtr> {
-    SKIFF_TRY(const Duration binding_timeout, plugins::DynamicResources::binding_timeout(args));
-    devices_.set_timeout(binding_timeout);
-    return PluginPtr(std::make_unique<plugins::DynamicResources>(devices_));
-  });
+  options_.plugins.try_emplace(
+      "DynamicResources", [this](const api::Value& args) -> Result<PluginPtr> {
+        SKIFF_TRY(const auto parsed, plugins::DynamicResourcesArgs::parse(args));
+        devices_.set_binding_timeout(parsed.binding_timeout);
+        return PluginPtr(std::make_unique<plugins::DynamicResources>(devices_));
+      });
   for (Profile profile : options_.configuration.profiles) {
     ignore_extender_resources(options_.configuration.extenders, profile);
     profile_states_.push_back(std::make_unique<ProfileState>(ProfileState{
@@ -95,32 +95,31 @@ Scheduler::Impl::Impl(Env env, client::Client& client, client::InformerFactory& 
 }
 
 void Scheduler::Impl::add_handlers() {
-  nodes_.add_handler([this](const ObjectPtr& old, const ObjectPtr& now) { on_node(old, now); });
-  informers_.get(resources::kNamespaces)
-      .add_handler([this](const ObjectPtr& old, const ObjectPtr& now) { on_namespace(old, now); });
-  informers_.get(resources::kPodDisruptionBudgets)
-      .add_handler([this](const ObjectPtr& old, const ObjectPtr& now) {
+  nodes_.add_handler([this](const auto& old, const auto& now) { on_node(old, now); });
+  TypedInformer<corev1::Namespace>(informers_)
+      .add_handler([this](const auto& old, const auto& now) { on_namespace(old, now); });
+  TypedInformer<api::policyv1::PodDisruptionBudget>(informers_)
+      .add_handler([this](const auto& old, const auto& now) {
         if (now) {
           budgets_.insert_or_assign(now->key(), DisruptionBudget::from(*now));
         } else {
           budgets_.erase(old->key());
         }
       });
-  informers_.get(resources::kServices)
-      .add_handler([this](const ObjectPtr& old, const ObjectPtr& now) {
-        if (now) {
-          snapshot_.set_service(now->key(), (*now)["spec"]["selector"]);
-        } else {
-          snapshot_.remove_service(old->key());
-        }
-      });
-  pods_.add_index(kPodsByResourceClaim, [](const api::Object& pod) {
+  TypedInformer<corev1::Service>(informers_).add_handler([this](const auto& old, const auto& now) {
+    if (now) {
+      snapshot_.set_service(now->key(), now->spec().selector().json());
+    } else {
+      snapshot_.remove_service(old->key());
+    }
+  });
+  pods_.add_index(kPodsByResourceClaim, [](corev1::Pod pod) {
     std::vector<std::string> keys;
-    if (!Devices::requests_devices(pod)) return keys;
-    for (const std::string& claim : Devices::claims_of(pod)) keys.push_back(pod.ns() + "/" + claim);
+    for (const std::string& claim : Devices::claim_names(pod))
+      keys.push_back(pod.ns() + "/" + claim);
     return keys;
   });
-  pods_.add_handler([this](const ObjectPtr& old, const ObjectPtr& now) {
+  pods_.add_handler([this](const auto& old, const auto& now) {
     on_pod(old, now);
     pending_.set(static_cast<double>(queue_.size()));
   });
@@ -149,24 +148,25 @@ void Scheduler::Impl::observe_scheduled(const std::string& uid) {
   time_to_schedule_.observe(std::chrono::duration<double>(elapsed->total).count());
 }
 
-void Scheduler::Impl::on_node(const ObjectPtr& old, const ObjectPtr& now) {
+void Scheduler::Impl::on_node(const Ptr<corev1::Node>& old, const Ptr<corev1::Node>& now) {
   if (!now) {
     snapshot_.remove_node(old->name());
     queue_.move_to_active_or_backoff(cluster_event::node_deleted);
     return;
   }
-  const ClusterEvents changes = old ? events_of(*old, *now) : cluster_event::node_added;
-  if (changes == 0 && (*old)["status"]["images"] == (*now)["status"]["images"]) return;
+  const ClusterEvents events = old ? events_of(*old, *now) : cluster_event::node_added;
+  if (events == 0 && old->status().images() == now->status().images()) return;
   snapshot_.set_node(*now);
-  if (changes != 0) queue_.move_to_active_or_backoff(changes);
+  if (events != 0) queue_.move_to_active_or_backoff(events);
 }
 
-void Scheduler::Impl::on_namespace(const ObjectPtr& old, const ObjectPtr& now) {
+void Scheduler::Impl::on_namespace(const Ptr<corev1::Namespace>& old,
+                                   const Ptr<corev1::Namespace>& now) {
   if (!now) {
     snapshot_.remove_namespace(old->name());
     return;
   }
-  snapshot_.set_namespace(now->name(), now->labels());
+  snapshot_.set_namespace(now->name(), now->labels().json());
   if (!old || old->labels() != now->labels())
     queue_.move_to_active_or_backoff(cluster_event::namespaces);
 }
@@ -178,28 +178,26 @@ void Scheduler::Impl::on_pvc(const std::string& ns, const std::string& claim) {
                                    [](const PodInfo& pod) { return !pod.pvc_names.empty(); });
 }
 
-// Two null arguments mean that the available devices changed.
-void Scheduler::Impl::on_resource_claim(const ObjectPtr& old, const ObjectPtr& now) {
-  if (!old && !now) {
-    std::set<std::string, std::less<>> dra_resources;
-    for (const auto& [resource, device_class] : devices_.resources())
-      dra_resources.insert(resource);
-    snapshot_.set_dra_resources(std::move(dra_resources));
-    return queue_.move_to_active_or_backoff(cluster_event::devices);
-  }
+void Scheduler::Impl::on_devices_changed() {
+  std::set<std::string, std::less<>> resources;
+  for (const auto& [resource, device_class] : devices_.extended_resources())
+    resources.insert(resource);
+  snapshot_.set_dra_resources(std::move(resources));
+  queue_.move_to_active_or_backoff(cluster_event::devices);
+}
+
+void Scheduler::Impl::on_resource_claim(const Ptr<resourcev1::ResourceClaim>& old,
+                                        const Ptr<resourcev1::ResourceClaim>& now) {
   const std::string claim = (now ? now : old)->key().to_string();
-  const std::vector<ObjectPtr> users = pods_.by_index(kPodsByResourceClaim, claim);
-  for (const ObjectPtr& pod : users) {
+  const std::vector<Ptr<corev1::Pod>> users = pods_.by_index(kPodsByResourceClaim, claim);
+  for (const auto& pod : users) {
     // PreEnqueue may have rejected the pod because this claim did not exist.
     if (!old && !is_assigned(pod)) on_pod(pod, pod);
   }
-  const auto has_devices = [](const ObjectPtr& c) {
-    return c && (*c)["status"]["allocation"].is_object();
-  };
-  const bool freed = has_devices(old) && !has_devices(now);
+  const bool freed = old->status().has_allocation() && !now->status().has_allocation();
   queue_.move_to_active_or_backoff(cluster_event::devices, [&](const PodInfo& pod) {
-    return freed || std::ranges::any_of(
-                        users, [&](const ObjectPtr& user) { return user->uid() == pod.uid; });
+    return freed ||
+           std::ranges::any_of(users, [&](const auto& user) { return user->uid() == pod.uid; });
   });
 }
 
@@ -209,7 +207,7 @@ ProfileState* Scheduler::Impl::profile_state_of(const std::string& scheduler_nam
   return at != profile_states_.end() ? at->get() : nullptr;
 }
 
-void Scheduler::Impl::on_pod(const ObjectPtr& old, const ObjectPtr& now) {
+void Scheduler::Impl::on_pod(const Ptr<corev1::Pod>& old, const Ptr<corev1::Pod>& now) {
   if (!now) {
     queue_.remove(old->uid());
     snapshot_.remove_pod(old->uid());
@@ -228,27 +226,27 @@ void Scheduler::Impl::on_pod(const ObjectPtr& old, const ObjectPtr& now) {
   if (!pod->node_name.empty()) observe_scheduled(pod->uid);
   queue_.remove(pod->uid);
   const bool was_assigned = is_assigned(old);
-  const bool ended = pod->terminal && (!old || !api::is_pod_terminal(old->root()));
+  const bool ended = pod->terminal && (!old || !api::is_pod_terminal(*old));
   // A pod that shrinks frees its resources only once its status reports the new size.
   const bool resized =
-      was_assigned && ((*old)["spec"] != (*now)["spec"] ||
-                       api::pod_requests(old->root()) != api::pod_requests(now->root()));
-  const bool moved =
+      was_assigned && (old->spec() != now->spec() ||
+                       api::pod_requests(old->json()) != api::pod_requests(now->json()));
+  const bool added_or_relabeled =
       !was_assigned || old->labels() != now->labels() || old->deleting() != now->deleting();
   snapshot_.set_pod(std::move(pod));
   if (ended || resized) {
     queue_.move_to_active_or_backoff(cluster_event::pod_deleted);
-  } else if (moved) {
+  } else if (added_or_relabeled) {
     queue_.move_to_active_or_backoff(cluster_event::pod_added);
   }
 }
 
-void Scheduler::Impl::on_pending(const ObjectPtr& old, PodInfoPtr pod) {
+void Scheduler::Impl::on_pending(const Ptr<corev1::Pod>& old, PodInfoPtr pod) {
   // The pod is already bound, and this update is older than its binding.
   if (snapshot_.is_assumed_pod(pod->uid) && !queue_.contains(pod->uid)) return;
   if (!pod->nominated_node.empty()) {
     snapshot_.add_nominated_pod(pod, pod->nominated_node);
-  } else if (old && !(*old)["status"]["nominatedNodeName"].is_null()) {
+  } else if (!old->status().nominated_node_name().empty()) {
     snapshot_.delete_nominated_pod(pod->uid);
   }
   if (profile_state_of(pod->scheduler_name)->framework.run_pre_enqueue_plugins(*pod).is_success())
@@ -312,21 +310,21 @@ Task<void> Scheduler::Impl::run() {
 }
 
 Result<Explanation> Scheduler::Impl::explain(const api::NamespacedName& key) {
-  const ObjectPtr object = pods_.get(key);
+  const Ptr<corev1::Pod> object = pods_.get(key);
   if (!object) {
     return Error{Code::not_found, "pods \"" + key.name + "\" not found in namespace " + key.ns};
   }
   Explanation out;
-  out.scheduler = (*object)["spec"]["schedulerName"].as_string();
-  out.node = (*object)["spec"]["nodeName"].as_string();
+  out.scheduler = object->spec().scheduler_name();
+  out.node = object->spec().node_name();
   const ProfileState* profile = profile_state_of(out.scheduler);
   if (profile == nullptr) {
     return Error{Code::not_found, "the pod uses another scheduler, " + out.scheduler};
   }
   // Evaluate the pod as if it were unscheduled.
-  Value root = object->root();
-  root.member("spec").erase("nodeName");
-  const PodInfo pod(api::Object::make(std::move(root)));
+  api::Document<corev1::Pod> unscheduled(*object);
+  unscheduled.edit().spec().clear_node_name();
+  const PodInfo pod(Ptr<corev1::Pod>(api::Object::make(std::move(unscheduled).release())));
   snapshot_.remove_pod(pod.uid);
   out.gated_reason = profile->framework.run_pre_enqueue_plugins(pod).message();
   out.nodes = profile->framework.explain(pod, snapshot_);

@@ -57,12 +57,14 @@ class Scheduler::Impl {
   // Call before the pod leaves the queue or is requeued.
   void count_failure(AttemptMetrics& result, const std::string& uid);
   void observe_scheduled(const std::string& uid);
-  void on_node(const api::ObjectPtr& old, const api::ObjectPtr& now);
-  void on_namespace(const api::ObjectPtr& old, const api::ObjectPtr& now);
+  void on_node(const Ptr<corev1::Node>& old, const Ptr<corev1::Node>& now);
+  void on_namespace(const Ptr<corev1::Namespace>& old, const Ptr<corev1::Namespace>& now);
   void on_pvc(const std::string& ns, const std::string& claim);
-  void on_resource_claim(const api::ObjectPtr& old, const api::ObjectPtr& now);
-  void on_pod(const api::ObjectPtr& old, const api::ObjectPtr& now);
-  void on_pending(const api::ObjectPtr& old, PodInfoPtr pod);
+  void on_resource_claim(const Ptr<resourcev1::ResourceClaim>& old,
+                         const Ptr<resourcev1::ResourceClaim>& now);
+  void on_devices_changed();
+  void on_pod(const Ptr<corev1::Pod>& old, const Ptr<corev1::Pod>& now);
+  void on_pending(const Ptr<corev1::Pod>& old, PodInfoPtr pod);
   ProfileState* profile_state_of(const std::string& scheduler_name);
   Task<void> run();
 
@@ -97,8 +99,8 @@ class Scheduler::Impl {
   client::Client& client_;
   Options options_;
   client::InformerFactory& informers_;
-  client::Informer& nodes_;
-  client::Informer& pods_;
+  client::TypedInformer<corev1::Node> nodes_;
+  client::TypedInformer<corev1::Pod> pods_;
   Storage storage_;
   Devices devices_;
   std::vector<std::unique_ptr<ProfileState>> profile_states_;

@@ -21,21 +21,16 @@ const std::string* NodeInfo::label(const std::string& key) const {
   return value != nullptr ? &value->as_string() : nullptr;
 }
 
-void NodeInfo::set_node(const api::Object& node) {
+void NodeInfo::set_node(corev1::Node node) {
   name = node.name();
-  labels = node.labels();
-  const Value& spec = node["spec"];
-  unschedulable = spec["unschedulable"].as_bool();
+  labels = node.labels().json();
+  unschedulable = node.spec().unschedulable();
   taints.clear();
-  for (const Value& t : spec["taints"].items()) {
-    taints.push_back({t["key"].as_string(), t["value"].as_string(), t["effect"].as_string()});
-  }
-  allocatable = Resources::parse(node["status"]["allocatable"]);
+  for (const corev1::Taint t : node.spec().taints()) taints.push_back(Taint::parse(t.json()));
+  allocatable = Resources::parse(node.status().allocatable());
   images.clear();
-  for (const Value& image : node["status"]["images"].items()) {
-    for (const Value& n : image["names"].items()) {
-      images[n.as_string()] = image["sizeBytes"].as_int();
-    }
+  for (const corev1::ContainerImage image : node.status().images()) {
+    for (const std::string& image_name : image.names()) images[image_name] = image.size_bytes();
   }
 }
 
@@ -100,7 +95,7 @@ NodeInfo* Snapshot::find(const std::string& name) const {
   return it != by_name_.end() ? it->second.get() : nullptr;
 }
 
-void Snapshot::set_node(const api::Object& node) {
+void Snapshot::set_node(corev1::Node node) {
   auto& info = by_name_[node.name()];
   if (!info) info = std::make_unique<NodeInfo>();
   if (!info->exists()) {

@@ -37,6 +37,7 @@ OTHERS = (
     "simulated/scenario.cpp",  # the scenario of skiff sim
     "scheduler/configuration.cpp",  # KubeSchedulerConfiguration
     "scheduler/extender.cpp",  # scheduler extender requests and responses
+    "scheduler/plugins/args.cpp",  # the pluginConfig of a KubeSchedulerConfiguration
     "network/cni",  # the Container Network Interface
     "dns/settings.cpp",  # settings in a ConfigMap
 )
@@ -53,21 +54,6 @@ NAMES = {
     "certificateRefs",  # of Gateways, which nodes serve
     "none",  # a name for no value at all
     "Accept",  # an HTTP header
-    # Arguments of the scheduler's plugins.
-    "NodeResourcesFit",
-    "addedAffinity",
-    "bindingTimeout",
-    "defaultConstraints",
-    "defaultingType",
-    "hardPodAffinityWeight",
-    "ignorePreferredTermsOfExistingPods",
-    "ignoredResourceGroups",
-    "ignoredResources",
-    "requestedToCapacityRatio",
-    "scoringStrategy",
-    "shape",
-    "utilization",
-    "score",
 }
 
 # Code in which a misspelled field could allow a request (docs/decisions/0024-typed-views.md).
@@ -80,6 +66,19 @@ TYPED_ONLY = (
     "apiserver/handlers/reviews.",
     "registry/admission/",
     "kubelet/",
+    "src/scheduler/",
+    "kubelet/devices/",
+    "kubelet/eviction/",
+    "kubelet/images/",
+    "kubelet/server/",
+    "kubelet/stats/",
+    "kubelet/volumes/",
+    "kubelet/kubelet.",
+    "kubelet/node.",
+    "kubelet/object_cache.",
+    "kubelet/plugin_watcher.",
+    "kubelet/pod/",
+    "kubelet/prober/",
     "controllers/apimachinery/api_service",
     "controllers/apimachinery/custom_resource_definition.",
     "controllers/apimachinery/flow_",

@@ -1,10 +1,11 @@
 // Embeds a three-node cluster with a custom scheduler plugin and a custom controller.
 #include <cstdio>
+#include <skiff/api/editors/core.hpp>
 #include <skiff/client/reconcile.hpp>
+#include <skiff/client/typed_informer.hpp>
 #include <skiff/simulated/cluster.hpp>
 using namespace skiff;
-using client::resources::kConfigMaps;
-using client::resources::kPods;
+namespace corev1 = api::corev1;
 
 // Schedules pods only on even-numbered nodes.
 class Even final : public scheduler::FilterPlugin {
@@ -19,30 +20,30 @@ class Even final : public scheduler::FilterPlugin {
 };
 
 // Records each pod's node in a ConfigMap named after the pod.
-class Diary final : public client::Reconciler {
+class NodeRecorder final : public client::Reconciler {
  public:
-  Diary(client::Client& api, client::InformerFactory& informers)
-      : api_(api), pods_(informers.get(kPods)) {}
-  std::string_view name() const override { return "diary"; }
+  NodeRecorder(client::Client& client, client::InformerFactory& informers)
+      : config_maps_(client), pods_(informers) {}
+  std::string_view name() const override { return "node-recorder"; }
   void watch(client::WorkQueue& queue) override {
-    pods_.add_handler([&queue](const api::ObjectPtr&, const api::ObjectPtr& pod) {
-      if (pod && !(*pod)["spec"]["nodeName"].as_string().empty()) queue.add(pod->key());
+    pods_.add_handler([&queue](const api::Ptr<corev1::Pod>&, const api::Ptr<corev1::Pod>& pod) {
+      if (pod && !pod->spec().node_name().empty()) queue.add(pod->key());
     });
   }
   Task<Result<client::Outcome>> reconcile(api::NamespacedName key) override {
-    const api::ObjectPtr pod = pods_.get(key);
+    const api::Ptr<corev1::Pod> pod = pods_.get(key);
     if (!pod) co_return client::Outcome{};
-    api::Value entry = api::Value::object();
-    entry.member("metadata").set("name", key.name);
-    entry.member("data").set("node", (*pod)["spec"]["nodeName"]);
-    const auto created = co_await api_.create(kConfigMaps.in(key.ns), std::move(entry));
+    api::Document<corev1::ConfigMap> record;
+    record.edit().metadata().set_namespace(key.ns).set_name(key.name);
+    record.edit().data().set("node", pod->spec().node_name());
+    const auto created = co_await config_maps_.create(std::move(record));
     if (!created && created.error().code != Code::already_exists) co_return created.error();
     co_return client::Outcome{};
   }
 
  private:
-  client::Client& api_;
-  client::Informer& pods_;
+  client::Resource<corev1::ConfigMap> config_maps_;
+  client::TypedInformer<corev1::Pod> pods_;
 };
 
 constexpr const char* kProfile = R"(
@@ -74,8 +75,8 @@ int main() {
   simulated::Cluster cluster(std::move(options));
 
   client::InformerFactory informers(cluster.env(), cluster.client());
-  Diary diary(cluster.client(), informers);
-  client::run_reconciler(cluster.env(), cluster.tasks(), diary, informers);
+  NodeRecorder recorder(cluster.client(), informers);
+  client::run_reconciler(cluster.env(), cluster.tasks(), recorder, informers);
   informers.start(cluster.tasks());
 
   const auto applied = cluster.apply(kWeb);
@@ -83,19 +84,17 @@ int main() {
     std::printf("%s\n", applied.error().message.c_str());
     return 1;
   }
-  std::size_t noted = 0;
+  const client::Resource<corev1::ConfigMap> config_maps(cluster.client());
+  std::vector<api::Ptr<corev1::ConfigMap>> records;
   cluster.run_until(
       [&] {
-        noted = 0;
-        const auto entries = cluster.run(cluster.client().list(kConfigMaps.in("default"), {}));
-        for (const api::ObjectPtr& e : entries->items) noted += (*e)["data"].has("node") ? 1 : 0;
-        return noted == 6;
+        records = cluster.run(config_maps.list("default"))->items;
+        std::erase_if(records, [](const auto& record) { return !record->data().contains("node"); });
+        return records.size() == 6;
       },
       1min);
-  const auto entries = cluster.run(cluster.client().list(kConfigMaps.in("default"), {}));
-  for (const api::ObjectPtr& e : entries->items) {
-    if (!(*e)["data"].has("node")) continue;
-    std::printf("%s runs on %s\n", e->name().c_str(), (*e)["data"]["node"].as_string().c_str());
+  for (const auto& record : records) {
+    std::printf("%s runs on %s\n", record->name().c_str(), record->data()["node"].c_str());
   }
-  return noted == 6 ? 0 : 1;
+  return records.size() == 6 ? 0 : 1;
 }

@@ -9,10 +9,13 @@
 #include <vector>
 
 #include "skiff/api/helpers/scheduling.hpp"
-#include "skiff/api/object.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/api/views/core.hpp"
 
 namespace skiff::scheduler {
+
+namespace corev1 = api::corev1;
+using api::Ptr;
 
 // CPU in thousandths of a core, memory and ephemeral storage in bytes.
 struct Resources {
@@ -24,7 +27,7 @@ struct Resources {
 
   void add(const Resources& other);
   void subtract(const Resources& other);
-  static Resources parse(const api::Value& quantities);
+  static Resources parse(api::MapView<api::Value> quantities);
   bool operator==(const Resources&) const = default;
 };
 
@@ -57,13 +60,13 @@ struct SpreadConstraint {
   bool honor_affinity = true;  // nodeAffinityPolicy
   bool honor_taints = false;   // nodeTaintsPolicy
   std::string controller_uid;  // counts this controller's pods, whatever the selector says
-  static SpreadConstraint parse(const api::Value& constraint);
+  static SpreadConstraint parse(corev1::TopologySpreadConstraint constraint);
 };
 
 struct PodInfo {
-  explicit PodInfo(api::ObjectPtr pod);
+  explicit PodInfo(Ptr<corev1::Pod> pod);
 
-  api::ObjectPtr object;
+  Ptr<corev1::Pod> object;
   api::NamespacedName key;
   std::string uid;
   std::string node_name;

@@ -36,7 +36,7 @@ struct NodeInfo {
 
   bool exists() const noexcept { return position != kNoPosition; }
   const std::string* label(const std::string& key) const;  // null if absent
-  void set_node(const api::Object& node);
+  void set_node(corev1::Node node);
   void add_pod(PodInfoPtr pod);
   PodInfoPtr remove_pod(const std::string& uid);  // null if it is not on this node
 };
@@ -73,7 +73,7 @@ class Snapshot {
   // `observer` must stay alive as long as the snapshot can change.
   void add_observer(Observer& observer) { observers_.push_back(&observer); }
 
-  void set_node(const api::Object& node);
+  void set_node(corev1::Node node);
   void remove_node(const std::string& name);
 
   // Updates a pod, replacing its assumed state. Terminal and unassigned pods are removed.

@@ -2,29 +2,25 @@
 
 namespace skiff::scheduler {
 
-using api::Value;
-
-void AllocatedDevices::count(const Value& allocation, int change) {
-  for (const Value& result : allocation["devices"]["results"].items()) {
+void AllocatedDevices::count(resourcev1::AllocationResult allocation, int delta) {
+  for (const auto result : allocation.devices().results()) {
     // Admin access does not make a device unavailable to others.
-    if (result["adminAccess"].as_bool()) continue;
-    const std::string id = result["driver"].as_string() + "/" + result["pool"].as_string() + "/" +
-                           result["device"].as_string();
+    if (result.admin_access()) continue;
+    const std::string id = result.driver() + "/" + result.pool() + "/" + result.device();
     Use& use = uses_[id];
-    const bool share = result["shareID"].is_string();
-    (share ? use.shares : use.alone) += change;
-    for (const api::Member& m : result["consumedCapacity"].members()) {
-      if (!share) continue;
-      api::Quantity& sum = use.consumed[std::string(m.name)];
-      sum = change > 0 ? sum + quantity_of(m.value) : sum - quantity_of(m.value);
+    (result.has_share_id() ? use.shares : use.exclusive) += delta;
+    for (const auto [name, amount] : result.consumed_capacity()) {
+      if (!result.has_share_id()) continue;
+      api::Quantity& sum = use.consumed[std::string(name)];
+      sum = delta > 0 ? sum + quantity_of(amount) : sum - quantity_of(amount);
     }
-    if (use.alone <= 0 && use.shares <= 0) uses_.erase(id);
+    if (use.exclusive <= 0 && use.shares <= 0) uses_.erase(id);
   }
 }
 
-bool AllocatedDevices::taken(const std::string& device) const {
+bool AllocatedDevices::is_exclusive(const std::string& device) const {
   const auto at = uses_.find(device);
-  return at != uses_.end() && at->second.alone > 0;
+  return at != uses_.end() && at->second.exclusive > 0;
 }
 
 const Amounts& AllocatedDevices::consumed(const std::string& device) const {

@@ -10,24 +10,24 @@ namespace skiff::scheduler {
 
 class AllocatedDevices {
  public:
-  // `allocation`: status.allocation of a claim; null changes nothing.
-  void add(const api::Value& allocation) { count(allocation, 1); }
-  void remove(const api::Value& allocation) { count(allocation, -1); }
+  // An absent allocation changes nothing.
+  void add(resourcev1::AllocationResult allocation) { count(allocation, 1); }
+  void remove(resourcev1::AllocationResult allocation) { count(allocation, -1); }
 
   // Returns true if the device is allocated exclusively.
-  bool taken(const std::string& device) const;
+  bool is_exclusive(const std::string& device) const;
   // Returns true if the device is allocated, exclusively or shared.
-  bool used(const std::string& device) const { return uses_.contains(device); }
+  bool is_allocated(const std::string& device) const { return uses_.contains(device); }
   // Returns the total capacity that the allocations of a shared device consume.
   const Amounts& consumed(const std::string& device) const;
 
  private:
   struct Use {
-    std::int64_t alone = 0;
+    std::int64_t exclusive = 0;
     std::int64_t shares = 0;
     Amounts consumed;
   };
-  void count(const api::Value& allocation, int change);
+  void count(resourcev1::AllocationResult allocation, int delta);
 
   std::unordered_map<std::string, Use> uses_;  // by Device::id
 };

@@ -2,136 +2,123 @@
 #include <algorithm>
 
 #include "devices/allocator.hpp"
+#include "skiff/api/editors/resource.hpp"
 
 namespace skiff::scheduler {
 namespace {
 
-using api::Value;
-
 constexpr std::int64_t kMaxAlternatives = 8;  // API limit per request
 
-void copy(const Value& from, const char* field, Value& to) {
-  if (!from[field].empty()) to.set(field, from[field]);
-}
-
-Value result_of(const Chosen& chosen, const std::function<std::string()>& new_uid) {
-  const Device& device = *chosen.device;
-  const std::string& name = (*device.document)["name"].as_string();
+void write_result(const SelectedDevice& selected, const std::function<std::string()>& new_uid,
+                  api::Editor<resourcev1::DeviceRequestAllocationResult> out) {
+  const Device& device = *selected.device;
+  const DeviceRequest& request = *selected.request;
+  const std::string& name = device.spec.name();
   const std::size_t pool = device.driver.size() + 1;
-  Value out = Value::object();
-  out.set("request", chosen.request_spec->name);
-  out.set("driver", device.driver);
-  out.set("pool", device.id.substr(pool, device.id.size() - pool - name.size() - 1));
-  out.set("device", name);
-  if (chosen.request_spec->admin) out.set("adminAccess", true);
-  copy(*chosen.request_spec->document, "tolerations", out);
-  copy(*device.document, "bindingConditions", out);
-  copy(*device.document, "bindingFailureConditions", out);
-  if (!device.shared) return out;
-  out.set("shareID", new_uid());
-  for (const auto& [capacity, amount] : chosen.consumed) {
-    out.member("consumedCapacity").set(capacity, amount.to_string());
+  out.set_request(request.name).set_driver(device.driver);
+  out.set_pool(device.id.substr(pool, device.id.size() - pool - name.size() - 1)).set_device(name);
+  if (request.admin) out.set_admin_access(true);
+  for (const auto toleration : request.spec.tolerations()) out.tolerations().add(toleration);
+  for (const auto& type : device.spec.binding_conditions()) out.binding_conditions().add(type);
+  for (const auto& type : device.spec.binding_failure_conditions()) {
+    out.binding_failure_conditions().add(type);
   }
-  return out;
+  if (!device.shared) return;
+  out.set_share_id(new_uid());
+  for (const auto& [capacity, amount] : selected.consumed) {
+    out.consumed_capacity().set(capacity, api::Value(amount.to_string()));
+  }
 }
 
-// Opaque settings for the drivers: those of the classes, each once with all requests of its class,
-// then the claim's own, as far as they concern what was chosen.
-Value settings_of(const ClaimRequests& claim,
-                  const std::vector<const DeviceRequest*>& request_specs) {
-  Value out = Value::array();
-  std::map<std::string, std::pair<std::size_t, std::size_t>> classes;  // where theirs stand
-  for (const DeviceRequest* request : request_specs) {
-    const auto [known, added] =
-        classes.emplace(request->device_class->name(), std::pair(out.size(), out.size()));
-    if (added) {
-      for (const Value& setting : (*request->device_class)["spec"]["config"].items()) {
-        Value entry = Value::object({{"source", "FromClass"}, {"requests", Value::array()}});
-        entry.set("opaque", setting["opaque"]);
-        out.push_back(std::move(entry));
+// Writes the drivers' opaque configuration: that of each class, with all requests of the class,
+// then the claim's own entries that apply to one of `requests`.
+void write_config(resourcev1::ResourceClaim claim,
+                  const std::vector<const DeviceRequest*>& requests,
+                  api::ListEditor<resourcev1::DeviceAllocationConfiguration> out) {
+  using Source = resourcev1::AllocationConfigSource;
+  std::set<std::string> classes;
+  for (const DeviceRequest* first : requests) {
+    const resourcev1::DeviceClass device_class = *first->device_class;
+    if (!classes.insert(device_class.name()).second) continue;
+    for (const auto config : device_class.spec().config()) {
+      const auto entry = out.add().set_source(Source::kFromClass);
+      for (const DeviceRequest* request : requests) {
+        if (request->device_class->name() == device_class.name())
+          entry.requests().add(request->name);
       }
-      known->second.second = out.size();
-    }
-    for (std::size_t i = known->second.first; i < known->second.second; ++i) {
-      out.mutable_items()[i].member("requests").push_back(request->name);
+      entry.set_opaque(config.opaque());
     }
   }
-  for (const Value& setting : (*claim.claim)["spec"]["devices"]["config"].items()) {
-    const auto requests = setting["requests"].items();
-    const bool concerns =
-        requests.empty() || std::ranges::any_of(request_specs, [&](const DeviceRequest* request) {
-          return std::ranges::any_of(requests, [&](const Value& name) {
-            return name.as_string() == request->name || name.as_string() == request->request;
-          });
-        });
-    if (!concerns) continue;
-    Value entry = Value::object({{"source", "FromClaim"}});
-    copy(setting, "requests", entry);
-    entry.set("opaque", setting["opaque"]);
-    out.push_back(std::move(entry));
-  }
-  return out;
-}
-
-void add_new(const Value& from, const char* field, Value& term) {
-  for (const Value& requirement : from[field].items()) {
-    const auto have = term[field].items();
-    if (std::ranges::find(have, requirement) != have.end()) continue;
-    term.member(field).push_back(requirement);
+  for (const auto config : claim.spec().devices().config()) {
+    const auto applies = [&](const DeviceRequest* r) { return r->is_among(config.requests()); };
+    if (!config.requests().empty() && std::ranges::none_of(requests, applies)) continue;
+    const auto entry = out.add().set_source(Source::kFromClaim);
+    for (const std::string& name : config.requests()) entry.requests().add(name);
+    entry.set_opaque(config.opaque());
   }
 }
 
-// Returns the selector of the nodes on which all the devices are available, or null for all nodes.
-Value node_selector(const std::vector<Chosen>& chosen, const std::string& node) {
-  Value term = Value::object();
-  for (const Chosen& one : chosen) {
+void add_missing(api::ListView<corev1::NodeSelectorRequirement> from,
+                 api::ListEditor<corev1::NodeSelectorRequirement> to) {
+  for (const auto requirement : from) {
+    if (!to.view().contains(requirement)) to.add(requirement);
+  }
+}
+
+// Returns the term that selects the nodes on which all the devices are available. It is empty if
+// all nodes do.
+Document<corev1::NodeSelectorTerm> node_selector_term(const std::vector<SelectedDevice>& selected,
+                                                      const std::string& node) {
+  Document<corev1::NodeSelectorTerm> term;
+  for (const SelectedDevice& one : selected) {
     const Device& device = *one.device;
-    if (!device.reach.node.empty() || (*device.document)["bindsToNode"].as_bool()) {
-      Value here = Value::object({{"key", "metadata.name"}, {"operator", "In"}});
-      here.set("values", Value::array({Value(node)}));
-      term = Value::object({{"matchFields", Value::array({std::move(here)})}});
+    if (!device.availability.node.empty() || device.spec.binds_to_node()) {
+      term = {};
+      term.edit()
+          .match_fields()
+          .add()
+          .set_key("metadata.name")
+          .set_operator("In")
+          .values()
+          .add(node);
       break;
     }
-    const Value& selector = device.reach.selector;
-    for (const Value& each : selector["nodeSelectorTerms"].items()) {  // exactly one
-      add_new(each, "matchExpressions", term);
-      add_new(each, "matchFields", term);
+    for (const auto each : device.availability.selector.node_selector_terms()) {  // exactly one
+      add_missing(each.match_expressions(), term.edit().match_expressions());
+      add_missing(each.match_fields(), term.edit().match_fields());
     }
   }
-  if (term.empty()) return {};
-  return Value::object({{"nodeSelectorTerms", Value::array({std::move(term)})}});
+  return term;
 }
 
 }  // namespace
 
-Value allocation_of(const ClaimRequests& claim, const std::vector<Chosen>& chosen,
-                    const std::string& node, const std::function<std::string()>& new_uid) {
-  Value results = Value::array();
+Document<resourcev1::AllocationResult> allocation_of(const ClaimRequests& claim,
+                                                     const std::vector<SelectedDevice>& selected,
+                                                     const std::string& node,
+                                                     const std::function<std::string()>& new_uid) {
+  Document<resourcev1::AllocationResult> out;
+  const auto devices = out.edit().devices();
   std::vector<const DeviceRequest*> requests;
-  for (const Chosen& one : chosen) {
-    results.push_back(result_of(one, new_uid));
-    if (requests.empty() || requests.back() != one.request_spec)
-      requests.push_back(one.request_spec);
+  for (const SelectedDevice& one : selected) {
+    write_result(one, new_uid, devices.results().add());
+    if (requests.empty() || requests.back() != one.request) requests.push_back(one.request);
   }
-  Value out = Value::object();
-  Value& devices = out.member("devices");
-  devices = Value::object();
-  if (!results.empty()) devices.set("results", std::move(results));
-  Value settings = settings_of(claim, requests);
-  if (!settings.empty()) devices.set("config", std::move(settings));
-  Value selector = node_selector(chosen, node);
-  if (!selector.is_null()) out.set("nodeSelector", std::move(selector));
+  write_config(*claim.claim, requests, devices.config());
+  auto term = node_selector_term(selected, node);
+  if (!term.json().empty()) out.edit().node_selector().node_selector_terms().add(std::move(term));
   return out;
 }
 
-std::int64_t preference(const ClaimRequests& claim, const std::vector<Chosen>& chosen) {
+std::int64_t alternatives_score(const ClaimRequests& claim,
+                                const std::vector<SelectedDevice>& selected) {
   std::int64_t out = 0;
   for (const auto& alternatives : claim.requests) {
     for (std::size_t i = 0; i < alternatives.size(); ++i) {
-      const DeviceRequest& request_spec = alternatives[i];
-      const bool listed = request_spec.name != request_spec.request;
-      if (listed &&
-          std::ranges::find(chosen, &request_spec, &Chosen::request_spec) != chosen.end()) {
+      const DeviceRequest& request = alternatives[i];
+      const bool is_subrequest = request.name != request.parent_name;
+      if (is_subrequest &&
+          std::ranges::find(selected, &request, &SelectedDevice::request) != selected.end()) {
         out += kMaxAlternatives - static_cast<std::int64_t>(i);
       }
     }

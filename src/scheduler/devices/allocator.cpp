@@ -11,9 +11,6 @@
 namespace skiff::scheduler {
 namespace {
 
-using api::Quantity;
-using api::Value;
-
 constexpr std::size_t kMaxDevices = 32;  // API limit per claim
 constexpr std::size_t kMaxClaims = 64;   // per pod; bounds the search depth
 
@@ -25,21 +22,14 @@ void charge_search(std::size_t operations) {
 }
 
 bool has_untolerated_taint(const Device& device, const DeviceRequest& request) {
-  const auto tolerations = (*request.document)["tolerations"].items();
-  charge_search(tolerations.size() * (*device.document)["taints"].size());
-  return std::ranges::any_of((*device.document)["taints"].items(), [&](const Value& taint) {
-    const std::string& effect = taint["effect"].as_string();
-    return (effect == "NoSchedule" || effect == "NoExecute") &&
+  const auto tolerations = request.spec.tolerations();
+  charge_search(tolerations.size() * device.spec.taints().size());
+  return std::ranges::any_of(device.spec.taints(), [&](resourcev1::DeviceTaint taint) {
+    using Effect = resourcev1::DeviceTaintEffect;
+    return (taint.effect() == Effect::kNoSchedule || taint.effect() == Effect::kNoExecute) &&
            std::ranges::none_of(tolerations,
-                                [&](const Value& t) { return api::tolerates(t, taint); });
+                                [&](auto t) { return api::tolerates(t.json(), taint.json()); });
   });
-}
-
-// Whether a list of requests names the wish; an empty one names all.
-bool names(const Value& requests, const DeviceRequest& request) {
-  return requests.empty() || std::ranges::any_of(requests.items(), [&](const Value& name) {
-           return name.as_string() == request.request || name.as_string() == request.name;
-         });
 }
 
 // One device that may be tried.
@@ -51,7 +41,7 @@ struct Candidate {
 
 }  // namespace
 
-// One search on one node. `choice` holds the devices chosen for earlier requests.
+// One search on one node. `selection` holds the devices chosen for earlier requests.
 struct DeviceSearch {
   DeviceSearch(const Inventory& inventory, const AllocatedDevices& allocated_,
                const std::vector<ClaimRequests>& claims_, const NodeInfo& node_, std::size_t tries_)
@@ -59,60 +49,61 @@ struct DeviceSearch {
         claims(claims_),
         node(node_),
         tries(tries_),
-        choice(claims_.size()) {
+        selection(claims_.size()) {
     pools = inventory.pools_of(node);
     for (const Pool& pool : pools) {
       for (const Slice* slice : pool.all) charge_search(1 + 2 * slice->devices.size());
       if (!pool.problem.empty()) continue;
       for (const Slice* slice : pool.slices) {
         for (const Device& device : slice->devices) {
-          if (device.reach.includes(node)) candidates.push_back({&pool, slice, &device});
+          if (device.availability.includes(node)) candidates.push_back({&pool, slice, &device});
         }
       }
     }
   }
 
-  // Whether the wish means this device at all.
+  // Whether the device satisfies the request's selectors and capacity requirements.
   bool matches(const Device& device, const DeviceRequest& request) {
     constexpr std::size_t kPerCapacity = 8, kHashedBytes = 256;
-    charge_search(1 + kPerCapacity * (*device.document)["capacity"].size());
-    for (const auto& [expression, place] : request.selectors) {
+    charge_search(1 + kPerCapacity * device.spec.capacity().size());
+    for (const auto& [expression, origin] : request.selectors) {
       charge_search(1 + expression.size() / kHashedBytes);
       if (cost > max_cost) {
-        problem = bad_request("device allocation aborted: the selectors are too expensive");
+        error = bad_request("device allocation aborted: the selectors are too expensive");
         return false;
       }
       const Result<bool>& result = device.satisfies(expression, cost);
       if (!result) {
-        problem = bad_request(place + ": " + result.error().message);
+        error = bad_request(origin + ": " + result.error().message);
         return false;
       }
       if (!*result) return false;
     }
-    const auto wanted = consumption(*device.document, (*request.document)["capacity"]);
-    return wanted && has_capacity(*device.document, {}, *wanted);
+    const auto wanted = consumption(device.spec, request.spec.capacity());
+    return wanted && has_capacity(device.spec, {}, *wanted);
   }
 
-  bool is_chosen(const Device& device, std::size_t first_claim, std::size_t end) const {
+  bool is_selected(const Device& device, std::size_t first_claim, std::size_t end) const {
     for (std::size_t c = first_claim; c < end; ++c) {
-      if (std::ranges::find(choice[c], &device, &Chosen::device) != choice[c].end()) return true;
+      if (std::ranges::find(selection[c], &device, &SelectedDevice::device) != selection[c].end())
+        return true;
     }
     return false;
   }
 
   // Returns true if the device is allocated exclusively.
   bool in_use(const Device& device, const DeviceRequest& request, std::size_t claim) const {
-    if (!request.admin && allocated_devices.taken(device.id)) return true;
+    if (!request.admin && allocated_devices.is_exclusive(device.id)) return true;
     if (device.shared) return false;
-    return request.admin ? is_chosen(device, claim, claim + 1)
-                         : is_chosen(device, 0, choice.size());
+    return request.admin ? is_selected(device, claim, claim + 1)
+                         : is_selected(device, 0, selection.size());
   }
 
-  // Whether the counters that the device needs are left: devices may be parts of one another.
+  // Whether the shared counters that the device consumes are available (KEP-4815).
   bool has_counters(const Candidate& candidate) const {
     const Device& device = *candidate.device;
-    const bool counted =
-        device.shared && (allocated_devices.used(device.id) || is_chosen(device, 0, choice.size()));
+    const bool counted = device.shared && (allocated_devices.is_allocated(device.id) ||
+                                           is_selected(device, 0, selection.size()));
     if (device.consumes.empty() || counted) return true;
     std::map<std::string, Amounts> left;
     for (const Slice* slice : candidate.pool->all) {
@@ -125,37 +116,38 @@ struct DeviceSearch {
     for (const Slice* slice : candidate.pool->all) {
       for (const Device& other : slice->devices) {
         if (&other != &device && !other.consumes.empty() &&
-            (allocated_devices.used(other.id) || is_chosen(other, 0, choice.size()))) {
-          take(other, left);
+            (allocated_devices.is_allocated(other.id) || is_selected(other, 0, selection.size()))) {
+          consume_counters(other, left);
         }
       }
     }
-    take(device, left);
+    consume_counters(device, left);
     return std::ranges::all_of(device.consumes, [&](const auto& consumed) {
       return std::ranges::all_of(consumed.second, [&](const auto& counter) {
         return !left[consumed.first][counter.first].negative();
       });
     });
   }
-  static void take(const Device& device, std::map<std::string, Amounts>& left) {
+  static void consume_counters(const Device& device, std::map<std::string, Amounts>& left) {
     for (const auto& [set, counters] : device.consumes) {
       charge_search(counters.size());
       for (const auto& [counter, amount] : counters) left[set][counter] -= amount;
     }
   }
 
-  // Devices of a claim that must have an attribute in common, or none twice.
-  bool keeps_constraints(const Device& device, const DeviceRequest& request_spec,
+  // Checks matchAttribute and distinctAttribute against the claim's devices selected so far.
+  bool meets_constraints(const Device& device, const DeviceRequest& request,
                          std::size_t claim) const {
-    for (const Value& rule : (*claims[claim].claim)["spec"]["devices"]["constraints"].items()) {
-      charge_search((1 + choice[claim].size()) * (1 + rule["requests"].size() / 8));
-      if (!names(rule["requests"], request_spec)) continue;
-      const bool same = rule["matchAttribute"].is_string();
-      const std::string& name = rule[same ? "matchAttribute" : "distinctAttribute"].as_string();
-      const Value& value = device.attribute(name);
-      if (value.is_null()) return false;
-      for (const Chosen& other : choice[claim]) {
-        if (!names(rule["requests"], *other.request_spec)) continue;
+    for (const auto constraint : claims[claim].claim->spec().devices().constraints()) {
+      charge_search((1 + selection[claim].size()) * (1 + constraint.requests().size() / 8));
+      if (!request.is_among(constraint.requests())) continue;
+      const bool same = constraint.has_match_attribute();
+      const std::string& name =
+          same ? constraint.match_attribute() : constraint.distinct_attribute();
+      const resourcev1::DeviceAttribute value = device.attribute(name);
+      if (!value.is_set()) return false;
+      for (const SelectedDevice& other : selection[claim]) {
+        if (!other.request->is_among(constraint.requests())) continue;
         if ((other.device->attribute(name) == value) != same) return false;
       }
     }
@@ -163,113 +155,115 @@ struct DeviceSearch {
   }
 
   std::optional<Amounts> share_of(const Device& device, const DeviceRequest& request) const {
-    Amounts more = *consumption(*device.document, (*request.document)["capacity"]);
+    Amounts more = *consumption(device.spec, request.spec.capacity());
     Amounts taken = allocated_devices.consumed(device.id);
-    for (const auto& chosen : choice) {
-      for (const Chosen& other : chosen) {
+    for (const auto& selected : selection) {
+      for (const SelectedDevice& other : selected) {
         if (other.device != &device) continue;
         for (const auto& [name, amount] : other.consumed) taken[name] += amount;
       }
     }
-    if (!has_capacity(*device.document, taken, more)) return std::nullopt;
+    if (!has_capacity(device.spec, taken, more)) return std::nullopt;
     return more;
   }
 
-  // Takes the device if it can be had. False: it cannot.
-  bool choose(const Candidate& candidate, const DeviceRequest& request, std::size_t claim) {
+  // Adds the device to the selection, or returns false if it is unavailable.
+  bool try_select(const Candidate& candidate, const DeviceRequest& request, std::size_t claim) {
     const Device& device = *candidate.device;
-    charge_search(choice.size());
+    charge_search(selection.size());
     if (in_use(device, request, claim) || has_untolerated_taint(device, request)) return false;
-    if (!keeps_constraints(device, request, claim)) return false;
+    if (!meets_constraints(device, request, claim)) return false;
     if (!request.admin && !has_counters(candidate)) return false;
-    Chosen chosen{&device, &request, {}};
+    SelectedDevice selected{&device, &request, {}};
     if (device.shared) {
       auto share = share_of(device, request);
       if (!share) return false;
-      chosen.consumed = std::move(*share);
+      selected.consumed = std::move(*share);
     }
-    choice[claim].push_back(std::move(chosen));
+    selection[claim].push_back(std::move(selected));
     return true;
   }
 
-  bool from_claim(std::size_t claim) { return claim == claims.size() || from_request(claim, 0); }
+  bool allocate_claims(std::size_t claim) {
+    return claim == claims.size() || allocate_requests(claim, 0);
+  }
 
-  bool from_request(std::size_t claim, std::size_t request) {
+  // Allocates the claim's requests from `index` on, and then the later claims.
+  bool allocate_requests(std::size_t claim, std::size_t index) {
     const auto& requests = claims[claim].requests;
-    if (request == requests.size()) return from_claim(claim + 1);
+    if (index == requests.size()) return allocate_claims(claim + 1);
     // The minimum for the later requests must also fit in the claim.
     charge_search(requests.size());
     std::size_t later = 0;
-    for (std::size_t r = request + 1; r < requests.size(); ++r) later += least(requests[r]);
-    for (const DeviceRequest& request_spec : requests[request]) {
-      const std::size_t count = request_spec.all ? every(request_spec).size() : request_spec.count;
-      const std::size_t sum = choice[claim].size() + count + later;
+    for (std::size_t r = index + 1; r < requests.size(); ++r) later += minimum_count(requests[r]);
+    for (const DeviceRequest& request : requests[index]) {
+      const std::size_t count = request.all ? matching_devices(request).size() : request.count;
+      const std::size_t sum = selection[claim].size() + count + later;
       if (count == 0 || sum > kMaxDevices) continue;
-      if (request_spec.all ? take_all(claim, request, request_spec)
-                           : take(claim, request, request_spec, 0, 0))
+      if (request.all ? allocate_all(claim, index, request)
+                      : allocate_count(claim, index, request, 0, 0))
         return true;
-      if (problem) return false;
+      if (error) return false;
     }
     return false;
   }
 
-  std::size_t least(const std::vector<DeviceRequest>& alternatives) {
+  std::size_t minimum_count(const std::vector<DeviceRequest>& alternatives) {
     std::size_t out = kMaxDevices + 1;
     for (const DeviceRequest& request : alternatives) {
-      out = std::min(out,
-                     request.all ? std::max<std::size_t>(every(request).size(), 1) : request.count);
+      out = std::min(out, request.all ? std::max<std::size_t>(matching_devices(request).size(), 1)
+                                      : request.count);
     }
     return out;
   }
 
-  // Every device that the wish means.
-  const std::vector<const Candidate*>& every(const DeviceRequest& request) {
-    const auto known = all_of.find(&request);
-    if (known != all_of.end()) return known->second;
+  const std::vector<const Candidate*>& matching_devices(const DeviceRequest& request) {
+    const auto known = matching_by_request.find(&request);
+    if (known != matching_by_request.end()) return known->second;
     std::vector<const Candidate*> out;
     for (const Candidate& candidate : candidates) {
       if (matches(*candidate.device, request)) out.push_back(&candidate);
     }
-    return all_of.emplace(&request, std::move(out)).first->second;
+    return matching_by_request.emplace(&request, std::move(out)).first->second;
   }
 
-  bool take_all(std::size_t claim, std::size_t request, const DeviceRequest& request_spec) {
-    const std::size_t before = choice[claim].size();
-    for (const Candidate* candidate : every(request_spec)) {
-      if (choose(*candidate, request_spec, claim)) continue;
-      choice[claim].resize(before);
+  bool allocate_all(std::size_t claim, std::size_t index, const DeviceRequest& request) {
+    const std::size_t before = selection[claim].size();
+    for (const Candidate* candidate : matching_devices(request)) {
+      if (try_select(*candidate, request, claim)) continue;
+      selection[claim].resize(before);
       return false;
     }
-    if (from_request(claim, request + 1)) return true;
-    choice[claim].resize(before);
+    if (allocate_requests(claim, index + 1)) return true;
+    selection[claim].resize(before);
     return false;
   }
 
-  // Devices of one request are taken in their order: another order would be the same choice.
-  bool take(std::size_t claim, std::size_t request, const DeviceRequest& request_spec,
-            std::size_t taken, std::size_t first) {
-    if (taken == request_spec.count) return from_request(claim, request + 1);
+  // Tries the candidates from `first` on: another order would yield the same set of devices.
+  bool allocate_count(std::size_t claim, std::size_t index, const DeviceRequest& request,
+                      std::size_t taken, std::size_t first) {
+    if (taken == request.count) return allocate_requests(claim, index + 1);
     charge_search(candidates.size() / 8);
     std::unordered_set<const Device*> failed;
     for (std::size_t i = first; i < candidates.size(); ++i) {
       const Candidate& candidate = candidates[i];
       // If a device yielded no allocation, an identical one will not either.
-      const Device* kind = &candidate.slice->devices[candidate.device->like];
-      const bool alike = !request_spec.admin && !candidate.device->shared;
+      const Device* kind = &candidate.slice->devices[candidate.device->first_identical];
+      const bool alike = !request.admin && !candidate.device->shared;
       if (alike && failed.contains(kind)) continue;
-      if (!matches(*candidate.device, request_spec)) {
-        if (problem) return false;
+      if (!matches(*candidate.device, request)) {
+        if (error) return false;
         continue;
       }
       if (tries == 0) {
-        problem = bad_request("device allocation aborted: too many combinations");
+        error = bad_request("device allocation aborted: too many combinations");
         return false;
       }
       --tries;
-      if (!choose(candidate, request_spec, claim)) continue;
-      if (take(claim, request, request_spec, taken + 1, i + 1)) return true;
-      choice[claim].pop_back();
-      if (problem) return false;
+      if (!try_select(candidate, request, claim)) continue;
+      if (allocate_count(claim, index, request, taken + 1, i + 1)) return true;
+      selection[claim].pop_back();
+      if (error) return false;
       if (alike) failed.insert(kind);
     }
     return false;
@@ -282,58 +276,58 @@ struct DeviceSearch {
   std::size_t cost = 0, max_cost = kSelectorCostOfPod;  // of selectors
   std::vector<Pool> pools;
   std::vector<Candidate> candidates;
-  std::map<const DeviceRequest*, std::vector<const Candidate*>> all_of;
-  Choice choice;
-  std::optional<Error> problem;  // ends the search
+  std::map<const DeviceRequest*, std::vector<const Candidate*>> matching_by_request;
+  DeviceSelection selection;
+  std::optional<Error> error;  // ends the search
 };
 
-Result<ClaimRequests> read_requests(const api::ObjectPtr& claim, const FindClass& find_class) {
+Result<ClaimRequests> read_requests(const Ptr<resourcev1::ResourceClaim>& claim,
+                                    const FindClass& find_class) {
   ClaimRequests out;
   out.claim = claim;
   const std::string where = "claim " + claim->key().to_string();
   std::size_t minimum = 0;
-  for (const Value& request : (*claim)["spec"]["devices"]["requests"].items()) {
-    const std::string& name = request["name"].as_string();
+  for (const resourcev1::DeviceRequest entry : claim->spec().devices().requests()) {
+    const std::string& name = entry.name();
     std::vector<DeviceRequest> alternatives;
-    const auto add = [&](const Value& document, std::string full_name) -> Result<void> {
-      DeviceRequest request_spec;
-      request_spec.name = std::move(full_name);
-      request_spec.request = name;
-      request_spec.document = &document;
-      const std::string& class_name = document["deviceClassName"].as_string();
-      request_spec.device_class = find_class(class_name);
-      if (!request_spec.device_class) {
-        return bad_request("request " + request_spec.name + ": device class " + class_name +
+    const auto add = [&](resourcev1::ExactDeviceRequest spec,
+                         std::string full_name) -> Result<void> {
+      DeviceRequest request;
+      request.name = std::move(full_name);
+      request.parent_name = name;
+      request.spec = spec;
+      const std::string& class_name = spec.device_class_name();
+      request.device_class = find_class(class_name);
+      if (!request.device_class) {
+        return bad_request("request " + request.name + ": device class " + class_name +
                            " does not exist");
       }
-      request_spec.all = document["allocationMode"].as_string() == "All";
-      request_spec.admin = document["adminAccess"].as_bool();
-      const std::int64_t count = document["count"].as_int(1);
-      request_spec.count = static_cast<std::size_t>(
-          std::clamp<std::int64_t>(count, 1, static_cast<std::int64_t>(kMaxDevices) + 1));
+      request.all = spec.allocation_mode() == resourcev1::DeviceAllocationMode::kAll;
+      request.admin = spec.admin_access();
+      request.count = static_cast<std::size_t>(
+          std::clamp<std::int64_t>(spec.count(), 1, static_cast<std::int64_t>(kMaxDevices) + 1));
       std::size_t index = 0;
-      for (const Value& s : (*request_spec.device_class)["spec"]["selectors"].items()) {
-        request_spec.selectors.emplace_back(
-            s["cel"]["expression"].as_string(),
-            "class " + class_name + ": selector #" + std::to_string(index++));
+      for (const auto s : request.device_class->spec().selectors()) {
+        request.selectors.emplace_back(
+            s.cel().expression(), "class " + class_name + ": selector #" + std::to_string(index++));
       }
       index = 0;
-      for (const Value& s : document["selectors"].items()) {
-        request_spec.selectors.emplace_back(s["cel"]["expression"].as_string(),
-                                            where + ": selector #" + std::to_string(index++));
+      for (const auto s : spec.selectors()) {
+        request.selectors.emplace_back(s.cel().expression(),
+                                       where + ": selector #" + std::to_string(index++));
       }
-      alternatives.push_back(std::move(request_spec));
+      alternatives.push_back(std::move(request));
       return {};
     };
-    if (request["exactly"].is_object()) SKIFF_CHECK(add(request["exactly"], name));
-    for (const Value& alternative : request["firstAvailable"].items()) {
-      SKIFF_CHECK(add(alternative, name + "/" + alternative["name"].as_string()));
+    if (entry.has_exactly()) SKIFF_CHECK(add(entry.exactly(), name));
+    for (const resourcev1::DeviceSubRequest sub : entry.first_available()) {
+      SKIFF_CHECK(add(resourcev1::ExactDeviceRequest(sub.json()), name + "/" + sub.name()));
     }
     if (alternatives.empty())
       return bad_request(where + ", request " + name + ": unknown request type");
     std::size_t fewest = kMaxDevices + 1;
-    for (const DeviceRequest& request_spec : alternatives)
-      fewest = std::min(fewest, request_spec.all ? 1 : request_spec.count);
+    for (const DeviceRequest& request : alternatives)
+      fewest = std::min(fewest, request.all ? 1 : request.count);
     minimum += fewest;
     out.requests.push_back(std::move(alternatives));
   }
@@ -344,7 +338,7 @@ Result<ClaimRequests> read_requests(const api::ObjectPtr& claim, const FindClass
   return out;
 }
 
-Result<Choice> Allocator::allocate(const NodeInfo& node) {
+Result<DeviceSelection> Allocator::allocate(const NodeInfo& node) {
   if (claims_.size() > kMaxClaims) {
     return bad_request("more than " + std::to_string(kMaxClaims) + " claims wait for devices");
   }
@@ -356,7 +350,7 @@ Result<Choice> Allocator::allocate(const NodeInfo& node) {
       for (const auto& alternatives : claim.requests) {
         if (std::ranges::none_of(alternatives, &DeviceRequest::all)) continue;
         return bad_request("claim " + claim.claim->key().to_string() + ", request " +
-                           alternatives.front().request +
+                           alternatives.front().parent_name +
                            ": asks for all devices, but resource pool " + pool.name +
                            " cannot be used: " + pool.problem);
       }
@@ -364,13 +358,13 @@ Result<Choice> Allocator::allocate(const NodeInfo& node) {
   }
   search.max_cost = selector_cost_ + kSelectorCostPerNode;
   // An allocation of all devices would lack those that were not evaluated.
-  const bool found = search.from_claim(0) && (!search.problem || search.cost <= search.max_cost);
+  const bool found = search.allocate_claims(0) && (!search.error || search.cost <= search.max_cost);
   selector_cost_ = search.max_cost - std::min(search.cost, search.max_cost);
   tries_ -= tries - search.tries;
-  if (found) return std::move(search.choice);
-  if (search.problem) return *search.problem;
+  if (found) return std::move(search.selection);
+  if (search.error) return *search.error;
   for (const Pool& pool : search.pools) {
-    if (!pool.problem.empty() && !pool.partial) {
+    if (!pool.problem.empty() && !pool.incomplete) {
       return Error{Code::unavailable,
                    "resource pool " + pool.name + " is invalid: " + pool.problem};
     }
@@ -382,11 +376,11 @@ std::string Allocator::advice(const NodeInfo& node) const {
   DeviceSearch search(inventory_, allocated_, claims_, node, kMaxTries);
   for (const ClaimRequests& claim : claims_) {
     for (const auto& alternatives : claim.requests) {
-      const DeviceRequest& request = alternatives.back();  // the least that would do
-      const auto& matching = search.every(request);
+      const DeviceRequest& request = alternatives.back();  // the last resort
+      const auto& matching = search.matching_devices(request);
       if (search.cost > search.max_cost) return "";
       const auto free = std::ranges::count_if(matching, [&](const Candidate* candidate) {
-        return request.admin || !allocated_.taken(candidate->device->id);
+        return request.admin || !allocated_.is_exclusive(candidate->device->id);
       });
       const std::size_t wanted =
           request.all ? std::max<std::size_t>(matching.size(), 1) : request.count;

@@ -11,7 +11,7 @@
 
 namespace skiff::scheduler {
 
-using FindClass = std::function<api::ObjectPtr(const std::string& device_class)>;
+using FindClass = std::function<Ptr<resourcev1::DeviceClass>(const std::string& name)>;
 
 // Bounds the search, which is exponential, and for which all other pods wait.
 inline constexpr std::size_t kMaxTries = 10'000;        // for one node
@@ -21,37 +21,44 @@ inline constexpr std::size_t kSelectorCostOfPod = 1'000'000, kSelectorCostPerNod
 
 // A device request, or one of its alternatives.
 struct DeviceRequest {
-  std::string name;            // "gpu", or "gpu/large" for an alternative
-  std::string request;         // "gpu"
-  const api::Value* document;  // the `exactly` or `firstAvailable` entry
-  api::ObjectPtr device_class;
+  std::string name;         // "gpu", or "gpu/large" for an alternative
+  std::string parent_name;  // "gpu"
+  // The `exactly` entry, or a `firstAvailable` entry, which has its fields except adminAccess.
+  resourcev1::ExactDeviceRequest spec = api::absent<resourcev1::ExactDeviceRequest>();
+  Ptr<resourcev1::DeviceClass> device_class;
   bool all = false;    // every device that matches
   bool admin = false;  // also devices that others use
   std::size_t count = 1;
-  // Expressions that a device has to satisfy, with where each stands.
+  // The CEL expressions that a device must satisfy, each with its origin for error messages.
   std::vector<std::pair<std::string, std::string>> selectors;
+
+  // Whether the `requests` of a constraint or configuration include this one. Empty includes all.
+  bool is_among(api::ListView<std::string> requests) const {
+    return requests.empty() || requests.contains(name) || requests.contains(parent_name);
+  }
 };
 
 struct ClaimRequests {
-  api::ObjectPtr claim;
+  Ptr<resourcev1::ResourceClaim> claim;
   std::vector<std::vector<DeviceRequest>> requests;  // each with its alternatives, best first
 };
 
-// bad_request: a class does not exist, or more is asked for than a claim can hold.
-Result<ClaimRequests> read_requests(const api::ObjectPtr& claim, const FindClass& find_class);
+// Fails with bad_request if a class does not exist or the claim requests too many devices.
+Result<ClaimRequests> read_requests(const Ptr<resourcev1::ResourceClaim>& claim,
+                                    const FindClass& find_class);
 
-struct Chosen {
+struct SelectedDevice {
   const Device* device = nullptr;
-  const DeviceRequest* request_spec = nullptr;
+  const DeviceRequest* request = nullptr;
   Amounts consumed;  // of a shared device
 };
 // For each claim its devices, in the order of its requests.
-using Choice = std::vector<std::vector<Chosen>>;
+using DeviceSelection = std::vector<std::vector<SelectedDevice>>;
 
 struct DeviceSearch;
 class Allocator {
  public:
-  // All outlive this; neither changes meanwhile.
+  // `inventory` and `state` must outlive this object, and must not change while it is in use.
   Allocator(const Inventory& inventory, const AllocatedDevices& state,
             std::vector<ClaimRequests> claims)
       : inventory_(inventory), allocated_(state), claims_(std::move(claims)) {}
@@ -59,9 +66,9 @@ class Allocator {
   // Fails with not_found if the node cannot satisfy the claims, unavailable if that is due to
   // inconsistent ResourceSlices, and bad_request for an invalid claim or class. May be stopped by a
   // LoopAllowance and repeated.
-  Result<Choice> allocate(const NodeInfo& node);
+  Result<DeviceSelection> allocate(const NodeInfo& node);
 
-  // After a refusal, in a few words: the first request that fails on its own, and why.
+  // After allocate() failed, describes the first request that cannot be satisfied even alone.
   std::string advice(const NodeInfo& node) const;
 
   const std::vector<ClaimRequests>& claims() const noexcept { return claims_; }
@@ -74,12 +81,14 @@ class Allocator {
   std::size_t selector_cost_ = kSelectorCostOfPod;  // what is left
 };
 
-// status.allocation of a claim for which `chosen` was found on `node`. `new_uid` names shares of
-// devices.
-api::Value allocation_of(const ClaimRequests& claim, const std::vector<Chosen>& chosen,
-                         const std::string& node, const std::function<std::string()>& new_uid);
+// Returns the claim's status.allocation. `new_uid` generates the IDs of shares.
+Document<resourcev1::AllocationResult> allocation_of(const ClaimRequests& claim,
+                                                     const std::vector<SelectedDevice>& selected,
+                                                     const std::string& node,
+                                                     const std::function<std::string()>& new_uid);
 
 // Scores the chosen alternatives by their rank: 8 for each first choice.
-std::int64_t preference(const ClaimRequests& claim, const std::vector<Chosen>& chosen);
+std::int64_t alternatives_score(const ClaimRequests& claim,
+                                const std::vector<SelectedDevice>& selected);
 
 }  // namespace skiff::scheduler

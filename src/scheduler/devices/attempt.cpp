@@ -6,14 +6,14 @@ namespace skiff::scheduler {
 
 Result<Allocator>& DeviceAttempt::allocator_for(const PodInfo& pod, const NodeInfo& node) {
   ResourceClasses lacking;
-  for (const auto& [resource, device_class] : demand_.extended) {
+  for (const auto& [resource, device_class] : claims_.extended) {
     const auto own = node.allocatable.scalar.find(resource);
     const bool has = own != node.allocatable.scalar.end() && own->second > 0;
     if (!has) lacking.emplace(resource, device_class);
   }
   const auto known = allocators_.find(lacking);
   if (known != allocators_.end()) return known->second;
-  auto created = devices_.allocator_for(pod, demand_, lacking);
+  auto created = devices_.allocator_for(pod, claims_, lacking);
   return allocators_.emplace(std::move(lacking), std::move(created)).first->second;
 }
 
@@ -24,7 +24,7 @@ const DeviceAttempt::Outcome* DeviceAttempt::outcome(const std::string& node) co
 
 const DeviceAttempt::Outcome* DeviceAttempt::search(const PodInfo& pod, const NodeInfo& node) {
   if (const Outcome* known = outcome(node.name)) return known;
-  if (!demand_.missing.empty()) return nullptr;
+  if (!claims_.unschedulable_reason.empty()) return nullptr;
   Result<Allocator>& allocator = allocator_for(pod, node);
   if (!allocator || allocator->claims().empty()) return nullptr;
   const auto allocate = [&] {
@@ -45,9 +45,10 @@ void DeviceAttempt::search_postponed() {
   std::optional<Error> invalid;
   for (const auto& [allocator, node] : postponed_) {
     if (outcomes_.contains(node.name)) continue;
-    Result<Choice> choice = invalid ? Result<Choice>(*invalid) : allocator->allocate(node);
-    if (!choice && choice.error().code == Code::bad_request) invalid = choice.error();
-    outcomes_.emplace(node.name, Outcome{allocator, std::move(choice)});
+    Result<DeviceSelection> selection =
+        invalid ? Result<DeviceSelection>(*invalid) : allocator->allocate(node);
+    if (!selection && selection.error().code == Code::bad_request) invalid = selection.error();
+    outcomes_.emplace(node.name, Outcome{allocator, std::move(selection)});
   }
   postponed_.clear();
 }

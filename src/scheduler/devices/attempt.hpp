@@ -13,14 +13,14 @@ class DeviceAttempt {
  public:
   struct Outcome {
     const Allocator* allocator;
-    Result<Choice> choice;  // as of Allocator::allocate()
+    Result<DeviceSelection> selection;  // from Allocator::allocate()
   };
 
   DeviceAttempt(const Devices& devices, const PodInfo& pod)
-      : devices_(devices), pod_uid_(pod.uid), demand_(devices.demand_of(pod)) {}
+      : devices_(devices), pod_uid_(pod.uid), claims_(devices.claims_for(pod)) {}
 
   const std::string& pod_uid() const noexcept { return pod_uid_; }
-  const DeviceDemand& demand() const noexcept { return demand_; }
+  const PodDeviceClaims& claims() const noexcept { return claims_; }
   Result<Allocator>& allocator_for(const PodInfo& pod, const NodeInfo& node);
 
   // Searches the node once. Returns null if the search is postponed or nothing is to be allocated.
@@ -43,7 +43,7 @@ class DeviceAttempt {
 
   const Devices& devices_;
   std::string pod_uid_;
-  DeviceDemand demand_;
+  PodDeviceClaims claims_;
   // Keyed by the extended resources that a node lacks, which a claim must then provide.
   std::map<ResourceClasses, Result<Allocator>> allocators_;
   std::map<std::string, Outcome> outcomes_;

@@ -8,12 +8,13 @@
 
 namespace skiff::scheduler {
 
-// `requested` is {requests: {name: quantity}}, or null. An unspecified capacity takes the policy's
-// default, or the whole capacity; requests are rounded up to an allowed value. Returns nullopt if
-// the device lacks a requested capacity or its policy rejects the request.
-std::optional<Amounts> consumption(const api::Value& device, const api::Value& requested);
+// An unspecified capacity takes the policy's default, or the whole capacity; requests are rounded
+// up to an allowed value. Returns nullopt if the device lacks a requested capacity or its policy
+// rejects the request.
+std::optional<Amounts> consumption(resourcev1::Device device,
+                                   resourcev1::CapacityRequirements requested);
 
-// Whether `more` can be had of the device beside what its shares take already.
-bool has_capacity(const api::Value& device, const Amounts& taken, const Amounts& more);
+// Whether the device's capacity covers `more` in addition to `taken`.
+bool has_capacity(resourcev1::Device device, const Amounts& taken, const Amounts& more);
 
 }  // namespace skiff::scheduler

@@ -1,105 +1,110 @@
 #include "devices/devices.hpp"
 
-#include "skiff/base/contain.hpp"
-#include "skiff/base/seconds.hpp"
-
 #include <algorithm>
 
 #include "devices/attempt.hpp"
+#include "skiff/api/editors/resource.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/extended_resources.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/base/contain.hpp"
+#include "skiff/base/seconds.hpp"
 
 namespace skiff::scheduler {
 namespace {
 
-using api::ObjectPtr;
-using api::Value;
+using resourcev1::ResourceClaim;
 
-const client::Ref kClasses{"resource.k8s.io", "v1", "deviceclasses"};
-const client::Ref kSlices{"resource.k8s.io", "v1", "resourceslices"};
 constexpr const char* kFinalizer = "resource.kubernetes.io/delete-protection";
 constexpr int kMaxConflicts = 5;
-constexpr const char* kByPod = "scheduler: uid of the pod whose extended resources it has";
+constexpr const char* kExtendedClaimsByPod = "scheduler: extended resource claims by pod UID";
 
 // Placeholder UID until the claim is created.
 std::string extended_uid(const std::string& pod) { return "extended resources of " + pod; }
 
 // Returns "" if the template's claim is not created yet, and nullopt if none is needed.
-std::optional<std::string> claim_name(const api::Object& pod, const Value& entry) {
-  if (entry["resourceClaimName"].is_string()) return entry["resourceClaimName"].as_string();
-  for (const Value& status : pod["status"]["resourceClaimStatuses"].items()) {
-    if (status["name"] != entry["name"]) continue;
-    if (!status["resourceClaimName"].is_string()) return std::nullopt;
-    return status["resourceClaimName"].as_string();
+std::optional<std::string> claim_name(corev1::Pod pod, corev1::PodResourceClaim entry) {
+  if (entry.has_resource_claim_name()) return entry.resource_claim_name();
+  for (const auto status : pod.status().resource_claim_statuses()) {
+    if (status.name() != entry.name()) continue;
+    if (!status.has_resource_claim_name()) return std::nullopt;
+    return status.resource_claim_name();
   }
   return "";
 }
 
-bool is_reserved(const api::Object& claim, const std::string& pod) {
-  return std::ranges::any_of(claim["status"]["reservedFor"].items(), [&](const Value& consumer) {
-    return consumer["uid"].as_string() == pod;
-  });
+bool is_reserved_for(ResourceClaim claim, const std::string& pod_uid) {
+  return std::ranges::any_of(claim.status().reserved_for(),
+                             [&](auto consumer) { return consumer.uid() == pod_uid; });
 }
 
 enum class Readiness : std::uint8_t { ready, waiting, failed };
 
-// Some devices have to be attached to a node first; their drivers say when that is done
-// (KEP-5007).
-Readiness readiness(const api::Object& claim, std::string& reason) {
-  const Value& status = claim["status"];
-  const auto is_true = [](const Value& device, const Value& type) {
-    return api::has_true_condition(device, type.as_string());
-  };
-  for (const Value& result : status["allocation"]["devices"]["results"].items()) {
-    if (result["bindingConditions"].empty()) continue;
-    const auto devices = status["devices"].items();
-    const auto device = std::ranges::find_if(devices, [&](const Value& d) {
-      return d["device"] == result["device"] && d["driver"] == result["driver"] &&
-             d["pool"] == result["pool"];
+// Evaluates binding conditions, by which drivers report that a device is attached to its node
+// (KEP-5007). Sets `reason` for a failure.
+Readiness readiness(ResourceClaim claim, std::string& reason) {
+  for (const auto result : claim.status().allocation().devices().results()) {
+    if (result.binding_conditions().empty()) continue;
+    const auto device = claim.status().devices().find_if([&](auto d) {
+      return d.device() == result.device() && d.driver() == result.driver() &&
+             d.pool() == result.pool();
     });
-    if (device == devices.end()) return Readiness::waiting;
-    for (const Value& type : result["bindingFailureConditions"].items()) {
-      if (!is_true(*device, type)) continue;
-      reason = "device " + result["device"].as_string() + " reports " + type.as_string();
+    if (!device.is_set()) return Readiness::waiting;
+    for (const std::string& type : result.binding_failure_conditions()) {
+      if (!api::has_true_condition(device, type)) continue;
+      reason = "device " + result.device() + " reports " + type;
       return Readiness::failed;
     }
-    for (const Value& type : result["bindingConditions"].items()) {
-      if (!is_true(*device, type)) return Readiness::waiting;
+    for (const std::string& type : result.binding_conditions()) {
+      if (!api::has_true_condition(device, type)) return Readiness::waiting;
     }
   }
   return Readiness::ready;
 }
 
-bool is_late(const api::Object& claim, WallTime now, Duration timeout) {
-  const auto since =
-      parse_clamped_time(claim["status"]["allocation"]["allocationTimestamp"].as_string());
+bool binding_timed_out(ResourceClaim claim, WallTime now, Duration timeout) {
+  const auto since = parse_clamped_time(claim.status().allocation().allocation_timestamp());
   return since && now - *since > timeout;
 }
 
-bool allocated(const api::Object& claim) { return claim["status"]["allocation"].is_object(); }
+client::Write deallocation_of(ResourceClaim claim) {
+  client::Write write;
+  write.type = client::Write::Type::update;
+  write.ref = client::ref_of<ResourceClaim>().at(claim.key()).sub("status");
+  write.object = claim.json();
+  const auto status = api::edit<ResourceClaim>(write.object).status();
+  status.clear_allocation();
+  status.clear_reserved_for();
+  status.clear_devices();
+  return write;
+}
 
 }  // namespace
 
 Devices::Devices(Env env, client::Client& client, client::InformerFactory& informers,
-                 Changed changed)
+                 ClaimHandler claim_changed, std::function<void()> devices_changed)
     : env_(env),
-      client_(client),
-      claims_(informers.get(kResourceClaims)),
-      classes_(informers.get(kClasses)),
-      changed_(std::move(changed)),
-      claims_changed_(env.executor) {
-  claims_.add_handler([this](const ObjectPtr& old, const ObjectPtr& now) { on_claim(old, now); });
-  claims_.add_index(kByPod, [](const api::Object& claim) {
-    const bool extended = claim.annotations().has(api::kExtendedResourceClaim);
-    const Value* owner = extended ? api::controller_of(claim.root()) : nullptr;
-    return owner != nullptr ? std::vector<std::string>{(*owner)["uid"].as_string()}
-                            : std::vector<std::string>();
+      claim_client_(client),
+      pod_client_(client),
+      claims_(informers),
+      classes_(informers),
+      claim_changed_(std::move(claim_changed)),
+      devices_changed_(std::move(devices_changed)),
+      claim_signal_(env.executor) {
+  claims_.add_handler([this](const ClaimPtr& old, const ClaimPtr& now) { on_claim(old, now); });
+  claims_.add_index(kExtendedClaimsByPod, [](ResourceClaim claim) {
+    const auto owner = api::controller_of(claim);
+    const bool extended =
+        owner.is_set() && claim.annotations().contains(api::kExtendedResourceClaim);
+    return extended ? std::vector<std::string>{owner.uid()} : std::vector<std::string>();
   });
-  classes_.add_handler([this](const ObjectPtr&, const ObjectPtr&) {
-    list_resources();
-    changed_(nullptr, nullptr);
+  classes_.add_handler([this](const auto&, const auto&) {
+    resources_ = api::extended_resource_classes(classes_.untyped().in_namespace(""));
+    devices_changed_();
   });
-  informers.get(kSlices).add_handler([this](const ObjectPtr& old, const ObjectPtr& now) {
+  using SlicePtr = Ptr<resourcev1::ResourceSlice>;
+  const client::TypedInformer<resourcev1::ResourceSlice> slices(informers);
+  slices.add_handler([this](const SlicePtr& old, const SlicePtr& now) {
     change_outside_attempt([this, old, now] {
       if (now) {
         inventory_.set(now);
@@ -107,7 +112,7 @@ Devices::Devices(Env env, client::Client& client, client::InformerFactory& infor
         inventory_.remove(old->name());
       }
     });
-    changed_(nullptr, nullptr);
+    devices_changed_();
   });
 }
 
@@ -138,30 +143,26 @@ void Devices::change_outside_attempt(std::function<void()> change) {
   deferred_changes_.push_back(std::move(change));
 }
 
-void Devices::release(Value allocation) {
-  change_outside_attempt([this, freed = std::move(allocation)] { allocated_.remove(freed); });
+void Devices::release(Allocation allocation) {
+  change_outside_attempt([this, freed = std::move(allocation)] { allocated_.remove(*freed); });
 }
 
-void Devices::on_claim(const ObjectPtr& old, const ObjectPtr& now) {
+void Devices::on_claim(const ClaimPtr& old, const ClaimPtr& now) {
   change_outside_attempt([this, old, now] {
-    if (old) allocated_.remove((*old)["status"]["allocation"]);
-    if (now) allocated_.add((*now)["status"]["allocation"]);
+    allocated_.remove(old->status().allocation());
+    allocated_.add(now->status().allocation());
   });
   // Forget an assumed allocation once the claim shows it.
-  for (const ObjectPtr& claim : {old, now}) {
+  for (const Ptr<ResourceClaim>& claim : {old, now}) {
     if (!claim) continue;
-    const auto promise = reservations_.find(claim->uid());
+    const auto reservation = reservations_.find(claim->uid());
     const bool gone = !now || now->uid() != claim->uid();
-    if (promise == reservations_.end() || !(gone || allocated(*now))) continue;
-    release(std::move(promise->second.allocation));
-    reservations_.erase(promise);
+    if (reservation == reservations_.end() || !(gone || now->status().has_allocation())) continue;
+    release(std::move(reservation->second.allocation));
+    reservations_.erase(reservation);
   }
-  claims_changed_.notify_all();
-  changed_(old, now);
-}
-
-void Devices::list_resources() {
-  resources_ = api::extended_resource_classes(classes_.in_namespace(""));
+  claim_signal_.notify_all();
+  claim_changed_(old, now);
 }
 
 ResourceClasses Devices::extended_of(const PodInfo& pod) const {
@@ -174,89 +175,84 @@ ResourceClasses Devices::extended_of(const PodInfo& pod) const {
 }
 
 bool Devices::concerns(const PodInfo& pod) const {
-  return requests_devices(*pod.object) || !extended_of(pod).empty();
+  return !pod.object->spec().resource_claims().empty() || !extended_of(pod).empty();
 }
 
-bool Devices::requests_devices(const api::Object& pod) {
-  return !pod["spec"]["resourceClaims"].empty();
-}
-
-std::vector<std::string> Devices::claims_of(const api::Object& pod) {
+std::vector<std::string> Devices::claim_names(corev1::Pod pod) {
   std::vector<std::string> out;
   std::set<std::string> seen;
-  for (const Value& entry : pod["spec"]["resourceClaims"].items()) {
+  for (const auto entry : pod.spec().resource_claims()) {
     const auto name = claim_name(pod, entry);
     if (name && !name->empty() && seen.insert(*name).second) out.push_back(*name);
   }
   return out;
 }
 
-std::string Devices::waits_for(const api::Object& pod) const {
-  for (const Value& entry : pod["spec"]["resourceClaims"].items()) {
+std::string Devices::missing_claim(corev1::Pod pod) const {
+  for (const auto entry : pod.spec().resource_claims()) {
     const auto name = claim_name(pod, entry);
     if (name && name->empty()) {
-      return "waiting for ResourceClaim " + entry["name"].as_string() +
-             " to be created from its template";
+      return "waiting for ResourceClaim " + entry.name() + " to be created from its template";
     }
     if (name && !claims_.get(pod.ns(), *name)) return "resourceclaim \"" + *name + "\" not found";
   }
   return "";
 }
 
-DeviceDemand Devices::demand_of(const PodInfo& pod) const {
-  DeviceDemand out;
-  out.missing = waits_for(*pod.object);
-  for (const ObjectPtr& claim : claims_.by_index(kByPod, pod.uid)) {
-    if (allocated(*claim)) out.missing = "devices of an earlier attempt are being deallocated";
+PodDeviceClaims Devices::claims_for(const PodInfo& pod) const {
+  PodDeviceClaims out;
+  out.unschedulable_reason = missing_claim(*pod.object);
+  for (const Ptr<ResourceClaim>& claim : claims_.by_index(kExtendedClaimsByPod, pod.uid)) {
+    if (claim->status().has_allocation())
+      out.unschedulable_reason = "devices of an earlier attempt are being deallocated";
   }
-  if (!out.missing.empty()) return out;
+  if (!out.unschedulable_reason.empty()) return out;
   out.extended = extended_of(pod);
   std::set<std::string> seen;  // several entries may name one claim, which is allocated once
-  for (const Value& entry : (*pod.object)["spec"]["resourceClaims"].items()) {
+  for (const auto entry : pod.object->spec().resource_claims()) {
     const auto name = claim_name(*pod.object, entry);
     if (!name) continue;
-    const ObjectPtr claim = claims_.get(pod.key.ns, *name);
-    const bool own = entry["resourceClaimName"].is_string();
-    const Value* owner = api::controller_of(claim->root());
+    const Ptr<ResourceClaim> claim = claims_.get(pod.key.ns, *name);
+    const bool from_template = !entry.has_resource_claim_name();
     if (claim->deleting()) {
-      out.missing = "resourceclaim \"" + *name + "\" is being deleted";
-    } else if (!own && (owner == nullptr || (*owner)["uid"].as_string() != pod.uid)) {
-      out.missing = "ResourceClaim " + claim->key().to_string() + " was not created for Pod " +
-                    pod.key.to_string() + " (Pod is not owner)";
-    } else if (!allocated(*claim) && reservations_.contains(claim->uid())) {
-      out.missing =
+      out.unschedulable_reason = "resourceclaim \"" + *name + "\" is being deleted";
+    } else if (from_template && api::controller_of(*claim).uid() != pod.uid) {
+      out.unschedulable_reason = "ResourceClaim " + claim->key().to_string() +
+                                 " was not created for Pod " + pod.key.to_string() +
+                                 " (Pod is not owner)";
+    } else if (!claim->status().has_allocation() && reservations_.contains(claim->uid())) {
+      out.unschedulable_reason =
           "resource claim " + claim->key().to_string() + " is in the process of being allocated";
     }
-    if (!out.missing.empty()) return out;
+    if (!out.unschedulable_reason.empty()) return out;
     if (!seen.insert(*name).second) continue;
-    if (!allocated(*claim)) {
+    if (!claim->status().has_allocation()) {
       out.unallocated.push_back(claim);
       continue;
     }
-    DeviceDemand::Held held{claim, std::nullopt, false};
-    const Value& selector = (*claim)["status"]["allocation"]["nodeSelector"];
-    if (selector.is_object()) {
-      held.nodes = NodeAffinityTerms::require(selector);
-    }
+    PodDeviceClaims::Allocated allocated{claim, std::nullopt, false};
+    const corev1::NodeSelector selector = claim->status().allocation().node_selector();
+    if (selector.is_set()) allocated.nodes = NodeAffinityTerms::require(selector.json());
     std::string reason;
     const Readiness state = readiness(*claim, reason);
-    held.lost = state == Readiness::failed ||
-                (state == Readiness::waiting && is_late(*claim, env_.clock->wall(), timeout_));
-    out.held.push_back(std::move(held));
+    allocated.binding_failed = state == Readiness::failed ||
+                               (state == Readiness::waiting &&
+                                binding_timed_out(*claim, env_.clock->wall(), binding_timeout_));
+    out.allocated.push_back(std::move(allocated));
   }
   return out;
 }
 
-Result<Allocator> Devices::allocator_for(const PodInfo& pod, const DeviceDemand& demand,
+Result<Allocator> Devices::allocator_for(const PodInfo& pod, const PodDeviceClaims& claims,
                                          const ResourceClasses& lacking) const {
-  std::vector<ObjectPtr> claims = demand.unallocated;
+  std::vector<ClaimPtr> unallocated = claims.unallocated;
   if (!lacking.empty()) {
-    Value claim = extended_claim(*pod.object, extended_requests(*pod.object, lacking).requests);
-    claim.member("metadata").set("uid", extended_uid(pod.uid));
-    claims.push_back(api::Object::make(std::move(claim)));
+    Document<ResourceClaim> claim = extended_resource_claim(*pod.object, lacking).claim;
+    claim.edit().metadata().set_uid(extended_uid(pod.uid));
+    unallocated.emplace_back(api::Object::make(std::move(claim).release()));
   }
   std::vector<ClaimRequests> requests;
-  for (const ObjectPtr& claim : claims) {
+  for (const ClaimPtr& claim : unallocated) {
     SKIFF_TRY(ClaimRequests one, read_requests(claim, [this](const std::string& name) {
                 return classes_.get("", name);
               }));
@@ -266,18 +262,17 @@ Result<Allocator> Devices::allocator_for(const PodInfo& pod, const DeviceDemand&
 }
 
 void Devices::reserve(const PodInfo& pod, const std::string& node, const Allocator& allocator,
-                      const Choice& choice) {
-  for (std::size_t i = 0; i < choice.size(); ++i) {
+                      const DeviceSelection& selection) {
+  for (std::size_t i = 0; i < selection.size(); ++i) {
     const ClaimRequests& claim = allocator.claims()[i];
-    Value allocation =
-        allocation_of(claim, choice[i], node, [this] { return env_.random->uuid(); });
-    allocated_.add(allocation);
-    Reservation promise{pod.uid, std::move(allocation), false, {}};
+    Allocation allocation =
+        allocation_of(claim, selection[i], node, [this] { return env_.random->uuid(); });
+    allocated_.add(*allocation);
+    Reservation reservation{pod.uid, std::move(allocation), false, {}};
     if (claim.claim->uid() == extended_uid(pod.uid)) {
-      promise.claim = claim.claim->root();
-      promise.claim.member("metadata").erase("uid");
+      reservation.claim_to_create.emplace(*claim.claim).edit().metadata().clear_uid();
     }
-    reservations_.insert_or_assign(claim.claim->uid(), std::move(promise));
+    reservations_.insert_or_assign(claim.claim->uid(), std::move(reservation));
   }
 }
 
@@ -293,45 +288,41 @@ void Devices::release_unwritten(const PodInfo& pod) {
     at = reservations_.erase(at);
     freed = true;
   }
-  if (freed) changed_(nullptr, nullptr);
+  if (freed) devices_changed_();
 }
 
 // Creates the ResourceClaim for extended resources and records it in the pod's status.
 Task<Result<void>> Devices::create_extended(PodInfoPtr pod) {
-  auto promise = reservations_.extract(extended_uid(pod->uid));
-  Value claim = promise.mapped().claim;
-  Value allocation = promise.mapped().allocation;
-  const Value requests = claim["spec"]["devices"]["requests"];
-  client::Ref at = kResourceClaims.in(pod->key.ns);
-  const auto created = co_await client_.create(std::move(at), std::move(claim));
+  auto reservation = reservations_.extract(extended_uid(pod->uid));
+  const Document<ResourceClaim> claim = reservation.mapped().claim_to_create.value();
+  Allocation allocation = reservation.mapped().allocation;
+  const auto created = co_await claim_client_.create(claim);
   if (!created) {
     release(std::move(allocation));
     co_return annotate(created.error(), "create claim for extended resources");
   }
-  promise.key() = (*created)->uid();
-  reservations_.insert(std::move(promise));
-  const auto stored = co_await store(pod, *created, std::move(allocation));
-  if (!stored) {
-    client::Ref unused = kResourceClaims.at((*created)->key());
-    co_await client_.remove(std::move(unused));
-    co_return stored.error();
+  reservation.key() = (*created)->uid();
+  reservations_.insert(std::move(reservation));
+  std::optional<Allocation> to_write(std::move(allocation));
+  const auto bound = co_await bind_claim(pod, *created, std::move(to_write));
+  if (!bound) {
+    // If this fails, the claim is garbage collected with the pod.
+    (void)co_await claim_client_.remove(*created);
+    co_return bound.error();
   }
-  Value patch = Value::object();
-  patch.member("metadata").set("uid", pod->uid);
-  Value& status = patch.member("status").member("extendedResourceClaimStatus");
-  // The node may have others of the resources itself.
-  Value& mappings = status.member("requestMappings");
-  const Value all = extended_requests(*pod->object, extended_of(*pod)).mappings;
-  for (const Value& m : all.items()) {
-    const bool claimed = std::ranges::any_of(
-        requests.items(), [&](const Value& r) { return r["name"] == m["requestName"]; });
-    if (claimed) mappings.push_back(m);
+  Document<corev1::Pod> patch;
+  patch.edit().metadata().set_uid(pod->uid);
+  const auto status = patch.edit().status().extended_resource_claim_status();
+  // The claim lacks the resources that the node advertises itself.
+  const ExtendedResourceClaim all = extended_resource_claim(*pod->object, extended_of(*pod));
+  for (const auto& mapping : all.mappings) {
+    const auto is_mapped = [&](auto request) { return request.name() == mapping->request_name(); };
+    if (std::ranges::any_of(claim->spec().devices().requests(), is_mapped))
+      status.request_mappings().add(mapping);
   }
-  status.set("resourceClaimName", (*created)->name());
-  client::Ref of_pod = client::resources::kPods.at(pod->key).sub("status");
-  const auto status_written =
-      co_await client_.patch(std::move(of_pod), api::PatchType::merge, std::move(patch));
-  if (!status_written) co_return status_written.error();
+  status.set_resource_claim_name((*created)->name());
+  SKIFF_CO_CHECK(
+      co_await pod_client_.patch(pod->key, api::PatchType::merge, std::move(patch), "status"));
   co_return Result<void>{};
 }
 
@@ -339,55 +330,49 @@ Task<Result<void>> Devices::bind(PodInfoPtr pod) {
   if (reservations_.contains(extended_uid(pod->uid))) {
     SKIFF_CO_CHECK(co_await create_extended(pod));
   }
-  for (const std::string& name : claims_of(*pod->object)) {
-    const ObjectPtr claim = claims_.get(pod->key.ns, name);
+  for (const std::string& name : claim_names(*pod->object)) {
+    const Ptr<ResourceClaim> claim = claims_.get(pod->key.ns, name);
     if (!claim) co_return Error{Code::conflict, "resourceclaim \"" + name + "\" was deleted"};
-    if (is_reserved(*claim, pod->uid)) continue;
-    const auto promise = reservations_.find(claim->uid());
-    Value allocation = promise != reservations_.end() ? promise->second.allocation : Value();
-    SKIFF_CO_CHECK(co_await store(pod, claim, std::move(allocation)));
+    if (is_reserved_for(*claim, pod->uid)) continue;
+    const auto reservation = reservations_.find(claim->uid());
+    std::optional<Allocation> allocation;
+    if (reservation != reservations_.end()) allocation = reservation->second.allocation;
+    SKIFF_CO_CHECK(co_await bind_claim(pod, claim, std::move(allocation)));
   }
   co_return co_await wait_ready(pod);
 }
 
-// The claim can change concurrently, for example its labels or its consumers.
-Task<Result<void>> Devices::store(PodInfoPtr pod, ObjectPtr claim, Value allocation) {
-  const client::Ref at = kResourceClaims.at(claim->key());
-  const std::string where = "claim " + claim->key().to_string();
-  Result<ObjectPtr> written =
+// Writes `allocation`, if any, and reserves the claim for the pod. Retries, because the claim can
+// change concurrently, for example its labels or its consumers.
+Task<Result<void>> Devices::bind_claim(PodInfoPtr pod, ClaimPtr claim,
+                                       std::optional<Allocation> allocation) {
+  const api::NamespacedName key = claim->key();
+  const std::string where = "claim " + key.to_string();
+  Result<ClaimPtr> written =
       Error{Code::conflict, where + " has too many concurrent modifications"};
   for (int i = 0; i < kMaxConflicts; ++i) {
     if (i > 0) {
-      SKIFF_CO_TRY(claim, co_await client_.get(at));
+      SKIFF_CO_TRY(claim, co_await claim_client_.get(key));
     }
     if (claim->deleting()) co_return Error{Code::conflict, where + " was deleted concurrently"};
-    if (allocated(*claim) != allocation.is_null()) {
+    if (claim->status().has_allocation() == allocation.has_value()) {
       co_return Error{Code::conflict,
-                      where + " was " + (allocated(*claim) ? "" : "de") + "allocated concurrently"};
+                      where + " was " + (allocation ? "" : "de") + "allocated concurrently"};
     }
-    Value document = claim->root();
-    Value& finalizers = document.member("metadata").member("finalizers");
-    const auto have = finalizers.items();
-    if (!allocation.is_null() && std::ranges::find(have, Value(kFinalizer)) == have.end()) {
-      finalizers.push_back(kFinalizer);
-      client::Ref whole = at;
-      written = co_await client_.update(std::move(whole), std::move(document));
+    if (allocation) {
+      written = co_await claim_client_.add_finalizer(claim, kFinalizer);
       if (!written && written.error().code == Code::conflict) continue;
       if (!written) break;
       claim = *written;
-      document = claim->root();
     }
-    Value& status = document.member("status");
-    if (!allocation.is_null()) {
-      status.set("allocation", allocation);
-      status.member("allocation").set("allocationTimestamp", format_time(env_.clock->wall()));
+    Document<ResourceClaim> next(*claim);
+    const auto status = next.edit().status();
+    if (allocation) {
+      status.set_allocation(*allocation);
+      status.allocation().set_allocation_timestamp(format_time(env_.clock->wall()));
     }
-    Value consumer = Value::object({{"resource", "pods"}});
-    consumer.set("name", pod->key.name);
-    consumer.set("uid", pod->uid);
-    status.member("reservedFor").push_back(std::move(consumer));
-    client::Ref of_status = at.sub("status");
-    written = co_await client_.update(std::move(of_status), std::move(document));
+    status.reserved_for().add().set_resource("pods").set_name(pod->key.name).set_uid(pod->uid);
+    written = co_await claim_client_.update(std::move(next), "status");
     if (written || written.error().code != Code::conflict) break;
   }
   if (!written) {
@@ -395,18 +380,18 @@ Task<Result<void>> Devices::store(PodInfoPtr pod, ObjectPtr claim, Value allocat
         written.error().code == Code::not_found ? Code::conflict : written.error().code;
     co_return Error{code, where + ": " + written.error().message};
   }
-  const auto promise = reservations_.find(claim->uid());
-  if (promise != reservations_.end()) promise->second.written = true;
+  const auto reservation = reservations_.find(claim->uid());
+  if (reservation != reservations_.end()) reservation->second.written = true;
   co_return Result<void>{};
 }
 
 Task<Result<void>> Devices::wait_ready(PodInfoPtr pod) {
-  const TimePoint end = env_.clock->now() + timeout_;
+  const TimePoint end = env_.clock->now() + binding_timeout_;
   for (;;) {
     bool waits = false;
-    for (const std::string& name : claims_of(*pod->object)) {
-      const ObjectPtr claim = claims_.get(pod->key.ns, name);
-      // The cache may be behind what store() has just written.
+    for (const std::string& name : claim_names(*pod->object)) {
+      const Ptr<ResourceClaim> claim = claims_.get(pod->key.ns, name);
+      // The cache may be behind what bind_claim() has just written.
       const bool behind = claim && reservations_.contains(claim->uid());
       std::string reason;
       const Readiness state = claim && !behind ? readiness(*claim, reason) : Readiness::waiting;
@@ -419,33 +404,23 @@ Task<Result<void>> Devices::wait_ready(PodInfoPtr pod) {
     if (env_.clock->now() >= end) {
       co_return Error{Code::timeout, "device binding timeout: the devices did not become ready"};
     }
-    co_await race(claims_changed_.wait(), env_.clock->sleep_until(end));
+    co_await race(claim_signal_.wait(), env_.clock->sleep_until(end));
   }
 }
 
 std::optional<client::Write> Devices::deallocation_write(const PodInfo& pod,
                                                          const Snapshot& snapshot) const {
-  const auto without_devices = [](const api::Object& claim) {
-    client::Write write;
-    write.type = client::Write::Type::update;
-    write.ref = kResourceClaims.at(claim.key()).sub("status");
-    write.object = claim.root();
-    for (const char* field : {"allocation", "reservedFor", "devices"}) {
-      write.object.member("status").erase(field);
-    }
-    return write;
-  };
-  for (const ObjectPtr& claim : claims_.by_index(kByPod, pod.uid)) {
-    if (allocated(*claim)) return without_devices(*claim);
+  for (const Ptr<ResourceClaim>& claim : claims_.by_index(kExtendedClaimsByPod, pod.uid)) {
+    if (claim->status().has_allocation()) return deallocation_of(*claim);
   }
-  const DeviceDemand demand = demand_of(pod);
-  for (const DeviceDemand::Held& held : demand.held) {
-    const auto users = (*held.claim)["status"]["reservedFor"].items();
-    const bool by_others = std::ranges::any_of(
-        users, [&](const Value& user) { return user["uid"].as_string() != pod.uid; });
-    const bool in_the_way = std::ranges::any_of(
-        snapshot.nodes(), [&](const NodeInfo* node) { return !held.usable_on(*node); });
-    if (!by_others && in_the_way) return without_devices(*held.claim);
+  const PodDeviceClaims claims = claims_for(pod);
+  for (const PodDeviceClaims::Allocated& allocated : claims.allocated) {
+    const bool by_others =
+        std::ranges::any_of(allocated.claim->status().reserved_for(),
+                            [&](auto consumer) { return consumer.uid() != pod.uid; });
+    const bool excludes_a_node = std::ranges::any_of(
+        snapshot.nodes(), [&](const NodeInfo* node) { return !allocated.usable_on(*node); });
+    if (!by_others && excludes_a_node) return deallocation_of(*allocated.claim);
   }
   return std::nullopt;
 }

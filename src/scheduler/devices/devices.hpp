@@ -11,26 +11,23 @@
 
 #include "devices/allocator.hpp"
 #include "devices/extended.hpp"
-#include "skiff/client/informer.hpp"
+#include "skiff/client/typed_informer.hpp"
 
 namespace skiff::scheduler {
 
-inline const client::Ref kResourceClaims{"resource.k8s.io", "v1", "resourceclaims"};
-
-// The devices that a pod's ResourceClaims request.
-struct DeviceDemand {
-  // An allocated claim.
-  struct Held {
-    api::ObjectPtr claim;
-    std::optional<NodeAffinityTerms> nodes;  // where they can be used; empty: everywhere
-    bool lost = false;                       // they could not be made ready
+// The state of a pod's ResourceClaims.
+struct PodDeviceClaims {
+  struct Allocated {
+    Ptr<resourcev1::ResourceClaim> claim;
+    std::optional<NodeAffinityTerms> nodes;  // where its devices are available; unset for all nodes
+    bool binding_failed = false;             // a binding condition failed or timed out
     bool usable_on(const NodeInfo& node) const {
-      return !lost && (!nodes || nodes->allows(node.labels, node.name));
+      return !binding_failed && (!nodes || nodes->allows(node.labels, node.name));
     }
   };
-  std::string missing;  // why the pod can run nowhere yet; "" otherwise
-  std::vector<Held> held;
-  std::vector<api::ObjectPtr> unallocated;
+  std::string unschedulable_reason;  // why the pod fits no node yet, or ""
+  std::vector<Allocated> allocated;
+  std::vector<Ptr<resourcev1::ResourceClaim>> unallocated;
   ResourceClasses extended;  // requested extended resources that a DeviceClass backs
 };
 
@@ -38,31 +35,32 @@ class DeviceAttempt;  // attempt.hpp
 
 class Devices {
  public:
-  // Called when a claim changes from `old` to `now` (null if absent). Both are null when the device
-  // inventory changed.
-  using Changed = std::function<void(const api::ObjectPtr& old, const api::ObjectPtr& now)>;
+  using ClaimPtr = Ptr<resourcev1::ResourceClaim>;
+  using ClaimHandler = std::function<void(const ClaimPtr& old, const ClaimPtr& now)>;
 
-  // Takes its informers from the factory: before its start().
-  Devices(Env env, client::Client& client, client::InformerFactory& informers, Changed changed);
+  // Construct before InformerFactory::start(). `claim_changed` is called like an informer's
+  // handler, and `devices_changed` when a class or slice changes or an assumed allocation is
+  // reverted.
+  Devices(Env env, client::Client& client, client::InformerFactory& informers,
+          ClaimHandler claim_changed, std::function<void()> devices_changed);
 
-  // Whether the pod has claims at all, and the names of those that exist or should.
-  static bool requests_devices(const api::Object& pod);
-  static std::vector<std::string> claims_of(const api::Object& pod);
+  // Returns the pod's ResourceClaims, except those not yet created from their templates.
+  static std::vector<std::string> claim_names(corev1::Pod pod);
 
-  // Extended resources that device classes stand for.
-  const ResourceClasses& resources() const noexcept { return resources_; }
-  // Whether the pod needs devices by any way.
+  // The extended resources that DeviceClasses provide.
+  const ResourceClasses& extended_resources() const noexcept { return resources_; }
+  // Whether the pod has ResourceClaims or requests one of extended_resources().
   bool concerns(const PodInfo& pod) const;
 
-  // How long devices may take to get ready (bindingConditions).
-  void set_timeout(Duration timeout) { timeout_ = timeout; }
+  // How long devices may take to meet their bindingConditions.
+  void set_binding_timeout(Duration timeout) { binding_timeout_ = timeout; }
 
-  // Returns a claim that gates the pod's scheduling, or "".
-  std::string waits_for(const api::Object& pod) const;
-  DeviceDemand demand_of(const PodInfo& pod) const;
-  // For the unallocated claims, and one for the extended resources among `lacking`, which a node
-  // does not have itself. bad_request: a claim or a class is wrong.
-  Result<Allocator> allocator_for(const PodInfo& pod, const DeviceDemand& demand,
+  // Describes the first of the pod's claims that does not exist; "" if all do.
+  std::string missing_claim(corev1::Pod pod) const;
+  PodDeviceClaims claims_for(const PodInfo& pod) const;
+  // Covers the unallocated claims, and the extended resources in `lacking`, which a node does not
+  // advertise. Fails like read_requests().
+  Result<Allocator> allocator_for(const PodInfo& pod, const PodDeviceClaims& claims,
                                   const ResourceClasses& lacking) const;
 
   // Until end_attempt(), a worker thread may read the inventory and the allocations, so changes to
@@ -72,14 +70,13 @@ class Devices {
   // Returns the attempt that has begun for the pod, or else a new one for immediate use.
   std::shared_ptr<DeviceAttempt> attempt_for(const PodInfo& pod) const;
 
-  // Assumes the allocation for the pod, until the claims reflect it or release_unwritten() reverts
-  // it.
+  // Assumes the allocation, until the claims show it or release_unwritten() reverts it.
   void reserve(const PodInfo& pod, const std::string& node, const Allocator& allocator,
-               const Choice& choice);
+               const DeviceSelection& selection);
   // Writes the assumed allocations, reserves all ResourceClaims for the pod, and waits until the
   // devices are ready. Fails with conflict after a concurrent update.
   Task<Result<void>> bind(PodInfoPtr pod);
-  // Call when the pod was bound or binding failed.
+  // Reverts the pod's assumed allocations that bind() has not written.
   void release_unwritten(const PodInfo& pod);
 
   // Returns a write that deallocates an otherwise unused claim which keeps the pod off other nodes,
@@ -88,32 +85,36 @@ class Devices {
                                                   const Snapshot& snapshot) const;
 
  private:
+  using Allocation = Document<resourcev1::AllocationResult>;
+  // An assumed allocation.
   struct Reservation {
     std::string pod;  // uid
-    api::Value allocation;
+    Allocation allocation;
     bool written = false;
-    api::Value claim;  // that has to be created first; null: it exists
+    std::optional<Document<resourcev1::ResourceClaim>> claim_to_create;  // for extended resources
   };
-  void on_claim(const api::ObjectPtr& old, const api::ObjectPtr& now);
-  void list_resources();
+  void on_claim(const ClaimPtr& old, const ClaimPtr& now);
   void change_outside_attempt(std::function<void()> change);
-  void release(api::Value allocation);
-  ResourceClasses extended_of(const PodInfo& pod) const;  // that the pod asks for
+  void release(Allocation allocation);
+  ResourceClasses extended_of(const PodInfo& pod) const;  // that the pod requests
   Task<Result<void>> create_extended(PodInfoPtr pod);
-  Task<Result<void>> store(PodInfoPtr pod, api::ObjectPtr claim, api::Value allocation);
+  Task<Result<void>> bind_claim(PodInfoPtr pod, ClaimPtr claim,
+                                std::optional<Allocation> allocation);
   Task<Result<void>> wait_ready(PodInfoPtr pod);
 
   Env env_;
-  client::Client& client_;
-  client::Informer& claims_;
-  client::Informer& classes_;
-  Changed changed_;
-  Duration timeout_ = std::chrono::minutes(10);
+  client::Resource<resourcev1::ResourceClaim> claim_client_;
+  client::Resource<corev1::Pod> pod_client_;
+  client::TypedInformer<resourcev1::ResourceClaim> claims_;
+  client::TypedInformer<resourcev1::DeviceClass> classes_;
+  ClaimHandler claim_changed_;
+  std::function<void()> devices_changed_;
+  Duration binding_timeout_ = std::chrono::minutes(10);
   ResourceClasses resources_;
   Inventory inventory_;
   AllocatedDevices allocated_;
   std::map<std::string, Reservation> reservations_;  // by the claim's uid
-  Signal claims_changed_;
+  Signal claim_signal_;                              // notified when a claim changes
   std::shared_ptr<DeviceAttempt> attempt_;
   std::vector<std::function<void()>> deferred_changes_;
 };

@@ -5,23 +5,21 @@
 #include <map>
 #include <string>
 
-#include "skiff/api/object.hpp"
+#include "devices/inventory.hpp"
 
 namespace skiff::scheduler {
 
 // Extended resource -> device class.
 using ResourceClasses = std::map<std::string, std::string, std::less<>>;
 
-struct ExtendedRequests {
-  api::Value requests;  // spec.devices.requests of the claim
-  api::Value mappings;  // which of them each container is given, as the pod's status says it
+struct ExtendedResourceClaim {
+  Document<resourcev1::ResourceClaim> claim;
+  // Which requests each container is given, for the pod's status.extendedResourceClaimStatus.
+  std::vector<Document<corev1::ContainerExtendedResourceRequest>> mappings;
 };
 
-// Builds requests for the containers' extended resources in `classes`. Init containers reuse the
+// Builds the claim for the containers' extended resources in `classes`. Init containers reuse the
 // devices of later containers where possible.
-ExtendedRequests extended_requests(const api::Object& pod, const ResourceClasses& classes);
-
-// The claim for them, to be created.
-api::Value extended_claim(const api::Object& pod, api::Value requests);
+ExtendedResourceClaim extended_resource_claim(corev1::Pod pod, const ResourceClasses& classes);
 
 }  // namespace skiff::scheduler

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/editors/resource.hpp"
 #include "skiff/base/loop_allowance.hpp"
 
 namespace skiff::scheduler {
@@ -11,11 +12,9 @@ using api::Value;
 
 constexpr std::size_t kMaxCachedMatches = 64;  // expressions remembered for a device
 
-Amounts amounts(const Value& counters) {
+Amounts amounts(api::MapView<resourcev1::Counter> counters) {
   Amounts out;
-  for (const api::Member& m : counters.members()) {
-    out.emplace(m.name, quantity_of(m.value["value"]));
-  }
+  for (const auto [name, counter] : counters) out.emplace(name, quantity_of(counter.value()));
   return out;
 }
 
@@ -32,10 +31,9 @@ const Result<api::DeviceSelector>& compiled(const std::string& expression, std::
   return known.emplace(expression, api::DeviceSelector::compile(expression)).first->second;
 }
 
-// Slices with counters matter wherever the devices are that count on them.
+// Returns the slice's key in Inventory::by_node_. Devices of any node may consume its counters.
 std::string node_of(const Slice& slice) {
-  const std::string& node = (*slice.object)["spec"]["nodeName"].as_string();
-  return slice.counters.empty() ? node : "";
+  return slice.counters.empty() ? slice.object->spec().node_name() : "";
 }
 
 std::string find_problem(const Pool& pool) {
@@ -67,10 +65,10 @@ std::string find_problem(const Pool& pool) {
   return "";
 }
 
-bool needs_preparing(const Pool& pool) {
+bool has_binding_conditions(const Pool& pool) {
   return std::ranges::any_of(pool.slices, [](const Slice* slice) {
     return std::ranges::any_of(slice->devices, [](const Device& device) {
-      return !(*device.document)["bindingConditions"].empty();
+      return !device.spec.binding_conditions().empty();
     });
   });
 }
@@ -82,26 +80,15 @@ api::Quantity quantity_of(const Value& text) {
   return parsed ? *parsed : api::Quantity();
 }
 
-Reach Reach::from(const Value& document) {
-  Reach out;
-  out.node = document["nodeName"].as_string();
-  out.everywhere = document["allNodes"].as_bool();
-  if (document["nodeSelector"].is_object()) {
-    out.nodes = NodeAffinityTerms::require(document["nodeSelector"]);
-    out.selector = document["nodeSelector"];
-  }
-  return out;
-}
-
-bool Reach::includes(const NodeInfo& node_info) const {
+bool NodeAvailability::includes(const NodeInfo& node_info) const {
   if (!node.empty()) return node == node_info.name;
-  return everywhere || (nodes && nodes->allows(node_info.labels, node_info.name));
+  return all_nodes || (nodes && nodes->allows(node_info.labels, node_info.name));
 }
 
-const Value& Device::attribute(const std::string& name) const {
-  const Value& all = (*document)["attributes"];
-  if (const Value* found = all.find(name)) return *found;
-  // The driver's own are listed without their domain.
+resourcev1::DeviceAttribute Device::attribute(const std::string& name) const {
+  const auto all = spec.attributes();
+  if (const auto found = all[name]; found.is_set()) return found;
+  // Attributes in the driver's domain may be listed without it.
   const bool own =
       name.size() > driver.size() && name.starts_with(driver) && name[driver.size()] == '/';
   return all[own ? std::string_view(name).substr(driver.size() + 1) : std::string_view(name)];
@@ -114,47 +101,42 @@ const Result<bool>& Device::satisfies(const std::string& expression, std::size_t
   if (match_cache_.size() >= kMaxCachedMatches) match_cache_.clear();
   const auto& selector = compiled(expression, cost);
   constexpr std::size_t kWorkPerEntry = 64;
-  LoopAllowance::charge(kWorkPerEntry *
-                        (4 + (*document)["attributes"].size() + (*document)["capacity"].size()));
+  LoopAllowance::charge(kWorkPerEntry * (4 + spec.attributes().size() + spec.capacity().size()));
   cost += 16;  // for converting the device
-  Result<bool> result = selector ? selector->matches(driver, *document, &cost) : selector.error();
+  Result<bool> result = selector ? selector->matches(driver, spec.json(), &cost) : selector.error();
   if (!result) {
     result = annotate(result.error(), selector ? "CEL runtime error" : "CEL compile error");
   }
   return match_cache_.emplace(expression, std::move(result)).first->second;
 }
 
-Slice::Slice(api::ObjectPtr slice) : object(std::move(slice)) {
-  const Value& spec = (*object)["spec"];
-  driver = spec["driver"].as_string();
-  pool = spec["pool"]["name"].as_string();
-  generation = spec["pool"]["generation"].as_int();
-  count = spec["pool"]["resourceSliceCount"].as_int();
-  for (const Value& set : spec["sharedCounters"].items()) {
-    counters.emplace(set["name"].as_string(), amounts(set["counters"]));
-  }
-  const bool each = spec["perDeviceNodeSelection"].as_bool();
-  const Reach reach = Reach::from(spec);
-  std::map<std::string, std::size_t> first;  // document without its name -> device
-  for (const Value& document : spec["devices"].items()) {
-    Device device;
+Slice::Slice(Ptr<resourcev1::ResourceSlice> slice) : object(std::move(slice)) {
+  const resourcev1::ResourceSliceSpec spec = object->spec();
+  driver = spec.driver();
+  pool = spec.pool().name();
+  generation = spec.pool().generation();
+  count = spec.pool().resource_slice_count();
+  for (const auto set : spec.shared_counters())
+    counters.emplace(set.name(), amounts(set.counters()));
+  const NodeAvailability availability(spec);
+  std::map<std::string, std::size_t> first;  // JSON without the name -> index of the device
+  for (const resourcev1::Device entry : spec.devices()) {
+    Device device(entry, spec.per_device_node_selection() ? NodeAvailability(entry) : availability);
     device.driver = driver;
-    device.id = driver + "/" + pool + "/" + document["name"].as_string();
-    device.document = &document;
-    device.reach = each ? Reach::from(document) : reach;
-    device.shared = document["allowMultipleAllocations"].as_bool();
-    for (const Value& consumption : document["consumesCounters"].items()) {
-      device.consumes.emplace(consumption["counterSet"].as_string(),
-                              amounts(consumption["counters"]));
+    device.id = driver + "/" + pool + "/" + entry.name();
+    device.shared = entry.allow_multiple_allocations();
+    for (const auto consumption : entry.consumes_counters()) {
+      device.consumes.emplace(consumption.counter_set(), amounts(consumption.counters()));
     }
-    Value nameless = document;
-    nameless.erase("name");
-    device.like = first.emplace(api::to_json(nameless), devices.size()).first->second;
+    Document<resourcev1::Device> nameless(entry);
+    nameless.edit().clear_name();
+    device.first_identical =
+        first.emplace(api::to_json(nameless.json()), devices.size()).first->second;
     devices.push_back(std::move(device));
   }
 }
 
-void Inventory::set(const api::ObjectPtr& object) {
+void Inventory::set(const Ptr<resourcev1::ResourceSlice>& object) {
   remove(object->name());
   Slice slice(object);
   const std::string pool = slice.driver + "/" + slice.pool;
@@ -196,13 +178,13 @@ std::vector<Pool> Inventory::pools_of(const NodeInfo& node) const {
       if (slice.generation != newest) continue;
       pool.all.push_back(&slice);
       const bool here = std::ranges::any_of(
-          slice.devices, [&](const Device& device) { return device.reach.includes(node); });
+          slice.devices, [&](const Device& device) { return device.availability.includes(node); });
       if (here) pool.slices.push_back(&slice);
     }
     if (pool.slices.empty()) continue;
-    pool.partial = static_cast<std::int64_t>(pool.all.size()) != pool.all.front()->count;
-    pool.problem = pool.partial ? "it is being updated" : find_problem(pool);
-    (needs_preparing(pool) ? later : out).push_back(std::move(pool));
+    pool.incomplete = static_cast<std::int64_t>(pool.all.size()) != pool.all.front()->count;
+    pool.problem = pool.incomplete ? "it is being updated" : find_problem(pool);
+    (has_binding_conditions(pool) ? later : out).push_back(std::move(pool));
   }
   std::ranges::move(later, std::back_inserter(out));
   return out;

@@ -9,41 +9,53 @@
 #include <vector>
 
 #include "skiff/api/device_selector.hpp"
+#include "skiff/api/editor.hpp"
 #include "skiff/api/quantity.hpp"
+#include "skiff/api/views/resource.hpp"
 #include "skiff/scheduler/snapshot.hpp"
 
 namespace skiff::scheduler {
 
+namespace resourcev1 = api::resourcev1;
+using api::Document;
+
 using Amounts = std::map<std::string, api::Quantity, std::less<>>;  // by name
 
-api::Quantity quantity_of(const api::Value& text);  // 0 when it is none
+api::Quantity quantity_of(const api::Value& text);  // 0 if it is absent or invalid
 
 // Where a slice or a device can be used.
-struct Reach {
-  std::string node;  // "" for no single one
-  bool everywhere = false;
+struct NodeAvailability {
+  std::string node;  // nodeName, or ""
+  bool all_nodes = false;
   std::optional<NodeAffinityTerms> nodes;
-  api::Value selector;  // the same as a NodeSelector document
+  corev1::NodeSelector selector;  // the source of `nodes`; a view of the slice
 
-  // From nodeName, allNodes and nodeSelector of `document`.
-  static Reach from(const api::Value& document);
+  // `Spec` is a ResourceSliceSpec or a Device.
+  template <class Spec>
+  explicit NodeAvailability(Spec spec)
+      : node(spec.node_name()), all_nodes(spec.all_nodes()), selector(spec.node_selector()) {
+    if (selector.is_set()) nodes = NodeAffinityTerms::require(selector.json());
+  }
   bool includes(const NodeInfo& node_info) const;
 };
 
 struct Device {
-  std::string id;  // "driver/pool/device"
+  Device(resourcev1::Device device, NodeAvailability nodes)
+      : spec(device), availability(std::move(nodes)) {}
+
+  resourcev1::Device spec;        // a view of the slice
+  NodeAvailability availability;  // of the device itself or of its slice
+  std::string id;                 // "driver/pool/device"
   std::string driver;
-  const api::Value* document = nullptr;     // in its slice
-  Reach reach;                              // of the device itself or of its slice
   bool shared = false;                      // allowMultipleAllocations
   std::map<std::string, Amounts> consumes;  // counter set -> counters
-  // The first device of the slice that differs from this one in nothing but the name.
-  std::size_t like = 0;
+  // The index of the slice's first device that differs from this one only in its name.
+  std::size_t first_identical = 0;
 
-  // An attribute by its full name ("gpu.example.com/cores"); null when it has none.
-  const api::Value& attribute(const std::string& name) const;
-  // Whether a CEL expression holds. Answers are kept: a device never changes. Adds the work that it
-  // took to `cost`, in CEL cost units.
+  // An attribute by its full name ("gpu.example.com/cores"); check is_set().
+  resourcev1::DeviceAttribute attribute(const std::string& name) const;
+  // Evaluates a CEL selector, and caches the result because a Device never changes. Adds the work
+  // done to `cost`, in CEL cost units.
   const Result<bool>& satisfies(const std::string& expression, std::size_t& cost) const;
 
  private:
@@ -51,7 +63,7 @@ struct Device {
 };
 
 struct Slice {
-  api::ObjectPtr object;  // holds the devices' documents
+  Ptr<resourcev1::ResourceSlice> object;
   std::string driver;
   std::string pool;
   std::int64_t generation = 0;
@@ -59,25 +71,25 @@ struct Slice {
   std::vector<Device> devices;
   std::map<std::string, Amounts> counters;  // counter set -> counters that devices share
 
-  explicit Slice(api::ObjectPtr slice);
+  explicit Slice(Ptr<resourcev1::ResourceSlice> slice);
 };
 
 // A driver's pool as one node sees it.
 struct Pool {
   std::string name;                  // "driver/pool"
-  std::string problem;               // why nothing can be taken from it now; "" otherwise
-  bool partial = false;              // the driver is still writing it
+  std::string problem;               // why nothing can be allocated from it, or ""
+  bool incomplete = false;           // the driver is still writing it
   std::vector<const Slice*> slices;  // with devices for the node
   std::vector<const Slice*> all;     // of the newest generation
 };
 
 class Inventory {
  public:
-  void set(const api::ObjectPtr& slice);
+  void set(const Ptr<resourcev1::ResourceSlice>& slice);
   void remove(const std::string& slice);
 
-  // Pools with anything for the node, by name; those whose devices need preparing first
-  // (bindingConditions) come last. Valid until the next change.
+  // Returns the pools with devices for the node, sorted by name, except that pools with
+  // bindingConditions come last. Valid until the next change.
   std::vector<Pool> pools_of(const NodeInfo& node) const;
   bool empty() const noexcept { return pools_.empty(); }
 
@@ -86,7 +98,7 @@ class Inventory {
 
   std::map<std::string, Slices> pools_;                   // by "driver/pool"
   std::unordered_map<std::string, std::string> pool_of_;  // slice -> pool
-  // Which pools have to be looked at for a node; "": for every node.
+  // Node name, or "" for any node -> pool -> number of slices.
   std::unordered_map<std::string, std::map<std::string, std::size_t>> by_node_;
 };
 

@@ -1,19 +1,9 @@
 #include "plugins/dynamic_resources.hpp"
 
-#include "skiff/api/schedule.hpp"
-
 namespace skiff::scheduler::plugins {
 
-Result<Duration> DynamicResources::binding_timeout(const api::Value& args) {
-  const api::Value& text = args["bindingTimeout"];
-  if (text.is_null()) return std::chrono::minutes(10);
-  SKIFF_TRY(const Duration out, api::parse_go_duration(text.as_string()));
-  if (out >= std::chrono::seconds(1)) return out;
-  return Error{Code::bad_request, "bindingTimeout: expected at least 1s"};
-}
-
 Status DynamicResources::pre_enqueue(const PodInfo& pod) const {
-  std::string reason = devices_.waits_for(*pod.object);
+  std::string reason = devices_.missing_claim(*pod.object);
   if (reason.empty()) return Status::success();
   return Status::unschedulable_and_unresolvable(std::move(reason));
 }
@@ -32,18 +22,18 @@ Status DynamicResources::filter(const CycleState& cycle, const PodInfo& pod,
   const auto* state = cycle.read<State>(slot_);
   if (state == nullptr) return Status::success();
   DeviceAttempt& attempt = *state->attempt;
-  if (!attempt.demand().missing.empty())
-    return Status::unschedulable_and_unresolvable(attempt.demand().missing);
-  for (const DeviceDemand::Held& held : attempt.demand().held) {
-    if (!held.usable_on(node))
+  if (!attempt.claims().unschedulable_reason.empty())
+    return Status::unschedulable_and_unresolvable(attempt.claims().unschedulable_reason);
+  for (const PodDeviceClaims::Allocated& allocated : attempt.claims().allocated) {
+    if (!allocated.usable_on(node))
       return Status::unschedulable_and_unresolvable("resourceclaim not available on the node");
   }
   const Result<Allocator>& allocator = attempt.allocator_for(pod, node);
   if (!allocator) return Status::unschedulable_and_unresolvable(allocator.error().message);
   // A postponed node counts as feasible, so that no more are postponed than the cycle needs.
   const DeviceAttempt::Outcome* outcome = attempt.search(pod, node);
-  if (outcome == nullptr || outcome->choice) return Status::success();
-  const Error& error = outcome->choice.error();
+  if (outcome == nullptr || outcome->selection) return Status::success();
+  const Error& error = outcome->selection.error();
   // Trying other nodes would hide an invalid claim or class.
   return error.code == Code::bad_request ? Status::error(error.message)
                                          : Status::unschedulable_and_unresolvable(error.message);
@@ -52,10 +42,10 @@ Status DynamicResources::filter(const CycleState& cycle, const PodInfo& pod,
 std::string DynamicResources::advice(const CycleState& cycle, const PodInfo& pod,
                                      const NodeInfo& node) const {
   const auto* state = cycle.read<State>(slot_);
-  if (state == nullptr || !state->attempt->demand().missing.empty()) return "";
-  for (const DeviceDemand::Held& held : state->attempt->demand().held) {
-    if (!held.usable_on(node))
-      return "claim " + held.claim->name() + " is allocated on another node";
+  if (state == nullptr || !state->attempt->claims().unschedulable_reason.empty()) return "";
+  for (const PodDeviceClaims::Allocated& allocated : state->attempt->claims().allocated) {
+    if (!allocated.usable_on(node))
+      return "claim " + allocated.claim->name() + " is allocated on another node";
   }
   const Result<Allocator>& allocator = state->attempt->allocator_for(pod, node);
   return allocator ? allocator->advice(node) : "";
@@ -65,10 +55,10 @@ std::int64_t DynamicResources::score(const CycleState& cycle, const PodInfo&,
                                      const NodeInfo& node) const {
   const auto* state = cycle.read<State>(slot_);
   const DeviceAttempt::Outcome* found = state ? state->attempt->outcome(node.name) : nullptr;
-  if (found == nullptr || !found->choice) return 0;
+  if (found == nullptr || !found->selection) return 0;
   std::int64_t sum = 0;
-  for (std::size_t i = 0; i < found->choice->size(); ++i) {
-    sum += preference(found->allocator->claims()[i], (*found->choice)[i]);
+  for (std::size_t i = 0; i < found->selection->size(); ++i) {
+    sum += alternatives_score(found->allocator->claims()[i], (*found->selection)[i]);
   }
   return sum;
 }
@@ -83,7 +73,7 @@ void DynamicResources::reserve(const PodInfo& pod, const std::string& node) {
   const std::shared_ptr<DeviceAttempt> attempt = std::move(last_);
   if (!attempt || attempt->pod_uid() != pod.uid) return;
   const DeviceAttempt::Outcome* found = attempt->outcome(node);
-  if (found && found->choice) devices_.reserve(pod, node, *found->allocator, *found->choice);
+  if (found && found->selection) devices_.reserve(pod, node, *found->allocator, *found->selection);
 }
 
 Task<Result<bool>> DynamicResources::bind(PodInfoPtr pod, std::string /*node*/) {

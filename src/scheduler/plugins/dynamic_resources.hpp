@@ -12,10 +12,6 @@ class DynamicResources final : public PreEnqueuePlugin,
                                public ScorePlugin,
                                public BindingCyclePlugin {
  public:
-  // Returns DynamicResourcesArgs.bindingTimeout (default 10 minutes). filterTimeout is ignored,
-  // because the search has its own limits.
-  static Result<Duration> binding_timeout(const api::Value& args);
-
   explicit DynamicResources(Devices& devices) : devices_(devices) {}
   std::string_view name() const override { return "DynamicResources"; }
   bool should_skip(const CycleState& state, const PodInfo&) const override {

@@ -30,17 +30,6 @@ bool matches_all(const std::vector<AffinityTerm>& terms, const PodInfo& pod,
 
 }  // namespace
 
-Result<PluginPtr> InterPodAffinity::make(const api::Value& args) {
-  auto out = std::make_unique<InterPodAffinity>();
-  out->hard_pod_affinity_weight_ = args["hardPodAffinityWeight"].as_int(1);
-  out->ignore_preferred_terms_of_existing_pods_ =
-      args["ignorePreferredTermsOfExistingPods"].as_bool();
-  if (out->hard_pod_affinity_weight_ < 0 || out->hard_pod_affinity_weight_ > kMaxNodeScore) {
-    return Error{Code::bad_request, "hardPodAffinityWeight: not in valid range [0, 100]"};
-  }
-  return PluginPtr(std::move(out));
-}
-
 void InterPodAffinity::pre_filter(CycleState& cycle, const PodInfo& pod,
                                   const Snapshot& snapshot) const {
   auto state = std::make_unique<AffinityState>();
@@ -92,9 +81,9 @@ void InterPodAffinity::update_with_pod(CycleState& cycle, const PodInfo& pod, co
   for (const auto& term : other.required_anti_affinity_terms)
     weigh(state.existing_anti_affinity, term, pod, 1);
   for (const auto& term : other.required_affinity_terms)
-    weigh(state.preferred, term, pod, hard_pod_affinity_weight_);
+    weigh(state.preferred, term, pod, args_.hard_pod_affinity_weight);
   preferences(pod, other);
-  if (!ignore_preferred_terms_of_existing_pods_ || pod.has_affinity()) preferences(other, pod);
+  if (!args_.ignore_preferred_terms_of_existing_pods || pod.has_affinity()) preferences(other, pod);
 }
 
 Status InterPodAffinity::filter(const CycleState& cycle, const PodInfo&,

@@ -71,10 +71,8 @@ void TaintToleration::normalize_score(const CycleState&, const PodInfo&,
   default_normalize_score(scores, true);
 }
 
-NodeAffinity::NodeAffinity(const api::Value& added) : added_(NodeAffinityTerms::parse(added)) {}
-
 Status NodeAffinity::filter(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {
-  if (!added_.allows(node.labels, node.name)) {
+  if (!args_.added_affinity.allows(node.labels, node.name)) {
     return Status::unschedulable_and_unresolvable(
         "node(s) didn't match scheduler-enforced node affinity");
   }
@@ -97,7 +95,7 @@ std::string NodeAffinity::advice(const CycleState&, const PodInfo& pod,
 std::int64_t NodeAffinity::score(const CycleState&, const PodInfo& pod,
                                  const NodeInfo& node) const {
   return pod.node_affinity.terms.weight_of(node.labels, node.name) +
-         added_.weight_of(node.labels, node.name);
+         args_.added_affinity.weight_of(node.labels, node.name);
 }
 
 void NodeAffinity::normalize_score(const CycleState&, const PodInfo&,

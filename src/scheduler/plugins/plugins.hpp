@@ -1,6 +1,7 @@
 // The default plugins. Semantics, arguments and messages follow the upstream plugin of that name.
 #pragma once
 
+#include "plugins/args.hpp"
 #include "skiff/scheduler/plugin.hpp"
 
 namespace skiff::scheduler {
@@ -61,8 +62,7 @@ class TaintToleration final : public FilterPlugin, public ScorePlugin {
 // spec.nodeSelector and spec.affinity.nodeAffinity, and what the profile adds for every pod.
 class NodeAffinity final : public FilterPlugin, public ScorePlugin {
  public:
-  // `added`: args.addedAffinity, a NodeAffinity.
-  explicit NodeAffinity(const api::Value& added = {});
+  explicit NodeAffinity(NodeAffinityArgs args = {}) : args_(std::move(args)) {}
   std::string_view name() const override { return "NodeAffinity"; }
   Reuse reuse() const override { return Reuse::results; }
   ClusterEvents events_to_register() const override {
@@ -75,7 +75,7 @@ class NodeAffinity final : public FilterPlugin, public ScorePlugin {
                        std::vector<std::int64_t>&) const override;
 
  private:
-  NodeAffinityTerms added_;
+  NodeAffinityArgs args_;
 };
 
 // Host ports.
@@ -90,27 +90,10 @@ class NodePorts final : public FilterPlugin {
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 };
 
-// A resource by which nodes are compared.
-struct WeightedResource {
-  enum class Kind : std::uint8_t { cpu, memory, ephemeral_storage, extended };
-  Kind kind = Kind::cpu;
-  std::string name;
-  std::int64_t weight = 1;
-  std::int64_t of(const Resources& r) const;
-  // [{name, weight}]; CPU and memory when there are none.
-  static std::vector<WeightedResource> list(const api::Value& specs);
-};
-
-// Requests against allocatable. Scores by how full a node would be.
+// Compares requests with allocatable resources. Scores by how full a node would be.
 class NodeResourcesFit final : public FilterPlugin, public ScorePlugin {
  public:
-  enum class Strategy : std::uint8_t {
-    least_allocated,
-    most_allocated,
-    requested_to_capacity_ratio
-  };
-  NodeResourcesFit() = default;
-  static Result<PluginPtr> make(const api::Value& args);
+  explicit NodeResourcesFit(NodeResourcesFitArgs args = {}) : args_(std::move(args)) {}
   std::string_view name() const override { return "NodeResourcesFit"; }
   Reuse reuse() const override { return Reuse::results; }
   ClusterEvents events_to_register() const override {
@@ -127,31 +110,27 @@ class NodeResourcesFit final : public FilterPlugin, public ScorePlugin {
   bool left_to_dra(const CycleState&, const std::string& resource, const NodeInfo&) const;
   std::int64_t score_resource(std::int64_t used, std::int64_t capacity) const;
 
-  Strategy strategy_ = Strategy::least_allocated;
-  std::vector<WeightedResource> resources_ = WeightedResource::list({});
-  std::vector<std::pair<std::int64_t, std::int64_t>> shape_;  // percent used -> score
-  std::vector<std::string> ignored_;                          // names; a group ends with '/'
+  NodeResourcesFitArgs args_;
 };
 
 // Prefers nodes where the pod would leave resource utilization balanced.
 class NodeResourcesBalancedAllocation final : public ScorePlugin {
  public:
-  explicit NodeResourcesBalancedAllocation(const api::Value& resources = {})
-      : resources_(WeightedResource::list(resources)) {}
+  explicit NodeResourcesBalancedAllocation(NodeResourcesBalancedAllocationArgs args = {})
+      : args_(std::move(args)) {}
   std::string_view name() const override { return "NodeResourcesBalancedAllocation"; }
   Reuse reuse() const override { return Reuse::results; }
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 
  private:
-  std::vector<WeightedResource> resources_;
+  NodeResourcesBalancedAllocationArgs args_;
 };
 
 // topologySpreadConstraints (KEP-895). Pods without any are spread over nodes and zones with the
 // other pods of their controller or Services, or by the profile's default constraints.
 class PodTopologySpread final : public FilterPlugin, public ScorePlugin {
  public:
-  PodTopologySpread() = default;
-  static Result<PluginPtr> make(const api::Value& args);
+  explicit PodTopologySpread(PodTopologySpreadArgs args = {}) : args_(std::move(args)) {}
   std::string_view name() const override { return "PodTopologySpread"; }
   Reuse reuse() const override { return Reuse::state; }
   bool should_skip(const CycleState&, const PodInfo&) const override;
@@ -178,15 +157,13 @@ class PodTopologySpread final : public FilterPlugin, public ScorePlugin {
   void update_with_pod(CycleState&, const PodInfo&, const PodInfo&, const NodeInfo&,
                        int delta) const;
 
-  bool system_defaulted_ = true;            // else: by these, which may be none
-  std::vector<SpreadConstraint> defaults_;  // without selectors
+  PodTopologySpreadArgs args_;
 };
 
 // podAffinity and podAntiAffinity, of the pod and of existing pods.
 class InterPodAffinity final : public FilterPlugin, public ScorePlugin {
  public:
-  InterPodAffinity() = default;
-  static Result<PluginPtr> make(const api::Value& args);
+  explicit InterPodAffinity(InterPodAffinityArgs args = {}) : args_(std::move(args)) {}
   std::string_view name() const override { return "InterPodAffinity"; }
   Reuse reuse() const override { return Reuse::state; }
   bool should_skip(const CycleState&, const PodInfo&) const override;
@@ -212,10 +189,7 @@ class InterPodAffinity final : public FilterPlugin, public ScorePlugin {
   void update_with_pod(CycleState&, const PodInfo&, const PodInfo&, const NodeInfo&,
                        int delta) const;
 
-  // The score of an existing pod's required affinity for the new pod (hardPodAffinityWeight).
-  std::int64_t hard_pod_affinity_weight_ = 1;
-  bool ignore_preferred_terms_of_existing_pods_ =
-      false;  // preferences of existing pods count only for pods with some
+  InterPodAffinityArgs args_;
 };
 
 // Prefers nodes that already hold the pod's images.

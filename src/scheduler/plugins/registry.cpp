@@ -1,5 +1,5 @@
 // The built-in scheduler plugins by name.
-#include "plugins/dynamic_resources.hpp"
+
 #include "plugins/plugins.hpp"
 #include "plugins/storage.hpp"
 #include "plugins/volumes.hpp"
@@ -14,9 +14,10 @@ Result<PluginPtr> plain(const Value& /*args*/, const Storage* /*storage*/) {
   return PluginPtr(std::make_unique<T>());
 }
 
-template <class T>
+template <class T, class Args>
 Result<PluginPtr> with_args(const Value& args, const Storage* /*storage*/) {
-  return T::make(args);
+  SKIFF_TRY(Args parsed, Args::parse(args));
+  return PluginPtr(std::make_unique<T>(std::move(parsed)));
 }
 
 template <class T>
@@ -40,29 +41,24 @@ constexpr BuiltIn kBuiltIn[] = {
     {"NodeUnschedulable", plain<NodeUnschedulable>},
     {"NodeName", plain<NodeName>},
     {"TaintToleration", plain<TaintToleration>},
-    {"NodeAffinity",
-     [](const Value& args, const Storage*) -> Result<PluginPtr> {
-       return PluginPtr(std::make_unique<NodeAffinity>(args["addedAffinity"]));
-     }},
+    {"NodeAffinity", with_args<NodeAffinity, NodeAffinityArgs>},
     {"NodePorts", plain<NodePorts>},
-    {"NodeResourcesFit", with_args<NodeResourcesFit>},
+    {"NodeResourcesFit", with_args<NodeResourcesFit, NodeResourcesFitArgs>},
     {"VolumeRestrictions", with_storage<VolumeRestrictions>},
     {"NodeVolumeLimits", with_storage<NodeVolumeLimits>},
     {"VolumeBinding", with_storage<VolumeBinding>},
     {"VolumeZone", with_storage<VolumeZone>},
-    {"PodTopologySpread", with_args<PodTopologySpread>},
-    {"InterPodAffinity", with_args<InterPodAffinity>},
-    // The scheduler makes it itself, with the devices it knows: here only its args are looked at.
+    {"PodTopologySpread", with_args<PodTopologySpread, PodTopologySpreadArgs>},
+    {"InterPodAffinity", with_args<InterPodAffinity, InterPodAffinityArgs>},
+    // Only validates the args. The scheduler registers its own factory, which has the DRA state.
     {"DynamicResources",
      [](const Value& args, const Storage*) -> Result<PluginPtr> {
-       SKIFF_CHECK(DynamicResources::binding_timeout(args));
+       SKIFF_CHECK(DynamicResourcesArgs::parse(args));
        return PluginPtr();
      }},
     {"DefaultPreemption", built_into_scheduler},
     {"NodeResourcesBalancedAllocation",
-     [](const Value& args, const Storage*) -> Result<PluginPtr> {
-       return PluginPtr(std::make_unique<NodeResourcesBalancedAllocation>(args["resources"]));
-     }},
+     with_args<NodeResourcesBalancedAllocation, NodeResourcesBalancedAllocationArgs>},
     {"ImageLocality", plain<ImageLocality>},
     {"DefaultBinder", built_into_scheduler},
 };

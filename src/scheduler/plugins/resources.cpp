@@ -8,10 +8,6 @@
 namespace skiff::scheduler::plugins {
 namespace {
 
-using api::Value;
-
-constexpr std::int64_t kShapeScores = 10;  // shape scores range from 0 to 10
-
 std::int64_t amount_of(const Resources& r, const std::string& name) {
   const auto at = r.scalar.find(name);
   return at != r.scalar.end() ? at->second : 0;
@@ -55,7 +51,7 @@ std::string format_amount(const std::string& resource, std::int64_t amount) {
 
 }  // namespace
 
-std::int64_t WeightedResource::of(const Resources& r) const {
+std::int64_t WeightedResource::amount_in(const Resources& r) const {
   switch (kind) {
     case Kind::cpu:
       return r.milli_cpu;
@@ -63,63 +59,18 @@ std::int64_t WeightedResource::of(const Resources& r) const {
       return r.memory;
     case Kind::ephemeral_storage:
       return r.ephemeral_storage;
-    case Kind::extended:
+    case Kind::scalar:
       break;
   }
   return amount_of(r, name);
 }
 
-std::vector<WeightedResource> WeightedResource::list(const Value& specs) {
-  if (specs.empty()) return {{Kind::cpu, "cpu", 1}, {Kind::memory, "memory", 1}};
-  std::vector<WeightedResource> out;
-  for (const Value& spec : specs.items()) {
-    WeightedResource r;
-    r.name = spec["name"].as_string();
-    r.weight = std::max<std::int64_t>(1, spec["weight"].as_int());
-    r.kind = r.name == "cpu"                 ? Kind::cpu
-             : r.name == "memory"            ? Kind::memory
-             : r.name == "ephemeral-storage" ? Kind::ephemeral_storage
-                                             : Kind::extended;
-    out.push_back(std::move(r));
-  }
-  return out;
-}
-
-Result<PluginPtr> NodeResourcesFit::make(const Value& args) {
-  auto out = std::make_unique<NodeResourcesFit>();
-  for (const Value& name : args["ignoredResources"].items()) {
-    out->ignored_.push_back(name.as_string());
-  }
-  for (const Value& group : args["ignoredResourceGroups"].items()) {
-    out->ignored_.push_back(group.as_string() + "/");
-  }
-  const Value& strategy = args["scoringStrategy"];
-  out->resources_ = WeightedResource::list(strategy["resources"]);
-  const std::string_view type = strategy["type"].as_string_or("LeastAllocated");
-  if (type == "MostAllocated") {
-    out->strategy_ = Strategy::most_allocated;
-  } else if (type == "RequestedToCapacityRatio") {
-    out->strategy_ = Strategy::requested_to_capacity_ratio;
-    for (const Value& point : strategy["requestedToCapacityRatio"]["shape"].items()) {
-      const std::int64_t used = point["utilization"].as_int();
-      if (!out->shape_.empty() && used <= out->shape_.back().first) {
-        return Error{Code::bad_request, "scoringStrategy: utilization values must be increasing"};
-      }
-      out->shape_.emplace_back(used, point["score"].as_int() * (kMaxNodeScore / kShapeScores));
-    }
-    if (out->shape_.empty()) {
-      return Error{Code::bad_request, "scoringStrategy: at least one point must be specified"};
-    }
-  } else if (type != "LeastAllocated") {
-    return Error{Code::bad_request, "scoringStrategy: unknown type " + std::string(type)};
-  }
-  return PluginPtr(std::move(out));
-}
-
 bool NodeResourcesFit::ignores(const std::string& resource) const {
-  return std::any_of(ignored_.begin(), ignored_.end(), [&](const std::string& ignored) {
-    return ignored.ends_with('/') ? resource.starts_with(ignored) : resource == ignored;
-  });
+  return std::any_of(args_.ignored_resources.begin(), args_.ignored_resources.end(),
+                     [&](const std::string& ignored) {
+                       return ignored.ends_with('/') ? resource.starts_with(ignored)
+                                                     : resource == ignored;
+                     });
 }
 
 void NodeResourcesFit::pre_filter(CycleState& cycle, const PodInfo& pod,
@@ -195,35 +146,35 @@ std::string NodeResourcesFit::advice(const CycleState&, const PodInfo& pod,
 
 // 0..100 for one resource.
 std::int64_t NodeResourcesFit::score_resource(std::int64_t used, std::int64_t capacity) const {
-  if (strategy_ == Strategy::least_allocated) {
+  if (args_.strategy == ScoringStrategy::least_allocated) {
     return used > capacity ? 0 : (capacity - used) * kMaxNodeScore / capacity;
   }
   const std::int64_t percent = std::min(used, capacity) * 100 / capacity;
-  if (strategy_ == Strategy::most_allocated)
+  if (args_.strategy == ScoringStrategy::most_allocated)
     return std::min(used, capacity) * kMaxNodeScore / capacity;
-  if (percent <= shape_.front().first) return shape_.front().second;
-  for (std::size_t i = 1; i < shape_.size(); ++i) {
-    const auto [x0, y0] = shape_[i - 1];
-    const auto [x1, y1] = shape_[i];
+  if (percent <= args_.shape.front().first) return args_.shape.front().second;
+  for (std::size_t i = 1; i < args_.shape.size(); ++i) {
+    const auto [x0, y0] = args_.shape[i - 1];
+    const auto [x1, y1] = args_.shape[i];
     if (percent <= x1) return y0 + (y1 - y0) * (percent - x0) / (x1 - x0);
   }
-  return shape_.back().second;
+  return args_.shape.back().second;
 }
 
 std::int64_t NodeResourcesFit::score(const CycleState&, const PodInfo& pod,
                                      const NodeInfo& node) const {
   // RequestedToCapacityRatio uses actual requests. The other strategies also spread pods without
   // requests.
-  const bool exact = strategy_ == Strategy::requested_to_capacity_ratio;
+  const bool exact = args_.strategy == ScoringStrategy::requested_to_capacity_ratio;
   const Resources& used = exact ? node.requested : node.nonzero_requested;
   const Resources& want = exact ? pod.requests : pod.nonzero_requests;
   std::int64_t sum = 0;
   std::int64_t weights = 0;
-  for (const WeightedResource& r : resources_) {
-    const std::int64_t wanted = r.of(want);
-    const std::int64_t capacity = r.of(node.allocatable);
-    if (capacity <= 0 || (wanted == 0 && r.kind == WeightedResource::Kind::extended)) continue;
-    const std::int64_t rated = score_resource(r.of(used) + wanted, capacity);
+  for (const WeightedResource& r : args_.resources) {
+    const std::int64_t wanted = r.amount_in(want);
+    const std::int64_t capacity = r.amount_in(node.allocatable);
+    if (capacity <= 0 || (wanted == 0 && r.kind == WeightedResource::Kind::scalar)) continue;
+    const std::int64_t rated = score_resource(r.amount_in(used) + wanted, capacity);
     if (exact && rated == 0) continue;  // ignored, as upstream
     sum += rated * r.weight;
     weights += r.weight;
@@ -236,13 +187,13 @@ std::int64_t NodeResourcesBalancedAllocation::score(const CycleState&, const Pod
   Balance before;
   Balance after;
   bool has_requests = false;
-  for (const WeightedResource& r : resources_) {
-    const std::int64_t wanted = r.of(pod.requests);
-    const std::int64_t capacity = r.of(node.allocatable);
+  for (const WeightedResource& r : args_.resources) {
+    const std::int64_t wanted = r.amount_in(pod.requests);
+    const std::int64_t capacity = r.amount_in(node.allocatable);
     has_requests = has_requests || wanted > 0;
-    if (capacity <= 0 || (wanted == 0 && r.kind == WeightedResource::Kind::extended)) continue;
-    before.add(r.of(node.requested), capacity);
-    after.add(r.of(node.requested) + wanted, capacity);
+    if (capacity <= 0 || (wanted == 0 && r.kind == WeightedResource::Kind::scalar)) continue;
+    before.add(r.amount_in(node.requested), capacity);
+    after.add(r.amount_in(node.requested) + wanted, capacity);
   }
   if (!has_requests) return 0;  // a best-effort pod cannot unbalance a node
   // Scores the improvement in balance that the pod causes; no change scores 75.

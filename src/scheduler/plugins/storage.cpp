@@ -2,117 +2,114 @@
 
 #include <algorithm>
 
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/scheduling.hpp"
 #include "skiff/api/volume_match.hpp"
 
 namespace skiff::scheduler {
 namespace {
 
-using api::ObjectPtr;
-using api::Value;
-namespace resources = client::resources;
+using corev1::PersistentVolume;
+using corev1::PersistentVolumeClaim;
 
-const client::Ref kClasses{"storage.k8s.io", "v1", "storageclasses"};
-const client::Ref kCsiNodes{"storage.k8s.io", "v1", "csinodes"};
-const client::Ref kDrivers{"storage.k8s.io", "v1", "csidrivers"};
-const client::Ref kCapacities{"storage.k8s.io", "v1", "csistoragecapacities"};
 constexpr const char* kSelectedNode = "volume.kubernetes.io/selected-node";
-constexpr const char* kByClass = "scheduler: free volumes of a class";
-constexpr const char* kCapacityByClass = "scheduler: room for a class";
+constexpr const char* kUnclaimedByClass = "scheduler: unclaimed volumes by class";
+constexpr const char* kCapacityByClass = "scheduler: capacities by class";
 
-// allowedTopologies of a storage class: one term has to hold, and all labels of it.
-bool is_allowed(const Value& terms, const NodeInfo& node) {
-  if (terms.empty()) return true;
-  return std::ranges::any_of(terms.items(), [&](const Value& term) {
-    return std::ranges::all_of(term["matchLabelExpressions"].items(), [&](const Value& wanted) {
-      const std::string* label = node.label(wanted["key"].as_string());
-      return label && std::ranges::any_of(wanted["values"].items(),
-                                          [&](const Value& v) { return v.as_string() == *label; });
-    });
-  });
+// A node must match all expressions of one of the allowedTopologies, if there are any.
+bool allows_topology(storagev1::StorageClass storage_class, const NodeInfo& node) {
+  const auto terms = storage_class.allowed_topologies();
+  return terms.empty() || std::ranges::any_of(terms, [&](corev1::TopologySelectorTerm term) {
+           return std::ranges::all_of(term.match_label_expressions(), [&](auto expression) {
+             const std::string* label = node.label(expression.key());
+             return label != nullptr && expression.values().contains(*label);
+           });
+         });
 }
 
 }  // namespace
 
-bool volume_fits(const api::Object& volume, const NodeInfo& node) {
-  return api::volume_allows_node(volume.root(), node.labels, node.name);
+bool volume_fits(PersistentVolume volume, const NodeInfo& node) {
+  return api::volume_allows_node(volume.json(), node.labels, node.name);
 }
 
-client::Write selected_node_patch(const api::Object& claim, const std::string& node) {
+client::Write selected_node_patch(PersistentVolumeClaim claim, const std::string& node) {
   client::Write w;
   w.type = client::Write::Type::patch;
-  w.ref = resources::kPersistentVolumeClaims.at(claim.key());
-  w.object = Value::object();
-  w.object.member("metadata").set("uid", claim.uid());
-  w.object.member("metadata").member("annotations").set(kSelectedNode, node);
+  w.ref = client::ref_of<PersistentVolumeClaim>().at(claim.key());
+  const auto metadata = api::edit<PersistentVolumeClaim>(w.object).metadata();
+  metadata.set_uid(claim.uid()).annotations().set(kSelectedNode, node);
   return w;
 }
 
 Storage::Storage(client::InformerFactory& informers,
                  std::function<void(const std::string&, const std::string&)> changed)
-    : claims_(informers.get(resources::kPersistentVolumeClaims)),
-      volumes_(informers.get(resources::kPersistentVolumes)),
-      classes_(informers.get(kClasses)),
-      nodes_(informers.get(kCsiNodes)),
-      drivers_(informers.get(kDrivers)),
-      capacities_(informers.get(kCapacities)) {
-  capacities_.add_index(kCapacityByClass, [](const api::Object& c) {
-    return std::vector<std::string>{c["storageClassName"].as_string()};
+    : claims_(informers),
+      volumes_(informers),
+      classes_(informers),
+      csi_nodes_(informers),
+      drivers_(informers),
+      capacities_(informers) {
+  capacities_.add_index(kCapacityByClass, [](storagev1::CSIStorageCapacity capacity) {
+    return std::vector<std::string>{capacity.storage_class_name()};
   });
-  capacities_.add_handler([changed](const ObjectPtr&, const ObjectPtr& current) {
+  capacities_.add_handler([changed](const auto&, const auto& current) {
     if (current) changed("", "");
   });
-  volumes_.add_index(kByClass, [](const api::Object& volume) {
-    const bool free = volume["spec"]["claimRef"].is_null();
-    return free ? std::vector<std::string>{volume["spec"]["storageClassName"].as_string()}
-                : std::vector<std::string>();
+  volumes_.add_index(kUnclaimedByClass, [](PersistentVolume volume) {
+    if (volume.spec().has_claim_ref()) return std::vector<std::string>();
+    return std::vector<std::string>{volume.spec().storage_class_name()};
   });
-  claims_.add_handler([changed](const ObjectPtr& previous, const ObjectPtr& current) {
-    const api::Object& claim = current ? *current : *previous;
+  claims_.add_handler([changed](const auto& previous, const auto& current) {
+    const PersistentVolumeClaim claim = current ? *current : *previous;
     changed(claim.ns(), claim.name());
   });
-  volumes_.add_handler([changed](const ObjectPtr& previous, const ObjectPtr& current) {
+  volumes_.add_handler([changed](const auto& previous, const auto& current) {
     if (!current) return;
-    const Value& claim = (*current)["spec"]["claimRef"];
+    const corev1::ObjectReference claim = current->spec().claim_ref();
     // A PV can reach the cache after the PVC that is bound to it.
-    if (!previous || (*previous)["spec"]["claimRef"] != claim) {
-      changed(claim["namespace"].as_string(), claim["name"].as_string());
-    }
+    if (!previous || previous->spec().claim_ref() != claim)
+      changed(claim.namespace_(), claim.name());
   });
-  for (client::Informer* settings : {&classes_, &nodes_, &drivers_}) {
-    settings->add_handler([changed](const ObjectPtr&, const ObjectPtr&) { changed("", ""); });
-  }
+  const auto any_changed = [changed](const auto&, const auto&) { changed("", ""); };
+  classes_.add_handler(any_changed);
+  csi_nodes_.add_handler(any_changed);
+  drivers_.add_handler(any_changed);
 }
 
-StorageDemand Storage::demand_of(const PodInfo& pod) const {
-  StorageDemand out;
+Ptr<PersistentVolume> Storage::volume_of(PersistentVolumeClaim claim) const {
+  const std::string& name = claim.spec().volume_name();
+  return name.empty() ? nullptr : volumes_.get("", name);
+}
+
+PodVolumeClaims Storage::claims_of(const PodInfo& pod) const {
+  PodVolumeClaims out;
   for (const std::string& name : pod.pvc_names) {
-    const ObjectPtr claim = claims_.get(pod.key.ns, name);
+    const Ptr<PersistentVolumeClaim> claim = claims_.get(pod.key.ns, name);
+    const corev1::PersistentVolumeClaimSpec spec = claim->spec();
     if (!claim) {
-      out.missing = "persistentvolumeclaim \"" + name + "\" not found";
+      out.unschedulable_reason = "persistentvolumeclaim \"" + name + "\" not found";
     } else if (claim->deleting()) {
-      out.missing = "persistentvolumeclaim \"" + name + "\" is being deleted";
-    } else if ((*claim)["status"]["phase"].as_string() == "Lost") {
-      out.missing = "persistentvolumeclaim \"" + name +
-                    "\" bound to non-existent persistentvolume \"" +
-                    (*claim)["spec"]["volumeName"].as_string() + "\"";
+      out.unschedulable_reason = "persistentvolumeclaim \"" + name + "\" is being deleted";
+    } else if (claim->status().phase() == "Lost") {
+      out.unschedulable_reason = "persistentvolumeclaim \"" + name +
+                                 "\" bound to non-existent persistentvolume \"" +
+                                 spec.volume_name() + "\"";
     }
-    if (!out.missing.empty()) return out;
-    const std::string& volume_name = (*claim)["spec"]["volumeName"].as_string();
-    const ObjectPtr volume = volume_name.empty() ? nullptr : volumes_.get("", volume_name);
-    if (volume && (*claim)["status"]["phase"].as_string() == "Bound") {
-      out.volumes.push_back(volume);
+    if (!out.unschedulable_reason.empty()) return out;
+    const Ptr<PersistentVolume> volume = volume_of(*claim);
+    if (volume && claim->status().phase() == "Bound") {
+      out.bound_volumes.push_back(volume);
       continue;
     }
-    const ObjectPtr storage_class =
-        classes_.get("", (*claim)["spec"]["storageClassName"].as_string());
-    const bool waits = storage_class &&
-                       (*storage_class)["volumeBindingMode"].as_string() == "WaitForFirstConsumer";
-    const std::string& node = claim->annotations()[kSelectedNode].as_string();
-    if (!waits || !volume_name.empty()) {
-      out.missing = "pod has unbound immediate PersistentVolumeClaims";
+    const auto storage_class = classes_.get("", spec.storage_class_name());
+    if (storage_class->volume_binding_mode() !=
+            storagev1::VolumeBindingMode::kWaitForFirstConsumer ||
+        !spec.volume_name().empty()) {
+      out.unschedulable_reason = "pod has unbound immediate PersistentVolumeClaims";
       return out;
     }
+    const std::string& node = claim->annotations()[kSelectedNode];
     if (node.empty()) {
       out.unbound_claims.push_back(claim);
     } else {
@@ -122,68 +119,63 @@ StorageDemand Storage::demand_of(const PodInfo& pod) const {
   return out;
 }
 
-std::string_view Storage::conflict_reason(const api::Object& claim, const NodeInfo& node) const {
-  constexpr std::string_view kNothing = "node(s) didn't find available persistent volumes to bind";
-  const std::string name = api::storage_class_of(claim.root());
-  for (const ObjectPtr& volume : volumes_.by_index(kByClass, name)) {
-    if (api::volume_matches_claim(volume->root(), claim.root()) && volume_fits(*volume, node))
+std::string_view Storage::conflict_reason(PersistentVolumeClaim claim, const NodeInfo& node) const {
+  const std::string name = api::storage_class_of(claim.json());
+  for (const Ptr<PersistentVolume>& volume : volumes_.by_index(kUnclaimedByClass, name)) {
+    if (api::volume_matches_claim(volume->json(), claim.json()) && volume_fits(*volume, node))
       return "";
   }
-  const ObjectPtr storage_class = classes_.get("", name);
-  if (!storage_class) return kNothing;
-  const bool makes = (*storage_class)["provisioner"].as_string() != "kubernetes.io/no-provisioner";
-  if (!makes || !is_allowed((*storage_class)["allowedTopologies"], node)) return kNothing;
+  const auto storage_class = classes_.get("", name);
+  if (!storage_class || storage_class->provisioner() == "kubernetes.io/no-provisioner" ||
+      !allows_topology(*storage_class, node)) {
+    return "node(s) didn't find available persistent volumes to bind";
+  }
   return has_capacity(claim, *storage_class, node) ? ""
                                                    : "node(s) did not have enough free storage";
 }
 
 // Only drivers that opt in report their capacity ("Storage Capacity").
-bool Storage::has_capacity(const api::Object& claim, const api::Object& storage_class,
+bool Storage::has_capacity(PersistentVolumeClaim claim, storagev1::StorageClass storage_class,
                            const NodeInfo& node) const {
-  const ObjectPtr driver = drivers_.get("", storage_class["provisioner"].as_string());
-  if (!driver || !(*driver)["spec"]["storageCapacity"].as_bool()) return true;
-  const api::Quantity size = api::storage_size(claim["spec"]["resources"]["requests"]);
+  if (!drivers_.get("", storage_class.provisioner())->spec().storage_capacity()) return true;
+  const api::Quantity size = api::storage_size(claim.spec().resources().requests().json());
   const auto all = capacities_.by_index(kCapacityByClass, storage_class.name());
-  return std::ranges::any_of(all, [&](const ObjectPtr& c) {
-    const Value& limit = (*c)["maximumVolumeSize"];
-    const auto capacity_left =
-        api::Quantity::parse((limit.is_null() ? (*c)["capacity"] : limit).as_string());
-    const auto counts = api::LabelSelector::from((*c)["nodeTopology"]);
-    return capacity_left && *capacity_left >= size && counts && counts->matches(node.labels);
+  return std::ranges::any_of(all, [&](const Ptr<storagev1::CSIStorageCapacity>& c) {
+    const auto limit = api::Quantity::parse(
+        (c->has_maximum_volume_size() ? c->maximum_volume_size() : c->capacity()).as_string());
+    const auto topology = api::LabelSelector::from(c->node_topology().json());
+    return limit && *limit >= size && topology && topology->matches(node.labels);
   });
 }
 
 bool Storage::is_read_write_once_pod(const std::string& ns, const std::string& name) const {
-  const ObjectPtr claim = claims_.get(ns, name);
-  return claim && std::ranges::any_of((*claim)["spec"]["accessModes"].items(), [](const Value& m) {
-           return m.as_string() == "ReadWriteOncePod";
-         });
+  const Ptr<PersistentVolumeClaim> claim = claims_.get(ns, name);
+  return claim->spec().access_modes().contains(
+      corev1::PersistentVolumeAccessMode::kReadWriteOncePod);
 }
 
 void Storage::add_csi_volumes(const PodInfo& pod, std::set<CsiVolume>& out) const {
   for (const std::string& name : pod.pvc_names) {
-    const ObjectPtr claim = claims_.get(pod.key.ns, name);
+    const Ptr<PersistentVolumeClaim> claim = claims_.get(pod.key.ns, name);
     if (!claim) continue;
-    const std::string& volume_name = (*claim)["spec"]["volumeName"].as_string();
-    if (const ObjectPtr volume = volume_name.empty() ? nullptr : volumes_.get("", volume_name)) {
-      const Value& csi = (*volume)["spec"]["csi"];
-      if (csi.is_object()) out.insert({csi["driver"].as_string(), csi["volumeHandle"].as_string()});
+    if (const Ptr<PersistentVolume> volume = volume_of(*claim)) {
+      const auto csi = volume->spec().csi();
+      if (csi.is_set()) out.insert({csi.driver(), csi.volume_handle()});
       continue;
     }
     // An unprovisioned volume counts against its provisioner's limit.
-    const ObjectPtr made_by = classes_.get("", (*claim)["spec"]["storageClassName"].as_string());
-    if (made_by) out.insert({(*made_by)["provisioner"].as_string(), claim->key().to_string()});
+    const auto storage_class = classes_.get("", claim->spec().storage_class_name());
+    if (storage_class) out.insert({storage_class->provisioner(), claim->key().to_string()});
   }
 }
 
 std::vector<std::pair<std::string, std::int64_t>> Storage::volume_limits(
     const std::string& node) const {
   std::vector<std::pair<std::string, std::int64_t>> out;
-  const ObjectPtr csi_node = nodes_.get("", node);
-  if (!csi_node) return out;
-  for (const Value& driver : (*csi_node)["spec"]["drivers"].items()) {
-    const Value& count = driver["allocatable"]["count"];
-    if (count.is_int()) out.emplace_back(driver["name"].as_string(), count.as_int());
+  const Ptr<storagev1::CSINode> csi_node = csi_nodes_.get("", node);
+  for (const auto driver : csi_node->spec().drivers()) {
+    const auto allocatable = driver.allocatable();
+    if (allocatable.has_count()) out.emplace_back(driver.name(), allocatable.count());
   }
   return out;
 }

@@ -8,17 +8,20 @@
 #include <string>
 #include <vector>
 
-#include "skiff/client/informer.hpp"
+#include "skiff/api/views/storage.hpp"
+#include "skiff/client/typed_informer.hpp"
 #include "skiff/scheduler/snapshot.hpp"
 
 namespace skiff::scheduler {
 
-// The storage that a pod's PVCs request.
-struct StorageDemand {
-  std::string missing;                         // why it can run nowhere yet; "" otherwise
-  std::vector<api::ObjectPtr> volumes;         // bound to its claims
-  std::vector<api::ObjectPtr> unbound_claims;  // PVCs that need a selected node
-  std::vector<std::string> selected_nodes;     // nodes already selected for its PVCs
+namespace storagev1 = api::storagev1;
+
+// The state of a pod's PVCs.
+struct PodVolumeClaims {
+  std::string unschedulable_reason;  // why the pod fits no node yet, or ""
+  std::vector<Ptr<corev1::PersistentVolume>> bound_volumes;
+  std::vector<Ptr<corev1::PersistentVolumeClaim>> unbound_claims;  // without a selected node
+  std::vector<std::string> selected_nodes;                         // of the other unbound claims
   bool all_bound() const { return unbound_claims.empty() && selected_nodes.empty(); }
 };
 
@@ -28,40 +31,42 @@ struct CsiVolume {
   auto operator<=>(const CsiVolume&) const = default;
 };
 
+// Answers the volume plugins' questions from the informers' caches.
 class Storage {
  public:
-  // Takes its informers from the factory: before its start(). `changed` is called with the
-  // namespace and name of a claim that may have become usable ("" twice: any).
+  // Construct before InformerFactory::start(). `changed` is called with the namespace and name of a
+  // PVC that may have become usable, or with empty strings if any may have.
   Storage(client::InformerFactory& informers,
           std::function<void(const std::string& ns, const std::string& claim)> changed);
 
-  StorageDemand demand_of(const PodInfo& pod) const;
+  PodVolumeClaims claims_of(const PodInfo& pod) const;
   // Returns why neither a static PV nor a provisioner can satisfy the PVC on this node, or "".
-  std::string_view conflict_reason(const api::Object& claim, const NodeInfo& node) const;
-  // A claim of the access mode ReadWriteOncePod.
+  std::string_view conflict_reason(corev1::PersistentVolumeClaim claim, const NodeInfo& node) const;
   bool is_read_write_once_pod(const std::string& ns, const std::string& claim) const;
-  // The volumes of CSI drivers that a pod has or will have.
+  // Adds the CSI volumes that the pod has or will have.
   void add_csi_volumes(const PodInfo& pod, std::set<CsiVolume>& out) const;
   // Driver -> how many of its volumes the node can attach.
   std::vector<std::pair<std::string, std::int64_t>> volume_limits(const std::string& node) const;
 
  private:
   // Returns true if the class's driver has capacity for the PVC in the node's topology.
-  bool has_capacity(const api::Object& claim, const api::Object& storage_class,
+  bool has_capacity(corev1::PersistentVolumeClaim claim, storagev1::StorageClass storage_class,
                     const NodeInfo& node) const;
+  // Null if the claim names no volume, or one that does not exist.
+  Ptr<corev1::PersistentVolume> volume_of(corev1::PersistentVolumeClaim claim) const;
 
-  client::Informer& claims_;
-  client::Informer& volumes_;
-  client::Informer& classes_;
-  client::Informer& nodes_;  // CSINodes
-  client::Informer& drivers_;
-  client::Informer& capacities_;
+  client::TypedInformer<corev1::PersistentVolumeClaim> claims_;
+  client::TypedInformer<corev1::PersistentVolume> volumes_;
+  client::TypedInformer<storagev1::StorageClass> classes_;
+  client::TypedInformer<storagev1::CSINode> csi_nodes_;
+  client::TypedInformer<storagev1::CSIDriver> drivers_;
+  client::TypedInformer<storagev1::CSIStorageCapacity> capacities_;
 };
 
 // Sets the PVC's selected node, which triggers provisioning.
-client::Write selected_node_patch(const api::Object& claim, const std::string& node);
+client::Write selected_node_patch(corev1::PersistentVolumeClaim claim, const std::string& node);
 
-// Whether the volume can be used on the node.
-bool volume_fits(const api::Object& volume, const NodeInfo& node);
+// Whether the volume's node affinity allows the node.
+bool volume_fits(corev1::PersistentVolume volume, const NodeInfo& node);
 
 }  // namespace skiff::scheduler

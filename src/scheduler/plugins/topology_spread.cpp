@@ -144,33 +144,15 @@ double penalty(std::int64_t pods, double weight, std::int64_t max_skew) {
 
 }  // namespace
 
-Result<PluginPtr> PodTopologySpread::make(const api::Value& args) {
-  auto out = std::make_unique<PodTopologySpread>();
-  const api::Value& given = args["defaultConstraints"];
-  out->system_defaulted_ = args["defaultingType"].as_string_or("System") == "System";
-  if (out->system_defaulted_ && !given.empty()) {
-    return Error{Code::bad_request, "defaultConstraints need defaultingType: List"};
-  }
-  for (const api::Value& constraint : given.items()) {
-    if (!constraint["labelSelector"].is_null()) {
-      return Error{Code::bad_request,
-                   "defaultConstraints: constraint must not define a selector, as they deduced for "
-                   "each pod"};
-    }
-    out->defaults_.push_back(SpreadConstraint::parse(constraint));
-  }
-  return PluginPtr(std::move(out));
-}
-
 void PodTopologySpread::pre_filter(CycleState& state, const PodInfo& pod,
                                    const Snapshot& snapshot) const {
   auto spread = std::make_unique<SpreadState>();
   std::vector<SpreadConstraint> defaults;
-  if (pod.spread_constraints.empty() && system_defaulted_) {
+  if (pod.spread_constraints.empty() && args_.system_defaulted) {
     spread->system_defaults = count_for_system_defaults(pod, snapshot);
-  } else if (pod.spread_constraints.empty() && !defaults_.empty()) {
+  } else if (pod.spread_constraints.empty() && !args_.default_constraints.empty()) {
     const api::LabelSelector selector = snapshot.service_selector_of(pod);
-    if (!pod.controller_uid.empty() || !selector.empty()) defaults = defaults_;
+    if (!pod.controller_uid.empty() || !selector.empty()) defaults = args_.default_constraints;
     for (SpreadConstraint& c : defaults) {
       c.selector = selector;
       c.controller_uid = pod.controller_uid;

@@ -5,24 +5,21 @@
 namespace skiff::scheduler::plugins {
 namespace {
 
-using api::ObjectPtr;
-using api::Value;
-
-struct DemandState final : StateData {
-  StorageDemand demand;
+struct VolumeBindingState final : StateData {
+  PodVolumeClaims claims;
 };
 
-struct ExclusiveState final : StateData {
-  std::set<std::string> claims;  // with the access mode ReadWriteOncePod
-  std::int64_t used = 0;         // their uses by other pods
-  std::vector<Value> disks;
+struct VolumeRestrictionsState final : StateData {
+  std::set<std::string> claims;       // with the access mode ReadWriteOncePod
+  std::int64_t used = 0;              // their uses by other pods
+  std::vector<corev1::Volume> disks;  // views of the pod
 };
 
-struct DriverState final : StateData {
+struct VolumeLimitsState final : StateData {
   std::set<CsiVolume> volumes;
 };
 
-struct ZoneState final : StateData {
+struct VolumeZoneState final : StateData {
   std::vector<std::pair<std::string, std::string>> labels;  // volume labels; "__" separates values
 };
 
@@ -39,31 +36,26 @@ std::int64_t uses(const PodInfo& pod, const std::set<std::string>& claims) {
 }
 
 // Two pods on a node can share a disk only if both read it, and an EBS volume not at all.
-bool disks_conflict(const Value& a, const Value& b) {
-  const auto both = [&](const char* kind) { return a[kind].is_object() && b[kind].is_object(); };
-  const auto read_only = [&](const char* kind) {
-    return a[kind]["readOnly"].as_bool() && b[kind]["readOnly"].as_bool();
-  };
-  const auto equal = [&](const char* kind, const char* field) {
-    return a[kind][field].as_string() == b[kind][field].as_string();
-  };
-  if (both("gcePersistentDisk") && equal("gcePersistentDisk", "pdName")) {
-    return !read_only("gcePersistentDisk");
+bool disks_conflict(corev1::Volume a, corev1::Volume b) {
+  if (const auto x = a.gce_persistent_disk(), y = b.gce_persistent_disk();
+      x.is_set() && y.is_set()) {
+    return x.pd_name() == y.pd_name() && !(x.read_only() && y.read_only());
   }
-  if (both("awsElasticBlockStore")) return equal("awsElasticBlockStore", "volumeID");
-  if (both("iscsi") && equal("iscsi", "iqn")) return !read_only("iscsi");
-  if (!both("rbd") || !equal("rbd", "pool") || !equal("rbd", "image") || read_only("rbd")) {
-    return false;
+  if (const auto x = a.aws_elastic_block_store(), y = b.aws_elastic_block_store();
+      x.is_set() && y.is_set()) {
+    return x.volume_id() == y.volume_id();
   }
-  return std::ranges::any_of(a["rbd"]["monitors"].items(), [&](const Value& monitor) {
-    return std::ranges::find(b["rbd"]["monitors"].items(), monitor) !=
-           b["rbd"]["monitors"].items().end();
-  });
+  if (const auto x = a.iscsi(), y = b.iscsi(); x.is_set() && y.is_set()) {
+    return x.iqn() == y.iqn() && !(x.read_only() && y.read_only());
+  }
+  const auto x = a.rbd(), y = b.rbd();
+  return x.pool() == y.pool() && x.image() == y.image() && !(x.read_only() && y.read_only()) &&
+         std::ranges::any_of(x.monitors(), [&](const auto& m) { return y.monitors().contains(m); });
 }
 
-bool is_disk(const Value& volume) {
-  return volume.has("gcePersistentDisk") || volume.has("awsElasticBlockStore") ||
-         volume.has("iscsi") || volume.has("rbd");
+bool is_disk(corev1::Volume volume) {
+  return volume.has_gce_persistent_disk() || volume.has_aws_elastic_block_store() ||
+         volume.has_iscsi() || volume.has_rbd();
 }
 
 bool contains_zone(std::string_view list, std::string_view wanted) {
@@ -80,26 +72,27 @@ bool contains_zone(std::string_view list, std::string_view wanted) {
 
 void VolumeBinding::pre_filter(CycleState& cycle, const PodInfo& pod, const Snapshot&) const {
   if (pod.pvc_names.empty()) return;
-  auto state = std::make_unique<DemandState>();
-  state->demand = storage_.demand_of(pod);
+  auto state = std::make_unique<VolumeBindingState>();
+  state->claims = storage_.claims_of(pod);
   cycle.write(slot_, std::move(state));
 }
 
 Status VolumeBinding::filter(const CycleState& cycle, const PodInfo&, const NodeInfo& node) const {
-  const auto* state = cycle.read<DemandState>(slot_);
+  const auto* state = cycle.read<VolumeBindingState>(slot_);
   if (state == nullptr) return Status::success();
-  const StorageDemand& demand = state->demand;
-  if (!demand.missing.empty()) return Status::unschedulable_and_unresolvable(demand.missing);
-  for (const std::string& selected : demand.selected_nodes) {
+  const PodVolumeClaims& claims = state->claims;
+  if (!claims.unschedulable_reason.empty())
+    return Status::unschedulable_and_unresolvable(claims.unschedulable_reason);
+  for (const std::string& selected : claims.selected_nodes) {
     if (selected != node.name)
       return Status::unschedulable_and_unresolvable("node(s) had volume node affinity conflict");
   }
-  for (const ObjectPtr& volume : demand.volumes) {
+  for (const auto& volume : claims.bound_volumes) {
     if (!volume_fits(*volume, node)) {
       return Status::unschedulable_and_unresolvable("node(s) had volume node affinity conflict");
     }
   }
-  for (const ObjectPtr& claim : demand.unbound_claims) {
+  for (const auto& claim : claims.unbound_claims) {
     const std::string_view conflict_reason = storage_.conflict_reason(*claim, node);
     if (!conflict_reason.empty())
       return Status::unschedulable_and_unresolvable(std::string(conflict_reason));
@@ -109,11 +102,11 @@ Status VolumeBinding::filter(const CycleState& cycle, const PodInfo&, const Node
 
 void VolumeRestrictions::pre_filter(CycleState& cycle, const PodInfo& pod,
                                     const Snapshot& snapshot) const {
-  auto state = std::make_unique<ExclusiveState>();
+  auto state = std::make_unique<VolumeRestrictionsState>();
   for (const std::string& name : pod.pvc_names) {
     if (storage_.is_read_write_once_pod(pod.key.ns, name)) state->claims.insert(name);
   }
-  for (const Value& volume : (*pod.object)["spec"]["volumes"].items()) {
+  for (const corev1::Volume volume : pod.object->spec().volumes()) {
     if (is_disk(volume)) state->disks.push_back(volume);
   }
   if (state->claims.empty() && state->disks.empty()) return;
@@ -128,19 +121,19 @@ void VolumeRestrictions::pre_filter(CycleState& cycle, const PodInfo& pod,
 
 void VolumeRestrictions::update_with_pod(CycleState& cycle, const PodInfo& pod,
                                          const PodInfo& other, const NodeInfo&, int delta) const {
-  auto* state = cycle.read<ExclusiveState>(slot_);
+  auto* state = cycle.read<VolumeRestrictionsState>(slot_);
   if (state == nullptr || other.key.ns != pod.key.ns) return;
   state->used += delta * uses(other, state->claims);
 }
 
 Status VolumeRestrictions::filter(const CycleState& cycle, const PodInfo&,
                                   const NodeInfo& node) const {
-  const auto* state = cycle.read<ExclusiveState>(slot_);
+  const auto* state = cycle.read<VolumeRestrictionsState>(slot_);
   if (state == nullptr) return Status::success();
-  for (const Value& volume : state->disks) {
+  for (const corev1::Volume volume : state->disks) {
     for (const PodInfoPtr& other : node.pods) {
-      for (const Value& there : (*other->object)["spec"]["volumes"].items()) {
-        if (disks_conflict(volume, there))
+      for (const corev1::Volume existing : other->object->spec().volumes()) {
+        if (disks_conflict(volume, existing))
           return Status::unschedulable("node(s) had no available disk");
       }
     }
@@ -152,14 +145,14 @@ Status VolumeRestrictions::filter(const CycleState& cycle, const PodInfo&,
 }
 
 void NodeVolumeLimits::pre_filter(CycleState& cycle, const PodInfo& pod, const Snapshot&) const {
-  auto state = std::make_unique<DriverState>();
+  auto state = std::make_unique<VolumeLimitsState>();
   storage_.add_csi_volumes(pod, state->volumes);
   if (!state->volumes.empty()) cycle.write(slot_, std::move(state));
 }
 
 Status NodeVolumeLimits::filter(const CycleState& cycle, const PodInfo&,
                                 const NodeInfo& node) const {
-  const auto* state = cycle.read<DriverState>(slot_);
+  const auto* state = cycle.read<VolumeLimitsState>(slot_);
   if (state == nullptr) return Status::success();
   const auto limits = storage_.volume_limits(node.name);
   if (limits.empty()) return Status::success();
@@ -182,18 +175,18 @@ Status NodeVolumeLimits::filter(const CycleState& cycle, const PodInfo&,
 
 void VolumeZone::pre_filter(CycleState& cycle, const PodInfo& pod, const Snapshot&) const {
   if (pod.pvc_names.empty()) return;
-  auto state = std::make_unique<ZoneState>();
-  for (const ObjectPtr& volume : storage_.demand_of(pod).volumes) {
+  auto state = std::make_unique<VolumeZoneState>();
+  for (const auto& volume : storage_.claims_of(pod).bound_volumes) {
+    const auto labels = volume->labels();
     for (const auto& label : kZoneLabels) {
-      const Value* value = volume->labels().find(label[0]);
-      if (value != nullptr) state->labels.emplace_back(label[1], value->as_string());
+      if (labels.contains(label[0])) state->labels.emplace_back(label[1], labels[label[0]]);
     }
   }
   if (!state->labels.empty()) cycle.write(slot_, std::move(state));
 }
 
 Status VolumeZone::filter(const CycleState& cycle, const PodInfo&, const NodeInfo& node) const {
-  const auto* state = cycle.read<ZoneState>(slot_);
+  const auto* state = cycle.read<VolumeZoneState>(slot_);
   if (state == nullptr) return Status::success();
   // Nodes of a single-zone cluster need no zone labels.
   const bool named = std::ranges::any_of(

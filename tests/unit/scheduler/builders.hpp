@@ -9,6 +9,12 @@
 
 namespace skiff::scheduler::builders {
 
+// `document` as an informer would hold it.
+template <class T>
+Ptr<T> stored(api::Value document) {
+  return Ptr<T>(api::Object::make(std::move(document)));
+}
+
 // `spec` is the pod's spec in YAML flow or block form; `labels` likewise.
 inline api::Value pod_value(const std::string& name, const std::string& spec = "{}",
                             const std::string& labels = "{}", const std::string& node = "") {
@@ -27,7 +33,7 @@ inline api::Value pod_value(const std::string& name, const std::string& spec = "
 
 inline PodInfoPtr pod(const std::string& name, const std::string& spec = "{}",
                       const std::string& labels = "{}", const std::string& node = "") {
-  return std::make_shared<const PodInfo>(api::Object::make(pod_value(name, spec, labels, node)));
+  return std::make_shared<const PodInfo>(stored<corev1::Pod>(pod_value(name, spec, labels, node)));
 }
 
 inline api::Value node_value(
@@ -41,10 +47,10 @@ inline api::Value node_value(
   return node;
 }
 
-inline api::ObjectPtr node(const std::string& name, const std::string& labels = "{}",
-                           const std::string& spec = "{}",
-                           const std::string& allocatable = "{cpu: '2', memory: 4Gi, pods: '10'}") {
-  return api::Object::make(node_value(name, labels, spec, allocatable));
+inline Ptr<corev1::Node> node(
+    const std::string& name, const std::string& labels = "{}", const std::string& spec = "{}",
+    const std::string& allocatable = "{cpu: '2', memory: 4Gi, pods: '10'}") {
+  return stored<corev1::Node>(node_value(name, labels, spec, allocatable));
 }
 
 // A container that asks for this much.

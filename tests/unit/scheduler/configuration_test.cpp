@@ -102,7 +102,7 @@ TEST_CASE("scoring strategies fill nodes or spread over them") {
       "  pluginConfig:\n  - name: NodeResourcesFit\n    args: {scoringStrategy: ";
   CHECK(choice(only_fit + "{type: LeastAllocated}}") == "empty");
   CHECK(choice(only_fit + "{type: MostAllocated}}") == "half");
-  // Best at three quarters, and worse beyond: exactly where the half full node comes to be.
+  // The score peaks at 75%, which the half-full node reaches with the pod.
   const std::string shape =
       "{type: RequestedToCapacityRatio, requestedToCapacityRatio: {shape: [{utilization: 0, score: "
       "1}, {utilization: 75, score: 10}, {utilization: 100, score: 0}]}}}";

@@ -17,18 +17,18 @@ class RandomCluster {
  public:
   explicit RandomCluster(unsigned seed) : random_(seed) {
     for (std::size_t i = 0; i < kNodes; ++i) set_node();
-    // Every other cluster is without terms, for there the most is kept.
+    // Every second cluster has no affinity or spread terms, so that more results are cached.
     for (int i = 0; i < 4; ++i) templates_.push_back(some_template(seed % 2 == 0));
   }
 
   std::size_t below(std::size_t limit) { return random_() % limit; }
 
-  // A new one, or one that waits.
+  // Returns a new pod, or the one that waits for its victims.
   PodInfoPtr pending() {
     if (waiting && below(3) == 0) return std::exchange(waiting, nullptr);
     api::Value pod = templates_[below(templates_.size())];
     pod.member("metadata").set("uid", std::to_string(pods_++));
-    return std::make_shared<const PodInfo>(api::Object::make(std::move(pod)));
+    return std::make_shared<const PodInfo>(builders::stored<corev1::Pod>(std::move(pod)));
   }
 
   void change() {

@@ -23,15 +23,16 @@ const client::Ref kClaims{"resource.k8s.io", "v1", "resourceclaims"};
 const client::Ref kClasses{"resource.k8s.io", "v1", "deviceclasses"};
 const client::Ref kSlices{"resource.k8s.io", "v1", "resourceslices"};
 
-ObjectPtr object(const std::string& yaml) {
+template <class T>
+Ptr<T> object(const std::string& yaml) {
   auto parsed = api::parse_yaml(yaml);
   INFO(yaml);
   REQUIRE(parsed.has_value());
-  return api::Object::make(std::move(*parsed));
+  return builders::stored<T>(std::move(*parsed));
 }
 
-const ObjectPtr& any_class() {
-  static const ObjectPtr all = object("{metadata: {name: any}, spec: {}}");
+const Ptr<resourcev1::DeviceClass>& any_class() {
+  static const auto all = object<resourcev1::DeviceClass>("{metadata: {name: any}, spec: {}}");
   return all;
 }
 
@@ -60,18 +61,18 @@ struct World {
       }
       slice.member("spec").member("devices").push_back(std::move(device));
       if (random.below(5) == 0) {
-        allocated.add(*api::parse_yaml("{devices: {results: [{driver: d, pool: p, device: x" +
-                                       std::to_string(i) + "}]}}"));
+        allocated.add(*object<resourcev1::AllocationResult>(
+            "{devices: {results: [{driver: d, pool: p, device: x" + std::to_string(i) + "}]}}"));
         text += "taken: x" + std::to_string(i) + "\n";
       }
     }
     text += api::to_yaml(slice);
-    inventory.set(api::Object::make(std::move(slice)));
+    inventory.set(builders::stored<resourcev1::ResourceSlice>(std::move(slice)));
     const std::uint64_t count = 1 + random.below(2);
     for (std::uint64_t i = 0; i < count; ++i) add_claim(random, i);
   }
 
-  static std::string request_spec(SeededRandom& random) {
+  static std::string request(SeededRandom& random) {
     std::string out = "deviceClassName: any, allocationMode: ";
     out +=
         random.below(6) == 0 ? "All" : "ExactCount, count: " + std::to_string(1 + random.below(3));
@@ -89,10 +90,10 @@ struct World {
     for (std::uint64_t r = 0; r < requests; ++r) {
       yaml += "{name: r" + std::to_string(r) + ", ";
       if (random.below(3) == 0) {
-        yaml += "firstAvailable: [{name: one, " + request_spec(random) + "}, {name: two, " +
-                request_spec(random) + "}]}, ";
+        yaml += "firstAvailable: [{name: one, " + request(random) + "}, {name: two, " +
+                request(random) + "}]}, ";
       } else {
-        yaml += "exactly: {" + request_spec(random) + "}}, ";
+        yaml += "exactly: {" + request(random) + "}}, ";
       }
     }
     yaml += "]";
@@ -103,10 +104,10 @@ struct World {
     }
     yaml += "}}}";
     text += yaml + "\n";
-    auto request_specs =
-        read_requests(object(yaml), [](const std::string&) { return any_class(); });
-    REQUIRE(request_specs.has_value());
-    claims.push_back(std::move(*request_specs));
+    auto requests = read_requests(object<resourcev1::ResourceClaim>(yaml),
+                                  [](const std::string&) { return any_class(); });
+    REQUIRE(requests.has_value());
+    claims.push_back(std::move(*requests));
   }
 
   const std::vector<Device>& devices() const {
@@ -114,58 +115,59 @@ struct World {
   }
 };
 
-// Whether a whole choice keeps every rule, each looked at by itself.
-bool is_valid(const World& world, const Choice& choice) {
+// Checks each rule separately on a complete selection.
+bool is_valid(const World& world, const DeviceSelection& selection) {
   std::vector<const Device*> used;
-  for (std::size_t c = 0; c < choice.size(); ++c) {
-    for (const Chosen& chosen : choice[c]) {
-      if (world.allocated.taken(chosen.device->id)) return false;
-      if (std::ranges::find(used, chosen.device) != used.end()) return false;
-      used.push_back(chosen.device);
-      const Value& request_spec = *chosen.request_spec->document;
-      if (!(*chosen.device->document)["taints"].empty() && request_spec["tolerations"].empty())
-        return false;
-      const bool picky = !request_spec["selectors"].empty();
-      if (picky && chosen.device->attribute("d/kind")["string"].as_string() != "a") return false;
+  for (std::size_t c = 0; c < selection.size(); ++c) {
+    for (const SelectedDevice& selected : selection[c]) {
+      if (world.allocated.is_exclusive(selected.device->id)) return false;
+      if (std::ranges::find(used, selected.device) != used.end()) return false;
+      used.push_back(selected.device);
+      const resourcev1::ExactDeviceRequest request = selected.request->spec;
+      if (!selected.device->spec.taints().empty() && request.tolerations().empty()) return false;
+      const bool has_selector = !request.selectors().empty();
+      if (has_selector && selected.device->attribute("d/kind").string() != "a") return false;
     }
-    for (const Value& rule : (*world.claims[c].claim)["spec"]["devices"]["constraints"].items()) {
+    for (const Value& rule :
+         world.claims[c].claim->json()["spec"]["devices"]["constraints"].items()) {
       std::vector<std::int64_t> values;
-      for (const Chosen& chosen : choice[c]) {
-        if (!rule["requests"].empty() && chosen.request_spec->request != "r0") continue;
-        values.push_back(chosen.device->attribute("d/bus")["int"].as_int());
+      for (const SelectedDevice& selected : selection[c]) {
+        if (!rule["requests"].empty() && selected.request->parent_name != "r0") continue;
+        values.push_back(selected.device->attribute("d/bus").int_());
       }
-      const std::set<std::int64_t> sorts(values.begin(), values.end());
-      if (rule.has("matchAttribute") && sorts.size() > 1) return false;
-      if (rule.has("distinctAttribute") && sorts.size() != values.size()) return false;
+      const std::set<std::int64_t> distinct(values.begin(), values.end());
+      if (rule.has("matchAttribute") && distinct.size() > 1) return false;
+      if (rule.has("distinctAttribute") && distinct.size() != values.size()) return false;
     }
   }
   return true;
 }
 
-// Every way to give devices to the wishes, without any thought of what is sensible.
-bool some_choice(const World& world, Choice& choice, std::size_t claim, std::size_t request) {
-  if (claim == world.claims.size()) return is_valid(world, choice);
+// Tries every assignment of devices to requests, and returns true if one is valid.
+bool find_valid_selection(const World& world, DeviceSelection& selection, std::size_t claim,
+                          std::size_t index) {
+  if (claim == world.claims.size()) return is_valid(world, selection);
   const auto& requests = world.claims[claim].requests;
-  if (request == requests.size()) return some_choice(world, choice, claim + 1, 0);
+  if (index == requests.size()) return find_valid_selection(world, selection, claim + 1, 0);
   const std::vector<Device>& devices = world.devices();
-  for (const DeviceRequest& request_spec : requests[request]) {
-    const bool picky = !(*request_spec.document)["selectors"].empty();
+  for (const DeviceRequest& request : requests[index]) {
+    const bool has_selector = !request.spec.selectors().empty();
     std::uint32_t all = 0;
     for (std::size_t d = 0; d < devices.size(); ++d) {
-      const bool fits = !picky || devices[d].attribute("d/kind")["string"].as_string() == "a";
+      const bool fits = !has_selector || devices[d].attribute("d/kind").string() == "a";
       if (fits) all |= 1U << d;
     }
     for (std::uint32_t set = 1; set < 1U << devices.size(); ++set) {
-      if (request_spec.all ? set != all
-                           : static_cast<std::size_t>(std::popcount(set)) != request_spec.count) {
+      if (request.all ? set != all
+                      : static_cast<std::size_t>(std::popcount(set)) != request.count) {
         continue;
       }
-      const std::size_t before = choice[claim].size();
+      const std::size_t before = selection[claim].size();
       for (std::size_t d = 0; d < devices.size(); ++d) {
-        if ((set >> d & 1U) != 0) choice[claim].push_back({&devices[d], &request_spec, {}});
+        if ((set >> d & 1U) != 0) selection[claim].push_back({&devices[d], &request, {}});
       }
-      if (some_choice(world, choice, claim, request + 1)) return true;
-      choice[claim].resize(before);
+      if (find_valid_selection(world, selection, claim, index + 1)) return true;
+      selection[claim].resize(before);
     }
   }
   return false;
@@ -179,15 +181,15 @@ TEST_CASE("devices are found when and only when there are enough") {
   for (int i = 0; i < 3000; ++i) {
     const World world(random);
     INFO(world.text);
-    Choice slow(world.claims.size());
-    const bool possible = some_choice(world, slow, 0, 0);
+    DeviceSelection slow(world.claims.size());
+    const bool possible = find_valid_selection(world, slow, 0, 0);
     Allocator allocator(world.inventory, world.allocated, world.claims);
-    const auto choice = allocator.allocate(world.node);
-    INFO((choice ? "" : choice.error().message));
-    REQUIRE(choice.has_value() == possible);
-    if (!choice) continue;
-    // The wishes are the allocator's own copies: only the rules are looked at.
-    REQUIRE(is_valid(world, *choice));
+    const auto selection = allocator.allocate(world.node);
+    INFO((selection ? "" : selection.error().message));
+    REQUIRE(selection.has_value() == possible);
+    if (!selection) continue;
+    // The allocator has its own copies of the requests, so only validity is compared.
+    REQUIRE(is_valid(world, *selection));
     ++served;
   }
   CHECK(served > 500);
@@ -203,17 +205,18 @@ TEST_CASE("allocation stays fast with many identical devices") {
     slice.member("spec").member("devices").push_back(std::move(device));
   }
   Inventory inventory;
-  inventory.set(api::Object::make(std::move(slice)));
+  inventory.set(builders::stored<resourcev1::ResourceSlice>(std::move(slice)));
   const auto requests = read_requests(
-      object("{metadata: {name: c}, spec: {devices: {requests: [{name: many, exactly: "
-             "{deviceClassName: any, count: 16}}, {name: none, exactly: {deviceClassName: any, "
-             "selectors: [{cel: {expression: 'device.driver == \"e\"'}}]}}]}}}"),
+      object<resourcev1::ResourceClaim>(
+          "{metadata: {name: c}, spec: {devices: {requests: [{name: many, exactly: "
+          "{deviceClassName: any, count: 16}}, {name: none, exactly: {deviceClassName: any, "
+          "selectors: [{cel: {expression: 'device.driver == \"e\"'}}]}}]}}}"),
       [](const std::string&) { return any_class(); });
   const AllocatedDevices state;
   NodeInfo node;
   node.set_node(*builders::node("n1"));
   Allocator allocator(inventory, state, {*requests});
-  // Not "given up".
+  // The search finishes instead of being aborted.
   CHECK(allocator.allocate(node).error().message == "cannot allocate all claims");
 }
 
@@ -224,24 +227,25 @@ TEST_CASE("partitionable and shared devices") {
   node.set_node(*builders::node("n1"));
   const auto found = [&](const std::string& selector, const std::string& more = "") {
     auto requests = read_requests(
-        object("{metadata: {name: c, namespace: a}, spec: {devices: {requests: [{name: r, exactly: "
-               "{deviceClassName: any, selectors: [{cel: {expression: '" +
-               selector + "'}}]" + more + "}}]}}}"),
+        object<resourcev1::ResourceClaim>(
+            "{metadata: {name: c, namespace: a}, spec: {devices: {requests: [{name: r, exactly: "
+            "{deviceClassName: any, selectors: [{cel: {expression: '" +
+            selector + "'}}]" + more + "}}]}}}"),
         [](const std::string&) { return any_class(); });
     Allocator allocator(inventory, state, {*requests});
-    const auto choice = allocator.allocate(node);
-    if (!choice) return choice.error().message;
-    const Value allocation =
-        allocation_of(allocator.claims().front(), choice->front(), "n1", [] { return "share"; });
-    state.add(allocation);
-    return api::to_json(allocation["devices"]["results"][std::size_t{0}]);
+    const auto selection = allocator.allocate(node);
+    if (!selection) return selection.error().message;
+    const auto allocation =
+        allocation_of(allocator.claims().front(), selection->front(), "n1", [] { return "share"; });
+    state.add(*allocation);
+    return api::to_json(allocation->devices().results()[0].json());
   };
   SECTION("halves of one memory") {
-    inventory.set(
-        object("{metadata: {name: counters}, spec: {driver: d, nodeName: n1, pool: {name: p, "
-               "generation: 1, resourceSliceCount: 2}, sharedCounters: [{name: gpu, counters: "
-               "{memory: {value: 8Gi}}}]}}"));
-    inventory.set(object(
+    inventory.set(object<resourcev1::ResourceSlice>(
+        "{metadata: {name: counters}, spec: {driver: d, nodeName: n1, pool: {name: p, "
+        "generation: 1, resourceSliceCount: 2}, sharedCounters: [{name: gpu, counters: "
+        "{memory: {value: 8Gi}}}]}}"));
+    inventory.set(object<resourcev1::ResourceSlice>(
         "{metadata: {name: devices}, spec: {driver: d, nodeName: n1, pool: {name: p, "
         "generation: 1, resourceSliceCount: 2}, devices: ["
         "{name: all, attributes: {size: {int: 2}}, consumesCounters: [{counterSet: gpu, counters: "
@@ -257,7 +261,7 @@ TEST_CASE("partitionable and shared devices") {
     CHECK(found(half) == "cannot allocate all claims");
   }
   SECTION("shares of one link") {
-    inventory.set(object(
+    inventory.set(object<resourcev1::ResourceSlice>(
         "{metadata: {name: s}, spec: {driver: d, nodeName: n1, pool: {name: p, generation: 1, "
         "resourceSliceCount: 1}, devices: [{name: link, allowMultipleAllocations: true, capacity: "
         "{speed: {value: 10Gi, requestPolicy: {default: 1Gi, validRange: {min: 1Gi, step: "

@@ -17,7 +17,7 @@ struct Cluster {
   Snapshot snapshot;
   Framework framework;
 
-  Cluster& with(const api::ObjectPtr& n) {
+  Cluster& with(const Ptr<corev1::Node>& n) {
     snapshot.set_node(*n);
     return *this;
   }
@@ -32,7 +32,7 @@ struct Cluster {
   }
 };
 
-// Every node is tried as the first: the outcome must not hang on where the search began.
+// Starts filtering at each node in turn: the result must not depend on that.
 void check_goes_to(const Cluster& cluster, const PodInfoPtr& p, const std::string& where) {
   for (std::uint64_t tie_breaker = 0; tie_breaker < cluster.snapshot.nodes().size(); ++tie_breaker)
     CHECK(cluster.place(p, tie_breaker) == where);
@@ -43,7 +43,7 @@ void check_goes_to(const Cluster& cluster, const PodInfoPtr& p, const std::strin
 TEST_CASE("filter plugins accept or reject a node") {
   struct Row {
     const char* what;
-    api::ObjectPtr n;
+    Ptr<corev1::Node> n;
     PodInfoPtr there;
     PodInfoPtr p;
     const char* outcome;
@@ -130,7 +130,7 @@ TEST_CASE("scoring selects the best feasible node") {
     auto with_image = builders::node_value("b");
     with_image.member("status").set(
         "images", api::parse_yaml("[{names: ['web:latest'], sizeBytes: 900000000}]").value());
-    c.with(node("a")).with(api::Object::make(std::move(with_image)));
+    c.with(node("a")).with(builders::stored<corev1::Node>(std::move(with_image)));
     check_goes_to(c, pod("p", "{containers: [{image: web}]}"), "b");
   }
   SECTION("any of equals, by the tie breaker") {
@@ -199,7 +199,7 @@ TEST_CASE("pod affinity and anti-affinity") {
   SECTION("an ended pod counts no more") {
     auto ended = builders::pod_value("q", "{}", "{app: web}", "b");
     ended.member("status").set("phase", "Succeeded");
-    c.with(std::make_shared<const PodInfo>(api::Object::make(std::move(ended))));
+    c.with(std::make_shared<const PodInfo>(builders::stored<corev1::Pod>(std::move(ended))));
     CHECK(c.place(pod("p", near)) ==
           "0/3 nodes are available: 3 node(s) didn't match pod affinity rules.");
   }
@@ -303,7 +303,7 @@ TEST_CASE("assumed pods use resources until they are confirmed or forgotten") {
   c.snapshot.assume_pod(p, "a");
   c.with(pod("p", requesting("{cpu: '2'}"), "{}", "a"));
   CHECK_FALSE(c.snapshot.is_assumed_pod("uid-p"));
-  c.snapshot.forget_pod("uid-p");  // confirmed: nothing to take back
+  c.snapshot.forget_pod("uid-p");  // no effect, since the pod is confirmed
   CHECK(c.place(q) == "0/1 nodes are available: 1 Insufficient cpu.");
   c.snapshot.remove_pod("uid-p");
   CHECK(c.place(q) == "a");

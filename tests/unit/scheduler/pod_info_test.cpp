@@ -170,7 +170,7 @@ TEST_CASE("pod affinity terms resolve their namespaces") {
   snapshot.set_namespace("b", api::parse_yaml("{team: x}").value());
   auto elsewhere = builders::pod_value("o", "{}", "{app: web}");
   elsewhere.member("metadata").set("namespace", "b");
-  const PodInfo other(api::Object::make(std::move(elsewhere)));
+  const PodInfo other(builders::stored<corev1::Pod>(std::move(elsewhere)));
   const auto near = pod("n", "{}", "{app: web}");
   const auto unlike = pod("u", "{}", "{app: db}");
   for (const Row& row : rows) {
@@ -216,14 +216,14 @@ TEST_CASE("images are known by name and tag") {
 }
 
 TEST_CASE("requests count a resize in progress and pod-level huge pages") {
-  const PodInfo info(api::Object::make(api::parse_yaml(R"(
+  const PodInfo info(builders::stored<corev1::Pod>(api::parse_yaml(R"(
 spec:
   resources: {requests: {hugepages-2Mi: 4Mi}}
   containers: [{name: a, resources: {requests: {cpu: 100m}}}]
 status:
   containerStatuses: [{name: a, resources: {requests: {cpu: '2'}}}]
 )")
-                                           .value()));
+                                                       .value()));
   CHECK(info.requests.milli_cpu == 2000);
   CHECK(info.requests.scalar.at("hugepages-2Mi") == 4 << 20);
 }

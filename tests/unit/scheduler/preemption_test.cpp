@@ -40,7 +40,8 @@ struct Cluster {
   void budget(const std::string& app, int allowed) {
     const std::string text = "{spec: {selector: {matchLabels: {app: " + app +
                              "}}}, status: {disruptionsAllowed: " + std::to_string(allowed) + "}}";
-    budgets[{"a", app}] = DisruptionBudget::from(*api::Object::make(api::parse_yaml(text).value()));
+    budgets[{"a", app}] = DisruptionBudget::from(
+        *builders::stored<api::policyv1::PodDisruptionBudget>(api::parse_yaml(text).value()));
   }
 };
 
