@@ -65,9 +65,12 @@ bool Scheduler::Impl::binds_individually(const ProfileState& profile, const PodI
   return by_extender || !profile.framework.binding_plugins(pod).empty();
 }
 
-// Runs bind plugins until one binds the pod, falling back to the default binding.
+// Runs PreBind, then binds through the first plugin or extender that does, or else with a Binding.
 Task<Result<void>> Scheduler::Impl::run_bind_plugins(
     std::vector<BindingCyclePlugin*> binding_plugins, PodInfoPtr pod, std::string node) {
+  for (BindingCyclePlugin* plugin : binding_plugins) {
+    SKIFF_CO_CHECK(co_await plugin->pre_bind(pod, node));
+  }
   for (BindingCyclePlugin* plugin : binding_plugins) {
     SKIFF_CO_TRY(const bool done, co_await plugin->bind(pod, node));
     if (done) co_return Result<void>();

@@ -186,6 +186,10 @@ class BindingCyclePlugin : public virtual Plugin {
   // Returns when the pod may be bound, which can take long, such as until its whole group is
   // scheduled. A rejection requeues the pod.
   virtual Task<Status> permit(PodInfoPtr, std::string /*node*/) { co_return Status::success(); }
+  // Prepares what the pod needs on the node, such as devices. An error requeues the pod.
+  virtual Task<Result<void>> pre_bind(PodInfoPtr, std::string /*node*/) {
+    co_return Result<void>();
+  }
   // Returns true if the plugin has bound the pod, and false to defer to the next binder.
   virtual Task<Result<bool>> bind(PodInfoPtr, std::string /*node*/) { co_return false; }
   virtual void post_bind(const PodInfo&, const std::string& /*node*/) {}

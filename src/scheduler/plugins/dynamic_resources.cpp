@@ -76,9 +76,8 @@ void DynamicResources::reserve(const PodInfo& pod, const std::string& node) {
   if (found && found->selection) devices_.reserve(pod, node, *found->allocator, *found->selection);
 }
 
-Task<Result<bool>> DynamicResources::bind(PodInfoPtr pod, std::string /*node*/) {
-  SKIFF_CO_CHECK(co_await devices_.bind(pod));
-  co_return false;  // the pod itself is bound like any other
+Task<Result<void>> DynamicResources::pre_bind(PodInfoPtr pod, std::string /*node*/) {
+  return devices_.bind(std::move(pod));
 }
 
 void DynamicResources::post_bind(const PodInfo& pod, const std::string& /*node*/) {

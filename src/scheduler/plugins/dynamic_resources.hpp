@@ -30,7 +30,7 @@ class DynamicResources final : public PreEnqueuePlugin,
                        std::vector<std::int64_t>&) const override;
   bool is_interested(const PodInfo& pod) const override { return devices_.concerns(pod); }
   void reserve(const PodInfo&, const std::string& node) override;
-  Task<Result<bool>> bind(PodInfoPtr, std::string node) override;
+  Task<Result<void>> pre_bind(PodInfoPtr, std::string node) override;
   void post_bind(const PodInfo&, const std::string& node) override;
   void unreserve(const PodInfo&, const std::string& node) override;
 

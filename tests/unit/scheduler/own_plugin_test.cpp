@@ -72,6 +72,35 @@ class ReverseOrder final : public scheduler::QueueSortPlugin, public scheduler::
   }
 };
 
+// Logs its calls, and fails to bind the pod "faulty".
+class Tracer final : public scheduler::BindingCyclePlugin {
+ public:
+  Tracer(std::string name, std::string* log) : name_(std::move(name)), log_(log) {}
+  std::string_view name() const override { return name_; }
+  void reserve(const scheduler::PodInfo&, const std::string&) override { record("reserve"); }
+  Task<scheduler::Status> permit(scheduler::PodInfoPtr, std::string) override {
+    record("permit");
+    co_return scheduler::Status::success();
+  }
+  Task<Result<void>> pre_bind(scheduler::PodInfoPtr, std::string) override {
+    record("pre_bind");
+    co_return Result<void>();
+  }
+  Task<Result<bool>> bind(scheduler::PodInfoPtr pod, std::string) override {
+    record("bind");
+    if (pod->key.name == "faulty") co_return Error{Code::unavailable, "injected failure"};
+    co_return false;
+  }
+  void post_bind(const scheduler::PodInfo&, const std::string&) override { record("post_bind"); }
+  void unreserve(const scheduler::PodInfo&, const std::string&) override { record("unreserve"); }
+
+ private:
+  void record(const std::string& point) { *log_ += name_ + "." + point + " "; }
+
+  std::string name_;
+  std::string* log_;
+};
+
 struct World {
   test::Loop loop;
   test::FakeClient api{loop.env};
@@ -79,6 +108,7 @@ struct World {
   std::unique_ptr<scheduler::Scheduler> scheduler;
   test::Tasks tasks{loop};
   int unreserved = 0;
+  std::string calls;
 
   void start(const std::string& profile) {
     const auto document = api::parse_yaml(
@@ -96,6 +126,11 @@ struct World {
     options.plugins["ReverseOrder"] = [](const api::Value&) -> Result<scheduler::PluginPtr> {
       return scheduler::PluginPtr(std::make_unique<ReverseOrder>());
     };
+    for (const std::string name : {"A", "B"}) {
+      options.plugins[name] = [this, name](const api::Value&) -> Result<scheduler::PluginPtr> {
+        return scheduler::PluginPtr(std::make_unique<Tracer>(name, &calls));
+      };
+    }
     REQUIRE(scheduler::Scheduler::check(options).has_value());
     scheduler = std::make_unique<scheduler::Scheduler>(loop.env, api, informers, options);
     informers.start(tasks.group);
@@ -155,6 +190,22 @@ TEST_CASE("a Permit plugin can delay binding") {
   CHECK(w.node_of("p") == "a");
   CHECK(w.node_of("q") == "a");
   CHECK(w.unreserved == 0);
+}
+
+TEST_CASE("each extension point of the binding cycle runs for all plugins before the next") {
+  World w;
+  w.node("a", "red");
+  std::string rest;
+  SECTION("the pod is bound") {
+    w.pod("p", "red");
+    rest = "B.bind A.post_bind B.post_bind ";
+  }
+  SECTION("binding fails") {
+    w.pod("faulty", "red");
+    rest = "A.unreserve B.unreserve ";
+  }
+  w.start("{schedulerName: own, plugins: {multiPoint: {enabled: [{name: A}, {name: B}]}}}");
+  CHECK(w.calls == "A.reserve B.reserve A.permit B.permit A.pre_bind B.pre_bind A.bind " + rest);
 }
 
 TEST_CASE("custom QueueSort and PostFilter plugins") {
