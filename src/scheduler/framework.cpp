@@ -98,7 +98,7 @@ Result<Framework> Framework::make(const Profile& profile, const Storage* storage
   }
   // Filters run in the profile's order. The default profile lists the cheap ones first.
   const auto index_of = [&](const Plugin* plugin) {
-    const auto& order = profile.plugins.find("filter")->second;
+    const auto& order = profile.plugins.at("filter");
     return std::ranges::find(order, plugin->name(), &PluginRef::name) - order.begin();
   };
   std::ranges::stable_sort(out.filter_plugins_, {}, index_of);
@@ -121,7 +121,7 @@ void Framework::register_plugin(const Profile& profile, Plugin* plugin) {
   if (post_filter != nullptr && profile.uses("postFilter", name))
     post_filter_plugins_.push_back(post_filter);
   if (const auto* scorer = dynamic_cast<ScorePlugin*>(plugin)) {
-    for (const PluginRef& use : profile.plugins.find("score")->second) {
+    for (const PluginRef& use : profile.plugins.at("score")) {
       if (use.name == name) score_plugins_.push_back({scorer, use.weight});
     }
   }

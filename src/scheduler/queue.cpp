@@ -22,7 +22,7 @@ bool SchedulingQueue::Order::operator()(const Entry* one, const Entry* other) co
   return before(one, other) || (!before(other, one) && one->arrival < other->arrival);
 }
 
-void SchedulingQueue::unlink(Entry& e) {
+void SchedulingQueue::leave_sub_queue(Entry& e) {
   if (e.sub_queue == SubQueue::active) active_queue_.erase(&e);
   if (e.sub_queue == SubQueue::backoff) backoff_queue_.erase({e.backoff_expiry, e.pod->uid});
   if (e.sub_queue != SubQueue::unschedulable) return;
@@ -35,15 +35,15 @@ void SchedulingQueue::unlink(Entry& e) {
 }
 
 void SchedulingQueue::activate(Entry& e) {
-  unlink(e);
+  leave_sub_queue(e);
   e.sub_queue = SubQueue::active;
   active_queue_.insert(&e);
   changed_.notify_all();
 }
 
 void SchedulingQueue::back_off(Entry& e) {
-  unlink(e);
-  // It is in no sub-queue now, and activate() must not unlink it again.
+  leave_sub_queue(e);
+  // It is in no sub-queue now, and activate() must not remove it from one.
   e.sub_queue = SubQueue::in_flight;
   if (e.backoff_expiry <= env_.clock->now()) {
     activate(e);
@@ -80,7 +80,7 @@ void SchedulingQueue::add_or_update(PodInfoPtr pod) {
 void SchedulingQueue::remove(const std::string& uid) {
   const auto it = entries_.find(uid);
   if (it == entries_.end()) return;
-  unlink(it->second);
+  leave_sub_queue(it->second);
   entries_.erase(it);
 }
 

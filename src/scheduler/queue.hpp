@@ -84,8 +84,7 @@ class SchedulingQueue {
   static constexpr std::size_t kEventKinds = 10;  // bits of ClusterEvents
   // Starts the backoff of a pod that is in flight. Returns null for other pods.
   Entry* fail_attempt(const std::string& uid);
-  // Removes the entry from its sub-queue.
-  void unlink(Entry& e);
+  void leave_sub_queue(Entry& e);
   void activate(Entry& e);
   void record_event(ClusterEvents events);
   void back_off(Entry& e);

@@ -54,6 +54,7 @@ NAMES = {
     "certificateRefs",  # of Gateways, which nodes serve
     "none",  # a name for no value at all
     "Accept",  # an HTTP header
+    "NodeResourcesFit",  # the name of a scheduler plugin
 }
 
 # Code in which a misspelled field could allow a request (docs/decisions/0024-typed-views.md).
@@ -67,18 +68,6 @@ TYPED_ONLY = (
     "registry/admission/",
     "kubelet/",
     "src/scheduler/",
-    "kubelet/devices/",
-    "kubelet/eviction/",
-    "kubelet/images/",
-    "kubelet/server/",
-    "kubelet/stats/",
-    "kubelet/volumes/",
-    "kubelet/kubelet.",
-    "kubelet/node.",
-    "kubelet/object_cache.",
-    "kubelet/plugin_watcher.",
-    "kubelet/pod/",
-    "kubelet/prober/",
     "controllers/apimachinery/api_service",
     "controllers/apimachinery/custom_resource_definition.",
     "controllers/apimachinery/flow_",
