@@ -104,10 +104,10 @@ struct World {
     }
     yaml += "}}}";
     text += yaml + "\n";
-    auto requests = read_requests(object<resourcev1::ResourceClaim>(yaml),
-                                  [](const std::string&) { return any_class(); });
-    REQUIRE(requests.has_value());
-    claims.push_back(std::move(*requests));
+    auto parsed = read_requests(object<resourcev1::ResourceClaim>(yaml),
+                                [](const std::string&) { return any_class(); });
+    REQUIRE(parsed.has_value());
+    claims.push_back(std::move(*parsed));
   }
 
   const std::vector<Device>& devices() const {
