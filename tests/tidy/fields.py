@@ -38,6 +38,7 @@ OTHERS = (
     "scheduler/configuration.cpp",  # KubeSchedulerConfiguration
     "scheduler/extender.cpp",  # scheduler extender requests and responses
     "proxy/health",  # health check responses
+    "scheduler/plugins/args.cpp",  # the pluginConfig of a KubeSchedulerConfiguration
     "network/cni",  # the Container Network Interface
     "dns/settings.cpp",  # settings in a ConfigMap
 )
@@ -54,21 +55,7 @@ NAMES = {
     "certificateRefs",  # of Gateways, which nodes serve
     "none",  # a name for no value at all
     "Accept",  # an HTTP header
-    # Arguments of the scheduler's plugins.
-    "NodeResourcesFit",
-    "addedAffinity",
-    "bindingTimeout",
-    "defaultConstraints",
-    "defaultingType",
-    "hardPodAffinityWeight",
-    "ignorePreferredTermsOfExistingPods",
-    "ignoredResourceGroups",
-    "ignoredResources",
-    "requestedToCapacityRatio",
-    "scoringStrategy",
-    "shape",
-    "utilization",
-    "score",
+    "NodeResourcesFit",  # the name of a scheduler plugin
 }
 
 # Code in which a misspelled field could allow a request (docs/decisions/0024-typed-views.md).
@@ -94,6 +81,7 @@ TYPED_ONLY = (
     "apiserver/handlers/reviews.",
     "registry/admission/",
     "kubelet/",
+    "src/scheduler/",
     "controllers/apimachinery/api_service",
     "controllers/apimachinery/custom_resource_definition.",
     "controllers/apimachinery/flow_",

@@ -1,57 +1,51 @@
 #include "plugins/dynamic_resources.hpp"
 
-#include "skiff/api/schedule.hpp"
-
 namespace skiff::scheduler::plugins {
 
-Result<Duration> DynamicResources::wait_timeout(const api::Value& args) {
-  const api::Value& text = args["bindingTimeout"];
-  if (text.is_null()) return std::chrono::minutes(10);
-  SKIFF_TRY(const Duration out, api::parse_go_duration(text.as_string()));
-  if (out >= std::chrono::seconds(1)) return out;
-  return Error{Code::bad_request, "bindingTimeout: expected at least 1s"};
+Status DynamicResources::pre_enqueue(const PodInfo& pod) const {
+  std::string reason = devices_.missing_claim(*pod.object);
+  if (reason.empty()) return Status::success();
+  return Status::unschedulable_and_unresolvable(std::move(reason));
 }
 
-std::string DynamicResources::holds(const PodInfo& pod) const {
-  return Devices::requests_devices(*pod.object) ? devices_.waits_for(*pod.object) : "";
-}
-
-void DynamicResources::prepare(CycleState& cycle, const PodInfo& pod, const Snapshot&) const {
+void DynamicResources::pre_filter(CycleState& cycle, const PodInfo& pod, const Snapshot&) const {
   last_.reset();
   if (!devices_.concerns(pod)) return;
   last_ = devices_.attempt_for(pod);
   auto state = std::make_unique<State>();
   state->attempt = last_;
-  cycle.set(slot_, std::move(state));
+  cycle.write(slot_, std::move(state));
 }
 
 Status DynamicResources::filter(const CycleState& cycle, const PodInfo& pod,
                                 const NodeInfo& node) const {
-  const auto* state = cycle.get<State>(slot_);
-  if (state == nullptr) return Status::yes();
+  const auto* state = cycle.read<State>(slot_);
+  if (state == nullptr) return Status::success();
   DeviceAttempt& attempt = *state->attempt;
-  if (!attempt.demand().missing.empty()) return Status::never(attempt.demand().missing);
-  for (const DeviceDemand::Held& held : attempt.demand().held) {
-    if (!held.usable_on(node)) return Status::never("resourceclaim not available on the node");
+  if (!attempt.claims().unschedulable_reason.empty())
+    return Status::unschedulable_and_unresolvable(attempt.claims().unschedulable_reason);
+  for (const PodDeviceClaims::Allocated& allocated : attempt.claims().allocated) {
+    if (!allocated.usable_on(node))
+      return Status::unschedulable_and_unresolvable("resourceclaim not available on the node");
   }
   const Result<Allocator>& allocator = attempt.allocator_for(pod, node);
-  if (!allocator) return Status::never(allocator.error().message);
+  if (!allocator) return Status::unschedulable_and_unresolvable(allocator.error().message);
   // A postponed node counts as feasible, so that no more are postponed than the cycle needs.
   const DeviceAttempt::Outcome* outcome = attempt.search(pod, node);
-  if (outcome == nullptr || outcome->choice) return Status::yes();
-  const Error& error = outcome->choice.error();
+  if (outcome == nullptr || outcome->selection) return Status::success();
+  const Error& error = outcome->selection.error();
   // Trying other nodes would hide an invalid claim or class.
-  return error.code == Code::bad_request ? Status::wrong(error.message)
-                                         : Status::never(error.message);
+  return error.code == Code::bad_request ? Status::error(error.message)
+                                         : Status::unschedulable_and_unresolvable(error.message);
 }
 
 std::string DynamicResources::advice(const CycleState& cycle, const PodInfo& pod,
                                      const NodeInfo& node) const {
-  const auto* state = cycle.get<State>(slot_);
-  if (state == nullptr || !state->attempt->demand().missing.empty()) return "";
-  for (const DeviceDemand::Held& held : state->attempt->demand().held) {
-    if (!held.usable_on(node))
-      return "claim " + held.claim->name() + " is allocated on another node";
+  const auto* state = cycle.read<State>(slot_);
+  if (state == nullptr || !state->attempt->claims().unschedulable_reason.empty()) return "";
+  for (const PodDeviceClaims::Allocated& allocated : state->attempt->claims().allocated) {
+    if (!allocated.usable_on(node))
+      return "claim " + allocated.claim->name() + " is allocated on another node";
   }
   const Result<Allocator>& allocator = state->attempt->allocator_for(pod, node);
   return allocator ? allocator->advice(node) : "";
@@ -59,36 +53,39 @@ std::string DynamicResources::advice(const CycleState& cycle, const PodInfo& pod
 
 std::int64_t DynamicResources::score(const CycleState& cycle, const PodInfo&,
                                      const NodeInfo& node) const {
-  const auto* state = cycle.get<State>(slot_);
+  const auto* state = cycle.read<State>(slot_);
   const DeviceAttempt::Outcome* found = state ? state->attempt->outcome(node.name) : nullptr;
-  if (found == nullptr || !found->choice) return 0;
+  if (found == nullptr || !found->selection) return 0;
   std::int64_t sum = 0;
-  for (std::size_t i = 0; i < found->choice->size(); ++i) {
-    sum += preference(found->allocator->claims()[i], (*found->choice)[i]);
+  for (std::size_t i = 0; i < found->selection->size(); ++i) {
+    sum += alternatives_score(found->allocator->claims()[i], (*found->selection)[i]);
   }
   return sum;
 }
 
-void DynamicResources::normalize(const CycleState&, const PodInfo&,
-                                 const std::vector<const NodeInfo*>&,
-                                 std::vector<std::int64_t>& scores) const {
-  normalize_by_max(scores, false);
+void DynamicResources::normalize_score(const CycleState&, const PodInfo&,
+                                       const std::vector<const NodeInfo*>&,
+                                       std::vector<std::int64_t>& scores) const {
+  default_normalize_score(scores, false);
 }
 
-void DynamicResources::reserved(const PodInfo& pod, const std::string& node) {
+void DynamicResources::reserve(const PodInfo& pod, const std::string& node) {
   const std::shared_ptr<DeviceAttempt> attempt = std::move(last_);
   if (!attempt || attempt->pod_uid() != pod.uid) return;
   const DeviceAttempt::Outcome* found = attempt->outcome(node);
-  if (found && found->choice) devices_.reserve(pod, node, *found->allocator, *found->choice);
+  if (found && found->selection) devices_.reserve(pod, node, *found->allocator, *found->selection);
 }
 
-Task<Result<bool>> DynamicResources::bind(PodInfoPtr pod, std::string /*node*/) {
-  SKIFF_CO_CHECK(co_await devices_.bind(pod));
-  co_return false;  // the pod itself is bound like any other
+Task<Result<void>> DynamicResources::pre_bind(PodInfoPtr pod, std::string /*node*/) {
+  return devices_.bind(std::move(pod));
 }
 
-void DynamicResources::finished(const PodInfo& pod, const std::string& /*node*/, bool /*bound*/) {
-  devices_.settle(pod);
+void DynamicResources::post_bind(const PodInfo& pod, const std::string& /*node*/) {
+  devices_.release_unwritten(pod);
+}
+
+void DynamicResources::unreserve(const PodInfo& pod, const std::string& /*node*/) {
+  devices_.release_unwritten(pod);
 }
 
 }  // namespace skiff::scheduler::plugins

@@ -8,13 +8,9 @@
 namespace skiff::scheduler::plugins {
 namespace {
 
-using api::Value;
-
-constexpr std::int64_t kShapeScores = 10;  // shape scores range from 0 to 10
-
 std::int64_t amount_of(const Resources& r, const std::string& name) {
-  const auto at = r.extended.find(name);
-  return at != r.extended.end() ? at->second : 0;
+  const auto at = r.scalar.find(name);
+  return at != r.scalar.end() ? at->second : 0;
 }
 
 // How evenly the resources of a node are used.
@@ -26,7 +22,7 @@ class Balance {
     squares_ += share * share;
     ++count_;
   }
-  // 100 when all are used to the same degree; less by their standard deviation.
+  // 100 if all have the same utilization, reduced by the standard deviation.
   std::int64_t score() const {
     if (count_ == 0) return kMaxNodeScore;
     const double mean = sum_ / count_;
@@ -41,12 +37,12 @@ class Balance {
   int count_ = 0;
 };
 
-// Extended resources that a claim can bring (DynamicResources).
-struct ClaimableState final : PluginState {
+// The pod's extended resources that a ResourceClaim can provide.
+struct DraResourcesState final : StateData {
   std::set<std::string> resources;
 };
 
-std::string shown(const std::string& resource, std::int64_t amount) {
+std::string format_amount(const std::string& resource, std::int64_t amount) {
   if (resource == "cpu") return api::Quantity::milli(amount).to_string();
   const bool bytes = resource == "memory" || resource == "ephemeral-storage";
   const auto format = bytes ? api::Quantity::Format::binary_si : api::Quantity::Format::decimal_si;
@@ -55,7 +51,7 @@ std::string shown(const std::string& resource, std::int64_t amount) {
 
 }  // namespace
 
-std::int64_t WeightedResource::of(const Resources& r) const {
+std::int64_t WeightedResource::amount_in(const Resources& r) const {
   switch (kind) {
     case Kind::cpu:
       return r.milli_cpu;
@@ -63,78 +59,33 @@ std::int64_t WeightedResource::of(const Resources& r) const {
       return r.memory;
     case Kind::ephemeral_storage:
       return r.ephemeral_storage;
-    case Kind::extended:
+    case Kind::scalar:
       break;
   }
   return amount_of(r, name);
 }
 
-std::vector<WeightedResource> WeightedResource::list(const Value& specs) {
-  if (specs.empty()) return {{Kind::cpu, "cpu", 1}, {Kind::memory, "memory", 1}};
-  std::vector<WeightedResource> out;
-  for (const Value& spec : specs.items()) {
-    WeightedResource r;
-    r.name = spec["name"].as_string();
-    r.weight = std::max<std::int64_t>(1, spec["weight"].as_int());
-    r.kind = r.name == "cpu"                 ? Kind::cpu
-             : r.name == "memory"            ? Kind::memory
-             : r.name == "ephemeral-storage" ? Kind::ephemeral_storage
-                                             : Kind::extended;
-    out.push_back(std::move(r));
-  }
-  return out;
-}
-
-Result<PluginPtr> NodeResourcesFit::make(const Value& args) {
-  auto out = std::make_unique<NodeResourcesFit>();
-  for (const Value& name : args["ignoredResources"].items()) {
-    out->ignored_.push_back(name.as_string());
-  }
-  for (const Value& group : args["ignoredResourceGroups"].items()) {
-    out->ignored_.push_back(group.as_string() + "/");
-  }
-  const Value& strategy = args["scoringStrategy"];
-  out->resources_ = WeightedResource::list(strategy["resources"]);
-  const std::string_view type = strategy["type"].as_string_or("LeastAllocated");
-  if (type == "MostAllocated") {
-    out->strategy_ = Strategy::most_allocated;
-  } else if (type == "RequestedToCapacityRatio") {
-    out->strategy_ = Strategy::by_shape;
-    for (const Value& point : strategy["requestedToCapacityRatio"]["shape"].items()) {
-      const std::int64_t used = point["utilization"].as_int();
-      if (!out->shape_.empty() && used <= out->shape_.back().first) {
-        return Error{Code::bad_request, "scoringStrategy: utilization values must be increasing"};
-      }
-      out->shape_.emplace_back(used, point["score"].as_int() * (kMaxNodeScore / kShapeScores));
-    }
-    if (out->shape_.empty()) {
-      return Error{Code::bad_request, "scoringStrategy: at least one point must be specified"};
-    }
-  } else if (type != "LeastAllocated") {
-    return Error{Code::bad_request, "scoringStrategy: unknown type " + std::string(type)};
-  }
-  return PluginPtr(std::move(out));
-}
-
 bool NodeResourcesFit::ignores(const std::string& resource) const {
-  return std::any_of(ignored_.begin(), ignored_.end(), [&](const std::string& ignored) {
-    return ignored.ends_with('/') ? resource.starts_with(ignored) : resource == ignored;
-  });
+  return std::any_of(args_.ignored_resources.begin(), args_.ignored_resources.end(),
+                     [&](const std::string& ignored) {
+                       return ignored.ends_with('/') ? resource.starts_with(ignored)
+                                                     : resource == ignored;
+                     });
 }
 
-void NodeResourcesFit::prepare(CycleState& cycle, const PodInfo& pod,
-                               const Snapshot& snapshot) const {
-  if (pod.requests.extended.empty() || snapshot.claimable().empty()) return;
-  auto state = std::make_unique<ClaimableState>();
-  for (const auto& [name, amount] : pod.requests.extended) {
-    if (snapshot.claimable().contains(name)) state->resources.insert(name);
+void NodeResourcesFit::pre_filter(CycleState& cycle, const PodInfo& pod,
+                                  const Snapshot& snapshot) const {
+  if (pod.requests.scalar.empty() || snapshot.dra_resources().empty()) return;
+  auto state = std::make_unique<DraResourcesState>();
+  for (const auto& [name, amount] : pod.requests.scalar) {
+    if (snapshot.dra_resources().contains(name)) state->resources.insert(name);
   }
-  if (!state->resources.empty()) cycle.set(slot_, std::move(state));
+  if (!state->resources.empty()) cycle.write(slot_, std::move(state));
 }
 
-bool NodeResourcesFit::leaves_to_claims(const CycleState& cycle, const std::string& resource,
-                                        const NodeInfo& node) const {
-  const auto* state = cycle.get<ClaimableState>(slot_);
+bool NodeResourcesFit::left_to_dra(const CycleState& cycle, const std::string& resource,
+                                   const NodeInfo& node) const {
+  const auto* state = cycle.read<DraResourcesState>(slot_);
   return state != nullptr && state->resources.contains(resource) &&
          amount_of(node.allocatable, resource) == 0;
 }
@@ -142,30 +93,30 @@ bool NodeResourcesFit::leaves_to_claims(const CycleState& cycle, const std::stri
 Status NodeResourcesFit::filter(const CycleState& cycle, const PodInfo& pod,
                                 const NodeInfo& node) const {
   Status status;
-  const auto refuse = [&](std::string reason, bool lasting = false) {
-    status.fits = false;
-    status.lasting = status.lasting || lasting;
+  const auto reject = [&](std::string reason, bool unresolvable = false) {
+    if (status.is_success()) status.code = StatusCode::unschedulable;
+    if (unresolvable) status.code = StatusCode::unschedulable_and_unresolvable;
     status.reasons.push_back(std::move(reason));
   };
   const Resources& want = pod.requests;
   const Resources& have = node.allocatable;
   const Resources& used = node.requested;
-  if (static_cast<std::int64_t>(node.pods.size()) + 1 > have.pods) refuse("Too many pods");
+  if (static_cast<std::int64_t>(node.pods.size()) + 1 > have.pods) reject("Too many pods");
   if (want.milli_cpu > 0 && want.milli_cpu > have.milli_cpu - used.milli_cpu) {
-    refuse("Insufficient cpu", want.milli_cpu > have.milli_cpu);
+    reject("Insufficient cpu", want.milli_cpu > have.milli_cpu);
   }
   if (want.memory > 0 && want.memory > have.memory - used.memory) {
-    refuse("Insufficient memory", want.memory > have.memory);
+    reject("Insufficient memory", want.memory > have.memory);
   }
   if (want.ephemeral_storage > 0 &&
       want.ephemeral_storage > have.ephemeral_storage - used.ephemeral_storage) {
-    refuse("Insufficient ephemeral-storage", want.ephemeral_storage > have.ephemeral_storage);
+    reject("Insufficient ephemeral-storage", want.ephemeral_storage > have.ephemeral_storage);
   }
-  for (const auto& [name, amount] : want.extended) {
+  for (const auto& [name, amount] : want.scalar) {
     const std::int64_t all = amount_of(have, name);
     const std::int64_t left = all - amount_of(used, name);
     if (amount <= 0 || amount <= left || ignores(name)) continue;
-    if (!leaves_to_claims(cycle, name, node)) refuse("Insufficient " + name, amount > all);
+    if (!left_to_dra(cycle, name, node)) reject("Insufficient " + name, amount > all);
   }
   return status;
 }
@@ -177,9 +128,9 @@ std::string NodeResourcesFit::advice(const CycleState&, const PodInfo& pod,
                            std::int64_t used) {
     if (want <= 0 || want <= have - used || ignores(name)) return;
     if (!out.empty()) out += "; ";
-    out += "the pod requests " + shown(name, want) + " " + name + ", " +
-           shown(name, std::max<std::int64_t>(0, have - used)) + " of " + shown(name, have) +
-           " is free";
+    out += "the pod requests " + format_amount(name, want) + " " + name + ", " +
+           format_amount(name, std::max<std::int64_t>(0, have - used)) + " of " +
+           format_amount(name, have) + " is free";
   };
   const Resources& have = node.allocatable;
   const Resources& used = node.requested;
@@ -187,43 +138,43 @@ std::string NodeResourcesFit::advice(const CycleState&, const PodInfo& pod,
   compare("memory", pod.requests.memory, have.memory, used.memory);
   compare("ephemeral-storage", pod.requests.ephemeral_storage, have.ephemeral_storage,
           used.ephemeral_storage);
-  for (const auto& [name, amount] : pod.requests.extended) {
+  for (const auto& [name, amount] : pod.requests.scalar) {
     compare(name, amount, amount_of(have, name), amount_of(used, name));
   }
   return out;
 }
 
 // 0..100 for one resource.
-std::int64_t NodeResourcesFit::rate(std::int64_t used, std::int64_t capacity) const {
-  if (strategy_ == Strategy::least_allocated) {
+std::int64_t NodeResourcesFit::score_resource(std::int64_t used, std::int64_t capacity) const {
+  if (args_.strategy == ScoringStrategy::least_allocated) {
     return used > capacity ? 0 : (capacity - used) * kMaxNodeScore / capacity;
   }
   const std::int64_t percent = std::min(used, capacity) * 100 / capacity;
-  if (strategy_ == Strategy::most_allocated)
+  if (args_.strategy == ScoringStrategy::most_allocated)
     return std::min(used, capacity) * kMaxNodeScore / capacity;
-  if (percent <= shape_.front().first) return shape_.front().second;
-  for (std::size_t i = 1; i < shape_.size(); ++i) {
-    const auto [x0, y0] = shape_[i - 1];
-    const auto [x1, y1] = shape_[i];
+  if (percent <= args_.shape.front().first) return args_.shape.front().second;
+  for (std::size_t i = 1; i < args_.shape.size(); ++i) {
+    const auto [x0, y0] = args_.shape[i - 1];
+    const auto [x1, y1] = args_.shape[i];
     if (percent <= x1) return y0 + (y1 - y0) * (percent - x0) / (x1 - x0);
   }
-  return shape_.back().second;
+  return args_.shape.back().second;
 }
 
 std::int64_t NodeResourcesFit::score(const CycleState&, const PodInfo& pod,
                                      const NodeInfo& node) const {
   // RequestedToCapacityRatio uses actual requests. The other strategies also spread pods without
   // requests.
-  const bool exact = strategy_ == Strategy::by_shape;
+  const bool exact = args_.strategy == ScoringStrategy::requested_to_capacity_ratio;
   const Resources& used = exact ? node.requested : node.nonzero_requested;
   const Resources& want = exact ? pod.requests : pod.nonzero_requests;
   std::int64_t sum = 0;
   std::int64_t weights = 0;
-  for (const WeightedResource& r : resources_) {
-    const std::int64_t wanted = r.of(want);
-    const std::int64_t capacity = r.of(node.allocatable);
-    if (capacity <= 0 || (wanted == 0 && r.kind == WeightedResource::Kind::extended)) continue;
-    const std::int64_t rated = rate(r.of(used) + wanted, capacity);
+  for (const WeightedResource& r : args_.resources) {
+    const std::int64_t wanted = r.amount_in(want);
+    const std::int64_t capacity = r.amount_in(node.allocatable);
+    if (capacity <= 0 || (wanted == 0 && r.kind == WeightedResource::Kind::scalar)) continue;
+    const std::int64_t rated = score_resource(r.amount_in(used) + wanted, capacity);
     if (exact && rated == 0) continue;  // ignored, as upstream
     sum += rated * r.weight;
     weights += r.weight;
@@ -235,16 +186,16 @@ std::int64_t NodeResourcesBalancedAllocation::score(const CycleState&, const Pod
                                                     const NodeInfo& node) const {
   Balance before;
   Balance after;
-  bool asks = false;
-  for (const WeightedResource& r : resources_) {
-    const std::int64_t wanted = r.of(pod.requests);
-    const std::int64_t capacity = r.of(node.allocatable);
-    asks = asks || wanted > 0;
-    if (capacity <= 0 || (wanted == 0 && r.kind == WeightedResource::Kind::extended)) continue;
-    before.add(r.of(node.requested), capacity);
-    after.add(r.of(node.requested) + wanted, capacity);
+  bool has_requests = false;
+  for (const WeightedResource& r : args_.resources) {
+    const std::int64_t wanted = r.amount_in(pod.requests);
+    const std::int64_t capacity = r.amount_in(node.allocatable);
+    has_requests = has_requests || wanted > 0;
+    if (capacity <= 0 || (wanted == 0 && r.kind == WeightedResource::Kind::scalar)) continue;
+    before.add(r.amount_in(node.requested), capacity);
+    after.add(r.amount_in(node.requested) + wanted, capacity);
   }
-  if (!asks) return 0;  // a best-effort pod cannot unbalance a node
+  if (!has_requests) return 0;  // a best-effort pod cannot unbalance a node
   // Scores the improvement in balance that the pod causes; no change scores 75.
   return kMaxNodeScore / 2 + (kMaxNodeScore / 2 + after.score() - before.score()) / 2;
 }

@@ -17,7 +17,7 @@ struct Cluster {
   Snapshot snapshot;
   Framework framework;
 
-  Cluster& with(const api::ObjectPtr& n) {
+  Cluster& with(const Ptr<corev1::Node>& n) {
     snapshot.set_node(*n);
     return *this;
   }
@@ -27,12 +27,12 @@ struct Cluster {
   }
   // Returns the chosen node, or the reason why the pod is unschedulable.
   std::string place(const PodInfoPtr& p, std::uint64_t tie_breaker = 0) const {
-    const Placement placement = framework.place(*p, snapshot, tie_breaker);
+    const ScheduleResult placement = framework.schedule_pod(*p, snapshot, tie_breaker);
     return placement.node != nullptr ? placement.node->name : placement.message;
   }
 };
 
-// Every node is tried as the first: the outcome must not hang on where the search began.
+// Starts filtering at each node in turn: the result must not depend on that.
 void check_goes_to(const Cluster& cluster, const PodInfoPtr& p, const std::string& where) {
   for (std::uint64_t tie_breaker = 0; tie_breaker < cluster.snapshot.nodes().size(); ++tie_breaker)
     CHECK(cluster.place(p, tie_breaker) == where);
@@ -43,7 +43,7 @@ void check_goes_to(const Cluster& cluster, const PodInfoPtr& p, const std::strin
 TEST_CASE("filter plugins accept or reject a node") {
   struct Row {
     const char* what;
-    api::ObjectPtr n;
+    Ptr<corev1::Node> n;
     PodInfoPtr there;
     PodInfoPtr p;
     const char* outcome;
@@ -130,7 +130,7 @@ TEST_CASE("scoring selects the best feasible node") {
     auto with_image = builders::node_value("b");
     with_image.member("status").set(
         "images", api::parse_yaml("[{names: ['web:latest'], sizeBytes: 900000000}]").value());
-    c.with(node("a")).with(api::Object::make(std::move(with_image)));
+    c.with(node("a")).with(builders::stored<corev1::Node>(std::move(with_image)));
     check_goes_to(c, pod("p", "{containers: [{image: web}]}"), "b");
   }
   SECTION("any of equals, by the tie breaker") {
@@ -199,7 +199,7 @@ TEST_CASE("pod affinity and anti-affinity") {
   SECTION("an ended pod counts no more") {
     auto ended = builders::pod_value("q", "{}", "{app: web}", "b");
     ended.member("status").set("phase", "Succeeded");
-    c.with(std::make_shared<const PodInfo>(api::Object::make(std::move(ended))));
+    c.with(std::make_shared<const PodInfo>(builders::stored<corev1::Pod>(std::move(ended))));
     CHECK(c.place(pod("p", near)) ==
           "0/3 nodes are available: 3 node(s) didn't match pod affinity rules.");
   }
@@ -248,19 +248,19 @@ TEST_CASE("topology spread constraints") {
 
 TEST_CASE("score normalization") {
   std::vector<std::int64_t> scores = {0, 5, 10};
-  normalize_by_max(scores, false);
+  default_normalize_score(scores, false);
   CHECK(scores == std::vector<std::int64_t>{0, 50, 100});
   scores = {0, 5, 10};
-  normalize_by_max(scores, true);
+  default_normalize_score(scores, true);
   CHECK(scores == std::vector<std::int64_t>{100, 50, 0});
   scores = {0, 0};
-  normalize_by_max(scores, true);
+  default_normalize_score(scores, true);
   CHECK(scores == std::vector<std::int64_t>{100, 100});
 
   plugins::InterPodAffinity affinity;
   const CycleState state(1);
   scores = {-10, 0, 10};
-  affinity.normalize(state, *pod("p"), {}, scores);
+  affinity.normalize_score(state, *pod("p"), {}, scores);
   CHECK(scores == std::vector<std::int64_t>{0, 50, 100});
 }
 
@@ -282,11 +282,11 @@ TEST_CASE("resource scores") {
 }
 
 TEST_CASE("percentageOfNodesToScore") {
-  CHECK(nodes_to_find(3) == 3);
-  CHECK(nodes_to_find(100) == 100);
-  CHECK(nodes_to_find(1000) == 420);
-  CHECK(nodes_to_find(5000) == 500);
-  CHECK(nodes_to_find(10000) == 500);
+  CHECK(num_feasible_nodes_to_find(3) == 3);
+  CHECK(num_feasible_nodes_to_find(100) == 100);
+  CHECK(num_feasible_nodes_to_find(1000) == 420);
+  CHECK(num_feasible_nodes_to_find(5000) == 500);
+  CHECK(num_feasible_nodes_to_find(10000) == 500);
 }
 
 TEST_CASE("assumed pods use resources until they are confirmed or forgotten") {
@@ -294,16 +294,16 @@ TEST_CASE("assumed pods use resources until they are confirmed or forgotten") {
   c.with(node("a"));
   const auto p = pod("p", requesting("{cpu: '2'}"));
   const auto q = pod("q", requesting("{cpu: '1'}"));
-  c.snapshot.assume(p, "a");
+  c.snapshot.assume_pod(p, "a");
   CHECK(c.place(q) == "0/1 nodes are available: 1 Insufficient cpu.");
   c.snapshot.set_pod(p);  // an older state of it, without its node
   CHECK(c.place(q) == "0/1 nodes are available: 1 Insufficient cpu.");
-  c.snapshot.forget("uid-p");
+  c.snapshot.forget_pod("uid-p");
   CHECK(c.place(q) == "a");
-  c.snapshot.assume(p, "a");
+  c.snapshot.assume_pod(p, "a");
   c.with(pod("p", requesting("{cpu: '2'}"), "{}", "a"));
-  CHECK_FALSE(c.snapshot.assumed("uid-p"));
-  c.snapshot.forget("uid-p");  // confirmed: nothing to take back
+  CHECK_FALSE(c.snapshot.is_assumed_pod("uid-p"));
+  c.snapshot.forget_pod("uid-p");  // no effect, since the pod is confirmed
   CHECK(c.place(q) == "0/1 nodes are available: 1 Insufficient cpu.");
   c.snapshot.remove_pod("uid-p");
   CHECK(c.place(q) == "a");
