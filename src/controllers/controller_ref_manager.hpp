@@ -3,81 +3,67 @@
 #pragma once
 
 #include <functional>
-#include <span>
 #include <vector>
 
 #include "controller.hpp"
+#include "objects.hpp"
 #include "skiff/api/selector.hpp"
 
 namespace skiff::controllers {
 
-struct ClaimPlan {
-  std::vector<ObjectPtr> mine;     // controlled by the owner, and matching
-  std::vector<ObjectPtr> adopt;    // orphans that match
-  std::vector<ObjectPtr> release;  // controlled by the owner, no longer matching
-};
+// An informer index of objects by the UID of their controller.
+inline constexpr const char* kByController = "controller";
+void index_by_controller(Informer& informer);
 
 // Whether the controller reference of `object` leads to `owner`. The UID is not enough, because the
 // changes of an object reach its owner by namespace and name.
-bool is_controller_of(const api::Object& owner, const api::Object& object);
+bool is_controller_of(api::ObjectView owner, api::ObjectView object);
 
 // An owner that is being deleted neither adopts nor releases; objects being deleted are not
 // adopted.
 enum class ClaimAction : std::uint8_t { ignore, keep, adopt, release };
-ClaimAction claim_action(const api::Object& owner, const api::LabelSelector& selector,
-                         const api::Object& object);
+ClaimAction claim_action(api::ObjectView owner, const api::LabelSelector& selector,
+                         api::ObjectView object);
 
-// `candidates`: objects of the owner's namespace.
-ClaimPlan plan_claims(const api::Object& owner, const api::LabelSelector& selector,
-                      std::span<const ObjectPtr> candidates);
-
-// The children of one kind of owner, and the wiring that turns their changes into keys of owners.
-class ControllerRefManager {
+// The part of ControllerRefManager that does not depend on the kinds.
+class BaseControllerRefManager {
  public:
-  using SelectorOf = std::function<Result<api::LabelSelector>(const api::Object& owner)>;
-
-  // `finalizer`: one that children get when they are adopted and lose when they are released.
-  ControllerRefManager(Context context, Informer& owners, Informer& children, std::string kind,
-                       SelectorOf selector_of, std::string finalizer = "");
-
   // Enqueues the owner when a child changes, and all potential adopters when an orphan changes.
   // Changes of many children are batched, for `max_delay` at most.
-  void watch(WorkQueue& queue, Duration max_delay = Duration::max());
-
+  void watch_children(WorkQueue& queue, Duration max_delay = Duration::max());
   // Enqueues a changed owner. An update of its status is batched like those of its children.
-  void owner_changed(const ObjectPtr& previous, const ObjectPtr& current);
+  // Requires watch_children().
+  void watch_owners();
 
   // Enqueues `owner` after the delay that batches the changes of its children.
-  void enqueue_batched(const api::Object& owner);
+  void enqueue_batched(api::ObjectView owner);
 
-  // Returns the objects controlled by `owner`, and the orphans in its namespace.
-  std::vector<ObjectPtr> candidates(const api::Object& owner) const;
-  // Controlled by `owner`.
-  std::vector<ObjectPtr> of(const api::Object& owner) const;
+  Result<api::LabelSelector> selector_of(api::ObjectView owner) const {
+    return selector_of_(owner);
+  }
 
-  // Executes plan_claims() and returns the owned objects. Rereads `owner` before adopting, so that
-  // a deleted and recreated owner does not adopt.
+ protected:
+  using SelectorOf = Result<api::LabelSelector> (*)(api::ObjectView owner);
+
+  BaseControllerRefManager(Context context, Informer& owners, Informer& children,
+                           std::string_view kind, SelectorOf selector_of, std::string finalizer);
+
+  std::vector<ObjectPtr> children_of(api::ObjectView owner) const;
+  std::vector<ObjectPtr> candidates(api::ObjectView owner) const;
   Task<Result<std::vector<ObjectPtr>>> claim(ObjectPtr owner, api::LabelSelector selector,
                                              std::vector<ObjectPtr> candidates, Outcome* outcome);
 
-  Result<api::LabelSelector> selector_of(const api::Object& owner) const {
-    return selector_of_(owner);
-  }
-  Informer& informer() const noexcept { return *children_; }
-
-  // The index both functions above read; shared by every controller that names it.
-  static constexpr const char* kIndex = "controller";
-  static std::vector<std::string> index_keys(const api::Object& object);
-
  private:
-  void enqueue_owner(const api::Object& child);
-  void enqueue_adopters(const api::Object& orphan);
+  using Change = std::function<void(api::Editor<metav1::ObjectMeta>)>;
+
+  void enqueue_owner(api::ObjectView child);
+  void enqueue_adopters(api::ObjectView orphan);
   Task<Result<void>> adopt(ObjectPtr owner, std::vector<ObjectPtr> orphans, Outcome* outcome,
-                           std::vector<ObjectPtr>* mine);
+                           std::vector<ObjectPtr>* adopted);
   Task<Result<void>> release(ObjectPtr owner, std::vector<ObjectPtr> children, Outcome* outcome);
   // Tries every object and returns the first error. `written` may be null.
-  Task<Result<void>> update_all(std::vector<ObjectPtr> objects, std::function<void(Value&)> edit,
-                                Outcome* outcome, std::vector<ObjectPtr>* written);
+  Task<Result<void>> update_all(std::vector<ObjectPtr> objects, Change change, Outcome* outcome,
+                                std::vector<ObjectPtr>* written);
 
   Context context_;
   Informer* owners_;
@@ -87,6 +73,61 @@ class ControllerRefManager {
   std::string finalizer_;
   WorkQueue* queue_ = nullptr;
   Duration max_delay_{};
+};
+
+// The children of one kind of owner, and the handlers that turn their changes into keys of owners.
+template <class Child>
+class ControllerRefManager : public BaseControllerRefManager {
+ public:
+  using Children = std::vector<Ptr<Child>>;
+
+  // `finalizer`: one that children get when they are adopted and lose when they are released.
+  template <class Owner>
+  ControllerRefManager(Context context, const client::TypedInformer<Owner>& owners,
+                       std::string finalizer = "")
+      : BaseControllerRefManager(
+            context, owners.untyped(), context.informers->get(client::ref_of<Child>()),
+            Owner::kResource.kind, &parse_selector<Owner>, std::move(finalizer)),
+        resource_(*context.client, *context.informers) {}
+
+  const CachedResource<Child>& resource() const noexcept { return resource_; }
+
+  Children children_of(api::ObjectView owner) const {
+    return as_typed<Child>(BaseControllerRefManager::children_of(owner));
+  }
+  // Returns the children of `owner`, and the orphans in its namespace.
+  Children candidates(api::ObjectView owner) const {
+    return as_typed<Child>(BaseControllerRefManager::candidates(owner));
+  }
+
+  // Carries out claim_action() for each candidate, and returns those that `owner` then controls.
+  // Rereads `owner` before adopting, so that a deleted and recreated owner does not adopt.
+  template <class Owner>
+  Task<Result<Children>> claim(const Ptr<Owner>& owner, const api::LabelSelector& selector,
+                               const Children& candidates, Outcome* outcome) {
+    return typed(
+        BaseControllerRefManager::claim(owner.object(), selector, as_untyped(candidates), outcome));
+  }
+
+ private:
+  template <class Owner>
+  static Result<api::LabelSelector> parse_selector(api::ObjectView object) {
+    const auto spec = Owner(object.json()).spec();
+    if constexpr (std::same_as<Owner, corev1::ReplicationController>) {
+      return api::LabelSelector::from_map(spec.selector().json());
+    } else if constexpr (requires { spec.selector(); }) {
+      return api::LabelSelector::from(spec.selector().json());
+    } else {
+      return api::LabelSelector::from(Value());  // adopts nothing
+    }
+  }
+
+  static Task<Result<Children>> typed(Task<Result<std::vector<ObjectPtr>>> request) {
+    SKIFF_CO_TRY(std::vector<ObjectPtr> children, co_await std::move(request));
+    co_return as_typed<Child>(std::move(children));
+  }
+
+  CachedResource<Child> resource_;
 };
 
 }  // namespace skiff::controllers

@@ -2,6 +2,7 @@
 
 #include "custom_resources.hpp"
 #include "skiff/api/schema.hpp"
+#include "skiff/api/views/apiextensions.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -16,9 +17,8 @@ std::string key_of(std::string_view group, std::string_view kind) {
 
 Kinds::Kinds(Informer& definitions) : definitions_(definitions) {
   definitions_.add_index(kByKind, [](const api::Object& definition) {
-    const Value& spec = definition["spec"];
-    return std::vector<std::string>{
-        key_of(spec["group"].as_string(), spec["names"]["kind"].as_string())};
+    const auto spec = api::apiextensionsv1::CustomResourceDefinition(definition.root()).spec();
+    return std::vector<std::string>{key_of(spec.group(), spec.names().kind())};
   });
 }
 

@@ -7,29 +7,16 @@
 
 namespace skiff::controllers {
 
-bool erase_condition(Value& status, std::string_view type) {
-  if (api::find_condition(status, type).is_null()) return false;
-  auto& all = status.member("conditions").mutable_items();
-  std::erase_if(all, [&](const Value& c) { return c["type"].as_string() == type; });
-  if (all.empty()) status.erase("conditions");
-  return true;
-}
-
 Value make_condition(std::string_view type, std::string_view status, std::string_view reason,
                      std::string_view message, WallTime now) {
-  return Value::object({{"type", type},
-                        {"status", status},
-                        {"lastTransitionTime", format_time(now)},
-                        {"reason", reason},
-                        {"message", message}});
-}
-
-void set_count(Value& status, std::string_view field, std::int64_t value) {
-  if (value == 0) {
-    status.erase(field);
-  } else {
-    status.set(field, value);
-  }
+  Document<metav1::Condition> condition;
+  condition.edit()
+      .set_type(type)
+      .set_status(status)
+      .set_last_transition_time(format_time(now))
+      .set_reason(reason)
+      .set_message(message);
+  return std::move(condition).release();
 }
 
 std::optional<WallTime> time_of(const Value& text) { return time_of(text.as_string()); }
@@ -42,24 +29,20 @@ std::optional<WallTime> time_of(const std::string& text) {
 }
 
 WallTime created_at(const api::Object& object) {
-  return time_of(object.metadata()["creationTimestamp"]).value_or(WallTime{});
+  return created_at(api::ObjectView(object.root()));
 }
 
-bool pod_active(const Value& pod) {
-  return !api::is_pod_terminal(pod) && pod["metadata"]["deletionTimestamp"].is_null();
+bool pod_active(corev1::Pod pod) { return !api::is_pod_terminal(pod) && !pod.deleting(); }
+
+bool pod_terminating(corev1::Pod pod) { return !api::is_pod_terminal(pod) && pod.deleting(); }
+
+std::optional<WallTime> pod_ready_since(corev1::Pod pod) {
+  const corev1::PodCondition ready = api::find_condition(pod.status(), "Ready");
+  if (ready.status() != "True") return std::nullopt;
+  return time_of(ready.last_transition_time());
 }
 
-bool pod_terminating(const Value& pod) {
-  return !api::is_pod_terminal(pod) && !pod["metadata"]["deletionTimestamp"].is_null();
-}
-
-std::optional<WallTime> pod_ready_since(const Value& pod) {
-  const Value& ready = api::find_condition(pod["status"], "Ready");
-  if (ready["status"].as_string() != "True") return std::nullopt;
-  return time_of(ready["lastTransitionTime"]);
-}
-
-bool pod_available(const Value& pod, Duration min_ready, WallTime now,
+bool pod_available(corev1::Pod pod, Duration min_ready, WallTime now,
                    std::optional<Duration>* wait) {
   if (!api::is_ready(pod)) return false;
   if (min_ready <= Duration{}) return true;
@@ -72,12 +55,7 @@ bool pod_available(const Value& pod, Duration min_ready, WallTime now,
 }
 
 Value controller_reference(const api::Object& owner) {
-  return Value::object({{"apiVersion", owner.api_version()},
-                        {"kind", owner.kind()},
-                        {"name", owner.name()},
-                        {"uid", owner.uid()},
-                        {"controller", true},
-                        {"blockOwnerDeletion", true}});
+  return controller_reference(api::ObjectView(owner.root())).release();
 }
 
 api::Document<api::metav1::OwnerReference> controller_reference(api::ObjectView owner) {
@@ -94,8 +72,8 @@ api::Document<api::metav1::OwnerReference> controller_reference(api::ObjectView 
 }
 
 bool controlled_by(const Value& object, std::string_view uid) {
-  const Value* owner = api::controller_of(object);
-  return owner != nullptr && (*owner)["uid"].as_string() == uid;
+  const metav1::OwnerReference owner = api::controller_of(api::ObjectView(object));
+  return owner.is_set() && owner.uid() == uid;
 }
 
 std::int64_t int_or_percent(const Value& value, std::int64_t total, bool round_up,
@@ -147,9 +125,7 @@ std::string template_hash(const Value& pod_template, std::optional<std::int64_t>
 }
 
 bool namespace_terminating(const Error& error) {
-  if (error.code != Code::forbidden || !error.details) return false;
-  return std::ranges::any_of(error.details->causes,
-                             [](const Cause& c) { return c.reason == "NamespaceTerminating"; });
+  return error.code == Code::forbidden && has_cause(error, "NamespaceTerminating");
 }
 
 }  // namespace skiff::controllers

@@ -8,6 +8,7 @@
 #include <string_view>
 #include <vector>
 
+#include "api_types.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
@@ -23,22 +24,41 @@ using api::ObjectPtr;
 using api::set_condition;
 using api::Value;
 
-bool erase_condition(Value& status, std::string_view type);
+using PodPtr = Ptr<corev1::Pod>;
+
+// Convert the results and arguments of functions that work on any kind.
+template <class T>
+std::vector<Ptr<T>> as_typed(std::vector<ObjectPtr> objects) {
+  return std::vector<Ptr<T>>(std::make_move_iterator(objects.begin()),
+                             std::make_move_iterator(objects.end()));
+}
+template <class T>
+std::vector<ObjectPtr> as_untyped(const std::vector<Ptr<T>>& objects) {
+  std::vector<ObjectPtr> out;
+  out.reserve(objects.size());
+  for (const Ptr<T>& object : objects) out.push_back(object.object());
+  return out;
+}
+
 Value make_condition(std::string_view type, std::string_view status, std::string_view reason,
                      std::string_view message, WallTime now);
-
-// A count in a status; zero is left out, as the API's own encoding does where it may.
-void set_count(Value& status, std::string_view field, std::int64_t value);
 
 std::optional<WallTime> time_of(const Value& text);
 WallTime created_at(const api::Object& object);
 
-bool pod_active(const Value& pod);       // neither finished nor being deleted
-bool pod_terminating(const Value& pod);  // being deleted, not finished
-std::optional<WallTime> pod_ready_since(const Value& pod);
-// Ready for at least `min_ready`. When not yet, but ready: how long it still takes, in `wait`.
-bool pod_available(const Value& pod, Duration min_ready, WallTime now,
+bool pod_active(corev1::Pod pod);       // neither finished nor being deleted
+bool pod_terminating(corev1::Pod pod);  // being deleted, not finished
+std::optional<WallTime> pod_ready_since(corev1::Pod pod);
+// Whether the pod has been ready for at least `min_ready`. If it has been ready for less, lowers
+// `wait` to the remaining time.
+bool pod_available(corev1::Pod pod, Duration min_ready, WallTime now,
                    std::optional<Duration>* wait = nullptr);
+
+// A workload's spec.replicas, or its default.
+template <class Spec>
+std::int64_t replicas_or_default(Spec spec) {
+  return spec.has_replicas() ? spec.replicas() : 1;
+}
 
 bool controlled_by(const Value& object, std::string_view uid);
 
@@ -47,8 +67,8 @@ bool controlled_by(const Value& object, std::string_view uid);
 std::int64_t int_or_percent(const Value& value, std::int64_t total, bool round_up,
                             std::int64_t fallback);
 
-// A stable hash of a pod template, in the alphabet of generated names: FNV-1a over its canonical
-// JSON, and over `collisions` where a name was already taken.
+// A stable hash of a pod template or of a revision's data, in the alphabet of generated names:
+// FNV-1a over its canonical JSON, and over `collisions` where a name was already taken.
 std::string template_hash(const Value& pod_template, std::optional<std::int64_t> collisions);
 
 // The same for views.
@@ -56,8 +76,6 @@ std::optional<WallTime> time_of(const std::string& text);
 inline WallTime created_at(api::ObjectView object) {
   return time_of(api::object_meta(object.json()).creation_timestamp()).value_or(WallTime{});
 }
-inline bool pod_active(api::corev1::Pod pod) { return pod_active(pod.json()); }
-inline bool pod_terminating(api::corev1::Pod pod) { return pod_terminating(pod.json()); }
 api::Document<api::metav1::OwnerReference> controller_reference(api::ObjectView owner);
 inline bool controlled_by(api::ObjectView object, std::string_view uid) {
   return controlled_by(object.json(), uid);

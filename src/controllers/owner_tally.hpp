@@ -10,43 +10,63 @@ namespace skiff::controllers {
 inline constexpr Duration kMaxStatusDelay = 100ms;
 
 // The pods that one workload controls or may adopt.
+template <class Kind>
 class OwnerTally : public PodTally {
  public:
-  OwnerTally(ObjectPtr owner, api::LabelSelector selector, std::vector<ObjectPtr> initial)
+  using Owner = Kind;
+
+  OwnerTally(Ptr<Owner> owner, api::LabelSelector selector, std::vector<PodPtr> initial)
       : PodTally(std::move(initial)), owner_(std::move(owner)), selector_(std::move(selector)) {}
 
   // Whether this version of the owner counts pods in the same way.
-  bool applies_to(const api::Object& owner) const;
+  bool applies_to(Owner owner) const {
+    return owner.uid() == owner_->uid() && owner.deleting() == owner_->deleting() &&
+           owner.spec().selector() == owner_->spec().selector() && has_same_inputs(owner);
+  }
 
   // The version for which the tally was built. Read only the fields that applies_to() compares.
-  const api::Object& owner() const { return *owner_; }
+  Owner owner() const { return *owner_; }
   const api::LabelSelector& selector() const { return selector_; }
   // The pods to adopt or release. They are not counted.
-  std::vector<ObjectPtr> to_claim() const;
+  std::vector<PodPtr> to_claim() const {
+    std::vector<PodPtr> pods;
+    for (const auto& [name, pod] : to_claim_) pods.push_back(pod);
+    return pods;
+  }
 
  protected:
   // Must be called by each set(). Returns true if the pod counts, and updates to_claim().
-  bool keeps(const std::string& name, const ObjectPtr& pod);
+  bool classify(const std::string& name, const PodPtr& pod) {
+    const ClaimAction action = pod ? claim_action(*owner_, selector_, *pod) : ClaimAction::ignore;
+    if (action == ClaimAction::adopt || action == ClaimAction::release) {
+      to_claim_.insert_or_assign(name, pod);
+    } else {
+      to_claim_.erase(name);
+    }
+    return action == ClaimAction::keep;
+  }
 
  private:
   // Compares the fields of the owner that set() reads, other than its selector.
-  virtual bool has_same_inputs(const api::Object& owner) const = 0;
+  virtual bool has_same_inputs(Owner owner) const = 0;
 
-  ObjectPtr owner_;
+  Ptr<Owner> owner_;
   api::LabelSelector selector_;
-  std::map<std::string, ObjectPtr> to_claim_;
+  std::map<std::string, PodPtr> to_claim_;
 };
 
 // One controller's OwnerTally for each of its workloads.
 template <class Tally>
 class OwnerTallies {
  public:
-  using Ptr = std::shared_ptr<Tally>;
-  using Make = std::function<Ptr(ObjectPtr owner, api::LabelSelector, std::vector<ObjectPtr> pods)>;
+  using OwnerPtr = Ptr<typename Tally::Owner>;
+  using TallyPtr = std::shared_ptr<Tally>;
+  using Factory =
+      std::function<TallyPtr(OwnerPtr owner, api::LabelSelector, std::vector<PodPtr> pods)>;
 
   // `pods` must outlive this object.
-  OwnerTallies(const Env& env, std::string controller, ControllerRefManager& pods,
-               Make make = make_plain)
+  OwnerTallies(const Env& env, std::string controller, ControllerRefManager<corev1::Pod>& pods,
+               Factory make = construct)
       : pods_(pods),
         make_(std::move(make)),
         pacer_(env, std::move(controller)),
@@ -54,7 +74,7 @@ class OwnerTallies {
 
   // Starts passing changes of pods to the tallies.
   void watch() {
-    pods_.informer().add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
+    pods_.resource().add_handler([this](const PodPtr& previous, const PodPtr& current) {
       if (tallies_.empty()) return;
       if (previous) record(*previous, current);
       if (current) record(*current, current);
@@ -62,8 +82,8 @@ class OwnerTallies {
   }
 
   // Returns the tally once it reflects the cache. Fails if the owner's selector is invalid.
-  Task<Result<Ptr>> current(ObjectPtr owner) {
-    Ptr tally = find(owner->key());
+  Task<Result<TallyPtr>> current(OwnerPtr owner) {
+    TallyPtr tally = find(owner->key());
     if (!incremental_ || !tally || !tally->applies_to(*owner)) {
       SKIFF_CO_TRY(api::LabelSelector selector, pods_.selector_of(*owner));
       tally = make_(owner, std::move(selector), pods_.candidates(*owner));
@@ -75,14 +95,14 @@ class OwnerTallies {
 
   // Also adopts and releases pods. If it adopts any, the result is a copy that includes them,
   // because the original must not get ahead of the cache.
-  Task<Result<Ptr>> claimed(ObjectPtr owner, Outcome* outcome) {
-    SKIFF_CO_TRY(const Ptr tally, co_await current(owner));
-    std::vector<ObjectPtr> candidates = tally->to_claim();
+  Task<Result<TallyPtr>> claimed(OwnerPtr owner, Outcome* outcome) {
+    SKIFF_CO_TRY(const TallyPtr tally, co_await current(owner));
+    const std::vector<PodPtr> candidates = tally->to_claim();
     if (candidates.empty()) co_return tally;
     const auto copy = std::make_shared<Tally>(*tally);
-    SKIFF_CO_TRY(const std::vector<ObjectPtr> adopted,
-                 co_await pods_.claim(owner, tally->selector(), std::move(candidates), outcome));
-    for (const ObjectPtr& pod : adopted) {
+    SKIFF_CO_TRY(const std::vector<PodPtr> adopted,
+                 co_await pods_.claim(owner, tally->selector(), candidates, outcome));
+    for (const PodPtr& pod : adopted) {
       copy->set(pod->name(), pod);
       if (pacer_.examine()) co_await yield();
     }
@@ -90,7 +110,7 @@ class OwnerTallies {
   }
 
   // Null if the owner has not been reconciled.
-  Ptr find(const NamespacedName& owner) const {
+  TallyPtr find(const NamespacedName& owner) const {
     const auto found = tallies_.find(owner);
     return found == tallies_.end() ? nullptr : found->second;
   }
@@ -98,14 +118,14 @@ class OwnerTallies {
   ScanPacer& pacer() { return pacer_; }
 
  private:
-  static Ptr make_plain(ObjectPtr owner, api::LabelSelector selector, std::vector<ObjectPtr> pods) {
+  static TallyPtr construct(OwnerPtr owner, api::LabelSelector selector, std::vector<PodPtr> pods) {
     return std::make_shared<Tally>(std::move(owner), std::move(selector), std::move(pods));
   }
 
   // Passes `current` to each owner that controls or may adopt `version` of the same pod.
-  void record(const api::Object& version, const ObjectPtr& current) {
-    if (const Value* owner = api::controller_of(version.root())) {
-      const Ptr tally = find({version.ns(), (*owner)["name"].as_string()});
+  void record(corev1::Pod version, const PodPtr& current) {
+    if (const metav1::OwnerReference owner = api::controller_of(version); owner.is_set()) {
+      const TallyPtr tally = find({version.ns(), owner.name()});
       if (tally && is_controller_of(tally->owner(), version))
         tally->record(version.name(), current);
       return;
@@ -113,15 +133,15 @@ class OwnerTallies {
     for (auto at = tallies_.lower_bound({version.ns(), ""});
          at != tallies_.end() && at->first.ns == version.ns(); ++at) {
       Tally& tally = *at->second;
-      if (tally.selector().matches(version.labels())) tally.record(version.name(), current);
+      if (tally.selector().matches(version.labels().json())) tally.record(version.name(), current);
     }
   }
 
-  ControllerRefManager& pods_;
-  Make make_;
+  ControllerRefManager<corev1::Pod>& pods_;
+  Factory make_;
   ScanPacer pacer_;
   const bool incremental_;
-  std::map<NamespacedName, Ptr> tallies_;
+  std::map<NamespacedName, TallyPtr> tallies_;
 };
 
 }  // namespace skiff::controllers

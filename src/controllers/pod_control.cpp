@@ -1,8 +1,14 @@
 #include "pod_control.hpp"
 
-#include "objects.hpp"
-
 namespace skiff::controllers {
+
+Write delete_write(const Ref& collection, api::ObjectView object) {
+  Write write;
+  write.type = Write::Type::remove;
+  write.ref = collection.at(object.key());
+  write.delete_options.uid = object.uid();
+  return write;
+}
 
 Task<std::vector<Result<ObjectPtr>>> write_in_batches(client::Client* client,
                                                       std::vector<Write> writes) {
@@ -17,52 +23,44 @@ Task<std::vector<Result<ObjectPtr>>> write_in_batches(client::Client* client,
   co_return results;
 }
 
-Task<Result<void>> PodControl::create(ObjectPtr owner, std::vector<Value> pods,
+Task<Result<void>> PodControl::create(api::ObjectView owner,
+                                      std::vector<Document<corev1::Pod>> pods,
                                       Outcome* outcome) const {
   if (pods.empty()) co_return Result<void>{};
-  std::vector<Write> writes(pods.size());
-  for (std::size_t i = 0; i < pods.size(); ++i) {
-    writes[i].ref = resources::kPods.in(owner->ns());
-    writes[i].object = std::move(pods[i]);
-  }
+  std::vector<Write> writes;
+  writes.reserve(pods.size());
+  for (auto& pod : pods) writes.push_back(create_write(resources::kPods, std::move(pod)));
   const auto results = co_await write_in_batches(context_.client, std::move(writes));
   std::optional<Error> first;
   for (const auto& result : results) {
     if (result) {
       outcome->wrote(*pods_, **result);
-      context_.events->event(*owner, "Normal", "SuccessfulCreate",
+      context_.events->event(owner, "Normal", "SuccessfulCreate",
                              "Created pod: " + (*result)->name());
     } else if (!first && !namespace_terminating(result.error())) {
       first = result.error();
-      context_.events->event(*owner, "Warning", "FailedCreate",
-                             "Error creating: " + first->message);
+      context_.events->event(owner, "Warning", "FailedCreate", "Error creating: " + first->message);
     }
   }
   if (first) co_return *first;
   co_return Result<void>{};
 }
 
-Task<Result<void>> PodControl::remove(ObjectPtr owner, std::vector<ObjectPtr> pods,
+Task<Result<void>> PodControl::remove(api::ObjectView owner, std::vector<PodPtr> pods,
                                       Outcome* outcome) const {
   if (pods.empty()) co_return Result<void>{};
   std::vector<Write> writes;
-  for (const ObjectPtr& pod : pods) {
-    Write write;
-    write.type = Write::Type::remove;
-    write.ref = resources::kPods.at(pod->key());
-    write.delete_options.uid = pod->uid();
-    writes.push_back(std::move(write));
-  }
+  for (const PodPtr& pod : pods) writes.push_back(delete_write(resources::kPods, *pod));
   const auto results = co_await write_in_batches(context_.client, std::move(writes));
   std::optional<Error> first;
   for (std::size_t i = 0; i < results.size(); ++i) {
     const std::string& pod = pods[i]->name();
     if (results[i]) {
-      outcome->removed(*pods_, *pods[i]);
-      context_.events->event(*owner, "Normal", "SuccessfulDelete", "Deleted pod: " + pod);
+      outcome->removed(*pods_, *pods[i].object());
+      context_.events->event(owner, "Normal", "SuccessfulDelete", "Deleted pod: " + pod);
     } else if (results[i].error().code != Code::not_found && !first) {
       first = results[i].error();
-      context_.events->event(*owner, "Warning", "FailedDelete",
+      context_.events->event(owner, "Warning", "FailedDelete",
                              "Error deleting pod \"" + pod + "\": " + first->message);
     }
   }

@@ -4,23 +4,47 @@
 #include <vector>
 
 #include "controller.hpp"
+#include "objects.hpp"
 
 namespace skiff::controllers {
 
 inline constexpr std::ptrdiff_t kWritesPerBatch = 50;
 
+// The writes of a batch. `collection` has no namespace.
+template <class T>
+Write create_write(const Ref& collection, Document<T> object) {
+  Write write;
+  write.ref = collection.in(object->ns());
+  write.object = std::move(object).release();
+  return write;
+}
+template <class T>
+Write update_write(const Ref& collection, Document<T> object) {
+  Write write;
+  write.type = Write::Type::update;
+  write.ref = collection.at(object->key());
+  write.object = std::move(object).release();
+  return write;
+}
+// Does not delete another object that has taken the name.
+Write delete_write(const Ref& collection, api::ObjectView object);
+
 // Like Client::batch(), in parts, because a batch occupies the event loop for its whole length.
 Task<std::vector<Result<ObjectPtr>>> write_in_batches(client::Client* client,
                                                       std::vector<Write> writes);
 
+// `owner` must stay valid until the task that a method returns has finished.
 class PodControl {
  public:
-  PodControl(Context context, Informer& pods) : context_(context), pods_(&pods) {}
+  explicit PodControl(Context context)
+      : context_(context), pods_(&context.informers->get(resources::kPods)) {}
 
   // Returns the first error, ignoring those caused by a terminating namespace.
-  Task<Result<void>> create(ObjectPtr owner, std::vector<Value> pods, Outcome* outcome) const;
+  Task<Result<void>> create(api::ObjectView owner, std::vector<Document<corev1::Pod>> pods,
+                            Outcome* outcome) const;
   // Pods that are gone already count as deleted.
-  Task<Result<void>> remove(ObjectPtr owner, std::vector<ObjectPtr> pods, Outcome* outcome) const;
+  Task<Result<void>> remove(api::ObjectView owner, std::vector<PodPtr> pods,
+                            Outcome* outcome) const;
 
  private:
   Context context_;

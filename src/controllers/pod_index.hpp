@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "controller.hpp"
+#include "objects.hpp"
 #include "skiff/api/selector.hpp"
 
 namespace skiff::controllers {
@@ -19,6 +20,11 @@ void index_by_label(Informer& pods);
 // Returns a superset of the pods that `selector` matches. `pods` needs index_by_label().
 std::vector<ObjectPtr> pod_candidates(const Informer& pods, const std::string& ns,
                                       const api::LabelSelector& selector);
+inline std::vector<PodPtr> pod_candidates(client::TypedInformer<corev1::Pod> pods,
+                                          const std::string& ns,
+                                          const api::LabelSelector& selector) {
+  return as_typed<corev1::Pod>(pod_candidates(pods.untyped(), ns, selector));
+}
 
 // Returns the index keys for an object with this selector. Each pod that the selector matches has
 // one of them among its selector_lookup_keys().

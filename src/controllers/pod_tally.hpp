@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "controller.hpp"
+#include "objects.hpp"
 #include "skiff/base/pacer.hpp"
 
 namespace skiff::controllers {
@@ -36,11 +37,11 @@ class PodTally {
  public:
   // `initial`: at least the cached pods that count. Every later change to a pod that counts, before
   // or afterwards, must be passed to record().
-  explicit PodTally(std::vector<ObjectPtr> initial) : initial_(std::move(initial)) {}
+  explicit PodTally(std::vector<PodPtr> initial) : initial_(std::move(initial)) {}
   virtual ~PodTally() = default;
 
   // `pod` is null if the pod was deleted.
-  void record(const std::string& name, ObjectPtr pod) {
+  void record(const std::string& name, PodPtr pod) {
     changed_.insert_or_assign(name, std::move(pod));
   }
   // Returns when the totals reflect the cache. Several tasks may call it at once; each must keep
@@ -48,11 +49,11 @@ class PodTally {
   Task<void> catch_up(ScanPacer* pacer);
 
   // Replaces what the pod of this name contributes. `pod` is null if there is none.
-  virtual void set(const std::string& name, const ObjectPtr& pod) = 0;
+  virtual void set(const std::string& name, const PodPtr& pod) = 0;
 
  private:
-  std::vector<ObjectPtr> initial_;
-  std::map<std::string, ObjectPtr> changed_;
+  std::vector<PodPtr> initial_;
+  std::map<std::string, PodPtr> changed_;
 };
 
 // Adds `change` to a count, and keeps no entry for zero.

@@ -2,93 +2,93 @@
 #include "apps/daemon_set.hpp"
 #include "apps/replica_set.hpp"
 #include "apps/revisions.hpp"
-#include "node/node_plan.hpp"
 
 namespace skiff::controllers {
 namespace {
 
 constexpr const char* kNodeName = "metadata.name";
+constexpr const char* kTemplateGeneration = "deprecated.daemonset.template.generation";
 
 struct DefaultToleration {
   const char* taint;
-  const char* effect;
+  corev1::TaintEffect::Constant effect;
 };
 constexpr DefaultToleration kTolerated[] = {
-    {"node.kubernetes.io/not-ready", "NoExecute"},
-    {"node.kubernetes.io/unreachable", "NoExecute"},
-    {"node.kubernetes.io/disk-pressure", "NoSchedule"},
-    {"node.kubernetes.io/memory-pressure", "NoSchedule"},
-    {"node.kubernetes.io/pid-pressure", "NoSchedule"},
-    {"node.kubernetes.io/unschedulable", "NoSchedule"},
+    {"node.kubernetes.io/not-ready", corev1::TaintEffect::kNoExecute},
+    {"node.kubernetes.io/unreachable", corev1::TaintEffect::kNoExecute},
+    {"node.kubernetes.io/disk-pressure", corev1::TaintEffect::kNoSchedule},
+    {"node.kubernetes.io/memory-pressure", corev1::TaintEffect::kNoSchedule},
+    {"node.kubernetes.io/pid-pressure", corev1::TaintEffect::kNoSchedule},
+    {"node.kubernetes.io/unschedulable", corev1::TaintEffect::kNoSchedule},
 };
-constexpr DefaultToleration kNoNetwork{"node.kubernetes.io/network-unavailable", "NoSchedule"};
+constexpr DefaultToleration kNoNetwork{"node.kubernetes.io/network-unavailable",
+                                       corev1::TaintEffect::kNoSchedule};
 
-void tolerate(Value& spec, const DefaultToleration& failure) {
-  const Value desired =
-      Value::object({{"key", failure.taint}, {"operator", "Exists"}, {"effect", failure.effect}});
-  for (const Value& present : spec["tolerations"].items()) {
-    if (present == desired) return;
-  }
-  spec.member("tolerations").push_back(desired);
-}
-
-const Value& required_terms(const Value& spec) {
-  return spec["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
-             ["nodeSelectorTerms"];
+void add_toleration(Editor<corev1::PodSpec> spec, const DefaultToleration& tolerated) {
+  Document<corev1::Toleration> toleration;
+  toleration.edit()
+      .set_key(tolerated.taint)
+      .set_operator(corev1::TolerationOperator::kExists)
+      .set_effect(tolerated.effect);
+  if (spec.view().tolerations().contains(*toleration)) return;
+  spec.tolerations().add(std::move(toleration));
 }
 
 }  // namespace
 
-Value daemon_spec(Value spec) {
-  for (const DefaultToleration& failure : kTolerated) tolerate(spec, failure);
-  if (spec["hostNetwork"].as_bool()) tolerate(spec, kNoNetwork);
-  return spec;
+void add_daemon_tolerations(Editor<corev1::PodSpec> spec) {
+  for (const DefaultToleration& tolerated : kTolerated) add_toleration(spec, tolerated);
+  if (spec.view().host_network()) add_toleration(spec, kNoNetwork);
 }
 
-NodeFit::NodeFit(const Value& spec)
-    : node_name_(spec["nodeName"].as_string()),
-      affinity_(api::PodNodeAffinity::parse(spec)),
-      tolerations_(spec["tolerations"]) {}
+NodeFit::NodeFit(corev1::PodSpec spec)
+    : node_name_(spec.node_name()), affinity_(api::PodNodeAffinity::parse(spec.json())) {
+  Document with_defaults(spec);
+  add_daemon_tolerations(with_defaults.edit());
+  tolerations_ = with_defaults->tolerations().json();
+}
 
-NodeFit::Verdict NodeFit::operator()(const api::Object& node) const {
+NodeFit::Verdict NodeFit::operator()(corev1::Node node) const {
   if (!node_name_.empty() && node_name_ != node.name()) return Verdict::no;
-  if (!affinity_.allows(node.labels(), node.name())) return Verdict::no;
+  if (!affinity_.allows(node.labels().json(), node.name())) return Verdict::no;
   Verdict verdict = Verdict::run;
-  for (const Value& taint : node["spec"]["taints"].items()) {
-    const std::string& effect = taint["effect"].as_string();
-    if (effect == "PreferNoSchedule") continue;
-    if (api::any_tolerates(tolerations_, api::Taint::parse(taint))) continue;
-    if (effect == "NoExecute") return Verdict::no;
+  for (const auto taint : node.spec().taints()) {
+    if (taint.effect() == corev1::TaintEffect::kPreferNoSchedule) continue;
+    if (api::any_tolerates(tolerations_, api::Taint::parse(taint.json()))) continue;
+    if (taint.effect() == corev1::TaintEffect::kNoExecute) return Verdict::no;
     verdict = Verdict::keep;
   }
   return verdict;
 }
 
-Value daemon_pod(const api::Object& set, const std::string& hash, const std::string& node) {
-  Value pod = pod_from_template(set, set["spec"]["template"]);
-  Value& labels = pod.member("metadata").member("labels");
+Document<corev1::Pod> daemon_pod(appsv1::DaemonSet set, const std::string& hash,
+                                 const std::string& node) {
+  Document<corev1::Pod> pod = pod_from_template(set, set.spec().template_());
+  const auto labels = pod.edit().metadata().labels();
   labels.set(kRevisionLabel, hash);
-  const Value& generation = set.annotations()["deprecated.daemonset.template.generation"];
-  if (!generation.is_null()) labels.set("pod-template-generation", generation);
-  Value spec = daemon_spec(pod["spec"]);
+  if (set.annotations().contains(kTemplateGeneration)) {
+    labels.set("pod-template-generation", set.annotations()[kTemplateGeneration]);
+  }
+  add_daemon_tolerations(pod.edit().spec());
   // Replaces the template's own terms, which the node is known to satisfy.
-  const Value this_node = Value::object(
-      {{"key", kNodeName}, {"operator", "In"}, {"values", Value::array({Value(node)})}});
-  const Value term = Value::object({{"matchFields", Value::array({this_node})}});
-  spec.member("affinity")
-      .member("nodeAffinity")
-      .member("requiredDuringSchedulingIgnoredDuringExecution")
-      .set("nodeSelectorTerms", Value::array({term}));
-  pod.set("spec", std::move(spec));
+  const auto terms = pod.edit()
+                         .spec()
+                         .affinity()
+                         .node_affinity()
+                         .required_during_scheduling_ignored_during_execution()
+                         .node_selector_terms();
+  terms.reset();
+  terms.add().match_fields().add().set_key(kNodeName).set_operator("In").values().add(node);
   return pod;
 }
 
-std::string daemon_node(const Value& pod) {
-  const std::string& bound = pod["spec"]["nodeName"].as_string();
-  if (!bound.empty()) return bound;
-  for (const Value& term : required_terms(pod["spec"]).items()) {
-    for (const Value& field : term["matchFields"].items()) {
-      if (field["key"].as_string() == kNodeName) return field["values"][std::size_t{0}].as_string();
+std::string target_node(corev1::Pod pod) {
+  if (!pod.spec().node_name().empty()) return pod.spec().node_name();
+  const corev1::NodeSelector required =
+      pod.spec().affinity().node_affinity().required_during_scheduling_ignored_during_execution();
+  for (const auto term : required.node_selector_terms()) {
+    for (const auto field : term.match_fields()) {
+      if (field.key() == kNodeName) return field.values()[0];
     }
   }
   return "";

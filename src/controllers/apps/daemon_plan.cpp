@@ -11,114 +11,117 @@ namespace {
 struct NodePods {
   std::string node;
   NodeFit::Verdict verdict = NodeFit::Verdict::no;
-  std::vector<ObjectPtr> pods;
+  std::vector<PodPtr> pods;
 };
 
-bool older(const ObjectPtr& a, const ObjectPtr& b) {
-  const auto rank = [](const api::Object& pod) {
-    return std::tuple(pod["spec"]["nodeName"].as_string().empty(), created_at(pod), pod.name());
+bool older(const PodPtr& a, const PodPtr& b) {
+  const auto rank = [](corev1::Pod pod) {
+    return std::tuple(pod.spec().node_name().empty(), created_at(pod), pod.name());
   };
   return rank(*a) < rank(*b);
 }
 
 class DaemonPlanner {
  public:
-  DaemonPlanner(const DaemonView& view, WallTime now)
-      : view_(view),
-        set_(*view.set),
-        strategy_(set_["spec"]["updateStrategy"]),
+  DaemonPlanner(const DaemonSetSnapshot& snapshot, WallTime now)
+      : snapshot_(snapshot),
+        set_(*snapshot.set),
+        strategy_(set_.spec().update_strategy()),
         now_(now),
-        min_ready_(std::chrono::seconds(set_["spec"]["minReadySeconds"].as_int())) {
+        min_ready_(std::chrono::seconds(set_.spec().min_ready_seconds())) {
     group_by_node();
   }
 
   DaemonPlan run() {
-    for (const NodePods& place : places_) sync_node(place);
-    const bool settled = plan_.create_on.empty() && plan_.removed.empty();
-    if (settled && strategy_["type"].as_string() != "OnDelete") {
+    for (const NodePods& on_node : nodes_) sync_node(on_node);
+    const bool in_sync = plan_.create_on.empty() && plan_.removed.empty();
+    if (in_sync && !on_delete()) {
       surge() > 0 ? update_with_surge() : update_within_unavailable();
     }
-    write_status();
+    compute_status();
     return std::move(plan_);
   }
 
  private:
-  // The pods on a node that are not being deleted: one with the present template, one without.
-  struct Pair {
-    ObjectPtr fresh;
-    ObjectPtr old;
+  // The pods on a node that are not being deleted: one with the current template, one without.
+  struct UpdatedAndOld {
+    PodPtr current;
+    PodPtr old;
     bool too_many = false;  // left to sync_node()
   };
 
   void group_by_node();
-  void sync_node(const NodePods& place);
-  void handle_failed_pod(const ObjectPtr& pod, const std::string& node);
-  void prune(std::vector<ObjectPtr> running);
+  void sync_node(const NodePods& on_node);
+  void handle_failed_pod(const PodPtr& pod, const std::string& node);
+  void remove_duplicates(std::vector<PodPtr> running);
   void update_within_unavailable();
   void update_with_surge();
-  void write_status();
+  void compute_status();
 
-  bool updated(const ObjectPtr& pod) const { return view_.is_updated(*pod); }
-  std::int64_t omitted() const { return view_.omitted_updated + view_.omitted_outdated; }
-  bool available(const ObjectPtr& pod) {
-    return pod_available(pod->root(), min_ready_, now_, &plan_.requeue_after);
+  bool updated(const PodPtr& pod) const { return snapshot_.is_updated(*pod); }
+  std::int64_t omitted() const { return snapshot_.omitted_updated + snapshot_.omitted_outdated; }
+  bool available(const PodPtr& pod) {
+    return pod_available(*pod, min_ready_, now_, &plan_.requeue_after);
   }
-  Pair pair_on(const NodePods& place) const;
-  std::int64_t rolling(const char* field) const {
-    if (strategy_["type"].as_string() == "OnDelete") return 0;
-    return int_or_percent(strategy_["rollingUpdate"][field], desired_, true, 0);
+  UpdatedAndOld pods_by_revision(const NodePods& on_node) const;
+  bool on_delete() const {
+    return strategy_.type() == appsv1::DaemonSetUpdateStrategyType::kOnDelete;
   }
-  std::int64_t surge() const { return rolling("maxSurge"); }
+  std::int64_t resolve(const Value& limit) const {
+    return on_delete() ? 0 : int_or_percent(limit, desired_, true, 0);
+  }
+  std::int64_t surge() const { return resolve(strategy_.rolling_update().max_surge()); }
   std::int64_t unavailable_allowed() const {
-    return std::max<std::int64_t>(surge() == 0 ? 1 : 0, rolling("maxUnavailable"));
+    return std::max<std::int64_t>(surge() == 0 ? 1 : 0,
+                                  resolve(strategy_.rolling_update().max_unavailable()));
   }
 
-  const DaemonView& view_;
-  const api::Object& set_;
-  const Value& strategy_;
+  const DaemonSetSnapshot& snapshot_;
+  appsv1::DaemonSet set_;
+  appsv1::DaemonSetUpdateStrategy strategy_;
   WallTime now_;
   Duration min_ready_;
-  std::vector<NodePods> places_;
+  std::vector<NodePods> nodes_;
   std::int64_t desired_ = omitted();  // nodes that are to have a pod
   DaemonPlan plan_;
 };
 
 void DaemonPlanner::group_by_node() {
-  const NodeFit fit(daemon_spec(set_["spec"]["template"]["spec"]));
+  const NodeFit fit(set_.spec().template_().spec());
   std::unordered_map<std::string, std::size_t> at;
-  for (const ObjectPtr& node : view_.nodes) {
-    at.emplace(node->name(), places_.size());
-    places_.push_back({node->name(), fit(*node), {}});
-    if (places_.back().verdict == NodeFit::Verdict::run) ++desired_;
+  for (const Ptr<corev1::Node>& node : snapshot_.nodes) {
+    at.emplace(node->name(), nodes_.size());
+    nodes_.push_back({node->name(), fit(*node), {}});
+    if (nodes_.back().verdict == NodeFit::Verdict::run) ++desired_;
   }
-  for (const ObjectPtr& pod : view_.pods) {
-    if (api::is_pod_terminal(pod->root()) && pod->deleting()) continue;  // treat as deleted
-    const auto place = at.find(daemon_node(pod->root()));
-    if (place != at.end()) {
-      places_[place->second].pods.push_back(pod);
-    } else if ((*pod)["spec"]["nodeName"].as_string().empty() && !pod->deleting()) {
+  for (const PodPtr& pod : snapshot_.pods) {
+    if (api::is_pod_terminal(*pod) && pod->deleting()) continue;  // treat as deleted
+    const auto on_node = at.find(target_node(*pod));
+    if (on_node != at.end()) {
+      nodes_[on_node->second].pods.push_back(pod);
+    } else if (pod->spec().node_name().empty() && !pod->deleting()) {
       plan_.removed.push_back(pod);  // pending on a deleted node
     }
   }
-  for (NodePods& place : places_) std::ranges::sort(place.pods, older);
+  for (NodePods& on_node : nodes_) std::ranges::sort(on_node.pods, older);
 }
 
-// Makes a pod where there ought to be one, deletes those that ought not to be.
-void DaemonPlanner::sync_node(const NodePods& place) {
-  if (place.verdict == NodeFit::Verdict::no) {
-    for (const ObjectPtr& pod : place.pods) {
+// Creates the node's pod if it is missing, and deletes pods that must not run there.
+void DaemonPlanner::sync_node(const NodePods& on_node) {
+  if (on_node.verdict == NodeFit::Verdict::no) {
+    for (const PodPtr& pod : on_node.pods) {
       if (!pod->deleting()) plan_.removed.push_back(pod);
     }
     return;
   }
-  const bool run = place.verdict == NodeFit::Verdict::run;
-  if (run && place.pods.empty()) return plan_.create_on.push_back(place.node);
-  std::vector<ObjectPtr> running;
+  const bool run = on_node.verdict == NodeFit::Verdict::run;
+  if (run && on_node.pods.empty()) return plan_.create_on.push_back(on_node.node);
+  std::vector<PodPtr> running;
   bool failed = false;
-  for (const ObjectPtr& pod : place.pods) {
+  for (const PodPtr& pod : on_node.pods) {
     if (pod->deleting()) continue;
-    if (api::is_pod_terminal(pod->root())) {
-      handle_failed_pod(pod, place.node);
+    if (api::is_pod_terminal(*pod)) {
+      handle_failed_pod(pod, on_node.node);
       failed = true;
     } else {
       running.push_back(pod);
@@ -126,14 +129,14 @@ void DaemonPlanner::sync_node(const NodePods& place) {
   }
   // With maxSurge, the new pod need not wait for the old one's deletion.
   if (running.empty() && run && !failed && surge() > 0) {
-    return plan_.create_on.push_back(place.node);
+    return plan_.create_on.push_back(on_node.node);
   }
-  prune(std::move(running));
+  remove_duplicates(std::move(running));
 }
 
-void DaemonPlanner::handle_failed_pod(const ObjectPtr& pod, const std::string& node) {
-  if ((*pod)["status"]["phase"].as_string() == "Failed") {
-    const Duration wait = view_.failure_delay(node);
+void DaemonPlanner::handle_failed_pod(const PodPtr& pod, const std::string& node) {
+  if (pod->status().phase() == "Failed") {
+    const Duration wait = snapshot_.failure_delay(node);
     if (wait > Duration{}) {
       if (!plan_.requeue_after || wait < *plan_.requeue_after) plan_.requeue_after = wait;
       return;
@@ -143,51 +146,50 @@ void DaemonPlanner::handle_failed_pod(const ObjectPtr& pod, const std::string& n
   plan_.removed.push_back(pod);
 }
 
-// One pod a node; with a surge two for a moment, an old one that is ready and its successor.
-void DaemonPlanner::prune(std::vector<ObjectPtr> running) {
+// A node keeps one pod. During a surge it keeps a ready old pod until the new one is available.
+void DaemonPlanner::remove_duplicates(std::vector<PodPtr> running) {
   if (running.size() < 2) return;
   if (surge() == 0) {
     plan_.removed.insert(plan_.removed.end(), running.begin() + 1, running.end());
     return;
   }
-  ObjectPtr fresh;
-  ObjectPtr old;
-  for (const ObjectPtr& pod : running) {
-    ObjectPtr& first = updated(pod) ? fresh : old;
+  PodPtr current;
+  PodPtr old;
+  for (const PodPtr& pod : running) {
+    PodPtr& first = updated(pod) ? current : old;
     if (first) {
       plan_.removed.push_back(pod);
     } else {
       first = pod;
     }
   }
-  if (fresh && old && (!api::is_ready(old->root()) || available(fresh)))
-    plan_.removed.push_back(old);
+  if (current && old && (!api::is_ready(*old) || available(current))) plan_.removed.push_back(old);
 }
 
-DaemonPlanner::Pair DaemonPlanner::pair_on(const NodePods& place) const {
-  Pair pair;
-  for (const ObjectPtr& pod : place.pods) {
+DaemonPlanner::UpdatedAndOld DaemonPlanner::pods_by_revision(const NodePods& on_node) const {
+  UpdatedAndOld pair;
+  for (const PodPtr& pod : on_node.pods) {
     if (pod->deleting()) continue;
-    ObjectPtr& slot = updated(pod) ? pair.fresh : pair.old;
+    PodPtr& slot = updated(pod) ? pair.current : pair.old;
     if (slot) pair.too_many = true;
     slot = pod;
   }
   return pair;
 }
 
-// Deletes old pods, as many as may be missing at once; sync_node() makes their successors.
+// Deletes as many old pods as maxUnavailable allows. sync_node() creates their replacements.
 void DaemonPlanner::update_within_unavailable() {
   std::int64_t missing = 0;
-  std::vector<ObjectPtr> candidates;
-  for (const NodePods& place : places_) {
-    if (place.verdict != NodeFit::Verdict::run && place.pods.empty()) continue;
-    const Pair pair = pair_on(place);
-    if (pair.too_many || (pair.fresh == nullptr) == (pair.old == nullptr)) {
+  std::vector<PodPtr> candidates;
+  for (const NodePods& on_node : nodes_) {
+    if (on_node.verdict != NodeFit::Verdict::run && on_node.pods.empty()) continue;
+    const UpdatedAndOld pair = pods_by_revision(on_node);
+    if (pair.too_many || !pair.current == !pair.old) {
       ++missing;
-    } else if (pair.fresh) {
-      if (!available(pair.fresh)) ++missing;
+    } else if (pair.current) {
+      if (!available(pair.current)) ++missing;
     } else if (!available(pair.old)) {
-      plan_.removed.push_back(pair.old);  // nothing is lost by it
+      plan_.removed.push_back(pair.old);  // does not lower availability
       ++missing;
     } else {
       candidates.push_back(pair.old);
@@ -205,25 +207,25 @@ void DaemonPlanner::update_with_surge() {
   std::int64_t surging = 0;
   std::int64_t now_available = omitted();
   std::vector<std::string> candidates;
-  std::vector<ObjectPtr> misplaced;  // available, on nodes that are none for it any more
-  for (const NodePods& place : places_) {
-    const Pair pair = pair_on(place);
+  std::vector<PodPtr> misplaced;  // available, on nodes that are no longer eligible
+  for (const NodePods& on_node : nodes_) {
+    const UpdatedAndOld pair = pods_by_revision(on_node);
     if (pair.too_many) {
       ++surging;
       continue;
     }
-    const ObjectPtr& counted = pair.old ? pair.old : pair.fresh;
-    const bool up = counted && available(counted);
-    if (up) ++now_available;
+    const PodPtr& counted = pair.old ? pair.old : pair.current;
+    const bool is_available = counted && available(counted);
+    if (is_available) ++now_available;
     if (!pair.old) continue;
-    if (pair.fresh) {
+    if (pair.current) {
       ++surging;
-    } else if (place.verdict != NodeFit::Verdict::run) {
-      up ? misplaced.push_back(pair.old) : plan_.removed.push_back(pair.old);
-    } else if (up) {
-      candidates.push_back(place.node);
+    } else if (on_node.verdict != NodeFit::Verdict::run) {
+      is_available ? misplaced.push_back(pair.old) : plan_.removed.push_back(pair.old);
+    } else if (is_available) {
+      candidates.push_back(on_node.node);
     } else {
-      plan_.create_on.push_back(place.node);
+      plan_.create_on.push_back(on_node.node);
     }
   }
   const auto spare = std::clamp<std::int64_t>(now_available - desired_, 0, std::ssize(misplaced));
@@ -232,45 +234,45 @@ void DaemonPlanner::update_with_surge() {
   plan_.create_on.insert(plan_.create_on.end(), candidates.begin(), candidates.begin() + allowed);
 }
 
-void DaemonPlanner::write_status() {
+void DaemonPlanner::compute_status() {
   std::int64_t scheduled = omitted();
   std::int64_t misscheduled = 0;
   std::int64_t ready = omitted();
   std::int64_t now_available = omitted();
-  std::int64_t fresh = view_.omitted_updated;
-  for (const NodePods& place : places_) {
-    if (place.pods.empty()) continue;
-    if (place.verdict != NodeFit::Verdict::run) {
+  std::int64_t up_to_date = snapshot_.omitted_updated;
+  for (const NodePods& on_node : nodes_) {
+    if (on_node.pods.empty()) continue;
+    if (on_node.verdict != NodeFit::Verdict::run) {
       ++misscheduled;
       continue;
     }
     ++scheduled;
-    const ObjectPtr& pod = place.pods.front();
-    if (api::is_ready(pod->root())) ++ready;
+    const PodPtr& pod = on_node.pods.front();
+    if (api::is_ready(*pod)) ++ready;
     if (available(pod)) ++now_available;
-    if (updated(pod)) ++fresh;
+    if (updated(pod)) ++up_to_date;
   }
-  Value status = set_["status"];
-  status.set("currentNumberScheduled", scheduled);
-  status.set("numberMisscheduled", misscheduled);
-  status.set("desiredNumberScheduled", desired_);
-  status.set("numberReady", ready);
-  set_count(status, "observedGeneration", set_.generation());
-  set_count(status, "updatedNumberScheduled", fresh);
-  set_count(status, "numberAvailable", now_available);
-  set_count(status, "numberUnavailable", desired_ - now_available);
-  plan_.status = std::move(status);
+  plan_.status = Document(set_.status());
+  plan_.status.edit()
+      .set_current_number_scheduled(scheduled)
+      .set_number_misscheduled(misscheduled)
+      .set_desired_number_scheduled(desired_)
+      .set_number_ready(ready)
+      .set_observed_generation(omit_empty(set_.generation()))
+      .set_updated_number_scheduled(omit_empty(up_to_date))
+      .set_number_available(omit_empty(now_available))
+      .set_number_unavailable(omit_empty(desired_ - now_available));
 }
 
 }  // namespace
 
-bool DaemonView::is_updated(const api::Object& pod) const {
-  const std::string& label = pod.labels()[kRevisionLabel].as_string();
-  return label == hash || same.contains(label);
+bool DaemonSetSnapshot::is_updated(corev1::Pod pod) const {
+  const std::string& label = pod.labels()[kRevisionLabel];
+  return label == hash || duplicate_hashes.contains(label);
 }
 
-DaemonPlan plan_daemon_set(const DaemonView& view, WallTime now) {
-  return DaemonPlanner(view, now).run();
+DaemonPlan plan_daemon_set(const DaemonSetSnapshot& snapshot, WallTime now) {
+  return DaemonPlanner(snapshot, now).run();
 }
 
 }  // namespace skiff::controllers

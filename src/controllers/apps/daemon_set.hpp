@@ -9,14 +9,18 @@
 #include <vector>
 
 #include "objects.hpp"
+#include "skiff/api/editors/apps.hpp"
 #include "skiff/api/helpers/scheduling.hpp"
 
 namespace skiff::controllers {
 
-inline constexpr std::size_t kDaemonSetBurst = 250;  // pods made or deleted at a time, as upstream
+namespace appsv1 = api::appsv1;
 
-// Returns `spec` with the default DaemonSet tolerations, which keep pods on unhealthy nodes.
-Value daemon_spec(Value spec);
+// The number of pods that one reconcile creates or deletes, as upstream.
+inline constexpr std::size_t kDaemonSetBurst = 250;
+
+// Adds the default DaemonSet tolerations, which keep pods on unhealthy nodes.
+void add_daemon_tolerations(Editor<corev1::PodSpec> spec);
 
 // Decides whether a node is eligible for a DaemonSet's pods.
 class NodeFit {
@@ -26,9 +30,9 @@ class NodeFit {
     keep,  // keep an existing pod, but do not create one
     run,
   };
-  // `spec`: of its pods, as daemon_spec() made it; read once, for many nodes.
-  explicit NodeFit(const Value& spec);
-  Verdict operator()(const api::Object& node) const;
+  // `spec`: of its pod template.
+  explicit NodeFit(corev1::PodSpec spec);
+  Verdict operator()(corev1::Node node) const;
 
  private:
   std::string node_name_;
@@ -36,14 +40,15 @@ class NodeFit {
   Value tolerations_;
 };
 
-struct DaemonView {
-  bool is_updated(const api::Object& pod) const;
+// The input of a plan.
+struct DaemonSetSnapshot {
+  bool is_updated(corev1::Pod pod) const;
 
-  ObjectPtr set;
-  std::vector<ObjectPtr> nodes;
-  std::vector<ObjectPtr> pods;  // pods that it owns
-  std::string hash;             // label for pods with the present template
-  std::set<std::string> same;   // labels of duplicate revisions with that template
+  Ptr<appsv1::DaemonSet> set;
+  std::vector<Ptr<corev1::Node>> nodes;
+  std::vector<PodPtr> pods;                // pods that it owns
+  std::string hash;                        // label for pods with the current template
+  std::set<std::string> duplicate_hashes;  // of other revisions with that template
   // Returns the remaining backoff before a failed pod on this node may be replaced, which prevents
   // a create and delete loop.
   std::function<Duration(const std::string& node)> failure_delay;
@@ -54,17 +59,18 @@ struct DaemonView {
 
 struct DaemonPlan {
   std::vector<std::string> create_on;  // names of nodes
-  std::vector<ObjectPtr> removed;
-  std::vector<ObjectPtr> failed;  // subset of `removed` whose node's backoff grows
-  Value status;                   // equal to the present one when nothing changed
+  std::vector<PodPtr> removed;
+  std::vector<PodPtr> failed;                // subset of `removed` whose node's backoff grows
+  Document<appsv1::DaemonSetStatus> status;  // equal to the current one if nothing changed
   std::optional<Duration> requeue_after;
 };
 
-DaemonPlan plan_daemon_set(const DaemonView& view, WallTime now);
+DaemonPlan plan_daemon_set(const DaemonSetSnapshot& snapshot, WallTime now);
 
 // Builds a pod that the scheduler can place only on this node.
-Value daemon_pod(const api::Object& set, const std::string& hash, const std::string& node);
+Document<corev1::Pod> daemon_pod(appsv1::DaemonSet set, const std::string& hash,
+                                 const std::string& node);
 // Returns the node that a pod is bound to or targets, or "".
-std::string daemon_node(const Value& pod);
+std::string target_node(corev1::Pod pod);
 
 }  // namespace skiff::controllers

@@ -2,13 +2,14 @@
 #include "apps/deployment_plan.hpp"
 
 #include "controller_ref_manager.hpp"
+#include "pod_control.hpp"
 
 namespace skiff::controllers {
 namespace {
 
 // The state of one sync: cached objects, updated with the sync's own writes.
 struct SyncContext {
-  ObjectPtr object;  // the Deployment as last read or written
+  Ptr<appsv1::Deployment> object;  // the Deployment as last read or written
   Rollout rollout;
   Outcome outcome;
 };
@@ -17,12 +18,10 @@ class DeploymentController final : public LoopController {
  public:
   explicit DeploymentController(Context context)
       : LoopController(context),
-        deployments_(informer(resources::kDeployments)),
-        pods_(informer(resources::kPods)),
-        sets_(
-            context, deployments_, informer(resources::kReplicaSets), "Deployment",
-            [](const api::Object& d) { return api::LabelSelector::from(d["spec"]["selector"]); }) {
-    pods_.add_index(ControllerRefManager::kIndex, ControllerRefManager::index_keys);
+        deployments_(resource<appsv1::Deployment>()),
+        pods_(resource<corev1::Pod>()),
+        sets_(context, deployments_) {
+    index_by_controller(pods_.untyped());
   }
 
   std::string_view name() const override { return "deployment"; }
@@ -30,315 +29,302 @@ class DeploymentController final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  void pod_changed(const ObjectPtr& previous, const ObjectPtr& current, WorkQueue& queue) const;
-  Task<Result<void>> sync_rollout(SyncContext* work, std::optional<Duration>* requeue_after);
-  Task<Result<void>> rollout_rolling(SyncContext* work);
-  Task<Result<void>> recreate(SyncContext* work);
-  Task<Result<void>> record_pause(SyncContext* work);
-  Task<Result<void>> sync_revision(SyncContext* work, bool create_missing);
-  Task<Result<void>> update_replica_set(SyncContext* work, std::int64_t revision);
-  Task<Result<void>> create_replica_set(SyncContext* work, std::int64_t revision);
-  Task<Result<void>> handle_collision(SyncContext* work, Ref at, Value desired, Error error);
-  Task<Result<void>> set_revision(SyncContext* work, std::string revision);
-  Task<Result<void>> scale(SyncContext* work, std::vector<Scale> plan);
-  Task<Result<void>> clean_up(SyncContext* work);
-  Task<Result<void>> write_status(SyncContext* work, Value status);
+  void pod_stopped(corev1::Pod pod, WorkQueue& queue) const;
+  Task<Result<void>> sync_rollout(SyncContext* sync, std::optional<Duration>* requeue_after);
+  Task<Result<void>> rollout_rolling(SyncContext* sync);
+  Task<Result<void>> rollout_recreate(SyncContext* sync);
+  Task<Result<void>> record_pause(SyncContext* sync);
+  Task<Result<void>> sync_revision(SyncContext* sync, bool create_missing);
+  Task<Result<void>> update_replica_set(SyncContext* sync, std::int64_t revision);
+  Task<Result<void>> create_replica_set(SyncContext* sync, std::int64_t revision);
+  Task<Result<void>> handle_collision(SyncContext* sync, Document<appsv1::ReplicaSet> desired,
+                                      Error error);
+  Task<Result<void>> set_revision(SyncContext* sync, std::string revision);
+  Task<Result<void>> scale(SyncContext* sync, std::vector<Scale> plan);
+  Task<Result<void>> clean_up(SyncContext* sync);
+  Task<Result<void>> write_status(SyncContext* sync, Document<appsv1::DeploymentStatus> status);
   bool old_pods_running(const Rollout& rollout) const;
 
-  Informer& deployments_;
-  Informer& pods_;
-  ControllerRefManager sets_;
+  CachedResource<appsv1::Deployment> deployments_;
+  CachedResource<corev1::Pod> pods_;
+  ControllerRefManager<appsv1::ReplicaSet> sets_;
 };
 
 void DeploymentController::watch(WorkQueue& queue) {
-  deployments_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+  deployments_.add_handler([&queue](const auto& previous, const auto& current) {
     queue.add((current ? current : previous)->key());
   });
-  sets_.watch(queue);
-  pods_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-    pod_changed(previous, current, queue);
+  sets_.watch_children(queue);
+  pods_.add_handler([this, &queue](const PodPtr& previous, const PodPtr& current) {
+    if (!current || api::is_pod_terminal(*current))
+      pod_stopped(current ? *current : *previous, queue);
   });
 }
 
 // Only the Recreate strategy needs pod events: it waits until all old pods are deleted.
-void DeploymentController::pod_changed(const ObjectPtr& previous, const ObjectPtr& current,
-                                       WorkQueue& queue) const {
-  if (current && !api::is_pod_terminal(current->root())) return;
-  const api::Object& pod = current ? *current : *previous;
-  const Value* owner = api::controller_of(pod.root());
-  if (owner == nullptr || (*owner)["kind"].as_string() != "ReplicaSet") return;
-  const ObjectPtr set = sets_.informer().get(pod.ns(), (*owner)["name"].as_string());
-  const Value* parent = set ? api::controller_of(set->root()) : nullptr;
-  if (parent == nullptr) return;
-  const ObjectPtr deployment = deployments_.get(pod.ns(), (*parent)["name"].as_string());
-  if (deployment && (*deployment)["spec"]["strategy"]["type"].as_string() == "Recreate") {
+void DeploymentController::pod_stopped(corev1::Pod pod, WorkQueue& queue) const {
+  const metav1::OwnerReference owner = api::controller_of(pod);
+  if (owner.kind() != "ReplicaSet") return;
+  const ReplicaSetPtr set = sets_.resource().get(pod.ns(), owner.name());
+  const metav1::OwnerReference parent = api::controller_of(*set);
+  if (!parent.is_set()) return;
+  const auto deployment = deployments_.get(pod.ns(), parent.name());
+  if (deployment->spec().strategy().type() == appsv1::DeploymentStrategyType::kRecreate) {
     queue.add(deployment->key());
   }
 }
 
 Task<Result<Outcome>> DeploymentController::reconcile(NamespacedName key) {
-  const ObjectPtr object = deployments_.get(key);
+  const Ptr<appsv1::Deployment> object = deployments_.get(key);
   if (!object) co_return Outcome{};
-  SKIFF_CO_TRY(const api::LabelSelector selector,
-               api::LabelSelector::from((*object)["spec"]["selector"]));
+  SKIFF_CO_TRY(const api::LabelSelector selector, sets_.selector_of(*object));
   Outcome claimed;
   if (selector.empty()) {
     event(*object, "Warning", "SelectingAll",
           "This deployment is selecting all pods. A non-empty selector is required.");
     co_return claimed;
   }
-  std::vector<ObjectPtr> candidates = sets_.candidates(*object);
-  SKIFF_CO_TRY(std::vector<ObjectPtr> mine,
-               co_await sets_.claim(object, selector, std::move(candidates), &claimed));
-  SyncContext work{object, Rollout(object->root(), std::move(mine)), std::move(claimed)};
+  const std::vector<ReplicaSetPtr> candidates = sets_.candidates(*object);
+  SKIFF_CO_TRY(std::vector<ReplicaSetPtr> owned,
+               co_await sets_.claim(object, selector, candidates, &claimed));
+  SyncContext sync{object, Rollout(*object, std::move(owned)), std::move(claimed)};
   std::optional<Duration> requeue_after;
-  const Result<void> done = co_await sync_rollout(&work, &requeue_after);
-  if (!done) work.outcome.retry = done.error();
-  work.outcome.requeue_after = requeue_after;
-  co_return std::move(work.outcome);
+  const Result<void> done = co_await sync_rollout(&sync, &requeue_after);
+  if (!done) sync.outcome.retry = done.error();
+  sync.outcome.requeue_after = requeue_after;
+  co_return std::move(sync.outcome);
 }
 
-Task<Result<void>> DeploymentController::sync_rollout(SyncContext* work,
+Task<Result<void>> DeploymentController::sync_rollout(SyncContext* sync,
                                                       std::optional<Duration>* requeue_after) {
-  const Rollout& r = work->rollout;
-  if (work->object->deleting()) co_return co_await write_status(work, plan_status(r, now()));
-  SKIFF_CO_CHECK(co_await record_pause(work));
-  const bool scaling = scaling_event(r);
+  const Rollout& r = sync->rollout;
+  if (sync->object->deleting()) co_return co_await write_status(sync, plan_status(r, now()));
+  SKIFF_CO_CHECK(co_await record_pause(sync));
+  const bool scaling = is_scaling_event(r);
   if (r.paused() || scaling) {
-    SKIFF_CO_CHECK(co_await sync_revision(work, false));
-    SKIFF_CO_CHECK(co_await scale(work, plan_proportional(r)));
-    if (r.paused()) SKIFF_CO_CHECK(co_await clean_up(work));
-    co_return co_await write_status(work, plan_status(r, now()));
+    SKIFF_CO_CHECK(co_await sync_revision(sync, false));
+    SKIFF_CO_CHECK(co_await scale(sync, plan_proportional(r)));
+    if (r.paused()) SKIFF_CO_CHECK(co_await clean_up(sync));
+    co_return co_await write_status(sync, plan_status(r, now()));
   }
   if (r.rolling()) {
-    SKIFF_CO_CHECK(co_await rollout_rolling(work));
+    SKIFF_CO_CHECK(co_await rollout_rolling(sync));
   } else {
-    SKIFF_CO_CHECK(co_await recreate(work));
+    SKIFF_CO_CHECK(co_await rollout_recreate(sync));
   }
-  co_return co_await write_status(work, plan_rollout_status(r, now(), requeue_after));
+  co_return co_await write_status(sync, plan_rollout_status(r, now(), requeue_after));
 }
 
-Task<Result<void>> DeploymentController::rollout_rolling(SyncContext* work) {
-  SKIFF_CO_CHECK(co_await sync_revision(work, true));
-  std::vector<Scale> plan = plan_rolling(work->rollout);
-  if (!plan.empty()) co_return co_await scale(work, std::move(plan));
-  if (complete(work->rollout, work->rollout.deployment["status"]))
-    co_return co_await clean_up(work);
+Task<Result<void>> DeploymentController::rollout_rolling(SyncContext* sync) {
+  SKIFF_CO_CHECK(co_await sync_revision(sync, true));
+  std::vector<Scale> plan = plan_rolling(sync->rollout);
+  if (!plan.empty()) co_return co_await scale(sync, std::move(plan));
+  if (is_complete(sync->rollout, sync->rollout.deployment->status()))
+    co_return co_await clean_up(sync);
   co_return Result<void>{};
 }
 
-Task<Result<void>> DeploymentController::recreate(SyncContext* work) {
-  SKIFF_CO_CHECK(co_await sync_revision(work, false));
-  std::vector<Scale> down = plan_recreate_down(work->rollout);
-  if (!down.empty()) co_return co_await scale(work, std::move(down));
-  if (old_pods_running(work->rollout)) co_return Result<void>{};
-  if (!work->rollout.newest) SKIFF_CO_CHECK(co_await sync_revision(work, true));
-  if (work->rollout.newest) {
-    std::vector<Scale> up{{*work->rollout.newest, work->rollout.wanted()}};
-    SKIFF_CO_CHECK(co_await scale(work, std::move(up)));
+Task<Result<void>> DeploymentController::rollout_recreate(SyncContext* sync) {
+  SKIFF_CO_CHECK(co_await sync_revision(sync, false));
+  std::vector<Scale> down = plan_recreate_down(sync->rollout);
+  if (!down.empty()) co_return co_await scale(sync, std::move(down));
+  if (old_pods_running(sync->rollout)) co_return Result<void>{};
+  if (!sync->rollout.new_set) SKIFF_CO_CHECK(co_await sync_revision(sync, true));
+  if (sync->rollout.new_set) {
+    std::vector<Scale> up{{*sync->rollout.new_set, sync->rollout.desired_replicas()}};
+    SKIFF_CO_CHECK(co_await scale(sync, std::move(up)));
   }
-  if (complete(work->rollout, work->rollout.deployment["status"]))
-    co_return co_await clean_up(work);
+  if (is_complete(sync->rollout, sync->rollout.deployment->status()))
+    co_return co_await clean_up(sync);
   co_return Result<void>{};
 }
 
 bool DeploymentController::old_pods_running(const Rollout& r) const {
   for (std::size_t i = 0; i < r.sets.size(); ++i) {
     if (r.is_new(i)) continue;
-    for (const ObjectPtr& pod :
-         pods_.by_index(ControllerRefManager::kIndex, r.sets[i].object->uid())) {
-      if (is_controller_of(*r.sets[i].object, *pod) && !api::is_pod_terminal(pod->root()))
-        return true;
+    for (const PodPtr& pod : pods_.by_index(kByController, r.sets[i].object->uid())) {
+      if (is_controller_of(*r.sets[i].object, *pod) && !api::is_pod_terminal(*pod)) return true;
     }
   }
   return false;
 }
 
 // Pausing suspends the progress deadline and sets a condition.
-Task<Result<void>> DeploymentController::record_pause(SyncContext* work) {
-  Rollout& r = work->rollout;
+Task<Result<void>> DeploymentController::record_pause(SyncContext* sync) {
+  Rollout& r = sync->rollout;
   if (!r.has_deadline()) co_return Result<void>{};
-  Value status = r.deployment["status"];
-  const std::string reason = api::find_condition(status, "Progressing")["reason"].as_string();
-  if (reason == "ProgressDeadlineExceeded") co_return Result<void>{};
-  if (r.paused() && reason != "DeploymentPaused") {
-    set_progress(status, "Progressing", "Unknown", "DeploymentPaused", "Deployment is paused",
-                 now());
-  } else if (!r.paused() && reason == "DeploymentPaused") {
-    set_progress(status, "Progressing", "Unknown", "DeploymentResumed", "Deployment is resumed",
-                 now());
+  const std::string& reason = api::find_condition(r.deployment->status(), "Progressing").reason();
+  const bool was_paused = reason == "DeploymentPaused";
+  if (reason == "ProgressDeadlineExceeded" || was_paused == r.paused()) co_return Result<void>{};
+  Document status(r.deployment->status());
+  if (r.paused()) {
+    set_deployment_condition(status.edit(),
+                             {"Progressing", "Unknown", "DeploymentPaused", "Deployment is paused"},
+                             now());
   } else {
-    co_return Result<void>{};
+    set_deployment_condition(
+        status.edit(), {"Progressing", "Unknown", "DeploymentResumed", "Deployment is resumed"},
+        now());
   }
-  co_return co_await write_status(work, std::move(status));
+  co_return co_await write_status(sync, std::move(status));
 }
 
-// Gives the new set the next revision number and the Deployment's annotations, making it if need
-// be.
-Task<Result<void>> DeploymentController::sync_revision(SyncContext* work, bool create_missing) {
-  const Rollout& r = work->rollout;
+// Gives the new ReplicaSet the next revision number and the Deployment's annotations.
+Task<Result<void>> DeploymentController::sync_revision(SyncContext* sync, bool create_missing) {
+  const Rollout& r = sync->rollout;
   std::int64_t revision = 0;
   for (std::size_t i = 0; i < r.sets.size(); ++i) {
-    if (!r.is_new(i)) revision = std::max(revision, revision_of_set(*r.sets[i].object));
+    if (!r.is_new(i)) revision = std::max(revision, replica_set_revision(*r.sets[i].object));
   }
   ++revision;
-  if (r.newest) co_return co_await update_replica_set(work, revision);
-  if (create_missing) co_return co_await create_replica_set(work, revision);
+  if (r.new_set) co_return co_await update_replica_set(sync, revision);
+  if (create_missing) co_return co_await create_replica_set(sync, revision);
   co_return Result<void>{};
 }
 
-Task<Result<void>> DeploymentController::update_replica_set(SyncContext* work,
+Task<Result<void>> DeploymentController::update_replica_set(SyncContext* sync,
                                                             std::int64_t revision) {
-  Rollout& r = work->rollout;
-  ReplicaSetInfo& set = r.sets[*r.newest];
-  const Value annotations = new_set_annotations(r, set.object->annotations(), revision, true);
-  const std::int64_t min_ready = r.deployment["spec"]["minReadySeconds"].as_int();
-  const bool same_min_ready = (*set.object)["spec"]["minReadySeconds"].as_int() == min_ready;
-  if (!(annotations == set.object->annotations()) || !same_min_ready) {
-    Value next = set.object->root();
-    next.member("metadata").set("annotations", annotations);
-    next.member("spec").set("minReadySeconds", min_ready);
-    Ref at = resources::kReplicaSets.at(set.object->key());
-    SKIFF_CO_TRY(const ObjectPtr written, co_await update(at, std::move(next)));
-    work->outcome.wrote(sets_.informer(), *written);
-    set.object = written;
+  Rollout& r = sync->rollout;
+  ReplicaSetInfo& set = r.sets[*r.new_set];
+  const auto annotations = new_set_annotations(r, set.object->annotations(), revision, true);
+  const std::int64_t min_ready = r.deployment->spec().min_ready_seconds();
+  const bool same_min_ready = set.object->spec().min_ready_seconds() == min_ready;
+  if (*annotations != set.object->annotations() || !same_min_ready) {
+    Document next(*set.object);
+    next.edit().metadata().set_annotations(annotations);
+    next.edit().spec().set_min_ready_seconds(min_ready);
+    SKIFF_CO_TRY(set.object, co_await sets_.resource().update(std::move(next), &sync->outcome));
   }
-  SKIFF_CO_CHECK(co_await set_revision(work, set.object->annotations()[kRevision].as_string()));
-  if (r.has_deadline() && api::find_condition(r.deployment["status"], "Progressing").is_null()) {
+  SKIFF_CO_CHECK(co_await set_revision(sync, set.object->annotations()[kRevision]));
+  if (r.has_deadline() && !api::find_condition(r.deployment->status(), "Progressing").is_set()) {
     // Written together with the counts at the end of the reconcile.
-    set_progress(r.deployment.member("status"), "Progressing", "True", "FoundNewReplicaSet",
-                 "Found new replica set \"" + set.object->name() + "\"", now());
+    const std::string message = "Found new replica set \"" + set.object->name() + "\"";
+    set_deployment_condition(r.deployment.edit().status(),
+                             {"Progressing", "True", "FoundNewReplicaSet", message}, now());
   }
   co_return Result<void>{};
 }
 
-// The number `kubectl rollout` shows, on the Deployment itself.
-Task<Result<void>> DeploymentController::set_revision(SyncContext* work, std::string revision) {
-  if (work->object->annotations()[kRevision].as_string() == revision) co_return Result<void>{};
-  Value patch;
-  patch.member("metadata").set("uid", work->object->uid());
-  patch.member("metadata").member("annotations").set(kRevision, revision);
+// Annotates the Deployment with the revision that `kubectl rollout` shows.
+Task<Result<void>> DeploymentController::set_revision(SyncContext* sync, std::string revision) {
+  if (sync->object->annotations()[kRevision] == revision) co_return Result<void>{};
+  Document<appsv1::Deployment> patch(Value::object());
+  patch.edit().metadata().set_uid(sync->object->uid()).annotations().set(kRevision, revision);
   // Written to the object itself, an annotation would raise the generation.
-  Ref at = resources::kDeployments.at(work->object->key()).sub("status");
-  client::WriteOptions options;
-  SKIFF_CO_TRY(const ObjectPtr written, co_await context_.client->patch(at, api::PatchType::merge,
-                                                                        std::move(patch), options));
-  work->outcome.wrote(deployments_, *written);
-  work->object = written;
-  work->rollout.deployment.set("metadata", written->metadata());
+  auto request = deployments_.uncached().patch(sync->object->key(), api::PatchType::merge,
+                                               std::move(patch), "status");
+  SKIFF_CO_TRY(sync->object, co_await std::move(request));
+  sync->outcome.wrote(deployments_.untyped(), *sync->object.object());
+  sync->rollout.deployment.edit().set_metadata(sync->object->metadata());
   co_return Result<void>{};
 }
 
-// The ReplicaSet for the Deployment's present template.
-Value new_set(const Rollout& r, const api::Object& deployment, std::int64_t revision) {
-  const Value& spec = r.deployment["spec"];
+// The ReplicaSet for the Deployment's current template.
+Document<appsv1::ReplicaSet> new_replica_set(const Rollout& r, std::int64_t revision) {
+  const appsv1::Deployment deployment = *r.deployment;
   std::optional<std::int64_t> collisions;
-  if (const Value* count = r.deployment["status"].find("collisionCount")) {
-    collisions = count->as_int();
-  }
-  const std::string hash = template_hash(spec["template"], collisions);
-  Value pod_template = spec["template"];
-  pod_template.member("metadata").member("labels").set(kHashLabel, hash);
-  Value selector = spec["selector"];
-  selector.member("matchLabels").set(kHashLabel, hash);
-  Value meta = Value::object({{"name", deployment.name() + "-" + hash},
-                              {"namespace", deployment.ns()},
-                              {"labels", pod_template["metadata"]["labels"]},
-                              {"annotations", new_set_annotations(r, Value(), revision, false)}});
-  meta.member("ownerReferences").push_back(controller_reference(deployment));
-  Value set_spec = Value::object({{"replicas", new_set_size(r, 0)},
-                                  {"selector", std::move(selector)},
-                                  {"template", std::move(pod_template)}});
-  const std::int64_t min_ready = spec["minReadySeconds"].as_int();
-  if (min_ready != 0) set_spec.set("minReadySeconds", min_ready);
-  return Value::object({{"apiVersion", "apps/v1"},
-                        {"kind", "ReplicaSet"},
-                        {"metadata", std::move(meta)},
-                        {"spec", std::move(set_spec)}});
+  if (deployment.status().has_collision_count()) collisions = deployment.status().collision_count();
+  const std::string hash = template_hash(deployment.spec().template_().json(), collisions);
+  Document pod_template(deployment.spec().template_());
+  pod_template.edit().metadata().labels().set(kHashLabel, hash);
+  Document selector(deployment.spec().selector());
+  selector.edit().match_labels().set(kHashLabel, hash);
+  Document<appsv1::ReplicaSet> set;
+  set.edit()
+      .metadata()
+      .set_name(deployment.name() + "-" + hash)
+      .set_namespace(deployment.ns())
+      .set_labels(pod_template->metadata().labels())
+      .set_annotations(new_set_annotations(r, set->annotations(), revision, false))
+      .owner_references()
+      .add(controller_reference(deployment));
+  set.edit()
+      .spec()
+      .set_replicas(new_set_size(r, 0))
+      .set_selector(std::move(selector))
+      .set_template(std::move(pod_template))
+      .set_min_ready_seconds(omit_empty(deployment.spec().min_ready_seconds()));
+  return set;
 }
 
-Task<Result<void>> DeploymentController::create_replica_set(SyncContext* work,
+Task<Result<void>> DeploymentController::create_replica_set(SyncContext* sync,
                                                             std::int64_t revision) {
-  Rollout& r = work->rollout;
-  Value desired = new_set(r, *work->object, revision);
-  const std::string set_name = desired["metadata"]["name"].as_string();
-  Ref in = resources::kReplicaSets.in(work->object->ns());
-  auto created = co_await create(in, desired);
+  Rollout& r = sync->rollout;
+  Document<appsv1::ReplicaSet> desired = new_replica_set(r, revision);
+  const std::string set_name = desired->name();
+  auto created = co_await sets_.resource().create(desired, &sync->outcome);
   if (!created) {
     Error error = created.error();
     if (error.code == Code::already_exists) {
-      Ref at = in.at(work->object->ns(), set_name);
-      co_return co_await handle_collision(work, std::move(at), std::move(desired),
-                                          std::move(error));
+      co_return co_await handle_collision(sync, std::move(desired), std::move(error));
     }
     if (namespace_terminating(error)) co_return Result<void>{};
     const std::string message =
         "Failed to create new replica set \"" + set_name + "\": " + error.message;
-    event(*work->object, "Warning", "ReplicaSetCreateError", message);
+    event(*sync->object, "Warning", "ReplicaSetCreateError", message);
     if (r.has_deadline()) {
-      Value status = r.deployment["status"];
-      set_progress(status, "Progressing", "False", "ReplicaSetCreateError", message, now());
-      SKIFF_CO_CHECK(co_await write_status(work, std::move(status)));
+      Document status(r.deployment->status());
+      set_deployment_condition(status.edit(),
+                               {"Progressing", "False", "ReplicaSetCreateError", message}, now());
+      SKIFF_CO_CHECK(co_await write_status(sync, std::move(status)));
     }
     co_return error;
   }
-  work->outcome.wrote(sets_.informer(), **created);
-  const std::int64_t size = (**created)["spec"]["replicas"].as_int();
+  const std::int64_t size = (*created)->spec().replicas();
   if (size > 0) {
-    event(*work->object, "Normal", "ScalingReplicaSet",
+    event(*sync->object, "Normal", "ScalingReplicaSet",
           "Scaled up replica set " + set_name + " from 0 to " + std::to_string(size));
   }
-  r.newest = r.sets.size();
+  r.new_set = r.sets.size();
   r.sets.emplace_back(*created);
-  SKIFF_CO_CHECK(co_await set_revision(work, std::to_string(revision)));
+  SKIFF_CO_CHECK(co_await set_revision(sync, std::to_string(revision)));
   if (r.has_deadline()) {
-    set_progress(r.deployment.member("status"), "Progressing", "True", "NewReplicaSetCreated",
-                 "Created new replica set \"" + set_name + "\"", now());
+    const std::string message = "Created new replica set \"" + set_name + "\"";
+    set_deployment_condition(r.deployment.edit().status(),
+                             {"Progressing", "True", "NewReplicaSetCreated", message}, now());
   }
   co_return Result<void>{};
 }
 
-// The name is taken: by our own set that the cache does not show yet, or by one whose template has
-// the same hash; then the hash is salted with a count.
-Task<Result<void>> DeploymentController::handle_collision(SyncContext* work, Ref at, Value desired,
+// The name belongs either to our own ReplicaSet, which the cache does not show yet, or to one whose
+// template has the same hash. In the second case, a higher collision count changes the hash.
+Task<Result<void>> DeploymentController::handle_collision(SyncContext* sync,
+                                                          Document<appsv1::ReplicaSet> desired,
                                                           Error error) {
-  SKIFF_CO_TRY(const ObjectPtr taken, co_await context_.client->get(at));
-  Rollout& r = work->rollout;
-  if (controlled_by(taken->root(), work->object->uid()) &&
-      same_template((*taken)["spec"]["template"], desired["spec"]["template"])) {
-    work->outcome.wrote(sets_.informer(), *taken);
-    r.newest = r.sets.size();
+  auto request = sets_.resource().uncached().get(desired->key());
+  SKIFF_CO_TRY(const ReplicaSetPtr taken, co_await std::move(request));
+  Rollout& r = sync->rollout;
+  if (controlled_by(*taken, sync->object->uid()) &&
+      same_template(taken->spec().template_(), desired->spec().template_())) {
+    sync->outcome.wrote(sets_.resource().untyped(), *taken.object());
+    r.new_set = r.sets.size();
     r.sets.emplace_back(taken);
     co_return Result<void>{};
   }
-  Value status = r.deployment["status"];
-  status.set("collisionCount", status["collisionCount"].as_int() + 1);
-  SKIFF_CO_CHECK(co_await write_status(work, std::move(status)));
+  Document status(r.deployment->status());
+  status.edit().set_collision_count(status->collision_count() + 1);
+  SKIFF_CO_CHECK(co_await write_status(sync, std::move(status)));
   co_return error;
 }
 
-Task<Result<void>> DeploymentController::scale(SyncContext* work, std::vector<Scale> plan) {
-  Rollout& r = work->rollout;
-  const std::string desired = std::to_string(r.wanted());
-  const std::string limit = std::to_string(r.wanted() + r.max_surge());
+Task<Result<void>> DeploymentController::scale(SyncContext* sync, std::vector<Scale> plan) {
+  Rollout& r = sync->rollout;
+  const std::string desired = std::to_string(r.desired_replicas());
+  const std::string limit = std::to_string(r.desired_replicas() + r.max_surge());
   std::vector<Write> writes;
   std::vector<Scale> written;
   for (const Scale& change : plan) {
     const ReplicaSetInfo& set = r.sets[change.set];
-    const Value& annotations = set.object->annotations();
-    if (set.replicas == change.to && annotations[kDesiredReplicas].as_string() == desired &&
-        annotations[kMaxReplicas].as_string() == limit) {
+    const auto annotations = set.object->annotations();
+    if (set.replicas == change.to && annotations[kDesiredReplicas] == desired &&
+        annotations[kMaxReplicas] == limit) {
       continue;
     }
-    Write write;
-    write.type = Write::Type::update;
-    write.ref = resources::kReplicaSets.at(set.object->key());
-    write.object = set.object->root();
-    write.object.member("spec").set("replicas", change.to);
-    Value& new_annotations = write.object.member("metadata").member("annotations");
-    new_annotations.set(kDesiredReplicas, desired);
-    new_annotations.set(kMaxReplicas, limit);
-    writes.push_back(std::move(write));
+    Document next(*set.object);
+    next.edit().spec().set_replicas(change.to);
+    next.edit().metadata().annotations().set(kDesiredReplicas, desired);
+    next.edit().metadata().annotations().set(kMaxReplicas, limit);
+    writes.push_back(update_write(resources::kReplicaSets, std::move(next)));
     written.push_back(change);
   }
   if (writes.empty()) co_return Result<void>{};
@@ -351,10 +337,10 @@ Task<Result<void>> DeploymentController::scale(SyncContext* work, std::vector<Sc
     }
     ReplicaSetInfo& set = r.sets[written[i].set];
     const std::int64_t before = std::exchange(set.replicas, written[i].to);
-    set.object = *results[i];
-    work->outcome.wrote(sets_.informer(), *set.object);
+    set.object = ReplicaSetPtr(*results[i]);
+    sync->outcome.wrote(sets_.resource().untyped(), **results[i]);
     if (before == set.replicas) continue;
-    event(*work->object, "Normal", "ScalingReplicaSet",
+    event(*sync->object, "Normal", "ScalingReplicaSet",
           std::string("Scaled ") + (before < set.replicas ? "up" : "down") + " replica set " +
               set.object->name() + " from " + std::to_string(before) + " to " +
               std::to_string(set.replicas));
@@ -363,23 +349,22 @@ Task<Result<void>> DeploymentController::scale(SyncContext* work, std::vector<Sc
   co_return Result<void>{};
 }
 
-Task<Result<void>> DeploymentController::clean_up(SyncContext* work) {
-  const std::vector<ObjectPtr> excess = plan_cleanup(work->rollout);
-  for (const ObjectPtr& set : excess) {
-    const auto removed = co_await remove(resources::kReplicaSets, set);
-    if (!removed && removed.error().code != Code::not_found) co_return removed.error();
-    work->outcome.removed(sets_.informer(), *set);
+Task<Result<void>> DeploymentController::clean_up(SyncContext* sync) {
+  const std::vector<ReplicaSetPtr> excess = plan_cleanup(sync->rollout);
+  for (const ReplicaSetPtr& set : excess) {
+    SKIFF_CO_CHECK(co_await sets_.resource().remove(set, &sync->outcome));
   }
   co_return Result<void>{};
 }
 
-Task<Result<void>> DeploymentController::write_status(SyncContext* work, Value status) {
-  if (status == (*work->object)["status"]) co_return Result<void>{};
-  SKIFF_CO_TRY(const ObjectPtr written,
-               co_await update_status(resources::kDeployments, work->object, std::move(status)));
-  work->outcome.wrote(deployments_, *written);
-  work->object = written;
-  work->rollout.deployment = written->root();
+Task<Result<void>> DeploymentController::write_status(SyncContext* sync,
+                                                      Document<appsv1::DeploymentStatus> status) {
+  if (*status == sync->object->status()) co_return Result<void>{};
+  Document next(*sync->object);
+  next.edit().set_status(std::move(status));
+  SKIFF_CO_TRY(sync->object,
+               co_await deployments_.update(std::move(next), &sync->outcome, "status"));
+  sync->rollout.deployment = Document(*sync->object);
   co_return Result<void>{};
 }
 

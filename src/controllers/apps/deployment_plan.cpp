@@ -8,31 +8,31 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr std::int64_t kForever = std::numeric_limits<std::int32_t>::max();
+constexpr std::int64_t kUnlimited = std::numeric_limits<std::int32_t>::max();
 constexpr std::size_t kHistoryChars = 2000;
 
 // Returns the template's metadata without the hash label and empty fields.
-Value plain_metadata(const Value& pod_template) {
-  Value meta = pod_template["metadata"];
-  if (Value* labels = meta.find("labels")) labels->erase(kHashLabel);
-  for (const char* field : {"labels", "annotations"}) {
-    if (meta[field].empty()) meta.erase(field);
-  }
-  meta.erase("creationTimestamp");
-  return meta;
+Document<metav1::ObjectMeta> comparable_metadata(corev1::PodTemplateSpec pod_template) {
+  Document metadata(pod_template.metadata());
+  const auto edit = metadata.edit();
+  edit.labels().erase(kHashLabel);
+  if (metadata->labels().empty()) edit.clear_labels();
+  if (metadata->annotations().empty()) edit.clear_annotations();
+  edit.clear_creation_timestamp();
+  return metadata;
 }
 
-std::int64_t resolved(const Rollout& r, const char* field, bool round_up) {
-  const Value& v = r.deployment["spec"]["strategy"]["rollingUpdate"][field];
-  return int_or_percent(v, r.wanted(), round_up,
-                        int_or_percent(Value("25%"), r.wanted(), round_up, 0));
+// Resolves maxSurge or maxUnavailable, which default to 25%.
+std::int64_t resolve_limit(const Value& limit, std::int64_t replicas, bool round_up) {
+  return int_or_percent(limit, replicas, round_up,
+                        int_or_percent(Value("25%"), replicas, round_up, 0));
 }
 
-std::optional<std::int64_t> annotation(const ReplicaSetInfo& set, const char* name) {
-  return parse_integer(set.object->annotations()[name].as_string());
+std::optional<std::int64_t> int_annotation(const ReplicaSetInfo& set, const char* name) {
+  return parse_integer(set.object->annotations()[name]);
 }
 
-// The one set to scale when there is nothing to spread over.
+// The only ReplicaSet with replicas, or the latest if none has any. Nullopt if several have.
 std::optional<std::size_t> active_or_latest(const Rollout& r) {
   std::vector<std::size_t> active;
   for (std::size_t i = 0; i < r.sets.size(); ++i) {
@@ -40,27 +40,27 @@ std::optional<std::size_t> active_or_latest(const Rollout& r) {
   }
   if (active.size() == 1) return active.front();
   if (!active.empty() || r.sets.empty()) return std::nullopt;
-  return r.newest ? *r.newest : r.sets.size() - 1;
+  return r.new_set ? *r.new_set : r.sets.size() - 1;
 }
 
-// Nothing is left of the rollout but old pods that the change of size makes superfluous.
-bool saturated(const Rollout& r) {
-  if (!r.newest) return false;
-  const ReplicaSetInfo& set = r.sets[*r.newest];
-  return annotation(set, kDesiredReplicas) == r.wanted() && set.replicas == r.wanted() &&
-         set.available == r.wanted();
+// Whether the new ReplicaSet has all desired replicas, and all of them are available.
+bool is_saturated(const Rollout& r) {
+  if (!r.new_set) return false;
+  const ReplicaSetInfo& set = r.sets[*r.new_set];
+  return int_annotation(set, kDesiredReplicas) == r.desired_replicas() &&
+         set.replicas == r.desired_replicas() && set.available == r.desired_replicas();
 }
 
-// How much of `to_add` (perhaps negative) falls to this set, `added` being given out already.
+// This ReplicaSet's share of `to_add`, which may be negative. `added` has gone to other ones.
 std::int64_t proportion(const Rollout& r, const ReplicaSetInfo& set, std::int64_t to_add,
                         std::int64_t added) {
   if (set.replicas == 0 || to_add == 0 || to_add == added) return 0;
   std::int64_t fraction = -set.replicas;
-  if (r.wanted() > 0) {
-    std::int64_t before = annotation(set, kMaxReplicas).value_or(0);
-    if (before == 0) before = r.deployment["status"]["replicas"].as_int();
+  if (r.desired_replicas() > 0) {
+    std::int64_t before = int_annotation(set, kMaxReplicas).value_or(0);
+    if (before == 0) before = r.deployment->status().replicas();
     if (before == 0) return 0;
-    const double size = static_cast<double>(set.replicas * (r.wanted() + r.max_surge())) /
+    const double size = static_cast<double>(set.replicas * (r.desired_replicas() + r.max_surge())) /
                         static_cast<double>(before);
     fraction = std::llround(size) - set.replicas;
   }
@@ -70,95 +70,100 @@ std::int64_t proportion(const Rollout& r, const ReplicaSetInfo& set, std::int64_
 
 }  // namespace
 
-ReplicaSetInfo::ReplicaSetInfo(ObjectPtr rs) : object(std::move(rs)) {
-  const Value& status = (*object)["status"];
-  replicas = (*object)["spec"]["replicas"].as_int(1);
-  current = status["replicas"].as_int();
-  ready = status["readyReplicas"].as_int();
-  available = status["availableReplicas"].as_int();
-  if (status["terminatingReplicas"].is_int()) terminating = status["terminatingReplicas"].as_int();
+ReplicaSetInfo::ReplicaSetInfo(ReplicaSetPtr rs) : object(std::move(rs)) {
+  const appsv1::ReplicaSetStatus status = object->status();
+  replicas = replicas_or_default(object->spec());
+  current = status.replicas();
+  ready = status.ready_replicas();
+  available = status.available_replicas();
+  if (status.has_terminating_replicas()) terminating = status.terminating_replicas();
 }
 
-bool same_template(const Value& a, const Value& b) {
-  return a["spec"] == b["spec"] && plain_metadata(a) == plain_metadata(b);
+bool same_template(corev1::PodTemplateSpec a, corev1::PodTemplateSpec b) {
+  return a.spec() == b.spec() && comparable_metadata(a) == comparable_metadata(b);
 }
 
-Rollout::Rollout(Value d, std::vector<ObjectPtr> replica_sets) : deployment(std::move(d)) {
-  std::ranges::sort(replica_sets, [](const ObjectPtr& a, const ObjectPtr& b) {
+Rollout::Rollout(appsv1::Deployment source, std::vector<ReplicaSetPtr> replica_sets)
+    : deployment(source) {
+  std::ranges::sort(replica_sets, [](const ReplicaSetPtr& a, const ReplicaSetPtr& b) {
     const WallTime ta = created_at(*a);
     const WallTime tb = created_at(*b);
     return ta != tb ? ta < tb : a->name() < b->name();
   });
-  for (ObjectPtr& rs : replica_sets) {
-    const bool same = same_template((*rs)["spec"]["template"], deployment["spec"]["template"]);
-    if (same && !newest) newest = sets.size();
+  for (ReplicaSetPtr& rs : replica_sets) {
+    const bool same = same_template(rs->spec().template_(), deployment->spec().template_());
+    if (same && !new_set) new_set = sets.size();
     sets.emplace_back(std::move(rs));
   }
 }
 
 bool Rollout::rolling() const {
-  return deployment["spec"]["strategy"]["type"].as_string() != "Recreate";
+  return deployment->spec().strategy().type() != appsv1::DeploymentStrategyType::kRecreate;
 }
 
-std::int64_t Rollout::total() const {
+std::int64_t Rollout::total_replicas() const {
   std::int64_t sum = 0;
   for (const ReplicaSetInfo& set : sets) sum += set.replicas;
   return sum;
 }
 
 std::int64_t Rollout::max_surge() const {
-  return rolling() ? resolved(*this, "maxSurge", true) : 0;
+  if (!rolling()) return 0;
+  return resolve_limit(deployment->spec().strategy().rolling_update().max_surge(),
+                       desired_replicas(), true);
 }
 
 std::int64_t Rollout::max_unavailable() const {
-  if (!rolling() || wanted() == 0) return 0;
-  std::int64_t n = resolved(*this, "maxUnavailable", false);
+  if (!rolling() || desired_replicas() == 0) return 0;
+  const Value& limit = deployment->spec().strategy().rolling_update().max_unavailable();
+  std::int64_t n = resolve_limit(limit, desired_replicas(), false);
   // If both round to zero, the rollout could never progress.
   if (n == 0 && max_surge() == 0) n = 1;
-  return std::min(n, wanted());
+  return std::min(n, desired_replicas());
 }
 
 bool Rollout::has_deadline() const {
-  const Value& seconds = deployment["spec"]["progressDeadlineSeconds"];
-  return !seconds.is_null() && seconds.as_int() != kForever;
+  const appsv1::DeploymentSpec spec = deployment->spec();
+  return spec.has_progress_deadline_seconds() && spec.progress_deadline_seconds() != kUnlimited;
 }
 
 Duration Rollout::deadline() const {
-  return std::chrono::seconds(deployment["spec"]["progressDeadlineSeconds"].as_int());
+  return std::chrono::seconds(deployment->spec().progress_deadline_seconds());
 }
 
-std::int64_t new_set_size(const Rollout& r, std::int64_t present) {
-  if (!r.rolling()) return r.wanted();
-  const std::int64_t headroom = r.wanted() + r.max_surge() - r.total();
-  if (headroom <= 0) return present;
-  return present + std::min(headroom, r.wanted() - present);
+std::int64_t new_set_size(const Rollout& r, std::int64_t current) {
+  if (!r.rolling()) return r.desired_replicas();
+  const std::int64_t headroom = r.desired_replicas() + r.max_surge() - r.total_replicas();
+  if (headroom <= 0) return current;
+  return current + std::min(headroom, r.desired_replicas() - current);
 }
 
-bool scaling_event(const Rollout& r) {
+bool is_scaling_event(const Rollout& r) {
   return std::ranges::any_of(r.sets, [&](const ReplicaSetInfo& set) {
-    const auto desired = annotation(set, kDesiredReplicas);
-    return set.replicas > 0 && desired && *desired != r.wanted();
+    const auto desired = int_annotation(set, kDesiredReplicas);
+    return set.replicas > 0 && desired && *desired != r.desired_replicas();
   });
 }
 
 std::vector<Scale> plan_proportional(const Rollout& r) {
-  // Also when it has that size already: it may remember another one, and as long as it does the
-  // Deployment's size counts as changed, and nothing else is done.
-  if (const auto only = active_or_latest(r)) return {{*only, r.wanted()}};
+  // Even if it has that size already, because its annotations may record another one. Until they
+  // are updated, each reconcile would see a scaling event and do nothing else.
+  if (const auto only = active_or_latest(r)) return {{*only, r.desired_replicas()}};
   std::vector<Scale> out;
-  if (saturated(r)) {
+  if (is_saturated(r)) {
     for (std::size_t i = 0; i < r.sets.size(); ++i) {
       if (!r.is_new(i) && r.sets[i].replicas > 0) out.push_back({i, 0});
     }
     return out;
   }
   if (!r.rolling()) return out;
-  const std::int64_t allowed = r.wanted() > 0 ? r.wanted() + r.max_surge() : 0;
-  const std::int64_t to_add = allowed - r.total();
+  const std::int64_t allowed = r.desired_replicas() > 0 ? r.desired_replicas() + r.max_surge() : 0;
+  const std::int64_t to_add = allowed - r.total_replicas();
   for (std::size_t i = 0; i < r.sets.size(); ++i) {
     if (r.sets[i].replicas > 0) out.push_back({i, r.sets[i].replicas});
   }
-  // Largest first; among equals, growth favours the newer set and shrinking hits the older one.
+  // Largest first; among equals, growth favours the newer set and shrinking takes from the older
+  // one.
   std::ranges::stable_sort(out, [&](const Scale& a, const Scale& b) {
     if (a.to != b.to) return a.to > b.to;
     return to_add > 0 ? a.set > b.set : a.set < b.set;
@@ -177,28 +182,28 @@ std::vector<Scale> plan_proportional(const Rollout& r) {
 }
 
 std::vector<Scale> plan_rolling(const Rollout& r) {
-  if (!r.newest) return {};
-  const ReplicaSetInfo& fresh = r.sets[*r.newest];
-  if (fresh.replicas > r.wanted()) return {{*r.newest, r.wanted()}};
-  if (fresh.replicas < r.wanted()) {
-    const std::int64_t size = new_set_size(r, fresh.replicas);
-    if (size != fresh.replicas) return {{*r.newest, size}};
+  if (!r.new_set) return {};
+  const ReplicaSetInfo& new_set = r.sets[*r.new_set];
+  if (new_set.replicas > r.desired_replicas()) return {{*r.new_set, r.desired_replicas()}};
+  if (new_set.replicas < r.desired_replicas()) {
+    const std::int64_t size = new_set_size(r, new_set.replicas);
+    if (size != new_set.replicas) return {{*r.new_set, size}};
   }
   // Scale old ReplicaSets down to minimum availability, removing unhealthy pods first.
-  const std::int64_t minimum = r.wanted() - r.max_unavailable();
+  const std::int64_t minimum = r.desired_replicas() - r.max_unavailable();
   std::int64_t available = 0;
   for (const ReplicaSetInfo& set : r.sets) available += set.available;
-  const std::int64_t fresh_unavailable = fresh.replicas - fresh.available;
-  const std::int64_t limit = r.total() - minimum - fresh_unavailable;
+  const std::int64_t new_unavailable = new_set.replicas - new_set.available;
+  const std::int64_t limit = r.total_replicas() - minimum - new_unavailable;
   if (limit <= 0) return {};
   std::vector<std::int64_t> size;
   for (const ReplicaSetInfo& set : r.sets) size.push_back(set.replicas);
   std::int64_t left = limit;
   for (std::size_t i = 0; i < r.sets.size() && left > 0; ++i) {
     if (r.is_new(i)) continue;
-    const std::int64_t sick = std::clamp<std::int64_t>(size[i] - r.sets[i].available, 0, left);
-    size[i] -= sick;
-    left -= sick;
+    const std::int64_t unhealthy = std::clamp<std::int64_t>(size[i] - r.sets[i].available, 0, left);
+    size[i] -= unhealthy;
+    left -= unhealthy;
   }
   left = std::max<std::int64_t>(0, available - minimum);
   for (std::size_t i = 0; i < r.sets.size() && left > 0; ++i) {
@@ -222,14 +227,15 @@ std::vector<Scale> plan_recreate_down(const Rollout& r) {
   return out;
 }
 
-std::int64_t revision_of_set(const api::Object& rs) {
-  return parse_integer(rs.annotations()[kRevision].as_string()).value_or(0);
+std::int64_t replica_set_revision(appsv1::ReplicaSet set) {
+  return parse_integer(set.annotations()[kRevision]).value_or(0);
 }
 
 namespace {
 
-bool own_annotation(std::string_view name) {
-  static constexpr std::string_view kOwn[] = {
+// The annotations that are not copied from a Deployment to its ReplicaSet.
+bool skips_copying(std::string_view name) {
+  static constexpr std::string_view kSkipped[] = {
       "kubectl.kubernetes.io/last-applied-configuration",
       kRevision,
       kRevisionHistory,
@@ -237,7 +243,7 @@ bool own_annotation(std::string_view name) {
       kMaxReplicas,
       "deprecated.deployment.rollback.to",
   };
-  return std::ranges::find(kOwn, name) != std::end(kOwn);
+  return std::ranges::find(kSkipped, name) != std::end(kSkipped);
 }
 
 // Appends to the comma-separated history, dropping the oldest entries beyond its length limit.
@@ -254,40 +260,41 @@ std::string extend_history(std::string history, const std::string& revision) {
 
 }  // namespace
 
-Value new_set_annotations(const Rollout& r, const Value& present, std::int64_t revision,
-                          bool exists) {
-  Value out = present.is_object() ? present : Value::object();
-  for (const api::Member& m : r.deployment["metadata"]["annotations"].members()) {
-    if (!own_annotation(m.name)) out.set(m.name, m.value);
+Document<api::MapView<std::string>> new_set_annotations(const Rollout& r,
+                                                        api::MapView<std::string> current,
+                                                        std::int64_t revision, bool exists) {
+  Value out = current.json();
+  for (const auto [key, value] : r.deployment->annotations()) {
+    if (!skips_copying(key)) out.set(key, value);
   }
-  const std::string old = out[kRevision].as_string();
+  const std::string old = api::MapView<std::string>(out)[kRevision];
   if (parse_integer(old).value_or(0) < revision) {
     out.set(kRevision, std::to_string(revision));
     if (!old.empty()) {
-      out.set(kRevisionHistory, extend_history(out[kRevisionHistory].as_string(), old));
+      out.set(kRevisionHistory, extend_history(current[kRevisionHistory], old));
     }
   }
   if (!exists) {
-    out.set(kDesiredReplicas, std::to_string(r.wanted()));
-    out.set(kMaxReplicas, std::to_string(r.wanted() + r.max_surge()));
+    out.set(kDesiredReplicas, std::to_string(r.desired_replicas()));
+    out.set(kMaxReplicas, std::to_string(r.desired_replicas() + r.max_surge()));
   }
-  return out;
+  return Document<api::MapView<std::string>>(std::move(out));
 }
 
-std::vector<ObjectPtr> plan_cleanup(const Rollout& r) {
-  const Value& limit = r.deployment["spec"]["revisionHistoryLimit"];
-  if (limit.is_null() || limit.as_int() == kForever) return {};
+std::vector<ReplicaSetPtr> plan_cleanup(const Rollout& r) {
+  const appsv1::DeploymentSpec spec = r.deployment->spec();
+  if (!spec.has_revision_history_limit() || spec.revision_history_limit() == kUnlimited) return {};
   std::vector<const ReplicaSetInfo*> old;
   for (std::size_t i = 0; i < r.sets.size(); ++i) {
     if (!r.is_new(i) && !r.sets[i].object->deleting()) old.push_back(&r.sets[i]);
   }
-  const auto excess = static_cast<std::int64_t>(old.size()) - limit.as_int();
-  std::ranges::stable_sort(old, {},
-                           [](const ReplicaSetInfo* s) { return revision_of_set(*s->object); });
-  std::vector<ObjectPtr> out;
+  const auto excess = static_cast<std::int64_t>(old.size()) - spec.revision_history_limit();
+  std::ranges::stable_sort(
+      old, {}, [](const ReplicaSetInfo* s) { return replica_set_revision(*s->object); });
+  std::vector<ReplicaSetPtr> out;
   for (std::int64_t i = 0; i < excess; ++i) {
     const ReplicaSetInfo& set = *old[static_cast<std::size_t>(i)];
-    const std::int64_t observed = (*set.object)["status"]["observedGeneration"].as_int();
+    const std::int64_t observed = set.object->status().observed_generation();
     if (set.current != 0 || set.replicas != 0 || set.object->generation() > observed) continue;
     out.push_back(set.object);
   }

@@ -8,8 +8,13 @@
 #include <vector>
 
 #include "objects.hpp"
+#include "skiff/api/editors/apps.hpp"
 
 namespace skiff::controllers {
+
+namespace appsv1 = api::appsv1;
+
+using ReplicaSetPtr = Ptr<appsv1::ReplicaSet>;
 
 inline constexpr const char* kHashLabel = "pod-template-hash";
 inline constexpr const char* kRevision = "deployment.kubernetes.io/revision";
@@ -20,37 +25,37 @@ inline constexpr const char* kMaxReplicas = "deployment.kubernetes.io/max-replic
 // A ReplicaSet of the Deployment. `replicas` is spec.replicas, and follows what a plan changes; the
 // others are its status.
 struct ReplicaSetInfo {
-  ObjectPtr object;
+  ReplicaSetPtr object;
   std::int64_t replicas = 0;
   std::int64_t current = 0;
   std::int64_t ready = 0;
   std::int64_t available = 0;
   std::optional<std::int64_t> terminating;
 
-  explicit ReplicaSetInfo(ObjectPtr rs);
+  explicit ReplicaSetInfo(ReplicaSetPtr rs);
 };
 
 // A Deployment with its ReplicaSets, oldest first.
 struct Rollout {
-  Value deployment;
+  Document<appsv1::Deployment> deployment;
   std::vector<ReplicaSetInfo> sets;
-  std::optional<std::size_t> newest;  // the one with the Deployment's template
+  std::optional<std::size_t> new_set;  // index of the one with the Deployment's template
 
-  Rollout(Value d, std::vector<ObjectPtr> replica_sets);
+  Rollout(appsv1::Deployment source, std::vector<ReplicaSetPtr> replica_sets);
 
-  std::int64_t wanted() const { return deployment["spec"]["replicas"].as_int(1); }
+  std::int64_t desired_replicas() const { return replicas_or_default(deployment->spec()); }
   bool rolling() const;
-  bool paused() const { return deployment["spec"]["paused"].as_bool(); }
-  bool is_new(std::size_t i) const { return newest && *newest == i; }
-  std::int64_t total() const;            // spec.replicas of all sets
+  bool paused() const { return deployment->spec().paused(); }
+  bool is_new(std::size_t i) const { return new_set == i; }
+  std::int64_t total_replicas() const;   // spec.replicas of all sets
   std::int64_t max_surge() const;        // 0 unless rolling
-  std::int64_t max_unavailable() const;  // 0 unless rolling; at most wanted()
+  std::int64_t max_unavailable() const;  // 0 unless rolling; at most desired_replicas()
   bool has_deadline() const;
   Duration deadline() const;
 };
 
-// Whether two pod templates are the same, the hash label aside.
-bool same_template(const Value& a, const Value& b);
+// Whether two pod templates are the same, except for the hash label.
+bool same_template(corev1::PodTemplateSpec a, corev1::PodTemplateSpec b);
 
 // The new spec.replicas for ReplicaSet number `set`. If unchanged, only the annotations that record
 // the Deployment's size are updated.
@@ -60,10 +65,10 @@ struct Scale {
 };
 
 // The size a new ReplicaSet starts with, or may grow to.
-std::int64_t new_set_size(const Rollout& r, std::int64_t present);
+std::int64_t new_set_size(const Rollout& r, std::int64_t current);
 
 // Whether the Deployment's size was changed since its sets were last scaled.
-bool scaling_event(const Rollout& r);
+bool is_scaling_event(const Rollout& r);
 // Proportional scaling across ReplicaSets, for paused Deployments and scaling events.
 std::vector<Scale> plan_proportional(const Rollout& r);
 // One step of a rolling update: grow the new set, else shrink old ones.
@@ -73,22 +78,24 @@ std::vector<Scale> plan_recreate_down(const Rollout& r);
 
 // Annotations of the new ReplicaSet at revision `revision`: the Deployment's own, its revision with
 // the history of earlier ones, and (for one about to be created) the Deployment's size.
-Value new_set_annotations(const Rollout& r, const Value& present, std::int64_t revision,
-                          bool exists);
-std::int64_t revision_of_set(const api::Object& rs);
+Document<api::MapView<std::string>> new_set_annotations(const Rollout& r,
+                                                        api::MapView<std::string> current,
+                                                        std::int64_t revision, bool exists);
+std::int64_t replica_set_revision(appsv1::ReplicaSet set);
 
 // Old sets beyond spec.revisionHistoryLimit, by revision.
-std::vector<ObjectPtr> plan_cleanup(const Rollout& r);
+std::vector<ReplicaSetPtr> plan_cleanup(const Rollout& r);
 
 // Sets a DeploymentCondition: nothing changes while status and reason stay the same.
-void set_progress(Value& status, std::string_view type, std::string_view value,
-                  std::string_view reason, std::string_view message, WallTime now);
+void set_deployment_condition(Editor<appsv1::DeploymentStatus> status,
+                              const api::ConditionUpdate& condition, WallTime now);
 
-bool complete(const Rollout& r, const Value& status);
+bool is_complete(const Rollout& r, appsv1::DeploymentStatus status);
 // The counts and the Available condition.
-Value plan_status(const Rollout& r, WallTime now);
+Document<appsv1::DeploymentStatus> plan_status(const Rollout& r, WallTime now);
 // The same with the Progressing and ReplicaFailure conditions. `requeue_after`: when a deadline may
 // have passed.
-Value plan_rollout_status(const Rollout& r, WallTime now, std::optional<Duration>* requeue_after);
+Document<appsv1::DeploymentStatus> plan_rollout_status(const Rollout& r, WallTime now,
+                                                       std::optional<Duration>* requeue_after);
 
 }  // namespace skiff::controllers

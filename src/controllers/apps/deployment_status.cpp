@@ -4,111 +4,100 @@
 namespace skiff::controllers {
 namespace {
 
+using DeploymentStatusEditor = Editor<appsv1::DeploymentStatus>;
+
 constexpr const char* kSetAvailable = "NewReplicaSetAvailable";
 constexpr const char* kTimedOut = "ProgressDeadlineExceeded";
 
-void upsert_condition(Value& status, Value desired) {
-  const std::string type = desired["type"].as_string();
-  erase_condition(status, type);
-  status.member("conditions").push_back(std::move(desired));
+// Moves the condition to the end of the list, as upstream does.
+void replace_condition(DeploymentStatusEditor status,
+                       Document<appsv1::DeploymentCondition> condition) {
+  api::remove_condition(status, condition->type());
+  status.conditions().add(std::move(condition));
 }
 
-Value progress_condition(std::string_view type, std::string_view value, std::string_view reason,
-                         std::string_view message, WallTime now) {
+// Sets a condition with a new lastUpdateTime, even if it is otherwise unchanged.
+void renew_condition(DeploymentStatusEditor status, const api::ConditionUpdate& condition,
+                     WallTime now) {
+  const auto current = api::find_condition(status.view(), condition.type);
   const std::string time = format_time(now);
-  return Value::object({{"type", type},
-                        {"status", value},
-                        {"lastUpdateTime", time},
-                        {"lastTransitionTime", time},
-                        {"reason", reason},
-                        {"message", message}});
+  const bool same_status = current.status() == condition.status;
+  Document<appsv1::DeploymentCondition> next;
+  next.edit()
+      .set_type(condition.type)
+      .set_status(condition.status)
+      .set_last_update_time(time)
+      .set_last_transition_time(omit_empty(same_status ? current.last_transition_time() : time))
+      .set_reason(condition.reason)
+      .set_message(condition.message);
+  replace_condition(status, std::move(next));
 }
 
-// "ReplicaSet "web-5d4" has ...", or the Deployment where there is no new set.
+// The start of a condition's message: the new ReplicaSet, or the Deployment if there is none.
 std::string subject(const Rollout& r) {
-  if (r.newest) return "ReplicaSet \"" + r.sets[*r.newest].object->name() + "\"";
-  return "Deployment \"" + r.deployment["metadata"]["name"].as_string() + "\"";
+  if (r.new_set) return "ReplicaSet \"" + r.sets[*r.new_set].object->name() + "\"";
+  return "Deployment \"" + r.deployment->name() + "\"";
 }
 
-// Whether `next` is further along than the status the Deployment has.
-bool progressing(const Rollout& r, const Value& next) {
-  const Value& old = r.deployment["status"];
-  const auto count = [](const Value& s, const char* field) { return s[field].as_int(); };
-  const std::int64_t old_others = count(old, "replicas") - count(old, "updatedReplicas");
-  const std::int64_t others = count(next, "replicas") - count(next, "updatedReplicas");
-  return count(next, "updatedReplicas") > count(old, "updatedReplicas") || others < old_others ||
-         count(next, "readyReplicas") > count(old, "readyReplicas") ||
-         count(next, "availableReplicas") > count(old, "availableReplicas");
+bool has_progressed(appsv1::DeploymentStatus old, appsv1::DeploymentStatus next) {
+  return next.updated_replicas() > old.updated_replicas() ||
+         next.replicas() - next.updated_replicas() < old.replicas() - old.updated_replicas() ||
+         next.ready_replicas() > old.ready_replicas() ||
+         next.available_replicas() > old.available_replicas();
 }
 
-bool timed_out(const Rollout& r, const Value& status, WallTime now) {
-  const Value& c = api::find_condition(status, "Progressing");
-  if (!r.has_deadline() || c.is_null()) return false;
-  const std::string& reason = c["reason"].as_string();
-  if (reason == kSetAvailable) return false;
-  if (reason == kTimedOut) return true;
-  const auto since = time_of(c["lastUpdateTime"]);
+bool timed_out(const Rollout& r, appsv1::DeploymentCondition progressing, WallTime now) {
+  if (progressing.reason() == kSetAvailable) return false;
+  if (progressing.reason() == kTimedOut) return true;
+  const auto since = time_of(progressing.last_update_time());
   return since && *since + r.deadline() < now;
 }
 
-void evaluate_progress(const Rollout& r, Value& status, WallTime now) {
-  const Value current = api::find_condition(status, "Progressing");
-  // A finished rollout stays finished: pods that fail later are no new rollout.
-  if (status["replicas"] == status["updatedReplicas"] &&
-      current["reason"].as_string() == kSetAvailable) {
-    return;
-  }
-  if (complete(r, status)) {
-    set_progress(status, "Progressing", "True", kSetAvailable,
-                 subject(r) + " has successfully progressed.", now);
-  } else if (progressing(r, status)) {
-    Value next = progress_condition("Progressing", "True", "ReplicaSetUpdated",
-                                    subject(r) + " is progressing.", now);
-    if (current["status"].as_string() == "True") {
-      next.set("lastTransitionTime", current["lastTransitionTime"]);
-    }
-    upsert_condition(status, std::move(next));
-  } else if (timed_out(r, status, now)) {
-    set_progress(status, "Progressing", "False", kTimedOut,
-                 subject(r) + " has timed out progressing.", now);
+// Requires a progress deadline.
+void update_progressing_condition(const Rollout& r, DeploymentStatusEditor edit, WallTime now) {
+  const appsv1::DeploymentStatus status = edit.view();
+  const auto current = api::find_condition(status, "Progressing");
+  // A finished rollout stays finished, even if pods fail later.
+  if (status.replicas() == status.updated_replicas() && current.reason() == kSetAvailable) return;
+  if (is_complete(r, status)) {
+    const std::string message = subject(r) + " has successfully progressed.";
+    set_deployment_condition(edit, {"Progressing", "True", kSetAvailable, message}, now);
+  } else if (has_progressed(r.deployment->status(), status)) {
+    const std::string message = subject(r) + " is progressing.";
+    renew_condition(edit, {"Progressing", "True", "ReplicaSetUpdated", message}, now);
+  } else if (timed_out(r, current, now)) {
+    const std::string message = subject(r) + " has timed out progressing.";
+    set_deployment_condition(edit, {"Progressing", "False", kTimedOut, message}, now);
   }
 }
 
-// Returns the ReplicaFailure condition to propagate, preferring the newest ReplicaSet's.
-const Value& replica_failure(const Rollout& r) {
-  if (r.newest) {
-    const Value& c = api::find_condition((*r.sets[*r.newest].object)["status"], "ReplicaFailure");
-    if (!c.is_null()) return c;
+// Returns the ReplicaFailure condition to propagate, preferring the new ReplicaSet's.
+appsv1::ReplicaSetCondition replica_failure(const Rollout& r) {
+  auto found = api::absent<appsv1::ReplicaSetCondition>();
+  for (std::size_t i = 0; i < r.sets.size(); ++i) {
+    const auto failure = api::find_condition(r.sets[i].object->status(), "ReplicaFailure");
+    if (failure.is_set() && (!found.is_set() || r.is_new(i))) found = failure;
   }
-  for (const ReplicaSetInfo& set : r.sets) {
-    const Value& c = api::find_condition((*set.object)["status"], "ReplicaFailure");
-    if (!c.is_null()) return c;
-  }
-  static const Value kNone;
-  return kNone;
+  return found;
 }
 
 }  // namespace
 
-void set_progress(Value& status, std::string_view type, std::string_view value,
-                  std::string_view reason, std::string_view message, WallTime now) {
-  const Value& current = api::find_condition(status, type);
-  if (current["status"].as_string() == value && current["reason"].as_string() == reason) return;
-  Value next = progress_condition(type, value, reason, message, now);
-  if (current["status"].as_string() == value) {
-    next.set("lastTransitionTime", current["lastTransitionTime"]);
-  }
-  upsert_condition(status, std::move(next));
+void set_deployment_condition(DeploymentStatusEditor status, const api::ConditionUpdate& condition,
+                              WallTime now) {
+  const auto current = api::find_condition(status.view(), condition.type);
+  if (current.status() == condition.status && current.reason() == condition.reason) return;
+  renew_condition(status, condition, now);
 }
 
-bool complete(const Rollout& r, const Value& status) {
-  const std::int64_t wanted = r.wanted();
-  return status["updatedReplicas"].as_int() == wanted && status["replicas"].as_int() == wanted &&
-         status["availableReplicas"].as_int() == wanted &&
-         status["observedGeneration"].as_int() >= r.deployment["metadata"]["generation"].as_int();
+bool is_complete(const Rollout& r, appsv1::DeploymentStatus status) {
+  const std::int64_t desired = r.desired_replicas();
+  return status.updated_replicas() == desired && status.replicas() == desired &&
+         status.available_replicas() == desired &&
+         status.observed_generation() >= r.deployment->generation();
 }
 
-Value plan_status(const Rollout& r, WallTime now) {
+Document<appsv1::DeploymentStatus> plan_status(const Rollout& r, WallTime now) {
   std::int64_t current = 0;
   std::int64_t ready = 0;
   std::int64_t available = 0;
@@ -120,53 +109,55 @@ Value plan_status(const Rollout& r, WallTime now) {
     if (!set.terminating) terminating.reset();
     if (terminating) *terminating += *set.terminating;
   }
-  Value status = Value::object();
-  const auto number = [&](const char* field, std::int64_t value) {
-    if (value != 0) status.set(field, value);  // the API leaves zeros out
-  };
-  number("observedGeneration", r.deployment["metadata"]["generation"].as_int());
-  number("replicas", current);
-  number("updatedReplicas", r.newest ? r.sets[*r.newest].current : 0);
-  number("readyReplicas", ready);
-  number("availableReplicas", available);
-  number("unavailableReplicas", std::max<std::int64_t>(0, r.total() - available));
-  if (terminating) status.set("terminatingReplicas", *terminating);
-  const Value& old = r.deployment["status"];
-  if (old.has("conditions")) status.set("conditions", old["conditions"]);
-  if (available >= r.wanted() - r.max_unavailable()) {
-    set_progress(status, "Available", "True", "MinimumReplicasAvailable",
-                 "Deployment has minimum availability.", now);
+  Document<appsv1::DeploymentStatus> status;
+  const auto edit = status.edit();
+  edit.set_observed_generation(omit_empty(r.deployment->generation()))
+      .set_replicas(omit_empty(current))
+      .set_updated_replicas(omit_empty(r.new_set ? r.sets[*r.new_set].current : 0))
+      .set_ready_replicas(omit_empty(ready))
+      .set_available_replicas(omit_empty(available))
+      .set_unavailable_replicas(
+          omit_empty(std::max<std::int64_t>(0, r.total_replicas() - available)))
+      .set_terminating_replicas(terminating);
+  const appsv1::DeploymentStatus old = r.deployment->status();
+  if (old.conditions().is_set()) edit.set_conditions(old.conditions());
+  if (available >= r.desired_replicas() - r.max_unavailable()) {
+    set_deployment_condition(
+        edit,
+        {"Available", "True", "MinimumReplicasAvailable", "Deployment has minimum availability."},
+        now);
   } else {
-    set_progress(status, "Available", "False", "MinimumReplicasUnavailable",
-                 "Deployment does not have minimum availability.", now);
+    set_deployment_condition(edit,
+                             {"Available", "False", "MinimumReplicasUnavailable",
+                              "Deployment does not have minimum availability."},
+                             now);
   }
-  if (old.has("collisionCount")) status.set("collisionCount", old["collisionCount"]);
+  if (old.has_collision_count()) edit.set_collision_count(old.collision_count());
   return status;
 }
 
-Value plan_rollout_status(const Rollout& r, WallTime now, std::optional<Duration>* requeue_after) {
-  Value status = plan_status(r, now);
+Document<appsv1::DeploymentStatus> plan_rollout_status(const Rollout& r, WallTime now,
+                                                       std::optional<Duration>* requeue_after) {
+  Document<appsv1::DeploymentStatus> status = plan_status(r, now);
   if (r.has_deadline()) {
-    evaluate_progress(r, status, now);
+    update_progressing_condition(r, status.edit(), now);
   } else {
-    erase_condition(status, "Progressing");
+    api::remove_condition(status.edit(), "Progressing");
   }
-  const Value& failure = replica_failure(r);
-  if (failure.is_null()) {
-    erase_condition(status, "ReplicaFailure");
-  } else {
-    Value next = failure;
-    next.set("lastUpdateTime", failure["lastTransitionTime"]);
-    const Value& present = api::find_condition(status, "ReplicaFailure");
-    if (!(present["status"] == next["status"] && present["reason"] == next["reason"])) {
-      upsert_condition(status, std::move(next));
-    }
+  const appsv1::ReplicaSetCondition failure = replica_failure(r);
+  const auto reported = api::find_condition(*status, "ReplicaFailure");
+  if (!failure.is_set()) {
+    api::remove_condition(status.edit(), "ReplicaFailure");
+  } else if (reported.status() != failure.status() || reported.reason() != failure.reason()) {
+    Document<appsv1::DeploymentCondition> next(failure.json());
+    next.edit().set_last_update_time(omit_empty(failure.last_transition_time()));
+    replace_condition(status.edit(), std::move(next));
   }
-  const Value& c = api::find_condition(status, "Progressing");
-  if (requeue_after != nullptr && r.has_deadline() && !c.is_null() && !complete(r, status) &&
-      c["reason"].as_string() != kTimedOut && c["reason"].as_string() != kSetAvailable) {
-    const WallTime since = time_of(c["lastUpdateTime"]).value_or(now);
-    // A second later, as the times in conditions have lost their fractions.
+  const auto progressing = api::find_condition(*status, "Progressing");
+  if (requeue_after != nullptr && progressing.is_set() && !is_complete(r, *status) &&
+      progressing.reason() != kTimedOut && progressing.reason() != kSetAvailable) {
+    const WallTime since = time_of(progressing.last_update_time()).value_or(now);
+    // A second later, because the times in conditions are truncated to seconds.
     *requeue_after = std::max<Duration>(since + r.deadline() - now, Duration{}) + 1s;
   }
   return status;

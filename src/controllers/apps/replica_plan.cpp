@@ -10,7 +10,7 @@ namespace {
 
 constexpr const char* kDeletionCost = "controller.kubernetes.io/pod-deletion-cost";
 
-// Ages by powers of two: -1 for none.
+// The binary logarithm of the age, or -1 if it is unknown or not positive.
 std::int64_t age_bucket(std::optional<WallTime> since, WallTime now) {
   if (!since) return -1;
   const Duration age = now - *since;
@@ -18,12 +18,12 @@ std::int64_t age_bucket(std::optional<WallTime> since, WallTime now) {
   return static_cast<std::int64_t>(std::log2(static_cast<double>(age.count())));
 }
 
-std::int64_t restarts(const Value& pod) {
-  std::int64_t limit = 0;
-  for (const Value& c : pod["status"]["containerStatuses"].items()) {
-    limit = std::max(limit, c["restartCount"].as_int());
+std::int64_t max_restart_count(corev1::Pod pod) {
+  std::int64_t most = 0;
+  for (const auto container : pod.status().container_statuses()) {
+    most = std::max(most, container.restart_count());
   }
-  return limit;
+  return most;
 }
 
 int phase_rank(const std::string& phase) {
@@ -38,7 +38,7 @@ struct Rank {
   int phase;
   bool ready;
   std::int64_t cost;
-  std::int64_t crowd;  // negated
+  std::int64_t colocated;  // related pods on the node, negated
   std::int64_t ready_age;
   std::int64_t restarts;  // negated
   std::int64_t age;
@@ -47,21 +47,20 @@ struct Rank {
 
 }  // namespace
 
-DeletionCandidate::DeletionCandidate(ObjectPtr object)
+DeletionCandidate::DeletionCandidate(PodPtr object)
     : pod(std::move(object)),
       uid(pod->uid()),
-      node((*pod)["spec"]["nodeName"].as_string()),
-      ready_since(pod_ready_since(pod->root())),
+      node(pod->spec().node_name()),
+      ready_since(pod_ready_since(*pod)),
       created(created_at(*pod)),
-      cost(parse_integer(pod->annotations()[kDeletionCost].as_string()).value_or(0)),
-      restart_count(restarts(pod->root())),
-      phase(phase_rank((*pod)["status"]["phase"].as_string())),
-      ready(api::is_ready(pod->root())) {}
+      cost(parse_integer(pod->annotations()[kDeletionCost]).value_or(0)),
+      restart_count(max_restart_count(*pod)),
+      phase(phase_rank(pod->status().phase())),
+      ready(api::is_ready(*pod)) {}
 
-std::vector<ObjectPtr> pods_to_delete(std::span<const DeletionCandidate* const> active,
-                                      std::size_t count, const PodsPerNode& crowding,
-                                      WallTime now) {
-  std::vector<ObjectPtr> out;
+std::vector<PodPtr> pods_to_delete(std::span<const DeletionCandidate* const> active,
+                                   std::size_t count, const PodsPerNode& related, WallTime now) {
+  std::vector<PodPtr> out;
   if (count >= active.size()) {
     for (const DeletionCandidate* pod : active) out.push_back(pod->pod);
     return out;
@@ -70,12 +69,12 @@ std::vector<ObjectPtr> pods_to_delete(std::span<const DeletionCandidate* const> 
   std::vector<Ranked> ranked;
   ranked.reserve(active.size());
   for (const DeletionCandidate* pod : active) {
-    const auto crowd = crowding.find(pod->node);
+    const auto colocated = related.find(pod->node);
     const Rank rank{.assigned = !pod->node.empty(),
                     .phase = pod->phase,
                     .ready = pod->ready,
                     .cost = pod->cost,
-                    .crowd = crowd == crowding.end() ? 0 : -crowd->second,
+                    .colocated = colocated == related.end() ? 0 : -colocated->second,
                     .ready_age = pod->ready ? age_bucket(pod->ready_since, now) : 0,
                     .restarts = -pod->restart_count,
                     .age = age_bucket(pod->created, now)};
@@ -91,22 +90,22 @@ std::vector<ObjectPtr> pods_to_delete(std::span<const DeletionCandidate* const> 
   return out;
 }
 
-bool ReplicaTally::has_same_inputs(const api::Object& set) const {
-  const auto inputs = [](const Value& spec) {
-    return std::tie(spec["minReadySeconds"], spec["template"]["metadata"]["labels"],
-                    spec["template"]["spec"]["nodeName"]);
+bool ReplicaTally::has_same_inputs(appsv1::ReplicaSet set) const {
+  const auto inputs = [](appsv1::ReplicaSetSpec spec) {
+    return std::tuple(spec.min_ready_seconds(), spec.template_().metadata().labels(),
+                      std::string_view(spec.template_().spec().node_name()));
   };
-  return inputs(set["spec"]) == inputs(owner()["spec"]);
+  return inputs(set.spec()) == inputs(owner().spec());
 }
 
-ReplicaTally::Replica ReplicaTally::replica_of(const ObjectPtr& pod) const {
-  const auto has_label = [&](const api::Member& m) {
-    const Value* have = pod->labels().find(m.name);
-    return have != nullptr && *have == m.value;
+ReplicaTally::Replica ReplicaTally::replica_of(const PodPtr& pod) const {
+  const auto labels = pod->labels();
+  const auto has_label = [&](const auto& label) {
+    return labels.contains(label.first) && labels[label.first] == label.second;
   };
-  const Value& template_labels = owner()["spec"]["template"]["metadata"]["labels"];
-  return {DeletionCandidate(pod), std::ranges::all_of(template_labels.members(), has_label),
-          counts_as_unscheduled(owner().root(), *pod)};
+  const corev1::PodTemplateSpec pod_template = owner().spec().template_();
+  return {DeletionCandidate(pod), std::ranges::all_of(pod_template.metadata().labels(), has_label),
+          counts_as_unscheduled(pod_template, *pod)};
 }
 
 void ReplicaTally::count(const Replica& replica, std::int64_t change) {
@@ -121,11 +120,10 @@ void ReplicaTally::count(const Replica& replica, std::int64_t change) {
   if (!replica.node.empty()) add_count(per_node_, replica.node, change);
 }
 
-void ReplicaTally::set(const std::string& name, const ObjectPtr& pod) {
+void ReplicaTally::set(const std::string& name, const PodPtr& pod) {
   if (const auto old = active_.extract(name)) count(old.mapped(), -1);
-  set_member(terminating_, name,
-             pod && pod_terminating(pod->root()) && is_controller_of(owner(), *pod));
-  if (keeps(name, pod && pod_active(pod->root()) ? pod : nullptr)) {
+  set_member(terminating_, name, pod && pod_terminating(*pod) && is_controller_of(owner(), *pod));
+  if (classify(name, pod && pod_active(*pod) ? pod : nullptr)) {
     count(active_.emplace(name, replica_of(pod)).first->second, 1);
   }
 }
@@ -133,7 +131,7 @@ void ReplicaTally::set(const std::string& name, const ObjectPtr& pod) {
 ReplicaCounts ReplicaTally::counts(WallTime now) const {
   ReplicaCounts counts = totals_;
   counts.terminating = std::ssize(terminating_);
-  const Duration min_ready = std::chrono::seconds(owner()["spec"]["minReadySeconds"].as_int());
+  const Duration min_ready = std::chrono::seconds(owner().spec().min_ready_seconds());
   if (min_ready <= Duration{}) {
     counts.available = counts.ready;
     return counts;
@@ -149,46 +147,48 @@ ReplicaCounts ReplicaTally::counts(WallTime now) const {
 }
 
 // The order depends on the time and on other pods, so it cannot be kept between calls.
-std::vector<ObjectPtr> ReplicaTally::pods_to_delete(std::size_t count, const PodsPerNode& crowding,
-                                                    WallTime now) const {
+std::vector<PodPtr> ReplicaTally::pods_to_delete(std::size_t count, const PodsPerNode& related,
+                                                 WallTime now) const {
   std::vector<const DeletionCandidate*> candidates;
   candidates.reserve(active_.size());
   for (const auto& [name, replica] : active_) candidates.push_back(&replica);
-  return controllers::pods_to_delete(candidates, count, crowding, now);
+  return controllers::pods_to_delete(candidates, count, related, now);
 }
 
-Value replica_status(const Value& owner, const ReplicaCounts& counts, const ManageFailure& failure,
-                     bool with_terminating, WallTime now) {
-  Value status = owner["status"];
-  status.set("replicas", counts.replicas);
-  set_count(status, "fullyLabeledReplicas", counts.fully_labeled);
-  set_count(status, "readyReplicas", counts.ready);
-  set_count(status, "availableReplicas", counts.available);
-  if (with_terminating) status.set("terminatingReplicas", counts.terminating);
-  const std::int64_t generation = owner["metadata"]["generation"].as_int();
-  if (generation > status["observedGeneration"].as_int()) {
-    status.set("observedGeneration", generation);
+Document<appsv1::ReplicaSetStatus> replica_status(appsv1::ReplicaSet set,
+                                                  const ReplicaCounts& counts,
+                                                  const ReplicaFailure& failure,
+                                                  bool with_terminating, WallTime now) {
+  Document status(set.status());
+  const auto edit = status.edit();
+  edit.set_replicas(counts.replicas)
+      .set_fully_labeled_replicas(omit_empty(counts.fully_labeled))
+      .set_ready_replicas(omit_empty(counts.ready))
+      .set_available_replicas(omit_empty(counts.available));
+  if (with_terminating) edit.set_terminating_replicas(counts.terminating);
+  if (set.generation() > status->observed_generation()) {
+    edit.set_observed_generation(set.generation());
   }
   if (failure.reason.empty()) {
-    erase_condition(status, "ReplicaFailure");
-  } else if (api::find_condition(status, "ReplicaFailure").is_null()) {
-    set_condition(status,
-                  make_condition("ReplicaFailure", "True", failure.reason, failure.message, now));
+    api::remove_condition(edit, "ReplicaFailure");
+  } else if (!api::find_condition(*status, "ReplicaFailure").is_set()) {
+    set_condition(edit, {"ReplicaFailure", "True", failure.reason, failure.message}, now);
   }
   return status;
 }
 
-Value pod_from_template(const api::Object& owner, const Value& pod_template) {
-  Value meta = Value::object({{"generateName", owner.name() + "-"}, {"namespace", owner.ns()}});
-  for (const char* field : {"labels", "annotations", "finalizers"}) {
-    const Value& v = pod_template["metadata"][field];
-    if (!v.empty()) meta.set(field, v);
-  }
-  meta.member("ownerReferences").push_back(controller_reference(owner));
-  return Value::object({{"apiVersion", "v1"},
-                        {"kind", "Pod"},
-                        {"metadata", std::move(meta)},
-                        {"spec", pod_template["spec"]}});
+Document<corev1::Pod> pod_from_template(api::ObjectView owner,
+                                        corev1::PodTemplateSpec pod_template) {
+  const metav1::ObjectMeta source = pod_template.metadata();
+  Document<corev1::Pod> pod;
+  const auto metadata = pod.edit().metadata();
+  metadata.set_generate_name(owner.name() + "-").set_namespace(owner.ns());
+  if (!source.labels().empty()) metadata.set_labels(source.labels());
+  if (!source.annotations().empty()) metadata.set_annotations(source.annotations());
+  if (!source.finalizers().empty()) metadata.set_finalizers(source.finalizers());
+  metadata.owner_references().add(controller_reference(owner));
+  pod.edit().set_spec(pod_template.spec());
+  return pod;
 }
 
 }  // namespace skiff::controllers

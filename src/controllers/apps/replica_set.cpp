@@ -7,41 +7,29 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr std::int64_t kReplicaSetBurst = 500;  // pods made or deleted at a time, as upstream
-
-struct KindTraits {
-  const char* name;
-  const char* kind;
-  Ref ref;
-  bool plain_selector;    // a map of labels, not a LabelSelector
-  bool with_terminating;  // the status has terminatingReplicas
-};
-
-const KindTraits kReplicaSet{"replicaset", "ReplicaSet", resources::kReplicaSets, false, true};
-const KindTraits kReplicationController{"replicationcontroller", "ReplicationController",
-                                        resources::kReplicationControllers, true, false};
+constexpr std::int64_t kReplicaSetBurst = 500;  // pods created or deleted at a time, as upstream
 
 class ReplicaSetController final : public LoopController {
  public:
-  ReplicaSetController(Context context, const KindTraits& flavor)
+  // `Kind` is ReplicaSet or ReplicationController.
+  template <class Kind>
+  ReplicaSetController(Context context, const char* name, client::TypedInformer<Kind> owners)
       : LoopController(context),
-        flavor_(flavor),
-        owners_(informer(flavor.ref)),
-        pods_(context, owners_, informer(resources::kPods), flavor.kind,
-              [this](const api::Object& owner) { return selector_of(owner); }),
-        control_(context, pods_.informer()),
-        tallies_(context.env, flavor.name, pods_) {
-    owners_.add_index(ControllerRefManager::kIndex, ControllerRefManager::index_keys);
+        name_(name),
+        reports_terminating_(std::same_as<Kind, appsv1::ReplicaSet>),
+        sets_(*context.client, owners.untyped()),
+        pods_(context, owners),
+        control_(context),
+        tallies_(context.env, name, pods_) {
+    index_by_controller(sets_.untyped());
   }
 
-  std::string_view name() const override { return flavor_.name; }
+  std::string_view name() const override { return name_; }
 
   void watch(WorkQueue& queue) override {
-    pods_.watch(queue, kMaxStatusDelay);
+    pods_.watch_children(queue, kMaxStatusDelay);
     tallies_.watch();
-    owners_.add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
-      pods_.owner_changed(previous, current);
-    });
+    pods_.watch_owners();
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
@@ -49,62 +37,58 @@ class ReplicaSetController final : public LoopController {
  private:
   using TallyPtr = std::shared_ptr<ReplicaTally>;
 
-  Result<api::LabelSelector> selector_of(const api::Object& owner) const {
-    const Value& selector = owner["spec"]["selector"];
-    if (flavor_.plain_selector) return api::LabelSelector::from_map(selector);
-    return api::LabelSelector::from(selector);
-  }
-  Task<PodsPerNode> pods_of_siblings(ObjectPtr owner);
-  Task<Result<void>> manage_replicas(ObjectPtr owner, TallyPtr tally, PodsPerNode crowding,
-                                     Outcome* outcome, ManageFailure* failure);
+  Task<PodsPerNode> pods_of_siblings(Ptr<appsv1::ReplicaSet> set);
+  Task<Result<void>> manage_replicas(Ptr<appsv1::ReplicaSet> set, TallyPtr tally,
+                                     PodsPerNode related, Outcome* outcome,
+                                     ReplicaFailure* failure);
 
-  const KindTraits& flavor_;
-  Informer& owners_;
-  ControllerRefManager pods_;
+  const char* name_;
+  bool reports_terminating_;
+  CachedResource<appsv1::ReplicaSet> sets_;
+  ControllerRefManager<corev1::Pod> pods_;
   PodControl control_;
   OwnerTallies<ReplicaTally> tallies_;
 };
 
 Task<Result<Outcome>> ReplicaSetController::reconcile(NamespacedName key) {
-  const ObjectPtr owner = owners_.get(key);
+  const Ptr<appsv1::ReplicaSet> set = sets_.get(key);
   Outcome outcome;
-  if (!owner) {
+  if (!set) {
     tallies_.erase(key);
     co_return outcome;
   }
-  SKIFF_CO_TRY(const TallyPtr claimed, co_await tallies_.claimed(owner, &outcome));
-  PodsPerNode crowding;
-  if (claimed->counts(now()).replicas > (*owner)["spec"]["replicas"].as_int(1)) {
-    crowding = co_await pods_of_siblings(owner);
+  SKIFF_CO_TRY(const TallyPtr claimed, co_await tallies_.claimed(set, &outcome));
+  PodsPerNode related;
+  if (claimed->counts(now()).replicas > replicas_or_default(set->spec())) {
+    related = co_await pods_of_siblings(set);
   }
   const ReplicaCounts counts = claimed->counts(now());
   const TimePoint counted = context_.env.clock->now();
-  ManageFailure failure;
-  if (!owner->deleting()) {
+  ReplicaFailure failure;
+  if (!set->deleting()) {
     const Result<void> managed =
-        co_await manage_replicas(owner, claimed, std::move(crowding), &outcome, &failure);
+        co_await manage_replicas(set, claimed, std::move(related), &outcome, &failure);
     if (!managed) outcome.retry = managed.error();
   }
   if (!outcome.requeue_after && counts.next_available) {
     outcome.requeue_after = *counts.next_available - (context_.env.clock->now() - counted);
   }
-  Value status = replica_status(owner->root(), counts, failure, flavor_.with_terminating, now());
-  const auto stored = co_await store_status(owners_, owner, std::move(status), &outcome);
+  auto status = replica_status(*set, counts, failure, reports_terminating_, now());
+  const auto stored = co_await sets_.store_status(set, std::move(status), &outcome);
   if (!stored) outcome.retry = stored.error();
   co_return outcome;
 }
 
 // How many active pods of the other ReplicaSets of the same Deployment run on each node.
-Task<PodsPerNode> ReplicaSetController::pods_of_siblings(ObjectPtr owner) {
+Task<PodsPerNode> ReplicaSetController::pods_of_siblings(Ptr<appsv1::ReplicaSet> set) {
   PodsPerNode nodes;
-  const Value* parent = api::controller_of(owner->root());
-  if (parent == nullptr) co_return nodes;
-  const std::vector<ObjectPtr> siblings =
-      owners_.by_index(ControllerRefManager::kIndex, (*parent)["uid"].as_string());
-  for (const ObjectPtr& listed : siblings) {
+  const metav1::OwnerReference parent = api::controller_of(*set);
+  if (!parent.is_set()) co_return nodes;
+  const auto siblings = sets_.by_index(kByController, parent.uid());
+  for (const Ptr<appsv1::ReplicaSet>& listed : siblings) {
     // It may have been deleted or replaced while an earlier one was counted.
-    const ObjectPtr sibling = owners_.get(listed->key());
-    if (!sibling || sibling->ns() != owner->ns() || sibling->name() == owner->name()) continue;
+    const Ptr<appsv1::ReplicaSet> sibling = sets_.get(listed->key());
+    if (!sibling || sibling->ns() != set->ns() || sibling->name() == set->name()) continue;
     const Result<TallyPtr> tally = co_await tallies_.current(sibling);
     if (!tally) continue;
     for (const auto& [node, pods] : (*tally)->pods_per_node()) nodes[node] += pods;
@@ -112,38 +96,38 @@ Task<PodsPerNode> ReplicaSetController::pods_of_siblings(ObjectPtr owner) {
   co_return nodes;
 }
 
-Task<Result<void>> ReplicaSetController::manage_replicas(ObjectPtr owner, TallyPtr tally,
-                                                         PodsPerNode crowding, Outcome* outcome,
-                                                         ManageFailure* failure) {
+Task<Result<void>> ReplicaSetController::manage_replicas(Ptr<appsv1::ReplicaSet> set,
+                                                         TallyPtr tally, PodsPerNode related,
+                                                         Outcome* outcome,
+                                                         ReplicaFailure* failure) {
   const ReplicaCounts counts = tally->counts(now());
-  const std::int64_t missing = (*owner)["spec"]["replicas"].as_int(1) - counts.replicas;
-  const std::int64_t limit =
-      missing > 0 ? burst_size(owner->root(), kReplicaSetBurst) : kReplicaSetBurst;
+  const std::int64_t missing = replicas_or_default(set->spec()) - counts.replicas;
+  const std::int64_t limit = missing > 0 ? burst_size(*set, kReplicaSetBurst) : kReplicaSetBurst;
   std::int64_t count = 0;
-  std::vector<ObjectPtr> victims;
+  std::vector<PodPtr> victims;
   if (missing > 0) {
-    count = std::min({missing, limit, unscheduled_headroom(owner->root(), counts.unscheduled)});
-    if (count == 0) event(*owner, "Warning", kUnscheduledReason, kUnscheduledMessage);
+    count = std::min({missing, limit, unscheduled_headroom(set->spec(), counts.unscheduled)});
+    if (count == 0) event(*set, "Warning", kUnscheduledReason, kUnscheduledMessage);
   } else if (missing < 0) {
     // Ranking visits all pods, so a large ReplicaSet deletes several bursts for each ranking.
     count = std::min(-missing, std::max(kReplicaSetBurst, counts.replicas / 10));
-    for (const auto& [node, pods] : tally->pods_per_node()) crowding[node] += pods;
-    victims = tally->pods_to_delete(static_cast<std::size_t>(count), crowding, now());
+    for (const auto& [node, pods] : tally->pods_per_node()) related[node] += pods;
+    victims = tally->pods_to_delete(static_cast<std::size_t>(count), related, now());
   }
   for (std::int64_t at = 0; at < count; at += limit) {
     const std::int64_t burst = std::min(limit, count - at);
     Result<void> done;
     if (missing > 0) {
-      std::vector<Value> fresh(static_cast<std::size_t>(burst),
-                               pod_from_template(*owner, (*owner)["spec"]["template"]));
-      done = co_await control_.create(owner, std::move(fresh), outcome);
+      std::vector<Document<corev1::Pod>> pods(static_cast<std::size_t>(burst),
+                                              pod_from_template(*set, set->spec().template_()));
+      done = co_await control_.create(*set, std::move(pods), outcome);
     } else {
-      std::vector<ObjectPtr> some(victims.begin() + at, victims.begin() + at + burst);
-      done = co_await control_.remove(owner, std::move(some), outcome);
+      std::vector<PodPtr> pods(victims.begin() + at, victims.begin() + at + burst);
+      done = co_await control_.remove(*set, std::move(pods), outcome);
     }
     if (!done) *failure = {missing > 0 ? "FailedCreate" : "FailedDelete", done.error().message};
-    const ObjectPtr newest = owners_.get(owner->key());
-    if (!done || !newest || newest->generation() != owner->generation()) co_return done;
+    const Ptr<appsv1::ReplicaSet> latest = sets_.get(set->key());
+    if (!done || !latest || latest->generation() != set->generation()) co_return done;
   }
   if (count < std::abs(missing) && !outcome->empty()) outcome->requeue_after = Duration{};
   co_return Result<void>{};
@@ -152,11 +136,13 @@ Task<Result<void>> ReplicaSetController::manage_replicas(ObjectPtr owner, TallyP
 }  // namespace
 
 std::unique_ptr<Controller> make_replica_set(Context context, const Options&) {
-  return std::make_unique<ReplicaSetController>(context, kReplicaSet);
+  const client::TypedInformer<appsv1::ReplicaSet> owners(*context.informers);
+  return std::make_unique<ReplicaSetController>(context, "replicaset", owners);
 }
 
 std::unique_ptr<Controller> make_replication_controller(Context context, const Options&) {
-  return std::make_unique<ReplicaSetController>(context, kReplicationController);
+  const client::TypedInformer<corev1::ReplicationController> owners(*context.informers);
+  return std::make_unique<ReplicaSetController>(context, "replicationcontroller", owners);
 }
 
 }  // namespace skiff::controllers

@@ -1,5 +1,8 @@
 // The pure part of the ReplicaSet and ReplicationController controllers: pod counts, scale-down
 // order and status.
+//
+// As upstream, a ReplicationController is handled as a ReplicaSet. It has the same fields, except
+// that its selector is a map and that its status lacks terminatingReplicas.
 #pragma once
 
 #include <map>
@@ -10,16 +13,19 @@
 
 #include "objects.hpp"
 #include "owner_tally.hpp"
+#include "skiff/api/editors/apps.hpp"
 
 namespace skiff::controllers {
 
+namespace appsv1 = api::appsv1;
+
 using PodsPerNode = std::unordered_map<std::string, std::int64_t>;
 
-// The fields of an active pod that decide when a scale-down takes it.
+// The fields of an active pod that decide when a scale-down deletes it.
 struct DeletionCandidate {
-  explicit DeletionCandidate(ObjectPtr object);
+  explicit DeletionCandidate(PodPtr object);
 
-  ObjectPtr pod;
+  PodPtr pod;
   std::string_view uid;  // points into `pod`
   std::string node;
   std::optional<WallTime> ready_since;
@@ -30,13 +36,13 @@ struct DeletionCandidate {
   bool ready;
 };
 
-// The `count` pods of `active` that a scale-down takes first. `crowding`: how many active pods of
-// the same owner run on each node; pods on crowded nodes go first. The order: unassigned, Pending
-// before Unknown before Running, not ready, low controller.kubernetes.io/pod-deletion-cost, crowded
-// node, ready for a shorter time, more restarts, younger; times count by their logarithm, so that
-// equals are chosen among at random (KEP-2185, KEP-2255).
-std::vector<ObjectPtr> pods_to_delete(std::span<const DeletionCandidate* const> active,
-                                      std::size_t count, const PodsPerNode& crowding, WallTime now);
+// The `count` pods of `active` that a scale-down deletes first. `related`: how many active pods of
+// the same workload run on each node. The order: unassigned, Pending before Unknown before Running,
+// not ready, low controller.kubernetes.io/pod-deletion-cost, more related pods on the node, ready
+// for a shorter time, more restarts, younger. Times are compared by their logarithm, and ties are
+// broken by UID, which is random (KEP-2185, KEP-2255).
+std::vector<PodPtr> pods_to_delete(std::span<const DeletionCandidate* const> active,
+                                   std::size_t count, const PodsPerNode& related, WallTime now);
 
 struct ReplicaCounts {
   std::int64_t replicas = 0;
@@ -50,16 +56,16 @@ struct ReplicaCounts {
 };
 
 // The pods of one ReplicaSet. Only active pods are adopted or released.
-class ReplicaTally final : public OwnerTally {
+class ReplicaTally final : public OwnerTally<appsv1::ReplicaSet> {
  public:
   using OwnerTally::OwnerTally;
 
-  void set(const std::string& name, const ObjectPtr& pod) override;
+  void set(const std::string& name, const PodPtr& pod) override;
 
   ReplicaCounts counts(WallTime now) const;
   const PodsPerNode& pods_per_node() const { return per_node_; }
-  std::vector<ObjectPtr> pods_to_delete(std::size_t count, const PodsPerNode& crowding,
-                                        WallTime now) const;
+  std::vector<PodPtr> pods_to_delete(std::size_t count, const PodsPerNode& related,
+                                     WallTime now) const;
 
  private:
   struct Replica : DeletionCandidate {
@@ -67,8 +73,8 @@ class ReplicaTally final : public OwnerTally {
     bool unscheduled;
   };
 
-  bool has_same_inputs(const api::Object& set) const override;
-  Replica replica_of(const ObjectPtr& pod) const;
+  bool has_same_inputs(appsv1::ReplicaSet set) const override;
+  Replica replica_of(const PodPtr& pod) const;
   void count(const Replica& replica, std::int64_t change);
 
   std::map<std::string, Replica> active_;
@@ -78,16 +84,19 @@ class ReplicaTally final : public OwnerTally {
   PodsPerNode per_node_;
 };
 
-struct ManageFailure {
-  std::string reason;  // FailedCreate, FailedDelete; "" when all went well
+struct ReplicaFailure {
+  std::string reason;  // FailedCreate, FailedDelete; "" if there was no failure
   std::string message;
 };
 
-// The status of `owner` now. Equal to its present one when nothing changed.
-Value replica_status(const Value& owner, const ReplicaCounts& counts, const ManageFailure& failure,
-                     bool with_terminating, WallTime now);
+// The new status of `set`. Equal to its current one if nothing changed.
+Document<appsv1::ReplicaSetStatus> replica_status(appsv1::ReplicaSet set,
+                                                  const ReplicaCounts& counts,
+                                                  const ReplicaFailure& failure,
+                                                  bool with_terminating, WallTime now);
 
-// A pod from a template, owned by `owner`, its name to be generated.
-Value pod_from_template(const api::Object& owner, const Value& pod_template);
+// A pod from a template, owned by `owner`, with a generated name.
+Document<corev1::Pod> pod_from_template(api::ObjectView owner,
+                                        corev1::PodTemplateSpec pod_template);
 
 }  // namespace skiff::controllers

@@ -1,5 +1,6 @@
 #include "apps/revisions.hpp"
 
+#include "pod_control.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/schema.hpp"
 
@@ -8,8 +9,6 @@ namespace {
 
 constexpr int kNameAttempts = 10;
 constexpr std::size_t kMaxPrefixLength = 223;  // revision name prefix limit, as upstream
-
-std::int64_t number_of(const api::Object& revision) { return revision["revision"].as_int(); }
 
 Value sorted_members(const Value& value) {
   if (value.is_array()) {
@@ -26,78 +25,82 @@ Value sorted_members(const Value& value) {
   return Value::object(std::move(members));
 }
 
+// ControllerRevision.data: the strategic merge patch that restores `pod_template`, which is the
+// same for both kinds of owner. Its members are sorted, because kubectl compares bytes to see
+// whether an undo would change anything.
+Value revision_data(corev1::PodTemplateSpec pod_template) {
+  Value replacement = pod_template.json();
+  replacement.set("$patch", "replace");
+  Value patch;
+  api::edit<appsv1::StatefulSet>(patch).spec().set_template(
+      Document<corev1::PodTemplateSpec>(sorted_members(replacement)));
+  return patch;
+}
+
 // Compares `revision` with `data` after defaulting, so that new defaults in an upgrade do not
 // restart every pod.
-bool same_with_defaults(const api::Object& owner, const api::Object& revision, const Value& data) {
-  const auto gv = api::GroupVersion::parse(owner.api_version());
-  const api::Resource* resource =
-      gv ? api::find_kind(gv->group, gv->version, owner.kind()) : nullptr;
-  if (resource == nullptr) return false;
-  Value restored = owner.root();
-  restored.member("spec").set("template", template_of(revision));
-  api::apply_defaults(*resource, restored);
-  return revision_data(restored["spec"]["template"]) == data;
+template <class Owner>
+bool same_with_defaults(Owner owner, appsv1::ControllerRevision revision, const Value& data) {
+  constexpr api::ResourceName name = Owner::kResource;
+  Value restored = owner.json();
+  api::edit<Owner>(restored).spec().set_template(template_of(revision));
+  api::apply_defaults(*api::find_kind(name.group, name.version, name.kind), restored);
+  return revision_data(Owner(restored).spec().template_()) == data;
 }
 
-}  // namespace
-
-Value revision_data(const Value& pod_template) {
-  Value desired = pod_template;
-  desired.set("$patch", "replace");
-  Value spec = Value::object({{"template", sorted_members(desired)}});
-  return Value::object({{"spec", std::move(spec)}});
-}
-
-Value template_of(const api::Object& revision) {
-  Value out = revision["data"]["spec"]["template"];
-  out.erase("$patch");
-  return out;
-}
-
-void sort_revisions(std::vector<ObjectPtr>& revisions) {
-  std::ranges::sort(revisions, [](const ObjectPtr& a, const ObjectPtr& b) {
-    if (number_of(*a) != number_of(*b)) return number_of(*a) < number_of(*b);
+// Oldest first.
+void sort_revisions(std::vector<RevisionPtr>& revisions) {
+  std::ranges::sort(revisions, [](const RevisionPtr& a, const RevisionPtr& b) {
+    if (a->revision() != b->revision()) return a->revision() < b->revision();
     const WallTime ta = created_at(*a);
     const WallTime tb = created_at(*b);
     return ta != tb ? ta < tb : a->name() < b->name();
   });
 }
 
-RevisionPlan plan_revision(const api::Object& owner, std::span<const ObjectPtr> sorted) {
+}  // namespace
+
+Document<corev1::PodTemplateSpec> template_of(appsv1::ControllerRevision revision) {
+  Document pod_template(appsv1::StatefulSet(revision.data()).spec().template_());
+  pod_template.edit().json().erase("$patch");
+  return pod_template;
+}
+
+template <class Owner>
+RevisionPlan plan_revision(Owner owner, std::span<const RevisionPtr> sorted) {
   if (sorted.empty()) return {};
-  const Value data = revision_data(owner["spec"]["template"]);
-  const ObjectPtr& newest = sorted.back();
-  RevisionPlan plan{newest, number_of(*newest)};
-  if ((*newest)["data"] == data) return plan;
+  const Value data = revision_data(owner.spec().template_());
+  const RevisionPtr& newest = sorted.back();
+  RevisionPlan plan{newest, newest->revision()};
+  if (newest->data() == data) return plan;
   for (std::size_t i = sorted.size() - 1; i-- > 0;) {
-    if ((*sorted[i])["data"] == data) return {sorted[i], plan.number + 1};
+    if (sorted[i]->data() == data) return {sorted[i], plan.number + 1};
   }
   if (same_with_defaults(owner, *newest, data)) return plan;
   return {nullptr, plan.number + 1};
 }
 
-Value new_revision(const api::Object& owner, std::string_view hash_label, std::int64_t number,
-                   std::int64_t collisions) {
-  Value data = revision_data(owner["spec"]["template"]);
+template <class Owner>
+Document<appsv1::ControllerRevision> new_revision(Owner owner, std::string_view hash_label,
+                                                  std::int64_t number, std::int64_t collisions) {
+  Value data = revision_data(owner.spec().template_());
   const std::string hash = template_hash(data, collisions);
-  Value labels = owner["spec"]["template"]["metadata"]["labels"];
-  labels.set(hash_label, hash);
-  Value meta = Value::object({{"name", owner.name().substr(0, kMaxPrefixLength) + "-" + hash},
-                              {"namespace", owner.ns()},
-                              {"labels", std::move(labels)}});
-  if (!owner.annotations().empty()) meta.set("annotations", owner.annotations());
-  meta.member("ownerReferences").push_back(controller_reference(owner));
-  return Value::object({{"apiVersion", "apps/v1"},
-                        {"kind", "ControllerRevision"},
-                        {"metadata", std::move(meta)},
-                        {"data", std::move(data)},
-                        {"revision", number}});
+  Document<appsv1::ControllerRevision> revision;
+  const auto metadata = revision.edit().metadata();
+  metadata.set_name(owner.name().substr(0, kMaxPrefixLength) + "-" + hash)
+      .set_namespace(owner.ns())
+      .set_labels(owner.spec().template_().metadata().labels());
+  metadata.labels().set(hash_label, hash);
+  if (!owner.annotations().empty()) metadata.set_annotations(owner.annotations());
+  metadata.owner_references().add(controller_reference(owner));
+  revision.edit().set_data(std::move(data)).set_revision(number);
+  return revision;
 }
 
-std::vector<ObjectPtr> plan_truncation(std::span<const ObjectPtr> sorted,
-                                       const std::set<std::string>& live, std::int64_t limit) {
-  std::vector<ObjectPtr> old;
-  for (const ObjectPtr& revision : sorted) {
+std::vector<RevisionPtr> plan_truncation(std::span<const RevisionPtr> sorted,
+                                         const std::set<std::string>& live, std::int64_t limit) {
+  std::vector<RevisionPtr> old;
+  for (const RevisionPtr& revision : sorted) {
     if (!live.contains(revision->name())) old.push_back(revision);
   }
   const auto keep = static_cast<std::size_t>(std::max<std::int64_t>(limit, 0));
@@ -106,58 +109,51 @@ std::vector<ObjectPtr> plan_truncation(std::span<const ObjectPtr> sorted,
   return old;
 }
 
-ObjectPtr History::find(std::string_view name) const {
-  const auto at = std::ranges::find_if(all, [&](const ObjectPtr& r) { return r->name() == name; });
+RevisionPtr History::find(std::string_view name) const {
+  const auto at =
+      std::ranges::find_if(all, [&](const RevisionPtr& r) { return r->name() == name; });
   return at == all.end() ? nullptr : *at;
 }
 
-Revisions::Revisions(Context context, Informer& owners, std::string kind, std::string hash_label)
-    : context_(context),
-      hash_label_(std::move(hash_label)),
-      children_(context, owners, context.informers->get(resources::kControllerRevisions),
-                std::move(kind), [](const api::Object& owner) {
-                  return api::LabelSelector::from(owner["spec"]["selector"]);
-                }) {}
-
-Task<Result<History>> Revisions::sync(ObjectPtr owner, Outcome* outcome) {
-  SKIFF_CO_TRY(const api::LabelSelector selector,
-               api::LabelSelector::from((*owner)["spec"]["selector"]));
+template <class Owner>
+Task<Result<History>> Revisions<Owner>::sync(Ptr<Owner> owner, Outcome* outcome) {
+  SKIFF_CO_TRY(const api::LabelSelector selector, revisions_.selector_of(*owner));
   History history;
-  std::vector<ObjectPtr> candidates = children_.candidates(*owner);
-  SKIFF_CO_TRY(history.all,
-               co_await children_.claim(owner, selector, std::move(candidates), outcome));
+  const std::vector<RevisionPtr> candidates = revisions_.candidates(*owner);
+  SKIFF_CO_TRY(history.all, co_await revisions_.claim(owner, selector, candidates, outcome));
   sort_revisions(history.all);
-  history.collisions = (*owner)["status"]["collisionCount"].as_int();
+  history.collisions = owner->status().collision_count();
   const RevisionPlan plan = plan_revision(*owner, history.all);
   history.update = plan.revision;
-  if (plan.revision && number_of(*plan.revision) == plan.number) co_return history;
+  if (plan.revision && plan.revision->revision() == plan.number) co_return history;
   if (plan.revision) {
-    Value next = plan.revision->root();
-    next.set("revision", plan.number);
-    Ref at = resources::kControllerRevisions.at(plan.revision->key());
-    SKIFF_CO_TRY(history.update, co_await context_.client->update(at, std::move(next)));
+    Document next(*plan.revision);
+    next.edit().set_revision(plan.number);
+    auto request = revisions_.resource().uncached().update(std::move(next));
+    SKIFF_CO_TRY(history.update, co_await std::move(request));
     std::erase(history.all, plan.revision);
   } else {
-    SKIFF_CO_TRY(history.update, co_await make(owner, plan.number, &history.collisions));
+    SKIFF_CO_TRY(history.update, co_await create(owner, plan.number, &history.collisions));
   }
-  outcome->wrote(children_.informer(), *history.update);
+  outcome->wrote(revisions_.resource().untyped(), *history.update.object());
   history.all.push_back(history.update);
   co_return history;
 }
 
-// A name that is taken by something else is salted with a count.
-Task<Result<ObjectPtr>> Revisions::make(ObjectPtr owner, std::int64_t number,
-                                        std::int64_t* collisions) {
-  Ref in = resources::kControllerRevisions.in(owner->ns());
+// If the name belongs to another object, the collision count changes the hash.
+template <class Owner>
+Task<Result<RevisionPtr>> Revisions<Owner>::create(Ptr<Owner> owner, std::int64_t number,
+                                                   std::int64_t* collisions) {
+  const auto revisions = revisions_.resource().uncached();
   std::optional<Error> taken;
   for (int attempt = 0; attempt < kNameAttempts; ++attempt) {
-    Value desired = new_revision(*owner, hash_label_, number, *collisions);
-    auto created = co_await context_.client->create(in, desired);
+    const auto desired = new_revision(*owner, hash_label_, number, *collisions);
+    auto created = co_await revisions.create(desired);
     if (created || created.error().code != Code::already_exists) co_return created;
     // If the response to an earlier attempt was lost, the cache may not show that revision yet.
-    const Ref at = in.of(desired);
-    SKIFF_CO_TRY(const ObjectPtr existing, co_await context_.client->get(at));
-    if (controlled_by(existing->root(), owner->uid()) && (*existing)["data"] == desired["data"]) {
+    const NamespacedName key = desired->key();
+    SKIFF_CO_TRY(const RevisionPtr existing, co_await revisions.get(key));
+    if (controlled_by(*existing, owner->uid()) && existing->data() == desired->data()) {
       co_return existing;
     }
     taken = created.error();
@@ -166,28 +162,32 @@ Task<Result<ObjectPtr>> Revisions::make(ObjectPtr owner, std::int64_t number,
   co_return *taken;
 }
 
-Task<Result<void>> Revisions::truncate(ObjectPtr owner, History history, std::set<std::string> live,
-                                       Outcome* outcome) {
-  const std::int64_t limit = (*owner)["spec"]["revisionHistoryLimit"].as_int(10);
-  const std::vector<ObjectPtr> excess = plan_truncation(history.all, live, limit);
+template <class Owner>
+Task<Result<void>> Revisions<Owner>::truncate(Ptr<Owner> owner, History history,
+                                              std::set<std::string> live, Outcome* outcome) {
+  const auto spec = owner->spec();
+  const std::int64_t limit = spec.has_revision_history_limit() ? spec.revision_history_limit() : 10;
+  const std::vector<RevisionPtr> excess = plan_truncation(history.all, live, limit);
   std::vector<Write> writes;
-  for (const ObjectPtr& revision : excess) {
-    Write write;
-    write.type = Write::Type::remove;
-    write.ref = resources::kControllerRevisions.at(revision->key());
-    write.delete_options.uid = revision->uid();
-    writes.push_back(std::move(write));
+  for (const RevisionPtr& revision : excess) {
+    writes.push_back(delete_write(resources::kControllerRevisions, *revision));
   }
   if (writes.empty()) co_return Result<void>{};
-  const auto results = co_await context_.client->batch(std::move(writes));
+  const auto results = co_await client_->batch(std::move(writes));
   for (std::size_t i = 0; i < results.size(); ++i) {
     if (results[i]) {
-      outcome->removed(children_.informer(), *excess[i]);
+      outcome->removed(revisions_.resource().untyped(), *excess[i].object());
     } else if (results[i].error().code != Code::not_found) {
       co_return results[i].error();
     }
   }
   co_return Result<void>{};
 }
+
+template RevisionPlan plan_revision(appsv1::StatefulSet, std::span<const RevisionPtr>);
+template Document<appsv1::ControllerRevision> new_revision(appsv1::StatefulSet, std::string_view,
+                                                           std::int64_t, std::int64_t);
+template class Revisions<appsv1::DaemonSet>;
+template class Revisions<appsv1::StatefulSet>;
 
 }  // namespace skiff::controllers

@@ -8,63 +8,66 @@
 #include <vector>
 
 #include "controller_ref_manager.hpp"
-#include "objects.hpp"
+#include "skiff/api/editors/apps.hpp"
 
 namespace skiff::controllers {
 
-// Label of a pod: which revision it was made from.
+namespace appsv1 = api::appsv1;
+
+using RevisionPtr = Ptr<appsv1::ControllerRevision>;
+
+// The label of a pod that identifies the revision from which it was created.
 inline constexpr const char* kRevisionLabel = "controller-revision-hash";
 
-// ControllerRevision.data: the strategic merge patch that brings `pod_template` back. Its members
-// are sorted, since kubectl compares bytes to see whether an undo would change anything.
-Value revision_data(const Value& pod_template);
-Value template_of(const api::Object& revision);
-
-// Oldest first, by number.
-void sort_revisions(std::vector<ObjectPtr>& revisions);
+Document<corev1::PodTemplateSpec> template_of(appsv1::ControllerRevision revision);
 
 // The revision that matches the owner's current template, and its number. After a rollback it is
 // renumbered to be the newest.
 struct RevisionPlan {
-  ObjectPtr revision;  // null if it must be created
+  RevisionPtr revision;  // null if it must be created
   std::int64_t number = 1;
 };
-RevisionPlan plan_revision(const api::Object& owner, std::span<const ObjectPtr> sorted);
+template <class Owner>
+RevisionPlan plan_revision(Owner owner, std::span<const RevisionPtr> sorted);  // oldest first
 
-// `hash_label`: the label that carries the hash in its name. `collisions` names were taken already.
-Value new_revision(const api::Object& owner, std::string_view hash_label, std::int64_t number,
-                   std::int64_t collisions);
+// `hash_label`: the label for the hash in its name. `collisions`: how many names were taken.
+template <class Owner>
+Document<appsv1::ControllerRevision> new_revision(Owner owner, std::string_view hash_label,
+                                                  std::int64_t number, std::int64_t collisions);
 
 // The oldest revisions beyond `limit`, those in `live` (names) not counted.
-std::vector<ObjectPtr> plan_truncation(std::span<const ObjectPtr> sorted,
-                                       const std::set<std::string>& live, std::int64_t limit);
+std::vector<RevisionPtr> plan_truncation(std::span<const RevisionPtr> sorted,
+                                         const std::set<std::string>& live, std::int64_t limit);
 
-// The revisions of one object, and the one with its present template.
+// The revisions of one object, and the one with its current template.
 struct History {
-  std::vector<ObjectPtr> all;  // oldest first
-  ObjectPtr update;
+  std::vector<RevisionPtr> all;  // oldest first
+  RevisionPtr update;
   std::int64_t collisions = 0;  // for status.collisionCount
 
-  ObjectPtr find(std::string_view name) const;  // null when there is none
+  RevisionPtr find(std::string_view name) const;  // null when there is none
 };
 
-// Keeps the revisions of all objects of one kind.
+// Maintains the revisions of all StatefulSets, or of all DaemonSets.
+template <class Owner>
 class Revisions {
  public:
-  Revisions(Context context, Informer& owners, std::string kind, std::string hash_label);
-  void watch(WorkQueue& queue) { children_.watch(queue); }
+  Revisions(Context context, const client::TypedInformer<Owner>& owners, std::string hash_label)
+      : client_(context.client), hash_label_(std::move(hash_label)), revisions_(context, owners) {}
+  void watch(WorkQueue& queue) { revisions_.watch_children(queue); }
 
-  // Adopts, makes and numbers revisions, so that the present template has one.
-  Task<Result<History>> sync(ObjectPtr owner, Outcome* outcome);
-  Task<Result<void>> truncate(ObjectPtr owner, History history, std::set<std::string> live,
+  // Adopts, creates and renumbers revisions, so that the newest has the current template.
+  Task<Result<History>> sync(Ptr<Owner> owner, Outcome* outcome);
+  // Deletes the revisions of plan_truncation().
+  Task<Result<void>> truncate(Ptr<Owner> owner, History history, std::set<std::string> live,
                               Outcome* outcome);
 
  private:
-  Task<Result<ObjectPtr>> make(ObjectPtr owner, std::int64_t number, std::int64_t* collisions);
+  Task<Result<RevisionPtr>> create(Ptr<Owner> owner, std::int64_t number, std::int64_t* collisions);
 
-  Context context_;
+  client::Client* client_;
   std::string hash_label_;
-  ControllerRefManager children_;
+  ControllerRefManager<appsv1::ControllerRevision> revisions_;
 };
 
 }  // namespace skiff::controllers

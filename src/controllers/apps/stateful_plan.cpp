@@ -14,24 +14,24 @@ constexpr std::int64_t kNoOrdinal = std::numeric_limits<std::int64_t>::max();
 // Plans one sync of a StatefulSet. A step that returns Next::stop defers the later steps.
 class StatefulPlanner {
  public:
-  StatefulPlanner(const StatefulView& view, const StatefulTally& pods)
-      : view_(view),
+  StatefulPlanner(const StatefulSetSnapshot& snapshot, const StatefulTally& pods)
+      : snapshot_(snapshot),
         pods_(pods),
-        set_(*view.set),
-        spec_(set_["spec"]),
+        set_(*snapshot.set),
+        spec_(set_.spec()),
         rules_(set_, pods.find_claim()),
-        start_(spec_["ordinals"]["start"].as_int()),
-        end_(start_ + spec_["replicas"].as_int(1)),
-        first_updated_(start_ + spec_["updateStrategy"]["rollingUpdate"]["partition"].as_int()),
-        ordered_(spec_["podManagementPolicy"].as_string() != "Parallel"),
-        headroom_(unscheduled_headroom(set_.root(), pods.counts().unscheduled)) {}
+        start_(spec_.ordinals().start()),
+        end_(start_ + replicas_or_default(spec_)),
+        first_updated_(start_ + spec_.update_strategy().rolling_update().partition()),
+        ordered_(spec_.pod_management_policy() != "Parallel"),
+        headroom_(unscheduled_headroom(spec_, pods.counts().unscheduled)) {}
 
   StatefulPlan run(std::optional<Duration> next_available) {
     if (!set_.deleting() && ensure_replicas() == Next::proceed && scale_down() == Next::proceed) {
-      update();
+      roll_out();
     }
-    write_status();
-    plan_.waits_for_scheduler = headroom_ == 0 && pods_.counts().pods < wanted();
+    compute_status();
+    plan_.waits_for_scheduler = headroom_ == 0 && pods_.counts().pods < replicas();
     plan_.requeue_after = full() && headroom_ > 0 ? Duration{} : next_available;
     return std::move(plan_);
   }
@@ -39,7 +39,9 @@ class StatefulPlanner {
  private:
   enum class Next : std::uint8_t { proceed, stop };
 
-  std::int64_t wanted() const { return end_ - start_; }
+  std::int64_t replicas() const { return end_ - start_; }
+  bool rolling() const { return spec_.update_strategy().type() != "OnDelete"; }
+  // Whether the plan may create no more pods.
   bool full() const {
     return memory_.exceeded() ||
            std::ssize(plan_.new_pods) >= std::min(kStatefulSetBurst, headroom_);
@@ -48,19 +50,19 @@ class StatefulPlanner {
   Next ensure_replicas();
   Next repair_below(std::int64_t end);
   void repair(std::int64_t ordinal);
-  void make(std::int64_t ordinal);
+  void create(std::int64_t ordinal);
   bool add_missing_claims(std::int64_t ordinal);
   Next scale_down();
   Next prepare_claims();
   Next remove_last();
-  void update();
+  void roll_out();
   void remove(std::int64_t ordinal);
-  void write_status();
+  void compute_status();
 
-  const StatefulView& view_;
+  const StatefulSetSnapshot& snapshot_;
   const StatefulTally& pods_;
-  const api::Object& set_;
-  const Value& spec_;
+  appsv1::StatefulSet set_;
+  appsv1::StatefulSetSpec spec_;
   ReplicaRules rules_;
   std::int64_t start_;  // the replicas have the ordinals [start_, end_)
   std::int64_t end_;
@@ -78,14 +80,14 @@ StatefulPlanner::Next StatefulPlanner::ensure_replicas() {
     const std::int64_t first = pods_.available().first_missing(start_);
     const Next repaired = repair_below(std::min(first + 1, end_));
     if (first >= end_) return repaired;
-    if (!pods_.present().contains(first) && !full()) make(first);
+    if (!pods_.present().contains(first) && !full()) create(first);
     return Next::stop;
   }
   const Next repaired = repair_below(end_);
   const IndexSet& present = pods_.present();
   for (auto i = present.first_missing(start_); i < end_ && !full();
        i = present.first_missing(i + 1)) {
-    make(i);
+    create(i);
   }
   return repaired;
 }
@@ -102,7 +104,7 @@ StatefulPlanner::Next StatefulPlanner::repair_below(std::int64_t end) {
 }
 
 void StatefulPlanner::repair(std::int64_t ordinal) {
-  const api::Object& pod = *pods_.pod(ordinal);
+  const corev1::Pod pod = *pods_.pod(ordinal);
   ReplicaRepair repair = rules_.repair(pod, ordinal);
   if (repair.replace) return remove(ordinal);
   if (repair.lacks_claims) add_missing_claims(ordinal);
@@ -111,19 +113,20 @@ void StatefulPlanner::repair(std::int64_t ordinal) {
   if (repair.relabel) plan_.changed_pods.push_back(ReplicaRules::relabeled(pod, ordinal));
 }
 
-void StatefulPlanner::make(std::int64_t ordinal) {
+void StatefulPlanner::create(std::int64_t ordinal) {
   if (!rules_.can_create(ordinal) || !add_missing_claims(ordinal)) return;
-  const TemplateRevision& revision = ordinal < first_updated_ ? view_.current : view_.update;
+  const TemplateRevision& revision =
+      ordinal < first_updated_ ? snapshot_.current : snapshot_.update;
   plan_.new_pods.push_back(rules_.new_pod(revision, ordinal));
-  memory_.spend(plan_.new_pods.back().footprint());
+  memory_.spend(plan_.new_pods.back().json().footprint());
 }
 
 // False if some claims are left for the next plan.
 bool StatefulPlanner::add_missing_claims(std::int64_t ordinal) {
-  for (const Value* claim_template : rules_.missing_claims(ordinal)) {
+  for (const auto claim_template : rules_.missing_claims(ordinal)) {
     if (memory_.exceeded()) return false;
-    plan_.new_claims.push_back(rules_.new_claim(*claim_template, ordinal));
-    memory_.spend(plan_.new_claims.back().footprint());
+    plan_.new_claims.push_back(rules_.new_claim(claim_template, ordinal));
+    memory_.spend(plan_.new_claims.back().json().footprint());
   }
   return true;
 }
@@ -148,7 +151,8 @@ StatefulPlanner::Next StatefulPlanner::prepare_claims() {
     for (auto at = to; at != from;) {
       if (left-- == 0) return Next::stop;
       const std::int64_t ordinal = *--at;
-      std::vector<Value> claims = rules_.corrected_claims(*pods_.pod(ordinal), ordinal, true);
+      std::vector<ClaimDocument> claims =
+          rules_.corrected_claims(*pods_.pod(ordinal), ordinal, true);
       std::ranges::move(claims, std::back_inserter(plan_.changed_claims));
     }
   }
@@ -159,35 +163,34 @@ StatefulPlanner::Next StatefulPlanner::prepare_claims() {
 // is also to be removed is unavailable, unless it has finished and so cannot recover.
 StatefulPlanner::Next StatefulPlanner::remove_last() {
   // All replicas are available here.
-  if (pods_.counts().pods == wanted()) return Next::proceed;
+  if (pods_.counts().pods == replicas()) return Next::proceed;
   std::int64_t last = *pods_.present().last_below(kNoOrdinal);
   if (last < end_ && last >= start_) last = *pods_.present().last_below(start_);
-  const api::Object& pod = *pods_.pod(last);
+  const corev1::Pod pod = *pods_.pod(last);
   const bool others_available = pods_.present().count(0, last) == pods_.available().count(0, last);
-  const bool can_go =
-      others_available || pods_.available().contains(last) || api::is_pod_terminal(pod.root());
-  if (can_go && !pod.deleting()) remove(last);
+  const bool removable =
+      others_available || pods_.available().contains(last) || api::is_pod_terminal(pod);
+  if (removable && !pod.deleting()) remove(last);
   return Next::stop;
 }
 
 // A rolling update: the highest ordinal first.
-void StatefulPlanner::update() {
-  const Value& strategy = spec_["updateStrategy"];
-  if (strategy["type"].as_string() == "OnDelete") return;
+void StatefulPlanner::roll_out() {
+  if (!rolling()) return;
   const auto unavailable_from = [this](std::int64_t first) {
     return end_ - first - pods_.available().count(first, end_);
   };
   const auto outdated = [this](std::int64_t count) {
     return pods_.highest(std::max(start_, first_updated_), end_, static_cast<std::size_t>(count),
-                         &view_.update.name);
+                         &snapshot_.update.name);
   };
-  const Value& limit = strategy["rollingUpdate"]["maxUnavailable"];
+  const Value& limit = spec_.update_strategy().rolling_update().max_unavailable();
   if (limit.is_null()) {
     const std::vector<std::int64_t> next = outdated(1);
     if (!next.empty() && unavailable_from(next.front() + 1) == 0) remove(next.front());
     return;
   }
-  const auto allowed = std::max<std::int64_t>(1, int_or_percent(limit, wanted(), false, 1));
+  const auto allowed = std::max<std::int64_t>(1, int_or_percent(limit, replicas(), false, 1));
   auto left = std::min(allowed - unavailable_from(start_), kStatefulSetBurst);
   if (left <= 0) return;
   for (const std::int64_t ordinal : outdated(left + std::ssize(removed_))) {
@@ -199,32 +202,32 @@ void StatefulPlanner::remove(std::int64_t ordinal) {
   if (removed_.insert(ordinal).second) plan_.removed_pods.push_back(pods_.pod(ordinal));
 }
 
-void StatefulPlanner::write_status() {
+void StatefulPlanner::compute_status() {
   const StatefulTally::Counts& counts = pods_.counts();
-  const std::int64_t updated = pods_.count_at_revision(view_.update.name);
-  const bool rolling = spec_["updateStrategy"]["type"].as_string() != "OnDelete";
+  const std::int64_t updated = pods_.count_at_revision(snapshot_.update.name);
   const bool done =
-      rolling && updated == wanted() && counts.ready == wanted() && counts.pods == wanted();
-  const std::string& current = done ? view_.update.name : view_.current.name;
-  Value status = set_["status"];
-  set_count(status, "observedGeneration", set_.generation());
-  status.set("replicas", counts.pods);
-  set_count(status, "readyReplicas", counts.ready);
-  set_count(status, "currentReplicas", pods_.count_at_revision(current));
-  set_count(status, "updatedReplicas", updated);
-  status.set("currentRevision", current);
-  status.set("updateRevision", view_.update.name);
-  status.set("collisionCount", view_.collisions);
-  status.set("availableReplicas", counts.available);
-  plan_.status = std::move(status);
+      rolling() && updated == replicas() && counts.ready == replicas() && counts.pods == replicas();
+  const std::string& current = done ? snapshot_.update.name : snapshot_.current.name;
+  plan_.status = Document(set_.status());
+  plan_.status.edit()
+      .set_observed_generation(omit_empty(set_.generation()))
+      .set_replicas(counts.pods)
+      .set_ready_replicas(omit_empty(counts.ready))
+      .set_current_replicas(omit_empty(pods_.count_at_revision(current)))
+      .set_updated_replicas(omit_empty(updated))
+      .set_current_revision(current)
+      .set_update_revision(snapshot_.update.name)
+      .set_collision_count(snapshot_.collisions)
+      .set_available_replicas(counts.available);
 }
 
 }  // namespace
 
-StatefulPlan plan_stateful_set(const StatefulView& view, StatefulTally& pods, WallTime now) {
-  const std::chrono::seconds min_ready((*view.set)["spec"]["minReadySeconds"].as_int());
+StatefulPlan plan_stateful_set(const StatefulSetSnapshot& snapshot, StatefulTally& pods,
+                               WallTime now) {
+  const std::chrono::seconds min_ready(snapshot.set->spec().min_ready_seconds());
   const std::optional<Duration> next_available = pods.update_availability(min_ready, now);
-  return StatefulPlanner(view, pods).run(next_available);
+  return StatefulPlanner(snapshot, pods).run(next_available);
 }
 
 }  // namespace skiff::controllers

@@ -4,7 +4,6 @@
 
 #include "apps/replica_set.hpp"
 #include "apps/revisions.hpp"
-#include "skiff/api/views/core.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::controllers {
@@ -12,21 +11,18 @@ namespace {
 
 constexpr const char* kPodIndexLabel = "apps.kubernetes.io/pod-index";
 
-bool refers_to(const Value& owner, std::string_view version, std::string_view kind,
+bool refers_to(metav1::OwnerReference owner, std::string_view version, std::string_view kind,
                std::string_view name) {
-  return owner["kind"].as_string() == kind && owner["name"].as_string() == name &&
-         owner["apiVersion"].as_string() == version;
+  return owner.kind() == kind && owner.name() == name && owner.api_version() == version;
 }
 
-bool deletes_claims(const api::Object& set, const char* when) {
-  return set["spec"]["persistentVolumeClaimRetentionPolicy"][when].as_string() == "Delete";
+bool deletes_claims(appsv1::PersistentVolumeClaimRetentionPolicyType policy) {
+  return policy == appsv1::PersistentVolumeClaimRetentionPolicyType::kDelete;
 }
 
-void set_identity_labels(Value& pod, std::int64_t ordinal) {
-  const Value name = pod["metadata"]["name"];
-  Value& labels = pod.member("metadata").member("labels");
-  labels.set(kPodNameLabel, name);
-  labels.set(kPodIndexLabel, std::to_string(ordinal));
+void set_identity_labels(Editor<metav1::ObjectMeta> metadata, std::int64_t ordinal) {
+  metadata.labels().set(kPodNameLabel, metadata.view().name());
+  metadata.labels().set(kPodIndexLabel, std::to_string(ordinal));
 }
 
 }  // namespace
@@ -40,153 +36,156 @@ std::optional<std::int64_t> ordinal_of(std::string_view set, std::string_view po
   return canonical && digits.size() <= kMaxDigits ? ordinal : std::nullopt;
 }
 
-ReplicaRules::ReplicaRules(const api::Object& set, const FindClaim& find_claim)
+ReplicaRules::ReplicaRules(appsv1::StatefulSet set, const FindClaim& find_claim)
     : set_(set),
       find_claim_(find_claim),
-      templates_(set["spec"]["volumeClaimTemplates"].items()),
-      delete_when_scaled_(deletes_claims(set, "whenScaled")),
-      delete_when_deleted_(deletes_claims(set, "whenDeleted")) {}
+      templates_(set.spec().volume_claim_templates()),
+      delete_when_scaled_(
+          deletes_claims(set.spec().persistent_volume_claim_retention_policy().when_scaled())),
+      delete_when_deleted_(
+          deletes_claims(set.spec().persistent_volume_claim_retention_policy().when_deleted())) {}
 
 std::string ReplicaRules::pod_name(std::int64_t ordinal) const {
   return set_.name() + "-" + std::to_string(ordinal);
 }
 
-std::string ReplicaRules::claim_name(const Value& claim_template, std::int64_t ordinal) const {
-  return claim_template["metadata"]["name"].as_string() + "-" + pod_name(ordinal);
+std::string ReplicaRules::claim_name(corev1::PersistentVolumeClaim claim_template,
+                                     std::int64_t ordinal) const {
+  return claim_template.name() + "-" + pod_name(ordinal);
 }
 
-std::vector<ObjectPtr> ReplicaRules::claims(std::int64_t ordinal) const {
-  std::vector<ObjectPtr> found;
-  for (const Value& claim_template : templates_) {
-    if (ObjectPtr claim = find_claim_(claim_name(claim_template, ordinal))) {
+std::vector<ClaimPtr> ReplicaRules::claims(std::int64_t ordinal) const {
+  std::vector<ClaimPtr> found;
+  for (const auto claim_template : templates_) {
+    if (ClaimPtr claim = find_claim_(claim_name(claim_template, ordinal))) {
       found.push_back(std::move(claim));
     }
   }
   return found;
 }
 
-Value ReplicaRules::new_pod(const TemplateRevision& revision, std::int64_t ordinal) const {
-  Value pod = pod_from_template(set_, revision.pod_template);
+Document<corev1::Pod> ReplicaRules::new_pod(const TemplateRevision& revision,
+                                            std::int64_t ordinal) const {
+  Document<corev1::Pod> pod = pod_from_template(set_, *revision.pod_template);
   const std::string name = pod_name(ordinal);
-  pod.member("metadata").set("name", name);
-  pod.member("metadata").member("labels").set(kRevisionLabel, revision.name);
-  set_identity_labels(pod, ordinal);
-  Value& spec = pod.member("spec");
-  spec.set("hostname", name);
-  const std::string& service = set_["spec"]["serviceName"].as_string();
-  if (!service.empty()) spec.set("subdomain", service);
+  pod.edit().metadata().set_name(name).labels().set(kRevisionLabel, revision.name);
+  set_identity_labels(pod.edit().metadata(), ordinal);
+  const auto spec = pod.edit().spec();
+  spec.set_hostname(name);
+  if (!set_.spec().service_name().empty()) spec.set_subdomain(set_.spec().service_name());
   if (templates_.empty()) return pod;
-  Value volumes = Value::array();
+  spec.volumes().reset();
   std::set<std::string> claimed;
-  for (const Value& claim : templates_) {
-    claimed.insert(api::corev1::PersistentVolumeClaim(claim).metadata().name());
-    Value source = Value::object({{"claimName", claim_name(claim, ordinal)}});
-    volumes.push_back(Value::object(
-        {{"name", claim["metadata"]["name"]}, {"persistentVolumeClaim", std::move(source)}}));
+  for (const auto claim : templates_) {
+    claimed.insert(claim.name());
+    spec.volumes()
+        .add()
+        .set_name(claim.name())
+        .persistent_volume_claim()
+        .set_claim_name(claim_name(claim, ordinal));
   }
   // A claim takes the place of the template's volume of the same name.
-  for (const Value& volume : spec["volumes"].items()) {
-    if (!claimed.contains(api::corev1::Volume(volume).name())) volumes.push_back(volume);
+  for (const auto volume : revision.pod_template->spec().volumes()) {
+    if (!claimed.contains(volume.name())) spec.volumes().add(volume);
   }
-  spec.set("volumes", std::move(volumes));
   return pod;
 }
 
 bool ReplicaRules::can_create(std::int64_t ordinal) const {
   // The garbage collector will delete a PVC that is owned by an earlier pod of this name.
-  const auto is_earlier_pod = [&](const Value& owner) {
+  const auto is_earlier_pod = [&](metav1::OwnerReference owner) {
     return delete_when_scaled_ && refers_to(owner, "v1", "Pod", pod_name(ordinal));
   };
-  return std::ranges::none_of(claims(ordinal), [&](const ObjectPtr& claim) {
+  return std::ranges::none_of(claims(ordinal), [&](const ClaimPtr& claim) {
     return claim->deleting() ||
-           std::ranges::any_of(claim->metadata()["ownerReferences"].items(), is_earlier_pod);
+           std::ranges::any_of(claim->metadata().owner_references(), is_earlier_pod);
   });
 }
 
-std::vector<const Value*> ReplicaRules::missing_claims(std::int64_t ordinal) const {
-  std::vector<const Value*> missing;
-  for (const Value& claim_template : templates_) {
-    if (!find_claim_(claim_name(claim_template, ordinal))) missing.push_back(&claim_template);
+std::vector<corev1::PersistentVolumeClaim> ReplicaRules::missing_claims(
+    std::int64_t ordinal) const {
+  std::vector<corev1::PersistentVolumeClaim> missing;
+  for (const auto claim_template : templates_) {
+    if (!find_claim_(claim_name(claim_template, ordinal))) missing.push_back(claim_template);
   }
   return missing;
 }
 
-Value ReplicaRules::new_claim(const Value& claim_template, std::int64_t ordinal) const {
-  Value claim = claim_template;
-  claim.set("apiVersion", "v1");
-  claim.set("kind", "PersistentVolumeClaim");
-  claim.erase("status");
-  Value& meta = claim.member("metadata");
-  meta.set("name", claim_name(claim_template, ordinal));
-  meta.set("namespace", set_.ns());
-  for (const api::Member& m : set_["spec"]["selector"]["matchLabels"].members()) {
-    meta.member("labels").set(m.name, m.value);
+ClaimDocument ReplicaRules::new_claim(corev1::PersistentVolumeClaim claim_template,
+                                      std::int64_t ordinal) const {
+  ClaimDocument claim(claim_template);
+  claim.edit().set_api_version("v1").set_kind("PersistentVolumeClaim").clear_status();
+  const auto metadata = claim.edit().metadata();
+  metadata.set_name(claim_name(claim_template, ordinal)).set_namespace(set_.ns());
+  for (const auto [key, value] : set_.spec().selector().match_labels()) {
+    metadata.labels().set(key, value);
   }
-  if (delete_when_deleted_) meta.member("ownerReferences").push_back(controller_reference(set_));
+  if (delete_when_deleted_) metadata.owner_references().add(controller_reference(set_));
   return claim;
 }
 
-ReplicaRepair ReplicaRules::repair(const api::Object& pod, std::int64_t ordinal) const {
-  const bool pending = pod["status"]["phase"].as_string() == "Pending";
+ReplicaRepair ReplicaRules::repair(corev1::Pod pod, std::int64_t ordinal) const {
+  const bool pending = pod.status().phase() == "Pending";
   ReplicaRepair repair;
-  if (api::is_pod_terminal(pod.root()) || (pending && waits_for_deleted_claim(pod, ordinal))) {
+  if (api::is_pod_terminal(pod) || (pending && waits_for_deleted_claim(pod, ordinal))) {
     repair.replace = !pod.deleting();
     return repair;
   }
   repair.lacks_claims = pending && !missing_claims(ordinal).empty();
-  repair.relabel = pod.labels()[kPodNameLabel].as_string() != pod.name();
+  repair.relabel = pod.labels()[kPodNameLabel] != pod.name();
   repair.claims = corrected_claims(pod, ordinal, false);
   return repair;
 }
 
 // With stale caches, a pod can be created and scheduled after the deletion of its PVC began. The
 // kubelet never starts that pod, and PVC protection keeps the PVC for it.
-bool ReplicaRules::waits_for_deleted_claim(const api::Object& pod, std::int64_t ordinal) const {
-  return std::ranges::any_of(claims(ordinal), [&](const ObjectPtr& claim) {
-    return claim->deleting() && claim->metadata()["deletionTimestamp"].as_string() <=
-                                    pod.metadata()["creationTimestamp"].as_string();
+bool ReplicaRules::waits_for_deleted_claim(corev1::Pod pod, std::int64_t ordinal) const {
+  return std::ranges::any_of(claims(ordinal), [&](const ClaimPtr& claim) {
+    return claim->deleting() &&
+           claim->metadata().deletion_timestamp() <= pod.metadata().creation_timestamp();
   });
 }
 
-Value ReplicaRules::relabeled(const api::Object& pod, std::int64_t ordinal) {
-  Value next = pod.root();
-  set_identity_labels(next, ordinal);
+Document<corev1::Pod> ReplicaRules::relabeled(corev1::Pod pod, std::int64_t ordinal) {
+  Document next(pod);
+  set_identity_labels(next.edit().metadata(), ordinal);
   return next;
 }
 
-std::vector<Value> ReplicaRules::corrected_claims(const api::Object& pod, std::int64_t ordinal,
-                                                  bool scaled_down) const {
-  std::vector<Value> changed;
-  for (const ObjectPtr& claim : claims(ordinal)) {
+std::vector<ClaimDocument> ReplicaRules::corrected_claims(corev1::Pod pod, std::int64_t ordinal,
+                                                          bool scaled_down) const {
+  std::vector<ClaimDocument> changed;
+  for (const ClaimPtr& claim : claims(ordinal)) {
     if (auto next = corrected(*claim, pod, scaled_down)) changed.push_back(std::move(*next));
   }
   return changed;
 }
 
 // Returns nullopt if the owners are correct. A PVC that has another controller loses ours.
-std::optional<Value> ReplicaRules::corrected(const api::Object& claim, const api::Object& pod,
-                                             bool scaled_down) const {
-  std::vector<Value> others;
-  std::vector<Value> ours;
+std::optional<ClaimDocument> ReplicaRules::corrected(corev1::PersistentVolumeClaim claim,
+                                                     corev1::Pod pod, bool scaled_down) const {
+  std::vector<metav1::OwnerReference> others;
+  std::vector<metav1::OwnerReference> ours;
   bool controlled = false;
-  for (const Value& o : claim.metadata()["ownerReferences"].items()) {
-    const bool of_set = refers_to(o, "apps/v1", "StatefulSet", set_.name());
-    const bool of_pod = refers_to(o, "v1", "Pod", pod.name());
-    if ((of_set && o["uid"].as_string() != set_.uid()) ||
-        (of_pod && o["uid"].as_string() != pod.uid())) {
+  for (const auto owner : claim.metadata().owner_references()) {
+    const bool of_set = refers_to(owner, "apps/v1", "StatefulSet", set_.name());
+    const bool of_pod = refers_to(owner, "v1", "Pod", pod.name());
+    if ((of_set && owner.uid() != set_.uid()) || (of_pod && owner.uid() != pod.uid())) {
       return std::nullopt;  // the garbage collector handles an earlier owner of the same name
     }
-    if (!of_set && !of_pod) controlled = controlled || o["controller"].as_bool();
-    (of_set || of_pod ? ours : others).push_back(o);
+    if (!of_set && !of_pod) controlled = controlled || owner.controller();
+    (of_set || of_pod ? ours : others).push_back(owner);
   }
-  std::vector<Value> desired;
+  std::optional<Document<metav1::OwnerReference>> desired;
   const bool to_pod = delete_when_scaled_ && scaled_down;
-  if (!controlled && delete_when_deleted_ && !to_pod) desired.push_back(controller_reference(set_));
-  if (!controlled && to_pod) desired.push_back(controller_reference(pod));
-  if (ours == desired) return std::nullopt;
-  others.insert(others.end(), desired.begin(), desired.end());
-  Value next = claim.root();
-  next.member("metadata").set("ownerReferences", Value::array(std::move(others)));
+  if (!controlled && delete_when_deleted_ && !to_pod) desired = controller_reference(set_);
+  if (!controlled && to_pod) desired = controller_reference(pod);
+  if (desired ? ours.size() == 1 && ours.front() == **desired : ours.empty()) return std::nullopt;
+  ClaimDocument next(claim);
+  const auto owners = next.edit().metadata().owner_references();
+  owners.reset();
+  for (const auto owner : others) owners.add(owner);
+  if (desired) owners.add(std::move(*desired));
   return next;
 }
 

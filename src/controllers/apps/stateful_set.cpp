@@ -9,25 +9,22 @@ namespace skiff::controllers {
 namespace {
 
 // A write and its Event text: "Create Pod web-0 in StatefulSet web successful".
-struct Step {
+struct ReportedWrite {
   Write write;
   const Informer* cache;
   const char* verb;
   std::string subject;
-  ObjectPtr before;  // removals
+  PodPtr removed;  // null unless the write is a deletion
 };
 
 class StatefulSetController final : public LoopController {
  public:
   explicit StatefulSetController(Context context)
       : LoopController(context),
-        sets_(informer(resources::kStatefulSets)),
-        claims_(informer(resources::kPersistentVolumeClaims)),
-        pods_(context, sets_, informer(resources::kPods), "StatefulSet",
-              [](const api::Object& set) {
-                return api::LabelSelector::from(set["spec"]["selector"]);
-              }),
-        revisions_(context, sets_, "StatefulSet", "controller.kubernetes.io/hash"),
+        sets_(resource<appsv1::StatefulSet>()),
+        claims_(resource<corev1::PersistentVolumeClaim>()),
+        pods_(context, sets_),
+        revisions_(context, sets_, "controller.kubernetes.io/hash"),
         tallies_(context.env, "statefulset", pods_,
                  std::bind_front(&StatefulSetController::new_tally, this)) {}
 
@@ -36,31 +33,31 @@ class StatefulSetController final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  void claim_changed(const api::Object& claim);
-  std::shared_ptr<StatefulTally> new_tally(ObjectPtr set, api::LabelSelector selector,
-                                           std::vector<ObjectPtr> pods) const;
-  Task<Result<void>> apply_plan(ObjectPtr set, StatefulPlan plan, Outcome* outcome);
+  void claim_changed(corev1::PersistentVolumeClaim claim);
+  std::shared_ptr<StatefulTally> new_tally(Ptr<appsv1::StatefulSet> set,
+                                           api::LabelSelector selector,
+                                           std::vector<PodPtr> pods) const;
+  Task<Result<void>> apply_plan(Ptr<appsv1::StatefulSet> set, StatefulPlan plan, Outcome* outcome);
   // Adds the subjects of the steps that fail to `failed`.
-  Task<Result<void>> write(ObjectPtr set, std::vector<Step> steps, Outcome* outcome,
-                           std::set<std::string>* failed);
+  Task<Result<void>> execute(Ptr<appsv1::StatefulSet> set, std::vector<ReportedWrite> steps,
+                             Outcome* outcome, std::set<std::string>* failed);
 
-  Informer& sets_;
-  Informer& claims_;
-  ControllerRefManager pods_;
-  Revisions revisions_;
+  CachedResource<appsv1::StatefulSet> sets_;
+  CachedResource<corev1::PersistentVolumeClaim> claims_;
+  ControllerRefManager<corev1::Pod> pods_;
+  Revisions<appsv1::StatefulSet> revisions_;
   OwnerTallies<StatefulTally> tallies_;
 };
 
 void StatefulSetController::watch(WorkQueue& queue) {
-  pods_.watch(queue, kMaxStatusDelay);
+  pods_.watch_children(queue, kMaxStatusDelay);
   tallies_.watch();
-  sets_.add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
-    pods_.owner_changed(previous, current);
-  });
+  pods_.watch_owners();
   revisions_.watch(queue);
-  claims_.add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
-    const auto inputs = [](const api::Object& claim) {
-      return std::tie(claim.metadata()["deletionTimestamp"], claim.metadata()["ownerReferences"]);
+  claims_.add_handler([this](const ClaimPtr& previous, const ClaimPtr& current) {
+    const auto inputs = [](corev1::PersistentVolumeClaim claim) {
+      return std::tuple(std::string_view(claim.metadata().deletion_timestamp()),
+                        claim.metadata().owner_references());
     };
     if (previous && current && inputs(*previous) == inputs(*current)) return;
     claim_changed(current ? *current : *previous);
@@ -68,21 +65,21 @@ void StatefulSetController::watch(WorkQueue& queue) {
 }
 
 // PVCs are named TEMPLATE-SET-ORDINAL, and each of the first two may have dashes.
-void StatefulSetController::claim_changed(const api::Object& claim) {
+void StatefulSetController::claim_changed(corev1::PersistentVolumeClaim claim) {
   const std::string& name = claim.name();
   const std::size_t last = name.rfind('-');
   for (std::size_t dash = name.find('-'); dash < last; dash = name.find('-', dash + 1)) {
     const NamespacedName key{claim.ns(), name.substr(dash + 1, last - dash - 1)};
     const std::string pod = name.substr(dash + 1);
     if (const auto tally = tallies_.find(key))
-      tally->record(pod, pods_.informer().get(key.ns, pod));
-    if (const ObjectPtr set = sets_.get(key)) pods_.enqueue_batched(*set);
+      tally->record(pod, pods_.resource().get(key.ns, pod));
+    if (const Ptr<appsv1::StatefulSet> set = sets_.get(key)) pods_.enqueue_batched(*set);
   }
 }
 
-std::shared_ptr<StatefulTally> StatefulSetController::new_tally(ObjectPtr set,
+std::shared_ptr<StatefulTally> StatefulSetController::new_tally(Ptr<appsv1::StatefulSet> set,
                                                                 api::LabelSelector selector,
-                                                                std::vector<ObjectPtr> pods) const {
+                                                                std::vector<PodPtr> pods) const {
   FindClaim find_claim = [this, ns = set->ns()](const std::string& name) {
     return claims_.get(ns, name);
   };
@@ -90,23 +87,24 @@ std::shared_ptr<StatefulTally> StatefulSetController::new_tally(ObjectPtr set,
                                          std::move(find_claim));
 }
 
-StatefulView make_view(const ObjectPtr& set, const History& history) {
-  StatefulView view;
-  view.set = set;
+StatefulSetSnapshot make_snapshot(const Ptr<appsv1::StatefulSet>& set, const History& history) {
+  StatefulSetSnapshot snapshot;
+  snapshot.set = set;
   if (!history.update) {  // being deleted: only counts its pods
-    view.update.name = (*set)["status"]["updateRevision"].as_string();
-    view.current.name = (*set)["status"]["currentRevision"].as_string();
-    return view;
+    snapshot.update.name = set->status().update_revision();
+    snapshot.current.name = set->status().current_revision();
+    return snapshot;
   }
-  view.update = {history.update->name(), template_of(*history.update)};
-  const ObjectPtr current = history.find((*set)["status"]["currentRevision"].as_string());
-  view.current = current ? TemplateRevision{current->name(), template_of(*current)} : view.update;
-  view.collisions = history.collisions;
-  return view;
+  snapshot.update = {history.update->name(), template_of(*history.update)};
+  const RevisionPtr current = history.find(set->status().current_revision());
+  snapshot.current =
+      current ? TemplateRevision{current->name(), template_of(*current)} : snapshot.update;
+  snapshot.collisions = history.collisions;
+  return snapshot;
 }
 
 Task<Result<Outcome>> StatefulSetController::reconcile(NamespacedName key) {
-  const ObjectPtr set = sets_.get(key);
+  const Ptr<appsv1::StatefulSet> set = sets_.get(key);
   Outcome outcome;
   if (!set) {
     tallies_.erase(key);
@@ -117,90 +115,83 @@ Task<Result<Outcome>> StatefulSetController::reconcile(NamespacedName key) {
     SKIFF_CO_TRY(history, co_await revisions_.sync(set, &outcome));
   }
   SKIFF_CO_TRY(const auto tally, co_await tallies_.claimed(set, &outcome));
-  const StatefulView view = make_view(set, history);
-  StatefulPlan plan = plan_stateful_set(view, *tally, now());
+  const StatefulSetSnapshot snapshot = make_snapshot(set, history);
+  StatefulPlan plan = plan_stateful_set(snapshot, *tally, now());
   if (plan.waits_for_scheduler) event(*set, "Warning", kUnscheduledReason, kUnscheduledMessage);
   outcome.requeue_after = plan.requeue_after;
-  Value status = std::move(plan.status);
+  auto status = std::move(plan.status);
   const Result<void> done = co_await apply_plan(set, std::move(plan), &outcome);
   if (!done) outcome.retry = done.error();
-  const auto stored = co_await store_status(sets_, set, std::move(status), &outcome);
+  const auto stored = co_await sets_.store_status(set, std::move(status), &outcome);
   if (!stored) outcome.retry = stored.error();
-  std::set<std::string> live{view.current.name, view.update.name};
-  for (const ObjectPtr& revision : history.all) {
+  std::set<std::string> live{snapshot.current.name, snapshot.update.name};
+  for (const RevisionPtr& revision : history.all) {
     if (tally->has_revision(revision->name())) live.insert(revision->name());
   }
-  const Result<void> cut = co_await revisions_.truncate(set, history, std::move(live), &outcome);
-  if (!cut) outcome.retry = cut.error();
+  const Result<void> truncated =
+      co_await revisions_.truncate(set, history, std::move(live), &outcome);
+  if (!truncated) outcome.retry = truncated.error();
   co_return outcome;
 }
 
-Task<Result<void>> StatefulSetController::apply_plan(ObjectPtr set, StatefulPlan plan,
-                                                     Outcome* outcome) {
-  std::vector<Step> first;
-  std::vector<Step> then;
-  const auto add = [&](std::vector<Step>& to, Write::Type type, const Informer& cache,
-                       const char* verb, std::string subject, Value object) {
-    Write write;
-    write.type = type;
-    write.ref = cache.ref().in(set->ns());
-    if (type == Write::Type::update) write.ref.name = object["metadata"]["name"].as_string();
-    write.object = std::move(object);
-    to.push_back({std::move(write), &cache, verb, std::move(subject), nullptr});
-  };
-  const auto pod = [](const std::string& name) { return "Pod " + name; };
+Task<Result<void>> StatefulSetController::apply_plan(Ptr<appsv1::StatefulSet> set,
+                                                     StatefulPlan plan, Outcome* outcome) {
   const auto claim = [](const std::string& name) { return "Claim " + name; };
-  for (Value& object : plan.new_claims) {
-    const std::string name = object["metadata"]["name"].as_string();
-    add(first, Write::Type::create, claims_, "Create", claim(name), std::move(object));
+  const Informer* claims = &claims_.untyped();
+  std::vector<ReportedWrite> first;
+  for (ClaimDocument& object : plan.new_claims) {
+    const std::string subject = claim(object->name());
+    first.push_back(
+        {create_write(claims->ref(), std::move(object)), claims, "Create", subject, nullptr});
   }
   std::vector<std::string> changed;
-  for (Value& object : plan.changed_claims) {
-    changed.push_back(claim(object["metadata"]["name"].as_string()));
-    add(first, Write::Type::update, claims_, "Update", changed.back(), std::move(object));
+  for (ClaimDocument& object : plan.changed_claims) {
+    const std::string& subject = changed.emplace_back(claim(object->name()));
+    first.push_back(
+        {update_write(claims->ref(), std::move(object)), claims, "Update", subject, nullptr});
   }
   std::set<std::string> failed;
-  const Result<void> prepared = co_await write(set, std::move(first), outcome, &failed);
+  const Result<void> prepared = co_await execute(set, std::move(first), outcome, &failed);
   // No pod may be deleted while a PVC has the wrong owner. A missing PVC delays only its own pod.
   if (std::ranges::any_of(changed, [&](const auto& subject) { return failed.contains(subject); })) {
     co_return prepared;
   }
-  const auto is_missing = [&](const Value& volume) {
-    return failed.contains(claim(volume["persistentVolumeClaim"]["claimName"].as_string()));
+  const auto is_missing = [&](corev1::Volume volume) {
+    return failed.contains(claim(volume.persistent_volume_claim().claim_name()));
   };
-  for (Value& object : plan.new_pods) {
-    if (std::ranges::any_of(object["spec"]["volumes"].items(), is_missing)) continue;
-    const std::string name = object["metadata"]["name"].as_string();
-    add(then, Write::Type::create, pods_.informer(), "Create", pod(name), std::move(object));
+  const Informer* pods = &pods_.resource().untyped();
+  std::vector<ReportedWrite> then;
+  for (Document<corev1::Pod>& pod : plan.new_pods) {
+    if (std::ranges::any_of(pod->spec().volumes(), is_missing)) continue;
+    const std::string subject = "Pod " + pod->name();
+    then.push_back({create_write(pods->ref(), std::move(pod)), pods, "Create", subject, nullptr});
   }
-  for (Value& object : plan.changed_pods) {
-    const std::string name = object["metadata"]["name"].as_string();
-    add(then, Write::Type::update, pods_.informer(), "Update", pod(name), std::move(object));
+  for (Document<corev1::Pod>& pod : plan.changed_pods) {
+    const std::string subject = "Pod " + pod->name();
+    then.push_back({update_write(pods->ref(), std::move(pod)), pods, "Update", subject, nullptr});
   }
-  for (const ObjectPtr& object : plan.removed_pods) {
-    add(then, Write::Type::remove, pods_.informer(), "Delete", pod(object->name()), Value());
-    then.back().write.ref.name = object->name();
-    then.back().write.delete_options.uid = object->uid();
-    then.back().before = object;
+  for (const PodPtr& pod : plan.removed_pods) {
+    then.push_back({delete_write(pods->ref(), *pod), pods, "Delete", "Pod " + pod->name(), pod});
   }
-  SKIFF_CO_CHECK(co_await write(set, std::move(then), outcome, &failed));
+  SKIFF_CO_CHECK(co_await execute(set, std::move(then), outcome, &failed));
   co_return prepared;
 }
 
-Task<Result<void>> StatefulSetController::write(ObjectPtr set, std::vector<Step> steps,
-                                                Outcome* outcome, std::set<std::string>* failed) {
+Task<Result<void>> StatefulSetController::execute(Ptr<appsv1::StatefulSet> set,
+                                                  std::vector<ReportedWrite> steps,
+                                                  Outcome* outcome, std::set<std::string>* failed) {
   if (steps.empty()) co_return Result<void>{};
   std::vector<Write> writes;
-  for (Step& step : steps) writes.push_back(std::move(step.write));
+  for (ReportedWrite& step : steps) writes.push_back(std::move(step.write));
   const auto results = co_await write_in_batches(context_.client, std::move(writes));
   std::optional<Error> first;
   for (std::size_t i = 0; i < results.size(); ++i) {
-    const Step& step = steps[i];
+    const ReportedWrite& step = steps[i];
     const std::string about =
         std::string(step.verb) + " " + step.subject + " in StatefulSet " + set->name();
     if (results[i]) {
-      if (step.before) {
-        outcome->removed(*step.cache, *step.before);
+      if (step.removed) {
+        outcome->removed(*step.cache, *step.removed.object());
       } else {
         outcome->wrote(*step.cache, **results[i]);
       }
@@ -208,7 +199,7 @@ Task<Result<void>> StatefulSetController::write(ObjectPtr set, std::vector<Step>
       continue;
     }
     const Error& error = results[i].error();
-    if ((step.before && error.code == Code::not_found) || namespace_terminating(error)) continue;
+    if ((step.removed && error.code == Code::not_found) || namespace_terminating(error)) continue;
     if (!first) first = error;
     failed->insert(step.subject);
     event(*set, "Warning", "Failed" + std::string(step.verb),

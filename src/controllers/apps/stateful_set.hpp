@@ -11,8 +11,9 @@
 
 namespace skiff::controllers {
 
-struct StatefulView {
-  ObjectPtr set;
+// The input of a plan, apart from the pods.
+struct StatefulSetSnapshot {
+  Ptr<appsv1::StatefulSet> set;
   // The revision for pods below the partition, and the one for all others.
   TemplateRevision current;
   TemplateRevision update;
@@ -22,17 +23,18 @@ struct StatefulView {
 // Actions in execution order: PVCs are created before their pod, and their owners are updated
 // before it is deleted.
 struct StatefulPlan {
-  std::vector<Value> new_claims;
-  std::vector<Value> changed_claims;
-  std::vector<Value> new_pods;
-  std::vector<Value> changed_pods;
-  std::vector<ObjectPtr> removed_pods;
-  bool waits_for_scheduler = false;       // see unscheduled_headroom()
-  Value status;                           // equal to the present one when nothing changed
-  std::optional<Duration> requeue_after;  // when a ready pod becomes available
+  std::vector<ClaimDocument> new_claims;
+  std::vector<ClaimDocument> changed_claims;
+  std::vector<Document<corev1::Pod>> new_pods;
+  std::vector<Document<corev1::Pod>> changed_pods;
+  std::vector<PodPtr> removed_pods;
+  bool waits_for_scheduler = false;            // see unscheduled_headroom()
+  Document<appsv1::StatefulSetStatus> status;  // equal to the current one if nothing changed
+  std::optional<Duration> requeue_after;       // when a ready pod becomes available
 };
 
-// `pods` must apply to the StatefulSet of `view`. Only its availability is updated.
-StatefulPlan plan_stateful_set(const StatefulView& view, StatefulTally& pods, WallTime now);
+// `pods` must apply to the StatefulSet of `snapshot`. Only its availability is updated.
+StatefulPlan plan_stateful_set(const StatefulSetSnapshot& snapshot, StatefulTally& pods,
+                               WallTime now);
 
 }  // namespace skiff::controllers

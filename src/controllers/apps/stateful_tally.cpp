@@ -5,30 +5,31 @@
 
 namespace skiff::controllers {
 
-StatefulTally::StatefulTally(ObjectPtr set, api::LabelSelector selector,
-                             std::vector<ObjectPtr> pods, FindClaim find_claim)
+StatefulTally::StatefulTally(Ptr<appsv1::StatefulSet> set, api::LabelSelector selector,
+                             std::vector<PodPtr> pods, FindClaim find_claim)
     : OwnerTally(std::move(set), std::move(selector), std::move(pods)),
       find_claim_(std::move(find_claim)) {}
 
-bool StatefulTally::has_same_inputs(const api::Object& set) const {
-  const auto inputs = [](const Value& spec) {
-    return std::tie(spec["volumeClaimTemplates"], spec["persistentVolumeClaimRetentionPolicy"],
-                    spec["template"]["spec"]["nodeName"]);
+bool StatefulTally::has_same_inputs(appsv1::StatefulSet set) const {
+  const auto inputs = [](appsv1::StatefulSetSpec spec) {
+    return std::tuple(spec.volume_claim_templates(),
+                      spec.persistent_volume_claim_retention_policy(),
+                      std::string_view(spec.template_().spec().node_name()));
   };
-  return inputs(set["spec"]) == inputs(owner()["spec"]);
+  return inputs(set.spec()) == inputs(owner().spec());
 }
 
-void StatefulTally::set(const std::string& name, const ObjectPtr& pod) {
+void StatefulTally::set(const std::string& name, const PodPtr& pod) {
   // A member must have a matching name as well as matching labels.
   const std::optional<std::int64_t> ordinal = ordinal_of(owner().name(), name);
   if (!ordinal) return;
   if (const auto old = members_.extract(*ordinal)) count(*ordinal, old.mapped(), -1);
   to_repair_.erase(*ordinal);
   to_prepare_.erase(*ordinal);
-  if (!keeps(name, pod)) return;
+  if (!classify(name, pod)) return;
   Member member{pod, std::nullopt, pod->deleting()};
-  if ((*pod)["status"]["phase"].as_string() == "Running" && api::is_ready(pod->root())) {
-    member.ready_since = pod_ready_since(pod->root()).value_or(WallTime::max());
+  if (pod->status().phase() == "Running" && api::is_ready(*pod)) {
+    member.ready_since = pod_ready_since(*pod).value_or(WallTime::max());
   }
   count(*ordinal, members_.emplace(*ordinal, std::move(member)).first->second, 1);
   const ReplicaRules rules(owner(), find_claim_);
@@ -38,14 +39,14 @@ void StatefulTally::set(const std::string& name, const ObjectPtr& pod) {
 
 void StatefulTally::count(std::int64_t ordinal, const Member& member, std::int64_t change) {
   counts_.pods += change;
-  if (counts_as_unscheduled(owner().root(), *member.pod)) counts_.unscheduled += change;
+  if (counts_as_unscheduled(owner().spec().template_(), *member.pod)) counts_.unscheduled += change;
   set_member(present_, ordinal, change > 0);
   if (member.ready_since) {
     counts_.ready += change;
     set_member(ready_since_, std::pair(*member.ready_since, ordinal), change > 0);
     if (*member.ready_since <= cutoff_) count_available(ordinal, member, change);
   }
-  const std::string& revision = member.pod->labels()[kRevisionLabel].as_string();
+  const std::string& revision = member.pod->labels()[kRevisionLabel];
   add_count(revisions_, revision, change);
   if (member.terminating) return;
   std::set<std::int64_t>& live = live_by_revision_[revision];

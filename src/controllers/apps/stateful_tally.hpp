@@ -12,7 +12,7 @@ namespace skiff::controllers {
 
 // Stays valid when the StatefulSet is scaled or gets a new template. When a PVC changes, its pod
 // must be passed to record() again.
-class StatefulTally final : public OwnerTally {
+class StatefulTally final : public OwnerTally<appsv1::StatefulSet> {
  public:
   struct Counts {
     std::int64_t pods = 0;
@@ -21,17 +21,17 @@ class StatefulTally final : public OwnerTally {
     std::int64_t unscheduled = 0;
   };
 
-  StatefulTally(ObjectPtr set, api::LabelSelector selector, std::vector<ObjectPtr> pods,
+  StatefulTally(Ptr<appsv1::StatefulSet> set, api::LabelSelector selector, std::vector<PodPtr> pods,
                 FindClaim find_claim);
 
-  void set(const std::string& name, const ObjectPtr& pod) override;
+  void set(const std::string& name, const PodPtr& pod) override;
   // Decides which pods count as available. Returns the time until the next one does.
   std::optional<Duration> update_availability(std::chrono::seconds min_ready, WallTime now);
 
   const FindClaim& find_claim() const { return find_claim_; }
   const Counts& counts() const { return counts_; }
   // Requires present().contains(ordinal).
-  const ObjectPtr& pod(std::int64_t ordinal) const { return members_.at(ordinal).pod; }
+  const PodPtr& pod(std::int64_t ordinal) const { return members_.at(ordinal).pod; }
   const IndexSet& present() const { return present_; }
   const IndexSet& available() const { return available_; }  // without terminating pods
   // The pods with a ReplicaRepair.
@@ -49,12 +49,12 @@ class StatefulTally final : public OwnerTally {
 
  private:
   struct Member {
-    ObjectPtr pod;
+    PodPtr pod;
     std::optional<WallTime> ready_since;  // WallTime::max() if it is ready since an unknown time
     bool terminating;
   };
 
-  bool has_same_inputs(const api::Object& set) const override;
+  bool has_same_inputs(appsv1::StatefulSet set) const override;
   void count(std::int64_t ordinal, const Member& member, std::int64_t change);
   void count_available(std::int64_t ordinal, const Member& member, std::int64_t change);
 

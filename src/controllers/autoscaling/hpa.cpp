@@ -8,32 +8,33 @@
 namespace skiff::controllers {
 namespace {
 
-const Ref kAutoscalers{"autoscaling", "v2", "horizontalpodautoscalers", "", "", ""};
-constexpr std::chrono::hours kMaxPolicy{1};  // validation allows no longer window
+using AutoscalerPtr = Ptr<autoscalingv2::HorizontalPodAutoscaler>;
+
+constexpr std::chrono::hours kHistoryRetention{1};  // validation allows no longer window
 constexpr int kWriteAttempts = 5;
 
 // Tracks the pods that each HPA selects, because overlapping HPAs would never converge.
-class Claims {
+class SelectedPods {
  public:
-  // Replaces the pods of `who`, and returns all HPAs that select any of them, including `who`.
-  std::set<NamespacedName> claim(const NamespacedName& who, const std::vector<ObjectPtr>& pods) {
-    release(who);
+  // Replaces the pods of `hpa`, and returns all HPAs that select any of them, including `hpa`.
+  std::set<NamespacedName> replace(const NamespacedName& hpa, const std::vector<PodPtr>& pods) {
+    erase(hpa);
     std::set<NamespacedName> all;
-    std::vector<std::string>& mine = pods_[who];
-    for (const ObjectPtr& pod : pods) {
+    std::vector<std::string>& mine = pods_[hpa];
+    for (const PodPtr& pod : pods) {
       std::set<NamespacedName>& owners = owners_[pod->uid()];
-      owners.insert(who);
+      owners.insert(hpa);
       all.insert(owners.begin(), owners.end());
       mine.push_back(pod->uid());
     }
     return all;
   }
-  void release(const NamespacedName& who) {
-    const auto mine = pods_.find(who);
+  void erase(const NamespacedName& hpa) {
+    const auto mine = pods_.find(hpa);
     if (mine == pods_.end()) return;
     for (const std::string& pod : mine->second) {
       const auto at = owners_.find(pod);
-      at->second.erase(who);
+      at->second.erase(hpa);
       if (at->second.empty()) owners_.erase(at);
     }
     pods_.erase(mine);
@@ -48,25 +49,26 @@ class HpaController final : public LoopController {
  public:
   HpaController(Context context, const Options& options)
       : LoopController(context),
-        autoscalers_(informer(kAutoscalers)),
-        pods_(informer(resources::kPods)),
+        autoscalers_(resource<autoscalingv2::HorizontalPodAutoscaler>()),
+        pods_(resource<corev1::Pod>()),
         kinds_(informer(resources::kCustomResourceDefinitions)),
         metrics_(options.read_api),
         period_(options.autoscaler_period) {
-    index_by_label(pods_);
+    index_by_label(pods_.untyped());
   }
 
   std::string_view name() const override { return "horizontalpodautoscaler"; }
 
   void watch(WorkQueue& queue) override {
-    autoscalers_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      if (!current) {
-        histories_.erase(previous->key());
-        claims_.release(previous->key());
-      } else if (!previous || (*previous)["spec"] != (*current)["spec"]) {
-        queue.add(current->key());
-      }
-    });
+    autoscalers_.add_handler(
+        [this, &queue](const AutoscalerPtr& previous, const AutoscalerPtr& current) {
+          if (!current) {
+            histories_.erase(previous->key());
+            selected_pods_.erase(previous->key());
+          } else if (!previous || previous->spec() != current->spec()) {
+            queue.add(current->key());
+          }
+        });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
@@ -78,60 +80,59 @@ class HpaController final : public LoopController {
   };
   // The inputs and the new status of one sync.
   struct SyncState {
-    ObjectPtr autoscaler;
+    AutoscalerPtr autoscaler;
     ScaleTarget target;
-    Value status;
+    Document<autoscalingv2::HorizontalPodAutoscalerStatus> status;
   };
   void report(SyncState& state, std::string_view type, bool is, std::string_view reason,
               std::string_view message) const {
-    set_condition(state.status,
-                  make_condition(type, is ? "True" : "False", reason, message, now()));
+    set_condition(state.status.edit(), {type, is ? "True" : "False", reason, message}, now());
   }
   // Records a failure as an Event and in the ScalingActive condition.
-  void give_up(SyncState& state, std::string_view reason, const std::string& event_reason,
-               const std::string& message) const {
-    event(*state.autoscaler, "Warning", event_reason, message);
+  void report_inactive(SyncState& state, std::string_view reason,
+                       const std::string& message) const {
+    event(*state.autoscaler, "Warning", reason, message);
     report(state, "ScalingActive", false, reason, message);
   }
 
   Task<Result<void>> find_target(SyncState* state);
-  Result<void> check_selector(SyncState& state);
+  Result<void> select_pods(SyncState& state);
   bool scaling_disabled(SyncState& state) const;
   Task<Decision> decide(SyncState* state);
   Task<Result<Decision>> compute_replicas(SyncState* state);
   Task<bool> rescale(SyncState* state, const Decision* decision);
-  void record_zero(SyncState& state, std::int64_t replicas) const;
+  void report_scaled_to_zero(SyncState& state, std::int64_t replicas) const;
 
-  Informer& autoscalers_;
-  Informer& pods_;
+  CachedResource<autoscalingv2::HorizontalPodAutoscaler> autoscalers_;
+  CachedResource<corev1::Pod> pods_;
   Kinds kinds_;
   MetricsClient metrics_;
   Duration period_;
   std::map<NamespacedName, ScaleHistory> histories_;
-  Claims claims_;
+  SelectedPods selected_pods_;
 };
 
-bool can_scale_from_zero(const Value& spec) {
-  return std::ranges::any_of(spec["metrics"].items(), [](const Value& metric) {
-    const std::string& type = metric["type"].as_string();
-    return type == "Object" || type == "External";
+bool can_scale_from_zero(autoscalingv2::HorizontalPodAutoscalerSpec spec) {
+  return std::ranges::any_of(spec.metrics(), [](autoscalingv2::MetricSpec metric) {
+    using Type = autoscalingv2::MetricSourceType;
+    return metric.type() == Type::kObject || metric.type() == Type::kExternal;
   });
 }
 
 Task<Result<void>> HpaController::find_target(SyncState* state) {
-  const Value& desired = (*state->autoscaler)["spec"]["scaleTargetRef"];
+  const auto desired = state->autoscaler->spec().scale_target_ref();
   ScaleTarget& target = state->target;
-  SKIFF_CO_TRY(target.ref,
-               kinds_.find(desired["apiVersion"].as_string(), desired["kind"].as_string()));
-  target.ref = target.ref.at(state->autoscaler->ns(), desired["name"].as_string()).sub("scale");
-  SKIFF_CO_TRY(target.scale, co_await context_.client->get(target.ref));
-  target.replicas = (*target.scale)["spec"]["replicas"].as_int();
-  target.present = (*target.scale)["status"]["replicas"].as_int();
-  target.selector = (*target.scale)["status"]["selector"].as_string();
+  SKIFF_CO_TRY(target.ref, kinds_.find(desired.api_version(), desired.kind()));
+  target.ref = target.ref.at(state->autoscaler->ns(), desired.name()).sub("scale");
+  SKIFF_CO_TRY(ObjectPtr scale, co_await context_.client->get(target.ref));
+  target.scale = Ptr<api::autoscalingv1::Scale>(std::move(scale));
+  target.replicas = target.scale->spec().replicas();
+  target.current_replicas = target.scale->status().replicas();
+  target.selector = target.scale->status().selector();
   co_return Result<void>();
 }
 
-Result<void> HpaController::check_selector(SyncState& state) {
+Result<void> HpaController::select_pods(SyncState& state) {
   const std::string& text = state.target.selector;
   if (text.empty()) {
     event(*state.autoscaler, "Warning", "SelectorRequired", "selector is required");
@@ -141,53 +142,52 @@ Result<void> HpaController::check_selector(SyncState& state) {
   }
   const auto selector = api::LabelSelector::parse(text);
   if (!selector) {
-    give_up(state, "InvalidSelector", "InvalidSelector", selector.error().message);
+    report_inactive(state, "InvalidSelector", selector.error().message);
     return selector.error();
   }
-  for (ObjectPtr& pod : pod_candidates(pods_, state.autoscaler->ns(), *selector)) {
-    if (selector->matches(pod->labels())) state.target.pods.push_back(std::move(pod));
+  for (PodPtr& pod : pod_candidates(pods_, state.autoscaler->ns(), *selector)) {
+    if (selector->matches(pod->labels().json())) state.target.pods.push_back(std::move(pod));
   }
-  const auto rivals = claims_.claim(state.autoscaler->key(), state.target.pods);
-  if (rivals.size() < 2) return {};
+  const auto selecting = selected_pods_.replace(state.autoscaler->key(), state.target.pods);
+  if (selecting.size() < 2) return {};
   std::string names;
-  for (const NamespacedName& rival : rivals)
-    names += (names.empty() ? "" : " ") + rival.to_string();
+  for (const NamespacedName& hpa : selecting) names += (names.empty() ? "" : " ") + hpa.to_string();
   const std::string message =
       "pods by selector " + text + " are controlled by multiple HPAs: [" + names + "]";
-  give_up(state, "AmbiguousSelector", "AmbiguousSelector", message);
+  report_inactive(state, "AmbiguousSelector", message);
   return Error{Code::conflict, message};
 }
 
 // Returns the highest recommendation of all metrics. Never scales down if a metric is unavailable.
 Task<Result<HpaController::Decision>> HpaController::compute_replicas(SyncState* state) {
-  SKIFF_CO_CHECK(check_selector(*state));
-  const Value& metrics = (*state->autoscaler)["spec"]["metrics"];
-  std::optional<std::int64_t> limit;
+  SKIFF_CO_CHECK(select_pods(*state));
+  const auto metrics = state->autoscaler->spec().metrics();
+  std::optional<std::int64_t> highest;
   std::string decisive;
   std::size_t failures = 0;
   std::string first_reason;
   std::string first_cause;
   std::string error_message;
-  Value current = Value::array();
-  for (const Value& metric : metrics.items()) {
-    Measured measured = co_await measure(&metrics_, &kinds_, state->autoscaler.get(), &metric,
-                                         &state->target, now());
-    current.push_back(std::move(measured.current));
-    if (!measured.proposal) {
-      const std::string reason = "FailedGet" + metric["type"].as_string() + "Metric";
-      const std::string& cause = measured.proposal.error().message;
+  const auto current = state->status.edit().current_metrics();
+  current.reset();
+  for (const auto metric : metrics) {
+    Measurement measured =
+        co_await measure(&metrics_, &kinds_, *state->autoscaler, metric, &state->target, now());
+    current.add(std::move(measured.status));
+    if (!measured.recommendation) {
+      const std::string reason = "FailedGet" + metric.type().str() + "Metric";
+      const std::string& cause = measured.recommendation.error().message;
       event(*state->autoscaler, "Warning", reason, cause);
       if (failures++ > 0) continue;
       first_reason = reason;
       first_cause = cause;
-      error_message = "failed to get " + measured.value + ": " + cause;
-    } else if (!limit || measured.proposal->replicas > *limit) {
-      limit = measured.proposal->replicas;
+      error_message = "failed to get " + measured.description + ": " + cause;
+    } else if (!highest || measured.recommendation->replicas > *highest) {
+      highest = measured.recommendation->replicas;
       decisive = std::move(measured.name);
     }
   }
-  state->status.set("currentMetrics", std::move(current));
-  if (failures > 0 && (!limit || *limit < state->target.replicas)) {
+  if (failures > 0 && (!highest || *highest < state->target.replicas)) {
     error_message = "invalid metrics (" + std::to_string(failures) + " invalid out of " +
                     std::to_string(metrics.size()) + "), first error is: " + error_message;
     event(*state->autoscaler, "Warning", "FailedComputeMetricsReplicas", error_message);
@@ -197,19 +197,18 @@ Task<Result<HpaController::Decision>> HpaController::compute_replicas(SyncState*
   }
   report(*state, "ScalingActive", true, "ValidMetricFound",
          "the HPA was able to successfully calculate a replica count from " + decisive);
-  const bool up = limit.value_or(0) > state->target.replicas;
-  co_return Decision{limit.value_or(0),
+  const bool up = highest.value_or(0) > state->target.replicas;
+  co_return Decision{highest.value_or(0),
                      up ? decisive + " above target" : "All metrics below target"};
 }
 
 // A target without replicas is left alone, unless it was scaled to zero by this autoscaler and some
 // metric says when it is needed again.
 bool HpaController::scaling_disabled(SyncState& state) const {
-  const Value& spec = (*state.autoscaler)["spec"];
-  const bool by_us =
-      api::find_condition(state.status, "ScaledToZero")["status"].as_string() == "True";
+  const auto spec = state.autoscaler->spec();
+  const bool by_us = api::find_condition(*state.status, "ScaledToZero").status() == "True";
   if (state.target.replicas > 0 ||
-      (by_us && (spec["minReplicas"].as_int(1) > 0 || can_scale_from_zero(spec)))) {
+      (by_us && (min_replicas(spec) > 0 || can_scale_from_zero(spec)))) {
     return false;
   }
   report(state, "ScalingActive", false, "ScalingDisabled",
@@ -217,12 +216,12 @@ bool HpaController::scaling_disabled(SyncState& state) const {
   return true;
 }
 
-// How many replicas there shall be, and why not as many as there are.
+// Returns the desired replicas, and the reason if they differ from the current ones.
 Task<HpaController::Decision> HpaController::decide(SyncState* state) {
-  const Value& spec = (*state->autoscaler)["spec"];
+  const auto spec = state->autoscaler->spec();
   const std::int64_t current = state->target.replicas;
-  const std::int64_t minimum = spec["minReplicas"].as_int(1);
-  const std::int64_t limit = spec["maxReplicas"].as_int();
+  const std::int64_t minimum = min_replicas(spec);
+  const std::int64_t limit = spec.max_replicas();
   if (scaling_disabled(*state)) co_return Decision{current, ""};
   if (current > limit)
     co_return Decision{limit, "Current number of replicas above Spec.MaxReplicas"};
@@ -231,22 +230,22 @@ Task<HpaController::Decision> HpaController::decide(SyncState* state) {
   }
   ScaleHistory& before = histories_[state->autoscaler->key()];
   // Seed the stabilization window with the current count to prevent an immediate scale-down.
-  if (before.proposals.empty()) before.proposals.push_back({now(), current});
+  if (before.recommendations.empty()) before.recommendations.push_back({now(), current});
   auto requested = co_await compute_replicas(state);
   if (!requested) co_return Decision{current, ""};
   ScaleHistory& history = histories_[state->autoscaler->key()];
-  history.prune_before(now() - kMaxPolicy);
-  Limited limited = limit_scaling(spec, current, requested->replicas, history, now());
-  set_condition(state->status, std::move(limited.able_to_scale));
-  set_condition(state->status, std::move(limited.scaling_limited));
+  history.prune_before(now() - kHistoryRetention);
+  LimitedReplicas limited = limit_scaling(spec, current, requested->replicas, history, now());
+  set_condition(state->status.edit(), limited.able_to_scale, now());
+  set_condition(state->status.edit(), limited.scaling_limited, now());
   co_return Decision{limited.replicas, std::move(requested->reason)};
 }
 
 // For HPAs that may scale to zero, records whether the HPA did so itself.
-void HpaController::record_zero(SyncState& state, std::int64_t replicas) const {
-  const Value& spec = (*state.autoscaler)["spec"];
-  const bool known = !api::find_condition(state.status, "ScaledToZero").is_null();
-  if (spec["minReplicas"].as_int(1) > 0 && !known) return;
+void HpaController::report_scaled_to_zero(SyncState& state, std::int64_t replicas) const {
+  const auto spec = state.autoscaler->spec();
+  const bool known = api::find_condition(*state.status, "ScaledToZero").is_set();
+  if (min_replicas(spec) > 0 && !known) return;
   const bool zero = replicas == 0;
   report(state, "ScaledToZero", zero, zero ? "ScaledToZero" : "NotScaledToZero",
          zero ? "the HPA controller scaled the workload to zero"
@@ -256,11 +255,11 @@ void HpaController::record_zero(SyncState& state, std::int64_t replicas) const {
 Task<bool> HpaController::rescale(SyncState* state, const Decision* decision) {
   const std::int64_t replicas = decision->replicas;
   const std::int64_t before = state->target.replicas;
-  Result<ObjectPtr> written = state->target.scale;
+  Result<ObjectPtr> written = state->target.scale.object();
   for (int attempt = 0; attempt < kWriteAttempts; ++attempt) {
-    Value scale = (*written)->root();
-    scale.member("spec").set("replicas", replicas);
-    written = co_await update(state->target.ref, std::move(scale));
+    Document<api::autoscalingv1::Scale> scale((*written)->root());
+    scale.edit().spec().set_replicas(replicas);
+    written = co_await context_.client->update(state->target.ref, std::move(scale).release());
     if (written || written.error().code != Code::conflict) break;
     auto fresh = co_await context_.client->get(state->target.ref);
     if (!fresh) break;
@@ -278,8 +277,8 @@ Task<bool> HpaController::rescale(SyncState* state, const Decision* decision) {
   event(*state->autoscaler, "Normal", "SuccessfulRescale", size);
   report(*state, "AbleToScale", true, "SucceededRescale",
          "the HPA controller was able to update the target scale to " + std::to_string(replicas));
-  record_zero(*state, replicas);
-  state->status.set("lastScaleTime", format_time(now()));
+  report_scaled_to_zero(*state, replicas);
+  state->status.edit().set_last_scale_time(format_time(now()));
   ScaleHistory& history = histories_[state->autoscaler->key()];
   auto& changes = replicas > before ? history.added : history.removed;
   changes.push_back({now(), std::abs(replicas - before)});
@@ -292,8 +291,8 @@ Task<Result<Outcome>> HpaController::reconcile(NamespacedName key) {
   state.autoscaler = autoscalers_.get(key);
   if (!state.autoscaler || state.autoscaler->deleting()) co_return outcome;
   outcome.requeue_after = period_;
-  state.status = (*state.autoscaler)["status"];
-  state.status.set("observedGeneration", state.autoscaler->generation());
+  state.status = Document(state.autoscaler->status());
+  state.status.edit().set_observed_generation(state.autoscaler->generation());
   const auto found = co_await find_target(&state);
   if (found) {
     report(state, "AbleToScale", true, "SucceededGetScale",
@@ -304,8 +303,7 @@ Task<Result<Outcome>> HpaController::reconcile(NamespacedName key) {
       const bool done = co_await rescale(&state, &decision);
       if (!done) decision.replicas = current;
     }
-    state.status.set("currentReplicas", current);
-    state.status.set("desiredReplicas", decision.replicas);
+    state.status.edit().set_current_replicas(current).set_desired_replicas(decision.replicas);
   } else {
     const std::string& reason = found.error().message;
     event(*state.autoscaler, "Warning", "FailedGetScale", reason);
@@ -313,7 +311,7 @@ Task<Result<Outcome>> HpaController::reconcile(NamespacedName key) {
            "the HPA controller was unable to get the target's current scale: " + reason);
   }
   SKIFF_CO_CHECK(
-      co_await store_status(autoscalers_, state.autoscaler, std::move(state.status), &outcome));
+      co_await autoscalers_.store_status(state.autoscaler, std::move(state.status), &outcome));
   co_return outcome;
 }
 

@@ -5,31 +5,48 @@
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/api/views/metrics.hpp"
 
 namespace skiff::controllers {
 namespace {
 
 constexpr Duration kTypicalWindow = 1min;  // used if the adapter reports none
 
+// An item of custom.metrics.k8s.io or external.metrics.k8s.io. These groups have no schema here,
+// because only adapters serve them.
+struct AdapterMetric : api::View {
+  using View::View;
+  const Value& value() const { return json()["value"]; }
+  const std::string& timestamp() const { return json()["timestamp"].as_string(); }
+  const Value& window_seconds() const { return json()["windowSeconds"]; }
+  corev1::ObjectReference described_object() const {
+    return corev1::ObjectReference(json()["describedObject"]);
+  }
+};
+
+ListView<AdapterMetric> adapter_metrics(const Value& list) {
+  return ListView<AdapterMetric>(list["items"]);
+}
+
 std::optional<std::int64_t> parse_milli(const Value& text) {
   const auto q = api::Quantity::parse(text.as_string());
   return q ? std::optional(q->milli_value()) : std::nullopt;
 }
 
-std::string selector_text(const Value& selector) {
-  if (selector.is_null()) return "";
-  const auto parsed = api::LabelSelector::from(selector);
+std::string selector_text(metav1::LabelSelector selector) {
+  if (!selector.is_set()) return "";
+  const auto parsed = api::LabelSelector::from(selector.json());
   return parsed ? parsed->to_string() : "";
 }
 
 // Returns nullopt unless all requested containers have metrics: a partial sum would understate
 // usage.
-std::optional<std::int64_t> usage_of(const Value& pod, const std::string& resource,
-                                     const std::string& container) {
+std::optional<std::int64_t> usage_of(api::metricsv1beta1::PodMetrics pod,
+                                     const std::string& resource, const std::string& container) {
   std::optional<std::int64_t> sum;
-  for (const Value& c : pod["containers"].items()) {
-    if (!container.empty() && c["name"].as_string() != container) continue;
-    const auto used = parse_milli(c["usage"][resource]);
+  for (const auto c : pod.containers()) {
+    if (!container.empty() && c.name() != container) continue;
+    const auto used = parse_milli(c.usage()[resource]);
     if (!used) return std::nullopt;
     sum = sum.value_or(0) + *used;
   }
@@ -40,7 +57,7 @@ Error no_metrics_error(std::string_view which) {
   return {Code::unavailable, "no metrics returned from " + std::string(which) + " metrics API"};
 }
 
-Error unreachable(std::string_view which, const Error& reason) {
+Error fetch_error(std::string_view which, const Error& reason) {
   return {Code::unavailable,
           "unable to fetch metrics from " + std::string(which) + " metrics API: " + reason.message};
 }
@@ -59,18 +76,19 @@ Task<Result<Samples>> MetricsClient::of_resource(std::string ns, std::string pod
   ApiQuery query;
   query.emplace_back("labelSelector", std::move(pods));
   const auto list = co_await get(std::move(path), std::move(query));
-  if (!list) co_return unreachable("resource", list.error());
-  if ((*list)["items"].empty()) co_return no_metrics_error("resource");
+  if (!list) co_return fetch_error("resource", list.error());
+  const auto items = api::metricsv1beta1::PodMetricsList(*list).items();
+  if (items.empty()) co_return no_metrics_error("resource");
   Samples out;
-  for (const Value& pod : (*list)["items"].items()) {
+  for (const auto pod : items) {
     const auto used = usage_of(pod, resource, container);
     if (!used) continue;
-    const auto window = api::parse_go_duration(pod["window"].as_string());
+    const auto window = api::parse_go_duration(pod.window());
     Sample sample;
     sample.value = *used;
-    sample.at = time_of(pod["timestamp"]).value_or(WallTime::max());
+    sample.at = time_of(pod.timestamp()).value_or(WallTime::max());
     sample.window = window ? *window : kTypicalWindow;
-    out[pod["metadata"]["name"].as_string()] = sample;
+    out[pod.name()] = sample;
   }
   co_return out;
 }
@@ -78,61 +96,63 @@ Task<Result<Samples>> MetricsClient::of_resource(std::string ns, std::string pod
 Task<Result<std::string>> MetricsClient::custom_path(std::string ns) const {
   ApiQuery nothing;
   const auto group = co_await get("/apis/custom.metrics.k8s.io", std::move(nothing));
-  if (!group) co_return unreachable("custom", group.error());
-  std::string version = (*group)["preferredVersion"]["version"].as_string();
+  if (!group) co_return fetch_error("custom", group.error());
+  std::string version = metav1::APIGroup(*group).preferred_version().version();
   if (version.empty()) version = "v1beta2";
   co_return "/apis/custom.metrics.k8s.io/" + version + "/namespaces/" + ns + "/";
 }
 
-Task<Result<Samples>> MetricsClient::of_pods(std::string ns, std::string pods, Value metric) const {
+Task<Result<Samples>> MetricsClient::of_pods(std::string ns, std::string pods,
+                                             autoscalingv2::MetricIdentifier metric) const {
   SKIFF_CO_TRY(std::string path, co_await custom_path(std::move(ns)));
-  path += "pods/*/" + metric["name"].as_string();
+  path += "pods/*/" + metric.name();
   ApiQuery query;
   query.emplace_back("labelSelector", std::move(pods));
-  query.emplace_back("metricLabelSelector", selector_text(metric["selector"]));
+  query.emplace_back("metricLabelSelector", selector_text(metric.selector()));
   const auto list = co_await get(std::move(path), std::move(query));
-  if (!list) co_return unreachable("custom", list.error());
+  if (!list) co_return fetch_error("custom", list.error());
   Samples out;
-  for (const Value& item : (*list)["items"].items()) {
-    const Value& seconds = item["windowSeconds"];
+  for (const auto item : adapter_metrics(*list)) {
+    const Value& seconds = item.window_seconds();
     Sample sample;
-    sample.value = parse_milli(item["value"]).value_or(0);
-    sample.at = time_of(item["timestamp"]).value_or(WallTime::max());
+    sample.value = parse_milli(item.value()).value_or(0);
+    sample.at = time_of(item.timestamp()).value_or(WallTime::max());
     sample.window = seconds.is_int() ? std::chrono::seconds(seconds.as_int()) : kTypicalWindow;
-    out[item["describedObject"]["name"].as_string()] = sample;
+    out[item.described_object().name()] = sample;
   }
   if (out.empty()) co_return no_metrics_error("custom");
   co_return out;
 }
 
 Task<Result<std::int64_t>> MetricsClient::of_object(std::string ns, std::string resource,
-                                                    std::string name, Value metric) const {
+                                                    std::string name,
+                                                    autoscalingv2::MetricIdentifier metric) const {
   SKIFF_CO_TRY(std::string path, co_await custom_path(std::move(ns)));
   path += resource == "namespaces" ? "metrics" : resource + "/" + name;
-  path += "/" + metric["name"].as_string();
+  path += "/" + metric.name();
   ApiQuery query;
-  query.emplace_back("metricLabelSelector", selector_text(metric["selector"]));
+  query.emplace_back("metricLabelSelector", selector_text(metric.selector()));
   const auto list = co_await get(std::move(path), std::move(query));
-  if (!list) co_return unreachable("custom", list.error());
-  const Value& items = (*list)["items"];
-  const auto value = parse_milli(items[std::size_t{0}]["value"]);
+  if (!list) co_return fetch_error("custom", list.error());
+  const auto items = adapter_metrics(*list);
+  const auto value = parse_milli(items[0].value());
   if (items.size() == 1 && value) co_return *value;
   co_return Error{Code::unavailable, "the custom metrics API server returned " +
                                          std::to_string(items.size()) +
                                          " results when we asked for exactly one"};
 }
 
-Task<Result<std::int64_t>> MetricsClient::external(std::string ns, Value metric) const {
-  std::string path =
-      "/apis/external.metrics.k8s.io/v1beta1/namespaces/" + ns + "/" + metric["name"].as_string();
+Task<Result<std::int64_t>> MetricsClient::external(std::string ns,
+                                                   autoscalingv2::MetricIdentifier metric) const {
+  std::string path = "/apis/external.metrics.k8s.io/v1beta1/namespaces/" + ns + "/" + metric.name();
   ApiQuery query;
-  query.emplace_back("labelSelector", selector_text(metric["selector"]));
+  query.emplace_back("labelSelector", selector_text(metric.selector()));
   const auto list = co_await get(std::move(path), std::move(query));
-  if (!list) co_return unreachable("external", list.error());
-  if ((*list)["items"].empty()) co_return no_metrics_error("external");
+  if (!list) co_return fetch_error("external", list.error());
+  if (adapter_metrics(*list).empty()) co_return no_metrics_error("external");
   std::int64_t sum = 0;
-  for (const Value& item : (*list)["items"].items()) {
-    const std::int64_t value = parse_milli(item["value"]).value_or(0);
+  for (const auto item : adapter_metrics(*list)) {
+    const std::int64_t value = parse_milli(item.value()).value_or(0);
     const bool full = value > 0 && sum > std::numeric_limits<std::int64_t>::max() - value;
     sum = full ? std::numeric_limits<std::int64_t>::max() : sum + value;
   }

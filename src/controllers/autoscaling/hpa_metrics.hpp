@@ -17,14 +17,15 @@ class MetricsClient {
   // How much of a resource the selected pods use, or one container of each ("": all of them).
   Task<Result<Samples>> of_resource(std::string ns, std::string pods, std::string resource,
                                     std::string container) const;
-  // `metric` is {name, selector}, as in an autoscaler's spec.
-  Task<Result<Samples>> of_pods(std::string ns, std::string pods, Value metric) const;
+  // Here and below, `metric` must stay valid until the task has finished.
+  Task<Result<Samples>> of_pods(std::string ns, std::string pods,
+                                autoscalingv2::MetricIdentifier metric) const;
   // `resource` with its group: "services", "ingresses.networking.k8s.io". Of "namespaces" it is
   // always `ns` itself.
   Task<Result<std::int64_t>> of_object(std::string ns, std::string resource, std::string name,
-                                       Value metric) const;
+                                       autoscalingv2::MetricIdentifier metric) const;
   // The sum of all values that `metric` selects.
-  Task<Result<std::int64_t>> external(std::string ns, Value metric) const;
+  Task<Result<std::int64_t>> external(std::string ns, autoscalingv2::MetricIdentifier metric) const;
 
  private:
   Task<Result<Value>> get(std::string path, ApiQuery query) const;

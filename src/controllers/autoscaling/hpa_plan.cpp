@@ -15,39 +15,39 @@ constexpr Duration kCpuInitPeriod = 5min;
 constexpr Duration kInitialReadinessDelay = 30s;
 constexpr std::int64_t kPercent = 100;
 // A scale-up to this many pods is always allowed, whatever the current count.
-constexpr std::int64_t kFirstPods = 4;
+constexpr std::int64_t kScaleUpLimitMinimum = 4;
 
-struct Groups {
+struct PodGroups {
   std::int64_t ready = 0;
   std::set<std::string> unready;
   std::set<std::string> missing;  // running pods without metrics
 };
 
-bool is_unready_sample(const Value& pod, const Sample& sample, WallTime now) {
-  const Value& ready = api::find_condition(pod["status"], "Ready");
-  const auto started = time_of(pod["status"]["startTime"]);
-  if (ready.is_null() || !started) return true;
-  const bool is_ready = ready["status"].as_string() == "True";
-  const WallTime since = time_of(ready["lastTransitionTime"]).value_or(*started);
+bool is_unready_sample(corev1::Pod pod, const Sample& sample, WallTime now) {
+  const auto ready = api::find_condition(pod.status(), "Ready");
+  const auto started = time_of(pod.status().start_time());
+  if (!ready.is_set() || !started) return true;
+  const bool is_ready = ready.status() == "True";
+  const WallTime since = time_of(ready.last_transition_time()).value_or(*started);
   if (*started + kCpuInitPeriod > now) return !is_ready || sample.at < since + sample.window;
   return !is_ready && *started + kInitialReadinessDelay > since;
 }
 
-// Leaves only the samples of ready pods.
-Groups group(std::span<const ObjectPtr> pods, Samples& samples, const std::string& resource,
-             WallTime now) {
-  Groups out;
+// Classifies the pods, and leaves only the samples of ready ones.
+PodGroups group_pods(std::span<const PodPtr> pods, Samples& samples, const std::string& resource,
+                     WallTime now) {
+  PodGroups out;
   Samples counted;
-  for (const ObjectPtr& pod : pods) {
+  for (const PodPtr& pod : pods) {
     const std::string& name = pod->name();
-    const std::string& phase = (*pod)["status"]["phase"].as_string();
+    const std::string& phase = pod->status().phase();
     if (pod->deleting() || phase == "Failed") continue;
     const auto sample = samples.find(name);
     if (phase == "Pending") {
       out.unready.insert(name);
     } else if (sample == samples.end()) {
       out.missing.insert(name);
-    } else if (resource == "cpu" && is_unready_sample(pod->root(), sample->second, now)) {
+    } else if (resource == "cpu" && is_unready_sample(*pod, sample->second, now)) {
       out.unready.insert(name);
     } else {
       ++out.ready;
@@ -58,22 +58,22 @@ Groups group(std::span<const ObjectPtr> pods, Samples& samples, const std::strin
   return out;
 }
 
-Result<std::int64_t> request_of(const api::Object& pod, const PodTarget& target) {
-  const Value& spec = pod["spec"];
-  if (target.container.empty() && !spec["resources"]["requests"].empty()) {
-    const api::ResourceList all = api::pod_requests(pod.root());
+Result<std::int64_t> request_of(corev1::Pod pod, const PodTarget& target) {
+  const corev1::PodSpec spec = pod.spec();
+  if (target.container.empty() && !spec.resources().requests().empty()) {
+    const api::ResourceList all = api::pod_requests(pod.json());
     const auto at = all.find(target.resource);
     if (at != all.end()) return at->second.milli_value();
   }
   std::int64_t sum = 0;
   bool found = target.container.empty();
-  for (const std::string_view list : {"containers", "initContainers"}) {
-    for (const Value& c : spec[list].items()) {
-      if (list == "initContainers" && !api::is_sidecar(c)) continue;
-      const std::string& name = c["name"].as_string();
+  for (const bool init : {false, true}) {
+    for (const auto c : init ? spec.init_containers() : spec.containers()) {
+      if (init && !api::is_sidecar(c)) continue;
+      const std::string& name = c.name();
       if (!target.container.empty() && name != target.container) continue;
       found = true;
-      const api::ResourceList requests = api::amounts_of(c["resources"]["requests"]);
+      const api::ResourceList requests = api::amounts_of(c.resources().requests().json());
       const auto at = requests.find(target.resource);
       if (at == requests.end()) {
         return Error{Code::invalid, "missing request for " + target.resource + " in container " +
@@ -113,9 +113,9 @@ Ratio ratio_of(const Samples& samples, const std::map<std::string, std::int64_t>
 }
 
 // Pods without metrics dampen the change: they count as idle on scale-up and as busy on scale-down.
-void assume(Samples& samples, const Groups& groups,
-            const std::map<std::string, std::int64_t>& requests, const PodTarget& target,
-            double ratio) {
+void add_assumed_samples(Samples& samples, const PodGroups& groups,
+                         const std::map<std::string, std::int64_t>& requests,
+                         const PodTarget& target, double ratio) {
   for (const std::string& name : groups.missing) {
     Sample sample;
     if (ratio < 1.0 && target.utilization) {
@@ -134,56 +134,49 @@ std::int64_t pods_for(double ratio, std::int64_t pods) {
       std::min(std::ceil(ratio * static_cast<double>(pods)), static_cast<double>(INT32_MAX)));
 }
 
-Value report(std::string_view type, bool is, std::string_view reason, std::string_view message,
-             WallTime now) {
-  return make_condition(type, is ? "True" : "False", reason, message, now);
-}
-
 std::int64_t sum_since(const std::vector<ScaleHistory::Entry>& entries, WallTime time) {
   std::int64_t sum = 0;
   for (const auto& e : entries) sum += e.at > time ? e.count : 0;
   return sum;
 }
 
-// Returns the default scaling rules for one direction of spec.behavior.
-Value default_rules(bool up) {
-  const auto policy = [](std::string_view type, std::int64_t value) {
-    return Value::object({{"type", type}, {"value", value}, {"periodSeconds", 15}});
-  };
-  Value policies = Value::array({policy("Percent", kPercent)});
-  if (up) policies.push_back(policy("Pods", kFirstPods));
-  return Value::object({{"selectPolicy", "Max"},
-                        {"stabilizationWindowSeconds", up ? 0 : 300},
-                        {"policies", std::move(policies)}});
-}
-
-Value rules_of(const Value& spec, bool up) {
-  Value rules = default_rules(up);
-  const Value& given = spec["behavior"][up ? "scaleUp" : "scaleDown"];
-  for (const std::string_view name : {"selectPolicy", "stabilizationWindowSeconds", "policies"}) {
-    if (!given[name].is_null()) rules.set(name, given[name]);
-  }
+// One direction of spec.behavior, with its defaults.
+Document<autoscalingv2::HPAScalingRules> rules_with_defaults(autoscalingv2::HPAScalingRules given,
+                                                             bool up) {
+  Document rules(given);
+  const auto edit = rules.edit();
+  if (!given.has_stabilization_window_seconds())
+    edit.set_stabilization_window_seconds(up ? 0 : 300);
+  if (given.policies().is_set()) return rules;
+  using Type = autoscalingv2::HPAScalingPolicyType;
+  edit.policies().add().set_type(Type::kPercent).set_value(kPercent).set_period_seconds(15);
+  if (up)
+    edit.policies()
+        .add()
+        .set_type(Type::kPods)
+        .set_value(kScaleUpLimitMinimum)
+        .set_period_seconds(15);
   return rules;
 }
 
 // How many replicas the policies allow at most (up) or at least (down).
-std::int64_t rate_limit(const Value& rules, bool up, std::int64_t current,
+std::int64_t rate_limit(autoscalingv2::HPAScalingRules rules, bool up, std::int64_t current,
                         const ScaleHistory& history, WallTime now) {
-  const std::string& select = rules["selectPolicy"].as_string();
-  if (select == "Disabled") return current;
+  const auto select = rules.select_policy();
+  if (select == autoscalingv2::ScalingPolicySelect::kDisabled) return current;
   std::optional<std::int64_t> limit;
-  for (const Value& policy : rules["policies"].items()) {
-    const WallTime begin = now - std::chrono::seconds(policy["periodSeconds"].as_int());
+  for (const auto policy : rules.policies()) {
+    const WallTime begin = now - std::chrono::seconds(policy.period_seconds());
     const std::int64_t then =
         current - sum_since(history.added, begin) + sum_since(history.removed, begin);
-    std::int64_t change = policy["value"].as_int();
-    if (policy["type"].as_string() == "Percent") {
+    std::int64_t change = policy.value();
+    if (policy.type() == autoscalingv2::HPAScalingPolicyType::kPercent) {
       // Rounded so that something can change at all.
       change = (then * change + kPercent - 1) / kPercent;
     }
     const std::int64_t to = up ? then + change : then - change;
     // "Max" is the largest change, whichever way.
-    const bool higher = (select != "Min") == up;
+    const bool higher = (select != autoscalingv2::ScalingPolicySelect::kMin) == up;
     limit = !limit ? to : higher ? std::max(*limit, to) : std::min(*limit, to);
   }
   const std::int64_t bound = limit.value_or(current);
@@ -191,14 +184,15 @@ std::int64_t rate_limit(const Value& rules, bool up, std::int64_t current,
 }
 
 // Applies the stabilization window: recent, more conservative recommendations take precedence.
-std::int64_t stabilize(const Value& up, const Value& down, std::int64_t current,
-                       std::int64_t desired, const ScaleHistory& history, WallTime now) {
+std::int64_t stabilize(autoscalingv2::HPAScalingRules up, autoscalingv2::HPAScalingRules down,
+                       std::int64_t current, std::int64_t desired, const ScaleHistory& history,
+                       WallTime now) {
   std::int64_t minimum = desired;
   std::int64_t limit = desired;
-  const auto window = [](const Value& rules) {
-    return std::chrono::seconds(rules["stabilizationWindowSeconds"].as_int());
+  const auto window = [](autoscalingv2::HPAScalingRules rules) {
+    return std::chrono::seconds(rules.stabilization_window_seconds());
   };
-  for (const auto& e : history.proposals) {
+  for (const auto& e : history.recommendations) {
     if (e.at > now - window(up)) minimum = std::min(minimum, e.count);
     if (e.at > now - window(down)) limit = std::max(limit, e.count);
   }
@@ -207,37 +201,37 @@ std::int64_t stabilize(const Value& up, const Value& down, std::int64_t current,
 
 }  // namespace
 
-Result<Recommendation> replicas_for_pods(std::span<const ObjectPtr> pods, Samples samples,
+Result<Recommendation> replicas_for_pods(std::span<const PodPtr> pods, Samples samples,
                                          std::int64_t replicas, const PodTarget& target,
                                          Tolerance tolerance, WallTime now) {
   if (pods.empty()) {
     return Error{Code::invalid, "no pods returned by selector while calculating replica count"};
   }
-  const Groups groups = group(pods, samples, target.resource, now);
+  const PodGroups groups = group_pods(pods, samples, target.resource, now);
   if (samples.empty()) {
     return Error{Code::invalid,
                  "did not receive metrics for targeted pods (pods might be unready)"};
   }
   std::map<std::string, std::int64_t> requests;
   if (target.utilization) {
-    for (const ObjectPtr& pod : pods) {
+    for (const PodPtr& pod : pods) {
       SKIFF_TRY(requests[pod->name()], request_of(*pod, target));
     }
   }
   const Ratio ratio = ratio_of(samples, requests, target);
   Recommendation out{replicas, ratio.average, ratio.utilization};
-  const bool held_back = ratio.value > 1.0 && !groups.unready.empty();
-  if (!held_back && groups.missing.empty()) {
+  const bool scale_up_with_unready = ratio.value > 1.0 && !groups.unready.empty();
+  if (!scale_up_with_unready && groups.missing.empty()) {
     if (!tolerance.allows(ratio.value)) out.replicas = pods_for(ratio.value, groups.ready);
     return out;
   }
-  assume(samples, groups, requests, target, ratio.value);
-  const double again = ratio_of(samples, requests, target).value;
-  const bool turned = (ratio.value < 1.0) != (again < 1.0);
-  if (tolerance.allows(again) || turned) return out;
-  const std::int64_t next = pods_for(again, static_cast<std::int64_t>(samples.size()));
-  // Fewer pods for more load would be nonsense, and the other way round.
-  if ((again < 1.0) == (next < replicas)) out.replicas = next;
+  add_assumed_samples(samples, groups, requests, target, ratio.value);
+  const double adjusted = ratio_of(samples, requests, target).value;
+  const bool reversed = (ratio.value < 1.0) != (adjusted < 1.0);
+  if (tolerance.allows(adjusted) || reversed) return out;
+  const std::int64_t next = pods_for(adjusted, static_cast<std::int64_t>(samples.size()));
+  // Never scale against the direction of the ratio.
+  if ((adjusted < 1.0) == (next < replicas)) out.replicas = next;
   return out;
 }
 
@@ -265,43 +259,41 @@ Recommendation replicas_for_average(std::int64_t value, std::int64_t target, std
 }
 
 void ScaleHistory::prune_before(WallTime time) {
-  for (auto* list : {&proposals, &added, &removed}) {
+  for (auto* list : {&recommendations, &added, &removed}) {
     std::erase_if(*list, [&](const Entry& e) { return e.at < time; });
   }
 }
 
-Limited limit_scaling(const Value& spec, std::int64_t current, std::int64_t desired,
-                      ScaleHistory& history, WallTime now) {
-  const Value up = rules_of(spec, true);
-  const Value down = rules_of(spec, false);
-  const std::int64_t stable = stabilize(up, down, current, desired, history, now);
-  history.proposals.push_back({now, desired});
-  Limited out;
+LimitedReplicas limit_scaling(autoscalingv2::HorizontalPodAutoscalerSpec spec, std::int64_t current,
+                              std::int64_t desired, ScaleHistory& history, WallTime now) {
+  const auto up = rules_with_defaults(spec.behavior().scale_up(), true);
+  const auto down = rules_with_defaults(spec.behavior().scale_down(), false);
+  const std::int64_t stable = stabilize(*up, *down, current, desired, history, now);
+  history.recommendations.push_back({now, desired});
+  LimitedReplicas out;
   if (stable == desired) {
-    out.able_to_scale = report("AbleToScale", true, "ReadyForNewScale",
-                               "recommended size matches current size", now);
+    out.able_to_scale = {"AbleToScale", "True", "ReadyForNewScale",
+                         "recommended size matches current size"};
   } else if (desired >= current) {
-    out.able_to_scale = report("AbleToScale", true, "ScaleUpStabilized",
-                               "recent recommendations were lower than current one, applying the "
-                               "lowest recent recommendation",
-                               now);
+    out.able_to_scale = {"AbleToScale", "True", "ScaleUpStabilized",
+                         "recent recommendations were lower than current one, applying the "
+                         "lowest recent recommendation"};
   } else {
-    out.able_to_scale = report("AbleToScale", true, "ScaleDownStabilized",
-                               "recent recommendations were higher than current one, applying the "
-                               "highest recent recommendation",
-                               now);
+    out.able_to_scale = {"AbleToScale", "True", "ScaleDownStabilized",
+                         "recent recommendations were higher than current one, applying the "
+                         "highest recent recommendation"};
   }
-  const std::int64_t minimum = spec["minReplicas"].as_int(1);
-  const std::int64_t limit = spec["maxReplicas"].as_int();
+  const std::int64_t minimum = min_replicas(spec);
+  const std::int64_t limit = spec.max_replicas();
   out.replicas = stable;
-  if (spec["behavior"].is_null()) {
+  if (!spec.has_behavior()) {
     // Without spec.behavior, scaling up at most doubles the count, and scaling down has no rate
     // limit.
-    out.replicas = std::min(stable, std::max(2 * current, kFirstPods));
+    out.replicas = std::min(stable, std::max(2 * current, kScaleUpLimitMinimum));
   } else if (stable > current) {
-    out.replicas = std::min(stable, rate_limit(up, true, current, history, now));
+    out.replicas = std::min(stable, rate_limit(*up, true, current, history, now));
   } else if (stable < current) {
-    out.replicas = std::max(stable, rate_limit(down, false, current, history, now));
+    out.replicas = std::max(stable, rate_limit(*down, false, current, history, now));
   }
   std::string_view reason = "DesiredWithinRange";
   std::string_view message = "the desired count is within the acceptable range";
@@ -319,18 +311,19 @@ Limited limit_scaling(const Value& spec, std::int64_t current, std::int64_t desi
     message = "the desired replica count is less than the minimum replica count";
   }
   out.replicas = std::clamp(out.replicas, std::min(minimum, limit), limit);
-  out.scaling_limited = report("ScalingLimited", out.replicas != stable, reason, message, now);
+  out.scaling_limited = {"ScalingLimited", out.replicas != stable ? "True" : "False", reason,
+                         message};
   return out;
 }
 
-Tolerance tolerance_of(const Value& spec) {
+Tolerance tolerance_of(autoscalingv2::HorizontalPodAutoscalerSpec spec) {
   Tolerance out;
-  const auto read = [&](std::string_view direction, double& into) {
-    const auto q = api::Quantity::parse(spec["behavior"][direction]["tolerance"].as_string());
+  const auto read = [](autoscalingv2::HPAScalingRules rules, double& into) {
+    const auto q = api::Quantity::parse(rules.tolerance().as_string());
     if (q) into = q->as_double();
   };
-  read("scaleUp", out.up);
-  read("scaleDown", out.down);
+  read(spec.behavior().scale_up(), out.up);
+  read(spec.behavior().scale_down(), out.down);
   return out;
 }
 

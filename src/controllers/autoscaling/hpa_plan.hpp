@@ -9,8 +9,11 @@
 #include <vector>
 
 #include "objects.hpp"
+#include "skiff/api/editors/autoscaling_v2.hpp"
 
 namespace skiff::controllers {
+
+namespace autoscalingv2 = api::autoscalingv2;
 
 // How far from its target a metric may be before anything is done about it: 0.1 is 10%.
 struct Tolerance {
@@ -46,7 +49,7 @@ struct PodTarget {
 // Computes replicas from a per-pod metric. Pods without samples are counted conservatively, and
 // newly started pods are excluded. Fails with Code::invalid and the reason if there is too little
 // data.
-Result<Recommendation> replicas_for_pods(std::span<const ObjectPtr> pods, Samples samples,
+Result<Recommendation> replicas_for_pods(std::span<const PodPtr> pods, Samples samples,
                                          std::int64_t replicas, const PodTarget& target,
                                          Tolerance tolerance, WallTime now);
 
@@ -63,23 +66,26 @@ struct ScaleHistory {
     WallTime at{};
     std::int64_t count = 0;
   };
-  std::vector<Entry> proposals;
+  std::vector<Entry> recommendations;
   std::vector<Entry> added;    // pods
   std::vector<Entry> removed;  // pods
   void prune_before(WallTime time);
 };
 
-struct Limited {
+struct LimitedReplicas {
   std::int64_t replicas = 0;
-  Value able_to_scale;    // conditions
-  Value scaling_limited;  // null if not applicable
+  api::ConditionUpdate able_to_scale;
+  api::ConditionUpdate scaling_limited;
 };
 
 // Limits `desired` by the HPA's spec.behavior (or its defaults) and replica bounds, and records the
 // recommendation.
-Limited limit_scaling(const Value& spec, std::int64_t current, std::int64_t desired,
-                      ScaleHistory& history, WallTime now);
+LimitedReplicas limit_scaling(autoscalingv2::HorizontalPodAutoscalerSpec spec, std::int64_t current,
+                              std::int64_t desired, ScaleHistory& history, WallTime now);
 
-Tolerance tolerance_of(const Value& spec);
+inline std::int64_t min_replicas(autoscalingv2::HorizontalPodAutoscalerSpec spec) {
+  return spec.has_min_replicas() ? spec.min_replicas() : 1;
+}
+Tolerance tolerance_of(autoscalingv2::HorizontalPodAutoscalerSpec spec);
 
 }  // namespace skiff::controllers

@@ -10,8 +10,7 @@ namespace {
 struct MetricQuery {
   const MetricsClient* metrics;
   const Kinds* kinds;
-  const api::Object* autoscaler;
-  const Value* source;  // the member of the metric that its type names
+  std::string ns;
   const ScaleTarget* target;
   Tolerance tolerance;
   WallTime now;
@@ -31,167 +30,176 @@ std::int64_t milli_of(const Value& quantity) {
   return std::max<std::int64_t>(1, q ? q->milli_value() : 1);
 }
 
-Error failed(std::string what, const Error& reason) {
-  return {reason.code, std::move(what) + ": " + reason.message};
-}
-
 std::int64_t ready_pods(const ScaleTarget& target) {
-  return std::ranges::count_if(target.pods, [](const ObjectPtr& pod) {
-    return (*pod)["status"]["phase"].as_string() == "Running" && api::is_ready(pod->root());
+  return std::ranges::count_if(target.pods, [](const PodPtr& pod) {
+    return pod->status().phase() == "Running" && api::is_ready(*pod);
   });
 }
 
-Task<void> measure_resource(MetricQuery q, bool of_container, Measured* out) {
-  const Value& source = *q.source;
-  const Value& goal = source["target"];
+Task<void> measure_resource(MetricQuery q, autoscalingv2::MetricSpec metric, Measurement* out) {
+  const bool of_container = metric.type() == autoscalingv2::MetricSourceType::kContainerResource;
+  const auto goal =
+      of_container ? metric.container_resource().target() : metric.resource().target();
   PodTarget desired;
-  desired.resource = source["name"].as_string();
-  desired.container = source["container"].as_string();
-  const bool percent = goal["averageValue"].is_null();
+  desired.resource = of_container ? metric.container_resource().name() : metric.resource().name();
+  if (of_container) desired.container = metric.container_resource().container();
+  const bool percent = !goal.has_average_value();
   if (percent) {
-    desired.utilization = std::max<std::int64_t>(1, goal["averageUtilization"].as_int());
+    desired.utilization = std::max<std::int64_t>(1, goal.average_utilization());
   } else {
-    desired.average = milli_of(goal["averageValue"]);
+    desired.average = milli_of(goal.average_value());
   }
-  out->value = of_container ? desired.container + " container metric value"
-                            : desired.resource + " resource metric value";
+  out->description = of_container ? desired.container + " container metric value"
+                                  : desired.resource + " resource metric value";
   out->name = desired.resource + (of_container && percent ? " container" : "") + " resource" +
               (percent ? " utilization (percentage of request)" : "");
   const std::string what =
       "failed to get " + desired.resource + (percent ? " utilization" : " usage");
-  std::string ns = q.autoscaler->ns();
+  std::string ns = q.ns;
   std::string pods = q.target->selector;
   std::string resource = desired.resource;
   std::string container = desired.container;
   auto samples = co_await q.metrics->of_resource(std::move(ns), std::move(pods),
                                                  std::move(resource), std::move(container));
   if (!samples) {
-    out->proposal =
-        failed(what + ": unable to get metrics for resource " + desired.resource, samples.error());
+    out->recommendation = annotate(
+        samples.error(), what + ": unable to get metrics for resource " + desired.resource);
     co_return;
   }
-  out->proposal = replicas_for_pods(q.target->pods, std::move(*samples), q.target->replicas,
-                                    desired, q.tolerance, q.now);
-  if (!out->proposal) {
-    out->proposal = failed(what, out->proposal.error());
+  out->recommendation = replicas_for_pods(q.target->pods, std::move(*samples), q.target->replicas,
+                                          desired, q.tolerance, q.now);
+  if (!out->recommendation) {
+    out->recommendation = annotate(out->recommendation.error(), what);
     co_return;
   }
-  Value current =
-      Value::object({{"averageValue", amount(desired.resource, out->proposal->average)}});
-  if (percent) current.set("averageUtilization", out->proposal->utilization.value_or(0));
-  out->current = Value::object({{"name", desired.resource}, {"current", std::move(current)}});
-  if (of_container) out->current.set("container", desired.container);
+  Document<autoscalingv2::MetricValueStatus> current;
+  current.edit().set_average_value(amount(desired.resource, out->recommendation->average));
+  if (percent) current.edit().set_average_utilization(out->recommendation->utilization.value_or(0));
+  const auto status = out->status.edit();
+  if (of_container) {
+    status.container_resource()
+        .set_name(desired.resource)
+        .set_current(std::move(current))
+        .set_container(desired.container);
+  } else {
+    status.resource().set_name(desired.resource).set_current(std::move(current));
+  }
 }
 
-Task<void> measure_pods(MetricQuery q, Measured* out) {
-  const Value& metric = (*q.source)["metric"];
-  const std::string& name = metric["name"].as_string();
+Task<void> measure_pods(MetricQuery q, autoscalingv2::PodsMetricSource source, Measurement* out) {
+  const auto metric = source.metric();
+  const std::string& name = metric.name();
   out->name = "pods metric " + name;
-  out->value = "pods metric value";
+  out->description = "pods metric value";
   PodTarget desired;
-  desired.average = milli_of((*q.source)["target"]["averageValue"]);
-  std::string ns = q.autoscaler->ns();
+  desired.average = milli_of(source.target().average_value());
+  std::string ns = q.ns;
   std::string pods = q.target->selector;
   auto samples = co_await q.metrics->of_pods(std::move(ns), std::move(pods), metric);
   if (!samples) {
-    out->proposal = failed("unable to get metric " + name, samples.error());
+    out->recommendation = annotate(samples.error(), "unable to get metric " + name);
     co_return;
   }
-  out->proposal = replicas_for_pods(q.target->pods, std::move(*samples), q.target->replicas,
-                                    desired, q.tolerance, q.now);
-  if (!out->proposal) co_return;
-  out->current = Value::object({{"metric", metric}});
-  out->current.member("current").set("averageValue", milli(out->proposal->average));
+  out->recommendation = replicas_for_pods(q.target->pods, std::move(*samples), q.target->replicas,
+                                          desired, q.tolerance, q.now);
+  if (!out->recommendation) co_return;
+  out->status.edit().pods().set_metric(metric).current().set_average_value(
+      milli(out->recommendation->average));
 }
 
-// Computes the replica count from a single value for all pods.
-void weigh(const MetricQuery& q, std::int64_t value, Measured& out) {
-  const Value& goal = (*q.source)["target"];
+// Computes the replica count from a single value for all pods, and returns the value to report.
+Document<autoscalingv2::MetricValueStatus> recommend_for_total(const MetricQuery& q,
+                                                               autoscalingv2::MetricTarget goal,
+                                                               std::int64_t value,
+                                                               Measurement& out) {
   const ScaleTarget& target = *q.target;
-  out.current = Value::object({{"metric", (*q.source)["metric"]}});
-  if (!goal["averageValue"].is_null()) {
-    out.proposal =
-        replicas_for_average(value, milli_of(goal["averageValue"]), target.present, q.tolerance);
-    out.current.member("current").set("averageValue", milli(out.proposal->average));
-    return;
+  Document<autoscalingv2::MetricValueStatus> current;
+  if (goal.has_average_value()) {
+    out.recommendation = replicas_for_average(value, milli_of(goal.average_value()),
+                                              target.current_replicas, q.tolerance);
+    current.edit().set_average_value(milli(out.recommendation->average));
+  } else {
+    out.recommendation = replicas_for_value(value, milli_of(goal.value()), target.replicas,
+                                            ready_pods(target), q.tolerance);
+    current.edit().set_value(milli(value));
   }
-  out.proposal = replicas_for_value(value, milli_of(goal["value"]), target.replicas,
-                                    ready_pods(target), q.tolerance);
-  out.current.member("current").set("value", milli(value));
+  return current;
 }
 
-Task<void> measure_object(MetricQuery q, Measured* out) {
-  const Value& object = (*q.source)["describedObject"];
-  const Value& metric = (*q.source)["metric"];
-  const std::string& kind = object["kind"].as_string();
-  const std::string& name = metric["name"].as_string();
+Task<void> measure_object(MetricQuery q, autoscalingv2::ObjectMetricSource source,
+                          Measurement* out) {
+  const auto object = source.described_object();
+  const auto metric = source.metric();
+  const std::string& kind = object.kind();
+  const std::string& name = metric.name();
   out->name = kind + " metric " + name;
-  out->value = "object metric value";
-  const auto ref = q.kinds->find(object["apiVersion"].as_string(), kind);
+  out->description = "object metric value";
+  const auto ref = q.kinds->find(object.api_version(), kind);
   if (!ref) {
-    out->proposal = failed("unable to map kind " + kind + " to resource", ref.error());
+    out->recommendation = annotate(ref.error(), "unable to map kind " + kind + " to resource");
     co_return;
   }
-  std::string ns = q.autoscaler->ns();
+  std::string ns = q.ns;
   std::string resource = ref->resource + (ref->group.empty() ? "" : "." + ref->group);
-  std::string object_name = object["name"].as_string();
+  std::string object_name = object.name();
   const auto value = co_await q.metrics->of_object(std::move(ns), std::move(resource),
                                                    std::move(object_name), metric);
   if (!value) {
-    const std::string where = kind + " " + q.autoscaler->ns() + "/" + object["name"].as_string();
-    out->proposal = Error{value.error().code, "unable to get metric " + name + ": " +
-                                                  value.error().message + " on " + where};
+    const std::string where = kind + " " + q.ns + "/" + object.name();
+    out->recommendation = Error{value.error().code, "unable to get metric " + name + ": " +
+                                                        value.error().message + " on " + where};
     co_return;
   }
-  weigh(q, *value, *out);
-  out->current.set("describedObject", object);
+  out->status.edit()
+      .object()
+      .set_metric(metric)
+      .set_current(recommend_for_total(q, source.target(), *value, *out))
+      .set_described_object(object);
 }
 
-Task<void> measure_external(MetricQuery q, Measured* out) {
-  const Value& metric = (*q.source)["metric"];
-  const std::string& name = metric["name"].as_string();
-  const auto selector = api::LabelSelector::from(metric["selector"]);
-  const std::string selected =
-      metric["selector"].is_null() || !selector ? "nil" : selector->to_string();
+Task<void> measure_external(MetricQuery q, autoscalingv2::ExternalMetricSource source,
+                            Measurement* out) {
+  const auto metric = source.metric();
+  const std::string& name = metric.name();
+  const auto selector = api::LabelSelector::from(metric.selector().json());
+  const std::string selected = !metric.has_selector() || !selector ? "nil" : selector->to_string();
   out->name = "external metric " + name + "(" + selected + ")";
-  out->value = name + " external metric value";
-  std::string ns = q.autoscaler->ns();
+  out->description = name + " external metric value";
+  std::string ns = q.ns;
   const auto value = co_await q.metrics->external(std::move(ns), metric);
   if (!value) {
-    out->proposal =
-        failed("unable to get external metric " + q.autoscaler->ns() + "/" + name + "/" + selected,
-               value.error());
+    out->recommendation = annotate(
+        value.error(), "unable to get external metric " + q.ns + "/" + name + "/" + selected);
     co_return;
   }
-  weigh(q, *value, *out);
+  out->status.edit().external().set_metric(metric).set_current(
+      recommend_for_total(q, source.target(), *value, *out));
 }
 
 }  // namespace
 
-Task<Measured> measure(const MetricsClient* metrics, const Kinds* kinds,
-                       const api::Object* autoscaler, const Value* metric,
-                       const ScaleTarget* target, WallTime now) {
-  const std::string& type = (*metric)["type"].as_string();
-  std::string member = type;  // "ContainerResource" is described by "containerResource"
-  if (!member.empty()) member.front() = static_cast<char>(member.front() - 'A' + 'a');
-  MetricQuery q{metrics, kinds, autoscaler, &(*metric)[member], target, {}, now};
-  q.tolerance = tolerance_of((*autoscaler)["spec"]);
-  Measured out;
-  if (type == "Resource" || type == "ContainerResource") {
-    co_await measure_resource(q, type == "ContainerResource", &out);
-  } else if (type == "Pods") {
-    co_await measure_pods(q, &out);
-  } else if (type == "Object") {
-    co_await measure_object(q, &out);
-  } else if (type == "External") {
-    co_await measure_external(q, &out);
+Task<Measurement> measure(const MetricsClient* metrics, const Kinds* kinds,
+                          autoscalingv2::HorizontalPodAutoscaler autoscaler,
+                          autoscalingv2::MetricSpec metric, const ScaleTarget* target,
+                          WallTime now) {
+  using Type = autoscalingv2::MetricSourceType;
+  const Type type = metric.type();
+  const MetricQuery q{metrics, kinds, autoscaler.ns(), target, tolerance_of(autoscaler.spec()),
+                      now};
+  Measurement out;
+  if (type == Type::kResource || type == Type::kContainerResource) {
+    co_await measure_resource(q, metric, &out);
+  } else if (type == Type::kPods) {
+    co_await measure_pods(q, metric.pods(), &out);
+  } else if (type == Type::kObject) {
+    co_await measure_object(q, metric.object(), &out);
+  } else if (type == Type::kExternal) {
+    co_await measure_external(q, metric.external(), &out);
   } else {
-    out.proposal = Error{Code::invalid, "unknown metric source type \"" + type + "\""};
+    out.recommendation = Error{Code::invalid, "unknown metric source type \"" + type.str() + "\""};
   }
-  // One that failed keeps its place in the list, so that clients find the others.
-  Value current = std::move(out.current);
-  out.current = Value::object({{"type", out.proposal ? type : ""}});
-  if (out.proposal) out.current.set(member, std::move(current));
+  // A metric that failed keeps its place in the list, so that clients find the others.
+  out.status.edit().set_type(out.recommendation ? type.str() : "");
   co_return out;
 }
 

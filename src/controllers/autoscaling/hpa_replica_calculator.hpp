@@ -4,29 +4,31 @@
 
 #include "autoscaling/hpa_metrics.hpp"
 #include "kinds.hpp"
+#include "skiff/api/editors/autoscaling.hpp"
 
 namespace skiff::controllers {
 
 // The current state of an HPA's scale target.
 struct ScaleTarget {
   Ref ref;  // of the subresource scale
-  ObjectPtr scale;
+  Ptr<api::autoscalingv1::Scale> scale;
   std::string selector;  // of its pods
-  std::vector<ObjectPtr> pods;
+  std::vector<PodPtr> pods;
   std::int64_t replicas = 0;  // desired replicas
-  std::int64_t present = 0;   // current replicas
+  std::int64_t current_replicas = 0;
 };
 
-struct Measured {
-  Result<Recommendation> proposal{Error{}};
-  std::string name;   // "cpu resource utilization (percentage of request)"
-  std::string value;  // for error messages: "cpu resource metric value"
-  Value current;      // for status.currentMetrics
+struct Measurement {
+  Result<Recommendation> recommendation{Error{}};
+  std::string name;         // "cpu resource utilization (percentage of request)"
+  std::string description;  // for error messages: "cpu resource metric value"
+  Document<autoscalingv2::MetricStatus> status;  // for status.currentMetrics
 };
 
-// `metric` of `autoscaler`; everything pointed to outlives the task.
-Task<Measured> measure(const MetricsClient* metrics, const Kinds* kinds,
-                       const api::Object* autoscaler, const Value* metric,
-                       const ScaleTarget* target, WallTime now);
+// Reads `metric` of `autoscaler`. Everything that the arguments refer to must outlive the task.
+Task<Measurement> measure(const MetricsClient* metrics, const Kinds* kinds,
+                          autoscalingv2::HorizontalPodAutoscaler autoscaler,
+                          autoscalingv2::MetricSpec metric, const ScaleTarget* target,
+                          WallTime now);
 
 }  // namespace skiff::controllers

@@ -9,59 +9,61 @@ namespace {
 class CronJobController final : public LoopController {
  public:
   explicit CronJobController(Context context)
-      : LoopController(context),
-        crons_(informer(resources::kCronJobs)),
-        jobs_(context, crons_, informer(resources::kJobs), "CronJob", [](const api::Object&) {
-          return api::LabelSelector::from(Value());  // adopts nothing
-        }) {}
+      : LoopController(context), crons_(resource<batchv1::CronJob>()), jobs_(context, crons_) {}
 
   std::string_view name() const override { return "cronjob"; }
   void watch(WorkQueue& queue) override {
-    crons_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    crons_.add_handler([&queue](const auto& previous, const auto& current) {
       queue.add((current ? current : previous)->key());
     });
-    jobs_.watch(queue);
+    jobs_.watch_children(queue);
   }
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  Task<Result<void>> remove_jobs(ObjectPtr cron, std::vector<ObjectPtr> jobs, Outcome* outcome);
-  Task<Result<ObjectPtr>> start_job(ObjectPtr cron, Value job, Outcome* outcome);
+  Task<Result<void>> remove_jobs(Ptr<batchv1::CronJob> cron, std::vector<Ptr<batchv1::Job>> jobs,
+                                 Outcome* outcome);
+  Task<Result<Ptr<batchv1::Job>>> start_job(Ptr<batchv1::CronJob> cron, Document<batchv1::Job> job,
+                                            Outcome* outcome);
 
-  Informer& crons_;
-  ControllerRefManager jobs_;
+  CachedResource<batchv1::CronJob> crons_;
+  ControllerRefManager<batchv1::Job> jobs_;
 };
 
 Task<Result<Outcome>> CronJobController::reconcile(NamespacedName key) {
-  const ObjectPtr cron = crons_.get(key);
+  const Ptr<batchv1::CronJob> cron = crons_.get(key);
   Outcome outcome;
   if (!cron) co_return outcome;
-  const std::string& name = (*cron)["spec"]["timeZone"].as_string();
+  const std::string& name = cron->spec().time_zone();
   const Result<TimeZone> zone = name.empty() ? TimeZone() : TimeZone::find(name);
-  CronPlan plan = plan_cron_job(*cron, jobs_.of(*cron), zone, now());
+  CronPlan plan = plan_cron_job(*cron, jobs_.children_of(*cron), zone, now());
   outcome.requeue_after = plan.requeue_after;
-  for (Notice& n : plan.notices) event(*cron, n.type, n.reason, std::move(n.message));
+  for (CronEvent& n : plan.events) event(*cron, n.type, n.reason, std::move(n.message));
   const auto removed = co_await remove_jobs(cron, std::move(plan.removed), &outcome);
   if (!removed) outcome.retry = removed.error();
-  if (removed && !plan.job.is_null()) {
-    const auto job = co_await start_job(cron, std::move(plan.job), &outcome);
+  if (removed && plan.job) {
+    const auto job = co_await start_job(cron, std::move(*plan.job), &outcome);
     if (job) {
-      plan.status = started(std::move(plan.status), **job);
+      record_started_job(plan.status.edit(), **job);
     } else if (!namespace_terminating(job.error())) {
       outcome.retry = job.error();
     }
   }
-  const auto stored = co_await store_status(crons_, cron, std::move(plan.status), &outcome);
+  const auto stored = co_await crons_.store_status(cron, std::move(plan.status), &outcome);
   if (!stored) outcome.retry = stored.error();
   co_return outcome;
 }
 
-Task<Result<void>> CronJobController::remove_jobs(ObjectPtr cron, std::vector<ObjectPtr> jobs,
+Task<Result<void>> CronJobController::remove_jobs(Ptr<batchv1::CronJob> cron,
+                                                  std::vector<Ptr<batchv1::Job>> jobs,
                                                   Outcome* outcome) {
-  for (const ObjectPtr& job : jobs) {
-    const auto removed = co_await remove(resources::kJobs, job);
+  const auto uncached = jobs_.resource().uncached();
+  client::DeleteOptions options;
+  options.propagation_policy = "Background";
+  for (const Ptr<batchv1::Job>& job : jobs) {
+    const auto removed = co_await uncached.remove(job, options);
     if (removed) {
-      outcome->removed(jobs_.informer(), *job);
+      outcome->removed(jobs_.resource().untyped(), *job.object());
       event(*cron, "Normal", "SuccessfulDelete", "Deleted job " + job->name());
     } else if (removed.error().code != Code::not_found) {
       event(*cron, "Warning", "FailedDelete", "Deleted job: " + removed.error().message);
@@ -72,18 +74,19 @@ Task<Result<void>> CronJobController::remove_jobs(ObjectPtr cron, std::vector<Ob
 }
 
 // Creates the Job for this run, or returns it if it already exists.
-Task<Result<ObjectPtr>> CronJobController::start_job(ObjectPtr cron, Value job, Outcome* outcome) {
-  Ref in = resources::kJobs.in(cron->ns());
-  Ref at = in.at(cron->ns(), job["metadata"]["name"].as_string());
-  auto created = co_await create(in, std::move(job));
+Task<Result<Ptr<batchv1::Job>>> CronJobController::start_job(Ptr<batchv1::CronJob> cron,
+                                                             Document<batchv1::Job> job,
+                                                             Outcome* outcome) {
+  const NamespacedName key = job->key();
+  auto created = co_await jobs_.resource().create(std::move(job), outcome);
   if (created) {
-    outcome->wrote(jobs_.informer(), **created);
     event(*cron, "Normal", "SuccessfulCreate", "Created job " + (*created)->name());
     co_return created;
   }
   if (created.error().code == Code::already_exists) {
-    auto present = co_await context_.client->get(at);
-    if (present && controlled_by((*present)->root(), cron->uid())) co_return present;
+    auto request = jobs_.resource().uncached().get(key);
+    auto existing = co_await std::move(request);
+    if (existing && controlled_by(**existing, cron->uid())) co_return existing;
   }
   if (!namespace_terminating(created.error())) {
     event(*cron, "Warning", "FailedCreate", "Error creating job: " + created.error().message);

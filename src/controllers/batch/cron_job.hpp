@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "objects.hpp"
+#include "batch/job.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/api/time_zone.hpp"
 
@@ -22,25 +22,25 @@ std::optional<WallTime> next_run(const api::Schedule& schedule, const TimeZone& 
 std::optional<WallTime> last_run(const api::Schedule& schedule, const TimeZone& zone,
                                  WallTime after, WallTime now);
 
-struct Notice {  // an event on the CronJob
+struct CronEvent {  // an event on the CronJob
   const char* type;
   const char* reason;
   std::string message;
 };
 
 struct CronPlan {
-  std::vector<ObjectPtr> removed;  // Jobs
-  Value job;                       // the Job to create, or null
-  std::vector<Notice> notices;
-  Value status;  // without the new Job; see started()
+  std::vector<Ptr<batchv1::Job>> removed;     // Jobs
+  std::optional<Document<batchv1::Job>> job;  // to create
+  std::vector<CronEvent> events;
+  Document<batchv1::CronJobStatus> status;  // without the new Job; see record_started_job()
   std::optional<Duration> requeue_after;
 };
 
 // `jobs`: controlled by `cron`. `zone`: of spec.timeZone, or why there is none.
-CronPlan plan_cron_job(const api::Object& cron, std::vector<ObjectPtr> jobs,
+CronPlan plan_cron_job(batchv1::CronJob cron, std::vector<Ptr<batchv1::Job>> jobs,
                        const Result<TimeZone>& zone, WallTime now);
 
-// The status once `job`, made for a run, is there.
-Value started(Value status, const api::Object& job);
+// Adds a Job that was created for a run to the status.
+void record_started_job(Editor<batchv1::CronJobStatus> status, batchv1::Job job);
 
 }  // namespace skiff::controllers

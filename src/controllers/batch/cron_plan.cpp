@@ -1,6 +1,5 @@
 // Plans the Jobs that a CronJob creates and deletes.
 #include "batch/cron_job.hpp"
-#include "batch/job.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -10,7 +9,7 @@ using std::chrono::sys_seconds;
 
 constexpr const char* kScheduledAt = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 constexpr int kManyMissed = 100;
-// Timers stand still while the machine sleeps: how late a run may be after that.
+// Timers stop while the machine is suspended. This bounds the delay of a run after it resumes.
 constexpr Duration kMaxWait = 1min;
 
 api::CivilMinute to_civil(sys_seconds t) {
@@ -39,142 +38,140 @@ std::string local_time(WallTime t, const TimeZone& zone) {
   return text + two(minutes.count() / 60) + ":" + two(minutes.count() % 60);
 }
 
-Value reference(const api::Object& job) {
-  return Value::object({{"kind", "Job"},
-                        {"namespace", job.ns()},
-                        {"name", job.name()},
-                        {"uid", job.uid()},
-                        {"apiVersion", "batch/v1"},
-                        {"resourceVersion", job.resource_version()}});
+Document<corev1::ObjectReference> reference_to(batchv1::Job job) {
+  Document<corev1::ObjectReference> reference;
+  reference.edit()
+      .set_kind("Job")
+      .set_namespace(job.ns())
+      .set_name(job.name())
+      .set_uid(job.uid())
+      .set_api_version("batch/v1")
+      .set_resource_version(job.resource_version());
+  return reference;
 }
 
-std::optional<WallTime> scheduled_at(const api::Object& job) {
+std::optional<WallTime> scheduled_at(batchv1::Job job) {
   return time_of(job.annotations()[kScheduledAt]);
 }
 
-Value new_job(const api::Object& cron, WallTime run, const TimeZone& zone) {
-  const Value& job_template = cron["spec"]["jobTemplate"];
-  // The name is a lock: a run cannot be started twice.
+Document<batchv1::Job> new_job(batchv1::CronJob cron, WallTime run, const TimeZone& zone) {
+  const metav1::ObjectMeta source = cron.spec().job_template().metadata();
+  Document<batchv1::Job> job;
+  const auto metadata = job.edit().metadata();
+  // The name is deterministic, so a run cannot be started twice.
   const auto minutes = std::chrono::floor<std::chrono::minutes>(run.time_since_epoch()).count();
-  Value meta = Value::object(
-      {{"name", cron.name() + "-" + std::to_string(minutes)}, {"namespace", cron.ns()}});
-  for (const char* field : {"labels", "annotations"}) {
-    const Value& v = job_template["metadata"][field];
-    if (!v.empty()) meta.set(field, v);
-  }
-  meta.member("annotations").set(kScheduledAt, local_time(run, zone));
-  meta.member("ownerReferences").push_back(controller_reference(cron));
-  return Value::object({{"apiVersion", "batch/v1"},
-                        {"kind", "Job"},
-                        {"metadata", std::move(meta)},
-                        {"spec", job_template["spec"]}});
+  metadata.set_name(cron.name() + "-" + std::to_string(minutes)).set_namespace(cron.ns());
+  if (!source.labels().empty()) metadata.set_labels(source.labels());
+  if (!source.annotations().empty()) metadata.set_annotations(source.annotations());
+  metadata.annotations().set(kScheduledAt, local_time(run, zone));
+  metadata.owner_references().add(controller_reference(cron));
+  job.edit().set_spec(cron.spec().job_template().spec());
+  return job;
 }
 
 class CronPlanner {
  public:
-  CronPlanner(const api::Object& cron, std::vector<ObjectPtr> jobs, WallTime now)
-      : cron_(cron), spec_(cron["spec"]), jobs_(std::move(jobs)), now_(now) {
-    plan_.status = cron["status"].is_object() ? cron["status"] : Value::object();
+  CronPlanner(batchv1::CronJob cron, std::vector<Ptr<batchv1::Job>> jobs, WallTime now)
+      : cron_(cron), spec_(cron.spec()), jobs_(std::move(jobs)), now_(now) {
+    if (cron.status().is_set()) plan_.status = Document(cron.status());
   }
 
   CronPlan run(const Result<TimeZone>& zone) {
     sync_jobs();
-    trim_history(true, "successfulJobsHistoryLimit");
-    trim_history(false, "failedJobsHistoryLimit");
-    if (!cron_.deleting() && !spec_["suspend"].as_bool()) schedule(zone);
-    write_active();
+    if (spec_.has_successful_jobs_history_limit())
+      trim_history("Complete", spec_.successful_jobs_history_limit());
+    if (spec_.has_failed_jobs_history_limit())
+      trim_history("Failed", spec_.failed_jobs_history_limit());
+    if (!cron_.deleting() && !spec_.suspend()) schedule(zone);
+    compute_active();
     return std::move(plan_);
   }
 
  private:
   void sync_jobs();
-  void on_job_finished(const api::Object& job, bool listed);
-  void trim_history(bool success, const char* limit);
+  void on_job_finished(batchv1::Job job, bool listed);
+  void trim_history(std::string_view condition, std::int64_t limit);
   void schedule(const Result<TimeZone>& zone);
   void start(WallTime run, const TimeZone& zone);
-  void write_active();
+  void compute_active();
   void report(const char* type, const char* reason, std::string message) {
-    plan_.notices.push_back({type, reason, std::move(message)});
+    plan_.events.push_back({type, reason, std::move(message)});
   }
 
-  const api::Object& cron_;
-  const Value& spec_;
-  std::vector<ObjectPtr> jobs_;
+  batchv1::CronJob cron_;
+  batchv1::CronJobSpec spec_;
+  std::vector<Ptr<batchv1::Job>> jobs_;
   WallTime now_;
-  std::vector<ObjectPtr> active_;  // runs that have not ended
-  std::optional<WallTime> last_;   // the last run that was started
+  std::vector<Ptr<batchv1::Job>> active_;  // runs that have not ended
+  std::optional<WallTime> last_;           // the last run that was started
   CronPlan plan_;
 };
 
 void CronPlanner::sync_jobs() {
-  last_ = time_of(plan_.status["lastScheduleTime"]);
+  last_ = time_of(plan_.status->last_schedule_time());
   std::set<std::string> listed;
-  for (const Value& job : plan_.status["active"].items()) listed.insert(job["uid"].as_string());
-  for (const ObjectPtr& job : jobs_) {
+  for (const auto job : plan_.status->active()) listed.insert(job.uid());
+  for (const Ptr<batchv1::Job>& job : jobs_) {
     // Manual Jobs (`kubectl create job --from`) are not scheduled runs. A run that is missing from
     // the status was created just before the controller stopped.
     const std::optional<WallTime> run = scheduled_at(*job);
     if (run) last_ = std::max(last_.value_or(*run), *run);
     const bool known = listed.erase(job->uid()) > 0;
-    if (!job_end(job->root()).is_null()) {
+    if (finished_condition(*job).is_set()) {
       on_job_finished(*job, known);
     } else if (run || known) {
       active_.push_back(job);
     }
   }
-  for (const Value& job : plan_.status["active"].items()) {
-    if (listed.contains(job["uid"].as_string())) {
-      report("Normal", "MissingJob", "Active job went missing: " + job["name"].as_string());
+  for (const auto job : plan_.status->active()) {
+    if (listed.contains(job.uid())) {
+      report("Normal", "MissingJob", "Active job went missing: " + job.name());
     }
   }
-  if (last_) plan_.status.set("lastScheduleTime", format_time(*last_));
+  if (last_) plan_.status.edit().set_last_schedule_time(format_time(*last_));
 }
 
-void CronPlanner::on_job_finished(const api::Object& job, bool listed) {
-  const std::string& how = job_end(job.root())["type"].as_string();
+void CronPlanner::on_job_finished(batchv1::Job job, bool listed) {
+  const std::string& condition = finished_condition(job).type();
   if (listed) {
-    report("Normal", "SawCompletedJob", "Saw completed job: " + job.name() + ", condition: " + how);
+    report("Normal", "SawCompletedJob",
+           "Saw completed job: " + job.name() + ", condition: " + condition);
   }
-  const auto completed = time_of(job["status"]["completionTime"]);
-  if (how != "Complete" || !completed) return;
-  const auto before = time_of(plan_.status["lastSuccessfulTime"]);
+  const auto completed = time_of(job.status().completion_time());
+  if (condition != "Complete" || !completed) return;
+  const auto before = time_of(plan_.status->last_successful_time());
   if (!before || *completed > *before) {
-    plan_.status.set("lastSuccessfulTime", format_time(*completed));
+    plan_.status.edit().set_last_successful_time(format_time(*completed));
   }
 }
 
-void CronPlanner::trim_history(bool success, const char* limit) {
-  const Value& maximum = spec_[limit];
-  if (maximum.is_null()) return;
-  std::vector<ObjectPtr> ended;
-  for (const ObjectPtr& job : jobs_) {
-    const Value& end = job_end(job->root());
-    if (end.is_null() || job->deleting()) continue;
-    if ((end["type"].as_string() == "Complete") == success) ended.push_back(job);
+void CronPlanner::trim_history(std::string_view condition, std::int64_t limit) {
+  std::vector<Ptr<batchv1::Job>> ended;
+  for (const Ptr<batchv1::Job>& job : jobs_) {
+    if (finished_condition(*job).type() == condition && !job->deleting()) ended.push_back(job);
   }
-  const std::int64_t excess = std::ssize(ended) - maximum.as_int();
+  const std::int64_t excess = std::ssize(ended) - limit;
   if (excess <= 0) return;
-  std::ranges::sort(ended, {}, [](const ObjectPtr& job) {
-    return std::pair(time_of((*job)["status"]["startTime"]).value_or(WallTime::max()), job->name());
+  std::ranges::sort(ended, {}, [](const Ptr<batchv1::Job>& job) {
+    return std::pair(time_of(job->status().start_time()).value_or(WallTime::max()), job->name());
   });
   plan_.removed.insert(plan_.removed.end(), ended.begin(), ended.begin() + excess);
 }
 
 void CronPlanner::schedule(const Result<TimeZone>& zone) {
   if (!zone) {
-    return report(
-        "Warning", "UnknownTimeZone",
-        "invalid timeZone: \"" + spec_["timeZone"].as_string() + "\": " + zone.error().message);
+    return report("Warning", "UnknownTimeZone",
+                  "invalid timeZone: \"" + spec_.time_zone() + "\": " + zone.error().message);
   }
-  const auto parsed = api::Schedule::parse(spec_["schedule"].as_string());
+  const auto parsed = api::Schedule::parse(spec_.schedule());
   if (!parsed) {
     return report("Warning", "UnparseableSchedule",
-                  "unparseable schedule: \"" + spec_["schedule"].as_string() +
-                      "\" : " + parsed.error().message);
+                  "unparseable schedule: \"" + spec_.schedule() + "\" : " + parsed.error().message);
   }
   WallTime after = last_.value_or(created_at(cron_));
-  const Value& deadline = spec_["startingDeadlineSeconds"];
-  if (!deadline.is_null()) after = std::max(after, now_ - clamped_seconds(deadline.as_int()));
+  if (spec_.has_starting_deadline_seconds()) {
+    after = std::max(after, now_ - clamped_seconds(spec_.starting_deadline_seconds()));
+  }
   const std::optional<WallTime> run = last_run(*parsed, *zone, after, now_);
   if (run) {
     int missed = 0;
@@ -196,7 +193,7 @@ void CronPlanner::schedule(const Result<TimeZone>& zone) {
     plan_.requeue_after = std::clamp<Duration>(*next - now_, 1ms, kMaxWait);
   } else {  // 31 February
     report("Warning", "InvalidSchedule",
-           "invalid schedule: " + spec_["schedule"].as_string() +
+           "invalid schedule: " + spec_.schedule() +
                " : time difference between two schedules is less than 1 second");
   }
 }
@@ -205,32 +202,28 @@ void CronPlanner::start(WallTime run, const TimeZone& zone) {
   // Jobs are named after their minute: `@every 20s` runs once in each.
   const auto minute = [](WallTime t) { return std::chrono::floor<std::chrono::minutes>(t); };
   if (last_ && minute(*last_) == minute(run)) return;
-  const std::string& policy = spec_["concurrencyPolicy"].as_string();
-  if (policy == "Forbid" && !active_.empty()) {
+  const batchv1::ConcurrencyPolicy policy = spec_.concurrency_policy();
+  if (policy == batchv1::ConcurrencyPolicy::kForbid && !active_.empty()) {
     return report("Normal", "JobAlreadyActive",
                   "Not starting job because prior execution is running and concurrency policy is "
                   "Forbid");
   }
-  if (policy == "Replace") {
+  if (policy == batchv1::ConcurrencyPolicy::kReplace) {
     plan_.removed.insert(plan_.removed.end(), active_.begin(), active_.end());
     active_.clear();
   }
   plan_.job = new_job(cron_, run, zone);
 }
 
-void CronPlanner::write_active() {
-  std::map<std::string, ObjectPtr> running;
-  for (const ObjectPtr& job : active_) running.emplace(job->uid(), job);
-  Value active = Value::array();
-  for (const Value& job : plan_.status["active"].items()) {
-    if (running.erase(job["uid"].as_string()) > 0) active.push_back(job);
+void CronPlanner::compute_active() {
+  std::map<std::string, Ptr<batchv1::Job>> running;
+  for (const Ptr<batchv1::Job>& job : active_) running.emplace(job->uid(), job);
+  const auto active = plan_.status.edit().active();
+  plan_.status.edit().clear_active();
+  for (const auto job : cron_.status().active()) {
+    if (running.erase(job.uid()) > 0) active.add(job);
   }
-  for (const auto& [uid, job] : running) active.push_back(reference(*job));
-  if (active.empty()) {
-    plan_.status.erase("active");
-  } else {
-    plan_.status.set("active", std::move(active));
-  }
+  for (const auto& [uid, job] : running) active.add(reference_to(*job));
 }
 
 }  // namespace
@@ -273,15 +266,14 @@ std::optional<WallTime> last_run(const api::Schedule& schedule, const TimeZone& 
   }
 }
 
-CronPlan plan_cron_job(const api::Object& cron, std::vector<ObjectPtr> jobs,
+CronPlan plan_cron_job(batchv1::CronJob cron, std::vector<Ptr<batchv1::Job>> jobs,
                        const Result<TimeZone>& zone, WallTime now) {
   return CronPlanner(cron, std::move(jobs), now).run(zone);
 }
 
-Value started(Value status, const api::Object& job) {
-  status.member("active").push_back(reference(job));
-  if (const auto run = scheduled_at(job)) status.set("lastScheduleTime", format_time(*run));
-  return status;
+void record_started_job(Editor<batchv1::CronJobStatus> status, batchv1::Job job) {
+  status.active().add(reference_to(job));
+  if (const auto run = scheduled_at(job)) status.set_last_schedule_time(format_time(*run));
 }
 
 }  // namespace skiff::controllers

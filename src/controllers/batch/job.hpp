@@ -14,8 +14,11 @@
 
 #include "index_set.hpp"
 #include "objects.hpp"
+#include "skiff/api/editors/batch.hpp"
 
 namespace skiff::controllers {
+
+namespace batchv1 = api::batchv1;
 
 inline constexpr const char* kJobFinalizer = "batch.kubernetes.io/job-tracking";
 
@@ -25,41 +28,42 @@ struct FailurePolicyMatch {
   Action action = Action::count;
   std::string message;  // fail_job: why
 };
-FailurePolicyMatch match_failure_policy(const Value& policy, const Value& pod);
+FailurePolicyMatch match_failure_policy(batchv1::PodFailurePolicy policy, corev1::Pod pod);
 
 // The message of the rule of a Job's successPolicy that is met, if any.
-std::optional<std::string> match_success_policy(const Value& policy, std::int64_t completions,
+std::optional<std::string> match_success_policy(batchv1::SuccessPolicy policy,
+                                                std::int64_t completions,
                                                 const IndexSet& succeeded);
 
 // When a finished (or deleted) pod ended.
-WallTime finished_at(const Value& pod);
+WallTime finished_at(corev1::Pod pod);
 
 // How long after the last of `failures` failures in a row the next pod has to wait: 10 s, doubling
 // up to 10 min.
 Duration failure_backoff(std::int64_t failures);
 
-// The condition that ended the Job: Complete or Failed; null while it goes on.
-const Value& job_end(const Value& job);
+// The true Complete or Failed condition. Not set while the Job is unfinished.
+batchv1::JobCondition finished_condition(batchv1::Job job);
 
 struct JobPlan {
   // In the order to be carried out. `uncounted` pods lose their finalizer before they are deleted,
   // so that a scale-down is no failure; `removed` ones are deleted as they are.
-  std::vector<ObjectPtr> uncounted;
-  std::vector<ObjectPtr> removed;
-  std::vector<Value> created;
-  bool waits_for_scheduler = false;  // see unscheduled_headroom()
-  Value status;                      // equal to the present one when nothing changed
-  std::vector<ObjectPtr> released;   // finalizers to remove once the status is written
+  std::vector<PodPtr> uncounted;
+  std::vector<PodPtr> removed;
+  std::vector<Document<corev1::Pod>> created;
+  bool waits_for_scheduler = false;     // see unscheduled_headroom()
+  Document<batchv1::JobStatus> status;  // equal to the current one if nothing changed
+  std::vector<PodPtr> released;         // finalizers to remove once the status is written
   std::optional<Duration> requeue_after;
 };
 
 class JobTally;
 
 // `pods` must apply to `job`. Must not be called for a finished Job.
-JobPlan plan_job(const api::Object& job, const JobTally& pods, WallTime now);
+JobPlan plan_job(batchv1::Job job, const JobTally& pods, WallTime now);
 
-bool has_job_finalizer(const Value& pod);
-// The strategic merge patch that takes the finalizer off this pod.
-Value release_patch(const api::Object& pod);
+inline bool has_job_finalizer(corev1::Pod pod) { return pod.has_finalizer(kJobFinalizer); }
+// The strategic merge patch that removes the finalizer from this pod.
+Document<corev1::Pod> release_patch(corev1::Pod pod);
 
 }  // namespace skiff::controllers

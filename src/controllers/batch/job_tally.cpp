@@ -7,70 +7,72 @@ namespace skiff::controllers {
 namespace {
 
 // Annotations can be edited. The limit keeps sums of these numbers from overflowing.
-std::optional<std::int64_t> number_in(const api::Object& pod, const char* annotation) {
-  const auto number = parse_integer(pod.annotations()[annotation].as_string());
+std::optional<std::int64_t> count_annotation(corev1::Pod pod, const char* annotation) {
+  const auto number = parse_integer(pod.annotations()[annotation]);
   if (!number || *number < 0) return std::nullopt;
   return std::min<std::int64_t>(*number, std::numeric_limits<std::int32_t>::max());
 }
 
-std::int64_t container_restarts(const api::Object& pod) {
+std::int64_t container_restarts(corev1::Pod pod) {
   std::int64_t sum = 0;
-  for (const char* list : {"initContainerStatuses", "containerStatuses"}) {
-    for (const Value& c : pod["status"][list].items()) sum += c["restartCount"].as_int();
+  for (const auto list :
+       {pod.status().init_container_statuses(), pod.status().container_statuses()}) {
+    for (const auto container : list) sum += container.restart_count();
   }
   return sum;
 }
 
 }  // namespace
 
-bool replaces_failed_only(const Value& job_spec) {
-  return job_spec["podReplacementPolicy"].as_string() == "Failed" ||
-         job_spec["podFailurePolicy"].is_object();
+bool replaces_failed_only(batchv1::JobSpec spec) {
+  return spec.pod_replacement_policy() == batchv1::PodReplacementPolicy::kFailed ||
+         spec.has_pod_failure_policy();
 }
 
-bool JobTally::has_same_inputs(const api::Object& job) const {
-  const auto inputs = [](const Value& spec) {
-    return std::tie(spec["completionMode"], spec["completions"], spec["podFailurePolicy"],
-                    spec["podReplacementPolicy"], spec["template"]["spec"]["nodeName"]);
+bool JobTally::has_same_inputs(batchv1::Job job) const {
+  const auto inputs = [](batchv1::JobSpec spec) {
+    return std::tuple(spec.completion_mode(), spec.completions(), spec.pod_failure_policy(),
+                      spec.pod_replacement_policy(),
+                      std::string_view(spec.template_().spec().node_name()));
   };
-  return inputs(job["spec"]) == inputs(owner()["spec"]);
+  return inputs(job.spec()) == inputs(owner().spec());
 }
 
-JobPod JobTally::describe(const ObjectPtr& pod) const {
-  const Value& spec = owner()["spec"];
+JobPod JobTally::describe(const PodPtr& pod) const {
+  const batchv1::JobSpec spec = owner().spec();
   JobPod out;
   out.pod = pod;
-  const bool indexed = spec["completionMode"].as_string() == "Indexed";
-  const auto index = indexed ? number_in(*pod, kIndexLabel) : std::nullopt;
-  if (index && *index < spec["completions"].as_int()) out.index = index;
+  const bool indexed = spec.completion_mode() == batchv1::CompletionMode::kIndexed;
+  const auto index = indexed ? count_annotation(*pod, kIndexLabel) : std::nullopt;
+  if (index && *index < spec.completions()) out.index = index;
   out.valid = !indexed || out.index;
-  const std::string& phase = (*pod)["status"]["phase"].as_string();
+  const std::string& phase = pod->status().phase();
   out.succeeded = phase == "Succeeded";
   out.failed =
       phase == "Failed" || (pod->deleting() && !out.succeeded && !replaces_failed_only(spec));
   if (!out.succeeded && !out.failed) return out;
-  out.finished = finished_at(pod->root());
-  out.earlier_failures = number_in(*pod, kFailureCount).value_or(0);
-  out.earlier_ignored = number_in(*pod, kIgnoredCount).value_or(0);
-  if (out.failed) out.action = match_failure_policy(spec["podFailurePolicy"], pod->root()).action;
+  out.finished = finished_at(*pod);
+  out.earlier_failures = count_annotation(*pod, kFailureCount).value_or(0);
+  out.earlier_ignored = count_annotation(*pod, kIgnoredCount).value_or(0);
+  if (out.failed) out.action = match_failure_policy(spec.pod_failure_policy(), *pod).action;
   return out;
 }
 
-void JobTally::set(const std::string& name, const ObjectPtr& pod) {
+void JobTally::set(const std::string& name, const PodPtr& pod) {
   if (const auto old = pods_.extract(name)) count(describe(old.mapped()), -1);
-  if (!keeps(name, pod)) return;
+  if (!classify(name, pod)) return;
   pods_.emplace(name, pod);
   count(describe(pod), 1);
 }
 
 void JobTally::count(const JobPod& pod, std::int64_t change) {
-  const api::Object& object = *pod.pod;
-  if (pod_active(object.root())) count_active(pod, change);
-  if (pod_terminating(object.root())) {
+  const corev1::Pod object = *pod.pod;
+  if (pod_active(object)) count_active(pod, change);
+  if (pod_terminating(object)) {
     counts_.terminating += change;
     if (pod.index) add_count(terminating_at_, *pod.index, change);
   }
-  if (!api::is_pod_terminal(object.root())) counts_.restarts += change * container_restarts(object);
+  if (!api::is_pod_terminal(object)) counts_.restarts += change * container_restarts(object);
   if (pod.succeeded) add_count(success_times_, pod.finished, change);
   if (pod.failed) add_count(failure_times_, pod.finished, change);
   if (pod.action == FailurePolicyMatch::Action::fail_job) {
@@ -79,7 +81,7 @@ void JobTally::count(const JobPod& pod, std::int64_t change) {
   if (change < 0) {
     tracked_.erase(object.uid());
     finished_.erase(object.uid());
-  } else if (has_job_finalizer(object.root())) {
+  } else if (has_job_finalizer(object)) {
     tracked_.emplace(object.uid(), pod);
     if (pod.succeeded || pod.failed) finished_.emplace(object.uid(), pod);
   }
@@ -88,8 +90,8 @@ void JobTally::count(const JobPod& pod, std::int64_t change) {
 void JobTally::count_active(const JobPod& pod, std::int64_t change) {
   const std::string& name = pod.pod->name();
   counts_.active += change;
-  if (api::is_ready(pod.pod->root())) counts_.ready += change;
-  if (counts_as_unscheduled(owner().root(), *pod.pod)) counts_.unscheduled += change;
+  if (api::is_ready(*pod.pod)) counts_.ready += change;
+  if (counts_as_unscheduled(owner().spec().template_(), *pod.pod)) counts_.unscheduled += change;
   if (change > 0) {
     active_.emplace(name, pod.pod);
   } else {
@@ -106,8 +108,8 @@ void JobTally::count_active(const JobPod& pod, std::int64_t change) {
 
 std::optional<std::string> JobTally::fatal_failure() const {
   if (fatal_.empty()) return std::nullopt;
-  const Value& pod = pods_.at(*fatal_.begin())->root();
-  return match_failure_policy(owner()["spec"]["podFailurePolicy"], pod).message;
+  const corev1::Pod pod = *pods_.at(*fatal_.begin());
+  return match_failure_policy(owner().spec().pod_failure_policy(), pod).message;
 }
 
 IndexSet JobTally::terminating_indexes() const {
@@ -116,23 +118,23 @@ IndexSet JobTally::terminating_indexes() const {
   return indexes;
 }
 
-std::vector<ObjectPtr> JobTally::any_active(std::size_t count) const {
-  std::vector<ObjectPtr> pods;
+std::vector<PodPtr> JobTally::any_active(std::size_t count) const {
+  std::vector<PodPtr> pods;
   for (auto at = active_.begin(); at != active_.end() && pods.size() < count; ++at) {
     pods.push_back(at->second.pod);
   }
   return pods;
 }
 
-std::vector<ObjectPtr> JobTally::pods_to_delete(std::size_t count, WallTime now) const {
+std::vector<PodPtr> JobTally::pods_to_delete(std::size_t count, WallTime now) const {
   std::vector<const DeletionCandidate*> candidates;
   candidates.reserve(active_.size());
   for (const auto& [name, candidate] : active_) candidates.push_back(&candidate);
   return controllers::pods_to_delete(candidates, count, {}, now);
 }
 
-std::vector<ObjectPtr> JobTally::misplaced(std::size_t count, WallTime now) const {
-  std::vector<ObjectPtr> pods;
+std::vector<PodPtr> JobTally::misplaced(std::size_t count, WallTime now) const {
+  std::vector<PodPtr> pods;
   for (auto at = invalid_.begin(); at != invalid_.end() && pods.size() < count; ++at) {
     pods.push_back(pods_.at(*at));
   }

@@ -16,7 +16,7 @@ inline constexpr const char* kIgnoredCount = "batch.kubernetes.io/job-index-igno
 
 // The fields of a pod that decide how its Job counts it.
 struct JobPod {
-  ObjectPtr pod;
+  PodPtr pod;
   std::optional<std::int64_t> index;  // only in an indexed Job, and below its completions
   bool valid = false;                 // it has an index, or the Job is not indexed
   bool succeeded = false;
@@ -29,10 +29,10 @@ struct JobPod {
 };
 
 // Whether a terminating pod is replaced only after it has failed.
-bool replaces_failed_only(const Value& job_spec);
+bool replaces_failed_only(batchv1::JobSpec spec);
 
 // Stays valid when the Job's parallelism changes, and when it is suspended or resumed.
-class JobTally final : public OwnerTally {
+class JobTally final : public OwnerTally<batchv1::Job> {
  public:
   struct Counts {
     std::int64_t active = 0;
@@ -45,7 +45,7 @@ class JobTally final : public OwnerTally {
 
   using OwnerTally::OwnerTally;
 
-  void set(const std::string& name, const ObjectPtr& pod) override;
+  void set(const std::string& name, const PodPtr& pod) override;
 
   const Counts& counts() const { return counts_; }
   // The pods that have the tracking finalizer, by UID.
@@ -60,18 +60,18 @@ class JobTally final : public OwnerTally {
   const IndexSet& active_indexes() const { return active_indexes_; }
   IndexSet terminating_indexes() const;
   // These return active pods, `count` at most.
-  std::vector<ObjectPtr> any_active(std::size_t count) const;
-  std::vector<ObjectPtr> pods_to_delete(std::size_t count, WallTime now) const;
+  std::vector<PodPtr> any_active(std::size_t count) const;
+  std::vector<PodPtr> pods_to_delete(std::size_t count, WallTime now) const;
   // The pods that have no valid index, or share theirs with a better pod.
-  std::vector<ObjectPtr> misplaced(std::size_t count, WallTime now) const;
+  std::vector<PodPtr> misplaced(std::size_t count, WallTime now) const;
 
  private:
-  bool has_same_inputs(const api::Object& job) const override;
-  JobPod describe(const ObjectPtr& pod) const;
+  bool has_same_inputs(batchv1::Job job) const override;
+  JobPod describe(const PodPtr& pod) const;
   void count(const JobPod& pod, std::int64_t change);
   void count_active(const JobPod& pod, std::int64_t change);
 
-  std::map<std::string, ObjectPtr> pods_;
+  std::map<std::string, PodPtr> pods_;
   Counts counts_;
   std::map<std::string, JobPod> tracked_;
   std::map<std::string, JobPod> finished_;

@@ -4,34 +4,41 @@
 #include "disruption/disruption_plan.hpp"
 #include "kinds.hpp"
 #include "pod_index.hpp"
+#include "skiff/api/views/apps.hpp"
+#include "skiff/api/views/autoscaling.hpp"
 
 namespace skiff::controllers {
 namespace {
 
+namespace appsv1 = api::appsv1;
+
+using BudgetPtr = Ptr<policyv1::PodDisruptionBudget>;
+using OwnersByUid = std::map<std::string, Document<metav1::OwnerReference>>;
+
 constexpr Duration kScaleRetryDelay = 30s;
 
 // Compares the fields that BudgetTally reads.
-bool same_for_budgets(const api::Object& a, const api::Object& b) {
-  return api::is_ready(a.root()) == api::is_ready(b.root()) && a.deleting() == b.deleting() &&
+bool same_for_budgets(corev1::Pod a, corev1::Pod b) {
+  return api::is_ready(a) == api::is_ready(b) && a.deleting() == b.deleting() &&
          a.labels() == b.labels() &&
-         a.metadata()["ownerReferences"] == b.metadata()["ownerReferences"];
+         a.metadata().owner_references() == b.metadata().owner_references();
 }
 
 class DisruptionController final : public LoopController {
  public:
   explicit DisruptionController(Context context)
       : LoopController(context),
-        budgets_(informer(resources::kPodDisruptionBudgets)),
-        pods_(informer(resources::kPods)),
-        replica_sets_(informer(resources::kReplicaSets)),
-        deployments_(informer(resources::kDeployments)),
-        replication_controllers_(informer(resources::kReplicationControllers)),
-        stateful_sets_(informer(resources::kStatefulSets)),
+        budgets_(resource<policyv1::PodDisruptionBudget>()),
+        pods_(resource<corev1::Pod>()),
+        replica_sets_(resource<appsv1::ReplicaSet>()),
+        deployments_(resource<appsv1::Deployment>()),
+        replication_controllers_(resource<corev1::ReplicationController>()),
+        stateful_sets_(resource<appsv1::StatefulSet>()),
         kinds_(informer(resources::kCustomResourceDefinitions)),
         pacer_(context.env, "disruption") {
-    index_by_label(pods_);
-    budgets_.add_index(kByLabel, [](const api::Object& budget) {
-      const auto selector = api::LabelSelector::from(budget["spec"]["selector"]);
+    index_by_label(pods_.untyped());
+    budgets_.add_index(kByLabel, [](policyv1::PodDisruptionBudget budget) {
+      const auto selector = api::LabelSelector::from(budget.spec().selector().json());
       return selector ? selector_keys(budget.ns(), *selector) : std::vector<std::string>();
     });
   }
@@ -39,7 +46,7 @@ class DisruptionController final : public LoopController {
   std::string_view name() const override { return "disruption"; }
 
   void watch(WorkQueue& queue) override {
-    budgets_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    budgets_.add_handler([this, &queue](const BudgetPtr& previous, const BudgetPtr& current) {
       const NamespacedName key = (current ? current : previous)->key();
       // The index no longer leads the changes of its pods to such a tally, or nothing reads it.
       const auto tally = tallies_.find(key);
@@ -49,55 +56,57 @@ class DisruptionController final : public LoopController {
       }
       queue.add(key);
     });
-    pods_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    pods_.add_handler([this, &queue](const PodPtr& previous, const PodPtr& current) {
       pod_changed(previous, current, queue);
     });
-    // Percentages refer to the owners' desired replicas, not to the existing pods.
-    for (Informer* owners :
-         {&replica_sets_, &deployments_, &replication_controllers_, &stateful_sets_}) {
-      owners->add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-        if (previous && current &&
-            (*previous)["spec"]["replicas"] == (*current)["spec"]["replicas"]) {
-          return;
-        }
-        for (const ObjectPtr& budget :
-             budgets_.in_namespace((current ? current : previous)->ns())) {
-          queue.add(budget->key());
-        }
-      });
-    }
+    watch_replicas(replica_sets_, queue);
+    watch_replicas(deployments_, queue);
+    watch_replicas(replication_controllers_, queue);
+    watch_replicas(stateful_sets_, queue);
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  void pod_changed(const ObjectPtr& previous, const ObjectPtr& current, WorkQueue& queue) const;
-  Result<std::shared_ptr<BudgetTally>> tally_of(const api::Object& budget);
-  std::optional<std::int64_t> wanted_by(const std::string& ns, const Value& owner) const;
-  std::map<std::string, Value> owners_of(const api::Object& budget, const BudgetTally& pods) const;
-  Task<Result<std::int64_t>> expected_scale(std::string ns,
-                                            std::map<std::string, Value> owners) const;
+  // Percentages refer to the owners' desired replicas, not to the existing pods.
+  template <class Owner>
+  void watch_replicas(const CachedResource<Owner>& owners, WorkQueue& queue) {
+    owners.add_handler([this, &queue](const Ptr<Owner>& previous, const Ptr<Owner>& current) {
+      if (previous && current &&
+          replicas_or_default(previous->spec()) == replicas_or_default(current->spec()))
+        return;
+      for (const BudgetPtr& budget : budgets_.in_namespace((current ? current : previous)->ns())) {
+        queue.add(budget->key());
+      }
+    });
+  }
+  void pod_changed(const PodPtr& previous, const PodPtr& current, WorkQueue& queue) const;
+  Result<std::shared_ptr<BudgetTally>> tally_of(policyv1::PodDisruptionBudget budget);
+  std::optional<std::int64_t> cached_replicas(const std::string& ns,
+                                              metav1::OwnerReference owner) const;
+  OwnersByUid owners_of(policyv1::PodDisruptionBudget budget, const BudgetTally& pods) const;
+  Task<Result<std::int64_t>> expected_scale(std::string ns, OwnersByUid owners) const;
 
-  Informer& budgets_;
-  Informer& pods_;
-  Informer& replica_sets_;
-  Informer& deployments_;
-  Informer& replication_controllers_;
-  Informer& stateful_sets_;
+  CachedResource<policyv1::PodDisruptionBudget> budgets_;
+  CachedResource<corev1::Pod> pods_;
+  CachedResource<appsv1::ReplicaSet> replica_sets_;
+  CachedResource<appsv1::Deployment> deployments_;
+  CachedResource<corev1::ReplicationController> replication_controllers_;
+  CachedResource<appsv1::StatefulSet> stateful_sets_;
   Kinds kinds_;
   ScanPacer pacer_;
   const bool incremental_ = sees_all_changes(context_.env);
   std::map<NamespacedName, std::shared_ptr<BudgetTally>> tallies_;
 };
 
-void DisruptionController::pod_changed(const ObjectPtr& previous, const ObjectPtr& current,
+void DisruptionController::pod_changed(const PodPtr& previous, const PodPtr& current,
                                        WorkQueue& queue) const {
   if (tallies_.empty() || (previous && current && same_for_budgets(*previous, *current))) return;
   const bool relabeled = !previous || !current || previous->labels() != current->labels();
-  for (const ObjectPtr& pod : {relabeled ? previous : nullptr, current}) {
+  for (const PodPtr& pod : {relabeled ? previous : nullptr, current}) {
     if (!pod) continue;
-    for (const std::string& key : selector_lookup_keys(*pod)) {
-      for (const ObjectPtr& budget : budgets_.by_index(kByLabel, key)) {
+    for (const std::string& key : selector_lookup_keys(*pod.object())) {
+      for (const BudgetPtr& budget : budgets_.by_index(kByLabel, key)) {
         // A PDB without a tally is in the queue, or terminating.
         const auto tally = tallies_.find(budget->key());
         if (tally == tallies_.end() || !tally->second->selects(pod)) continue;
@@ -108,50 +117,49 @@ void DisruptionController::pod_changed(const ObjectPtr& previous, const ObjectPt
   }
 }
 
-Result<std::shared_ptr<BudgetTally>> DisruptionController::tally_of(const api::Object& budget) {
+Result<std::shared_ptr<BudgetTally>> DisruptionController::tally_of(
+    policyv1::PodDisruptionBudget budget) {
   const auto known = tallies_.find(budget.key());
   if (incremental_ && known != tallies_.end() && known->second->applies_to(budget)) {
     return known->second;
   }
-  const Value& spec = budget["spec"]["selector"];
-  SKIFF_TRY(const api::LabelSelector selector, api::LabelSelector::from(spec));
+  const metav1::LabelSelector spec = budget.spec().selector();
+  SKIFF_TRY(const api::LabelSelector selector, api::LabelSelector::from(spec.json()));
   auto tally =
       std::make_shared<BudgetTally>(spec, selector, pod_candidates(pods_, budget.ns(), selector));
   tallies_.insert_or_assign(budget.key(), tally);
   return tally;
 }
 
-// spec.replicas of the object that decides how many pods there are; nothing when it is not known.
-std::optional<std::int64_t> DisruptionController::wanted_by(const std::string& ns,
-                                                            const Value& owner) const {
-  const std::string& kind = owner["kind"].as_string();
-  const Informer* sets = nullptr;
-  if (kind == "ReplicaSet") sets = &replica_sets_;
-  if (kind == "ReplicationController") sets = &replication_controllers_;
-  if (kind == "StatefulSet") sets = &stateful_sets_;
-  if (kind == "Deployment") sets = &deployments_;
-  const ObjectPtr found = sets == nullptr ? nullptr : sets->get(ns, owner["name"].as_string());
-  if (!found || found->uid() != owner["uid"].as_string()) return std::nullopt;
-  const Value* above = kind == "ReplicaSet" ? api::controller_of(found->root()) : nullptr;
-  if (above != nullptr && (*above)["kind"].as_string() == "Deployment") {
-    return wanted_by(ns, *above);
-  }
-  return (*found)["spec"]["replicas"].as_int(1);
+// spec.replicas of `owner`, or of its Deployment. Nullopt if it is not in a cache.
+std::optional<std::int64_t> DisruptionController::cached_replicas(
+    const std::string& ns, metav1::OwnerReference owner) const {
+  const auto replicas_in = [&](const auto& cache) -> std::optional<std::int64_t> {
+    const auto found = cache.get(ns, owner.name());
+    if (!found || found->uid() != owner.uid()) return std::nullopt;
+    return replicas_or_default(found->spec());
+  };
+  if (owner.kind() == "ReplicationController") return replicas_in(replication_controllers_);
+  if (owner.kind() == "StatefulSet") return replicas_in(stateful_sets_);
+  if (owner.kind() == "Deployment") return replicas_in(deployments_);
+  if (owner.kind() != "ReplicaSet") return std::nullopt;
+  const std::optional<std::int64_t> replicas = replicas_in(replica_sets_);
+  const auto set = replica_sets_.get(ns, owner.name());
+  const metav1::OwnerReference parent = api::controller_of(*set);
+  return replicas && parent.kind() == "Deployment" ? cached_replicas(ns, parent) : replicas;
 }
 
 // Returns the owners that determine the replica count of `pods`, by UID.
-std::map<std::string, Value> DisruptionController::owners_of(const api::Object& budget,
-                                                             const BudgetTally& pods) const {
-  std::map<std::string, Value> owners;
+OwnersByUid DisruptionController::owners_of(policyv1::PodDisruptionBudget budget,
+                                            const BudgetTally& pods) const {
+  OwnersByUid owners;
   for (const auto& [key, counted] : pods.owners()) {
-    const Value* owner = &counted.reference;
-    // Both sets of a rollout lead to one Deployment, which counts once.
-    if ((*owner)["kind"].as_string() == "ReplicaSet") {
-      const ObjectPtr set = replica_sets_.get(budget.ns(), (*owner)["name"].as_string());
-      const Value* above = set ? api::controller_of(set->root()) : nullptr;
-      if (above != nullptr && (*above)["kind"].as_string() == "Deployment") owner = above;
-    }
-    owners.try_emplace((*owner)["uid"].as_string(), *owner);
+    metav1::OwnerReference owner = *counted.reference;
+    // Both ReplicaSets of a rollout lead to one Deployment, which counts once.
+    const auto set =
+        owner.kind() == "ReplicaSet" ? replica_sets_.get(budget.ns(), owner.name()) : nullptr;
+    if (const auto parent = api::controller_of(*set); parent.kind() == "Deployment") owner = parent;
+    owners.try_emplace(owner.uid(), owner);
   }
   if (!pods.unmanaged().empty()) {
     event(
@@ -163,45 +171,46 @@ std::map<std::string, Value> DisruptionController::owners_of(const api::Object& 
 }
 
 // Sums the owners' desired replicas. Custom resources are read through their scale subresource.
-Task<Result<std::int64_t>> DisruptionController::expected_scale(
-    std::string ns, std::map<std::string, Value> owners) const {
+Task<Result<std::int64_t>> DisruptionController::expected_scale(std::string ns,
+                                                                OwnersByUid owners) const {
   std::int64_t sum = 0;
-  for (const auto& [uid, owner] : owners) {
-    if (const auto desired = wanted_by(ns, owner)) {
+  for (const auto& [uid, reference] : owners) {
+    const metav1::OwnerReference owner = *reference;
+    if (const auto desired = cached_replicas(ns, owner)) {
       sum += *desired;
       continue;
     }
-    SKIFF_CO_TRY(Ref ref, kinds_.find(owner["apiVersion"].as_string(), owner["kind"].as_string()));
-    ref = ref.at(ns, owner["name"].as_string()).sub("scale");
+    SKIFF_CO_TRY(Ref ref, kinds_.find(owner.api_version(), owner.kind()));
+    ref = ref.at(ns, owner.name()).sub("scale");
     const auto scale = co_await context_.client->get(ref);
     if (!scale)
-      co_return annotate(scale.error(), "failed to get the scale of " + owner["kind"].as_string() +
-                                            " " + owner["name"].as_string());
-    sum += (**scale)["spec"]["replicas"].as_int();
+      co_return annotate(scale.error(),
+                         "failed to get the scale of " + owner.kind() + " " + owner.name());
+    sum += api::autoscalingv1::Scale((*scale)->root()).spec().replicas();
   }
   co_return sum;
 }
 
 Task<Result<Outcome>> DisruptionController::reconcile(NamespacedName key) {
   Outcome outcome;
-  const ObjectPtr budget = budgets_.get(key);
+  const BudgetPtr budget = budgets_.get(key);
   if (!budget || budget->deleting()) co_return outcome;
   SKIFF_CO_TRY(const std::shared_ptr<BudgetTally> selected, tally_of(*budget));
   co_await selected->catch_up(&pacer_);
   if (selected->pods() == 0) event(*budget, "Normal", "NoPods", "No matching pods found");
   Result<std::int64_t> scale = 0;
-  if (needs_scale(budget->root())) {
+  if (needs_scale(*budget)) {
     auto owners = owners_of(*budget, *selected);
     scale = co_await expected_scale(key.ns, std::move(owners));
   }
   if (!scale) event(*budget, "Warning", "CalculateExpectedPodCountFailed", scale.error().message);
   // Allow no evictions while the expected pod count is unknown.
-  BudgetPlan plan = plan_budget(budget->root(), *selected, scale ? *scale : 0, now());
+  BudgetPlan plan = plan_budget(*budget, *selected, scale ? *scale : 0, now());
   outcome.requeue_after = scale ? plan.requeue_after : kScaleRetryDelay;
-  if (plan.status == (*budget)["status"]) co_return outcome;
-  SKIFF_CO_TRY(const ObjectPtr written, co_await update_status(resources::kPodDisruptionBudgets,
-                                                               budget, std::move(plan.status)));
-  outcome.wrote(budgets_, *written);
+  if (*plan.status == budget->status()) co_return outcome;
+  Document next(*budget);
+  next.edit().set_status(std::move(plan.status));
+  SKIFF_CO_CHECK(co_await budgets_.update(std::move(next), &outcome, "status"));
   co_return outcome;
 }
 

@@ -6,50 +6,53 @@ namespace {
 // An eviction that was granted and did not happen is forgotten after this.
 constexpr Duration kDeletionTimeout = 2min;
 
-// Evictions that were granted and are still to show.
-Value pending_evictions(const Value& budget, const BudgetTally& pods, WallTime now,
-                        std::optional<Duration>& requeue_after) {
-  Value out;
-  for (const api::Member& m : budget["status"]["disruptedPods"].members()) {
-    const auto granted = time_of(m.value);
-    if (!pods.is_active(m.name) || !granted) continue;
+// Removes the evictions that have taken effect or timed out from status.disruptedPods. Returns the
+// time until the next one times out.
+std::optional<Duration> prune_disrupted_pods(Editor<policyv1::PodDisruptionBudgetStatus> status,
+                                             api::MapView<std::string> disrupted,
+                                             const BudgetTally& pods, WallTime now) {
+  std::optional<Duration> next;
+  status.clear_disrupted_pods();
+  for (const auto [name, time] : disrupted) {
+    const auto granted = time_of(time);
+    if (!pods.is_active(std::string(name)) || !granted) continue;
     const Duration left = *granted + kDeletionTimeout - now;
     if (left <= Duration{}) continue;
-    out.set(m.name, m.value);
-    requeue_after = std::min(requeue_after.value_or(left), left);
+    status.disrupted_pods().set(name, time);
+    next = std::min(next.value_or(left), left);
   }
-  return out;
+  return next;
 }
 
-struct Goal {
+// status.expectedPods and status.desiredHealthy.
+struct PodCounts {
   std::int64_t expected;
   std::int64_t healthy;
 };
 
-Goal goal_of(const Value& spec, std::int64_t pods, std::int64_t scale) {
-  const Value& limit = spec["maxUnavailable"];
+PodCounts required_counts(policyv1::PodDisruptionBudgetSpec spec, std::int64_t pods,
+                          std::int64_t scale) {
+  const Value& limit = spec.max_unavailable();
   if (!limit.is_null()) {
     const std::int64_t down = int_or_percent(limit, scale, true, 0);
     return {scale, std::max<std::int64_t>(0, scale - down)};
   }
-  const Value& minimum = spec["minAvailable"];
+  const Value& minimum = spec.min_available();
   if (minimum.is_string()) return {scale, int_or_percent(minimum, scale, true, 0)};
   return {pods, minimum.is_null() ? 1 : minimum.as_int()};
 }
 
 }  // namespace
 
-BudgetTally::BudgetTally(Value selector_spec, api::LabelSelector selector,
-                         std::vector<ObjectPtr> initial)
-    : PodTally(std::move(initial)),
-      selector_spec_(std::move(selector_spec)),
-      selector_(std::move(selector)) {}
+BudgetTally::BudgetTally(metav1::LabelSelector selector_spec, api::LabelSelector selector,
+                         std::vector<PodPtr> initial)
+    : PodTally(std::move(initial)), selector_spec_(selector_spec), selector_(std::move(selector)) {}
 
-bool BudgetTally::applies_to(const api::Object& budget) const {
-  return budget["spec"]["selector"] == selector_spec_;
+bool BudgetTally::applies_to(policyv1::PodDisruptionBudget budget) const {
+  return budget.spec().selector() == *selector_spec_;
 }
 
-void BudgetTally::set(const std::string& name, const ObjectPtr& pod) {
+void BudgetTally::set(const std::string& name, const PodPtr& pod) {
   if (const auto old = pods_.extract(name)) {
     if (old.mapped().healthy) --healthy_;
     const auto owner = old.mapped().owner;
@@ -57,15 +60,14 @@ void BudgetTally::set(const std::string& name, const ObjectPtr& pod) {
     unmanaged_.erase(name);
   }
   if (!selects(pod)) return;
-  Selected selected{std::nullopt, !pod->deleting(), !pod->deleting() && api::is_ready(pod->root())};
-  if (const Value* reference = api::controller_of(pod->root())) {
-    std::string key;
-    for (const char* field : {"uid", "apiVersion", "kind", "name"}) {
-      api::append_json(key, (*reference)[field]);
-    }
-    selected.owner = owners_.try_emplace(std::move(key)).first;
+  Selected selected{std::nullopt, !pod->deleting(), !pod->deleting() && api::is_ready(*pod)};
+  if (const auto reference = api::controller_of(*pod); reference.is_set()) {
+    selected.owner = owners_
+                         .try_emplace({reference.uid(), reference.api_version(), reference.kind(),
+                                       reference.name()})
+                         .first;
     Owner& owner = (*selected.owner)->second;
-    if (owner.pods++ == 0) owner.reference = *reference;
+    if (owner.pods++ == 0) owner.reference = Document(reference);
   } else {
     unmanaged_.insert(name);
   }
@@ -83,43 +85,42 @@ bool BudgetTally::is_active(const std::string& name) const {
   return pod != pods_.end() && pod->second.active;
 }
 
-bool needs_scale(const Value& budget) {
-  const Value& spec = budget["spec"];
-  return !spec["maxUnavailable"].is_null() || spec["minAvailable"].is_string();
+bool needs_scale(policyv1::PodDisruptionBudget budget) {
+  return budget.spec().has_max_unavailable() || budget.spec().min_available().is_string();
 }
 
-BudgetPlan plan_budget(const Value& budget, const BudgetTally& pods, std::int64_t scale,
-                       WallTime now) {
+BudgetPlan plan_budget(policyv1::PodDisruptionBudget budget, const BudgetTally& pods,
+                       std::int64_t scale, WallTime now) {
   BudgetPlan plan;
-  Value pending = pending_evictions(budget, pods, now, plan.requeue_after);
-  const Goal goal = goal_of(budget["spec"], pods.pods(), scale);
+  plan.status = Document(budget.status());
+  const auto status = plan.status.edit();
+  plan.requeue_after = prune_disrupted_pods(status, budget.status().disrupted_pods(), pods, now);
+  const PodCounts required = required_counts(budget.spec(), pods.pods(), scale);
   std::int64_t healthy = pods.healthy();
-  for (const api::Member& m : pending.members()) {
-    if (pods.is_healthy(m.name)) --healthy;
+  for (const auto [name, time] : plan.status->disrupted_pods()) {
+    if (pods.is_healthy(std::string(name))) --healthy;
   }
   const std::int64_t allowed =
-      goal.expected <= 0 ? 0 : std::max<std::int64_t>(0, healthy - goal.healthy);
-  plan.status = budget["status"];
-  if (plan.status.is_null()) plan.status = Value::object();
-  plan.status.set("currentHealthy", healthy);
-  plan.status.set("desiredHealthy", goal.healthy);
-  plan.status.set("expectedPods", goal.expected);
-  plan.status.set("disruptionsAllowed", allowed);
-  plan.status.set("observedGeneration", budget["metadata"]["generation"].as_int());
-  if (pending.empty()) {
-    plan.status.erase("disruptedPods");
-  } else {
-    plan.status.set("disruptedPods", std::move(pending));
+      required.expected <= 0 ? 0 : std::max<std::int64_t>(0, healthy - required.healthy);
+  status.set_current_healthy(healthy)
+      .set_desired_healthy(required.healthy)
+      .set_expected_pods(required.expected)
+      .set_disruptions_allowed(allowed)
+      .set_observed_generation(budget.generation());
+  Document<metav1::Condition> condition;
+  condition.edit()
+      .set_type("DisruptionAllowed")
+      .set_status(allowed > 0 ? "True" : "False")
+      .set_last_transition_time(format_time(now))
+      .set_reason(allowed > 0 ? "SufficientPods" : "InsufficientPods")
+      .set_message("")
+      .set_observed_generation(omit_empty(budget.generation()));
+  const metav1::Condition current = api::find_condition(*plan.status, "DisruptionAllowed");
+  if (current.status() == condition->status() && current.reason() == condition->reason() &&
+      current.observed_generation() == budget.generation()) {
+    return plan;
   }
-  Value condition = make_condition("DisruptionAllowed", allowed > 0 ? "True" : "False",
-                                   allowed > 0 ? "SufficientPods" : "InsufficientPods", "", now);
-  condition.set("observedGeneration", budget["metadata"]["generation"]);
-  const Value& present = api::find_condition(plan.status, "DisruptionAllowed");
-  if (present["status"] == condition["status"] && present["reason"] == condition["reason"] &&
-      present["observedGeneration"] == condition["observedGeneration"]) {
-    return plan;  // the API may have dropped an empty message: not a change
-  }
-  set_condition(plan.status, std::move(condition));
+  set_condition(status, std::move(condition));
   return plan;
 }
 

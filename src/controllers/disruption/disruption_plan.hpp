@@ -1,32 +1,37 @@
 // The pure part of the PodDisruptionBudget (PDB) controller.
 #pragma once
 
+#include <array>
 #include <map>
 #include <optional>
 #include <set>
 
 #include "objects.hpp"
 #include "pod_tally.hpp"
+#include "skiff/api/editors/policy.hpp"
 #include "skiff/api/selector.hpp"
 
 namespace skiff::controllers {
+
+namespace policyv1 = api::policyv1;
 
 // The pods that one PDB selects.
 class BudgetTally final : public PodTally {
  public:
   struct Owner {
-    Value reference;
+    Document<metav1::OwnerReference> reference;
     std::int64_t pods = 0;
   };
   // The pods' controllers, by UID, API version, kind and name.
-  using Owners = std::map<std::string, Owner>;
+  using Owners = std::map<std::array<std::string, 4>, Owner>;
 
-  BudgetTally(Value selector_spec, api::LabelSelector selector, std::vector<ObjectPtr> initial);
+  BudgetTally(metav1::LabelSelector selector_spec, api::LabelSelector selector,
+              std::vector<PodPtr> initial);
   BudgetTally(const BudgetTally&) = delete;
 
-  bool applies_to(const api::Object& budget) const;
-  bool selects(const ObjectPtr& pod) const { return pod && selector_.matches(pod->labels()); }
-  void set(const std::string& name, const ObjectPtr& pod) override;
+  bool applies_to(policyv1::PodDisruptionBudget budget) const;
+  bool selects(const PodPtr& pod) const { return pod && selector_.matches(pod->labels().json()); }
+  void set(const std::string& name, const PodPtr& pod) override;
 
   std::int64_t pods() const { return std::ssize(pods_); }
   std::int64_t healthy() const { return healthy_; }
@@ -44,7 +49,7 @@ class BudgetTally final : public PodTally {
     bool healthy;
   };
 
-  Value selector_spec_;
+  Document<metav1::LabelSelector> selector_spec_;
   api::LabelSelector selector_;
   std::map<std::string, Selected> pods_;
   std::int64_t healthy_ = 0;
@@ -53,15 +58,15 @@ class BudgetTally final : public PodTally {
 };
 
 // Returns true if the PDB depends on the desired replicas of its pods' owners.
-bool needs_scale(const Value& budget);
+bool needs_scale(policyv1::PodDisruptionBudget budget);
 
 struct BudgetPlan {
-  Value status;
+  Document<policyv1::PodDisruptionBudgetStatus> status;
   std::optional<Duration> requeue_after;  // when an eviction that never happened is forgotten
 };
 
-// `scale`: how many pods the owners of `pods` want together.
-BudgetPlan plan_budget(const Value& budget, const BudgetTally& pods, std::int64_t scale,
-                       WallTime now);
+// `scale`: the sum of the desired replicas of the owners of `pods`.
+BudgetPlan plan_budget(policyv1::PodDisruptionBudget budget, const BudgetTally& pods,
+                       std::int64_t scale, WallTime now);
 
 }  // namespace skiff::controllers

@@ -9,51 +9,50 @@ namespace {
 
 constexpr Duration kStaleAfter = 2min;
 
-std::optional<WallTime> marked_since(const ObjectPtr& pod) {
-  if (!pod || pod->deleting() || api::is_pod_terminal(pod->root())) return std::nullopt;
-  const Value& mark = api::find_condition((*pod)["status"], "DisruptionTarget");
+std::optional<WallTime> marked_since(const PodPtr& pod) {
+  if (!pod || pod->deleting() || api::is_pod_terminal(*pod)) return std::nullopt;
+  const auto mark = api::find_condition(pod->status(), "DisruptionTarget");
   // A kubelet ends pods without deleting them, and takes as long as they need.
-  if (mark["status"].as_string() != "True" || mark["reason"].as_string() == "TerminationByKubelet")
-    return std::nullopt;
-  return time_of(mark["lastTransitionTime"]).value_or(WallTime{});
+  if (mark.status() != "True" || mark.reason() == "TerminationByKubelet") return std::nullopt;
+  return time_of(mark.last_transition_time()).value_or(WallTime{});
 }
 
-class StaleDisruption final : public LoopController {
+class StaleDisruptionController final : public LoopController {
  public:
-  explicit StaleDisruption(Context context)
-      : LoopController(context), pods_(informer(resources::kPods)) {}
+  explicit StaleDisruptionController(Context context)
+      : LoopController(context), pods_(resource<corev1::Pod>()) {}
 
   std::string_view name() const override { return "stale-disruption"; }
 
   void watch(WorkQueue& queue) override {
-    pods_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& pod) {
+    pods_.add_handler([&queue](const PodPtr&, const PodPtr& pod) {
       if (marked_since(pod)) queue.add(pod->key());
     });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
-    const ObjectPtr pod = pods_.get(key);
+    const PodPtr pod = pods_.get(key);
     const auto since = marked_since(pod);
     if (!since) co_return outcome;
     if (now() < *since + kStaleAfter) {
       outcome.requeue_after = *since + kStaleAfter - now();
       co_return outcome;
     }
-    Value status = (*pod)["status"];
-    set_condition(status, make_condition("DisruptionTarget", "False", "", "", now()));
-    SKIFF_CO_CHECK(co_await store_status(pods_, pod, std::move(status), &outcome));
+    Document status(pod->status());
+    set_condition(status.edit(), {"DisruptionTarget", "False", "", ""}, now());
+    SKIFF_CO_CHECK(co_await pods_.store_status(pod, std::move(status), &outcome));
     co_return outcome;
   }
 
  private:
-  Informer& pods_;
+  CachedResource<corev1::Pod> pods_;
 };
 
 }  // namespace
 
 std::unique_ptr<Controller> make_stale_disruption(Context context, const Options&) {
-  return std::make_unique<StaleDisruption>(context);
+  return std::make_unique<StaleDisruptionController>(context);
 }
 
 }  // namespace skiff::controllers

@@ -6,17 +6,23 @@
 #include "gc/owner_graph.hpp"
 #include "objects.hpp"
 #include "pod_tally.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/api/schema.hpp"
+#include "skiff/api/views/apiextensions.hpp"
+#include "skiff/api/views/apiregistration.hpp"
 #include "skiff/client/reflector.hpp"
 
 namespace skiff::controllers {
 namespace {
 
+using AnyObject = Ptr<metav1::PartialObjectMetadata>;
+using ApiServicePtr = Ptr<api::apiregistrationv1::APIService>;
+
 constexpr const char* kForeground = "foregroundDeletion";
 constexpr const char* kOrphan = "orphan";
-constexpr const char* kServer = "server";  // key namespace for APIService discovery
-constexpr Duration kRecheckPeriod = 1min;  // aggregated discovery has no change events
-constexpr Duration kTimeout = 30s;         // for the first list of another server's kind
+constexpr const char* kApiServiceKeys = "server";  // key namespace for APIService discovery
+constexpr Duration kRecheckPeriod = 1min;          // aggregated discovery has no change events
+constexpr Duration kSyncTimeout = 30s;             // for the first list of another server's kind
 constexpr std::size_t kWorkers = 16;
 
 struct Resource {
@@ -27,7 +33,7 @@ struct Resource {
 
 // Every kind whose objects can own or be owned. Events are left out: they are many, short-lived and
 // never either.
-std::vector<Resource> collectable() {
+std::vector<Resource> built_in_resources() {
   std::vector<Resource> out;
   constexpr std::uint16_t kNeeded = api::kList | api::kWatch | api::kDelete;
   for (const api::Resource& r : api::resources()) {
@@ -41,19 +47,17 @@ std::vector<Resource> collectable() {
 }
 
 // Returns the resources in an APIResourceList that can be owners or dependents.
-std::vector<CustomResource> collectable_of(const std::string& group, const std::string& version,
-                                           const Value& list) {
+std::vector<CustomResource> deletable_resources(const std::string& group,
+                                                const std::string& version,
+                                                metav1::APIResourceList list) {
   std::vector<CustomResource> out;
-  for (const Value& r : list["resources"].items()) {
-    const auto allows = [&r](std::string_view verb) {
-      return std::ranges::any_of(r["verbs"].items(),
-                                 [verb](const Value& v) { return v.as_string() == verb; });
-    };
-    const std::string& plural = r["name"].as_string();
-    const bool whole = plural.find('/') == std::string::npos;
-    if (!whole || !allows("list") || !allows("watch") || !allows("delete")) continue;
+  for (const auto r : list.resources()) {
+    const auto allows = [r](std::string_view verb) { return r.verbs().contains(verb); };
+    const std::string& plural = r.name();
+    const bool subresource = plural.find('/') != std::string::npos;
+    if (subresource || !allows("list") || !allows("watch") || !allows("delete")) continue;
     Ref ref{group, version, plural, "", "", ""};
-    out.push_back({std::move(ref), r["kind"].as_string(), r["namespaced"].as_bool()});
+    out.push_back({std::move(ref), r.kind(), r.namespaced()});
   }
   return out;
 }
@@ -69,10 +73,10 @@ class GarbageCollector final : public LoopController {
  public:
   GarbageCollector(Context context, ReadApi read_api)
       : LoopController(context),
-        definitions_(informer(resources::kCustomResourceDefinitions)),
-        services_(informer(kApiServices)),
+        definitions_(resource<api::apiextensionsv1::CustomResourceDefinition>()),
+        services_(resource<api::apiregistrationv1::APIService>()),
         read_api_(std::move(read_api)),
-        resources_(collectable()),
+        resources_(built_in_resources()),
         synced_(context.env.executor),
         pacer_(context.env, "garbagecollector") {
     for (std::size_t i = 0; i < resources_.size(); ++i) {
@@ -83,22 +87,23 @@ class GarbageCollector final : public LoopController {
   std::string_view name() const override { return "garbagecollector"; }
   void watch(WorkQueue& queue) override {
     queue_ = &queue;
-    definitions_.add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
-      const auto custom = custom_resource((current ? current : previous)->root());
-      if (custom) follow(*custom, current != nullptr);
+    definitions_.add_handler([this](const auto& previous, const auto& current) {
+      const auto custom = custom_resource((current ? current : previous)->json());
+      if (custom) set_served(*custom, static_cast<bool>(current));
     });
-    services_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      const api::Object& service = current ? *current : *previous;
-      const bool elsewhere = service["spec"]["service"].is_object();
-      if (elsewhere && read_api_) queue.add({kServer, service.name()});
-    });
+    services_.add_handler(
+        [this, &queue](const ApiServicePtr& previous, const ApiServicePtr& current) {
+          const auto service = current ? *current : *previous;
+          if (service.spec().has_service() && read_api_)
+            queue.add({kApiServiceKeys, service.name()});
+        });
   }
 
   void start(TaskGroup& group) override {
     group_ = &group;
     client::LoopOptions options;
     options.workers = kWorkers;
-    // If the CRDs are cached already, this adds their sinks, which follow() starts.
+    // If the CRDs are cached already, this adds their sinks, which set_served() starts.
     const std::size_t built_in = sinks_.size();
     client::run_reconciler(context_.env, group, *this, *context_.informers, options);
     for (std::size_t i = 0; i < built_in; ++i) {
@@ -123,43 +128,49 @@ class GarbageCollector final : public LoopController {
     GarbageCollector* owner;
     std::uint16_t resource;
     bool synced = false;
-    bool remote = false;            // another API server's
-    bool overdue = false;           // and it must not hold up everything
+    bool remote = false;            // served by an aggregated API server
+    bool overdue = false;           // its first list timed out, so nothing waits for it
     bool gone = false;              // its CRD was deleted
-    unsigned departures = 0;        // how often it was
+    unsigned removals = 0;          // how often that happened
     std::set<std::string> present;  // UIDs of a list that is not the first
   };
 
-  void enqueue(const GcCandidates& suspects) {
-    for (const GcCandidate& s : suspects) {
+  void enqueue(const GcCandidates& candidates) {
+    for (const GcCandidate& s : candidates) {
       // An owner that waits for its dependents visits all of them.
       const GraphNode* node = graph_.find(s.uid);
       const std::size_t visits = node && node->foreground ? graph_.count_dependents(s.uid) : 0;
       queue_->add_after({s.orphan ? kOrphan : "", s.uid}, batch_period(visits));
     }
   }
-  std::optional<std::uint16_t> resource_of(const Value& reference) const;
+  std::optional<std::uint16_t> resource_of(metav1::OwnerReference reference) const;
   // Handles a custom resource being added or removed.
-  void follow(const CustomResource& custom, bool served, bool remote = false);
-  // Those of other API servers too.
-  Task<Result<Outcome>> inspect_server(std::string service);
+  void set_served(const CustomResource& custom, bool served, bool remote = false);
+  // Updates the resources that the aggregated API server of this APIService provides.
+  Task<Result<Outcome>> sync_api_service(std::string service);
   Task<void> enforce_timeout(Sink* sink);
   Task<void> reflect_while_served(Sink* sink);
-  Ref at(const GraphNode& node) const { return resources_[node.resource].ref.at(node.key); }
+  client::Resource<metav1::PartialObjectMetadata> objects_of(std::uint16_t resource) const {
+    return client::Resource<metav1::PartialObjectMetadata>(*context_.client,
+                                                           resources_[resource].ref);
+  }
+  // Reads an object from the API. Null if it is gone, or if its name now has another UID.
+  Task<Result<AnyObject>> get_live(std::uint16_t resource, NamespacedName key, std::string uid);
 
   Task<Result<void>> attempt_to_delete(GraphNode node);
-  Task<Result<Owners>> classify(ObjectPtr object, bool namespaced);
+  Task<Result<Owners>> classify(AnyObject object, bool namespaced);
   Task<Result<void>> wait_for_dependents(GraphNode node);
-  Task<Result<void>> delete_object(Ref ref, ObjectPtr object, std::string policy);
-  Task<Result<void>> drop_references(Ref ref, ObjectPtr object, std::vector<std::string> owners);
-  Task<Result<void>> unblock(Ref ref, ObjectPtr object);
+  Task<Result<void>> delete_object(std::uint16_t resource, AnyObject object, std::string policy);
+  Task<Result<void>> drop_references(std::uint16_t resource, AnyObject object,
+                                     std::vector<std::string> owners);
+  Task<Result<void>> unblock_and_delete(std::uint16_t resource, AnyObject object);
   Task<Result<void>> orphan_dependents(GraphNode node);
-  Task<Result<void>> remove_finalizer(Ref ref, std::string uid, const char* finalizer);
+  Task<Result<void>> remove_finalizer(GraphNode node, const char* finalizer);
 
-  Informer& definitions_;
-  Informer& services_;
+  CachedResource<api::apiextensionsv1::CustomResourceDefinition> definitions_;
+  CachedResource<api::apiregistrationv1::APIService> services_;
   ReadApi read_api_;
-  std::map<std::string, std::vector<CustomResource>> elsewhere_;  // resources by APIService
+  std::map<std::string, std::vector<CustomResource>> aggregated_;  // resources by APIService
   TaskGroup* group_ = nullptr;
   std::vector<Resource> resources_;
   std::vector<std::unique_ptr<Sink>> sinks_;
@@ -181,7 +192,7 @@ void GarbageCollector::Sink::list_page(std::vector<ObjectPtr> objects) {
   for (const ObjectPtr& object : objects) {
     if (synced) present.insert(object->uid());
     if (!needs_processing(*object)) continue;
-    owner->enqueue(owner->graph_.put(GraphNode::from(resource, *object)));
+    owner->enqueue(owner->graph_.put(GraphNode::from(resource, *AnyObject(object))));
   }
 }
 
@@ -201,12 +212,12 @@ void GarbageCollector::Sink::changes(std::span<const client::WatchEvent> events)
     if (event.type == client::WatchEvent::Type::deleted) {
       owner->enqueue(owner->graph_.erase(object.uid()));
     } else if (needs_processing(object) || owner->graph_.has_any(resource)) {
-      owner->enqueue(owner->graph_.put(GraphNode::from(resource, object)));
+      owner->enqueue(owner->graph_.put(GraphNode::from(resource, *AnyObject(event.object))));
     }
   }
 }
 
-void GarbageCollector::follow(const CustomResource& custom, bool served, bool remote) {
+void GarbageCollector::set_served(const CustomResource& custom, bool served, bool remote) {
   const auto known = std::find_if(resources_.begin(), resources_.end(), [&](const Resource& r) {
     return r.ref.group == custom.ref.group && r.ref.resource == custom.ref.resource;
   });
@@ -214,7 +225,7 @@ void GarbageCollector::follow(const CustomResource& custom, bool served, bool re
   if (!served) {
     if (known == resources_.end()) return;
     sinks_[index]->gone = true;
-    ++sinks_[index]->departures;
+    ++sinks_[index]->removals;
     enqueue(graph_.replace(static_cast<std::uint16_t>(index), {}));
     return synced_.notify_all();
   }
@@ -235,8 +246,8 @@ void GarbageCollector::follow(const CustomResource& custom, bool served, bool re
 
 Task<void> GarbageCollector::reflect_while_served(Sink* sink) {
   const auto until_gone = [](GarbageCollector* self, Sink* s) -> Task<void> {
-    const unsigned before = s->departures;
-    while (s->departures == before) co_await self->synced_.wait();
+    const unsigned before = s->removals;
+    while (s->removals == before) co_await self->synced_.wait();
   };
   Ref ref = resources_[sink->resource].ref;
   client::ListOptions everything;
@@ -246,40 +257,39 @@ Task<void> GarbageCollector::reflect_while_served(Sink* sink) {
 }
 
 Task<void> GarbageCollector::enforce_timeout(Sink* sink) {
-  co_await context_.env.clock->sleep_for(kTimeout);
+  co_await context_.env.clock->sleep_for(kSyncTimeout);
   sink->overdue = true;
   synced_.notify_all();
 }
 
 // An unavailable server keeps its known resources, because its objects may own local ones.
-Task<Result<Outcome>> GarbageCollector::inspect_server(std::string name) {
+Task<Result<Outcome>> GarbageCollector::sync_api_service(std::string name) {
   Outcome outcome;
-  const ObjectPtr service = services_.get("", name);
+  const ApiServicePtr service = services_.get("", name);
   std::vector<CustomResource> now;
-  if (service && (*service)["spec"]["service"].is_object()) {
-    const Value& available = api::find_condition((*service)["status"], "Available");
-    if (available["status"].as_string() != "True") co_return outcome;
-    const std::string group = (*service)["spec"]["group"].as_string();
-    const std::string version = (*service)["spec"]["version"].as_string();
+  if (service->spec().has_service()) {
+    if (!api::is_condition_true(*service, "Available")) co_return outcome;
+    const std::string group = service->spec().group();
+    const std::string version = service->spec().version();
     SKIFF_CO_TRY(const Value list,
                  co_await read_api_("/apis/" + group + "/" + version, ApiQuery()));
-    now = collectable_of(group, version, list);
+    now = deletable_resources(group, version, metav1::APIResourceList(list));
     outcome.requeue_after = kRecheckPeriod;
   }
-  std::vector<CustomResource>& before = elsewhere_[name];
+  std::vector<CustomResource>& before = aggregated_[name];
   for (const CustomResource& had : before) {
     const bool has = std::ranges::any_of(
         now, [&](const CustomResource& r) { return r.ref.resource == had.ref.resource; });
-    if (!has) follow(had, false, true);
+    if (!has) set_served(had, false, true);
   }
-  for (const CustomResource& has : now) follow(has, true, true);
+  for (const CustomResource& has : now) set_served(has, true, true);
   before = std::move(now);
   co_return outcome;
 }
 
 Task<Result<Outcome>> GarbageCollector::reconcile(NamespacedName key) {
-  if (key.ns == kServer) co_return co_await inspect_server(std::move(key.name));
-  // A graph with gaps would take owners for absent.
+  if (key.ns == kApiServiceKeys) co_return co_await sync_api_service(std::move(key.name));
+  // In an incomplete graph, existing owners would seem to be absent.
   const auto known = [](const auto& s) { return s->synced || s->gone || s->overdue; };
   while (!std::ranges::all_of(sinks_, known)) co_await synced_.wait();
   const GraphNode* node = graph_.find(key.name);
@@ -293,61 +303,65 @@ Task<Result<Outcome>> GarbageCollector::reconcile(NamespacedName key) {
   co_return Outcome{};
 }
 
+Task<Result<AnyObject>> GarbageCollector::get_live(std::uint16_t resource, NamespacedName key,
+                                                   std::string uid) {
+  auto request = objects_of(resource).get(key);
+  Result<AnyObject> live = co_await std::move(request);
+  const bool absent = live ? (*live)->uid() != uid : live.error().code == Code::not_found;
+  if (absent) co_return AnyObject();
+  co_return live;
+}
+
 Task<Result<void>> GarbageCollector::attempt_to_delete(GraphNode node) {
   if (node.deleting && !node.foreground) co_return Result<void>{};
-  const Ref ref = at(node);
-  const auto live = co_await context_.client->get(ref);
-  const bool absent = live ? (*live)->uid() != node.uid : live.error().code == Code::not_found;
-  if (absent) {
+  SKIFF_CO_TRY(const AnyObject object, co_await get_live(node.resource, node.key, node.uid));
+  if (!object) {
     enqueue(graph_.erase(node.uid));
     co_return Result<void>{};
   }
-  if (!live) co_return live.error();
-  const ObjectPtr& object = *live;
   if (node.foreground) co_return co_await wait_for_dependents(std::move(node));
   SKIFF_CO_TRY(Owners owners, co_await classify(object, resources_[node.resource].namespaced));
   if (!owners.solid.empty()) {
     std::vector<std::string> drop = std::move(owners.dangling);
     drop.insert(drop.end(), owners.waiting.begin(), owners.waiting.end());
     if (drop.empty()) co_return Result<void>{};
-    co_return co_await drop_references(ref, object, std::move(drop));
+    co_return co_await drop_references(node.resource, object, std::move(drop));
   }
   if (owners.dangling.empty() && owners.waiting.empty()) co_return Result<void>{};
   const std::vector<const GraphNode*> dependents = graph_.dependents(node.uid);
   if (!owners.waiting.empty() && !dependents.empty()) {
-    // A circle of owners that all wait for each other is broken here.
-    const bool circle =
+    // Breaks a cycle of owners that all wait for each other.
+    const bool cycle =
         std::ranges::any_of(dependents, [](const GraphNode* d) { return d->foreground; });
-    if (circle) co_return co_await unblock(ref, object);
-    co_return co_await delete_object(ref, object, "Foreground");
+    if (cycle) co_return co_await unblock_and_delete(node.resource, object);
+    co_return co_await delete_object(node.resource, object, "Foreground");
   }
   std::string policy = "Background";
-  for (const Value& finalizer : object->metadata()["finalizers"].items()) {
-    if (finalizer.as_string() == kOrphan) policy = "Orphan";
-    if (finalizer.as_string() == kForeground) policy = "Foreground";
+  for (const std::string& finalizer : object->metadata().finalizers()) {
+    if (finalizer == kOrphan) policy = "Orphan";
+    if (finalizer == kForeground) policy = "Foreground";
   }
-  co_return co_await delete_object(ref, object, std::move(policy));
+  co_return co_await delete_object(node.resource, object, std::move(policy));
 }
 
 // The resource an owner reference names. Owners may be named in any version of their group.
-std::optional<std::uint16_t> GarbageCollector::resource_of(const Value& reference) const {
-  const auto version = api::GroupVersion::parse(reference["apiVersion"].as_string());
+std::optional<std::uint16_t> GarbageCollector::resource_of(metav1::OwnerReference reference) const {
+  const auto version = api::GroupVersion::parse(reference.api_version());
   if (!version) return std::nullopt;
   for (std::size_t i = 0; i < resources_.size(); ++i) {
     // Such an owner may still exist, but can no longer be looked up.
     if (sinks_[i]->remote && sinks_[i]->gone) continue;
-    if (resources_[i].kind == reference["kind"].as_string() &&
-        resources_[i].ref.group == version->group) {
+    if (resources_[i].kind == reference.kind() && resources_[i].ref.group == version->group) {
       return static_cast<std::uint16_t>(i);
     }
   }
   return std::nullopt;
 }
 
-Task<Result<Owners>> GarbageCollector::classify(ObjectPtr object, bool namespaced) {
+Task<Result<Owners>> GarbageCollector::classify(AnyObject object, bool namespaced) {
   Owners owners;
-  for (const Value& reference : object->metadata()["ownerReferences"].items()) {
-    const std::string uid = reference["uid"].as_string();
+  for (const auto reference : object->metadata().owner_references()) {
+    const std::string uid = reference.uid();
     const std::optional<std::uint16_t> resource = resource_of(reference);
     // Keep the object if the owner's kind is unknown, or if a cluster-scoped object has a
     // namespaced owner.
@@ -355,18 +369,16 @@ Task<Result<Owners>> GarbageCollector::classify(ObjectPtr object, bool namespace
       owners.solid.push_back(uid);
       continue;
     }
-    const std::string ns = resources_[*resource].namespaced ? object->ns() : "";
-    Ref owner_at = resources_[*resource].ref.at(ns, reference["name"].as_string());
-    const auto owner = co_await context_.client->get(std::move(owner_at));
-    if (!owner && owner.error().code != Code::not_found) co_return owner.error();
-    if (!owner || (*owner)->uid() != uid) {
+    NamespacedName key{resources_[*resource].namespaced ? object->ns() : "", reference.name()};
+    SKIFF_CO_TRY(const AnyObject owner, co_await get_live(*resource, std::move(key), uid));
+    if (!owner) {
       // A slow earlier lookup may have verified the owner after its deletion was seen.
-      graph_.unverify(uid);
+      graph_.mark_unverified(uid);
       owners.dangling.push_back(uid);
       continue;
     }
-    graph_.verified(uid, *resource);
-    if (GraphNode::from(*resource, **owner).foreground) {
+    graph_.mark_verified(uid, *resource);
+    if (GraphNode::from(*resource, *owner).foreground) {
       owners.waiting.push_back(uid);
     } else {
       owners.solid.push_back(uid);
@@ -377,10 +389,10 @@ Task<Result<Owners>> GarbageCollector::classify(ObjectPtr object, bool namespace
 
 // Foreground deletion: the owner is deleted once it has no blocking dependents.
 Task<Result<void>> GarbageCollector::wait_for_dependents(GraphNode node) {
-  const std::vector<const GraphNode*> blocking = graph_.blocking(node.uid);
+  const std::vector<const GraphNode*> blocking = graph_.blocking_dependents(node.uid);
   pacer_.examine(blocking.size());
   if (blocking.empty()) {
-    co_return co_await remove_finalizer(at(node), node.uid, kForeground);
+    co_return co_await remove_finalizer(std::move(node), kForeground);
   }
   for (const GraphNode* dependent : blocking) {
     if (!dependent->foreground && !dependent->deleting) queue_->add({"", dependent->uid});
@@ -388,40 +400,41 @@ Task<Result<void>> GarbageCollector::wait_for_dependents(GraphNode node) {
   co_return Result<void>{};
 }
 
-Task<Result<void>> GarbageCollector::delete_object(Ref ref, ObjectPtr object, std::string policy) {
+Task<Result<void>> GarbageCollector::delete_object(std::uint16_t resource, AnyObject object,
+                                                   std::string policy) {
   client::DeleteOptions options;
   options.propagation_policy = std::move(policy);
-  options.uid = object->uid();
-  // Should its owners have changed since they were judged, they must be judged again.
+  // If its owners have changed since they were classified, they must be classified again.
   options.resource_version = object->resource_version();
-  const auto removed = co_await context_.client->remove(std::move(ref), std::move(options));
+  auto request = objects_of(resource).remove(object, options);
+  const auto removed = co_await std::move(request);
   if (!removed && removed.error().code != Code::not_found) co_return removed.error();
   co_return Result<void>{};
 }
 
-Task<Result<void>> GarbageCollector::drop_references(Ref ref, ObjectPtr object,
+Task<Result<void>> GarbageCollector::drop_references(std::uint16_t resource, AnyObject object,
                                                      std::vector<std::string> owners) {
-  Value next = object->root();
-  Value& meta = next.member("metadata");
-  auto& references = meta.member("ownerReferences").mutable_items();
   std::ranges::sort(owners);
-  std::erase_if(references, [&](const Value& r) {
-    return std::ranges::binary_search(owners, r["uid"].as_string());
+  auto request = objects_of(resource).edit(object, [&](auto edit) {
+    edit.metadata().owner_references().erase_if(
+        [&](auto reference) { return std::ranges::binary_search(owners, reference.uid()); });
   });
-  if (references.empty()) meta.erase("ownerReferences");
-  const auto written = co_await update(std::move(ref), std::move(next));
+  const auto written = co_await std::move(request);
   if (!written && written.error().code != Code::not_found) co_return written.error();
   co_return Result<void>{};
 }
 
-Task<Result<void>> GarbageCollector::unblock(Ref ref, ObjectPtr object) {
-  Value next = object->root();
-  for (Value& r : next.member("metadata").member("ownerReferences").mutable_items()) {
-    if (r["blockOwnerDeletion"].as_bool()) r.set("blockOwnerDeletion", false);
-  }
-  SKIFF_CO_CHECK(co_await update(ref, std::move(next)));
-  SKIFF_CO_TRY(const ObjectPtr fresh, co_await context_.client->get(ref));
-  co_return co_await delete_object(ref, fresh, "Foreground");
+Task<Result<void>> GarbageCollector::unblock_and_delete(std::uint16_t resource, AnyObject object) {
+  const auto objects = objects_of(resource);
+  auto request = objects.edit(object, [](auto edit) {
+    for (const auto reference : edit.metadata().owner_references().items()) {
+      if (reference.view().block_owner_deletion()) reference.set_block_owner_deletion(false);
+    }
+  });
+  SKIFF_CO_CHECK(co_await std::move(request));
+  const NamespacedName key = object->key();
+  SKIFF_CO_TRY(const AnyObject latest, co_await objects.get(key));
+  co_return co_await delete_object(resource, latest, "Foreground");
 }
 
 Task<Result<void>> GarbageCollector::orphan_dependents(GraphNode node) {
@@ -429,30 +442,18 @@ Task<Result<void>> GarbageCollector::orphan_dependents(GraphNode node) {
   for (const GraphNode* d : graph_.dependents(node.uid)) dependents.push_back(*d);
   std::vector<std::string> owner{node.uid};
   for (const GraphNode& dependent : dependents) {
-    Ref ref = at(dependent);
-    const auto live = co_await context_.client->get(ref);
-    if (!live && live.error().code == Code::not_found) continue;
-    if (!live) co_return live.error();
-    if ((*live)->uid() != dependent.uid) continue;
-    SKIFF_CO_CHECK(co_await drop_references(ref, *live, owner));
+    SKIFF_CO_TRY(const AnyObject object,
+                 co_await get_live(dependent.resource, dependent.key, dependent.uid));
+    if (object) SKIFF_CO_CHECK(co_await drop_references(dependent.resource, object, owner));
   }
-  co_return co_await remove_finalizer(at(node), node.uid, kOrphan);
+  co_return co_await remove_finalizer(std::move(node), kOrphan);
 }
 
-Task<Result<void>> GarbageCollector::remove_finalizer(Ref ref, std::string uid,
-                                                      const char* finalizer) {
-  const auto live = co_await context_.client->get(ref);
-  if (!live && live.error().code == Code::not_found) co_return Result<void>{};
-  if (!live) co_return live.error();
-  if ((*live)->uid() != uid) co_return Result<void>{};
-  Value next = (*live)->root();
-  Value& meta = next.member("metadata");
-  auto& finalizers = meta.member("finalizers").mutable_items();
-  const std::size_t erased =
-      std::erase_if(finalizers, [&](const Value& f) { return f.as_string() == finalizer; });
-  if (finalizers.empty()) meta.erase("finalizers");
-  if (erased == 0) co_return Result<void>{};
-  const auto written = co_await update(std::move(ref), std::move(next));
+Task<Result<void>> GarbageCollector::remove_finalizer(GraphNode node, const char* finalizer) {
+  SKIFF_CO_TRY(const AnyObject object, co_await get_live(node.resource, node.key, node.uid));
+  if (!object) co_return Result<void>{};
+  auto request = objects_of(node.resource).remove_finalizer(object, finalizer);
+  const auto written = co_await std::move(request);
   if (!written && written.error().code != Code::not_found) co_return written.error();
   co_return Result<void>{};
 }

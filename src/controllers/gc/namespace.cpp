@@ -6,71 +6,60 @@
 #include "pod_control.hpp"
 #include "pod_tally.hpp"
 #include "skiff/api/schema.hpp"
+#include "skiff/api/views/apiextensions.hpp"
+#include "skiff/api/views/apiregistration.hpp"
+#include "skiff/base/backoff.hpp"
 
 namespace skiff::controllers {
 namespace {
 
+using NamespacePtr = Ptr<corev1::Namespace>;
+
 constexpr std::string_view kFinalizer = "kubernetes";
-constexpr std::int64_t kPage = 500;
+constexpr std::int64_t kPageSize = 500;
 // As upstream. `kubectl delete -f` of a manifest that starts with its Namespace goes on to delete
 // the contents, and fails if they are already gone.
 constexpr Duration kContentDeletionDelay = 5s;
 // Backoff for content held by finalizers or grace periods. Each check lists all remaining objects,
 // so only the deletion of the last pod causes an earlier one.
-constexpr Duration kInitialRecheck = 500ms;
-constexpr Duration kMaxRecheck = 30s;
+constexpr Backoff kRecheckBackoff(500ms, 30s);
 
-bool holds(const Value& ns) {
-  return std::ranges::any_of(ns["spec"]["finalizers"].items(),
-                             [](const Value& f) { return f.as_string() == kFinalizer; });
-}
-
-// Filters an APIResourceList.
-std::vector<std::string> namespaced_and_deletable(const Value& list) {
-  std::vector<std::string> out;
-  for (const Value& r : list["resources"].items()) {
-    const auto allows = [&r](std::string_view verb) {
-      return std::ranges::any_of(r["verbs"].items(),
-                                 [verb](const Value& v) { return v.as_string() == verb; });
-    };
-    if (r["namespaced"].as_bool() && allows("list") && allows("delete")) {
-      out.push_back(r["name"].as_string());
-    }
-  }
-  return out;
+bool needs_finalizing(corev1::Namespace ns) {
+  return ns.deleting() && ns.spec().finalizers().contains(kFinalizer);
 }
 
 class NamespaceController final : public LoopController {
  public:
   NamespaceController(Context context, ReadApi read_api)
       : LoopController(context),
-        namespaces_(informer(resources::kNamespaces)),
-        pods_(informer(resources::kPods)),
-        definitions_(informer(resources::kCustomResourceDefinitions)),
-        services_(informer(kApiServices)),
+        namespaces_(resource<corev1::Namespace>()),
+        pods_(resource<corev1::Pod>()),
+        definitions_(resource<api::apiextensionsv1::CustomResourceDefinition>()),
+        services_(resource<api::apiregistrationv1::APIService>()),
         read_api_(std::move(read_api)),
         pacer_(context.env, "namespace") {}
 
   std::string_view name() const override { return "namespace"; }
 
   void watch(WorkQueue& queue) override {
-    namespaces_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      if (!current) {
-        recheck_delays_.erase(previous->name());
-        start_times_.erase(previous->name());
-      } else if (current->deleting() && holds(current->root())) {
-        // A check writes its counts to the status.
-        const bool checked =
-            previous && previous->deleting() && (*previous)["status"] != (*current)["status"];
-        if (!checked) queue.add(current->key());
-      }
-    });
-    pods_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    namespaces_.add_handler(
+        [this, &queue](const NamespacePtr& previous, const NamespacePtr& current) {
+          if (!current) {
+            recheck_delays_.erase(previous->name());
+            start_times_.erase(previous->name());
+          } else if (needs_finalizing(*current)) {
+            // A check writes its counts to the status.
+            const bool checked =
+                previous && previous->deleting() && previous->status() != current->status();
+            if (!checked) queue.add(current->key());
+          }
+        });
+    pods_.add_handler([this, &queue](const PodPtr& previous, const PodPtr& current) {
       if (current) return;
-      const ObjectPtr ns = namespaces_.get("", previous->ns());
+      const NamespacePtr ns = namespaces_.get("", previous->ns());
       if (!ns || !ns->deleting()) return;
-      const auto other = pods_.all().lower_bound({ns->name(), ""});
-      if (other != pods_.all().end() && other->first.ns == ns->name()) return;
+      const auto other = pods_.untyped().all().lower_bound({ns->name(), ""});
+      if (other != pods_.untyped().all().end() && other->first.ns == ns->name()) return;
       recheck_delays_.erase(ns->name());
       queue.add(ns->key());
     });
@@ -79,27 +68,28 @@ class NamespaceController final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  Task<Result<RemainingContent>> empty(std::string ns);
+  Task<Result<RemainingContent>> delete_all_content(std::string ns);
   Task<void> add_aggregated(std::vector<ContentResource>* contents, RemainingContent* remains);
   Task<Result<void>> delete_content(Ref ref, RemainingContent* remains);
-  Task<Result<void>> count(Ref ref, RemainingContent* remains);
-  Task<Result<void>> delete_all(Ref ref, std::vector<ObjectPtr> items, RemainingContent* remains);
-  Task<Result<void>> finalize(ObjectPtr ns);
+  Task<Result<void>> count_remaining(Ref ref, RemainingContent* remains);
+  Task<Result<void>> delete_objects(Ref ref, std::vector<ObjectPtr> items,
+                                    RemainingContent* remains);
+  Task<Result<void>> finalize(NamespacePtr ns);
 
-  Informer& namespaces_;
-  Informer& pods_;
-  Informer& definitions_;
-  Informer& services_;
+  CachedResource<corev1::Namespace> namespaces_;
+  CachedResource<corev1::Pod> pods_;
+  CachedResource<api::apiextensionsv1::CustomResourceDefinition> definitions_;
+  CachedResource<api::apiregistrationv1::APIService> services_;
   ReadApi read_api_;
   ScanPacer pacer_;
-  std::map<std::string, Duration> recheck_delays_;  // recheck backoff
-  std::map<std::string, TimePoint> start_times_;    // of deleting the content
+  std::map<std::string, Backoff> recheck_delays_;
+  std::map<std::string, TimePoint> start_times_;  // of deleting the content
 };
 
 Task<Result<Outcome>> NamespaceController::reconcile(NamespacedName key) {
   Outcome outcome;
-  ObjectPtr ns = namespaces_.get(key);
-  if (!ns || !ns->deleting() || !holds(ns->root())) co_return outcome;
+  NamespacePtr ns = namespaces_.get(key);
+  if (!needs_finalizing(*ns)) co_return outcome;
   const TimePoint current = context_.env.clock->now();
   const TimePoint start =
       start_times_.try_emplace(ns->name(), current + kContentDeletionDelay).first->second;
@@ -107,31 +97,29 @@ Task<Result<Outcome>> NamespaceController::reconcile(NamespacedName key) {
     outcome.requeue_after = start - current;
     co_return outcome;
   }
-  SKIFF_CO_TRY(const RemainingContent remains, co_await empty(ns->name()));
-  Value status = namespace_status(ns->root(), remains, now());
-  if (!(status == (*ns)["status"])) {
-    SKIFF_CO_TRY(const ObjectPtr written,
-                 co_await update_status(resources::kNamespaces, ns, std::move(status)));
-    outcome.wrote(namespaces_, *written);
-    ns = written;
+  SKIFF_CO_TRY(const RemainingContent remains, co_await delete_all_content(ns->name()));
+  auto status = namespace_status(*ns, remains, now());
+  if (*status != ns->status()) {
+    Document next(*ns);
+    next.edit().set_status(std::move(status));
+    SKIFF_CO_TRY(ns, co_await namespaces_.update(std::move(next), &outcome, "status"));
   }
   if (remains.empty()) {
     SKIFF_CO_CHECK(co_await finalize(ns));
-    outcome.removed(namespaces_, *ns);
+    outcome.removed(namespaces_.untyped(), *ns.object());
     co_return outcome;
   }
-  Duration& delay = recheck_delays_[ns->name()];
-  delay = delay == Duration{} ? kInitialRecheck : std::min(delay * 2, kMaxRecheck);
-  outcome.requeue_after = delay;
+  outcome.requeue_after =
+      recheck_delays_.try_emplace(ns->name(), kRecheckBackoff).first->second.next();
   co_return outcome;
 }
 
 // Pods are deleted first (KEP-5080), so that the resources they depend on outlive them.
-Task<Result<RemainingContent>> NamespaceController::empty(std::string ns) {
+Task<Result<RemainingContent>> NamespaceController::delete_all_content(std::string ns) {
   RemainingContent remains;
   std::vector<ContentResource> contents = namespace_content();
-  for (const auto& [key, definition] : definitions_.all()) {
-    const auto custom = custom_resource(definition->root());
+  for (const auto definition : definitions_.all()) {
+    const auto custom = custom_resource(definition->json());
     if (!custom || !custom->namespaced) continue;
     contents.push_back({custom->ref.group, custom->ref.version, custom->ref.resource});
   }
@@ -155,20 +143,21 @@ Task<Result<RemainingContent>> NamespaceController::empty(std::string ns) {
 Task<void> NamespaceController::add_aggregated(std::vector<ContentResource>* contents,
                                                RemainingContent* remains) {
   if (!read_api_) co_return;
-  std::vector<std::pair<std::string, std::string>> elsewhere;
-  for (const auto& [key, service] : services_.all()) {
-    const Value& spec = (*service)["spec"];
-    if (!spec["service"].is_object()) continue;
-    elsewhere.emplace_back(spec["group"].as_string(), spec["version"].as_string());
+  std::vector<std::pair<std::string, std::string>> aggregated;
+  for (const auto service : services_.all()) {
+    const auto spec = service->spec();
+    if (spec.has_service()) aggregated.emplace_back(spec.group(), spec.version());
   }
-  for (const auto& [group, version] : elsewhere) {
+  for (const auto& [group, version] : aggregated) {
     const auto found = co_await read_api_("/apis/" + group + "/" + version, ApiQuery());
     if (found) {
-      for (std::string& plural : namespaced_and_deletable(*found)) {
-        contents->push_back({group, version, std::move(plural)});
+      for (const auto r : metav1::APIResourceList(*found).resources()) {
+        if (r.namespaced() && r.verbs().contains("list") && r.verbs().contains("delete")) {
+          contents->push_back({group, version, r.name()});
+        }
       }
     } else {
-      remains->unknown.push_back(group + "/" + version);
+      remains->undiscovered.push_back(group + "/" + version);
     }
   }
 }
@@ -176,29 +165,29 @@ Task<void> NamespaceController::add_aggregated(std::vector<ContentResource>* con
 // Deletes everything, then counts what is still there.
 Task<Result<void>> NamespaceController::delete_content(Ref ref, RemainingContent* remains) {
   client::ListOptions options;
-  options.limit = kPage;
+  options.limit = kPageSize;
   bool any = false;
   do {
     SKIFF_CO_TRY(client::List page, co_await context_.client->list(ref, options));
     any = any || !page.items.empty();
     options.continue_token = std::move(page.continue_token);
     if (pacer_.examine(page.items.size())) co_await yield();
-    SKIFF_CO_CHECK(co_await delete_all(ref, std::move(page.items), remains));
+    SKIFF_CO_CHECK(co_await delete_objects(ref, std::move(page.items), remains));
   } while (!options.continue_token.empty());
-  if (any) co_return co_await count(std::move(ref), remains);
+  if (any) co_return co_await count_remaining(std::move(ref), remains);
   co_return Result<void>{};
 }
 
-Task<Result<void>> NamespaceController::count(Ref ref, RemainingContent* remains) {
+Task<Result<void>> NamespaceController::count_remaining(Ref ref, RemainingContent* remains) {
   client::ListOptions options;
-  options.limit = kPage;
+  options.limit = kPageSize;
   do {
     SKIFF_CO_TRY(client::List page, co_await context_.client->list(ref, options));
     options.continue_token = std::move(page.continue_token);
     for (const ObjectPtr& object : page.items) {
       ++remains->instances[ref.resource + "." + ref.group];
-      for (const Value& f : object->metadata()["finalizers"].items()) {
-        ++remains->finalizers[f.as_string()];
+      for (const std::string& finalizer : api::object_meta(object->root()).finalizers()) {
+        ++remains->finalizers[finalizer];
       }
     }
     if (pacer_.examine(page.items.size())) co_await yield();
@@ -206,17 +195,13 @@ Task<Result<void>> NamespaceController::count(Ref ref, RemainingContent* remains
   co_return Result<void>{};
 }
 
-Task<Result<void>> NamespaceController::delete_all(Ref ref, std::vector<ObjectPtr> items,
-                                                   RemainingContent* remains) {
+Task<Result<void>> NamespaceController::delete_objects(Ref ref, std::vector<ObjectPtr> items,
+                                                       RemainingContent* remains) {
   std::vector<Write> writes;
   for (const ObjectPtr& object : items) {
     if (object->deleting()) continue;
-    Write write;
-    write.type = Write::Type::remove;
-    write.ref = ref.at(object->key());
-    write.delete_options.uid = object->uid();
-    write.delete_options.propagation_policy = "Background";
-    writes.push_back(std::move(write));
+    writes.push_back(delete_write(ref, api::ObjectView(object->root())));
+    writes.back().delete_options.propagation_policy = "Background";
   }
   if (writes.empty()) co_return Result<void>{};
   const auto results = co_await write_in_batches(context_.client, std::move(writes));
@@ -227,12 +212,15 @@ Task<Result<void>> NamespaceController::delete_all(Ref ref, std::vector<ObjectPt
   co_return Result<void>{};
 }
 
-Task<Result<void>> NamespaceController::finalize(ObjectPtr ns) {
-  Value next = ns->root();
-  auto& finalizers = next.member("spec").member("finalizers").mutable_items();
-  std::erase_if(finalizers, [](const Value& f) { return f.as_string() == kFinalizer; });
-  Ref at = resources::kNamespaces.at("", ns->name()).sub("finalize");
-  const auto done = co_await update(at, std::move(next));
+Task<Result<void>> NamespaceController::finalize(NamespacePtr ns) {
+  Document next(*ns);
+  // The list stays even if it becomes empty.
+  next.edit().spec().finalizers().reset();
+  for (const std::string& finalizer : ns->spec().finalizers()) {
+    if (finalizer != kFinalizer) next.edit().spec().finalizers().add(finalizer);
+  }
+  auto request = namespaces_.uncached().update(std::move(next), "finalize");
+  const auto done = co_await std::move(request);
   if (!done && done.error().code != Code::not_found) co_return done.error();
   co_return Result<void>{};
 }
@@ -268,23 +256,25 @@ std::vector<ContentResource> namespace_content() {
   return out;
 }
 
-Value namespace_status(const Value& ns, const RemainingContent& remains, WallTime now) {
-  Value status = ns["status"];
-  status.set("phase", "Terminating");
+Document<corev1::NamespaceStatus> namespace_status(corev1::Namespace ns,
+                                                   const RemainingContent& remains, WallTime now) {
+  Document status(ns.status());
+  status.edit().set_phase("Terminating");
   const auto add_condition = [&](std::string_view type, bool yes, std::string_view reason,
                                  std::string_view message) {
-    set_condition(status, make_condition(type, yes ? "True" : "False", reason, message, now));
+    set_condition(status.edit(), {type, yes ? "True" : "False", reason, message}, now);
   };
-  if (remains.unknown.empty()) {
+  if (remains.undiscovered.empty()) {
     add_condition("NamespaceDeletionDiscoveryFailure", false, "ResourcesDiscovered",
                   "All resources successfully discovered");
   } else {
     std::string which;
-    for (const std::string& version : remains.unknown) {
+    for (const std::string& version : remains.undiscovered) {
       which += (which.empty() ? "" : ", ") + version + ": stale GroupVersion discovery: " + version;
     }
     add_condition("NamespaceDeletionDiscoveryFailure", true, "DiscoveryFailed",
-                  "Discovery failed for some groups, " + std::to_string(remains.unknown.size()) +
+                  "Discovery failed for some groups, " +
+                      std::to_string(remains.undiscovered.size()) +
                       " failing: unable to retrieve the complete list of server APIs: " + which);
   }
   add_condition("NamespaceDeletionGroupVersionParsingFailure", false, "ParsedGroupVersions",

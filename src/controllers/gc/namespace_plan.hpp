@@ -14,14 +14,15 @@ struct RemainingContent {
   std::map<std::string, std::int64_t> instances;   // "pods." -> how many
   std::map<std::string, std::int64_t> finalizers;  // finalizer -> how many objects have it
   std::string failure;                             // why something could not be deleted
-  std::vector<std::string> unknown;  // group-versions whose discovery failed: "v1.example.com"
-  bool empty() const { return instances.empty() && failure.empty() && unknown.empty(); }
+  std::vector<std::string> undiscovered;  // group-versions whose discovery failed: "example.com/v1"
+  bool empty() const { return instances.empty() && failure.empty() && undiscovered.empty(); }
 };
 
 // The five conditions of a Terminating namespace.
-Value namespace_status(const Value& ns, const RemainingContent& remains, WallTime now);
+Document<corev1::NamespaceStatus> namespace_status(corev1::Namespace ns,
+                                                   const RemainingContent& remains, WallTime now);
 
-// Namespaced resources whose objects live and die with their namespace, pods first.
+// The built-in namespaced resources whose objects are deleted with their namespace, pods first.
 struct ContentResource {
   std::string group;
   std::string version;

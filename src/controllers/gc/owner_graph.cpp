@@ -5,22 +5,17 @@
 
 namespace skiff::controllers {
 
-using api::Value;
-
-GraphNode GraphNode::from(std::uint16_t resource, const api::Object& object) {
+GraphNode GraphNode::from(std::uint16_t resource, api::metav1::PartialObjectMetadata object) {
   GraphNode node;
   node.uid = object.uid();
   node.resource = resource;
   node.key = object.key();
-  for (const Value& owner : object.metadata()["ownerReferences"].items()) {
-    node.owners.push_back({owner["uid"].as_string(), owner["blockOwnerDeletion"].as_bool()});
+  for (const auto owner : object.metadata().owner_references()) {
+    node.owners.push_back({owner.uid(), owner.block_owner_deletion()});
   }
   node.deleting = object.deleting();
-  if (!node.deleting) return node;
-  for (const Value& finalizer : object.metadata()["finalizers"].items()) {
-    if (finalizer.as_string() == "foregroundDeletion") node.foreground = true;
-    if (finalizer.as_string() == "orphan") node.orphaning = true;
-  }
+  node.foreground = node.deleting && object.has_finalizer("foregroundDeletion");
+  node.orphaning = node.deleting && object.has_finalizer("orphan");
   return node;
 }
 
@@ -44,21 +39,21 @@ std::size_t OwnerGraph::count_dependents(const std::string& uid) const {
   return it == owners_.end() ? 0 : it->second.dependents.size();
 }
 
-std::vector<const GraphNode*> OwnerGraph::blocking(const std::string& uid) const {
+std::vector<const GraphNode*> OwnerGraph::blocking_dependents(const std::string& uid) const {
   std::vector<const GraphNode*> out = dependents(uid);
   std::erase_if(out, [&](const GraphNode* node) {
     return std::ranges::none_of(node->owners,
-                                [&](const OwnerReference& o) { return o.uid == uid && o.blocks; });
+                                [&](const OwnerEdge& o) { return o.uid == uid && o.blocks; });
   });
   return out;
 }
 
-void OwnerGraph::verified(const std::string& owner, std::uint16_t resource) {
+void OwnerGraph::mark_verified(const std::string& owner, std::uint16_t resource) {
   const auto it = owners_.find(owner);
   if (it != owners_.end()) it->second.verified = resource;
 }
 
-void OwnerGraph::unverify(const std::string& owner) {
+void OwnerGraph::mark_unverified(const std::string& owner) {
   const auto it = owners_.find(owner);
   if (it != owners_.end()) it->second.verified.reset();
 }
@@ -68,13 +63,13 @@ bool OwnerGraph::has_any(std::uint16_t resource) const {
   return it != counts_.end() && it->second > 0;
 }
 
-// An owner that waits for its dependents has one less.
-void OwnerGraph::released(const std::string& owner, GcCandidates& out) const {
+// Called when an owner has one blocking dependent fewer. Adds it if it waits for them.
+void OwnerGraph::recheck_owner(const std::string& owner, GcCandidates& out) const {
   const GraphNode* node = find(owner);
   if (node != nullptr && node->foreground) out.push_back({owner});
 }
 
-void OwnerGraph::link(const GraphNode& node, const OwnerReference& owner, GcCandidates& out) {
+void OwnerGraph::link(const GraphNode& node, const OwnerEdge& owner, GcCandidates& out) {
   Owner& entry = owners_[owner.uid];
   entry.dependents.insert(node.uid);
   const GraphNode* seen = find(owner.uid);
@@ -88,7 +83,7 @@ void OwnerGraph::unlink(const std::string& dependent, const std::string& owner, 
   if (it == owners_.end()) return;
   it->second.dependents.erase(dependent);
   if (it->second.dependents.empty()) owners_.erase(it);
-  released(owner, out);
+  recheck_owner(owner, out);
 }
 
 GcCandidates OwnerGraph::put(GraphNode node) {
@@ -98,7 +93,7 @@ GcCandidates OwnerGraph::put(GraphNode node) {
     GcCandidates out;
     const GraphNode old = std::move(nodes_.extract(node.uid).mapped());
     --counts_[old.resource];
-    for (const OwnerReference& owner : old.owners) unlink(old.uid, owner.uid, out);
+    for (const OwnerEdge& owner : old.owners) unlink(old.uid, owner.uid, out);
     return out;
   }
   GcCandidates out;
@@ -109,19 +104,19 @@ GcCandidates OwnerGraph::put(GraphNode node) {
   const GraphNode& now = it->second;
   const auto blocks_by_uid = [](const GraphNode& of) {
     std::map<std::string_view, bool> blocks;
-    for (const OwnerReference& owner : of.owners) blocks.emplace(owner.uid, owner.blocks);
+    for (const OwnerEdge& owner : of.owners) blocks.emplace(owner.uid, owner.blocks);
     return blocks;
   };
   const auto before = blocks_by_uid(old), after = blocks_by_uid(now);
-  for (const OwnerReference& owner : old.owners) {
+  for (const OwnerEdge& owner : old.owners) {
     const auto kept = after.find(owner.uid);
     if (kept == after.end()) {
       unlink(uid, owner.uid, out);
     } else if (owner.blocks && !kept->second) {
-      released(owner.uid, out);
+      recheck_owner(owner.uid, out);
     }
   }
-  for (const OwnerReference& owner : now.owners) {
+  for (const OwnerEdge& owner : now.owners) {
     if (!before.contains(owner.uid)) link(now, owner, out);
   }
   if (now.foreground && !old.foreground) {
@@ -136,7 +131,7 @@ GcCandidates OwnerGraph::erase(const std::string& uid) {
   GcCandidates out;
   if (auto node = nodes_.extract(uid)) {
     --counts_[node.mapped().resource];
-    for (const OwnerReference& owner : node.mapped().owners) unlink(uid, owner.uid, out);
+    for (const OwnerEdge& owner : node.mapped().owners) unlink(uid, owner.uid, out);
   }
   const auto entry = owners_.find(uid);
   if (entry == owners_.end()) return out;

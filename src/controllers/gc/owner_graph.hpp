@@ -14,26 +14,26 @@
 #include <unordered_map>
 #include <vector>
 
-#include "skiff/api/object.hpp"
+#include "skiff/api/views/meta.hpp"
 
 namespace skiff::controllers {
 
-struct OwnerReference {
+struct OwnerEdge {
   std::string uid;
   bool blocks = false;  // blockOwnerDeletion
-  bool operator==(const OwnerReference&) const = default;
+  bool operator==(const OwnerEdge&) const = default;
 };
 
 struct GraphNode {
   std::string uid;
   std::uint16_t resource = 0;  // the collector's number for the resource
   api::NamespacedName key;
-  std::vector<OwnerReference> owners;
+  std::vector<OwnerEdge> owners;
   bool deleting = false;
   bool foreground = false;  // being deleted, waits for its dependents to be deleted
   bool orphaning = false;   // being deleted, waits for its dependents to be orphaned
 
-  static GraphNode from(std::uint16_t resource, const api::Object& object);
+  static GraphNode from(std::uint16_t resource, api::metav1::PartialObjectMetadata object);
   bool needed() const { return !owners.empty() || foreground || orphaning; }
 };
 
@@ -58,12 +58,12 @@ class OwnerGraph {
   std::vector<const GraphNode*> dependents(const std::string& uid) const;  // by UID
   std::size_t count_dependents(const std::string& uid) const;
   // Returns the dependents that block a foreground deletion.
-  std::vector<const GraphNode*> blocking(const std::string& uid) const;
+  std::vector<const GraphNode*> blocking_dependents(const std::string& uid) const;
 
   // Records that the API confirmed the owner's existence, so its dependents need no recheck until
   // it is erased.
-  void verified(const std::string& owner, std::uint16_t resource);
-  void unverify(const std::string& owner);
+  void mark_verified(const std::string& owner, std::uint16_t resource);
+  void mark_unverified(const std::string& owner);
 
   std::size_t size() const noexcept { return nodes_.size(); }
   bool has_any(std::uint16_t resource) const;
@@ -73,9 +73,9 @@ class OwnerGraph {
     std::set<std::string> dependents;
     std::optional<std::uint16_t> verified;
   };
-  void link(const GraphNode& node, const OwnerReference& owner, GcCandidates& out);
+  void link(const GraphNode& node, const OwnerEdge& owner, GcCandidates& out);
   void unlink(const std::string& dependent, const std::string& owner, GcCandidates& out);
-  void released(const std::string& owner, GcCandidates& out) const;
+  void recheck_owner(const std::string& owner, GcCandidates& out) const;
 
   std::unordered_map<std::string, GraphNode> nodes_;
   std::unordered_map<std::string, Owner> owners_;

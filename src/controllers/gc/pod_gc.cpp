@@ -9,17 +9,17 @@ namespace skiff::controllers {
 namespace {
 
 // A node may be deleted and come back under its name, as on a reinstallation.
-constexpr Duration kQuarantine = 40s;
+constexpr Duration kNodeGracePeriod = 40s;
 const NamespacedName kFinished{"", "finished pods"};
 
-bool out_of_service(const api::Object& node) {
-  return node_readiness(node.root()) != "True" &&
-         std::ranges::any_of(node["spec"]["taints"].items(),
-                             [](const Value& t) { return t["key"].as_string() == kOutOfService; });
+bool out_of_service(corev1::Node node) {
+  return !api::is_ready(node) && std::ranges::any_of(node.spec().taints(), [](corev1::Taint taint) {
+    return taint.key() == kOutOfService;
+  });
 }
 
-bool counts_as_finished(const ObjectPtr& pod) {
-  return pod && api::is_pod_terminal(pod->root()) && !pod->deleting();
+bool counts_as_finished(const PodPtr& pod) {
+  return pod && api::is_pod_terminal(*pod) && !pod->deleting();
 }
 
 class PodGcController final : public LoopController {
@@ -27,57 +27,57 @@ class PodGcController final : public LoopController {
   PodGcController(Context context, std::size_t limit)
       : LoopController(context),
         limit_(limit),
-        nodes_(informer(resources::kNodes)),
-        pods_(informer(resources::kPods)),
+        nodes_(resource<corev1::Node>()),
+        pods_(resource<corev1::Pod>()),
         pacer_(context.env, "podgc") {
-    pods_.add_index(kPodsByNode, node_of_pod);
+    pods_.untyped().add_index(kPodsByNode, node_of_pod);
   }
 
   std::string_view name() const override { return "podgc"; }
 
   void watch(WorkQueue& queue) override {
-    pods_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    pods_.add_handler([this, &queue](const PodPtr& previous, const PodPtr& current) {
       pod_changed(previous, current, queue);
     });
-    nodes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      const bool gone = !current;
-      if (!gone && !out_of_service(*current)) return;
-      const std::string& node = (gone ? previous : current)->name();
-      for (const ObjectPtr& pod : pods_.by_index(kPodsByNode, node)) {
-        queue.add_after(pod->key(), gone ? kQuarantine : Duration{});
-      }
-    });
+    nodes_.add_handler(
+        [this, &queue](const Ptr<corev1::Node>& previous, const Ptr<corev1::Node>& current) {
+          const bool gone = !current;
+          if (!gone && !out_of_service(*current)) return;
+          const std::string& node = (gone ? previous : current)->name();
+          for (const PodPtr& pod : pods_.by_index(kPodsByNode, node)) {
+            queue.add_after(pod->key(), gone ? kNodeGracePeriod : Duration{});
+          }
+        });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  void pod_changed(const ObjectPtr& previous, const ObjectPtr& current, WorkQueue& queue);
-  Task<Result<Outcome>> trim();
+  void pod_changed(const PodPtr& previous, const PodPtr& current, WorkQueue& queue);
+  Task<Result<Outcome>> delete_excess_finished();
   Task<Result<bool>> node_gone(std::string node);
-  Task<Result<Outcome>> force(ObjectPtr pod, std::string reason, std::string message);
+  Task<Result<Outcome>> force_delete(PodPtr pod, std::string reason, std::string message);
 
   std::size_t limit_;
-  Informer& nodes_;
-  Informer& pods_;
+  CachedResource<corev1::Node> nodes_;
+  CachedResource<corev1::Pod> pods_;
   ScanPacer pacer_;
   std::set<std::pair<WallTime, NamespacedName>> finished_;  // by creation time
 };
 
-void PodGcController::pod_changed(const ObjectPtr& previous, const ObjectPtr& current,
-                                  WorkQueue& queue) {
+void PodGcController::pod_changed(const PodPtr& previous, const PodPtr& current, WorkQueue& queue) {
   if (counts_as_finished(previous)) finished_.erase({created_at(*previous), previous->key()});
   if (!current) return;
   if (counts_as_finished(current)) finished_.emplace(created_at(*current), current->key());
   if (limit_ > 0 && finished_.size() > limit_) queue.add(kFinished);
-  const std::string& node = (*current)["spec"]["nodeName"].as_string();
+  const std::string& node = current->spec().node_name();
   if (node.empty()) {
     if (current->deleting()) queue.add(current->key());
     return;
   }
-  const ObjectPtr known = nodes_.get("", node);
+  const auto known = nodes_.get("", node);
   if (!known) {
-    queue.add_after(current->key(), kQuarantine);
+    queue.add_after(current->key(), kNodeGracePeriod);
   } else if (current->deleting() && out_of_service(*known)) {
     queue.add(current->key());
   }
@@ -85,63 +85,63 @@ void PodGcController::pod_changed(const ObjectPtr& previous, const ObjectPtr& cu
 
 Task<Result<Outcome>> PodGcController::reconcile(NamespacedName key) {
   if (key == kFinished) {
-    auto trimmed = co_await trim();
-    co_return trimmed;
+    auto outcome = co_await delete_excess_finished();
+    co_return outcome;
   }
-  const ObjectPtr pod = pods_.get(key);
+  const PodPtr pod = pods_.get(key);
   if (!pod) co_return Outcome{};
-  const std::string node = (*pod)["spec"]["nodeName"].as_string();
+  const std::string node = pod->spec().node_name();
   std::string reason;
   std::string message;
-  bool doomed = false;
+  bool must_delete = false;
   if (node.empty()) {
-    doomed = pod->deleting();
-  } else if (const ObjectPtr known = nodes_.get("", node)) {
-    doomed = pod->deleting() && out_of_service(*known);
+    must_delete = pod->deleting();
+  } else if (const auto known = nodes_.get("", node)) {
+    must_delete = pod->deleting() && out_of_service(*known);
   } else {
     // The cache may be stale, so confirm with a live read before deleting.
-    SKIFF_CO_TRY(doomed, co_await node_gone(node));
+    SKIFF_CO_TRY(must_delete, co_await node_gone(node));
     reason = "DeletionByPodGC";
     message = "PodGC: node no longer exists";
   }
-  if (!doomed) co_return Outcome{};
-  auto done = co_await force(pod, std::move(reason), std::move(message));
+  if (!must_delete) co_return Outcome{};
+  auto done = co_await force_delete(pod, std::move(reason), std::move(message));
   co_return done;
 }
 
 Task<Result<bool>> PodGcController::node_gone(std::string node) {
-  Ref at = resources::kNodes.at("", node);
-  const auto found = co_await context_.client->get(std::move(at));
+  const NamespacedName key{"", std::move(node)};
+  auto request = nodes_.uncached().get(key);
+  const auto found = co_await std::move(request);
   if (found) co_return false;
   if (found.error().code == Code::not_found) co_return true;
   co_return found.error();
 }
 
-// There is no kubelet to confirm the pod's end: it is declared over and deleted.
-Task<Result<Outcome>> PodGcController::force(ObjectPtr pod, std::string reason,
-                                             std::string message) {
+// No kubelet will confirm the pod's termination, so it is marked as failed and deleted at once.
+Task<Result<Outcome>> PodGcController::force_delete(PodPtr pod, std::string reason,
+                                                    std::string message) {
   Outcome outcome;
-  Value status = disrupted_status(pod->root(), reason, message, true, now());
-  if (!(status == (*pod)["status"])) {
-    const auto marked = co_await update_status(resources::kPods, pod, std::move(status));
+  const auto pods = pods_.uncached();
+  Document status = disrupted_status(*pod, reason, message, true, now());
+  if (*status != pod->status()) {
+    const auto marked = co_await pods.update_status(pod, std::move(status));
     if (!marked && marked.error().code != Code::not_found) co_return marked.error();
   }
   client::DeleteOptions options;
   options.grace_period_seconds = 0;
-  options.uid = pod->uid();
-  Ref at = resources::kPods.at(pod->key());
-  const auto removed = co_await context_.client->remove(std::move(at), std::move(options));
+  const auto removed = co_await pods.remove(pod, options);
   if (!removed && removed.error().code != Code::not_found) co_return removed.error();
-  outcome.removed(pods_, *pod);
+  outcome.removed(pods_.untyped(), *pod.object());
   co_return outcome;
 }
 
 // Deletes the oldest finished pods until `limit_` are left.
-Task<Result<Outcome>> PodGcController::trim() {
+Task<Result<Outcome>> PodGcController::delete_excess_finished() {
   Outcome outcome;
-  std::vector<ObjectPtr> finished;
+  std::vector<PodPtr> finished;
   for (auto at = finished_.begin(); finished_.size() > limit_ + finished.size();) {
-    ObjectPtr pod = pods_.get(at->second);
+    PodPtr pod = pods_.get(at->second);
     // The events of a quarantined pod are skipped.
     if (!counts_as_finished(pod)) {
       at = finished_.erase(at);
@@ -152,18 +152,14 @@ Task<Result<Outcome>> PodGcController::trim() {
   }
   pacer_.examine(finished.size());
   std::vector<Write> writes;
-  for (const ObjectPtr& pod : finished) {
-    Write write;
-    write.type = Write::Type::remove;
-    write.ref = resources::kPods.at(pod->key());
-    write.delete_options.uid = pod->uid();
-    write.delete_options.grace_period_seconds = 0;
-    writes.push_back(std::move(write));
+  for (const PodPtr& pod : finished) {
+    writes.push_back(delete_write(resources::kPods, *pod));
+    writes.back().delete_options.grace_period_seconds = 0;
   }
   const auto results = co_await write_in_batches(context_.client, std::move(writes));
   for (std::size_t i = 0; i < results.size(); ++i) {
     if (results[i]) {
-      outcome.removed(pods_, *finished[i]);
+      outcome.removed(pods_.untyped(), *finished[i].object());
     } else if (results[i].error().code != Code::not_found) {
       outcome.retry = results[i].error();
     }

@@ -227,7 +227,7 @@ class EndpointSliceController final : public SliceWriter {
         !uses_topology_mode(*service)) {
       input.changed = changed_pods(key.ns, std::move(before.mapped().pods), pods);
     } else {
-      for (ObjectPtr& pod : pods_.candidates(key)) pods.emplace_back(std::move(pod));
+      pods = pods_.candidates(key);
     }
     ZoneOf zone_of = [this](const std::string& node) { return zone_in(nodes_.get("", node)); };
     input.desired = co_await service_groups(service, std::move(pods), std::move(zone_of), &pacer_);

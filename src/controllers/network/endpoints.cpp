@@ -18,14 +18,14 @@ bool is_managed(corev1::Endpoints endpoints) {
 // kMaxAddresses by name.
 class AddressTally final : public PodTally {
  public:
-  AddressTally(Ptr<corev1::Service> service, std::vector<ObjectPtr> initial)
+  AddressTally(Ptr<corev1::Service> service, std::vector<PodPtr> initial)
       : PodTally(std::move(initial)),
         service_(std::move(service)),
         selector_(api::LabelSelector::from_map(service_->spec().selector().json())) {}
 
-  void set(const std::string& name, const ObjectPtr& pod) override {
-    const bool has_address = pod && selector_.matches(pod->labels()) &&
-                             !subset_address(*service_, corev1::Pod(pod->root())).empty();
+  void set(const std::string& name, const PodPtr& pod) override {
+    const bool has_address =
+        pod && selector_.matches(pod->labels().json()) && !subset_address(*service_, *pod).empty();
     if (has_address) {
       names_.insert(name);
     } else if (names_.erase(name) == 0) {
@@ -79,7 +79,7 @@ class EndpointsController final : public LoopController {
       const auto tally = tallies_.find(service);
       if (tally == tallies_.end()) return;
       if (pod.is_set()) {
-        tally->second->record(pod.name(), pods_.pods().untyped().get(pod.key()));
+        tally->second->record(pod.name(), pods_.pods().get(pod.key()));
       } else {
         tallies_.erase(tally);
       }

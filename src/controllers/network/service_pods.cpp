@@ -1,6 +1,5 @@
 #include "network/service_pods.hpp"
 
-#include "objects.hpp"
 #include "pod_index.hpp"
 
 namespace skiff::controllers {
@@ -88,10 +87,10 @@ std::vector<NamespacedName> ServicePods::services_of(corev1::Pod pod) const {
   return out;
 }
 
-std::vector<ObjectPtr> ServicePods::candidates(const NamespacedName& service) const {
+std::vector<PodPtr> ServicePods::candidates(const NamespacedName& service) const {
   const api::LabelSelector* selector = selector_of(service);
   if (selector == nullptr) return {};
-  return pod_candidates(pods_.untyped(), service.ns, *selector);
+  return pod_candidates(pods_, service.ns, *selector);
 }
 
 const api::LabelSelector* ServicePods::selector_of(const NamespacedName& service) const {

@@ -5,8 +5,8 @@
 #include <map>
 #include <set>
 
-#include "api_types.hpp"
 #include "controller.hpp"
+#include "objects.hpp"
 #include "skiff/api/selector.hpp"
 
 namespace skiff::controllers {
@@ -27,7 +27,7 @@ class ServicePods {
   // The Services that select `pod`.
   std::vector<NamespacedName> services_of(corev1::Pod pod) const;
   // A superset of the pods that a Service selects.
-  std::vector<ObjectPtr> candidates(const NamespacedName& service) const;
+  std::vector<PodPtr> candidates(const NamespacedName& service) const;
 
   const CachedResource<corev1::Pod>& pods() const noexcept { return pods_; }
   const CachedResource<corev1::Service>& services() const noexcept { return services_; }

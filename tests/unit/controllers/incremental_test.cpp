@@ -4,8 +4,8 @@
 #include <catch2/generators/catch_generators.hpp>
 #include <set>
 
+#include "documents.hpp"
 #include "manager.hpp"
-#include "objects.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/base/log.hpp"
@@ -63,8 +63,7 @@ class Workload {
 
   void set_ready(const api::Object& pod, bool ready) {
     Value status = pod["status"];
-    set_condition(status,
-                  make_condition("Ready", ready ? "True" : "False", "", "", loop.clock.wall()));
+    set_ready_condition(status, ready, loop.clock.wall());
     patch(kPods.at(pod.key()).sub("status"), Value::object({{"status", std::move(status)}}));
   }
 
@@ -210,12 +209,13 @@ void check_counts(Workload& w) {
         endpoints.insert(fmt::format("{} {} {}", pod->uid(), ip["ip"].as_string(), ready));
       }
     }
-    if (!controlled_by(root, set->uid())) continue;
-    expected["terminatingReplicas"] += pod_terminating(root);
-    if (!pod_active(root)) continue;
+    if (!controlled_by(corev1::Pod(root), set->uid())) continue;
+    expected["terminatingReplicas"] += pod_terminating(corev1::Pod(root));
+    if (!pod_active(corev1::Pod(root))) continue;
     expected["replicas"] += 1;
     expected["readyReplicas"] += ready;
-    expected["availableReplicas"] += pod_available(root, min_ready, w.loop.clock.wall());
+    expected["availableReplicas"] +=
+        pod_available(corev1::Pod(root), min_ready, w.loop.clock.wall());
     expected["fullyLabeledReplicas"] += pod->labels()["tier"].as_string() == "front";
   }
   for (const auto& [field, count] : expected) {

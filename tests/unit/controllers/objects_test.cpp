@@ -38,13 +38,14 @@ TEST_CASE("conditions keep their transition time while their status stays") {
   const WallTime t1{std::chrono::seconds(100)};
   const WallTime t2{std::chrono::seconds(200)};
   Value status;
-  CHECK(set_condition(status, make_condition("Ready", "True", "A", "", t1)));
-  CHECK_FALSE(set_condition(status, make_condition("Ready", "True", "A", "", t2)));
-  CHECK(set_condition(status, make_condition("Ready", "True", "B", "", t2)));
+  const api::StructEditor edit(status);
+  CHECK(set_condition(edit, {"Ready", "True", "A", ""}, t1));
+  CHECK_FALSE(set_condition(edit, {"Ready", "True", "A", ""}, t2));
+  CHECK(set_condition(edit, {"Ready", "True", "B", ""}, t2));
   CHECK(api::find_condition(status, "Ready")["lastTransitionTime"].as_string() == format_time(t1));
-  CHECK(set_condition(status, make_condition("Ready", "False", "B", "", t2)));
+  CHECK(set_condition(edit, {"Ready", "False", "B", ""}, t2));
   CHECK(api::find_condition(status, "Ready")["lastTransitionTime"].as_string() == format_time(t2));
-  CHECK(erase_condition(status, "Ready"));
-  CHECK_FALSE(erase_condition(status, "Ready"));
+  CHECK(api::remove_condition(edit, "Ready"));
+  CHECK_FALSE(api::remove_condition(edit, "Ready"));
   CHECK(api::find_condition(status, "Ready").is_null());
 }

@@ -123,8 +123,9 @@ class Workload {
     return test::examined_objects(loop, controller_) - before;
   }
 
-  std::int64_t count_pods(bool (*matches)(const Value&)) const {
-    return std::ranges::count_if(api.all(kPods), [&](auto& pod) { return matches(pod->root()); });
+  std::int64_t count_pods(bool (*matches)(corev1::Pod)) const {
+    return std::ranges::count_if(api.all(kPods),
+                                 [&](auto& pod) { return matches(corev1::Pod(pod->root())); });
   }
 
   test::Loop loop;
@@ -148,6 +149,10 @@ Workload stateful_set(const std::string& spec) {
 
 Workload job(const std::string& spec) {
   return {"job", resources::kJobs, "apiVersion: batch/v1, kind: Job", spec};
+}
+
+batchv1::JobCondition finished_condition(const Workload& w) {
+  return controllers::finished_condition(batchv1::Job(w.api.find(w.ref)->root()));
 }
 
 void change_stateful_set(Workload& w) {
@@ -199,8 +204,8 @@ TEST_CASE("after random changes, a scan of a StatefulSet's pods finds nothing to
   for (int round = 0; round < 200; ++round) {
     INFO(spec << ", round " << round);
     w.random_round([&] { change_stateful_set(w); });
-    REQUIRE(w["status"]["readyReplicas"].as_int() == w.count_pods([](const Value& pod) {
-      return api::is_ready(pod) && api::controller_of(pod) != nullptr;
+    REQUIRE(w["status"]["readyReplicas"].as_int() == w.count_pods([](corev1::Pod pod) {
+      return api::is_ready(pod) && api::controller_of(pod).is_set();
     }));
   }
 }
@@ -275,9 +280,9 @@ TEST_CASE("a large Job that fails stops all of its pods and counts each once") {
   w.set_status(*w.api.all(kPods).front(), "Failed", false);
   w.loop.run(5s);
   CHECK(w.count_pods(pod_active) == 0);
-  CHECK(job_end(w.api.find(w.ref)->root()).is_null());
+  CHECK(!finished_condition(w).is_set());
   w.converge();
-  CHECK(job_end(w.api.find(w.ref)->root())["type"].as_string() == "Failed");
+  CHECK(finished_condition(w).type() == "Failed");
   CHECK(w["status"]["failed"].as_int() == 1200);
   CHECK(w.count_pods(has_job_finalizer) == 0);
 }
@@ -302,5 +307,5 @@ TEST_CASE("a Job reaches its deadline on time while the creation of its pods kee
   };
   w.patch(w.ref, "spec: {parallelism: 1}");
   w.loop.run(700s);
-  CHECK(job_end(w.api.find(w.ref)->root())["reason"].as_string() == "DeadlineExceeded");
+  CHECK(finished_condition(w).reason() == "DeadlineExceeded");
 }

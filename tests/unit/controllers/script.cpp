@@ -4,7 +4,7 @@
 #include <set>
 #include <sstream>
 
-#include "objects.hpp"
+#include "documents.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/base/text.hpp"
@@ -179,12 +179,14 @@ class World {
   std::string ready(const std::string& count, bool desired) {
     std::vector<ObjectPtr> pods;
     for (const ObjectPtr& pod : api_.all(client::resources::kPods)) {
-      if (controllers::pod_active(pod->root()) && api::is_ready(pod->root()) != desired) {
+      if (controllers::pod_active(api::corev1::Pod(pod->root())) &&
+          api::is_ready(pod->root()) != desired) {
         pods.push_back(pod);
       }
     }
-    std::ranges::stable_sort(pods, {},
-                             [](const ObjectPtr& p) { return controllers::created_at(*p); });
+    std::ranges::stable_sort(pods, {}, [](const ObjectPtr& p) {
+      return controllers::created_at(api::ObjectView(p->root()));
+    });
     if (count != "all")
       pods.resize(std::min(pods.size(), static_cast<std::size_t>(std::stoll(count))));
     for (const ObjectPtr& pod : pods) {
@@ -195,9 +197,7 @@ class World {
         status.set("podIP", ip);
         status.member("podIPs").push_back(Value::object({{"ip", ip}}));
       }
-      controllers::set_condition(
-          status, controllers::make_condition("Ready", desired ? "True" : "False", "", "",
-                                              loop_.clock.wall()));
+      controllers::set_ready_condition(status, desired, loop_.clock.wall());
       const Value patch = Value::object({{"status", std::move(status)}});
       (void)api_.patch_now(client::resources::kPods.at(pod->key()).sub("status"), patch);
     }
@@ -208,10 +208,11 @@ class World {
   std::string finish(const Words& words) {
     std::vector<ObjectPtr> pods;
     for (const ObjectPtr& pod : api_.all(client::resources::kPods)) {
-      if (controllers::pod_active(pod->root())) pods.push_back(pod);
+      if (controllers::pod_active(api::corev1::Pod(pod->root()))) pods.push_back(pod);
     }
-    std::ranges::stable_sort(pods, {},
-                             [](const ObjectPtr& p) { return controllers::created_at(*p); });
+    std::ranges::stable_sort(pods, {}, [](const ObjectPtr& p) {
+      return controllers::created_at(api::ObjectView(p->root()));
+    });
     pods.resize(std::min(pods.size(), static_cast<std::size_t>(std::stoll(words.at(1)))));
     const std::int64_t code = words.size() > 3 ? std::stoll(words[3]) : 0;
     const Value ended =
@@ -222,8 +223,7 @@ class World {
       Value container = Value::object({{"name", "c"}});
       container.member("state").set("terminated", ended);
       status.set("containerStatuses", Value::array({container}));
-      controllers::set_condition(
-          status, controllers::make_condition("Ready", "False", "", "", loop_.clock.wall()));
+      controllers::set_ready_condition(status, false, loop_.clock.wall());
       const Value patch = Value::object({{"status", std::move(status)}});
       (void)api_.patch_now(client::resources::kPods.at(pod->key()).sub("status"), patch);
     }

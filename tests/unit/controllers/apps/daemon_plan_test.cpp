@@ -1,6 +1,7 @@
 #include <catch2/catch_test_macros.hpp>
 #include <random>
 
+#include "../documents.hpp"
 #include "apps/daemon_set.hpp"
 #include "apps/revisions.hpp"
 
@@ -11,8 +12,6 @@ namespace {
 
 const WallTime kNow{std::chrono::hours(24 * 365 * 50)};
 
-ObjectPtr parse(const std::string& yaml) { return api::Object::make(*api::parse_yaml(yaml)); }
-
 struct World {
   std::int64_t surge = 0;
   std::int64_t unavailable = 1;
@@ -22,23 +21,22 @@ struct World {
   std::map<std::string, Value> pods;
   int next = 0;
 
-  DaemonView view() const {
-    DaemonView v;
+  DaemonSetSnapshot snapshot() const {
+    DaemonSetSnapshot v;
     Value rolling = Value::object({{"maxSurge", surge}, {"maxUnavailable", unavailable}});
     Value strategy = Value::object({{"type", on_delete ? "OnDelete" : "RollingUpdate"}});
     if (!on_delete) strategy.set("rollingUpdate", std::move(rolling));
-    Value set = parse(
-                    "metadata: {name: d, namespace: n, uid: d}\n"
-                    "spec: {template: {spec: {nodeSelector: {fit: 'yes'}}}}")
-                    ->root();
+    Value set = *api::parse_yaml(
+        "metadata: {name: d, namespace: n, uid: d}\n"
+        "spec: {template: {spec: {nodeSelector: {fit: 'yes'}}}}");
     set.member("spec").set("updateStrategy", std::move(strategy));
-    v.set = api::Object::make(std::move(set));
+    v.set = make_object<appsv1::DaemonSet>(std::move(set));
     for (const auto& [name, kind] : nodes) {
-      v.nodes.push_back(
-          parse("metadata: {name: " + name + ", labels: {fit: " + (kind == 0 ? "'no'" : "'yes'") +
-                "}}\nspec: {taints: [" + (kind == 1 ? "{key: k, effect: NoSchedule}" : "") + "]}"));
+      v.nodes.push_back(parse_object<corev1::Node>(
+          "metadata: {name: " + name + ", labels: {fit: " + (kind == 0 ? "'no'" : "'yes'") +
+          "}}\nspec: {taints: [" + (kind == 1 ? "{key: k, effect: NoSchedule}" : "") + "]}"));
     }
-    for (const auto& [name, pod] : pods) v.pods.push_back(api::Object::make(pod));
+    for (const auto& [name, pod] : pods) v.pods.push_back(make_object<corev1::Pod>(pod));
     v.hash = hash;
     v.failure_delay = [](const std::string&) { return Duration{}; };
     return v;
@@ -47,13 +45,12 @@ struct World {
   static bool deleting(const Value& pod) { return !pod["metadata"]["deletionTimestamp"].is_null(); }
   static void set_ready(Value& pod, bool ready) {
     pod.member("status").set("phase", "Running");
-    set_condition(pod.member("status"),
-                  make_condition("Ready", ready ? "True" : "False", "", "", kNow - 1h));
+    set_ready_condition(pod.member("status"), ready, kNow - 1h);
   }
   std::int64_t available_on_fitting() const {
     std::set<std::string> up;
     for (const auto& [name, pod] : pods) {
-      const auto node = nodes.find(daemon_node(pod));
+      const auto node = nodes.find(target_node(corev1::Pod(pod)));
       if (!deleting(pod) && api::is_ready(pod) && node != nodes.end() && node->second == 2) {
         up.insert(node->first);
       }
@@ -64,7 +61,7 @@ struct World {
   void apply(const DaemonPlan& plan) {
     for (const std::string& node : plan.create_on) {
       REQUIRE(nodes.at(node) == 2);
-      Value pod = daemon_pod(*view().set, hash, node);
+      Value pod = daemon_pod(*snapshot().set, hash, node).release();
       const std::string name = "p" + std::to_string(next++);
       pod.member("metadata").set("name", name);
       pod.member("metadata")
@@ -72,7 +69,7 @@ struct World {
       pod.member("status").set("phase", "Pending");
       pods.emplace(name, std::move(pod));
     }
-    for (const ObjectPtr& pod : plan.removed) {
+    for (const PodPtr& pod : plan.removed) {
       Value& meta = pods.at(pod->name()).member("metadata");
       REQUIRE(meta["deletionTimestamp"].is_null());
       meta.set("deletionTimestamp", format_time(kNow));
@@ -87,7 +84,7 @@ struct World {
 void step(World& w) {
   const std::int64_t before = w.available_on_fitting();
   const auto desired = std::ranges::count_if(w.nodes, [](const auto& n) { return n.second == 2; });
-  const DaemonPlan plan = plan_daemon_set(w.view(), kNow);
+  const DaemonPlan plan = plan_daemon_set(w.snapshot(), kNow);
   w.apply(plan);
   const std::int64_t lost = before - w.available_on_fitting();
   if (w.on_delete || w.surge > 0) {
@@ -132,12 +129,12 @@ TEST_CASE("DaemonSet invariants hold in any state, and it converges") {
         if (!api::is_pod_terminal(pod)) World::set_ready(pod, true);
       }
     }
-    const DaemonPlan plan = plan_daemon_set(w.view(), kNow);
+    const DaemonPlan plan = plan_daemon_set(w.snapshot(), kNow);
     REQUIRE(plan.create_on.empty());
     REQUIRE(plan.removed.empty());
     std::map<std::string, int> on;
     for (const auto& [name, pod] : w.pods) {
-      ++on[daemon_node(pod)];
+      ++on[target_node(corev1::Pod(pod))];
       const bool fresh = pod["metadata"]["labels"][kRevisionLabel].as_string() == w.hash;
       if (!w.on_delete) REQUIRE(fresh);
     }
@@ -181,7 +178,8 @@ TEST_CASE("nodes fit by name, labels, affinity and taints") {
   };
   for (const Row& row : rows) {
     INFO(row.spec << " on " << row.node);
-    const NodeFit fit(daemon_spec(*api::parse_yaml(row.spec)));
-    CHECK(fit(*parse(row.node)) == row.verdict);
+    const Document<corev1::PodSpec> spec(*api::parse_yaml(row.spec));
+    const NodeFit fit(*spec);
+    CHECK(fit(*parse_object<corev1::Node>(row.node)) == row.verdict);
   }
 }

@@ -4,6 +4,7 @@
 #include <catch2/generators/catch_generators.hpp>
 #include <ranges>
 
+#include "../documents.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/base/env.hpp"
 
@@ -12,16 +13,13 @@ using namespace skiff::controllers;
 
 namespace {
 
-ObjectPtr object_of(const std::string& yaml) {
-  return api::Object::make(api::parse_yaml(yaml).value());
-}
-
 // A DaemonSet with an available pod of revision "a" on each node, and its tally.
 class Daemons {
  public:
   Daemons(std::size_t nodes, const std::string& spec)
       : size_(nodes),
-        set_(object_of("{metadata: {uid: u}, spec: {" + spec + "}, status: {}}")),
+        set_(parse_object<appsv1::DaemonSet>("{metadata: {uid: u}, spec: {" + spec +
+                                             "}, status: {}}")),
         tally_(set_, {}, {}, {}) {
     for (std::size_t i = 0; i < nodes; ++i) {
       set_node(i, "");
@@ -33,7 +31,7 @@ class Daemons {
   void set_pod(std::size_t number, std::size_t node, const char* revision, bool ready,
                const char* phase = "Running", bool deleting = false) {
     const std::string name = "p" + std::to_string(number);
-    pods_[name] = object_of(fmt::format(
+    pods_[name] = parse_object<corev1::Pod>(fmt::format(
         "{{metadata: {{name: {}, {} labels: {{controller-revision-hash: {}}}, ownerReferences: "
         "[{{uid: u, controller: true}}]}}, spec: {{nodeName: n{}}}, status: {{phase: {}, "
         "conditions: [{{type: Ready, status: '{}', lastTransitionTime: '{}'}}]}}}}",
@@ -71,7 +69,7 @@ class Daemons {
 
   // Repairs what `plan` would, so that rolling updates get their turn.
   void carry_out(const DaemonPlan& plan) {
-    for (const ObjectPtr& pod : plan.removed | std::views::take(10)) {
+    for (const PodPtr& pod : plan.removed | std::views::take(10)) {
       pods_.erase(pod->name());
       tally_.set(pod->name(), nullptr);
     }
@@ -80,25 +78,25 @@ class Daemons {
     }
   }
 
-  DaemonView complete_view() const {
-    DaemonView view = empty_view();
-    for (const auto& [name, node] : nodes_) view.nodes.push_back(node);
-    for (const auto& [name, pod] : pods_) view.pods.push_back(pod);
-    return view;
+  DaemonSetSnapshot complete_snapshot() const {
+    DaemonSetSnapshot snapshot = empty_snapshot();
+    for (const auto& [name, node] : nodes_) snapshot.nodes.push_back(node);
+    for (const auto& [name, pod] : pods_) snapshot.pods.push_back(pod);
+    return snapshot;
   }
 
-  DaemonView tallied_view() {
-    DaemonView view = empty_view();
+  DaemonSetSnapshot tallied_snapshot() {
+    DaemonSetSnapshot snapshot = empty_snapshot();
     const auto find_node = [this](const std::string& name) {
       ++lookups;
       return nodes_.contains(name) ? nodes_.at(name) : nullptr;
     };
-    tally_.fill(view, find_node, now_);
-    return view;
+    tally_.fill(snapshot, find_node, now_);
+    return snapshot;
   }
 
-  DaemonPlan plan(const DaemonView& view) const {
-    DaemonPlan plan = plan_daemon_set(view, now_);
+  DaemonPlan plan(const DaemonSetSnapshot& snapshot) const {
+    DaemonPlan plan = plan_daemon_set(snapshot, now_);
     plan.create_on.resize(std::min(plan.create_on.size(), kDaemonSetBurst));
     plan.removed.resize(std::min(plan.removed.size(), kDaemonSetBurst));
     return plan;
@@ -112,16 +110,17 @@ class Daemons {
   void set_node(std::size_t number, const std::string& effect) {
     const std::string name = "n" + std::to_string(number);
     const std::string taints = effect.empty() ? "" : "{key: k, effect: " + effect + "}";
-    nodes_[name] = object_of("{metadata: {name: " + name + "}, spec: {taints: [" + taints + "]}}");
+    nodes_[name] = parse_object<corev1::Node>("{metadata: {name: " + name + "}, spec: {taints: [" +
+                                              taints + "]}}");
     tally_.node_changed(name);
   }
 
-  DaemonView empty_view() const {
-    DaemonView view;
-    view.set = set_;
-    view.hash = hash_;
-    view.failure_delay = [](const std::string&) { return Duration{}; };
-    return view;
+  DaemonSetSnapshot empty_snapshot() const {
+    DaemonSetSnapshot snapshot;
+    snapshot.set = set_;
+    snapshot.hash = hash_;
+    snapshot.failure_delay = [](const std::string&) { return Duration{}; };
+    return snapshot;
   }
 
   std::size_t size_;
@@ -129,9 +128,9 @@ class Daemons {
   SeededRandom random_{1};
   WallTime now_{std::chrono::hours(24 * 365 * 50)};
   std::string hash_ = "a";
-  ObjectPtr set_;
-  std::map<std::string, ObjectPtr> nodes_;
-  std::map<std::string, ObjectPtr> pods_;
+  Ptr<appsv1::DaemonSet> set_;
+  std::map<std::string, Ptr<corev1::Node>> nodes_;
+  std::map<std::string, PodPtr> pods_;
   DaemonTally tally_;
 };
 
@@ -149,9 +148,9 @@ TEST_CASE("a DaemonSet's plan from its tally equals the plan from all nodes and 
   for (int round = 0; round < 150; ++round) {
     INFO(nodes << " nodes, " << spec << ", round " << round);
     daemons.change_at_random();
-    const DaemonPlan expected = daemons.plan(daemons.complete_view());
-    const DaemonPlan plan = daemons.plan(daemons.tallied_view());
-    REQUIRE(api::to_json(plan.status) == api::to_json(expected.status));
+    const DaemonPlan expected = daemons.plan(daemons.complete_snapshot());
+    const DaemonPlan plan = daemons.plan(daemons.tallied_snapshot());
+    REQUIRE(api::to_json(plan.status.json()) == api::to_json(expected.status.json()));
     REQUIRE(plan.create_on == expected.create_on);
     REQUIRE(plan.removed == expected.removed);
     REQUIRE(plan.failed == expected.failed);
@@ -162,12 +161,12 @@ TEST_CASE("a DaemonSet's plan from its tally equals the plan from all nodes and 
 
 TEST_CASE("a change of a DaemonSet's pod examines only its node") {
   Daemons daemons(1000, "");
-  CHECK(daemons.tallied_view().nodes.empty());
+  CHECK(daemons.tallied_snapshot().nodes.empty());
   daemons.lookups = 0;
   daemons.set_pod(7, 7, "a", false);
-  const DaemonView view = daemons.tallied_view();
-  CHECK(view.nodes.size() == 1);
-  CHECK(view.pods.size() == 1);
+  const DaemonSetSnapshot snapshot = daemons.tallied_snapshot();
+  CHECK(snapshot.nodes.size() == 1);
+  CHECK(snapshot.pods.size() == 1);
   CHECK(daemons.lookups == 2);
-  CHECK(daemons.plan(view).status["numberReady"].as_int() == 999);
+  CHECK(daemons.plan(snapshot).status->number_ready() == 999);
 }

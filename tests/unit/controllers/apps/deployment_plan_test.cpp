@@ -4,6 +4,8 @@
 #include <catch2/catch_test_macros.hpp>
 #include <random>
 
+#include "../documents.hpp"
+
 using namespace skiff;
 using namespace skiff::controllers;
 
@@ -29,13 +31,13 @@ struct World {
   int version = 0;
   std::vector<Set> sets;
 
-  Rollout view() const {
+  Rollout rollout() const {
     Value d =
         *api::parse_yaml("{spec: {replicas: " + std::to_string(wanted) +
                          ", strategy: {type: RollingUpdate, rollingUpdate: {maxSurge: " + surge +
                          ", maxUnavailable: " + unavailable + "}}}}");
     d.member("spec").set("template", pod_template(version));
-    std::vector<ObjectPtr> objects;
+    std::vector<ReplicaSetPtr> objects;
     for (std::size_t i = 0; i < sets.size(); ++i) {
       const Set& s = sets[i];
       Value doc = Value::object();
@@ -49,9 +51,9 @@ struct World {
       doc.member("status").set("replicas", s.size);
       doc.member("status").set("readyReplicas", s.available);
       doc.member("status").set("availableReplicas", s.available);
-      objects.push_back(api::Object::make(std::move(doc)));
+      objects.push_back(make_object<appsv1::ReplicaSet>(std::move(doc)));
     }
-    return Rollout(std::move(d), std::move(objects));
+    return Rollout(appsv1::Deployment(d), std::move(objects));
   }
 
   std::int64_t available() const {
@@ -64,25 +66,26 @@ struct World {
     for (const Scale& change : plan) {
       REQUIRE(change.to >= 0);
       Set& s = sets[change.set];
-      s = {s.version, change.to, std::min(s.available, change.to), r.wanted(),
-           r.wanted() + r.max_surge()};
+      s = {s.version, change.to, std::min(s.available, change.to), r.desired_replicas(),
+           r.desired_replicas() + r.max_surge()};
     }
   }
 
   // Runs one reconciliation of the Deployment.
   void step() {
-    const Rollout before = view();
-    if (scaling_event(before)) return scale(before, plan_proportional(before));
-    if (!before.newest) {
-      sets.push_back({version, new_set_size(before, 0), 0, before.wanted(),
-                      before.wanted() + before.max_surge()});
+    const Rollout before = rollout();
+    if (is_scaling_event(before)) return scale(before, plan_proportional(before));
+    if (!before.new_set) {
+      sets.push_back({version, new_set_size(before, 0), 0, before.desired_replicas(),
+                      before.desired_replicas() + before.max_surge()});
     }
-    const Rollout r = view();
+    const Rollout r = rollout();
     const std::int64_t were_available = available();
     scale(r, plan_rolling(r));
-    const std::int64_t minimum = r.wanted() - r.max_unavailable();
+    const std::int64_t minimum = r.desired_replicas() - r.max_unavailable();
     REQUIRE(available() >= std::min(were_available, minimum));
-    REQUIRE(view().total() <= std::max(before.total(), r.wanted() + r.max_surge()));
+    REQUIRE(rollout().total_replicas() <=
+            std::max(before.total_replicas(), r.desired_replicas() + r.max_surge()));
   }
 };
 

@@ -1,5 +1,6 @@
 #include <catch2/catch_test_macros.hpp>
 
+#include "../documents.hpp"
 #include "apps/replica_set.hpp"
 
 using namespace skiff;
@@ -19,7 +20,7 @@ struct PodSpec {
   const char* cost = nullptr;
 };
 
-ObjectPtr pod(const PodSpec& p) {
+PodPtr pod(const PodSpec& p) {
   Value meta = Value::object(
       {{"name", p.name},
        {"uid", p.name},
@@ -30,16 +31,16 @@ ObjectPtr pod(const PodSpec& p) {
   }
   Value status = Value::object({{"phase", p.phase}});
   status.member("containerStatuses").push_back(Value::object({{"restartCount", p.restarts}}));
-  set_condition(status, make_condition("Ready", p.ready_seconds >= 0 ? "True" : "False", "", "",
-                                       kNow - std::chrono::seconds(std::abs(p.ready_seconds))));
-  return api::Object::make(Value::object({{"metadata", std::move(meta)},
-                                          {"spec", Value::object({{"nodeName", p.node}})},
-                                          {"status", std::move(status)}}));
+  set_ready_condition(status, p.ready_seconds >= 0,
+                      kNow - std::chrono::seconds(std::abs(p.ready_seconds)));
+  return make_object<corev1::Pod>(Value::object({{"metadata", std::move(meta)},
+                                                 {"spec", Value::object({{"nodeName", p.node}})},
+                                                 {"status", std::move(status)}}));
 }
 
-ReplicaTally tally_of(const Value& owner, const std::vector<ObjectPtr>& pods) {
-  ReplicaTally tally(api::Object::make(owner), {}, {});
-  for (const ObjectPtr& one : pods) tally.set(one->name(), one);
+ReplicaTally tally_of(const Value& owner, const std::vector<PodPtr>& pods) {
+  ReplicaTally tally(make_object<appsv1::ReplicaSet>(owner), {}, {});
+  for (const PodPtr& one : pods) tally.set(one->name(), one);
   return tally;
 }
 
@@ -72,7 +73,7 @@ TEST_CASE("a scale-down deletes the least valuable pods first") {
   for (const Row& row : rows) {
     INFO(row.what);
     for (const bool swapped : {false, true}) {
-      std::vector<ObjectPtr> pods{pod(row.goes), pod(row.stays)};
+      std::vector<PodPtr> pods{pod(row.goes), pod(row.stays)};
       if (swapped) std::swap(pods[0], pods[1]);
       const auto victims = tally_of(owner, pods).pods_to_delete(1, crowd, kNow);
       REQUIRE(victims.size() == 1);
@@ -85,16 +86,16 @@ TEST_CASE("replica counts distinguish labeled, ready and available pods") {
   const Value owner = *api::parse_json(
       R"({"metadata":{"uid":"u","generation":2},"spec":{"minReadySeconds":30,
           "template":{"metadata":{"labels":{"a":"1"}}}},"status":{}})");
-  std::vector<ObjectPtr> pods{pod({.name = "long", .ready_seconds = 60}),
-                              pod({.name = "short", .ready_seconds = 20}),
-                              pod({.name = "not", .ready_seconds = -1})};
+  std::vector<PodPtr> pods{pod({.name = "long", .ready_seconds = 60}),
+                           pod({.name = "short", .ready_seconds = 20}),
+                           pod({.name = "not", .ready_seconds = -1})};
   const ReplicaCounts counts = tally_of(owner, pods).counts(kNow);
   CHECK(counts.replicas == 3);
   CHECK(counts.fully_labeled == 0);
   CHECK(counts.ready == 2);
   CHECK(counts.available == 1);
   CHECK(counts.next_available == 10s);
-  const Value status = replica_status(owner, counts, {}, true, kNow);
+  const Value status = replica_status(appsv1::ReplicaSet(owner), counts, {}, true, kNow).release();
   CHECK(status["observedGeneration"].as_int() == 2);
   CHECK_FALSE(status.has("fullyLabeledReplicas"));
 }

@@ -1,6 +1,7 @@
 #include <catch2/catch_test_macros.hpp>
 #include <random>
 
+#include "../documents.hpp"
 #include "apps/revisions.hpp"
 #include "apps/stateful_set.hpp"
 
@@ -24,7 +25,7 @@ struct World {
   std::map<std::int64_t, Value> pods;
   std::int64_t next_uid = 0;
 
-  ObjectPtr set() const {
+  Ptr<appsv1::StatefulSet> set() const {
     Value strategy = Value::object({{"type", on_delete ? "OnDelete" : "RollingUpdate"}});
     if (!on_delete) strategy.member("rollingUpdate").set("partition", partition);
     if (!on_delete && unavailable > 0) {
@@ -35,24 +36,24 @@ struct World {
                                 {"podManagementPolicy", ordered ? "OrderedReady" : "Parallel"},
                                 {"updateStrategy", std::move(strategy)}});
     Value meta = Value::object({{"name", "db"}, {"namespace", "n"}, {"uid", "set"}});
-    return api::Object::make(
+    return make_object<appsv1::StatefulSet>(
         Value::object({{"metadata", std::move(meta)}, {"spec", std::move(spec)}}));
   }
 
-  StatefulView view() const {
-    StatefulView v;
+  StatefulSetSnapshot snapshot() const {
+    StatefulSetSnapshot v;
     v.set = set();
     v.current.name = current;
     v.update.name = update;
     return v;
   }
 
-  StatefulPlan plan(const StatefulView& view) const {
-    StatefulTally tally(view.set, {}, {}, [](const std::string&) { return nullptr; });
+  StatefulPlan plan(const StatefulSetSnapshot& snapshot) const {
+    StatefulTally tally(snapshot.set, {}, {}, [](const std::string&) { return nullptr; });
     for (const auto& [ordinal, pod] : pods) {
-      tally.set(pod["metadata"]["name"].as_string(), api::Object::make(pod));
+      tally.set(pod["metadata"]["name"].as_string(), make_object<corev1::Pod>(pod));
     }
-    return plan_stateful_set(view, tally, kNow);
+    return plan_stateful_set(snapshot, tally, kNow);
   }
 
   bool healthy(std::int64_t ordinal) const {
@@ -63,12 +64,12 @@ struct World {
 
   void set_ready(Value& pod, bool ready) const {
     pod.member("status").set("phase", "Running");
-    set_condition(pod.member("status"),
-                  make_condition("Ready", ready ? "True" : "False", "", "", kNow - 1h));
+    set_ready_condition(pod.member("status"), ready, kNow - 1h);
   }
 
   void apply(const StatefulPlan& plan) {
-    for (Value pod : plan.new_pods) {
+    for (const auto& created : plan.new_pods) {
+      Value pod = created.json();
       const auto ordinal = ordinal_of("db", pod["metadata"]["name"].as_string());
       REQUIRE(ordinal);
       REQUIRE_FALSE(pods.contains(*ordinal));
@@ -76,7 +77,7 @@ struct World {
       pod.member("status").set("phase", "Pending");
       pods.emplace(*ordinal, std::move(pod));
     }
-    for (const ObjectPtr& pod : plan.removed_pods) {
+    for (const PodPtr& pod : plan.removed_pods) {
       Value& meta = pods.at(*ordinal_of("db", pod->name())).member("metadata");
       REQUIRE(meta["deletionTimestamp"].is_null());
       meta.set("deletionTimestamp", format_time(kNow));
@@ -96,19 +97,19 @@ void check(const World& w, const StatefulPlan& plan) {
   if (w.ordered) {
     REQUIRE(plan.new_pods.size() + plan.removed_pods.size() <=
             static_cast<std::size_t>(std::max<std::int64_t>(1, w.unavailable)));
-    for (const Value& pod : plan.new_pods) {
-      const auto ordinal = *ordinal_of("db", pod["metadata"]["name"].as_string());
+    for (const auto& pod : plan.new_pods) {
+      const auto ordinal = *ordinal_of("db", pod->name());
       for (std::int64_t below = w.start; below < ordinal; ++below) REQUIRE(w.healthy(below));
     }
   }
   std::int64_t updated = 0;
-  for (const ObjectPtr& pod : plan.removed_pods) {
+  for (const PodPtr& pod : plan.removed_pods) {
     const auto ordinal = *ordinal_of("db", pod->name());
     const bool beyond = ordinal < w.start || ordinal >= w.start + w.replicas;
-    if (beyond || api::is_pod_terminal(pod->root())) continue;
+    if (beyond || api::is_pod_terminal(*pod)) continue;
     // A healthy member only goes for an update, from the partition on.
     REQUIRE_FALSE(w.on_delete);
-    REQUIRE(pod->labels()[kRevisionLabel].as_string() != w.update);
+    REQUIRE(pod->labels()[kRevisionLabel] != w.update);
     REQUIRE(ordinal - w.start >= w.partition);
     ++updated;
   }
@@ -118,10 +119,10 @@ void check(const World& w, const StatefulPlan& plan) {
 
 void settle(World& w) {
   for (int step = 0; step < 200; ++step) {
-    const StatefulPlan plan = w.plan(w.view());
+    const StatefulPlan plan = w.plan(w.snapshot());
     check(w, plan);
     w.apply(plan);
-    w.current = plan.status["currentRevision"].as_string();
+    w.current = plan.status->current_revision();
     w.reap();
     for (auto& [ordinal, pod] : w.pods) {
       if (!api::is_pod_terminal(pod)) w.set_ready(pod, true);
@@ -134,10 +135,10 @@ void settle(World& w) {
     const std::string& revision = pod["metadata"]["labels"][kRevisionLabel].as_string();
     if (!w.on_delete && ordinal - w.start >= w.partition) REQUIRE(revision == w.update);
   }
-  const StatefulPlan plan = w.plan(w.view());
+  const StatefulPlan plan = w.plan(w.snapshot());
   REQUIRE(plan.new_pods.empty());
   REQUIRE(plan.removed_pods.empty());
-  REQUIRE(plan.status["readyReplicas"].as_int() == w.replicas);
+  REQUIRE(plan.status->ready_replicas() == w.replicas);
 }
 
 }  // namespace
@@ -165,10 +166,10 @@ TEST_CASE("StatefulSet invariants hold in any state, and it converges") {
         if (what == 10) pod.member("status").set("phase", below(2) == 0 ? "Failed" : "Succeeded");
         if (what == 11) w.reap();
       }
-      const StatefulPlan plan = w.plan(w.view());
+      const StatefulPlan plan = w.plan(w.snapshot());
       check(w, plan);
       w.apply(plan);
-      w.current = plan.status["currentRevision"].as_string();
+      w.current = plan.status->current_revision();
     }
     settle(w);
   }
@@ -186,16 +187,18 @@ TEST_CASE("ordinals are read from names") {
 
 TEST_CASE("a rollback gives the old revision a new number") {
   const auto owner = [](const char* image) {
-    return api::Object::make(*api::parse_json(
+    return make_object<appsv1::StatefulSet>(*api::parse_json(
         std::string(R"({"apiVersion":"apps/v1","kind":"StatefulSet","metadata":{"name":"db"},)") +
         R"("spec":{"template":{"metadata":{"labels":{"a":"b"}},"spec":{"containers":[{"name":"c",)" +
         R"("image":")" + image + R"("}]}}}})"));
   };
-  const ObjectPtr one = api::Object::make(new_revision(*owner("1"), "hash", 1, 0));
-  const ObjectPtr two = api::Object::make(new_revision(*owner("2"), "hash", 2, 0));
-  const std::vector<ObjectPtr> all{one, two};
+  const auto one =
+      make_object<appsv1::ControllerRevision>(new_revision(*owner("1"), "hash", 1, 0).release());
+  const auto two =
+      make_object<appsv1::ControllerRevision>(new_revision(*owner("2"), "hash", 2, 0).release());
+  const std::vector<RevisionPtr> all{one, two};
   CHECK(one->name() != two->name());
-  CHECK(template_of(*one) == (*owner("1"))["spec"]["template"]);
+  CHECK(template_of(*one).json() == owner("1")->spec().template_().json());
   CHECK(plan_revision(*owner("2"), all).revision == two);
   CHECK(plan_revision(*owner("2"), all).number == 2);
   CHECK(plan_revision(*owner("1"), all).revision == one);
@@ -209,13 +212,13 @@ TEST_CASE("a rollback gives the old revision a new number") {
 TEST_CASE("the size of a StatefulSet plan does not depend on the replica count") {
   World w;
   w.replicas = w.start = w.unavailable = 2'000'000'000;
-  CHECK(w.plan(w.view()).new_pods.size() == 1);
+  CHECK(w.plan(w.snapshot()).new_pods.size() == 1);
   w.ordered = false;
-  for (int i = 0; i < 2; ++i) w.apply(w.plan(w.view()));
+  for (int i = 0; i < 2; ++i) w.apply(w.plan(w.snapshot()));
   REQUIRE(w.pods.size() == 1000);
   CHECK(w.pods.rbegin()->first == w.start + 999);
 
-  StatefulView large = w.view();
-  large.update.pod_template.member("spec").set("nodeName", std::string(1 << 20, 'x'));
+  StatefulSetSnapshot large = w.snapshot();
+  large.update.pod_template.edit().spec().set_node_name(std::string(1 << 20, 'x'));
   CHECK(w.plan(large).new_pods.size() == 16);
 }

@@ -2,6 +2,7 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+#include "../documents.hpp"
 #include "skiff/base/random.hpp"
 
 using namespace skiff;
@@ -12,8 +13,8 @@ namespace {
 const WallTime kNow = parse_time("2026-01-01T12:00:00Z").value();
 
 // Ready pods "a", "b", ... that request one CPU each; "P" makes one pending.
-std::vector<ObjectPtr> pods(std::string_view kinds) {
-  std::vector<ObjectPtr> out;
+std::vector<PodPtr> pods(std::string_view kinds) {
+  std::vector<PodPtr> out;
   char name = 'a';
   for (const char kind : kinds) {
     const std::string phase = kind == 'P' ? "Pending" : "Running";
@@ -22,7 +23,7 @@ std::vector<ObjectPtr> pods(std::string_view kinds) {
         "resources: {requests: {cpu: '1'}}}]}, status: {phase: " + phase +
         ", startTime: '2026-01-01T00:00:00Z', conditions: [{type: Ready, status: 'True', "
         "lastTransitionTime: '2026-01-01T00:00:00Z'}]}}";
-    out.push_back(api::Object::make(api::parse_yaml(text).value()));
+    out.push_back(parse_object<corev1::Pod>(text));
   }
   return out;
 }
@@ -46,7 +47,9 @@ std::int64_t proposed(std::string_view kinds, std::initializer_list<std::int64_t
       .replicas;
 }
 
-Value spec(std::string_view text) { return api::parse_yaml(text).value(); }
+auto spec(std::string_view text) {
+  return Document<autoscalingv2::HorizontalPodAutoscalerSpec>(api::parse_yaml(text).value());
+}
 
 }  // namespace
 
@@ -85,30 +88,30 @@ TEST_CASE("the HPA handles metrics with one value for all pods") {
 
 TEST_CASE("HPA scaling policies limit the rate of change") {
   ScaleHistory none;
-  const Value plain = spec("{minReplicas: 2, maxReplicas: 100}");
-  CHECK(limit_scaling(plain, 2, 50, none, kNow).replicas == 4);
-  CHECK(limit_scaling(plain, 20, 50, none, kNow).replicas == 40);
+  const auto plain = spec("{minReplicas: 2, maxReplicas: 100}");
+  CHECK(limit_scaling(*plain, 2, 50, none, kNow).replicas == 4);
+  CHECK(limit_scaling(*plain, 20, 50, none, kNow).replicas == 40);
 
-  const Value ruled = spec("{minReplicas: 2, maxReplicas: 100, behavior: {}}");
+  const auto ruled = spec("{minReplicas: 2, maxReplicas: 100, behavior: {}}");
   ScaleHistory history;
   // Four more or twice as many in 15 s, whichever is more.
-  CHECK(limit_scaling(ruled, 2, 50, history, kNow).replicas == 6);
+  CHECK(limit_scaling(*ruled, 2, 50, history, kNow).replicas == 6);
   history.added.push_back({kNow, 4});
-  CHECK(limit_scaling(ruled, 6, 50, history, kNow + 5s).replicas == 6);
-  CHECK(limit_scaling(ruled, 6, 50, history, kNow + 16s).replicas == 12);
+  CHECK(limit_scaling(*ruled, 6, 50, history, kNow + 5s).replicas == 6);
+  CHECK(limit_scaling(*ruled, 6, 50, history, kNow + 16s).replicas == 12);
   // Scales down only if no recommendation of the last five minutes was higher.
-  CHECK(limit_scaling(ruled, 12, 1, history, kNow + 1min).replicas == 12);
-  CHECK(limit_scaling(ruled, 12, 1, history, kNow + 10min).replicas == 2);
+  CHECK(limit_scaling(*ruled, 12, 1, history, kNow + 1min).replicas == 12);
+  CHECK(limit_scaling(*ruled, 12, 1, history, kNow + 10min).replicas == 2);
 
   ScaleHistory fresh;
-  const Value slow = spec(
+  const auto slow = spec(
       "{minReplicas: 1, maxReplicas: 100, behavior: {scaleDown: {stabilizationWindowSeconds: 0,"
       " policies: [{type: Pods, value: 1, periodSeconds: 60}]}, scaleUp: {selectPolicy: "
       "Disabled}}}");
-  const Limited down = limit_scaling(slow, 10, 2, fresh, kNow);
+  const LimitedReplicas down = limit_scaling(*slow, 10, 2, fresh, kNow);
   CHECK(down.replicas == 9);
-  CHECK(down.scaling_limited["reason"].as_string() == "ScaleDownLimit");
-  CHECK(limit_scaling(slow, 10, 20, fresh, kNow).replicas == 10);
+  CHECK(down.scaling_limited.reason == "ScaleDownLimit");
+  CHECK(limit_scaling(*slow, 10, 20, fresh, kNow).replicas == 10);
 }
 
 // The result is within the bounds and never moves away from the desired count.
@@ -116,17 +119,17 @@ TEST_CASE("HPA limits never reverse the direction of scaling") {
   SeededRandom random(5);
   const auto below = [&](std::uint64_t n) { return static_cast<std::int64_t>(random.next() % n); };
   for (int run = 0; run < 200; ++run) {
-    Value s = spec(run % 2 == 0 ? "{}" : "{behavior: {}}");
-    s.set("minReplicas", 1 + below(5));
-    s.set("maxReplicas", s["minReplicas"].as_int() + below(30));
+    auto s = spec(run % 2 == 0 ? "{}" : "{behavior: {}}");
+    s.edit().set_min_replicas(1 + below(5));
+    s.edit().set_max_replicas(s->min_replicas() + below(30));
     ScaleHistory history;
-    std::int64_t current = s["minReplicas"].as_int();
+    std::int64_t current = s->min_replicas();
     WallTime now = kNow;
     for (int step = 0; step < 40; ++step) {
       const std::int64_t desired = below(50);
-      const std::int64_t next = limit_scaling(s, current, desired, history, now).replicas;
-      REQUIRE(next >= s["minReplicas"].as_int());
-      REQUIRE(next <= s["maxReplicas"].as_int());
+      const std::int64_t next = limit_scaling(*s, current, desired, history, now).replicas;
+      REQUIRE(next >= s->min_replicas());
+      REQUIRE(next <= s->max_replicas());
       if (desired >= current) REQUIRE(next >= current);
       if (desired <= current) REQUIRE(next <= current);
       if (next != current) {

@@ -1,5 +1,6 @@
 #include <catch2/catch_test_macros.hpp>
 
+#include "../documents.hpp"
 #include "batch/cron_job.hpp"
 
 using namespace skiff;
@@ -73,25 +74,25 @@ TEST_CASE("a CronJob run is not repeated if its status was not written") {
 metadata: {name: c, namespace: n, uid: u, creationTimestamp: "2026-01-01T00:00:00Z"}
 spec: {schedule: "* * * * *", concurrencyPolicy: Allow, jobTemplate: {spec: {}}})");
   const WallTime now = at("2026-01-01T00:10:30Z");
-  const ObjectPtr object = api::Object::make(cron);
+  const auto object = make_object<batchv1::CronJob>(cron);
   const CronPlan first = plan_cron_job(*object, {}, TimeZone(), now);
-  REQUIRE_FALSE(first.job.is_null());
-  CHECK(first.job["metadata"]["name"].as_string() == "c-29453770");
-  Value job = first.job;
+  REQUIRE(first.job.has_value());
+  CHECK((*first.job)->name() == "c-29453770");
+  Value job = first.job->json();
   job.member("metadata").set("uid", "j");
-  const CronPlan again = plan_cron_job(*object, {api::Object::make(job)}, TimeZone(), now);
-  CHECK(again.job.is_null());
-  CHECK(again.status["lastScheduleTime"].as_string() == "2026-01-01T00:10:00Z");
-  CHECK(again.status["active"].size() == 1);
+  const CronPlan again = plan_cron_job(*object, {make_object<batchv1::Job>(job)}, TimeZone(), now);
+  CHECK_FALSE(again.job.has_value());
+  CHECK(again.status->last_schedule_time() == "2026-01-01T00:10:00Z");
+  CHECK(again.status->active().size() == 1);
   CHECK(again.requeue_after == 30s);
 }
 
 TEST_CASE("a schedule that never fires is reported") {
-  const ObjectPtr cron = api::Object::make(*api::parse_yaml(R"(
+  const auto cron = make_object<batchv1::CronJob>(*api::parse_yaml(R"(
 metadata: {name: c, namespace: n, uid: u, creationTimestamp: "2026-01-01T00:00:00Z"}
 spec: {schedule: "59 23 31 2 *", concurrencyPolicy: Allow, jobTemplate: {spec: {}}})"));
   const CronPlan plan = plan_cron_job(*cron, {}, TimeZone(), at("2026-01-01T00:10:30Z"));
-  CHECK(plan.job.is_null());
-  REQUIRE(plan.notices.size() == 1);
-  CHECK(plan.notices[0].reason == std::string("InvalidSchedule"));
+  CHECK_FALSE(plan.job.has_value());
+  REQUIRE(plan.events.size() == 1);
+  CHECK(plan.events[0].reason == std::string("InvalidSchedule"));
 }

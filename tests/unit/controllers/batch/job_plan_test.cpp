@@ -1,6 +1,7 @@
 #include <catch2/catch_test_macros.hpp>
 #include <random>
 
+#include "../documents.hpp"
 #include "batch/job_tally.hpp"
 
 using namespace skiff;
@@ -23,7 +24,7 @@ class World {
   }
 
   int below(int n) { return static_cast<int>(random_() % static_cast<unsigned>(n)); }
-  bool ended() const { return !job_end(job()->root()).is_null(); }
+  bool ended() const { return finished_condition(*job()).is_set(); }
 
   void live() {
     now_ += std::chrono::seconds(below(30));
@@ -34,7 +35,7 @@ class World {
       const bool running = !api::is_pod_terminal(pod);
       if (what < 3 && running) end(pod, "Succeeded");
       if (what == 3 && running) end(pod, "Failed");
-      if (what == 4 && pod_active(pod)) remove(pod);
+      if (what == 4 && pod_active(corev1::Pod(pod))) remove(pod);
     }
     reap();
   }
@@ -42,28 +43,28 @@ class World {
   void reconcile(bool reliable) {
     if (ended()) return;
     JobTally pods(job(), {}, {});
-    for (const auto& [name, pod] : pods_) pods.set(name, api::Object::make(pod));
+    for (const auto& [name, pod] : pods_) pods.set(name, make_object<corev1::Pod>(pod));
     const auto stops = [&] { return !reliable && below(8) == 0; };
     const JobPlan plan = plan_job(*job(), pods, now_);
-    for (const ObjectPtr& pod : plan.uncounted) {
+    for (const PodPtr& pod : plan.uncounted) {
       if (stops()) return;
       release(*pod);
     }
     for (const auto* list : {&plan.uncounted, &plan.removed}) {
-      for (const ObjectPtr& pod : *list) {
+      for (const PodPtr& pod : *list) {
         if (stops()) return;
         remove(pods_.at(pod->name()));
       }
     }
-    for (Value pod : plan.created) {
+    for (const auto& pod : plan.created) {
       if (stops()) return;
-      make(std::move(pod));
+      make(pod.json());
     }
     REQUIRE(running() <= spec_["parallelism"].as_int());
     if (stops()) return;
-    check(plan.status);
-    status_ = plan.status;
-    for (const ObjectPtr& pod : plan.released) {
+    check(plan.status.json());
+    status_ = plan.status.json();
+    for (const PodPtr& pod : plan.released) {
       if (stops()) return;
       release(*pod);
     }
@@ -79,17 +80,19 @@ class World {
     now_ += 1h;
   }
   bool any_finalizer() const {
-    return std::ranges::any_of(pods_, [](const auto& p) { return has_job_finalizer(p.second); });
+    return std::ranges::any_of(
+        pods_, [](const auto& p) { return has_job_finalizer(corev1::Pod(p.second)); });
   }
 
  private:
-  ObjectPtr job() const {
+  Ptr<batchv1::Job> job() const {
     Value meta = Value::object({{"name", "j"}, {"namespace", "n"}, {"uid", "job"}});
-    return api::Object::make(
+    return make_object<batchv1::Job>(
         Value::object({{"metadata", std::move(meta)}, {"spec", spec_}, {"status", status_}}));
   }
   std::int64_t running() const {
-    return std::ranges::count_if(pods_, [](const auto& p) { return pod_active(p.second); });
+    return std::ranges::count_if(pods_,
+                                 [](const auto& p) { return pod_active(corev1::Pod(p.second)); });
   }
   void check(const Value& next) const {
     REQUIRE(next["succeeded"].as_int() >= status_["succeeded"].as_int());
@@ -114,7 +117,7 @@ class World {
     pod.member("status").set("containerStatuses",
                              Value::array({Value::object({{"state", state}})}));
     // One that was being deleted has been counted as failed already, or is not to be counted.
-    if (!has_job_finalizer(pod) || gone) return;
+    if (!has_job_finalizer(corev1::Pod(pod)) || gone) return;
     if (std::string_view(phase) == "Failed") {
       ++failed;
     } else if (!indexed_ ||
@@ -125,18 +128,19 @@ class World {
   void remove(Value& pod) {
     if (!pod["metadata"]["deletionTimestamp"].is_null()) return;
     pod.member("metadata").set("deletionTimestamp", format_time(now_));
-    if (has_job_finalizer(pod) && !api::is_pod_terminal(pod)) {
+    if (has_job_finalizer(corev1::Pod(pod)) && !api::is_pod_terminal(pod)) {
       ++failed;
       pod.member("status").set("phase", "Failed");
     }
   }
-  void release(const api::Object& pod) {
+  void release(corev1::Pod pod) {
     const auto at = pods_.find(pod.name());
     if (at != pods_.end()) at->second.member("metadata").erase("finalizers");
   }
   void reap() {
     std::erase_if(pods_, [](const auto& p) {
-      return !p.second["metadata"]["deletionTimestamp"].is_null() && !has_job_finalizer(p.second);
+      return !p.second["metadata"]["deletionTimestamp"].is_null() &&
+             !has_job_finalizer(corev1::Pod(p.second));
     });
   }
 
@@ -167,7 +171,8 @@ TEST_CASE("a Job counts every pod once, across controller restarts") {
       w.reconcile(true);
     }
     REQUIRE(w.ended());
-    REQUIRE(job_end(Value::object({{"status", w.status()}}))["type"].as_string() == "Complete");
+    const Document<batchv1::Job> job(Value::object({{"status", w.status()}}));
+    REQUIRE(finished_condition(*job).type() == "Complete");
     REQUIRE(w.status()["succeeded"].as_int() == w.succeeded);
     REQUIRE(w.status()["failed"].as_int() == w.failed);
     REQUIRE(w.succeeded >= 4);
@@ -250,7 +255,8 @@ TEST_CASE("the first matching pod failure policy rule applies") {
     const Value pod =
         Value::object({{"metadata", Value::object({{"name", "p"}, {"namespace", "n"}})},
                        {"status", *api::parse_yaml(row.status)}});
-    const FailurePolicyMatch verdict = match_failure_policy(policy, pod);
+    const FailurePolicyMatch verdict =
+        match_failure_policy(batchv1::PodFailurePolicy(policy), corev1::Pod(pod));
     CHECK(verdict.action == row.action);
     if (row.action == fail_job) {
       CHECK(verdict.message ==

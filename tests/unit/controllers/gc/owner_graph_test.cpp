@@ -6,7 +6,7 @@ using namespace skiff::controllers;
 
 namespace {
 
-GraphNode node(std::string uid, std::vector<OwnerReference> owners) {
+GraphNode node(std::string uid, std::vector<OwnerEdge> owners) {
   GraphNode n;
   n.uid = uid;
   n.key = {"ns", uid};
@@ -25,7 +25,7 @@ GcCandidates of(std::initializer_list<const char*> uids) {
 TEST_CASE("dependents of an unknown owner are kept until the owner is verified") {
   OwnerGraph graph;
   CHECK(graph.put(node("pod1", {{"set"}})) == of({"pod1"}));
-  graph.verified("set", 1);
+  graph.mark_verified("set", 1);
   CHECK(graph.put(node("pod2", {{"set"}})).empty());
   CHECK(graph.put(node("pod2", {{"set"}})).empty());
   CHECK(graph.erase("set") == of({"pod1", "pod2"}));
@@ -50,7 +50,7 @@ TEST_CASE("a foreground deletion is rechecked whenever a dependent is deleted") 
   set.deleting = set.foreground = true;
   CHECK(graph.put(set) == of({"set", "pod1", "pod2"}));
   CHECK(graph.put(set).empty());
-  CHECK(graph.blocking("set").size() == 1);
+  CHECK(graph.blocking_dependents("set").size() == 1);
   CHECK(graph.dependents("set").size() == 2);
   CHECK(graph.put(node("pod1", {{"set", false}})) == of({"set"}));
   CHECK(graph.erase("pod2") == of({"set"}));
@@ -61,9 +61,9 @@ TEST_CASE("orphan deletion is distinguished from cascading deletion") {
   (void)graph.put(node("pod", {{"set"}}));
   GraphNode set = node("set", {});
   set.deleting = set.orphaning = true;
-  const GcCandidates suspects = graph.put(set);
-  REQUIRE(suspects.size() == 1);
-  CHECK(suspects[0].orphan);
+  const GcCandidates candidates = graph.put(set);
+  REQUIRE(candidates.size() == 1);
+  CHECK(candidates[0].orphan);
 }
 
 TEST_CASE("a relist detects deletions that the watch missed") {
@@ -73,8 +73,8 @@ TEST_CASE("a relist detects deletions that the watch missed") {
   pod1.resource = pod2.resource = 7;
   (void)graph.put(pod1);
   (void)graph.put(pod2);
-  graph.verified("set1", 3);
-  graph.verified("set2", 3);
+  graph.mark_verified("set1", 3);
+  graph.mark_verified("set2", 3);
   CHECK(graph.replace(3, {"set2"}) == of({"pod1"}));
   // Every relist rechecks the dependents of owners that are not known to exist.
   CHECK(graph.replace(7, {"pod1"}) == of({"pod1"}));
