@@ -74,12 +74,4 @@ std::unique_ptr<Controller> make_certificate_cleaner(Context context, const Opti
 std::unique_ptr<Controller> make_cluster_role(Context context, const Options& options);
 std::unique_ptr<Controller> make_token_cleaner(Context context, const Options& options);
 
-inline const Ref kSigningRequests{"certificates.k8s.io", "v1", "certificatesigningrequests"};
-
-inline const Ref kResourceClaims{"resource.k8s.io", "v1", "resourceclaims"};
-
-inline const Ref kApiServices{"apiregistration.k8s.io", "v1", "apiservices", "", "", ""};
-
-inline const Ref kIpAddresses{"networking.k8s.io", "v1", "ipaddresses"};
-
 }  // namespace skiff::controllers

@@ -2,12 +2,16 @@
 #pragma once
 
 #include <optional>
-#include <set>
 #include <string>
 
+#include "controller.hpp"
 #include "objects.hpp"
+#include "skiff/api/views/apiextensions.hpp"
 
 namespace skiff::controllers {
+
+namespace apiextensionsv1 = api::apiextensionsv1;
+using Crd = apiextensionsv1::CustomResourceDefinition;
 
 struct CustomResource {
   Ref ref;
@@ -16,16 +20,6 @@ struct CustomResource {
 };
 
 // Returns one served version of an established CRD, or nullopt otherwise.
-std::optional<CustomResource> custom_resource(const Value& definition);
-
-// The names already accepted for other CRDs of a group.
-struct UsedNames {
-  std::set<std::string, std::less<>> resources;  // plural, singular and short names
-  std::set<std::string, std::less<>> kinds;      // kinds and list kinds
-  void add(const Value& definition);
-};
-
-// Computes a CRD's accepted names and whether it is established.
-Value crd_status(const Value& definition, const UsedNames& taken, WallTime now);
+std::optional<CustomResource> custom_resource(Crd definition);
 
 }  // namespace skiff::controllers

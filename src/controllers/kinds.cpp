@@ -1,8 +1,6 @@
 #include "kinds.hpp"
 
-#include "custom_resources.hpp"
 #include "skiff/api/schema.hpp"
-#include "skiff/api/views/apiextensions.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -15,9 +13,9 @@ std::string key_of(std::string_view group, std::string_view kind) {
 
 }  // namespace
 
-Kinds::Kinds(Informer& definitions) : definitions_(definitions) {
-  definitions_.add_index(kByKind, [](const api::Object& definition) {
-    const auto spec = api::apiextensionsv1::CustomResourceDefinition(definition.root()).spec();
+Kinds::Kinds(client::TypedInformer<Crd> definitions) : definitions_(definitions) {
+  definitions_.add_index(kByKind, [](Crd definition) {
+    const auto spec = definition.spec();
     return std::vector<std::string>{key_of(spec.group(), spec.names().kind())};
   });
 }
@@ -28,8 +26,8 @@ Result<Ref> Kinds::find(const std::string& api_version, const std::string& kind)
     if (r.group != version.group || r.kind != kind) continue;
     return Ref{version.group, std::string(r.version), std::string(r.plural), "", "", ""};
   }
-  for (const ObjectPtr& definition : definitions_.by_index(kByKind, key_of(version.group, kind))) {
-    if (const auto custom = custom_resource(definition->root())) return custom->ref;
+  for (const Ptr<Crd>& definition : definitions_.by_index(kByKind, key_of(version.group, kind))) {
+    if (const auto custom = custom_resource(*definition)) return custom->ref;
   }
   return Error{Code::not_found,
                "no matches for kind \"" + kind + "\" in group \"" + version.group + "\""};

@@ -2,21 +2,20 @@
 // with an apiVersion and a kind, such as an HPA's scaleTargetRef.
 #pragma once
 
-#include "controller.hpp"
+#include "custom_resources.hpp"
 
 namespace skiff::controllers {
 
 class Kinds {
  public:
-  // `definitions`: the informer of CustomResourceDefinitions, which outlives this and has not been
-  // started yet.
-  explicit Kinds(Informer& definitions);
+  // The informer must outlive this, and must not have been started yet.
+  explicit Kinds(client::TypedInformer<Crd> definitions);
 
   // Without namespace and name. not_found when nothing serves it.
   Result<Ref> find(const std::string& api_version, const std::string& kind) const;
 
  private:
-  Informer& definitions_;
+  client::TypedInformer<Crd> definitions_;
 };
 
 }  // namespace skiff::controllers

@@ -19,8 +19,6 @@ Value make_condition(std::string_view type, std::string_view status, std::string
   return std::move(condition).release();
 }
 
-std::optional<WallTime> time_of(const Value& text) { return time_of(text.as_string()); }
-
 std::optional<WallTime> time_of(const std::string& text) {
   if (text.empty()) return std::nullopt;
   const auto parsed = parse_clamped_time(text);
@@ -28,8 +26,8 @@ std::optional<WallTime> time_of(const std::string& text) {
   return *parsed;
 }
 
-WallTime created_at(const api::Object& object) {
-  return created_at(api::ObjectView(object.root()));
+WallTime created_at(api::ObjectView object) {
+  return time_of(api::object_meta(object.json()).creation_timestamp()).value_or(WallTime{});
 }
 
 bool pod_active(corev1::Pod pod) { return !api::is_pod_terminal(pod) && !pod.deleting(); }
@@ -58,9 +56,9 @@ Value controller_reference(const api::Object& owner) {
   return controller_reference(api::ObjectView(owner.root())).release();
 }
 
-api::Document<api::metav1::OwnerReference> controller_reference(api::ObjectView owner) {
-  const api::metav1::PartialObjectMetadata object(owner.json());
-  api::Document<api::metav1::OwnerReference> reference;
+Document<metav1::OwnerReference> controller_reference(api::ObjectView owner) {
+  const metav1::PartialObjectMetadata object(owner.json());
+  Document<metav1::OwnerReference> reference;
   reference.edit()
       .set_api_version(object.api_version())
       .set_kind(object.kind())
@@ -71,8 +69,8 @@ api::Document<api::metav1::OwnerReference> controller_reference(api::ObjectView 
   return reference;
 }
 
-bool controlled_by(const Value& object, std::string_view uid) {
-  const metav1::OwnerReference owner = api::controller_of(api::ObjectView(object));
+bool controlled_by(api::ObjectView object, std::string_view uid) {
+  const metav1::OwnerReference owner = api::controller_of(object);
   return owner.is_set() && owner.uid() == uid;
 }
 

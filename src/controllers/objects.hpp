@@ -43,8 +43,9 @@ std::vector<ObjectPtr> as_untyped(const std::vector<Ptr<T>>& objects) {
 Value make_condition(std::string_view type, std::string_view status, std::string_view reason,
                      std::string_view message, WallTime now);
 
-std::optional<WallTime> time_of(const Value& text);
-WallTime created_at(const api::Object& object);
+// Nullopt if `text` is empty or not a timestamp.
+std::optional<WallTime> time_of(const std::string& text);
+WallTime created_at(api::ObjectView object);  // the epoch if it is unknown
 
 bool pod_active(corev1::Pod pod);       // neither finished nor being deleted
 bool pod_terminating(corev1::Pod pod);  // being deleted, not finished
@@ -60,7 +61,9 @@ std::int64_t replicas_or_default(Spec spec) {
   return spec.has_replicas() ? spec.replicas() : 1;
 }
 
-bool controlled_by(const Value& object, std::string_view uid);
+// An owner reference with controller and blockOwnerDeletion set.
+Document<metav1::OwnerReference> controller_reference(api::ObjectView owner);
+bool controlled_by(api::ObjectView object, std::string_view uid);
 
 // An IntOrString of which percentages are of `total`; null gives `fallback`. Text that is neither a
 // number nor a percentage counts as 0, as upstream's resolving does after validation.
@@ -70,16 +73,6 @@ std::int64_t int_or_percent(const Value& value, std::int64_t total, bool round_u
 // A stable hash of a pod template or of a revision's data, in the alphabet of generated names:
 // FNV-1a over its canonical JSON, and over `collisions` where a name was already taken.
 std::string template_hash(const Value& pod_template, std::optional<std::int64_t> collisions);
-
-// The same for views.
-std::optional<WallTime> time_of(const std::string& text);
-inline WallTime created_at(api::ObjectView object) {
-  return time_of(api::object_meta(object.json()).creation_timestamp()).value_or(WallTime{});
-}
-api::Document<api::metav1::OwnerReference> controller_reference(api::ObjectView owner);
-inline bool controlled_by(api::ObjectView object, std::string_view uid) {
-  return controlled_by(object.json(), uid);
-}
 
 // Returns true if the error means that the namespace is terminating, so retrying is pointless.
 bool namespace_terminating(const Error& error);

@@ -23,21 +23,27 @@ std::vector<std::string> required_keys(const std::string& ns, const Requirement&
 
 }  // namespace
 
-std::vector<std::string> label_keys(const std::string& ns, const Value& labels) {
+void index_by_node(PodInformer pods) {
+  pods.add_index(kPodsByNode, [](corev1::Pod pod) {
+    const std::string& node = pod.spec().node_name();
+    return node.empty() ? std::vector<std::string>() : std::vector{node};
+  });
+}
+
+std::vector<std::string> label_keys(const std::string& ns, api::MapView<std::string> labels) {
   std::vector<std::string> keys;
-  for (const auto& [name, value] : labels.members()) {
-    keys.push_back(label_key(ns, name, value.as_string()));
+  for (const auto [name, value] : labels) {
+    keys.push_back(label_key(ns, name, value));
   }
   return keys;
 }
 
-void index_by_label(Informer& pods) {
-  pods.add_index(kByLabel,
-                 [](const api::Object& pod) { return label_keys(pod.ns(), pod.labels()); });
+void index_by_label(PodInformer pods) {
+  pods.add_index(kByLabel, [](corev1::Pod pod) { return label_keys(pod.ns(), pod.labels()); });
 }
 
-std::vector<ObjectPtr> pod_candidates(const Informer& pods, const std::string& ns,
-                                      const api::LabelSelector& selector) {
+std::vector<PodPtr> pod_candidates(PodInformer pods, const std::string& ns,
+                                   const api::LabelSelector& selector) {
   if (selector.selects_nothing()) return {};
   std::vector<std::string> rarest;
   std::size_t fewest = SIZE_MAX;
@@ -50,7 +56,7 @@ std::vector<ObjectPtr> pod_candidates(const Informer& pods, const std::string& n
     rarest = std::move(keys);
   }
   if (rarest.empty()) return pods.in_namespace(ns);
-  std::vector<ObjectPtr> out;
+  std::vector<PodPtr> out;
   for (const std::string& key : rarest) {
     std::ranges::move(pods.by_index(kByLabel, key), std::back_inserter(out));
   }
@@ -66,7 +72,7 @@ std::vector<std::string> selector_keys(const std::string& ns, const api::LabelSe
   return {ns};
 }
 
-std::vector<std::string> selector_lookup_keys(const api::Object& pod) {
+std::vector<std::string> selector_lookup_keys(corev1::Pod pod) {
   std::vector<std::string> keys = label_keys(pod.ns(), pod.labels());
   keys.push_back(pod.ns());
   return keys;

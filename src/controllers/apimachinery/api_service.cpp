@@ -2,8 +2,9 @@
 // CRDs, and check the availability of aggregated API servers periodically and when their pods
 // change. APIServices of built-in kinds are written at server startup.
 #include "apimachinery/api_service_plan.hpp"
-#include "apimachinery/crd.hpp"
+#include "custom_resources.hpp"
 #include "network/endpoint_plan.hpp"
+#include "skiff/api/editors/apiextensions.hpp"
 #include "skiff/api/group_priority.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/base/text.hpp"

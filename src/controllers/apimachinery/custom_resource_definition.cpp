@@ -1,7 +1,8 @@
 // The CustomResourceDefinition (CRD) controller: accepts names, establishes CRDs, and deletes all
 // custom resources before their CRD is removed ("Extend the Kubernetes API with
 // CustomResourceDefinitions").
-#include "apimachinery/crd.hpp"
+#include "custom_resources.hpp"
+#include "skiff/api/editors/apiextensions.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -163,7 +164,7 @@ Task<Result<std::size_t>> CrdController::remove_objects(CustomResource custom) {
 Task<Result<Outcome>> CrdController::clean_up(Ptr<Crd> definition) {
   Outcome outcome;
   if (!definition->has_finalizer(kCleanupFinalizer)) co_return outcome;
-  if (const auto custom = custom_resource(definition->json())) {
+  if (const auto custom = custom_resource(*definition)) {
     SKIFF_CO_TRY(const std::size_t remain, co_await remove_objects(*custom));
     if (remain != 0) {
       outcome.requeue_after = kFinalizerPollPeriod;
@@ -175,19 +176,6 @@ Task<Result<Outcome>> CrdController::clean_up(Ptr<Crd> definition) {
 }
 
 }  // namespace
-
-std::optional<CustomResource> custom_resource(const Value& definition) {
-  if (!api::is_condition_true(definition, "Established")) return std::nullopt;
-  const auto spec = Crd(definition).spec();
-  const std::string* version = nullptr;
-  for (const auto v : spec.versions()) {
-    if (v.served() && (!version || v.storage())) version = &v.name();
-  }
-  if (!version) return std::nullopt;
-  return CustomResource{{spec.group(), *version, spec.names().plural()},
-                        spec.names().kind(),
-                        spec.scope() == apiextensionsv1::ResourceScope::kNamespaced};
-}
 
 std::unique_ptr<Controller> make_custom_resource_definition(Context context, const Options&) {
   return std::make_unique<CrdController>(context);

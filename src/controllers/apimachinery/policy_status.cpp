@@ -1,6 +1,7 @@
 // Writes type checking results to the status of ValidatingAdmissionPolicies.
-#include "apimachinery/crd.hpp"
 #include "apimachinery/policy_types.hpp"
+#include "custom_resources.hpp"
+#include "skiff/api/editors/apiextensions.hpp"
 #include "skiff/api/schema.hpp"
 
 namespace skiff::controllers {

@@ -2,7 +2,8 @@
 // admission enforces quotas with its own counts.
 //
 // Usage is updated incrementally, so the cost of a change does not depend on the number of objects.
-#include "apimachinery/crd.hpp"
+#include "custom_resources.hpp"
+#include "skiff/api/editors/apiextensions.hpp"
 #include "skiff/api/quota.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/api/views/resource.hpp"
@@ -111,7 +112,7 @@ void ResourceQuotaController::changed(const GroupResource& kind, const ObjectPtr
 
 // A CRD was added or removed, so recount the quotas that refer to it.
 void ResourceQuotaController::crd_changed(Crd definition, bool deleted) {
-  const auto custom = custom_resource(definition.json());
+  const auto custom = custom_resource(definition);
   if (!custom) return;
   const GroupResource kind{custom->ref.group, custom->ref.resource};
   if (!deleted && sources_.contains(kind)) return;
@@ -150,7 +151,7 @@ std::optional<Ref> ResourceQuotaController::ref_of(const GroupResource& kind) co
     return Ref{kind.group, std::string(r->version), kind.resource, "", "", ""};
   }
   const auto definition = definitions_.get("", kind.resource + "." + kind.group);
-  const auto custom = custom_resource(definition->json());
+  const auto custom = custom_resource(*definition);
   if (!custom || !custom->namespaced) return std::nullopt;
   return custom->ref;
 }

@@ -1,7 +1,8 @@
 #include "apimachinery/storage_migration.hpp"
 
-#include "apimachinery/crd.hpp"
+#include "custom_resources.hpp"
 #include "live_read.hpp"
+#include "skiff/api/editors/apiextensions.hpp"
 #include "skiff/api/editors/common.hpp"
 #include "skiff/api/schema.hpp"
 
@@ -42,7 +43,7 @@ class MigrationController final : public LoopController {
   void start(TaskGroup& group) override {
     definitions_.add_handler([this, &group](const auto&, const auto& current) {
       const bool served = current->name() == kMigrations.resource + "." + kMigrations.group &&
-                          custom_resource(current->json());
+                          custom_resource(*current);
       if (!served || std::exchange(started_, true)) return;
       client::run_reconciler(context_.env, group, *this, informers_);
       informers_.start(group);
@@ -101,7 +102,7 @@ Task<Result<void>> MigrationController::migrate(api::GroupResource target) {
   if (api::storage_resource(target.group, target.resource) != nullptr) co_return Result<void>();
   const NamespacedName key{"", target.resource + "." + target.group};
   SKIFF_CO_TRY(const Ptr<Crd> definition, co_await get_live(definitions_, key));
-  const auto served = custom_resource(definition->json());
+  const auto served = custom_resource(*definition);
   if (!served) {
     co_return Error{Code::invalid, "this cluster does not store the resource " + key.name};
   }

@@ -51,10 +51,10 @@ class HpaController final : public LoopController {
       : LoopController(context),
         autoscalers_(resource<autoscalingv2::HorizontalPodAutoscaler>()),
         pods_(resource<corev1::Pod>()),
-        kinds_(informer(resources::kCustomResourceDefinitions)),
+        kinds_(resource<Crd>()),
         metrics_(options.read_api),
         period_(options.autoscaler_period) {
-    index_by_label(pods_.untyped());
+    index_by_label(pods_);
   }
 
   std::string_view name() const override { return "horizontalpodautoscaler"; }

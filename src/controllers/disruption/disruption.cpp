@@ -34,9 +34,9 @@ class DisruptionController final : public LoopController {
         deployments_(resource<appsv1::Deployment>()),
         replication_controllers_(resource<corev1::ReplicationController>()),
         stateful_sets_(resource<appsv1::StatefulSet>()),
-        kinds_(informer(resources::kCustomResourceDefinitions)),
+        kinds_(resource<Crd>()),
         pacer_(context.env, "disruption") {
-    index_by_label(pods_.untyped());
+    index_by_label(pods_);
     budgets_.add_index(kByLabel, [](policyv1::PodDisruptionBudget budget) {
       const auto selector = api::LabelSelector::from(budget.spec().selector().json());
       return selector ? selector_keys(budget.ns(), *selector) : std::vector<std::string>();
@@ -105,7 +105,7 @@ void DisruptionController::pod_changed(const PodPtr& previous, const PodPtr& cur
   const bool relabeled = !previous || !current || previous->labels() != current->labels();
   for (const PodPtr& pod : {relabeled ? previous : nullptr, current}) {
     if (!pod) continue;
-    for (const std::string& key : selector_lookup_keys(*pod.object())) {
+    for (const std::string& key : selector_lookup_keys(*pod)) {
       for (const BudgetPtr& budget : budgets_.by_index(kByLabel, key)) {
         // A PDB without a tally is in the queue, or terminating.
         const auto tally = tallies_.find(budget->key());

@@ -8,7 +8,6 @@
 #include "pod_tally.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/schema.hpp"
-#include "skiff/api/views/apiextensions.hpp"
 #include "skiff/api/views/apiregistration.hpp"
 #include "skiff/client/reflector.hpp"
 
@@ -73,7 +72,7 @@ class GarbageCollector final : public LoopController {
  public:
   GarbageCollector(Context context, ReadApi read_api)
       : LoopController(context),
-        definitions_(resource<api::apiextensionsv1::CustomResourceDefinition>()),
+        definitions_(resource<Crd>()),
         services_(resource<api::apiregistrationv1::APIService>()),
         read_api_(std::move(read_api)),
         resources_(built_in_resources()),
@@ -88,7 +87,7 @@ class GarbageCollector final : public LoopController {
   void watch(WorkQueue& queue) override {
     queue_ = &queue;
     definitions_.add_handler([this](const auto& previous, const auto& current) {
-      const auto custom = custom_resource((current ? current : previous)->json());
+      const auto custom = custom_resource(*(current ? current : previous));
       if (custom) set_served(*custom, static_cast<bool>(current));
     });
     services_.add_handler(
@@ -167,7 +166,7 @@ class GarbageCollector final : public LoopController {
   Task<Result<void>> orphan_dependents(GraphNode node);
   Task<Result<void>> remove_finalizer(GraphNode node, const char* finalizer);
 
-  CachedResource<api::apiextensionsv1::CustomResourceDefinition> definitions_;
+  CachedResource<Crd> definitions_;
   CachedResource<api::apiregistrationv1::APIService> services_;
   ReadApi read_api_;
   std::map<std::string, std::vector<CustomResource>> aggregated_;  // resources by APIService

@@ -6,7 +6,6 @@
 #include "pod_control.hpp"
 #include "pod_tally.hpp"
 #include "skiff/api/schema.hpp"
-#include "skiff/api/views/apiextensions.hpp"
 #include "skiff/api/views/apiregistration.hpp"
 #include "skiff/base/backoff.hpp"
 
@@ -34,7 +33,7 @@ class NamespaceController final : public LoopController {
       : LoopController(context),
         namespaces_(resource<corev1::Namespace>()),
         pods_(resource<corev1::Pod>()),
-        definitions_(resource<api::apiextensionsv1::CustomResourceDefinition>()),
+        definitions_(resource<Crd>()),
         services_(resource<api::apiregistrationv1::APIService>()),
         read_api_(std::move(read_api)),
         pacer_(context.env, "namespace") {}
@@ -78,7 +77,7 @@ class NamespaceController final : public LoopController {
 
   CachedResource<corev1::Namespace> namespaces_;
   CachedResource<corev1::Pod> pods_;
-  CachedResource<api::apiextensionsv1::CustomResourceDefinition> definitions_;
+  CachedResource<Crd> definitions_;
   CachedResource<api::apiregistrationv1::APIService> services_;
   ReadApi read_api_;
   ScanPacer pacer_;
@@ -119,7 +118,7 @@ Task<Result<RemainingContent>> NamespaceController::delete_all_content(std::stri
   RemainingContent remains;
   std::vector<ContentResource> contents = namespace_content();
   for (const auto definition : definitions_.all()) {
-    const auto custom = custom_resource(definition->json());
+    const auto custom = custom_resource(*definition);
     if (!custom || !custom->namespaced) continue;
     contents.push_back({custom->ref.group, custom->ref.version, custom->ref.resource});
   }

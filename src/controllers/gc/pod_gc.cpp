@@ -1,8 +1,10 @@
 // The pod garbage collector (PodGC). Deletes terminated pods above a threshold, pods of deleted
 // nodes, unscheduled terminating pods, and pods stuck on an out-of-service node.
 #include "controller.hpp"
+#include "live_read.hpp"
 #include "node/node_plan.hpp"
 #include "pod_control.hpp"
+#include "pod_index.hpp"
 #include "pod_tally.hpp"
 
 namespace skiff::controllers {
@@ -30,7 +32,7 @@ class PodGcController final : public LoopController {
         nodes_(resource<corev1::Node>()),
         pods_(resource<corev1::Pod>()),
         pacer_(context.env, "podgc") {
-    pods_.untyped().add_index(kPodsByNode, node_of_pod);
+    index_by_node(pods_);
   }
 
   std::string_view name() const override { return "podgc"; }
@@ -55,7 +57,6 @@ class PodGcController final : public LoopController {
  private:
   void pod_changed(const PodPtr& previous, const PodPtr& current, WorkQueue& queue);
   Task<Result<Outcome>> delete_excess_finished();
-  Task<Result<bool>> node_gone(std::string node);
   Task<Result<Outcome>> force_delete(PodPtr pod, std::string reason, std::string message);
 
   std::size_t limit_;
@@ -100,22 +101,15 @@ Task<Result<Outcome>> PodGcController::reconcile(NamespacedName key) {
     must_delete = pod->deleting() && out_of_service(*known);
   } else {
     // The cache may be stale, so confirm with a live read before deleting.
-    SKIFF_CO_TRY(must_delete, co_await node_gone(node));
+    const NamespacedName node_key{"", node};
+    SKIFF_CO_TRY(const Ptr<corev1::Node> live, co_await get_live(nodes_, node_key));
+    must_delete = !live;
     reason = "DeletionByPodGC";
     message = "PodGC: node no longer exists";
   }
   if (!must_delete) co_return Outcome{};
   auto done = co_await force_delete(pod, std::move(reason), std::move(message));
   co_return done;
-}
-
-Task<Result<bool>> PodGcController::node_gone(std::string node) {
-  const NamespacedName key{"", std::move(node)};
-  auto request = nodes_.uncached().get(key);
-  const auto found = co_await std::move(request);
-  if (found) co_return false;
-  if (found.error().code == Code::not_found) co_return true;
-  co_return found.error();
 }
 
 // No kubelet will confirm the pod's termination, so it is marked as failed and deleted at once.

@@ -5,6 +5,7 @@
 #include "network/service_pods.hpp"
 #include "network/topology_hints.hpp"
 #include "node/node_plan.hpp"
+#include "pod_index.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -187,7 +188,7 @@ class EndpointSliceController final : public SliceWriter {
         pods_(context),
         nodes_(resource<corev1::Node>()) {
     slices_.add_index(kSlicesByPod, pods_of_slice);
-    pods_.pods().untyped().add_index(kPodsByNode, node_of_pod);
+    index_by_node(pods_.pods());
     pods_.services().add_index(kTopologyMode, [](corev1::Service service) {
       return std::vector<std::string>(uses_topology_mode(service) ? 1 : 0, kTopologyMode);
     });

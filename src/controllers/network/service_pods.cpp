@@ -17,9 +17,9 @@ bool endpoints_unchanged(corev1::Pod a, corev1::Pod b) {
 
 ServicePods::ServicePods(Context context)
     : services_(*context.client, *context.informers), pods_(*context.client, *context.informers) {
-  index_by_label(pods_.untyped());
+  index_by_label(pods_);
   services_.add_index(kByLabel, [](corev1::Service service) {
-    return label_keys(service.ns(), service.spec().selector().json());
+    return label_keys(service.ns(), service.spec().selector());
   });
 }
 
@@ -65,7 +65,7 @@ void ServicePods::enqueue(const NamespacedName& service) const {
   constexpr Duration kMax = 1s;
   std::optional<std::size_t> pods;
   if (const auto object = services_.get(service)) {
-    for (const std::string& label : label_keys(service.ns, object->spec().selector().json())) {
+    for (const std::string& label : label_keys(service.ns, object->spec().selector())) {
       pods = std::min(pods.value_or(SIZE_MAX), pods_.count_by_index(kByLabel, label));
     }
   }
@@ -75,7 +75,7 @@ void ServicePods::enqueue(const NamespacedName& service) const {
 std::vector<NamespacedName> ServicePods::services_of(corev1::Pod pod) const {
   std::vector<NamespacedName> out;
   std::set<const api::Object*> seen;  // a Service is found by each of its labels
-  for (const std::string& label : label_keys(pod.ns(), pod.labels().json())) {
+  for (const std::string& label : label_keys(pod.ns(), pod.labels())) {
     for (const auto& service : services_.by_index(kByLabel, label)) {
       if (!seen.insert(service.object().get()).second) continue;
       NamespacedName key = service->key();

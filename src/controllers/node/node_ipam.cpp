@@ -2,6 +2,7 @@
 #include "controller.hpp"
 #include "node/node_ipam_plan.hpp"
 #include "node/node_plan.hpp"
+#include "pod_index.hpp"
 #include "skiff/api/simulated_node.hpp"
 #include "skiff/base/text.hpp"
 
@@ -49,7 +50,7 @@ class NodeIpamController final : public LoopController {
         families_(std::move(families)),
         nodes_(resource<corev1::Node>()),
         pods_(resource<corev1::Pod>()) {
-    pods_.untyped().add_index(kPodsByNode, node_of_pod);
+    index_by_node(pods_);
     // A copy, because the index outlives this controller if it is restarted.
     pods_.add_index(kPodsByCidr, [families = families_](corev1::Pod pod) {
       std::vector<std::string> keys;

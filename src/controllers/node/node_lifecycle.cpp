@@ -2,6 +2,7 @@
 // taints, and marks pods on NotReady nodes as not ready.
 #include "controller.hpp"
 #include "node/node_plan.hpp"
+#include "pod_index.hpp"
 #include "skiff/api/simulated_node.hpp"
 #include "skiff/api/views/coordination.hpp"
 
@@ -34,7 +35,7 @@ class NodeLifecycleController final : public LoopController {
         nodes_(resource<corev1::Node>()),
         pods_(resource<corev1::Pod>()),
         leases_(informer(resources::kLeases.in(kLeaseNamespace))) {
-    pods_.untyped().add_index(kPodsByNode, node_of_pod);
+    index_by_node(pods_);
   }
 
   std::string_view name() const override { return "nodelifecycle"; }

@@ -36,12 +36,6 @@ bool has_eviction_taint(corev1::Node node, std::string_view key) {
 
 }  // namespace
 
-std::vector<std::string> node_of_pod(const api::Object& pod) {
-  const std::string& node = corev1::Pod(pod.root()).spec().node_name();
-  if (node.empty()) return {};
-  return {node};
-}
-
 const std::string& node_readiness(corev1::Node node) {
   return api::find_condition(node.status(), "Ready").status();
 }

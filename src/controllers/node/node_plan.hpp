@@ -11,16 +11,12 @@
 
 namespace skiff::controllers {
 
-inline constexpr const char* kPodsByNode = "spec.nodeName";  // index of the pods informer
-std::vector<std::string> node_of_pod(const api::Object& pod);
-
 inline constexpr const char* kNotReady = "node.kubernetes.io/not-ready";
 inline constexpr const char* kUnreachable = "node.kubernetes.io/unreachable";
 inline constexpr const char* kOutOfService = "node.kubernetes.io/out-of-service";
 
 // Returns "True", "False" or "Unknown"; "" if the node never reported.
 const std::string& node_readiness(corev1::Node node);
-inline std::string node_readiness(const Value& node) { return node_readiness(corev1::Node(node)); }
 
 // Returns the status of an unresponsive node, with its conditions set to Unknown. Unchanged if they
 // already are.
@@ -48,9 +44,5 @@ std::optional<Eviction> plan_eviction(corev1::Pod pod, ListView<corev1::Taint> t
 // `failed`, a pod that has not finished gets the phase Failed.
 Document<corev1::PodStatus> disrupted_status(corev1::Pod pod, std::string_view reason,
                                              std::string_view message, bool failed, WallTime now);
-inline Value disrupted_status(const Value& pod, std::string_view reason, std::string_view message,
-                              bool failed, WallTime now) {
-  return disrupted_status(corev1::Pod(pod), reason, message, failed, now).release();
-}
 
 }  // namespace skiff::controllers

@@ -3,6 +3,7 @@
 #include "node/taint_eviction.hpp"
 
 #include "node/node_plan.hpp"
+#include "pod_index.hpp"
 #include "skiff/api/autonomous_node.hpp"
 
 namespace skiff::controllers {
@@ -25,7 +26,7 @@ class TaintEvictionController final : public LoopController {
  public:
   explicit TaintEvictionController(Context context)
       : LoopController(context), nodes_(resource<corev1::Node>()), pods_(resource<corev1::Pod>()) {
-    pods_.untyped().add_index(kPodsByNode, node_of_pod);
+    index_by_node(pods_);
   }
 
   std::string_view name() const override { return "taint-eviction"; }

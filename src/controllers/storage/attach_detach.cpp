@@ -8,6 +8,7 @@
 #include "live_read.hpp"
 #include "node/node_plan.hpp"
 #include "objects.hpp"
+#include "pod_index.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "storage/attachment_plan.hpp"
 #include "storage/ephemeral_volume.hpp"
@@ -39,7 +40,7 @@ class AttachDetachController final : public LoopController {
         nodes_(resource<corev1::Node>()),
         attachments_(resource<VolumeAttachment>()),
         drivers_(resource<api::storagev1::CSIDriver>()) {
-    pods_.untyped().add_index(kPodsByNode, node_of_pod);
+    index_by_node(pods_);
     pods_.add_index(kAttachPodsByClaim, pvc_keys);
     attachments_.add_index(kByNode,
                            [](VolumeAttachment a) { return std::vector{a.spec().node_name()}; });
