@@ -1,7 +1,7 @@
 #include "controller_ref_manager.hpp"
 
-#include "pod_control.hpp"
 #include "skiff/api/editors/meta.hpp"
+#include "writes.hpp"
 
 namespace skiff::controllers {
 namespace {

@@ -1,27 +1,8 @@
 #include "pod_control.hpp"
 
+#include "writes.hpp"
+
 namespace skiff::controllers {
-
-Write delete_write(const Ref& collection, api::ObjectView object) {
-  Write write;
-  write.type = Write::Type::remove;
-  write.ref = collection.at(object.key());
-  write.delete_options.uid = object.uid();
-  return write;
-}
-
-Task<std::vector<Result<ObjectPtr>>> write_in_batches(client::Client* client,
-                                                      std::vector<Write> writes) {
-  std::vector<Result<ObjectPtr>> results;
-  for (auto at = writes.begin(); at != writes.end();) {
-    const auto end = at + std::min(kWritesPerBatch, writes.end() - at);
-    std::vector<Write> batch(std::make_move_iterator(at), std::make_move_iterator(end));
-    std::vector<Result<ObjectPtr>> written = co_await client->batch(std::move(batch));
-    std::ranges::move(written, std::back_inserter(results));
-    at = end;
-  }
-  co_return results;
-}
 
 Task<Result<void>> PodControl::create(api::ObjectView owner,
                                       std::vector<Document<corev1::Pod>> pods,

@@ -2,7 +2,7 @@
 #include "apps/deployment_plan.hpp"
 
 #include "controller_ref_manager.hpp"
-#include "pod_control.hpp"
+#include "writes.hpp"
 
 namespace skiff::controllers {
 namespace {

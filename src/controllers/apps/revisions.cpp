@@ -1,8 +1,8 @@
 #include "apps/revisions.hpp"
 
-#include "pod_control.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/schema.hpp"
+#include "writes.hpp"
 
 namespace skiff::controllers {
 namespace {

@@ -3,7 +3,7 @@
 
 #include "apps/revisions.hpp"
 #include "burst.hpp"
-#include "pod_control.hpp"
+#include "writes.hpp"
 
 namespace skiff::controllers {
 namespace {

@@ -4,6 +4,7 @@
 #include "batch/job_tally.hpp"
 #include "burst.hpp"
 #include "pod_control.hpp"
+#include "writes.hpp"
 
 namespace skiff::controllers {
 namespace {

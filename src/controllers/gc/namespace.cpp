@@ -3,11 +3,11 @@
 
 #include "controller.hpp"
 #include "custom_resources.hpp"
-#include "pod_control.hpp"
 #include "pod_tally.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/api/views/apiregistration.hpp"
 #include "skiff/base/backoff.hpp"
+#include "writes.hpp"
 
 namespace skiff::controllers {
 namespace {

@@ -3,9 +3,9 @@
 #include "controller.hpp"
 #include "live_read.hpp"
 #include "node/node_plan.hpp"
-#include "pod_control.hpp"
 #include "pod_index.hpp"
 #include "pod_tally.hpp"
+#include "writes.hpp"
 
 namespace skiff::controllers {
 namespace {

@@ -4,7 +4,6 @@
 
 #include "network/service_pods.hpp"
 #include "network/topology_hints.hpp"
-#include "node/node_plan.hpp"
 #include "pod_index.hpp"
 
 namespace skiff::controllers {

@@ -6,7 +6,6 @@
 // status.volumesAttached, on the condition that the Node has not changed since it was seen not to
 // use the volume. The kubelet mounts only if the Node lists the volume as both in use and attached.
 #include "live_read.hpp"
-#include "node/node_plan.hpp"
 #include "objects.hpp"
 #include "pod_index.hpp"
 #include "skiff/api/helpers/pod.hpp"
