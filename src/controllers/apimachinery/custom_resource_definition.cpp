@@ -3,6 +3,7 @@
 // CustomResourceDefinitions").
 #include "custom_resources.hpp"
 #include "skiff/api/editors/apiextensions.hpp"
+#include "writes.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -144,11 +145,7 @@ Task<Result<std::size_t>> CrdController::remove_objects(CustomResource custom) {
     options.continue_token = std::move(page.continue_token);
     std::vector<Write> writes;
     for (const ObjectPtr& object : page.items) {
-      Write write;
-      write.type = Write::Type::remove;
-      write.ref = custom.ref.at(object->key());
-      write.delete_options.uid = object->uid();
-      writes.push_back(std::move(write));
+      writes.push_back(delete_write(custom.ref, api::ObjectView(object->root())));
     }
     const auto removed = co_await context_.client->batch(std::move(writes));
     for (std::size_t i = 0; i < removed.size(); ++i) {

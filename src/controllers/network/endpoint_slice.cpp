@@ -5,6 +5,7 @@
 #include "network/service_pods.hpp"
 #include "network/topology_hints.hpp"
 #include "pod_index.hpp"
+#include "writes.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -110,25 +111,14 @@ class SliceWriter : public LoopController {
   Task<Applied> apply(NamespacedName key, SliceChanges changes) {
     std::vector<Write> writes;
     for (Document<EndpointSlice>& slice : changes.create) {
-      Write write;
-      write.ref = slices_.ref().in(key.ns);
-      write.object = std::move(slice).release();
-      writes.push_back(std::move(write));
+      writes.push_back(create_write(slices_.ref(), std::move(slice)));
     }
     for (Document<EndpointSlice>& slice : changes.update) {
-      Write write;
-      write.type = Write::Type::update;
-      write.ref = slices_.ref().at(key.ns, slice->name());
-      write.object = std::move(slice).release();
-      writes.push_back(std::move(write));
+      writes.push_back(update_write(slices_.ref(), std::move(slice)));
     }
     const std::size_t removals_from = writes.size();
     for (const auto& slice : changes.remove) {
-      Write write;
-      write.type = Write::Type::remove;
-      write.ref = slices_.ref().at(slice->key());
-      write.delete_options.uid = slice->uid();
-      writes.push_back(std::move(write));
+      writes.push_back(delete_write(slices_.ref(), *slice));
     }
     Applied applied;
     applied.complete = !changes.truncated;

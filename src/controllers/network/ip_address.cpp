@@ -3,6 +3,7 @@
 #include "controller.hpp"
 #include "network/ip_address_plan.hpp"
 #include "network/network.hpp"
+#include "writes.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -44,18 +45,11 @@ class IpAddressController final : public LoopController {
         desired.erase(it);
         continue;
       }
-      Write write;
-      write.type = Write::Type::remove;
-      write.ref = addresses_.ref().at("", known->name());
-      write.delete_options.uid = known->uid();
-      writes.push_back(std::move(write));
+      writes.push_back(delete_write(addresses_.ref(), *known));
       outcome.removed(addresses_.untyped(), *known.object());
     }
     for (const std::string& address : desired) {
-      Write write;
-      write.ref = addresses_.ref();
-      write.object = make_ip_address(address, *service).release();
-      writes.push_back(std::move(write));
+      writes.push_back(create_write(addresses_.ref(), make_ip_address(address, *service)));
     }
     if (writes.empty()) co_return outcome;
     std::vector<Write::Type> types;
