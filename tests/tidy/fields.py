@@ -32,6 +32,7 @@ OTHERS = (
     "kubelet/devices/resource_claims_checkpoint.cpp",  # node checkpoints
     "controllers/network/gateway.",
     "registry/write/ingress_warnings.",  # the Gateway API
+    "controllers/autoscaling/adapter_metrics.",  # custom.metrics.k8s.io and external.metrics.k8s.io
     "controllers/apimachinery/storage_migration.",  # configs/storage-migration.yaml
     "simulated/rules.cpp",  # rules for simulated pods
     "simulated/scenario.cpp",  # the scenario of skiff sim
@@ -47,7 +48,6 @@ NAMES = {
     "memory",  # resource names
     "metricName",
     "targetAverageUtilization",  # metrics as autoscaling/v1 keeps them in annotations
-    "windowSeconds",  # custom.metrics.k8s.io
     "password",  # a key that Secrets of one type must have
     "listeners",
     "certificateRefs",  # of Gateways, which nodes serve
@@ -80,22 +80,10 @@ TYPED_ONLY = (
     "apiserver/handlers/reviews.",
     "registry/admission/",
     "kubelet/",
-    "controllers/apimachinery/api_service",
-    "controllers/apimachinery/custom_resource_definition.",
-    "controllers/apimachinery/flow_",
-    "controllers/apimachinery/policy_",
-    "controllers/apimachinery/resource_quota.",
-    "controllers/auth/",
-    "controllers/dra/",
-    "controllers/network/cluster_dns.",
-    "controllers/network/endpoint",
-    "controllers/network/ip_address",
-    "controllers/network/load_balancer",
-    "controllers/network/service_",
-    "controllers/network/topology_hints.",
-    "controllers/node/",
-    "controllers/storage/",
+    "controllers/",
 )
+# Files in those places that still use string keys.
+NOT_CONVERTED = ("controllers/network/ingress.", "controllers/network/unsupported_reporter.")
 # Keys of labels, annotations and resource lists contain "." or "/", or are listed here.
 FIELD = r'"(?!(?:cpu|memory|storage)")[a-z][A-Za-z0-9]*"'
 STRING_KEY = re.compile(
@@ -156,7 +144,7 @@ def string_keys(path, text):
     """Yields the lines of `text` that access a field by string key where only typed access is allowed."""
     if not any(part in path for part in TYPED_ONLY) or path.startswith("tests/"):
         return
-    if any(part in path for part in OTHERS):
+    if any(part in path for part in OTHERS + NOT_CONVERTED):
         return
     for access in STRING_KEY.finditer(text):
         yield text.count("\n", 0, access.start()) + 1, "field access by string key; use a typed view or editor"

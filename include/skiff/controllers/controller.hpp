@@ -49,18 +49,13 @@ class LoopController : public Controller, public client::Reconciler {
     context_.events->event(about, type, reason, std::move(message));
   }
 
-  // The client's calls with their options spelled out.
+  // Writes of unstructured objects, such as custom resources. For built-in kinds use resource().
   Task<Result<api::ObjectPtr>> create(client::Ref ref, api::Value object) const;
   Task<Result<api::ObjectPtr>> update(client::Ref ref, api::Value object) const;
-  // Replaces `object`'s status; a conflict when it has changed since it was read.
-  Task<Result<api::ObjectPtr>> update_status(client::Ref ref, api::ObjectPtr object,
-                                             api::Value status) const;
   // Updates the status only if it changed. `cache` is the informer for `object`. Succeeds if the
   // object is gone.
   Task<Result<void>> store_status(client::Informer& cache, api::ObjectPtr object, api::Value status,
                                   client::Outcome* outcome) const;
-  // Deletes in the background, provided it still is the same object.
-  Task<Result<api::ObjectPtr>> remove(client::Ref ref, api::ObjectPtr object) const;
 
   Context context_;
 };

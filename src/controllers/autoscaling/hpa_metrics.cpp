@@ -2,6 +2,7 @@
 
 #include <limits>
 
+#include "autoscaling/adapter_metrics.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/api/selector.hpp"
@@ -11,22 +12,6 @@ namespace skiff::controllers {
 namespace {
 
 constexpr Duration kTypicalWindow = 1min;  // used if the adapter reports none
-
-// An item of custom.metrics.k8s.io or external.metrics.k8s.io. These groups have no schema here,
-// because only adapters serve them.
-struct AdapterMetric : api::View {
-  using View::View;
-  const Value& value() const { return json()["value"]; }
-  const std::string& timestamp() const { return json()["timestamp"].as_string(); }
-  const Value& window_seconds() const { return json()["windowSeconds"]; }
-  corev1::ObjectReference described_object() const {
-    return corev1::ObjectReference(json()["describedObject"]);
-  }
-};
-
-ListView<AdapterMetric> adapter_metrics(const Value& list) {
-  return ListView<AdapterMetric>(list["items"]);
-}
 
 std::optional<std::int64_t> parse_milli(const Value& text) {
   const auto q = api::Quantity::parse(text.as_string());
