@@ -55,7 +55,7 @@ std::unique_ptr<Controller> make_stateful_set(Context context, const Options& op
 std::unique_ptr<Controller> make_load_balancer(Context context, const Options& options);
 std::unique_ptr<Controller> make_namespace(Context context, const Options& options);
 std::unique_ptr<Controller> make_service_account(Context context, const Options& options);
-std::unique_ptr<Controller> make_root_ca(Context context, const Options& options);
+std::unique_ptr<Controller> make_root_ca_publisher(Context context, const Options& options);
 std::unique_ptr<Controller> make_endpoints(Context context, const Options& options);
 std::unique_ptr<Controller> make_endpoint_slice(Context context, const Options& options);
 std::unique_ptr<Controller> make_endpoint_slice_mirroring(Context context, const Options& options);
@@ -66,12 +66,12 @@ std::unique_ptr<Controller> make_node_lifecycle(Context context, const Options& 
 std::unique_ptr<Controller> make_taint_eviction(Context context, const Options& options);
 std::unique_ptr<Controller> make_disruption(Context context, const Options& options);
 std::unique_ptr<Controller> make_stale_disruption(Context context, const Options& options);
-std::unique_ptr<Controller> make_pod_cleanup(Context context, const Options& options);
+std::unique_ptr<Controller> make_pod_gc(Context context, const Options& options);
 std::unique_ptr<Controller> make_claim_protection(Context context, const Options& options);
 std::unique_ptr<Controller> make_volume_protection(Context context, const Options& options);
 std::unique_ptr<Controller> make_resource_quota(Context context, const Options& options);
 std::unique_ptr<Controller> make_certificate_cleaner(Context context, const Options& options);
-std::unique_ptr<Controller> make_cluster_role(Context context, const Options& options);
+std::unique_ptr<Controller> make_cluster_role_aggregation(Context context, const Options& options);
 std::unique_ptr<Controller> make_token_cleaner(Context context, const Options& options);
 
 }  // namespace skiff::controllers

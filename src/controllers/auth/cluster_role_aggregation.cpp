@@ -84,7 +84,7 @@ class RoleAggregationController final : public LoopController {
 
 }  // namespace
 
-std::unique_ptr<Controller> make_cluster_role(Context context, const Options&) {
+std::unique_ptr<Controller> make_cluster_role_aggregation(Context context, const Options&) {
   return std::make_unique<RoleAggregationController>(context);
 }
 

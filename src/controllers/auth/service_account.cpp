@@ -103,7 +103,7 @@ std::unique_ptr<Controller> make_service_account(Context context, const Options&
   return std::make_unique<ServiceAccountController>(context);
 }
 
-std::unique_ptr<Controller> make_root_ca(Context context, const Options& options) {
+std::unique_ptr<Controller> make_root_ca_publisher(Context context, const Options& options) {
   if (options.ca_pem.empty()) return nullptr;
   return std::make_unique<RootCaController>(context, options.ca_pem);
 }

@@ -84,9 +84,9 @@ class HpaController final : public LoopController {
     ScaleTarget target;
     Document<autoscalingv2::HorizontalPodAutoscalerStatus> status;
   };
-  void report(SyncState& state, std::string_view type, bool is, std::string_view reason,
+  void report(SyncState& state, std::string_view type, bool is_true, std::string_view reason,
               std::string_view message) const {
-    set_condition(state.status.edit(), {type, is ? "True" : "False", reason, message}, now());
+    set_condition(state.status.edit(), {type, is_true ? "True" : "False", reason, message}, now());
   }
   // Records a failure as an Event and in the ScalingActive condition.
   void report_inactive(SyncState& state, std::string_view reason,
@@ -206,9 +206,9 @@ Task<Result<HpaController::Decision>> HpaController::compute_replicas(SyncState*
 // metric says when it is needed again.
 bool HpaController::scaling_disabled(SyncState& state) const {
   const auto spec = state.autoscaler->spec();
-  const bool by_us = api::find_condition(*state.status, "ScaledToZero").status() == "True";
+  const bool scaled_by_hpa = api::find_condition(*state.status, "ScaledToZero").status() == "True";
   if (state.target.replicas > 0 ||
-      (by_us && (min_replicas(spec) > 0 || can_scale_from_zero(spec)))) {
+      (scaled_by_hpa && (min_replicas(spec) > 0 || can_scale_from_zero(spec)))) {
     return false;
   }
   report(state, "ScalingActive", false, "ScalingDisabled",

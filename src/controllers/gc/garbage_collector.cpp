@@ -265,24 +265,24 @@ Task<void> GarbageCollector::enforce_timeout(Sink* sink) {
 Task<Result<Outcome>> GarbageCollector::sync_api_service(std::string name) {
   Outcome outcome;
   const ApiServicePtr service = services_.get("", name);
-  std::vector<CustomResource> now;
+  std::vector<CustomResource> served;
   if (service->spec().has_service()) {
     if (!api::is_condition_true(*service, "Available")) co_return outcome;
     const std::string group = service->spec().group();
     const std::string version = service->spec().version();
     SKIFF_CO_TRY(const Value list,
                  co_await read_api_("/apis/" + group + "/" + version, ApiQuery()));
-    now = deletable_resources(group, version, metav1::APIResourceList(list));
+    served = deletable_resources(group, version, metav1::APIResourceList(list));
     outcome.requeue_after = kRecheckPeriod;
   }
   std::vector<CustomResource>& before = aggregated_[name];
   for (const CustomResource& had : before) {
     const bool has = std::ranges::any_of(
-        now, [&](const CustomResource& r) { return r.ref.resource == had.ref.resource; });
+        served, [&](const CustomResource& r) { return r.ref.resource == had.ref.resource; });
     if (!has) set_served(had, false, true);
   }
-  for (const CustomResource& has : now) set_served(has, true, true);
-  before = std::move(now);
+  for (const CustomResource& has : served) set_served(has, true, true);
+  before = std::move(served);
   co_return outcome;
 }
 

@@ -163,7 +163,7 @@ Task<Result<Outcome>> PodGcController::delete_excess_finished() {
 
 }  // namespace
 
-std::unique_ptr<Controller> make_pod_cleanup(Context context, const Options& options) {
+std::unique_ptr<Controller> make_pod_gc(Context context, const Options& options) {
   return std::make_unique<PodGcController>(context, options.terminated_pods);
 }
 
