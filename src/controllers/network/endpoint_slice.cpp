@@ -108,7 +108,7 @@ class SliceWriter : public LoopController {
     bool complete = true;  // the slices are now as planned
   };
 
-  Task<Applied> apply(NamespacedName key, SliceChanges changes) {
+  Task<Applied> apply(SliceChanges changes) {
     std::vector<Write> writes;
     for (Document<EndpointSlice>& slice : changes.create) {
       writes.push_back(create_write(slices_.ref(), std::move(slice)));
@@ -224,7 +224,7 @@ class EndpointSliceController final : public SliceWriter {
     if (uses_topology_mode(*service)) add_zone_hints(*service, input.desired);
     SliceChanges changes = co_await plan_slices(std::move(input), &pacer_);
     set_trigger_time(changes, trigger);
-    Applied applied = co_await apply(key, std::move(changes));
+    Applied applied = co_await apply(std::move(changes));
     if (trigger && applied.outcome.retry) triggers_[key] = *trigger;
     if (const auto next = pending_.find(key); next != pending_.end()) {
       next->second.plan_applied = applied.complete;
@@ -336,7 +336,7 @@ class MirroringController final : public SliceWriter {
         if (!slice->deleting()) changes.remove.push_back(std::move(slice));
       }
     }
-    Applied applied = co_await apply(key, std::move(changes));
+    Applied applied = co_await apply(std::move(changes));
     co_return std::move(applied.outcome);
   }
 
