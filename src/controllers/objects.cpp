@@ -7,32 +7,17 @@
 
 namespace skiff::controllers {
 
-bool erase_condition(Value& status, std::string_view type) {
-  if (api::find_condition(status, type).is_null()) return false;
-  auto& all = status.member("conditions").mutable_items();
-  std::erase_if(all, [&](const Value& c) { return c["type"].as_string() == type; });
-  if (all.empty()) status.erase("conditions");
-  return true;
-}
-
 Value make_condition(std::string_view type, std::string_view status, std::string_view reason,
                      std::string_view message, WallTime now) {
-  return Value::object({{"type", type},
-                        {"status", status},
-                        {"lastTransitionTime", format_time(now)},
-                        {"reason", reason},
-                        {"message", message}});
+  Document<metav1::Condition> condition;
+  condition.edit()
+      .set_type(type)
+      .set_status(status)
+      .set_last_transition_time(format_time(now))
+      .set_reason(reason)
+      .set_message(message);
+  return std::move(condition).release();
 }
-
-void set_count(Value& status, std::string_view field, std::int64_t value) {
-  if (value == 0) {
-    status.erase(field);
-  } else {
-    status.set(field, value);
-  }
-}
-
-std::optional<WallTime> time_of(const Value& text) { return time_of(text.as_string()); }
 
 std::optional<WallTime> time_of(const std::string& text) {
   if (text.empty()) return std::nullopt;
@@ -41,25 +26,21 @@ std::optional<WallTime> time_of(const std::string& text) {
   return *parsed;
 }
 
-WallTime created_at(const api::Object& object) {
-  return time_of(object.metadata()["creationTimestamp"]).value_or(WallTime{});
+WallTime created_at(api::ObjectView object) {
+  return time_of(api::object_meta(object.json()).creation_timestamp()).value_or(WallTime{});
 }
 
-bool pod_active(const Value& pod) {
-  return !api::is_pod_terminal(pod) && pod["metadata"]["deletionTimestamp"].is_null();
+bool pod_active(corev1::Pod pod) { return !api::is_pod_terminal(pod) && !pod.deleting(); }
+
+bool pod_terminating(corev1::Pod pod) { return !api::is_pod_terminal(pod) && pod.deleting(); }
+
+std::optional<WallTime> pod_ready_since(corev1::Pod pod) {
+  const corev1::PodCondition ready = api::find_condition(pod.status(), "Ready");
+  if (ready.status() != "True") return std::nullopt;
+  return time_of(ready.last_transition_time());
 }
 
-bool pod_terminating(const Value& pod) {
-  return !api::is_pod_terminal(pod) && !pod["metadata"]["deletionTimestamp"].is_null();
-}
-
-std::optional<WallTime> pod_ready_since(const Value& pod) {
-  const Value& ready = api::find_condition(pod["status"], "Ready");
-  if (ready["status"].as_string() != "True") return std::nullopt;
-  return time_of(ready["lastTransitionTime"]);
-}
-
-bool pod_available(const Value& pod, Duration min_ready, WallTime now,
+bool pod_available(corev1::Pod pod, Duration min_ready, WallTime now,
                    std::optional<Duration>* wait) {
   if (!api::is_ready(pod)) return false;
   if (min_ready <= Duration{}) return true;
@@ -72,17 +53,12 @@ bool pod_available(const Value& pod, Duration min_ready, WallTime now,
 }
 
 Value controller_reference(const api::Object& owner) {
-  return Value::object({{"apiVersion", owner.api_version()},
-                        {"kind", owner.kind()},
-                        {"name", owner.name()},
-                        {"uid", owner.uid()},
-                        {"controller", true},
-                        {"blockOwnerDeletion", true}});
+  return controller_reference(api::ObjectView(owner.root())).release();
 }
 
-api::Document<api::metav1::OwnerReference> controller_reference(api::ObjectView owner) {
-  const api::metav1::PartialObjectMetadata object(owner.json());
-  api::Document<api::metav1::OwnerReference> reference;
+Document<metav1::OwnerReference> controller_reference(api::ObjectView owner) {
+  const metav1::PartialObjectMetadata object(owner.json());
+  Document<metav1::OwnerReference> reference;
   reference.edit()
       .set_api_version(object.api_version())
       .set_kind(object.kind())
@@ -93,9 +69,9 @@ api::Document<api::metav1::OwnerReference> controller_reference(api::ObjectView 
   return reference;
 }
 
-bool controlled_by(const Value& object, std::string_view uid) {
-  const Value* owner = api::controller_of(object);
-  return owner != nullptr && (*owner)["uid"].as_string() == uid;
+bool controlled_by(api::ObjectView object, std::string_view uid) {
+  const metav1::OwnerReference owner = api::controller_of(object);
+  return owner.is_set() && owner.uid() == uid;
 }
 
 std::int64_t int_or_percent(const Value& value, std::int64_t total, bool round_up,
@@ -147,9 +123,7 @@ std::string template_hash(const Value& pod_template, std::optional<std::int64_t>
 }
 
 bool namespace_terminating(const Error& error) {
-  if (error.code != Code::forbidden || !error.details) return false;
-  return std::ranges::any_of(error.details->causes,
-                             [](const Cause& c) { return c.reason == "NamespaceTerminating"; });
+  return error.code == Code::forbidden && has_cause(error, "NamespaceTerminating");
 }
 
 }  // namespace skiff::controllers

@@ -4,7 +4,8 @@
 
 #include "network/service_pods.hpp"
 #include "network/topology_hints.hpp"
-#include "node/node_plan.hpp"
+#include "pod_index.hpp"
+#include "writes.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -107,28 +108,17 @@ class SliceWriter : public LoopController {
     bool complete = true;  // the slices are now as planned
   };
 
-  Task<Applied> apply(NamespacedName key, SliceChanges changes) {
+  Task<Applied> apply(SliceChanges changes) {
     std::vector<Write> writes;
     for (Document<EndpointSlice>& slice : changes.create) {
-      Write write;
-      write.ref = slices_.ref().in(key.ns);
-      write.object = std::move(slice).release();
-      writes.push_back(std::move(write));
+      writes.push_back(create_write(slices_.ref(), std::move(slice)));
     }
     for (Document<EndpointSlice>& slice : changes.update) {
-      Write write;
-      write.type = Write::Type::update;
-      write.ref = slices_.ref().at(key.ns, slice->name());
-      write.object = std::move(slice).release();
-      writes.push_back(std::move(write));
+      writes.push_back(update_write(slices_.ref(), std::move(slice)));
     }
     const std::size_t removals_from = writes.size();
     for (const auto& slice : changes.remove) {
-      Write write;
-      write.type = Write::Type::remove;
-      write.ref = slices_.ref().at(slice->key());
-      write.delete_options.uid = slice->uid();
-      writes.push_back(std::move(write));
+      writes.push_back(delete_write(slices_.ref(), *slice));
     }
     Applied applied;
     applied.complete = !changes.truncated;
@@ -187,7 +177,7 @@ class EndpointSliceController final : public SliceWriter {
         pods_(context),
         nodes_(resource<corev1::Node>()) {
     slices_.add_index(kSlicesByPod, pods_of_slice);
-    pods_.pods().untyped().add_index(kPodsByNode, node_of_pod);
+    index_by_node(pods_.pods());
     pods_.services().add_index(kTopologyMode, [](corev1::Service service) {
       return std::vector<std::string>(uses_topology_mode(service) ? 1 : 0, kTopologyMode);
     });
@@ -227,14 +217,14 @@ class EndpointSliceController final : public SliceWriter {
         !uses_topology_mode(*service)) {
       input.changed = changed_pods(key.ns, std::move(before.mapped().pods), pods);
     } else {
-      for (ObjectPtr& pod : pods_.candidates(key)) pods.emplace_back(std::move(pod));
+      pods = pods_.candidates(key);
     }
     ZoneOf zone_of = [this](const std::string& node) { return zone_in(nodes_.get("", node)); };
     input.desired = co_await service_groups(service, std::move(pods), std::move(zone_of), &pacer_);
     if (uses_topology_mode(*service)) add_zone_hints(*service, input.desired);
     SliceChanges changes = co_await plan_slices(std::move(input), &pacer_);
     set_trigger_time(changes, trigger);
-    Applied applied = co_await apply(key, std::move(changes));
+    Applied applied = co_await apply(std::move(changes));
     if (trigger && applied.outcome.retry) triggers_[key] = *trigger;
     if (const auto next = pending_.find(key); next != pending_.end()) {
       next->second.plan_applied = applied.complete;
@@ -346,7 +336,7 @@ class MirroringController final : public SliceWriter {
         if (!slice->deleting()) changes.remove.push_back(std::move(slice));
       }
     }
-    Applied applied = co_await apply(key, std::move(changes));
+    Applied applied = co_await apply(std::move(changes));
     co_return std::move(applied.outcome);
   }
 

@@ -1,6 +1,5 @@
 #include "network/service_pods.hpp"
 
-#include "objects.hpp"
 #include "pod_index.hpp"
 
 namespace skiff::controllers {
@@ -18,9 +17,9 @@ bool endpoints_unchanged(corev1::Pod a, corev1::Pod b) {
 
 ServicePods::ServicePods(Context context)
     : services_(*context.client, *context.informers), pods_(*context.client, *context.informers) {
-  index_by_label(pods_.untyped());
+  index_by_label(pods_);
   services_.add_index(kByLabel, [](corev1::Service service) {
-    return label_keys(service.ns(), service.spec().selector().json());
+    return label_keys(service.ns(), service.spec().selector());
   });
 }
 
@@ -66,7 +65,7 @@ void ServicePods::enqueue(const NamespacedName& service) const {
   constexpr Duration kMax = 1s;
   std::optional<std::size_t> pods;
   if (const auto object = services_.get(service)) {
-    for (const std::string& label : label_keys(service.ns, object->spec().selector().json())) {
+    for (const std::string& label : label_keys(service.ns, object->spec().selector())) {
       pods = std::min(pods.value_or(SIZE_MAX), pods_.count_by_index(kByLabel, label));
     }
   }
@@ -76,7 +75,7 @@ void ServicePods::enqueue(const NamespacedName& service) const {
 std::vector<NamespacedName> ServicePods::services_of(corev1::Pod pod) const {
   std::vector<NamespacedName> out;
   std::set<const api::Object*> seen;  // a Service is found by each of its labels
-  for (const std::string& label : label_keys(pod.ns(), pod.labels().json())) {
+  for (const std::string& label : label_keys(pod.ns(), pod.labels())) {
     for (const auto& service : services_.by_index(kByLabel, label)) {
       if (!seen.insert(service.object().get()).second) continue;
       NamespacedName key = service->key();
@@ -88,10 +87,10 @@ std::vector<NamespacedName> ServicePods::services_of(corev1::Pod pod) const {
   return out;
 }
 
-std::vector<ObjectPtr> ServicePods::candidates(const NamespacedName& service) const {
+std::vector<PodPtr> ServicePods::candidates(const NamespacedName& service) const {
   const api::LabelSelector* selector = selector_of(service);
   if (selector == nullptr) return {};
-  return pod_candidates(pods_.untyped(), service.ns, *selector);
+  return pod_candidates(pods_, service.ns, *selector);
 }
 
 const api::LabelSelector* ServicePods::selector_of(const NamespacedName& service) const {
