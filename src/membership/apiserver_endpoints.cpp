@@ -109,9 +109,9 @@ std::vector<std::string> endpoint_urls(const api::Object& slice) {
   return out;
 }
 
-std::vector<std::string> ApiServerEndpoints::published() const {
+std::vector<std::string> published_servers(registry::Registry& registry) {
   const auto* kind = api::find_resource("discovery.k8s.io", "v1", "endpointslices");
-  const auto slice = registry_.get({kind, "default", "kubernetes", ""});
+  const auto slice = registry.get({kind, "default", "kubernetes", ""});
   return slice ? endpoint_urls(*registry::object_of(*slice)) : std::vector<std::string>();
 }
 
@@ -122,7 +122,7 @@ Task<Result<void>> ApiServerEndpoints::sync(std::vector<std::string> members,
   const ReadinessQuery query;
   auto probing = probe_servers(&peers_, others, query);
   const std::vector<Readiness> results = co_await std::move(probing);
-  const std::vector<std::string> current = published();
+  const std::vector<std::string> current = published_servers(registry_);
   const std::set<std::string> failed_before = std::exchange(failed_, {});
   std::vector<std::string> wanted(1, own_);
   for (std::size_t i = 0; i < others.size(); ++i) {

@@ -4,6 +4,7 @@
 
 #include "aggregated_client.hpp"
 #include "connection_threads.hpp"
+#include "failover_client.hpp"
 #include "leader.hpp"
 #include "skiff/agent/addresses.hpp"
 #include "skiff/agent/worker.hpp"
@@ -370,7 +371,7 @@ class Server {
     const registry::DirectClient::Options own_node{.lists_without_quorum = true};
     node_client_ = std::make_unique<AggregatedClient>(
         *registry_, *api_, registry::node_user(options_.node_name), own_node);
-    worker_ = std::make_unique<agent::Worker>(env_, options_, ranges_, *node_client_);
+    worker_ = std::make_unique<agent::Worker>(env_, options_, ranges_, start_failover());
     SKIFF_CO_CHECK(co_await worker_->make(identity_));
     SKIFF_CO_CHECK(co_await worker_->start(parts_));
     start_maintenance();
@@ -382,6 +383,16 @@ class Server {
       group.spawn("huge pages", process::use_huge_pages(env_));
     });
     co_return Result<void>();
+  }
+
+  // Returns the client for this server's own node.
+  client::Client& start_failover() {
+    if (!membership_->shared()) return *node_client_;
+    failover_ = std::make_unique<FailoverClient>(env_, *node_client_, *registry_, *api_,
+                                                 options_.own_url(), identity_);
+    supervise(env_, "node-failover", parts_,
+              [this](TaskGroup& group) { group.spawn("node failover", failover_->run()); });
+    return *failover_;
   }
 
   void start_maintenance() {
@@ -418,6 +429,7 @@ class Server {
     warn_on_failure("the kubeconfig", write_kubeconfigs());
     api_->set_front_proxy(membership::tls_identity(fresh.front_proxy));
     warn_on_failure("connections to other servers", membership_->set_identity(fresh));
+    if (failover_) warn_on_failure("the node's failover", failover_->set_identity(fresh));
     worker_->set_identity(fresh);
   }
 
@@ -553,6 +565,7 @@ class Server {
   Mux mux_;
   std::unique_ptr<http::ThreadedServer> https_;
   std::unique_ptr<AggregatedClient> node_client_;
+  std::unique_ptr<FailoverClient> failover_;  // null unless the datastore is shared
   std::unique_ptr<registry::DirectClient> supervision_client_;
   scheduler::Options scheduler_;
   Feature::Controllers feature_controllers_;

@@ -18,6 +18,8 @@ std::vector<std::string> usable_endpoints(std::vector<std::string> addresses,
 
 // Returns the servers in an EndpointSlice of default/kubernetes as https://HOST:PORT.
 std::vector<std::string> endpoint_urls(const api::Object& slice);
+// The same for the EndpointSlice in this server's local copy; empty if there is none.
+std::vector<std::string> published_servers(registry::Registry& registry);
 
 // Use on the event loop, for one term of leadership.
 class ApiServerEndpoints {
@@ -34,8 +36,6 @@ class ApiServerEndpoints {
   Task<Result<void>> sync(std::vector<std::string> members, registry::LeadershipPtr leadership);
 
  private:
-  std::vector<std::string> published() const;
-
   registry::Registry& registry_;
   http::Client& peers_;
   std::string own_;

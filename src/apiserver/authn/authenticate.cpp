@@ -1,5 +1,6 @@
 #include "authn/authenticate.hpp"
 
+#include "authz/authorizer.hpp"
 #include "authz/node_authorizer.hpp"
 #include "skiff/apiserver/node_bindings.hpp"
 #include "skiff/base/text.hpp"
@@ -61,6 +62,13 @@ Result<Authenticator::CertificateUser> Authenticator::parse_certificate(
   user->extra.emplace_back(
       "authentication.kubernetes.io/credential-id",
       std::vector<std::string>{"X509SHA256=" + pki::sha256_hex(certificate.der)});
+  // A server acts as its node. It holds the CA's key, so binding the name to a key would add
+  // nothing.
+  if (std::ranges::count(certificate.organizations, kServersGroup) > 0) {
+    user->name.insert(0, "system:node:");
+    user->groups.emplace_back("system:nodes");
+    return CertificateUser{user, "", ""};
+  }
   CertificateUser out{user, NodeAuthorizer::node_of(*user), ""};
   if (out.node.empty()) return out;
   const auto parsed = pki::Certificate::from_der(certificate.der);
