@@ -12,6 +12,7 @@
 #include "monitor.hpp"
 #include "skiff/agent/identity.hpp"
 #include "skiff/apiserver/apiserver.hpp"
+#include "skiff/base/offload.hpp"
 #include "skiff/membership/certificates.hpp"
 #include "skiff/runtime/images.hpp"
 
@@ -132,6 +133,7 @@ class SimCluster {
   SeededRandom random;
   metrics::Registry metrics;
   BlockingPool blocking{0};
+  OffloadPool offload{2, [this] { return timeline.clock().sleep_for(1ms); }};
   Env env;
   Monitor monitor;
   const std::string directory;
