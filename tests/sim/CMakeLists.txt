@@ -1,7 +1,8 @@
 # Deterministic simulation: docs/internals/simulation.md.
 file(GLOB sim_sources CONFIGURE_DEPENDS *.cpp)
 add_executable(sim ${sim_sources})
-target_link_libraries(sim PRIVATE skiff_raft skiff_store)
+target_link_libraries(sim PRIVATE skiff_raft skiff_apiserver)
+set_source_files_properties(node_api.cpp PROPERTIES INCLUDE_DIRECTORIES ${CMAKE_SOURCE_DIR}/tests)
 target_precompile_headers(sim REUSE_FROM skiff_test_pch)
 
 # Three of four seeds simulate a cluster. The run is limited by seed count, not by time.
@@ -25,6 +26,23 @@ sim_plant(forget-vote 1 22)
 sim_plant(stale-read 1 1)
 sim_plant(two-leaders 1 1)
 sim_plant(snapshot-hole 1 1)
+
+# The same servers and faults, with clients that use the Kubernetes API of all servers.
+add_test(NAME sim.api COMMAND sim --api --virtual 30 --seed 1000 --seeds 20)
+add_test(NAME sim.api_replay COMMAND sim --api --virtual 30 --seed 1 --seeds 2 --twice)
+set_tests_properties(sim.api sim.api_replay PROPERTIES LABELS sim TIMEOUT 900)
+
+# sim_plant_api(BUG CHECK): checks that CHECK detects the injected bug.
+function(sim_plant_api bug check)
+  set(name sim.planted.${bug}.${check})
+  add_test(NAME ${name} COMMAND sim --api --virtual 10 --plant ${bug} --only ${check} --seeds 50)
+  set_tests_properties(${name} PROPERTIES LABELS sim TIMEOUT 300)
+endfunction()
+sim_plant_api(stale-read api-read)
+sim_plant_api(stale-read api-write)
+sim_plant_api(stale-read api-refusal)
+sim_plant_api(local-limits quota)
+sim_plant_api(blind-forward disruption-budget)
 
 # The whole cluster. It is optimized because the linker keeps the first copy of each inline function,
 # and an unoptimized copy from here would slow down the code under test.

@@ -60,12 +60,15 @@ class Checker {
   store::Revision newest() const { return truth_.empty() ? 0 : truth_.rbegin()->first; }
   std::size_t versions() const { return truth_.size(); }
 
- private:
   struct Version {
     store::ItemPtr item;
     store::Revision previous = 0;
     bool erase = false;
   };
+  // Every committed change that a server has shown or stored, by revision.
+  const std::map<store::Revision, Version>& committed() const { return truth_; }
+
+ private:
   struct Rejection {
     int client = 0;
     std::string key;

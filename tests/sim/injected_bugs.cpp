@@ -16,8 +16,9 @@ using store::Recovered;
 using store::Revision;
 
 constexpr std::array<std::string_view, static_cast<std::size_t>(Plant::last)> kNames = {
-    "none",       "early-ack",   "forget-vote",   "skip-on-resume", "reuse-revision",
-    "stale-read", "two-leaders", "snapshot-hole", "false-bookmark"};
+    "none",           "early-ack",    "forget-vote",  "skip-on-resume",
+    "reuse-revision", "stale-read",   "two-leaders",  "snapshot-hole",
+    "false-bookmark", "local-limits", "blind-forward"};
 
 // Hands everything on.
 class Wrapper : public Log {
@@ -98,6 +99,17 @@ class StaleRead final : public Wrapper {
  public:
   using Wrapper::Wrapper;
   Task<Result<Revision>> barrier() override { co_return Revision{0}; }
+};
+
+class BlindForward final : public Wrapper {
+ public:
+  using Wrapper::Wrapper;
+  Task<std::vector<Result<Revision>>> forward(std::vector<Op> ops) override {
+    for (Op& op : ops) {
+      if (op.expect != 0) op.expect.reset();
+    }
+    return log_->forward(std::move(ops));
+  }
 };
 
 // Cut off from the others, a server decides alone, and its own word is enough.
@@ -214,6 +226,8 @@ std::unique_ptr<Log> plant_in(Plant plant, std::unique_ptr<Log> log, World& worl
       return std::make_unique<ReuseRevision>(std::move(log));
     case Plant::stale_read:
       return std::make_unique<StaleRead>(std::move(log));
+    case Plant::blind_forward:
+      return std::make_unique<BlindForward>(std::move(log));
     case Plant::two_leaders:
       return std::make_unique<TwoLeaders>(std::move(log));
     case Plant::snapshot_hole:

@@ -137,6 +137,7 @@ Task<void> Node::open(ProcessPtr p, raft::Start start) {
   }
   p->taps.spawn("tap", tap(p));
   p->serving = true;
+  if (tuning_.api) p->tasks.spawn("API server", start_api(p));
 }
 
 // Shows the checker everything that this server shows.
@@ -208,6 +209,7 @@ Task<void> Node::bury(ProcessPtr p, bool in_order) {
   co_await p->opening.join();
   p->tasks.cancel();
   co_await p->tasks.join();
+  p->api.reset();
   if (p->store) {
     const auto closed = co_await p->store->close();
     world_.note("closed", host_, closed ? 1 : 0);

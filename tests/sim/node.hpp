@@ -29,6 +29,8 @@ enum class Plant : std::uint8_t {
   two_leaders,     // a follower decides for itself when it cannot reach the leader
   snapshot_hole,   // a state handed over lacks a key
   false_bookmark,  // a bookmark runs ahead of the events
+  local_limits,    // an API server behaves as if it were the only one
+  blind_forward,   // a forwarded write loses its precondition
   last
 };
 std::string_view name_of(Plant plant);
@@ -44,6 +46,7 @@ void plant_in(Plant plant, store::WatchOptions& options);
 // What the members of a cluster have in common, drawn from the seed.
 struct Tuning {
   bool shared = false;  // several servers over Raft
+  bool api = false;     // each runs an API server
   Plant plant = Plant::none;
   store::StoreOptions store;
   std::size_t keep_bytes = 64U << 10U;
@@ -73,11 +76,19 @@ struct Stream {
 };
 using StreamPtr = std::shared_ptr<Stream>;
 
+struct ApiRequest {
+  std::string method;
+  std::string target;  // path and query
+  std::string body;    // JSON; a merge patch for PATCH
+};
+
 struct Answer {
   std::optional<Error> error;  // for the whole call; unavailable means that the outcome is unknown
   bool refused = false;        // with `error`: certainly nothing happened
   std::vector<Result<store::ItemPtr>> verdicts;
   store::Page page;
+  int status = 0;  // of an ApiRequest, with `body`
+  std::string body;
 };
 using Reply = std::function<void(Answer)>;
 
@@ -112,6 +123,7 @@ class Node {
   void read(store::Range range, bool linearizable, store::Revision at, Reply reply);
   void watch(int client, store::WatchOptions options, StreamPtr stream);
   void compact(store::Revision back);
+  void request(ApiRequest request, Reply reply);
 
   bool leaving = false;  // being removed from the cluster
   HostClock clock;
@@ -121,11 +133,14 @@ class Node {
  private:
   struct Process;
   class Port;
+  struct Api;
   using ProcessPtr = std::shared_ptr<Process>;
 
   Task<void> open(ProcessPtr p, raft::Start start);
   std::unique_ptr<store::Log> make_log(const ProcessPtr& p, raft::Start start);
   Task<void> tap(ProcessPtr p);
+  Task<void> start_api(ProcessPtr p);
+  Task<void> serve_request(ProcessPtr p, ApiRequest request, Reply reply);
   Task<void> serve_commit(ProcessPtr p, std::vector<store::Op> ops, Reply reply);
   Task<void> serve_read(ProcessPtr p, store::Range range, bool linearizable, store::Revision at,
                         Reply reply);

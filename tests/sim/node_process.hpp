@@ -63,6 +63,7 @@ struct Node::Process {
   raft::RaftLog* raft = nullptr;  // while `store` lives
   raft::RaftLog* raft_opening = nullptr;
   std::unique_ptr<store::Store> store;
+  std::shared_ptr<Api> api;  // runs in `tasks`; shared because its type is incomplete here
   bool serving = false;
   bool ending = false;
   store::Revision loaded = 0;  // up to here it has read its state, not seen it happen

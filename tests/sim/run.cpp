@@ -2,7 +2,9 @@
 
 #include <fmt/format.h>
 
+#include "api_client.hpp"
 #include "nemesis.hpp"
+#include "skiff/base/offload.hpp"
 
 namespace skiff::sim {
 namespace {
@@ -13,6 +15,7 @@ Tuning draw_tuning(World& world, const RunOptions& options) {
   Dice dice = world.dice("tuning");
   Tuning t;
   t.shared = options.shared;
+  t.api = options.api;
   t.plant = options.plant;
   t.store.history = dice.chance(0.5) ? dice.between(2s, 30s) : Duration(5min);
   t.store.history_bytes = dice.chance(0.5) ? (2U + dice.below(30)) << 10U : 16U << 20U;
@@ -64,6 +67,8 @@ class Run {
   std::vector<std::unique_ptr<Node>> nodes_;
   std::vector<std::unique_ptr<Client>> clients_;
   std::vector<std::unique_ptr<Watcher>> watchers_;
+  ApiHistory api_history_;
+  std::vector<std::unique_ptr<ApiClient>> api_clients_;
   std::map<raft::Term, raft::Id> leaders_;
   std::uint64_t identities_ = 0;
   bool tending_ = false;
@@ -83,6 +88,13 @@ void Run::set_up() {
     nodes_.back()->start(i == 0 ? raft::Start::bootstrap : raft::Start::join);
   }
   const std::size_t clients = 2 + dice_.below(6);
+  if (options_.api) {
+    for (std::size_t i = 0; i < clients + 1; ++i) {
+      api_clients_.push_back(
+          std::make_unique<ApiClient>(field_, api_history_, 100 + static_cast<int>(i)));
+    }
+    return;
+  }
   for (std::size_t i = 0; i < clients; ++i) {
     clients_.push_back(std::make_unique<Client>(field_, 100 + static_cast<int>(i)));
   }
@@ -164,13 +176,18 @@ void Run::sweep(Node& first) {
   }
 }
 
-// Checks that there is at most one leader per term.
+// Checks that there is at most one leader per term, and that no intact database is doubted.
 Task<void> Run::observe() {
   for (;;) {
     co_await world_.sleep(25ms);
     for (const auto& node : nodes_) {
       if (node->raft() == nullptr || node->paused()) continue;
       const auto status = node->raft()->status();
+      if (status.integrity == raft::Integrity::damaged ||
+          status.integrity == raft::Integrity::disputed) {
+        world_.violation("divergence", fmt::format("server {}: {}", node->host(), status.failure));
+        co_return;
+      }
       if (status.state != "leader") continue;
       const auto [it, fresh] = leaders_.emplace(status.term, status.id);
       if (fresh) {
@@ -224,6 +241,7 @@ bool Run::shut_down() {
 }
 
 void Run::go() {
+  const OffloadPool offload(2, [this] { return world_.sleep(1ms); });
   set_up();
   world_.tasks.spawn("observe", observe());
   if (options_.shared) world_.tasks.spawn("admin", admin());
@@ -232,10 +250,12 @@ void Run::go() {
     return;
   }
   std::vector<int> hosts;
-  for (std::size_t i = 0; i < clients_.size(); ++i) hosts.push_back(100 + static_cast<int>(i));
+  const std::size_t clients = clients_.size() + api_clients_.size();
+  for (std::size_t i = 0; i < clients; ++i) hosts.push_back(100 + static_cast<int>(i));
   for (std::size_t i = 0; i < watchers_.size(); ++i) hosts.push_back(200 + static_cast<int>(i));
   Nemesis nemesis(field_, nodes_, hosts, options_.shared, options_.without);
   for (const auto& client : clients_) world_.tasks.spawn("client", client->run());
+  for (const auto& client : api_clients_) world_.tasks.spawn("client", client->run());
   for (const auto& watcher : watchers_) world_.tasks.spawn("watcher", watcher->run());
   world_.tasks.spawn("nemesis", nemesis.run());
   if (!world_.run_for(options_.length)) return;
@@ -251,6 +271,7 @@ void Run::go() {
   world_.note("healed", 0, before);
   compare();
   at_rest_ = shut_down();
+  if (options_.api) check_api_history(api_history_, checker_, world_);
   checker_.finish();
 }
 

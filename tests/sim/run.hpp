@@ -14,6 +14,7 @@ namespace skiff::sim {
 struct RunOptions {
   std::uint64_t seed = 1;
   bool shared = false;  // several servers over Raft
+  bool api = false;     // with `shared`: clients use the Kubernetes API instead of the store
   Duration length = std::chrono::seconds(60);
   Plant plant = Plant::none;
   // Kinds of faults that may not happen, for finding out which of them a failure needs.

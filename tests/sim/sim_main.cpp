@@ -23,7 +23,9 @@ constexpr std::string_view kUsage =
   --for SECONDS    instead: new seeds for that long, of this machine's time
   --virtual SECS   virtual time with faults, each (60)
   --shared 0|1     servers: one, or several over Raft; without it: seeds alternate
+  --api            clients use the Kubernetes API of all servers; implies --shared 1
   --plant BUG      with a planted bug: the run fails if no seed finds it
+  --only CHECK     ignore the violations of all other checks
   --trace          print everything that happens
   --twice          run each seed twice: both must be the same
   --minimise       find out how few faults a failing seed needs
@@ -47,20 +49,30 @@ struct Flags {
   int shared = -1;
   Plant plant = Plant::none;
   std::uint32_t without = 0;
+  std::string_view only;
+  bool api = false;
   bool trace = false;
   bool twice = false;
   bool minimise = false;
 };
 
 bool parse(int argc, char** argv, Flags& flags) {
+  const std::map<std::string_view, bool*> switches{{"--api", &flags.api},
+                                                   {"--trace", &flags.trace},
+                                                   {"--twice", &flags.twice},
+                                                   {"--minimise", &flags.minimise}};
   for (int i = 1; i < argc; ++i) {
     const std::string_view name = argv[i];
-    if (name == "--trace" || name == "--twice" || name == "--minimise") {
-      (name == "--trace" ? flags.trace : name == "--twice" ? flags.twice : flags.minimise) = true;
+    if (switches.contains(name)) {
+      *switches.at(name) = true;
       continue;
     }
     if (++i >= argc) return false;
     const std::string_view text = argv[i];
+    if (name == "--only") {
+      flags.only = text;
+      continue;
+    }
     if (name == "--plant") {
       const auto plant = parse_plant(text);
       if (!plant) return false;
@@ -121,7 +133,8 @@ struct Total {
 RunOptions options_for(const Flags& flags, std::uint64_t seed) {
   RunOptions options;
   options.seed = seed;
-  options.shared = flags.shared < 0 ? seed % 4 != 0 : flags.shared == 1;
+  options.api = flags.api;
+  options.shared = flags.api || (flags.shared < 0 ? seed % 4 != 0 : flags.shared == 1);
   options.length = std::chrono::seconds(flags.length);
   options.plant = flags.plant;
   options.without = flags.without;
@@ -145,6 +158,9 @@ Outcome run_one(const Flags& flags, std::uint64_t seed) {
       outcome.violations.push_back({"replay", "the same seed went another way", {}});
     }
   }
+  if (!flags.only.empty()) {
+    std::erase_if(outcome.violations, [&](const Violation& v) { return v.rule != flags.only; });
+  }
   const bool broken = !outcome.violations.empty();
   if (broken || flags.trace || flags.seeds <= 20) {
     fmt::print("seed {} {} {:016x} {:.1f}s {} writes {} reads\n", seed, broken ? "FAILED" : "ok",
@@ -159,9 +175,9 @@ Outcome run_one(const Flags& flags, std::uint64_t seed) {
   if (broken && flags.minimise) {
     const RunOptions minimum = minimise(options, outcome.violations.front().rule,
                                         [](std::string_view line) { fmt::print("  {}\n", line); });
-    fmt::print("  again: sim --seed {} --without {} --virtual {:.0f} --shared {}\n", seed,
+    fmt::print("  again: sim --seed {} --without {} --virtual {:.0f} --shared {}{}\n", seed,
                minimum.without, std::chrono::duration<double>(minimum.length).count(),
-               minimum.shared ? 1 : 0);
+               minimum.shared ? 1 : 0, minimum.api ? " --api" : "");
   }
   std::fflush(stdout);
   return outcome;

@@ -1,0 +1,235 @@
+#include "api_client.hpp"
+
+#include <fmt/format.h>
+
+#include "skiff/api/value.hpp"
+#include "skiff/base/text.hpp"
+
+namespace skiff::sim {
+namespace {
+
+using Verb = ApiCall::Verb;
+
+const std::string kCore = "/api/v1/namespaces/default";
+const std::string kMaps = kCore + "/configmaps";
+const std::string kBudgets = "/apis/policy/v1/namespaces/default/poddisruptionbudgets";
+
+std::string named(const std::string& name, const std::string& rest = "") {
+  return fmt::format(R"({{"metadata":{{"name":"{0}"}}{1}{2}}})", name, rest.empty() ? "" : ",",
+                     rest);
+}
+
+store::Revision revision_of(const api::Value& object) {
+  return parse_integer(object["metadata"]["resourceVersion"].as_string()).value_or(0);
+}
+
+ApiVersion version_of(const api::Value& map) {
+  return {map["metadata"]["name"].as_string(), revision_of(map), map["data"]["v"].as_string()};
+}
+
+ApiRequest request_for(const ApiCall& call) {
+  const std::string one = kMaps + "/" + call.name;
+  const std::string expected = call.expected == 0 ? "" : std::to_string(call.expected);
+  const std::string data = fmt::format(R"("data":{{"v":"{}"}})", call.value);
+  switch (call.verb) {
+    case Verb::get:
+      return {"GET", one, ""};
+    case Verb::list:
+      return {"GET", kMaps, ""};
+    case Verb::watch:
+      return {"GET", kMaps + "?watch=1&timeoutSeconds=1&resourceVersion=" + expected, ""};
+    case Verb::create:
+      return {"POST", kMaps, named(call.name, data)};
+    case Verb::update:
+      return {"PUT", one,
+              fmt::format(R"({{"metadata":{{"name":"{}","resourceVersion":"{}"}},{}}})", call.name,
+                          expected, data)};
+    case Verb::patch:
+      return {"PATCH", one, "{" + data + "}"};
+    case Verb::remove:
+      return {"DELETE", one, ""};
+    case Verb::remove_all:
+      break;
+  }
+  return {"DELETE", kMaps, ""};
+}
+
+// Returns false for an answer that says nothing about the ConfigMaps.
+bool is_definite(const ApiCall& call, int status) {
+  if (status == 0 || status == 429 || status == 503 || status == 504) return false;
+  if (call.verb == Verb::watch) return status != 410;
+  return call.verb != Verb::create || status != 404;  // the namespace may not exist yet
+}
+
+}  // namespace
+
+ApiClient::ApiClient(Field& field, ApiHistory& history, int host)
+    : field_(field),
+      history_(history),
+      host_(host),
+      dice_(field.world.dice("api-client" + std::to_string(host))),
+      caller_(field, host) {}
+
+Task<void> ApiClient::run() {
+  while (!field_.over) {
+    const std::size_t choice = dice_.below(100);
+    if (choice < 2) {
+      co_await compete_for_evictions();
+    } else if (choice < 10) {
+      co_await compete_for_quota();
+    } else {
+      co_await use_config_maps();
+    }
+    // Without a pause, the next server may not have applied the last write.
+    if (dice_.chance(0.4)) co_await field_.world.sleep(dice_.between(1ms, 400ms));
+  }
+}
+
+Task<Answer> ApiClient::send(ApiRequest request) {
+  Node& node = *dice_.pick(field_.servers);
+  const std::string line = request.method + " " + request.target + " " + request.body;
+  field_.world.note("request", host_, node.host(), 0, line);
+  std::function<void(Node&, Reply)> deliver = [request](Node& to, Reply reply) {
+    to.request(request, std::move(reply));
+  };
+  std::optional<Answer> answered = co_await caller_.call(node, std::move(deliver));
+  Answer answer = std::move(answered).value_or(Answer());
+  field_.world.note("response", host_, node.host(), answer.status, answer.body);
+  if (answer.status == 0 || answer.status >= 500) {
+    field_.world.count(Count::unknown);
+  } else if (answer.status >= 400) {
+    field_.world.count(Count::rejections);
+  } else {
+    field_.world.count(request.method == "GET" ? Count::reads : Count::writes);
+  }
+  co_return answer;
+}
+
+Task<void> ApiClient::send_and_discard(ApiRequest request) {
+  auto sending = send(std::move(request));
+  (void)co_await std::move(sending);
+}
+
+Task<void> ApiClient::send_all(std::vector<ApiRequest> requests) {
+  TaskGroup group(field_.world.executor());
+  for (ApiRequest& request : requests) group.spawn("request", send_and_discard(std::move(request)));
+  co_await group.join();
+}
+
+// There are few names and values, so that many writes conflict or change nothing.
+ApiCall ApiClient::choose_call() {
+  static const std::vector<Verb> kVerbs = {Verb::get,    Verb::get,    Verb::list,   Verb::create,
+                                           Verb::create, Verb::update, Verb::update, Verb::patch,
+                                           Verb::patch,  Verb::patch,  Verb::remove};
+  if (dice_.chance(0.3)) name_ = "c" + std::to_string(dice_.below(4));
+  ApiCall call;
+  call.verb = dice_.chance(0.02) ? Verb::remove_all : dice_.pick(kVerbs);
+  call.name = name_;
+  call.value = std::to_string(dice_.below(2));
+  if (call.verb == Verb::update && dice_.chance(0.7)) call.expected = seen_[name_];
+  if (watched_ != 0 && dice_.chance(0.02)) {
+    call.verb = Verb::watch;
+    call.expected = watched_;
+  }
+  call.predecessors = history_.size();
+  return call;
+}
+
+Task<void> ApiClient::use_config_maps() {
+  ApiCall call = choose_call();
+  const ApiRequest request = request_for(call);
+  auto sending = send(request);
+  const Answer answer = co_await std::move(sending);
+  if (answer.status == 410) watched_ = 0;
+  if (!is_definite(call, answer.status)) co_return;
+  call.status = answer.status;
+  call.newest = field_.checker.newest();
+  call.description =
+      fmt::format("client {} at {:.3f} s: {} {} {} got {} {}", host_,
+                  std::chrono::duration<double>(field_.world.now()).count(), request.method,
+                  request.target, request.body, answer.status, answer.body.substr(0, 200));
+  if (answer.status / 100 == 2) read_response(call, answer.body);
+  history_.push_back(std::move(call));
+}
+
+void ApiClient::read_response(ApiCall& call, const std::string& body) {
+  if (call.verb == Verb::remove || call.verb == Verb::remove_all) return;
+  if (call.verb == Verb::watch) {
+    for (const std::string_view line : split(body, '\n')) {
+      if (line.empty()) continue;
+      const api::Value event = api::parse_json(line).value();
+      if (event["type"].as_string() == "ERROR") {
+        watched_ = 0;
+        return;
+      }
+      call.returned.push_back(version_of(event["object"]));
+      call.returned.back().deleted = event["type"].as_string() == "DELETED";
+      watched_ = call.returned.back().revision;
+    }
+    return;
+  }
+  const api::Value document = api::parse_json(body).value();
+  if (call.verb == Verb::list) {
+    call.list_revision = revision_of(document);
+    if (watched_ == 0) watched_ = call.list_revision;
+    for (const api::Value& item : document["items"].items()) {
+      call.returned.push_back(version_of(item));
+    }
+  } else {
+    call.returned.push_back(version_of(document));
+  }
+  for (const ApiVersion& version : call.returned) seen_[version.name] = version.revision;
+}
+
+// The quota is created at the same time as the first Secrets.
+Task<void> ApiClient::compete_for_quota() {
+  std::vector<ApiRequest> requests;
+  const std::string limit = fmt::format(R"("spec":{{"hard":{{"secrets":"{}"}}}})", kSecretQuota);
+  requests.push_back({"POST", kCore + "/resourcequotas", named("secrets", limit)});
+  const bool create = dice_.chance(0.5);
+  for (int i = 0; i < 4; ++i) {
+    const std::string name = "s" + std::to_string(dice_.below(3 * kSecretQuota));
+    if (create) {
+      requests.push_back({"POST", kCore + "/secrets", named(name)});
+    } else {
+      requests.push_back({"DELETE", kCore + "/secrets/" + name, ""});
+    }
+  }
+  auto sending = send_all(std::move(requests));
+  co_await std::move(sending);
+}
+
+// Plays the kubelet and the disruption controller, and then evicts all pods of a new budget.
+Task<void> ApiClient::compete_for_evictions() {
+  const std::string round = fmt::format("r{}x{}", host_, ++rounds_);
+  const std::string labels = fmt::format(R"({{"round":"{}"}})", round);
+  std::vector<ApiRequest> steps, evictions;
+  steps.push_back({"POST", kCore + "/serviceaccounts", named(round)});
+  for (int i = 0; i < kPodsPerBudget; ++i) {
+    const std::string name = fmt::format("{}-{}", round, i), pod = kCore + "/pods/" + name;
+    steps.push_back({"POST", kCore + "/pods",
+                     fmt::format(R"({{"metadata":{{"name":"{}","labels":{}}},"spec":{{)"
+                                 R"("serviceAccountName":"{}","nodeName":"n",)"
+                                 R"("containers":[{{"name":"c","image":"x"}}]}}}})",
+                                 name, labels, round)});
+    steps.push_back(
+        {"PATCH", pod + "/status",
+         R"({"status":{"phase":"Running","conditions":[{"type":"Ready","status":"True"}]}})"});
+    evictions.push_back({"POST", pod + "/eviction", named(name)});
+  }
+  const std::string spec =
+      R"("spec":{"maxUnavailable":1,"selector":{"matchLabels":)" + labels + "}}";
+  steps.push_back({"POST", kBudgets, named(round, spec)});
+  steps.push_back({"PATCH", kBudgets + "/" + round + "/status",
+                   R"({"status":{"observedGeneration":1,"disruptionsAllowed":1}})"});
+  // No step is repeated, because a late copy of the last one would allow a second eviction.
+  for (ApiRequest& step : steps) {
+    auto sending = send(std::move(step));
+    const Answer answer = co_await std::move(sending);
+    if (answer.status / 100 != 2) co_return;
+  }
+  auto sending = send_all(std::move(evictions));
+  co_await std::move(sending);
+}
+
+}  // namespace skiff::sim
