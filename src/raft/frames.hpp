@@ -1,9 +1,9 @@
 // Raft wire frames, each holding a consensus message or an auxiliary one.
 #pragma once
 
+#include "common/records.hpp"
 #include "comparison.hpp"
 #include "engine.h"
-#include "records.hpp"
 
 namespace skiff::raft {
 

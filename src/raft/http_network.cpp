@@ -5,8 +5,8 @@
 #include <deque>
 #include <map>
 
+#include "common/throttled_log.hpp"
 #include "posts.hpp"
-#include "throttled_log.hpp"
 
 namespace skiff::raft {
 

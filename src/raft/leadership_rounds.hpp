@@ -5,8 +5,8 @@
 #include <set>
 #include <vector>
 
+#include "common/waiter.hpp"
 #include "skiff/raft/raft.hpp"
-#include "waiter.hpp"
 
 namespace skiff::raft {
 

@@ -7,8 +7,8 @@
 #include <map>
 #include <optional>
 
+#include "common/waiter.hpp"
 #include "skiff/raft/raft.hpp"
-#include "waiter.hpp"
 
 namespace skiff::raft {
 

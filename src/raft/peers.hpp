@@ -5,7 +5,7 @@
 #include <map>
 #include <optional>
 
-#include "records.hpp"
+#include "common/records.hpp"
 
 namespace skiff::raft {
 

@@ -5,8 +5,8 @@
 #include <optional>
 #include <vector>
 
+#include "common/wire.hpp"
 #include "skiff/base/result.hpp"
-#include "wire.hpp"
 
 namespace skiff::raft {
 

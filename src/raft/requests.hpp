@@ -5,8 +5,8 @@
 #include <map>
 #include <set>
 
-#include "records.hpp"
-#include "waiter.hpp"
+#include "common/records.hpp"
+#include "common/waiter.hpp"
 
 namespace skiff::raft {
 

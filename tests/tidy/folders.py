@@ -30,7 +30,6 @@ KNOWN = {
     ("proxy", "proxy/nftables"),
     ("proxy", "proxy/userspace"),
     ("proxy/nftables", "proxy/userspace"),
-    ("raft", "raft/storage"),
     ("registry", "registry/admission"),
     ("registry", "registry/bootstrap"),
     ("registry", "registry/read"),

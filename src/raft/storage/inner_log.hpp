@@ -7,11 +7,11 @@
 #include <span>
 #include <vector>
 
+#include "common/throttled_log.hpp"
+#include "common/waiter.hpp"
 #include "skiff/base/env.hpp"
 #include "skiff/base/mutex.hpp"
 #include "skiff/store/log.hpp"
-#include "throttled_log.hpp"
-#include "waiter.hpp"
 
 namespace skiff::raft {
 

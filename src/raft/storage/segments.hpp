@@ -10,7 +10,7 @@
 #include <deque>
 #include <functional>
 
-#include "records.hpp"
+#include "common/records.hpp"
 #include "skiff/base/unique_fd.hpp"
 
 namespace skiff::raft {

@@ -1,4 +1,4 @@
-#include "records.hpp"
+#include "common/records.hpp"
 
 #include <set>
 

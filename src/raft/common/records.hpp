@@ -4,8 +4,8 @@
 
 #include <span>
 
+#include "common/wire.hpp"
 #include "skiff/raft/raft.hpp"
-#include "wire.hpp"
 
 namespace skiff::raft {
 
