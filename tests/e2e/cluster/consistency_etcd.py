@@ -1,32 +1,19 @@
 #!/usr/bin/env python3
 """Three servers on Debian's etcd answer as one: see lib/consistency.py."""
-import http.client
 import json
 import shutil
-import subprocess
 
 import consistency
 import harness
 from harness import wait_for
-from multinode import TestCluster, run
+from multinode import Etcd, TestCluster
 
 if shutil.which("etcd") is None:
     harness.skip("needs etcd (Debian's etcd-server)")
 harness.enter_namespace()
 
-ETCD = "10.77.0.253"  # not the address of the test's own requests, so that it can be blocked alone
-testbed = TestCluster(consistency.FLAGS + ["--datastore", f"http://{ETCD}:2379"])
+testbed = TestCluster(consistency.FLAGS + ["--datastore", Etcd.URL])
 a, b, c = testbed.servers.values()
-run("ip", "addr", "add", ETCD + "/24", "dev", "ha-bridge")
-
-
-def etcd_is_healthy():
-    try:
-        link = http.client.HTTPConnection(ETCD, 2379, timeout=5)
-        link.request("GET", "/health")
-        return link.getresponse().status == 200
-    except OSError:
-        return False
 
 
 def leader():
@@ -38,7 +25,7 @@ def leader():
 
 
 def three_servers():
-    wait_for("etcd", etcd_is_healthy)
+    wait_for("etcd", etcd.is_healthy)
     a.start()
     token = testbed.command("token", "create").stdout.strip()
     for server in (b, c):
@@ -55,23 +42,10 @@ class Everything:
             for server in (a, b, c):
                 server.stop()
         finally:
-            etcd.kill()
-            etcd.wait()
+            etcd.stop()
             testbed.remove()
 
 
-etcd = subprocess.Popen(
-    [
-        "etcd",
-        "--data-dir",
-        str(testbed.directory / "etcd"),
-        "--listen-client-urls",
-        f"http://{ETCD}:2379",
-        "--advertise-client-urls",
-        f"http://{ETCD}:2379",
-    ],
-    stdout=subprocess.DEVNULL,
-    stderr=subprocess.DEVNULL,
-)
-checks = consistency.Checks(testbed, leader, [ETCD])
+etcd = Etcd(testbed)
+checks = consistency.Checks(testbed, leader, [Etcd.IP])
 raise SystemExit(harness.run_steps("consistency_etcd", [three_servers] + checks.steps(), Everything()))

@@ -1,8 +1,10 @@
 #!/usr/bin/env python3
 """Agents, and pods that use the Service `kubernetes`, leave a server that is cut off from the others or silent, and lose
-their connections to it. One agent has the nftables proxy, the other the userspace proxy."""
+their connections to it. One agent has the nftables proxy, the other the userspace proxy. A server's own node leaves
+it too. With --etcd, the datastore is etcd instead of Raft."""
 import json
 import re
+import shutil
 import subprocess
 import sys
 import threading
@@ -10,8 +12,11 @@ import time
 
 import harness
 from harness import check, wait_for
-from multinode import Agent, TestCluster, run
+from multinode import Agent, Etcd, TestCluster, run
 
+WITH_ETCD = sys.argv[1:] == ["--etcd"]
+if WITH_ETCD and shutil.which("etcd") is None:
+    harness.skip("needs etcd (Debian's etcd-server)")
 harness.fetch_kubectl()
 harness.enter_namespace()
 
@@ -39,22 +44,32 @@ for server in watches:
     threading.Thread(target=wait, args=(server,)).start()
 """
 
-testbed = TestCluster(["--disable", "kubelet,ingress"])
+# Fails unless 20 new connections to the Service all lead to a ready server.
+PROBER = """
+import ssl, sys, urllib.request
+tls = ssl.create_default_context(cafile=sys.argv[1] + "/ca.crt")
+direct = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls))
+for _ in range(20):
+    direct.open("https://10.43.0.1/readyz", timeout=3)
+"""
+
+testbed = TestCluster(["--disable", "ingress"] + (["--datastore", Etcd.URL] if WITH_ETCD else []))
+etcd = Etcd(testbed) if WITH_ETCD else None
 servers = a, b, c = [testbed.servers[n] for n in "abc"]
 agents = [Agent(testbed, "g", 4), Agent(testbed, "h", 5)]
 watchers = []
 
 
-class Watcher:
-    """WATCHER in the network namespace of one of the agent's pods."""
+def in_pod(node, script):
+    """The command that runs `script` in the network namespace of one of the node's pods."""
+    pid = harness.children_of(harness.shims_of(node.state)[0])[0]
+    return ["nsenter", "-t", str(pid), "-n", sys.executable, "-c", script, str(a.data / "pki")]
 
+
+class Watcher:
     def __init__(self, agent):
-        pid = harness.children_of(harness.shims_of(agent.state)[0])[0]
         self.process = subprocess.Popen(
-            ["nsenter", "-t", str(pid), "-n", sys.executable, "-c", WATCHER, str(a.data / "pki")],
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
-            text=True,
+            in_pod(agent, WATCHER), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True
         )
         watchers.append(self)
         self.lines = []
@@ -79,29 +94,36 @@ def endpoints(at):
     return status == 200 and {e["addresses"][0] for e in json.loads(body)["endpoints"]}
 
 
-def run_pods(name, at):
-    """One on each agent."""
+def await_recovery():
+    for server in servers:
+        wait_for("three endpoints", lambda: endpoints(server) == {s.ip for s in servers}, 40)
+    if not etcd:
+        testbed.whole()
+
+
+def run_pods(name, at, nodes=agents):
+    """One on each of the nodes."""
 
     def running(pod):
         status, body, _ = at.get(f"{PODS}/{pod}")
         return status == 200 and json.loads(body)["status"]["phase"] == "Running"
 
-    for agent in agents:
+    for node in nodes:
         pod = {
-            "metadata": {"name": f"{name}-{agent.name}"},
+            "metadata": {"name": f"{name}-{node.name}"},
             "spec": {
-                "nodeName": agent.name,
+                "nodeName": node.name,
                 "containers": [{"name": "c", "image": "skiff/demo", "imagePullPolicy": "Never"}],
             },
         }
         wait_for("a new pod", lambda: at.ask("POST", PODS, pod)[0] in (201, 409), 10)
-    for agent in agents:
-        wait_for(f"the pod on {agent.name}", lambda: running(f"{name}-{agent.name}"), 20)
+    for node in nodes:
+        wait_for(f"the pod on {node.name}", lambda: running(f"{name}-{node.name}"), 20)
 
 
-def isolate(server, on):
-    """Only from the other servers."""
-    others = ", ".join(s.ip for s in servers if s is not server)
+def isolate(server, on, peers=None):
+    """Only from its datastore: etcd, or else `peers` or all other servers."""
+    others = Etcd.IP if etcd else ", ".join(s.ip for s in peers or testbed.others(server))
     rules = (
         f"table ip isolated {{\n chain in {{ type filter hook input priority 0; ip saddr {{ {others} }} drop; }}\n}}\n"
         if on
@@ -113,7 +135,7 @@ def isolate(server, on):
 def fail_over(name, fault):
     failed = server_of(agents[0])
     other = next(s for s in servers if s is not failed)
-    wait_for("three endpoints", lambda: endpoints(other) == {s.ip for s in servers})
+    await_recovery()
     watching = [Watcher(agent) for agent in agents]
     wait_for("watches on all servers", lambda: all(w.lines for w in watching))
     fault(failed, True)
@@ -131,14 +153,16 @@ def fail_over(name, fault):
 
 
 def agents_learn_of_servers_that_join_later():
-    a.start("--cluster-init")
+    if etcd:
+        wait_for("etcd", etcd.is_healthy)
+    a.start(*([] if etcd else ["--cluster-init"]))
     join = ["--server", f"https://{a.ip}:6443", "--token", testbed.command("token", "create").stdout.strip()]
     for agent, mode in zip(agents, ("nftables", "userspace")):
         agent.begin(*join, "--proxy-mode", mode, "--disable", "ingress")
     run_pods("first", a)
     for server in (b, c):
         server.start(*join)
-    testbed.whole()
+    await_recovery()
     for agent in agents:
         wait_for("the server list", lambda: len(harness.text_of(agent.data / "servers").split()) == 3, 15)
 
@@ -151,9 +175,34 @@ def a_server_becomes_silent():
     fail_over("silent", lambda server, on: server.cut(on))
 
 
+def the_node_of_a_server_outlives_its_datastore():
+    """The server loses etcd, or the Raft leader, but can still reach a ready server."""
+    await_recovery()
+    healthy = a if etcd else testbed.leader()
+    failed = testbed.others(healthy)[0]
+
+    def heartbeat():
+        status, body, _ = healthy.get(f"/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{failed.name}")
+        return status == 200 and json.loads(body)["spec"]["renewTime"]
+
+    isolate(failed, True, [healthy])
+    wait_for("/readyz fails", lambda: failed.get("/readyz")[0] != 200)
+    before = wait_for("the Lease", heartbeat)
+    run_pods("own", healthy, [failed])
+    wait_for("the Service", lambda: subprocess.run(in_pod(failed, PROBER), capture_output=True).returncode == 0)
+    wait_for("a heartbeat", lambda: heartbeat() not in (False, before), 20)
+    check(failed.get("/readyz")[0] != 200, "the fault had no effect")
+    isolate(failed, False, [healthy])
+    await_recovery()
+    wait_for("the node's return", lambda: "its node uses it again" in failed.tail(1000).rsplit("uses another", 1)[1])
+    run_pods("back", healthy, [failed])
+
+
 def an_agent_prefers_a_server_that_responds_to_none():
     """No server is ready, so the agent cannot tell which will recover."""
-    testbed.whole()
+    await_recovery()
+    if etcd:
+        etcd.stop()
     last = next(s for s in servers if s is not server_of(agents[0]))
     for server in testbed.others(last):
         server.kill()
@@ -170,6 +219,8 @@ class Machines:
             watcher.stop()
         for agent in agents:
             agent.remove()
+        if etcd:
+            etcd.stop()
         testbed.remove()
 
 
@@ -180,6 +231,7 @@ raise SystemExit(
             agents_learn_of_servers_that_join_later,
             a_server_is_cut_off_from_the_others,
             a_server_becomes_silent,
+            the_node_of_a_server_outlives_its_datastore,
             an_agent_prefers_a_server_that_responds_to_none,
         ],
         Machines(),

@@ -86,17 +86,67 @@ def a_server_that_removed_itself_joins_again():
     join(b)
 
 
-def a_database_that_lacks_a_row_is_refused():
-    b.stop()
-    with contextlib.closing(sqlite3.connect(b.data / "state.db")) as database, database:
+def delete_row(server):
+    with contextlib.closing(sqlite3.connect(server.data / "state.db")) as database, database:
         check(database.execute("DELETE FROM records WHERE key LIKE '%/kept'").rowcount == 1, "no such row")
-    advice = b.refused()
-    check("is corrupt" in advice, advice)
-    check("! server b is unhealthy" in status(a), "b is not reported")
-    testbed.command(*re.search(r"run skiff (server remove \S+) there", advice)[1].split())
+
+
+def check_repaired(server, kept_databases):
+    """From its start on, the server either refuses a read or answers it correctly."""
+
+    def serves():
+        code, body, _ = server.get(f"{MAPS}/kept?resourceVersion=0")
+        check(code in (0, 200, 503), f"{server.name} serves its wrong database: {body}")
+        return code == 200
+
+    wait_for(f"the repair of {server.name}", serves, 30, 0.01)
+    kept = sorted(path.parent.name for path in server.data.glob("damaged/*/state.db"))
+    check(kept == kept_databases, f"{server.name} has kept the databases {kept}")
+
+
+def a_database_that_lacks_a_row_is_repaired():
+    b.stop()
+    delete_row(b)
+    b.begin()
+    check_repaired(b, ["1"])
+    testbed.whole()
+
+
+def the_database_of_another_cluster_is_repaired():
+    """It is consistent in itself and newer than the Raft log, so only the comparison finds it."""
+    revision = int(json.loads(a.get(MAPS)[1])["metadata"]["resourceVersion"])
+    b.stop()
+    own = b.data.rename(testbed.directory / "b-own")
+    shutil.copytree(own / "pki", b.data / "pki", ignore=shutil.ignore_patterns("encryption.json"))
+    b.start()
+    connection = b.connect(10)
+    for i in range(revision):
+        b.ask("POST", MAPS, {"metadata": {"name": f"foreign-{i}"}}, connection=connection)
+    b.stop()
+    shutil.copy(b.data / "state.db", own)
     b.wipe()
-    join(b)
-    check(b.get(f"{MAPS}/kept")[0] == 200, "the object is missing")
+    own.rename(b.data)
+    b.begin()
+    check_repaired(b, ["1", "2"])
+    check("differ from the majority" in b.tail(50), "the database was not compared")
+    testbed.whole()
+
+
+def two_damaged_servers_wait_for_the_intact_one():
+    for server in (a, b, c):
+        server.stop()
+    delete_row(b)
+    (c.data / "state.db").unlink()
+    for server in (b, c):
+        server.begin()
+    for server in (b, c):
+        wait_for("the explanation", lambda: "waiting to repair the database" in server.get(MAPS)[1])
+    check((b.data / "state.db").exists(), "the database is gone before its replacement has arrived")
+    a.begin()
+    check_repaired(b, ["1", "2", "3"])
+    check_repaired(c, [])
+    check_repaired(a, [])
+    testbed.whole()
 
 
 def a_snapshot_of_three_servers_is_restored():
@@ -116,7 +166,9 @@ def a_snapshot_of_three_servers_is_restored():
     )
     a.kill()
     (a.data / "state.db").unlink()
-    advice = a.refused()
+    a.begin()
+    advice = wait_for("the advice", lambda: re.search("this server cannot start yet.*", a.tail(5)))[0]
+    a.kill()
     for path in re.search(r"move (\S+) and (\S+) away", advice).groups():
         shutil.move(path, testbed.directory)
     run(SKIFF, *re.search(r"run: skiff (snapshot restore \S+ --data-dir \S+)", advice)[1].split())
@@ -176,7 +228,9 @@ raise SystemExit(
             a_full_disk_is_reported_by_every_server,
             a_removal_cannot_destroy_the_quorum,
             a_server_that_removed_itself_joins_again,
-            a_database_that_lacks_a_row_is_refused,
+            a_database_that_lacks_a_row_is_repaired,
+            the_database_of_another_cluster_is_repaired,
+            two_damaged_servers_wait_for_the_intact_one,
             a_snapshot_of_three_servers_is_restored,
             slow_disks_elect_a_leader,
             the_election_timeout_can_be_set,

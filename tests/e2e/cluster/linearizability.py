@@ -312,6 +312,8 @@ class Histories:
             time.sleep(1)
         recorder.stdin.close()
         check(recorder.wait(300) == 0, "the recorder failed")
+        for server in cluster.all:
+            check(not (server.data / "damaged").exists(), f"the intact database of {server.name} was replaced")
         for command in ("check", "mutate") if mutate else ("check",):
             if subprocess.run([*CHECKER, command, file]).returncode != 0:
                 raise harness.Failure(

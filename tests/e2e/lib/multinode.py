@@ -273,6 +273,32 @@ extendedKeyUsage = clientAuth
     (pki / "node.crt").write_bytes((work / "crt").read_bytes())
 
 
+class Etcd:
+    """One member of Debian's etcd on the bridge of `testbed`. It has an address of its own, so that it can be blocked alone."""
+
+    IP = "10.77.0.253"
+    URL = f"http://{IP}:2379"
+
+    def __init__(self, testbed):
+        run("ip", "addr", "add", self.IP + "/24", "dev", "ha-bridge")
+        urls = ["--listen-client-urls", self.URL, "--advertise-client-urls", self.URL]
+        self.process = subprocess.Popen(
+            ["etcd", "--data-dir", testbed.directory / "etcd", *urls],
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+        )
+
+    def is_healthy(self):
+        try:
+            return harness.http_get(self.IP, 2379, "/health")[0] == 200
+        except OSError:
+            return False
+
+    def stop(self):
+        self.process.kill()
+        self.process.wait()
+
+
 class TestCluster:
     def __init__(self, flags=(), agents="", behind_nat=""):
         self.flags = list(flags)
