@@ -241,6 +241,7 @@ Error RaftLogImpl::write_rejection() const {
   if (!broken_.empty()) return {Code::unavailable, broken_};
   if (!integrity_problem_.empty()) return unavailable("nothing was written: " + integrity_problem_);
   if (!disk_.failure().empty()) return {Code::unavailable, disk_.failure()};
+  if (is_stuck()) return unavailable("nothing was written: " + own_failure());
   if (leading())
     return {Code::unavailable, "this server is still becoming the leader; nothing was written"};
   if (leader_role() == LeaderRole::elsewhere) {
@@ -309,11 +310,20 @@ LeaderRole RaftLogImpl::leader_role() const {
                        disk_.failure().empty();
     return ready ? LeaderRole::here : LeaderRole::none;
   }
+  // A copy that cannot advance must not keep requests and watches waiting.
+  const bool advances = disk_.failure().empty() && !is_stuck();
+  return advances && hears_leader() ? LeaderRole::elsewhere : LeaderRole::none;
+}
+
+bool RaftLogImpl::hears_leader() const {
   const Id leader = core_.leader();
-  if (leader == 0 || leader == options_.id || !leader_contact_) return LeaderRole::none;
+  if (leader == 0 || leader == options_.id || !leader_contact_) return false;
   // A server outside the configuration would otherwise never forget a dead leader.
-  const bool recent = env_.clock->now() - *leader_contact_ < 2 * options_.election_timeout;
-  return recent ? LeaderRole::elsewhere : LeaderRole::none;
+  return env_.clock->now() - *leader_contact_ < 2 * options_.election_timeout;
+}
+
+bool RaftLogImpl::is_stuck() const {
+  return !broken_.empty() || latency_.stalled() || (inner_.full() && !inner_.failure().empty());
 }
 
 // --- Reads delegated to the inner log.

@@ -79,6 +79,8 @@ class RaftLogImpl final : public RaftLog {
   Result<void> start_core();
   Result<Index> submit_records(std::span<const store::Record> records, store::Records whole);
   Error write_rejection() const;
+  bool hears_leader() const;  // another server leads, and has sent a message recently
+  bool is_stuck() const;      // a local failure keeps this server from applying entries
 
   // raft_steps.cpp
   void process_update(skiff_update& update, std::span<const Entry> given = {},

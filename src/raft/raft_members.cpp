@@ -347,7 +347,7 @@ Task<Result<void>> RaftLogImpl::transfer_and_wait(Id to) {
 
 Task<Result<void>> RaftLogImpl::force_new_cluster() {
   if (!started_ || closing_ || damaged()) co_return write_rejection();
-  if (leading() || leader_role() == LeaderRole::elsewhere) {
+  if (leading() || hears_leader()) {
     co_return Error{Code::conflict,
                     "the cluster still has a leader; remove the other servers instead"};
   }
@@ -452,11 +452,12 @@ RaftStatus RaftLogImpl::status() const {
   out.snapshot = core_.snapshot_index();
   out.revision = applied_revision_;
   out.entry_bytes = entries_.bytes();
-  out.quorum = leader_role() != LeaderRole::none;
+  const bool serves = leader_role() != LeaderRole::none;
+  out.quorum = serves || (!removed_ && !closing_ && hears_leader());
   out.integrity = integrity_;
   out.failure = own_failure();
   if (out.failure.empty() && removed_) out.failure = "this server was removed from the cluster";
-  if (out.failure.empty() && !out.quorum && out.state != "joining") {
+  if (out.failure.empty() && !serves && out.state != "joining") {
     const bool comparing = integrity_ == Integrity::unverified && out.leader != 0;
     out.failure = comparing ? "waiting for a majority of the servers to verify this server's data"
                             : "a majority of the servers cannot be reached";

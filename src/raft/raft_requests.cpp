@@ -168,9 +168,10 @@ Task<void> RaftLogImpl::handle_read(FrameHeader header, std::uint64_t request) {
 Task<Result<Revision>> RaftLogImpl::barrier() {
   if (leader_role() == LeaderRole::here) co_return co_await confirm_leadership();
   const auto response = co_await request_leader(FrameType::read, {});
-  if (!integrity_problem_.empty()) co_return unavailable(integrity_problem_);
   if (leader_role() == LeaderRole::none) {
-    co_return Error{Code::unavailable, "a majority of the servers cannot be reached"};
+    const std::string failure = own_failure();
+    co_return unavailable(failure.empty() ? "a majority of the servers cannot be reached"
+                                          : failure);
   }
   if (!response) co_return Error{Code::unavailable, response.error().message};
   if (response->size() != 1) co_return Error{Code::unavailable, "the leader's response is corrupt"};

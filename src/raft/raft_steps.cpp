@@ -219,8 +219,7 @@ void RaftLogImpl::adapt_election_timeout() {
 // A leader that cannot apply entries blocks the whole cluster, and its heartbeats prevent an
 // election.
 void RaftLogImpl::resign_if_stuck() {
-  const bool database_blocked = inner_.full() && !inner_.failure().empty();
-  if (broken_.empty() && !latency_.stalled() && !database_blocked) return;
+  if (!is_stuck()) return;
   const TimePoint now = env_.clock->now();
   if (!leading() || core_.voters() == 1 || now < next_resignation_) return;
   next_resignation_ = now + kResignationRetry;

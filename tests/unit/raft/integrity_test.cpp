@@ -283,6 +283,26 @@ TEST_CASE("the only voter refuses a damaged database", "[raft]") {
   CHECK(started.error().reason == store::kDamagedDatabase);
 }
 
+TEST_CASE("a follower that cannot apply entries stops serving until it can", "[raft]") {
+  Filled c(3);
+  Disk& disk = *c.nodes[3].disk;
+  SECTION("the disk is full") { disk.full = true; }
+  SECTION("the log does not respond") { disk.latency = 30s; }
+  SECTION("the database is full") { disk.database_full = true; }
+  for (int i = 0; i < 40; ++i) c.write(1, "later" + std::to_string(i));
+  c.loop.run(11s);
+  CHECK(c.nodes[3].user->leaders.back() == "nobody");
+  CHECK(c.status(3).quorum);  // or skiff status would advise a reset
+  const Result<Revision> read = c.wait(c.nodes[3].log->barrier(), 10ms);
+  REQUIRE_FALSE(read.has_value());
+  CHECK(read.error().message == c.status(3).failure);
+  disk.full = disk.database_full = false;
+  disk.latency = 1ms;
+  c.loop.run(30s);
+  CHECK(c.nodes[3].user->leaders.back() == "elsewhere");
+  CHECK(c.nodes[3].user->values == c.expected);
+}
+
 TEST_CASE("followers learn of a commit without waiting for a heartbeat", "[raft]") {
   Cluster c;
   c.make(3);
