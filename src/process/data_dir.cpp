@@ -135,6 +135,8 @@ Result<std::string> set_database_aside(const std::string& data_dir) {
   const auto directory = [&] { return data_dir + "/damaged/" + std::to_string(number); };
   while (number < kMaxKept && !is_missing_or_empty(directory())) ++number;
   std::error_code ec;
+  // A write-ahead log that is left from the previous database would corrupt this one.
+  if (is_present(data_dir + "/state.db")) fs::remove(directory() + "/state.db-wal", ec);
   fs::create_directories(directory(), ec);
   if (ec) return errno_error(ec.value(), "failed to create " + directory());
   // The database goes first: without it, the next start does not use what is left.
