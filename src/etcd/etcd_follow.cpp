@@ -64,6 +64,32 @@ Task<Result<void>> EtcdLog::check_instance() {
   co_return replaced("its data was deleted");
 }
 
+// While disconnected, etcd may have been restored from a backup and written past our revision. The
+// newest record that this server has seen is then not part of its history. Fails with expired.
+Task<Result<void>> EtcdLog::check_timeline() {
+  if (!newest_) co_return Result<void>();
+  const store::Record seen = *newest_;
+  const std::string key = seen.erase ? codec_.keys.newest : codec_.keys.object(seen.item->key);
+  const RangeRequest request{key, "", next_ - 1, 1, false};
+  SKIFF_CO_TRY(const auto response, co_await gateway_.range(request));
+  if (!response.kvs.empty() && response.kvs[0].modified == seen.item->modified) {
+    const KeyValue& found = response.kvs[0];
+    const Result<store::Record> stored = seen.erase ? codec_.erased(found) : codec_.record(found);
+    if (stored && stored->item->key == seen.item->key && stored->item->value == seen.item->value) {
+      co_return Result<void>();
+    }
+  }
+  co_return Error{Code::expired, "etcd was restored from a backup: it does not have revision " +
+                                     std::to_string(seen.item->modified) +
+                                     " as this server saw it"};
+}
+
+void EtcdLog::remember_newest(const std::vector<store::Record>& state) {
+  const auto newest =
+      std::ranges::max_element(state, {}, [](const store::Record& r) { return r.item->modified; });
+  newest_ = newest == state.end() ? std::nullopt : std::optional(*newest);
+}
+
 // This server's in-memory state has diverged irrecoverably from etcd.
 Error EtcdLog::replaced(const std::string& how) {
   replaced_ = Error{Code::unavailable, "etcd at " + gateway_.endpoint() +
@@ -110,6 +136,7 @@ Task<Error> EtcdLog::watch_once() {
   auto newest = co_await probe();
   if (!newest) co_return newest.error();
   SKIFF_CO_CHECK(co_await check_instance());
+  SKIFF_CO_CHECK(co_await check_timeline());
   const store::Range watched = codec_.keys.watched();
   const std::string body = watch_body(watched.begin, watched.end, next_);
   auto lines = co_await gateway_.open("/v3/watch", body);
@@ -156,7 +183,8 @@ Result<void> EtcdLog::take(const WatchResponse& response, Folder& folder) {
     if (folded.records.front().item->modified < next_) {
       return Error{Code::invalid, "etcd's response is malformed: duplicate revision"};
     }
-    next_ = folded.records.back().item->modified + 1;
+    newest_ = folded.records.back();
+    next_ = newest_->item->modified + 1;
     auto records = std::make_shared<std::vector<store::Record>>(std::move(folded.records));
     listener_->deliver(std::move(records));
   }
@@ -181,6 +209,7 @@ Task<Result<void>> EtcdLog::resync() {
   at.compacted = compacted_;
   at.resumable = listing->revision;
   next_ = listing->revision + 1;
+  remember_newest(listing->records);
   listener_->replace(at, std::move(listing->records));
   relists_.add();
   co_return Result<void>();

@@ -61,6 +61,7 @@ Task<Result<EtcdLog::Recovered>> EtcdLog::replay(std::function<void(store::Recor
     if (read.error().code != Code::expired || tries == 4) co_return read.error();
   }
   SKIFF_CO_CHECK(co_await find_compacted(listing.revision));
+  remember_newest(listing.records);
   for (store::Record& record : listing.records) each(std::move(record));
   next_ = listing.revision + 1;
   online_ = true;

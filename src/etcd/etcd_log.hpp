@@ -91,6 +91,8 @@ class EtcdLog final : public store::Log {
   Task<Error> watch_once();
   Task<Result<Revision>> probe();
   Task<Result<void>> check_instance();
+  Task<Result<void>> check_timeline();
+  void remember_newest(const std::vector<store::Record>& state);
   Error replaced(const std::string& how);
   Task<Result<void>> resync();
   Result<void> take(const WatchResponse& response, Folder& folder);
@@ -121,8 +123,9 @@ class EtcdLog final : public store::Log {
   std::string problem_;  // the last reported connection error
   std::string cluster_;
   std::string instance_;
-  std::optional<Error> replaced_;  // permanent error: etcd was replaced
-  Revision next_ = 0;              // everything before was delivered
+  std::optional<Error> replaced_;        // permanent error: etcd was replaced
+  Revision next_ = 0;                    // everything before was delivered
+  std::optional<store::Record> newest_;  // the newest record that was loaded or delivered
   Revision compacted_ = 0;
 
   std::deque<JobPtr> queue_;

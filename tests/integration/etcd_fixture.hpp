@@ -18,6 +18,7 @@ class EtcdProcess {
   static bool installed();
   void start();
   void kill();  // -9, and waits
+  const std::string& directory() const { return directory_; }
   const std::string& url() const { return url_; }
 
  private:

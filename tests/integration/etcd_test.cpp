@@ -1,4 +1,6 @@
 // Tests the log on a real etcd. Keep co_await out of Catch2 macros: GCC 12 would evaluate it twice.
+#include <filesystem>
+
 #include "etcd_fixture.hpp"
 #include "skiff/http/client.hpp"
 
@@ -139,6 +141,41 @@ TEST_CASE("a watch resumes without gaps or duplicates after etcd restarts") {
       notified.push_back(record.item->modified);
     CHECK(notified == acknowledged);
     CHECK(b.mirror.replaced == 0);
+  };
+  lab.run(body);
+}
+
+TEST_CASE("a server that misses a restore of etcd reloads its state") {
+  namespace fs = std::filesystem;
+  bool erase = false;
+  SECTION("its newest record is a write") {}
+  SECTION("its newest record is a deletion") { erase = true; }
+  TestNetwork lab;
+  EtcdProcess restored;  // on another port, until it has passed the revision of `absent`
+  const std::string data = lab.etcd.directory() + "/data", backup = restored.directory() + "/data";
+  Server& absent = lab.add();
+  Server& restarted = lab.add(options_for(restored.url()));
+  auto body = [&]() -> Task<void> {
+    co_await lab.begin(absent);
+    auto written = co_await absent.write(put("/kept", "1"));
+    REQUIRE(written.has_value());
+    fs::copy(data, backup, fs::copy_options::recursive);
+    store::Op lost = put(erase ? "/kept" : "/lost", "2");
+    if (erase) lost.type = store::Op::Type::erase;
+    written = co_await absent.write(lost);
+    co_await absent.mirror.reach(written.value());
+    lab.etcd.kill();
+    restored.start();
+    co_await lab.begin(restarted);
+    for (int i = 0; i < 3; ++i) written = co_await restarted.write(put("/new", "3"));
+    restored.kill();
+    fs::remove_all(data);
+    fs::rename(backup, data);
+    lab.etcd.start();
+    co_await absent.mirror.reach(written.value());
+    CHECK(absent.mirror.replaced == 1);
+    CHECK(absent.mirror.items.contains("/kept"));
+    CHECK_FALSE(absent.mirror.items.contains("/lost"));
   };
   lab.run(body);
 }

@@ -84,8 +84,16 @@ api::Value FakeEtcd::header() const {
 api::Value FakeEtcd::range(const api::Value& request) const {
   const std::string begin = bytes_of(request["key"]);
   const std::string end = bytes_of(request["range_end"]);
+  const store::Revision at = number_of(request["revision"]);
+  std::map<std::string, Entry> past;
+  for (const Event& event : events_) {
+    if (event.entry.modified > at) break;
+    past[event.key] = event.entry;
+    if (event.erase) past.erase(event.key);
+  }
+  const std::map<std::string, Entry>& entries = at == 0 ? entries_ : past;
   api::Value kvs = api::Value::array();
-  for (auto it = entries_.lower_bound(begin); it != entries_.end(); ++it) {
+  for (auto it = entries.lower_bound(begin); it != entries.end(); ++it) {
     const auto& [key, entry] = *it;
     if (end.empty() ? key != begin : key >= end) break;
     kvs.push_back(api::Value::object({{"key", encoded(key)},
