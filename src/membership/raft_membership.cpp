@@ -17,6 +17,7 @@ namespace skiff::membership {
 namespace {
 
 constexpr Duration kRetry = 1s;
+constexpr Duration kMaxSilence = 5s;
 // Longer than an election. A server must also start without a quorum, or with a full disk.
 constexpr Duration kVerificationWait = 3s;
 
@@ -346,15 +347,28 @@ Task<void> RaftMembership::watch_removal(std::function<void()> removed) {
   removed();
 }
 
+// A ready server at a member's address may belong to another cluster, after a reset or a restore.
+// A member that has not answered a new leader yet keeps its place for a while, but gets none.
+std::vector<std::string> RaftMembership::members_in_contact(Duration leading_for) const {
+  const Duration limit = std::max(kMaxSilence, 2 * options_.raft_election_interval);
+  const std::vector<std::string> published = published_servers(*registry_);
+  std::vector<std::string> out;
+  for (const raft::PeerStatus& p : log_->status().servers) {
+    const bool known = p.last_contact || std::ranges::count(published, p.server.address) > 0;
+    if (known && p.last_contact.value_or(leading_for) < limit) out.push_back(p.server.address);
+  }
+  return out;
+}
+
 // Only the leader can be sure of a quorum to write its observations.
 Task<void> RaftMembership::reconcile_endpoints() {
   store::Store& store = registry_->store();
   for (;;) {
     while (store.leader_role() != store::LeaderRole::here) co_await store.leader_changed();
+    const TimePoint elected = env_.clock->now();
     ApiServerEndpoints endpoints(*registry_, *peers_, options_.own_url());
     while (store.leader_role() == store::LeaderRole::here) {
-      std::vector<std::string> members;
-      for (const raft::PeerStatus& p : log_->status().servers) members.push_back(p.server.address);
+      std::vector<std::string> members = members_in_contact(env_.clock->now() - elected);
       const registry::LeadershipPtr term = std::make_shared<LeadershipTerm>(store, nullptr);
       const Result<void> synced = co_await endpoints.sync(std::move(members), term);
       // A single server needs no polling.
@@ -499,6 +513,15 @@ api::Value RaftMembership::status() const {
                                        {"applied", s.applied},
                                        {"entryBytes", s.entry_bytes}});
   if (!s.failure.empty()) out.set("error", s.failure);
+  if (!s.foreign_server.empty()) {
+    out.member("warnings")
+        .push_back(api::Value::object(
+            {{"what", "the server at " + s.foreign_server +
+                          " belongs to this cluster as it was before a reset or restore, and may "
+                          "accept writes of its own"},
+             {"advice",
+              "stop all former servers, and join them again with empty data directories"}}));
+  }
   out.set("servers", std::move(servers));
   return out;
 }

@@ -78,6 +78,7 @@ class RaftMembership final : public ClusterMembership {
  private:
   Result<std::unique_ptr<store::Log>> make_log(raft::RaftOptions options);
   Task<void> wait_until_verified();
+  std::vector<std::string> members_in_contact(Duration leading_for) const;
   Result<void> check_new_directory() const;
   Result<void> check_newcomer(const ServerRecord& newcomer) const;
   Task<Result<store::Revision>> write_record(ServerRecord record, store::Revision expect);

@@ -245,6 +245,8 @@ class RaftLogImpl final : public RaftLog {
   bool was_leading_ = false;
   Index term_first_ = 0;  // once this is applied, all earlier terms' commits are too
   std::optional<TimePoint> leader_contact_;
+  std::string foreign_server_;  // see RaftStatus
+  TimePoint foreign_until_{};
   bool removed_ = false;
   bool changing_ = false;  // a membership change is in progress
   TimePoint next_address_check_{};

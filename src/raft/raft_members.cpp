@@ -455,6 +455,7 @@ RaftStatus RaftLogImpl::status() const {
   const bool serves = leader_role() != LeaderRole::none;
   out.quorum = serves || (!removed_ && !closing_ && hears_leader());
   out.integrity = integrity_;
+  if (env_.clock->now() < foreign_until_) out.foreign_server = foreign_server_;
   out.failure = own_failure();
   if (out.failure.empty() && removed_) out.failure = "this server was removed from the cluster";
   if (out.failure.empty() && !serves && out.state != "joining") {

@@ -11,6 +11,7 @@ namespace {
 // Total entry bytes per message. A larger entry is sent alone.
 constexpr std::size_t kMessageBytes = 512U << 10U;
 constexpr Duration kRetryDisk = std::chrono::seconds(1);
+constexpr Duration kForeignServerMemory = std::chrono::seconds(10);
 constexpr int kLostReports = 2;
 constexpr Duration kResignationRetry = std::chrono::seconds(5);
 
@@ -306,6 +307,11 @@ void RaftLogImpl::written(const DiskQueue::Write& write) {
 
 bool RaftLogImpl::accept(const FrameHeader& header) {
   const std::string who = "server " + std::to_string(header.from) + " at " + header.address;
+  const std::uint64_t cluster = disk_.state().cluster;
+  if (cluster != 0 && header.cluster != 0 && header.cluster != cluster) {
+    foreign_server_ = header.address;
+    foreign_until_ = env_.clock->now() + kForeignServerMemory;
+  }
   if (header.from == options_.id) {
     throttled_log_(who, "another server has this server's identity",
                    {Code::conflict, "empty its data directory and rejoin it"});

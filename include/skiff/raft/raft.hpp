@@ -217,6 +217,8 @@ struct RaftStatus {
   bool quorum = false;           // writes are possible as far as this server knows
   std::string failure;           // the current problem, for example a full disk
   Integrity integrity = Integrity::unverified;
+  // The address of a server of another cluster that has sent messages in the last ten seconds.
+  std::string foreign_server;
   std::vector<PeerStatus> servers;
 };
 

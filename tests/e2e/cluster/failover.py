@@ -185,12 +185,16 @@ def the_node_of_a_server_outlives_its_datastore():
         status, body, _ = healthy.get(f"/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{failed.name}")
         return status == 200 and json.loads(body)["spec"]["renewTime"]
 
+    watch = failed.connect(60)
+    watch.request("GET", "/api/v1/namespaces/none/secrets?watch=true")
+    events = watch.getresponse()
     isolate(failed, True, [healthy])
     wait_for("/readyz fails", lambda: failed.get("/readyz")[0] != 200)
     before = wait_for("the Lease", heartbeat)
     run_pods("own", healthy, [failed])
     wait_for("the Service", lambda: subprocess.run(in_pod(failed, PROBER), capture_output=True).returncode == 0)
     wait_for("a heartbeat", lambda: heartbeat() not in (False, before), 20)
+    check(events.status == 200 and events.read() == b"", "a watch on that server does not end cleanly")
     check(failed.get("/readyz")[0] != 200, "the fault had no effect")
     isolate(failed, False, [healthy])
     await_recovery()

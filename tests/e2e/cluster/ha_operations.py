@@ -149,6 +149,25 @@ def two_damaged_servers_wait_for_the_intact_one():
     testbed.whole()
 
 
+def a_reset_beside_running_servers_is_reported():
+    def endpoints(at):
+        code, body, _ = at.get("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes")
+        return code == 200 and [e["addresses"][0] for e in json.loads(body)["endpoints"]]
+
+    wait_for("three endpoints", lambda: endpoints(a) == [a.ip, b.ip, c.ip])
+    a.stop()
+    run(*a.command("--cluster-reset"))
+    a.start()
+    wait_for("the warning", lambda: "before a reset or restore" in status(a))
+    wait_for("the endpoints of the reset cluster", lambda: endpoints(a) == [a.ip])
+    check("! server a is unhealthy" in status(b), "the former cluster does not miss a")
+    wait_for("the endpoints of the former cluster", lambda: endpoints(b) == [b.ip, c.ip])
+    for server in (b, c):  # as the warning advises
+        server.kill()
+        server.wipe()
+    join(b, c)
+
+
 def a_snapshot_of_three_servers_is_restored():
     """All servers are lost, and a has kept its keys and a snapshot."""
     (a.data / "snapshots").mkdir(exist_ok=True)
@@ -231,6 +250,7 @@ raise SystemExit(
             a_database_that_lacks_a_row_is_repaired,
             the_database_of_another_cluster_is_repaired,
             two_damaged_servers_wait_for_the_intact_one,
+            a_reset_beside_running_servers_is_reported,
             a_snapshot_of_three_servers_is_restored,
             slow_disks_elect_a_leader,
             the_election_timeout_can_be_set,
