@@ -216,8 +216,10 @@ Task<void> RaftMembership::wait_until_verified() {
     if (env_.clock->now() < deadline) continue;
     if (status.integrity == raft::Integrity::unverified) co_return;
     if (std::exchange(advised, true)) continue;
+    const Error waiting =
+        unavailable(status.failure + "; do the following only if all servers run or are lost");
     log::error("app", "this server cannot start yet",
-               {{"error", process::with_recovery_advice(unavailable(status.failure), options_)}});
+               {{"error", process::with_recovery_advice(waiting, options_)}});
   }
 }
 

@@ -7,11 +7,13 @@ namespace {
 
 constexpr std::size_t kFaults = static_cast<std::size_t>(Fault::last);
 constexpr std::string_view kNames[kFaults] = {
-    "crash",      "crash-all",  "restart", "pause",    "partition",  "one-way",   "slow-link",
-    "loss",       "duplicate",  "reorder", "damage",   "disk-error", "disk-full", "disk-slow",
-    "clock-rate", "clock-jump", "compact", "transfer", "member"};
+    "crash",      "crash-all",  "restart", "pause",    "partition",  "one-way",      "slow-link",
+    "loss",       "duplicate",  "reorder", "damage",   "disk-error", "disk-full",    "disk-slow",
+    "clock-rate", "clock-jump", "compact", "transfer", "member",     "lose-database"};
 
-bool needs_cluster(Fault fault) { return fault == Fault::transfer || fault == Fault::member; }
+bool needs_cluster(Fault fault) {
+  return fault == Fault::transfer || fault == Fault::member || fault == Fault::lose_database;
+}
 
 }  // namespace
 
@@ -184,9 +186,22 @@ void Nemesis::act(Fault fault) {
       return transfer();
     case Fault::member:
       return change_members();
+    case Fault::lose_database:
+      return lose_database();
     default:
       return;  // the network's manners, set once
   }
+}
+
+// Always on the same server, so that an intact copy remains.
+void Nemesis::lose_database() {
+  Node& node = *nodes_[1];
+  if (changing_ || node.raft() == nullptr) return;
+  const std::vector<raft::PeerStatus> members = node.raft()->status().servers;
+  const auto votes = [](const raft::PeerStatus& p) { return p.server.role == raft::Role::voter; };
+  if (std::ranges::count_if(members, votes) < 3) return;
+  crash(node);
+  node.lose_database();
 }
 
 void Nemesis::change_members() {

@@ -30,6 +30,7 @@ class Nemesis {
   void disk_failure(Fault fault);
   void set_network();
   void transfer();
+  void lose_database();
   void change_members();
   Task<void> remove_and_return(Node& node);
   Duration a_while() { return dice_.between(50ms, dice_.chance(0.2) ? 15s : 4s); }

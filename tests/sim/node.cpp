@@ -66,12 +66,19 @@ void Node::run(std::string name, Task<void> task) {
 }
 
 void Node::wipe(raft::Id id) {
-  SKIFF_ASSERT(!process_, "a running server's disk is not exchanged");
+  lose_database();
   id_ = id;
+  entries_file_ = EntriesFile();
+  has_lost_database_ = false;
+}
+
+void Node::lose_database() {
+  SKIFF_ASSERT(!process_, "a running server's disk is not exchanged");
+  world_.note("lose-database", host_);
+  has_lost_database_ = true;
   const auto survived = log_file_.survived;
   log_file_ = LogFile();
   log_file_.survived = survived;
-  entries_file_ = EntriesFile();
 }
 
 void Node::start(raft::Start start) {

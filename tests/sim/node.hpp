@@ -108,6 +108,8 @@ class Node {
   bool paused() const { return clock.paused(); }
   std::size_t unburied() const { return unburied_; }
   void wipe(raft::Id id);  // another disk, another identity; only when not running
+  void lose_database();    // keeps the Raft entries; only when not running
+  bool has_lost_database() const { return has_lost_database_; }
 
   raft::RaftLog* raft() const;
   store::Store* store() const;
@@ -161,6 +163,7 @@ class Node {
   EntriesFile entries_file_;
   ProcessPtr process_;
   std::size_t unburied_ = 0;
+  bool has_lost_database_ = false;
 };
 
 }  // namespace skiff::sim

@@ -183,8 +183,9 @@ Task<void> Run::observe() {
     for (const auto& node : nodes_) {
       if (node->raft() == nullptr || node->paused()) continue;
       const auto status = node->raft()->status();
-      if (status.integrity == raft::Integrity::damaged ||
-          status.integrity == raft::Integrity::disputed) {
+      const bool damaged = status.integrity == raft::Integrity::damaged;
+      if (status.integrity == raft::Integrity::disputed ||
+          (damaged && !node->has_lost_database())) {
         world_.violation("divergence", fmt::format("server {}: {}", node->host(), status.failure));
         co_return;
       }

@@ -43,6 +43,7 @@ enum class Fault : std::uint8_t {
   compact,
   transfer,
   member,
+  lose_database,
   last
 };
 std::string_view name_of(Fault fault);
