@@ -161,8 +161,9 @@ Result<void> ResponseReader::parse(IoResult read) {
 
 Task<Result<void>> ResponseReader::exchange(Outgoing out) {
   // A server may reject a request and close before reading the body, so still read its response.
-  while (!out.front().empty() && stream_->write_now(out) == IoStatus::would_block) {
-    co_await stream_->writable();
+  // With TLS, the stream may still hold encrypted bytes when `out` has become empty.
+  if (!out.front().empty()) {
+    while (stream_->write_now(out) == IoStatus::would_block) co_await stream_->writable();
   }
   while (!parser_->header_done() && !complete_) {
     const IoResult read = co_await receive();

@@ -420,3 +420,32 @@ TEST_CASE("the server uses P-384 only if the client does not support X25519") {
   REQUIRE(server.listen().has_value());
   loop.run(body());
 }
+
+TEST_CASE("the end of a request is sent although the socket's buffer was full") {
+  Loop loop;
+  TestHandler handler(loop.env);
+  const Authorities ca;
+  ServerOptions options = plain_options();
+  options.tls = server_tls(ca, named("server"));
+  Server server(loop.env, handler, options);
+  ClientOptions client_options;
+  client_options.tls.ca_pem = ca.trusted.certificate_pem;
+  Client client(loop.env, client_options);
+  auto body = [&]() -> Task<void> {
+    for (std::size_t size = 1; size < 400'000; size += 60'000) {
+      ClientRequest request = get(url_of(server, "/read?most=1000000", true));
+      request.method = Method::post;
+      request.body = std::string(size, 'e');
+      request.timeout = 10s;
+      auto response = co_await client.request(request);
+      CHECK((response ? response->body : response.error().message) == std::to_string(size));
+      if (!response) break;
+      const int bytes = 4096;  // for every socket, because the client's is not exposed
+      for (int fd = 3; fd < 256; ++fd)
+        ::setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &bytes, sizeof bytes);
+    }
+    co_await server.stop(0s);
+  };
+  REQUIRE(server.listen().has_value());
+  loop.run(body());
+}
