@@ -44,7 +44,8 @@ Integrity judge(const Comparison& comparison, Id member, Id leader, const std::s
   for (const auto& [id, report] : comparison.reports) {
     if (voters.contains(id) && report.digest && report.digest != own) return Integrity::disputed;
   }
-  return Integrity::unverified;
+  return comparison.complete && voters.contains(member) ? Integrity::verified
+                                                        : Integrity::unverified;
 }
 
 }  // namespace skiff::raft

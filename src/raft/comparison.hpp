@@ -19,16 +19,16 @@ struct StateReport {
 
 struct Comparison {
   std::map<Id, StateReport> reports;
+  bool complete = false;              // every voter that has not reported is down
   std::map<Id, Integrity> announced;  // the verdicts that were sent
 };
 
-// Returns the verdict on `member`, which has reported:
-//   verified, damaged  its digest is, or is not, that of a majority of the voters that do not
-//   abstain verified, disputed without such a majority: it is, or is not, that of a verified
-//   server,
-//                      preferably the leader
-//   disputed           without either: some digest differs from its own
-//   unverified         more reports are needed
+// Returns the verdict on `member`, which has reported. The first rule that applies decides:
+// 1. If a majority of the voters that do not abstain agree, it is verified or damaged.
+// 2. If a server is verified, preferably the leader, it is verified or disputed.
+// 3. If some voter's digest differs from its own, it is disputed.
+// 4. If it votes and the comparison is complete, it is verified: no other copy is available.
+// 5. It is unverified.
 Integrity judge(const Comparison& comparison, Id member, Id leader, const std::set<Id>& voters);
 
 }  // namespace skiff::raft

@@ -239,6 +239,8 @@ void RaftLogImpl::receive_report(Id from, Index index, const StateReport& report
     const bool counts = peer == nullptr || peer->compares_state;
     if (server.role == Role::voter && counts) voters.insert(server.id);
   }
+  comparison.complete = std::ranges::all_of(
+      voters, [&](Id id) { return comparison.reports.contains(id) || is_down(id); });
   Id successor = 0;
   for (const auto& [id, reported] : comparison.reports) {
     const Integrity verdict = judge(comparison, id, options_.id, voters);

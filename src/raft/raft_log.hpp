@@ -167,6 +167,7 @@ class RaftLogImpl final : public RaftLog {
   void start_snapshot(Id to, Index wanted);
   Task<void> send_snapshot(Id to, Transfers::Outgoing out);
   bool recently_active(Id id) const;
+  bool is_down(Id id) const;  // on the leader
   Task<Result<void>> send_state(Id to, Transfers::Outgoing out, bool repair);
   Result<void> check_state_read(const Digest& read, const Digest& expected);
   Task<Result<void>> send_part(Id to, Transfers::Outgoing out, SnapshotPart part);
@@ -243,6 +244,7 @@ class RaftLogImpl final : public RaftLog {
 
   // Leadership.
   bool was_leading_ = false;
+  TimePoint elected_{};
   Index term_first_ = 0;  // once this is applied, all earlier terms' commits are too
   std::optional<TimePoint> leader_contact_;
   std::string foreign_server_;  // see RaftStatus

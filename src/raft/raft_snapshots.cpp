@@ -25,6 +25,12 @@ bool RaftLogImpl::recently_active(Id id) const {
   return peers_.contacted_within(id, env_.clock->now(), kPeerDownAfter);
 }
 
+// A new leader has not heard from anyone yet.
+bool RaftLogImpl::is_down(Id id) const {
+  return id != options_.id && env_.clock->now() - elected_ >= kPeerDownAfter &&
+         !recently_active(id);
+}
+
 // --- To another server.
 
 // The core requests a snapshot only once, then waits for its installation. `wanted` is the index

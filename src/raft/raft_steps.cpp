@@ -147,6 +147,7 @@ void RaftLogImpl::send_frame_to(FrameType type, const Server& to, std::string_vi
 void RaftLogImpl::state_changed() {
   const bool leads = leading();
   if (leads && !was_leading_) {
+    elected_ = env_.clock->now();
     term_first_ = entries_.last();
     removed_ = false;  // the removal entry was never committed
     appends_.begin_leadership();

@@ -166,6 +166,42 @@ TEST_CASE("without a majority, a difference is reported and nothing is replaced"
   c.check_repaired({2});
 }
 
+TEST_CASE("one intact server repairs another while the third is down", "[raft]") {
+  Filled c(3);
+  c.stop_all();
+  if (GENERATE(false, true)) {  // after a dispute, as its message advises
+    damage(*c.nodes[3].disk, Damage::other_value);
+    c.restart(2);
+    c.restart(3);
+    c.run(30s);
+    REQUIRE(c.status(2).integrity == Integrity::disputed);
+    c.stop(3);
+  } else {
+    c.restart(2);
+  }
+  damage(*c.nodes[3].disk, Damage::empty);
+  c.restart(3);
+  c.run(20s);
+  c.write(3, "without the first server");
+  c.loop.run(10ms);
+  c.restart(1);
+  c.check_repaired({3});
+}
+
+TEST_CASE("a wrong database is not trusted because the intact server is slow to report", "[raft]") {
+  Filled c(3);
+  c.stop_all();
+  damage(*c.nodes[2].disk, Damage::other_value);
+  damage(*c.nodes[3].disk, Damage::empty);
+  c.restart(2);
+  c.restart(3);
+  c.run(8s);
+  c.restart(1);
+  c.run(60s);
+  CHECK(c.status(1).integrity == Integrity::disputed);
+  for (const Id id : c.ids()) CHECK(c.nodes[id].disk->set_aside == 0);
+}
+
 TEST_CASE("a verified server continues beside one that differs", "[raft]") {
   Filled c(2);
   c.stop(2);
@@ -192,7 +228,7 @@ TEST_CASE("a damaged server keeps its vote and the entries that it acknowledged"
   CHECK(c.status(3).term == before.state.term);
   CHECK(c.nodes[3].disk->entries.state == before.state);
   c.restart(2);
-  c.run(10s);
+  c.run(9s);
   CHECK(c.status(2).last == c.status(3).last);
   CHECK(c.nodes[2].user->values == c.expected);
   CHECK(c.nodes[3].disk->set_aside == 0);  // nobody has confirmed the state of 2
