@@ -113,7 +113,7 @@ Task<void> EtcdLog::follow() {
       // The watch was healthy, so reset the backoff and try the next endpoint.
       backoff.reset();
       const bool others = options_.endpoints.size() > 1;
-      gateway_.move_on();
+      if (gateway_.endpoint() == watched_endpoint_) gateway_.move_on();
       Result<Revision> there = ended;
       if (!health_check_failed_ || others) there = co_await probe();
       if (there) {
@@ -139,6 +139,7 @@ Task<Error> EtcdLog::watch_once() {
   SKIFF_CO_CHECK(co_await check_timeline());
   const store::Range watched = codec_.keys.watched();
   const std::string body = watch_body(watched.begin, watched.end, next_);
+  watched_endpoint_ = gateway_.endpoint();
   auto lines = co_await gateway_.open("/v3/watch", body);
   if (!lines) co_return lines.error();
   Folder folder(codec_);
@@ -147,7 +148,11 @@ Task<Error> EtcdLog::watch_once() {
   for (;;) {
     const Duration idle = quick ? std::min(options_.health_interval, options_.request_timeout)
                                 : options_.health_interval;
-    const auto line = co_await (*lines)->next(idle);
+    // A watch on a member that requests have left may be silent for good.
+    auto reading = race_for((*lines)->next(idle), gateway_.wait_until_left(watched_endpoint_));
+    const auto read = co_await std::move(reading);
+    if (!read) co_return unavailable("the watch moves to another member");
+    const Result<std::string>& line = *read;
     if (!line && line.error().code == Code::timeout) {
       newest = co_await probe();
       health_check_failed_ = newest.has_error();

@@ -119,8 +119,9 @@ class EtcdLog final : public store::Log {
   bool followed_ = false;             // the current or last watch was established
   bool health_check_failed_ = false;  // and it ended because a health check failed
   bool closed_ = false;
-  bool full_ = false;    // according to the last write
-  std::string problem_;  // the last reported connection error
+  bool full_ = false;             // according to the last write
+  std::string problem_;           // the last reported connection error
+  std::string watched_endpoint_;  // of the current or last watch
   std::string cluster_;
   std::string instance_;
   std::optional<Error> replaced_;        // permanent error: etcd was replaced

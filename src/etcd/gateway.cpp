@@ -18,6 +18,10 @@ http::ClientOptions client_options(const EtcdOptions& options) {
   return out;
 }
 
+// Together they are shorter than the deadline of /readyz.
+constexpr Duration kSlowResponse = 500ms;
+constexpr Duration kCheckTimeout = 1s;
+
 RpcError unreachable(const Error& error) {
   if (error.code == Code::too_large) return {error};
   const bool is_auth_error =
@@ -132,14 +136,69 @@ Gateway::Gateway(Env env, const EtcdOptions& options)
       options_(options),
       metrics_(env.metrics != nullptr ? *env.metrics : own_metrics_),
       client_(env, client_options(options)),
+      moved_(env.executor),
+      failures_(options.endpoints.size()),
+      checking_(env.executor),
       authenticating_(env.executor) {}
 
-http::ClientRequest Gateway::request_to(const std::string& path, std::string body) const {
+void Gateway::use(std::size_t endpoint) {
+  at_ = endpoint;
+  moved_.notify_all();
+}
+
+Task<void> Gateway::wait_until_left(std::string url) {
+  while (endpoint() == url) co_await moved_.wait();
+}
+
+// A linearizable read, which a member that is cut off from the others cannot answer.
+Task<bool> Gateway::serves_reads(std::size_t endpoint) {
+  const RangeRequest read{options_.prefix + "/format", "", 0, 1, true};
+  http::ClientRequest request = request_to(endpoint, "/v3/kv/range", to_body(read));
+  request.timeout = kCheckTimeout;
+  const auto response = co_await client_.request(std::move(request));
+  co_return response && response->status < 500;
+}
+
+// Gives the endpoint up only for one that works, so that a slow etcd still completes requests.
+Task<void> Gateway::check_endpoint(std::size_t endpoint) {
+  const auto lock = co_await checking_.lock();
+  const bool works = co_await serves_reads(endpoint);
+  for (std::size_t i = 1; !works && i < failures_.size(); ++i) {
+    const std::size_t other = (endpoint + i) % failures_.size();
+    const bool other_works = co_await serves_reads(other);
+    if (!other_works) continue;
+    ++failures_[endpoint];
+    use(other);
+    co_return;
+  }
+}
+
+Task<void> Gateway::wait_for_failure(std::size_t endpoint) {
+  for (const std::uint64_t before = failures_[endpoint]; failures_[endpoint] == before;) {
+    co_await race(env_.clock->sleep_for(kSlowResponse), moved_.wait());
+    if (failures_[endpoint] == before && !checking_.locked()) co_await check_endpoint(endpoint);
+  }
+}
+
+// A member that has lost power or its peers does not refuse a request, but never answers it.
+Task<Result<http::ClientResponse>> Gateway::send(std::string path, std::string body,
+                                                 Duration limit) {
+  http::ClientRequest request = request_to(at_, path, std::move(body));
+  request.timeout = limit;
+  auto sending = client_.request(std::move(request));
+  if (options_.endpoints.size() == 1) co_return co_await std::move(sending);
+  auto response = co_await race_for(std::move(sending), wait_for_failure(at_));
+  if (!response) co_return unavailable("it does not respond, but another member does");
+  co_return std::move(*response);
+}
+
+http::ClientRequest Gateway::request_to(std::size_t endpoint, const std::string& path,
+                                        std::string body) const {
+  const std::string& base = options_.endpoints[endpoint];
   http::ClientRequest request;
   http::allow_proxy(request);
   request.method = http::Method::post;
-  request.url = endpoint() + path;
-  if (request.url[endpoint().size() - 1] == '/') request.url = endpoint() + path.substr(1);
+  request.url = base + (base.ends_with('/') ? path.substr(1) : path);
   request.headers.add("Content-Type", "application/json");
   if (!token_.empty()) request.headers.add("Authorization", token_);
   request.body = std::move(body);
@@ -155,7 +214,7 @@ Task<Result<void>> Gateway::authenticate() {
   api::Value login = api::Value::object();
   login.set("name", options_.user);
   login.set("password", options_.password);
-  http::ClientRequest request = request_to("/v3/auth/authenticate", api::to_json(login));
+  http::ClientRequest request = request_to(at_, "/v3/auth/authenticate", api::to_json(login));
   request.headers.erase("Authorization");
   request.timeout = options_.request_timeout;
   auto response = co_await client_.request(std::move(request));
@@ -200,9 +259,8 @@ Task<Gateway::Attempt> Gateway::attempt_once(std::string path, std::string body,
       co_return out;
     }
   }
-  http::ClientRequest request = request_to(path, std::move(body));
-  request.timeout = limit;
-  auto response = co_await client_.request(std::move(request));
+  auto sending = send(std::move(path), std::move(body), limit);
+  auto response = co_await std::move(sending);
   if (!response) {
     out.rejection = unreachable(response.error());
     out.transport = out.rejection.transient;
@@ -262,7 +320,7 @@ Task<Result<std::unique_ptr<LineReader>>> Gateway::open(std::string path, std::s
   const TimePoint begun = env_.clock->now();
   kind.requests.add();
   metrics_.sent.add(static_cast<double>(body.size()));
-  http::ClientRequest request = request_to(path, std::move(body));
+  http::ClientRequest request = request_to(at_, path, std::move(body));
   request.timeout = options_.request_timeout;
   auto stream = co_await client_.stream(std::move(request));
   kind.seconds.observe(seconds_of(env_.clock->now() - begun));

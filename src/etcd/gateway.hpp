@@ -5,6 +5,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "skiff/base/backoff.hpp"
 #include "skiff/base/mutex.hpp"
@@ -82,7 +83,9 @@ class Gateway {
   }
 
   // The endpoint in use failed: the next requests go to another.
-  void move_on() { at_ = (at_ + 1) % options_.endpoints.size(); }
+  void move_on() { use((at_ + 1) % options_.endpoints.size()); }
+  // Returns when `url` is not the endpoint in use.
+  Task<void> wait_until_left(std::string url);
   const std::string& endpoint() const { return options_.endpoints[at_]; }
 
  private:
@@ -96,8 +99,14 @@ class Gateway {
   Task<Result<RangeResponse>> range_with_timeout(Duration limit, RangeRequest request);
   Task<Attempt> attempt(std::string path, std::string body, Duration limit);
   Task<Attempt> attempt_once(std::string path, std::string body, Duration limit);
+  Task<Result<http::ClientResponse>> send(std::string path, std::string body, Duration limit);
+  Task<void> wait_for_failure(std::size_t endpoint);
+  Task<void> check_endpoint(std::size_t endpoint);
+  Task<bool> serves_reads(std::size_t endpoint);
+  void use(std::size_t endpoint);
   Task<Result<void>> authenticate();
-  http::ClientRequest request_to(const std::string& path, std::string body) const;
+  http::ClientRequest request_to(std::size_t endpoint, const std::string& path,
+                                 std::string body) const;
 
   Env env_;
   const EtcdOptions& options_;
@@ -105,6 +114,9 @@ class Gateway {
   GatewayMetrics metrics_;
   http::Client client_;
   std::size_t at_ = 0;
+  Signal moved_;
+  std::vector<std::uint64_t> failures_;  // by endpoint: how often check_endpoint() has given it up
+  Mutex checking_;
   std::string token_;
   bool no_authentication_ = false;  // etcd has it switched off
   Mutex authenticating_;

@@ -74,6 +74,8 @@ void EtcdProcess::start() {
   pid_ = pid;
 }
 
+void EtcdProcess::pause() { ::kill(pid_, SIGSTOP); }
+
 void EtcdProcess::kill() {
   if (pid_ <= 0) return;
   ::kill(pid_, SIGKILL);

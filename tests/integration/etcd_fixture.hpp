@@ -17,7 +17,8 @@ class EtcdProcess {
 
   static bool installed();
   void start();
-  void kill();  // -9, and waits
+  void kill();   // -9, and waits
+  void pause();  // until it is killed
   const std::string& directory() const { return directory_; }
   const std::string& url() const { return url_; }
 

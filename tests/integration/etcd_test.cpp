@@ -180,6 +180,29 @@ TEST_CASE("a server that misses a restore of etcd reloads its state") {
   lab.run(body);
 }
 
+TEST_CASE("requests leave a member that accepts connections but does not respond") {
+  TestNetwork lab;
+  EtcdProcess silent;
+  silent.start();
+  Server& probe = lab.add(options_for(silent.url()));
+  Server& direct = lab.add();
+  EtcdOptions both = lab.options();
+  both.endpoints = {silent.url(), lab.etcd.url()};
+  both.request_timeout = 1h;  // so no timeout is the reason for leaving
+  Server& a = lab.add(both);
+  auto body = [&]() -> Task<void> {
+    co_await lab.begin(probe);
+    co_await lab.begin(direct);
+    silent.pause();
+    const auto begun = co_await a.begin();
+    REQUIRE(begun.has_value());
+    const auto written = co_await a.write(put("/a", "1"));
+    co_await a.mirror.reach(written.value());
+    CHECK(a.mirror.items.contains("/a"));
+  };
+  lab.run(body);
+}
+
 TEST_CASE("values up to etcd's limit") {
   TestNetwork lab;
   Server& a = lab.add();
