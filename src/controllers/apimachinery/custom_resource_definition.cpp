@@ -92,6 +92,7 @@ class CrdController final : public LoopController {
     definitions_.add_handler([this, &queue](const auto& previous, const auto& current) {
       if (current) return queue.add(current->key());
       // Its names are free now, so requeue CRDs that had a name conflict.
+      claimed_.erase(previous->uid());
       for (const auto other : definitions_.all()) {
         const bool waits =
             api::find_condition(other->status(), "NamesAccepted").status() == "False";
@@ -108,6 +109,8 @@ class CrdController final : public LoopController {
   Task<Result<std::size_t>> remove_objects(CustomResource custom);
 
   CachedResource<Crd> definitions_;
+  // Accepted names that may not have reached the cache yet, by the CRD's UID.
+  std::map<std::string, Document<CrdNames>> claimed_;
 };
 
 NamesInUse CrdController::names_in_use(Crd definition) const {
@@ -115,6 +118,9 @@ NamesInUse CrdController::names_in_use(Crd definition) const {
   for (const auto other : definitions_.all()) {
     if (other->uid() != definition.uid() && other->spec().group() == definition.spec().group()) {
       taken.add(other->status().accepted_names());
+      if (const auto claim = claimed_.find(other->uid()); claim != claimed_.end()) {
+        taken.add(*claim->second);
+      }
     }
   }
   return taken;
@@ -127,8 +133,10 @@ Task<Result<Outcome>> CrdController::reconcile(NamespacedName key) {
   if (definition->deleting()) co_return co_await clean_up(definition);
   const bool settled = definition->spec().names() == definition->status().accepted_names() &&
                        api::is_condition_true(*definition, "Established");
+  claimed_.erase(definition->uid());
   if (settled) co_return outcome;
   Document status = naming_status(*definition, names_in_use(*definition), now());
+  claimed_.emplace(definition->uid(), Document(status->accepted_names()));
   SKIFF_CO_CHECK(co_await definitions_.store_status(definition, std::move(status), &outcome));
   co_return outcome;
 }

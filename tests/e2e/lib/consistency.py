@@ -67,6 +67,7 @@ class Checks:
             self.a_refusal_follows_one_on_another_server,
             self.new_limits_apply_at_once,
             self.quotas_and_budgets_hold,
+            self.one_definition_gets_a_kind,
             self.a_cut_off_server_refuses_reads,
             self.a_paused_leader_creates_nothing_more,
         ]
@@ -172,6 +173,26 @@ class Checks:
             check(statuses == [201, 429, 429], f"a disruption budget of 1: {statuses}")
             pods = first.expect(200, "GET", space + "/pods")["items"]
             check(sum("deletionTimestamp" in p["metadata"] for p in pods) == 1, "a refused eviction deleted its pod")
+
+    def one_definition_gets_a_kind(self):
+        first, path = Api(self.leader()), "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+        version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}
+
+        def definition(group, plural):
+            names = {"plural": plural, "singular": plural + "one", "kind": "Same"}
+            return named(
+                f"{plural}.{group}", spec={"group": group, "scope": "Cluster", "names": names, "versions": [version]}
+            )
+
+        def established(name):
+            conditions = first.expect(200, "GET", f"{path}/{name}")["status"].get("conditions") or []
+            return next((c["status"] for c in conditions if c["type"] == "Established"), None)
+
+        for i in range(ROUNDS):
+            rivals = [definition(f"g{i}.example.com", plural) for plural in ("a", "b", "c")]
+            check(self.at_once([(path, rival) for rival in rivals]) == [201] * 3, "a definition was refused")
+            statuses = [wait_for("a status", lambda: established(r["metadata"]["name"])) for r in rivals]
+            check(sorted(statuses) == ["False", "False", "True"], f"established: {statuses}")
 
     def a_cut_off_server_refuses_reads(self):
         leader, follower = self.leader_and_follower()
