@@ -21,7 +21,7 @@ enum class FrameType : std::uint8_t {
   snapshot_ack = 11,  // transfer, parts received in order
   not_a_member = 12,  // the recipient is not a member
   commit = 13,  // a core message without entries that announces the commit index; not answered
-  comparison_wanted = 14,  // asks the leader to compare the servers' state
+  comparison_wanted = 14,  // nonce: asks the leader to compare the servers' state
   compare = 15,            // index, term: asks for a report
   report = 16,             // index, StateReport
   verdict = 17,            // index, term, the report's nonce, Integrity

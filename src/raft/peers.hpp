@@ -17,6 +17,7 @@ struct Peer {
   std::optional<TimePoint> notified_non_member;  // when it was told that it is not a member
   bool compares_state = true;                    // false for an earlier build
   Integrity integrity = Integrity::verified;     // unless it has reported otherwise to this leader
+  std::uint64_t judged_nonce = 0;                // of the state to which `integrity` applies
   Index announced_commit = 0;  // the highest commit index that this leader has sent it
 };
 

@@ -117,7 +117,9 @@ void RaftLogImpl::request_comparison(const Peer& leader) {
   const TimePoint now = env_.clock->now();
   if (now < next_comparison_request_) return;
   next_comparison_request_ = now + options_.heartbeat / 2;
-  send_to_leader(FrameType::comparison_wanted, {});
+  std::string request;
+  put_fixed64(request, nonce_);
+  send_to_leader(FrameType::comparison_wanted, request);
 }
 
 void RaftLogImpl::report_when_applied(Index index) {
@@ -162,14 +164,17 @@ void RaftLogImpl::accept_verdict(Integrity verdict, Index index) {
 }
 
 void RaftLogImpl::receive_comparison(FrameType type, Id from, std::string_view payload) {
+  WireReader in(payload);
   if (type == FrameType::comparison_wanted) {
     if (!leading() || !core_.find(from)) return;
     comparison_wanted_ = true;
-    Integrity& known = peers_[from].integrity;
-    if (known == Integrity::verified) known = Integrity::unverified;
+    Peer& peer = peers_[from];
+    // The request may have crossed the verdict.
+    if (peer.integrity == Integrity::verified && in.fixed(8) != peer.judged_nonce) {
+      peer.integrity = Integrity::unverified;
+    }
     return;
   }
-  WireReader in(payload);
   const Index index = in.number();
   if (type == FrameType::report) {
     const StateReport report = get_report(in);
@@ -251,7 +256,11 @@ void RaftLogImpl::receive_report(Id from, Index index, const StateReport& report
     if (better && id != options_.id && voters.contains(id)) successor = id;
     const auto [announced, first] = comparison.announced.try_emplace(id, verdict);
     if (!first && std::exchange(announced->second, verdict) == verdict) continue;
-    if (id != options_.id) peers_[id].integrity = verdict;
+    if (id != options_.id) {
+      peers_[id].integrity = verdict;
+      peers_[id].judged_nonce = reported.nonce;
+      change_signal_.notify_all();
+    }
     std::string message;
     put_number(message, index);
     put_number(message, core_.term());
@@ -266,6 +275,14 @@ void RaftLogImpl::receive_report(Id from, Index index, const StateReport& report
     skiff_update update;
     if (core_.transfer(successor, update) == 0) process_update(update);
   }
+}
+
+Task<Result<void>> RaftLogImpl::wait_until_verified(Id id) {
+  while (peers_[id].compares_state && peers_[id].integrity != Integrity::verified) {
+    if (!leading()) co_return write_rejection();
+    co_await change_signal_.wait();
+  }
+  co_return Result<void>();
 }
 
 std::string RaftLogImpl::integrity_problem_of(const Peer& peer) const {

@@ -198,6 +198,7 @@ class RaftLogImpl final : public RaftLog {
   void send_to_member(FrameType type, Id to, std::string_view payload);
   void compare_when_due();
   void receive_report(Id from, Index index, const StateReport& report);
+  Task<Result<void>> wait_until_verified(Id id);
   std::string integrity_problem_of(const Peer& peer) const;
 
   Env env_;

@@ -159,6 +159,7 @@ Task<Result<void>> RaftLogImpl::add_as_leader(Server server) {
   }
   if (all.size() >= 16) co_return Error{Code::invalid, "a cluster has at most 16 servers"};
   server.role = Role::standby;
+  peers_[server.id].integrity = Integrity::unverified;
   log::info("raft", "server is joining", {{"server", server.id}, {"address", server.address}});
   all.push_back(std::move(server));
   co_return co_await submit_servers(std::move(all));
@@ -170,6 +171,9 @@ Task<Result<void>> RaftLogImpl::promote_as_leader(Id id) {
   if (found == nullptr) co_return Error{Code::not_found, named(id) + " is not a member"};
   if (found->role == Role::voter) co_return Result<void>();
   SKIFF_CO_CHECK(co_await catch_up(id));
+  auto verifying = with_timeout(*env_.clock, options_.request_timeout, "verifying " + named(id),
+                                wait_until_verified(id));
+  SKIFF_CO_CHECK(co_await std::move(verifying));
   all = core_.servers();
   Server* server = find_in(all, id);
   if (server == nullptr) co_return Error{Code::not_found, named(id) + " is not a member"};
