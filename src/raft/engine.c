@@ -468,7 +468,14 @@ int skiff_engine_timeout(skiff_engine* e, uint64_t now, struct skiff_update* out
   release_scratch(e);
   event.type = RAFT_TIMEOUT;
   const uint64_t heard = e->raft.election_timer_start;
+  /* At every timeout, a leader stops pipelining to the followers that it has not heard since the
+   * previous one, and their next entry then waits for a heartbeat. If the two timeouts are less
+   * than a heartbeat apart, they had no reason to speak, so the period before counts too. */
+  const uint64_t heartbeat = e->raft.heartbeat_timeout;
+  const bool early = e->raft.state == RAFT_LEADER && now < heard + heartbeat && heard > heartbeat;
+  if (early) e->raft.election_timer_start = heard - heartbeat;
   const int rv = step(e, now, &event, out);
+  if (early && e->raft.state == RAFT_LEADER) e->raft.election_timer_start = heard;
   /* A standby starts no election when its timer expires; the timer only restarts. It must also
    * forget the leader, or it would keep refusing votes. */
   const struct raft_server* own = own_place(e);

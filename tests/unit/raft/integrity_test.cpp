@@ -339,6 +339,18 @@ TEST_CASE("a follower that cannot apply entries stops serving until it can", "[r
   CHECK(c.nodes[3].user->values == c.expected);
 }
 
+TEST_CASE("a write after a pause does not wait for a heartbeat", "[raft]") {
+  Cluster c;
+  c.make(3);
+  for (Duration pause = 0ms; pause < 700ms; pause += 37ms) {
+    c.loop.run(pause);
+    const TimePoint began = c.loop.clock.now();
+    REQUIRE(c.put(1, "key", "value").has_value());
+    CAPTURE(pause / 1ms);
+    CHECK((c.loop.clock.now() - began) / 1ms < 10);
+  }
+}
+
 TEST_CASE("followers learn of a commit without waiting for a heartbeat", "[raft]") {
   Cluster c;
   c.make(3);
