@@ -24,6 +24,7 @@ Tuning draw_tuning(World& world, const RunOptions& options) {
   t.apply_interval = dice.between(200ms, 20s);
   t.max_entry_bytes = (1U + dice.below(16)) << 10U;
   t.chunk_bytes = 512U << dice.below(6);
+  if (t.api) t.chunk_bytes *= 32;  // the state is larger, and a reordered chunk costs a second
   t.request_timeout = dice.between(1s, 10s);
   t.lagging_retain_bytes = t.keep_bytes << dice.below(3);
   return t;

@@ -314,7 +314,8 @@ void pods_match_nodes(SimCluster& cluster, State& state) {
     if (!is_terminal(*pod) && !api::is_ready(pod->root())) state.report_error(*pod, "is not ready");
     if (!spec["nodeName"].as_string().starts_with("node-")) continue;
     const auto wanted = std::ssize(spec["containers"].items()) +
-                        std::ranges::count_if(spec["initContainers"].items(), api::is_sidecar);
+                        std::ranges::count_if(spec["initContainers"].items(),
+                                              [](const Value& c) { return api::is_sidecar(c); });
     state.compare(*pod, "containers run", running[pod->uid()], is_terminal(*pod) ? 0 : wanted);
   }
 }
