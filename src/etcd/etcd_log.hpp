@@ -91,6 +91,8 @@ class EtcdLog final : public store::Log {
   Task<Error> watch_once();
   Task<Result<Revision>> probe();
   Task<Result<void>> check_instance();
+  Task<Result<void>> check_timeline();
+  void remember_newest(const std::vector<store::Record>& state);
   Error replaced(const std::string& how);
   Task<Result<void>> resync();
   Result<void> take(const WatchResponse& response, Folder& folder);
@@ -117,12 +119,14 @@ class EtcdLog final : public store::Log {
   bool followed_ = false;             // the current or last watch was established
   bool health_check_failed_ = false;  // and it ended because a health check failed
   bool closed_ = false;
-  bool full_ = false;    // according to the last write
-  std::string problem_;  // the last reported connection error
+  bool full_ = false;             // according to the last write
+  std::string problem_;           // the last reported connection error
+  std::string watched_endpoint_;  // of the current or last watch
   std::string cluster_;
   std::string instance_;
-  std::optional<Error> replaced_;  // permanent error: etcd was replaced
-  Revision next_ = 0;              // everything before was delivered
+  std::optional<Error> replaced_;        // permanent error: etcd was replaced
+  Revision next_ = 0;                    // everything before was delivered
+  std::optional<store::Record> newest_;  // the newest record that was loaded or delivered
   Revision compacted_ = 0;
 
   std::deque<JobPtr> queue_;

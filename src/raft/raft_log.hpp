@@ -79,6 +79,8 @@ class RaftLogImpl final : public RaftLog {
   Result<void> start_core();
   Result<Index> submit_records(std::span<const store::Record> records, store::Records whole);
   Error write_rejection() const;
+  bool hears_leader() const;  // another server leads, and has sent a message recently
+  bool is_stuck() const;      // a local failure keeps this server from applying entries
 
   // raft_steps.cpp
   void process_update(skiff_update& update, std::span<const Entry> given = {},
@@ -165,6 +167,7 @@ class RaftLogImpl final : public RaftLog {
   void start_snapshot(Id to, Index wanted);
   Task<void> send_snapshot(Id to, Transfers::Outgoing out);
   bool recently_active(Id id) const;
+  bool is_down(Id id) const;  // on the leader
   Task<Result<void>> send_state(Id to, Transfers::Outgoing out, bool repair);
   Result<void> check_state_read(const Digest& read, const Digest& expected);
   Task<Result<void>> send_part(Id to, Transfers::Outgoing out, SnapshotPart part);
@@ -195,6 +198,7 @@ class RaftLogImpl final : public RaftLog {
   void send_to_member(FrameType type, Id to, std::string_view payload);
   void compare_when_due();
   void receive_report(Id from, Index index, const StateReport& report);
+  Task<Result<void>> wait_until_verified(Id id);
   std::string integrity_problem_of(const Peer& peer) const;
 
   Env env_;
@@ -241,8 +245,11 @@ class RaftLogImpl final : public RaftLog {
 
   // Leadership.
   bool was_leading_ = false;
+  TimePoint elected_{};
   Index term_first_ = 0;  // once this is applied, all earlier terms' commits are too
   std::optional<TimePoint> leader_contact_;
+  std::string foreign_server_;  // see RaftStatus
+  TimePoint foreign_until_{};
   bool removed_ = false;
   bool changing_ = false;  // a membership change is in progress
   TimePoint next_address_check_{};

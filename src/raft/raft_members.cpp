@@ -159,6 +159,7 @@ Task<Result<void>> RaftLogImpl::add_as_leader(Server server) {
   }
   if (all.size() >= 16) co_return Error{Code::invalid, "a cluster has at most 16 servers"};
   server.role = Role::standby;
+  peers_[server.id].integrity = Integrity::unverified;
   log::info("raft", "server is joining", {{"server", server.id}, {"address", server.address}});
   all.push_back(std::move(server));
   co_return co_await submit_servers(std::move(all));
@@ -170,6 +171,9 @@ Task<Result<void>> RaftLogImpl::promote_as_leader(Id id) {
   if (found == nullptr) co_return Error{Code::not_found, named(id) + " is not a member"};
   if (found->role == Role::voter) co_return Result<void>();
   SKIFF_CO_CHECK(co_await catch_up(id));
+  auto verifying = with_timeout(*env_.clock, options_.request_timeout, "verifying " + named(id),
+                                wait_until_verified(id));
+  SKIFF_CO_CHECK(co_await std::move(verifying));
   all = core_.servers();
   Server* server = find_in(all, id);
   if (server == nullptr) co_return Error{Code::not_found, named(id) + " is not a member"};
@@ -347,7 +351,7 @@ Task<Result<void>> RaftLogImpl::transfer_and_wait(Id to) {
 
 Task<Result<void>> RaftLogImpl::force_new_cluster() {
   if (!started_ || closing_ || damaged()) co_return write_rejection();
-  if (leading() || leader_role() == LeaderRole::elsewhere) {
+  if (leading() || hears_leader()) {
     co_return Error{Code::conflict,
                     "the cluster still has a leader; remove the other servers instead"};
   }
@@ -452,11 +456,13 @@ RaftStatus RaftLogImpl::status() const {
   out.snapshot = core_.snapshot_index();
   out.revision = applied_revision_;
   out.entry_bytes = entries_.bytes();
-  out.quorum = leader_role() != LeaderRole::none;
+  const bool serves = leader_role() != LeaderRole::none;
+  out.quorum = serves || (!removed_ && !closing_ && hears_leader());
   out.integrity = integrity_;
+  if (env_.clock->now() < foreign_until_) out.foreign_server = foreign_server_;
   out.failure = own_failure();
   if (out.failure.empty() && removed_) out.failure = "this server was removed from the cluster";
-  if (out.failure.empty() && !out.quorum && out.state != "joining") {
+  if (out.failure.empty() && !serves && out.state != "joining") {
     const bool comparing = integrity_ == Integrity::unverified && out.leader != 0;
     out.failure = comparing ? "waiting for a majority of the servers to verify this server's data"
                             : "a majority of the servers cannot be reached";

@@ -11,6 +11,7 @@ namespace {
 // Total entry bytes per message. A larger entry is sent alone.
 constexpr std::size_t kMessageBytes = 512U << 10U;
 constexpr Duration kRetryDisk = std::chrono::seconds(1);
+constexpr Duration kForeignServerMemory = std::chrono::seconds(10);
 constexpr int kLostReports = 2;
 constexpr Duration kResignationRetry = std::chrono::seconds(5);
 
@@ -146,6 +147,7 @@ void RaftLogImpl::send_frame_to(FrameType type, const Server& to, std::string_vi
 void RaftLogImpl::state_changed() {
   const bool leads = leading();
   if (leads && !was_leading_) {
+    elected_ = env_.clock->now();
     term_first_ = entries_.last();
     removed_ = false;  // the removal entry was never committed
     appends_.begin_leadership();
@@ -219,8 +221,7 @@ void RaftLogImpl::adapt_election_timeout() {
 // A leader that cannot apply entries blocks the whole cluster, and its heartbeats prevent an
 // election.
 void RaftLogImpl::resign_if_stuck() {
-  const bool database_blocked = inner_.full() && !inner_.failure().empty();
-  if (broken_.empty() && !latency_.stalled() && !database_blocked) return;
+  if (!is_stuck()) return;
   const TimePoint now = env_.clock->now();
   if (!leading() || core_.voters() == 1 || now < next_resignation_) return;
   next_resignation_ = now + kResignationRetry;
@@ -307,6 +308,11 @@ void RaftLogImpl::written(const DiskQueue::Write& write) {
 
 bool RaftLogImpl::accept(const FrameHeader& header) {
   const std::string who = "server " + std::to_string(header.from) + " at " + header.address;
+  const std::uint64_t cluster = disk_.state().cluster;
+  if (cluster != 0 && header.cluster != 0 && header.cluster != cluster) {
+    foreign_server_ = header.address;
+    foreign_until_ = env_.clock->now() + kForeignServerMemory;
+  }
   if (header.from == options_.id) {
     throttled_log_(who, "another server has this server's identity",
                    {Code::conflict, "empty its data directory and rejoin it"});

@@ -66,12 +66,19 @@ void Node::run(std::string name, Task<void> task) {
 }
 
 void Node::wipe(raft::Id id) {
-  SKIFF_ASSERT(!process_, "a running server's disk is not exchanged");
+  lose_database();
   id_ = id;
+  entries_file_ = EntriesFile();
+  has_lost_database_ = false;
+}
+
+void Node::lose_database() {
+  SKIFF_ASSERT(!process_, "a running server's disk is not exchanged");
+  world_.note("lose-database", host_);
+  has_lost_database_ = true;
   const auto survived = log_file_.survived;
   log_file_ = LogFile();
   log_file_.survived = survived;
-  entries_file_ = EntriesFile();
 }
 
 void Node::start(raft::Start start) {
@@ -137,6 +144,7 @@ Task<void> Node::open(ProcessPtr p, raft::Start start) {
   }
   p->taps.spawn("tap", tap(p));
   p->serving = true;
+  if (tuning_.api) p->tasks.spawn("API server", start_api(p));
 }
 
 // Shows the checker everything that this server shows.
@@ -208,6 +216,7 @@ Task<void> Node::bury(ProcessPtr p, bool in_order) {
   co_await p->opening.join();
   p->tasks.cancel();
   co_await p->tasks.join();
+  p->api.reset();
   if (p->store) {
     const auto closed = co_await p->store->close();
     world_.note("closed", host_, closed ? 1 : 0);

@@ -21,7 +21,6 @@ KNOWN = {
     ("apiserver/handlers", "apiserver/proxy"),
     ("features/ingress/policy", "features/ingress/proxy"),
     ("features/kubectl", "features/kubectl/cmd"),
-    ("raft", "raft/storage"),
     ("registry", "registry/admission"),
     ("registry", "registry/bootstrap"),
     ("registry", "registry/read"),
