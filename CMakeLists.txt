@@ -51,6 +51,7 @@ skiff_add_features()
 
 if(SKIFF_SANITIZER STREQUAL "address")
   skiff_fuzzer_coverage(BLOCKS linux pki api s3 registry apiserver scheduler ingress controllers runtime network kubelet kubectl
+                               history backup
                                cli process membership server
                         COMPARISONS http store raft etcd dns)
 endif()

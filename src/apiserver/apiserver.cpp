@@ -40,7 +40,7 @@ struct ApiServer::State {
 
   Authenticator authenticator{env, registry, tokens, options.static_tokens};
   Authorizer authorizer{registry.store(), configured_authorizers(options)};
-  ServerAdmission admission{env, registry, authorizer, options.own_node};
+  ServerAdmission admission{env, registry, authorizer, options.own_node, options.permission_rules};
   FlowControl flow_control{env, registry, flow_options(options)};
   Aggregator aggregator{env, registry, options.front_proxy};
   RemoteDiscovery remote_discovery{env, aggregator};
@@ -52,7 +52,6 @@ struct ApiServer::State {
 
   HealthHandler health{env, registry.store(), options.checks};
   HistoryAccess history_access{env, registry, authorizer};
-  HistoryHandler history{env, registry, authorizer, history_access};
   Handlers handlers{
       .resources = {env, registry, history_access},
       .watch = {env, registry, history_access, options.watch_timeout, options.bookmark_interval},
@@ -64,7 +63,7 @@ struct ApiServer::State {
       .aggregator_proxy = {env, aggregator, flow_control, request_metrics},
       .non_resource = {env, registry.catalog(), health, discovery, remote_discovery, openapi,
                        tokens, version_json(options)},
-      .skiff_api = {env, registry, authorizer, history, options.backups, options.git_version},
+      .routes = {registry, authorizer, history_access, options},
   };
   Router router{env, registry, flow_control, request_metrics, handlers};
 

@@ -63,6 +63,31 @@ registry::Target target_of(const Context& c) {
   return {c.resource, c.info.ns, c.info.name, c.info.subresource};
 }
 
+Attributes attributes_of(const Context& c) {
+  if (c.route_attributes) return *c.route_attributes;
+  Attributes a;
+  a.verb = c.info.verb;
+  a.is_resource = c.info.is_resource;
+  a.group = c.info.group;
+  a.resource = c.info.resource;
+  a.subresource = c.info.subresource;
+  a.ns = c.info.ns;
+  a.name = c.info.name;
+  a.path = c.info.path;
+  // A WebSocket starts with a GET, but read permission must not grant access to a pod (KEP-4006).
+  const bool enters =
+      a.subresource == "exec" || a.subresource == "attach" || a.subresource == "portforward";
+  if (enters && a.group.empty() && a.resource == "pods") a.verb = "create";
+  a.narrow(c.request.query.get("labelSelector"), c.request.query.get("fieldSelector"));
+  return a;
+}
+
+http::Response json_text_response(std::string text) {
+  http::Buffers body;
+  body.emplace_back(std::move(text));
+  return http::Response::make(200, "application/json", std::move(body));
+}
+
 void finish_response(Context& c, http::Response& response) {
   if (c.flow && !c.flow->rules.uid.empty()) {
     response.headers.add("X-Kubernetes-PF-FlowSchema-UID", c.flow->rules.uid);

@@ -6,29 +6,24 @@
 #include <string>
 #include <vector>
 
-#include "authz/attributes.hpp"
 #include "flowcontrol/flow_control.hpp"
 #include "request_info.hpp"
+#include "skiff/apiserver/attributes.hpp"
 #include "status.hpp"
 
 namespace skiff::apiserver {
 
 using registry::UserPtr;
 
-// The objects that a request to /skiff/v1/history selects. Parsed once, so that the handler serves
-// exactly what was authorized.
-struct HistoryRequest {
-  Attributes attributes;
-  Result<registry::Target> target;  // an error is reported only after authorization
-};
-
 // Per-request state. Freed when a watch starts, since that may last for days.
 struct Context {
   http::Request request;
   TimePoint received;
   RequestInfo info;
-  std::unique_ptr<const HistoryRequest> history;  // null for other paths
-  UserPtr user;                                   // the effective user
+  const Route* route = nullptr;  // null for other paths
+  // The result of route->attributes, kept so that the route can serve what was authorized.
+  std::unique_ptr<const Attributes> route_attributes;
+  UserPtr user;        // the effective user
   UserPtr real_user;   // the authenticated user; differs only with Impersonate-User
   std::string reason;  // the authorizer's reason for allowing it, if any
   api::ResourcePtr resource;
@@ -42,6 +37,8 @@ struct Context {
 };
 
 registry::Target target_of(const Context& c);
+// What the request has to be authorized for.
+Attributes attributes_of(const Context& c);
 
 // Adds the audit ID, flow control, cache and warning headers, and logs the request. Call once,
 // before the response header is sent.
@@ -49,11 +46,5 @@ void finish_response(Context& c, http::Response& response);
 
 // Responds with `reason` as a Status.
 Task<void> reject(std::unique_ptr<Context> c, http::Exchange* exchange, Error reason);
-
-inline http::Response json_text_response(std::string text) {
-  http::Buffers body;
-  body.emplace_back(std::move(text));
-  return http::Response::make(200, "application/json", std::move(body));
-}
 
 }  // namespace skiff::apiserver

@@ -67,8 +67,8 @@ Task<void> Router::route(std::unique_ptr<Context> context, http::Exchange* excha
 
 Task<void> Router::serve(std::unique_ptr<Context> context, http::Exchange* exchange) {
   Context& c = *context;
-  if (is_skiff_api_path(c.info.path)) {
-    co_await handlers_.skiff_api.serve(&c, exchange);
+  if (RouteHandler::handles(c)) {
+    co_await handlers_.routes.serve(&c, exchange);
     co_return;
   }
   const auto seat = co_await acquire_seat(&flow_control_, &c);

@@ -9,7 +9,7 @@
 #include "handlers/pod_log.hpp"
 #include "handlers/resources.hpp"
 #include "handlers/reviews.hpp"
-#include "handlers/skiff_api.hpp"
+#include "handlers/routes.hpp"
 #include "handlers/watch_stream.hpp"
 #include "proxy/proxy.hpp"
 #include "request_context.hpp"
@@ -28,7 +28,7 @@ struct Handlers {
   ProxyHandler proxy;
   AggregatorProxy aggregator_proxy;
   NonResourceHandler non_resource;
-  SkiffApiHandler skiff_api;
+  RouteHandler routes;
 };
 
 class Router {
@@ -43,6 +43,7 @@ class Router {
 
   // Not a coroutine: returns the task that serves the request.
   Task<void> route(std::unique_ptr<Context> context, http::Exchange* exchange);
+  const Route* find_route(std::string_view path) const { return handlers_.routes.find(path); }
   // See ApiServer::mount().
   void mount(std::string prefix, http::Handler* handler) {
     mounts_.emplace_back(std::move(prefix), handler);

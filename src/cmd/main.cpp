@@ -11,6 +11,7 @@ int main(int argc, char** argv) {
       skiff::dashboard::make_feature,
       skiff::diagnostics::make_feature,
       skiff::kubectl::make_feature,
+      skiff::history::make_feature,
       skiff::ingress::make_feature,
       skiff::backup::make_feature,
       skiff::envtest::make_feature,

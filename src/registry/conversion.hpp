@@ -4,6 +4,7 @@
 
 #include "skiff/api/schema.hpp"
 #include "skiff/api/value.hpp"
+#include "skiff/registry/stored_items.hpp"
 #include "skiff/store/store.hpp"
 
 namespace skiff::registry {
@@ -12,10 +13,9 @@ namespace skiff::registry {
 void to_stored(const api::Resource& served, api::Value& doc);
 void to_served(const api::Resource& served, api::Value& doc);
 
-// The item as `served` shows it; the same item when nothing differs.
+// The item as `served` shows it; the same item when nothing differs. For an item that may have been
+// corrupted in storage, which is any but that of a new write, use checked_item().
 store::ItemPtr served_item(const api::Resource& served, const store::ItemPtr& item);
-// The same for an item that may have been corrupted in storage: all but that of a new write.
-store::ItemPtr checked_item(const api::Resource& served, const store::ItemPtr& item);
 // About what served_item() costs, in the unit of Pacer.
 std::size_t conversion_work(const api::Resource& served, const store::Item& item);
 

@@ -2,7 +2,6 @@
 
 #include "admission/plugins.hpp"
 #include "keys.hpp"
-#include "skiff/api/undo_trial.hpp"
 
 namespace skiff::registry {
 
@@ -33,14 +32,7 @@ ItemPtr Core::find(std::string_view group, std::string_view plural, std::string_
 ItemPtr Core::find_for(const WriteContext& context, std::string_view plural, std::string_view ns,
                        std::string_view name) const {
   if (ItemPtr current = find("", plural, ns, name)) return current;
-  return find_pinned(keys::of("", plural, ns, name),
-                     api::undo_trial_revision(context.manager, context.dry_run));
-}
-
-ItemPtr Core::find_pinned(std::string_view key, Revision revision) const {
-  const auto found = std::ranges::find_if(
-      pinned, [&](const Pinned& p) { return p.revision == revision && p.key == key; });
-  return found == pinned.end() ? nullptr : found->item;
+  return context.find_assumed(keys::of("", plural, ns, name));
 }
 
 std::vector<ItemPtr> Core::all(std::string_view group, std::string_view plural,

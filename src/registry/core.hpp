@@ -2,7 +2,6 @@
 #pragma once
 
 #include <functional>
-#include <list>
 #include <string>
 #include <string_view>
 #include <unordered_map>
@@ -53,14 +52,6 @@ struct Core {
   // Bytes of documents. In-process clients make many calls without suspending.
   YieldCounter work{512 * 1024};
   mutable Pacer pacer;
-  // Objects of earlier revisions that writes in progress have loaded from the log, because
-  // admission reads synchronously.
-  struct Pinned {
-    std::string key;
-    Revision revision = 0;
-    ItemPtr item;
-  };
-  std::list<Pinned> pinned;
 
   Core(Env env_, store::Store& store_, Catalog& catalog_, Options options_,
        ServiceAllocator services_, TaskGroup& tasks_)
@@ -79,11 +70,10 @@ struct Core {
   // The newest version of a stored object, or null.
   ItemPtr find(std::string_view group, std::string_view plural, std::string_view ns,
                std::string_view name) const;
-  // Returns the namespace or ServiceAccount that a write depends on, or null. For the dry run of an
-  // undo, this may be a deleted one (api/undo_trial.hpp).
+  // Returns the namespace or ServiceAccount that a write depends on, or null. For a dry run, this
+  // may be one of WriteContext::assumed_objects.
   ItemPtr find_for(const WriteContext& context, std::string_view plural, std::string_view ns,
                    std::string_view name) const;
-  ItemPtr find_pinned(std::string_view key, Revision revision) const;
   // Every stored object of a kind, or of one namespace of it.
   std::vector<ItemPtr> all(std::string_view group, std::string_view plural,
                            std::string_view ns) const;

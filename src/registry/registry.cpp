@@ -8,7 +8,6 @@
 #include "read/read.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/seconds.hpp"
-#include "skiff/base/text.hpp"
 #include "skiff/registry/scan.hpp"
 #include "write/allocations.hpp"
 #include "write/write.hpp"
@@ -216,11 +215,6 @@ Task<std::vector<Result<Written>>> Registry::batch(std::vector<Write> writes,
 }
 
 Result<ItemPtr> Registry::get(const Target& target, const ListOptions& options) const {
-  if (options.resource_version_match == "Exact") {
-    const auto revision = parse_integer<Revision>(options.resource_version).value_or(0);
-    const std::string key = keys::of(*target.resource, target.ns, target.name);
-    if (ItemPtr item = state_->core->find_pinned(key, revision)) return item;
-  }
   return read_one(*state_->core, target, options);
 }
 
@@ -265,10 +259,6 @@ Task<Result<Listing>> Registry::fetch_list(Target target, ListOptions options,
     co_return co_await list_converted(core, std::move(target), std::move(options));
   }
   co_return co_await read_list_at(core, std::move(target), std::move(options));
-}
-
-Task<Result<History>> Registry::history(Target target, HistoryOptions options) {
-  return read_history(state_->core.get(), std::move(target), options);
 }
 
 Catalog& Registry::catalog() noexcept { return state_->catalog; }

@@ -1,7 +1,9 @@
 // Fuzzes the endpoints below /skiff/v1: joining, node certificates, encryption keys and history.
 #include <filesystem>
 
+#include "backup/routes.hpp"
 #include "fuzz.hpp"
+#include "history/history_route.hpp"
 #include "shared_cluster.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/membership/join.hpp"
@@ -27,6 +29,13 @@ struct OpenMembership final : membership::ClusterMembership {
   Task<Result<void>> remove(std::string) override { co_return Result<void>(); }
   Task<api::Value> report() override { co_return api::Value::object(); }
 };
+
+// The routes for snapshots would write files.
+void add_feature_routes(registry::Registry& registry, apiserver::Options& api) {
+  api.routes = backup::backup_routes(&registry, nullptr);
+  std::erase_if(api.routes, [](const auto& route) { return route.path != "/skiff/v1/state"; });
+  api.routes.push_back(history::history_route(registry));
+}
 
 struct Server {
   Server() {
@@ -69,7 +78,7 @@ struct Server {
   }
 
   std::string directory = "/tmp/skiff-fuzz-XXXXXX";
-  test::Cluster cluster;
+  test::Cluster cluster{{}, add_feature_routes};
   process::ServerOptions options;
   membership::Identity identity;
   std::unique_ptr<membership::Encryption> encryption;
@@ -118,7 +127,7 @@ std::span<const std::string_view> fuzz_seeds() {
       "encryption/"
       "keys\n{\"key\":\"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\",\"encrypt\":false}",
       "GET store",
-      "GET snapshots",
+      "GET state?revision=2",
       "GET history?resource=nodes&version=v1&name=a&after=1&until=900&limit=2",
       "GET "
       "history?group=rbac.authorization.k8s.io&resource=roles&namespace=kube-system&objects=heads",

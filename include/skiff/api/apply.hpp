@@ -41,6 +41,9 @@ struct FieldWrite {
   // Fields, including their children, that this request cannot set: "status", "metadata.labels".
   // The manager does not gain ownership of them.
   std::span<const std::string_view> ignored;
+  // track_fields() returns the given list without adding this write. Any client can achieve that
+  // with a second write.
+  bool keep_given = false;
   const KindVersions* versions = nullptr;  // null if the kind has only this version
 };
 

@@ -12,20 +12,12 @@
 //   server_options.format_rejection = apiserver::ApiServer::format_rejection;
 //   http::Server server(env, api, server_options);  server.listen();  api.set_ready();
 //
-// It also serves skiff-specific endpoints (docs/guides/backup-and-restore.md):
-//   GET  /skiff/v1/history?group=&version=&resource=&namespace=&name=&limit=&after=&until=
-//   GET  /skiff/v1/store        revisions, retained history, leader
-//   GET  /skiff/v1/state        every object at one revision (?revision=N), as JSON lines
-//   GET  /skiff/v1/snapshot     takes a snapshot and streams its file
-//   GET  /skiff/v1/snapshots    retained snapshots and the schedule; POST takes a new one
+// It also serves GET /skiff/v1/store (revisions, retained history, leader), and the routes that
+// features add (extensions.hpp).
 //
-// Who may ask, and what:
-// - a client certificate (CN = user, O = groups) or a bearer token (static, or of a service
-//   account); a request with a bad credential is refused with 401;
-// - without any: only /healthz, /livez, /readyz and /version, all else is 401;
-// - history asks for the verb get or list on the subresource "history" of what it is about, the
-//   other paths of skiff's for get or post on the URL (nonResourceURLs);
-// - group system:masters may do everything; everybody else what the authorizer chain allows.
+// A client presents a certificate (CN = user, O = groups) or a bearer token; a bad credential gets
+// 401. Without one, only /healthz, /livez, /readyz and /version are served. Members of
+// system:masters may do everything, and all others what the authorizer chain allows.
 #pragma once
 
 #include <functional>
@@ -34,12 +26,12 @@
 #include <vector>
 
 #include "skiff/api/version.hpp"
+#include "skiff/apiserver/extensions.hpp"
 #include "skiff/base/env.hpp"
 #include "skiff/http/client.hpp"
 #include "skiff/http/server.hpp"
 #include "skiff/pki/keys.hpp"
 #include "skiff/registry/registry.hpp"
-#include "skiff/store/snapshot.hpp"
 
 namespace skiff::apiserver {
 
@@ -102,17 +94,6 @@ struct HealthCheck {
   bool live = false;  // also part of /livez
 };
 
-// The snapshots that the application takes of its store, for /skiff/v1/snapshot and .../snapshots.
-class Backups {
- public:
-  virtual ~Backups() = default;
-  // Takes a snapshot now. With `temporary` (for downloads) it goes to a separate file that the
-  // caller must remove; otherwise it joins the retained snapshots.
-  virtual Task<Result<store::SnapshotInfo>> take(bool temporary) = 0;
-  // Returns the retained snapshots and the schedule, as the endpoint's response body.
-  virtual Task<Result<api::Value>> report() = 0;
-};
-
 class Access;  // access.hpp
 
 struct Options {
@@ -143,8 +124,9 @@ struct Options {
   // Additional plugins, in order. They run after the built-in ones, and before policies, webhooks
   // and ResourceQuota.
   std::vector<std::shared_ptr<registry::AdmissionPlugin>> admission_plugins;
+  std::vector<PermissionRule> permission_rules;
+  std::vector<Route> routes;
   std::vector<HealthCheck> checks;
-  Backups* backups = nullptr;  // null disables snapshots; must outlive the server
   // Timeout for requests. Watches that specify none end after 30 to 60 minutes.
   Duration request_timeout = std::chrono::seconds(60);
   Duration watch_timeout = std::chrono::minutes(30);

@@ -71,7 +71,7 @@ class AdmissionPlugin {
   // Whether prepare() must run before this write is planned.
   virtual bool needs_preparation(const Registry::Write& write, const WriteContext& context);
   // Waits for, loads or creates what such writes depend on. Called at most once for a batch, with
-  // no lock held. An error fails the whole batch.
+  // no lock held. May change `context` for the rest of the batch. An error fails the whole batch.
   virtual Task<Result<void>> prepare(std::vector<const Registry::Write*> writes,
                                      WriteContext* context);
 

@@ -15,7 +15,4 @@ Revision watch_revision(const ListOptions& options);
 Error read_expired(const ListOptions& options);
 Error watch_expired(Revision requested, Revision oldest);
 
-// The store keys of the object that `target` names, or else of its collection.
-store::Range key_range(const Target& target);
-
 }  // namespace skiff::registry

@@ -81,14 +81,21 @@ using LeadershipPtr = std::shared_ptr<const Leadership>;
 
 struct WriteContext {
   UserPtr user;  // may be null
-  // The field manager, or "" if unknown. History records it with the user.
+  // The field manager, or "" if unknown. The store records it with the user.
   std::string manager;
   // If set, the write fails with unavailable unless this leadership is held when it is committed.
   LeadershipPtr leadership;
   // Repeats authentication and authorization, which may have used an outdated copy. Called once if
   // this server catches up before the write has a result. May be empty.
   std::function<Task<Result<void>>()> recheck_access;
+  // Fails with expired unless the user may read the target as it was at an earlier revision. For
+  // admission plugins. Empty for in-process clients.
+  std::function<Task<Result<void>>(Revision)> authorize_revision;
+  // For a dry run: namespaces and ServiceAccounts that admission uses if the store lacks them.
+  std::vector<ItemPtr> assumed_objects;
   bool dry_run = false;
+  // Store the object's managedFields as given, without making `manager` the owner of its changes.
+  bool keep_managed_fields = false;
   // The server's own first objects, which are written together with their namespaces. Validating
   // admission and the check of the namespace are skipped.
   bool bootstrap = false;
@@ -103,6 +110,13 @@ struct WriteContext {
   // call.
   AuditAnnotations* audit = nullptr;
 
+  // Returns the assumed object with this store key, or null. Always null for a real write.
+  ItemPtr find_assumed(std::string_view key) const {
+    for (const ItemPtr& item : assumed_objects) {
+      if (dry_run && item->key == key) return item;
+    }
+    return nullptr;
+  }
   void warn(std::string message) const {
     if (warnings) warnings->push_back(std::move(message));
   }
@@ -128,36 +142,6 @@ struct Listing {
   Revision revision = 0;
   std::string continue_token;
   std::optional<std::int64_t> remaining;
-};
-
-// One entry in an object's history.
-struct Change {
-  enum class Verb : std::uint8_t {
-    created,
-    modified,
-    deleted,
-    kept,  // unchanged since before the retained history begins
-  };
-  Verb verb = Verb::modified;
-  Revision revision = 0;
-  WallTime time{};     // zero when not known
-  std::string author;  // "USER/FIELD-MANAGER" or "USER"; "" when not known
-  api::ResourcePtr resource;
-  ItemPtr item;      // state after the change; the last state if deleted
-  ItemPtr previous;  // state before it; null if created or already compacted
-};
-
-struct HistoryOptions {
-  std::size_t limit = 0;  // return only this many of the newest changes; 0: all
-  Revision after = 0;     // exclusive start revision, clamped to the retained history
-  Revision until = 0;     // 0: now
-};
-
-struct History {
-  std::vector<Change> changes;  // oldest first
-  Revision revision = 0;        // the store's current revision
-  Revision compacted = 0;       // changes up to this revision are compacted
-  bool truncated = false;       // older changes were left out, because the objects are too large
 };
 
 struct WatchEvent {
@@ -289,10 +273,6 @@ class Registry {
   // Whether a read with this resourceVersion needs catch_up(): the store is shared, and the version
   // is empty or not present here yet.
   bool needs_catch_up(std::string_view resource_version) const;
-
-  // Returns the change history of one object (target.name), one kind or, without target.resource,
-  // all non-volatile kinds in target.ns.
-  Task<Result<History>> history(Target target, HistoryOptions options);
 
   // Every kind that is served now.
   Catalog& catalog() noexcept;

@@ -7,7 +7,6 @@
 
 #include "apply/managers.hpp"
 #include "apply/typed.hpp"
-#include "skiff/api/undo_trial.hpp"
 
 namespace skiff::api {
 namespace {
@@ -141,9 +140,9 @@ std::optional<std::string> track_fields(const FieldWrite& write, const Value* li
   std::optional<Managers> managers = managers_given(write, given);
   // An object whose managedFields was cleared is not tracked until the next apply.
   if (!managers && live && managed_fields.empty()) return std::nullopt;
-  const bool restores = managers && write.manager == kUndoManager;
-  if (managers && managers->empty() && (live || restores)) return std::string();
-  if (restores) return write_managers(std::move(*managers));
+  const bool keeps = managers && write.keep_given;
+  if (managers && managers->empty() && (live || keeps)) return std::string();
+  if (keeps) return write_managers(std::move(*managers));
   const Value nothing = Value::object();
   Changes changes(write, live ? *live : nothing, doc);
   if (!managers) {

@@ -7,8 +7,8 @@
 #include <string>
 #include <vector>
 
-#include "authz/attributes.hpp"
 #include "skiff/api/cel.hpp"
+#include "skiff/apiserver/attributes.hpp"
 #include "webhook_request.hpp"
 
 namespace skiff::apiserver {

@@ -3,11 +3,10 @@
 #include <algorithm>
 
 #include "admission/node_certificates.hpp"
-#include "authz/delegated_work.hpp"
 #include "authz/resource_claim_status.hpp"
+#include "authz/volume_restore.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/meta.hpp"
-#include "skiff/api/helm_chart.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/certificates.hpp"
 #include "skiff/base/text.hpp"
@@ -182,12 +181,24 @@ Result<void> admit_owners(registry::Catalog& catalog, AccessChecks& checks,
   return {};
 }
 
+Result<void> check_rule(const PermissionRule& rule, AccessChecks& checks,
+                        const AdmissionRequest& request) {
+  const std::vector<RequiredPermission> required = rule(request);
+  if (required.empty() || only_for_collection(request)) return {};
+  for (const auto& [attributes, reason] : required) {
+    const Result<void> allowed = checks.require(*request.context->user, attributes);
+    if (!allowed) return Error{Code::forbidden, reason + ": " + allowed.error().message};
+  }
+  return {};
+}
+
 // The permissions that depend on the document. Upstream checks them outside of admission.
-Result<void> authorize_document(Authorizer& authorizer, AccessChecks& checks,
-                                const AdmissionRequest& request) {
+Result<void> authorize_document(Authorizer& authorizer, const std::vector<PermissionRule>& rules,
+                                AccessChecks& checks, const AdmissionRequest& request) {
   if (!request.object) return {};
   const api::Resource& resource = *request.resource;
   SKIFF_CHECK(admit_creation(checks, request));
+  for (const PermissionRule& rule : rules) SKIFF_CHECK(check_rule(rule, checks, request));
   if (resource.group == "rbac.authorization.k8s.io" && !only_for_collection(request)) {
     return authorizer.check_escalation(checks, *request.context->user, resource, request.target->ns,
                                        *request.object);
@@ -197,10 +208,6 @@ Result<void> authorize_document(Authorizer& authorizer, AccessChecks& checks,
     if (!parsed) return parsed.error();
   }
   if (resource.group == "resource.k8s.io") return admit_claim_status(checks, request);
-  if (resource.is("", "persistentvolumeclaims")) return admit_volume_restore(checks, request);
-  if (resource.group == api::helm_chart::kGroup && !only_for_collection(request)) {
-    return admit_helm_chart(checks, request);
-  }
   return {};
 }
 
@@ -278,6 +285,19 @@ class HooksPlugin final : public registry::AdmissionPlugin {
 
 }  // namespace
 
+ServerAdmission::ServerAdmission(Env env, registry::Registry& registry, Authorizer& authorizer,
+                                 std::string own_node, std::vector<PermissionRule> rules)
+    : registry_(registry),
+      authorizer_(authorizer),
+      own_node_(std::move(own_node)),
+      rules_(std::move(rules)),
+      client_(env, registry),
+      converter_(env, client_),
+      policies_(registry, authorizer, converter_),
+      webhooks_(env, registry, authorizer, client_, converter_) {
+  rules_.push_back(volume_restore_permissions);
+}
+
 Task<Result<void>> ServerAdmission::authorize(const User* user, std::string_view verb,
                                               const registry::Target* target,
                                               const registry::ListOptions* options) {
@@ -308,7 +328,7 @@ std::vector<registry::PluginEntry> ServerAdmission::plugins() {
   std::vector<registry::PluginEntry> out{
       {Plugin::node_restriction, permission(restrict_node)},
       {Plugin::authorization,
-       permission(std::bind_front(authorize_document, std::ref(authorizer_)))},
+       permission(std::bind_front(authorize_document, std::ref(authorizer_), std::cref(rules_)))},
       {Plugin::owner_references_permission_enforcement,
        permission(std::bind_front(admit_owners, std::ref(registry_.catalog())))},
       {Plugin::certificate_approval, permission(admit_csr_approval)},

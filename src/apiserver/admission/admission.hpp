@@ -4,6 +4,7 @@
 #include "admission/policies.hpp"
 #include "admission/webhooks.hpp"
 #include "authz/authorizer.hpp"
+#include "skiff/apiserver/extensions.hpp"
 #include "skiff/registry/admission.hpp"
 
 namespace skiff::apiserver {
@@ -12,14 +13,7 @@ class ServerAdmission final : public registry::Admission {
  public:
   // `own_node`: the node in this server's process; "" for none.
   ServerAdmission(Env env, registry::Registry& registry, Authorizer& authorizer,
-                  std::string own_node)
-      : registry_(registry),
-        authorizer_(authorizer),
-        own_node_(std::move(own_node)),
-        client_(env, registry),
-        converter_(env, client_),
-        policies_(registry, authorizer, converter_),
-        webhooks_(env, registry, authorizer, client_, converter_) {}
+                  std::string own_node, std::vector<PermissionRule> rules);
 
   Task<Result<void>> authorize(const User* user, std::string_view verb,
                                const registry::Target* target,
@@ -38,6 +32,7 @@ class ServerAdmission final : public registry::Admission {
   registry::Registry& registry_;
   Authorizer& authorizer_;
   std::string own_node_;
+  std::vector<PermissionRule> rules_;
   WebhookClient client_;
   Converter converter_;
   Policies policies_;

@@ -3,9 +3,9 @@
 #include "authn/user_info.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/admission.hpp"
-#include "skiff/api/undo_trial.hpp"
 #include "skiff/base/loop_allowance.hpp"
 #include "skiff/base/offload.hpp"
+#include "skiff/registry/stored_items.hpp"
 #include "skiff/registry/tenant.hpp"
 
 namespace skiff::apiserver {
@@ -132,15 +132,10 @@ api::ObjectPtr namespace_of(registry::Registry& registry, const AdmissionRequest
   const registry::Target& target = *request.target;
   if (!target.resource->namespaced || target.ns.empty()) return nullptr;
   const registry::Target wanted{api::find_resource("", "v1", "namespaces"), "", target.ns, ""};
-  auto ns = registry.get(wanted);
-  const auto undone = api::undo_trial_revision(request.context->manager, request.context->dry_run);
-  if (!ns && undone > 0) {
-    api::ListOptions earlier;
-    earlier.resource_version = std::to_string(undone);
-    earlier.resource_version_match = "Exact";
-    ns = registry.get(wanted, earlier);
-  }
-  return ns ? registry::object_of(*ns) : nullptr;
+  const Result<store::ItemPtr> stored = registry.get(wanted);
+  const store::ItemPtr ns =
+      stored ? *stored : request.context->find_assumed(registry::key_range(wanted).begin);
+  return ns ? registry::object_of(ns) : nullptr;
 }
 
 Task<void> AdmissionPace::account(std::size_t work) {

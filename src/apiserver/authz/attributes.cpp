@@ -1,5 +1,6 @@
-#include "authz/attributes.hpp"
+#include "skiff/apiserver/attributes.hpp"
 
+#include "authz/node_authorizer.hpp"
 #include "skiff/api/selector.hpp"
 
 namespace skiff::apiserver {

@@ -2,11 +2,11 @@
 
 #include <algorithm>
 
-#include "authz/attributes.hpp"
 #include "authz/ingress_secrets.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/api/views/resource.hpp"
 #include "skiff/api/views/storage.hpp"
+#include "skiff/apiserver/attributes.hpp"
 
 namespace skiff::apiserver {
 namespace {

@@ -16,6 +16,9 @@
 
 namespace skiff::apiserver {
 
+// The label that names the node whose disk holds a local-path volume.
+inline constexpr std::string_view kVolumeNodeLabel = "skiff.io/node";
+
 class AccessChecks;
 struct Attributes;
 

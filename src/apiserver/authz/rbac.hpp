@@ -9,8 +9,8 @@
 #include <unordered_map>
 #include <vector>
 
-#include "authz/attributes.hpp"
 #include "skiff/api/views/rbac.hpp"
+#include "skiff/apiserver/attributes.hpp"
 #include "skiff/base/budget.hpp"
 #include "skiff/registry/registry.hpp"
 #include "store_mirror.hpp"

@@ -6,8 +6,6 @@
 
 namespace skiff::apiserver {
 
-Attributes attributes_of(const Context& c);
-
 // Sets c.reason, or fails with forbidden. The result is provisional while checks.pending().
 Result<void> authorize_request(Context& c, AccessChecks& checks);
 

@@ -5,7 +5,6 @@
 #include "filters/authorization.hpp"
 #include "filters/consistency.hpp"
 #include "filters/impersonation.hpp"
-#include "handlers/history.hpp"
 #include "router.hpp"
 #include "skiff/base/scope_exit.hpp"
 
@@ -18,6 +17,11 @@ Result<void> impersonate_and_authorize(Context& c, AccessChecks& checks) {
   return authorize_request(c, checks);
 }
 
+void set_route_attributes(Context& c) {
+  if (!c.route || !c.route->attributes) return;
+  c.route_attributes = std::make_unique<const Attributes>(c.route->attributes(c.request));
+}
+
 }  // namespace
 
 // Not a coroutine, so that a watch does not keep the request alive in a frame.
@@ -28,7 +32,8 @@ Task<void> FilterChain::handle(http::Request request, http::Exchange& exchange) 
   c.request = std::move(request);
   take_token_from_protocols(c.request.headers);
   c.info = parse_request(c.request);
-  c.history = parse_history_request(registry_.catalog(), c.request);
+  c.route = router_.find_route(c.info.path);
+  set_route_attributes(c);
   c.audit_id = audit_id_of(c.request, *env_.random);
   if (registry_.options().shared || uses_remote_auth()) {
     return with_waiting_auth(std::move(context), &exchange);
@@ -85,7 +90,7 @@ Task<Result<void>> FilterChain::check_consistently(Context* c) {
     current = co_await registry_.catch_up();
   }
   // Its target may be a kind that has only just arrived.
-  if (c->history) c->history = parse_history_request(registry_.catalog(), c->request);
+  set_route_attributes(*c);
   // Also if the request fails, so that its audit event names the user.
   const Result<void> allowed = co_await check_access(c);
   if (!current && (required || !allowed)) co_return current;

@@ -16,10 +16,12 @@ bool is_discovery_path(std::string_view path) {
   return path == "/" || path.starts_with("/api") || path.starts_with("/openapi");
 }
 
-bool is_snapshot_path(std::string_view path) { return path.starts_with("/skiff/v1/snapshot"); }
+bool describes(const Context& c, Route::Subject subject) {
+  return c.route && c.route->subject == subject;
+}
 
 bool reads_state(const Context& c) {
-  return c.history || c.info.path == "/skiff/v1/state" || (c.info.is_resource && is_read_method(c));
+  return describes(c, Route::Subject::cluster) || (c.info.is_resource && is_read_method(c));
 }
 
 // Whether the request goes to the write pipeline, which either commits it or catches up itself.
@@ -47,7 +49,8 @@ Freshness freshness_of(const registry::Registry& registry, const Context& c) {
   }
   if (c.info.is_resource) return Freshness::optional;
   // Health, metrics and status describe this server, and are needed most during an outage.
-  const bool about_cluster = is_discovery_path(c.info.path) || is_snapshot_path(c.info.path);
+  const bool about_cluster =
+      is_discovery_path(c.info.path) || describes(c, Route::Subject::local_copy);
   return about_cluster ? Freshness::preferred : Freshness::optional;
 }
 
@@ -58,7 +61,7 @@ bool has_credentials(const http::Request& request) {
 
 bool may_skip_barrier(registry::Registry& registry, const Context& c) {
   if (c.info.is_resource && !is_read_method(c)) return is_plain_write(registry.catalog(), c);
-  if (!reads_state(c) && !is_snapshot_path(c.info.path)) return true;
+  if (!reads_state(c) && !describes(c, Route::Subject::local_copy)) return true;
   // Anyone else's token or role may have been revoked on the other servers.
   const std::vector<std::string>& groups = c.user->groups;
   if (std::ranges::find(groups, "system:masters") == groups.end()) return false;

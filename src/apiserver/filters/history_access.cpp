@@ -1,7 +1,7 @@
 #include "filters/history_access.hpp"
 
-#include "filters/authorization.hpp"
 #include "skiff/registry/past_reads.hpp"
+#include "skiff/registry/stored_items.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -9,7 +9,7 @@ namespace {
 // The default of kube-apiserver's --etcd-compaction-interval.
 constexpr auto kCompactionInterval = std::chrono::minutes(5);
 
-// The request to /skiff/v1/history that covers the objects of `read`.
+// The permission that covers earlier versions of the objects of `read`.
 Attributes history_attributes(const Attributes& read) {
   return {.verb = read.name.empty() ? "list" : "get",
           .group = read.group,
@@ -88,8 +88,8 @@ Task<Result<void>> HistoryAccess::check_watch(const Context* c, store::Revision 
   co_return registry::watch_expired(revision, registry_.store().revision());
 }
 
-Task<Result<store::Revision>> HistoryAccess::history_start(const Context* c) {
-  Attributes a = c->history->attributes;
+Task<Result<store::Revision>> HistoryAccess::visible_after(const Context* c) {
+  Attributes a = attributes_of(*c);
   Result<store::Revision> end = Error{Code::expired, ""};
   // Compaction can overtake the read.
   for (store::Revision oldest = -1; !end && oldest < registry_.store().compacted();) {

@@ -22,8 +22,8 @@ class HistoryAccess {
                                 const registry::ListOptions* options);
   Task<Result<void>> check_watch(const Context* c, store::Revision revision);
 
-  // Returns the revision after which a request to /skiff/v1/history may see changes; 0 for all.
-  Task<Result<store::Revision>> history_start(const Context* c);
+  // See RouteCall::visible_after().
+  Task<Result<store::Revision>> visible_after(const Context* c);
 
  private:
   Task<Result<bool>> allows(const Context* c, store::Revision revision);

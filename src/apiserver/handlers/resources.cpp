@@ -2,7 +2,6 @@
 
 #include "handlers/encoding.hpp"
 #include "skiff/api/codec.hpp"
-#include "skiff/api/undo_trial.hpp"
 #include "skiff/http/query_flag.hpp"
 #include "skiff/registry/past_reads.hpp"
 #include "skiff/registry/scan.hpp"
@@ -244,10 +243,10 @@ Task<Result<http::Response>> ResourceHandler::write(Context* c) {
   SKIFF_CO_TRY(context, write_context(*c, create  ? "CreateOptions"
                                           : patch ? "PatchOptions"
                                                   : "UpdateOptions"));
-  if (const store::Revision past = api::undo_trial_revision(context.manager, context.dry_run)) {
+  context.authorize_revision = [this, c](store::Revision revision) {
     static const registry::ListOptions kNone;
-    SKIFF_CO_CHECK(co_await history_access_.check_read(c, past, &kNone));
-  }
+    return history_access_.check_read(c, revision, &kNone);
+  };
   if (patch) {
     SKIFF_CO_TRY(type, patch_type(c->request));
     const bool applies = type == api::PatchType::apply;

@@ -5,6 +5,7 @@
 
 #include "commands.hpp"
 #include "fork_nodes.hpp"
+#include "routes.hpp"
 #include "server_snapshots.hpp"
 #include "skiff/base/supervisor.hpp"
 
@@ -30,7 +31,8 @@ class BackupFeature final : public Feature {
     ServerContext own = server;
     own.env.blocking = &thread_.emplace(1);
     SKIFF_TRY(snapshots_, ServerSnapshots::make(own, settings_));
-    api.backups = snapshots_.get();
+    std::ranges::move(backup_routes(&server.registry, snapshots_.get()),
+                      std::back_inserter(api.routes));
     return {};
   }
 

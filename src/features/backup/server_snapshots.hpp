@@ -15,16 +15,17 @@
 
 namespace skiff::backup {
 
-class ServerSnapshots final : public apiserver::Backups {
+class ServerSnapshots {
  public:
   // Reads the passphrase and S3 settings. Blocks. All arguments must outlive the result.
   static Result<std::unique_ptr<ServerSnapshots>> make(const Feature::ServerContext& server,
                                                        const SnapshotSettings& settings);
 
-  Task<Result<store::SnapshotInfo>> take(bool temporary) override {
-    return scheduler_.take(temporary);
-  }
-  Task<Result<api::Value>> report() override;
+  // Takes a snapshot now. With `temporary` (for downloads) it goes to a separate file that the
+  // caller must remove; otherwise it joins the retained snapshots.
+  Task<Result<store::SnapshotInfo>> take(bool temporary) { return scheduler_.take(temporary); }
+  // Returns the retained snapshots and the schedule, as the body of /skiff/v1/snapshots.
+  Task<Result<api::Value>> report();
   // Returns the current snapshot and upload errors, for `skiff status`.
   std::vector<std::string> failures() const;
 

@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/apiserver/apiserver.hpp"
+#include "skiff/api/codec.hpp"
 #include "skiff/base/isolated_calls.hpp"
 #include "skiff/base/mutex.hpp"
 #include "skiff/store/snapshot.hpp"
@@ -27,15 +27,15 @@ struct SnapshotSchedulerOptions {
 
 // Takes a server's snapshots, one at a time, into files named by their time (snapshot_names.hpp).
 // Touches no other files of the directory.
-class SnapshotScheduler final : public apiserver::Backups {
+class SnapshotScheduler {
  public:
   // Writes the newest state to `path` (store::save_snapshot).
   using Save = std::function<Task<Result<store::SnapshotInfo>>(std::string path)>;
   using Newest = std::function<store::Revision()>;
   SnapshotScheduler(Env env, SnapshotSchedulerOptions options, Save save, Newest newest);
 
-  Task<Result<store::SnapshotInfo>> take(bool temporary) override;
-  Task<Result<api::Value>> report() override;
+  Task<Result<store::SnapshotInfo>> take(bool temporary);
+  Task<Result<api::Value>> report();
   const std::string& failure() const noexcept { return failure_; }  // last error, or ""
 
   // Called on the event loop with the error of each attempt at a retained snapshot; "" on success.

@@ -1,1 +1,1 @@
-skiff_module(dashboard FEATURE COLD MODULES diagnostics kubectl)
+skiff_module(dashboard FEATURE COLD MODULES diagnostics history kubectl)

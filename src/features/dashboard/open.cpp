@@ -17,7 +17,7 @@
 #include "skiff/dashboard/dashboard.hpp"
 #include "skiff/diagnostics/health.hpp"
 #include "skiff/diagnostics/why.hpp"
-#include "skiff/kubectl/history.hpp"
+#include "skiff/history/undo.hpp"
 
 namespace skiff::dashboard {
 namespace {
@@ -123,14 +123,14 @@ class DashboardBackend {
   }
 
   Task<Result<Value>> undo(Value request) {
-    kubectl::UndoRequest q;
+    history::UndoRequest q;
     q.resource = request["resource"].as_string();
     q.name = request["name"].as_string();
     q.ns = request["namespace"].as_string();
     q.to_revision = request["revision"].as_int();
     q.dry_run = request["dryRun"].as_bool();
-    SKIFF_CO_TRY(const kubectl::UndoReport report,
-                 co_await kubectl::undo(env_, client_->access(), std::move(q)));
+    SKIFF_CO_TRY(const history::UndoReport report,
+                 co_await history::undo(env_, client_->access(), std::move(q)));
     Value rejections = Value::array();
     for (const std::string& rejection : report.rejections) rejections.push_back(rejection);
     Value out = Value::object({{"text", report.text}, {"changes", report.changes}});

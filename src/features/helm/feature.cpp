@@ -4,6 +4,8 @@
 #include <cstdlib>
 
 #include "helm.hpp"
+#include "permissions.hpp"
+#include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/http/proxy.hpp"
@@ -52,6 +54,12 @@ class HelmFeature final : public Feature {
                    .account = "helm-controller",
                    .make = make,
                    .privileged = true});
+    return {};
+  }
+
+  // Also if the controller is disabled here, because another server may run it.
+  Result<void> add_routes(const ServerContext&, apiserver::Options& api) override {
+    api.permission_rules.push_back(chart_permissions);
     return {};
   }
 

@@ -6,7 +6,7 @@
 #include <optional>
 #include <string>
 
-#include "session.hpp"
+#include "skiff/kubectl/session.hpp"
 
 namespace skiff::kubectl {
 

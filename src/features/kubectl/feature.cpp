@@ -1,45 +1,45 @@
-// The feature of the built-in kubectl, which also implements `skiff history` and `skiff undo`.
+// The feature of the built-in kubectl.
 #include "skiff/kubectl/feature.hpp"
 
 #include <cstdlib>
 
 #include "skiff/cli/local_user.hpp"
-#include "skiff/kubectl/history.hpp"
 #include "skiff/kubectl/kubectl.hpp"
+#include "skiff/kubectl/session.hpp"
 
 namespace skiff::kubectl {
 namespace {
 
-using EntryPoint = int (*)(std::vector<std::string>, ClusterResolver);
-
-template <EntryPoint Main>
-int run_with_local_clusters(std::vector<std::string> args) {
+int run_with_local_clusters(EntryPoint main, std::vector<std::string> args) {
   if (cli::variable("HOME").empty()) ::setenv("HOME", cli::user_home().c_str(), 1);
-  return Main(std::move(args), cli::resolve_cluster);
+  return main(std::move(args), cli::resolve_cluster);
 }
 
-template <EntryPoint Main>
-int run_as_subcommand(std::vector<std::string> args) {
-  cli::use_invoking_users_cluster();
-  return run_with_local_clusters<Main>(std::move(args));
+int kubectl_subcommand(std::vector<std::string> args) {
+  return run_as_subcommand(kubectl_main, std::move(args));
+}
+
+int kubectl_executable(std::vector<std::string> args) {
+  return run_with_local_clusters(kubectl_main, std::move(args));
 }
 
 class KubectlFeature final : public Feature {
  public:
   std::vector<Command> commands() const override {
-    return {{"kubectl", run_as_subcommand<kubectl_main>, Command::Section::management,
+    return {{"kubectl", kubectl_subcommand, Command::Section::management,
              "run the built-in kubectl (also when invoked as kubectl)"},
-            {"history", run_as_subcommand<history_main>, Command::Section::management,
-             "show who changed an object, and when"},
-            {"undo", run_as_subcommand<undo_main>, Command::Section::management,
-             "roll back an object or a namespace"},
             {.name = "kubectl",
-             .run = run_with_local_clusters<kubectl_main>,
+             .run = kubectl_executable,
              .invocation = Command::Invocation::executable_name}};
   }
 };
 
 }  // namespace
+
+int run_as_subcommand(EntryPoint main, std::vector<std::string> args) {
+  cli::use_invoking_users_cluster();
+  return run_with_local_clusters(main, std::move(args));
+}
 
 std::unique_ptr<Feature> make_feature() { return std::make_unique<KubectlFeature>(); }
 

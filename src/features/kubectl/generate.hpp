@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "session.hpp"
+#include "skiff/kubectl/session.hpp"
 
 namespace skiff::kubectl {
 

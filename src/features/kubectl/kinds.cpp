@@ -1,7 +1,7 @@
 // Uses API discovery to resolve kinds without a built-in schema, such as custom resources.
 #include "kinds.hpp"
-#include "session.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/kubectl/session.hpp"
 
 namespace skiff::kubectl {
 namespace {

@@ -1,7 +1,7 @@
 // Resolves resource names on the command line to kinds.
 #pragma once
 
-#include "session.hpp"
+#include "skiff/kubectl/session.hpp"
 
 namespace skiff::kubectl {
 

@@ -3,10 +3,10 @@
 #include <algorithm>
 
 #include "gotemplate/template.hpp"
-#include "session.hpp"
 #include "skiff/api/json_path.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/terminal.hpp"
+#include "skiff/kubectl/session.hpp"
 
 namespace skiff::kubectl {
 namespace {

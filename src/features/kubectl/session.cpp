@@ -1,4 +1,4 @@
-#include "session.hpp"
+#include "skiff/kubectl/session.hpp"
 
 #include <unistd.h>
 

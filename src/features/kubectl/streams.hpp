@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "session.hpp"
+#include "skiff/kubectl/session.hpp"
 
 namespace skiff::kubectl {
 

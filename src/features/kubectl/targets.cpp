@@ -2,8 +2,8 @@
 #include <cstdio>
 
 #include "output.hpp"
-#include "session.hpp"
 #include "skiff/base/terminal.hpp"
+#include "skiff/kubectl/session.hpp"
 
 namespace skiff::kubectl {
 namespace {

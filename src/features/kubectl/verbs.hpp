@@ -3,7 +3,7 @@
 
 #include <span>
 
-#include "session.hpp"
+#include "skiff/kubectl/session.hpp"
 
 namespace skiff::kubectl {
 
@@ -13,6 +13,45 @@ struct Entry {
   const char* usage;
 };
 std::span<const Entry> verbs();
+
+// The verbs; each returns the exit code or an error to be printed.
+Task<Result<int>> run_get(Session* session);
+Task<Result<int>> run_apply(Session* session);
+Task<Result<int>> run_delete(Session* session);
+Task<Result<int>> run_logs(Session* session);
+Task<Result<int>> run_describe(Session* session);
+Task<Result<int>> run_scale(Session* session);
+Task<Result<int>> run_rollout(Session* session);
+Task<Result<int>> run_create(Session* session);
+Task<Result<int>> run_run(Session* session);
+Task<Result<int>> run_expose(Session* session);
+Task<Result<int>> run_autoscale(Session* session);
+Task<Result<int>> run_label(Session* session);
+Task<Result<int>> run_annotate(Session* session);
+Task<Result<int>> run_taint(Session* session);
+Task<Result<int>> run_set(Session* session);
+Task<Result<int>> run_patch(Session* session);
+Task<Result<int>> run_replace(Session* session);
+Task<Result<int>> run_edit(Session* session);
+Task<Result<int>> run_diff(Session* session);
+Task<Result<int>> run_wait(Session* session);
+Task<Result<int>> run_events(Session* session);
+Task<Result<int>> run_top(Session* session);
+Task<Result<int>> run_explain(Session* session);
+Task<Result<int>> run_cordon(Session* session);
+Task<Result<int>> run_uncordon(Session* session);
+Task<Result<int>> run_drain(Session* session);
+Task<Result<int>> run_api_resources(Session* session);
+Task<Result<int>> run_api_versions(Session* session);
+Task<Result<int>> run_version(Session* session);
+Task<Result<int>> run_cluster_info(Session* session);
+Task<Result<int>> run_auth(Session* session);
+Task<Result<int>> run_exec(Session* session);
+Task<Result<int>> run_attach(Session* session);
+Task<Result<int>> run_port_forward(Session* session);
+Task<Result<int>> run_cp(Session* session);
+Task<Result<int>> run_debug(Session* session);
+Task<Result<int>> run_proxy(Session* session);
 
 // Registers the flags of request.verb, with kubectl's names and defaults.
 void add_flags(cli::Flags& flags, Request& request, bool* show_help);

@@ -211,6 +211,8 @@ Error read_expired(const ListOptions& options) {
   return token ? stale_continue(*token) : too_old();
 }
 
+bool is_stored_as_other(const api::Resource& served) { return keys::converts(served); }
+
 store::Range key_range(const Target& target) {
   if (target.name.empty()) return keys::range(*target.resource, target.ns);
   return store::Range::key(keys::of(*target.resource, target.ns, target.name));

@@ -1,7 +1,8 @@
-// The read path: LIST, GET, history and the scale subresource.
+// The read path: LIST, GET, WATCH and the scale subresource.
 #pragma once
 
 #include "core.hpp"
+#include "skiff/registry/stored_items.hpp"
 
 namespace skiff::registry {
 
@@ -15,10 +16,6 @@ Task<Result<ItemPtr>> read_one_at(const Core* core, Target target, ListOptions o
 Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions options);
 // See Registry.
 bool needs_catch_up(const Core& core, std::string_view resource_version);
-Task<Result<History>> read_history(Core* core, Target target, HistoryOptions options);
-
-// The most bytes of objects in one page of a list, or in one history response.
-std::size_t max_page_bytes();
 
 // A resourceVersion as given by a client: empty text is 0. bad_request when it is no number.
 Result<Revision> parse_revision(std::string_view text);

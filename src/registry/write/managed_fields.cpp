@@ -105,6 +105,7 @@ struct Writer {
     write.subresource = target.subresource;
     write.now = now;
     write.ignored = ignored;
+    write.keep_given = context.keep_managed_fields;
     write.versions = &versions;
   }
   Writer(const Writer&) = delete;

@@ -7,13 +7,11 @@
 #include "errors.hpp"
 #include "keys.hpp"
 #include "read/read.hpp"
-#include "skiff/api/undo_trial.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/fan_out.hpp"
 #include "skiff/registry/deletion.hpp"
 #include "write/batch.hpp"
 #include "write/encode.hpp"
-#include "write/trial_objects.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -216,12 +214,6 @@ Task<void> prepare_admission(Batch* batch) {
   }
 }
 
-Task<void> load_trial_objects(Batch* batch, TrialObjects* trial, Revision revision) {
-  for (const Job& job : batch->jobs) {
-    if (job.stage == Stage::waiting) co_await trial->load(&job.write, revision);
-  }
-}
-
 // --- Rounds.
 
 // Creates take no lock, but later writes to the same name must follow them. Returns "" for other
@@ -315,14 +307,10 @@ Duration end_round(Batch& batch) {
 
 Task<void> run_batch(BatchPtr batch) {
   Core* core = batch->core;
-  const WriteContext& context = batch->context;
   if (core->store.leader_role() == store::LeaderRole::none) fail_remaining(*batch, no_quorum());
-  TrialObjects trial(core);
-  const Revision undone = api::undo_trial_revision(context.manager, context.dry_run);
   for (;;) {
     if (core->options.shared) co_await catch_up(batch.get());
     if (!any_at(*batch, Stage::waiting)) co_return;
-    if (undone > 0) co_await load_trial_objects(batch.get(), &trial, undone);
     if (needs_preparation(*batch)) co_await prepare_admission(batch.get());
     const std::vector<std::string> keys = select_round(*batch);
     if (!keys.empty()) batch->locks = co_await core->locks.lock(keys);

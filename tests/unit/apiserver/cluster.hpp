@@ -68,11 +68,14 @@ inline http::Request to_request(Call call, const std::string& user) {
   return request;
 }
 
+// Adds routes or plugins that need the registry, as a feature does.
+using Extend = void (*)(registry::Registry&, apiserver::Options&);
+
 class Cluster {
  public:
-  explicit Cluster(apiserver::Options options = {})
+  explicit Cluster(apiserver::Options options = {}, Extend extend = nullptr)
       : env_{io_.get_executor(), &clock_, &random_, &metrics_, &blocking_} {
-    run(boot(&options));
+    run(boot(&options, extend));
     api_->set_ready();
   }
   ~Cluster() {
@@ -137,7 +140,7 @@ class Cluster {
     io_.restart();
     if (io_.poll_one() == 0) clock_.advance_to_next();
   }
-  Task<void> boot(apiserver::Options* api_options) {
+  Task<void> boot(apiserver::Options* api_options, Extend extend) {
     store::StoreOptions store_options;
     auto opened = co_await store::Store::open(env_, store::make_memory_log(), store_options);
     store_ = std::move(opened.value());
@@ -152,6 +155,7 @@ class Cluster {
     client_ = std::make_unique<registry::DirectClient>(*registry_, registry::master_user("test"));
     api_options->static_tokens.push_back({"admin", {"admin", "", {"system:masters"}, {}}});
     api_options->static_tokens.push_back({"jane", {"jane", "", {"developers"}, {}}});
+    if (extend) extend(*registry_, *api_options);
     api_ = std::make_unique<apiserver::ApiServer>(env_, *registry_, tokens_.get(),
                                                   std::move(*api_options));
   }

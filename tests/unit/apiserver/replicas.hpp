@@ -13,12 +13,12 @@ class Replicas {
  public:
   static constexpr std::size_t kCount = 3;
 
-  explicit Replicas(std::uint64_t seed = 1)
+  explicit Replicas(std::uint64_t seed = 1, Extend extend = nullptr)
       : random(seed),
         env{io.get_executor(), &clock, &random, &metrics, &blocking},
         shared(std::make_shared<store::testing::SharedState>(env.executor)),
         tokens(env, {pki::PrivateKey::generate(random)}) {
-    for (std::size_t n = 0; n < kCount; ++n) run(start(n));
+    for (std::size_t n = 0; n < kCount; ++n) run(start(n, extend));
     replicate();
   }
   ~Replicas() {
@@ -100,7 +100,7 @@ class Replicas {
     clock.advance_to_next();
   }
 
-  Task<void> start(std::size_t n) {
+  Task<void> start(std::size_t n, Extend extend) {
     Server& server = servers_.at(n);
     auto log = std::make_unique<store::testing::SharedLog>(shared, int(n) + 1);
     log->lagging = n > 0;
@@ -116,6 +116,7 @@ class Replicas {
     apiserver::Options o;
     o.static_tokens.push_back({"admin", {"admin", "", {"system:masters"}, {}}});
     o.static_tokens.push_back({"jane", {"jane", "", {"developers"}, {}}});
+    if (extend) extend(*server.registry, o);
     server.api =
         std::make_unique<apiserver::ApiServer>(env, *server.registry, &tokens, std::move(o));
   }

@@ -375,14 +375,11 @@ TEST_CASE("without a quorum, only a request for the local copy gets it") {
 
   r.log(1).cut = true;
   must(r, "DELETE", kAccounts + "/s");
-  for (const std::string& path :
-       {one, kMaps, kMaps + "?watch=1", kPods + "/p/log", kWidgets,
-        std::string("/skiff/v1/history"), std::string("/skiff/v1/state")}) {
+  for (const std::string& path : {one, kMaps, kMaps + "?watch=1", kPods + "/p/log", kWidgets}) {
     INFO(path);
     CHECK(r.status(1, "GET", path) == 503);
   }
-  for (const std::string& path :
-       {one, one + "?resourceVersion=0", std::string("/skiff/v1/snapshot")}) {
+  for (const std::string& path : {one, one + "?resourceVersion=0"}) {
     CHECK(r.status(1, "GET", path, "", token) == 503);
   }
   CHECK(r.send(1, allow_stale, token).status == 503);

@@ -3,8 +3,8 @@
 
 #include "errors.hpp"
 #include "output.hpp"
-#include "session.hpp"
 #include "skiff/api/patch.hpp"
+#include "verbs.hpp"
 
 namespace skiff::kubectl {
 namespace {

@@ -1,7 +1,7 @@
 // `kubectl config`, which needs no server.
 #pragma once
 
-#include "session.hpp"
+#include "skiff/kubectl/session.hpp"
 
 namespace skiff::kubectl {
 

@@ -1,8 +1,8 @@
 // kubectl drain: cordons a node and evicts its pods.
 #include <cstdio>
 
-#include "session.hpp"
 #include "skiff/api/helpers/pod.hpp"
+#include "verbs.hpp"
 
 namespace skiff::kubectl {
 namespace {

@@ -8,9 +8,9 @@
 #include <fstream>
 
 #include "output.hpp"
-#include "session.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/base/files.hpp"
+#include "verbs.hpp"
 
 namespace skiff::kubectl {
 namespace {

@@ -4,9 +4,9 @@
 
 #include "kinds.hpp"
 #include "output.hpp"
-#include "session.hpp"
 #include "skiff/api/age.hpp"
 #include "skiff/api/quantity.hpp"
+#include "verbs.hpp"
 
 namespace skiff::kubectl {
 namespace {

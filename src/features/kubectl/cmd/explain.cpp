@@ -3,7 +3,7 @@
 #include <sstream>
 
 #include "kinds.hpp"
-#include "session.hpp"
+#include "verbs.hpp"
 
 namespace skiff::kubectl {
 namespace {

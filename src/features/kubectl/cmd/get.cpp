@@ -2,10 +2,10 @@
 #include <cstdio>
 
 #include "output.hpp"
-#include "session.hpp"
 #include "skiff/api/json_path.hpp"
 #include "skiff/base/terminal.hpp"
 #include "skiff/base/text.hpp"
+#include "verbs.hpp"
 
 namespace skiff::kubectl {
 namespace {

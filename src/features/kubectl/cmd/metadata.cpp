@@ -1,7 +1,7 @@
 // kubectl label, annotate, taint, cordon and uncordon.
 #include <cstdio>
 
-#include "session.hpp"
+#include "verbs.hpp"
 
 namespace skiff::kubectl {
 namespace {

@@ -3,8 +3,8 @@
 #include <set>
 
 #include "describe/description.hpp"
-#include "session.hpp"
 #include "skiff/api/helpers/conditions.hpp"
+#include "verbs.hpp"
 
 namespace skiff::kubectl {
 namespace {

@@ -3,8 +3,8 @@
 
 #include "kinds.hpp"
 #include "output.hpp"
-#include "session.hpp"
 #include "skiff/base/text.hpp"
+#include "verbs.hpp"
 
 namespace skiff::kubectl {
 namespace {

@@ -2,8 +2,8 @@
 #include <cstdio>
 
 #include "output.hpp"
-#include "session.hpp"
 #include "skiff/base/text.hpp"
+#include "verbs.hpp"
 
 namespace skiff::kubectl {
 namespace {

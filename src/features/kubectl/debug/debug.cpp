@@ -2,9 +2,9 @@
 #include <cstdio>
 
 #include "generate.hpp"
-#include "session.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/base/text.hpp"
+#include "verbs.hpp"
 
 namespace skiff::kubectl {
 namespace {

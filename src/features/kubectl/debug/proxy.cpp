@@ -4,10 +4,10 @@
 // WebSockets and POST requests of other web pages, which the same-origin policy allows.
 #include <cstdio>
 
-#include "session.hpp"
 #include "skiff/api/regex.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/reverse_proxy.hpp"
+#include "verbs.hpp"
 
 namespace skiff::kubectl {
 namespace {

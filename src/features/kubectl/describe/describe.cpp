@@ -6,8 +6,8 @@
 
 #include "describe/description.hpp"
 #include "output.hpp"
-#include "session.hpp"
 #include "skiff/api/age.hpp"
+#include "verbs.hpp"
 
 namespace skiff::kubectl {
 namespace {

@@ -3,8 +3,8 @@
 #include <filesystem>
 #include <fstream>
 
-#include "session.hpp"
 #include "skiff/cli/kubeconfig_file.hpp"
+#include "skiff/kubectl/session.hpp"
 
 using namespace skiff;
 using namespace skiff::kubectl;

@@ -1,0 +1,111 @@
+#include "state_export.hpp"
+
+#include "skiff/api/codec.hpp"
+#include "skiff/base/log.hpp"
+#include "skiff/store/read_limit.hpp"
+
+namespace skiff::backup {
+namespace {
+
+using api::Value;
+
+constexpr std::size_t kPageItems = 500;
+constexpr std::size_t kPartBytes = 256 * 1024;
+
+std::string line_of(const store::Item& item) {
+  Value head = Value::object({{"key", item.key}, {"created", item.created}});
+  head.set("modified", item.modified);
+  Value attributes = Value::array();
+  for (const auto& [name, value] : item.attributes) {
+    attributes.push_back(name);
+    attributes.push_back(value);
+  }
+  head.set("attributes", std::move(attributes));
+  std::string out = api::to_json(head);
+  out.pop_back();
+  return out + ",\"value\":" + item.value + "}\n";
+}
+
+std::size_t max_held_bytes() { return MemoryMonitor::limit() / 32; }
+
+// Keeps only as many objects as a slow client may hold in memory. The rest are read again.
+Task<Result<store::Page>> read_page(store::Store* store, store::Range range, store::Revision at) {
+  if (MemoryMonitor::available() < MemoryMonitor::limit() / 8) co_return low_memory_error();
+  SKIFF_CO_TRY(store::Page page,
+               co_await store->range_at(range, store::log_read_limit(kPageItems), at));
+  std::size_t kept = 0;
+  for (std::size_t bytes = 0; kept < page.items.size() && bytes < max_held_bytes(); ++kept) {
+    bytes += page.items[kept]->value.size();
+  }
+  page.more = page.more || kept < page.items.size();
+  page.items.resize(kept);
+  co_return page;
+}
+
+Task<Result<void>> send_part(http::Exchange* exchange, std::string* text) {
+  http::Buffers part;
+  part.emplace_back(std::exchange(*text, {}));
+  SKIFF_CO_CHECK(co_await exchange->write(std::move(part)));
+  co_await yield();
+  co_return Result<void>();
+}
+
+}  // namespace
+
+Task<Result<void>> stream_state(registry::Registry* registry, apiserver::RouteCall* call) {
+  http::Exchange* exchange = &call->exchange();
+  store::Store& store = registry->store();
+  store::Revision at = store.revision();
+  if (const std::string* text = call->request().query.find("revision")) {
+    const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), at);
+    if (error != std::errc() || end != text->data() + text->size() || at < 1) {
+      co_return Error{Code::bad_request, "revision: expected a revision, not \"" + *text + "\""};
+    }
+    if (at > store.revision()) {
+      co_return Error{Code::bad_request, "revision " + *text + " is in the future: the newest is " +
+                                             std::to_string(store.revision())};
+    }
+  }
+  // Read the first page before sending headers, so that an expired revision gets an error status.
+  store::Range range;
+  auto page = co_await read_page(&store, range, at);
+  if (!page) co_return page.error();
+  Value about = Value::object({{"revision", at}, {"newest", store.revision()}});
+  about.set("serviceCIDR", registry->options().service_cidr);
+  http::Response head = http::Response::make(200, "application/json", {});
+  head.compressible = false;
+  head.body.emplace_back(api::to_json(about) + "\n");
+  SKIFF_CO_CHECK(co_await call->start_stream(std::move(head)));
+  std::int64_t keys = 0;
+  std::int64_t corrupt = 0;
+  while (true) {
+    std::string text;
+    std::size_t bytes = 0;
+    for (const store::ItemPtr& item : page->items) bytes += item->value.size();
+    exchange->set_read_ahead(bytes);
+    const bool more = page->more && !page->items.empty();
+    if (more) range.begin = page->items.back()->key + '\0';
+    for (store::ItemPtr& held : page->items) {
+      const store::ItemPtr item = std::move(held);
+      if (item->value.empty() || item->value.front() != '{') continue;
+      if (registry::object_of(item)->root().empty()) {
+        log::warn("backup", "skipping a corrupt record in the export", {{"key", item->key}});
+        ++corrupt;
+        continue;
+      }
+      text += line_of(*item);
+      ++keys;
+      if (text.size() >= kPartBytes) SKIFF_CO_CHECK(co_await send_part(exchange, &text));
+    }
+    if (!more) text += api::to_json(Value::object({{"keys", keys}, {"corrupt", corrupt}})) + "\n";
+    if (!text.empty()) SKIFF_CO_CHECK(co_await send_part(exchange, &text));
+    if (!more) co_return Result<void>();
+    page = co_await read_page(&store, range, at);
+    if (!page) {
+      exchange->abort();
+      co_return page.error();
+    }
+  }
+}
+
+}  // namespace skiff::backup

@@ -1,0 +1,166 @@
+#include "change_log.hpp"
+
+#include <map>
+
+#include "skiff/base/pacer.hpp"
+#include "skiff/registry/stored_items.hpp"
+#include "skiff/store/read_limit.hpp"
+
+namespace skiff::history {
+namespace {
+
+using registry::Target;
+
+constexpr std::size_t kChunk = 500;
+constexpr std::size_t kBytesPerYield = 512 * 1024;
+
+// The key range of one resource in a history request.
+struct Part {
+  api::ResourcePtr resource;
+  store::Range range;
+};
+
+std::vector<Part> parts_of(registry::Catalog& catalog, const Target& target) {
+  std::vector<Part> parts;
+  if (target.resource) {
+    parts.push_back({target.resource, key_range(target)});
+    return parts;
+  }
+  for (const api::ResourcePtr& served : catalog.all()) {
+    const api::Resource& r = *served;
+    // Skip volatile resources, and aliases, which are reported under their storage resource.
+    if ((!r.namespaced && !target.ns.empty()) || r.is_volatile || registry::is_stored_as_other(r) ||
+        !r.allows(api::kList))
+      continue;
+    parts.push_back({served, key_range(Target{served, r.namespaced ? target.ns : "", "", ""})});
+  }
+  return parts;
+}
+
+StoredChange change_of(const api::ResourcePtr& resource, const store::Record& record) {
+  StoredChange c;
+  c.verb = record.erase           ? StoredChange::Verb::deleted
+           : record.previous == 0 ? StoredChange::Verb::created
+                                  : StoredChange::Verb::modified;
+  c.revision = record.item->modified;
+  c.time = record.time;
+  if (record.author) c.author = *record.author;
+  c.resource = resource;
+  c.item = record.item;
+  return c;
+}
+
+// The newest changes that fit in a response, by revision.
+struct NewestChanges {
+  std::size_t limit = 0;  // 0: any number
+  std::map<Revision, StoredChange> changes;
+  std::size_t bytes = 0;
+  Revision dropped = 0;  // changes up to here do not fit
+  bool truncated = false;
+
+  void drop_oldest() {
+    dropped = changes.begin()->first;
+    bytes -= changes.begin()->second.item->value.size();
+    changes.erase(changes.begin());
+  }
+  void add(StoredChange change) {
+    if (change.revision <= dropped) return;
+    bytes += change.item->value.size();
+    changes.emplace(change.revision, std::move(change));
+    if (limit != 0 && changes.size() > limit) {
+      drop_oldest();
+      truncated = false;
+    }
+    while (bytes > registry::max_page_bytes() && changes.size() > 1) {
+      drop_oldest();
+      truncated = true;
+    }
+  }
+};
+
+Task<Result<void>> gather(store::Store* store, Part part, ChangeLogOptions options,
+                          NewestChanges* out) {
+  options.after = std::max(options.after, out->dropped);
+  while (true) {
+    const std::size_t chunk = store::log_read_limit(kChunk);
+    // Compaction can overtake a long read. What is left is still the retained history.
+    options.after = std::max(options.after, store->compacted());
+    auto read = co_await store->history(part.range, options.after, options.until, chunk);
+    if (!read && read.error().code == Code::expired && store->compacted() > options.after) {
+      continue;
+    }
+    SKIFF_CO_TRY(const std::vector<store::Record> records, std::move(read));
+    for (const store::Record& r : records) out->add(change_of(part.resource, r));
+    if (records.size() < chunk) co_return Result<void>();
+    options.after = records.back().item->modified;
+  }
+}
+
+// Sets each change's `previous` from the preceding change in the response, or else from the store.
+// Old versions may be much larger than the changes, so those from the store have their own limit.
+Task<void> find_previous(store::Store* store, ChangeLog* history) {
+  std::vector<StoredChange>& changes = history->changes;
+  std::map<std::string, ItemPtr, std::less<>> last;
+  std::vector<std::size_t> first_of_key;
+  for (std::size_t i = 0; i < changes.size(); ++i) {
+    StoredChange& c = changes[i];
+    const auto [known, added] = last.try_emplace(c.item->key);
+    if (added && c.verb != StoredChange::Verb::created) first_of_key.push_back(i);
+    c.previous =
+        std::exchange(known->second, c.verb == StoredChange::Verb::deleted ? nullptr : c.item);
+  }
+  std::size_t bytes = 0;
+  for (; !first_of_key.empty() && bytes <= registry::max_page_bytes(); first_of_key.pop_back()) {
+    StoredChange& c = changes[first_of_key.back()];
+    const Result<ItemPtr> before = co_await store->get_at(c.item->key, c.revision - 1);
+    if (before) c.previous = *before;
+    if (c.previous) bytes += c.previous->value.size();
+  }
+  if (first_of_key.empty()) co_return;
+  history->truncated = true;
+  changes.erase(changes.begin(),
+                changes.begin() + static_cast<std::ptrdiff_t>(first_of_key.back()) + 1);
+}
+
+}  // namespace
+
+Task<Result<ChangeLog>> read_change_log(registry::Registry* registry, Target target,
+                                        ChangeLogOptions options) {
+  if (!target.resource && !target.name.empty())
+    co_return bad_request("history: a name requires a resource");
+  store::Store* store = &registry->store();
+  ChangeLog out;
+  out.revision = store->revision();
+  if (options.until == 0 || options.until > out.revision) options.until = out.revision;
+  NewestChanges newest{.limit = options.limit};
+  for (const Part& part : parts_of(registry->catalog(), target)) {
+    SKIFF_CO_CHECK(co_await gather(store, part, options, &newest));
+  }
+  out.compacted = store->compacted();
+  // If compaction overtook the read, there may be a gap after the changes that it removed.
+  for (auto& [revision, change] : newest.changes) {
+    if (revision > out.compacted) out.changes.push_back(std::move(change));
+  }
+  out.truncated = newest.truncated;
+  co_await find_previous(store, &out);
+  if (out.changes.empty() && !target.name.empty()) {
+    const auto item = store->get(key_range(target).begin);
+    if (item) {
+      StoredChange kept;
+      kept.verb = StoredChange::Verb::kept;
+      kept.revision = (*item)->modified;
+      kept.resource = target.resource;
+      kept.item = *item;
+      out.changes.push_back(std::move(kept));
+    }
+  }
+  YieldCounter bytes{kBytesPerYield};
+  for (StoredChange& c : out.changes) {
+    if (bytes.add(c.item->value.size())) co_await yield();
+    c.item = registry::checked_item(*c.resource, c.item);
+    if (c.previous) c.previous = registry::checked_item(*c.resource, c.previous);
+  }
+  co_return out;
+}
+
+}  // namespace skiff::history

@@ -1,0 +1,1 @@
+skiff_module(history FEATURE COLD MODULES apiserver kubectl)

@@ -1,0 +1,37 @@
+// The history feature: `skiff history`, `skiff undo`, and what they need from a server.
+#include "skiff/history/feature.hpp"
+
+#include "commands.hpp"
+#include "history_route.hpp"
+#include "skiff/apiserver/apiserver.hpp"
+#include "undo_admission.hpp"
+
+namespace skiff::history {
+namespace {
+
+template <kubectl::EntryPoint Main>
+int run_command(std::vector<std::string> args) {
+  return kubectl::run_as_subcommand(Main, std::move(args));
+}
+
+class HistoryFeature final : public Feature {
+ public:
+  std::vector<Command> commands() const override {
+    return {{"history", run_command<history_main>, Command::Section::management,
+             "show who changed an object, and when"},
+            {"undo", run_command<undo_main>, Command::Section::management,
+             "roll back an object or a namespace"}};
+  }
+
+  Result<void> add_routes(const ServerContext& server, apiserver::Options& api) override {
+    api.routes.push_back(history_route(server.registry));
+    api.admission_plugins.push_back(make_undo_plugin(server.registry.store()));
+    return {};
+  }
+};
+
+}  // namespace
+
+std::unique_ptr<Feature> make_feature() { return std::make_unique<HistoryFeature>(); }
+
+}  // namespace skiff::history

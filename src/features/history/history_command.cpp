@@ -1,0 +1,299 @@
+// skiff history: the changes of an object, a kind or a namespace, as a readable diff.
+#include <cstdio>
+
+#include "commands.hpp"
+#include "diff.hpp"
+#include "skiff/cli/flags.hpp"
+
+namespace skiff::history {
+namespace {
+
+using api::Value;
+
+constexpr const char* kHistoryUsage =
+    "usage: skiff history TYPE NAME | TYPE/NAME | TYPE      show changes to an object or a "
+    "resource type\n"
+    "       skiff history -n NAMESPACE                      show changes to all objects in a "
+    "namespace\n\n"
+    "Changes that only affect status or system metadata are hidden; --all shows them.\n\n"
+    "Flags:\n";
+constexpr const char* kUndoUsage =
+    "usage: skiff undo TYPE NAME | TYPE/NAME [--to-revision N]   revert an object's last change, "
+    "or roll back to revision N\n"
+    "       skiff undo -n NAMESPACE --to-revision N              roll back all objects in a "
+    "namespace\n"
+    "       skiff undo namespace NAME                            restore a deleted namespace with "
+    "its "
+    "objects and volumes\n\n"
+    "An undo is a new write and can itself be undone. skiff history shows the revisions.\n\n"
+    "Flags:\n";
+
+int own_main(const std::string& verb, std::vector<std::string> args, ClusterResolver resolver) {
+  Request request;
+  request.resolver = resolver;
+  request.verb = verb;
+  bool help = false;
+  cli::Flags f;
+  f.add("kubeconfig", &request.kubeconfig, "FILE",
+        "kubeconfig file (default: $KUBECONFIG, then skiff's own, then ~/.kube/config)");
+  f.add("data-dir", &request.data_dir, "DIR", "use the kubeconfig in this server data directory",
+        'd');
+  f.add("cluster", &request.cluster, "NAME", "local cluster to use");
+  f.add("context", &request.context, "NAME", "kubeconfig context to use");
+  f.add("namespace", &request.ns, "NS", "namespace to use (default: from the kubeconfig context)",
+        'n');
+  if (verb == "history") {
+    f.add("all-namespaces", &request.all_namespaces, "", "show the resource type in all namespaces",
+          'A');
+    f.add("output", &request.output, "FORMAT", "output format: diff (default), yaml or json", 'o');
+    f.add("limit", request.options.add_number("limit", 20), "N",
+          "number of most recent changes to show; 0 for all (default 20)");
+    f.add("all", request.options.add_switch("all"), "",
+          "include changes to status and system metadata, and changes by controllers and nodes");
+  } else {
+    f.add("to-revision", &request.to_revision, "N",
+          "revision to roll back to (default: the one before the last change)");
+    f.add("allow-empty-volumes", &request.force, "",
+          "recreate PersistentVolumeClaims even if their data cannot be restored");
+    f.add("partial", request.options.add_switch("partial"), "",
+          "roll back a namespace even if some of its objects cannot be restored");
+    f.add("dry-run", &request.all, "",
+          "print the changes and validate them on the server without applying them");
+  }
+  f.add("help", &help, "", "show this help", 'h');
+  auto words = f.parse(args);
+  if (!words) {
+    std::fprintf(stderr, "error: %s\n", words.error().message.c_str());
+    return 1;
+  }
+  request.words = std::move(*words);
+  const bool empty = request.words.empty() && request.ns.empty();
+  if (help || empty) {
+    const char* usage = verb == "history" ? kHistoryUsage : kUndoUsage;
+    std::fputs((usage + f.help()).c_str(), help ? stdout : stderr);
+    return help ? 0 : 1;
+  }
+  return run_verb(std::move(request), verb == "history" ? run_history : run_undo);
+}
+
+// "2026-11-24T10:00:00.123456Z" as "2026-11-24 10:00:00".
+std::string short_time(const std::string& time) {
+  if (time.size() < 19) return "(time not known)   ";
+  return time.substr(0, 10) + " " + time.substr(11, 8);
+}
+
+// Formats a change, without status and system metadata unless `all`. Returns "" if nothing remains.
+std::string changes_text(const Change& c, bool all) {
+  const bool secret = c.resource->is("", "secrets");
+  const Value after = all ? c.object : strip_volatile(c.object);
+  if (c.verb == "deleted" || c.verb == "kept") return " ";
+  if (c.verb == "created") {
+    // Show a new object as a diff against an empty one.
+    Value fresh = Value::object();
+    for (const api::Member& m : after.members()) {
+      if (m.name != "kind" && m.name != "apiVersion" && m.name != "metadata") {
+        fresh.set(m.name, m.value);
+      }
+    }
+    const Value nothing = Value::object();
+    const auto found = differences(nothing, fresh);
+    return found.empty() ? " " : diff_text(found, secret);
+  }
+  if (c.previous.is_null()) return "  (the previous version has been compacted)\n";
+  const Value before = all ? c.previous : strip_volatile(c.previous);
+  return diff_text(differences(before, after), secret);
+}
+
+std::string name_of(const Change& c, bool with_namespace) {
+  const Value& metadata = c.object["metadata"];
+  std::string name = display_name(*c.resource, metadata["name"].as_string());
+  const std::string& ns = metadata["namespace"].as_string();
+  if (with_namespace && !ns.empty()) name += " in " + ns;
+  return name;
+}
+
+void print_diffs(const History& h, const Request& r) {
+  std::size_t hidden = 0;
+  std::int64_t printed = 0;
+  std::vector<std::string> blocks;
+  // For a whole namespace, changes by controllers would outnumber changes by users.
+  const bool people_only =
+      !r.options.on("all") && r.words.empty() && !std::ranges::all_of(h.changes, by_component);
+  for (auto c = h.changes.rbegin(); c != h.changes.rend(); ++c) {
+    if (r.options.number("limit") > 0 && printed == r.options.number("limit")) break;
+    const bool deletes = c->verb == "modified" && c->object["metadata"].has("deletionTimestamp") &&
+                         !c->previous.is_null() &&
+                         !c->previous["metadata"].has("deletionTimestamp");
+    std::string text = deletes ? " " : changes_text(*c, r.options.on("all"));
+    if (text.empty() || (people_only && by_component(*c))) {
+      ++hidden;
+      continue;
+    }
+    if (text == " ") text.clear();
+    ++printed;
+    std::string head = "revision " + std::to_string(c->revision) + "  " + short_time(c->time);
+    head += "  " + (c->author.empty() ? std::string("(unknown author)") : c->author) + "  ";
+    head += c->verb == "kept" ? "last changed before the retained history: "
+            : deletes         ? "requested the deletion of "
+                              : c->verb + " ";
+    blocks.push_back(head + name_of(*c, r.all_namespaces) + "\n" + text);
+  }
+  for (auto block = blocks.rbegin(); block != blocks.rend(); ++block) {
+    std::fputs(block->c_str(), stdout);
+  }
+  if (hidden > 0) {
+    std::printf("(%zu status-only changes%s hidden; --all shows them)\n", hidden,
+                people_only ? " and changes by controllers" : "");
+  }
+}
+
+void print_documents(const History& h, const Request& r) {
+  Value list = Value::array();
+  const std::size_t limit = r.options.number("limit") > 0
+                                ? static_cast<std::size_t>(r.options.number("limit"))
+                                : h.changes.size();
+  const std::size_t first = h.changes.size() - std::min(limit, h.changes.size());
+  for (std::size_t i = first; i < h.changes.size(); ++i) {
+    const Change& c = h.changes[i];
+    Value one = Value::object({{"revision", c.revision}, {"time", c.time}, {"author", c.author}});
+    one.set("verb", c.verb);
+    one.set("object", c.object);
+    list.push_back(std::move(one));
+  }
+  std::printf("%s%s",
+              r.output == "json" ? api::to_json(list, 4).c_str() : api::to_yaml(list).c_str(),
+              r.output == "json" ? "\n" : "");
+}
+
+Error nothing_found(const Session& s, const Named& named, std::int64_t compacted) {
+  const std::string kept = "revision " + std::to_string(compacted) + " onward";
+  if (named.resource == nullptr) {
+    return {Code::not_found, "nothing changed in namespace " + s.ns + " from " + kept};
+  }
+  if (named.name.empty()) {
+    return {Code::not_found, "no " + std::string(named.resource->plural) + " changed from " + kept};
+  }
+  const std::string where = named.resource->namespaced ? " in namespace " + s.ns : "";
+  return {Code::not_found, display_name(*named.resource, named.name) + " does not exist" + where +
+                               ", and has no history from " + kept +
+                               " (older revisions are compacted)"};
+}
+
+}  // namespace
+
+bool by_component(const Change& c) {
+  static constexpr std::string_view kComponents[] = {
+      "system:kube-", "system:node:", "system:apiserver", "system:serviceaccount:kube-system:"};
+  if (c.author == "system:admin/skiff-supervisor") return true;  // of a local cluster
+  return std::any_of(std::begin(kComponents), std::end(kComponents),
+                     [&](std::string_view name) { return c.author.starts_with(name); });
+}
+
+int history_main(std::vector<std::string> args, ClusterResolver resolver) {
+  return own_main("history", std::move(args), resolver);
+}
+
+int undo_main(std::vector<std::string> args, ClusterResolver resolver) {
+  return own_main("undo", std::move(args), resolver);
+}
+
+Result<Named> parse_one(const std::vector<std::string>& words, bool kind_alone) {
+  SKIFF_TRY(const std::vector<Named> names, kubectl::parse_names(words));
+  const bool one = names.size() == 1 && (kind_alone || !names[0].name.empty());
+  if (!one) return Error{Code::bad_request, "specify one object: TYPE NAME or TYPE/NAME"};
+  return names[0];
+}
+
+Task<Result<History>> fetch_history(Session* s, Named named, std::int64_t limit) {
+  http::Query query;
+  if (named.resource != nullptr) {
+    query.add("group", std::string(named.resource->group));
+    query.add("version", std::string(named.resource->version));
+    query.add("resource", std::string(named.resource->plural));
+    if (!named.name.empty()) query.add("name", named.name);
+  }
+  const bool scoped = named.resource == nullptr || named.resource->namespaced;
+  const bool everywhere = named.name.empty() && s->request.all_namespaces;
+  if (scoped && !everywhere) query.add("namespace", s->ns);
+  query.add("limit", std::to_string(limit));
+  SKIFF_CO_TRY(const auto response,
+               co_await s->get("/skiff/v1/history?" + query.to_string(), "application/json"));
+  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
+  const api::ParseLimits limits{.max_bytes = SIZE_MAX, .max_depth = 1000};
+  SKIFF_CO_TRY(const Value doc, api::parse_json(response.body, limits));
+  const auto is_custom = [](const Value& v) {
+    return api::find_resource(v["group"].as_string(), v["version"].as_string(),
+                              v["resource"].as_string()) == nullptr;
+  };
+  const bool has_custom = std::ranges::any_of(doc["changes"].items(), is_custom);
+  if (has_custom) SKIFF_CO_CHECK(co_await discover_kinds(s));
+  History out;
+  out.revision = doc["revision"].as_int();
+  out.compacted = doc["compacted"].as_int();
+  std::map<std::string, Value> last;  // each object's state after its previous change
+  for (const Value& v : doc["changes"].items()) {
+    Change c;
+    c.revision = v["revision"].as_int();
+    c.time = v["time"].as_string();
+    c.author = v["author"].as_string();
+    c.verb = v["verb"].as_string();
+    c.resource = api::find_resource(v["group"].as_string(), v["version"].as_string(),
+                                    v["resource"].as_string());
+    for (const api::Resource& r : kubectl::discovered_kinds()) {
+      const bool same = r.is(v["group"].as_string(), v["resource"].as_string());
+      if (c.resource == nullptr && same) c.resource = &r;
+    }
+    if (c.resource == nullptr) continue;  // its CRD has been deleted
+    c.object = v["object"];
+    const Value& metadata = c.object["metadata"];
+    const std::string key = std::string(c.resource->group) + "/" + std::string(c.resource->plural) +
+                            "/" + metadata["namespace"].as_string() + "/" +
+                            metadata["name"].as_string();
+    if (const Value* previous = v.find("previous")) {
+      c.previous = *previous;
+    } else if (const auto found = last.find(key); found != last.end() && c.verb != "created") {
+      c.previous = found->second;
+    }
+    last[key] = c.object;
+    out.changes.push_back(std::move(c));
+  }
+  co_return out;
+}
+
+Task<Result<int>> run_history(Session* s) {
+  const Request& r = s->request;
+  const bool documents = r.output == "json" || r.output == "yaml";
+  if (!documents && !r.output.empty() && r.output != "diff") {
+    co_return Error{Code::bad_request, "unknown output \"" + r.output + "\": diff, yaml or json"};
+  }
+  if (r.options.number("limit") < 0)
+    co_return Error{Code::bad_request, "--limit: expected 0 or more"};
+  Named named;
+  if (!r.words.empty()) {
+    SKIFF_CO_CHECK(co_await find_names(s, r.words));  // discovers custom resources
+    SKIFF_CO_TRY(named, parse_one(r.words, true));
+  }
+  // Changes are filtered on the client, so request more than the limit.
+  const std::int64_t requested = documents
+                                     ? r.options.number("limit")
+                                     : r.options.number("limit") * (r.words.empty() ? 100 : 10);
+  SKIFF_CO_TRY(History h, co_await fetch_history(s, named, requested));
+  if (r.words.empty()) {
+    // The Namespace object is cluster-scoped, so the user may lack permission for its history.
+    const Named itself{api::find_resource("", "v1", "namespaces"), s->ns};
+    const Result<History> own = co_await fetch_history(s, itself, requested);
+    for (const Change& c : own ? own->changes : std::vector<Change>()) {
+      if (c.verb != "kept") h.changes.push_back(c);
+    }
+    std::ranges::stable_sort(h.changes, {}, &Change::revision);
+  }
+  if (h.changes.empty()) co_return nothing_found(*s, named, h.compacted);
+  if (documents) {
+    print_documents(h, r);
+  } else {
+    print_diffs(h, r);
+  }
+  co_return 0;
+}
+
+}  // namespace skiff::history

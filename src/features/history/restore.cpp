@@ -1,0 +1,411 @@
+#include "restore.hpp"
+
+#include <algorithm>
+#include <array>
+#include <map>
+#include <optional>
+#include <set>
+
+#include "diff.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/local_path.hpp"
+
+namespace skiff::history {
+namespace {
+
+using api::Resource;
+using api::Value;
+
+// The group and plural of the resources that a controller derives from their owner.
+constexpr std::pair<std::string_view, std::string_view> kDerived[] = {
+    {"", "pods"},
+    {"", "endpoints"},
+    {"apps", "replicasets"},
+    {"apps", "controllerrevisions"},
+    {"batch", "jobs"},
+    {"discovery.k8s.io", "endpointslices"},
+    {"resource.k8s.io", "resourceclaims"},
+    {"storage.k8s.io", "csistoragecapacities"}};
+// Created before everything else, in this order: others need them to be there.
+constexpr std::array<std::string_view, 11> kFirst = {
+    "resourcequotas", "limitranges",     "serviceaccounts",     "secrets",
+    "configmaps",     "roles",           "rolebindings",        "persistentvolumeclaims",
+    "services",       "networkpolicies", "poddisruptionbudgets"};
+// Server-allocated Service fields. Differences in them are not user changes.
+constexpr std::array<std::string_view, 4> kServiceGiven = {"clusterIP", "clusterIPs", "ipFamilies",
+                                                           "ipFamilyPolicy"};
+
+bool is(const Resource& r, std::string_view group, std::string_view plural) {
+  return r.group == group && r.plural == plural;
+}
+
+int rank(const Resource& r) {
+  if (api::find_resource(r.group, r.version, r.plural) == nullptr) return kFirst.size();
+  const auto at = std::find(kFirst.begin(), kFirst.end(), r.plural);
+  return static_cast<int>(at - kFirst.begin());
+}
+
+// Annotations and labels that controllers keep, not users.
+bool is_controllers(std::string_view annotation) {
+  return annotation.starts_with("deployment.kubernetes.io/") ||
+         annotation.starts_with("deprecated.daemonset.") ||
+         annotation.starts_with("endpoints.kubernetes.io/") ||
+         annotation.starts_with("pv.kubernetes.io/") ||
+         annotation.starts_with("volume.kubernetes.io/") ||
+         annotation.starts_with("volume.beta.kubernetes.io/storage-provisioner") ||
+         annotation == "kubernetes.io/service-account.uid" ||
+         annotation == api::local_path::kRestoreFrom;
+}
+
+// Replaces the controller-managed annotations of `doc` with those of `now`.
+void keep_controllers_annotations(Value& doc, const Value& now) {
+  Value merged = Value::object();
+  for (const api::Member& m : doc["metadata"]["annotations"].members()) {
+    if (!is_controllers(m.name)) merged.set(m.name, m.value);
+  }
+  for (const api::Member& m : now["metadata"]["annotations"].members()) {
+    if (is_controllers(m.name)) merged.set(m.name, m.value);
+  }
+  Value& metadata = doc.member("metadata");
+  if (merged.members().empty()) {
+    metadata.erase("annotations");
+  } else {
+    metadata.set("annotations", std::move(merged));
+  }
+}
+
+void take_over(Value& doc, const Value& now, std::string_view section, std::string_view field) {
+  Value& part = doc.member(section);
+  if (!part.is_object()) return;
+  if (const Value* v = now[section].find(field)) {
+    part.set(field, *v);
+  } else {
+    part.erase(field);
+  }
+}
+
+// The token is valid only with the UIDs of this Secret and its ServiceAccount. A controller fills
+// in a new one.
+bool is_token_secret(const Resource& r, const Value& doc) {
+  return is(r, "", "secrets") &&
+         api::corev1::Secret(doc).type() == "kubernetes.io/service-account-token";
+}
+
+// The status is not restored, so it keeps the managers of `now`.
+void restore_managers(Value& doc, const Value& was, const Value& now) {
+  Value entries = Value::array();
+  for (const auto entry : api::object_meta(was).managed_fields()) {
+    if (entry.subresource() != "status") entries.push_back(entry.json());
+  }
+  for (const auto entry : api::object_meta(now).managed_fields()) {
+    if (entry.subresource() == "status") entries.push_back(entry.json());
+  }
+  if (entries.empty()) entries.push_back(Value::object());  // the API's way to say "none"
+  doc.member("metadata").set("managedFields", std::move(entries));
+}
+
+bool has_address(const Value& service) {
+  return service["spec"]["type"].as_string() != "ExternalName" &&
+         service["spec"]["clusterIP"].as_string() != "None";
+}
+
+// Both documents as far as an undo cares.
+Value comparable(const Resource& r, const Value& doc) {
+  Value out = strip_volatile(doc);
+  keep_controllers_annotations(out, Value::object());
+  Value& metadata = out.member("metadata");
+  for (const std::string_view name : {"uid", "creationTimestamp", "deletionTimestamp",
+                                      "deletionGracePeriodSeconds", "ownerReferences"}) {
+    metadata.erase(name);
+  }
+  if (is(r, "", "services") && has_address(doc)) {
+    for (const std::string_view f : kServiceGiven) out.member("spec").erase(f);
+  }
+  if (is(r, "", "pods")) out.member("spec").erase("nodeName");
+  if (is(r, "", "persistentvolumeclaims")) out.member("spec").erase("volumeName");
+  if (is_token_secret(r, doc)) out.member("data").erase("token");
+  return out;
+}
+
+std::string key_of(const Dated& d) {
+  const auto meta = api::object_meta(d.object);
+  return std::string(d.resource->group) + "/" + std::string(d.resource->plural) + "/" +
+         meta.namespace_() + "/" + meta.name();
+}
+
+RestoreStep step_for(RestoreStep::Type type, const Dated& d) {
+  RestoreStep s;
+  s.type = type;
+  s.resource = d.resource;
+  s.name = d.object["metadata"]["name"].as_string();
+  s.ns = d.object["metadata"]["namespace"].as_string();
+  return s;
+}
+
+}  // namespace
+
+Value restored(const Resource& r, const Value& was, const Value& now) {
+  Value doc = strip_volatile(was);
+  Value& metadata = doc.member("metadata");
+  metadata.erase("deletionTimestamp");
+  metadata.erase("deletionGracePeriodSeconds");
+  take_over(doc, now, "metadata", "uid");
+  take_over(doc, now, "metadata", "resourceVersion");
+  take_over(doc, now, "metadata", "creationTimestamp");
+  take_over(doc, now, "metadata", "ownerReferences");
+  keep_controllers_annotations(doc, now);
+  if (is(r, "", "services") && has_address(was) && has_address(now)) {
+    for (const std::string_view f : kServiceGiven) take_over(doc, now, "spec", f);
+  }
+  if (is(r, "", "pods")) take_over(doc, now, "spec", "nodeName");
+  if (is(r, "", "persistentvolumeclaims")) take_over(doc, now, "spec", "volumeName");
+  if (is_token_secret(r, was)) take_over(doc, now, "data", "token");
+  restore_managers(doc, was, now);
+  if (const Value* status = now.find("status")) doc.set("status", *status);
+  return doc;
+}
+
+Value recreated(const Resource& r, const Value& was) {
+  Value doc = strip_volatile(was);
+  Value& metadata = doc.member("metadata");
+  for (const std::string_view name :
+       {"uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds",
+        // With the UID of a deleted owner, it would be garbage collected (restore_owners.hpp).
+        "ownerReferences"}) {
+    metadata.erase(name);
+  }
+  const Value none = Value::object();
+  keep_controllers_annotations(doc, none);
+  restore_managers(doc, was, none);
+  if (is_token_secret(r, was)) doc.member("data").erase("token");
+  if (is(r, "", "pods")) doc.member("spec").erase("nodeName");
+  if (is(r, "", "persistentvolumeclaims")) doc.member("spec").erase("volumeName");
+  if (is(r, "batch", "jobs") && !doc["spec"]["manualSelector"].as_bool()) {
+    // The server generates these from the new UID.
+    doc.member("spec").erase("selector");
+    Value& labels = doc.member("spec").member("template").member("metadata").member("labels");
+    for (const char* name : {"controller-uid", "batch.kubernetes.io/controller-uid"})
+      labels.erase(name);
+  }
+  return doc;
+}
+
+bool equal_ignoring_volatile(const Resource& r, const Value& was, const Value& now) {
+  return comparable(r, was) == comparable(r, now);
+}
+
+namespace {
+
+bool has_controller(const Dated& d) {
+  return std::ranges::any_of(api::object_meta(d.object).owner_references(),
+                             [](auto owner) { return owner.controller(); });
+}
+
+bool is_ephemeral_claim(const Dated& d) {
+  return is(*d.resource, "", "persistentvolumeclaims") &&
+         std::ranges::any_of(api::object_meta(d.object).owner_references(),
+                             [](auto owner) { return owner.kind() == "Pod"; });
+}
+
+// Recreating a finished Job would run it again.
+bool is_finished(const Dated& d) {
+  return is(*d.resource, "batch", "jobs") && (api::is_condition_true(d.object, "Complete") ||
+                                              api::is_condition_true(d.object, "Failed"));
+}
+
+// A controller would recreate its PVC, but with an empty volume.
+bool had_data(const Dated& d) {
+  return is(*d.resource, "", "persistentvolumeclaims") &&
+         !d.object["spec"]["volumeName"].as_string().empty() && !is_ephemeral_claim(d);
+}
+
+// StatefulSet PVCs (TEMPLATE-SET-ORDINAL) have no owner by default, so that data outlives the set.
+// Undoing its creation or scaling must not delete them.
+class StatefulClaims {
+ public:
+  void add(const std::vector<Dated>& objects) {
+    for (const Dated& d : objects) {
+      if (!is(*d.resource, "apps", "statefulsets")) continue;
+      for (const Value& claim : d.object["spec"]["volumeClaimTemplates"].items()) {
+        prefixes_.insert(claim["metadata"]["name"].as_string() + "-" +
+                         d.object["metadata"]["name"].as_string() + "-");
+      }
+    }
+  }
+  bool contains(const Dated& d) const {
+    if (!is(*d.resource, "", "persistentvolumeclaims")) return false;
+    const std::string& name = d.object["metadata"]["name"].as_string();
+    return prefixes_.contains(name.substr(0, name.find_last_not_of("0123456789") + 1));
+  }
+
+ private:
+  std::set<std::string> prefixes_;
+};
+
+// Compares the objects of an earlier revision with the current ones.
+class Comparison {
+ public:
+  Comparison(const std::vector<Dated>& was, const std::vector<Dated>& now) {
+    claims_.add(was);
+    claims_.add(now);
+    for (const Dated& d : now) current_[key_of(d)] = &d;
+  }
+
+  // The current object with the name of `was`, or null.
+  const Dated* current(const Dated& was) const {
+    const auto found = current_.find(key_of(was));
+    return found == current_.end() ? nullptr : found->second;
+  }
+  bool is_managed(const Dated& d) const {
+    return has_controller(d) || is_derived(d) || claims_.contains(d);
+  }
+  bool differs(const Dated& was) const {
+    const Dated* now = current(was);
+    return now == nullptr || (is_terminating(*now) && !is_terminating(was)) ||
+           !equal_ignoring_volatile(*was.resource, was.object, now->object);
+  }
+  // Requires differs(was).
+  std::optional<Omission> omission(const Dated& was) const {
+    if (is_derived(was)) return Omission::derived;
+    const Dated* now = current(was);
+    if (now == nullptr) {
+      if (claims_.contains(was) && !had_data(was)) return Omission::derived;
+      if (is_finished(was)) return Omission::finished_job;
+      return std::nullopt;
+    }
+    if (is_terminating(*now)) return Omission::terminating;
+    // A controller that replaced a deleted Secret or ConfigMap may have generated other data.
+    const bool regenerated =
+        (is(*was.resource, "", "secrets") || is(*was.resource, "", "configmaps")) &&
+        api::object_meta(was.object).uid() != api::object_meta(now->object).uid();
+    if (is_managed(was) && !regenerated) return Omission::controlled;
+    return std::nullopt;
+  }
+
+ private:
+  static bool is_terminating(const Dated& d) {
+    return d.object["metadata"].has("deletionTimestamp");
+  }
+
+  StatefulClaims claims_;
+  std::map<std::string, const Dated*> current_;
+};
+
+// The length of the longest chain of owners above each UID. Chains may be cycles, so it is bounded.
+std::map<std::string, int> owner_depths(const std::vector<Dated>& objects) {
+  constexpr int kMaxDepth = 16;
+  std::map<std::string, int> depths;
+  for (int round = 0; round < kMaxDepth; ++round) {
+    for (const Dated& d : objects) {
+      const auto meta = api::object_meta(d.object);
+      for (const auto owner : meta.owner_references()) {
+        int& depth = depths[meta.uid()];
+        depth = std::max(depth, depths[owner.uid()] + 1);
+      }
+    }
+  }
+  return depths;
+}
+
+}  // namespace
+
+bool is_derived(const Dated& d) {
+  if (is_ephemeral_claim(d)) return true;
+  const auto meta = api::object_meta(d.object);
+  const bool endpoints = is(*d.resource, "", "endpoints");
+  if (endpoints && meta.labels()["endpoints.kubernetes.io/managed-by"] == "endpoint-controller") {
+    return true;
+  }
+  const bool of_api_server = meta.namespace_() == "default" && meta.name() == "kubernetes";
+  if (of_api_server && (endpoints || is(*d.resource, "discovery.k8s.io", "endpointslices")))
+    return true;
+  return has_controller(d) &&
+         std::ranges::count(kDerived, std::pair(d.resource->group, d.resource->plural)) > 0;
+}
+
+std::vector<Dated> dependents_of(const std::string& uid, const std::vector<Dated>& objects) {
+  std::multimap<std::string, const Dated*> by_owner;
+  for (const Dated& d : objects) {
+    for (const auto owner : api::object_meta(d.object).owner_references())
+      by_owner.emplace(owner.uid(), &d);
+  }
+  std::vector<Dated> out;
+  std::set<std::string> seen{uid};
+  for (std::vector<std::string> owners{uid}; !owners.empty();) {
+    const auto [begin, end] = by_owner.equal_range(owners.back());
+    owners.pop_back();
+    for (auto it = begin; it != end; ++it) {
+      const std::string& dependent = api::object_meta(it->second->object).uid();
+      if (!seen.insert(dependent).second) continue;
+      owners.push_back(dependent);
+      out.push_back(*it->second);
+    }
+  }
+  return out;
+}
+
+Omissions find_omissions(const std::vector<Dated>& was, const std::vector<Dated>& now) {
+  const Comparison comparison(was, now);
+  Omissions out;
+  for (const Dated& d : was) {
+    const auto omission = comparison.differs(d) ? comparison.omission(d) : std::nullopt;
+    if (omission) out.objects.emplace(&d, *omission);
+    const Dated* there = comparison.current(d);
+    if (there == nullptr || !had_data(d)) continue;
+    const api::corev1::PersistentVolumeClaim claim(there->object);
+    const std::string& volume = api::corev1::PersistentVolumeClaim(d.object).spec().volume_name();
+    if (claim.spec().volume_name() == volume) continue;
+    if (claim.metadata().annotations()[api::local_path::kRestoreFrom] == volume) continue;
+    out.replaced_claims.push_back(claim.metadata().name());
+  }
+  return out;
+}
+
+std::vector<RestoreStep> plan_restore(const std::vector<Dated>& was,
+                                      const std::vector<Dated>& now) {
+  const Comparison comparison(was, now);
+  std::set<const Dated*> matched;
+  std::vector<RestoreStep> creates;
+  std::vector<RestoreStep> updates;
+  std::vector<RestoreStep> removals;
+  for (const Dated& d : was) {
+    const Dated* here = comparison.current(d);
+    matched.insert(here);
+    if (!comparison.differs(d) || comparison.omission(d)) continue;
+    if (here == nullptr) {
+      RestoreStep s = step_for(RestoreStep::Type::create, d);
+      s.document = recreated(*d.resource, d.object);
+      s.before = d.object;
+      creates.push_back(std::move(s));
+    } else {
+      RestoreStep s = step_for(RestoreStep::Type::update, d);
+      s.document = restored(*d.resource, d.object, here->object);
+      s.before = here->object;
+      updates.push_back(std::move(s));
+    }
+  }
+  for (const Dated& d : now) {
+    if (matched.contains(&d) || comparison.is_managed(d)) continue;
+    RestoreStep s = step_for(RestoreStep::Type::remove, d);
+    s.document = d.object;
+    s.uid = d.object["metadata"]["uid"].as_string();
+    s.revision = d.object["metadata"]["resourceVersion"].as_string();
+    removals.push_back(std::move(s));
+  }
+  const auto before = [](const RestoreStep& a, const RestoreStep& b) {
+    return rank(*a.resource) < rank(*b.resource);
+  };
+  std::map<std::string, int> depths = owner_depths(was);
+  std::ranges::stable_sort(creates, {}, [&](const RestoreStep& s) {
+    return std::pair(rank(*s.resource), -depths[api::object_meta(s.before).uid()]);
+  });
+  std::stable_sort(updates.begin(), updates.end(), before);
+  std::stable_sort(removals.begin(), removals.end(),
+                   [&](const RestoreStep& a, const RestoreStep& b) { return before(b, a); });
+  std::move(updates.begin(), updates.end(), std::back_inserter(creates));
+  std::move(removals.begin(), removals.end(), std::back_inserter(creates));
+  return creates;
+}
+
+}  // namespace skiff::history

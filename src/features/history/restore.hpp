@@ -1,0 +1,70 @@
+// The pure part of `skiff undo`: computes the writes that restore objects to an earlier state.
+#pragma once
+
+#include <map>
+#include <string>
+#include <vector>
+
+#include "skiff/api/schema.hpp"
+#include "skiff/api/value.hpp"
+
+namespace skiff::history {
+
+// How often a write is tried if only the object's status keeps changing.
+inline constexpr int kMaxUndoAttempts = 10;
+
+struct RestoreStep {
+  enum class Type : std::uint8_t { create, update, remove };
+  Type type = Type::update;
+  const api::Resource* resource = nullptr;
+  std::string name;
+  std::string ns;
+  api::Value document;  // the object to write; for remove, the live object
+  api::Value before;    // for update, the live object; for create, the deleted one
+  // For remove: the UID precondition.
+  std::string uid;
+  std::string revision;
+};
+
+// Returns `was` as an update of `now`. It keeps the current identity, status and immutable fields,
+// so that a concurrent write causes a conflict. The restored fields get their earlier managers.
+api::Value restored(const api::Resource& resource, const api::Value& was, const api::Value& now);
+
+// Returns `was` for recreation, without identity, status, owners and server-assigned fields.
+api::Value recreated(const api::Resource& resource, const api::Value& was);
+
+// Whether writing `was` over `now` would change anything but noise.
+bool equal_ignoring_volatile(const api::Resource& resource, const api::Value& was,
+                             const api::Value& now);
+
+struct Dated {
+  const api::Resource* resource = nullptr;
+  api::Value object;
+};
+
+// Returns true for the objects that hold nothing but what their controller derives from others,
+// such as the pods of a ReplicaSet. A controller's Secrets, for example, may hold generated data.
+bool is_derived(const Dated& object);
+
+// Returns those of `objects` that have the object with this UID as a direct or indirect owner.
+std::vector<Dated> dependents_of(const std::string& uid, const std::vector<Dated>& objects);
+
+// Plans the writes that turn `now` into `was`: creates in dependency order, dependents before their
+// owners, then updates, then deletes. Objects that have a controller are not deleted.
+std::vector<RestoreStep> plan_restore(const std::vector<Dated>& was, const std::vector<Dated>& now);
+
+// Why an object that is missing or has changed is not restored.
+enum class Omission : std::uint8_t {
+  derived,       // see is_derived(); also a StatefulSet's PVC that had no volume
+  controlled,    // it still exists, and its controller may depend on its current state
+  finished_job,  // it would run again
+  terminating,   // it can be recreated only after its deletion has completed
+};
+// Everything of `was` that plan_restore() does not bring back.
+struct Omissions {
+  std::map<const Dated*, Omission> objects;  // points into `was`
+  std::vector<std::string> replaced_claims;  // a PVC of that name exists, with another volume
+};
+Omissions find_omissions(const std::vector<Dated>& was, const std::vector<Dated>& now);
+
+}  // namespace skiff::history

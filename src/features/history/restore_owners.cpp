@@ -1,0 +1,119 @@
+#include "restore_owners.hpp"
+
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/base/text.hpp"
+#include "undo_admission.hpp"
+
+namespace skiff::history {
+namespace {
+
+using api::metav1::OwnerReference;
+
+// managedFields identify an owner reference by its UID.
+void rename_managed_owner(api::Value& object, const std::string& from, const std::string& to) {
+  const auto key = [](const std::string& uid) { return R"(k:{"uid":")" + uid + R"("})"; };
+  api::Value* entries = object.member("metadata").find("managedFields");
+  if (entries == nullptr) return;
+  for (api::Value& entry : entries->mutable_items()) {
+    api::Value owned = entry["fieldsV1"]["f:metadata"]["f:ownerReferences"][key(from)];
+    if (owned.is_null()) continue;
+    api::Value& owners = entry.member("fieldsV1").member("f:metadata").member("f:ownerReferences");
+    owners.erase(key(from));
+    owners.set(key(to), std::move(owned));
+  }
+}
+
+// Adds the reference `old` to `object`, with the UID that the owner has now. Returns a line for the
+// report, or "" if the reference is there.
+Task<Result<std::string>> add_owner(Session* s, const Dated* was, OwnerReference old,
+                                    api::Value* object) {
+  const api::Resource* kind = kubectl::resource_of(old.json());
+  api::Value owner;
+  if (kind != nullptr) {
+    const Named named{kind, old.name(), api::object_meta(was->object).namespace_()};
+    std::string path = client::path_of(s->ref_of(named));
+    SKIFF_CO_TRY(owner, co_await read_document(s, std::move(path)));
+  }
+  const std::string name = display_name(*was->resource, api::object_meta(was->object).name());
+  const std::string owner_name =
+      kind != nullptr ? display_name(*kind, old.name()) : old.kind() + " " + old.name();
+  const std::string uid = api::object_meta(owner).uid();
+  std::vector<api::Value> references;
+  bool other_controller = false;
+  for (const OwnerReference current : api::object_meta(*object).owner_references()) {
+    if (current.uid() == uid) co_return std::string();
+    if (current.uid() == old.uid()) continue;
+    other_controller = other_controller || (current.controller() && old.controller());
+    references.push_back(current.json());
+  }
+  const std::string failure = "warning: " + name + " is no longer owned by " + owner_name;
+  if (owner.is_null()) co_return failure + ", which does not exist\n";
+  if (owner["metadata"].has("deletionTimestamp")) co_return failure + ", which is being deleted\n";
+  if (other_controller) co_return failure + ", because it has another controller\n";
+  references.push_back(old.json());
+  references.back().set("uid", uid);
+  object->member("metadata").set("ownerReferences", api::Value::array(std::move(references)));
+  rename_managed_owner(*object, old.uid(), uid);
+  co_return name + " is owned by " + owner_name + " again\n";
+}
+
+}  // namespace
+
+Task<Result<Dependents>> find_dependents(Session* s, std::string owner_uid, UndoScope scope,
+                                         std::int64_t revision) {
+  SKIFF_CO_TRY(const ObjectSet was, co_await read_objects(s, scope, revision));
+  Dependents out;
+  out.warnings = was.warnings;
+  if (was.error) {
+    out.warnings += "warning: dependents are not restored if they are " +
+                    join(was.unreadable, ", ") + ": " + was.error->message + "\n";
+  }
+  std::vector<Dated> dependents = dependents_of(owner_uid, was.objects);
+  for (Dated& d : dependents) {
+    const auto meta = api::object_meta(d.object);
+    const Named named{d.resource, meta.name(), meta.namespace_()};
+    std::string path = client::path_of(s->ref_of(named));
+    SKIFF_CO_TRY(api::Value now, co_await read_document(s, std::move(path)));
+    if (now["metadata"].has("deletionTimestamp") && !is_derived(d)) {
+      co_return bad_request("its dependent " + display_name(*d.resource, meta.name()) +
+                            " is being deleted; retry once the deletion completes");
+    }
+    if (api::object_meta(now).uid() == meta.uid()) {
+      if (!is_derived(d)) out.surviving.push_back(std::move(d));
+      continue;
+    }
+    if (!now.is_null()) out.replacements.push_back({d.resource, std::move(now)});
+    out.deleted.push_back(std::move(d));
+  }
+  co_return out;
+}
+
+Task<Result<std::string>> restore_owners(Session* s, const Dated* was) {
+  const auto meta = api::object_meta(was->object);
+  if (meta.owner_references().empty()) co_return std::string();
+  SKIFF_CO_CHECK(co_await discover_kinds(s));
+  const Named named{was->resource, meta.name(), meta.namespace_()};
+  const client::Ref ref = s->ref_of(named);
+  const std::string path = client::path_of(ref);
+  client::WriteOptions options;
+  options.field_manager = kUndoManager;
+  for (int attempt = 1;; ++attempt) {
+    // Unlike the client's objects, the document has managedFields.
+    SKIFF_CO_TRY(const api::Value now, co_await read_document(s, path));
+    if (now.is_null()) co_return Error{Code::not_found, "it does not exist"};
+    api::Value next = now;
+    std::string lines;
+    for (const OwnerReference owner : meta.owner_references()) {
+      SKIFF_CO_TRY(const std::string line, co_await add_owner(s, was, owner, &next));
+      lines += line;
+    }
+    if (next == now) co_return lines;
+    const auto written = co_await s->client.update(ref, std::move(next), options);
+    if (written) co_return lines;
+    if (written.error().code != Code::conflict || attempt == kMaxUndoAttempts) {
+      co_return written.error();
+    }
+  }
+}
+
+}  // namespace skiff::history

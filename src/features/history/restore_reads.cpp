@@ -1,0 +1,87 @@
+#include "restore_reads.hpp"
+
+#include <set>
+
+namespace skiff::history {
+namespace {
+
+std::string qualified_plural(const api::Resource& r) {
+  return std::string(r.plural) + (r.group.empty() ? "" : ".") + std::string(r.group);
+}
+
+// One version of each resource of `scope`.
+Task<Result<std::vector<const api::Resource*>>> restorable_kinds(Session* s, UndoScope scope,
+                                                                 std::string* warnings) {
+  SKIFF_CO_CHECK(co_await discover_kinds(s));
+  auto reading = read_document(s, kDefinitionsPath);
+  const Result<api::Value> crds = co_await std::move(reading);
+  if (!crds && crds.error().code != Code::forbidden) co_return crds.error();
+  if (!crds) {
+    *warnings += "warning: custom resources are not restored: " + crds.error().message + "\n";
+  }
+  std::set<std::string> seen;
+  const auto counts = [&](const api::Resource& r) {
+    const bool in_scope =
+        scope == UndoScope::everything || r.namespaced == (scope == UndoScope::session_namespace);
+    return in_scope && !r.is_volatile && r.allows(api::kList) && r.allows(api::kCreate) &&
+           r.group == r.storage_group && r.version == r.storage_version &&
+           seen.insert(qualified_plural(r)).second;
+  };
+  std::vector<const api::Resource*> kinds;
+  for (const api::Resource& r : api::resources()) {
+    if (counts(r)) kinds.push_back(&r);
+  }
+  for (const api::Resource& r : kubectl::discovered_kinds()) {
+    if (!crds || !counts(r)) continue;
+    const std::string name = qualified_plural(r);
+    const auto defines = [&](const api::Value& crd) {
+      return crd["metadata"]["name"].as_string() == name;
+    };
+    if (std::ranges::any_of((*crds)["items"].items(), defines)) {
+      kinds.push_back(&r);
+    } else {
+      *warnings += "warning: " + name + " are not restored: an aggregated API has no history\n";
+    }
+  }
+  co_return kinds;
+}
+
+}  // namespace
+
+Task<Result<api::Value>> read_document(Session* s, std::string path) {
+  SKIFF_CO_TRY(const auto response, co_await s->get(std::move(path), "application/json"));
+  if (response.status == 404) co_return api::Value();
+  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
+  const api::ParseLimits limits{.max_bytes = SIZE_MAX, .max_depth = 1000};
+  co_return api::parse_json(response.body, limits);
+}
+
+std::string exactly(std::int64_t revision) {
+  return "?resourceVersion=" + std::to_string(revision) + "&resourceVersionMatch=Exact";
+}
+
+Task<Result<ObjectSet>> read_objects(Session* s, UndoScope scope, std::int64_t revision) {
+  ObjectSet out;
+  SKIFF_CO_TRY(const auto kinds, co_await restorable_kinds(s, scope, &out.warnings));
+  for (const api::Resource* kind : kinds) {
+    client::Ref ref = s->ref_of(*kind);
+    if (scope == UndoScope::everything) ref.ns.clear();
+    std::string path = client::path_of(ref);
+    if (revision > 0) path += exactly(revision);
+    const Result<api::Value> list = co_await read_document(s, std::move(path));
+    if (!list) {
+      out.unreadable.push_back(qualified_plural(*kind));
+      if (!out.error) out.error = list.error();
+      continue;
+    }
+    for (const api::Value& item : (*list)["items"].items()) {
+      Dated d{kind, item};
+      d.object.set("apiVersion", (*list)["apiVersion"]);
+      d.object.set("kind", kind->kind);
+      out.objects.push_back(std::move(d));
+    }
+  }
+  co_return out;
+}
+
+}  // namespace skiff::history

@@ -1,0 +1,97 @@
+#include "restore_volumes.hpp"
+
+#include "skiff/api/local_path.hpp"
+#include "skiff/api/views/core.hpp"
+
+namespace skiff::history {
+namespace {
+
+using api::Value;
+using api::corev1::PersistentVolume;
+using api::corev1::PersistentVolumeClaim;
+
+constexpr const char* kSelectedNode = "volume.kubernetes.io/selected-node";
+constexpr const char* kStorageProvisioner = "volume.kubernetes.io/storage-provisioner";
+
+bool recreates_claim(const RestoreStep& step) {
+  return step.type == RestoreStep::Type::create && step.resource->is("", "persistentvolumeclaims");
+}
+
+bool is_being_reclaimed(const api::Object& volume) {
+  const auto spec = PersistentVolume(volume.root()).spec();
+  return volume.deleting() || (spec.persistent_volume_reclaim_policy().str() == "Delete" &&
+                               !spec.claim_ref().uid().empty());
+}
+
+// Returns the volume, or null if it is deleted. Waits briefly for a deletion in progress.
+Task<Result<client::ObjectPtr>> settled_volume(Session* s, std::string name) {
+  const client::Ref ref = client::resources::kPersistentVolumes.at("", name);
+  for (int attempt = 0;; ++attempt) {
+    Result<client::ObjectPtr> volume = co_await s->client.get(ref);
+    if (!volume && volume.error().code == Code::not_found) co_return client::ObjectPtr();
+    if (!volume || !is_being_reclaimed(**volume) || attempt == 50) co_return volume;
+    co_await s->env.clock->sleep_for(200ms);
+  }
+}
+
+Task<Result<std::string>> use_retained_data(Session* s, RestoreStep* step) {
+  const PersistentVolumeClaim claim(step->before);
+  const std::string& volume = claim.spec().volume_name();
+  const std::string& node = claim.metadata().annotations()[kSelectedNode];
+  if (claim.metadata().annotations()[kStorageProvisioner] != api::local_path::kProvisioner) {
+    co_return "volume " + volume + " was deleted";
+  }
+  auto request = s->get("/api/v1/nodes/" + http::percent_encode(node) + "/proxy/released-volumes",
+                        "application/json");
+  SKIFF_CO_TRY(const auto response, co_await std::move(request));
+  if (response.status != 200) {
+    co_return "failed to ask node " + node + " for the data of volume " + volume + ": " +
+        client::error_from_response(response.status, response.body).message;
+  }
+  SKIFF_CO_TRY(const Value retained, api::parse_json(response.body));
+  if (std::ranges::count(retained.items(), Value(step->ns + "_" + volume)) == 0) {
+    co_return "node " + node + " no longer has the data of volume " + volume;
+  }
+  Value& annotations = step->document.member("metadata").member("annotations");
+  annotations.set(kSelectedNode, node);
+  annotations.set(api::local_path::kRestoreFrom, volume);
+  co_return std::string();
+}
+
+}  // namespace
+
+Task<Result<std::string>> plan_volume(Session* s, RestoreStep* step) {
+  const PersistentVolumeClaim claim(step->before);
+  const std::string name = claim.spec().volume_name();
+  if (!recreates_claim(*step) || name.empty()) co_return std::string();
+  const Result<client::ObjectPtr> volume = co_await settled_volume(s, name);
+  if (!volume) co_return "failed to read volume " + name + ": " + volume.error().message;
+  if (!*volume) co_return co_await use_retained_data(s, step);
+  const auto owner = PersistentVolume((*volume)->root()).spec().claim_ref();
+  const bool same_claim = owner.namespace_() == step->ns && owner.name() == step->name;
+  if (owner.is_set() && !same_claim) co_return "volume " + name + " is bound to another PVC";
+  if (is_being_reclaimed(**volume)) {
+    co_return "volume " + name + " is still being deleted; check that its node is running";
+  }
+  step->document.member("spec").set("volumeName", name);
+  co_return std::string();
+}
+
+Task<Result<void>> rebind_volume(Session* s, const RestoreStep* step) {
+  const std::string name = PersistentVolumeClaim(step->document).spec().volume_name();
+  if (!recreates_claim(*step) || name.empty()) co_return Result<void>();
+  const client::Ref ref = client::resources::kPersistentVolumes.at("", name);
+  SKIFF_CO_TRY(const client::ObjectPtr volume, co_await s->client.get(ref));
+  const auto owner = PersistentVolume(volume->root()).spec().claim_ref();
+  if (owner.namespace_() != step->ns || owner.name() != step->name) co_return Result<void>();
+  // Without a UID, the reference reserves the volume for the next claim of that name.
+  Value next = volume->root();
+  next.member("spec").member("claimRef").erase("uid");
+  next.member("spec").member("claimRef").erase("resourceVersion");
+  client::WriteOptions options;
+  options.dry_run = s->request.all;
+  const auto written = co_await s->client.update(ref, std::move(next), options);
+  co_return written ? Result<void>() : written.error();
+}
+
+}  // namespace skiff::history

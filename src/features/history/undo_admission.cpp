@@ -1,0 +1,77 @@
+#include "undo_admission.hpp"
+
+#include "skiff/base/text.hpp"
+#include "skiff/registry/stored_items.hpp"
+
+namespace skiff::history {
+namespace {
+
+using registry::WriteContext;
+using RegistryWrite = registry::Registry::Write;
+
+constexpr std::string_view kTrialPrefix = "skiff-undo@";
+
+// Returns 0 unless the request is a dry run by undo_trial_manager().
+store::Revision trial_revision(const WriteContext& context) {
+  const std::string_view manager = context.manager;
+  if (!context.dry_run || !manager.starts_with(kTrialPrefix)) return 0;
+  return parse_integer<store::Revision>(manager.substr(kTrialPrefix.size())).value_or(0);
+}
+
+std::string core_key(std::string_view plural, const std::string& ns, const std::string& name) {
+  return registry::key_range({api::find_resource("", "v1", plural), ns, name, ""}).begin;
+}
+
+// The store keys of the objects without which admission refuses `write`.
+std::vector<std::string> prerequisites(const RegistryWrite& write) {
+  const registry::Target& target = write.target;
+  if (write.type != RegistryWrite::Type::create || target.ns.empty()) return {};
+  std::vector<std::string> keys{core_key("namespaces", "", target.ns)};
+  const std::string& account = api::corev1::Pod(write.object).spec().service_account_name();
+  if (target.resource->is("", "pods") && !account.empty()) {
+    keys.push_back(core_key("serviceaccounts", target.ns, account));
+  }
+  return keys;
+}
+
+class UndoPlugin final : public registry::AdmissionPlugin {
+ public:
+  explicit UndoPlugin(store::Store& store) : store_(store) {}
+
+  bool handles(const api::Resource&) const override { return false; }
+  bool needs_preparation(const RegistryWrite& write, const WriteContext& context) override {
+    return write.type != RegistryWrite::Type::remove &&
+           (context.manager == kUndoManager || trial_revision(context) > 0);
+  }
+  Task<Result<void>> prepare(std::vector<const RegistryWrite*> writes,
+                             WriteContext* context) override {
+    if (context->manager == kUndoManager) context->keep_managed_fields = true;
+    const store::Revision revision = trial_revision(*context);
+    if (revision <= 0 || !context->authorize_revision) co_return Result<void>();
+    SKIFF_CO_CHECK(co_await context->authorize_revision(revision));
+    for (const RegistryWrite* write : writes) {
+      for (const std::string& key : prerequisites(*write)) {
+        if (store_.get(key)) continue;
+        auto reading = store_.get_at(key, revision);
+        const Result<store::ItemPtr> item = co_await std::move(reading);
+        if (item) context->assumed_objects.push_back(*item);  // else admission reports it missing
+      }
+    }
+    co_return Result<void>();
+  }
+
+ private:
+  store::Store& store_;
+};
+
+}  // namespace
+
+std::string undo_trial_manager(store::Revision revision) {
+  return std::string(kTrialPrefix) + std::to_string(revision);
+}
+
+std::shared_ptr<registry::AdmissionPlugin> make_undo_plugin(store::Store& store) {
+  return std::make_shared<UndoPlugin>(store);
+}
+
+}  // namespace skiff::history

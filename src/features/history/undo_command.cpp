@@ -1,0 +1,586 @@
+// skiff undo: rolls an object or namespace back to an earlier state with new writes.
+#include <cstdio>
+
+#include "commands.hpp"
+#include "diff.hpp"
+#include "restore_owners.hpp"
+#include "restore_volumes.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/local_path.hpp"
+#include "skiff/history/undo.hpp"
+#include "undo_admission.hpp"
+
+namespace skiff::history {
+namespace {
+
+// Whether the path of one of the error's causes contains `field`.
+bool names_field(const Error& error, std::string_view field) {
+  return error.details && std::ranges::any_of(error.details->causes, [&](const Cause& cause) {
+           return cause.field.find(field) != std::string::npos;
+         });
+}
+
+using api::Value;
+
+std::string compacted_error(std::int64_t revision, std::int64_t compacted) {
+  return "revision " + std::to_string(revision) + " has been compacted: the oldest that can be " +
+         "restored is " + std::to_string(compacted) +
+         " (raise --history and --history-bytes on the server to retain more)";
+}
+
+// Explains a 410 response to a read at `revision`.
+Task<Error> unreadable_revision(Session* s, std::int64_t revision) {
+  auto reading = read_document(s, "/skiff/v1/store");
+  const Result<Value> store = co_await std::move(reading);
+  const std::int64_t oldest = store ? (*store)["compacted"].as_int() : 0;
+  if (revision < oldest) co_return bad_request(compacted_error(revision, oldest));
+  co_return bad_request(
+      "failed to read revision " + std::to_string(revision) +
+      ": it has been compacted, or you lack permission for the history subresource");
+}
+
+// The change to be undone: the object's deletion, whoever requested it, else the last change that
+// was a user's and more than noise, else the last that was more than noise.
+const Change* change_to_undo(const History& h) {
+  const Change* fallback = nullptr;
+  for (auto c = h.changes.rbegin(); c != h.changes.rend(); ++c) {
+    if (c->verb == "kept") continue;
+    const bool noise = c->verb == "modified" && !c->previous.is_null() &&
+                       equal_ignoring_volatile(*c->resource, c->previous, c->object);
+    // A deletion that waits for finalizers is a modification, followed by a controller's deletion.
+    const bool deletes = c->object["metadata"].has("deletionTimestamp") && !c->previous.is_null() &&
+                         !c->previous["metadata"].has("deletionTimestamp");
+    if (deletes) return &*c;
+    if (noise || c->previous["metadata"].has("deletionTimestamp")) continue;
+    if (!by_component(*c) || h.changes.back().verb == "deleted") return &*c;
+    if (fallback == nullptr) fallback = &*c;
+  }
+  return fallback;
+}
+
+Task<Result<void>> recreate(Session* s, const RestoreStep* step, client::Ref ref,
+                            client::WriteOptions options) {
+  SKIFF_CO_CHECK(co_await rebind_volume(s, step));
+  client::Ref place = ref;
+  place.name.clear();
+  Value document = step->document;
+  auto done = co_await s->client.create(place, std::move(document), options);
+  Value other = step->document;
+  for (int attempt = 0; attempt < 2 && !done && done.error().code == Code::invalid; ++attempt) {
+    // If an address or node port is now in use, let the cluster allocate another.
+    if (names_field(done.error(), "clusterIP")) {
+      other.member("spec").erase("clusterIP");
+      other.member("spec").erase("clusterIPs");
+    } else if (names_field(done.error(), "nodePort")) {
+      for (Value& port : other.member("spec").member("ports").mutable_items())
+        port.erase("nodePort");
+    } else {
+      break;
+    }
+    done = co_await s->client.create(place, other, options);
+  }
+  if (done) co_return Result<void>();
+  if (done.error().code == Code::already_exists) {
+    // It was created concurrently, e.g. a new namespace's ServiceAccount by a controller. That is
+    // fine if the object is the same.
+    const auto there = co_await read_document(s, client::path_of(ref));
+    const bool same = there && !there->is_null() &&
+                      equal_ignoring_volatile(*step->resource, step->document, *there);
+    if (same) co_return Result<void>();
+    // A new namespace gets this one from a controller, without the user's changes to it.
+    const bool automatic = step->resource->is("", "serviceaccounts") && step->name == "default";
+    if (automatic && there && !there->is_null()) {
+      Value merged = restored(*step->resource, step->document, *there);
+      done = co_await s->client.update(ref, std::move(merged), options);
+      if (done) co_return Result<void>();
+    }
+  }
+  co_return done.error();
+}
+
+// Replaces or deletes the inspected object. Concurrent status-only changes are not conflicts.
+Task<Result<void>> write_over(Session* s, const RestoreStep* step, client::Ref ref,
+                              client::WriteOptions options) {
+  const bool removes = step->type == RestoreStep::Type::remove;
+  const Value seen = removes ? step->document : step->before;
+  Value now = seen;
+  for (int attempt = 1;; ++attempt) {
+    Result<client::ObjectPtr> done = Error{};
+    if (removes) {
+      client::DeleteOptions gone;
+      gone.propagation_policy = "Background";
+      gone.uid = step->uid;
+      gone.resource_version = now["metadata"]["resourceVersion"].as_string();
+      gone.dry_run = options.dry_run;
+      done = co_await s->client.remove(ref, gone);
+    } else {
+      Value document = restored(*step->resource, step->document, now);
+      done = co_await s->client.update(ref, std::move(document), options);
+    }
+    if (done) co_return Result<void>();
+    if (done.error().code != Code::conflict || attempt == kMaxUndoAttempts) co_return done.error();
+    SKIFF_CO_TRY(now, co_await read_document(s, client::path_of(ref)));
+    const bool same = now["metadata"]["uid"] == seen["metadata"]["uid"] &&
+                      equal_ignoring_volatile(*step->resource, seen, now);
+    if (!same) co_return done.error();
+  }
+}
+
+// With `trial`, the revision that is restored, this is a dry run that does not need the namespace.
+Task<Result<void>> perform(Session* s, const RestoreStep* step, std::int64_t trial = 0) {
+  client::Ref ref = s->ref_of(*step->resource, step->name);
+  ref.ns = step->resource->namespaced ? step->ns : "";
+  client::WriteOptions options;
+  options.dry_run = s->request.all;
+  options.field_manager = trial > 0 ? undo_trial_manager(trial) : std::string(kUndoManager);
+  Result<void> done;
+  if (step->type == RestoreStep::Type::create) {
+    done = co_await recreate(s, step, ref, options);
+  } else {
+    done = co_await write_over(s, step, ref, options);
+  }
+  if (done) co_return Result<void>();
+  Error e = done.error();
+  if (e.code == Code::conflict || e.code == Code::already_exists) {
+    e.message = "skipped because it was modified concurrently; check skiff history and retry (" +
+                e.message + ")";
+  }
+  co_return annotate(std::move(e), display_name(*step->resource, step->name));
+}
+
+void emit(const Session& s, const RestoreStep& step, UndoReport* report) {
+  const char* verb = step.type == RestoreStep::Type::create   ? "recreated"
+                     : step.type == RestoreStep::Type::update ? "restored"
+                                                              : "deleted";
+  const bool with_data =
+      step.type == RestoreStep::Type::create && step.resource->is("", "persistentvolumeclaims") &&
+      (step.document["spec"].has("volumeName") ||
+       step.document["metadata"]["annotations"].has(api::local_path::kRestoreFrom));
+  report->text += display_name(*step.resource, step.name) + " " + verb +
+                  (with_data ? " with its data" : "") + (s.request.all ? " (dry run)\n" : "\n");
+  ++report->changes;
+  if (step.type != RestoreStep::Type::update) return;
+  const bool secret = step.resource->is("", "secrets");
+  const Value before = strip_volatile(step.before);
+  const Value after = strip_volatile(step.document);
+  const auto found = differences(before, after);
+  report->text += diff_text(found, secret);
+}
+
+// Finds the data of the PVCs that `steps` recreate. Fails before anything is written if some of it
+// is lost, unless the user has accepted that.
+Task<Result<void>> plan_volumes(Session* s, std::span<RestoreStep> steps, const Omissions* omitted,
+                                UndoReport* report) {
+  std::string losses;
+  for (const std::string& name : omitted->replaced_claims) {
+    losses += "the data of persistentvolumeclaim/" + name +
+              " cannot be restored: a newer claim has that name; delete it first\n";
+  }
+  for (RestoreStep& step : steps) {
+    SKIFF_CO_TRY(const std::string reason, co_await plan_volume(s, &step));
+    if (reason.empty()) continue;
+    losses += "the data of " + display_name(*step.resource, step.name) +
+              " cannot be restored: " + reason + "\n";
+  }
+  if (!losses.empty() && !s->request.force && !s->request.all) {
+    co_return Error{Code::bad_request,
+                    losses +
+                        "Nothing was changed. To continue with empty volumes, run "
+                        "skiff undo with --allow-empty-volumes"};
+  }
+  if (!losses.empty()) report->text += "warning: " + losses;
+  co_return Result<void>();
+}
+
+// Returns the session's namespace as it was at `revision`, or an empty result if it exists.
+Task<Result<Dated>> deleted_namespace(Session* s, std::int64_t revision) {
+  const api::Resource& r = *api::find_resource("", "v1", "namespaces");
+  const std::string path = client::path_of(s->ref_of(r, s->ns));
+  SKIFF_CO_TRY(const Value now, co_await read_document(s, path));
+  if (now["metadata"].has("deletionTimestamp")) {
+    co_return bad_request("namespace " + s->ns +
+                          " is being deleted; retry once the deletion completes");
+  }
+  if (!now.is_null()) co_return Dated();
+  const std::string earlier = path + exactly(revision);
+  SKIFF_CO_TRY(Value was, co_await read_document(s, earlier));
+  if (was.is_null()) {
+    co_return bad_request("namespace " + s->ns + " does not exist, nor did it at revision " +
+                          std::to_string(revision));
+  }
+  co_return Dated{&r, std::move(was)};
+}
+
+Task<Result<void>> recreate_namespace(Session* s, const Dated* was, UndoReport* report) {
+  RestoreStep step;
+  step.type = RestoreStep::Type::create;
+  step.resource = was->resource;
+  step.name = s->ns;
+  step.document = recreated(*was->resource, was->object);
+  SKIFF_CO_CHECK(co_await perform(s, &step));
+  emit(*s, step, report);
+  co_return Result<void>();
+}
+
+// Returns the last revision before the deletion of the session's namespace began, or 0 if the
+// namespace exists or its deletion is not in the history.
+Task<Result<std::int64_t>> revision_before_deletion(Session* s) {
+  const Named named{api::find_resource("", "v1", "namespaces"), s->ns};
+  SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, 0));
+  if (h.changes.empty() || h.changes.back().verb != "deleted") co_return 0;
+  const Change* deletion = change_to_undo(h);
+  co_return deletion != nullptr ? deletion->revision - 1 : 0;
+}
+
+// Names the namespaced CRDs of `revision` that no longer exist. Their objects cannot even be
+// listed.
+Task<std::string> deleted_definitions(Session* s, std::int64_t revision) {
+  const std::string path = kDefinitionsPath;
+  const Result<Value> now = co_await read_document(s, path);
+  const std::string earlier = path + exactly(revision);
+  const Result<Value> was = co_await read_document(s, earlier);
+  std::string out;
+  if (!was || !now) co_return out;  // read_objects() reports this
+  for (const Value& crd : (*was)["items"].items()) {
+    const Value& name = crd["metadata"]["name"];
+    const auto same = [&](const Value& other) { return other["metadata"]["name"] == name; };
+    if (crd["spec"]["scope"].as_string() != "Namespaced") continue;
+    if (std::ranges::any_of((*now)["items"].items(), same)) continue;
+    out += name.as_string() + " cannot be restored, if there were any: first run skiff undo crd " +
+           name.as_string() + "\n";
+  }
+  co_return out;
+}
+
+// The dry run of one of `steps`. Whether the user may bind a Role is known only once it exists.
+Task<Result<void>> try_step(Session* s, const RestoreStep* step, std::span<RestoreStep> steps,
+                            std::int64_t revision) {
+  const Result<void> tried = co_await perform(s, step, revision);
+  if (tried || !has_cause(tried.error(), "RoleNotFound")) co_return tried;
+  const auto creates_role = [step](const RestoreStep& other) {
+    return other.type == RestoreStep::Type::create &&
+           other.resource->is("rbac.authorization.k8s.io", "roles") &&
+           other.name == step->document["roleRef"]["name"].as_string();
+  };
+  if (std::ranges::any_of(steps, creates_role)) co_return Result<void>();
+  co_return tried;
+}
+
+// Quotas and LimitRanges never applied to what was there before them, and no dry run can include
+// them. So they are recreated as late as possible: just before the controllers of pods.
+void postpone_limits(std::vector<RestoreStep>& steps) {
+  const auto phase = [](const RestoreStep& step) {
+    const api::Resource& r = *step.resource;
+    if (step.type != RestoreStep::Type::create) return 2;
+    if (r.is("", "resourcequotas") || r.is("", "limitranges")) return 1;
+    if (api::find_resource(r.group, r.version, r.plural) == nullptr) return 2;
+    const bool early = r.group.empty() ? r.plural != "replicationcontrollers"
+                                       : r.group == "policy" || r.group.ends_with(".k8s.io");
+    return early ? 0 : 2;
+  };
+  std::ranges::stable_sort(steps, {}, phase);
+}
+
+// Fails before anything is written if the undo would be incomplete, unless the user accepts that.
+// `problems` are the lines about what is already known to be missing.
+Task<Result<void>> check_plan(Session* s, std::span<RestoreStep> steps, std::int64_t trial,
+                              std::string problems, UndoReport* report) {
+  if (s->request.all || s->request.options.on("partial")) {
+    if (!problems.empty()) report->text += "warning: " + problems;
+    co_return Result<void>();
+  }
+  s->request.all = true;
+  for (const RestoreStep& step : steps) {
+    const Result<void> tried = co_await try_step(s, &step, steps, trial);
+    if (tried || tried.error().code == Code::conflict) continue;
+    problems += tried.error().message + "\n";
+  }
+  s->request.all = false;
+  if (problems.empty()) co_return Result<void>();
+  co_return Error{
+      Code::bad_request,
+      problems +
+          "Nothing was changed. To restore the other objects, run skiff undo with --partial"};
+}
+
+std::string omissions_text(const Omissions& omitted, std::int64_t revision) {
+  std::string out;
+  std::string derived;
+  for (const auto& [d, omission] : omitted.objects) {
+    const std::string name = display_name(*d->resource, api::object_meta(d->object).name());
+    switch (omission) {
+      case Omission::derived:
+        derived += (derived.empty() ? "" : ", ") + name;
+        break;
+      case Omission::controlled:
+        out += name + " is not rolled back, because a controller manages it; undo it by name " +
+               "with --to-revision " + std::to_string(revision) + "\n";
+        break;
+      case Omission::finished_job:
+        out += name + " is not recreated: it had finished, and would run again\n";
+        break;
+      case Omission::terminating:
+        out += name + " is not restored: it is being deleted; retry once the deletion completes\n";
+        break;
+    }
+  }
+  return derived.empty() ? out : out + "left to their controllers: " + derived + "\n";
+}
+
+// A failure is reported, and does not stop the other steps. Returns the number of failures.
+Task<std::size_t> perform_all(Session* s, std::span<RestoreStep> steps, std::int64_t trial,
+                              UndoReport* report) {
+  std::size_t failed = 0;
+  for (const RestoreStep& step : steps) {
+    Result<void> done;
+    if (s->request.all) {
+      done = co_await try_step(s, &step, steps, trial);
+    } else {
+      done = co_await perform(s, &step);
+    }
+    if (done) {
+      emit(*s, step, report);
+    } else {
+      report->rejections.push_back(done.error().message);
+      ++failed;
+    }
+  }
+  co_return failed;
+}
+
+Task<void> report_owners(Session* s, const Dated* was, UndoReport* report) {
+  if (s->request.all) co_return;  // the owners may not exist yet
+  const Result<std::string> lines = co_await restore_owners(s, was);
+  if (lines) {
+    report->text += *lines;
+  } else {
+    const std::string name = display_name(*was->resource, api::object_meta(was->object).name());
+    report->rejections.push_back("failed to restore the owners of " + name + ": " +
+                                 lines.error().message);
+  }
+}
+
+// The same for all that the plan has restored or found unchanged.
+Task<void> report_all_owners(Session* s, const std::vector<Dated>* was, const Omissions* omitted,
+                             UndoReport* report) {
+  for (const Dated& d : *was) {
+    if (!is_derived(d) && !omitted->objects.contains(&d)) co_await report_owners(s, &d, report);
+  }
+}
+
+// Explains why undo does not revert the creation of an object at `revision`.
+Error creation_error(const Named& named, History h, std::int64_t revision) {
+  const api::Resource& r = *named.resource;
+  const std::string name = display_name(r, named.name);
+  while (!h.changes.empty() && h.changes.back().verb != "deleted") h.changes.pop_back();
+  if (const Change* deletion = change_to_undo(h)) {
+    const bool has_contents = r.is("", "namespaces") || r.is("", "persistentvolumeclaims");
+    return bad_request(name + " was deleted and created again; to restore the earlier one, " +
+                       (has_contents ? "delete this one and " : "") +
+                       "run the same command with --to-revision " +
+                       std::to_string(deletion->revision - 1));
+  }
+  return bad_request("nothing to undo: " + name + " was created at revision " +
+                     std::to_string(revision) +
+                     " and has not changed since; kubectl delete removes it");
+}
+
+// The state that an object is to be restored to.
+struct EarlierState {
+  Dated was;
+  std::int64_t revision = 0;
+};
+
+Task<Result<EarlierState>> find_earlier_state(Session* s, Named named, bool exists) {
+  const api::Resource& r = *named.resource;
+  const std::string name = display_name(r, named.name);
+  if (const std::int64_t to = s->request.to_revision; to > 0) {
+    const std::string path = client::path_of(s->ref_of(r, named.name)) + exactly(to);
+    Result<Value> old = co_await read_document(s, path);
+    if (!old && old.error().code == Code::expired) co_return co_await unreadable_revision(s, to);
+    if (!old) co_return old.error();
+    if (old->is_null()) {
+      co_return bad_request(name + " did not exist at revision " + std::to_string(to) +
+                            (exists ? "; kubectl delete removes it" : ""));
+    }
+    co_return EarlierState{{&r, std::move(*old)}, to};
+  }
+  SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, 0));
+  const Change* c = change_to_undo(h);
+  if (c == nullptr && !exists) {
+    co_return bad_request("nothing to undo: " + name +
+                          " does not exist and has no history from revision " +
+                          std::to_string(h.compacted) + " onward (older revisions are compacted)");
+  }
+  if (c == nullptr) {
+    co_return bad_request("nothing to undo: " + name + " has not changed since revision " +
+                          std::to_string(h.compacted) + ", the oldest retained revision");
+  }
+  if (c->verb == "created") co_return creation_error(named, h, c->revision);
+  const Value& was = c->verb == "deleted" && c->previous.is_null() ? c->object : c->previous;
+  if (was.is_null()) co_return bad_request(compacted_error(c->revision - 1, h.compacted));
+  co_return EarlierState{{&r, was}, c->revision - 1};
+}
+
+// Recreates a deleted object, and what the garbage collector deleted with it.
+Task<Result<void>> undo_deletion(Session* s, RestoreStep own, const EarlierState* earlier,
+                                 UndoReport* report) {
+  const api::Resource& r = *own.resource;
+  const UndoScope scope = r.namespaced ? UndoScope::session_namespace : UndoScope::everything;
+  auto finding = find_dependents(s, api::object_meta(own.before).uid(), scope, earlier->revision);
+  SKIFF_CO_TRY(const Dependents dependents, co_await std::move(finding));
+  std::vector<RestoreStep> steps = plan_restore(dependents.deleted, dependents.replacements);
+  steps.push_back(std::move(own));
+  const std::span<RestoreStep> all(steps);
+  const Omissions omitted = find_omissions(dependents.deleted, dependents.replacements);
+  SKIFF_CO_CHECK(co_await plan_volumes(s, all, &omitted, report));
+  report->text += dependents.warnings + omissions_text(omitted, earlier->revision);
+  if (steps.size() > 1) {
+    auto checking = check_plan(s, all, 0, "", report);
+    SKIFF_CO_CHECK(co_await std::move(checking));
+    co_await perform_all(s, all, 0, report);
+  } else {
+    SKIFF_CO_CHECK(co_await perform(s, &steps.back()));
+    emit(*s, steps.back(), report);
+  }
+  co_await report_owners(s, &earlier->was, report);
+  co_await report_all_owners(s, &dependents.deleted, &omitted, report);
+  co_await report_all_owners(s, &dependents.surviving, &omitted, report);
+  if (r.is("apiextensions.k8s.io", "customresourcedefinitions")) {
+    report->text +=
+        "its custom resources are not recreated; undo them or their namespaces with "
+        "--to-revision " +
+        std::to_string(earlier->revision) + "\n";
+  }
+  co_return Result<void>();
+}
+
+Task<Result<void>> undo_one(Session* s, Named named, UndoReport* report) {
+  const api::Resource& r = *named.resource;
+  const std::string name = display_name(r, named.name);
+  const std::string path = client::path_of(s->ref_of(r, named.name));
+  SKIFF_CO_TRY(const Value now, co_await read_document(s, path));
+  SKIFF_CO_TRY(const EarlierState earlier, co_await find_earlier_state(s, named, !now.is_null()));
+  if (now["metadata"].has("deletionTimestamp")) {
+    co_return bad_request(name + " is being deleted; retry once the deletion completes");
+  }
+  const Value& was = earlier.was.object;
+  RestoreStep step;
+  step.type = now.is_null() ? RestoreStep::Type::create : RestoreStep::Type::update;
+  step.resource = &r;
+  step.name = named.name;
+  step.ns = s->ns;
+  step.document = now.is_null() ? recreated(r, was) : restored(r, was, now);
+  step.before = now.is_null() ? was : now;
+  if (now.is_null()) {
+    auto undoing = undo_deletion(s, std::move(step), &earlier, report);
+    co_return co_await std::move(undoing);
+  }
+  const std::vector<Dated> before(1, earlier.was);
+  const Omissions omitted = find_omissions(before, {{&r, now}});
+  if (omitted.replaced_claims.empty() && equal_ignoring_volatile(r, was, now)) {
+    report->text += name + " unchanged\n";
+    co_return Result<void>();
+  }
+  const std::span<RestoreStep> steps(&step, 1);
+  SKIFF_CO_CHECK(co_await plan_volumes(s, steps, &omitted, report));
+  SKIFF_CO_CHECK(co_await perform(s, &step));
+  emit(*s, step, report);
+  co_return Result<void>();
+}
+
+Task<Result<void>> undo_namespace(Session* s, UndoReport* report) {
+  std::int64_t to = s->request.to_revision;
+  if (to == 0) {
+    SKIFF_CO_TRY(to, co_await revision_before_deletion(s));
+  }
+  if (to <= 0) {
+    co_return Error{Code::bad_request,
+                    "undo of a namespace needs --to-revision N; skiff history -n " + s->ns +
+                        " shows the revisions"};
+  }
+  SKIFF_CO_TRY(ObjectSet was, co_await read_objects(s, UndoScope::session_namespace, to));
+  if (was.error && was.error->code == Code::expired) co_return co_await unreadable_revision(s, to);
+  if (was.error) co_return *was.error;
+  SKIFF_CO_TRY(ObjectSet now, co_await read_objects(s, UndoScope::session_namespace, 0));
+  if (now.error) co_return *now.error;
+  SKIFF_CO_TRY(const Dated deleted, co_await deleted_namespace(s, to));
+  if (deleted.resource != nullptr) {
+    auto finding =
+        find_dependents(s, api::object_meta(deleted.object).uid(), UndoScope::cluster_scoped, to);
+    SKIFF_CO_TRY(Dependents outside, co_await std::move(finding));
+    was.warnings += outside.warnings;
+    std::ranges::move(outside.deleted, std::back_inserter(was.objects));
+    std::ranges::move(outside.replacements, std::back_inserter(now.objects));
+  }
+  std::vector<RestoreStep> steps = plan_restore(was.objects, now.objects);
+  postpone_limits(steps);
+  const std::span<RestoreStep> all(steps);
+  const Omissions omitted = find_omissions(was.objects, now.objects);
+  SKIFF_CO_CHECK(co_await plan_volumes(s, all, &omitted, report));
+  const std::string undefined = co_await deleted_definitions(s, to);
+  SKIFF_CO_CHECK(co_await check_plan(s, all, to, undefined, report));
+  report->text += was.warnings + omissions_text(omitted, to);
+  if (deleted.resource != nullptr) SKIFF_CO_CHECK(co_await recreate_namespace(s, &deleted, report));
+  const std::size_t written = report->text.size();
+  const std::size_t failed = co_await perform_all(s, all, to, report);
+  if (deleted.resource != nullptr) co_await report_owners(s, &deleted, report);
+  co_await report_all_owners(s, &was.objects, &omitted, report);
+  if (deleted.resource == nullptr && report->text.size() == written && report->rejections.empty()) {
+    report->text += "namespace " + s->ns + " unchanged\n";
+    co_return Result<void>();
+  }
+  report->text += "namespace " + s->ns + ": " + std::to_string(steps.size() - failed) + " changes" +
+                  (s->request.all ? " would be made, " : " made, ") +
+                  std::to_string(report->rejections.size()) + " failed\n";
+  co_return Result<void>();
+}
+
+Task<Result<UndoReport>> undo_requested(Session* s) {
+  if (s->request.to_revision < 0) {
+    co_return Error{Code::bad_request,
+                    "--to-revision: expected a revision number from skiff history"};
+  }
+  UndoReport report;
+  if (s->request.words.empty()) {
+    SKIFF_CO_CHECK(co_await undo_namespace(s, &report));
+  } else {
+    SKIFF_CO_CHECK(co_await find_names(s, s->request.words));  // discovers custom resources
+    SKIFF_CO_TRY(const Named named, parse_one(s->request.words, false));
+    std::int64_t deleted = 0;
+    if (named.resource->is("", "namespaces")) {
+      s->ns = named.name;
+      SKIFF_CO_TRY(deleted, co_await revision_before_deletion(s));
+    }
+    // A deleted namespace comes back with its contents, which later revisions already lack.
+    if (deleted > 0) s->request.to_revision = std::min(s->request.to_revision, deleted);
+    if (deleted > 0) SKIFF_CO_CHECK(co_await undo_namespace(s, &report));
+    if (deleted == 0) SKIFF_CO_CHECK(co_await undo_one(s, named, &report));
+  }
+  co_return report;
+}
+
+}  // namespace
+
+Task<Result<int>> run_undo(Session* s) {
+  SKIFF_CO_TRY(const UndoReport report, co_await undo_requested(s));
+  for (const std::string& rejection : report.rejections) {
+    std::fprintf(stderr, "error: %s\n", rejection.c_str());
+  }
+  std::fputs(report.text.c_str(), stdout);
+  co_return report.rejections.empty() ? 0 : 1;
+}
+
+Task<Result<UndoReport>> undo(Env env, client::ClusterAccess access, UndoRequest query) {
+  Request request;
+  request.verb = "undo";
+  request.ns = query.ns;
+  request.to_revision = query.to_revision;
+  request.all = query.dry_run;
+  *request.options.add_switch("partial") = true;
+  if (!query.resource.empty()) request.words = {query.resource, query.name};
+  Session session(env, std::move(access), std::move(request));
+  co_return co_await undo_requested(&session);
+}
+
+}  // namespace skiff::history

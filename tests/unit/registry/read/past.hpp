@@ -1,0 +1,47 @@
+// A registry in which ConfigMaps are written by named users.
+#pragma once
+
+#include "skiff/registry/scan.hpp"
+#include "unit/registry/fixture.hpp"
+
+namespace skiff::test {
+
+using registry::Target;
+
+inline const api::Resource& maps() { return *api::find_resource("", "v1", "configmaps"); }
+
+class Past : public Fixture {
+ public:
+  registry::WriteContext by(std::string user, std::string manager) {
+    registry::WriteContext c;
+    registry::User who;
+    who.name = std::move(user);
+    c.user = std::make_shared<registry::User>(std::move(who));
+    c.manager = std::move(manager);
+    return c;
+  }
+  store::Revision make(const std::string& name, const std::string& user) {
+    Value doc = parse(R"({"metadata":{"name":")" + name + R"("},"data":{"a":"x"}})");
+    Target t{&maps(), "default", "", ""};
+    auto done = run(registry->create(t, std::move(doc), by(user, "tool")));
+    return done.value().item->modified;
+  }
+  store::Revision change(const std::string& name, const std::string& value,
+                         const std::string& user) {
+    Target t{&maps(), "default", name, ""};
+    Value patch = parse(R"({"data":{"a":")" + value + R"("}})");
+    auto done = run(registry->patch(t, api::PatchType::merge, std::move(patch), by(user, "")));
+    return done.value().item->modified;
+  }
+  store::Revision remove(const std::string& name) {
+    Target t{&maps(), "default", name, ""};
+    registry::DeleteOptions how;
+    auto done = run(registry->remove(t, how, by("carol", "kubectl")));
+    return done.value().item->modified;
+  }
+  static std::string value_of(const registry::ItemPtr& item) {
+    return item ? registry::scan::text(registry::scan::find(item->value, {"data", "a"})) : "-";
+  }
+};
+
+}  // namespace skiff::test
