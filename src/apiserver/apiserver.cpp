@@ -5,7 +5,7 @@
 #include "admission/admission.hpp"
 #include "aggregator/front_proxy_trust.hpp"
 #include "filters/chain.hpp"
-#include "router.hpp"
+#include "handlers/router.hpp"
 
 namespace skiff::apiserver {
 namespace {

@@ -1,9 +1,9 @@
 // The in-process API client.
 #include "skiff/registry/direct_client.hpp"
 
-#include "decode_offloaded.hpp"
 #include "skiff/base/pacer.hpp"
 #include "skiff/registry/admission.hpp"
+#include "storage/decode_offloaded.hpp"
 
 namespace skiff::registry {
 namespace {

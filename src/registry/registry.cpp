@@ -1,14 +1,15 @@
 // The registry's public interface and startup.
 #include "skiff/registry/registry.hpp"
 
+#include "admission/plugins.hpp"
 #include "bootstrap/bootstrap.hpp"
-#include "custom_versions.hpp"
-#include "errors.hpp"
-#include "keys.hpp"
+#include "core/errors.hpp"
+#include "read/custom_versions.hpp"
 #include "read/read.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/seconds.hpp"
 #include "skiff/registry/scan.hpp"
+#include "storage/keys.hpp"
 #include "write/allocations.hpp"
 #include "write/write.hpp"
 
@@ -33,6 +34,13 @@ Registry::Registry(Env env, store::Store& store, Options options)
 Registry::~Registry() = default;
 
 namespace {
+
+void connect_admission(Core& core, Admission* provider) {
+  core.admission = provider;
+  std::vector<PluginEntry> entries = admission::builtin_plugins(core);
+  if (provider) std::ranges::move(provider->plugins(), std::back_inserter(entries));
+  core.chain.assign(std::move(entries), *core.options.admission);
+}
 
 void adopt_services(Core& core) {
   for (const ItemPtr& item : core.all("", "services", "")) {
@@ -134,7 +142,7 @@ Task<Result<void>> Registry::start(TaskGroup& group) {
                ServiceAllocator::make(*s.env.random, s.options.service_cidr,
                                       s.options.node_port_min, s.options.node_port_max));
   s.core = std::make_unique<Core>(s.env, s.store, s.catalog, s.options, std::move(services), group);
-  s.core->set_admission(s.admission);
+  connect_admission(*s.core, s.admission);
   adopt_ranges(*s.core);
   adopt_services(*s.core);
   adopt_events(*s.core);
@@ -148,7 +156,7 @@ Task<Result<void>> Registry::start(TaskGroup& group) {
 
 void Registry::set_admission(Admission* admission) {
   state_->admission = admission;
-  if (state_->core) state_->core->set_admission(admission);
+  if (state_->core) connect_admission(*state_->core, admission);
 }
 
 Admission* Registry::admission() const noexcept { return state_->admission; }

@@ -1,9 +1,9 @@
 // The state of Access, internal to the API server.
 #pragma once
 
-#include "access/webhooks.hpp"
 #include "audit/audit.hpp"
 #include "authn/jwt_issuer.hpp"
+#include "authz/access_webhook.hpp"
 #include "authz/authorizer.hpp"
 #include "skiff/apiserver/access.hpp"
 

@@ -1,6 +1,6 @@
 #include "admission/admission_review.hpp"
 
-#include "authn/user_info.hpp"
+#include "common/user_info.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/admission.hpp"
 #include "skiff/base/loop_allowance.hpp"

@@ -7,9 +7,9 @@
 #include <string>
 #include <vector>
 
+#include "admission/converter.hpp"
 #include "admission/write_matcher.hpp"
 #include "authz/authorizer.hpp"
-#include "converter.hpp"
 #include "skiff/api/cel.hpp"
 
 namespace skiff::apiserver {

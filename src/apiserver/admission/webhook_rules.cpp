@@ -1,7 +1,7 @@
 #include "admission/webhook_rules.hpp"
+#include "admission/webhook_client.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
-#include "webhook_client.hpp"
 
 namespace skiff::apiserver {
 namespace {

@@ -2,12 +2,12 @@
 
 #include <fmt/format.h>
 #include "admission/admission_review.hpp"
+#include "common/status.hpp"
 #include "skiff/api/editors/admission.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/fan_out.hpp"
 #include "skiff/base/text.hpp"
-#include "status.hpp"
 
 namespace skiff::apiserver {
 namespace {

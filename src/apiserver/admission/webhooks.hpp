@@ -2,9 +2,9 @@
 // Control", admission.k8s.io/v1).
 #pragma once
 
+#include "admission/converter.hpp"
 #include "admission/webhook_rules.hpp"
 #include "authz/authorizer.hpp"
-#include "converter.hpp"
 
 namespace skiff::apiserver {
 

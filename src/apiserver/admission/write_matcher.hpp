@@ -5,10 +5,10 @@
 #include <string>
 #include <vector>
 
+#include "common/store_mirror.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/registry/admission.hpp"
-#include "store_mirror.hpp"
 
 namespace skiff::apiserver {
 

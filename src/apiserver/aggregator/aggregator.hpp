@@ -7,9 +7,9 @@
 #include <string>
 #include <vector>
 
+#include "common/store_mirror.hpp"
 #include "skiff/http/client.hpp"
 #include "skiff/registry/registry.hpp"
-#include "store_mirror.hpp"
 
 namespace skiff::apiserver {
 

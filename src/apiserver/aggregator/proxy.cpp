@@ -1,9 +1,9 @@
 #include "aggregator/proxy.hpp"
 
-#include "filters/priority_and_fairness.hpp"
 #include "proxy/bodies.hpp"
 #include "proxy/headers.hpp"
 #include "proxy/upgrade.hpp"
+#include "request/priority_and_fairness.hpp"
 #include "skiff/http/websocket.hpp"
 
 namespace skiff::apiserver {

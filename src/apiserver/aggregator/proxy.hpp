@@ -3,8 +3,8 @@
 #pragma once
 
 #include "aggregator/aggregator.hpp"
-#include "filters/metrics.hpp"
-#include "request_context.hpp"
+#include "request/context.hpp"
+#include "request/metrics.hpp"
 
 namespace skiff::apiserver {
 

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <optional>
 
-#include "authn/user_info.hpp"
-#include "handlers/encoding.hpp"
+#include "common/request_info.hpp"
+#include "common/user_info.hpp"
 #include "serializer/protobuf.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/registry/tenant.hpp"

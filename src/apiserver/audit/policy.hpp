@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "request_info.hpp"
+#include "common/request_info.hpp"
 
 namespace skiff::apiserver {
 

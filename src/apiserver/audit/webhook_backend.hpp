@@ -6,9 +6,9 @@
 #include <string>
 #include <vector>
 
+#include "common/webhook_request.hpp"
 #include "skiff/base/env.hpp"
 #include "skiff/base/shares.hpp"
-#include "webhook_request.hpp"
 
 namespace skiff::apiserver {
 

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "access/webhooks.hpp"
+#include "authz/access_webhook.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/rbac.hpp"
 

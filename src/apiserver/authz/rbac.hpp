@@ -9,11 +9,11 @@
 #include <unordered_map>
 #include <vector>
 
+#include "common/store_mirror.hpp"
 #include "skiff/api/views/rbac.hpp"
 #include "skiff/apiserver/attributes.hpp"
 #include "skiff/base/budget.hpp"
 #include "skiff/registry/registry.hpp"
-#include "store_mirror.hpp"
 
 namespace skiff::apiserver {
 

@@ -7,7 +7,6 @@
 namespace skiff::apiserver {
 namespace {
 
-constexpr std::string_view kPublicPaths[] = {"/healthz", "/livez", "/readyz", "/version"};
 constexpr std::string_view kBearer = "Bearer ";
 
 std::string bearer_token(const http::Request& request) {
@@ -20,12 +19,6 @@ std::string bearer_token(const http::Request& request) {
 }
 
 }  // namespace
-
-bool is_public_path(std::string_view path) {
-  while (path.size() > 1 && path.ends_with('/')) path.remove_suffix(1);
-  return std::find(std::begin(kPublicPaths), std::end(kPublicPaths), path) !=
-         std::end(kPublicPaths);
-}
 
 // Browsers cannot set Authorization on a WebSocket, and send the token as a subprotocol. Move it to
 // the header, so that it is not forwarded.

@@ -2,12 +2,9 @@
 #pragma once
 
 #include "authn/authenticate.hpp"
-#include "request_context.hpp"
+#include "request/context.hpp"
 
 namespace skiff::apiserver {
-
-// Returns true if `path` allows anonymous access.
-bool is_public_path(std::string_view path);
 
 // Moves a bearer token from Sec-WebSocket-Protocol to the Authorization header.
 void take_token_from_protocols(http::Headers& headers);

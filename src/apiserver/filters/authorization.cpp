@@ -1,7 +1,5 @@
 #include "filters/authorization.hpp"
 
-#include "filters/authentication.hpp"
-
 namespace skiff::apiserver {
 
 Result<void> authorize_request(Context& c, AccessChecks& checks) {

@@ -5,7 +5,7 @@
 #include "filters/authorization.hpp"
 #include "filters/consistency.hpp"
 #include "filters/impersonation.hpp"
-#include "router.hpp"
+#include "handlers/router.hpp"
 #include "skiff/base/scope_exit.hpp"
 
 namespace skiff::apiserver {

@@ -9,7 +9,7 @@
 
 #include "authz/authorizer.hpp"
 #include "filters/authentication.hpp"
-#include "request_context.hpp"
+#include "request/context.hpp"
 
 namespace skiff::apiserver {
 

@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "handlers/kubelet_client.hpp"
 #include "handlers/reviews.hpp"
+#include "proxy/kubelet_client.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -34,10 +34,6 @@ bool is_plain_write(registry::Catalog& catalog, const Context& c) {
 }
 
 }  // namespace
-
-bool allows_stale(const http::Request& request) {
-  return request.headers.get("Skiff-Allow-Stale") == "true";
-}
 
 Freshness freshness_of(const registry::Registry& registry, const Context& c) {
   if (reads_state(c)) {

@@ -3,7 +3,7 @@
 // then read the local copy (docs/decisions/0058-one-commit-pipeline.md).
 #pragma once
 
-#include "request_context.hpp"
+#include "request/context.hpp"
 
 namespace skiff::apiserver {
 
@@ -23,8 +23,5 @@ bool has_credentials(const http::Request& request);
 
 // For a request that the local copy allows: whether it may go on although that copy may be behind.
 bool may_skip_barrier(registry::Registry& registry, const Context& c);
-
-// Whether the client accepts the local copy if there is no quorum.
-bool allows_stale(const http::Request& request);
 
 }  // namespace skiff::apiserver

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "authz/authorizer.hpp"
-#include "request_context.hpp"
+#include "request/context.hpp"
 
 namespace skiff::apiserver {
 

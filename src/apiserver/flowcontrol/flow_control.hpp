@@ -15,9 +15,9 @@
 #include <string>
 #include <vector>
 
+#include "common/store_mirror.hpp"
 #include "flowcontrol/fair_queues.hpp"
 #include "flowcontrol/flow_schema.hpp"
-#include "store_mirror.hpp"
 
 namespace skiff::apiserver {
 

@@ -1,7 +1,7 @@
 // The deprecated ComponentStatus API. All components run in this process and report healthy.
 #pragma once
 
-#include "request_context.hpp"
+#include "request/context.hpp"
 
 namespace skiff::apiserver {
 

@@ -2,8 +2,8 @@
 // then relays the two connections without interpreting them.
 #pragma once
 
-#include "handlers/kubelet_client.hpp"
-#include "request_context.hpp"
+#include "proxy/kubelet_client.hpp"
+#include "request/context.hpp"
 
 namespace skiff::apiserver {
 

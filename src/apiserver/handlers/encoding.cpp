@@ -9,7 +9,6 @@
 namespace skiff::apiserver {
 namespace {
 
-constexpr std::size_t kLargeBodyBytes = 32 * 1024;
 constexpr std::size_t kLargeResponseBytes = 128 * 1024;
 
 Task<Result<void>> run_step(const Context* c, bool large, StepOutput output,
@@ -44,12 +43,6 @@ Task<Result<http::Buffers>> encode_objects(const Context* c, ResponseFormat form
 }
 
 }  // namespace
-
-bool is_large_body(const std::string& body) {
-  const bool yaml_aliases =
-      body.find('&') != std::string::npos && body.find('*') != std::string::npos;
-  return yaml_aliases || body.size() > kLargeBodyBytes;
-}
 
 Task<Result<void>> process_body(const Context* c, std::function<Result<void>()> step) {
   return run_step(c, is_large_body(c->request.body), StepOutput::document, std::move(step));

@@ -1,14 +1,11 @@
 // Request decoding and response negotiation shared by the resource handlers.
 #pragma once
 
-#include "request_context.hpp"
+#include "request/context.hpp"
 #include "serializer/negotiation.hpp"
 #include "serializer/response_encoder.hpp"
 
 namespace skiff::apiserver {
-
-// Whether parsing a request body may take long enough to belong on a worker thread.
-bool is_large_body(const std::string& body);
 
 // Parses the body as JSON, YAML or protobuf. `kind` is used in the error message.
 Result<api::Value> parse_body(const http::Request& request, std::string_view kind,

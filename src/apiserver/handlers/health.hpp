@@ -1,7 +1,7 @@
 // The health endpoints: /healthz, /livez and /readyz.
 #pragma once
 
-#include "request_context.hpp"
+#include "request/context.hpp"
 #include "skiff/base/mutex.hpp"
 
 namespace skiff::apiserver {

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "handlers/resource_metrics.hpp"
-#include "request_context.hpp"
+#include "request/context.hpp"
 
 namespace skiff::apiserver {
 

@@ -4,7 +4,7 @@
 #include "handlers/discovery.hpp"
 #include "handlers/health.hpp"
 #include "openapi/openapi.hpp"
-#include "request_context.hpp"
+#include "request/context.hpp"
 
 namespace skiff::apiserver {
 

@@ -1,8 +1,8 @@
 // pods/log: looks up the pod and streams the log from its kubelet.
 #pragma once
 
-#include "handlers/kubelet_client.hpp"
-#include "request_context.hpp"
+#include "proxy/kubelet_client.hpp"
+#include "request/context.hpp"
 
 namespace skiff::apiserver {
 

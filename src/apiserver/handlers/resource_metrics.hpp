@@ -8,7 +8,7 @@
 #include <map>
 #include <string>
 
-#include "handlers/kubelet_client.hpp"
+#include "proxy/kubelet_client.hpp"
 #include "skiff/base/env.hpp"
 #include "skiff/registry/registry.hpp"
 

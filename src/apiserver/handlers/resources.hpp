@@ -1,8 +1,8 @@
 // Handlers for non-streaming resource requests.
 #pragma once
 
-#include "filters/history_access.hpp"
-#include "request_context.hpp"
+#include "handlers/history_access.hpp"
+#include "request/context.hpp"
 
 namespace skiff::apiserver {
 

@@ -1,7 +1,7 @@
 #include "handlers/reviews.hpp"
 
 #include "access/state.hpp"
-#include "authn/user_info.hpp"
+#include "common/user_info.hpp"
 #include "handlers/encoding.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/authentication.hpp"

@@ -3,7 +3,7 @@
 
 #include "authn/authenticate.hpp"
 #include "authz/authorizer.hpp"
-#include "request_context.hpp"
+#include "request/context.hpp"
 
 namespace skiff::apiserver {
 

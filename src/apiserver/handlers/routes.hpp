@@ -2,8 +2,8 @@
 #pragma once
 
 #include "authz/authorizer.hpp"
-#include "filters/history_access.hpp"
-#include "request_context.hpp"
+#include "handlers/history_access.hpp"
+#include "request/context.hpp"
 
 namespace skiff::apiserver {
 

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "handlers/encoding.hpp"
-#include "request_context.hpp"
+#include "request/context.hpp"
 #include "skiff/http/websocket.hpp"
 
 namespace skiff::apiserver {

@@ -1,6 +1,5 @@
 #include "handlers/watch_stream.hpp"
 
-#include "filters/consistency.hpp"
 #include "handlers/encoding.hpp"
 #include "handlers/watch_socket.hpp"
 #include "serializer/protobuf.hpp"

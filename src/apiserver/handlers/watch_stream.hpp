@@ -4,9 +4,9 @@
 
 #include <unordered_set>
 
-#include "filters/history_access.hpp"
+#include "handlers/history_access.hpp"
 #include "handlers/watch_throttle.hpp"
-#include "request_context.hpp"
+#include "request/context.hpp"
 #include "serializer/event_cache.hpp"
 
 namespace skiff::apiserver {

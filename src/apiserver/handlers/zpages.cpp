@@ -2,11 +2,11 @@
 
 #include <algorithm>
 
+#include "common/status.hpp"
 #include "serializer/negotiation.hpp"
 #include "serializer/response_encoder.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/base/text.hpp"
-#include "status.hpp"
 
 namespace skiff::apiserver {
 namespace {

@@ -1,5 +1,6 @@
 #include "openapi/openapi.hpp"
 
+#include "common/status.hpp"
 #include "openapi/merge.hpp"
 #include "openapi/protobuf.hpp"
 #include "openapi/schema.hpp"
@@ -7,7 +8,6 @@
 #include "skiff/api/crd.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/pki/keys.hpp"
-#include "status.hpp"
 
 namespace skiff::apiserver {
 namespace {

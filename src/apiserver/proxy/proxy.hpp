@@ -1,8 +1,8 @@
 // The proxy subresources: any HTTP request to a pod, a service's pods or a node, through the API.
 #pragma once
 
-#include "handlers/kubelet_client.hpp"
-#include "request_context.hpp"
+#include "proxy/kubelet_client.hpp"
+#include "request/context.hpp"
 
 namespace skiff::apiserver {
 

@@ -1,7 +1,7 @@
 // Relays upgraded connections (WebSocket, SPDY) between a client and a backend.
 #pragma once
 
-#include "request_context.hpp"
+#include "request/context.hpp"
 
 namespace skiff::apiserver {
 

@@ -2,10 +2,10 @@
 // without credentials to pull it.
 #include <set>
 
-#include "errors.hpp"
+#include "admission/steps.hpp"
+#include "core/errors.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "strategy/strategy.hpp"
 
 namespace skiff::registry::admission {
 namespace {

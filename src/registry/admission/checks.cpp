@@ -2,12 +2,12 @@
 // PodResizeValidator, and LimitRanger's check of a resize.
 #include <algorithm>
 
-#include "errors.hpp"
+#include "admission/steps.hpp"
+#include "core/errors.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/views/storage.hpp"
 #include "skiff/api/volume_match.hpp"
-#include "strategy/strategy.hpp"
 
 namespace skiff::registry::admission {
 namespace {

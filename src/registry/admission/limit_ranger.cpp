@@ -1,12 +1,12 @@
 // The LimitRanger admission plugin: defaults for containers, then the minima, maxima and ratios of
 // every LimitRange of the namespace.
-#include "errors.hpp"
+#include "admission/steps.hpp"
+#include "core/errors.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/base/budget.hpp"
 #include "skiff/base/text.hpp"
-#include "strategy/strategy.hpp"
 
 namespace skiff::registry::admission {
 namespace {

@@ -3,9 +3,9 @@
 // (CVE-2023-2728, CVE-2024-3177).
 #include <set>
 
-#include "errors.hpp"
+#include "admission/steps.hpp"
+#include "core/errors.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "strategy/strategy.hpp"
 
 namespace skiff::registry::admission {
 namespace {

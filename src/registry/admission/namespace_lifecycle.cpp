@@ -1,9 +1,9 @@
 // NamespaceLifecycle and NamespaceExists reject creates in a missing or terminating namespace.
-#include "errors.hpp"
-#include "keys.hpp"
+#include "admission/steps.hpp"
+#include "core/errors.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/registry/scan.hpp"
-#include "strategy/strategy.hpp"
+#include "storage/keys.hpp"
 
 namespace skiff::registry::admission {
 namespace {

@@ -1,6 +1,8 @@
 #include "admission/plugins.hpp"
 
-#include "errors.hpp"
+#include "admission/event_rate_limit.hpp"
+#include "admission/steps.hpp"
+#include "core/errors.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/base/offload.hpp"
@@ -22,7 +24,6 @@ bool any_kind(const api::Resource&) { return true; }
 bool is_pods(const api::Resource& r) { return r.is("", "pods"); }
 bool is_nodes(const api::Resource& r) { return r.is("", "nodes"); }
 bool is_services(const api::Resource& r) { return r.is("", "services"); }
-bool is_events(const api::Resource& r) { return r.is("", "events"); }
 bool is_claims(const api::Resource& r) { return r.is("", "persistentvolumeclaims"); }
 bool is_ingresses(const api::Resource& r) { return r.is("networking.k8s.io", "ingresses"); }
 bool is_limited(const api::Resource& r) { return is_pods(r) || is_claims(r); }
@@ -95,11 +96,6 @@ Result<void> apply_priority(Call& call, Value& doc, const Value* old) {
   return on_create<priority>(call, doc, old);
 }
 
-Result<void> limit_event_rate(Call& call, const AdmissionRequest& request) {
-  if (!request.object || !call.target.subresource.empty()) return {};
-  return call.core.event_rate.admit(request, call.core.env.clock->now());
-}
-
 Result<void> deny_all(Call& call, const AdmissionRequest&) {
   return errors::forbidden(call.resource, call.target.name,
                            "admission control is denying all modifications");
@@ -124,7 +120,6 @@ constexpr Steps kSteps[] = {
     {Plugin::priority, has_priority, apply_priority, nullptr},
     {Plugin::default_toleration_seconds, is_pods, on_every_write<default_tolerations>, nullptr},
     {Plugin::pod_toleration_restriction, is_pods, restrict_tolerations, validate_tolerations},
-    {Plugin::event_rate_limit, is_events, nullptr, limit_event_rate},
     {Plugin::extended_resource_toleration, is_pods, on_every_write<tolerate_devices>, nullptr},
     {Plugin::default_storage_class, is_claims, on_create<kinds::default_storage_class>, nullptr},
     {Plugin::storage_object_in_use_protection, is_storage, on_create<kinds::protect_storage>,
@@ -137,10 +132,6 @@ constexpr Steps kSteps[] = {
     {Plugin::resource_quota, any_kind, nullptr, charge_quota},
     {Plugin::always_deny, any_kind, nullptr, deny_all},
 };
-
-bool is_for_binding(const AdmissionRequest& request) {
-  return request.target->subresource == "binding" || request.resource->is("", "bindings");
-}
 
 class StepsPlugin final : public AdmissionPlugin {
  public:
@@ -226,6 +217,23 @@ class DefaultAccountWait final : public AdmissionPlugin {
   Core& core_;
 };
 
+class EventRateLimit final : public AdmissionPlugin {
+ public:
+  explicit EventRateLimit(Core& core)
+      : core_(core), limiter_(core.options.admission->event_limits) {}
+
+  bool handles(const api::Resource& r) const override { return r.is("", "events"); }
+  Result<Verdict> validate(const AdmissionRequest& request) override {
+    if (!request.object || !request.target->subresource.empty()) return Verdict::admitted;
+    SKIFF_CHECK(limiter_.admit(request, core_.env.clock->now()));
+    return Verdict::admitted;
+  }
+
+ private:
+  Core& core_;
+  EventRateLimiter limiter_;
+};
+
 // A pod gets the labels of its Binding.
 class PodTopologyLabels final : public AdmissionPlugin {
  public:
@@ -252,24 +260,12 @@ std::vector<PluginEntry> builtin_plugins(Core& core) {
   std::vector<PluginEntry> out{
       {Plugin::namespace_auto_provision, std::make_shared<NamespaceAutoProvision>(core)},
       {Plugin::service_account, std::make_shared<DefaultAccountWait>(core)},
+      {Plugin::event_rate_limit, std::make_shared<EventRateLimit>(core)},
       {Plugin::pod_topology_labels, std::make_shared<PodTopologyLabels>(core)}};
   for (const Steps& steps : kSteps) {
     out.push_back({steps.position, std::make_shared<StepsPlugin>(core, steps)});
   }
   return out;
-}
-
-Result<void> mutate(Call& call, Value& doc, const Value* old) {
-  const AdmissionRequest request{.operation = old ? Operation::update : Operation::create,
-                                 .target = &call.target,
-                                 .resource = &call.resource,
-                                 .context = &call.context,
-                                 .object = &doc,
-                                 .old = old,
-                                 .reservations = &call.reservations};
-  const auto before_admission = strategy_of(call.resource).before_admission;
-  if (before_admission && !is_for_binding(request)) before_admission(call, doc, old);
-  return call.core.chain.mutate(request);
 }
 
 }  // namespace skiff::registry::admission

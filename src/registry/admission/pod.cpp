@@ -1,5 +1,6 @@
 // Admission plugins for new pods: ServiceAccount, Priority, DefaultTolerationSeconds.
-#include "errors.hpp"
+#include "admission/steps.hpp"
+#include "core/errors.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/scheduling.hpp"
 #include "skiff/api/helpers/views.hpp"
@@ -13,9 +14,10 @@ namespace {
 namespace corev1 = api::corev1;
 
 using api::schedulingv1::PriorityClass;
+using pods::kTokenPath;
+using pods::kTokenVolume;
+using pods::mounts_token;
 
-constexpr std::string_view kTokenPath = "/var/run/secrets/kubernetes.io/serviceaccount";
-constexpr std::string_view kTokenVolume = "kube-api-access-";
 constexpr std::string_view kRootCertificates = "kube-root-ca.crt";
 // The value that upstream uses. The kubelet renews a token after 80% of its lifetime.
 constexpr std::int64_t kTokenSeconds = 3607;
@@ -26,11 +28,6 @@ const std::string& pod_name(const Value& pod) { return api::object_meta(pod).nam
 
 bool is_mirror(const Value& pod) {
   return api::object_meta(pod).annotations().contains("kubernetes.io/config.mirror");
-}
-
-bool mounts_token(corev1::Container container) {
-  return std::ranges::any_of(container.volume_mounts(),
-                             [](auto mount) { return mount.mount_path() == kTokenPath; });
 }
 
 // Adds a volume that projects the token, the cluster's CA certificates and the namespace
@@ -180,50 +177,6 @@ void default_tolerations(Value& pod) {
         .set_effect(corev1::TaintEffect::kNoExecute)
         .set_toleration_seconds(kTolerationSeconds);
   }
-}
-
-namespace {
-
-// Copies the ServiceAccount token volume and its mounts from `old`.
-void keep_token(api::Editor<corev1::PodSpec> spec, corev1::PodSpec old) {
-  std::string name;
-  for (const auto v : old.volumes()) {
-    if (!v.name().starts_with(kTokenVolume)) continue;
-    const auto have = spec.view().volumes().json().items();
-    if (std::find(have.begin(), have.end(), v.json()) != have.end()) return;
-    name = v.name();
-    spec.volumes().add(v);
-  }
-  if (name.empty()) return;
-  for (const auto& [containers, before] :
-       {std::pair(spec.init_containers().items(), old.init_containers()),
-        std::pair(spec.containers().items(), old.containers())}) {
-    for (std::size_t i = 0; i < containers.size(); ++i) {
-      for (const auto mount : before[i].volume_mounts()) {
-        if (mount.name() != name || mounts_token(containers[i].view())) continue;
-        containers[i].volume_mounts().add(mount);
-      }
-    }
-  }
-}
-
-}  // namespace
-
-void keep_added(Value& pod, const Value& old) {
-  const auto spec = api::edit<corev1::Pod>(pod).spec();
-  const corev1::PodSpec now = spec.view(), before = corev1::Pod(old).spec();
-  if (now.service_account_name().empty() && !before.service_account_name().empty())
-    spec.set_service_account_name(before.service_account_name());
-  if (now.service_account().empty() && !before.service_account().empty())
-    spec.set_service_account(before.service_account());
-  if (!now.has_priority() && before.has_priority()) spec.set_priority(before.priority());
-  if (now.priority_class_name().empty() && !before.priority_class_name().empty())
-    spec.set_priority_class_name(before.priority_class_name());
-  if (!now.has_preemption_policy() && before.has_preemption_policy())
-    spec.set_preemption_policy(before.preemption_policy());
-  if (!now.image_pull_secrets().is_set() && before.image_pull_secrets().is_set())
-    spec.set_image_pull_secrets(before.image_pull_secrets());
-  keep_token(spec, before);
 }
 
 }  // namespace skiff::registry::admission

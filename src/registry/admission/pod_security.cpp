@@ -1,12 +1,12 @@
 // PodSecurity admission: see skiff/api/pod_security.hpp for the rules themselves.
 #include <map>
 
-#include "errors.hpp"
-#include "keys.hpp"
+#include "admission/steps.hpp"
+#include "core/errors.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/pod_security.hpp"
 #include "skiff/api/views/batch.hpp"
-#include "strategy/strategy.hpp"
+#include "storage/keys.hpp"
 
 namespace skiff::registry::admission {
 namespace {

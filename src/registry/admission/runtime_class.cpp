@@ -1,10 +1,10 @@
 // RuntimeClass admission: copies a class's overhead and scheduling constraints to its pods
 // (KEP-585, KEP-688).
-#include "errors.hpp"
+#include "admission/steps.hpp"
+#include "core/errors.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/node.hpp"
-#include "strategy/strategy.hpp"
 
 namespace skiff::registry::admission {
 namespace {

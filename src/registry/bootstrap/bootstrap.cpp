@@ -1,8 +1,8 @@
 #include "bootstrap/bootstrap.hpp"
 
-#include "errors.hpp"
-#include "keys.hpp"
+#include "core/errors.hpp"
 #include "skiff/api/helpers/builtins.hpp"
+#include "storage/keys.hpp"
 #include "write/write.hpp"
 
 namespace skiff::registry {

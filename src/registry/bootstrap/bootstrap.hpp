@@ -3,7 +3,7 @@
 
 #include <vector>
 
-#include "core.hpp"
+#include "core/core.hpp"
 
 namespace skiff::registry {
 

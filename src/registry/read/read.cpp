@@ -1,8 +1,6 @@
 #include "read/read.hpp"
 
-#include "conversion.hpp"
-#include "errors.hpp"
-#include "keys.hpp"
+#include "core/errors.hpp"
 #include "read/continue_token.hpp"
 #include "read/selection.hpp"
 #include "skiff/api/crd.hpp"
@@ -12,7 +10,9 @@
 #include "skiff/registry/past_reads.hpp"
 #include "skiff/registry/scan.hpp"
 #include "skiff/store/read_limit.hpp"
-#include "write/encode.hpp"
+#include "storage/conversion.hpp"
+#include "storage/encode.hpp"
+#include "storage/keys.hpp"
 
 namespace skiff::registry {
 namespace {

@@ -1,7 +1,7 @@
 // The read path: LIST, GET, WATCH and the scale subresource.
 #pragma once
 
-#include "core.hpp"
+#include "core/core.hpp"
 #include "skiff/registry/stored_items.hpp"
 
 namespace skiff::registry {

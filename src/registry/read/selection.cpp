@@ -1,11 +1,11 @@
 #include "read/selection.hpp"
 
-#include "errors.hpp"
-#include "keys.hpp"
+#include "core/errors.hpp"
 #include "read/continue_token.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/registry/scan.hpp"
+#include "storage/keys.hpp"
 
 namespace skiff::registry {
 namespace {

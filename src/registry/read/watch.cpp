@@ -1,12 +1,12 @@
 // Filters the store's range watches into per-client API watches.
-#include "conversion.hpp"
-#include "errors.hpp"
-#include "keys.hpp"
+#include "core/errors.hpp"
 #include "read/current_kind.hpp"
 #include "read/read.hpp"
 #include "read/selection.hpp"
 #include "skiff/registry/past_reads.hpp"
-#include "write/encode.hpp"
+#include "storage/conversion.hpp"
+#include "storage/encode.hpp"
+#include "storage/keys.hpp"
 
 namespace skiff::registry {
 namespace {

@@ -1,11 +1,11 @@
 // Strategies for kinds that need only a few hooks.
-#include "errors.hpp"
-#include "keys.hpp"
+#include "core/errors.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/registry/scan.hpp"
+#include "storage/keys.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::kinds {

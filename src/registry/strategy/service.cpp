@@ -1,6 +1,6 @@
 // The Service strategy: IP families, cluster IPs and node ports (KEP-563, dual-stack).
-#include "errors.hpp"
-#include "keys.hpp"
+#include "core/errors.hpp"
+#include "storage/keys.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::services {

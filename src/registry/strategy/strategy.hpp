@@ -4,7 +4,7 @@
 
 #include <optional>
 
-#include "core.hpp"
+#include "core/core.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/registry/admission.hpp"
 
@@ -67,6 +67,11 @@ const Strategy& strategy_of(const api::Resource& stored);
 
 // The hooks, by file.
 namespace pods {
+// Where the ServiceAccount plugin mounts the token, and the prefix of its volume's name.
+inline constexpr std::string_view kTokenPath = "/var/run/secrets/kubernetes.io/serviceaccount";
+inline constexpr std::string_view kTokenVolume = "kube-api-access-";
+bool mounts_token(api::corev1::Container container);
+
 Result<void> on_create(Call& call, Value& doc);
 Result<void> on_update(Call& call, Value& doc, const Value& old);
 void on_status(Call& call, Value& doc, const Value& old);
@@ -117,42 +122,5 @@ Result<void> protect_storage(Call& call, Value& doc);
 Result<void> default_storage_class(Call& call, Value& doc);
 Result<void> default_ingress_class(Call& call, Value& doc);
 }  // namespace kinds
-
-// Steps of admission plugins. admission/plugins.cpp says for which writes they run.
-namespace admission {
-Result<void> service_account(Call& call, Value& pod);
-Result<void> priority(Call& call, Value& pod);
-Result<void> runtime_class(Call& call, Value& pod);
-void default_tolerations(Value& pod);
-// Placement constraints from the pod's namespace and requests.
-Result<void> limit_anti_affinity(Call& call, Value& pod, const Value* old);
-Result<void> restrict_nodes(const Call& call, Value& pod);
-Result<void> restrict_tolerations(Call& call, Value& pod, const Value* old);
-Result<void> check_tolerations(const Call& call, const Value& pod);  // against the allowed ones
-void tolerate_devices(Value& pod);
-// Copies the node's zone and region to the labels of a Pod or Binding.
-void copy_topology(const Core& core, std::string_view node, Value& doc);
-// `old` is null for a new pod.
-void pull_always(Value& pod, const Value* old);
-Result<void> check_pull_policies(const Call& call, const Value& pod, const Value* old);
-// Rejects Secrets that the pod's ServiceAccount does not list. For a running pod, checks only its
-// new containers.
-Result<void> mountable_secrets(const Call& call, const Value& pod, bool only_ephemeral);
-Result<void> check_resized_limits(Call& call, const AdmissionRequest& request);
-Result<void> check_pod_resize(Call& call, const AdmissionRequest& request);
-Result<void> check_claim_resize(Call& call, const AdmissionRequest& request);
-Result<void> check_external_ips(Call& call, const AdmissionRequest& request);
-// Pod Security admission: checks pods against their namespace's policy, and validates the policy
-// labels. Rejects or warns, on the final document.
-Result<void> pod_security(Call& call, const AdmissionRequest& request);
-// Copies what admission added at creation into an update that lacks it, so that a Pod can be
-// replaced from its original manifest.
-void keep_added(Value& pod, const Value& old);
-Result<void> limit_ranges(Call& call, Value& doc);
-Result<void> check_limit_ranges(Call& call, const Value& doc);  // without giving defaults
-// Fail unless the namespace of the new object `name` exists, or exists and is not terminating.
-Result<void> require_namespace(Call& call, std::string_view name);
-Result<void> require_active_namespace(Call& call, std::string_view name);
-}  // namespace admission
 
 }  // namespace skiff::registry

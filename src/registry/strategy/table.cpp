@@ -2,10 +2,10 @@
 #include <algorithm>
 #include <charconv>
 
-#include "keys.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/network_policy_support.hpp"
 #include "skiff/registry/deletion.hpp"
+#include "storage/keys.hpp"
 #include "strategy/devices.hpp"
 #include "strategy/strategy.hpp"
 

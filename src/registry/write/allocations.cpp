@@ -2,8 +2,8 @@
 
 #include <set>
 
-#include "keys.hpp"
 #include "skiff/registry/scan.hpp"
+#include "storage/keys.hpp"
 #include "strategy/strategy.hpp"
 #include "write/quota_reservation.hpp"
 

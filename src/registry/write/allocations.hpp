@@ -6,7 +6,7 @@
 // startup and every hour.
 #pragma once
 
-#include "core.hpp"
+#include "core/core.hpp"
 
 namespace skiff::registry {
 

@@ -4,12 +4,12 @@
 #include <algorithm>
 #include <map>
 
-#include "keys.hpp"
 #include "skiff/base/contain.hpp"
+#include "skiff/base/scope_exit.hpp"
+#include "storage/keys.hpp"
 #include "write/allocations.hpp"
 #include "write/batch.hpp"
 #include "write/quota_reservation.hpp"
-#include "skiff/base/scope_exit.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -201,9 +201,9 @@ struct Completion {
 
 Task<void> run_commit(BatchPtr batch, std::shared_ptr<Completion> completion) {
   const ScopeExit notify([&] {
- completion->done = true;
- completion->signal.notify_all();
- });
+    completion->done = true;
+    completion->signal.notify_all();
+  });
   try {
     if (batch->core->options.shared) {
       co_await commit_shared(batch.get());

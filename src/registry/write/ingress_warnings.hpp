@@ -1,7 +1,7 @@
 // API warnings for unsupported Ingress and Gateway API settings.
 #pragma once
 
-#include "core.hpp"
+#include "core/core.hpp"
 
 namespace skiff::registry {
 

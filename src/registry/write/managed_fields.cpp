@@ -1,12 +1,12 @@
 #include "write/managed_fields.hpp"
 
-#include "conversion.hpp"
-#include "errors.hpp"
-#include "keys.hpp"
+#include "core/errors.hpp"
 #include "skiff/api/apply.hpp"
 #include "skiff/api/helpers/builtins.hpp"
 #include "skiff/base/offload.hpp"
-#include "write/encode.hpp"
+#include "storage/conversion.hpp"
+#include "storage/encode.hpp"
+#include "storage/keys.hpp"
 
 namespace skiff::registry {
 namespace {

@@ -1,9 +1,6 @@
 #include "write/plan.hpp"
 
-#include "conversion.hpp"
-#include "decode_offloaded.hpp"
-#include "errors.hpp"
-#include "keys.hpp"
+#include "core/errors.hpp"
 #include "read/read.hpp"
 #include "read/selection.hpp"
 #include "skiff/api/codec.hpp"
@@ -15,7 +12,10 @@
 #include "skiff/base/memory.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/base/text.hpp"
-#include "write/encode.hpp"
+#include "storage/conversion.hpp"
+#include "storage/decode_offloaded.hpp"
+#include "storage/encode.hpp"
+#include "storage/keys.hpp"
 #include "write/ingress_warnings.hpp"
 #include "write/managed_fields.hpp"
 
@@ -211,6 +211,19 @@ Result<void> set_defaults(const api::Resource& resource, Value& doc) {
 void drop_disabled_fields(Call& call, Value& doc, const Value* old) {
   for (const std::string& warning : api::drop_disabled_fields(*call.resource.type, doc, old))
     call.warn(warning);
+}
+
+Result<void> run_mutating_plugins(Call& call, Value& doc, const Value* old) {
+  const AdmissionRequest request{.operation = old ? Operation::update : Operation::create,
+                                 .target = &call.target,
+                                 .resource = &call.resource,
+                                 .context = &call.context,
+                                 .object = &doc,
+                                 .old = old,
+                                 .reservations = &call.reservations};
+  const auto before_admission = strategy_of(call.resource).before_admission;
+  if (before_admission && !is_for_binding(request)) before_admission(call, doc, old);
+  return call.core.chain.mutate(request);
 }
 
 Result<void> check_document(Call& call, const Value& doc, const Value* old) {

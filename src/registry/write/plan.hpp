@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "core.hpp"
+#include "core/core.hpp"
 #include "skiff/registry/registry.hpp"
 #include "strategy/strategy.hpp"
 
@@ -99,6 +99,9 @@ Result<ItemPtr> find_replaced(const Core& core, const Target& target, const Plan
 Result<void> set_defaults(const api::Resource& resource, Value& doc);
 // Removes the fields of disabled features that `old` (null on create) does not use, with warnings.
 void drop_disabled_fields(Call& call, Value& doc, const Value* old);
+// Runs the synchronous part of mutating admission on an object in its stored form, or on a Binding.
+// `old` is null on create. May be repeated on its own result.
+Result<void> run_mutating_plugins(Call& call, Value& doc, const Value* old);
 // Adds the Op that stores plan.document under `key`, unless memory is too short for it.
 Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan);
 

@@ -1,12 +1,11 @@
 // Plans the creation of an object.
-#include "admission/plugins.hpp"
-#include "conversion.hpp"
-#include "errors.hpp"
-#include "keys.hpp"
+#include "core/errors.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/base/offload.hpp"
+#include "storage/conversion.hpp"
+#include "storage/encode.hpp"
+#include "storage/keys.hpp"
 #include "strategy/strategy.hpp"
-#include "write/encode.hpp"
 #include "write/managed_fields.hpp"
 #include "write/plan.hpp"
 
@@ -142,7 +141,7 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
     SKIFF_CHECK(set_defaults(stored, doc));
   }
   Call call{core, target, stored, context, plan.reservations};
-  return admission::mutate(call, doc, nullptr);
+  return run_mutating_plugins(call, doc, nullptr);
 }
 
 }  // namespace skiff::registry

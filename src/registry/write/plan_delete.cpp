@@ -1,10 +1,10 @@
 // DELETE: grace periods, finalizers and propagation policies ("Garbage Collection" and "Pod
 // Lifecycle, termination" of the Kubernetes documentation).
-#include "corrupt_record.hpp"
-#include "errors.hpp"
-#include "keys.hpp"
+#include "core/errors.hpp"
 #include "skiff/base/seconds.hpp"
-#include "write/encode.hpp"
+#include "storage/corrupt_record.hpp"
+#include "storage/encode.hpp"
+#include "storage/keys.hpp"
 #include "write/plan.hpp"
 
 namespace skiff::registry {

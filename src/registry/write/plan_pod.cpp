@@ -1,12 +1,11 @@
 // The pod subresources binding and eviction.
-#include "admission/plugins.hpp"
-#include "errors.hpp"
-#include "keys.hpp"
+#include "core/errors.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/selector.hpp"
-#include "write/encode.hpp"
+#include "storage/encode.hpp"
+#include "storage/keys.hpp"
 #include "write/plan.hpp"
 
 namespace skiff::registry {
@@ -194,7 +193,7 @@ Result<void> draft_binding(Core& core, Write& write, const WriteContext& context
   plan.finish = finish_binding;
   SKIFF_CHECK(draft_request(core, write, name, plan));
   Call call{core, target, *target.resource, context, plan.reservations};
-  return admission::mutate(call, plan.document, nullptr);
+  return run_mutating_plugins(call, plan.document, nullptr);
 }
 
 namespace {

@@ -1,8 +1,5 @@
 // PUT and PATCH, also of subresources that show a part of the object.
-#include "admission/plugins.hpp"
-#include "conversion.hpp"
-#include "errors.hpp"
-#include "keys.hpp"
+#include "core/errors.hpp"
 #include "read/read.hpp"
 #include "skiff/api/apply.hpp"
 #include "skiff/api/crd.hpp"
@@ -11,7 +8,9 @@
 #include "skiff/api/patch.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/registry/scan.hpp"
-#include "write/encode.hpp"
+#include "storage/conversion.hpp"
+#include "storage/encode.hpp"
+#include "storage/keys.hpp"
 #include "write/managed_fields.hpp"
 #include "write/plan.hpp"
 
@@ -282,7 +281,7 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
   plan.finish = target.subresource.empty() ? finish_update : finish_subresource;
   if (!target.subresource.empty()) return {};
   Call call{core, target, stored, context, plan.reservations};
-  return admission::mutate(call, doc, &old->root());
+  return run_mutating_plugins(call, doc, &old->root());
 }
 
 Result<const api::Type*> document_type(const Target& target, api::Verb verb,

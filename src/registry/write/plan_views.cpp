@@ -1,11 +1,11 @@
 // Subresources that show an object as another kind: Scale and TokenRequest.
-#include "errors.hpp"
-#include "keys.hpp"
+#include "core/errors.hpp"
 #include "read/read.hpp"
 #include "skiff/api/apply.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/registry/scan.hpp"
-#include "write/encode.hpp"
+#include "storage/encode.hpp"
+#include "storage/keys.hpp"
 #include "write/managed_fields.hpp"
 #include "write/plan.hpp"
 

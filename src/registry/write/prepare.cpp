@@ -1,10 +1,9 @@
 // Plans one attempt of a write, with dynamic admission where it applies.
-#include "admission/plugins.hpp"
-#include "conversion.hpp"
-#include "custom_versions.hpp"
-#include "keys.hpp"
+#include "read/custom_versions.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/registry/tenant.hpp"
+#include "storage/conversion.hpp"
+#include "storage/keys.hpp"
 #include "write/batch.hpp"
 
 namespace skiff::registry {
@@ -50,7 +49,7 @@ Task<Result<void>> run_mutating_admission(Core* core, const Write* write,
   Call call{*core, write->target, *request.resource, *context, plan->reservations};
   if (request.object && plan->is_object && call.target.subresource.empty()) {
     // So a container that a webhook adds gets its token and its default limits too.
-    reinvoke = [&] { return admission::mutate(call, plan->document, request.old); };
+    reinvoke = [&] { return run_mutating_plugins(call, plan->document, request.old); };
   }
   Task<Result<void>> mutating = core->chain.call_mutating_hooks(&request, std::move(reinvoke));
   co_return co_await std::move(mutating);

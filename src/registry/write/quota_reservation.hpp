@@ -9,7 +9,7 @@
 // as that of a server that has stopped: its writes then fail with a conflict and are planned again.
 #pragma once
 
-#include "core.hpp"
+#include "core/core.hpp"
 
 namespace skiff::registry {
 

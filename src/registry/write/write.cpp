@@ -2,16 +2,16 @@
 // each (prepare.cpp), commit them together (commit.cpp), and put those that lost a race back.
 #include "write/write.hpp"
 
-#include "conversion.hpp"
-#include "custom_versions.hpp"
-#include "errors.hpp"
-#include "keys.hpp"
+#include "core/errors.hpp"
+#include "read/custom_versions.hpp"
 #include "read/read.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/fan_out.hpp"
 #include "skiff/registry/deletion.hpp"
+#include "storage/conversion.hpp"
+#include "storage/encode.hpp"
+#include "storage/keys.hpp"
 #include "write/batch.hpp"
-#include "write/encode.hpp"
 
 namespace skiff::registry {
 namespace {

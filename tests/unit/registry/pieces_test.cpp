@@ -1,14 +1,14 @@
 // Tests the registry's pure helpers.
 #include <catch2/catch_test_macros.hpp>
 
-#include "conversion.hpp"
+#include "core/service_allocator.hpp"
 #include "fixture.hpp"
-#include "keys.hpp"
 #include "read/continue_token.hpp"
 #include "read/selection.hpp"
 #include "skiff/registry/scan.hpp"
-#include "strategy/service_allocator.hpp"
-#include "write/encode.hpp"
+#include "storage/conversion.hpp"
+#include "storage/encode.hpp"
+#include "storage/keys.hpp"
 
 namespace skiff::registry {
 

@@ -1,0 +1,132 @@
+#include "admission/converter.hpp"
+
+#include <fmt/format.h>
+
+#include "skiff/api/codec.hpp"
+#include "skiff/api/crd.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+using api::Value;
+using registry::AdmissionRequest;
+
+Error wrong(std::string reason) { return {Code::internal, std::move(reason)}; }
+
+std::string api_version_of(const api::Resource& r) {
+  return api::GroupVersion{std::string(r.group), std::string(r.version)}.to_string();
+}
+
+// `metadata` is what the document had when it was sent.
+Result<void> accept(const api::Resource& to, Value metadata, Value& doc) {
+  const std::string wanted = api_version_of(to);
+  if (doc["apiVersion"].as_string() != wanted) {
+    return wrong(fmt::format("invalid groupVersion (expected {}, received {})", wanted,
+                             doc["apiVersion"].as_string()));
+  }
+  if (doc["kind"].as_string() != to.kind) {
+    return wrong(
+        fmt::format("invalid kind (expected {}, received {})", to.kind, doc["kind"].as_string()));
+  }
+  for (const char* field : {"name", "namespace", "uid"}) {
+    const std::string &was = metadata[field].as_string(), &is = doc["metadata"][field].as_string();
+    if (was != is) return wrong(fmt::format("must have the same {}: {} != {}", field, was, is));
+  }
+  for (const char* field : {"labels", "annotations"}) metadata.set(field, doc["metadata"][field]);
+  doc.set("metadata", std::move(metadata));
+  SKIFF_CHECK(api::decode(*to.type, doc, nullptr));
+  api::FieldErrors problems;
+  api::validate_metadata(to, doc, nullptr, problems);
+  for (const Cause& cause : problems.causes()) {
+    if (cause.field == "metadata.labels" || cause.field == "metadata.annotations")
+      return wrong(cause.field + ": " + cause.message);
+  }
+  api::apply_defaults(to, doc);
+  return {};
+}
+
+Result<std::vector<Value>> objects_in(Value reply, const std::string& uid, const api::Resource& to,
+                                      std::vector<Value> metadata) {
+  if (!reply["response"].is_object()) return wrong("no response provided");
+  Value& response = reply.member("response");
+  const bool names_request =
+      review_version((*to.custom->conversion)["webhook"]["conversionReviewVersions"]) == "v1";
+  if (names_request && response["uid"].as_string() != uid) {
+    return wrong(
+        fmt::format(R"(expected response.uid="{}", got "{}")", uid, response["uid"].as_string()));
+  }
+  if (const Value& result = response["result"]; result["status"].as_string() != "Success") {
+    if (!result["message"].as_string().empty()) return wrong(result["message"].as_string());
+    return wrong(fmt::format("response.result.status was '{}', not 'Success'",
+                             result["status"].as_string()));
+  }
+  const std::size_t count = response["convertedObjects"].items().size();
+  if (count != metadata.size())
+    return wrong(fmt::format("returned {} objects, expected {}", count, metadata.size()));
+  std::vector<Value> out = std::move(response.member("convertedObjects").mutable_items());
+  for (std::size_t i = 0; i < count; ++i) SKIFF_CHECK(accept(to, std::move(metadata[i]), out[i]));
+  return out;
+}
+
+}  // namespace
+
+Task<Result<std::vector<Value>>> Converter::by_webhook(api::ResourcePtr to,
+                                                       std::vector<Value> documents) {
+  constexpr Duration kTimeout = 30s;
+  const Value& webhook = (*to->custom->conversion)["webhook"];
+  const std::string what = fmt::format("conversion webhook for {}, Kind={} failed: ",
+                                       documents.front()["apiVersion"].as_string(), to->kind);
+  const std::string uid = env_.random->uuid();
+  std::vector<Value> metadata;
+  metadata.reserve(documents.size());
+  for (const Value& doc : documents) metadata.push_back(doc["metadata"]);
+  Value review;
+  review.set("kind", "ConversionReview");
+  review.set("apiVersion",
+             "apiextensions.k8s.io/" + review_version(webhook["conversionReviewVersions"]));
+  Value& request = review.member("request");
+  request.set("uid", uid);
+  request.set("desiredAPIVersion", api_version_of(*to));
+  request.set("objects", Value::array(std::move(documents)));
+  auto response = co_await client_.call(webhook["clientConfig"], std::move(review), kTimeout);
+  if (!response) co_return wrong(what + response.error().message);
+  auto converted = objects_in(std::move(*response), uid, *to, std::move(metadata));
+  if (!converted) co_return wrong(what + converted.error().message);
+  co_return converted;
+}
+
+Task<Result<void>> Converter::convert(const api::Resource* from, api::ResourcePtr to,
+                                      Value* document) {
+  // Subresource types (Scale, Eviction) have only one version.
+  if (from == to.get() || (*document)["kind"].as_string() != from->kind) co_return Result<void>();
+  if (!to->custom || !to->custom->conversion) {
+    registry::convert(*from, *to, *document);
+    co_return Result<void>();
+  }
+  std::vector<Value> one(1, *document);
+  SKIFF_CO_TRY(one, co_await by_webhook(to, std::move(one)));
+  *document = std::move(one.front());
+  co_return Result<void>();
+}
+
+Task<Result<VersionedAttributes>> Converter::show(api::ResourcePtr requested_resource,
+                                                  const AdmissionRequest* request) {
+  VersionedAttributes out;
+  out.requested_resource = requested_resource;
+  if (request->object) out.object = *request->object;
+  if (request->old) out.old = *request->old;
+  SKIFF_CO_CHECK(co_await convert(request->resource, requested_resource, &out.object));
+  SKIFF_CO_CHECK(co_await convert(request->resource, requested_resource, &out.old));
+  co_return out;
+}
+
+Task<Result<void>> Converter::convert_back(VersionedAttributes shown,
+                                           const AdmissionRequest* request) {
+  // The target's resource keeps the stored version of its kind alive.
+  SKIFF_CO_CHECK(
+      co_await convert(shown.requested_resource.get(), request->resource, &shown.object));
+  *request->object = std::move(shown.object);
+  co_return Result<void>();
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,33 @@
+// API version conversion, by the registry's rules or by a CRD's conversion webhook
+// (apiextensions.k8s.io ConversionReview).
+#pragma once
+
+#include "admission/admission_review.hpp"
+#include "admission/webhook_client.hpp"
+
+namespace skiff::apiserver {
+
+class Converter {
+ public:
+  Converter(Env env, WebhookClient& client) : env_(env), client_(client) {}
+
+  // Converts with the webhook, then prunes and defaults. In metadata, the webhook may change only
+  // labels and annotations.
+  Task<Result<std::vector<api::Value>>> by_webhook(api::ResourcePtr to,
+                                                   std::vector<api::Value> documents);
+
+  // Converts the request's objects to the version `requested`.
+  Task<Result<VersionedAttributes>> show(api::ResourcePtr requested,
+                                         const registry::AdmissionRequest* request);
+  // Converts the mutated object back and stores it in the request.
+  Task<Result<void>> convert_back(VersionedAttributes shown,
+                                  const registry::AdmissionRequest* request);
+
+ private:
+  Task<Result<void>> convert(const api::Resource* from, api::ResourcePtr to, api::Value* document);
+
+  Env env_;
+  WebhookClient& client_;
+};
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,25 @@
+#include "common/user_info.hpp"
+
+#include "skiff/api/editors/authentication.hpp"
+#include "skiff/api/helpers/views.hpp"
+
+namespace skiff::apiserver {
+
+api::Value user_info(const registry::User& user) {
+  api::Value out;
+  const auto info = api::edit<api::authenticationv1::UserInfo>(out).set_username(user.name);
+  if (!user.uid.empty()) info.set_uid(user.uid);
+  if (!user.groups.empty()) info.set_groups(user.groups);
+  for (const auto& [key, values] : user.extra) info.extra().set(key, values);
+  return out;
+}
+
+registry::User user_of(api::authenticationv1::UserInfo info) {
+  registry::User user{info.username(), info.uid(), api::to_vector(info.groups()), {}};
+  for (const api::Member& m : info.extra().members()) {
+    user.extra.emplace_back(m.name, api::to_vector(api::ListView<std::string>(m.value)));
+  }
+  return user;
+}
+
+}  // namespace skiff::apiserver

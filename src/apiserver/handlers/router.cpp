@@ -1,0 +1,148 @@
+#include "handlers/router.hpp"
+
+#include "handlers/component_status.hpp"
+#include "request/priority_and_fairness.hpp"
+#include "skiff/api/crd.hpp"
+#include "skiff/api/schedule.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+// Only the syntax of ?timeout= is checked; responses normally take less time.
+Result<void> check_timeout(const http::Request& request) {
+  const std::string* text = request.query.find("timeout");
+  if (text == nullptr || text->empty()) return {};
+  const auto parsed = api::parse_go_duration(*text);
+  if (parsed) return {};
+  return Error{Code::bad_request,
+               "invalid timeout specified in the request URL - " + parsed.error().message};
+}
+
+// Adds a warning if the API version is deprecated.
+void warn_about_deprecation(Context& c) {
+  if (!c.resource) return;
+  if (c.resource->is("", "endpoints")) {
+    c.warnings.emplace_back(
+        "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice");
+  }
+  if (!c.resource->custom) return;
+  const std::string& warning = c.resource->custom->deprecation_warning;
+  if (!warning.empty()) c.warnings.push_back(warning);
+}
+
+bool is_long_running(const Context& c) {
+  if (!c.resource) return false;
+  const std::string& sub = c.info.subresource;
+  // Permission on a subresource must not open a watch of the object itself.
+  if (c.info.verb == "watch") return sub.empty();
+  if (sub == "log") return c.info.verb == "get" && c.resource->is("", "pods");
+  return is_connected(sub) && c.resource->subresource(sub) != nullptr;
+}
+
+}  // namespace
+
+Task<void> Router::route(std::unique_ptr<Context> context, http::Exchange* exchange) {
+  Context& c = *context;
+  for (const auto& [prefix, handler] : mounts_) {
+    if (c.info.path.starts_with(prefix)) return handler->handle(std::move(c.request), *exchange);
+  }
+  c.flow = flow_control_.classify(*c.user, c.info);
+  if (ApiServicePtr other = handlers_.aggregator_proxy.find_service(c.info)) {
+    return handlers_.aggregator_proxy.serve(std::move(context), exchange, std::move(other));
+  }
+  if (c.info.is_resource) {
+    c.resource = registry_.catalog().find(c.info.group, c.info.version, c.info.resource);
+    // The path has to fit the scope: a namespace exactly where one belongs.
+    const bool misplaced =
+        c.resource &&
+        (c.resource->namespaced ? c.info.ns.empty() && !c.info.name.empty() : !c.info.ns.empty());
+    if (misplaced) c.resource = {};
+    warn_about_deprecation(c);
+    if (is_long_running(c)) return serve_long_running(std::move(context), exchange);
+  }
+  const Result<void> timeout = check_timeout(c.request);
+  if (!timeout) return reject(std::move(context), exchange, timeout.error());
+  return serve(std::move(context), exchange);
+}
+
+Task<void> Router::serve(std::unique_ptr<Context> context, http::Exchange* exchange) {
+  Context& c = *context;
+  if (RouteHandler::handles(c)) {
+    co_await handlers_.routes.serve(&c, exchange);
+    co_return;
+  }
+  const auto seat = co_await acquire_seat(&flow_control_, &c);
+  if (!seat) {
+    metrics_.record_termination(429);
+    co_return co_await reject(std::move(context), exchange, seat.error());
+  }
+  Result<http::Response> result = Error{};
+  if (c.info.is_resource) {
+    result = co_await serve_resource(&c);
+  } else {
+    result = co_await handlers_.non_resource.serve(&c);
+  }
+  http::Response response = result ? std::move(*result) : status_response(result.error());
+  if (c.info.verb == "list") {
+    flow_control_.record_list(c.info.resource, http::total_size(response.body));
+  }
+  finish_response(c, response);
+  metrics_.record(c, response.status, c.received);
+  exchange->respond(std::move(response));
+}
+
+Task<Result<http::Response>> Router::serve_resource(Context* c) {
+  if (!c->resource) co_return not_found_path();
+  const api::Resource& resource = *c->resource;
+  const std::string& subresource = c->info.subresource;
+  if (!subresource.empty() && !resource.subresource(subresource)) co_return not_found_path();
+  const std::string& verb = c->info.verb;
+  if (verb == "get" || verb == "list") {
+    if (resource.is("", "componentstatuses")) {
+      co_return component_statuses(*c, registry_.store().revision(), env_.clock->wall());
+    }
+    if (resource.group == "metrics.k8s.io") co_return co_await handlers_.metrics_api.serve(c);
+    co_return co_await handlers_.resources.read(c);
+  }
+  if (verb == "create" && is_review(resource)) co_return co_await handlers_.reviews.serve(c);
+  if (verb == "create" || verb == "update" || verb == "patch") {
+    co_return co_await handlers_.resources.write(c);
+  }
+  if (verb == "delete" || verb == "deletecollection") {
+    co_return co_await handlers_.resources.remove(c);
+  }
+  co_return method_not_allowed();
+}
+
+Task<void> Router::serve_long_running(std::unique_ptr<Context> c, http::Exchange* exchange) {
+  const InFlightGuard counted = metrics_.record_long_running();
+  Result<void> done;
+  if (c->info.verb == "watch") {
+    // A watch holds a seat only during initialization.
+    auto seat = co_await acquire_seat(&flow_control_, c.get());
+    if (!seat) {
+      metrics_.record_termination(429);
+      co_return co_await reject(std::move(c), exchange, seat.error());
+    }
+    const auto session = co_await handlers_.watch.begin(c.get(), exchange);
+    *seat = FlowControl::Seat();
+    if (session) {
+      c.reset();
+      co_await WatchHandler::run(session->get());
+      co_return;
+    }
+    done = session.error();
+  } else if (c->info.subresource == "log") {
+    done = co_await handlers_.pod_log.serve(c.get(), exchange);
+  } else {
+    done = co_await admit_connection(registry_, *c);
+    if (done && c->info.subresource == "proxy") {
+      done = co_await handlers_.proxy.serve(&c, exchange);
+    } else if (done) {
+      done = co_await handlers_.connect.serve(&c, exchange);
+    }
+  }
+  if (!done && !exchange->responded()) co_await reject(std::move(c), exchange, done.error());
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,40 @@
+// The functions that make up the built-in admission plugins. plugins.cpp says for which writes they
+// run.
+#pragma once
+
+#include "core/core.hpp"
+
+namespace skiff::registry::admission {
+
+Result<void> service_account(Call& call, Value& pod);
+Result<void> priority(Call& call, Value& pod);
+Result<void> runtime_class(Call& call, Value& pod);
+void default_tolerations(Value& pod);
+// Placement constraints from the pod's namespace and requests.
+Result<void> limit_anti_affinity(Call& call, Value& pod, const Value* old);
+Result<void> restrict_nodes(const Call& call, Value& pod);
+Result<void> restrict_tolerations(Call& call, Value& pod, const Value* old);
+Result<void> check_tolerations(const Call& call, const Value& pod);  // against the allowed ones
+void tolerate_devices(Value& pod);
+// Copies the node's zone and region to the labels of a Pod or Binding.
+void copy_topology(const Core& core, std::string_view node, Value& doc);
+// `old` is null for a new pod.
+void pull_always(Value& pod, const Value* old);
+Result<void> check_pull_policies(const Call& call, const Value& pod, const Value* old);
+// Rejects Secrets that the pod's ServiceAccount does not list. For a running pod, checks only its
+// new containers.
+Result<void> mountable_secrets(const Call& call, const Value& pod, bool only_ephemeral);
+Result<void> check_resized_limits(Call& call, const AdmissionRequest& request);
+Result<void> check_pod_resize(Call& call, const AdmissionRequest& request);
+Result<void> check_claim_resize(Call& call, const AdmissionRequest& request);
+Result<void> check_external_ips(Call& call, const AdmissionRequest& request);
+// Pod Security admission: checks pods against their namespace's policy, and validates the policy
+// labels. Rejects or warns, on the final document.
+Result<void> pod_security(Call& call, const AdmissionRequest& request);
+Result<void> limit_ranges(Call& call, Value& doc);
+Result<void> check_limit_ranges(Call& call, const Value& doc);  // without giving defaults
+// Fail unless the namespace of the new object `name` exists, or exists and is not terminating.
+Result<void> require_namespace(Call& call, std::string_view name);
+Result<void> require_active_namespace(Call& call, std::string_view name);
+
+}  // namespace skiff::registry::admission

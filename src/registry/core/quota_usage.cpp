@@ -1,0 +1,283 @@
+// ResourceQuota admission.
+#include "core/quota_usage.hpp"
+#include "core/core.hpp"
+#include "core/errors.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "storage/keys.hpp"
+
+namespace skiff::registry {
+namespace {
+
+namespace corev1 = api::corev1;
+
+using api::Quantity;
+using api::ResourceList;
+
+// Maximum changes queued until the next quota check. Beyond that, recounting is cheaper than
+// retaining old objects.
+constexpr std::size_t kMaxPending = 1000;
+
+Quantity of(const ResourceList& amounts, const std::string& name) {
+  const auto at = amounts.find(name);
+  return at == amounts.end() ? Quantity() : at->second;
+}
+
+bool has_extended(const ResourceList& amounts) {
+  return std::ranges::any_of(amounts,
+                             [](const auto& entry) { return api::is_extended_quota(entry.first); });
+}
+
+// "cpu=1,pods=2" for the names in `which`.
+std::string list(const ResourceList& amounts, const ResourceList& which) {
+  std::string out;
+  for (const auto& [name, ignored] : which) {
+    if (!out.empty()) out += ',';
+    out += name + '=' + of(amounts, name).to_string();
+  }
+  return out;
+}
+
+Result<void> check_specified(const QuotaRequest& request, const std::string& quota,
+                             const api::QuotaTally& tally) {
+  const std::string missing_constraints = tally.missing_constraints(request.doc);
+  if (missing_constraints.empty()) return {};
+  return errors::forbidden(request.resource, api::object_meta(request.doc).name(),
+                           "failed quota: " + quota + ": must specify " + missing_constraints);
+}
+
+}  // namespace
+
+void QuotaUsage::Account::promise(const std::string& key, const ResourceList& amounts) {
+  release(key);
+  api::add(total_reserved, amounts);
+  promised.emplace(key, amounts);
+}
+
+void QuotaUsage::Account::release(std::string_view key) {
+  const auto at = promised.find(key);
+  if (at == promised.end()) return;
+  for (const auto& [name, quantity] : at->second) total_reserved[name] -= quantity;
+  promised.erase(at);
+}
+
+QuotaUsage::Page& QuotaUsage::page_of(const Core& core, const std::string& ns,
+                                      const api::Resource& resource,
+                                      const std::vector<ItemPtr>& quotas) {
+  const std::string prefix = keys::of(resource, ns, "");
+  if (!pages_.contains(prefix)) {
+    // Forget the namespaces that no longer have quotas.
+    std::erase_if(pages_, [&](const auto& entry) {
+      return core.all("", "resourcequotas", keys::namespace_of(entry.first)).empty();
+    });
+    pages_[prefix].kind = {std::string(resource.group), std::string(resource.plural)};
+    pages_[prefix].range = store::Range::prefix(prefix);
+  }
+  Page& page = pages_[prefix];
+  follow(page);
+  update_accounts(page, quotas);
+  return page;
+}
+
+// Counts every object of the page, for one account or for all.
+void QuotaUsage::recount(Page& page, Account* only) {
+  const auto objects = store_.range(page.range);
+  if (!objects) return;
+  if (!page.watch || only == nullptr) {
+    store::WatchOptions options;
+    options.range = page.range;
+    options.after = objects->revision;
+    options.max_pending = kMaxPending;
+    auto watch = store_.watch(std::move(options));
+    if (!watch) return;
+    page.watch = std::move(*watch);
+  }
+  for (auto& [name, account] : page.accounts) {
+    if (only != nullptr && only != &account) continue;
+    account.tally = api::QuotaTally(account.tally.spec());
+    if (!account.tally.kinds().contains(page.kind)) continue;
+    for (const ItemPtr& item : objects->items) {
+      account.tally.change(page.kind, nullptr, &object_of(item)->root());
+    }
+  }
+}
+
+// Applies the changes committed since the last call.
+void QuotaUsage::follow(Page& page) {
+  if (!page.watch) return;
+  const auto events = page.watch->poll();
+  if (!events) {
+    recount(page, nullptr);
+    return;
+  }
+  for (const store::Event& event : *events) {
+    const ObjectPtr before = event.previous ? object_of(event.previous) : nullptr;
+    const bool erased = event.type == store::Event::Type::erase;
+    const ObjectPtr after = erased ? nullptr : object_of(event.item);
+    for (auto& [name, account] : page.accounts) {
+      account.tally.change(page.kind, before ? &before->root() : nullptr,
+                           after ? &after->root() : nullptr);
+      account.release(event.item->key);
+    }
+  }
+}
+
+void QuotaUsage::update_accounts(Page& page, const std::vector<ItemPtr>& quotas) {
+  std::set<std::string_view> names;
+  for (const ItemPtr& item : quotas) {
+    const std::string_view name = *names.insert(keys::name_of(item->key)).first;
+    const ObjectPtr quota = object_of(item);
+    const Value& spec = corev1::ResourceQuota(quota->root()).spec().json();
+    auto at = page.accounts.find(name);
+    if (at != page.accounts.end() && at->second.tally.spec() == spec) continue;
+    if (at == page.accounts.end()) at = page.accounts.try_emplace(std::string(name)).first;
+    Account& account = at->second;
+    account.tally = api::QuotaTally(spec);
+    if (account.tally.kinds().contains(page.kind)) recount(page, &account);
+  }
+  if (names.size() == page.accounts.size()) return;
+  std::erase_if(page.accounts, [&](const auto& entry) { return !names.contains(entry.first); });
+}
+
+Result<void> QuotaUsage::check(const QuotaRequest& request, const std::string& quota,
+                               const Account& account, const ResourceList& wanted,
+                               ResourceList taken) {
+  const ResourceList hard =
+      api::amounts_of(corev1::ResourceQuotaSpec(account.tally.spec()).hard().json());
+  api::add(taken, account.tally.used());
+  ResourceList exceeded;
+  for (const auto& [resource, quantity] : wanted) {
+    if (of(taken, resource) + quantity > of(hard, resource)) exceeded.emplace(resource, quantity);
+  }
+  if (exceeded.empty()) return {};
+  return errors::forbidden(request.resource, api::object_meta(request.doc).name(),
+                           "exceeded quota: " + quota + ", requested: " + list(wanted, exceeded) +
+                               ", used: " + list(taken, exceeded) +
+                               ", limited: " + list(hard, exceeded));
+}
+
+QuotaUsage::ExtendedUsage QuotaUsage::extended_usage(const Core& core, const QuotaRequest& request,
+                                                     const std::vector<ItemPtr>& quotas) {
+  const Value& doc = request.doc;
+  constexpr std::string_view kGroup = "resource.k8s.io";
+  const bool claim = request.resource.is(kGroup, "resourceclaims");
+  if (!claim &&
+      !(request.resource.is("", "pods") && has_extended(api::quota_usage({"", "pods"}, doc))))
+    return {};
+  ExtendedUsage out;
+  out.pods = &page_of(core, request.ns, *api::storage_resource("", "pods"), quotas);
+  if (std::ranges::none_of(out.pods->accounts, [](const auto& entry) {
+        return has_extended(entry.second.tally.used());
+      }))
+    return {};
+  out.other =
+      claim ? out.pods
+            : &page_of(core, request.ns, *api::storage_resource(kGroup, "resourceclaims"), quotas);
+  const auto objects = [&](std::string_view plural, std::string_view ns) {
+    std::vector<ObjectPtr> out;
+    for (const ItemPtr& item : core.all(kGroup, plural, ns)) out.push_back(object_of(item));
+    return out;
+  };
+  const auto find_pod = [&](const std::string& name) {
+    const ItemPtr item = core.find("", "pods", request.ns, name);
+    return item ? object_of(item) : nullptr;
+  };
+  const std::vector<ObjectPtr> classes = objects("deviceclasses", "");
+  std::vector<ObjectPtr> claims = objects("resourceclaims", request.ns);
+  out.claimed = api::claimed_extended_resources(claims, classes, find_pod);
+  if (!claim) return out;
+  std::erase_if(claims,
+                [&](const ObjectPtr& c) { return c->name() == api::object_meta(doc).name(); });
+  claims.push_back(api::Object::make(doc));
+  for (const auto& [name, count] : api::claimed_extended_resources(claims, classes, find_pod)) {
+    if (count > of(out.claimed, name)) out.added[name] = count - of(out.claimed, name);
+  }
+  return out;
+}
+
+ResourceList QuotaUsage::ExtendedUsage::apply(const std::string& quota,
+                                              ResourceList& wanted) const {
+  ResourceList taken;
+  if (other == nullptr) return taken;
+  const Account& account = other->accounts.at(quota);
+  for (const auto& [name, ignored] : pods->accounts.at(quota).tally.used()) {
+    if (!api::is_extended_quota(name)) continue;
+    if (added.contains(name)) wanted[name] = added.at(name);
+    taken[name] = of(claimed, name) + of(account.tally.used(), name);
+  }
+  return taken;
+}
+
+Result<QuotaCharges> QuotaUsage::evaluate(const Core& core, const QuotaRequest& request,
+                                          const std::vector<ItemPtr>& quotas,
+                                          const QuotaCharges* in_flight) {
+  Page& page = page_of(core, request.ns, request.resource, quotas);
+  const ExtendedUsage extended = extended_usage(core, request, quotas);
+  QuotaCharges charges;
+  for (auto& [name, account] : page.accounts) {
+    account.tally.forget_stuck(core.env.clock->wall());
+    if (request.resource.is("", "pods") && request.old == nullptr) {
+      SKIFF_CHECK(check_specified(request, name, account.tally));
+    }
+    ResourceList wanted = account.tally.increase(page.kind, request.old, &request.doc);
+    ResourceList taken = extended.apply(name, wanted);
+    if (wanted.empty()) continue;
+    if (in_flight == nullptr) {
+      for (auto& [resource, quantity] : taken) {
+        quantity += of(extended.other->accounts.at(name).total_reserved, resource);
+      }
+      api::add(taken, account.total_reserved);
+    } else if (const auto at = in_flight->find(name); at != in_flight->end()) {
+      api::add(taken, at->second);
+    }
+    SKIFF_CHECK(check(request, name, account, wanted, std::move(taken)));
+    charges.emplace(name, std::move(wanted));
+  }
+  return charges;
+}
+
+Result<void> QuotaUsage::recheck(const Core& core, const QuotaRequest& request,
+                                 const QuotaCharges& in_flight) {
+  const std::vector<ItemPtr> quotas = core.all("", "resourcequotas", request.ns);
+  if (!quotas.empty()) SKIFF_CHECK(evaluate(core, request, quotas, &in_flight));
+  return {};
+}
+
+Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
+  const api::Resource& resource = call.resource;
+  const std::string& part = call.target.subresource;
+  const bool deletes_quota = request.object == nullptr && resource.is("", "resourcequotas");
+  if (deletes_quota && call.core.all("", "resourcequotas", call.target.ns).size() == 1) {
+    // Nothing would read these pages again, and their watches would keep old objects in memory.
+    std::erase_if(pages_, [&](const auto& entry) {
+      return keys::namespace_of(entry.first) == call.target.ns;
+    });
+  }
+  const bool event = resource.is("", "events") || resource.is("events.k8s.io", "events");
+  if (request.object == nullptr || !resource.namespaced || event) return {};
+  if (!part.empty() && part != "resize") return {};
+  const std::string& ns = call.target.ns;
+  const std::vector<ItemPtr> quotas = call.core.all("", "resourcequotas", ns);
+  if (quotas.empty()) {
+    call.require_none("resourcequotas");
+    return {};
+  }
+  const QuotaRequest write{resource, ns, *request.object, request.old};
+  SKIFF_TRY(QuotaCharges charges, evaluate(call.core, write, quotas, nullptr));
+  if (charges.empty()) return {};
+  const std::string prefix = keys::of(resource, ns, "");
+  const std::string key = prefix + api::object_meta(write.doc).name();
+  Page& page = pages_.at(prefix);
+  for (const auto& [name, wanted] : charges) page.accounts.at(name).promise(key, wanted);
+  call.reservations.charge(std::move(charges));
+  // A write that happened is among the changes of the next follow().
+  const auto release = [this, prefix, key] {
+    const auto at = pages_.find(prefix);
+    if (at == pages_.end()) return;
+    for (auto& [name, account] : at->second.accounts) account.release(key);
+  };
+  call.reservations.on_commit(release);
+  call.reservations.on_abort(release);
+  return {};
+}
+
+}  // namespace skiff::registry
