@@ -6,7 +6,6 @@
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/base/offload.hpp"
-#include "strategy/strategy.hpp"
 #include "write/write.hpp"
 
 namespace skiff::registry::admission {
@@ -92,7 +91,7 @@ Result<void> validate_secrets(Call& call, const AdmissionRequest& request) {
 }
 
 Result<void> apply_priority(Call& call, Value& doc, const Value* old) {
-  if (!is_pods(call.resource)) return kinds::check_default_priority_class(call, doc);
+  if (!is_pods(call.resource)) return check_default_priority_class(call, doc);
   return on_create<priority>(call, doc, old);
 }
 
@@ -113,7 +112,7 @@ constexpr Steps kSteps[] = {
     {Plugin::limit_pod_hard_anti_affinity_topology, is_pods, limit_anti_affinity, nullptr},
     {Plugin::limit_ranger, is_limited, apply_limit_ranges, check_resized_limits},
     {Plugin::service_account, is_pods, on_create<service_account>, validate_secrets},
-    {Plugin::taint_nodes_by_condition, is_nodes, on_create<kinds::taint_unready_node>, nullptr},
+    {Plugin::taint_nodes_by_condition, is_nodes, on_create<taint_unready_node>, nullptr},
     {Plugin::always_pull_images, is_pods, set_pull_policies, validate_pull_policies},
     {Plugin::pod_security, any_kind, nullptr, pod_security},
     {Plugin::pod_node_selector, is_pods, on_create<restrict_nodes>, validate_node_selector},
@@ -121,12 +120,11 @@ constexpr Steps kSteps[] = {
     {Plugin::default_toleration_seconds, is_pods, on_every_write<default_tolerations>, nullptr},
     {Plugin::pod_toleration_restriction, is_pods, restrict_tolerations, validate_tolerations},
     {Plugin::extended_resource_toleration, is_pods, on_every_write<tolerate_devices>, nullptr},
-    {Plugin::default_storage_class, is_claims, on_create<kinds::default_storage_class>, nullptr},
-    {Plugin::storage_object_in_use_protection, is_storage, on_create<kinds::protect_storage>,
-     nullptr},
+    {Plugin::default_storage_class, is_claims, on_create<default_storage_class>, nullptr},
+    {Plugin::storage_object_in_use_protection, is_storage, on_create<protect_storage>, nullptr},
     {Plugin::persistent_volume_claim_resize, is_claims, nullptr, check_claim_resize},
     {Plugin::runtime_class, is_pods, on_create<runtime_class>, nullptr},
-    {Plugin::default_ingress_class, is_ingresses, on_create<kinds::default_ingress_class>, nullptr},
+    {Plugin::default_ingress_class, is_ingresses, on_create<default_ingress_class>, nullptr},
     {Plugin::deny_service_external_ips, is_services, nullptr, check_external_ips},
     {Plugin::pod_resize_validator, is_pods, nullptr, check_pod_resize},
     {Plugin::resource_quota, any_kind, nullptr, charge_quota},

@@ -6,6 +6,11 @@
 
 namespace skiff::registry::admission {
 
+Result<void> check_default_priority_class(Call& call, const Value& doc);
+Result<void> taint_unready_node(Call& call, Value& doc);
+Result<void> protect_storage(Call& call, Value& doc);
+Result<void> default_storage_class(Call& call, Value& doc);
+Result<void> default_ingress_class(Call& call, Value& doc);
 Result<void> service_account(Call& call, Value& pod);
 Result<void> priority(Call& call, Value& pod);
 Result<void> runtime_class(Call& call, Value& pod);

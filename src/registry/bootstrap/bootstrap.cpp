@@ -1,6 +1,10 @@
 #include "bootstrap/bootstrap.hpp"
 
 #include "core/errors.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/editors/discovery.hpp"
+#include "skiff/api/editors/networking.hpp"
+#include "skiff/api/editors/scheduling.hpp"
 #include "skiff/api/helpers/builtins.hpp"
 #include "storage/keys.hpp"
 #include "write/write.hpp"
@@ -11,73 +15,77 @@ namespace {
 constexpr std::int64_t kClusterCritical = 2000000000;
 constexpr std::int64_t kNodeCritical = 2000001000;
 
-Value named(std::string_view api_version, std::string_view kind, std::string_view name,
-            std::string_view ns = "") {
-  Value metadata = Value::object({{"name", name}});
-  if (!ns.empty()) metadata.set("namespace", ns);
-  Value doc = Value::object({{"kind", kind}, {"apiVersion", api_version}});
-  doc.set("metadata", std::move(metadata));
+namespace corev1 = api::corev1;
+
+template <class T>
+api::Document<T> named(std::string_view name, std::string_view ns = "") {
+  api::Document<T> doc;
+  doc.edit().metadata().set_name(name).set_namespace(api::omit_empty(ns));
   return doc;
 }
 
-Value critical(std::string_view name, std::int64_t value, std::string_view description) {
-  Value doc = named("scheduling.k8s.io/v1", "PriorityClass", name);
-  doc.set("value", value);
-  doc.set("description", description);
-  return doc;
+Value priority_class(std::string_view name, std::int64_t value, std::string_view description) {
+  auto doc = named<api::schedulingv1::PriorityClass>(name);
+  doc.edit().set_value(value).set_description(description);
+  return std::move(doc).release();
 }
 
 Value kubernetes_service(const Core& core) {
-  Value doc = named("v1", "Service", "kubernetes", "default");
-  doc.member("metadata")
-      .set("labels", Value::object({{"component", "apiserver"}, {"provider", "kubernetes"}}));
-  Value port = Value::object({{"name", "https"},
-                              {"protocol", "TCP"},
-                              {"port", 443},
-                              {"targetPort", core.options.advertise_port}});
-  Value spec = Value::object({{"type", "ClusterIP"}, {"sessionAffinity", "None"}});
-  spec.set("clusterIP", core.services.first_ip());
-  spec.set("ipFamilyPolicy", "SingleStack");
-  spec.set("ports", Value::array({std::move(port)}));
-  doc.set("spec", std::move(spec));
-  return doc;
+  auto doc = named<corev1::Service>("kubernetes", "default");
+  doc.edit().metadata().labels().set("component", "apiserver");
+  doc.edit().metadata().labels().set("provider", "kubernetes");
+  const auto spec = doc.edit().spec();
+  spec.set_type(corev1::ServiceType::kClusterIP)
+      .set_session_affinity(corev1::ServiceAffinity::kNone)
+      .set_cluster_ip(core.services.first_ip())
+      .set_ip_family_policy(corev1::IPFamilyPolicy::kSingleStack);
+  spec.ports()
+      .add()
+      .set_name("https")
+      .set_protocol(corev1::Protocol::kTCP)
+      .set_port(443)
+      .set_target_port(Value(core.options.advertise_port));
+  return std::move(doc).release();
 }
 
-Value endpoint_port(const Core& core) {
-  return Value::object(
-      {{"name", "https"}, {"port", core.options.advertise_port}, {"protocol", "TCP"}});
+template <class Port>
+void add_api_port(const Core& core, api::ListEditor<Port> ports) {
+  ports.add()
+      .set_name("https")
+      .set_port(core.options.advertise_port)
+      .set_protocol(corev1::Protocol::kTCP);
 }
 
 Value kubernetes_endpoints(const Core& core) {
-  Value doc = named("v1", "Endpoints", "kubernetes", "default");
-  doc.member("metadata")
-      .set("labels", Value::object({{"endpointslice.kubernetes.io/skip-mirror", "true"}}));
-  Value address = Value::object({{"ip", core.options.advertise_address}});
-  Value subset = Value::object({{"addresses", Value::array({std::move(address)})},
-                                {"ports", Value::array({endpoint_port(core)})}});
-  doc.set("subsets", Value::array({std::move(subset)}));
-  return doc;
+  auto doc = named<corev1::Endpoints>("kubernetes", "default");
+  doc.edit().metadata().labels().set("endpointslice.kubernetes.io/skip-mirror", "true");
+  const auto subset = doc.edit().subsets().add();
+  subset.addresses().add().set_ip(core.options.advertise_address);
+  add_api_port(core, subset.ports());
+  return std::move(doc).release();
 }
 
 Value kubernetes_slice(const Core& core) {
-  Value doc = named("discovery.k8s.io/v1", "EndpointSlice", "kubernetes", "default");
-  doc.member("metadata")
-      .set("labels", Value::object({{"kubernetes.io/service-name", "kubernetes"}}));
-  const auto family = family_of(core.options.advertise_address);
-  doc.set("addressType", name_of(family.value_or(IpFamily::v4)));
-  Value endpoint = Value::object({{"addresses", Value::array({core.options.advertise_address})},
-                                  {"conditions", Value::object({{"ready", true}})}});
-  doc.set("endpoints", Value::array({std::move(endpoint)}));
-  doc.set("ports", Value::array({endpoint_port(core)}));
-  return doc;
+  using api::discoveryv1::AddressType;
+  auto doc = named<api::discoveryv1::EndpointSlice>("kubernetes", "default");
+  doc.edit().metadata().labels().set("kubernetes.io/service-name", "kubernetes");
+  const bool v6 = family_of(core.options.advertise_address) == IpFamily::v6;
+  doc.edit().set_address_type(v6 ? AddressType::kIPv6 : AddressType::kIPv4);
+  doc.edit()
+      .endpoints()
+      .add()
+      .set_addresses(std::vector{core.options.advertise_address})
+      .conditions()
+      .set_ready(true);
+  add_api_port(core, doc.edit().ports());
+  return std::move(doc).release();
 }
 
 Value service_cidr(const Core& core) {
-  Value doc = named("networking.k8s.io/v1", "ServiceCIDR", "kubernetes");
-  Value cidrs = Value::array();
-  for (const IpFamily f : core.services.families()) cidrs.push_back(core.services.cidr(f));
-  doc.set("spec", Value::object({{"cidrs", std::move(cidrs)}}));
-  return doc;
+  auto doc = named<api::networkingv1::ServiceCIDR>("kubernetes");
+  for (const IpFamily f : core.services.families())
+    doc.edit().spec().cidrs().add(core.services.cidr(f));
+  return std::move(doc).release();
 }
 
 // Pods cannot be sent to a loopback address: validation refuses such endpoints.
@@ -85,17 +93,17 @@ bool is_reachable(const std::string& address) {
   return !address.empty() && !address.starts_with("127.") && address != "::1";
 }
 
-// `exact`: an existing object is brought to this state as well.
-void add(const Core& core, std::vector<Write>& writes, Value doc, bool exact = false) {
-  const auto version = api::GroupVersion::parse(doc["apiVersion"].as_string());
-  const api::Resource* resource =
-      api::find_kind(version->group, version->version, doc["kind"].as_string());
+// With `overwrite`, an existing object is replaced too.
+void add(const Core& core, std::vector<Write>& writes, Value doc, bool overwrite = false) {
+  const api::metav1::PartialObjectMetadata object(doc);
+  const auto version = api::GroupVersion::parse(object.api_version());
+  const api::Resource* resource = api::find_kind(version->group, version->version, object.kind());
   if (!resource) return;
-  const std::string name = doc["metadata"]["name"].as_string();
-  const std::string ns = doc["metadata"]["namespace"].as_string();
+  const std::string name = object.name();
+  const std::string ns = object.ns();
   const bool exists =
       core.find(keys::stored(*resource).group, resource->plural, ns, name) != nullptr;
-  if (exists && !exact) return;
+  if (exists && !overwrite) return;
   Write write;
   write.type = exists ? Write::Type::update : Write::Type::create;
   write.target = {resource, ns, exists ? name : "", ""};
@@ -106,26 +114,25 @@ void add(const Core& core, std::vector<Write>& writes, Value doc, bool exact = f
 void add_roles(const Core& core, std::vector<Write>& writes) {
   constexpr std::string_view kGroup = "rbac.authorization.k8s.io";
   for (Value& role : default_roles()) {
-    const Value& metadata = role["metadata"];
+    const api::metav1::PartialObjectMetadata object(role);
     // Node permissions follow the needs of node components. Earlier versions bound this role to all
     // nodes.
-    const bool of_nodes = metadata["name"].as_string() == "system:node";
-    const api::Resource* resource = api::find_kind(kGroup, "v1", role["kind"].as_string());
-    const ItemPtr there = core.find(kGroup, resource->plural, metadata["namespace"].as_string(),
-                                    metadata["name"].as_string());
-    if (!there || of_nodes) {
+    const bool of_nodes = object.name() == "system:node";
+    const api::Resource* resource = api::find_kind(kGroup, "v1", object.kind());
+    const ItemPtr existing = core.find(kGroup, resource->plural, object.ns(), object.name());
+    if (!existing || of_nodes) {
       add(core, writes, std::move(role), of_nodes);
       continue;
     }
-    Value doc = object_of(there)->root();
-    if (complete_role(role, doc)) add(core, writes, std::move(doc), true);
+    Value doc = object_of(existing)->root();
+    if (reconcile_role(role, doc)) add(core, writes, std::move(doc), true);
   }
 }
 
-std::vector<Write> missing(const Core& core) {
+std::vector<Write> bootstrap_writes(const Core& core) {
   std::vector<Write> writes;
   for (const std::string_view name : {"default", "kube-system", "kube-public", "kube-node-lease"}) {
-    add(core, writes, named("v1", "Namespace", name));
+    add(core, writes, named<corev1::Namespace>(name).release());
   }
   add(core, writes, kubernetes_service(core));
   add(core, writes, service_cidr(core));
@@ -137,12 +144,14 @@ std::vector<Write> missing(const Core& core) {
     add(core, writes, kubernetes_slice(core), only_one);
   }
   add(core, writes,
-      critical("system-cluster-critical", kClusterCritical,
-               "Used for system critical pods that must run in the cluster, but can be moved to "
-               "another node if necessary."));
+      priority_class(
+          "system-cluster-critical", kClusterCritical,
+          "Used for system critical pods that must run in the cluster, but can be moved to "
+          "another node if necessary."));
   add(core, writes,
-      critical("system-node-critical", kNodeCritical,
-               "Used for system critical pods that must not be moved from their current node."));
+      priority_class(
+          "system-node-critical", kNodeCritical,
+          "Used for system critical pods that must not be moved from their current node."));
   // After the first start, the leader creates or deletes it, depending on --disable.
   if (!core.find("", "namespaces", "", "kube-system")) add(core, writes, api::local_path_class());
   add_roles(core, writes);
@@ -156,7 +165,7 @@ Task<Result<void>> write_bootstrap(Core* core) {
   WriteContext context;
   context.user =
       std::make_shared<User>(User{.name = "system:apiserver", .groups = {"system:masters"}});
-  std::vector<Write> writes = missing(*core);
+  std::vector<Write> writes = bootstrap_writes(*core);
   if (writes.empty()) co_return Result<void>();
   context.bootstrap = true;
   const auto results = co_await write_many(core, std::move(writes), context);

@@ -16,8 +16,8 @@ Task<void> ensure_kubernetes_service(Core* core);
 // The RBAC defaults as documents (roles, then bindings).
 std::vector<Value> default_roles();
 // Adds to an existing role or binding what the default has beyond it, unless its annotation forbids
-// that ("Auto-reconciliation"); false: nothing was missing.
-bool complete_role(const Value& wanted, Value& doc);
+// that ("Auto-reconciliation"); returns whether anything was added.
+bool reconcile_role(const Value& wanted, Value& doc);
 
 // Returns the built-in groups' APIServices that are missing, or that are managed by skiff and out
 // of date.

@@ -3,15 +3,24 @@
 
 #include "bootstrap/bootstrap.hpp"
 #include "bootstrap/role_table.hpp"
+#include "skiff/api/editors/rbac.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::registry {
 namespace {
 
+namespace rbacv1 = api::rbacv1;
+
+// Roles and RoleBindings have a subset of the fields of these kinds, and are edited as such.
+using rbacv1::ClusterRole;
+using rbacv1::ClusterRoleBinding;
+
+constexpr std::string_view kAutoUpdate = "rbac.authorization.kubernetes.io/autoupdate";
 constexpr std::string_view kGroup = "rbac.authorization.k8s.io";
 constexpr std::string_view kAggregatePart = "system:aggregate-to-";
 constexpr std::string_view kController = "system:controller:";
 
-// Roles whose rules a controller gathers from others, and the label they are known by.
+// The ClusterRoles whose rules a controller aggregates from others.
 struct Aggregate {
   std::string_view role;
   std::string_view into;  // a role that takes these rules in turn
@@ -57,45 +66,44 @@ constexpr Binding kBindings[] = {
     {kSchedulerLock, "ServiceAccount", "kube-scheduler", "kube-system"},
 };
 
-// Up to the first `end`, which is taken off `rest` as well.
-std::string_view cut(std::string_view& rest, char end) {
-  const std::size_t at = rest.find(end);
-  const std::string_view out = rest.substr(0, at);
-  rest.remove_prefix(at == std::string_view::npos ? rest.size() : at + 1);
-  return out;
-}
-
-Value rule_values(std::string_view list) {
-  Value out = Value::array();
+std::vector<std::string> rule_values(std::string_view list) {
+  std::vector<std::string> out;
   while (!list.empty()) {
-    const std::string_view one = cut(list, ',');
-    out.push_back(one == "core" ? "" : one);
+    const std::string_view one = next_token(list, ',');
+    out.emplace_back(one == "core" ? "" : one);
   }
   return out;
 }
 
-Value rule_of(std::string_view line) {
-  Value rule = Value::object({{"verbs", rule_values(cut(line, ' '))}});
+void parse_rule(std::string_view line, api::Editor<rbacv1::PolicyRule> rule) {
+  rule.set_verbs(rule_values(next_token(line, ' ')));
   if (line.find(' ') == std::string_view::npos) {
-    rule.set("nonResourceURLs", rule_values(line));
-    return rule;
+    rule.set_non_resource_urls(rule_values(line));
+    return;
   }
-  rule.set("apiGroups", rule_values(cut(line, ' ')));
-  rule.set("resources", rule_values(cut(line, ' ')));
-  if (!line.empty()) rule.set("resourceNames", rule_values(line));
-  return rule;
+  rule.set_api_groups(rule_values(next_token(line, ' ')));
+  rule.set_resources(rule_values(next_token(line, ' ')));
+  if (!line.empty()) rule.set_resource_names(rule_values(line));
 }
 
-Value frame(std::string_view kind, std::string_view name, std::string_view ns) {
-  Value labels = Value::object({{"kubernetes.io/bootstrapping", "rbac-defaults"}});
-  Value notes = Value::object({{"rbac.authorization.kubernetes.io/autoupdate", "true"}});
-  Value metadata = Value::object({{"name", name}});
-  if (!ns.empty()) metadata.set("namespace", ns);
-  metadata.set("labels", std::move(labels));
-  metadata.set("annotations", std::move(notes));
-  Value doc = Value::object({{"kind", kind}, {"apiVersion", "rbac.authorization.k8s.io/v1"}});
-  doc.set("metadata", std::move(metadata));
+Value default_object(std::string_view kind, std::string_view name, std::string_view ns) {
+  Value doc;
+  const auto object = api::edit<api::metav1::PartialObjectMetadata>(doc);
+  object.set_kind(kind).set_api_version("rbac.authorization.k8s.io/v1");
+  object.metadata().set_name(name).set_namespace(api::omit_empty(ns));
+  object.metadata().labels().set("kubernetes.io/bootstrapping", "rbac-defaults");
+  object.metadata().annotations().set(kAutoUpdate, "true");
   return doc;
+}
+
+// Appends the elements of `wanted` that `list` lacks, and returns whether there were any.
+template <class T>
+bool add_missing(api::ListEditor<T> list, api::ListView<T> wanted) {
+  const std::size_t before = list.view().size();
+  for (const T one : wanted) {
+    if (!list.view().contains(one)) list.add(one);
+  }
+  return list.view().size() > before;
 }
 
 std::string aggregate_label(std::string_view role) {
@@ -108,10 +116,10 @@ using Roles = std::map<std::string, Value>;
 Value& role_in(Roles& roles, std::string_view name, std::string_view ns) {
   Value& role = roles[std::string(ns) + "/" + std::string(name)];
   if (!role.is_null()) return role;
-  role = frame(ns.empty() ? "ClusterRole" : "Role", name, ns);
+  role = default_object(ns.empty() ? "ClusterRole" : "Role", name, ns);
   if (name.starts_with(kAggregatePart)) {
     const std::string label = aggregate_label(name.substr(kAggregatePart.size()));
-    role.member("metadata").member("labels").set(label, "true");
+    api::edit<ClusterRole>(role).metadata().labels().set(label, "true");
   }
   return role;
 }
@@ -121,7 +129,7 @@ void read_roles(std::string_view table, Roles& roles) {
   Value* role = nullptr;
   std::string rule;
   while (!table.empty()) {
-    std::string_view line = cut(table, '\n');
+    std::string_view line = next_token(table, '\n');
     const bool indented = line.starts_with(' ');
     line.remove_prefix(std::min(line.find_first_not_of(' '), line.size()));
     if (line.empty()) continue;
@@ -133,43 +141,41 @@ void read_roles(std::string_view table, Roles& roles) {
     }
     rule += line;
     if (rule.ends_with(',')) continue;
-    role->member("rules").push_back(rule_of(rule));
+    parse_rule(rule, api::edit<ClusterRole>(*role).rules().add());
     rule.clear();
   }
 }
 
-// With the rules that its controller would gather from `roles`: it holds from the first moment.
+// Includes the rules that the controller would aggregate, so that the role works at once.
 Value aggregate(const Aggregate& a, const Roles& roles) {
-  Value doc = frame("ClusterRole", a.role, "");
-  if (!a.into.empty()) doc.member("metadata").member("labels").set(aggregate_label(a.into), "true");
+  Value doc = default_object("ClusterRole", a.role, "");
+  const auto out = api::edit<ClusterRole>(doc);
+  if (!a.into.empty()) out.metadata().labels().set(aggregate_label(a.into), "true");
   const std::string label = aggregate_label(a.role);
-  Value selector = Value::object({{"matchLabels", Value::object({{label, "true"}})}});
-  doc.member("aggregationRule").set("clusterRoleSelectors", Value::array({std::move(selector)}));
+  out.aggregation_rule().cluster_role_selectors().add().match_labels().set(label, "true");
   for (const auto& [name, role] : roles) {
-    if (!role["metadata"]["labels"].has(label)) continue;
-    for (const Value& rule : role["rules"].items()) {
-      const auto have = doc["rules"].items();
-      if (std::find(have.begin(), have.end(), rule) == have.end()) {
-        doc.member("rules").push_back(rule);
-      }
-    }
+    if (ClusterRole(role).labels().contains(label))
+      add_missing(out.rules(), ClusterRole(role).rules());
   }
   return doc;
 }
 
-Value subject(std::string_view kind, std::string_view name) {
+void add_subject(Value& binding, std::string_view kind, std::string_view name) {
+  const auto subject = api::edit<ClusterRoleBinding>(binding).subjects().add();
   if (kind == "ServiceAccount") {
-    return Value::object({{"kind", kind}, {"name", name}, {"namespace", "kube-system"}});
+    subject.set_kind(kind).set_name(name).set_namespace("kube-system");
+  } else {
+    subject.set_api_group(kGroup).set_kind(kind).set_name(name);
   }
-  return Value::object({{"apiGroup", kGroup}, {"kind", kind}, {"name", name}});
 }
 
-Value binding_to(const Value& role, std::string_view name) {
-  const std::string& kind = role["kind"].as_string();
-  Value doc = frame(kind + "Binding", name, role["metadata"]["namespace"].as_string());
-  doc.set("roleRef", Value::object({{"apiGroup", kGroup},
-                                    {"kind", kind},
-                                    {"name", role["metadata"]["name"].as_string()}}));
+Value binding_to(ClusterRole role, std::string_view name) {
+  Value doc = default_object(role.kind() + "Binding", name, role.ns());
+  api::edit<ClusterRoleBinding>(doc)
+      .role_ref()
+      .set_api_group(kGroup)
+      .set_kind(role.kind())
+      .set_name(role.name());
   return doc;
 }
 
@@ -185,14 +191,14 @@ std::vector<Value> default_roles() {
     const Value& role = roles.at(std::string(b.ns) + "/" + std::string(b.role));
     const std::string_view name = b.name.empty() ? b.role : b.name;
     Value& doc = bindings[std::string(b.ns) + "/" + std::string(name)];
-    if (doc.is_null()) doc = binding_to(role, name);
-    if (!b.subject.empty()) doc.member("subjects").push_back(subject(b.subject_kind, b.subject));
+    if (doc.is_null()) doc = binding_to(ClusterRole(role), name);
+    if (!b.subject.empty()) add_subject(doc, b.subject_kind, b.subject);
   }
   for (const auto& [key, role] : roles) {
-    const std::string_view name = role["metadata"]["name"].as_string();
+    const std::string_view name = ClusterRole(role).name();
     if (!name.starts_with(kController)) continue;
-    Value doc = binding_to(role, name);
-    doc.member("subjects").push_back(subject("ServiceAccount", name.substr(kController.size())));
+    Value doc = binding_to(ClusterRole(role), name);
+    add_subject(doc, "ServiceAccount", name.substr(kController.size()));
     bindings.emplace(key, std::move(doc));
   }
   std::vector<Value> out;
@@ -201,20 +207,13 @@ std::vector<Value> default_roles() {
   return out;
 }
 
-bool complete_role(const Value& wanted, Value& doc) {
-  constexpr std::string_view kUpdate = "rbac.authorization.kubernetes.io/autoupdate";
-  if (doc["metadata"]["annotations"][kUpdate].as_string() != "true") return false;
-  bool changed = false;
-  for (const std::string_view list : {"rules", "subjects"}) {
-    if (doc["aggregationRule"].is_object()) continue;  // a controller gathers its rules
-    for (const Value& one : wanted[list].items()) {
-      const auto have = doc[list].items();
-      if (std::find(have.begin(), have.end(), one) != have.end()) continue;
-      doc.member(list).push_back(one);
-      changed = true;
-    }
-  }
-  return changed;
+bool reconcile_role(const Value& wanted, Value& doc) {
+  const ClusterRole role(doc);
+  // A controller maintains the rules of an aggregated role.
+  if (role.annotations()[kAutoUpdate] != "true" || role.has_aggregation_rule()) return false;
+  return add_missing(api::edit<ClusterRole>(doc).rules(), ClusterRole(wanted).rules()) ||
+         add_missing(api::edit<ClusterRoleBinding>(doc).subjects(),
+                     ClusterRoleBinding(wanted).subjects());
 }
 
 }  // namespace skiff::registry

@@ -1,23 +1,21 @@
 // The CustomResourceDefinition strategy: storedVersions and deletion.
+#include "skiff/api/editors/apiextensions.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::kinds {
 namespace {
 
-// The controller takes it away when no object of the kind is left.
-constexpr std::string_view kCleanup = "customresourcecleanup.apiextensions.k8s.io";
+using api::apiextensionsv1::CustomResourceDefinition;
 
-// Objects may still be stored in every version that ever was the one to store in.
+// Objects may still be stored in any version that has ever been the storage version.
 void record_stored_version(Value& doc) {
-  for (const Value& v : doc["spec"]["versions"].items()) {
-    if (!v["storage"].as_bool()) continue;
-    Value& stored = doc.member("status").member("storedVersions");
-    const auto known = stored.items();
-    if (std::find(known.begin(), known.end(), v["name"]) == known.end()) {
-      stored.push_back(v["name"]);
-    }
-    return;  // validation rejects a second storage version
-  }
+  const auto crd = api::edit<CustomResourceDefinition>(doc);
+  // Validation rejects a second storage version.
+  const auto version = crd.view().spec().versions().find_if([](auto v) { return v.storage(); });
+  if (!version.is_set()) return;
+  const std::string name = version.name();
+  const auto stored = crd.status().stored_versions();
+  if (!stored.view().contains(name)) stored.add(name);
 }
 
 }  // namespace
@@ -33,21 +31,17 @@ Result<void> crd_update(Call&, Value& doc, const Value&) {
 }
 
 void crd_delete(Call& call, Value& doc) {
-  Value& finalizers = doc.member("metadata").member("finalizers");
-  const auto have = finalizers.items();
-  if (std::find(have.begin(), have.end(), Value(kCleanup)) == have.end()) {
-    finalizers.push_back(kCleanup);
-  }
-  Value& conditions = doc.member("status").member("conditions");
-  std::erase_if(conditions.mutable_items(),
-                [](const Value& c) { return c["type"].as_string() == "Terminating"; });
-  Value condition = Value::object({{"type", "Terminating"}, {"status", "True"}});
-  condition.set("lastTransitionTime", call.core.now());
-  condition.set("reason", "InstanceDeletionPending");
-  condition.set("message",
-                "CustomResourceDefinition marked for deletion; CustomResource deletion will begin "
-                "soon");
-  conditions.push_back(std::move(condition));
+  // The controller removes it when no object of the kind is left.
+  add_finalizer(doc, "customresourcecleanup.apiextensions.k8s.io");
+  const auto conditions = api::edit<CustomResourceDefinition>(doc).status().conditions();
+  conditions.erase_if([](auto c) { return c.type() == "Terminating"; });
+  conditions.add()
+      .set_type("Terminating")
+      .set_status("True")
+      .set_last_transition_time(call.core.now())
+      .set_reason("InstanceDeletionPending")
+      .set_message(
+          "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon");
 }
 
 }  // namespace skiff::registry::kinds

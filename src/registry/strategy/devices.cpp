@@ -3,88 +3,80 @@
 
 #include <set>
 
-#include "skiff/registry/scan.hpp"
+#include "skiff/api/editors/resource.hpp"
 
 namespace skiff::registry::devices {
 namespace {
 
+namespace resourcev1 = api::resourcev1;
+
+using resourcev1::ResourceClaim;
+
 constexpr const char* kAdminLabel = "resource.kubernetes.io/admin-access";
 
-std::string key_of(const Value& device) {
-  return device["driver"].as_string() + "/" + device["pool"].as_string() + "/" +
-         device["device"].as_string() + "/" + device["shareID"].as_string();
+// `Device` is an allocation result or a device's status.
+template <class Device>
+std::string key_of(Device device) {
+  return device.driver() + "/" + device.pool() + "/" + device.device() + "/" + device.share_id();
 }
 
-// Devices that others use are lent only in namespaces that are trusted with it.
-void check_admin(Call& call, const std::string& ns, const std::string& path,
-                 api::FieldErrors& errors) {
-  const ItemPtr item = call.core.find_for(call.context, "namespaces", "", ns);
-  if (item && scan::equals(scan::find(item->value, {"metadata", "labels", kAdminLabel}), "true")) {
-    return;
-  }
+// Admin access reaches devices that others use, so the namespace must be labeled for it.
+void check_admin_access(Call& call, const Value& doc, const std::string& path,
+                        api::FieldErrors& errors) {
+  const ItemPtr item =
+      call.core.find_for(call.context, "namespaces", "", api::object_meta(doc).namespace_());
+  if (item && api::object_meta(object_of(item)->root()).labels()[kAdminLabel] == "true") return;
   errors.forbidden(path, std::string("admin access to devices requires the `") + kAdminLabel +
                              ": true` label on the containing namespace");
 }
 
-void check_requests(Call& call, const Value& doc, const Value& spec, const std::string& path,
-                    api::FieldErrors& errors) {
-  std::size_t index = 0;
-  for (const Value& request : spec["devices"]["requests"].items()) {
-    const std::string here = path + ".devices.requests[" + std::to_string(index++) + "]";
-    if (!request["exactly"]["adminAccess"].as_bool()) continue;
-    check_admin(call, doc["metadata"]["namespace"].as_string(), here + ".adminAccess", errors);
-    return;
+void check_requests(Call& call, const Value& doc, resourcev1::ResourceClaimSpec spec,
+                    const std::string& path, api::FieldErrors& errors) {
+  const auto requests = spec.devices().requests();
+  for (std::size_t i = 0; i < requests.size(); ++i) {
+    if (!requests[i].exactly().admin_access()) continue;
+    const std::string here = path + ".devices.requests[" + std::to_string(i) + "].adminAccess";
+    return check_admin_access(call, doc, here, errors);
   }
 }
 
 }  // namespace
 
 void check_claim(Call& call, const Value& doc, const Value* old, api::FieldErrors& errors) {
-  if (!old) return check_requests(call, doc, doc["spec"], "spec", errors);
-  if (call.target.subresource != "status" || (*old)["status"]["allocation"].is_object()) return;
-  std::size_t index = 0;
-  for (const Value& result : doc["status"]["allocation"]["devices"]["results"].items()) {
+  if (!old) return check_requests(call, doc, ResourceClaim(doc).spec(), "spec", errors);
+  if (call.target.subresource != "status" || ResourceClaim(*old).status().has_allocation()) return;
+  const auto results = ResourceClaim(doc).status().allocation().devices().results();
+  for (std::size_t i = 0; i < results.size(); ++i) {
+    if (!results[i].admin_access()) continue;
     const std::string here =
-        "status.allocation.devices.results[" + std::to_string(index++) + "].adminAccess";
-    if (!result["adminAccess"].as_bool()) continue;
-    return check_admin(call, doc["metadata"]["namespace"].as_string(), here, errors);
+        "status.allocation.devices.results[" + std::to_string(i) + "].adminAccess";
+    return check_admin_access(call, doc, here, errors);
   }
 }
 
 void check_template(Call& call, const Value& doc, const Value* old, api::FieldErrors& errors) {
-  if (!old) check_requests(call, doc, doc["spec"]["spec"], "spec.spec", errors);
+  if (old) return;
+  check_requests(call, doc, resourcev1::ResourceClaimTemplate(doc).spec().spec(), "spec.spec",
+                 errors);
 }
 
 // Removes the status entries of deallocated devices.
 void claim_status(Call&, Value& doc, const Value& old) {
   std::set<std::string> gone;
-  for (const Value& r : old["status"]["allocation"]["devices"]["results"].items()) {
+  for (const auto r : ResourceClaim(old).status().allocation().devices().results())
     gone.insert(key_of(r));
-  }
-  for (const Value& r : doc["status"]["allocation"]["devices"]["results"].items()) {
+  for (const auto r : ResourceClaim(doc).status().allocation().devices().results())
     gone.erase(key_of(r));
-  }
-  if (gone.empty() || doc["status"]["devices"].empty()) return;
-  Value left = Value::array();
-  for (const Value& device : doc["status"]["devices"].items()) {
-    if (!gone.contains(key_of(device))) left.push_back(device);
-  }
-  if (left.empty()) {
-    doc.member("status").erase("devices");
-  } else {
-    doc.member("status").set("devices", std::move(left));
-  }
+  if (gone.empty() || ResourceClaim(doc).status().devices().empty()) return;
+  api::edit<ResourceClaim>(doc).status().devices().erase_if(
+      [&](auto device) { return gone.contains(key_of(device)); });
 }
 
 // Sets timeAdded on device taints.
 Result<void> slice_create(Call& call, Value& doc) {
-  Value* devices = doc.member("spec").find("devices");
-  if (devices == nullptr || !devices->is_array()) return {};
-  for (Value& device : devices->mutable_items()) {
-    Value* taints = device.find("taints");
-    if (taints == nullptr || !taints->is_array()) continue;
-    for (Value& taint : taints->mutable_items()) {
-      if (taint["timeAdded"].is_null()) taint.set("timeAdded", call.core.now());
+  for (const auto device : api::edit<resourcev1::ResourceSlice>(doc).spec().devices().items()) {
+    for (const auto taint : device.taints().items()) {
+      if (!taint.view().has_time_added()) taint.set_time_added(call.core.now());
     }
   }
   return {};

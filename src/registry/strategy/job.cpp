@@ -97,15 +97,16 @@ Result<void> job_create(Call&, Value& doc) {
   if (Job(doc).spec().manual_selector()) return {};
   const Value generated = generated_labels(Job(doc));
   const auto spec = api::Editor<Job>(doc).spec();
-  Value& labels = spec.template_().metadata().json().member("labels");
+  const auto labels = spec.template_().metadata().labels();
   for (const api::Member& m : generated.members())
-    if (!labels.has(m.name)) labels.set(m.name, m.value);
-  Value& selected = spec.selector().json().member("matchLabels");
-  if (!selected.has(kUidLabel)) selected.set(kUidLabel, generated[kUidLabel]);
+    if (!labels.view().contains(m.name)) labels.set(m.name, m.value.as_string());
+  const auto selected = spec.selector().match_labels();
+  if (!selected.view().contains(kUidLabel))
+    selected.set(kUidLabel, generated[kUidLabel].as_string());
   return {};
 }
 
-void job_check(Call& call, const Value& doc, const Value* old, api::FieldErrors& errors) {
+void validate_job(Call& call, const Value& doc, const Value* old, api::FieldErrors& errors) {
   if (!old || Job(*old).spec().manual_selector()) check_generated_selector(Job(doc), errors);
   if (!old) return;
   // The built-in controller is exempt: a rejected write, as after the clock was set back, would

@@ -10,66 +10,89 @@ namespace {
 
 namespace corev1 = api::corev1;
 
-// "runtime/default", "unconfined", "localhost/NAME" as a field; null for anything else.
-Value apparmor_field(std::string_view annotation) {
+using corev1::Pod;
+
+// Parses "runtime/default", "unconfined" or "localhost/NAME".
+std::optional<api::Document<corev1::AppArmorProfile>> apparmor_profile(
+    std::string_view annotation) {
+  using Type = corev1::AppArmorProfileType;
   constexpr std::string_view kLocal = "localhost/";
-  if (annotation == "runtime/default") return Value::object({{"type", "RuntimeDefault"}});
-  if (annotation == "unconfined") return Value::object({{"type", "Unconfined"}});
-  if (!annotation.starts_with(kLocal) || annotation.size() == kLocal.size()) return {};
-  return Value::object(
-      {{"type", "Localhost"}, {"localhostProfile", annotation.substr(kLocal.size())}});
+  api::Document<corev1::AppArmorProfile> profile;
+  if (annotation == "runtime/default") {
+    profile.edit().set_type(Type::kRuntimeDefault);
+  } else if (annotation == "unconfined") {
+    profile.edit().set_type(Type::kUnconfined);
+  } else if (annotation.starts_with(kLocal) && annotation.size() > kLocal.size()) {
+    profile.edit()
+        .set_type(Type::kLocalhost)
+        .set_localhost_profile(annotation.substr(kLocal.size()));
+  } else {
+    return std::nullopt;
+  }
+  return profile;
 }
 
 // Converts the deprecated AppArmor annotations to appArmorProfile fields (KEP-24).
-void adopt_apparmor(Call& call, Value& doc) {
-  const Value annotations = doc["metadata"]["annotations"];
-  const Value of_pod = api::corev1::Pod(doc).spec().security_context().app_armor_profile().json();
-  for (const char* list : {"initContainers", "containers"}) {
-    Value* containers = doc.member("spec").find(list);
-    if (containers == nullptr) continue;
-    for (Value& c : containers->mutable_items()) {
-      const api::corev1::Container container(c);
-      const std::string key = "container.apparmor.security.beta.kubernetes.io/" + container.name();
-      const Value* annotation = annotations.find(key);
-      if (annotation == nullptr || container.security_context().has_app_armor_profile()) continue;
-      Value field = apparmor_field(annotation->as_string());
-      if (field.is_object() && field == of_pod) continue;
+void convert_apparmor_annotations(Call& call, api::Editor<Pod> pod) {
+  const auto spec = pod.spec();
+  const auto annotations = pod.view().annotations();
+  const auto of_pod = spec.view().security_context().app_armor_profile();
+  for (const auto list : {spec.init_containers(), spec.containers()}) {
+    for (const auto container : list.items()) {
+      const std::string key =
+          "container.apparmor.security.beta.kubernetes.io/" + container.view().name();
+      if (!annotations.contains(key) || container.view().security_context().has_app_armor_profile())
+        continue;
+      const auto profile = apparmor_profile(annotations[key]);
+      if (profile && **profile == of_pod) continue;
       call.warn("metadata.annotations[" + key +
                 "]: deprecated since v1.30; use the \"appArmorProfile\" field instead");
-      if (field.is_object()) c.member("securityContext").set("appArmorProfile", std::move(field));
+      if (profile) container.security_context().set_app_armor_profile(*profile);
     }
   }
 }
 
-// Adds the pod's own values of matchLabelKeys and mismatchLabelKeys to the selector of an affinity
-// term or a topology spread constraint (KEP-3633, KEP-3243).
-void merge_label_keys(Value& term, const Value& labels) {
+// Adds the pod's own values of `keys`, the matchLabelKeys or mismatchLabelKeys of an affinity term
+// or a topology spread constraint, to its selector (KEP-3633, KEP-3243).
+template <class Term>
+void merge_label_keys(api::Editor<Term> term, api::ListView<std::string> keys, std::string_view op,
+                      api::MapView<std::string> labels) {
   constexpr std::size_t kMaxExpressions = 1000;  // validation rejects more
-  if (!term["labelSelector"].is_object()) return;
-  for (const auto& [list, op] :
-       {std::pair("matchLabelKeys", "In"), std::pair("mismatchLabelKeys", "NotIn")}) {
-    for (const Value& key : term[list].items()) {
-      const Value* value = labels.find(key.as_string());
-      if (!value) continue;
-      Value requirement =
-          Value::object({{"key", key}, {"operator", op}, {"values", Value::array({*value})}});
-      // A pod that is created again from an export already has it.
-      Value& expressions = term.member("labelSelector").member("matchExpressions");
-      if (expressions.size() > kMaxExpressions) return;
-      if (std::ranges::count(expressions.items(), requirement) == 0)
-        expressions.push_back(std::move(requirement));
-    }
+  if (!term.view().has_label_selector()) return;
+  const auto expressions = term.label_selector().match_expressions();
+  for (const std::string& key : keys) {
+    if (!labels.contains(key)) continue;
+    if (expressions.view().size() > kMaxExpressions) return;
+    api::Document<api::metav1::LabelSelectorRequirement> requirement;
+    requirement.edit().set_key(key).set_operator(op).values().add(labels[key]);
+    // A pod that is created again from an export already has it.
+    if (!expressions.view().contains(*requirement)) expressions.add(std::move(requirement));
   }
 }
 
-// Finds the terms and constraints below `value`.
-void merge_label_keys_below(Value& value, const Value& labels) {
-  if (value.has("topologyKey")) return merge_label_keys(value, labels);
-  if (value.is_array()) {
-    for (Value& item : value.mutable_items()) merge_label_keys_below(item, labels);
-  } else if (value.is_object()) {
-    for (api::Member& m : value.mutable_members())
-      if (m.name != "nodeAffinity") merge_label_keys_below(m.value, labels);
+// `Affinity` is PodAffinity or PodAntiAffinity.
+template <class Affinity>
+void merge_affinity_keys(api::Editor<Affinity> affinity, api::MapView<std::string> labels) {
+  auto terms = affinity.required_during_scheduling_ignored_during_execution().items();
+  for (const auto weighted :
+       affinity.preferred_during_scheduling_ignored_during_execution().items()) {
+    if (weighted.view().pod_affinity_term().is_set()) terms.push_back(weighted.pod_affinity_term());
+  }
+  for (const auto term : terms) {
+    merge_label_keys(term, term.view().match_label_keys(), "In", labels);
+    merge_label_keys(term, term.view().mismatch_label_keys(), "NotIn", labels);
+  }
+}
+
+void merge_all_label_keys(api::Editor<Pod> pod) {
+  const auto spec = pod.spec();
+  const auto labels = pod.view().labels();
+  const corev1::Affinity affinity = spec.view().affinity();
+  if (affinity.has_pod_affinity()) merge_affinity_keys(spec.affinity().pod_affinity(), labels);
+  if (affinity.has_pod_anti_affinity())
+    merge_affinity_keys(spec.affinity().pod_anti_affinity(), labels);
+  for (const auto constraint : spec.topology_spread_constraints().items()) {
+    merge_label_keys(constraint, constraint.view().match_label_keys(), "In", labels);
   }
 }
 
@@ -123,76 +146,61 @@ bool mounts_token(corev1::Container container) {
 }
 
 Result<void> on_create(Call& call, Value& doc) {
-  for (const char* field : {"affinity", "topologySpreadConstraints"})
-    if (Value* value = doc.member("spec").find(field))
-      merge_label_keys_below(*value, doc["metadata"]["labels"]);
-  if (!doc["metadata"]["annotations"].empty() &&
-      doc["spec"]["os"]["name"].as_string() != "windows") {
-    adopt_apparmor(call, doc);
+  const auto pod = api::edit<Pod>(doc);
+  merge_all_label_keys(pod);
+  if (!pod.view().annotations().empty() &&
+      pod.view().spec().os().name() != corev1::OSName::kWindows) {
+    convert_apparmor_annotations(call, pod);
   }
-  Value status = Value::object({{"phase", "Pending"}});
-  if (!doc["spec"]["schedulingGates"].empty()) {
-    Value gated = Value::object({{"type", "PodScheduled"},
-                                 {"status", "False"},
-                                 {"lastProbeTime", nullptr},
-                                 {"lastTransitionTime", call.core.now()},
-                                 {"reason", "SchedulingGated"},
-                                 {"message",
-                                  "Scheduling is blocked due to non-empty scheduling "
-                                  "gates"}});
-    status.set("conditions", Value::array({std::move(gated)}));
+  api::Document<corev1::PodStatus> status;
+  status.edit().set_phase("Pending");
+  if (!pod.view().spec().scheduling_gates().empty()) {
+    constexpr std::string_view kLastProbeTime = "lastProbeTime";  // an explicit null, as upstream
+    const auto gated =
+        status.edit().conditions().add().set_type("PodScheduled").set_status("False");
+    gated.json().set(kLastProbeTime, nullptr);
+    gated.set_last_transition_time(call.core.now())
+        .set_reason("SchedulingGated")
+        .set_message("Scheduling is blocked due to non-empty scheduling gates");
   }
   // The QoS class depends on LimitRange defaults.
-  status.set("qosClass", api::qos_class(doc));
-  doc.set("status", std::move(status));
+  status.edit().set_qos_class(api::qos_class(doc));
+  pod.set_status(std::move(status));
   return {};
 }
 
 Result<void> on_update(Call&, Value& doc, const Value&) {
-  // The last gate is gone: the scheduler takes over the condition.
-  if (!doc["spec"]["schedulingGates"].empty()) return {};
-  Value* status = doc.find("status");
-  Value* conditions = status ? status->find("conditions") : nullptr;
-  if (!conditions) return {};
-  for (Value& c : conditions->mutable_items()) {
-    if (c["type"].as_string() == "PodScheduled" && c["reason"].as_string() == "SchedulingGated") {
-      c.set("reason", "SchedulingGatesEliminated");
-      c.erase("message");
-    }
-  }
+  // Once the last gate is gone, the scheduler takes over the condition.
+  if (!Pod(doc).spec().scheduling_gates().empty() || !Pod(doc).status().is_set()) return {};
+  const auto gated = api::edit<Pod>(doc).status().conditions().find_if([](corev1::PodCondition c) {
+    return c.type() == "PodScheduled" && c.reason() == "SchedulingGated";
+  });
+  if (gated) gated->set_reason("SchedulingGatesEliminated").clear_message();
   return {};
 }
 
 void on_status(Call&, Value& doc, const Value& old) {
-  Value& metadata = doc.member("metadata");
-  const Value& owners = old["metadata"]["ownerReferences"];
-  if (owners.is_null()) {
-    metadata.erase("ownerReferences");
-  } else {
-    metadata.set("ownerReferences", owners);
-  }
-  Value& status = doc.member("status");
+  edit_metadata(doc).set_owner_references(if_set(api::object_meta(old).owner_references()));
+  const auto status = api::edit<Pod>(doc).status();
   // Keep podIP and podIPs[0] consistent. podIP takes precedence.
-  const Value one = status["podIP"], first = status["podIPs"][std::size_t{0}]["ip"];
-  if (one.is_null() && !first.is_null()) status.set("podIP", first);
-  if (!one.is_null() && one != first)
-    status.set("podIPs", Value::array({Value::object({{"ip", one}})}));
-  if (status["qosClass"].is_null() && !old["status"]["qosClass"].is_null()) {
-    status.set("qosClass", old["status"]["qosClass"]);
+  const std::string one = status.view().pod_ip(), first = status.view().pod_ips()[0].ip();
+  if (one.empty() && !first.empty()) status.set_pod_ip(first);
+  if (!one.empty() && one != first) {
+    status.pod_ips().reset();
+    status.pod_ips().add().set_ip(one);
   }
+  const std::string& qos = Pod(old).status().qos_class();
+  if (status.view().qos_class().empty() && !qos.empty()) status.set_qos_class(qos);
 }
 
 void before_admission(Call&, Value& doc, const Value* old) {
   if (old) keep_added(doc, *old);
 }
 
-std::int64_t grace(const Value& doc, std::optional<std::int64_t> requested) {
-  const Value& spec = doc["spec"];
-  const std::string& phase = doc["status"]["phase"].as_string();
-  std::int64_t seconds = requested.value_or(spec["terminationGracePeriodSeconds"].as_int(0));
-  if (spec["nodeName"].as_string().empty() || api::is_terminal_phase(phase)) {
-    seconds = 0;
-  }
+std::int64_t grace_period(const Value& doc, std::optional<std::int64_t> requested) {
+  const Pod pod(doc);
+  if (pod.spec().node_name().empty() || api::is_pod_terminal(pod)) return 0;
+  const std::int64_t seconds = requested.value_or(pod.spec().termination_grace_period_seconds());
   return seconds < 0 ? 1 : seconds;
 }
 

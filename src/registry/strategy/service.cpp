@@ -1,158 +1,165 @@
 // The Service strategy: IP families, cluster IPs and node ports (KEP-563, dual-stack).
 #include "core/errors.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "storage/keys.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::services {
 namespace {
 
+using api::corev1::IPFamilyPolicy;
+using api::corev1::Service;
+using api::corev1::ServiceType;
+using Spec = api::corev1::ServiceSpec;
+using SpecEditor = api::Editor<Spec>;
+using Strings = api::ListView<std::string>;
+
 constexpr std::string_view kNone = "None";
-constexpr std::size_t kFirst = 0;
+constexpr const char* kPolicy = "spec.ipFamilyPolicy";
 
-bool is_external(const Value& doc) { return doc["spec"]["type"].as_string() == "ExternalName"; }
-bool is_headless(const Value& doc) {
-  return !is_external(doc) && doc["spec"]["clusterIP"].as_string() == kNone;
+bool is_external_name(Spec spec) { return spec.type() == ServiceType::kExternalName; }
+bool is_headless(Spec spec) { return !is_external_name(spec) && spec.cluster_ip() == kNone; }
+bool is_load_balancer(Spec spec) { return spec.type() == ServiceType::kLoadBalancer; }
+bool may_have_node_ports(Spec spec) {
+  return is_load_balancer(spec) || spec.type() == ServiceType::kNodePort;
 }
-bool needs_node_ports(const Value& doc) {
-  const std::string& type = doc["spec"]["type"].as_string();
-  if (type == "LoadBalancer") return doc["spec"]["allocateLoadBalancerNodePorts"].as_bool(true);
-  return type == "NodePort";
+bool needs_node_ports(Spec spec) {
+  if (!is_load_balancer(spec)) return spec.type() == ServiceType::kNodePort;
+  return !spec.has_allocate_load_balancer_node_ports() || spec.allocate_load_balancer_node_ports();
 }
-bool may_have_ports(const Value& doc) {
-  const std::string& type = doc["spec"]["type"].as_string();
-  return type == "LoadBalancer" || type == "NodePort";
-}
-bool needs_health_port(const Value& doc) {
-  return doc["spec"]["type"].as_string() == "LoadBalancer" &&
-         doc["spec"]["externalTrafficPolicy"].as_string() == "Local";
+bool needs_health_check_port(Spec spec) {
+  return is_load_balancer(spec) &&
+         spec.external_traffic_policy() == api::corev1::ServiceExternalTrafficPolicy::kLocal;
 }
 
-Error reject(const Call& call, const Value& doc, std::string field, const Value& value,
-             std::string_view reason) {
-  return errors::invalid_field(call.resource, doc["metadata"]["name"].as_string(), field, value,
-                               reason);
-}
+// The Service that is being written.
+struct Draft {
+  Draft(Call& call_, Value& doc)
+      : call(call_),
+        name(Service(doc).name()),
+        edit(api::edit<Service>(doc).spec()),
+        spec(edit.view()) {}
 
-IpFamily parse_family(std::string_view text) {
-  return text == "IPv6" ? IpFamily::v6 : IpFamily::v4;
-}
-
-Value family_list(const std::vector<IpFamily>& families) {
-  Value out = Value::array();
-  for (const IpFamily f : families) out.push_back(name_of(f));
-  return out;
-}
-
-// Keeps clusterIP and clusterIPs[0] consistent.
-void normalize_ips(Value& doc, const Value* old) {
-  Value& spec = doc.member("spec");
-  const std::string ip = spec["clusterIP"].as_string();
-  if (!old) {
-    if (!ip.empty() && spec["clusterIPs"].empty()) spec.set("clusterIPs", Value::array({ip}));
-    return;
+  Error reject(std::string_view field, const Value& value, std::string_view reason) const {
+    return errors::invalid_field(call.resource, name, field, value, reason);
   }
-  const Value& was = (*old)["spec"];
-  const bool same_list = spec["clusterIPs"] == was["clusterIPs"];
-  if (ip != was["clusterIP"].as_string() && same_list) {
+  Error reject_policy(std::string_view reason) const {
+    return reject(kPolicy, spec.ip_family_policy().json(), reason);
+  }
+
+  Call& call;
+  std::string name;
+  SpecEditor edit;
+  Spec spec;
+};
+
+// Keeps clusterIP and clusterIPs[0] consistent on an update.
+void normalize_cluster_ips(const Draft& d, Spec old) {
+  const std::string ip = d.spec.cluster_ip();
+  if (ip != old.cluster_ip() && d.spec.cluster_ips() == old.cluster_ips()) {
     // The caller knows only the old field.
     if (ip.empty()) {
-      spec.erase("clusterIPs");
+      d.edit.clear_cluster_ips();
     } else {
-      spec.set("clusterIPs", Value::array({ip}));
+      d.edit.set_cluster_ips(std::vector{ip});
     }
-  } else if (ip == was["clusterIP"].as_string() && spec["clusterIPs"].empty() && !ip.empty()) {
-    spec.set("clusterIPs", was["clusterIPs"]);
+  } else if (ip == old.cluster_ip() && d.spec.cluster_ips().empty() && !ip.empty()) {
+    d.edit.set_cluster_ips(old.cluster_ips());
   }
 }
-
-constexpr const char* kPolicy = "spec.ipFamilyPolicy";
 
 // An existing PreferDualStack Service keeps its families when the cluster becomes dual-stack, until
 // the Service itself changes.
-bool keeps_families(const Value& spec, const Value& was) {
-  return spec["type"] == was["type"] && spec["clusterIPs"] == was["clusterIPs"] &&
-         spec["ipFamilies"] == was["ipFamilies"] &&
-         spec["ipFamilyPolicy"].as_string() == "PreferDualStack" &&
-         was["ipFamilyPolicy"].as_string_or("PreferDualStack") == "PreferDualStack";
+bool keeps_families(Spec spec, Spec old) {
+  constexpr auto kPrefer = IPFamilyPolicy::kPreferDualStack;
+  return spec.type() == old.type() && spec.cluster_ips() == old.cluster_ips() &&
+         spec.ip_families() == old.ip_families() && spec.ip_family_policy() == kPrefer &&
+         (old.ip_family_policy().empty() || old.ip_family_policy() == kPrefer);
 }
 
-void shorten(Value& spec, std::string_view list) {
-  if (spec[list].size() > 1) spec.set(list, Value::array({spec[list][kFirst]}));
-}
-
-// The secondary cluster IP must be released explicitly.
-Result<void> check_release(const Call& call, Value& doc, const Value& was) {
-  Value& spec = doc.member("spec");
-  const Value& policy = spec["ipFamilyPolicy"];
-  const bool single = policy.as_string() == "SingleStack";
-  for (const auto& [list, what] : {std::pair("clusterIPs", "the secondary cluster IP"),
-                                   std::pair("ipFamilies", "the secondary IP family")}) {
-    if (single && spec[list] == was[list]) shorten(spec, list);
-    if (single || spec[list].empty() || spec[list].size() >= was[list].size()) continue;
-    return reject(call, doc, kPolicy, policy,
-                  std::string("must be 'SingleStack' to release ") + what);
+// The secondary cluster IP and family are released only by a change to SingleStack.
+Result<void> release_secondary(const Draft& d, Spec old) {
+  const Spec spec = d.spec;
+  if (spec.ip_family_policy() == IPFamilyPolicy::kSingleStack) {
+    const auto is_kept = [](Strings now, Strings before) {
+      return now.size() > 1 && now == before;
+    };
+    if (is_kept(spec.cluster_ips(), old.cluster_ips()))
+      d.edit.set_cluster_ips(std::vector{old.cluster_ips()[0]});
+    if (is_kept(spec.ip_families(), old.ip_families()))
+      d.edit.set_ip_families(std::vector{old.ip_families()[0]});
+    return {};
+  }
+  const auto shrinks = [](Strings now, Strings before) {
+    return !now.empty() && now.size() < before.size();
+  };
+  if (shrinks(spec.cluster_ips(), old.cluster_ips())) {
+    return d.reject_policy("must be 'SingleStack' to release the secondary cluster IP");
+  }
+  if (shrinks(spec.ip_families(), old.ip_families())) {
+    return d.reject_policy("must be 'SingleStack' to release the secondary IP family");
   }
   return {};
 }
 
-// Which families this Service shall have, filled into the document. `old`: as it was, or null.
-Result<std::vector<IpFamily>> init_ip_families(Call& call, Value& doc, const Value* old) {
-  Value& spec = doc.member("spec");
-  const std::vector<IpFamily>& available = call.core.services.families();
-  const auto there = [&](IpFamily family) {
-    return std::find(available.begin(), available.end(), family) != available.end();
+// Determines the Service's families and writes them to its spec. `old` is unset if it had none.
+Result<std::vector<IpFamily>> init_ip_families(const Draft& d, Spec old) {
+  const Spec spec = d.spec;
+  const std::vector<IpFamily>& available = d.call.core.services.families();
+  const auto is_available = [&](IpFamily family) {
+    return std::ranges::count(available, family) > 0;
   };
-  const bool selectorless = is_headless(doc) && spec["selector"].empty();
-  if (spec["ipFamilyPolicy"].is_null()) {
-    spec.set("ipFamilyPolicy", selectorless ? "RequireDualStack" : "SingleStack");
+  const bool selectorless = is_headless(spec) && spec.selector().empty();
+  if (!spec.has_ip_family_policy()) {
+    d.edit.set_ip_family_policy(selectorless ? IPFamilyPolicy::kRequireDualStack
+                                             : IPFamilyPolicy::kSingleStack);
   }
-  if (old != nullptr) SKIFF_CHECK(check_release(call, doc, (*old)["spec"]));
-  const std::string policy = spec["ipFamilyPolicy"].as_string();
-  for (const auto& [list, what] :
-       {std::pair("clusterIPs", "cluster IPs"), std::pair("ipFamilies", "IP families")}) {
-    if (policy != "SingleStack" || spec[list].size() < 2) continue;
-    return reject(call, doc, kPolicy, policy,
-                  std::string("must be 'RequireDualStack' or 'PreferDualStack' when multiple ") +
-                      what + " are specified");
+  if (old.is_set()) SKIFF_CHECK(release_secondary(d, old));
+  const bool single = spec.ip_family_policy() == IPFamilyPolicy::kSingleStack;
+  const Strings ips = spec.cluster_ips();
+  if (single && (ips.size() > 1 || spec.ip_families().size() > 1)) {
+    return d.reject_policy(
+        std::string("must be 'RequireDualStack' or 'PreferDualStack' when multiple ") +
+        (ips.size() > 1 ? "cluster IPs" : "IP families") + " are specified");
   }
   std::vector<IpFamily> families;
-  for (const Value& f : spec["ipFamilies"].items()) {
-    if (f.as_string() != "IPv4" && f.as_string() != "IPv6") {
-      return reject(call, doc, "spec.ipFamilies[" + std::to_string(families.size()) + "]", f,
-                    R"(supported values: "IPv4", "IPv6")");
+  for (const std::string& f : spec.ip_families()) {
+    if (f != "IPv4" && f != "IPv6") {
+      return d.reject("spec.ipFamilies[" + std::to_string(families.size()) + "]", f,
+                      R"(supported values: "IPv4", "IPv6")");
     }
-    families.push_back(parse_family(f.as_string()));
+    families.push_back(f == "IPv6" ? IpFamily::v6 : IpFamily::v4);
   }
-  for (std::size_t i = families.size(); i < spec["clusterIPs"].size(); ++i) {
-    const auto family = family_of(spec["clusterIPs"][i].as_string());
+  for (std::size_t i = families.size(); i < ips.size(); ++i) {
+    const auto family = family_of(ips[i]);
     if (!family) continue;  // "None", or what validation refuses
-    if (!there(*family)) {
-      return reject(call, doc, "spec.clusterIPs[" + std::to_string(i) + "]", spec["clusterIPs"],
-                    std::string(name_of(*family)) + " is not configured on this cluster");
+    if (!is_available(*family)) {
+      return d.reject("spec.clusterIPs[" + std::to_string(i) + "]", ips.json(),
+                      std::string(name_of(*family)) + " is not configured on this cluster");
     }
     families.push_back(*family);
   }
-  if (policy == "RequireDualStack" && available.size() < 2 && !selectorless) {
-    return reject(call, doc, kPolicy, policy,
-                  "this cluster is not configured for dual-stack services");
+  if (spec.ip_family_policy() == IPFamilyPolicy::kRequireDualStack && available.size() < 2 &&
+      !selectorless) {
+    return d.reject_policy("this cluster is not configured for dual-stack services");
   }
   for (std::size_t i = 0; i < families.size(); ++i) {
-    if (there(families[i]) || selectorless) continue;
-    return reject(call, doc, "spec.ipFamilies[" + std::to_string(i) + "]", name_of(families[i]),
-                  "not configured on this cluster");
+    if (is_available(families[i]) || selectorless) continue;
+    return d.reject("spec.ipFamilies[" + std::to_string(i) + "]", name_of(families[i]),
+                    "not configured on this cluster");
   }
   if (families.empty()) families.push_back(available.front());
   // Manually managed endpoints may use an IP family that the cluster lacks.
-  const bool two = policy != "SingleStack" && (available.size() > 1 || selectorless);
-  if (families.size() == 1 && two) {
+  if (families.size() == 1 && !single && (available.size() > 1 || selectorless)) {
     families.push_back(families[0] == IpFamily::v4 ? IpFamily::v6 : IpFamily::v4);
   }
-  spec.set("ipFamilies", family_list(families));
+  d.edit.ip_families().reset();
+  for (const IpFamily family : families) d.edit.ip_families().add(name_of(family));
   return families;
 }
 
-Result<std::string> allocate_ip(Call& call, const Value& doc, const std::string& wanted,
-                                IpFamily family) {
+Result<std::string> allocate_ip(const Draft& d, const std::string& wanted, IpFamily family) {
+  Call& call = d.call;
   ServiceAllocator& allocator = call.core.services;
   std::string ip = wanted;
   if (wanted.empty()) {
@@ -162,8 +169,8 @@ Result<std::string> allocate_ip(Call& call, const Value& doc, const std::string&
     }
     ip = std::move(*next);
   } else if (const auto claimed = allocator.claim_ip(wanted); !claimed) {
-    return reject(call, doc, "spec.clusterIPs", doc["spec"]["clusterIPs"],
-                  "failed to allocate IP " + wanted + ": " + claimed.error().message);
+    return d.reject("spec.clusterIPs", d.spec.cluster_ips().json(),
+                    "failed to allocate IP " + wanted + ": " + claimed.error().message);
   }
   call.reservations.on_abort([&allocator, ip] { allocator.release_ip(ip); });
   call.reservations.take("ip/" + ip);
@@ -175,48 +182,38 @@ Result<std::string> allocate_ip(Call& call, const Value& doc, const std::string&
   return ip;
 }
 
-// Takes an address per family, keeping those `held` already.
-Result<void> allocate_cluster_ips(Call& call, Value& doc, const std::vector<IpFamily>& families,
-                                  const Value& held) {
-  Value& spec = doc.member("spec");
-  if (spec["clusterIPs"][kFirst].as_string() != spec["clusterIP"].as_string()) {
-    return reject(call, doc, "spec.clusterIPs", spec["clusterIPs"],
-                  "first value must match `clusterIP`");
+// Allocates an address for each family, except those that are `held` already.
+Result<void> allocate_cluster_ips(const Draft& d, const std::vector<IpFamily>& families,
+                                  Strings held) {
+  const Strings wanted = d.spec.cluster_ips();
+  if (wanted[0] != d.spec.cluster_ip()) {
+    return d.reject("spec.clusterIPs", wanted.json(), "first value must match `clusterIP`");
   }
-  if (is_headless(doc)) return {};
-  Value ips = Value::array();
+  if (is_headless(d.spec)) return {};
+  std::vector<std::string> ips;
   for (std::size_t i = 0; i < families.size(); ++i) {
-    const std::string wanted = spec["clusterIPs"][i].as_string();
-    const auto owned = held.items();
-    if (!wanted.empty() && std::find(owned.begin(), owned.end(), Value(wanted)) != owned.end()) {
-      ips.push_back(wanted);
-      continue;
-    }
-    SKIFF_TRY(std::string ip, allocate_ip(call, doc, wanted, families[i]));
-    ips.push_back(std::move(ip));
+    std::string& ip = ips.emplace_back(wanted[i]);
+    if (!ip.empty() && held.contains(ip)) continue;
+    SKIFF_TRY(ip, allocate_ip(d, wanted[i], families[i]));
   }
-  spec.set("clusterIP", ips[kFirst]);
-  spec.set("clusterIPs", std::move(ips));
+  d.edit.set_cluster_ip(ips.front()).set_cluster_ips(ips);
   return {};
 }
 
-// The node ports a document names, whatever its type.
-std::set<int> named_ports(const Value& doc) {
-  std::set<int> out;
-  for (const Value& p : doc["spec"]["ports"].items()) {
-    if (const auto port = p["nodePort"].as_int(); port != 0) out.insert(static_cast<int>(port));
-  }
-  if (const auto port = doc["spec"]["healthCheckNodePort"].as_int(); port != 0) {
-    out.insert(static_cast<int>(port));
-  }
+// The node ports that a spec names, whatever its type.
+std::set<int> named_node_ports(Spec spec) {
+  std::set<int> out{static_cast<int>(spec.health_check_node_port())};
+  for (const auto port : spec.ports()) out.insert(static_cast<int>(port.node_port()));
+  out.erase(0);
   return out;
 }
 
-std::set<int> ports_of(const Value& doc) {
-  return may_have_ports(doc) ? named_ports(doc) : std::set<int>();
+std::set<int> held_node_ports(Spec spec) {
+  return may_have_node_ports(spec) ? named_node_ports(spec) : std::set<int>();
 }
 
-Result<int> allocate_port(Call& call, const Value& doc, std::string field, int wanted) {
+Result<int> allocate_port(const Draft& d, std::string_view field, int wanted) {
+  Call& call = d.call;
   ServiceAllocator& allocator = call.core.services;
   int port = wanted;
   if (wanted == 0) {
@@ -224,178 +221,181 @@ Result<int> allocate_port(Call& call, const Value& doc, std::string field, int w
     if (!next) return errors::internal("failed to allocate a nodePort: " + next.error().message);
     port = *next;
   } else if (const auto claimed = allocator.claim_port(wanted); !claimed) {
-    return reject(call, doc, std::move(field), wanted, claimed.error().message);
+    return d.reject(field, wanted, claimed.error().message);
   }
   call.reservations.on_abort([&allocator, port] { allocator.release_port(port); });
   call.reservations.take("port/" + std::to_string(port));
   return port;
 }
 
-// Node ports of this Service by port number: one may serve TCP and UDP alike.
-Result<void> allocate_node_ports(Call& call, Value& doc, std::set<int> held) {
-  Value& spec = doc.member("spec");
-  if (!may_have_ports(doc)) return {};
+// Ports with the same number, such as for TCP and UDP, share a node port.
+Result<void> allocate_node_ports(const Draft& d, std::set<int> held) {
+  if (!may_have_node_ports(d.spec)) return {};
   std::map<std::int64_t, int> by_port;
-  if (Value* list = spec.find("ports")) {
-    std::vector<Value>& ports = list->mutable_items();
-    for (std::size_t i = 0; i < ports.size(); ++i) {
-      const std::int64_t number = ports[i]["port"].as_int();
-      int wanted = static_cast<int>(ports[i]["nodePort"].as_int());
-      if (wanted == 0 && !needs_node_ports(doc)) continue;
-      if (wanted == 0 && by_port.contains(number)) wanted = by_port[number];
-      if (wanted == 0 || !held.contains(wanted)) {
-        const std::string field = "spec.ports[" + std::to_string(i) + "].nodePort";
-        SKIFF_TRY(wanted, allocate_port(call, doc, field, wanted));
-        held.insert(wanted);
-      }
-      by_port.emplace(number, wanted);
-      ports[i].set("nodePort", wanted);
+  const auto ports = d.edit.ports().items();
+  for (std::size_t i = 0; i < ports.size(); ++i) {
+    const std::int64_t number = ports[i].view().port();
+    int wanted = static_cast<int>(ports[i].view().node_port());
+    if (wanted == 0 && !needs_node_ports(d.spec)) continue;
+    if (wanted == 0 && by_port.contains(number)) wanted = by_port[number];
+    if (wanted == 0 || !held.contains(wanted)) {
+      SKIFF_TRY(wanted, allocate_port(d, "spec.ports[" + std::to_string(i) + "].nodePort", wanted));
+      held.insert(wanted);
     }
+    by_port.emplace(number, wanted);
+    ports[i].set_node_port(wanted);
   }
-  if (!needs_health_port(doc)) return {};
-  const int wanted = static_cast<int>(spec["healthCheckNodePort"].as_int());
+  if (!needs_health_check_port(d.spec)) return {};
+  const int wanted = static_cast<int>(d.spec.health_check_node_port());
   if (wanted != 0 && held.contains(wanted)) return {};
-  SKIFF_TRY(const int port, allocate_port(call, doc, "spec.healthCheckNodePort", wanted));
-  spec.set("healthCheckNodePort", port);
+  SKIFF_TRY(const int port, allocate_port(d, "spec.healthCheckNodePort", wanted));
+  d.edit.set_health_check_node_port(port);
   return {};
 }
 
 // Keeps previously allocated values that the update omits.
-void keep_allocated(Value& doc, const Value& old) {
-  Value& spec = doc.member("spec");
-  const Value& was = old["spec"];
-  if (!is_external(doc) && !is_external(old) && spec["clusterIP"].as_string().empty()) {
-    spec.set("clusterIP", was["clusterIP"]);
-    if (spec["clusterIPs"].empty()) spec.set("clusterIPs", was["clusterIPs"]);
-  }
-  if (!is_external(doc) && !is_external(old)) {
-    for (const std::string_view name : {"ipFamilyPolicy", "ipFamilies"}) {
-      if (!spec.has(name) && was.has(name)) spec.set(name, was[name]);
+void keep_allocated(const Draft& d, Spec old) {
+  const Spec spec = d.spec;
+  if (!is_external_name(spec) && !is_external_name(old)) {
+    if (spec.cluster_ip().empty()) {
+      d.edit.set_cluster_ip(old.cluster_ip());
+      if (spec.cluster_ips().empty()) d.edit.set_cluster_ips(old.cluster_ips());
     }
+    if (!spec.has_ip_family_policy()) d.edit.set_ip_family_policy(if_set(old.ip_family_policy()));
+    if (!spec.ip_families().is_set()) d.edit.set_ip_families(if_set(old.ip_families()));
   }
-  if (may_have_ports(doc) && may_have_ports(old) && spec.has("ports")) {
+  if (may_have_node_ports(spec) && may_have_node_ports(old)) {
     // A port keeps its node port by name, unless the update uses that one elsewhere.
-    const std::set<int> used = named_ports(doc);
+    const std::set<int> used = named_node_ports(spec);
     std::map<std::string_view, int> allocated;
-    for (const Value& q : was["ports"].items())
-      allocated[q["name"].as_string()] = static_cast<int>(q["nodePort"].as_int());
-    for (Value& p : spec.member("ports").mutable_items()) {
-      const auto kept = allocated.find(p["name"].as_string());
-      if (p["nodePort"].as_int() == 0 && kept != allocated.end() && kept->second != 0 &&
+    for (const auto port : old.ports()) allocated[port.name()] = static_cast<int>(port.node_port());
+    for (const auto port : d.edit.ports().items()) {
+      const auto kept = allocated.find(port.view().name());
+      if (port.view().node_port() == 0 && kept != allocated.end() && kept->second != 0 &&
           !used.contains(kept->second))
-        p.set("nodePort", kept->second);
+        port.set_node_port(kept->second);
     }
   }
-  if (needs_health_port(doc) && spec["healthCheckNodePort"].as_int() == 0 &&
-      was.has("healthCheckNodePort")) {
-    spec.set("healthCheckNodePort", was["healthCheckNodePort"]);
+  if (needs_health_check_port(spec) && spec.health_check_node_port() == 0) {
+    d.edit.set_health_check_node_port(api::omit_empty(old.health_check_node_port()));
   }
 }
 
 // On a type change, clears the fields specific to the old type, unless the update changed them too.
-void drop_type_dependent(Value& doc, const Value& old) {
-  Value& spec = doc.member("spec");
-  const Value& was = old["spec"];
-  const auto drop_if_same = [&](std::string_view name) {
-    if (spec.has(name) && spec[name] == was[name]) spec.erase(name);
-  };
-  if (is_external(doc) && !is_external(old)) {
-    for (const std::string_view name :
-         {"clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"}) {
-      drop_if_same(name);
+void drop_type_dependent(const Draft& d, Spec old) {
+  const Spec spec = d.spec;
+  const SpecEditor edit = d.edit;
+  const auto same = [&](auto field) { return (spec.*field)() == (old.*field)(); };
+  if (is_external_name(spec) && !is_external_name(old)) {
+    if (same(&Spec::cluster_ip)) edit.clear_cluster_ip();
+    if (same(&Spec::cluster_ips)) edit.clear_cluster_ips();
+    if (same(&Spec::ip_families)) edit.clear_ip_families();
+    if (same(&Spec::ip_family_policy)) edit.clear_ip_family_policy();
+  }
+  if (may_have_node_ports(old) && !may_have_node_ports(spec) &&
+      named_node_ports(old) == named_node_ports(spec)) {
+    for (const auto port : edit.ports().items()) port.clear_node_port();
+  }
+  if (needs_health_check_port(old) && !needs_health_check_port(spec) &&
+      same(&Spec::health_check_node_port)) {
+    edit.clear_health_check_node_port();
+  }
+  if (same(&Spec::type)) return;
+  if (!is_load_balancer(spec)) {
+    if (same(&Spec::has_allocate_load_balancer_node_ports) &&
+        same(&Spec::allocate_load_balancer_node_ports)) {
+      edit.clear_allocate_load_balancer_node_ports();
     }
+    if (same(&Spec::has_load_balancer_class) && same(&Spec::load_balancer_class))
+      edit.clear_load_balancer_class();
   }
-  if (may_have_ports(old) && !may_have_ports(doc) && named_ports(old) == named_ports(doc)) {
-    if (Value* ports = spec.find("ports")) {
-      for (Value& p : ports->mutable_items()) p.erase("nodePort");
-    }
-  }
-  if (needs_health_port(old) && !needs_health_port(doc)) drop_if_same("healthCheckNodePort");
-  if (spec["type"] == was["type"]) return;
-  if (spec["type"].as_string() != "LoadBalancer") {
-    drop_if_same("allocateLoadBalancerNodePorts");
-    drop_if_same("loadBalancerClass");
-    doc.member("status").set("loadBalancer", Value::object());
-  }
-  if (!may_have_ports(doc)) drop_if_same("externalTrafficPolicy");
+  if (!may_have_node_ports(spec) && same(&Spec::external_traffic_policy))
+    edit.clear_external_traffic_policy();
 }
 
-void release_later(Call& call, const Value& old, const Value* kept) {
+// Once the write has committed, frees what `old` holds and `kept` does not. `kept` may be unset.
+void release_on_commit(Call& call, Spec old, Spec kept) {
   ServiceAllocator& allocator = call.core.services;
-  static const Value nothing;
-  const auto still = (kept ? (*kept)["spec"]["clusterIPs"] : nothing).items();
-  for (const Value& ip : old["spec"]["clusterIPs"].items()) {
-    const std::string& text = ip.as_string();
-    if (text == kNone || std::find(still.begin(), still.end(), ip) != still.end()) continue;
-    call.reservations.on_commit([&allocator, text] { allocator.release_ip(text); });
-    call.reservations.mark_released("ip/" + text);
+  for (const std::string& ip : old.cluster_ips()) {
+    if (ip == kNone || kept.cluster_ips().contains(ip)) continue;
+    call.reservations.on_commit([&allocator, ip] { allocator.release_ip(ip); });
+    call.reservations.mark_released("ip/" + ip);
   }
-  const std::set<int> ports = kept ? ports_of(*kept) : std::set<int>();
-  for (const int port : ports_of(old)) {
+  const std::set<int> ports = held_node_ports(kept);
+  for (const int port : held_node_ports(old)) {
     if (ports.contains(port)) continue;
     call.reservations.on_commit([&allocator, port] { allocator.release_port(port); });
     call.reservations.mark_released("port/" + std::to_string(port));
   }
 }
 
+std::vector<std::string> held_ips(Spec spec) {
+  if (is_external_name(spec)) return {};
+  std::vector<std::string> ips = api::to_vector(spec.cluster_ips());
+  std::erase(ips, kNone);
+  return ips;
+}
+
 }  // namespace
 
 Result<void> on_create(Call& call, Value& doc) {
-  if (is_external(doc)) return {};
-  normalize_ips(doc, nullptr);
-  SKIFF_TRY(const auto families, init_ip_families(call, doc, nullptr));
-  SKIFF_CHECK(allocate_cluster_ips(call, doc, families, Value()));
-  return allocate_node_ports(call, doc, {});
+  const Draft d(call, doc);
+  if (is_external_name(d.spec)) return {};
+  if (!d.spec.cluster_ip().empty() && d.spec.cluster_ips().empty()) {
+    d.edit.set_cluster_ips(std::vector{d.spec.cluster_ip()});
+  }
+  SKIFF_TRY(const auto families, init_ip_families(d, api::absent<Spec>()));
+  SKIFF_CHECK(allocate_cluster_ips(d, families, api::absent<Strings>()));
+  return allocate_node_ports(d, {});
 }
 
-Result<void> on_update(Call& call, Value& doc, const Value& old) {
-  drop_type_dependent(doc, old);
-  keep_allocated(doc, old);
-  if (!is_external(doc)) {
-    normalize_ips(doc, &old);
-    const Value& was = old["spec"];
-    const std::string& ip = doc["spec"]["clusterIP"].as_string();
-    if (!is_external(old) && ip != was["clusterIP"].as_string()) {
-      return reject(call, doc, "spec.clusterIPs[0]", doc["spec"]["clusterIPs"],
-                    "may not change once set");
-    }
-    if (is_external(old) || !keeps_families(doc["spec"], was)) {
-      SKIFF_TRY(const auto families,
-                init_ip_families(call, doc, is_external(old) ? nullptr : &old));
-      SKIFF_CHECK(allocate_cluster_ips(call, doc, families, was["clusterIPs"]));
-    }
-    SKIFF_CHECK(allocate_node_ports(call, doc, ports_of(old)));
+Result<void> on_update(Call& call, Value& doc, const Value& old_doc) {
+  const Spec old = Service(old_doc).spec();
+  if (const Spec spec = Service(doc).spec(); spec.type() != old.type() && !is_load_balancer(spec)) {
+    api::edit<Service>(doc).status().set_load_balancer(
+        api::Document<api::corev1::LoadBalancerStatus>());
   }
-  release_later(call, old, &doc);
+  const Draft d(call, doc);
+  drop_type_dependent(d, old);
+  keep_allocated(d, old);
+  if (!is_external_name(d.spec)) {
+    normalize_cluster_ips(d, old);
+    const bool had_ips = !is_external_name(old);
+    if (had_ips && d.spec.cluster_ip() != old.cluster_ip()) {
+      return d.reject("spec.clusterIPs[0]", d.spec.cluster_ips().json(), "may not change once set");
+    }
+    if (!had_ips || !keeps_families(d.spec, old)) {
+      SKIFF_TRY(const auto families, init_ip_families(d, had_ips ? old : api::absent<Spec>()));
+      SKIFF_CHECK(allocate_cluster_ips(d, families, old.cluster_ips()));
+    }
+    SKIFF_CHECK(allocate_node_ports(d, held_node_ports(old)));
+  }
+  release_on_commit(call, old, d.spec);
   return {};
 }
 
-void on_erase(Call& call, const Value& last) { release_later(call, last, nullptr); }
+void on_erase(Call& call, const Value& last) {
+  release_on_commit(call, Service(last).spec(), api::absent<Spec>());
+}
 
 std::vector<std::string> allocations(const Value& service) {
+  const Spec spec = Service(service).spec();
   std::vector<std::string> out;
-  if (is_external(service)) return out;
-  for (const Value& ip : service["spec"]["clusterIPs"].items()) {
-    if (ip.as_string() != kNone) out.push_back("ip/" + ip.as_string());
-  }
-  for (const int port : ports_of(service)) out.push_back("port/" + std::to_string(port));
+  for (const std::string& ip : held_ips(spec)) out.push_back("ip/" + ip);
+  for (const int port : held_node_ports(spec)) out.push_back("port/" + std::to_string(port));
   return out;
 }
 
 void disown(Core& core, const Value& service) {
-  if (is_external(service)) return;
-  for (const Value& ip : service["spec"]["clusterIPs"].items()) {
-    if (ip.as_string() != kNone) core.services.release_ip(ip.as_string());
-  }
-  for (const int port : ports_of(service)) core.services.release_port(port);
+  const Spec spec = Service(service).spec();
+  for (const std::string& ip : held_ips(spec)) core.services.release_ip(ip);
+  for (const int port : held_node_ports(spec)) core.services.release_port(port);
 }
 
 void adopt(Core& core, const Value& service) {
-  if (is_external(service)) return;
-  for (const Value& ip : service["spec"]["clusterIPs"].items()) {
-    if (ip.as_string() != kNone) (void)core.services.claim_ip(ip.as_string());
-  }
-  for (const int port : ports_of(service)) (void)core.services.claim_port(port);
+  const Spec spec = Service(service).spec();
+  for (const std::string& ip : held_ips(spec)) (void)core.services.claim_ip(ip);
+  for (const int port : held_node_ports(spec)) (void)core.services.claim_port(port);
 }
 
 }  // namespace skiff::registry::services

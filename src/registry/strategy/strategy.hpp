@@ -6,6 +6,7 @@
 
 #include "core/core.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/registry/admission.hpp"
 
 namespace skiff::registry {
@@ -15,7 +16,7 @@ struct Strategy {
   std::string_view plural;
 
   // metadata.generation counts changes of everything but metadata and status.
-  bool generation = false;
+  bool has_generation = false;
   // For kinds that count other changes: whether an update raises metadata.generation.
   // `spec_changed` is the general rule's answer.
   bool (*raises_generation)(const Value& doc, const Value& old, bool spec_changed) = nullptr;
@@ -24,11 +25,11 @@ struct Strategy {
   // PUT on an absent object creates it.
   bool create_on_update = false;
   // PUT must name the resourceVersion it replaces.
-  bool needs_revision = false;
+  bool needs_resource_version = false;
   // DELETE answers with the object instead of a Status.
   bool returns_deleted = false;
   // Dependents are orphaned unless the caller says otherwise.
-  bool orphans = false;
+  bool orphans_by_default = false;
   // DELETE without a propagation policy gets a warning (Job).
   bool warns_of_orphans = false;
   // Marked for deletion, then emptied by a controller before it goes (Namespace).
@@ -36,7 +37,7 @@ struct Strategy {
   // Objects expire after Options::event_ttl (Event).
   bool expires = false;
   // If false, the garbage collector's finalizers are ignored (Events).
-  bool collected = true;
+  bool garbage_collected = true;
   // The initial status of a new object, as JSON. If empty, none is set, and a given status is
   // dropped if the kind has a status subresource.
   std::string_view initial_status = "";
@@ -51,19 +52,32 @@ struct Strategy {
   // Runs before each pass of the mutating admission plugins; `old` is null on create.
   void (*before_admission)(Call&, Value& doc, const Value* old) = nullptr;
   // Validation that needs more than the document. The rest is in the api module.
-  void (*check)(Call&, const Value& doc, const Value* old, api::FieldErrors& errors) = nullptr;
+  void (*validate)(Call&, const Value& doc, const Value* old, api::FieldErrors& errors) = nullptr;
   // Returns the deletion grace period in seconds. If null, objects are deleted immediately.
-  std::int64_t (*grace)(const Value& doc, std::optional<std::int64_t> requested) = nullptr;
-  // The first DELETE of an object, before its finalizers are looked at.
+  std::int64_t (*grace_period)(const Value& doc, std::optional<std::int64_t> requested) = nullptr;
+  // Runs for the first DELETE of an object, before its finalizers are examined.
   void (*on_delete)(Call&, Value& doc) = nullptr;
   // May refuse a DELETE.
-  Result<void> (*on_remove)(Call&, const Value& doc) = nullptr;
+  Result<void> (*check_delete)(Call&, const Value& doc) = nullptr;
   // Called when this write removes the object permanently.
   void (*on_erase)(Call&, const Value& last) = nullptr;
 };
 
 // By stored group and plural; a row of defaults for kinds that have none.
 const Strategy& strategy_of(const api::Resource& stored);
+
+// For an editor's setter: copies a list, map or struct, or clears the field if that is absent.
+template <class T>
+std::optional<T> if_set(T view) {
+  return view.is_set() ? std::optional(view) : std::nullopt;
+}
+
+inline api::Editor<api::metav1::ObjectMeta> edit_metadata(Value& doc) {
+  return api::edit<api::metav1::PartialObjectMetadata>(doc).metadata();
+}
+
+// Does nothing if the object has it already.
+void add_finalizer(Value& doc, std::string_view finalizer);
 
 // The hooks, by file.
 namespace pods {
@@ -76,29 +90,26 @@ Result<void> on_create(Call& call, Value& doc);
 Result<void> on_update(Call& call, Value& doc, const Value& old);
 void on_status(Call& call, Value& doc, const Value& old);
 void before_admission(Call& call, Value& doc, const Value* old);
-std::int64_t grace(const Value& doc, std::optional<std::int64_t> requested);
+std::int64_t grace_period(const Value& doc, std::optional<std::int64_t> requested);
 }  // namespace pods
 
 namespace services {
 Result<void> on_create(Call& call, Value& doc);
 Result<void> on_update(Call& call, Value& doc, const Value& old);
 void on_erase(Call& call, const Value& last);
-// Takes everything a stored Service holds; used to rebuild the allocator at start.
+// Marks the addresses and ports of a stored Service as allocated, or as free.
 void adopt(Core& core, const Value& service);
-void disown(Core& core, const Value& service);  // the reverse
+void disown(Core& core, const Value& service);
 // The same as names: "ip/10.96.0.7", "port/30080" (allocations.hpp).
 std::vector<std::string> allocations(const Value& service);
 }  // namespace services
 
 namespace kinds {
-// Returns the newest class with the annotation `mark`, breaking ties by name; "" if none.
-std::string default_class(const Core& core, std::string_view group, std::string_view plural,
-                          std::string_view mark);
 Result<void> namespace_create(Call& call, Value& doc);
 Result<void> namespace_update(Call& call, Value& doc, const Value& old);
 Result<void> node_create(Call& call, Value& doc);
 Result<void> node_update(Call& call, Value& doc, const Value& old);
-Result<void> namespace_remove(Call& call, const Value& doc);
+Result<void> check_namespace_delete(Call& call, const Value& doc);
 Result<void> service_account_create(Call& call, Value& doc);
 Result<void> service_account_update(Call& call, Value& doc, const Value& old);
 Result<void> pv_create(Call& call, Value& doc);
@@ -108,19 +119,13 @@ Result<void> csr_create(Call& call, Value& doc);
 Result<void> csr_update(Call& call, Value& doc, const Value& old);
 void csr_status(Call& call, Value& doc, const Value& old);
 Result<void> job_create(Call& call, Value& doc);
-void job_check(Call& call, const Value& doc, const Value* old, api::FieldErrors& errors);
+void validate_job(Call& call, const Value& doc, const Value* old, api::FieldErrors& errors);
 Result<void> crd_create(Call& call, Value& doc);
 Result<void> crd_update(Call& call, Value& doc, const Value& old);
 void crd_delete(Call& call, Value& doc);
 void deployment_status(Call& call, Value& doc, const Value& old);
-Result<void> priority_class_remove(Call& call, const Value& doc);
+Result<void> check_priority_class_delete(Call& call, const Value& doc);
 void pvc_before_admission(Call& call, Value& doc, const Value* old);
-// Steps of admission plugins (admission/plugins.cpp).
-Result<void> check_default_priority_class(Call& call, const Value& doc);
-Result<void> taint_unready_node(Call& call, Value& doc);
-Result<void> protect_storage(Call& call, Value& doc);
-Result<void> default_storage_class(Call& call, Value& doc);
-Result<void> default_ingress_class(Call& call, Value& doc);
 }  // namespace kinds
 
 }  // namespace skiff::registry

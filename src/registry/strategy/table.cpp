@@ -1,9 +1,10 @@
 // The table of per-kind strategies.
 #include <algorithm>
-#include <charconv>
 
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/network_policy_support.hpp"
+#include "skiff/api/views/apps.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/registry/deletion.hpp"
 #include "storage/keys.hpp"
 #include "strategy/devices.hpp"
@@ -23,19 +24,20 @@ constexpr std::string_view kBudgetStatus =
 constexpr const char* kTemplateGeneration = "deprecated.daemonset.template.generation";
 
 void set_template_generation(Value& doc, std::int64_t generation) {
-  doc.member("metadata").member("annotations").set(kTemplateGeneration, std::to_string(generation));
+  edit_metadata(doc).annotations().set(kTemplateGeneration, std::to_string(generation));
 }
 
 Result<void> daemon_set_create(Call&, Value& doc) {
-  if (!doc["metadata"]["annotations"].has(kTemplateGeneration)) set_template_generation(doc, 1);
+  if (!api::object_meta(doc).annotations().contains(kTemplateGeneration))
+    set_template_generation(doc, 1);
   return {};
 }
 
 Result<void> daemon_set_update(Call&, Value& doc, const Value& old) {
-  const std::string& text = old["metadata"]["annotations"][kTemplateGeneration].as_string();
-  std::int64_t generation = 0;
-  std::from_chars(text.data(), text.data() + text.size(), generation);
-  const bool changed = !(doc["spec"]["template"] == old["spec"]["template"]);
+  const std::string& text = api::object_meta(old).annotations()[kTemplateGeneration];
+  using api::appsv1::DaemonSet;
+  const std::int64_t generation = parse_integer<std::int64_t>(text).value_or(0);
+  const bool changed = DaemonSet(doc).spec().template_() != DaemonSet(old).spec().template_();
   set_template_generation(doc, std::max<std::int64_t>(generation, 1) + (changed ? 1 : 0));
   return {};
 }
@@ -62,15 +64,15 @@ Strategy row(std::string_view group, std::string_view plural) {
   return s;
 }
 
-Strategy counted(std::string_view group, std::string_view plural,
-                 std::string_view initial_status = "") {
+Strategy with_generation(std::string_view group, std::string_view plural,
+                         std::string_view initial_status = "") {
   Strategy s = row(group, plural);
-  s.generation = true;
+  s.has_generation = true;
   s.initial_status = initial_status;
   return s;
 }
 
-Strategy upserted(std::string_view group, std::string_view plural) {
+Strategy created_on_update(std::string_view group, std::string_view plural) {
   Strategy s = row(group, plural);
   s.create_on_update = true;
   return s;
@@ -83,13 +85,13 @@ Strategy with_status(std::string_view group, std::string_view plural, std::strin
 }
 
 void add_core(std::vector<Strategy>& rows) {
-  Strategy pod = counted("", "pods");
+  Strategy pod = with_generation("", "pods");
   pod.returns_deleted = true;
   pod.on_create = pods::on_create;
   pod.on_update = pods::on_update;
   pod.on_status = pods::on_status;
   pod.before_admission = pods::before_admission;
-  pod.grace = pods::grace;
+  pod.grace_period = pods::grace_period;
   rows.push_back(pod);
 
   Strategy service = with_status("", "services", R"({"loadBalancer":{}})");
@@ -103,7 +105,7 @@ void add_core(std::vector<Strategy>& rows) {
   Strategy ns = with_status("", "namespaces", R"({"phase":"Active"})");
   ns.on_create = kinds::namespace_create;
   ns.on_update = kinds::namespace_update;
-  ns.on_remove = kinds::namespace_remove;
+  ns.check_delete = kinds::check_namespace_delete;
   ns.empties_first = true;
   rows.push_back(ns);
 
@@ -124,12 +126,12 @@ void add_core(std::vector<Strategy>& rows) {
   volume.on_status = kinds::pv_status;
   rows.push_back(volume);
 
-  Strategy controller = counted("", "replicationcontrollers", R"({"replicas":0})");
-  controller.orphans = true;
+  Strategy controller = with_generation("", "replicationcontrollers", R"({"replicas":0})");
+  controller.orphans_by_default = true;
   rows.push_back(controller);
 
-  Strategy event = upserted("", "events");
-  event.collected = false;
+  Strategy event = created_on_update("", "events");
+  event.garbage_collected = false;
   event.expires = true;
   rows.push_back(event);
 
@@ -142,83 +144,90 @@ void add_core(std::vector<Strategy>& rows) {
   account.on_create = kinds::service_account_create;
   account.on_update = kinds::service_account_update;
   rows.push_back(account);
-  Strategy pod_template = counted("", "podtemplates");
+  Strategy pod_template = with_generation("", "podtemplates");
   pod_template.returns_deleted = true;
   rows.push_back(pod_template);
-  rows.push_back(upserted("", "endpoints"));
-  rows.push_back(upserted("", "limitranges"));
+  rows.push_back(created_on_update("", "endpoints"));
+  rows.push_back(created_on_update("", "limitranges"));
 }
 
 void add_workloads(std::vector<Strategy>& rows) {
-  Strategy deployment = counted("apps", "deployments", "{}");
+  Strategy deployment = with_generation("apps", "deployments", "{}");
   deployment.on_status = kinds::deployment_status;
   // Its annotations are copied to the ReplicaSet.
   deployment.raises_generation = [](const Value& doc, const Value& old, bool spec_changed) {
-    return spec_changed || doc["metadata"]["annotations"] != old["metadata"]["annotations"];
+    return spec_changed ||
+           api::object_meta(doc).annotations() != api::object_meta(old).annotations();
   };
   rows.push_back(deployment);
-  rows.push_back(counted("apps", "replicasets", R"({"replicas":0})"));
-  rows.push_back(counted("apps", "statefulsets", R"({"availableReplicas":0,"replicas":0})"));
-  Strategy daemon_set = counted("apps", "daemonsets", kDaemonSetStatus);
+  rows.push_back(with_generation("apps", "replicasets", R"({"replicas":0})"));
+  rows.push_back(
+      with_generation("apps", "statefulsets", R"({"availableReplicas":0,"replicas":0})"));
+  Strategy daemon_set = with_generation("apps", "daemonsets", kDaemonSetStatus);
   daemon_set.on_create = daemon_set_create;
   daemon_set.on_update = daemon_set_update;
   rows.push_back(daemon_set);
-  Strategy job = counted("batch", "jobs", "{}");
-  job.orphans = true;
+  Strategy job = with_generation("batch", "jobs", "{}");
+  job.orphans_by_default = true;
   job.warns_of_orphans = true;
   job.on_create = kinds::job_create;
-  job.check = kinds::job_check;
+  job.validate = kinds::validate_job;
   job.inherits_labels = true;
   rows.push_back(job);
-  rows.push_back(counted("batch", "cronjobs", "{}"));
+  rows.push_back(with_generation("batch", "cronjobs", "{}"));
   rows.push_back(with_status("autoscaling", "horizontalpodautoscalers",
                              R"({"currentMetrics":null,"desiredReplicas":0})"));
-  Strategy budget = counted("policy", "poddisruptionbudgets", kBudgetStatus);
-  budget.needs_revision = true;
+  Strategy budget = with_generation("policy", "poddisruptionbudgets", kBudgetStatus);
+  budget.needs_resource_version = true;
   rows.push_back(budget);
-  Strategy priority = counted("scheduling.k8s.io", "priorityclasses");
+  Strategy priority = with_generation("scheduling.k8s.io", "priorityclasses");
   priority.raises_generation = [](const Value&, const Value&, bool) { return false; };
-  priority.on_remove = kinds::priority_class_remove;
+  priority.check_delete = kinds::check_priority_class_delete;
   rows.push_back(priority);
 }
 
 void add_others(std::vector<Strategy>& rows) {
-  rows.push_back(upserted("coordination.k8s.io", "leases"));
+  rows.push_back(created_on_update("coordination.k8s.io", "leases"));
   for (const std::string_view plural :
        {"roles", "rolebindings", "clusterroles", "clusterrolebindings"}) {
-    rows.push_back(upserted("rbac.authorization.k8s.io", plural));
+    rows.push_back(created_on_update("rbac.authorization.k8s.io", plural));
   }
-  Strategy slice = counted("discovery.k8s.io", "endpointslices");
+  Strategy slice = with_generation("discovery.k8s.io", "endpointslices");
   slice.raises_generation = [](const Value& doc, const Value& old, bool spec_changed) {
-    return spec_changed || doc["metadata"]["labels"] != old["metadata"]["labels"];
+    return spec_changed || api::object_meta(doc).labels() != api::object_meta(old).labels();
   };
   rows.push_back(slice);
-  rows.push_back(counted("networking.k8s.io", "ingresses", R"({"loadBalancer":{}})"));
-  rows.push_back(counted("networking.k8s.io", "ingressclasses"));
+  rows.push_back(with_generation("networking.k8s.io", "ingresses", R"({"loadBalancer":{}})"));
+  rows.push_back(with_generation("networking.k8s.io", "ingressclasses"));
   Strategy attributes = row("storage.k8s.io", "volumeattributesclasses");
   attributes.returns_deleted = true;
   rows.push_back(attributes);
-  Strategy policy = counted("networking.k8s.io", "networkpolicies");
-  policy.check = network_policy_check;
+  Strategy policy = with_generation("networking.k8s.io", "networkpolicies");
+  policy.validate = network_policy_check;
   rows.push_back(policy);
   rows.push_back(with_status("networking.k8s.io", "servicecidrs", "{}"));
-  rows.push_back(counted("admissionregistration.k8s.io", "mutatingwebhookconfigurations"));
-  rows.push_back(counted("admissionregistration.k8s.io", "validatingwebhookconfigurations"));
-  rows.push_back(counted("admissionregistration.k8s.io", "validatingadmissionpolicies", "{}"));
-  rows.push_back(counted("admissionregistration.k8s.io", "validatingadmissionpolicybindings"));
-  rows.push_back(counted("admissionregistration.k8s.io", "mutatingadmissionpolicies"));
-  rows.push_back(counted("admissionregistration.k8s.io", "mutatingadmissionpolicybindings"));
-  rows.push_back(counted("flowcontrol.apiserver.k8s.io", "flowschemas", "{}"));
-  rows.push_back(counted("flowcontrol.apiserver.k8s.io", "prioritylevelconfigurations", "{}"));
-  Strategy crd = counted("apiextensions.k8s.io", "customresourcedefinitions",
-                         R"({"acceptedNames":{"kind":"","plural":""},"conditions":[]})");
-  crd.needs_revision = true;
+  rows.push_back(with_generation("admissionregistration.k8s.io", "mutatingwebhookconfigurations"));
+  rows.push_back(
+      with_generation("admissionregistration.k8s.io", "validatingwebhookconfigurations"));
+  rows.push_back(
+      with_generation("admissionregistration.k8s.io", "validatingadmissionpolicies", "{}"));
+  rows.push_back(
+      with_generation("admissionregistration.k8s.io", "validatingadmissionpolicybindings"));
+  rows.push_back(with_generation("admissionregistration.k8s.io", "mutatingadmissionpolicies"));
+  rows.push_back(
+      with_generation("admissionregistration.k8s.io", "mutatingadmissionpolicybindings"));
+  rows.push_back(with_generation("flowcontrol.apiserver.k8s.io", "flowschemas", "{}"));
+  rows.push_back(
+      with_generation("flowcontrol.apiserver.k8s.io", "prioritylevelconfigurations", "{}"));
+  Strategy crd = with_generation("apiextensions.k8s.io", "customresourcedefinitions",
+                                 R"({"acceptedNames":{"kind":"","plural":""},"conditions":[]})");
+  crd.needs_resource_version = true;
   crd.on_create = kinds::crd_create;
   crd.on_update = kinds::crd_update;
   crd.on_delete = kinds::crd_delete;
   rows.push_back(crd);
   Strategy api_service = with_status("apiregistration.k8s.io", "apiservices", "{}");
-  api_service.needs_revision = true;
+  api_service.needs_resource_version = true;
   api_service.on_create = kinds::api_service_create;
   rows.push_back(api_service);
   Strategy csr = with_status("certificates.k8s.io", "certificatesigningrequests", "{}");
@@ -243,14 +252,14 @@ void add_others(std::vector<Strategy>& rows) {
 void add_devices(std::vector<Strategy>& rows) {
   constexpr std::string_view kGroup = "resource.k8s.io";
   Strategy claim = with_status(kGroup, "resourceclaims", "{}");
-  claim.check = devices::check_claim;
+  claim.validate = devices::check_claim;
   claim.on_status = devices::claim_status;
-  Strategy pattern = row(kGroup, "resourceclaimtemplates");
-  pattern.check = devices::check_template;
-  Strategy slice = counted(kGroup, "resourceslices");
+  Strategy claim_template = row(kGroup, "resourceclaimtemplates");
+  claim_template.validate = devices::check_template;
+  Strategy slice = with_generation(kGroup, "resourceslices");
   slice.on_create = devices::slice_create;
   slice.on_update = devices::slice_update;
-  for (Strategy s : {claim, pattern, slice, counted(kGroup, "deviceclasses")}) {
+  for (Strategy s : {claim, claim_template, slice, with_generation(kGroup, "deviceclasses")}) {
     s.returns_deleted = true;
     rows.push_back(s);
   }
@@ -274,13 +283,18 @@ const Strategy& strategy_of(const api::Resource& stored) {
   static const Strategy defaults;
   static const Strategy custom = [] {
     Strategy s;
-    s.generation = true;
-    s.needs_revision = true;
+    s.has_generation = true;
+    s.needs_resource_version = true;
     return s;
   }();
   if (stored.custom) return custom;
   const auto at = table.find({stored.group, stored.plural});
   return at == table.end() ? defaults : at->second;
+}
+
+void add_finalizer(Value& doc, std::string_view finalizer) {
+  const auto finalizers = edit_metadata(doc).finalizers();
+  if (!finalizers.view().contains(finalizer)) finalizers.add(finalizer);
 }
 
 bool returns_object(const api::Resource& resource) {

@@ -2,6 +2,7 @@
 
 #include <set>
 
+#include "skiff/api/views/networking.hpp"
 #include "skiff/registry/scan.hpp"
 #include "storage/keys.hpp"
 #include "strategy/strategy.hpp"
@@ -132,7 +133,8 @@ void read_ranges(Core& core) {
   for (const ItemPtr& item : core.all(kGroup, "servicecidrs", "")) {
     const ObjectPtr range = object_of(item);
     if (range->deleting()) continue;  // do not allocate from a terminating range
-    for (const Value& cidr : (*range)["spec"]["cidrs"].items()) cidrs.push_back(cidr.as_string());
+    for (const std::string& cidr : api::networkingv1::ServiceCIDR(range->root()).spec().cidrs())
+      cidrs.push_back(cidr);
   }
   core.services.set_ranges(cidrs);
 }

@@ -48,13 +48,13 @@ bool expires(const Job& job) {
 void drop_document(const Core& core, const Write& write, Plan& plan) {
   const bool starts_over =
       core.options.shared || write.type == Write::Type::patch || write.type == Write::Type::remove;
-  const bool pinned =
-      write.type == Write::Type::update && plan.operation == Operation::update && plan.pinned;
+  const bool conditional = write.type == Write::Type::update &&
+                           plan.operation == Operation::update && plan.has_precondition;
   // A local store rejects the creation of a key only because it exists, never as a conflict.
   const bool creates = !starts_over && write.type == Write::Type::create &&
                        plan.operation == Operation::create && plan.is_object;
-  if (creates && plan.generated) plan.encoded = plan.ops.front().value;
-  if (starts_over || pinned || creates) plan.document = {};
+  if (creates && plan.name_generated) plan.encoded = plan.ops.front().value;
+  if (starts_over || conditional || creates) plan.document = {};
 }
 
 // Leaves each plan with as many Ops as it had, which tells whose verdicts are whose.

@@ -91,7 +91,7 @@ bool replaces_builtin(const api::Resource& r, const Value* live, const Value& co
          api::is_builtin_gateway_definition(*live);
 }
 
-// One write as the rules see it, with all that it points to.
+// An api::FieldWrite with the data that it points to.
 struct Writer {
   Writer(const Core& core, const Target& target, const WriteContext& context)
       : api_version(api_version_of(*target.resource)),
@@ -118,7 +118,7 @@ struct Writer {
   api::FieldWrite write;
 };
 
-// The object that is there now, in its served form.
+// The existing object, in its served form.
 class Live {
  public:
   Live(const api::Resource& served, const ItemPtr& item)
@@ -175,7 +175,7 @@ Result<void> apply_configuration(const Core& core, const Target& target,
   const Writer writer(core, target, context);
   const std::string_view before =
       plan.replaces ? managed_fields_of(*plan.replaces) : std::string_view();
-  const std::string& uid = config["metadata"]["uid"].as_string();
+  const std::string& uid = api::object_meta(config).uid();
   if (!plan.replaces && !uid.empty()) {
     return errors::conflict(*target.resource, target.name,
                             "uid mismatch: the provided object specified uid " + uid +

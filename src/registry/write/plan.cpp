@@ -7,7 +7,6 @@
 #include "skiff/api/equivalence.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/patch.hpp"
-#include "skiff/api/selector.hpp"
 #include "skiff/base/budget.hpp"
 #include "skiff/base/memory.hpp"
 #include "skiff/base/offload.hpp"
@@ -185,14 +184,13 @@ Result<void> read_document(const Target& target, const api::Type& type, Value& d
   SKIFF_CHECK(report_unknown(target, doc, std::move(unknown), context, patch));
   if (repeated_owners && context.warnings)
     context.warnings->push_back(".metadata.ownerReferences: duplicate entries were removed");
-  Value& metadata = doc.member("metadata");
-  if (metadata.is_null()) metadata = Value::object();
-  metadata.erase("selfLink");
-  const std::string& ns = metadata["namespace"].as_string();
+  const auto metadata = edit_metadata(doc);
+  metadata.clear_self_link();
+  const std::string& ns = metadata.view().namespace_();
   if (!resource.namespaced) {
-    metadata.erase("namespace");
+    metadata.clear_namespace();
   } else if (ns.empty()) {
-    if (!target.ns.empty()) metadata.set("namespace", target.ns);
+    if (!target.ns.empty()) metadata.set_namespace(target.ns);
   } else if (!target.ns.empty() && ns != target.ns) {
     return bad_request(
         target.name.empty()
@@ -230,14 +228,13 @@ Result<void> check_document(Call& call, const Value& doc, const Value* old) {
   api::FieldErrors problems;
   SKIFF_CHECK(offload([&] { problems = validate_document(call.target, doc, old); }));
   const Strategy& strategy = strategy_of(call.resource);
-  if (strategy.check) strategy.check(call, doc, old, problems);
+  if (strategy.validate) strategy.validate(call, doc, old, problems);
   if (problems.empty()) {
     for (const std::string& warning : problems.warnings()) call.warn(warning);
     warn_about_unsupported_routing(call, doc);
     return {};
   }
-  const Value& metadata = doc["metadata"];
-  return errors::invalid(call.resource, metadata["name"].as_string(), problems);
+  return errors::invalid(call.resource, api::object_meta(doc).name(), problems);
 }
 
 store::Op put_op(const api::Resource& resource, std::string key, const Value& doc,
@@ -288,21 +285,20 @@ ItemPtr success_status(const Target&, const ItemPtr& item) {
   return make_item(item->key, kSuccess, item->created, item->modified);
 }
 
-Result<void> check_version(const api::Resource& resource, Value& doc, const Value& old,
+Result<void> check_version(const api::Resource& resource, const Value& doc, const Value& old,
                            Plan& plan) {
-  Value& metadata = doc.member("metadata");
-  const Value& was = old["metadata"];
-  const std::string& name = was["name"].as_string();
-  const std::string& uid = metadata["uid"].as_string();
-  if (!uid.empty() && uid != was["uid"].as_string()) {
-    return errors::conflict(resource, name,
-                            "Precondition failed: UID in precondition: " + uid +
-                                ", UID in object meta: " + was["uid"].as_string());
+  const auto metadata = api::object_meta(doc), was = api::object_meta(old);
+  const std::string& name = was.name();
+  const std::string& uid = metadata.uid();
+  if (!uid.empty() && uid != was.uid()) {
+    return errors::conflict(
+        resource, name,
+        "Precondition failed: UID in precondition: " + uid + ", UID in object meta: " + was.uid());
   }
-  const std::string& revision = metadata["resourceVersion"].as_string();
+  const std::string& revision = metadata.resource_version();
   if (revision.empty() || revision == "0") return {};
-  plan.pinned = true;
-  if (revision == was["resourceVersion"].as_string()) return {};
+  plan.has_precondition = true;
+  if (revision == was.resource_version()) return {};
   if (revision.find_first_not_of("0123456789") != std::string::npos) {
     return errors::invalid_field(resource, name, "metadata.resourceVersion", revision,
                                  "must be the resourceVersion of an object that was read");
@@ -316,18 +312,15 @@ std::vector<std::string> keys_to_lock(const Core& core, const Write& write) {
   const bool binding = is_binding(*t.resource);
   if (write.type == Write::Type::create && t.subresource.empty() && !binding) return keys;
   if (binding) {
-    keys.push_back(keys::of("", "pods", t.ns, write.object["metadata"]["name"].as_string()));
+    keys.push_back(keys::of("", "pods", t.ns, api::object_meta(write.object).name()));
     return keys;
   }
   keys.push_back(keys::of(*t.resource, t.ns, t.name));
   if (t.subresource != "eviction") return keys;
   const ItemPtr pod = core.find("", "pods", t.ns, t.name);
   if (!pod) return keys;
-  const ObjectPtr object = object_of(pod);
-  for (const ItemPtr& budget : core.all("policy", "poddisruptionbudgets", t.ns)) {
-    const auto selector = api::LabelSelector::from((*object_of(budget))["spec"]["selector"]);
-    if (selector && selector->matches(object->labels())) keys.push_back(budget->key);
-  }
+  const api::Ptr<api::corev1::Pod> evicted(object_of(pod));
+  for (const ItemPtr& budget : budgets_of(core, *evicted)) keys.push_back(budget->key);
   return keys;
 }
 

@@ -39,9 +39,9 @@ struct Plan {
   // The second half of the work, chosen by the first.
   Result<void> (*finish)(Call& call, const Write& write, Plan& plan) = nullptr;
   // The caller specified a resourceVersion, so a conflict is returned rather than retried.
-  bool pinned = false;
+  bool has_precondition = false;
   // The name was generated, so another may be tried.
-  bool generated = false;
+  bool name_generated = false;
   // The new object had no labels before defaulting.
   bool unlabeled = false;
   bool dry_run = false;
@@ -62,7 +62,7 @@ struct Plan {
   Reservations reservations;
 };
 
-// The keys a write must hold while it is worked out and committed. None: it can only create.
+// The keys that a write must lock while it is planned and committed. None: it can only create.
 std::vector<std::string> keys_to_lock(const Core& core, const Write& write);
 
 // The two halves. draft() may consume write.object; put plan.document back before drafting the same
@@ -85,11 +85,14 @@ Result<void> draft_token(Core& core, Write& write, Plan& plan);
 // plan.document is a decoded Scale that replaces what is seen of plan.replaces now.
 Result<void> finish_scale(Call& call, const Write& write, Plan& plan);
 // Server-side apply of a Scale: an apply to the one field of the object that it shows. Then
-// plan.document is the Scale that comes of it.
+// plan.document is the resulting Scale.
 Result<void> apply_scale(const Core& core, const Target& target, const WriteContext& context,
                          const Value& scale, Plan& plan);
 
-// The object a write is about, as it is now. not_found when there is none.
+// The PodDisruptionBudgets that select `pod`.
+std::vector<ItemPtr> budgets_of(const Core& core, api::corev1::Pod pod);
+
+// Returns the current version of the target, or not_found.
 Result<ItemPtr> find_replaced(const Core& core, const Target& target, const Plan& plan);
 
 // Shared steps. Those that take time in proportion to the document use offload(), so the store may
@@ -106,7 +109,7 @@ Result<void> run_mutating_plugins(Call& call, Value& doc, const Value* old);
 Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan);
 
 // Decodes `doc` as the target's kind: shape, unknown fields, kind and apiVersion, namespace.
-// `patch`: what made it of the object that was there, for messages; null: it came as it is.
+// `patch` is the write that produced `doc`, for messages; null if the client sent `doc` itself.
 Result<void> read_document(const Target& target, const api::Type& type, Value& doc,
                            const WriteContext& context, const Write* patch = nullptr);
 // The full check of a document in its stored form.
@@ -114,8 +117,9 @@ Result<void> check_document(Call& call, const Value& doc, const Value* old);
 // Replaces the stored object with plan.document, or removes it if nothing blocks its pending
 // deletion.
 Result<void> replace(Call& call, Plan& plan);
-// Fails when `doc` names another version or identity than `item` has.
-Result<void> check_version(const api::Resource& resource, Value& doc, const Value& old, Plan& plan);
+// Fails if `doc` names another resourceVersion or UID than `old` has.
+Result<void> check_version(const api::Resource& resource, const Value& doc, const Value& old,
+                           Plan& plan);
 // Marks plan.replaces deleted, or decides that it goes at once; the core of DELETE and of
 // evictions. `doc` is that object, perhaps with a last change.
 Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options, Plan& plan);

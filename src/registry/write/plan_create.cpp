@@ -1,6 +1,7 @@
 // Plans the creation of an object.
 #include "core/errors.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/api/views/batch.hpp"
 #include "skiff/base/offload.hpp"
 #include "storage/conversion.hpp"
 #include "storage/encode.hpp"
@@ -12,7 +13,7 @@
 namespace skiff::registry {
 namespace {
 
-// Generated names keep their suffix: the base gives way.
+// A longer generateName is truncated, so that the suffix fits.
 constexpr std::size_t kMaxNameBase = 58;
 constexpr std::size_t kSuffixLength = 5;
 
@@ -21,16 +22,17 @@ Error terminating_definition() {
           "create not allowed while custom resource definition is terminating"};
 }
 
-Result<void> assign_name(Core& core, const Target& target, Value& metadata, Plan& plan) {
-  if (metadata["name"].as_string().empty() && !target.name.empty()) {
-    metadata.set("name", target.name);  // an applied configuration may leave it to the URL
+Result<void> assign_name(Core& core, const Target& target,
+                         api::Editor<api::metav1::ObjectMeta> metadata, Plan& plan) {
+  if (metadata.view().name().empty() && !target.name.empty()) {
+    metadata.set_name(target.name);  // an applied configuration may leave it to the URL
   }
-  const std::string& name = metadata["name"].as_string();
+  const std::string& name = metadata.view().name();
   if (name.empty()) {
-    const std::string base = metadata["generateName"].as_string().substr(0, kMaxNameBase);
+    const std::string base = metadata.view().generate_name().substr(0, kMaxNameBase);
     if (base.empty()) return {};  // validation reports the missing name
-    metadata.set("name", base + core.env.random->name_suffix(kSuffixLength));
-    plan.generated = true;
+    metadata.set_name(base + core.env.random->name_suffix(kSuffixLength));
+    plan.name_generated = true;
   } else if (!target.name.empty() && name != target.name) {
     return bad_request("the name of the object (" + name +
                        ") does not match the name on the URL (" + target.name + ")");
@@ -39,14 +41,13 @@ Result<void> assign_name(Core& core, const Target& target, Value& metadata, Plan
 }
 
 void fill_system_fields(Core& core, Value& doc, const Strategy& strategy) {
-  Value& metadata = doc.member("metadata");
-  metadata.set("uid", core.env.random->uuid());
-  metadata.set("creationTimestamp", core.now());
-  for (const std::string_view name :
-       {"deletionTimestamp", "deletionGracePeriodSeconds", "resourceVersion", "generation"}) {
-    metadata.erase(name);
-  }
-  if (strategy.generation) metadata.set("generation", 1);
+  const auto metadata = edit_metadata(doc);
+  metadata.set_uid(core.env.random->uuid()).set_creation_timestamp(core.now());
+  metadata.clear_deletion_timestamp();
+  metadata.clear_deletion_grace_period_seconds();
+  metadata.clear_resource_version();
+  metadata.clear_generation();
+  if (strategy.has_generation) metadata.set_generation(1);
 }
 
 Result<void> fill_status(const api::Resource& resource, const Strategy& strategy, Value& doc) {
@@ -68,10 +69,11 @@ Result<void> check_definition_active(const Call& call) {
   return {};
 }
 
-void inherit_labels(Value& doc) {
-  const Value labels = doc["spec"]["template"]["metadata"]["labels"];
-  for (const api::Member& m : labels.members())
-    doc.member("metadata").member("labels").set(m.name, m.value);
+void inherit_labels(Value& job) {
+  const auto labels = edit_metadata(job).labels();
+  for (const auto [key, value] : api::batchv1::Job(job).spec().template_().metadata().labels()) {
+    labels.set(key, value);
+  }
 }
 
 Result<void> finish_create(Call& call, const Write& write, Plan& plan) {
@@ -87,7 +89,7 @@ Result<void> finish_create(Call& call, const Write& write, Plan& plan) {
   if (strategy.inherits_labels && plan.unlabeled) inherit_labels(doc);
   SKIFF_CHECK(check_document(call, doc, nullptr));
 
-  const std::string& name = doc["metadata"]["name"].as_string();
+  const std::string& name = api::object_meta(doc).name();
   std::string key = keys::of(call.resource, write.target.ns, name);
   if (plan.dry_run && call.core.store.get(key)) {
     return errors::already_exists(*write.target.resource, name);
@@ -116,21 +118,21 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
   Value& doc = plan.document;
   const Value managed_fields = take_managed_fields(doc);
   SKIFF_CHECK(read_document(target, *served.type, doc, context));
-  Value& metadata = doc.member("metadata");
-  if (served.namespaced && target.ns.empty()) target.ns = metadata["namespace"].as_string();
+  const auto metadata = edit_metadata(doc);
+  if (served.namespaced && target.ns.empty()) target.ns = metadata.view().namespace_();
   if (served.namespaced && target.ns.empty()) {
     return bad_request("an empty namespace may not be set during creation");
   }
-  if (!metadata["resourceVersion"].as_string().empty()) {
+  if (!metadata.view().resource_version().empty()) {
     // A dry run may submit an object exactly as it was read.
     plan.creates_with_version = !context.dry_run;
-    metadata.erase("resourceVersion");
+    metadata.clear_resource_version();
   }
   SKIFF_CHECK(assign_name(core, target, metadata, plan));
   // The server sets these, so the creator does not own them.
-  metadata.erase("deletionTimestamp");
-  metadata.erase("deletionGracePeriodSeconds");
-  plan.unlabeled = metadata["labels"].empty();
+  metadata.clear_deletion_timestamp();
+  metadata.clear_deletion_grace_period_seconds();
+  plan.unlabeled = metadata.view().labels().empty();
   SKIFF_CHECK(set_defaults(served, doc));
   // Server-side apply has already computed managedFields.
   if (!plan.managed_fields) {

@@ -1,6 +1,7 @@
 // DELETE: grace periods, finalizers and propagation policies ("Garbage Collection" and "Pod
 // Lifecycle, termination" of the Kubernetes documentation).
 #include "core/errors.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/base/seconds.hpp"
 #include "storage/corrupt_record.hpp"
 #include "storage/encode.hpp"
@@ -13,51 +14,34 @@ namespace {
 constexpr std::string_view kOrphan = "orphan";
 constexpr std::string_view kForeground = "foregroundDeletion";
 
-bool has_finalizer(const Value& metadata, std::string_view name) {
-  const auto list = metadata["finalizers"].items();
-  return std::any_of(list.begin(), list.end(),
-                     [&](const Value& f) { return f.as_string() == name; });
-}
-
 // Sets the finalizers for the propagation policy. Precedence: the request, existing finalizers,
 // then the resource's default.
 void set_collector_finalizers(const Strategy& strategy, const std::string& policy, Value& doc) {
-  if (!strategy.collected) return;
-  Value& metadata = doc.member("metadata");
+  if (!strategy.garbage_collected) return;
+  const auto finalizers = edit_metadata(doc).finalizers();
+  const bool had_orphan = finalizers.view().contains(kOrphan);
+  const bool had_foreground = finalizers.view().contains(kForeground);
   bool orphan = policy == "Orphan";
   bool foreground = policy == "Foreground";
   if (policy.empty()) {
-    foreground = has_finalizer(metadata, kForeground);
-    orphan = has_finalizer(metadata, kOrphan) || (strategy.orphans && !foreground);
+    foreground = had_foreground;
+    orphan = had_orphan || (strategy.orphans_by_default && !foreground);
   }
-  if (orphan == has_finalizer(metadata, kOrphan) &&
-      foreground == has_finalizer(metadata, kForeground)) {
-    return;
-  }
-  Value finalizers = Value::array();
-  for (const Value& f : metadata["finalizers"].items()) {
-    if (f.as_string() != kOrphan && f.as_string() != kForeground) finalizers.push_back(f);
-  }
-  if (orphan) finalizers.push_back(kOrphan);
-  if (foreground) finalizers.push_back(kForeground);
-  if (finalizers.empty()) {
-    metadata.erase("finalizers");
-  } else {
-    metadata.set("finalizers", std::move(finalizers));
-  }
+  if (orphan == had_orphan && foreground == had_foreground) return;
+  finalizers.erase_if([](const std::string& f) { return f == kOrphan || f == kForeground; });
+  if (orphan) finalizers.add(kOrphan);
+  if (foreground) finalizers.add(kForeground);
 }
 
-void bump_generation(Value& metadata) {
-  if (const std::int64_t g = metadata["generation"].as_int(); g > 0) {
-    metadata.set("generation", g + 1);
-  }
+void bump_generation(api::Editor<api::metav1::ObjectMeta> metadata) {
+  if (const std::int64_t g = metadata.view().generation(); g > 0) metadata.set_generation(g + 1);
 }
 
 Result<void> check_preconditions(const Call& call, const DeleteOptions& options,
-                                 const Value& metadata) {
-  const std::string& name = metadata["name"].as_string();
-  const std::string& uid = metadata["uid"].as_string();
-  const std::string& revision = metadata["resourceVersion"].as_string();
+                                 api::metav1::ObjectMeta metadata) {
+  const std::string& name = metadata.name();
+  const std::string& uid = metadata.uid();
+  const std::string& revision = metadata.resource_version();
   if (!options.uid.empty() && options.uid != uid) {
     return errors::conflict(call.resource, name,
                             "the UID in the precondition (" + options.uid +
@@ -78,36 +62,36 @@ enum class Graceful : std::uint8_t { no, pending, updated };
 // Starts or shortens the grace period.
 Graceful start_grace(Call& call, const Strategy& strategy, const DeleteOptions& options,
                      Value& doc) {
-  if (!strategy.grace) return Graceful::no;
-  Value& metadata = doc.member("metadata");
+  if (!strategy.grace_period) return Graceful::no;
+  const auto metadata = edit_metadata(doc);
   const auto& requested = options.grace_period_seconds;
-  if (!metadata["deletionTimestamp"].is_null()) {
-    const Value& current = metadata["deletionGracePeriodSeconds"];
-    if (!current.is_int()) return Graceful::no;
+  if (metadata.view().has_deletion_timestamp()) {
+    if (!metadata.view().has_deletion_grace_period_seconds()) return Graceful::no;
+    const std::int64_t current = metadata.view().deletion_grace_period_seconds();
     // A deletion under way may only become faster.
-    if (!requested || *requested >= current.as_int()) return Graceful::pending;
-    const auto deadline = parse_time(metadata["deletionTimestamp"].as_string());
+    if (!requested || *requested >= current) return Graceful::pending;
+    const auto deadline = parse_time(metadata.view().deletion_timestamp());
     const std::int64_t seconds = std::max<std::int64_t>(*requested, 0);
-    const auto shift = clamped_seconds(seconds) - clamped_seconds(current.as_int());
-    if (deadline) metadata.set("deletionTimestamp", format_time(*deadline + shift));
-    metadata.set("deletionGracePeriodSeconds", seconds);
+    const auto shift = clamped_seconds(seconds) - clamped_seconds(current);
+    if (deadline) metadata.set_deletion_timestamp(format_time(*deadline + shift));
+    metadata.set_deletion_grace_period_seconds(seconds);
     return Graceful::updated;
   }
-  const std::int64_t seconds = strategy.grace(doc, requested);
-  metadata.set("deletionTimestamp",
-               format_time(call.core.env.clock->wall() + clamped_seconds(seconds)));
-  metadata.set("deletionGracePeriodSeconds", seconds);
+  const std::int64_t seconds = strategy.grace_period(doc, requested);
+  metadata.set_deletion_timestamp(
+      format_time(call.core.env.clock->wall() + clamped_seconds(seconds)));
+  metadata.set_deletion_grace_period_seconds(seconds);
   bump_generation(metadata);
   return Graceful::updated;
 }
 
 void mark_deleted(Call& call, Value& doc) {
-  Value& metadata = doc.member("metadata");
-  if (metadata["deletionTimestamp"].is_null()) {
+  const auto metadata = edit_metadata(doc);
+  if (!metadata.view().has_deletion_timestamp()) {
     bump_generation(metadata);
-    metadata.set("deletionTimestamp", call.core.now());
+    metadata.set_deletion_timestamp(call.core.now());
   }
-  metadata.set("deletionGracePeriodSeconds", 0);
+  metadata.set_deletion_grace_period_seconds(0);
 }
 
 void defer_deletion(Call& call, Value doc, Plan& plan) {
@@ -120,14 +104,15 @@ void defer_deletion(Call& call, Value doc, Plan& plan) {
 }
 
 // Marks a namespace as Terminating. The controller empties it and then removes the finalizer.
-bool begin_namespace(Call& call, const DeleteOptions& options, Value& doc, Plan& plan) {
+// Returns false for another kind, or if nothing keeps the namespace any longer.
+bool defer_namespace_deletion(Call& call, const DeleteOptions& options, Value& doc, Plan& plan) {
   if (!strategy_of(call.resource).empties_first) return false;
-  Value& metadata = doc.member("metadata");
-  if (metadata["deletionTimestamp"].is_null()) {
-    metadata.set("deletionTimestamp", call.core.now());
-    doc.member("status").set("phase", "Terminating");
+  const auto ns = api::edit<api::corev1::Namespace>(doc);
+  if (!ns.view().deleting()) {
+    ns.metadata().set_deletion_timestamp(call.core.now());
+    ns.status().set_phase("Terminating");
     set_collector_finalizers(strategy_of(call.resource), options.propagation_policy, doc);
-  } else if (doc["spec"]["finalizers"].empty() && metadata["finalizers"].empty()) {
+  } else if (ns.view().spec().finalizers().empty() && ns.view().metadata().finalizers().empty()) {
     return false;
   }
   defer_deletion(call, std::move(doc), plan);
@@ -138,23 +123,22 @@ bool begin_namespace(Call& call, const DeleteOptions& options, Value& doc, Plan&
 
 Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options, Plan& plan) {
   const Strategy& strategy = strategy_of(call.resource);
-  SKIFF_CHECK(check_preconditions(call, options, doc["metadata"]));
-  if (strategy.on_remove) SKIFF_CHECK(strategy.on_remove(call, doc));
-  if (strategy.on_delete && doc["metadata"]["deletionTimestamp"].is_null()) {
+  SKIFF_CHECK(check_preconditions(call, options, api::object_meta(doc)));
+  if (strategy.check_delete) SKIFF_CHECK(strategy.check_delete(call, doc));
+  if (strategy.on_delete && !api::object_meta(doc).has_deletion_timestamp()) {
     strategy.on_delete(call, doc);
   }
-  if (begin_namespace(call, options, doc, plan)) return {};
+  if (defer_namespace_deletion(call, options, doc, plan)) return {};
   const Graceful graceful = start_grace(call, strategy, options, doc);
   if (graceful == Graceful::pending) {
     plan.response = plan.replaces;
     return {};
   }
   set_collector_finalizers(strategy, options.propagation_policy, doc);
-  const Value& metadata = doc["metadata"];
-  const bool held = !metadata["finalizers"].empty();
+  const auto metadata = api::object_meta(doc);
+  const bool held = !metadata.finalizers().empty();
   if (graceful == Graceful::no && held) mark_deleted(call, doc);
-  if (held ||
-      (graceful == Graceful::updated && metadata["deletionGracePeriodSeconds"].as_int() > 0)) {
+  if (held || (graceful == Graceful::updated && metadata.deletion_grace_period_seconds() > 0)) {
     defer_deletion(call, std::move(doc), plan);
     return {};
   }
@@ -196,7 +180,7 @@ Result<void> draft_remove(Core& core, Write& write, const WriteContext&, Plan& p
   }
   plan.operation = Operation::remove;
   plan.replaces = std::move(*item);
-  plan.pinned = !write.delete_options.resource_version.empty();
+  plan.has_precondition = !write.delete_options.resource_version.empty();
   plan.finish = finish_remove;
   return {};
 }

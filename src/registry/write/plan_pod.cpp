@@ -1,5 +1,7 @@
 // The pod subresources binding and eviction.
 #include "core/errors.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/editors/policy.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
@@ -10,6 +12,9 @@
 
 namespace skiff::registry {
 namespace {
+
+using api::corev1::Pod;
+using api::policyv1::PodDisruptionBudget;
 
 // Retry-After for a PDB that the controller has not processed yet. It is not sent for a denied
 // eviction, because clients would retry automatically instead of reporting the error.
@@ -23,12 +28,16 @@ const api::Resource& pods_resource() {
   return *found;
 }
 
-void set_true_condition(Value& doc, std::string_view type, std::string_view reason,
+void set_true_condition(api::Editor<Pod> pod, std::string_view type, std::string_view reason,
                         std::string_view message, const std::string& now) {
-  Value fresh = Value::object({{"type", type}, {"status", "True"}, {"lastTransitionTime", now}});
-  if (!reason.empty()) fresh.set("reason", reason);
-  if (!message.empty()) fresh.set("message", message);
-  api::set_condition(doc.member("status"), std::move(fresh));
+  api::Document<api::corev1::PodCondition> condition;
+  condition.edit()
+      .set_type(type)
+      .set_status("True")
+      .set_last_transition_time(now)
+      .set_reason(api::omit_empty(reason))
+      .set_message(api::omit_empty(message));
+  api::set_condition(pod.status(), std::move(condition));
 }
 
 Error cannot_bind(const std::string& pod, std::string reason) {
@@ -37,7 +46,7 @@ Error cannot_bind(const std::string& pod, std::string reason) {
   return e;
 }
 
-Error too_many(std::string_view cause, int retry_after_seconds) {
+Error disruption_refused(std::string_view cause, int retry_after_seconds) {
   auto details = std::make_shared<ErrorDetails>();
   details->retry_after_seconds = retry_after_seconds;
   details->causes.push_back({"DisruptionBudget", std::string(cause), ""});
@@ -51,114 +60,103 @@ Result<ItemPtr> find_pod(const Core& core, const Target& target, const std::stri
 }
 
 // Whether this Pod can be evicted without consuming the disruption budget.
-bool is_free(const Value& budget, const Value& pod) {
+bool is_exempt(PodDisruptionBudget budget, Pod pod) {
+  using Policy = api::policyv1::UnhealthyPodEvictionPolicyType;
   if (api::is_ready(pod)) return false;
-  if (budget["spec"]["unhealthyPodEvictionPolicy"].as_string() == "AlwaysAllow") return true;
-  const std::int64_t desired = budget["status"]["desiredHealthy"].as_int();
-  return desired > 0 && budget["status"]["currentHealthy"].as_int() >= desired;
+  if (budget.spec().unhealthy_pod_eviction_policy() == Policy::kAlwaysAllow) return true;
+  const std::int64_t desired = budget.status().desired_healthy();
+  return desired > 0 && budget.status().current_healthy() >= desired;
 }
 
 // Explains from its status why a PodDisruptionBudget allows no disruption.
-std::string rejection(const std::string& name, const Value& status) {
-  const std::string budget = "The disruption budget " + name;
-  const Value& allowed = api::find_condition(status, "DisruptionAllowed");
-  const bool refused =
-      allowed["status"].as_string() == "False" && !allowed["message"].as_string().empty();
-  const std::string reason = refused ? allowed["reason"].as_string() : "";
-  const std::string cause = refused ? allowed["message"].as_string() : "";
+std::string refusal_cause(PodDisruptionBudget budget) {
+  const std::string subject = "The disruption budget " + budget.name();
+  const auto allowed = api::find_condition(budget.status(), "DisruptionAllowed");
+  const bool refused = allowed.status() == "False" && !allowed.message().empty();
   // The counts of a PDB whose last sync failed are unreliable.
-  if (reason == "SyncFailed") {
-    return budget + " does not allow evicting pods currently because it failed sync: " + cause;
+  if (refused && allowed.reason() == "SyncFailed") {
+    return subject +
+           " does not allow evicting pods currently because it failed sync: " + allowed.message();
   }
-  const std::int64_t desired = status["desiredHealthy"].as_int();
-  const std::int64_t current = status["currentHealthy"].as_int();
+  const std::int64_t desired = budget.status().desired_healthy();
+  const std::int64_t current = budget.status().current_healthy();
   if (current <= desired) {
-    return budget + " needs " + std::to_string(desired) + " healthy pods and has " +
+    return subject + " needs " + std::to_string(desired) + " healthy pods and has " +
            std::to_string(current) + " currently";
   }
-  const std::string plain = budget + " does not allow evicting pods currently";
-  return refused ? plain + " (" + reason + "): " + cause : plain;
+  const std::string plain = subject + " does not allow evicting pods currently";
+  return refused ? plain + " (" + allowed.reason() + "): " + allowed.message() : plain;
 }
 
 // Takes one disruption from the budget.
-Result<void> charge(Core& core, const ItemPtr& item, const std::string& pod, Plan& plan) {
-  Value budget = object_of(item)->root();
-  const std::string name = budget["metadata"]["name"].as_string();
-  Value& status = budget.member("status");
-  if (status["observedGeneration"].as_int() < budget["metadata"]["generation"].as_int()) {
-    return too_many("The disruption budget " + name + " is still being processed by the server.",
-                    kRetrySeconds);
+Result<void> charge_budget(Core& core, const ItemPtr& item, const std::string& pod, Plan& plan) {
+  api::Document<PodDisruptionBudget> budget(object_of(item)->root());
+  if (budget->status().observed_generation() < budget->generation()) {
+    return disruption_refused(
+        "The disruption budget " + budget->name() + " is still being processed by the server.",
+        kRetrySeconds);
   }
-  const std::int64_t allowed = status["disruptionsAllowed"].as_int();
+  const std::int64_t allowed = budget->status().disruptions_allowed();
   if (allowed < 0) {
     return errors::forbidden(pods_resource(), pod, "pdb disruptions allowed is negative");
   }
-  if (status["disruptedPods"].size() > kMaxDisruptedPods) {
+  if (budget->status().disrupted_pods().size() > kMaxDisruptedPods) {
     return errors::forbidden(pods_resource(), pod,
                              "DisruptedPods map too big - too many evictions not confirmed by "
                              "PDB controller");
   }
-  if (allowed == 0) {
-    return too_many(rejection(name, status), 0);
-  }
-  status.set("disruptionsAllowed", allowed - 1);
-  status.member("disruptedPods").set(pod, core.now());
+  if (allowed == 0) return disruption_refused(refusal_cause(*budget), 0);
+  budget.edit().status().set_disruptions_allowed(allowed - 1).disrupted_pods().set(pod, core.now());
   static const api::Resource* budgets = api::find_resource("policy", "v1", "poddisruptionbudgets");
-  plan.ops.push_back(put_op(*budgets, *item, budget));
+  plan.ops.push_back(put_op(*budgets, *item, budget.json()));
   return {};
 }
 
 // Charges the one budget that covers the Pod, if any does.
-Result<void> check_pdbs(Core& core, const Value& pod, const std::string& ns, Plan& plan) {
-  const std::string& phase = pod["status"]["phase"].as_string();
-  if (api::is_terminal_phase(phase) || phase == "Pending") return {};
-  if (!pod["metadata"]["deletionTimestamp"].is_null()) return {};
-  std::vector<ItemPtr> covering;
-  for (const ItemPtr& item : core.all("policy", "poddisruptionbudgets", ns)) {
-    const ObjectPtr budget = object_of(item);
-    const auto selector = api::LabelSelector::from((*budget)["spec"]["selector"]);
-    if (selector && selector->matches(pod["metadata"]["labels"])) covering.push_back(item);
-  }
+Result<void> charge_eviction(Core& core, Pod pod, Plan& plan) {
+  if (api::is_pod_terminal(pod) || pod.status().phase() == "Pending" || pod.deleting()) return {};
+  const std::vector<ItemPtr> covering = budgets_of(core, pod);
   if (covering.size() > 1) {
     return Error{Code::internal,
                  "This pod has more than one PodDisruptionBudget, which the eviction subresource "
                  "does not support."};
   }
   if (covering.empty()) return {};
-  const ObjectPtr budget = object_of(covering.front());
-  if (is_free(budget->root(), pod)) return {};
-  return charge(core, covering.front(), pod["metadata"]["name"].as_string(), plan);
+  const api::Ptr<PodDisruptionBudget> budget(object_of(covering.front()));
+  if (is_exempt(*budget, pod)) return {};
+  return charge_budget(core, covering.front(), pod.name(), plan);
+}
+
+Result<void> check_binding(api::corev1::Binding binding, Pod pod) {
+  const std::string& name = pod.name();
+  if (!binding.uid().empty() && binding.uid() != pod.uid()) {
+    return cannot_bind(name, "Precondition failed: UID in precondition: " + binding.uid() +
+                                 ", UID in object meta: " + pod.uid());
+  }
+  if (pod.deleting()) {
+    return cannot_bind(name, "pod " + name + " is being deleted, cannot be assigned to a host");
+  }
+  if (const std::string& node = pod.spec().node_name(); !node.empty()) {
+    return cannot_bind(name, "pod " + name + " is already assigned to node \"" + node + "\"");
+  }
+  if (!pod.spec().scheduling_gates().empty()) {
+    return cannot_bind(name, "pod " + name + " has non-empty .spec.schedulingGates");
+  }
+  return {};
 }
 
 Result<void> finish_binding(Call& call, const Write&, Plan& plan) {
-  const Value& binding = plan.document;
+  const api::corev1::Binding binding(plan.document);
   const ItemPtr& item = plan.replaces;
   Value doc = object_of(item)->root();
-  const std::string name = doc["metadata"]["name"].as_string();
-  const std::string& uid = binding["metadata"]["uid"].as_string();
-  if (!uid.empty() && uid != doc["metadata"]["uid"].as_string()) {
-    return cannot_bind(name, "Precondition failed: UID in precondition: " + uid +
-                                 ", UID in object meta: " + doc["metadata"]["uid"].as_string());
-  }
-  if (!doc["metadata"]["deletionTimestamp"].is_null()) {
-    return cannot_bind(name, "pod " + name + " is being deleted, cannot be assigned to a host");
-  }
-  Value& spec = doc.member("spec");
-  if (const std::string& taken = spec["nodeName"].as_string(); !taken.empty()) {
-    return cannot_bind(name, "pod " + name + " is already assigned to node \"" + taken + "\"");
-  }
-  if (!spec["schedulingGates"].empty()) {
-    return cannot_bind(name, "pod " + name + " has non-empty .spec.schedulingGates");
-  }
-  spec.set("nodeName", binding["target"]["name"]);
-  Value& metadata = doc.member("metadata");
-  for (const std::string_view map : {"annotations", "labels"}) {
-    for (const api::Member& m : binding["metadata"][map].members()) {
-      metadata.member(map).set(m.name, m.value);
-    }
-  }
-  doc.member("status").erase("nominatedNodeName");
-  set_true_condition(doc, "PodScheduled", "", "", call.core.now());
+  const auto pod = api::edit<Pod>(doc);
+  SKIFF_CHECK(check_binding(binding, pod.view()));
+  pod.spec().set_node_name(binding.target().name());
+  for (const auto [key, value] : binding.annotations())
+    pod.metadata().annotations().set(key, value);
+  for (const auto [key, value] : binding.labels()) pod.metadata().labels().set(key, value);
+  pod.status().clear_nominated_node_name();
+  set_true_condition(pod, "PodScheduled", "", "", call.core.now());
   plan.ops.push_back(put_op(pods_resource(), *item, doc));
   plan.created = true;
   plan.render = success_status;
@@ -176,19 +174,29 @@ Result<void> draft_request(Core& core, Write& write, const std::string& pod, Pla
 
 }  // namespace
 
+std::vector<ItemPtr> budgets_of(const Core& core, Pod pod) {
+  std::vector<ItemPtr> budgets = core.all("policy", "poddisruptionbudgets", pod.ns());
+  std::erase_if(budgets, [&](const ItemPtr& item) {
+    const api::Ptr<PodDisruptionBudget> budget(object_of(item));
+    const auto selector = api::LabelSelector::from(budget->spec().selector().json());
+    return !selector || !selector->matches(pod.labels().json());
+  });
+  return budgets;
+}
+
 Result<void> draft_binding(Core& core, Write& write, const WriteContext& context, Plan& plan) {
   const Target& target = write.target;
-  const Value& binding = write.object;
-  const std::string& given = binding["metadata"]["name"].as_string();
+  const api::corev1::Binding binding(write.object);
+  const std::string& given = binding.name();
   const std::string name = target.subresource.empty() ? given : target.name;
   if (!given.empty() && given != name) {
     return bad_request("the name of the object (" + given +
                        ") does not match the name on the URL (" + name + ")");
   }
-  const std::string& kind = binding["target"]["kind"].as_string();
+  const std::string& kind = binding.target().kind();
   api::FieldErrors problems;
   if (!kind.empty() && kind != "Node") problems.not_supported("target.kind", kind, {"Node"});
-  if (binding["target"]["name"].as_string().empty()) problems.required("target.name");
+  if (binding.target().name().empty()) problems.required("target.name");
   if (!problems.empty()) return problems.to_error("", "Binding", name);
   plan.finish = finish_binding;
   SKIFF_CHECK(draft_request(core, write, name, plan));
@@ -199,15 +207,16 @@ Result<void> draft_binding(Core& core, Write& write, const WriteContext& context
 namespace {
 
 Result<void> finish_eviction(Call& call, const Write& write, Plan& plan) {
-  SKIFF_TRY(const DeleteOptions options, parse_delete_options(plan.document["deleteOptions"]));
+  SKIFF_TRY(const DeleteOptions options,
+            parse_delete_options(api::policyv1::Eviction(plan.document).delete_options().json()));
   Value eviction = std::move(plan.document);
   Value doc = object_of(plan.replaces)->root();
   Plan charges;
   if (plan.charged_pod != plan.replaces->created) {
-    SKIFF_CHECK(check_pdbs(call.core, doc, write.target.ns, charges));
+    SKIFF_CHECK(charge_eviction(call.core, Pod(doc), charges));
   }
-  set_true_condition(doc, "DisruptionTarget", "EvictionByEvictionAPI", "Eviction API: evicting",
-                     call.core.now());
+  set_true_condition(api::edit<Pod>(doc), "DisruptionTarget", "EvictionByEvictionAPI",
+                     "Eviction API: evicting", call.core.now());
   Target pod_target = write.target;
   pod_target.subresource.clear();
   Call deletion{call.core, pod_target, pods_resource(), call.context, call.reservations};
@@ -224,12 +233,13 @@ Result<void> finish_eviction(Call& call, const Write& write, Plan& plan) {
 
 Result<void> draft_eviction(Core& core, Write& write, Plan& plan) {
   const std::string name = write.target.name;
-  const std::string& given = write.object["metadata"]["name"].as_string();
+  const api::policyv1::Eviction eviction(write.object);
+  const std::string& given = eviction.name();
   if (!given.empty() && given != name) {
     return bad_request("name in URL does not match name in Eviction object");
   }
   // `kubectl drain --dry-run=server` sets dryRun in the body, not in the URL.
-  plan.dry_run = plan.dry_run || !write.object["deleteOptions"]["dryRun"].empty();
+  plan.dry_run = plan.dry_run || !eviction.delete_options().dry_run().json().empty();
   plan.finish = finish_eviction;
   return draft_request(core, write, name, plan);
 }

@@ -3,6 +3,7 @@
 #include "read/read.hpp"
 #include "skiff/api/apply.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/equivalence.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/patch.hpp"
@@ -53,7 +54,7 @@ void keep_system_fields(Value& doc, const Value& old) {
 }
 
 Result<void> check_name(const Target& target, const Value& doc) {
-  const std::string& name = doc["metadata"]["name"].as_string();
+  const std::string& name = api::object_meta(doc).name();
   if (name == target.name) return {};
   if (name.empty()) {
     return bad_request("the name of the object (" + target.name +
@@ -63,22 +64,22 @@ Result<void> check_name(const Target& target, const Value& doc) {
                      target.name + ")");
 }
 
-void count_generation(const Strategy& strategy, Value& doc, const Value& old) {
-  if (!strategy.generation && !strategy.raises_generation) return;
+void update_generation(const Strategy& strategy, Value& doc, const Value& old) {
+  if (!strategy.has_generation && !strategy.raises_generation) return;
   const bool changed = own_data_differs(doc, old);
   if (strategy.raises_generation ? strategy.raises_generation(doc, old, changed) : changed)
-    doc.member("metadata").set("generation", old["metadata"]["generation"].as_int() + 1);
+    edit_metadata(doc).set_generation(api::object_meta(old).generation() + 1);
 }
 
 Result<void> check_finalizers(const api::Resource& resource, const Value& doc, const Value& old) {
-  if (old["metadata"]["deletionTimestamp"].is_null()) return {};
+  if (!api::object_meta(old).has_deletion_timestamp()) return {};
   std::set<std::string_view> before;
-  for (const Value& f : old["metadata"]["finalizers"].items()) before.insert(f.as_string());
+  for (const std::string& f : api::object_meta(old).finalizers()) before.insert(f);
   std::string added;
-  for (const Value& f : doc["metadata"]["finalizers"].items()) {
-    if (before.contains(f.as_string())) continue;
+  for (const std::string& f : api::object_meta(doc).finalizers()) {
+    if (before.contains(f)) continue;
     if (!added.empty()) added += ", ";
-    added += '"' + f.as_string() + '"';
+    added += '"' + f + '"';
   }
   if (added.empty()) return {};
   api::FieldErrors problems;
@@ -86,18 +87,18 @@ Result<void> check_finalizers(const api::Resource& resource, const Value& doc, c
                      "no new finalizers can be added if the object is being deleted, found new "
                      "finalizers []string{" +
                          added + "}");
-  return errors::invalid(resource, doc["metadata"]["name"].as_string(), problems);
+  return errors::invalid(resource, api::object_meta(doc).name(), problems);
 }
 
 // Storage version migration tools for CRDs rewrite every object unchanged.
-bool migrates(const Call& call, const Plan& plan) {
+bool changes_storage_version(const Call& call, const Plan& plan) {
   if (!call.resource.custom || call.resource.custom->stored != &call.resource) return false;
   const auto stored = call.core.store.get(plan.replaces->key);
   return stored && !scan::equals(scan::find((*stored)->value, {"apiVersion"}),
                                  plan.document["apiVersion"].as_string());
 }
 
-// Whether anything is left to do: the same document again is no write.
+// Whether the write changes nothing. If so, sets plan.response.
 bool is_unchanged(const Value& old, Plan& plan) {
   bool same = false;
   // If memory is too short to compare them, the object counts as changed.
@@ -121,9 +122,9 @@ Result<void> finish_update(Call& call, const Write&, Plan& plan) {
   }
   drop_disabled_fields(call, doc, &old);
   if (strategy.on_update) SKIFF_CHECK(strategy.on_update(call, doc, old));
-  count_generation(strategy, doc, old);
+  update_generation(strategy, doc, old);
   SKIFF_CHECK(check_finalizers(call.resource, doc, old));
-  if (!migrates(call, plan) && is_unchanged(old, plan)) return {};
+  if (!changes_storage_version(call, plan) && is_unchanged(old, plan)) return {};
   SKIFF_CHECK(check_document(call, doc, &old));
   return replace(call, plan);
 }
@@ -143,51 +144,52 @@ void preserve_all_except(Value& doc, const Value& old, std::string_view member) 
   doc = std::move(result);
 }
 
-// ephemeralcontainers and resize: one part of a Pod's spec.
-void take_spec_part(Value& doc, const Value& old, std::string_view subresource) {
-  Value result = old;
-  result.set("metadata", doc["metadata"]);
-  Value& spec = result.member("spec");
-  if (subresource == "ephemeralcontainers") {
-    spec.set("ephemeralContainers", doc["spec"]["ephemeralContainers"]);
-    if (spec["ephemeralContainers"].empty()) spec.erase("ephemeralContainers");
-  } else {
-    keep(spec, doc["spec"], "resources");
-    for (const std::string_view list : {"containers", "initContainers"}) {
-      Value* containers = spec.find(list);
-      if (!containers) continue;
-      std::vector<Value>& items = containers->mutable_items();
-      if (doc["spec"][list].size() != items.size()) {
-        *containers = doc["spec"][list];  // for validation to complain about
-        continue;
-      }
-      for (std::size_t i = 0; i < items.size(); ++i) {
-        const Value& given = doc["spec"][list][i];
-        items[i].set("name", given["name"]);
-        for (const std::string_view part : {"resources", "resizePolicy"}) {
-          keep(items[i], given, part);
-        }
-      }
-    }
+// Copies the fields that a resize may change.
+void copy_resources(api::ListEditor<api::corev1::Container> containers,
+                    api::ListView<api::corev1::Container> given) {
+  const auto items = containers.items();
+  for (std::size_t i = 0; i < items.size(); ++i) {
+    items[i]
+        .set_name(given[i].name())
+        .set_resources(if_set(given[i].resources()))
+        .set_resize_policy(if_set(given[i].resize_policy()));
   }
-  doc = std::move(result);
+}
+
+// For ephemeralcontainers and resize: resets all of a Pod but its metadata and one part of its
+// spec.
+void take_spec_part(Value& doc, const Value& old, std::string_view subresource) {
+  api::Document<api::corev1::Pod> result(old);
+  result.edit().set_metadata(api::object_meta(doc));
+  const auto spec = result.edit().spec();
+  const auto given = api::corev1::Pod(doc).spec();
+  if (subresource == "ephemeralcontainers") {
+    spec.set_ephemeral_containers(given.ephemeral_containers());
+    if (given.ephemeral_containers().empty()) spec.clear_ephemeral_containers();
+  } else {
+    spec.set_resources(if_set(given.resources()));
+    // Validation refuses a list of another length.
+    if (spec.view().containers().size() != given.containers().size())
+      spec.set_containers(given.containers());
+    const auto init = spec.view().init_containers();
+    if (init.is_set() && init.size() != given.init_containers().size())
+      spec.set_init_containers(given.init_containers());
+    copy_resources(spec.containers(), given.containers());
+    copy_resources(spec.init_containers(), given.init_containers());
+  }
+  doc = std::move(result).release();
 }
 
 // Ephemeral containers are only ever added (KEP-277).
-void check_ephemeral(const Value& doc, const Value& old, api::FieldErrors& problems) {
-  constexpr std::string_view kField = "ephemeralContainers";
-  std::map<std::string_view, const Value*> now;
-  for (const Value& c : doc["spec"][kField].items()) now.emplace(c["name"].as_string(), &c);
-  for (const Value& was : old["spec"][kField].items()) {
-    const std::string& name = was["name"].as_string();
-    const auto at = now.find(name);
-    if (at == now.end()) {
-      problems.forbidden("spec.ephemeralContainers",
-                         "existing ephemeral containers \"" + name + "\" may not be removed");
-    } else if (!(*at->second == was)) {
-      problems.forbidden("spec.ephemeralContainers",
-                         "existing ephemeral containers \"" + name + "\" may not be changed");
-    }
+void check_ephemeral(api::corev1::Pod pod, api::corev1::Pod old, api::FieldErrors& problems) {
+  std::map<std::string_view, api::corev1::EphemeralContainer> now;
+  for (const auto c : pod.spec().ephemeral_containers()) now.emplace(c.name(), c);
+  for (const auto was : old.spec().ephemeral_containers()) {
+    const auto at = now.find(was.name());
+    if (at != now.end() && at->second == was) continue;
+    problems.forbidden("spec.ephemeralContainers", "existing ephemeral containers \"" + was.name() +
+                                                       "\" may not be " +
+                                                       (at == now.end() ? "removed" : "changed"));
   }
 }
 
@@ -200,17 +202,18 @@ Result<void> finish_subresource(Call& call, const Write&, Plan& plan) {
   Value& doc = plan.document;
   keep_system_fields(doc, old);
   if (sub == "finalize") {
-    const Value finalizers = doc["spec"]["finalizers"];
+    using api::corev1::Namespace;
+    const std::vector<std::string> finalizers = api::to_vector(Namespace(doc).spec().finalizers());
     preserve_all_except(doc, old, "spec");
     keep(doc, old, "spec");
-    doc.member("spec").set("finalizers", finalizers);
-    if (finalizers.empty()) doc.member("spec").erase("finalizers");
+    api::edit<Namespace>(doc).spec().set_finalizers(api::omit_empty(finalizers));
   } else if (sub == "ephemeralcontainers" || sub == "resize") {
     take_spec_part(doc, old, sub);
     api::FieldErrors problems;
-    if (sub == "ephemeralcontainers") check_ephemeral(doc, old, problems);
+    if (sub == "ephemeralcontainers")
+      check_ephemeral(api::corev1::Pod(doc), api::corev1::Pod(old), problems);
     if (!problems.empty()) return errors::invalid(call.resource, call.target.name, problems);
-    count_generation(strategy, doc, old);
+    update_generation(strategy, doc, old);
   } else {  // status and approval
     preserve_all_except(doc, old, "status");
     if (call.resource.custom) keep(doc, old, "metadata");
@@ -303,12 +306,13 @@ Result<const api::Type*> document_type(const Target& target, api::Verb verb,
 Result<void> replace(Call& call, Plan& plan) {
   const Strategy& strategy = strategy_of(call.resource);
   const Value& doc = plan.document;
-  const Value& metadata = doc["metadata"];
+  const auto metadata = api::object_meta(doc);
   const store::Item& item = *plan.replaces;
-  const bool held = !metadata["finalizers"].empty() ||
-                    (strategy.empties_first && !doc["spec"]["finalizers"].empty()) ||
-                    metadata["deletionGracePeriodSeconds"].as_int() != 0;
-  if (!metadata["deletionTimestamp"].is_null() && !held) {
+  const bool held =
+      !metadata.finalizers().empty() ||
+      (strategy.empties_first && !api::corev1::Namespace(doc).spec().finalizers().empty()) ||
+      metadata.deletion_grace_period_seconds() != 0;
+  if (metadata.has_deletion_timestamp() && !held) {
     if (strategy.on_erase) strategy.on_erase(call, doc);
     plan.ops.push_back(erase_op(call.resource, item, doc));
     plan.removed = true;
@@ -325,10 +329,9 @@ Result<void> draft_update(Core& core, Write& write, const WriteContext& context,
   if (!item) {
     if (item.error().code != Code::not_found) return item.error();
     const Strategy& strategy = strategy_of(keys::stored(served));
-    const Value& metadata = write.object["metadata"];
+    const auto metadata = api::object_meta(write.object);
     const bool may_create = strategy.create_on_update && target.subresource.empty() &&
-                            metadata["resourceVersion"].as_string().empty() &&
-                            metadata["uid"].as_string().empty();
+                            metadata.resource_version().empty() && metadata.uid().empty();
     if (!may_create) return errors::not_found(served, target.name);
     return draft_create(core, write, context, plan);
   }
@@ -337,8 +340,8 @@ Result<void> draft_update(Core& core, Write& write, const WriteContext& context,
   const Value managed_fields = take_managed_fields(plan.document);
   SKIFF_CHECK(read_document(target, *type, plan.document, context));
   const Strategy& strategy = strategy_of(keys::stored(served));
-  if (strategy.needs_revision && target.subresource.empty() &&
-      plan.document["metadata"]["resourceVersion"].as_string().empty()) {
+  if (strategy.needs_resource_version && target.subresource.empty() &&
+      api::object_meta(plan.document).resource_version().empty()) {
     return errors::invalid_field(served, target.name, "metadata.resourceVersion", 0,
                                  "must be specified for an update");
   }
@@ -366,7 +369,7 @@ Result<void> patch_with_status(const api::Resource& served, Value& doc, const Va
   return {};
 }
 
-// Whether a patch speaks of the one part of the object that documents leave out.
+// Whether a patch refers to managedFields, which parsed documents leave out.
 bool names_managed_fields(api::PatchType type, const Value& patch) {
   if (type != api::PatchType::json) return patch["metadata"].has("managedFields");
   const auto operations = patch.items();
@@ -440,7 +443,7 @@ Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, 
   SKIFF_CHECK(read_document(target, *type, doc, context, &write));
   SKIFF_CHECK(draft_replacement(core, target, context, managed_fields, plan));
   // A resourceVersion inherited from the stored object is not a precondition.
-  plan.pinned = names_version || !same;
+  plan.has_precondition = names_version || !same;
   return {};
 }
 

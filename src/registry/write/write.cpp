@@ -51,8 +51,8 @@ Written uncommitted(const Target& target, const Plan& plan) {
   return write_result(target, plan, make_item(op.key, std::move(json), 0, op.expect.value_or(0)));
 }
 
-// A verdict of the store in the words of the API.
-Error explain(const Core& core, const Job& job, const Error& error) {
+// Translates the store's error into upstream's message.
+Error to_api_error(const Core& core, const Job& job, const Error& error) {
   const api::Resource& served = *job.write.target.resource;
   const std::string name(keys::name_of(job.key));
   switch (error.code) {
@@ -62,7 +62,7 @@ Error explain(const Core& core, const Job& job, const Error& error) {
       return errors::not_found(served, name);
     case Code::already_exists: {
       Error e = errors::already_exists(served, name);
-      if (job.plan.generated) {
+      if (job.plan.name_generated) {
         e.message += ", the server was not able to generate a unique name for the object";
       }
       const auto item = core.store.get(job.key);
@@ -87,9 +87,8 @@ void restore_document(Write& write, Plan& plan) {
   }
   if (!plan.is_object) return;
   to_served(*write.target.resource, write.object);
-  for (const std::string_view name : {"resourceVersion", "uid"}) {
-    write.object.member("metadata").erase(name);
-  }
+  edit_metadata(write.object).clear_resource_version();
+  edit_metadata(write.object).clear_uid();
 }
 
 // On a single server: decides whether to retry, and adjusts the write for the next attempt.
@@ -97,11 +96,11 @@ bool should_retry(Write& write, Plan& plan, const Error& error) {
   const bool exists = error.code == Code::already_exists && plan.operation == Operation::create;
   // An apply to an object that was created concurrently.
   if (exists && write.type == Write::Type::patch) return true;
-  const bool name_taken = exists && plan.generated;
-  if (!name_taken && (error.code != Code::conflict || plan.pinned)) return false;
+  const bool name_taken = exists && plan.name_generated;
+  if (!name_taken && (error.code != Code::conflict || plan.has_precondition)) return false;
   restore_document(write, plan);
   if (name_taken) {
-    write.object.member("metadata").erase("name");
+    edit_metadata(write.object).clear_name();
     write.object.erase("status");
   }
   return true;
@@ -116,7 +115,7 @@ bool depends_on_state(const Error& error) {
 // has caught up since, so the next plan either succeeds or finds the true reason.
 bool should_plan_again(const Job& job, const Error& error) {
   if (error.code != Code::already_exists) return depends_on_state(error);
-  return job.plan.generated || job.write.type != Write::Type::create;
+  return job.plan.name_generated || job.write.type != Write::Type::create;
 }
 
 void restore_request(Job& job) {
@@ -135,7 +134,7 @@ void fail_remaining(Batch& batch, const Error& error) {
   }
 }
 
-// Known before anything is sent: better at once than after a timeout.
+// Returned at once, so that the client need not wait for a timeout.
 Error no_quorum() {
   auto details = std::make_shared<ErrorDetails>();
   details->retry_after_seconds = 1;
@@ -219,7 +218,7 @@ Task<void> prepare_admission(Batch* batch) {
 // Creates take no lock, but later writes to the same name must follow them. Returns "" for other
 // writes and for generated names.
 std::string key_of_new(const Write& write) {
-  const std::string& name = write.object["metadata"]["name"].as_string();
+  const std::string& name = api::object_meta(write.object).name();
   if (write.type != Write::Type::create || !write.target.subresource.empty() || name.empty()) {
     return {};
   }
@@ -281,7 +280,7 @@ void conclude(Batch& batch, Job& job) {
     job.result = write_result(job.write.target, job.plan, *verdict);
     return;
   }
-  job.result = explain(core, job, verdict.error());
+  job.result = to_api_error(core, job, verdict.error());
   if (++job.attempts == (core.options.shared ? kMaxSharedAttempts : kMaxAttempts)) return;
   if (core.options.shared) {
     if (should_plan_again(job, verdict.error())) restore_request(job);

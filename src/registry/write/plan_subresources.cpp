@@ -1,9 +1,10 @@
-// Subresources that show an object as another kind: Scale and TokenRequest.
+// The subresources scale and token.
 #include "core/errors.hpp"
 #include "read/read.hpp"
 #include "skiff/api/apply.hpp"
 #include "skiff/api/crd.hpp"
-#include "skiff/registry/scan.hpp"
+#include "skiff/api/editors/authentication.hpp"
+#include "skiff/api/editors/autoscaling.hpp"
 #include "storage/encode.hpp"
 #include "storage/keys.hpp"
 #include "write/managed_fields.hpp"
@@ -12,6 +13,10 @@
 namespace skiff::registry {
 namespace {
 
+using api::authenticationv1::TokenRequest;
+using api::autoscalingv1::Scale;
+
+constexpr std::string_view kReplicas = "replicas";
 constexpr std::int64_t kMinTokenSeconds = 600;
 constexpr std::int64_t kMaxTokenSeconds = std::int64_t{1} << 32U;
 constexpr std::int64_t kDefaultTokenSeconds = 3600;
@@ -20,8 +25,10 @@ ItemPtr to_scale(const Target& target, const ItemPtr& item) {
   return scale_of(*target.resource, item);
 }
 
-Result<std::int64_t> token_lifetime(const Value& request, const std::string& name) {
-  const std::int64_t seconds = request["spec"]["expirationSeconds"].as_int(kDefaultTokenSeconds);
+Result<std::int64_t> token_lifetime(TokenRequest request, const std::string& name) {
+  const std::int64_t seconds = request.spec().has_expiration_seconds()
+                                   ? request.spec().expiration_seconds()
+                                   : kDefaultTokenSeconds;
   api::FieldErrors problems;
   if (seconds < kMinTokenSeconds) {
     problems.invalid("spec.expirationSeconds", seconds,
@@ -34,13 +41,14 @@ Result<std::int64_t> token_lifetime(const Value& request, const std::string& nam
   return seconds;
 }
 
-// A token may be bound to a Pod, Secret or Node: it dies with it.
-Result<void> bind_token(const Core& core, const Target& target, const Value& reference,
+// A token may be bound to a Pod, Secret or Node, and is then valid only while that object exists.
+Result<void> bind_token(const Core& core, const Target& target,
+                        api::authenticationv1::BoundObjectReference reference,
                         ServiceAccountClaims& claims) {
-  const std::string& kind = reference["kind"].as_string();
+  const std::string& kind = reference.kind();
   if (kind.empty()) return {};
   claims.bound_kind = kind;
-  claims.bound_name = reference["name"].as_string();
+  claims.bound_name = reference.name();
   const bool node = kind == "Node";
   const std::string_view plural = kind == "Pod" ? "pods" : kind == "Secret" ? "secrets" : "nodes";
   if (kind != "Pod" && kind != "Secret" && !node) {
@@ -51,8 +59,9 @@ Result<void> bind_token(const Core& core, const Target& target, const Value& ref
   const ItemPtr item =
       core.find("", plural, node ? std::string_view() : target.ns, claims.bound_name);
   if (!item) return errors::not_found(resource, claims.bound_name);
-  claims.bound_uid = scan::text(scan::find(item->value, {"metadata", "uid"}));
-  const std::string& uid = reference["uid"].as_string();
+  const ObjectPtr bound = object_of(item);
+  claims.bound_uid = bound->uid();
+  const std::string& uid = reference.uid();
   if (!uid.empty() && uid != claims.bound_uid) {
     return errors::conflict(resource, claims.bound_name,
                             "the UID in the bound object reference (" + uid +
@@ -60,13 +69,14 @@ Result<void> bind_token(const Core& core, const Target& target, const Value& ref
                                 "deleted and then recreated");
   }
   if (kind != "Pod") return {};
-  if (scan::text(scan::find(item->value, {"spec", "serviceAccountName"})) != target.name) {
+  const auto pod = api::corev1::Pod(bound->root()).spec();
+  if (pod.service_account_name() != target.name) {
     return bad_request("cannot bind token for serviceaccount \"" + target.name +
                        "\" to pod running with different serviceaccount name.");
   }
-  claims.node_name = scan::text(scan::find(item->value, {"spec", "nodeName"}));
+  claims.node_name = pod.node_name();
   if (const ItemPtr on = core.find("", "nodes", "", claims.node_name)) {
-    claims.node_uid = scan::text(scan::find(on->value, {"metadata", "uid"}));
+    claims.node_uid = object_of(on)->uid();
   }
   return {};
 }
@@ -80,15 +90,20 @@ const std::vector<std::string>& replicas_path(const api::Resource& resource) {
 }  // namespace
 
 Result<void> apply_scale(const Core& core, const Target& target, const WriteContext& context,
-                         const Value& scale, Plan& plan) {
+                         const Value& request, Plan& plan) {
+  const Scale scale(request);
   const api::Resource& served = *target.resource;
-  if (scale["kind"].as_string() != "Scale" || scale["apiVersion"].as_string() != "autoscaling/v1") {
+  if (scale.kind() != "Scale" || scale.api_version() != "autoscaling/v1") {
     return bad_request("an apply to the subresource scale needs a Scale of autoscaling/v1");
   }
   const api::GroupVersion version{std::string(served.group), std::string(served.version)};
-  Value config = Value::object({{"apiVersion", version.to_string()}, {"kind", served.kind}});
-  config.set("metadata", scale["metadata"]);
-  if (const Value& replicas = scale["spec"]["replicas"]; !replicas.is_null()) {
+  Value config;
+  api::edit<api::metav1::PartialObjectMetadata>(config)
+      .set_api_version(version.to_string())
+      .set_kind(served.kind)
+      .set_metadata(scale.metadata());
+  // The request is not decoded: an absent count gives up ownership, and a wrong type is refused.
+  if (const Value& replicas = scale.spec().json()[kReplicas]; !replicas.is_null()) {
     Value* at = &config;
     for (const std::string& name : replicas_path(served)) at = &at->member(name);
     *at = replicas;
@@ -98,15 +113,14 @@ Result<void> apply_scale(const Core& core, const Target& target, const WriteCont
   for (const std::string& name : replicas_path(served)) at = &(*at)[name];
   const std::int64_t replicas = at->as_int();
   plan.document = object_of(scale_of(served, plan.replaces))->root();
-  plan.document.member("spec").set("replicas", replicas);
+  api::edit<Scale>(plan.document).spec().set_replicas(replicas);
   return {};
 }
 
 Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
   const Target& target = write.target;
-  const Value& scale = plan.document;
   const ItemPtr& item = plan.replaces;
-  const std::int64_t replicas = scale["spec"]["replicas"].as_int();
+  const std::int64_t replicas = Scale(plan.document).spec().replicas();
   if (replicas < 0) {
     api::FieldErrors problems;
     problems.invalid("spec.replicas", replicas, "must be greater than or equal to 0");
@@ -125,8 +139,7 @@ Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
   }
   if (!same) {
     *at = replicas;
-    Value& metadata = doc.member("metadata");
-    metadata.set("generation", metadata["generation"].as_int() + 1);
+    edit_metadata(doc).set_generation(api::object_meta(doc).generation() + 1);
   }
   Plan changed;
   changed.replaces = item;
@@ -147,32 +160,23 @@ Result<void> finish_token(Call& call, const Write& write, Plan& plan) {
   const Target& target = write.target;
   const Core& core = call.core;
   const ItemPtr& account = plan.replaces;
-  const Value& request = plan.document;
+  const TokenRequest request(plan.document);
   ServiceAccountClaims claims;
   claims.ns = target.ns;
   claims.name = target.name;
-  claims.uid = scan::text(scan::find(account->value, {"metadata", "uid"}));
+  claims.uid = object_of(account)->uid();
   SKIFF_TRY(claims.expiration_seconds, token_lifetime(request, target.name));
-  for (const Value& a : request["spec"]["audiences"].items()) {
-    claims.audiences.push_back(a.as_string());
-  }
-  SKIFF_CHECK(bind_token(core, target, request["spec"]["boundObjectRef"], claims));
+  claims.audiences = api::to_vector(request.spec().audiences());
+  SKIFF_CHECK(bind_token(core, target, request.spec().bound_object_ref(), claims));
   SKIFF_TRY(const IssuedToken issued, core.options.tokens->issue(claims));
 
-  Value response =
-      Value::object({{"kind", "TokenRequest"}, {"apiVersion", "authentication.k8s.io/v1"}});
-  Value metadata = Value::object({{"name", target.name}, {"namespace", target.ns}});
-  metadata.set("creationTimestamp", core.now());
-  response.set("metadata", std::move(metadata));
-  Value spec = request["spec"].is_object() ? request["spec"] : Value::object();
-  Value audiences = Value::array();
-  for (const std::string& a : issued.audiences) audiences.push_back(a);
-  spec.set("audiences", std::move(audiences));
-  spec.set("expirationSeconds", claims.expiration_seconds);
-  response.set("spec", std::move(spec));
-  Value status = Value::object({{"token", issued.token}});
-  status.set("expirationTimestamp", format_time(issued.expires));
-  response.set("status", std::move(status));
+  Value response;
+  const auto out = api::edit<TokenRequest>(response);
+  out.set_kind("TokenRequest").set_api_version("authentication.k8s.io/v1");
+  out.metadata().set_name(target.name).set_namespace(target.ns).set_creation_timestamp(core.now());
+  if (request.spec().json().is_object()) out.set_spec(request.spec());
+  out.spec().set_audiences(issued.audiences).set_expiration_seconds(claims.expiration_seconds);
+  out.status().set_token(issued.token).set_expiration_timestamp(format_time(issued.expires));
   plan.response = make_item(account->key, api::to_json(response), 0, 0);
   plan.created = true;
   return {};
