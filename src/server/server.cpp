@@ -284,7 +284,7 @@ class Server {
         std::make_unique<membership::TunnelServer>(component_env(env_, "tunnel"), *registry_);
     apiserver::Options api_options;
     api_options.git_version = process::kubernetes_version();
-    api_options.way = [this](const std::string& node, const std::string& target) {
+    api_options.tunnel_endpoint = [this](const std::string& node, const std::string& target) {
       return tunnels_->local_endpoint(node, target);
     };
     api_options.kubelet_tls = node_client_tls(identity_);

@@ -38,6 +38,7 @@ OTHERS = (
     "scheduler/configuration.cpp",  # KubeSchedulerConfiguration
     "scheduler/extender.cpp",  # scheduler extender requests and responses
     "network/cni",  # the Container Network Interface
+    "apiserver/admission/converter.cpp",  # ConversionReview, and objects of any kind
     "dns/settings.cpp",  # settings in a ConfigMap
 )
 NAMES = {
@@ -76,7 +77,11 @@ TYPED_ONLY = (
     "api/reference_grant.",
     "apiserver/authz/",
     "apiserver/admission/",
+    "apiserver/aggregator/aggregator.",
+    "apiserver/flowcontrol/",
     "apiserver/handlers/reviews.",
+    "apiserver/printers/",
+    "apiserver/proxy/",
     "registry/admission/",
     "registry/bootstrap/",
     "registry/core/",

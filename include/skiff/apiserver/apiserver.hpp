@@ -107,7 +107,7 @@ struct Options {
   // For a node that is not directly reachable, returns the local tunnel endpoint ("127.0.0.1:PORT")
   // for `target`: "ADDRESS:PORT" of a pod on that node, or "" for its kubelet. Returns "" for other
   // nodes. If unset, all nodes are directly reachable.
-  std::function<std::string(const std::string& node, const std::string& target)> way;
+  std::function<std::string(const std::string& node, const std::string& target)> tunnel_endpoint;
   // The node in this process and its kubelet's listen address, if that differs from the node's
   // advertised address. Otherwise both are "".
   std::string own_node;

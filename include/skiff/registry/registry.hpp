@@ -131,10 +131,10 @@ Result<DeleteOptions> parse_delete_options(const Value& document);
 
 // A committed (or, on a dry run, merely computed) write.
 struct Written {
-  ItemPtr item;          // in the served version; the last state if removed
-  bool created = false;  // PUT and POST respond with 201
-  bool removed = false;  // deleted, not just marked for deletion
-  bool brief = false;    // DELETE responds with a Status instead of the object
+  ItemPtr item;                 // in the served version; the last state if removed
+  bool created = false;         // PUT and POST respond with 201
+  bool removed = false;         // deleted, not just marked for deletion
+  bool returns_status = false;  // DELETE responds with a Status instead of the object
 };
 
 struct Listing {

@@ -108,7 +108,7 @@ Result<void> admit_csr_signing(AccessChecks& checks, const AdmissionRequest& req
 }
 
 // Updates to garbage collection fields grant no permissions.
-bool only_for_collection(const AdmissionRequest& request) {
+bool changes_only_gc_fields(const AdmissionRequest& request) {
   const auto rest = [](Value doc) {
     const auto metadata = api::edit<metav1::PartialObjectMetadata>(doc).metadata();
     metadata.clear_owner_references();
@@ -184,7 +184,7 @@ Result<void> admit_owners(registry::Catalog& catalog, AccessChecks& checks,
 Result<void> check_rule(const PermissionRule& rule, AccessChecks& checks,
                         const AdmissionRequest& request) {
   const std::vector<RequiredPermission> required = rule(request);
-  if (required.empty() || only_for_collection(request)) return {};
+  if (required.empty() || changes_only_gc_fields(request)) return {};
   for (const auto& [attributes, reason] : required) {
     const Result<void> allowed = checks.require(*request.context->user, attributes);
     if (!allowed) return Error{Code::forbidden, reason + ": " + allowed.error().message};
@@ -199,7 +199,7 @@ Result<void> authorize_document(Authorizer& authorizer, const std::vector<Permis
   const api::Resource& resource = *request.resource;
   SKIFF_CHECK(admit_creation(checks, request));
   for (const PermissionRule& rule : rules) SKIFF_CHECK(check_rule(rule, checks, request));
-  if (resource.group == "rbac.authorization.k8s.io" && !only_for_collection(request)) {
+  if (resource.group == "rbac.authorization.k8s.io" && !changes_only_gc_fields(request)) {
     return authorizer.check_escalation(checks, *request.context->user, resource, request.target->ns,
                                        *request.object);
   }

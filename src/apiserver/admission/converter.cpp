@@ -4,6 +4,7 @@
 
 #include "skiff/api/codec.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/api/views/apiextensions.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -11,26 +12,31 @@ namespace {
 using api::Value;
 using registry::AdmissionRequest;
 
-Error wrong(std::string reason) { return {Code::internal, std::move(reason)}; }
+api::apiextensionsv1::WebhookConversion webhook_of(const api::Resource& resource) {
+  return api::apiextensionsv1::CustomResourceConversion(*resource.custom->conversion).webhook();
+}
+
+Error conversion_error(std::string reason) { return {Code::internal, std::move(reason)}; }
 
 std::string api_version_of(const api::Resource& r) {
   return api::GroupVersion{std::string(r.group), std::string(r.version)}.to_string();
 }
 
 // `metadata` is what the document had when it was sent.
-Result<void> accept(const api::Resource& to, Value metadata, Value& doc) {
+Result<void> restore_and_validate(const api::Resource& to, Value metadata, Value& doc) {
   const std::string wanted = api_version_of(to);
   if (doc["apiVersion"].as_string() != wanted) {
-    return wrong(fmt::format("invalid groupVersion (expected {}, received {})", wanted,
-                             doc["apiVersion"].as_string()));
+    return conversion_error(fmt::format("invalid groupVersion (expected {}, received {})", wanted,
+                                        doc["apiVersion"].as_string()));
   }
   if (doc["kind"].as_string() != to.kind) {
-    return wrong(
+    return conversion_error(
         fmt::format("invalid kind (expected {}, received {})", to.kind, doc["kind"].as_string()));
   }
   for (const char* field : {"name", "namespace", "uid"}) {
     const std::string &was = metadata[field].as_string(), &is = doc["metadata"][field].as_string();
-    if (was != is) return wrong(fmt::format("must have the same {}: {} != {}", field, was, is));
+    if (was != is)
+      return conversion_error(fmt::format("must have the same {}: {} != {}", field, was, is));
   }
   for (const char* field : {"labels", "annotations"}) metadata.set(field, doc["metadata"][field]);
   doc.set("metadata", std::move(metadata));
@@ -39,32 +45,35 @@ Result<void> accept(const api::Resource& to, Value metadata, Value& doc) {
   api::validate_metadata(to, doc, nullptr, problems);
   for (const Cause& cause : problems.causes()) {
     if (cause.field == "metadata.labels" || cause.field == "metadata.annotations")
-      return wrong(cause.field + ": " + cause.message);
+      return conversion_error(cause.field + ": " + cause.message);
   }
   api::apply_defaults(to, doc);
   return {};
 }
 
-Result<std::vector<Value>> objects_in(Value reply, const std::string& uid, const api::Resource& to,
-                                      std::vector<Value> metadata) {
-  if (!reply["response"].is_object()) return wrong("no response provided");
+Result<std::vector<Value>> converted_objects(Value reply, const std::string& uid,
+                                             const api::Resource& to, std::vector<Value> metadata) {
+  if (!reply["response"].is_object()) return conversion_error("no response provided");
   Value& response = reply.member("response");
   const bool names_request =
-      review_version((*to.custom->conversion)["webhook"]["conversionReviewVersions"]) == "v1";
+      review_version(webhook_of(to).conversion_review_versions().json()) == "v1";
   if (names_request && response["uid"].as_string() != uid) {
-    return wrong(
+    return conversion_error(
         fmt::format(R"(expected response.uid="{}", got "{}")", uid, response["uid"].as_string()));
   }
   if (const Value& result = response["result"]; result["status"].as_string() != "Success") {
-    if (!result["message"].as_string().empty()) return wrong(result["message"].as_string());
-    return wrong(fmt::format("response.result.status was '{}', not 'Success'",
-                             result["status"].as_string()));
+    if (!result["message"].as_string().empty())
+      return conversion_error(result["message"].as_string());
+    return conversion_error(fmt::format("response.result.status was '{}', not 'Success'",
+                                        result["status"].as_string()));
   }
   const std::size_t count = response["convertedObjects"].items().size();
   if (count != metadata.size())
-    return wrong(fmt::format("returned {} objects, expected {}", count, metadata.size()));
+    return conversion_error(
+        fmt::format("returned {} objects, expected {}", count, metadata.size()));
   std::vector<Value> out = std::move(response.member("convertedObjects").mutable_items());
-  for (std::size_t i = 0; i < count; ++i) SKIFF_CHECK(accept(to, std::move(metadata[i]), out[i]));
+  for (std::size_t i = 0; i < count; ++i)
+    SKIFF_CHECK(restore_and_validate(to, std::move(metadata[i]), out[i]));
   return out;
 }
 
@@ -73,7 +82,7 @@ Result<std::vector<Value>> objects_in(Value reply, const std::string& uid, const
 Task<Result<std::vector<Value>>> Converter::by_webhook(api::ResourcePtr to,
                                                        std::vector<Value> documents) {
   constexpr Duration kTimeout = 30s;
-  const Value& webhook = (*to->custom->conversion)["webhook"];
+  const auto webhook = webhook_of(*to);
   const std::string what = fmt::format("conversion webhook for {}, Kind={} failed: ",
                                        documents.front()["apiVersion"].as_string(), to->kind);
   const std::string uid = env_.random->uuid();
@@ -83,15 +92,16 @@ Task<Result<std::vector<Value>>> Converter::by_webhook(api::ResourcePtr to,
   Value review;
   review.set("kind", "ConversionReview");
   review.set("apiVersion",
-             "apiextensions.k8s.io/" + review_version(webhook["conversionReviewVersions"]));
+             "apiextensions.k8s.io/" + review_version(webhook.conversion_review_versions().json()));
   Value& request = review.member("request");
   request.set("uid", uid);
   request.set("desiredAPIVersion", api_version_of(*to));
   request.set("objects", Value::array(std::move(documents)));
-  auto response = co_await client_.call(webhook["clientConfig"], std::move(review), kTimeout);
-  if (!response) co_return wrong(what + response.error().message);
-  auto converted = objects_in(std::move(*response), uid, *to, std::move(metadata));
-  if (!converted) co_return wrong(what + converted.error().message);
+  auto response =
+      co_await client_.call(webhook.client_config().json(), std::move(review), kTimeout);
+  if (!response) co_return conversion_error(what + response.error().message);
+  auto converted = converted_objects(std::move(*response), uid, *to, std::move(metadata));
+  if (!converted) co_return conversion_error(what + converted.error().message);
   co_return converted;
 }
 

@@ -10,26 +10,27 @@ namespace skiff::apiserver {
 namespace {
 
 using api::Value;
+using api::admissionregistrationv1::WebhookClientConfig;
 
 constexpr std::size_t kMaxResponse = 6 * 1024 * 1024;
 constexpr std::int64_t kHttps = 443;
 
 }  // namespace
 
-Result<WebhookClient::Address> WebhookClient::address_of(const Value& config,
+Result<WebhookClient::Address> WebhookClient::address_of(WebhookClientConfig config,
                                                          Duration timeout) const {
   const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(timeout).count();
   const std::string query = "?timeout=" + std::to_string(seconds) + "s";
-  if (const std::string& url = config["url"].as_string(); !url.empty()) {
+  if (const std::string& url = config.url(); !url.empty()) {
     const WebhookUrl parts = WebhookUrl::split(url);
     return Address{parts.origin, parts.origin, parts.path + query, ""};
   }
-  const Value& service = config["service"];
-  const std::string host =
-      service["name"].as_string() + "." + service["namespace"].as_string() + ".svc";
+  const auto service = config.service();
+  const std::string host = service.name() + "." + service.namespace_() + ".svc";
   Address out;
-  out.origin = "https://" + host + ":" + std::to_string(service["port"].as_int(kHttps));
-  out.target = webhook_path(service["path"].as_string()) + query;
+  out.origin =
+      "https://" + host + ":" + std::to_string(service.has_port() ? service.port() : kHttps);
+  out.target = webhook_path(service.path()) + query;
   out.server_name = host;
   const auto endpoint = endpoint_of(registry_, service);
   if (!endpoint) {
@@ -55,7 +56,7 @@ std::shared_ptr<http::Client> WebhookClient::client_for(const std::string& ca_bu
 }
 
 Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration timeout) {
-  SKIFF_CO_TRY(const Address to, address_of(config, timeout));
+  SKIFF_CO_TRY(const Address to, address_of(WebhookClientConfig(config), timeout));
   http::ClientRequest request;
   request.method = http::Method::post;
   request.url = to.target;
@@ -67,7 +68,7 @@ Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration tim
   request.timeout = timeout;
   request.max_body = kMaxResponse;
   const std::shared_ptr<http::Client> client =
-      client_for(config["caBundle"].as_string(), to.server_name);
+      client_for(WebhookClientConfig(config).ca_bundle(), to.server_name);
   const auto transport = [&](http::ClientRequest r) {
     r.url = to.endpoint + r.url;
     if (to.server_name.empty()) http::allow_proxy(r);  // Services are reached directly

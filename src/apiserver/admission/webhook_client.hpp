@@ -6,6 +6,7 @@
 #include <memory>
 #include <string>
 
+#include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/http/client.hpp"
 #include "skiff/registry/registry.hpp"
 
@@ -28,7 +29,8 @@ class WebhookClient {
     std::string target;    // path and query
     std::string server_name;
   };
-  Result<Address> address_of(const api::Value& config, Duration timeout) const;
+  Result<Address> address_of(api::admissionregistrationv1::WebhookClientConfig config,
+                             Duration timeout) const;
   std::shared_ptr<http::Client> client_for(const std::string& ca_bundle,
                                            const std::string& server_name);
 

@@ -2,6 +2,7 @@
 
 #include "proxy/service_resolver.hpp"
 #include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/views/apiregistration.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 
@@ -9,6 +10,8 @@ namespace skiff::apiserver {
 namespace {
 
 using api::Value;
+using api::apiregistrationv1::APIService;
+using api::apiregistrationv1::APIServiceSpec;
 
 constexpr Duration kAvailabilityTimeout = 5s;
 constexpr std::string_view kOwnGroup = "apiregistration.k8s.io";
@@ -17,14 +20,14 @@ bool is_available(const Value& doc) { return api::is_condition_true(doc, "Availa
 
 }  // namespace
 
-std::shared_ptr<http::Client> Aggregator::connect(const Value& spec) const {
-  const Value& service = spec["service"];
+std::shared_ptr<http::Client> Aggregator::connect(const Value& document) const {
+  const APIServiceSpec spec(document);
+  const auto service = spec.service();
   http::ClientOptions options;
   options.tls.identity = front_proxy_;
-  options.tls.insecure_skip_verify = spec["insecureSkipTLSVerify"].as_bool();
-  options.tls.server_name =
-      service["name"].as_string() + "." + service["namespace"].as_string() + ".svc";
-  if (const auto pem = base64_decode(spec["caBundle"].as_string())) options.tls.ca_pem = *pem;
+  options.tls.insecure_skip_verify = spec.insecure_skip_tls_verify();
+  options.tls.server_name = service.name() + "." + service.namespace_() + ".svc";
+  if (const auto pem = base64_decode(spec.ca_bundle())) options.tls.ca_pem = *pem;
   return std::make_shared<http::Client>(env_, std::move(options));
 }
 
@@ -37,11 +40,11 @@ void Aggregator::apply(const store::Item& item, bool erased) {
     const auto parsed = api::parse_json(item.value);
     if (!parsed) return;
     next->name = name;
-    next->spec = (*parsed)["spec"];
+    next->spec = APIService(*parsed).spec().json();
     next->available = is_available(*parsed);
   }
-  const Value& spec = next->spec;
-  const bool same_spec = old && old->spec == spec;
+  const APIServiceSpec spec(next->spec);
+  const bool same_spec = old && old->spec == next->spec;
   if (same_spec && old->available == next->available) return;
   ++generation_;
   if (old && old->client) --remotes_;
@@ -49,13 +52,13 @@ void Aggregator::apply(const store::Item& item, bool erased) {
     by_name_.erase(name);
     return;
   }
-  next->group = spec["group"].as_string();
-  next->version = spec["version"].as_string();
-  next->group_priority = static_cast<int>(spec["groupPriorityMinimum"].as_int());
-  next->version_priority = static_cast<int>(spec["versionPriority"].as_int());
+  next->group = spec.group();
+  next->version = spec.version();
+  next->group_priority = static_cast<int>(spec.group_priority_minimum());
+  next->version_priority = static_cast<int>(spec.version_priority());
   const bool own = next->group.empty() || next->group == kOwnGroup;
-  if (!spec["service"].is_null() && !own) {
-    next->client = same_spec ? old->client : connect(spec);
+  if (spec.has_service() && !own) {
+    next->client = same_spec ? old->client : connect(next->spec);
     ++remotes_;
   }
   by_name_.insert_or_assign(name, std::move(next));
@@ -99,7 +102,10 @@ std::uint64_t Aggregator::generation() {
 }
 
 Result<std::string> Aggregator::url_of(const ApiService& service) const {
-  SKIFF_TRY(const std::string endpoint, endpoint_of(registry_, service.spec["service"]));
+  // It has the fields of a webhook's reference, except the path.
+  const api::admissionregistrationv1::ServiceReference reference(
+      APIServiceSpec(service.spec).service().json());
+  SKIFF_TRY(const std::string endpoint, endpoint_of(registry_, reference));
   return "https://" + endpoint;
 }
 

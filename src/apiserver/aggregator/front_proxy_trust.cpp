@@ -1,5 +1,7 @@
 #include "aggregator/front_proxy_trust.hpp"
 
+#include "skiff/api/editors/core.hpp"
+#include "skiff/base/backoff.hpp"
 #include "skiff/pki/certificate.hpp"
 
 namespace skiff::apiserver {
@@ -38,16 +40,17 @@ Task<Result<void>> publish(registry::Registry* registry, const FrontProxyTrust* 
   context.user = std::make_shared<registry::User>(
       registry::User{.name = "system:apiserver", .groups = {"system:masters"}});
   const auto item = registry->get(target(kName));
-  Value doc;
+  using api::corev1::ConfigMap;
+  api::Document<ConfigMap> map;
   if (item) {
-    doc = registry::object_of(*item)->root();
+    map = api::Document<ConfigMap>(registry::object_of(*item)->root());
   } else {
-    doc = Value::object({{"kind", "ConfigMap"}, {"apiVersion", "v1"}});
-    doc.set("metadata", Value::object({{"name", kName}, {"namespace", kNamespace}}));
+    map.edit().metadata().set_name(kName).set_namespace(kNamespace);
   }
-  Value data = with_trust(doc["data"], *trust, now);
-  if (data == doc["data"]) co_return Result<void>();
-  doc.set("data", std::move(data));
+  const Value data = with_trust(map->data().json(), *trust, now);
+  if (data == map->data().json()) co_return Result<void>();
+  map.edit().set_data(api::MapView<std::string>(data));
+  Value doc = std::move(map).release();
   registry::Target at = target(item ? kName : "");
   Result<registry::Written> written{Error{}};
   if (item) {
@@ -77,23 +80,20 @@ Value with_trust(const Value& data, const FrontProxyTrust& trust, WallTime now) 
 }
 
 Task<void> sync_front_proxy_trust(Env env, registry::Registry* registry, FrontProxyTrust trust) {
-  constexpr Duration kInitialRetry = 1s;
-  constexpr Duration kMaxRetryDelay = 1min;
   store::WatchOptions options;
   options.range = store::Range::key(std::string("/core/configmaps/") + kNamespace + "/" + kName);
   auto watch = registry->store().watch(std::move(options));
-  Duration retry = kInitialRetry;
+  Backoff backoff(1s, 1min);
   while (watch) {
     const auto done = co_await publish(registry, &trust, env.clock->wall());
     if (!done) {
       // Another server wrote first, or there is no leader.
       log::debug("apiserver", "failed to publish the front proxy CA; retrying",
                  {{"error", done.error()}});
-      co_await env.clock->sleep_for(retry);
-      retry = std::min(retry * 2, kMaxRetryDelay);
+      co_await env.clock->sleep_for(backoff.next());
       continue;
     }
-    retry = kInitialRetry;
+    backoff.reset();
     const auto events = co_await (*watch)->next();
     if (!events) co_return;  // the store was closed
   }

@@ -112,10 +112,10 @@ Result<UserPtr> Authenticator::from_bootstrap_token(std::string_view token) cons
   if (!item) return unauthorized();
   const registry::ObjectPtr secret = registry::object_of(*item);
   const auto field = [&](std::string_view name) {
-    const auto text = base64_decode((*secret)["data"][name].as_string());
+    const auto text = base64_decode(api::corev1::Secret(secret->root()).data()[name]);
     return text ? *text : std::string();
   };
-  const bool kind = (*secret)["type"].as_string() == "bootstrap.kubernetes.io/token";
+  const bool kind = api::corev1::Secret(secret->root()).type() == "bootstrap.kubernetes.io/token";
   const bool good = kind && !secret->deleting() && field("token-id") == id &&
                     pki::constant_time_equal(field("token-secret"), token.substr(kTokenId + 1)) &&
                     field("usage-bootstrap-authentication") == "true";

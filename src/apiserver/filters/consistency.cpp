@@ -30,7 +30,7 @@ bool is_plain_write(registry::Catalog& catalog, const Context& c) {
   const api::ResourcePtr resource = catalog.find(info.group, info.version, info.resource);
   if (!resource || is_review(*resource)) return false;
   const std::string& sub = info.subresource;
-  return sub.empty() || (resource->subresource(sub) && !is_connected(sub));
+  return sub.empty() || (resource->subresource(sub) && !is_connect_subresource(sub));
 }
 
 }  // namespace

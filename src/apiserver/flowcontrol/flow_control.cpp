@@ -1,4 +1,5 @@
 #include "flowcontrol/flow_control.hpp"
+#include "skiff/api/views/flowcontrol.hpp"
 
 #include <algorithm>
 #include <cmath>
@@ -26,22 +27,30 @@ int percent(int of, int percent) {
 
 PriorityLevel PriorityLevel::parse(const Value& doc) {
   PriorityLevel out;
-  const Value& spec = doc["spec"];
-  out.name = doc["metadata"]["name"].as_string();
-  out.uid = doc["metadata"]["uid"].as_string();
-  out.exempt = spec["type"].as_string() == "Exempt";
-  const Value& limits = spec[out.exempt ? "exempt" : "limited"];
-  out.shares = static_cast<int>(limits["nominalConcurrencyShares"].as_int(out.exempt ? 0 : 30));
-  out.lendable_percent = static_cast<int>(limits["lendablePercent"].as_int());
-  out.borrowing_percent = static_cast<int>(limits["borrowingLimitPercent"].as_int(-1));
-  const Value& response = limits["limitResponse"];
-  out.queues = response["type"].as_string() == "Queue";
+  const api::flowcontrolv1::PriorityLevelConfiguration object(doc);
+  const auto spec = object.spec();
+  const auto limited = spec.limited();
+  out.name = object.name();
+  out.uid = object.uid();
+  out.exempt = spec.type() == api::flowcontrolv1::PriorityLevelEnablement::kExempt;
+  const auto shares =
+      limited.has_nominal_concurrency_shares() ? limited.nominal_concurrency_shares() : 30;
+  out.shares = static_cast<int>(out.exempt ? spec.exempt().nominal_concurrency_shares() : shares);
+  out.lendable_percent =
+      static_cast<int>(out.exempt ? spec.exempt().lendable_percent() : limited.lendable_percent());
+  out.borrowing_percent = limited.has_borrowing_limit_percent()
+                              ? static_cast<int>(limited.borrowing_limit_percent())
+                              : -1;
+  out.queues = limited.limit_response().type() == api::flowcontrolv1::LimitResponseType::kQueue;
   FairQueues::Shape shape;
   if (out.queues) {
-    const Value& queuing = response["queuing"];
-    shape.queues = static_cast<std::size_t>(queuing["queues"].as_int(64));
-    shape.hand_size = static_cast<std::size_t>(queuing["handSize"].as_int(8));
-    shape.length = static_cast<std::size_t>(queuing["queueLengthLimit"].as_int(50));
+    const auto queuing = limited.limit_response().queuing();
+    const auto or_default = [](std::int64_t n, std::size_t otherwise) {
+      return n > 0 ? static_cast<std::size_t>(n) : otherwise;
+    };
+    shape.queues = or_default(queuing.queues(), 64);
+    shape.hand_size = or_default(queuing.hand_size(), 8);
+    shape.length = or_default(queuing.queue_length_limit(), 50);
   }
   out.waiting = std::make_unique<FairQueues>(shape);
   return out;

@@ -2,20 +2,18 @@
 
 #include <algorithm>
 
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/views/flowcontrol.hpp"
 #include "skiff/base/fnv.hpp"
 
 namespace skiff::apiserver {
 namespace {
 
-using api::Value;
+namespace flowcontrolv1 = api::flowcontrolv1;
 
-std::vector<std::string> strings(const Value& list) {
-  std::vector<std::string> out;
-  for (const Value& v : list.items()) out.push_back(v.as_string());
-  return out;
-}
+using api::to_vector;
 
-// "*" stands alone in its list: validation sees to that.
+// Validation ensures that "*" is the only element of its list.
 bool has(const std::vector<std::string>& list, std::string_view wanted) {
   if (list.size() == 1 && list.front() == "*") return true;
   return std::find(list.begin(), list.end(), wanted) != list.end();
@@ -29,15 +27,14 @@ bool covers(const std::string& rule, const std::string& path) {
   return path.starts_with(prefix) && path.size() > prefix.size() && path[prefix.size()] == '/';
 }
 
-void add_subject(const Value& s, FlowSchema::Subjects& out) {
-  const std::string& kind = s["kind"].as_string();
-  if (kind == "User") out.users.push_back(s["user"]["name"].as_string());
-  if (kind == "Group") out.groups.push_back(s["group"]["name"].as_string());
-  if (kind != "ServiceAccount") return;
-  const Value& account = s["serviceAccount"];
-  const std::string& name = account["name"].as_string();
-  out.accounts.push_back("system:serviceaccount:" + account["namespace"].as_string() + ":" +
-                         (name == "*" ? "" : name));
+void add_subject(flowcontrolv1::Subject s, FlowSchema::Subjects& out) {
+  using Kind = flowcontrolv1::SubjectKind;
+  if (s.kind() == Kind::kUser) out.users.push_back(s.user().name());
+  if (s.kind() == Kind::kGroup) out.groups.push_back(s.group().name());
+  if (s.kind() != Kind::kServiceAccount) return;
+  const auto account = s.service_account();
+  out.accounts.push_back("system:serviceaccount:" + account.namespace_() + ":" +
+                         (account.name() == "*" ? "" : account.name()));
 }
 
 }  // namespace
@@ -68,28 +65,28 @@ bool FlowSchema::PathRule::matches(const RequestInfo& info) const {
   return has(verbs, info.verb) && std::any_of(paths.begin(), paths.end(), covered);
 }
 
-FlowSchema FlowSchema::parse(const Value& doc) {
+FlowSchema FlowSchema::parse(const api::Value& doc) {
+  using Method = flowcontrolv1::FlowDistinguisherMethodType;
+  const flowcontrolv1::FlowSchema object(doc);
+  const auto spec = object.spec();
   FlowSchema out;
-  const Value& spec = doc["spec"];
-  out.name = doc["metadata"]["name"].as_string();
-  out.uid = doc["metadata"]["uid"].as_string();
-  out.level = spec["priorityLevelConfiguration"]["name"].as_string();
-  out.precedence = spec["matchingPrecedence"].as_int();
-  const std::string& by = spec["distinguisherMethod"]["type"].as_string();
-  if (by == "ByUser") out.distinguisher = Distinguisher::by_user;
-  if (by == "ByNamespace") out.distinguisher = Distinguisher::by_namespace;
-  for (const Value& r : spec["rules"].items()) {
-    Rule rule;
-    for (const Value& s : r["subjects"].items()) add_subject(s, rule.subjects);
-    for (const Value& resource : r["resourceRules"].items()) {
-      rule.resources.push_back({strings(resource["verbs"]), strings(resource["apiGroups"]),
-                                strings(resource["resources"]), strings(resource["namespaces"]),
-                                resource["clusterScope"].as_bool()});
+  out.name = object.name();
+  out.uid = object.uid();
+  out.level = spec.priority_level_configuration().name();
+  out.precedence = spec.matching_precedence();
+  const Method by = spec.distinguisher_method().type();
+  if (by == Method::kByUser) out.distinguisher = Distinguisher::by_user;
+  if (by == Method::kByNamespace) out.distinguisher = Distinguisher::by_namespace;
+  for (const auto given : spec.rules()) {
+    Rule& rule = out.rules.emplace_back();
+    for (const auto s : given.subjects()) add_subject(s, rule.subjects);
+    for (const auto r : given.resource_rules()) {
+      rule.resources.push_back({to_vector(r.verbs()), to_vector(r.api_groups()),
+                                to_vector(r.resources()), to_vector(r.namespaces()),
+                                r.cluster_scope()});
     }
-    for (const Value& path : r["nonResourceRules"].items()) {
-      rule.paths.push_back({strings(path["verbs"]), strings(path["nonResourceURLs"])});
-    }
-    out.rules.push_back(std::move(rule));
+    for (const auto r : given.non_resource_rules())
+      rule.paths.push_back({to_vector(r.verbs()), to_vector(r.non_resource_urls())});
   }
   return out;
 }

@@ -78,17 +78,17 @@ Task<Result<void>> admit_connection(registry::Registry& registry, Context& c) {
 
 Result<KubeletClient::Endpoint> ConnectHandler::endpoint_for(const Context& c) const {
   SKIFF_TRY(const registry::ItemPtr item, registry_.get({c.resource, c.info.ns, c.info.name, ""}));
-  const registry::ObjectPtr pod = registry::object_of(item);
+  const api::Ptr<api::corev1::Pod> pod(registry::object_of(item));
   const http::Query& q = c.request.query;
   const std::string& sub = c.info.subresource;
   std::string path = "/" + c.info.ns + "/" + c.info.name;
   if (sub == "portforward") {
     path.insert(0, "/portForward");
   } else {
-    SKIFF_TRY(const std::string container, choose_container(pod->root(), q.get("container")));
+    SKIFF_TRY(const std::string container, choose_container(*pod, q.get("container")));
     path = "/" + sub + path + "/" + container;
   }
-  SKIFF_TRY(KubeletClient::Endpoint kubelet, kubelets_.for_pod(pod->root()));
+  SKIFF_TRY(KubeletClient::Endpoint kubelet, kubelets_.for_pod(*pod));
   kubelet.url += path + "?" + node_query(q, sub).to_string();
   return kubelet;
 }

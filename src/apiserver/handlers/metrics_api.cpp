@@ -1,6 +1,7 @@
 #include "handlers/metrics_api.hpp"
 
 #include "handlers/encoding.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/selector.hpp"
 
 namespace skiff::apiserver {
@@ -22,7 +23,8 @@ Task<Result<http::Response>> MetricsApiHandler::serve(Context* c) {
   registry::Listing listing;
   listing.revision = store_.revision();
   for (const api::Value& document : found) {
-    if (!selector.matches(document["metadata"]["labels"]) || !fields.matches(document)) continue;
+    if (!selector.matches(api::object_meta(document).labels().json()) || !fields.matches(document))
+      continue;
     auto item = std::make_shared<store::Item>();
     item->value = api::to_json(document);
     listing.items.push_back(std::move(item));

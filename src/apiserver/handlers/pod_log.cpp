@@ -79,16 +79,16 @@ Task<Result<void>> PodLogHandler::serve(Context* c, http::Exchange* exchange) {
   const http::Query& q = c->request.query;
   SKIFF_CO_TRY(const registry::ItemPtr item,
                registry_.get({c->resource, c->info.ns, c->info.name, ""}));
-  const registry::ObjectPtr pod = registry::object_of(item);
-  SKIFF_CO_TRY(const std::string container, choose_container(pod->root(), q.get("container")));
+  const api::Ptr<api::corev1::Pod> pod(registry::object_of(item));
+  SKIFF_CO_TRY(const std::string container, choose_container(*pod, q.get("container")));
   SKIFF_CO_CHECK(check_parameters(q));
-  if (pod->root()["spec"]["nodeName"].as_string().empty()) {
+  if (pod->spec().node_name().empty()) {
     http::Response empty = http::Response::make(204, "text/plain", {});
     finish_response(*c, empty);
     exchange->respond(std::move(empty));
     co_return Result<void>();
   }
-  SKIFF_CO_TRY(const KubeletClient::Endpoint kubelet, kubelets_.for_pod(pod->root()));
+  SKIFF_CO_TRY(const KubeletClient::Endpoint kubelet, kubelets_.for_pod(*pod));
   const std::string& base = kubelet.url;
   http::Query passed;
   for (const std::string_view name : kParameters) {

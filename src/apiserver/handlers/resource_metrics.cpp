@@ -3,6 +3,8 @@
 #include <set>
 
 #include "skiff/api/codec.hpp"
+#include "skiff/api/editors/metrics.hpp"
+#include "skiff/api/views/core.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/fan_out.hpp"
 
@@ -12,7 +14,7 @@ namespace {
 using api::Value;
 using registry::ObjectPtr;
 
-// Readings older than this are not "now".
+// Older readings are fetched again.
 constexpr Duration kCacheTtl = 5s;
 // Interval between the first two samples. A shorter one would be too noisy.
 constexpr Duration kInitialWindow = 1s;
@@ -37,16 +39,17 @@ std::string window_text(Duration window) {
   return out + "s";
 }
 
-Value frame(std::string_view kind, const Value& labels, const std::string& ns,
-            const std::string& name, const UsageSample& before, const UsageSample& after) {
-  Value metadata = Value::object({{"name", name}});
-  if (!ns.empty()) metadata.set("namespace", ns);
-  metadata.set("creationTimestamp", format_time(after.at));
-  if (!labels.empty()) metadata.set("labels", labels);
-  Value out = Value::object({{"kind", kind}, {"apiVersion", "metrics.k8s.io/v1beta1"}});
-  out.set("metadata", std::move(metadata));
-  out.set("timestamp", format_time(after.at));
-  out.set("window", window_text(after.at - before.at));
+// `T` is NodeMetrics or PodMetrics.
+template <class T>
+api::Document<T> metrics_of(const api::Object& object, const UsageSample& before,
+                            const UsageSample& after) {
+  api::Document<T> out;
+  const auto metadata = out.edit().metadata();
+  metadata.set_name(object.name())
+      .set_namespace(api::omit_empty(object.ns()))
+      .set_creation_timestamp(format_time(after.at));
+  if (!object.labels().empty()) metadata.set_labels(api::MapView<std::string>(object.labels()));
+  out.edit().set_timestamp(format_time(after.at)).set_window(window_text(after.at - before.at));
   return out;
 }
 
@@ -58,21 +61,18 @@ const UsageSample* find(const std::map<std::string, UsageSample>& all, const std
 // Null unless every container has both readings: half a pod would look idle.
 Value pod_metrics(const api::Object& pod, const std::map<std::string, UsageSample>& before,
                   const std::map<std::string, UsageSample>& after) {
-  Value containers = Value::array();
-  const UsageSample* first = nullptr;
-  const UsageSample* last = nullptr;
+  if (after.empty()) return {};
+  const auto& [last_name, last] = *after.rbegin();
+  const UsageSample* first = find(before, last_name);
+  if (first == nullptr) return {};
+  auto out = metrics_of<api::metricsv1beta1::PodMetrics>(pod, *first, last);
   for (const auto& [name, reading] : after) {
     const UsageSample* previous = find(before, name);
-    auto usage = previous == nullptr ? std::nullopt : usage_between(*previous, reading);
+    const auto usage = previous == nullptr ? std::nullopt : usage_between(*previous, reading);
     if (!usage) return {};
-    containers.push_back(Value::object({{"name", name}, {"usage", std::move(*usage)}}));
-    first = previous;
-    last = &reading;
+    out.edit().containers().add().set_name(name).set_usage(api::MapView<Value>(*usage));
   }
-  if (last == nullptr) return {};
-  Value out = frame("PodMetrics", pod.labels(), pod.ns(), pod.name(), *first, *last);
-  out.set("containers", std::move(containers));
-  return out;
+  return std::move(out).release();
 }
 
 }  // namespace
@@ -136,10 +136,10 @@ Task<void> Usage::refresh(std::vector<std::string> names) {
                 [&](const std::string& n) { return is_fresh(by_name_[n]) && by_name_[n].before; });
   for (int round = 0; round < 2 && !names.empty(); ++round) {
     if (round > 0) co_await env_.clock->sleep_for(kInitialWindow);
-    TaskGroup pending_call(env_.executor);
+    TaskGroup reads(env_.executor);
     for (const std::string& name : names)
-      pending_call.spawn("usage of a node", contain(env_, "apiserver", name, read(name)));
-    co_await wait_for_all(&pending_call);
+      reads.spawn("usage of a node", contain(env_, "apiserver", name, read(name)));
+    co_await wait_for_all(&reads);
     std::erase_if(names, [&](const std::string& n) {
       return !by_name_[n].latest || by_name_[n].before.has_value();
     });
@@ -166,8 +166,9 @@ Task<std::vector<Value>> Usage::of_nodes(std::string name) {
     if (before.memory_bytes == 0 || after.memory_bytes == 0) continue;  // the node does not know
     auto usage = usage_between(before, after);
     if (!usage) continue;
-    out.push_back(frame("NodeMetrics", node->labels(), "", node_name, before, after));
-    out.back().set("usage", std::move(*usage));
+    auto metrics = metrics_of<api::metricsv1beta1::NodeMetrics>(*node, before, after);
+    metrics.edit().set_usage(api::MapView<Value>(*usage));
+    out.push_back(std::move(metrics).release());
   }
   co_return out;
 }
@@ -178,9 +179,9 @@ Task<std::vector<Value>> Usage::of_pods(std::string ns, std::string name) {
   std::set<std::string> names;
   for (const auto& item : listing ? listing->items : std::vector<registry::ItemPtr>()) {
     ObjectPtr pod = registry::object_of(item);
-    const std::string& node = (*pod)["spec"]["nodeName"].as_string();
+    const std::string& node = api::corev1::Pod(pod->root()).spec().node_name();
     if (node.empty() || (!name.empty() && pod->name() != name)) continue;
-    if ((*pod)["status"]["phase"].as_string() != "Running") continue;
+    if (api::corev1::Pod(pod->root()).status().phase() != "Running") continue;
     names.insert(node);
     pods.push_back(std::move(pod));
   }
@@ -188,7 +189,7 @@ Task<std::vector<Value>> Usage::of_pods(std::string ns, std::string name) {
   co_await refresh(std::move(nodes));
   std::vector<Value> out;
   for (const ObjectPtr& pod : pods) {
-    const Node& node = by_name_[(*pod)["spec"]["nodeName"].as_string()];
+    const Node& node = by_name_[api::corev1::Pod(pod->root()).spec().node_name()];
     if (!node.before || !node.latest) continue;
     const std::string key = pod->key().to_string();
     const auto before = node.before->pods.find(key);

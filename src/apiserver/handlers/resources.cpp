@@ -291,7 +291,7 @@ Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
     auto written =
         co_await registry_.remove(std::move(target), std::move(options), std::move(context));
     if (!written) co_return written.error();
-    if (written->brief) co_return removed_status(*c->resource, written->item);
+    if (written->returns_status) co_return removed_status(*c->resource, written->item);
     Task<Result<http::Response>> responding = respond(c, std::move(*written));
     co_return co_await std::move(responding);
   }

@@ -36,7 +36,7 @@ bool is_long_running(const Context& c) {
   // Permission on a subresource must not open a watch of the object itself.
   if (c.info.verb == "watch") return sub.empty();
   if (sub == "log") return c.info.verb == "get" && c.resource->is("", "pods");
-  return is_connected(sub) && c.resource->subresource(sub) != nullptr;
+  return is_connect_subresource(sub) && c.resource->subresource(sub) != nullptr;
 }
 
 }  // namespace

@@ -2,319 +2,235 @@
 #include "printers/printers.hpp"
 #include "skiff/api/age.hpp"
 #include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/views/admissionregistration.hpp"
+#include "skiff/api/views/apiregistration.hpp"
+#include "skiff/api/views/certificates.hpp"
+#include "skiff/api/views/coordination.hpp"
+#include "skiff/api/views/events.hpp"
+#include "skiff/api/views/flowcontrol.hpp"
+#include "skiff/api/views/node.hpp"
+#include "skiff/api/views/rbac.hpp"
+#include "skiff/api/views/scheduling.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::apiserver::print {
 namespace {
 
-std::string node_status(const Value& o) {
+namespace admissionregistrationv1 = api::admissionregistrationv1;
+
+std::string node_status(corev1::Node node) {
   std::string status = "Unknown";
-  if (!api::find_condition(o["status"], "Ready").is_null())
-    status = api::is_ready(o) ? "Ready" : "NotReady";
-  if (o["spec"]["unschedulable"].as_bool()) status += ",SchedulingDisabled";
+  if (api::find_condition(node.status(), "Ready").is_set())
+    status = api::is_ready(node) ? "Ready" : "NotReady";
+  if (node.spec().unschedulable()) status += ",SchedulingDisabled";
   return status;
 }
 
-std::string node_roles(const Value& o) {
+std::string node_roles(corev1::Node node) {
   constexpr std::string_view kPrefix = "node-role.kubernetes.io/";
   std::set<std::string> roles;
-  for (const api::Member& m : o["metadata"]["labels"].members()) {
-    if (m.name.starts_with(kPrefix) && m.name.size() > kPrefix.size()) {
-      roles.emplace(m.name.substr(kPrefix.size()));
-    }
-    if (m.name == "kubernetes.io/role" && !m.value.as_string().empty()) {
-      roles.insert(m.value.as_string());
-    }
+  for (const auto [key, value] : node.labels()) {
+    if (key.starts_with(kPrefix) && key.size() > kPrefix.size())
+      roles.emplace(key.substr(kPrefix.size()));
+    if (key == "kubernetes.io/role" && !value.empty()) roles.insert(value);
   }
   return or_none(join(std::vector(roles.begin(), roles.end()), ","));
 }
 
-std::string node_address(const Value& o, std::string_view type) {
-  for (const Value& a : o["status"]["addresses"].items()) {
-    if (a["type"].as_string() == type) return a["address"].as_string();
-  }
-  return std::string(kNone);
+std::string node_address(corev1::Node node, std::string_view type) {
+  return or_none(
+      node.status().addresses().find_if([&](auto a) { return a.type() == type; }).address());
 }
 
-std::string or_unknown(const Value& v) {
-  return v.as_string().empty() ? std::string(kUnknown) : v.as_string();
+template <class T>
+T first_set(T one, T other) {
+  return one.is_set() ? one : other;
 }
 
-const Value& first_of(const Value& a, const Value& b) { return a.is_null() ? b : a; }
-
-std::string event_source(const Value& o, const Value& source) {
-  std::string component = source["component"].as_string();
-  if (component.empty()) {
-    component = first_of(o["reportingComponent"], o["reportingController"]).as_string();
-  }
-  std::string host = source["host"].as_string();
-  if (host.empty()) host = o["reportingInstance"].as_string();
-  return host.empty() ? component : component + ", " + host;
-}
-
-std::string quota_part(const Value& status, bool limits) {
+std::string quota_usage(corev1::ResourceQuotaStatus status, bool limits) {
   std::vector<std::string> parts;
-  for (const api::Member& m : status["hard"].members()) {
-    if (m.name.starts_with("limits") != limits) continue;
-    const std::string& used = status["used"][m.name].as_string();
-    parts.push_back(std::string(m.name) + ": " + (used.empty() ? "0" : used) + "/" +
-                    m.value.as_string());
+  for (const auto [resource, hard] : status.hard()) {
+    if (resource.starts_with("limits") != limits) continue;
+    parts.push_back(std::string(resource) + ": " +
+                    text_or(status.used()[resource].as_string(), "0") + "/" + hard.as_string());
   }
   std::sort(parts.begin(), parts.end());
   return join(parts, ", ");
 }
 
-std::string csr_condition(const Value& o) {
-  bool approved = false;
-  bool denied = false;
-  bool failed = false;
-  for (const Value& c : o["status"]["conditions"].items()) {
-    approved = approved || c["type"].as_string() == "Approved";
-    denied = denied || c["type"].as_string() == "Denied";
-    failed = failed || c["type"].as_string() == "Failed";
-  }
-  std::string out = denied ? "Denied" : approved ? "Approved" : "Pending";
-  if (failed) out += ",Failed";
-  if (!o["status"]["certificate"].as_string().empty()) out += ",Issued";
+std::string csr_condition(api::certificatesv1::CertificateSigningRequestStatus status) {
+  const auto has = [&](std::string_view type) {
+    return api::find_condition(status, type).is_set();
+  };
+  std::string out = has("Denied") ? "Denied" : has("Approved") ? "Approved" : "Pending";
+  if (has("Failed")) out += ",Failed";
+  if (!status.certificate().empty()) out += ",Issued";
   return out;
-}
-
-Cells three(const Value& o, Value middle, WallTime now) {
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(std::move(middle));
-  cells.emplace_back(age(o, now));
-  return cells;
 }
 
 }  // namespace
 
 Cells node(const Value& o, WallTime now) {
-  const Value& info = o["status"]["nodeInfo"];
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(node_status(o));
-  cells.emplace_back(node_roles(o));
-  cells.emplace_back(age(o, now));
-  cells.emplace_back(info["kubeletVersion"].as_string());
-  cells.emplace_back(node_address(o, "InternalIP"));
-  cells.emplace_back(node_address(o, "ExternalIP"));
-  cells.emplace_back(or_unknown(info["osImage"]));
-  cells.emplace_back(or_unknown(info["kernelVersion"]));
-  cells.emplace_back(or_unknown(info["containerRuntimeVersion"]));
-  return cells;
+  const corev1::Node node(o);
+  const auto info = node.status().node_info();
+  return row(name(o), node_status(node), node_roles(node), age(o, now), info.kubelet_version(),
+             node_address(node, "InternalIP"), node_address(node, "ExternalIP"),
+             text_or(info.os_image(), kUnknown), text_or(info.kernel_version(), kUnknown),
+             text_or(info.container_runtime_version(), kUnknown));
 }
 
+// `o` is of either group, so only one view has each field whose name differs.
 Cells event(const Value& o, WallTime now) {
-  // Of either group: core/v1 or events.k8s.io/v1.
-  const Value& object = first_of(o["involvedObject"], o["regarding"]);
-  const Value& source = first_of(o["source"], o["deprecatedSource"]);
-  const Value& first = first_of(o["firstTimestamp"], o["deprecatedFirstTimestamp"]);
-  const Value& last = first_of(o["lastTimestamp"], o["deprecatedLastTimestamp"]);
-  const Value& began = first_of(first, o["eventTime"]);
-  std::string target = lower(object["kind"].as_string());
-  if (const std::string& n = object["name"].as_string(); !n.empty()) target += "/" + n;
-  std::int64_t count = first_of(o["count"], o["deprecatedCount"]).as_int();
-  std::string seen = api::age_of(first_of(last, began), now);
-  if (const Value& series = o["series"]; !series.is_null()) {
-    seen = api::age_of(series["lastObservedTime"], now);
-    count = series["count"].as_int();
+  const corev1::Event core(o);
+  const api::eventsv1::Event newer(o);
+  const auto object = first_set(core.involved_object(), newer.regarding());
+  std::string target = lower(object.kind());
+  if (!object.name().empty()) target += "/" + object.name();
+
+  const auto source = first_set(core.source(), newer.deprecated_source());
+  std::string from = text_or(source.component(),
+                             text_or(core.reporting_component(), newer.reporting_controller()));
+  const std::string host = text_or(source.host(), core.reporting_instance());
+  if (!host.empty()) from += ", " + host;
+
+  const std::string first = text_or(
+      text_or(core.first_timestamp(), newer.deprecated_first_timestamp()), core.event_time());
+  std::string last =
+      text_or(text_or(core.last_timestamp(), newer.deprecated_last_timestamp()), first);
+  std::int64_t count = std::max(core.count(), newer.deprecated_count());
+  if (core.has_series()) {
+    last = core.series().last_observed_time();
+    count = core.series().count();
   }
-  Cells cells;
-  cells.emplace_back(std::move(seen));
-  cells.emplace_back(o["type"].as_string());
-  cells.emplace_back(o["reason"].as_string());
-  cells.emplace_back(std::move(target));
-  cells.emplace_back(object["fieldPath"].as_string());
-  cells.emplace_back(event_source(o, source));
-  cells.emplace_back(std::string(trim(first_of(o["message"], o["note"]).as_string())));
-  cells.emplace_back(api::age_of(began, now));
-  cells.emplace_back(std::max<std::int64_t>(count, 1));
-  cells.emplace_back(name(o));
-  return cells;
+  return row(api::age_of(last, now), core.type(), core.reason(), std::move(target),
+             object.field_path(), std::move(from), trim(text_or(core.message(), newer.note())),
+             api::age_of(first, now), std::max<std::int64_t>(count, 1), name(o));
 }
 
 Cells namespace_(const Value& o, WallTime now) {
-  return three(o, o["status"]["phase"].as_string(), now);
+  return row(name(o), corev1::Namespace(o).status().phase(), age(o, now));
 }
 
 Cells secret(const Value& o, WallTime now) {
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(o["type"].as_string());
-  cells.emplace_back(o["data"].size());
-  cells.emplace_back(age(o, now));
-  return cells;
+  const corev1::Secret secret(o);
+  return row(name(o), secret.type(), secret.data().size(), age(o, now));
 }
 
 Cells config_map(const Value& o, WallTime now) {
-  return three(o, o["data"].size() + o["binaryData"].size(), now);
+  const corev1::ConfigMap map(o);
+  return row(name(o), map.data().size() + map.binary_data().size(), age(o, now));
 }
 
-Cells named_age(const Value& o, WallTime now) {
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(age(o, now));
-  return cells;
-}
+Cells name_and_age(const Value& o, WallTime now) { return row(name(o), age(o, now)); }
 
 Cells resource_quota(const Value& o, WallTime now) {
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(quota_part(o["status"], false));
-  cells.emplace_back(quota_part(o["status"], true));
-  cells.emplace_back(age(o, now));
-  return cells;
+  const auto status = corev1::ResourceQuota(o).status();
+  return row(name(o), quota_usage(status, false), quota_usage(status, true), age(o, now));
 }
 
 Cells component_status(const Value& o, WallTime) {
-  Cells cells;
-  cells.emplace_back(name(o));
-  std::string status = "Unknown";
-  std::string message;
-  std::string error;
-  for (const Value& c : o["conditions"].items()) {
-    if (c["type"].as_string() != "Healthy") continue;
-    status = c["status"].as_string() == "True" ? "Healthy" : "Unhealthy";
-    message = c["message"].as_string();
-    error = c["error"].as_string();
-  }
-  cells.emplace_back(std::move(status));
-  cells.emplace_back(std::move(message));
-  cells.emplace_back(std::move(error));
-  return cells;
+  const auto healthy = api::find_condition(corev1::ComponentStatus(o), "Healthy");
+  const char* status = !healthy.is_set()            ? "Unknown"
+                       : healthy.status() == "True" ? "Healthy"
+                                                    : "Unhealthy";
+  return row(name(o), status, healthy.message(), healthy.error());
 }
 
 Cells lease(const Value& o, WallTime now) {
-  return three(o, o["spec"]["holderIdentity"].as_string(), now);
+  return row(name(o), api::coordinationv1::Lease(o).spec().holder_identity(), age(o, now));
 }
 
 Cells priority_class(const Value& o, WallTime now) {
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(o["value"].as_int());
-  cells.emplace_back(o["globalDefault"].as_bool());
-  cells.emplace_back(age(o, now));
-  cells.emplace_back(o["preemptionPolicy"].as_string());
-  return cells;
+  const api::schedulingv1::PriorityClass priority(o);
+  return row(name(o), priority.value(), priority.global_default(), age(o, now),
+             priority.preemption_policy().str());
 }
 
-Cells runtime_class(const Value& o, WallTime now) { return three(o, o["handler"], now); }
+Cells runtime_class(const Value& o, WallTime now) {
+  return row(name(o), api::nodev1::RuntimeClass(o).handler(), age(o, now));
+}
 
+// Also for a ClusterRoleBinding, which has the same fields.
 Cells role_binding(const Value& o, WallTime now) {
-  std::vector<std::string> users;
-  std::vector<std::string> groups;
-  std::vector<std::string> accounts;
-  for (const Value& s : o["subjects"].items()) {
-    const std::string& kind = s["kind"].as_string();
-    if (kind == "User") users.push_back(s["name"].as_string());
-    if (kind == "Group") groups.push_back(s["name"].as_string());
-    if (kind == "ServiceAccount") {
-      accounts.push_back(s["namespace"].as_string() + "/" + s["name"].as_string());
-    }
+  const api::rbacv1::RoleBinding binding(o);
+  std::vector<std::string> users, groups, accounts;
+  for (const auto s : binding.subjects()) {
+    if (s.kind() == "User") users.push_back(s.name());
+    if (s.kind() == "Group") groups.push_back(s.name());
+    if (s.kind() == "ServiceAccount") accounts.push_back(s.namespace_() + "/" + s.name());
   }
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(o["roleRef"]["kind"].as_string() + "/" + o["roleRef"]["name"].as_string());
-  cells.emplace_back(age(o, now));
-  cells.emplace_back(join(users, ", "));
-  cells.emplace_back(join(groups, ", "));
-  cells.emplace_back(join(accounts, ", "));
-  return cells;
+  return row(name(o), binding.role_ref().kind() + "/" + binding.role_ref().name(), age(o, now),
+             join(users, ", "), join(groups, ", "), join(accounts, ", "));
 }
 
 Cells signing_request(const Value& o, WallTime now) {
-  const Value& seconds = o["spec"]["expirationSeconds"];
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(age(o, now));
-  cells.emplace_back(or_none(o["spec"]["signerName"].as_string()));
-  cells.emplace_back(o["spec"]["username"].as_string());
-  cells.emplace_back(seconds.is_null()
-                         ? std::string(kNone)
-                         : api::human_duration(std::chrono::seconds(seconds.as_int())));
-  cells.emplace_back(csr_condition(o));
-  return cells;
+  const api::certificatesv1::CertificateSigningRequest request(o);
+  const auto spec = request.spec();
+  const std::string duration =
+      spec.has_expiration_seconds()
+          ? api::human_duration(std::chrono::seconds(spec.expiration_seconds()))
+          : "";
+  return row(name(o), age(o, now), or_none(spec.signer_name()), spec.username(), or_none(duration),
+             csr_condition(request.status()));
 }
 
-Cells webhooks(const Value& o, WallTime now) { return three(o, o["webhooks"].size(), now); }
+// This and the next two are also for the mutating kinds.
+Cells webhooks(const Value& o, WallTime now) {
+  return row(name(o), admissionregistrationv1::ValidatingWebhookConfiguration(o).webhooks().size(),
+             age(o, now));
+}
 
 Cells admission_policy(const Value& o, WallTime now) {
-  const Value& kind = o["spec"]["paramKind"];
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(o["spec"]["validations"].size() + o["spec"]["mutations"].size());
-  cells.emplace_back(kind.is_null()
-                         ? std::string(kUnset)
-                         : kind["apiVersion"].as_string() + "/" + kind["kind"].as_string());
-  cells.emplace_back(age(o, now));
-  return cells;
+  const auto spec = admissionregistrationv1::ValidatingAdmissionPolicy(o).spec();
+  const auto mutations = admissionregistrationv1::MutatingAdmissionPolicy(o).spec().mutations();
+  const auto kind = spec.param_kind();
+  return row(name(o), spec.validations().size() + mutations.size(),
+             kind.is_set() ? kind.api_version() + "/" + kind.kind() : std::string(kUnset),
+             age(o, now));
 }
 
 Cells admission_policy_binding(const Value& o, WallTime now) {
-  const Value& ref = o["spec"]["paramRef"];
+  const auto spec = admissionregistrationv1::ValidatingAdmissionPolicyBinding(o).spec();
+  const auto ref = spec.param_ref();
   std::string parameter(kUnset);
-  if (!ref["name"].as_string().empty()) {
-    const std::string& ns = ref["namespace"].as_string();
-    parameter = ns.empty() ? ref["name"].as_string() : ns + "/" + ref["name"].as_string();
-  } else if (!ref["selector"].is_null()) {
-    parameter = label_selector(ref["selector"]);
+  if (!ref.name().empty()) {
+    parameter = ref.namespace_().empty() ? ref.name() : ref.namespace_() + "/" + ref.name();
+  } else if (ref.has_selector()) {
+    parameter = label_selector(ref.selector());
   }
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(o["spec"]["policyName"].as_string());
-  cells.emplace_back(std::move(parameter));
-  cells.emplace_back(age(o, now));
-  return cells;
+  return row(name(o), spec.policy_name(), std::move(parameter), age(o, now));
 }
 
 Cells api_service(const Value& o, WallTime now) {
-  const Value& service = o["spec"]["service"];
-  std::string available = "Unknown";
-  for (const Value& c : o["status"]["conditions"].items()) {
-    if (c["type"].as_string() != "Available") continue;
-    available = c["status"].as_string();
-    if (available != "True") available += " (" + c["reason"].as_string() + ")";
-  }
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(service.is_null()
-                         ? "Local"
-                         : service["namespace"].as_string() + "/" + service["name"].as_string());
-  cells.emplace_back(std::move(available));
-  cells.emplace_back(age(o, now));
-  return cells;
+  const api::apiregistrationv1::APIService registration(o);
+  const auto service = registration.spec().service();
+  const auto condition = api::find_condition(registration.status(), "Available");
+  std::string available = condition.is_set() ? condition.status() : "Unknown";
+  if (condition.is_set() && available != "True") available += " (" + condition.reason() + ")";
+  return row(name(o), service.is_set() ? service.namespace_() + "/" + service.name() : "Local",
+             std::move(available), age(o, now));
 }
 
 Cells flow_schema(const Value& o, WallTime now) {
-  std::string missing = "?";
-  for (const Value& c : o["status"]["conditions"].items()) {
-    if (c["type"].as_string() == "Dangling") missing = c["status"].as_string();
-  }
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(o["spec"]["priorityLevelConfiguration"]["name"].as_string());
-  cells.emplace_back(o["spec"]["matchingPrecedence"].as_int());
-  cells.emplace_back(or_none(o["spec"]["distinguisherMethod"]["type"].as_string()));
-  cells.emplace_back(age(o, now));
-  cells.emplace_back(std::move(missing));
-  return cells;
+  const api::flowcontrolv1::FlowSchema schema(o);
+  const auto spec = schema.spec();
+  return row(name(o), spec.priority_level_configuration().name(), spec.matching_precedence(),
+             or_none(spec.distinguisher_method().type().str()), age(o, now),
+             text_or(api::find_condition(schema.status(), "Dangling").status(), "?"));
 }
 
 Cells priority_level(const Value& o, WallTime now) {
-  const Value& spec = o["spec"];
-  const Value& limited = first_of(spec["limited"], spec["exempt"]);
-  const Value& queuing = limited["limitResponse"]["queuing"];
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(spec["type"].as_string());
-  const Value& shares = limited["nominalConcurrencyShares"];
-  cells.emplace_back(shares.is_null() ? Value(kNone) : shares);
-  for (const std::string_view field : {"queues", "handSize", "queueLengthLimit"}) {
-    cells.emplace_back(queuing[field].is_null() ? Value(kNone) : queuing[field]);
-  }
-  cells.emplace_back(age(o, now));
-  return cells;
+  const auto spec = api::flowcontrolv1::PriorityLevelConfiguration(o).spec();
+  const auto shares = [](auto level) {
+    return level.has_nominal_concurrency_shares() ? Value(level.nominal_concurrency_shares())
+                                                  : Value(kNone);
+  };
+  const auto queuing = spec.limited().limit_response().queuing();
+  const auto if_queued = [&](std::int64_t n) { return queuing.is_set() ? Value(n) : Value(kNone); };
+  return row(name(o), spec.type().str(),
+             spec.has_limited() ? shares(spec.limited()) : shares(spec.exempt()),
+             if_queued(queuing.queues()), if_queued(queuing.hand_size()),
+             if_queued(queuing.queue_length_limit()), age(o, now));
 }
 
 }  // namespace skiff::apiserver::print

@@ -1,33 +1,43 @@
 // Table cells for networking kinds.
 #include "printers/printers.hpp"
 
+#include "skiff/api/views/discovery.hpp"
+#include "skiff/api/views/networking.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::apiserver::print {
 namespace {
 
-// Addresses of status.loadBalancer.
-std::string balancer(const Value& status) {
+namespace networkingv1 = api::networkingv1;
+
+// The first three, then how many more.
+std::string first_three(std::vector<std::string> all) {
+  constexpr std::size_t kShown = 3;
+  if (all.size() <= kShown) return join(all, ",");
+  const std::size_t more = all.size() - kShown;
+  all.resize(kShown);
+  return join(all, ",") + " + " + to_string(more) + " more...";
+}
+
+// `Status` is that of a Service or an Ingress.
+template <class Status>
+std::string load_balancer_addresses(Status status) {
   std::vector<std::string> out;
-  for (const Value& i : status["loadBalancer"]["ingress"].items()) {
-    const std::string& ip = i["ip"].as_string();
-    out.push_back(ip.empty() ? i["hostname"].as_string() : ip);
-  }
+  for (const auto i : status.load_balancer().ingress())
+    out.push_back(text_or(i.ip(), i.hostname()));
   return join(out, ",");
 }
 
 // The host ports of a local cluster, which its controllers list, in order, if they differ from the
 // object's own `ports`. Empty for any other status.
-std::vector<std::string> host_ports(const Value& status, std::vector<std::string> ports) {
-  const Value& entries = status["loadBalancer"]["ingress"];
-  const Value& entry = entries[std::size_t{0}];
-  if (entries.size() != 1 || !entry.has("ip") || entry["ports"].size() != ports.size()) return {};
+template <class Status>
+std::vector<std::string> host_ports(Status status, std::vector<std::string> ports) {
+  const auto entries = status.load_balancer().ingress();
+  if (entries.size() != 1 || entries[0].ip().empty() || entries[0].ports().size() != ports.size())
+    return {};
   std::vector<std::string> listed;
-  for (const Value& p : entry["ports"].items()) listed.push_back(integer_cell(p["port"]));
-  std::vector<std::string> sorted = listed;
-  std::ranges::sort(sorted);
-  std::ranges::sort(ports);
-  if (sorted == ports) listed.clear();
+  for (const auto p : entries[0].ports()) listed.push_back(to_string(p.port()));
+  if (std::ranges::is_permutation(listed, ports)) listed.clear();
   return listed;
 }
 
@@ -36,28 +46,26 @@ std::string with_port(const std::string& ip, const std::string& port) {
   return ip.find(':') == std::string::npos ? ip + ":" + port : "[" + ip + "]:" + port;
 }
 
-std::string external_ip(const Value& o) {
-  const Value& spec = o["spec"];
-  const std::string& type = spec["type"].as_string();
-  const std::string given = join(strings(spec["externalIPs"]), ",");
-  if (type == "ExternalName") return spec["externalName"].as_string();
-  if (type != "LoadBalancer") return or_none(given);
-  std::string ips = balancer(o["status"]);
+std::string external_ip(corev1::Service service) {
+  const corev1::ServiceSpec spec = service.spec();
+  const std::string given = join(api::to_vector(spec.external_ips()), ",");
+  if (spec.type() == corev1::ServiceType::kExternalName) return spec.external_name();
+  if (spec.type() != corev1::ServiceType::kLoadBalancer) return or_none(given);
+  std::string ips = load_balancer_addresses(service.status());
   std::vector<std::string> own;
-  for (const Value& p : spec["ports"].items()) own.push_back(integer_cell(p["port"]));
-  std::vector<std::string> addresses = host_ports(o["status"], std::move(own));
+  for (const auto p : spec.ports()) own.push_back(to_string(p.port()));
+  std::vector<std::string> addresses = host_ports(service.status(), std::move(own));
   for (std::string& port : addresses) port = with_port(ips, port);
   if (!addresses.empty()) ips = join(addresses, ",");
   if (!given.empty()) ips += (ips.empty() ? "" : ",") + given;
-  return ips.empty() ? "<pending>" : ips;
+  return text_or(ips, "<pending>");
 }
 
-std::string service_ports(const Value& ports) {
+std::string service_ports(corev1::ServiceSpec spec) {
   std::vector<std::string> parts;
-  for (const Value& p : ports.items()) {
-    std::string one = integer_cell(p["port"]);
-    if (p["nodePort"].as_int() > 0) one += ":" + integer_cell(p["nodePort"]);
-    parts.push_back(one + "/" + p["protocol"].as_string());
+  for (const auto p : spec.ports()) {
+    const std::string node_port = p.node_port() > 0 ? ":" + to_string(p.node_port()) : "";
+    parts.push_back(to_string(p.port()) + node_port + "/" + p.protocol().str());
   }
   return or_none(join(parts, ","));
 }
@@ -65,120 +73,76 @@ std::string service_ports(const Value& ports) {
 }  // namespace
 
 Cells service(const Value& o, WallTime now) {
-  const Value& spec = o["spec"];
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(spec["type"]);
-  const Value& first = spec["clusterIPs"][std::size_t{0}];
-  cells.emplace_back(or_none(first.is_null() ? spec["clusterIP"].as_string() : first.as_string()));
-  cells.emplace_back(external_ip(o));
-  cells.emplace_back(service_ports(spec["ports"]));
-  cells.emplace_back(age(o, now));
-  cells.emplace_back(labels(spec["selector"]));
-  return cells;
+  const corev1::Service service(o);
+  const corev1::ServiceSpec spec = service.spec();
+  return row(name(o), spec.type().str(), or_none(text_or(spec.cluster_ips()[0], spec.cluster_ip())),
+             external_ip(service), service_ports(spec), age(o, now), labels(spec.selector()));
 }
 
 Cells endpoints(const Value& o, WallTime now) {
   std::vector<std::string> all;
-  for (const Value& subset : o["subsets"].items()) {
-    for (const Value& a : subset["addresses"].items()) {
-      if (subset["ports"].empty()) all.push_back(a["ip"].as_string());
+  for (const auto subset : corev1::Endpoints(o).subsets()) {
+    for (const auto a : subset.addresses()) {
+      if (subset.ports().empty()) all.push_back(a.ip());
     }
-    for (const Value& p : subset["ports"].items()) {
-      for (const Value& a : subset["addresses"].items()) {
-        all.push_back(with_port(a["ip"].as_string(), integer_cell(p["port"])));
-      }
+    for (const auto p : subset.ports()) {
+      for (const auto a : subset.addresses()) all.push_back(with_port(a.ip(), to_string(p.port())));
     }
   }
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(or_none(first_three(all)));
-  cells.emplace_back(age(o, now));
-  return cells;
+  return row(name(o), or_none(first_three(std::move(all))), age(o, now));
 }
 
 Cells endpoint_slice(const Value& o, WallTime now) {
-  std::vector<std::string> ports;
-  for (const Value& p : o["ports"].items()) {
-    ports.push_back(p["port"].is_null() ? "*" : integer_cell(p["port"]));
+  const api::discoveryv1::EndpointSlice slice(o);
+  std::vector<std::string> ports, addresses;
+  for (const auto p : slice.ports()) ports.push_back(p.has_port() ? to_string(p.port()) : "*");
+  for (const auto endpoint : slice.endpoints()) {
+    for (const std::string& address : endpoint.addresses()) addresses.push_back(address);
   }
-  std::vector<std::string> addresses;
-  for (const Value& e : o["endpoints"].items()) {
-    for (const Value& a : e["addresses"].items()) addresses.push_back(a.as_string());
-  }
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(o["addressType"]);
-  cells.emplace_back(ports.empty() ? std::string(kUnset) : first_three(ports));
-  cells.emplace_back(addresses.empty() ? std::string(kUnset) : first_three(addresses));
-  cells.emplace_back(age(o, now));
-  return cells;
+  return row(name(o), slice.address_type().str(), text_or(first_three(std::move(ports)), kUnset),
+             text_or(first_three(std::move(addresses)), kUnset), age(o, now));
 }
 
 Cells ingress(const Value& o, WallTime now) {
-  const Value& spec = o["spec"];
+  const networkingv1::Ingress ingress(o);
   std::vector<std::string> hosts;
-  for (const Value& r : spec["rules"].items()) {
-    if (const std::string& host = r["host"].as_string(); !host.empty()) hosts.push_back(host);
+  for (const auto rule : ingress.spec().rules()) {
+    if (!rule.host().empty()) hosts.push_back(rule.host());
   }
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(or_none(spec["ingressClassName"].as_string()));
-  cells.emplace_back(hosts.empty() ? "*" : first_three(hosts));
-  cells.emplace_back(balancer(o["status"]));
   const std::vector<std::string> standard = {"80", "443"};
-  std::vector<std::string> ports = host_ports(o["status"], standard);
+  std::vector<std::string> ports = host_ports(ingress.status(), standard);
   if (ports.empty()) ports = standard;
-  cells.emplace_back(spec["tls"].empty() ? ports[0] : join(ports, ", "));
-  cells.emplace_back(age(o, now));
-  return cells;
+  return row(name(o), or_none(ingress.spec().ingress_class_name()),
+             text_or(first_three(std::move(hosts)), "*"), load_balancer_addresses(ingress.status()),
+             ingress.spec().tls().empty() ? ports[0] : join(ports, ", "), age(o, now));
 }
 
 Cells ingress_class(const Value& o, WallTime now) {
-  const Value& p = o["spec"]["parameters"];
+  const auto spec = networkingv1::IngressClass(o).spec();
   std::string parameters(kNone);
-  if (!p.is_null()) {
-    parameters = p["kind"].as_string();
-    if (const std::string& group = p["apiGroup"].as_string(); !group.empty()) {
-      parameters += "." + group;
-    }
-    parameters += "/" + p["name"].as_string();
+  if (const auto p = spec.parameters(); p.is_set()) {
+    parameters = p.kind() + (p.api_group().empty() ? "" : ".") + p.api_group() + "/" + p.name();
   }
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(o["spec"]["controller"]);
-  cells.emplace_back(std::move(parameters));
-  cells.emplace_back(age(o, now));
-  return cells;
+  return row(name(o), spec.controller(), std::move(parameters), age(o, now));
 }
 
 Cells network_policy(const Value& o, WallTime now) {
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(label_selector(o["spec"]["podSelector"]));
-  cells.emplace_back(age(o, now));
-  return cells;
+  return row(name(o), label_selector(networkingv1::NetworkPolicy(o).spec().pod_selector()),
+             age(o, now));
 }
 
 Cells service_cidr(const Value& o, WallTime now) {
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(join(strings(o["spec"]["cidrs"]), ","));
-  cells.emplace_back(age(o, now));
-  return cells;
+  return row(name(o), join(api::to_vector(networkingv1::ServiceCIDR(o).spec().cidrs()), ","),
+             age(o, now));
 }
 
 Cells ip_address(const Value& o, WallTime) {
-  const Value& ref = o["spec"]["parentRef"];
-  std::string parent = ref["resource"].as_string();
-  if (const std::string& group = ref["group"].as_string(); !group.empty()) parent += "." + group;
-  for (const std::string_view part : {"namespace", "name"}) {
-    if (const std::string& text = ref[part].as_string(); !text.empty()) parent += "/" + text;
-  }
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(or_none(parent));
-  return cells;
+  const auto ref = networkingv1::IPAddress(o).spec().parent_ref();
+  std::string parent = ref.resource();
+  if (!ref.group().empty()) parent += "." + ref.group();
+  if (!ref.namespace_().empty()) parent += "/" + ref.namespace_();
+  if (!ref.name().empty()) parent += "/" + ref.name();
+  return row(name(o), or_none(parent));
 }
 
 }  // namespace skiff::apiserver::print

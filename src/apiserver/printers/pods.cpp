@@ -9,152 +9,120 @@
 namespace skiff::apiserver::print {
 namespace {
 
-std::string number(std::int64_t n) { return std::to_string(n); }
-
-const Value& spec_of(const Value& pod, std::string_view list, std::string_view name) {
-  static const Value none;
-  for (const Value& c : pod["spec"][list].items()) {
-    if (c["name"].as_string() == name) return c;
-  }
-  return none;
-}
-
 // Returns the termination reason, or else the signal or exit code.
-std::string ended(const Value& terminated) {
-  const std::string& reason = terminated["reason"].as_string();
-  if (!reason.empty()) return reason;
-  if (const std::int64_t signal = terminated["signal"].as_int(); signal != 0) {
-    return "Signal:" + number(signal);
-  }
-  return "ExitCode:" + number(terminated["exitCode"].as_int());
+std::string termination_reason(corev1::ContainerStateTerminated terminated) {
+  if (!terminated.reason().empty()) return terminated.reason();
+  if (terminated.signal() != 0) return "Signal:" + to_string(terminated.signal());
+  return "ExitCode:" + to_string(terminated.exit_code());
 }
 
-// Gathered while going through a Pod's container statuses.
-struct Summary {
-  std::string reason;
-  std::int64_t ready = 0;
-  std::int64_t restarts = 0;
-  std::optional<WallTime> last_restart;
-  std::int64_t sidecar_restarts = 0;
-  std::optional<WallTime> last_sidecar_restart;
+struct Restarts {
+  std::int64_t count = 0;
+  std::optional<WallTime> last;
 
-  static void later(std::optional<WallTime>& last, const Value& status) {
-    const auto at = parse_clamped_time(status["lastState"]["terminated"]["finishedAt"].as_string());
+  void add(corev1::ContainerStatus status) {
+    count += status.restart_count();
+    const auto at = parse_clamped_time(status.last_state().terminated().finished_at());
     if (at && (!last || *last < *at)) last = *at;
   }
 };
 
-// False once the first init container that is not done has been seen.
-bool record_init(const Value& pod, std::size_t index, const Value& status, Summary& s) {
-  const Value& spec = spec_of(pod, "initContainers", status["name"].as_string());
-  const bool sidecar = api::is_sidecar(spec);
-  s.restarts += status["restartCount"].as_int();
-  Summary::later(s.last_restart, status);
-  if (sidecar) {
-    s.sidecar_restarts += status["restartCount"].as_int();
-    Summary::later(s.last_sidecar_restart, status);
-  }
-  const Value& terminated = status["state"]["terminated"];
-  const std::string& waiting = status["state"]["waiting"]["reason"].as_string();
-  if (!terminated.is_null() && terminated["exitCode"].as_int() == 0) return true;
-  if (sidecar && status["started"].as_bool()) {
-    if (status["ready"].as_bool()) ++s.ready;
+// Gathered from a Pod's container statuses.
+struct Summary {
+  std::string reason;
+  std::int64_t ready = 0;
+  Restarts restarts;
+  Restarts sidecar_restarts;
+};
+
+// Returns false if the pod is still waiting for this init container.
+bool record_init(corev1::Pod pod, std::size_t index, corev1::ContainerStatus status, Summary& s) {
+  const auto inits = pod.spec().init_containers();
+  const bool sidecar =
+      api::is_sidecar(inits.find_if([&](auto c) { return c.name() == status.name(); }));
+  s.restarts.add(status);
+  if (sidecar) s.sidecar_restarts.add(status);
+  const auto terminated = status.state().terminated();
+  const std::string& waiting = status.state().waiting().reason();
+  if (terminated.is_set() && terminated.exit_code() == 0) return true;
+  if (sidecar && status.started()) {
+    if (status.ready()) ++s.ready;
     return true;
   }
-  if (!terminated.is_null()) {
-    s.reason = "Init:" + ended(terminated);
+  if (terminated.is_set()) {
+    s.reason = "Init:" + termination_reason(terminated);
   } else if (!waiting.empty() && waiting != "PodInitializing") {
     s.reason = "Init:" + waiting;
   } else {
-    s.reason = "Init:" + number(static_cast<std::int64_t>(index)) + "/" +
-               number(static_cast<std::int64_t>(pod["spec"]["initContainers"].size()));
+    s.reason = "Init:" + to_string(index) + "/" + to_string(inits.size());
   }
   return false;
 }
 
-void record_containers(const Value& pod, Summary& s) {
+void record_containers(corev1::Pod pod, Summary& s) {
   s.restarts = s.sidecar_restarts;
-  s.last_restart = s.last_sidecar_restart;
   bool running = false;
-  const auto statuses = pod["status"]["containerStatuses"].items();
-  for (auto it = statuses.rbegin(); it != statuses.rend(); ++it) {
-    const Value& status = *it;
-    s.restarts += status["restartCount"].as_int();
-    Summary::later(s.last_restart, status);
-    const Value& state = status["state"];
-    const std::string& waiting = state["waiting"]["reason"].as_string();
-    if (!waiting.empty()) {
-      s.reason = waiting;
-    } else if (!state["terminated"].is_null()) {
-      s.reason = ended(state["terminated"]);
-    } else if (status["ready"].as_bool() && !state["running"].is_null()) {
+  const auto statuses = pod.status().container_statuses();
+  for (std::size_t i = statuses.size(); i-- > 0;) {
+    s.restarts.add(statuses[i]);
+    const corev1::ContainerState state = statuses[i].state();
+    if (!state.waiting().reason().empty()) {
+      s.reason = state.waiting().reason();
+    } else if (state.has_terminated()) {
+      s.reason = termination_reason(state.terminated());
+    } else if (statuses[i].ready() && state.has_running()) {
       running = true;
       ++s.ready;
     }
   }
-  if (s.reason == "Completed" && running) {
-    s.reason = api::is_condition_true(pod, "Ready") ? "Running" : "NotReady";
-  }
+  if (s.reason == "Completed" && running) s.reason = api::is_ready(pod) ? "Running" : "NotReady";
 }
 
-Summary summarize(const Value& pod) {
-  const Value& status = pod["status"];
-  const std::string& phase = status["phase"].as_string();
+Summary summarize(corev1::Pod pod) {
+  const corev1::PodStatus status = pod.status();
   Summary s;
-  s.reason = status["reason"].as_string().empty() ? phase : status["reason"].as_string();
-  if (api::find_condition(status, "PodScheduled")["reason"].as_string() == "SchedulingGated") {
+  s.reason = text_or(status.reason(), status.phase());
+  if (api::find_condition(status, "PodScheduled").reason() == "SchedulingGated") {
     s.reason = "SchedulingGated";
   }
   bool initializing = false;
-  const auto inits = status["initContainerStatuses"].items();
+  const auto inits = status.init_container_statuses();
   for (std::size_t i = 0; i < inits.size() && !initializing; ++i) {
     initializing = !record_init(pod, i, inits[i], s);
   }
   if (!initializing || api::is_condition_true(pod, "Initialized")) record_containers(pod, s);
-  if (!pod["metadata"]["deletionTimestamp"].is_null()) {
-    if (status["reason"].as_string() == "NodeLost") {
-      s.reason = "Unknown";
-    } else if (!api::is_terminal_phase(phase)) {
-      s.reason = "Terminating";
-    }
+  if (pod.deleting() && status.reason() == "NodeLost") {
+    s.reason = "Unknown";
+  } else if (pod.deleting() && !api::is_pod_terminal(pod)) {
+    s.reason = "Terminating";
   }
   return s;
 }
 
-std::string readiness_gates(const Value& pod) {
-  const auto gates = pod["spec"]["readinessGates"].items();
+std::string readiness_gates(corev1::Pod pod) {
+  const auto gates = pod.spec().readiness_gates();
   if (gates.empty()) return std::string(kNone);
-  std::int64_t open = 0;
-  for (const Value& gate : gates) {
-    if (api::is_condition_true(pod, gate["conditionType"].as_string())) ++open;
-  }
-  return number(open) + "/" + number(static_cast<std::int64_t>(gates.size()));
+  const auto passed = std::ranges::count_if(
+      gates, [&](auto gate) { return api::is_condition_true(pod, gate.condition_type()); });
+  return to_string(passed) + "/" + to_string(gates.size());
 }
 
 }  // namespace
 
 Cells pod(const Value& o, WallTime now) {
-  const Summary s = summarize(o);
-  auto total = static_cast<std::int64_t>(o["spec"]["containers"].size());
-  for (const Value& c : o["spec"]["initContainers"].items()) total += api::is_sidecar(c) ? 1 : 0;
-  std::string restarts = number(s.restarts);
-  if (s.restarts != 0 && s.last_restart) {
-    restarts += " (" + api::human_duration(now - *s.last_restart) + " ago)";
+  const corev1::Pod pod(o);
+  const Summary s = summarize(pod);
+  std::size_t total = pod.spec().containers().size();
+  for (const auto c : pod.spec().init_containers()) total += api::is_sidecar(c) ? 1 : 0;
+  std::string restarts = to_string(s.restarts.count);
+  if (s.restarts.count != 0 && s.restarts.last) {
+    restarts += " (" + api::human_duration(now - *s.restarts.last) + " ago)";
   }
-  const Value& status = o["status"];
-  const Value& first_ip = status["podIPs"][std::size_t{0}]["ip"];
-  const Value& ip = first_ip.is_null() ? status["podIP"] : first_ip;
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(number(s.ready) + "/" + number(total));
-  cells.emplace_back(s.reason);
-  cells.emplace_back(std::move(restarts));
-  cells.emplace_back(age(o, now));
-  cells.emplace_back(or_none(ip.as_string()));
-  cells.emplace_back(or_none(o["spec"]["nodeName"].as_string()));
-  cells.emplace_back(or_none(status["nominatedNodeName"].as_string()));
-  cells.emplace_back(readiness_gates(o));
-  return cells;
+  const corev1::PodStatus status = pod.status();
+  return row(name(o), to_string(s.ready) + "/" + to_string(total), s.reason, std::move(restarts),
+             age(o, now), or_none(text_or(status.pod_ips()[0].ip(), status.pod_ip())),
+             or_none(pod.spec().node_name()), or_none(status.nominated_node_name()),
+             readiness_gates(pod));
 }
 
 }  // namespace skiff::apiserver::print

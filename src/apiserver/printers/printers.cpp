@@ -30,7 +30,7 @@ constexpr Row kPrinters[] = {
     {"Event", print::event},
     {"Namespace", print::namespace_},
     {"Secret", print::secret},
-    {"ServiceAccount", print::named_age},
+    {"ServiceAccount", print::name_and_age},
     {"PersistentVolume", print::volume},
     {"PersistentVolumeClaim", print::claim},
     {"ComponentStatus", print::component_status},
@@ -62,9 +62,9 @@ constexpr Row kPrinters[] = {
     {"APIService", print::api_service},
     {"FlowSchema", print::flow_schema},
     {"PriorityLevelConfiguration", print::priority_level},
-    {"DeviceClass", print::named_age},
+    {"DeviceClass", print::name_and_age},
     {"ResourceClaim", print::resource_claim},
-    {"ResourceClaimTemplate", print::named_age},
+    {"ResourceClaimTemplate", print::name_and_age},
     {"ResourceSlice", print::resource_slice},
     {"ServiceCIDR", print::service_cidr},
     {"IPAddress", print::ip_address},
@@ -114,81 +114,31 @@ Cells cells_of(const api::Resource& resource, const api::Value& object, WallTime
 
 namespace print {
 
-const Value& name(const Value& object) { return object["metadata"]["name"]; }
+const std::string& name(const Value& object) { return api::object_meta(object).name(); }
 
 Cells plain(const Value& o, WallTime) {
-  Cells cells;
-  cells.emplace_back(name(o));
-  cells.emplace_back(o["metadata"]["creationTimestamp"]);
-  return cells;
+  return row(name(o), api::object_meta(o).creation_timestamp());
 }
 
 std::string age(const Value& object, WallTime now) {
-  return api::age_of(object["metadata"]["creationTimestamp"], now);
+  return api::age_of(api::object_meta(object).creation_timestamp(), now);
 }
 
-std::string or_none(std::string_view text) { return std::string(text.empty() ? kNone : text); }
-
-std::vector<std::string> strings(const Value& list) {
-  std::vector<std::string> out;
-  for (const Value& v : list.items()) out.push_back(v.as_string());
-  return out;
+std::string text_or(std::string_view text, std::string_view fallback) {
+  return std::string(text.empty() ? fallback : text);
 }
 
-std::string labels(const Value& map) {
+std::string labels(api::MapView<std::string> map) {
   std::vector<std::string> parts;
-  for (const api::Member& m : map.members()) {
-    parts.push_back(std::string(m.name) + "=" + m.value.as_string());
-  }
+  for (const auto [key, value] : map) parts.push_back(std::string(key) + "=" + value);
   std::sort(parts.begin(), parts.end());
   return or_none(join(parts, ","));
 }
 
-std::string label_selector(const Value& selector) {
-  const auto parsed = api::LabelSelector::from(selector);
+std::string label_selector(api::metav1::LabelSelector selector) {
+  const auto parsed = api::LabelSelector::from(selector.json());
   if (!parsed) return "<error>";
   return or_none(parsed->to_string());
-}
-
-void append_containers(Cells& cells, const Value& pod_spec) {
-  std::vector<std::string> names;
-  std::vector<std::string> images;
-  for (const Value& c : pod_spec["containers"].items()) {
-    names.push_back(c["name"].as_string());
-    images.push_back(c["image"].as_string());
-  }
-  cells.emplace_back(join(names, ","));
-  cells.emplace_back(join(images, ","));
-}
-
-std::string first_three(const std::vector<std::string>& all, std::string_view separator) {
-  const std::vector<std::string> shown(
-      all.begin(), all.begin() + static_cast<std::ptrdiff_t>(std::min<std::size_t>(3, all.size())));
-  std::string out = join(shown, separator);
-  if (all.size() > 3) out += " + " + std::to_string(all.size() - 3) + " more...";
-  return out;
-}
-
-std::string access_modes(const Value& modes) {
-  static constexpr std::pair<std::string_view, std::string_view> kShort[] = {
-      {"ReadWriteOnce", "RWO"},
-      {"ReadOnlyMany", "ROX"},
-      {"ReadWriteMany", "RWX"},
-      {"ReadWriteOncePod", "RWOP"}};
-  std::vector<std::string> parts;
-  for (const auto& [mode, abbreviation] : kShort) {
-    for (const Value& m : modes.items()) {
-      if (m.as_string() != mode) continue;
-      parts.emplace_back(abbreviation);
-      break;
-    }
-  }
-  return join(parts, ",");
-}
-
-std::string boolean(const Value& v) {
-  if (!v.is_bool()) return std::string(kUnset);
-  return v.as_bool() ? "True" : "False";
 }
 
 }  // namespace print

@@ -5,8 +5,8 @@
 #include <string_view>
 #include <vector>
 
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/schema.hpp"
-#include "skiff/api/value.hpp"
 #include "skiff/base/clock.hpp"
 
 namespace skiff::apiserver {
@@ -16,35 +16,38 @@ using Printer = Cells (*)(const api::Value& object, WallTime now);
 
 // The columns of a kind; name and creation time for kinds that have none of their own.
 std::span<const api::Column> columns_of(const api::Resource& resource);
-// A Scale, which is shown but belongs to no resource of its own.
+// The kind and columns of a Scale, which has no resource of its own.
 api::ResourcePtr scale_kind();
 // Returns the cells of the object's table row.
 Cells cells_of(const api::Resource& resource, const api::Value& object, WallTime now);
 
 namespace print {
 
+namespace corev1 = api::corev1;
+
 using api::Value;
+using std::to_string;
 
 inline constexpr std::string_view kNone = "<none>";
 inline constexpr std::string_view kUnset = "<unset>";
 inline constexpr std::string_view kUnknown = "<unknown>";
 
-const Value& name(const Value& object);
+// Moves its arguments into a row.
+template <class... T>
+Cells row(T&&... values) {
+  Cells cells;
+  cells.reserve(sizeof...(values));
+  (cells.emplace_back(std::forward<T>(values)), ...);
+  return cells;
+}
+
+const std::string& name(const Value& object);
 std::string age(const Value& object, WallTime now);
-// "<none>" for nothing.
-std::string or_none(std::string_view text);
-std::vector<std::string> strings(const Value& list);
+std::string text_or(std::string_view text, std::string_view fallback);
+inline std::string or_none(std::string_view text) { return text_or(text, kNone); }
 // "a=b,c=d" in order of keys.
-std::string labels(const Value& map);
-// A metav1.LabelSelector as text.
-std::string label_selector(const Value& selector);
-// Names and images of a pod template's containers.
-void append_containers(Cells& cells, const Value& pod_spec);
-// The first three, then how many more.
-std::string first_three(const std::vector<std::string>& all, std::string_view separator = ",");
-// "ReadWriteOnce" is "RWO".
-std::string access_modes(const Value& modes);
-std::string boolean(const Value& v);  // "True", "False"
+std::string labels(api::MapView<std::string> map);
+std::string label_selector(api::metav1::LabelSelector selector);
 
 Cells custom(const api::Resource& resource, const Value& object, WallTime now);
 Cells plain(const Value& o, WallTime now);  // name and creation time
@@ -76,7 +79,7 @@ Cells event(const Value& o, WallTime now);
 Cells namespace_(const Value& o, WallTime now);
 Cells secret(const Value& o, WallTime now);
 Cells config_map(const Value& o, WallTime now);
-Cells named_age(const Value& o, WallTime now);
+Cells name_and_age(const Value& o, WallTime now);
 Cells resource_quota(const Value& o, WallTime now);
 Cells component_status(const Value& o, WallTime now);
 Cells lease(const Value& o, WallTime now);
@@ -103,6 +106,5 @@ Cells resource_claim(const Value& o, WallTime now);
 Cells resource_slice(const Value& o, WallTime now);
 
 }  // namespace print
-inline std::string integer_cell(const api::Value& v) { return std::to_string(v.as_int()); }
 
 }  // namespace skiff::apiserver

@@ -1,27 +1,27 @@
 #include "proxy/kubelet_client.hpp"
 
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/simulated_node.hpp"
 
 namespace skiff::apiserver {
 
-using api::Value;
+using api::corev1::Node;
+using api::corev1::Pod;
 
-bool is_connected(std::string_view subresource) {
+bool is_connect_subresource(std::string_view subresource) {
   return subresource == "exec" || subresource == "attach" || subresource == "portforward" ||
          subresource == "proxy";
 }
 
-Result<std::string> choose_container(const Value& pod, std::string_view requested) {
-  const std::string& name = pod["metadata"]["name"].as_string();
-  const Value& spec = pod["spec"];
-  const auto containers = spec["containers"].items();
-  if (requested.empty() && containers.size() == 1) return containers.front()["name"].as_string();
+Result<std::string> choose_container(Pod pod, std::string_view requested) {
+  const std::string& name = pod.name();
+  const auto containers = pod.spec().containers();
+  if (requested.empty() && containers.size() == 1) return containers[0].name();
   std::string names;
-  for (const std::string_view list : {"initContainers", "containers", "ephemeralContainers"}) {
-    for (const Value& c : spec[list].items()) {
-      const std::string& container = c["name"].as_string();
-      if (!requested.empty() && container == requested) return container;
-      names += (names.empty() ? "" : " ") + container;
+  for (const auto list : api::container_lists(pod.spec())) {
+    for (const auto container : list) {
+      if (!requested.empty() && container.name() == requested) return container.name();
+      names += (names.empty() ? "" : " ") + container.name();
     }
   }
   if (requested.empty()) {
@@ -32,34 +32,34 @@ Result<std::string> choose_container(const Value& pod, std::string_view requeste
                "container " + std::string(requested) + " is not valid for pod " + name};
 }
 
-Result<std::string> node_address(const Value& node) {
+Result<std::string> node_address(Node node) {
   for (const std::string_view type : {"InternalIP", "ExternalIP", "Hostname"}) {
-    for (const Value& a : node["status"]["addresses"].items()) {
-      const std::string& address = a["address"].as_string();
-      if (a["type"].as_string() != type || address.empty()) continue;
+    for (const auto a : node.status().addresses()) {
+      const std::string& address = a.address();
+      if (a.type() != type || address.empty()) continue;
       return address.find(':') == std::string::npos ? address : "[" + address + "]";
     }
   }
-  return Error{Code::unavailable,
-               "node " + node["metadata"]["name"].as_string() + " has no address yet"};
+  return Error{Code::unavailable, "node " + node.name() + " has no address yet"};
 }
 
-std::int64_t kubelet_port(const Value& node) {
-  constexpr std::int64_t kTypical = 10250;
-  return node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_int(kTypical);
+std::int64_t kubelet_port(Node node) {
+  constexpr std::int64_t kDefault = 10250;
+  const std::int64_t port = node.status().daemon_endpoints().kubelet_endpoint().port();
+  return port != 0 ? port : kDefault;
 }
 
 Result<std::string> KubeletClient::url_for_node(const std::string& node_name) const {
   if (!enabled()) return Error{Code::unavailable, "this server cannot reach the nodes"};
   SKIFF_TRY(const registry::ItemPtr item,
             registry_.get({api::find_resource("", "v1", "nodes"), "", node_name, ""}));
-  const registry::ObjectPtr node = registry::object_of(item);
-  if (api::is_simulated(node->root())) {
+  const api::Ptr<Node> node(registry::object_of(item));
+  if (api::is_simulated(node->json())) {
     return Error{Code::bad_request, "node " + node_name +
                                         " is simulated: its pods have no processes, and so no "
                                         "logs, ports or shells"};
   }
-  const std::string port = std::to_string(kubelet_port(node->root()));
+  const std::string port = std::to_string(kubelet_port(*node));
   if (node_name == own_node_ && !own_node_address_.empty()) {
     const std::string& own = own_node_address_;
     const std::string host = own.find(':') == std::string::npos ? own : "[" + own + "]";
@@ -67,7 +67,7 @@ Result<std::string> KubeletClient::url_for_node(const std::string& node_name) co
   }
   const std::string tunnel = tunnel_endpoint(node_name, "");
   if (!tunnel.empty()) return "https://" + tunnel;
-  SKIFF_TRY(const std::string address, node_address(node->root()));
+  SKIFF_TRY(const std::string address, node_address(*node));
   return "https://" + address + ":" + port;
 }
 
@@ -90,11 +90,10 @@ void KubeletClient::set_tls(http::TlsClientOptions tls) {
   clients_.clear();
 }
 
-Result<KubeletClient::Endpoint> KubeletClient::for_pod(const Value& pod) const {
-  const std::string& node = pod["spec"]["nodeName"].as_string();
+Result<KubeletClient::Endpoint> KubeletClient::for_pod(Pod pod) const {
+  const std::string& node = pod.spec().node_name();
   if (node.empty()) {
-    return Error{Code::bad_request,
-                 "pod " + pod["metadata"]["name"].as_string() + " does not have a host assigned"};
+    return Error{Code::bad_request, "pod " + pod.name() + " does not have a host assigned"};
   }
   return for_node(node);
 }

@@ -7,23 +7,23 @@
 #include <string>
 #include <string_view>
 
-#include "skiff/api/value.hpp"
+#include "skiff/api/views/core.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 
 namespace skiff::apiserver {
 
 // Subresources that connect the client with something outside the API.
-bool is_connected(std::string_view subresource);
+bool is_connect_subresource(std::string_view subresource);
 
 // Selects a container of `pod`. Fails with bad_request if it does not exist or the choice is
 // ambiguous.
-Result<std::string> choose_container(const api::Value& pod, std::string_view requested);
+Result<std::string> choose_container(api::corev1::Pod pod, std::string_view requested);
 
 // Returns the node's InternalIP, ExternalIP or Hostname, in this order; IPv6 in brackets.
 // unavailable when it has none yet.
-Result<std::string> node_address(const api::Value& node);
+Result<std::string> node_address(api::corev1::Node node);
 // The port of its kubelet.
-std::int64_t kubelet_port(const api::Value& node);
+std::int64_t kubelet_port(api::corev1::Node node);
 
 class KubeletClient {
  public:
@@ -37,16 +37,16 @@ class KubeletClient {
       : env_(env),
         registry_(registry),
         tls_(options.kubelet_tls),
-        tunnel_(options.way),
+        tunnel_(options.tunnel_endpoint),
         own_node_(options.own_node),
         own_node_address_(options.own_node_address) {}
 
   // Fail with unavailable unless enabled().
   Result<Endpoint> for_node(const std::string& node_name) const;
-  Result<Endpoint> for_pod(const api::Value& pod) const;
+  Result<Endpoint> for_pod(api::corev1::Pod pod) const;
   bool enabled() const noexcept { return !tls_.ca_pem.empty(); }
   void set_tls(http::TlsClientOptions tls);
-  // Returns "" if `node` is directly reachable; see Options::way.
+  // Returns "" if `node` is directly reachable; see Options::tunnel_endpoint.
   std::string tunnel_endpoint(const std::string& node, const std::string& target) const {
     return tunnel_ ? tunnel_(node, target) : "";
   }
@@ -58,7 +58,7 @@ class KubeletClient {
   registry::Registry& registry_;
   http::TlsClientOptions tls_;
   mutable std::map<std::string, std::shared_ptr<http::Client>> clients_;  // a cache, by node
-  decltype(Options::way) tunnel_;
+  decltype(Options::tunnel_endpoint) tunnel_;
   std::string own_node_;
   std::string own_node_address_;
 };

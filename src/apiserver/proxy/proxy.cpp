@@ -12,7 +12,7 @@
 
 namespace skiff::apiserver {
 
-using api::Value;
+namespace corev1 = api::corev1;
 
 namespace {
 
@@ -89,30 +89,25 @@ std::size_t prefix_length(std::string_view target, const RequestInfo& info) {
 Result<std::string> ProxyHandler::pod_url(const Context& c) const {
   SKIFF_TRY(ProxyTarget to, ProxyTarget::parse(c.info.name, "pod"));
   SKIFF_TRY(const registry::ItemPtr item, registry_.get({c.resource, c.info.ns, to.name, ""}));
-  const registry::ObjectPtr pod = registry::object_of(item);
-  for (const Value& container : (*pod)["spec"]["containers"].items()) {
-    const auto ports = container["ports"].items();
-    if (!to.port.empty()) break;
-    if (!ports.empty()) to.port = std::to_string(ports.front()["containerPort"].as_int());
-  }
-  const std::string& address = (*pod)["status"]["podIP"].as_string();
+  const api::Ptr<corev1::Pod> pod(registry::object_of(item));
+  const auto serving = pod->spec().containers().find_if([](auto c) { return !c.ports().empty(); });
+  if (to.port.empty() && serving.is_set())
+    to.port = std::to_string(serving.ports()[0].container_port());
+  const std::string& address = pod->status().pod_ip();
   SKIFF_CHECK(check_address(address));
   SKIFF_CHECK(check_port(to.port));
-  return url_of(kubelets_, to, address, (*pod)["spec"]["nodeName"].as_string());
+  return url_of(kubelets_, to, address, pod->spec().node_name());
 }
 
 // Users can write Endpoints, so proxy only to addresses of pods in the same namespace.
-bool ProxyHandler::is_pods_address(const std::string& ns, const Value& address) const {
-  const Value& target = address["targetRef"];
-  if (target["namespace"].as_string() != ns) return false;
-  const auto item =
-      registry_.get({api::find_resource("", "v1", "pods"), ns, target["name"].as_string(), ""});
+bool ProxyHandler::is_pod_address(const std::string& ns, corev1::EndpointAddress address) const {
+  const corev1::ObjectReference target = address.target_ref();
+  if (target.namespace_() != ns) return false;
+  const auto item = registry_.get({api::find_resource("", "v1", "pods"), ns, target.name(), ""});
   if (!item) return false;
-  const registry::ObjectPtr pod = registry::object_of(*item);
-  for (const Value& ip : (*pod)["status"]["podIPs"].items()) {
-    if (ip["ip"].as_string() == address["ip"].as_string()) return true;
-  }
-  return false;
+  const api::Ptr<corev1::Pod> pod(registry::object_of(*item));
+  return std::ranges::any_of(pod->status().pod_ips(),
+                             [&](auto ip) { return ip.ip() == address.ip(); });
 }
 
 Result<std::string> ProxyHandler::service_url(const Context& c) const {
@@ -124,27 +119,25 @@ Result<std::string> ProxyHandler::service_url(const Context& c) const {
   const char* end = to.port.data() + to.port.size();
   if (!to.port.empty() && std::from_chars(to.port.data(), end, number).ptr == end) {
     SKIFF_TRY(const registry::ItemPtr item, registry_.get({c.resource, c.info.ns, to.name, ""}));
-    const registry::ObjectPtr service = registry::object_of(item);
-    const auto ports = (*service)["spec"]["ports"].items();
-    const auto port = std::find_if(ports.begin(), ports.end(),
-                                   [&](const Value& p) { return p["port"].as_int() == number; });
-    if (port == ports.end()) return unavailable("no service port " + to.port + " found", to.name);
-    to.port = (*port)["name"].as_string();
+    const api::Ptr<corev1::Service> service(registry::object_of(item));
+    const auto port = service->spec().ports().find_if([&](auto p) { return p.port() == number; });
+    if (!port.is_set()) return unavailable("no service port " + to.port + " found", to.name);
+    to.port = port.name();
   }
   SKIFF_TRY(const registry::ItemPtr item,
             registry_.get({api::find_resource("", "v1", "endpoints"), c.info.ns, to.name, ""}));
-  const registry::ObjectPtr endpoints = registry::object_of(item);
-  for (const Value& subset : (*endpoints)["subsets"].items()) {
-    const auto addresses = subset["addresses"].items();
-    for (const Value& port : subset["ports"].items()) {
-      if (port["name"].as_string() != to.port || addresses.empty()) continue;
+  const api::Ptr<corev1::Endpoints> endpoints(registry::object_of(item));
+  for (const auto subset : endpoints->subsets()) {
+    const auto addresses = subset.addresses();
+    for (const auto port : subset.ports()) {
+      if (port.name() != to.port || addresses.empty()) continue;
       const std::size_t first = env_.random->below(addresses.size());
       for (std::size_t i = 0; i < addresses.size(); ++i) {
-        const Value& address = addresses[(first + i) % addresses.size()];
-        if (!is_pods_address(c.info.ns, address)) continue;
-        SKIFF_CHECK(check_address(address["ip"].as_string()));
-        to.port = std::to_string(port["port"].as_int());
-        return url_of(kubelets_, to, address["ip"].as_string(), address["nodeName"].as_string());
+        const auto address = addresses[(first + i) % addresses.size()];
+        if (!is_pod_address(c.info.ns, address)) continue;
+        SKIFF_CHECK(check_address(address.ip()));
+        to.port = std::to_string(port.port());
+        return url_of(kubelets_, to, address.ip(), address.node_name());
       }
     }
   }
@@ -155,19 +148,19 @@ Result<std::string> ProxyHandler::node_url(const Context& c,
                                            std::shared_ptr<http::Client>* kubelet) {
   SKIFF_TRY(const ProxyTarget to, ProxyTarget::parse(c.info.name, "node"));
   SKIFF_TRY(const registry::ItemPtr item, registry_.get({c.resource, "", to.name, ""}));
-  const registry::ObjectPtr node = registry::object_of(item);
-  if (to.port.empty() || to.port == std::to_string(kubelet_port(node->root()))) {
+  const api::Ptr<corev1::Node> node(registry::object_of(item));
+  if (to.port.empty() || to.port == std::to_string(kubelet_port(*node))) {
     SKIFF_TRY(const KubeletClient::Endpoint endpoint, kubelets_.for_node(to.name));
     *kubelet = endpoint.client;
     return endpoint.url;
   }
-  SKIFF_TRY(const std::string address, node_address(node->root()));
+  SKIFF_TRY(const std::string address, node_address(*node));
   SKIFF_CHECK(check_address(address));
   SKIFF_CHECK(check_port(to.port));
   return to.url(address);
 }
 
-// Pods show certificates of their own making, and a connection that is kept may be a dead pod's.
+// Pods present self-signed certificates, and an idle connection may lead to a pod that is gone.
 http::Client& ProxyHandler::pod_client() {
   if (!pod_client_) {
     http::ClientOptions options;

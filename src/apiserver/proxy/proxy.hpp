@@ -19,7 +19,7 @@ class ProxyHandler {
   Result<std::string> pod_url(const Context& c) const;
   Result<std::string> service_url(const Context& c) const;
   Result<std::string> node_url(const Context& c, std::shared_ptr<http::Client>* kubelet);
-  bool is_pods_address(const std::string& ns, const api::Value& address) const;
+  bool is_pod_address(const std::string& ns, api::corev1::EndpointAddress address) const;
   http::Client& pod_client();
 
   Env env_;

@@ -1,25 +1,24 @@
 #include "proxy/service_resolver.hpp"
 
+#include "skiff/api/views/core.hpp"
 #include "skiff/client/endpoints.hpp"
 
 namespace skiff::apiserver {
 
-using api::Value;
-
 constexpr std::int64_t kHttps = 443;
 
-Result<std::string> endpoint_of(registry::Registry& registry, const Value& reference) {
-  const std::string& ns = reference["namespace"].as_string();
-  const std::string& name = reference["name"].as_string();
-  const std::int64_t port = reference["port"].as_int(kHttps);
+Result<std::string> endpoint_of(registry::Registry& registry,
+                                api::admissionregistrationv1::ServiceReference reference) {
+  const std::string& ns = reference.namespace_();
+  const std::string& name = reference.name();
+  const std::int64_t port = reference.has_port() ? reference.port() : kHttps;
   const auto service = registry.get({api::find_resource("", "v1", "services"), ns, name, ""});
   if (!service) return Error{Code::unavailable, "service \"" + name + "\" not found"};
-  const registry::ObjectPtr object = registry::object_of(*service);
-  const Value& doc = object->root();
-  if (doc["spec"]["type"].as_string() == "ExternalName") {
-    return client::host_and_port(doc["spec"]["externalName"].as_string(), port);
+  const api::Ptr<api::corev1::Service> object(registry::object_of(*service));
+  if (object->spec().type() == api::corev1::ServiceType::kExternalName) {
+    return client::host_and_port(object->spec().external_name(), port);
   }
-  const auto wanted = client::port_name(doc, port);
+  const auto wanted = client::port_name(object->json(), port);
   if (!wanted) {
     return Error{Code::unavailable,
                  "no service port " + std::to_string(port) + " found for service \"" + name + "\""};

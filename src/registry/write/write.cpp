@@ -29,7 +29,7 @@ Written write_result(const Target& target, const Plan& plan, const ItemPtr& item
   out.item = plan.render ? plan.render(target, item) : served_item(*target.resource, item);
   out.created = plan.created;
   out.removed = plan.removed;
-  out.brief = plan.removed && !returns_object(*target.resource);
+  out.returns_status = plan.removed && !returns_object(*target.resource);
   return out;
 }
 

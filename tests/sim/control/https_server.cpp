@@ -57,7 +57,7 @@ Task<void> HttpsServer::stop() {
 
 apiserver::Options HttpsServer::api_options() {
   apiserver::Options options;
-  options.way = [this](const std::string& node, const std::string& target) {
+  options.tunnel_endpoint = [this](const std::string& node, const std::string& target) {
     return tunnels_.local_endpoint(node, target);
   };
   options.kubelet_tls = client_tls(identity_, identity_.node_api_user);
