@@ -18,7 +18,7 @@ Error unknown_resource(const client::Ref& ref) {
                                ref.version + " " + ref.resource + ")"};
 }
 
-Result<ObjectPtr> shown(Result<Written> written) {
+Result<ObjectPtr> to_object(Result<Written> written) {
   if (!written) return written.error();
   return object_of(written->item);
 }
@@ -172,7 +172,8 @@ Task<Result<ObjectPtr>> DirectClient::create(client::Ref ref, Value object,
                                              client::WriteOptions options) {
   SKIFF_CO_TRY(Target target, co_await target_of("create", &ref));
   WriteContext c = context(std::move(options));
-  co_return shown(co_await registry_.create(std::move(target), std::move(object), std::move(c)));
+  co_return to_object(
+      co_await registry_.create(std::move(target), std::move(object), std::move(c)));
 }
 
 Task<Result<ObjectPtr>> DirectClient::update(client::Ref ref, Value object,
@@ -180,21 +181,23 @@ Task<Result<ObjectPtr>> DirectClient::update(client::Ref ref, Value object,
   ref = ref.of(object);
   SKIFF_CO_TRY(Target target, co_await target_of("update", &ref));
   WriteContext c = context(std::move(options));
-  co_return shown(co_await registry_.update(std::move(target), std::move(object), std::move(c)));
+  co_return to_object(
+      co_await registry_.update(std::move(target), std::move(object), std::move(c)));
 }
 
 Task<Result<ObjectPtr>> DirectClient::patch(client::Ref ref, api::PatchType type, Value patch,
                                             client::WriteOptions options) {
   SKIFF_CO_TRY(Target target, co_await target_of("patch", &ref));
   WriteContext c = context(std::move(options));
-  co_return shown(
+  co_return to_object(
       co_await registry_.patch(std::move(target), type, std::move(patch), std::move(c)));
 }
 
 Task<Result<ObjectPtr>> DirectClient::remove(client::Ref ref, DeleteOptions options) {
   SKIFF_CO_TRY(Target target, co_await target_of("delete", &ref));
   WriteContext c = context();
-  co_return shown(co_await registry_.remove(std::move(target), std::move(options), std::move(c)));
+  co_return to_object(
+      co_await registry_.remove(std::move(target), std::move(options), std::move(c)));
 }
 
 Task<std::vector<Result<ObjectPtr>>> DirectClient::batch(std::vector<client::Write> writes) {
@@ -218,7 +221,7 @@ Task<std::vector<Result<ObjectPtr>>> DirectClient::batch(std::vector<client::Wri
   WriteContext c = context();
   auto verdicts = co_await registry_.batch(std::move(wanted), std::move(c));
   for (std::size_t i = 0; i < indices.size(); ++i) {
-    results[indices[i]] = shown(std::move(verdicts[i]));
+    results[indices[i]] = to_object(std::move(verdicts[i]));
   }
   co_return results;
 }

@@ -20,7 +20,7 @@ struct Registry::State {
   store::Store& store;
   Options options;
   Catalog catalog;
-  std::unique_ptr<Core> core;  // from start() on, once the service ranges proved good
+  std::unique_ptr<Core> core;  // from start() on, which validates the service ranges
   Admission* admission = nullptr;
 };
 
@@ -48,8 +48,7 @@ void adopt_services(Core& core) {
   }
 }
 
-// Events that were there before carry their age in themselves. Those younger than
-// `at_least` are left alone.
+// Schedules the expiry of stored Events by their timestamps, except those younger than `at_least`.
 void adopt_events(Core& core, Duration at_least = Duration::zero()) {
   const WallTime now = core.env.clock->wall();
   for (const ItemPtr& item : core.all("", "events", "")) {
@@ -65,7 +64,7 @@ void adopt_events(Core& core, Duration at_least = Duration::zero()) {
     // An Event from the future, after the clock was set back, counts as new.
     const Duration age = last && *last < now ? Duration(now - *last) : Duration::zero();
     if (age < at_least) continue;
-    core.expiry.note(
+    core.expiry.schedule(
         *item, std::clamp(core.options.event_ttl - age, Duration::zero(), core.options.event_ttl));
   }
 }
@@ -127,7 +126,7 @@ Task<Result<void>> begin(Core* core, TaskGroup* group) {
   const Result<void> written = co_await write_bootstrap(core);
   if (!written && written.error().code != Code::unavailable) co_return written;
   if (!written) {
-    spawn_restarting(core, group, "registry: first objects", write_bootstrap_later);
+    spawn_restarting(core, group, "registry: bootstrap objects", write_bootstrap_later);
   } else if (core->options.shared) {
     co_await adopt_allocations(core);
   }

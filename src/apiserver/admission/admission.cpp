@@ -323,7 +323,7 @@ std::vector<registry::PluginEntry> ServerAdmission::plugins() {
   const auto restrict_node = [this](AccessChecks& checks, const AdmissionRequest& request) {
     const std::string node = NodeAuthorizer::node_of(*request.context->user);
     if (node.empty()) return Result<void>();
-    return NodeAuthorizer::permit(registry_.store(), checks, node, request, node == own_node_);
+    return NodeAuthorizer::check_write(registry_.store(), checks, node, request, node == own_node_);
   };
   std::vector<registry::PluginEntry> out{
       {Plugin::node_restriction, permission(restrict_node)},

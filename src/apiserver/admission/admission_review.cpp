@@ -76,7 +76,7 @@ Value options_of(const AdmissionRequest& request, std::string_view kind) {
 
 }  // namespace
 
-Result<void> VersionedAttributes::change(Value next) {
+Result<void> VersionedAttributes::accept_mutation(Value next) {
   const metav1::PartialObjectMetadata before(object);
   if (before.kind() == requested_resource->kind) {
     SKIFF_CHECK(api::decode(*requested_resource->type, next, nullptr));

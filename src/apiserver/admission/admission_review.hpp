@@ -22,7 +22,7 @@ struct VersionedAttributes {
 
   // Accepts the object mutated by a webhook or policy, decoding and defaulting it like untrusted
   // client input. Its identity must not change.
-  Result<void> change(api::Value next);
+  Result<void> accept_mutation(api::Value next);
 };
 
 // `pods "web" is forbidden: WHY`, with `reason` as its cause.
@@ -42,7 +42,7 @@ class AdmissionPace {
 
   // Waits for a turn once enough `work`, in the unit of Pacer, has accumulated.
   Task<void> account(std::size_t work);
-  // Call before Converter::show() copies the request's objects.
+  // Call before Converter::versioned_attributes() copies the request's objects.
   Task<void> account_copies(const registry::AdmissionRequest* request);
 
  private:

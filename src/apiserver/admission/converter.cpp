@@ -119,8 +119,8 @@ Task<Result<void>> Converter::convert(const api::Resource* from, api::ResourcePt
   co_return Result<void>();
 }
 
-Task<Result<VersionedAttributes>> Converter::show(api::ResourcePtr requested_resource,
-                                                  const AdmissionRequest* request) {
+Task<Result<VersionedAttributes>> Converter::versioned_attributes(
+    api::ResourcePtr requested_resource, const AdmissionRequest* request) {
   VersionedAttributes out;
   out.requested_resource = requested_resource;
   if (request->object) out.object = *request->object;

@@ -17,8 +17,8 @@ class Converter {
                                                    std::vector<api::Value> documents);
 
   // Converts the request's objects to the version `requested`.
-  Task<Result<VersionedAttributes>> show(api::ResourcePtr requested,
-                                         const registry::AdmissionRequest* request);
+  Task<Result<VersionedAttributes>> versioned_attributes(api::ResourcePtr requested,
+                                                         const registry::AdmissionRequest* request);
   // Converts the mutated object back and stores it in the request.
   Task<Result<void>> convert_back(VersionedAttributes shown,
                                   const registry::AdmissionRequest* request);

@@ -271,9 +271,9 @@ std::vector<std::string> used_by(const Value& pod) {
   return out;
 }
 
-Result<void> NodeAuthorizer::permit(store::Store& store, AccessChecks& checks,
-                                    const std::string& node, const AdmissionRequest& r,
-                                    bool of_server) {
+Result<void> NodeAuthorizer::check_write(store::Store& store, AccessChecks& checks,
+                                         const std::string& node, const AdmissionRequest& r,
+                                         bool of_server) {
   const api::Resource& kind = *r.resource;
   if (kind.is("", "nodes")) return admit_node(node, r, of_server);
   if (kind.is("", "pods")) return admit_pod(node, r);

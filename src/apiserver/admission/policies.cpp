@@ -98,7 +98,7 @@ Result<void> apply_mutation(VersionedAttributes& shown, const Value& change, boo
   LoopAllowance::charge(amplifies ? SIZE_MAX
                                   : kWorkPerByte * (shown.object.footprint() + change.footprint()));
   SKIFF_TRY(Value next, mutated(shown, change, json_patch));
-  return shown.change(std::move(next));
+  return shown.accept_mutation(std::move(next));
 }
 
 }  // namespace
@@ -117,8 +117,8 @@ Policies::Policy Policies::compile(const Value& doc, bool mutating) {
   p.name = api::object_meta(doc).name();
   p.mutating = mutating;
   p.fails_closed = spec.failure_policy() != admissionregistrationv1::FailurePolicyType::kIgnore;
-  p.reinvoked = mutating_spec.reinvocation_policy() ==
-                admissionregistrationv1::ReinvocationPolicyType::kIfNeeded;
+  p.reinvoke_if_needed = mutating_spec.reinvocation_policy() ==
+                         admissionregistrationv1::ReinvocationPolicyType::kIfNeeded;
   p.param_version = spec.param_kind().api_version();
   p.param_kind = spec.param_kind().kind();
   const auto match = spec.match_constraints();
@@ -196,7 +196,8 @@ void Policies::refresh() {
 
 bool Policies::any(registry::Operation operation, const registry::Target& target) {
   refresh();
-  if (bindings_.empty() || !target.resource || is_beyond_admission(*target.resource)) return false;
+  if (bindings_.empty() || !target.resource || is_exempt_from_admission(*target.resource))
+    return false;
   return std::any_of(policies_.begin(), policies_.end(), [&](const auto& p) {
     return p.second->applies_to(operation, target, registry_.catalog());
   });
@@ -312,7 +313,7 @@ Task<Result<void>> Policies::mutate(const AdmissionRequest* request, Reinvocatio
     if (!rounds->is_due(who)) continue;
     co_await pace.account_copies(request);
     SKIFF_CO_TRY(VersionedAttributes shown,
-                 co_await converter_.show(bound.requested_resource, request));
+                 co_await converter_.versioned_attributes(bound.requested_resource, request));
     const Value before = shown.object;
     RequestExpressions expressions(registry_, authorizer_, shown, *request, pace);
     const Result<bool> applied = co_await mutate_by(&bound, &shown, &expressions);
@@ -324,7 +325,7 @@ Task<Result<void>> Policies::mutate(const AdmissionRequest* request, Reinvocatio
       SKIFF_CO_CHECK(co_await converter_.convert_back(std::move(shown), request));
       rounds->record_change();
     }
-    if (bound.policy->reinvoked) rounds->should_reinvoke(who);
+    if (bound.policy->reinvoke_if_needed) rounds->should_reinvoke(who);
   }
   co_return Result<void>();
 }
@@ -414,7 +415,8 @@ Task<Result<void>> Policies::validate(const AdmissionRequest* request) {
   for (const Bound& bound : all) {
     if (shown.requested_resource.get() != bound.requested_resource.get()) {
       co_await pace.account_copies(request);
-      SKIFF_CO_TRY(shown, co_await converter_.show(bound.requested_resource, request));
+      SKIFF_CO_TRY(shown,
+                   co_await converter_.versioned_attributes(bound.requested_resource, request));
     }
     RequestExpressions expressions(registry_, authorizer_, shown, *request, pace);
     co_await validate_by(&bound, &expressions, &findings);

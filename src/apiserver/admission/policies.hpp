@@ -23,7 +23,7 @@ class Policies {
         rules_(registry.store(), kAdmissionRules) {}
 
   bool any(registry::Operation operation, const registry::Target& target);
-  // One round. Both wait only where a conversion or authorization webhook has to be asked.
+  // One round. Both suspend only for a conversion or authorization webhook, or after much work.
   Task<Result<void>> mutate(const registry::AdmissionRequest* request, ReinvocationState* rounds);
   Task<Result<void>> validate(const registry::AdmissionRequest* request);
 
@@ -42,7 +42,7 @@ class Policies {
     std::string name;
     bool mutating = false;
     bool fails_closed = true;
-    bool reinvoked = false;
+    bool reinvoke_if_needed = false;
     std::string param_version;  // apiVersion and kind of parameters; empty: none
     std::string param_kind;
     std::vector<api::cel::Program> conditions;

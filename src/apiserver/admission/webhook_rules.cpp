@@ -25,7 +25,7 @@ WebhookPtr compile(admissionregistrationv1::MutatingWebhook hook,
   out->rules = WriteRule::parse(hook.rules());
   out->select_by(hook.match_policy(), hook.namespace_selector(), hook.object_selector());
   out->fails_closed = hook.failure_policy() != admissionregistrationv1::FailurePolicyType::kIgnore;
-  out->reinvoked =
+  out->reinvoke_if_needed =
       hook.reinvocation_policy() == admissionregistrationv1::ReinvocationPolicyType::kIfNeeded;
   const auto effects = hook.side_effects();
   out->dry_run = effects == admissionregistrationv1::SideEffectClass::kNone ||
@@ -63,7 +63,8 @@ void WebhookRules::refresh() {
 
 bool WebhookRules::any(Operation operation, const registry::Target& target) {
   refresh();
-  if (by_key_.empty() || !target.resource || is_beyond_admission(*target.resource)) return false;
+  if (by_key_.empty() || !target.resource || is_exempt_from_admission(*target.resource))
+    return false;
   for (const auto& [key, hooks] : by_key_) {
     for (const WebhookPtr& hook : hooks) {
       if (hook->applies_to(operation, target, registry_.catalog())) return true;
@@ -74,8 +75,8 @@ bool WebhookRules::any(Operation operation, const registry::Target& target) {
 
 namespace {
 
-std::vector<WebhookPtr> below(const std::map<std::string, std::vector<WebhookPtr>>& by_key,
-                              std::string_view prefix) {
+std::vector<WebhookPtr> with_key_prefix(
+    const std::map<std::string, std::vector<WebhookPtr>>& by_key, std::string_view prefix) {
   std::vector<WebhookPtr> out;
   for (const auto& [key, hooks] : by_key) {
     if (key.starts_with(prefix)) out.insert(out.end(), hooks.begin(), hooks.end());
@@ -87,12 +88,12 @@ std::vector<WebhookPtr> below(const std::map<std::string, std::vector<WebhookPtr
 
 std::vector<WebhookPtr> WebhookRules::mutating() {
   refresh();
-  return below(by_key_, kMutating);
+  return with_key_prefix(by_key_, kMutating);
 }
 
 std::vector<WebhookPtr> WebhookRules::validating() {
   refresh();
-  return below(by_key_, kValidating);
+  return with_key_prefix(by_key_, kValidating);
 }
 
 }  // namespace skiff::apiserver

@@ -16,9 +16,9 @@ namespace skiff::apiserver {
 struct Webhook : WriteMatcher {
   std::string name;
   std::string configuration;
-  bool fails_closed = true;  // failurePolicy
-  bool reinvoked = false;    // reinvocationPolicy IfNeeded
-  bool dry_run = false;      // has no side effects on dry runs
+  bool fails_closed = true;         // failurePolicy
+  bool reinvoke_if_needed = false;  // reinvocationPolicy IfNeeded
+  bool dry_run = false;             // has no side effects on dry runs
   Duration timeout = std::chrono::seconds(10);
   api::Value client;  // clientConfig
   std::string review_version;

@@ -135,7 +135,7 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* q) {
   if (!requested_resource) co_return Result<void>();
   AdmissionPace pace(registry_.pacer());
   co_await pace.account_copies(&request);
-  SKIFF_CO_TRY(q->shown, co_await converter_.show(requested_resource, &request));
+  SKIFF_CO_TRY(q->shown, co_await converter_.versioned_attributes(requested_resource, &request));
   if (!hook.conditions.empty()) {
     RequestExpressions expressions(registry_, authorizer_, q->shown, request, pace);
     const auto wanted = co_await expressions.all_match(&hook.conditions);
@@ -179,7 +179,7 @@ Task<Result<void>> Webhooks::apply_response_patch(WebhookCall* q) {
   const Value before = q->shown.object;
   Value next = before;
   SKIFF_CO_CHECK(api::json_patch(next, patch));
-  SKIFF_CO_CHECK(q->shown.change(std::move(next)));
+  SKIFF_CO_CHECK(q->shown.accept_mutation(std::move(next)));
   Value note = q->audit_annotation();
   api::edit<admissionv1::WebhookAuditAnnotation>(note).set_patch(patch).set_patch_type(
       admissionv1::PatchType::kJSONPatch);
@@ -206,7 +206,7 @@ Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, Reinvocatio
       Value note = q.audit_annotation();
       api::edit<admissionv1::WebhookAuditAnnotation>(note).set_mutated(q.changed);
       q.annotate("mutation", api::to_json(note));
-      if (q.hook->reinvoked) rounds->should_reinvoke(who);
+      if (q.hook->reinvoke_if_needed) rounds->should_reinvoke(who);
     }
     SKIFF_CO_CHECK(verdict);
   }

@@ -45,7 +45,7 @@ bool resource_matches(std::string_view rule, std::string_view plural, std::strin
 
 }  // namespace
 
-bool is_beyond_admission(const api::Resource& r) {
+bool is_exempt_from_admission(const api::Resource& r) {
   return r.group == "admissionregistration.k8s.io" || r.group == "authentication.k8s.io" ||
          r.group == "authorization.k8s.io";
 }

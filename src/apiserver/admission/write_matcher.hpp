@@ -61,6 +61,6 @@ struct WriteMatcher {
 
 // Returns true for resources exempt from admission, so that an administrator cannot be locked out
 // of repairing it.
-bool is_beyond_admission(const api::Resource& resource);
+bool is_exempt_from_admission(const api::Resource& resource);
 
 }  // namespace skiff::apiserver

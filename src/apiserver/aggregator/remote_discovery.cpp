@@ -141,7 +141,7 @@ std::string RemoteDiscovery::openapi_hash(const ApiService& service) const {
   return at == by_name_.end() ? "" : at->second.openapi_hash;
 }
 
-Task<void> RemoteDiscovery::send_request(ApiServicePtr service) {
+Task<void> RemoteDiscovery::refresh_one(ApiServicePtr service) {
   const std::uint64_t fetched_from = aggregator_.generation();
   auto found = co_await fetch(service);
   const std::string reason = found ? "" : found.error().message;
@@ -178,7 +178,7 @@ Task<void> RemoteDiscovery::refresh() {
         known.fetched_from == aggregator_.generation() && env_.clock->now() < known.until;
     if (!good)
       group.spawn("discovery of " + service->name,
-                  contain(env_, "apiserver", service->name, send_request(service)));
+                  contain(env_, "apiserver", service->name, refresh_one(service)));
   }
   if (group.size() > 0) co_await wait_for_all(&group);
 }

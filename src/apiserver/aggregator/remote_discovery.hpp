@@ -33,7 +33,7 @@ class RemoteDiscovery {
     std::uint64_t fetched_from = 0;  // generation of the aggregator
     TimePoint until{};               // expiry time
   };
-  Task<void> send_request(ApiServicePtr service);
+  Task<void> refresh_one(ApiServicePtr service);
   Task<Result<api::Value>> fetch(ApiServicePtr service);
   Task<std::string> fetch_openapi_hash(ApiServicePtr service);
   Task<void> fetch_openapi_v2(ApiServicePtr service, std::vector<api::Value>* into);

@@ -25,13 +25,15 @@ bool has(const std::vector<std::string>& list, std::string_view what) {
   return std::find(list.begin(), list.end(), what) != list.end();
 }
 
-Error wrong(const std::string& what) { return {Code::bad_request, "audit policy: " + what}; }
+Error invalid_policy(const std::string& what) {
+  return {Code::bad_request, "audit policy: " + what};
+}
 
 Result<std::uint8_t> read_stages(const Value& list) {
   unsigned out = 0;
   for (const Value& stage : list.items()) {
     const auto at = std::find(kStages.begin(), kStages.end(), stage.as_string());
-    if (at == kStages.end()) return wrong("unknown stage \"" + stage.as_string() + "\"");
+    if (at == kStages.end()) return invalid_policy("unknown stage \"" + stage.as_string() + "\"");
     out |= 1U << static_cast<unsigned>(at - kStages.begin());
   }
   return static_cast<std::uint8_t>(out);
@@ -107,8 +109,8 @@ Result<AuditPolicy::Rule> AuditPolicy::parse_rule(const Value& document, std::ui
   Rule rule;
   const auto level = std::find(kLevels.begin(), kLevels.end(), document["level"].as_string());
   if (level == kLevels.end()) {
-    return wrong("level \"" + document["level"].as_string() +
-                 "\": expected None, Metadata, Request or RequestResponse");
+    return invalid_policy("level \"" + document["level"].as_string() +
+                          "\": expected None, Metadata, Request or RequestResponse");
   }
   rule.verdict.level = static_cast<AuditLevel>(level - kLevels.begin());
   SKIFF_TRY(const std::uint8_t own, read_stages(document["omitStages"]));
@@ -121,21 +123,21 @@ Result<AuditPolicy::Rule> AuditPolicy::parse_rule(const Value& document, std::ui
   rule.urls = strings(document["nonResourceURLs"]);
   for (const Value& r : document["resources"].items()) {
     if (!r["resourceNames"].empty() && r["resources"].empty()) {
-      return wrong("resourceNames requires resources");
+      return invalid_policy("resourceNames requires resources");
     }
     rule.resources.push_back(
         {r["group"].as_string(), strings(r["resources"]), strings(r["resourceNames"])});
   }
   if (!rule.urls.empty() && (!rule.resources.empty() || !rule.namespaces.empty())) {
-    return wrong("a rule cannot have both resources and nonResourceURLs");
+    return invalid_policy("a rule cannot have both resources and nonResourceURLs");
   }
   for (const std::string& url : rule.urls) {
     const std::size_t star = url.find('*');
     const bool good = url == "*" || (url.starts_with('/') &&
                                      (star == std::string::npos || star == url.size() - 1));
     if (!good)
-      return wrong("nonResourceURL \"" + url +
-                   "\": must start with / and may only have * at the end");
+      return invalid_policy("nonResourceURL \"" + url +
+                            "\": must start with / and may only have * at the end");
   }
   return rule;
 }
@@ -143,9 +145,9 @@ Result<AuditPolicy::Rule> AuditPolicy::parse_rule(const Value& document, std::ui
 Result<AuditPolicy> AuditPolicy::parse(const Value& document) {
   const std::string& version = document["apiVersion"].as_string();
   if (document["kind"].as_string() != "Policy" || version != "audit.k8s.io/v1") {
-    return wrong("expected a document of kind Policy in audit.k8s.io/v1");
+    return invalid_policy("expected a document of kind Policy in audit.k8s.io/v1");
   }
-  if (document["rules"].empty()) return wrong("at least one rule is required");
+  if (document["rules"].empty()) return invalid_policy("at least one rule is required");
   SKIFF_TRY(const std::uint8_t omitted, read_stages(document["omitStages"]));
   const bool managed = document["omitManagedFields"].as_bool();
   AuditPolicy out;

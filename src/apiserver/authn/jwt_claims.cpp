@@ -7,13 +7,13 @@ namespace {
 using api::Value;
 using api::cel::Program;
 
-Error wrong(const std::string& field, const std::string& reason) {
+Error invalid_config(const std::string& field, const std::string& reason) {
   return {Code::bad_request, field + ": " + reason};
 }
 
 Result<Program> compile(const std::string& text, const std::string& field, const char* variable) {
   auto program = Program::compile(text, {variable});
-  if (!program) return wrong(field, program.error().message);
+  if (!program) return invalid_config(field, program.error().message);
   return program;
 }
 
@@ -63,14 +63,14 @@ Result<ClaimRules::Mapping> ClaimRules::Mapping::parse(const Value& document,
   out.prefix = document["prefix"].as_string();
   const std::string& text = document["expression"].as_string();
   if (!out.claim.empty() && !text.empty()) {
-    return wrong(field, "claim and expression cannot both be set");
+    return invalid_config(field, "claim and expression cannot both be set");
   }
   if (!out.claim.empty() && !document["prefix"].is_string() && field != "claimMappings.uid") {
-    return wrong(field + ".prefix", "required when claim is set; it may be \"\"");
+    return invalid_config(field + ".prefix", "required when claim is set; it may be \"\"");
   }
   if (!text.empty() && !out.prefix.empty()) {
-    return wrong(field + ".prefix",
-                 "cannot be set with expression; add the prefix in the expression");
+    return invalid_config(field + ".prefix",
+                          "cannot be set with expression; add the prefix in the expression");
   }
   if (!text.empty()) {
     SKIFF_TRY(out.expression, compile(text, field + ".expression", "claims"));
@@ -91,7 +91,7 @@ Result<std::vector<ClaimRules::Rule>> ClaimRules::parse_rules(const Value& rules
     rule.text = one["expression"].as_string();
     rule.message = one["message"].as_string();
     if (rule.claim.empty() == rule.text.empty()) {
-      return wrong(place, "exactly one of claim and expression is required");
+      return invalid_config(place, "exactly one of claim and expression is required");
     }
     if (!rule.text.empty()) {
       SKIFF_TRY(rule.expression, compile(rule.text, place + ".expression", variable));
@@ -106,9 +106,10 @@ static Result<void> check_email(const Value& document) {
   const std::string& text = document["claimMappings"]["username"]["expression"].as_string();
   const bool uses = text.find("claims.email") != std::string::npos;
   if (!uses || api::to_json(document).find("claims.email_verified") != std::string::npos) return {};
-  return wrong("claimMappings.username.expression",
-               "claims.email is used, so claims.email_verified must also be checked here, in "
-               "claimMappings.extra or in claimValidationRules");
+  return invalid_config(
+      "claimMappings.username.expression",
+      "claims.email is used, so claims.email_verified must also be checked here, in "
+      "claimMappings.extra or in claimValidationRules");
 }
 
 Result<ClaimRules> ClaimRules::parse(const Value& document) {
@@ -116,7 +117,7 @@ Result<ClaimRules> ClaimRules::parse(const Value& document) {
   ClaimRules out;
   SKIFF_TRY(out.username_, Mapping::parse(mappings["username"], "claimMappings.username"));
   if (out.username_.claim.empty() && !out.username_.expression) {
-    return wrong("claimMappings.username", "claim or expression is required");
+    return invalid_config("claimMappings.username", "claim or expression is required");
   }
   SKIFF_TRY(out.groups_, Mapping::parse(mappings["groups"], "claimMappings.groups"));
   SKIFF_TRY(out.uid_, Mapping::parse(mappings["uid"], "claimMappings.uid"));
@@ -126,12 +127,12 @@ Result<ClaimRules> ClaimRules::parse(const Value& document) {
     const std::string field = "claimMappings.extra[" + key + "]";
     const std::size_t slash = key.find('/');
     if (slash == std::string::npos || slash == 0 || slash + 1 == key.size()) {
-      return wrong(field, "must be a domain-prefixed key, such as example.org/team");
+      return invalid_config(field, "must be a domain-prefixed key, such as example.org/team");
     }
     const std::string domain = key.substr(0, slash);
     if (domain == "kubernetes.io" || domain == "k8s.io" || domain.ends_with(".kubernetes.io") ||
         domain.ends_with(".k8s.io")) {
-      return wrong(field, "the domains k8s.io and kubernetes.io are reserved");
+      return invalid_config(field, "the domains k8s.io and kubernetes.io are reserved");
     }
     SKIFF_TRY(Program program, compile(extra["valueExpression"].as_string(), field, "claims"));
     out.extra_.emplace_back(key, std::move(program));

@@ -90,12 +90,15 @@ Value review_request(const registry::User& user, const Attributes& a) {
 }  // namespace
 
 TokenWebhook::TokenWebhook(Env env, client::ClusterAccess access, std::string version,
-                           Duration keep)
-    : env_(env), client_(env, std::move(access)), version_(std::move(version)), keep_(keep) {}
+                           Duration cache_ttl)
+    : env_(env),
+      client_(env, std::move(access)),
+      version_(std::move(version)),
+      cache_ttl_(cache_ttl) {}
 
 Task<Result<registry::User>> TokenWebhook::authenticate(std::string token) {
   const std::string key = pki::sha256(token);  // the cache must not hold tokens
-  if (const auto* known = known_.find(key, env_.clock->now())) co_return *known;
+  if (const auto* known = cache_.find(key, env_.clock->now())) co_return *known;
   Value review;
   const auto request = api::edit<authenticationv1::TokenReview>(review);
   request.set_kind("TokenReview").set_api_version("authentication.k8s.io/" + version_).metadata();
@@ -109,7 +112,7 @@ Task<Result<registry::User>> TokenWebhook::authenticate(std::string token) {
   const auto status = authenticationv1::TokenReview(*response).status();
   if (!status.authenticated()) co_return Error{Code::unauthorized, status.error()};
   registry::User user = user_of(status.user());
-  if (keep_ > Duration::zero()) known_.add(key, env_.clock->now() + keep_, user);
+  if (cache_ttl_ > Duration::zero()) cache_.add(key, env_.clock->now() + cache_ttl_, user);
   co_return user;
 }
 
@@ -148,7 +151,7 @@ std::optional<Authorization> AccessWebhook::decide_locally(const User& user,
                                                            const Attributes& a) const {
   const Value spec = review_request(user, a);
   if (const auto decided = precheck(spec)) return Authorization{*decided, ""};
-  if (const auto* known = known_.find(api::to_json(spec), env_.clock->now())) return *known;
+  if (const auto* known = cache_.find(api::to_json(spec), env_.clock->now())) return *known;
   return std::nullopt;
 }
 
@@ -167,9 +170,9 @@ Task<Authorization> AccessWebhook::call(const User* user, const Attributes* a) {
   if (status.allowed()) result.decision = Decision::allow;
   if (status.denied()) result.decision = Decision::deny;
   result.reason = status.reason();
-  const Duration keep = result.allowed() ? options_.authorized_ttl : options_.unauthorized_ttl;
-  if (keep > Duration::zero() && key.size() <= kMaxKey) {
-    known_.add(key, env_.clock->now() + keep, result);
+  const Duration cache_ttl = result.allowed() ? options_.authorized_ttl : options_.unauthorized_ttl;
+  if (cache_ttl > Duration::zero() && key.size() <= kMaxKey) {
+    cache_.add(key, env_.clock->now() + cache_ttl, result);
   }
   co_return result;
 }

@@ -34,15 +34,15 @@ class ResponseCache {
 class TokenWebhook {
  public:
   // `version`: of authentication.k8s.io, "v1" or "v1beta1".
-  TokenWebhook(Env env, client::ClusterAccess access, std::string version, Duration keep);
+  TokenWebhook(Env env, client::ClusterAccess access, std::string version, Duration cache_ttl);
   Task<Result<registry::User>> authenticate(std::string token);
 
  private:
   Env env_;
   KubeconfigWebhook client_;
   std::string version_;
-  Duration keep_;
-  ResponseCache<registry::User> known_;
+  Duration cache_ttl_;
+  ResponseCache<registry::User> cache_;
 };
 
 struct AccessWebhookOptions {
@@ -71,7 +71,7 @@ class AccessWebhook {
   Env env_;
   KubeconfigWebhook client_;
   AccessWebhookOptions options_;
-  ResponseCache<Authorization> known_;
+  ResponseCache<Authorization> cache_;
 };
 
 }  // namespace skiff::apiserver

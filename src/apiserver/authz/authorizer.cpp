@@ -40,7 +40,7 @@ bool Authorizer::allows_node(const User& user, const Attributes& a) {
   if (!a.is_resource && a.path == "/skiff/v1/tunnel") return true;
   const std::vector<PolicyRule>* rules = rbac_.role(true, "", "system:node");
   const auto allows = [&](const PolicyRule& rule) { return rule.allows(a); };
-  return rules && std::ranges::any_of(*rules, allows) && nodes_.applies_to(node, a);
+  return rules && std::ranges::any_of(*rules, allows) && nodes_.is_related(node, a);
 }
 
 std::optional<Authorization> Authorizer::consult(const Member& member, const User& user,

@@ -28,7 +28,9 @@ api::ObjectPtr find_object(const store::Store& store, std::string_view group,
   return item ? registry::object_of(*item) : nullptr;
 }
 
-bool reads(const Attributes& a) { return a.verb == "get" || a.verb == "list" || a.verb == "watch"; }
+bool is_read(const Attributes& a) {
+  return a.verb == "get" || a.verb == "list" || a.verb == "watch";
+}
 
 }  // namespace
 
@@ -101,34 +103,34 @@ bool NodeAuthorizer::uses(const std::string& node, std::string_view kind, const 
   return refresh(node).count.contains(std::string(kind) + "/" + ns + "/" + name);
 }
 
-bool NodeAuthorizer::own_pod(const std::string& node, const Attributes& a) const {
+bool NodeAuthorizer::is_own_pod(const std::string& node, const Attributes& a) const {
   const api::ObjectPtr pod = find_object(store_, "", "pods", a.ns, a.name);
   if (pod && corev1::Pod(pod->root()).spec().node_name() == node) return true;
   // Here a name can match in every namespace, or a pod that is created later.
-  if (a.verb == "list" || a.verb == "watch") return a.node_name == node || has_policies();
+  if (a.verb == "list" || a.verb == "watch") return a.node_name == node || has_network_policies();
   // Access to a nonexistent pod is allowed, so that the response is NotFound.
   return a.name.empty() ? a.verb == "create" : !pod;
 }
 
 // NetworkPolicies select pods on any node, so nodes may read all pods if a policy exists.
-bool NodeAuthorizer::has_policies() const {
+bool NodeAuthorizer::has_network_policies() const {
   const auto page = store_.range(store::Range::prefix("/networking.k8s.io/networkpolicies/"), 1);
   return page && !page->items.empty();
 }
 
 // A node manages the local-path volumes on its disk, and reads the volumes that its pods use.
-bool NodeAuthorizer::own_volume(const std::string& node, const Attributes& a) {
+bool NodeAuthorizer::may_access_volume(const std::string& node, const Attributes& a) {
   if (a.node_name == node) return true;
   const api::ObjectPtr object = find_object(store_, "", "persistentvolumes", "", a.name);
   if (!object) return false;
   const corev1::PersistentVolume volume(object->root());
   if (volume.metadata().labels()[kVolumeNodeLabel] == node) return true;
   const auto claim = volume.spec().claim_ref();
-  return reads(a) && uses(node, "persistentvolumeclaims", claim.namespace_(), claim.name());
+  return is_read(a) && uses(node, "persistentvolumeclaims", claim.namespace_(), claim.name());
 }
 
-bool NodeAuthorizer::volumes_secret(const std::string& node, const std::string& ns,
-                                    const std::string& name) {
+bool NodeAuthorizer::is_volume_secret(const std::string& node, const std::string& ns,
+                                      const std::string& name) {
   constexpr std::string_view kClaims = "persistentvolumeclaims/";
   if (ns.empty() || name.empty()) return false;
   for (const auto& [what, count] : refresh(node).count) {
@@ -146,27 +148,27 @@ bool NodeAuthorizer::volumes_secret(const std::string& node, const std::string& 
   return false;
 }
 
-bool NodeAuthorizer::applies_to_core(const std::string& node, const Attributes& a) {
+bool NodeAuthorizer::is_related_in_core_group(const std::string& node, const Attributes& a) {
   const std::string& kind = a.resource;
-  if (kind == "pods") return own_pod(node, a);
+  if (kind == "pods") return is_own_pod(node, a);
   // Every node needs routes to all others.
-  if (kind == "nodes") return reads(a) || a.verb == "create" || a.name == node;
-  if (kind == "persistentvolumes") return own_volume(node, a);
+  if (kind == "nodes") return is_read(a) || a.verb == "create" || a.name == node;
+  if (kind == "persistentvolumes") return may_access_volume(node, a);
   if (kind == "secrets") {
-    return uses(node, kind, a.ns, a.name) || volumes_secret(node, a.ns, a.name) ||
+    return uses(node, kind, a.ns, a.name) || is_volume_secret(node, a.ns, a.name) ||
            is_needed_by_ingress(store_, a.ns, a.name);
   }
   // Configures each node's DNS server.
-  if (kind == "configmaps" && a.ns == "kube-system" && a.name == "kube-dns") return reads(a);
+  if (kind == "configmaps" && a.ns == "kube-system" && a.name == "kube-dns") return is_read(a);
   if (kind == "configmaps" || kind == "serviceaccounts" || kind == "persistentvolumeclaims") {
     return uses(node, kind, a.ns, a.name);
   }
   return true;
 }
 
-bool NodeAuthorizer::applies_to(const std::string& node, const Attributes& a) {
+bool NodeAuthorizer::is_related(const std::string& node, const Attributes& a) {
   const std::string& kind = a.resource;
-  if (a.group.empty()) return applies_to_core(node, a);
+  if (a.group.empty()) return is_related_in_core_group(node, a);
   if (a.group == "coordination.k8s.io") {
     // Unread changes keep old versions of pods in memory, so read them with every heartbeat.
     if (nodes_.contains(node)) refresh(node);
@@ -174,13 +176,13 @@ bool NodeAuthorizer::applies_to(const std::string& node, const Attributes& a) {
   }
   if (a.group == "storage.k8s.io") {
     if (kind == "csinodes") return a.name == node || a.verb == "create";
-    if (kind != "volumeattachments") return reads(a);
+    if (kind != "volumeattachments") return is_read(a);
     const api::ObjectPtr attachment = find_object(store_, a.group, kind, "", a.name);
-    return attachment && reads(a) &&
+    return attachment && is_read(a) &&
            api::storagev1::VolumeAttachment(attachment->root()).spec().node_name() == node;
   }
   if (a.group == "resource.k8s.io") {
-    if (kind == "resourceclaims") return reads(a) && uses(node, kind, a.ns, a.name);
+    if (kind == "resourceclaims") return is_read(a) && uses(node, kind, a.ns, a.name);
     if (a.node_name == node) return true;
     const api::ObjectPtr slice = find_object(store_, a.group, kind, "", a.name);
     return slice && api::resourcev1::ResourceSlice(slice->root()).spec().node_name() == node;

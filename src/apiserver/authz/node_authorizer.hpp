@@ -30,12 +30,13 @@ class NodeAuthorizer {
   static std::string node_of(const registry::User& user);
 
   // Returns true if the requested object is related to `node`. A role must already allow the kind.
-  bool applies_to(const std::string& node, const Attributes& a);
+  bool is_related(const std::string& node, const Attributes& a);
 
   // Checks that `node` may make this change. `of_server` means that it is this server's own node,
   // which may label itself as such.
-  static Result<void> permit(store::Store& store, AccessChecks& checks, const std::string& node,
-                             const registry::AdmissionRequest& request, bool of_server);
+  static Result<void> check_write(store::Store& store, AccessChecks& checks,
+                                  const std::string& node,
+                                  const registry::AdmissionRequest& request, bool of_server);
 
  private:
   // The pods of one node and the objects they use ("secrets/NAMESPACE/NAME"). Built on first use,
@@ -50,12 +51,12 @@ class NodeAuthorizer {
   static void apply(Uses& uses, const store::Item& pod, bool erased);
   bool uses(const std::string& node, std::string_view kind, const std::string& ns,
             const std::string& name);
-  bool own_pod(const std::string& node, const Attributes& a) const;
-  bool has_policies() const;
-  bool own_volume(const std::string& node, const Attributes& a);
-  bool applies_to_core(const std::string& node, const Attributes& a);
+  bool is_own_pod(const std::string& node, const Attributes& a) const;
+  bool has_network_policies() const;
+  bool may_access_volume(const std::string& node, const Attributes& a);
+  bool is_related_in_core_group(const std::string& node, const Attributes& a);
   // Whether a volume of this node's pods names the Secret, for its storage driver.
-  bool volumes_secret(const std::string& node, const std::string& ns, const std::string& name);
+  bool is_volume_secret(const std::string& node, const std::string& ns, const std::string& name);
 
   store::Store& store_;
   std::unordered_map<std::string, Uses> nodes_;

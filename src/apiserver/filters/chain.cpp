@@ -36,7 +36,7 @@ Task<void> FilterChain::handle(http::Request request, http::Exchange& exchange) 
   set_route_attributes(c);
   c.audit_id = audit_id_of(c.request, *env_.random);
   if (registry_.options().shared || uses_remote_auth()) {
-    return with_waiting_auth(std::move(context), &exchange);
+    return with_async_auth(std::move(context), &exchange);
   }
   Result<void> allowed = check_locally(c);
   return with_audit(std::move(context), &exchange, std::move(allowed));
@@ -98,8 +98,8 @@ Task<Result<void>> FilterChain::check_consistently(Context* c) {
   co_return allowed;
 }
 
-Task<void> FilterChain::with_waiting_auth(std::unique_ptr<Context> context,
-                                          http::Exchange* exchange) {
+Task<void> FilterChain::with_async_auth(std::unique_ptr<Context> context,
+                                        http::Exchange* exchange) {
   Result<void> allowed;
   if (registry_.options().shared && has_credentials(context->request)) {
     allowed = co_await check_consistently(context.get());

@@ -38,7 +38,7 @@ class FilterChain {
   Task<Result<void>> recheck_access(Context* c);
   // The same with several servers, after a read barrier if the request needs one.
   Task<Result<void>> check_consistently(Context* c);
-  Task<void> with_waiting_auth(std::unique_ptr<Context> context, http::Exchange* exchange);
+  Task<void> with_async_auth(std::unique_ptr<Context> context, http::Exchange* exchange);
   // A rejection is passed along in `allowed`, so that it is audited too.
   Task<void> with_audit(std::unique_ptr<Context> context, http::Exchange* exchange,
                         Result<void> allowed);

@@ -38,7 +38,7 @@ Result<Attributes> account_of(std::string_view user) {
 }
 
 // Each name, group, UID and extra value is authorized separately.
-Result<std::vector<Attributes>> grants_for(const User& user) {
+Result<std::vector<Attributes>> required_permissions(const User& user) {
   std::vector<Attributes> out;
   if (user.name.starts_with(kAccount)) {
     SKIFF_TRY(Attributes account, account_of(user.name));
@@ -108,7 +108,7 @@ Result<UserPtr> impersonate(const Context& c, AccessChecks& checks) {
     return Error{Code::bad_request,
                  "requested a group, uid or extra to impersonate without a user"};
   }
-  SKIFF_TRY(const std::vector<Attributes> grants, grants_for(*user));
+  SKIFF_TRY(const std::vector<Attributes> grants, required_permissions(*user));
   if (allowed_for_request(checks, *real, *user, grants, attributes_of(c))) {
     if (user->name.starts_with(kNode)) user->groups = {"system:nodes"};
   } else {

@@ -28,7 +28,7 @@ std::vector<std::size_t> FairQueues::hand(std::uint64_t flow) const {
   return cards;
 }
 
-bool FairQueues::push(Waiting* one, bool force) {
+bool FairQueues::push(QueuedRequest* one, bool force) {
   std::size_t best = 0;
   bool first = true;
   for (const std::size_t q : hand(one->flow)) {
@@ -62,14 +62,14 @@ std::size_t FairQueues::next_queue() const {
   return best;
 }
 
-Waiting* FairQueues::next() const {
+QueuedRequest* FairQueues::next() const {
   return size_ == 0 ? nullptr : queues_[next_queue()].waiting.front();
 }
 
 void FairQueues::pop() {
   last_ = next_queue();
   Queue& queue = queues_[last_];
-  const Waiting* one = queue.waiting.front();
+  const QueuedRequest* one = queue.waiting.front();
   queue.waiting.pop_front();
   now_ = std::max(now_, queue.start);
   queue.start += one->seats;
@@ -77,7 +77,7 @@ void FairQueues::pop() {
   --size_;
 }
 
-void FairQueues::remove(Waiting* one) {
+void FairQueues::remove(QueuedRequest* one) {
   Queue& queue = queues_[one->queue];
   const auto at = std::find(queue.waiting.begin(), queue.waiting.end(), one);
   if (at == queue.waiting.end()) return;

@@ -10,7 +10,7 @@
 namespace skiff::apiserver {
 
 // A queued request. Owned by the waiting task, which must remove it if it stops waiting.
-struct Waiting {
+struct QueuedRequest {
   std::uint64_t flow = 0;  // hash of the flow identifier
   int seats = 1;
   std::size_t queue = 0;  // set by push()
@@ -28,13 +28,13 @@ class FairQueues {
   explicit FairQueues(Shape shape);
 
   // Adds to the flow's shortest queue. Returns false if that is full and `force` is not set.
-  bool push(Waiting* one, bool force = false);
+  bool push(QueuedRequest* one, bool force = false);
   // Returns the next request without removing it, or null if none is queued.
-  Waiting* next() const;
+  QueuedRequest* next() const;
   // Removes next() and charges its flow.
   void pop();
   // Removes a request that stopped waiting.
-  void remove(Waiting* one);
+  void remove(QueuedRequest* one);
 
   std::size_t size() const noexcept { return size_; }
   bool empty() const noexcept { return size_ == 0; }
@@ -44,7 +44,7 @@ class FairQueues {
 
  private:
   struct Queue {
-    std::deque<Waiting*> waiting;
+    std::deque<QueuedRequest*> waiting;
     std::int64_t start = 0;  // virtual time at which its next request begins
     std::int64_t seats = 0;  // seats of the queued requests
   };

@@ -16,8 +16,8 @@ constexpr std::size_t kBytesPerSeat = 100'000;
 constexpr int kMaxSeats = 10;
 // A turn of the loop that lasts longer than this has too much in it.
 constexpr Duration kSlowIteration = 10ms;
-constexpr int kMany = 16;                 // requests after which the loop is looked at
-constexpr int kUnlimitedSeats = 1 << 12;  // an allowance that has grown so far is no limit
+constexpr int kStartsPerLatencyCheck = 16;  // requests
+constexpr int kUnlimitedSeats = 1 << 12;    // at this size, the allowance is lifted
 
 int percent(int of, int percent) {
   return static_cast<int>(std::lround(static_cast<double>(of) * percent / 100));
@@ -64,9 +64,10 @@ void Seats::divide(int total, std::vector<PriorityLevel*> levels) {
   for (PriorityLevel* l : levels) {
     l->nominal = shares == 0 ? 0 : static_cast<int>(std::ceil(total * l->shares / shares));
     l->guaranteed = l->nominal - percent(l->nominal, l->lendable_percent);
-    l->most = l->borrowing_percent < 0 ? l->nominal + total
-                                       : l->nominal + percent(l->nominal, l->borrowing_percent);
-    l->there = true;
+    l->max_seats = l->borrowing_percent < 0
+                       ? l->nominal + total
+                       : l->nominal + percent(l->nominal, l->borrowing_percent);
+    l->configured = true;
     total_ += l->nominal;
     reserved_ += std::max(l->in_use, l->guaranteed);
   }
@@ -76,21 +77,21 @@ void Seats::divide(int total, std::vector<PriorityLevel*> levels) {
 bool Seats::available(const PriorityLevel& level, int seats) const {
   if (level.exempt || level.in_use == 0) return true;
   const int wanted = level.in_use + seats;
-  if (wanted > level.most) return false;
+  if (wanted > level.max_seats) return false;
   const int others = reserved_ - std::max(level.in_use, level.guaranteed);
   return wanted <= level.guaranteed || others + wanted <= total_;
 }
 
 void Seats::take(PriorityLevel& level, int seats) {
-  if (level.there) reserved_ -= std::max(level.in_use, level.guaranteed);
+  if (level.configured) reserved_ -= std::max(level.in_use, level.guaranteed);
   level.in_use += seats;
-  if (level.there) reserved_ += std::max(level.in_use, level.guaranteed);
+  if (level.configured) reserved_ += std::max(level.in_use, level.guaranteed);
 }
 
 void Seats::release(PriorityLevel& level, int seats) { take(level, -seats); }
 
 // One that waits. Lives in the frame of enter().
-struct FlowControl::Ticket : Waiting {
+struct FlowControl::Ticket : QueuedRequest {
   Ticket(Executor executor, const Schema* s) : schema(s), called(executor) {}
   const Schema* schema;
   Signal called;
@@ -123,7 +124,10 @@ class FlowControl::Waits {
 };
 
 FlowControl::FlowControl(Env env, registry::Registry& registry, Options options)
-    : env_(env), options_(options), changes_(registry.store(), kPrefix), many_(env.executor) {}
+    : env_(env),
+      options_(options),
+      changes_(registry.store(), kPrefix),
+      check_latency_(env.executor) {}
 
 FlowControl::~FlowControl() = default;
 
@@ -176,7 +180,7 @@ void FlowControl::rebuild() {
   std::swap(levels_, levels);
   for (const auto& [name, level] : levels) {
     if (levels_.contains(name)) continue;
-    level->there = false;
+    level->configured = false;
     while (!level->waiting->empty()) admit(*level);  // they would never be dispatched otherwise
   }
   std::sort(schemas.begin(), schemas.end(), [](const FlowSchema& a, const FlowSchema& b) {
@@ -188,7 +192,7 @@ void FlowControl::rebuild() {
   schemas_.clear();
   for (FlowSchema& rules : schemas) {
     // Those whose level does not exist match nothing.
-    if (levels_.contains(rules.level)) schemas_.push_back(connect(std::move(rules)));
+    if (levels_.contains(rules.level)) schemas_.push_back(make_schema(std::move(rules)));
   }
   if (!env_.metrics) return;
   for (const PriorityLevel* l : all) {
@@ -199,7 +203,7 @@ void FlowControl::rebuild() {
   }
 }
 
-FlowControl::SchemaPtr FlowControl::connect(FlowSchema rules) const {
+FlowControl::SchemaPtr FlowControl::make_schema(FlowSchema rules) const {
   auto schema = std::make_shared<Schema>();
   schema->level = levels_.find(rules.level)->second;
   schema->rules = std::move(rules);
@@ -235,7 +239,7 @@ FlowControl::SchemaPtr FlowControl::classify(const registry::User& user, const R
 
 void FlowControl::begin(const Schema& schema, int seats) {
   seats_.take(*schema.level, seats);
-  if (++begun_ == kMany) many_.notify_all();
+  if (++started_ == kStartsPerLatencyCheck) check_latency_.notify_all();
   if (!schema.dispatched) return;
   schema.dispatched->add();
   schema.executing->add(1);
@@ -244,7 +248,7 @@ void FlowControl::begin(const Schema& schema, int seats) {
 FlowControl::Seat FlowControl::try_enter(const SchemaPtr& schema, int seats) {
   PriorityLevel& level = *schema->level;
   if (!level.exempt) {
-    const bool turn = !level.queues || allowance_ == 0 || begun_ < allowance_;
+    const bool turn = !level.queues || allowance_ == 0 || started_ < allowance_;
     if (!turn || !level.waiting->empty() || !seats_.available(level, seats)) return {};
   }
   begin(*schema, seats);
@@ -272,7 +276,8 @@ Task<Result<FlowControl::Seat>> FlowControl::enter(SchemaPtr schema, std::uint64
   Ticket ticket(env_.executor, schema.get());
   ticket.flow = flow;
   ticket.seats = seats;
-  // A queue may only be full when the level has no seat: time is short for a moment at most.
+  // The queue length applies only while the level has no seat, because a wait for the event loop is
+  // short.
   const bool only_time = seats_.available(*level, seats);
   if (!level->waiting->push(&ticket, only_time)) co_return reject(*schema, "queue-full");
   if (level->waiting->size() == 1) level->turns = std::max(level->turns, turns_);
@@ -298,7 +303,7 @@ void FlowControl::leave(const Schema& schema, int seats) {
 PriorityLevel* FlowControl::next_level() {
   PriorityLevel* best = nullptr;
   for (const auto& [name, level] : levels_) {
-    const Waiting* one = level->waiting->next();
+    const QueuedRequest* one = level->waiting->next();
     if (!one || !seats_.available(*level, one->seats)) continue;
     if (!best || level->turns < best->turns) best = level.get();
   }
@@ -317,7 +322,7 @@ void FlowControl::admit(PriorityLevel& level) {
 }
 
 void FlowControl::dispatch() {
-  while (allowance_ == 0 || begun_ < allowance_) {
+  while (allowance_ == 0 || started_ < allowance_) {
     PriorityLevel* level = next_level();
     if (!level) return;
     admit(*level);
@@ -325,27 +330,27 @@ void FlowControl::dispatch() {
 }
 
 int FlowControl::seats_of_list(const Schema& schema, const std::string& resource) const {
-  const auto at = weights_.find(resource);
-  if (at == weights_.end()) return 1;
+  const auto at = list_bytes_.find(resource);
+  if (at == list_bytes_.end()) return 1;
   const int wide = static_cast<int>(std::min<std::size_t>(at->second / kBytesPerSeat, kMaxSeats));
   return std::clamp(wide, 1, std::max(schema.level->nominal / 6, 1));
 }
 
 void FlowControl::record_list(const std::string& resource, std::size_t bytes) {
-  weights_[resource] = bytes;
+  list_bytes_[resource] = bytes;
 }
 
 // A turn is all that runs while this task goes once through the loop's queue.
 Task<void> FlowControl::pace() {
   for (;;) {
-    while (allowance_ == 0 && begun_ < kMany) co_await many_.wait();
-    begun_ = 0;
+    while (allowance_ == 0 && started_ < kStartsPerLatencyCheck) co_await check_latency_.wait();
+    started_ = 0;
     dispatch();
     const TimePoint before = env_.clock->now();
     co_await yield();
     const Duration turn = env_.clock->now() - before;
     if (turn > kSlowIteration) {
-      allowance_ = std::max(1, static_cast<int>(begun_ * (kSlowIteration / 2) / turn));
+      allowance_ = std::max(1, static_cast<int>(started_ * (kSlowIteration / 2) / turn));
     } else {
       allowance_ = allowance_ >= kUnlimitedSeats ? 0 : allowance_ * 2;
     }

@@ -32,9 +32,9 @@ struct PriorityLevel {
   // Limits in seats. The nominal limits of all levels add up to the server's total.
   int nominal = 0;
   int guaranteed = 0;  // never lent
-  int most = 0;        // including borrowed seats
+  int max_seats = 0;   // including borrowed seats
 
-  bool there = false;  // false once deleted; kept until its last request ends
+  bool configured = false;  // false once deleted; kept until its last request ends
   int in_use = 0;
   std::int64_t turns = 0;  // share-weighted dispatches under contention; the lowest goes next
   std::unique_ptr<FairQueues> waiting;
@@ -45,7 +45,7 @@ struct PriorityLevel {
 // The seats of all levels together. Pure.
 class Seats {
  public:
-  // Divides `total` by the levels' shares and takes over what is in use.
+  // Divides `total` by the levels' shares. Seats that are in use stay taken.
   void divide(int total, std::vector<PriorityLevel*> levels);
   // Returns true if `level` can take `seats` more without using other levels' guaranteed seats.
   bool available(const PriorityLevel& level, int seats) const;
@@ -121,7 +121,7 @@ class FlowControl {
   void refresh();
   void apply(const store::Item& item, bool erased);
   void rebuild();
-  SchemaPtr connect(FlowSchema rules) const;
+  SchemaPtr make_schema(FlowSchema rules) const;
   void leave(const Schema& schema, int seats);
   void dispatch();
   void admit(PriorityLevel& level);
@@ -137,13 +137,14 @@ class FlowControl {
   std::map<std::string, std::shared_ptr<PriorityLevel>, std::less<>> levels_;
   std::vector<SchemaPtr> schemas_;  // in the order in which they are tried
   Seats seats_;
-  std::map<std::string, std::size_t, std::less<>> weights_;  // bytes of the last list, by resource
+  std::map<std::string, std::size_t, std::less<>>
+      list_bytes_;  // bytes of the last list, by resource
 
   std::size_t waiting_ = 0;
   std::int64_t turns_ = 0;  // of the level that was last served
-  int begun_ = 0;           // requests started since the last latency check
+  int started_ = 0;         // requests started since the last latency check
   int allowance_ = 0;       // requests that may start per iteration; 0: no limit
-  Signal many_;             // wakes the latency check after many requests
+  Signal check_latency_;    // wakes the latency check after many requests
 };
 
 }  // namespace skiff::apiserver

@@ -12,9 +12,9 @@ namespace skiff::apiserver {
 struct FlowSchema {
   enum class Distinguisher : std::uint8_t { none, by_user, by_namespace };
   struct Subjects {
-    std::vector<std::string> users;   // "*": everybody
-    std::vector<std::string> groups;  // "*": everybody
-    // "system:serviceaccount:NAMESPACE:", with or without a name behind it.
+    std::vector<std::string> users;   // "*": all
+    std::vector<std::string> groups;  // "*": all
+    // "system:serviceaccount:NAMESPACE:", followed by the name unless all match.
     std::vector<std::string> accounts;
     bool contain(const registry::User& user) const;
   };

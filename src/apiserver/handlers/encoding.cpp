@@ -27,10 +27,10 @@ Task<Result<http::Buffers>> encode_objects(const Context* c, ResponseFormat form
   const Form& form = format.form;
   const bool as_stored =
       form.encoding == Encoding::json && form.shape == Shape::object && !form.pretty;
-  if (as_stored) co_return present(format, source);
+  if (as_stored) co_return encode_body(format, source);
   http::Buffers body;
   std::function<Result<void>()> step = [&]() -> Result<void> {
-    SKIFF_TRY(body, present(format, source));
+    SKIFF_TRY(body, encode_body(format, source));
     return {};
   };
   // A CRD may have any number of expensive columns.
@@ -102,11 +102,11 @@ Result<http::Response> computed_response(const Context& c, const registry::Listi
   SKIFF_TRY(const ResponseFormat p, response_format(c, now));
   http::Buffers body;
   if (c.info.name.empty()) {
-    SKIFF_TRY(body, present(p, listing));
+    SKIFF_TRY(body, encode_body(p, listing));
   } else if (listing.items.empty()) {
     return registry::not_found_error(*c.resource, c.info.name);
   } else {
-    SKIFF_TRY(body, present(p, listing.items.front()));
+    SKIFF_TRY(body, encode_body(p, listing.items.front()));
   }
   return http::Response::make(200, p.form.content_type(), std::move(body));
 }

@@ -15,7 +15,7 @@ Result<api::Value> parse_body(const http::Request& request, std::string_view kin
 // for documents, and on a worker thread if the body is large or may expand.
 Task<Result<void>> process_body(const Context* c, std::function<Result<void>()> step);
 
-// present() within the memory limit for responses, and on a worker thread if it is much work.
+// encode_body() within the memory limit for responses, and on a worker thread if it is much work.
 Task<Result<http::Buffers>> encode_response(const Context* c, ResponseFormat format,
                                             registry::ItemPtr item);
 Task<Result<http::Buffers>> encode_response(const Context* c, ResponseFormat format,

@@ -22,7 +22,7 @@ constexpr std::size_t kMaxPartBytes = 512 * 1024;  // of objects encoded in one 
 constexpr Duration kBusy = std::chrono::seconds(1);
 constexpr Duration kMaxWithoutLeader = std::chrono::seconds(3);  // longer than an election
 
-std::string_view opening(WatchEvent::Type type) {
+std::string_view event_prefix(WatchEvent::Type type) {
   switch (type) {
     case WatchEvent::Type::added:
       return R"({"type":"ADDED","object":)";
@@ -39,7 +39,7 @@ std::string_view opening(WatchEvent::Type type) {
 // The type alone, as protobuf's events have it.
 std::string_view name_of(WatchEvent::Type type) {
   constexpr std::size_t kBefore = sizeof(R"({"type":")") - 1;
-  const std::string_view text = opening(type).substr(kBefore);
+  const std::string_view text = event_prefix(type).substr(kBefore);
   return text.substr(0, text.find('"'));
 }
 
@@ -137,7 +137,7 @@ class WatchSession {
                           : http::Buffer(make()));
       return;
     }
-    out.push_back(http::Buffer::literal(opening(event.type)));
+    out.push_back(http::Buffer::literal(event_prefix(event.type)));
     for (http::Buffer& piece : encode_watch_event(response_format_, event, first_)) {
       out.push_back(std::move(piece));
     }

@@ -77,7 +77,7 @@ void add_embedded_headers(Dialect dialect, Value& schema) {
   }
 }
 
-Value kind_mark(const api::Resource& r, std::string_view kind) {
+Value group_version_kind(const api::Resource& r, std::string_view kind) {
   return Value::array(
       {Value::object({{"group", r.group}, {"kind", kind}, {"version", r.version}})});
 }
@@ -91,7 +91,7 @@ Value object_schema(Dialect dialect, const api::Resource& r) {
     add_embedded_headers(dialect, out);
     add_header(dialect, out.member("properties"), kObjectMeta);
   }
-  out.set("x-kubernetes-group-version-kind", kind_mark(r, r.kind));
+  out.set("x-kubernetes-group-version-kind", group_version_kind(r, r.kind));
   Value selectable = Value::array();
   for (const auto& s : r.custom->selectable) {
     selectable.push_back(Value::object({{"fieldPath", s.label}}));
@@ -111,7 +111,7 @@ Value list_schema(Dialect dialect, const api::Resource& r) {
   Value out = Value::object({{"type", "object"}, {"required", Value::array({"items"})}});
   out.set("description", std::string(r.custom->list_kind) + " is a list of " + std::string(r.kind));
   out.set("properties", std::move(properties));
-  out.set("x-kubernetes-group-version-kind", kind_mark(r, r.custom->list_kind));
+  out.set("x-kubernetes-group-version-kind", group_version_kind(r, r.custom->list_kind));
   return out;
 }
 

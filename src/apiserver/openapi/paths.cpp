@@ -231,7 +231,7 @@ std::string capitalized(std::string_view text) {
 }
 
 // "rbac.authorization.k8s.io" is known as rbacAuthorization.
-std::string group_word(std::string_view group) {
+std::string operation_group(std::string_view group) {
   if (group.empty()) return "core";
   const auto suffix = group.find(".k8s.io");
   return std::string(group.substr(0, suffix));
@@ -244,7 +244,7 @@ std::string operation_id(const api::Resource& r, const Operation& op, std::strin
   if (verb == "put") verb = "replace";
   if (verb == "post") verb = "create";
   std::string out = verb == "deletecollection" ? "delete" : std::string(verb);
-  out += capitalized(group_word(r.group)) + capitalized(r.version);
+  out += capitalized(operation_group(r.group)) + capitalized(r.version);
   if (verb == "connect") out += capitalized(op.method);
   if (verb == "deletecollection") out += "Collection";
   if (r.namespaced && !all_namespaces) out += "Namespaced";
@@ -259,7 +259,7 @@ Value operation(Dialect dialect, const api::Resource& r, const Operation& op,
   const api::Type* type = sub ? sub->type : r.type;
   Value out = Value::object({{"description", std::string(op.action) + " " + std::string(r.kind)}});
   out.set("operationId", operation_id(r, op, sub ? sub->name : "", all_namespaces));
-  std::string tag = group_word(r.group) + "_" + std::string(r.version);
+  std::string tag = operation_group(r.group) + "_" + std::string(r.version);
   out.set("tags", Value::array({std::move(tag)}));
   Value parameters = query_parameters(dialect, op);
   if (!parameters.empty()) out.set("parameters", std::move(parameters));

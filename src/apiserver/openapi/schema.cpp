@@ -76,7 +76,7 @@ Value wrapped(Dialect dialect, Value schema) {
   return Value::object({{"allOf", Value::array({std::move(schema)})}});
 }
 
-void add_list_marks(const Field& f, Value& out) {
+void add_list_extensions(const Field& f, Value& out) {
   if (f.list_type == api::ListType::map) {
     Value keys = Value::array();
     for (const std::string_view k : f.list_keys) keys.push_back(k);
@@ -87,8 +87,8 @@ void add_list_marks(const Field& f, Value& out) {
   }
 }
 
-void add_marks(const Field& f, Value& out) {
-  if (f.kind == Kind::list) add_list_marks(f, out);
+void add_extensions(const Field& f, Value& out) {
+  if (f.kind == Kind::list) add_list_extensions(f, out);
   if (!f.merge_key.empty()) out.set("x-kubernetes-patch-merge-key", f.merge_key);
   if (f.merge || f.retain_keys) {
     out.set("x-kubernetes-patch-strategy", f.merge && f.retain_keys ? "merge,retainKeys"
@@ -124,7 +124,7 @@ Value field_schema(Dialect dialect, const Field& f) {
     for (const std::string_view e : f.enums) list.push_back(e);
     out.set("enum", std::move(list));
   }
-  add_marks(f, out);
+  add_extensions(f, out);
   return out;
 }
 

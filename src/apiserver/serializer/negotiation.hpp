@@ -35,7 +35,7 @@ std::vector<MediaRange> parse_accept(std::string_view header);
 // used instead.
 Result<Form> negotiate(const http::Request& request, bool transforms = true, bool protobuf = false);
 
-// The body's encoding; unsupported_media for anything but JSON and YAML. No header means JSON.
+// The body's encoding; unsupported_media for an unknown type. No header means JSON.
 Result<Encoding> body_encoding(const http::Request& request);
 
 }  // namespace skiff::apiserver

@@ -1,5 +1,5 @@
 // Kubernetes' protobuf form of bodies, by the schema's field numbers: generated client libraries
-// speak it by default. ("Kubernetes Protobuf encoding" in API Concepts; the wire format is
+// use it by default. ("Kubernetes Protobuf encoding" in API Concepts; the wire format is
 // protobuf's, proto2.)
 #pragma once
 

@@ -24,7 +24,8 @@ std::string list_metadata(const registry::Listing& listing) {
   return api::to_json(metadata);
 }
 
-std::string head(std::string_view kind, std::string_view api_version, std::string_view metadata) {
+std::string list_prefix(std::string_view kind, std::string_view api_version,
+                        std::string_view metadata) {
   std::string out = R"({"kind":)";
   api::append_json(out, Value(kind));
   out += R"(,"apiVersion":)";
@@ -45,7 +46,7 @@ std::string list_kind(const api::Resource& resource) {
 
 // The prefix to strip from list items: kind and apiVersion, which encode() writes first and the
 // list already states. Custom resources keep them, as upstream.
-std::string opening_of(const api::Resource& resource) {
+std::string type_meta_prefix(const api::Resource& resource) {
   if (resource.custom) return "{";
   return R"({"kind":")" + std::string(resource.kind) + R"(","apiVersion":")" +
          api_version_of(resource) + R"(",)";
@@ -54,7 +55,8 @@ std::string opening_of(const api::Resource& resource) {
 void append_partial(std::string& out, const Form& form, std::string_view object) {
   const std::string_view metadata = scan::find(object, {"metadata"});
   charge_output(metadata.size());
-  out += head("PartialObjectMetadata", form.meta_version, metadata.empty() ? "{}" : metadata);
+  out +=
+      list_prefix("PartialObjectMetadata", form.meta_version, metadata.empty() ? "{}" : metadata);
   out += '}';
 }
 
@@ -99,7 +101,7 @@ void append_row(std::string& out, const ResponseFormat& p, const ItemPtr& item) 
 
 std::string table(const ResponseFormat& p, std::string_view metadata,
                   const std::vector<ItemPtr>& items, bool columns) {
-  std::string out = head("Table", p.form.meta_version, metadata);
+  std::string out = list_prefix("Table", p.form.meta_version, metadata);
   out += ',';
   if (columns) append_columns(out, *p.resource);
   if (!columns) out += R"("columnDefinitions":null,)";
@@ -118,20 +120,20 @@ std::string object_table(const ResponseFormat& p, const ItemPtr& item, bool colu
   return table(p, metadata, {item}, columns);
 }
 
-http::Buffers whole(std::string text) {
+http::Buffers owned_buffers(std::string text) {
   http::Buffers out;
   out.emplace_back(std::move(text));
   return out;
 }
 
-http::Buffers shared(const ItemPtr& item) {
+http::Buffers shared_buffers(const ItemPtr& item) {
   http::Buffers out;
   out.emplace_back(item, item->value);
   return out;
 }
 
 // Appends a newline, for output in terminals.
-http::Buffers line(http::Buffers body) {
+http::Buffers with_newline(http::Buffers body) {
   body.push_back(http::Buffer::literal("\n"));
   return body;
 }
@@ -156,26 +158,26 @@ http::Buffers encode_as(const Form& form, http::Buffers json) {
   charge_output(2 * http::total_size(json));  // the input and the output
   const auto parsed = api::parse_json(http::join(json), {.max_bytes = SIZE_MAX});
   if (!parsed) return json;
-  if (form.encoding == Encoding::yaml) return whole(api::to_yaml(*parsed));
+  if (form.encoding == Encoding::yaml) return owned_buffers(api::to_yaml(*parsed));
   if (form.encoding == Encoding::protobuf) {
     const api::Type* type =
         protobuf::type_of((*parsed)["apiVersion"].as_string(), (*parsed)["kind"].as_string());
-    return type ? whole(protobuf::write_body(*type, *parsed)) : http::Buffers();
+    return type ? owned_buffers(protobuf::write_body(*type, *parsed)) : http::Buffers();
   }
-  return whole(api::to_json(*parsed, 2) + "\n");
+  return owned_buffers(api::to_json(*parsed, 2) + "\n");
 }
 
-Result<http::Buffers> present(const ResponseFormat& p, const ItemPtr& item) {
+Result<http::Buffers> encode_body(const ResponseFormat& p, const ItemPtr& item) {
   switch (p.form.shape) {
     case Shape::object:
-      return encode_as(p.form, line(shared(item)));
+      return encode_as(p.form, with_newline(shared_buffers(item)));
     case Shape::table:
       if (!p.resource) return wrong_shape();
-      return encode_as(p.form, whole(object_table(p, item, true)));
+      return encode_as(p.form, owned_buffers(object_table(p, item, true)));
     case Shape::partial: {
       std::string out;
       append_partial(out, p.form, item->value);
-      return encode_as(p.form, whole(std::move(out)));
+      return encode_as(p.form, owned_buffers(std::move(out)));
     }
     case Shape::partial_list:
       return wrong_shape();
@@ -202,32 +204,32 @@ http::Buffers protobuf_list(const ResponseFormat& p, const registry::Listing& li
     charge_output(items.back().size());
   }
   const auto list_meta = api::parse_json(metadata);
-  return whole(protobuf::write_list(api_version, kind + "List", *list_meta, items));
+  return owned_buffers(protobuf::write_list(api_version, kind + "List", *list_meta, items));
 }
 
 }  // namespace
 
-Result<http::Buffers> present(const ResponseFormat& p, const registry::Listing& listing) {
+Result<http::Buffers> encode_body(const ResponseFormat& p, const registry::Listing& listing) {
   const std::string metadata = list_metadata(listing);
   if (p.form.encoding == Encoding::protobuf) return protobuf_list(p, listing, metadata);
   if (p.form.shape == Shape::table) {
-    return encode_as(p.form, whole(table(p, metadata, listing.items, true)));
+    return encode_as(p.form, owned_buffers(table(p, metadata, listing.items, true)));
   }
   if (p.form.shape == Shape::partial_list || p.form.shape == Shape::partial) {
-    std::string out = head("PartialObjectMetadataList", p.form.meta_version, metadata);
+    std::string out = list_prefix("PartialObjectMetadataList", p.form.meta_version, metadata);
     out += R"(,"items":[)";
     for (std::size_t i = 0; i < listing.items.size(); ++i) {
       if (i != 0) out += ',';
       append_partial(out, p.form, listing.items[i]->value);
     }
     out += "]}";
-    return encode_as(p.form, whole(std::move(out)));
+    return encode_as(p.form, owned_buffers(std::move(out)));
   }
   http::Buffers out;
   out.reserve(2 * listing.items.size() + 2);
-  out.emplace_back(head(list_kind(*p.resource), api_version_of(*p.resource), metadata) +
+  out.emplace_back(list_prefix(list_kind(*p.resource), api_version_of(*p.resource), metadata) +
                    R"(,"items":[)");
-  const std::string opening = opening_of(*p.resource);
+  const std::string opening = type_meta_prefix(*p.resource);
   for (std::size_t i = 0; i < listing.items.size(); ++i) {
     out.push_back(http::Buffer::literal(i == 0 ? "{" : ",{"));
     out.emplace_back(listing.items[i], without_kind(listing.items[i]->value, opening));
@@ -240,18 +242,18 @@ http::Buffers encode_watch_event(const ResponseFormat& p, const registry::WatchE
                                  bool columns) {
   const bool bookmark = event.type == registry::WatchEvent::Type::bookmark;
   if (p.form.shape == Shape::table) {
-    if (!bookmark) return whole(object_table(p, event.item, columns));
+    if (!bookmark) return owned_buffers(object_table(p, event.item, columns));
     // A bookmark's object may not be printable: only its version counts.
     const std::string_view metadata = scan::find(event.item->value, {"metadata"});
-    std::string out = head("Table", p.form.meta_version, metadata);
+    std::string out = list_prefix("Table", p.form.meta_version, metadata);
     out += R"(,"columnDefinitions":null,"rows":[{"cells":null,"object":)";
     append_partial(out, p.form, event.item->value);
-    return whole(out + "}]}");
+    return owned_buffers(out + "}]}");
   }
-  if (p.form.shape == Shape::object) return shared(event.item);
+  if (p.form.shape == Shape::object) return shared_buffers(event.item);
   std::string out;
   append_partial(out, p.form, event.item->value);
-  return whole(std::move(out));
+  return owned_buffers(std::move(out));
 }
 
 Result<IncludeObject> parse_include(std::string_view text) {

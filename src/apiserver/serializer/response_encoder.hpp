@@ -17,9 +17,9 @@ struct ResponseFormat {
   WallTime now{};
 };
 
-// not_acceptable when a list shape is asked of an object and the like.
-Result<http::Buffers> present(const ResponseFormat& p, const registry::ItemPtr& item);
-Result<http::Buffers> present(const ResponseFormat& p, const registry::Listing& listing);
+// Fails with not_acceptable if the shape does not fit, such as a list shape for an object.
+Result<http::Buffers> encode_body(const ResponseFormat& p, const registry::ItemPtr& item);
+Result<http::Buffers> encode_body(const ResponseFormat& p, const registry::Listing& listing);
 
 // One watched object; `columns`: a Table names its columns (once per stream is enough).
 http::Buffers encode_watch_event(const ResponseFormat& p, const registry::WatchEvent& event,
@@ -29,7 +29,7 @@ http::Buffers encode_watch_event(const ResponseFormat& p, const registry::WatchE
 http::Buffers encode_as(const Form& form, http::Buffers json);
 std::string_view content_type(const Form& form) noexcept;
 
-// `include` of ?includeObject=; bad_request for unknown words.
+// `include` of ?includeObject=; bad_request for an unknown value.
 Result<IncludeObject> parse_include(std::string_view text);
 
 }  // namespace skiff::apiserver

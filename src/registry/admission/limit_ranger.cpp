@@ -19,8 +19,9 @@ using api::ResourceList;
 constexpr std::string_view kNote = "kubernetes.io/limit-ranger";
 
 // Adds the defaults that are absent from `current` to `target`, and returns their names.
-std::vector<std::string> fill(api::MapEditor<Value> target, api::MapView<Value> current,
-                              api::MapView<Value> defaults) {
+std::vector<std::string> add_missing_defaults(api::MapEditor<Value> target,
+                                              api::MapView<Value> current,
+                                              api::MapView<Value> defaults) {
   std::vector<std::string> added;
   for (const api::Member& m : defaults.members()) {
     if (!current.contains(m.name)) added.push_back(m.name);
@@ -39,9 +40,10 @@ void apply_defaults_of(Value& pod, corev1::LimitRangeItem limit) {
     for (const auto c : containers.items()) {
       const std::string name = c.view().name();
       const auto resources = c.resources();
-      const auto requests =
-          fill(resources.requests(), resources.view().requests(), limit.default_request());
-      const auto limits = fill(resources.limits(), resources.view().limits(), limit.default_());
+      const auto requests = add_missing_defaults(resources.requests(), resources.view().requests(),
+                                                 limit.default_request());
+      const auto limits =
+          add_missing_defaults(resources.limits(), resources.view().limits(), limit.default_());
       if (!requests.empty()) {
         notes.push_back(join(requests, ", ") + " request for " + word + " " + name);
       }
@@ -153,7 +155,7 @@ std::vector<ObjectPtr> ranges_of(Call& call) {
 }
 
 // Each item of each LimitRange is compared with each container, and may add its defaults to it.
-Result<void> check_work(const Call& call, const Value& doc, const std::vector<ObjectPtr>& ranges) {
+Result<void> check_cost(const Call& call, const Value& doc, const std::vector<ObjectPtr>& ranges) {
   std::size_t containers = 0, amounts = 0;
   const auto spec = corev1::Pod(doc).spec();
   for (const auto list : {spec.containers(), spec.init_containers()}) {
@@ -181,7 +183,7 @@ Result<void> check_work(const Call& call, const Value& doc, const std::vector<Ob
 Result<void> limit_ranges(Call& call, Value& doc) {
   if (!call.resource.is("", "pods")) return check_limit_ranges(call, doc);
   const std::vector<ObjectPtr> ranges = ranges_of(call);
-  SKIFF_CHECK(check_work(call, doc, ranges));
+  SKIFF_CHECK(check_cost(call, doc, ranges));
   for (const ObjectPtr& range : ranges) {
     for (const auto limit : corev1::LimitRange(range->root()).spec().limits()) {
       if (limit.type() == "Container") apply_defaults_of(doc, limit);
@@ -195,7 +197,7 @@ Result<void> check_limit_ranges(Call& call, const Value& doc) {
   std::vector<std::string> rejections;
   const std::vector<ObjectPtr> ranges = ranges_of(call);
   if (ranges.empty()) call.require_none("limitranges");
-  SKIFF_CHECK(check_work(call, doc, ranges));
+  SKIFF_CHECK(check_cost(call, doc, ranges));
   for (const ObjectPtr& range : ranges) {
     for (const auto limit : corev1::LimitRange(range->root()).spec().limits()) {
       if (pod) {

@@ -10,7 +10,7 @@ constexpr std::size_t kMaxPerCommit = 1000;
 
 }  // namespace
 
-void EventExpiry::note(const store::Item& item, Duration lifetime) {
+void EventExpiry::schedule(const store::Item& item, Duration lifetime) {
   entries_.push({env_.clock->now() + lifetime, item.key, item.modified});
   if (entries_.size() == 1) changed_.notify_all();
 }

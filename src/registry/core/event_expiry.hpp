@@ -15,7 +15,7 @@ class EventExpiry {
  public:
   explicit EventExpiry(Env env) : env_(env), changed_(env.executor) {}
 
-  void note(const store::Item& item, Duration lifetime);
+  void schedule(const store::Item& item, Duration lifetime);
   // Runs until cancelled. `store` outlives the task.
   Task<void> run(store::Store* store);
 

@@ -28,7 +28,7 @@ bool has_extended(const ResourceList& amounts) {
 }
 
 // "cpu=1,pods=2" for the names in `which`.
-std::string list(const ResourceList& amounts, const ResourceList& which) {
+std::string format_amounts(const ResourceList& amounts, const ResourceList& which) {
   std::string out;
   for (const auto& [name, ignored] : which) {
     if (!out.empty()) out += ',';
@@ -47,17 +47,17 @@ Result<void> check_specified(const QuotaRequest& request, const std::string& quo
 
 }  // namespace
 
-void QuotaUsage::Account::promise(const std::string& key, const ResourceList& amounts) {
+void QuotaUsage::Account::reserve(const std::string& key, const ResourceList& amounts) {
   release(key);
   api::add(total_reserved, amounts);
-  promised.emplace(key, amounts);
+  reserved.emplace(key, amounts);
 }
 
 void QuotaUsage::Account::release(std::string_view key) {
-  const auto at = promised.find(key);
-  if (at == promised.end()) return;
+  const auto at = reserved.find(key);
+  if (at == reserved.end()) return;
   for (const auto& [name, quantity] : at->second) total_reserved[name] -= quantity;
-  promised.erase(at);
+  reserved.erase(at);
 }
 
 QuotaUsage::Page& QuotaUsage::page_of(const Core& core, const std::string& ns,
@@ -149,10 +149,10 @@ Result<void> QuotaUsage::check(const QuotaRequest& request, const std::string& q
     if (of(taken, resource) + quantity > of(hard, resource)) exceeded.emplace(resource, quantity);
   }
   if (exceeded.empty()) return {};
-  return errors::forbidden(request.resource, api::object_meta(request.doc).name(),
-                           "exceeded quota: " + quota + ", requested: " + list(wanted, exceeded) +
-                               ", used: " + list(taken, exceeded) +
-                               ", limited: " + list(hard, exceeded));
+  return errors::forbidden(
+      request.resource, api::object_meta(request.doc).name(),
+      "exceeded quota: " + quota + ", requested: " + format_amounts(wanted, exceeded) + ", used: " +
+          format_amounts(taken, exceeded) + ", limited: " + format_amounts(hard, exceeded));
 }
 
 QuotaUsage::ExtendedUsage QuotaUsage::extended_usage(const Core& core, const QuotaRequest& request,
@@ -267,7 +267,7 @@ Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
   const std::string prefix = keys::of(resource, ns, "");
   const std::string key = prefix + api::object_meta(write.doc).name();
   Page& page = pages_.at(prefix);
-  for (const auto& [name, wanted] : charges) page.accounts.at(name).promise(key, wanted);
+  for (const auto& [name, wanted] : charges) page.accounts.at(name).reserve(key, wanted);
   call.reservations.charge(std::move(charges));
   // A write that happened is among the changes of the next follow().
   const auto release = [this, prefix, key] {

@@ -46,10 +46,10 @@ class QuotaUsage {
   struct Account {
     api::QuotaTally tally{api::Value()};
     // Usage reserved for writes that are not yet durable, by object key.
-    std::map<std::string, api::ResourceList, std::less<>> promised;
+    std::map<std::string, api::ResourceList, std::less<>> reserved;
     api::ResourceList total_reserved;
 
-    void promise(const std::string& key, const api::ResourceList& amounts);
+    void reserve(const std::string& key, const api::ResourceList& amounts);
     void release(std::string_view key);
   };
   // One kind of one namespace.

@@ -29,11 +29,11 @@ std::array<std::uint8_t, 16> bytes_of(const address& a) {
   return out;
 }
 
-std::size_t width(IpFamily family) { return family == IpFamily::v4 ? 4 : 16; }
+std::size_t address_bytes(IpFamily family) { return family == IpFamily::v4 ? 4 : 16; }
 
 // Offsets [0, band) are reserved for static assignment while higher ones are free.
-std::uint64_t band(std::uint64_t size, std::uint64_t lowest, std::uint64_t highest,
-                   std::uint64_t share) {
+std::uint64_t static_band(std::uint64_t size, std::uint64_t lowest, std::uint64_t highest,
+                          std::uint64_t share) {
   if (size < lowest) return 0;
   return std::min(std::max(size / share, lowest), highest);
 }
@@ -155,7 +155,7 @@ std::string_view ServiceAllocator::cidr(IpFamily family) const {
 
 std::string ServiceAllocator::address_at(const Pool& pool, std::uint64_t offset) {
   auto bytes = pool.base;
-  for (std::size_t i = width(pool.family); i-- > 0 && offset != 0; offset >>= 8U) {
+  for (std::size_t i = address_bytes(pool.family); i-- > 0 && offset != 0; offset >>= 8U) {
     const unsigned sum = bytes[i] + static_cast<unsigned>(offset & 0xFFU);
     bytes[i] = static_cast<std::uint8_t>(sum);
     offset += (sum >> 8U) << 8U;  // carry into the next byte
@@ -170,7 +170,7 @@ std::optional<std::uint64_t> ServiceAllocator::offset_of(const Pool& pool, std::
   const auto parsed = parse_address(text);
   if (!parsed || parsed->is_v4() != (pool.family == IpFamily::v4)) return std::nullopt;
   const auto bytes = bytes_of(*parsed);
-  const std::size_t n = width(pool.family);
+  const std::size_t n = address_bytes(pool.family);
   __extension__ typedef unsigned __int128 Wide;
   Wide value = 0;
   Wide base = 0;
@@ -186,7 +186,7 @@ std::optional<std::uint64_t> ServiceAllocator::offset_of(const Pool& pool, std::
 std::optional<std::string> ServiceAllocator::choose(const Pool& p) const {
   const std::uint64_t first = 1;
   const std::uint64_t end = p.family == IpFamily::v4 ? p.size - 1 : p.size;
-  const std::uint64_t low = std::clamp(band(p.size, 16, 256, 16), first, end);
+  const std::uint64_t low = std::clamp(static_band(p.size, 16, 256, 16), first, end);
   for (const auto& [from, to] : {std::pair(low, end), std::pair(first, low)}) {
     if (from >= to) continue;
     const std::uint64_t start = random_->below(to - from);
@@ -253,7 +253,7 @@ std::string ServiceAllocator::first_ip() const { return address_at(pools_.front(
 
 Result<int> ServiceAllocator::next_port() {
   const int count = port_max_ - port_min_ + 1;
-  const int low = static_cast<int>(band(static_cast<std::uint64_t>(count), 16, 128, 32));
+  const int low = static_cast<int>(static_band(static_cast<std::uint64_t>(count), 16, 128, 32));
   for (const auto& [from, to] : {std::pair(low, count), std::pair(0, low)}) {
     if (from >= to) continue;
     const int start = static_cast<int>(random_->below(static_cast<std::uint64_t>(to - from)));

@@ -83,7 +83,7 @@ bool is_exact(const ListOptions& o, Revision requested) {
          (o.resource_version_match.empty() && o.limit > 0 && requested > 0);
 }
 
-Result<ReadPoint> find_point(const Core& core, const ListOptions& o) {
+Result<ReadPoint> read_point_of(const Core& core, const ListOptions& o) {
   SKIFF_CHECK(check_match(o));
   ReadPoint point;
   point.begun =
@@ -115,8 +115,8 @@ Result<ReadPoint> find_point(const Core& core, const ListOptions& o) {
 }
 
 // Adds up to `limit` matching objects to `out` (0: no limit). Returns true if keys may remain.
-Result<bool> gather(const Core& core, const Selection& selection, store::Range range,
-                    std::size_t limit, Revision at, Listing& out, std::size_t& left) {
+Result<bool> collect_matches(const Core& core, const Selection& selection, store::Range range,
+                             std::size_t limit, Revision at, Listing& out, std::size_t& left) {
   const bool everything = selection.everything();
   while (true) {
     const std::size_t chunk = limit == 0 ? 0 : everything ? limit : std::max(limit, kScanChunk);
@@ -139,8 +139,9 @@ Result<bool> gather(const Core& core, const Selection& selection, store::Range r
 }
 
 // The same from the log's history.
-Task<Result<bool>> gather_history(const Core* core, const Selection* selection, store::Range range,
-                                  std::size_t limit, Revision at, Listing* out) {
+Task<Result<bool>> collect_from_log(const Core* core, const Selection* selection,
+                                    store::Range range, std::size_t limit, Revision at,
+                                    Listing* out) {
   const std::size_t wanted = limit != 0 && selection->everything() ? limit : kScanChunk;
   out->revision = at;
   std::size_t bytes = 0;
@@ -162,7 +163,7 @@ Task<Result<bool>> gather_history(const Core* core, const Selection* selection, 
   }
 }
 
-Result<ItemPtr> shown(const Target& target, const Result<ItemPtr>& item) {
+Result<ItemPtr> get_response(const Target& target, const Result<ItemPtr>& item) {
   if (!item) {
     if (item.error().code != Code::not_found) return item.error();
     return errors::not_found(*target.resource, target.name);
@@ -223,7 +224,7 @@ Result<ItemPtr> read_one(const Core& core, const Target& target, const ListOptio
   if (requested > core.store.revision()) {
     return errors::future_revision(requested, core.store.revision());
   }
-  return shown(target, core.store.get(keys::of(*target.resource, target.ns, target.name)));
+  return get_response(target, core.store.get(keys::of(*target.resource, target.ns, target.name)));
 }
 
 Task<Result<ItemPtr>> read_one_at(const Core* core, Target target, ListOptions options) {
@@ -231,11 +232,11 @@ Task<Result<ItemPtr>> read_one_at(const Core* core, Target target, ListOptions o
   options.continue_token.clear();
   SKIFF_CO_CHECK(check_match(options));
   if (options.resource_version_match != "Exact") co_return read_one(*core, target, options);
-  SKIFF_CO_TRY(const ReadPoint point, find_point(*core, options));
+  SKIFF_CO_TRY(const ReadPoint point, read_point_of(*core, options));
   auto item =
       co_await core->store.get_at(keys::of(*target.resource, target.ns, target.name), point.at);
   if (!item && item.error().code == Code::expired) co_return too_old();
-  co_return shown(target, item);
+  co_return get_response(target, item);
 }
 
 namespace {
@@ -255,7 +256,7 @@ Result<Reading> begin_list(const Core& core, const Target& target, const ListOpt
   const api::Resource& served = *target.resource;
   SKIFF_TRY(Selection selection,
             Selection::make(served, options.label_selector, options.field_selector));
-  SKIFF_TRY(ReadPoint point, find_point(core, options));
+  SKIFF_TRY(ReadPoint point, read_point_of(core, options));
   store::Range range = selection.range(served, target.ns);
   std::string prefix = keys::collection(served);
   if (point.continued) {
@@ -320,10 +321,10 @@ std::size_t selection_work(const Core& core, const Reading& r) {
   return work;
 }
 
-// Like gather(), for a list with a selector, whose first kScanChunk objects have been paid for. If
-// those do not fill the page, it holds on to all others before it first yields, so that neither
-// writes nor compaction can affect the result.
-Task<Result<bool>> gather_paced(const Core* core, Reading* r) {
+// Like collect_matches(), for a list with a selector, whose first kScanChunk objects have been paid
+// for. If those do not fill the page, it holds on to all others before it first yields, so that
+// neither writes nor compaction can affect the result.
+Task<Result<bool>> collect_paced(const Core* core, Reading* r) {
   Revision at = r->point.at;
   for (const std::size_t chunk : {kScanChunk, std::size_t{0}}) {
     SKIFF_CO_TRY(const store::Page page, core->store.range(r->range, chunk, at));
@@ -347,7 +348,7 @@ Task<Result<bool>> gather_paced(const Core* core, Reading* r) {
 
 Result<Listing> read_list(const Core& core, const Target& target, const ListOptions& options) {
   SKIFF_TRY(Reading r, begin_list(core, target, options));
-  const auto more = gather(core, r.selection, r.range, r.limit, r.point.at, r.out, r.left);
+  const auto more = collect_matches(core, r.selection, r.range, r.limit, r.point.at, r.out, r.left);
   SKIFF_TRY(Listing listing, finish_list(r, more));
   for (ItemPtr& item : listing.items) item = checked_item(*target.resource, item);
   return listing;
@@ -359,11 +360,11 @@ Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions 
   if (work >= Pacer::kMinWork) co_await core->pacer.take_turn(std::exchange(work, 0));
   Result<bool> more = false;
   if (r.point.at != 0 && r.point.at < core->store.window()) {
-    more = co_await gather_history(core, &r.selection, r.range, r.limit, r.point.at, &r.out);
+    more = co_await collect_from_log(core, &r.selection, r.range, r.limit, r.point.at, &r.out);
   } else if (r.selection.everything()) {
-    more = gather(*core, r.selection, r.range, r.limit, r.point.at, r.out, r.left);
+    more = collect_matches(*core, r.selection, r.range, r.limit, r.point.at, r.out, r.left);
   } else {
-    more = co_await gather_paced(core, &r);
+    more = co_await collect_paced(core, &r);
   }
   SKIFF_CO_TRY(Listing listing, finish_list(r, more));
   for (ItemPtr& item : listing.items) {
@@ -384,7 +385,7 @@ bool needs_catch_up(const Core& core, std::string_view resource_version) {
 
 namespace {
 
-const Value& at(const Value& root, const std::vector<std::string>& path) {
+const Value& value_at(const Value& root, const std::vector<std::string>& path) {
   const Value* here = &root;
   for (const std::string& name : path) here = &(*here)[name];
   return *here;
@@ -404,10 +405,10 @@ ItemPtr scale_of(const api::Resource& resource, const ItemPtr& item) {
   std::int64_t wanted = from["spec"]["replicas"].as_int();
   std::int64_t there = from["status"]["replicas"].as_int();
   if (resource.custom) {
-    wanted = at(from, resource.custom->spec_replicas).as_int();
-    there = at(from, resource.custom->status_replicas).as_int();
+    wanted = value_at(from, resource.custom->spec_replicas).as_int();
+    there = value_at(from, resource.custom->status_replicas).as_int();
     if (!resource.custom->label_selector.empty()) {
-      selector = at(from, resource.custom->label_selector).as_string();
+      selector = value_at(from, resource.custom->label_selector).as_string();
     }
   } else if (resource.group.empty()) {  // ReplicationController
     selector = api::LabelSelector::from_map(from["spec"]["selector"]).to_string();

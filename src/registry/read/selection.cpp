@@ -91,7 +91,7 @@ const api::CompiledCrd::Selectable* find_custom(const api::Resource& served,
   return nullptr;
 }
 
-bool holds(const api::LabelSelector::Requirement& r, std::string_view raw) {
+bool requirement_matches(const api::LabelSelector::Requirement& r, std::string_view raw) {
   using Operator = api::LabelSelector::Operator;
   const auto listed = [&] {
     constexpr std::size_t kLinear = 8;  // the parser has sorted them
@@ -184,8 +184,9 @@ bool Selection::labels_match(std::string_view json) const {
   const std::string_view labels = scan::find(json, {"metadata", "labels"});
   const auto& requirements = labels_.requirements();
   if (values_.empty()) {
-    return std::ranges::all_of(
-        requirements, [&](const auto& r) { return holds(r, scan::find(labels, {r.key})); });
+    return std::ranges::all_of(requirements, [&](const auto& r) {
+      return requirement_matches(r, scan::find(labels, {r.key}));
+    });
   }
   for (auto& [key, value] : values_) value = {};
   scan::members(labels, [&](std::string_view name, std::string_view value) {
@@ -194,8 +195,8 @@ bool Selection::labels_match(std::string_view json) const {
     if (wanted != values_.end()) wanted->second = value;
     return true;
   });
-  return std::ranges::all_of(requirements,
-                             [&](const auto& r) { return holds(r, values_.at(r.key)); });
+  return std::ranges::all_of(
+      requirements, [&](const auto& r) { return requirement_matches(r, values_.at(r.key)); });
 }
 
 bool Selection::fields_match(std::string_view json) const {

@@ -42,7 +42,7 @@ store::Op erase(std::string_view key, std::optional<Revision> expect) {
   return op;
 }
 
-void forget_all(Core& core) {
+void rebuild_allocator(Core& core) {
   auto fresh = ServiceAllocator::make(*core.env.random, core.options.service_cidr,
                                       core.options.node_port_min, core.options.node_port_max);
   if (fresh) core.services = std::move(*fresh);
@@ -122,7 +122,7 @@ constexpr std::string_view kGroup = "networking.k8s.io";
 
 // Returns true if the address is reserved for something other than a Service. Services allocate
 // their own.
-bool by_hand(const store::Item& address) {
+bool is_reserved_manually(const store::Item& address) {
   return !scan::equals(
       scan::find(address.value, {"metadata", "labels", "ipaddress.kubernetes.io/managed-by"}),
       "ipallocator.k8s.io");
@@ -144,7 +144,7 @@ void read_ranges(Core& core) {
 void adopt_ranges(Core& core) {
   read_ranges(core);
   for (const ItemPtr& item : core.all(kGroup, "ipaddresses", "")) {
-    if (by_hand(*item)) core.services.reserve(keys::name_of(item->key), true);
+    if (is_reserved_manually(*item)) core.services.reserve(keys::name_of(item->key), true);
   }
 }
 
@@ -175,7 +175,7 @@ Task<void> watch_addresses(Core* core) {
       if (!events) co_return;
       for (const store::Event& e : *events) {
         const store::ItemPtr& item = e.type == store::Event::Type::put ? e.item : e.previous;
-        if (!item || !by_hand(*item)) continue;
+        if (!item || !is_reserved_manually(*item)) continue;
         core->services.reserve(keys::name_of(item->key), e.type == store::Event::Type::put);
       }
     }
@@ -188,7 +188,7 @@ Task<void> watch_services(Core* core) {
     options.range = store::Range::prefix(keys::of("", "services", "", ""));
     auto watch = core->store.watch(std::move(options));
     if (!watch) co_return;
-    forget_all(*core);
+    rebuild_allocator(*core);
     for (;;) {
       const auto events = co_await (*watch)->next();
       if (!events && events.error().code == Code::expired) break;

@@ -10,26 +10,26 @@
 
 namespace skiff::registry {
 
-// Takes everything `taken` for the Service `owner` ("namespace/name"): all or nothing.
-// already_exists: another has one of them.
+// Reserves all of `taken` for the Service `owner` ("namespace/name"), or none. Fails with
+// already_exists if another Service has one of them.
 Task<Result<void>> take_allocations(Core* core, std::vector<std::string> taken, std::string owner);
 // Marks those of `names` that are reserved in the store as allocated locally, until their Service's
 // deletion is observed.
 void record_taken(Core& core, const std::vector<std::string>& names);
-// Gives `names` back.
+// Releases `names`.
 Task<void> drop_allocations(Core* core, std::vector<std::string> names);
 
 // Deletes these versions of the registry's own keys. One that is gone already is not an error.
 Task<Result<void>> erase_items(Core* core, std::vector<ItemPtr> items);
 
-// The ranges of all ServiceCIDRs, and the addresses that IPAddresses made by hand hold: before the
-// Services are adopted.
+// Loads the ranges of all ServiceCIDRs, and the addresses of manually created IPAddresses. Call
+// before the Services are adopted.
 void adopt_ranges(Core& core);
 // Keeps both up to date. Runs until cancelled.
 Task<void> watch_ranges(Core* core);
 Task<void> watch_addresses(Core* core);
 
-// Keys for the Services of a store that was not shared before.
+// Creates the keys for the Services of a store that was not shared before.
 Task<void> adopt_allocations(Core* core);
 // Syncs the in-memory allocator with Services written by other servers. Runs until cancelled.
 Task<void> watch_services(Core* core);

@@ -30,7 +30,7 @@ Result<void> check_leadership(const WriteContext& context) {
   return unavailable("this server is no longer the leader: nothing was written");
 }
 
-void sign(const Batch& batch, std::vector<store::Op>& ops) {
+void set_author_and_term(const Batch& batch, std::vector<store::Op>& ops) {
   const store::Author author = batch.core->authors.of(batch.context);
   const LeadershipPtr& leadership = batch.context.leadership;
   for (store::Op& op : ops) {
@@ -71,7 +71,7 @@ std::vector<store::Op> take_ops(Batch& batch) {
     job.plan.ops.front().guards = job.plan.reservations.guards();
     std::ranges::move(job.plan.ops, std::back_inserter(ops));
   }
-  sign(batch, ops);
+  set_author_and_term(batch, ops);
   return ops;
 }
 
@@ -80,7 +80,7 @@ void record_verdict(Core& core, Job& job, Result<ItemPtr> verdict) {
   if (verdict) {
     reservations.commit();
     if (core.options.shared) job.unused_allocations = reservations.released();
-    if (expires(job)) core.expiry.note(**verdict, core.options.event_ttl);
+    if (expires(job)) core.expiry.schedule(**verdict, core.options.event_ttl);
   } else {
     reservations.abort();
     // If the outcome is unknown, the repair loop releases unused allocations later.
@@ -148,7 +148,7 @@ Task<Result<void>> charge_disruption_budget(Batch* batch, Job* job) {
   std::vector<store::Op> ops;
   ops.push_back(std::move(job->plan.ops.back()));
   job->plan.ops.pop_back();
-  sign(*batch, ops);
+  set_author_and_term(*batch, ops);
   const auto verdicts = co_await batch->core->store.commit(std::move(ops));
   if (!verdicts.front()) co_return verdicts.front().error();
   job->charged_pod = job->plan.replaces->created;

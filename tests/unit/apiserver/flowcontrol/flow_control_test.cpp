@@ -107,14 +107,14 @@ TEST_CASE("shuffle sharding deals distinct queues and uses all of them") {
 
 TEST_CASE("a flow with a thousand requests does not keep others waiting") {
   FairQueues queues({.queues = 64, .hand_size = 6, .length = 50});
-  std::vector<Waiting> many(1000);
+  std::vector<QueuedRequest> many(1000);
   std::size_t queued = 0;
-  for (Waiting& w : many) {
+  for (QueuedRequest& w : many) {
     w.flow = 12345;
     if (queues.push(&w)) ++queued;
   }
   CHECK(queued == 6 * 50);
-  Waiting one{.flow = 987654321};
+  QueuedRequest one{.flow = 987654321};
   REQUIRE(queues.push(&one));
   int turns = 1;
   for (; queues.next() != &one; ++turns) queues.pop();
@@ -131,7 +131,7 @@ TEST_CASE("seats are lent, except a level's guaranteed ones") {
   seats.divide(100, {&a, &b});
   CHECK(a.nominal == 50);
   CHECK(a.guaranteed == 25);
-  CHECK(b.most == 55);
+  CHECK(b.max_seats == 55);
   seats.take(b, 50);
   CHECK(seats.available(b, 5));
   CHECK_FALSE(seats.available(b, 6));  // borrowingLimitPercent
