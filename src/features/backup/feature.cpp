@@ -7,6 +7,7 @@
 #include "fork_nodes.hpp"
 #include "routes.hpp"
 #include "server_snapshots.hpp"
+#include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/supervisor.hpp"
 
 namespace skiff::backup {

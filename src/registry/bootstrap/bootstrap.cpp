@@ -12,6 +12,8 @@
 namespace skiff::registry {
 namespace {
 
+constexpr std::string_view kComponentLabel = "component";
+constexpr std::string_view kProviderLabel = "provider";
 constexpr std::int64_t kClusterCritical = 2000000000;
 constexpr std::int64_t kNodeCritical = 2000001000;
 
@@ -32,8 +34,8 @@ Value priority_class(std::string_view name, std::int64_t value, std::string_view
 
 Value kubernetes_service(const Core& core) {
   auto doc = named<corev1::Service>("kubernetes", "default");
-  doc.edit().metadata().labels().set("component", "apiserver");
-  doc.edit().metadata().labels().set("provider", "kubernetes");
+  doc.edit().metadata().labels().set(kComponentLabel, "apiserver");
+  doc.edit().metadata().labels().set(kProviderLabel, "kubernetes");
   const auto spec = doc.edit().spec();
   spec.set_type(corev1::ServiceType::kClusterIP)
       .set_session_affinity(corev1::ServiceAffinity::kNone)
