@@ -1,15 +1,15 @@
 // The registry's public interface and startup.
 #include "skiff/registry/registry.hpp"
 
+#include "admission/plugins.hpp"
 #include "bootstrap/bootstrap.hpp"
-#include "custom_versions.hpp"
-#include "errors.hpp"
-#include "keys.hpp"
+#include "core/errors.hpp"
+#include "read/custom_versions.hpp"
 #include "read/read.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/seconds.hpp"
-#include "skiff/base/text.hpp"
 #include "skiff/registry/scan.hpp"
+#include "storage/keys.hpp"
 #include "write/allocations.hpp"
 #include "write/write.hpp"
 
@@ -20,7 +20,7 @@ struct Registry::State {
   store::Store& store;
   Options options;
   Catalog catalog;
-  std::unique_ptr<Core> core;  // from start() on, once the service ranges proved good
+  std::unique_ptr<Core> core;  // from start() on, which validates the service ranges
   Admission* admission = nullptr;
 };
 
@@ -35,14 +35,20 @@ Registry::~Registry() = default;
 
 namespace {
 
+void connect_admission(Core& core, Admission* provider) {
+  core.admission = provider;
+  std::vector<PluginEntry> entries = admission::builtin_plugins(core);
+  if (provider) std::ranges::move(provider->plugins(), std::back_inserter(entries));
+  core.chain.assign(std::move(entries), *core.options.admission);
+}
+
 void adopt_services(Core& core) {
   for (const ItemPtr& item : core.all("", "services", "")) {
     services::adopt(core, object_of(item)->root());
   }
 }
 
-// Events that were there before carry their age in themselves. Those younger than
-// `at_least` are left alone.
+// Schedules the expiry of stored Events by their timestamps, except those younger than `at_least`.
 void adopt_events(Core& core, Duration at_least = Duration::zero()) {
   const WallTime now = core.env.clock->wall();
   for (const ItemPtr& item : core.all("", "events", "")) {
@@ -58,7 +64,7 @@ void adopt_events(Core& core, Duration at_least = Duration::zero()) {
     // An Event from the future, after the clock was set back, counts as new.
     const Duration age = last && *last < now ? Duration(now - *last) : Duration::zero();
     if (age < at_least) continue;
-    core.expiry.note(
+    core.expiry.schedule(
         *item, std::clamp(core.options.event_ttl - age, Duration::zero(), core.options.event_ttl));
   }
 }
@@ -120,7 +126,7 @@ Task<Result<void>> begin(Core* core, TaskGroup* group) {
   const Result<void> written = co_await write_bootstrap(core);
   if (!written && written.error().code != Code::unavailable) co_return written;
   if (!written) {
-    spawn_restarting(core, group, "registry: first objects", write_bootstrap_later);
+    spawn_restarting(core, group, "registry: bootstrap objects", write_bootstrap_later);
   } else if (core->options.shared) {
     co_await adopt_allocations(core);
   }
@@ -135,7 +141,7 @@ Task<Result<void>> Registry::start(TaskGroup& group) {
                ServiceAllocator::make(*s.env.random, s.options.service_cidr,
                                       s.options.node_port_min, s.options.node_port_max));
   s.core = std::make_unique<Core>(s.env, s.store, s.catalog, s.options, std::move(services), group);
-  s.core->set_admission(s.admission);
+  connect_admission(*s.core, s.admission);
   adopt_ranges(*s.core);
   adopt_services(*s.core);
   adopt_events(*s.core);
@@ -149,7 +155,7 @@ Task<Result<void>> Registry::start(TaskGroup& group) {
 
 void Registry::set_admission(Admission* admission) {
   state_->admission = admission;
-  if (state_->core) state_->core->set_admission(admission);
+  if (state_->core) connect_admission(*state_->core, admission);
 }
 
 Admission* Registry::admission() const noexcept { return state_->admission; }
@@ -216,11 +222,6 @@ Task<std::vector<Result<Written>>> Registry::batch(std::vector<Write> writes,
 }
 
 Result<ItemPtr> Registry::get(const Target& target, const ListOptions& options) const {
-  if (options.resource_version_match == "Exact") {
-    const auto revision = parse_integer<Revision>(options.resource_version).value_or(0);
-    const std::string key = keys::of(*target.resource, target.ns, target.name);
-    if (ItemPtr item = state_->core->find_pinned(key, revision)) return item;
-  }
   return read_one(*state_->core, target, options);
 }
 
@@ -265,10 +266,6 @@ Task<Result<Listing>> Registry::fetch_list(Target target, ListOptions options,
     co_return co_await list_converted(core, std::move(target), std::move(options));
   }
   co_return co_await read_list_at(core, std::move(target), std::move(options));
-}
-
-Task<Result<History>> Registry::history(Target target, HistoryOptions options) {
-  return read_history(state_->core.get(), std::move(target), options);
 }
 
 Catalog& Registry::catalog() noexcept { return state_->catalog; }

@@ -42,6 +42,7 @@ OTHERS = (
     "proxy/health",  # health check responses
     "scheduler/plugins/args.cpp",  # the pluginConfig of a KubeSchedulerConfiguration
     "network/cni",  # the Container Network Interface
+    "apiserver/admission/converter.cpp",  # ConversionReview, and objects of any kind
     "dns/settings.cpp",  # settings in a ConfigMap
 )
 NAMES = {
@@ -78,9 +79,17 @@ TYPED_ONLY = (
     "backup/fork_nodes.",
     "apiserver/authz/",
     "apiserver/admission/",
-    "apiserver/access/webhooks.",
+    "apiserver/aggregator/aggregator.",
+    "apiserver/flowcontrol/",
     "apiserver/handlers/reviews.",
+    "apiserver/printers/",
+    "apiserver/proxy/",
     "registry/admission/",
+    "registry/bootstrap/",
+    "registry/core/",
+    "registry/strategy/",
+    "registry/write/plan_pod.",
+    "registry/write/plan_subresources.",
     "kubelet/",
     "src/scheduler/",
     "controllers/",

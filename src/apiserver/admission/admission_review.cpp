@@ -1,11 +1,11 @@
 #include "admission/admission_review.hpp"
 
-#include "authn/user_info.hpp"
+#include "common/user_info.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/admission.hpp"
-#include "skiff/api/undo_trial.hpp"
 #include "skiff/base/loop_allowance.hpp"
 #include "skiff/base/offload.hpp"
+#include "skiff/registry/stored_items.hpp"
 #include "skiff/registry/tenant.hpp"
 
 namespace skiff::apiserver {
@@ -76,7 +76,7 @@ Value options_of(const AdmissionRequest& request, std::string_view kind) {
 
 }  // namespace
 
-Result<void> VersionedAttributes::change(Value next) {
+Result<void> VersionedAttributes::accept_mutation(Value next) {
   const metav1::PartialObjectMetadata before(object);
   if (before.kind() == requested_resource->kind) {
     SKIFF_CHECK(api::decode(*requested_resource->type, next, nullptr));
@@ -132,15 +132,10 @@ api::ObjectPtr namespace_of(registry::Registry& registry, const AdmissionRequest
   const registry::Target& target = *request.target;
   if (!target.resource->namespaced || target.ns.empty()) return nullptr;
   const registry::Target wanted{api::find_resource("", "v1", "namespaces"), "", target.ns, ""};
-  auto ns = registry.get(wanted);
-  const auto undone = api::undo_trial_revision(request.context->manager, request.context->dry_run);
-  if (!ns && undone > 0) {
-    api::ListOptions earlier;
-    earlier.resource_version = std::to_string(undone);
-    earlier.resource_version_match = "Exact";
-    ns = registry.get(wanted, earlier);
-  }
-  return ns ? registry::object_of(*ns) : nullptr;
+  const Result<store::ItemPtr> stored = registry.get(wanted);
+  const store::ItemPtr ns =
+      stored ? *stored : request.context->find_assumed(registry::key_range(wanted).begin);
+  return ns ? registry::object_of(ns) : nullptr;
 }
 
 Task<void> AdmissionPace::account(std::size_t work) {

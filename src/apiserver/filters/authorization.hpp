@@ -2,11 +2,9 @@
 #pragma once
 
 #include "authz/authorizer.hpp"
-#include "request_context.hpp"
+#include "request/context.hpp"
 
 namespace skiff::apiserver {
-
-Attributes attributes_of(const Context& c);
 
 // Sets c.reason, or fails with forbidden. The result is provisional while checks.pending().
 Result<void> authorize_request(Context& c, AccessChecks& checks);

@@ -5,8 +5,7 @@
 #include "filters/authorization.hpp"
 #include "filters/consistency.hpp"
 #include "filters/impersonation.hpp"
-#include "handlers/history.hpp"
-#include "router.hpp"
+#include "handlers/router.hpp"
 #include "skiff/base/scope_exit.hpp"
 
 namespace skiff::apiserver {
@@ -16,6 +15,11 @@ Result<void> impersonate_and_authorize(Context& c, AccessChecks& checks) {
   c.user = nullptr;  // an earlier, provisional pass may have set it
   SKIFF_TRY(c.user, impersonate(c, checks));
   return authorize_request(c, checks);
+}
+
+void set_route_attributes(Context& c) {
+  if (!c.route || !c.route->attributes) return;
+  c.route_attributes = std::make_unique<const Attributes>(c.route->attributes(c.request));
 }
 
 }  // namespace
@@ -28,10 +32,11 @@ Task<void> FilterChain::handle(http::Request request, http::Exchange& exchange) 
   c.request = std::move(request);
   take_token_from_protocols(c.request.headers);
   c.info = parse_request(c.request);
-  c.history = parse_history_request(registry_.catalog(), c.request);
+  c.route = router_.find_route(c.info.path);
+  set_route_attributes(c);
   c.audit_id = audit_id_of(c.request, *env_.random);
   if (registry_.options().shared || uses_remote_auth()) {
-    return with_waiting_auth(std::move(context), &exchange);
+    return with_async_auth(std::move(context), &exchange);
   }
   Result<void> allowed = check_locally(c);
   return with_audit(std::move(context), &exchange, std::move(allowed));
@@ -85,7 +90,7 @@ Task<Result<void>> FilterChain::check_consistently(Context* c) {
     current = co_await registry_.catch_up();
   }
   // Its target may be a kind that has only just arrived.
-  if (c->history) c->history = parse_history_request(registry_.catalog(), c->request);
+  set_route_attributes(*c);
   // Also if the request fails, so that its audit event names the user.
   const Result<void> allowed = co_await check_access(c);
   if (!current && (required || !allowed)) co_return current;
@@ -93,8 +98,8 @@ Task<Result<void>> FilterChain::check_consistently(Context* c) {
   co_return allowed;
 }
 
-Task<void> FilterChain::with_waiting_auth(std::unique_ptr<Context> context,
-                                          http::Exchange* exchange) {
+Task<void> FilterChain::with_async_auth(std::unique_ptr<Context> context,
+                                        http::Exchange* exchange) {
   Result<void> allowed;
   if (registry_.options().shared && has_credentials(context->request)) {
     allowed = co_await check_consistently(context.get());

@@ -1,14 +1,11 @@
 // Request decoding and response negotiation shared by the resource handlers.
 #pragma once
 
-#include "request_context.hpp"
+#include "request/context.hpp"
 #include "serializer/negotiation.hpp"
 #include "serializer/response_encoder.hpp"
 
 namespace skiff::apiserver {
-
-// Whether parsing a request body may take long enough to belong on a worker thread.
-bool is_large_body(const std::string& body);
 
 // Parses the body as JSON, YAML or protobuf. `kind` is used in the error message.
 Result<api::Value> parse_body(const http::Request& request, std::string_view kind,
@@ -18,7 +15,7 @@ Result<api::Value> parse_body(const http::Request& request, std::string_view kin
 // for documents, and on a worker thread if the body is large or may expand.
 Task<Result<void>> process_body(const Context* c, std::function<Result<void>()> step);
 
-// present() within the memory limit for responses, and on a worker thread if it is much work.
+// encode_body() within the memory limit for responses, and on a worker thread if it is much work.
 Task<Result<http::Buffers>> encode_response(const Context* c, ResponseFormat format,
                                             registry::ItemPtr item);
 Task<Result<http::Buffers>> encode_response(const Context* c, ResponseFormat format,

@@ -5,7 +5,9 @@
 
 #include "commands.hpp"
 #include "fork_nodes.hpp"
+#include "routes.hpp"
 #include "server_snapshots.hpp"
+#include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/supervisor.hpp"
 
 namespace skiff::backup {
@@ -30,7 +32,8 @@ class BackupFeature final : public Feature {
     ServerContext own = server;
     own.env.blocking = &thread_.emplace(1);
     SKIFF_TRY(snapshots_, ServerSnapshots::make(own, settings_));
-    api.backups = snapshots_.get();
+    std::ranges::move(backup_routes(&server.registry, snapshots_.get()),
+                      std::back_inserter(api.routes));
     return {};
   }
 

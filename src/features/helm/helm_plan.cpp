@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "skiff/api/editors/rbac.hpp"
-#include "skiff/api/helm_chart.hpp"
+#include "permissions.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/seconds.hpp"
 #include "skiff/base/text.hpp"
@@ -295,7 +295,7 @@ std::vector<Value> account_of(const api::Object& chart) {
   Document<api::rbacv1::ClusterRoleBinding> binding;
   binding.edit().metadata().set_name(helm_binding_name(chart.root()));
   const auto role = binding.edit().role_ref().set_api_group("rbac.authorization.k8s.io");
-  role.set_kind("ClusterRole").set_name(api::helm_chart::kPrivilegedRole);
+  role.set_kind("ClusterRole").set_name(kPrivilegedRole);
   binding.edit()
       .subjects()
       .add()
@@ -311,9 +311,7 @@ std::vector<Value> account_of(const api::Object& chart) {
 std::string install_job_name(const Value& chart) { return "helm-install-" + name_of(chart); }
 std::string uninstall_job_name(const Value& chart) { return "helm-delete-" + name_of(chart); }
 std::string helm_account_name(const Value& chart) { return "helm-" + name_of(chart); }
-bool helm_is_privileged(const Value& chart) {
-  return ns_of(chart) == api::helm_chart::kPrivilegedNamespace;
-}
+bool helm_is_privileged(const Value& chart) { return ns_of(chart) == kPrivilegedNamespace; }
 std::string helm_binding_name(const Value& chart) {
   return "helm-" + ns_of(chart) + "-" + name_of(chart);
 }

@@ -1,10 +1,11 @@
 #include "admission/plugins.hpp"
 
-#include "errors.hpp"
+#include "admission/event_rate_limit.hpp"
+#include "admission/steps.hpp"
+#include "core/errors.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/base/offload.hpp"
-#include "strategy/strategy.hpp"
 #include "write/write.hpp"
 
 namespace skiff::registry::admission {
@@ -22,7 +23,6 @@ bool any_kind(const api::Resource&) { return true; }
 bool is_pods(const api::Resource& r) { return r.is("", "pods"); }
 bool is_nodes(const api::Resource& r) { return r.is("", "nodes"); }
 bool is_services(const api::Resource& r) { return r.is("", "services"); }
-bool is_events(const api::Resource& r) { return r.is("", "events"); }
 bool is_claims(const api::Resource& r) { return r.is("", "persistentvolumeclaims"); }
 bool is_ingresses(const api::Resource& r) { return r.is("networking.k8s.io", "ingresses"); }
 bool is_limited(const api::Resource& r) { return is_pods(r) || is_claims(r); }
@@ -91,13 +91,8 @@ Result<void> validate_secrets(Call& call, const AdmissionRequest& request) {
 }
 
 Result<void> apply_priority(Call& call, Value& doc, const Value* old) {
-  if (!is_pods(call.resource)) return kinds::check_default_priority_class(call, doc);
+  if (!is_pods(call.resource)) return check_default_priority_class(call, doc);
   return on_create<priority>(call, doc, old);
-}
-
-Result<void> limit_event_rate(Call& call, const AdmissionRequest& request) {
-  if (!request.object || !call.target.subresource.empty()) return {};
-  return call.core.event_rate.admit(request, call.core.env.clock->now());
 }
 
 Result<void> deny_all(Call& call, const AdmissionRequest&) {
@@ -117,30 +112,24 @@ constexpr Steps kSteps[] = {
     {Plugin::limit_pod_hard_anti_affinity_topology, is_pods, limit_anti_affinity, nullptr},
     {Plugin::limit_ranger, is_limited, apply_limit_ranges, check_resized_limits},
     {Plugin::service_account, is_pods, on_create<service_account>, validate_secrets},
-    {Plugin::taint_nodes_by_condition, is_nodes, on_create<kinds::taint_unready_node>, nullptr},
+    {Plugin::taint_nodes_by_condition, is_nodes, on_create<taint_unready_node>, nullptr},
     {Plugin::always_pull_images, is_pods, set_pull_policies, validate_pull_policies},
     {Plugin::pod_security, any_kind, nullptr, pod_security},
     {Plugin::pod_node_selector, is_pods, on_create<restrict_nodes>, validate_node_selector},
     {Plugin::priority, has_priority, apply_priority, nullptr},
     {Plugin::default_toleration_seconds, is_pods, on_every_write<default_tolerations>, nullptr},
     {Plugin::pod_toleration_restriction, is_pods, restrict_tolerations, validate_tolerations},
-    {Plugin::event_rate_limit, is_events, nullptr, limit_event_rate},
     {Plugin::extended_resource_toleration, is_pods, on_every_write<tolerate_devices>, nullptr},
-    {Plugin::default_storage_class, is_claims, on_create<kinds::default_storage_class>, nullptr},
-    {Plugin::storage_object_in_use_protection, is_storage, on_create<kinds::protect_storage>,
-     nullptr},
+    {Plugin::default_storage_class, is_claims, on_create<default_storage_class>, nullptr},
+    {Plugin::storage_object_in_use_protection, is_storage, on_create<protect_storage>, nullptr},
     {Plugin::persistent_volume_claim_resize, is_claims, nullptr, check_claim_resize},
     {Plugin::runtime_class, is_pods, on_create<runtime_class>, nullptr},
-    {Plugin::default_ingress_class, is_ingresses, on_create<kinds::default_ingress_class>, nullptr},
+    {Plugin::default_ingress_class, is_ingresses, on_create<default_ingress_class>, nullptr},
     {Plugin::deny_service_external_ips, is_services, nullptr, check_external_ips},
     {Plugin::pod_resize_validator, is_pods, nullptr, check_pod_resize},
     {Plugin::resource_quota, any_kind, nullptr, charge_quota},
     {Plugin::always_deny, any_kind, nullptr, deny_all},
 };
-
-bool is_for_binding(const AdmissionRequest& request) {
-  return request.target->subresource == "binding" || request.resource->is("", "bindings");
-}
 
 class StepsPlugin final : public AdmissionPlugin {
  public:
@@ -226,6 +215,23 @@ class DefaultAccountWait final : public AdmissionPlugin {
   Core& core_;
 };
 
+class EventRateLimit final : public AdmissionPlugin {
+ public:
+  explicit EventRateLimit(Core& core)
+      : core_(core), limiter_(core.options.admission->event_limits) {}
+
+  bool handles(const api::Resource& r) const override { return r.is("", "events"); }
+  Result<Verdict> validate(const AdmissionRequest& request) override {
+    if (!request.object || !request.target->subresource.empty()) return Verdict::admitted;
+    SKIFF_CHECK(limiter_.admit(request, core_.env.clock->now()));
+    return Verdict::admitted;
+  }
+
+ private:
+  Core& core_;
+  EventRateLimiter limiter_;
+};
+
 // A pod gets the labels of its Binding.
 class PodTopologyLabels final : public AdmissionPlugin {
  public:
@@ -252,24 +258,12 @@ std::vector<PluginEntry> builtin_plugins(Core& core) {
   std::vector<PluginEntry> out{
       {Plugin::namespace_auto_provision, std::make_shared<NamespaceAutoProvision>(core)},
       {Plugin::service_account, std::make_shared<DefaultAccountWait>(core)},
+      {Plugin::event_rate_limit, std::make_shared<EventRateLimit>(core)},
       {Plugin::pod_topology_labels, std::make_shared<PodTopologyLabels>(core)}};
   for (const Steps& steps : kSteps) {
     out.push_back({steps.position, std::make_shared<StepsPlugin>(core, steps)});
   }
   return out;
-}
-
-Result<void> mutate(Call& call, Value& doc, const Value* old) {
-  const AdmissionRequest request{.operation = old ? Operation::update : Operation::create,
-                                 .target = &call.target,
-                                 .resource = &call.resource,
-                                 .context = &call.context,
-                                 .object = &doc,
-                                 .old = old,
-                                 .reservations = &call.reservations};
-  const auto before_admission = strategy_of(call.resource).before_admission;
-  if (before_admission && !is_for_binding(request)) before_admission(call, doc, old);
-  return call.core.chain.mutate(request);
 }
 
 }  // namespace skiff::registry::admission

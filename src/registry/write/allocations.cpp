@@ -2,8 +2,9 @@
 
 #include <set>
 
-#include "keys.hpp"
+#include "skiff/api/views/networking.hpp"
 #include "skiff/registry/scan.hpp"
+#include "storage/keys.hpp"
 #include "strategy/strategy.hpp"
 #include "write/quota_reservation.hpp"
 
@@ -41,7 +42,7 @@ store::Op erase(std::string_view key, std::optional<Revision> expect) {
   return op;
 }
 
-void forget_all(Core& core) {
+void rebuild_allocator(Core& core) {
   auto fresh = ServiceAllocator::make(*core.env.random, core.options.service_cidr,
                                       core.options.node_port_min, core.options.node_port_max);
   if (fresh) core.services = std::move(*fresh);
@@ -121,7 +122,7 @@ constexpr std::string_view kGroup = "networking.k8s.io";
 
 // Returns true if the address is reserved for something other than a Service. Services allocate
 // their own.
-bool by_hand(const store::Item& address) {
+bool is_reserved_manually(const store::Item& address) {
   return !scan::equals(
       scan::find(address.value, {"metadata", "labels", "ipaddress.kubernetes.io/managed-by"}),
       "ipallocator.k8s.io");
@@ -132,7 +133,8 @@ void read_ranges(Core& core) {
   for (const ItemPtr& item : core.all(kGroup, "servicecidrs", "")) {
     const ObjectPtr range = object_of(item);
     if (range->deleting()) continue;  // do not allocate from a terminating range
-    for (const Value& cidr : (*range)["spec"]["cidrs"].items()) cidrs.push_back(cidr.as_string());
+    for (const std::string& cidr : api::networkingv1::ServiceCIDR(range->root()).spec().cidrs())
+      cidrs.push_back(cidr);
   }
   core.services.set_ranges(cidrs);
 }
@@ -142,7 +144,7 @@ void read_ranges(Core& core) {
 void adopt_ranges(Core& core) {
   read_ranges(core);
   for (const ItemPtr& item : core.all(kGroup, "ipaddresses", "")) {
-    if (by_hand(*item)) core.services.reserve(keys::name_of(item->key), true);
+    if (is_reserved_manually(*item)) core.services.reserve(keys::name_of(item->key), true);
   }
 }
 
@@ -173,7 +175,7 @@ Task<void> watch_addresses(Core* core) {
       if (!events) co_return;
       for (const store::Event& e : *events) {
         const store::ItemPtr& item = e.type == store::Event::Type::put ? e.item : e.previous;
-        if (!item || !by_hand(*item)) continue;
+        if (!item || !is_reserved_manually(*item)) continue;
         core->services.reserve(keys::name_of(item->key), e.type == store::Event::Type::put);
       }
     }
@@ -186,7 +188,7 @@ Task<void> watch_services(Core* core) {
     options.range = store::Range::prefix(keys::of("", "services", "", ""));
     auto watch = core->store.watch(std::move(options));
     if (!watch) co_return;
-    forget_all(*core);
+    rebuild_allocator(*core);
     for (;;) {
       const auto events = co_await (*watch)->next();
       if (!events && events.error().code == Code::expired) break;

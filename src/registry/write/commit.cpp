@@ -4,12 +4,12 @@
 #include <algorithm>
 #include <map>
 
-#include "keys.hpp"
 #include "skiff/base/contain.hpp"
+#include "skiff/base/scope_exit.hpp"
+#include "storage/keys.hpp"
 #include "write/allocations.hpp"
 #include "write/batch.hpp"
 #include "write/quota_reservation.hpp"
-#include "skiff/base/scope_exit.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -30,7 +30,7 @@ Result<void> check_leadership(const WriteContext& context) {
   return unavailable("this server is no longer the leader: nothing was written");
 }
 
-void sign(const Batch& batch, std::vector<store::Op>& ops) {
+void set_author_and_term(const Batch& batch, std::vector<store::Op>& ops) {
   const store::Author author = batch.core->authors.of(batch.context);
   const LeadershipPtr& leadership = batch.context.leadership;
   for (store::Op& op : ops) {
@@ -48,13 +48,13 @@ bool expires(const Job& job) {
 void drop_document(const Core& core, const Write& write, Plan& plan) {
   const bool starts_over =
       core.options.shared || write.type == Write::Type::patch || write.type == Write::Type::remove;
-  const bool pinned =
-      write.type == Write::Type::update && plan.operation == Operation::update && plan.pinned;
+  const bool conditional = write.type == Write::Type::update &&
+                           plan.operation == Operation::update && plan.has_precondition;
   // A local store rejects the creation of a key only because it exists, never as a conflict.
   const bool creates = !starts_over && write.type == Write::Type::create &&
                        plan.operation == Operation::create && plan.is_object;
-  if (creates && plan.generated) plan.encoded = plan.ops.front().value;
-  if (starts_over || pinned || creates) plan.document = {};
+  if (creates && plan.name_generated) plan.encoded = plan.ops.front().value;
+  if (starts_over || conditional || creates) plan.document = {};
 }
 
 // Leaves each plan with as many Ops as it had, which tells whose verdicts are whose.
@@ -71,7 +71,7 @@ std::vector<store::Op> take_ops(Batch& batch) {
     job.plan.ops.front().guards = job.plan.reservations.guards();
     std::ranges::move(job.plan.ops, std::back_inserter(ops));
   }
-  sign(batch, ops);
+  set_author_and_term(batch, ops);
   return ops;
 }
 
@@ -80,7 +80,7 @@ void record_verdict(Core& core, Job& job, Result<ItemPtr> verdict) {
   if (verdict) {
     reservations.commit();
     if (core.options.shared) job.unused_allocations = reservations.released();
-    if (expires(job)) core.expiry.note(**verdict, core.options.event_ttl);
+    if (expires(job)) core.expiry.schedule(**verdict, core.options.event_ttl);
   } else {
     reservations.abort();
     // If the outcome is unknown, the repair loop releases unused allocations later.
@@ -148,7 +148,7 @@ Task<Result<void>> charge_disruption_budget(Batch* batch, Job* job) {
   std::vector<store::Op> ops;
   ops.push_back(std::move(job->plan.ops.back()));
   job->plan.ops.pop_back();
-  sign(*batch, ops);
+  set_author_and_term(*batch, ops);
   const auto verdicts = co_await batch->core->store.commit(std::move(ops));
   if (!verdicts.front()) co_return verdicts.front().error();
   job->charged_pod = job->plan.replaces->created;
@@ -201,9 +201,9 @@ struct Completion {
 
 Task<void> run_commit(BatchPtr batch, std::shared_ptr<Completion> completion) {
   const ScopeExit notify([&] {
- completion->done = true;
- completion->signal.notify_all();
- });
+    completion->done = true;
+    completion->signal.notify_all();
+  });
   try {
     if (batch->core->options.shared) {
       co_await commit_shared(batch.get());

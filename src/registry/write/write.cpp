@@ -2,18 +2,16 @@
 // each (prepare.cpp), commit them together (commit.cpp), and put those that lost a race back.
 #include "write/write.hpp"
 
-#include "conversion.hpp"
-#include "custom_versions.hpp"
-#include "errors.hpp"
-#include "keys.hpp"
+#include "core/errors.hpp"
+#include "read/custom_versions.hpp"
 #include "read/read.hpp"
-#include "skiff/api/undo_trial.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/fan_out.hpp"
 #include "skiff/registry/deletion.hpp"
+#include "storage/conversion.hpp"
+#include "storage/encode.hpp"
+#include "storage/keys.hpp"
 #include "write/batch.hpp"
-#include "write/encode.hpp"
-#include "write/trial_objects.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -31,7 +29,7 @@ Written write_result(const Target& target, const Plan& plan, const ItemPtr& item
   out.item = plan.render ? plan.render(target, item) : served_item(*target.resource, item);
   out.created = plan.created;
   out.removed = plan.removed;
-  out.brief = plan.removed && !returns_object(*target.resource);
+  out.returns_status = plan.removed && !returns_object(*target.resource);
   return out;
 }
 
@@ -53,8 +51,8 @@ Written uncommitted(const Target& target, const Plan& plan) {
   return write_result(target, plan, make_item(op.key, std::move(json), 0, op.expect.value_or(0)));
 }
 
-// A verdict of the store in the words of the API.
-Error explain(const Core& core, const Job& job, const Error& error) {
+// Translates the store's error into upstream's message.
+Error to_api_error(const Core& core, const Job& job, const Error& error) {
   const api::Resource& served = *job.write.target.resource;
   const std::string name(keys::name_of(job.key));
   switch (error.code) {
@@ -64,7 +62,7 @@ Error explain(const Core& core, const Job& job, const Error& error) {
       return errors::not_found(served, name);
     case Code::already_exists: {
       Error e = errors::already_exists(served, name);
-      if (job.plan.generated) {
+      if (job.plan.name_generated) {
         e.message += ", the server was not able to generate a unique name for the object";
       }
       const auto item = core.store.get(job.key);
@@ -89,9 +87,8 @@ void restore_document(Write& write, Plan& plan) {
   }
   if (!plan.is_object) return;
   to_served(*write.target.resource, write.object);
-  for (const std::string_view name : {"resourceVersion", "uid"}) {
-    write.object.member("metadata").erase(name);
-  }
+  edit_metadata(write.object).clear_resource_version();
+  edit_metadata(write.object).clear_uid();
 }
 
 // On a single server: decides whether to retry, and adjusts the write for the next attempt.
@@ -99,11 +96,11 @@ bool should_retry(Write& write, Plan& plan, const Error& error) {
   const bool exists = error.code == Code::already_exists && plan.operation == Operation::create;
   // An apply to an object that was created concurrently.
   if (exists && write.type == Write::Type::patch) return true;
-  const bool name_taken = exists && plan.generated;
-  if (!name_taken && (error.code != Code::conflict || plan.pinned)) return false;
+  const bool name_taken = exists && plan.name_generated;
+  if (!name_taken && (error.code != Code::conflict || plan.has_precondition)) return false;
   restore_document(write, plan);
   if (name_taken) {
-    write.object.member("metadata").erase("name");
+    edit_metadata(write.object).clear_name();
     write.object.erase("status");
   }
   return true;
@@ -118,7 +115,7 @@ bool depends_on_state(const Error& error) {
 // has caught up since, so the next plan either succeeds or finds the true reason.
 bool should_plan_again(const Job& job, const Error& error) {
   if (error.code != Code::already_exists) return depends_on_state(error);
-  return job.plan.generated || job.write.type != Write::Type::create;
+  return job.plan.name_generated || job.write.type != Write::Type::create;
 }
 
 void restore_request(Job& job) {
@@ -137,7 +134,7 @@ void fail_remaining(Batch& batch, const Error& error) {
   }
 }
 
-// Known before anything is sent: better at once than after a timeout.
+// Returned at once, so that the client need not wait for a timeout.
 Error no_quorum() {
   auto details = std::make_shared<ErrorDetails>();
   details->retry_after_seconds = 1;
@@ -216,18 +213,12 @@ Task<void> prepare_admission(Batch* batch) {
   }
 }
 
-Task<void> load_trial_objects(Batch* batch, TrialObjects* trial, Revision revision) {
-  for (const Job& job : batch->jobs) {
-    if (job.stage == Stage::waiting) co_await trial->load(&job.write, revision);
-  }
-}
-
 // --- Rounds.
 
 // Creates take no lock, but later writes to the same name must follow them. Returns "" for other
 // writes and for generated names.
 std::string key_of_new(const Write& write) {
-  const std::string& name = write.object["metadata"]["name"].as_string();
+  const std::string& name = api::object_meta(write.object).name();
   if (write.type != Write::Type::create || !write.target.subresource.empty() || name.empty()) {
     return {};
   }
@@ -289,7 +280,7 @@ void conclude(Batch& batch, Job& job) {
     job.result = write_result(job.write.target, job.plan, *verdict);
     return;
   }
-  job.result = explain(core, job, verdict.error());
+  job.result = to_api_error(core, job, verdict.error());
   if (++job.attempts == (core.options.shared ? kMaxSharedAttempts : kMaxAttempts)) return;
   if (core.options.shared) {
     if (should_plan_again(job, verdict.error())) restore_request(job);
@@ -315,14 +306,10 @@ Duration end_round(Batch& batch) {
 
 Task<void> run_batch(BatchPtr batch) {
   Core* core = batch->core;
-  const WriteContext& context = batch->context;
   if (core->store.leader_role() == store::LeaderRole::none) fail_remaining(*batch, no_quorum());
-  TrialObjects trial(core);
-  const Revision undone = api::undo_trial_revision(context.manager, context.dry_run);
   for (;;) {
     if (core->options.shared) co_await catch_up(batch.get());
     if (!any_at(*batch, Stage::waiting)) co_return;
-    if (undone > 0) co_await load_trial_objects(batch.get(), &trial, undone);
     if (needs_preparation(*batch)) co_await prepare_admission(batch.get());
     const std::vector<std::string> keys = select_round(*batch);
     if (!keys.empty()) batch->locks = co_await core->locks.lock(keys);

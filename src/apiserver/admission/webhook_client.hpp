@@ -1,0 +1,46 @@
+// The HTTP client for admission and conversion webhooks, addressed by URL or Service. A Service is
+// resolved to a ready endpoint, so that it is reachable wherever this server runs.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+
+#include "skiff/api/views/admissionregistration.hpp"
+#include "skiff/http/client.hpp"
+#include "skiff/registry/registry.hpp"
+
+namespace skiff::apiserver {
+
+class WebhookClient {
+ public:
+  WebhookClient(Env env, registry::Registry& registry) : env_(env), registry_(registry) {}
+
+  // Sends `review` and returns the document that comes back (status 200). `config` is a
+  // clientConfig (url or service, caBundle). Errors read as upstream's: `failed to call webhook:
+  // Post "URL": why`.
+  Task<Result<api::Value>> call(api::Value config, api::Value review, Duration timeout);
+
+ private:
+  // The address to connect to, and the name expected in the certificate.
+  struct Address {
+    std::string origin;    // as configured: "https://name.namespace.svc:443"
+    std::string endpoint;  // the origin to connect to
+    std::string target;    // path and query
+    std::string server_name;
+  };
+  Result<Address> address_of(api::admissionregistrationv1::WebhookClientConfig config,
+                             Duration timeout) const;
+  std::shared_ptr<http::Client> client_for(const std::string& ca_bundle,
+                                           const std::string& server_name);
+
+  Env env_;
+  registry::Registry& registry_;
+  // One client per CA and server name, to reuse connections. There are few configurations.
+  std::map<std::pair<std::string, std::string>, std::shared_ptr<http::Client>> clients_;
+};
+
+// Returns the webhook's first review version that skiff supports: "v1" or "v1beta1".
+std::string review_version(const api::Value& understood);
+
+}  // namespace skiff::apiserver

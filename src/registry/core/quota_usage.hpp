@@ -1,0 +1,94 @@
+// Tracks ResourceQuota usage per namespace on the write path.
+//
+// The quota's status, written by the controller, lags behind. Exact counts allow concurrent writes
+// (one commit for all pods of a ReplicaSet) without exceeding the quota. Writes in flight are
+// counted in memory; those of other servers are added by write/quota_reservation.hpp.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+
+#include "skiff/api/quota.hpp"
+#include "skiff/api/schema.hpp"
+#include "skiff/store/store.hpp"
+
+namespace skiff::registry {
+
+struct AdmissionRequest;
+struct Call;
+struct Core;
+
+// Amounts by the name of the ResourceQuota that they count against.
+using QuotaCharges = std::map<std::string, api::ResourceList, std::less<>>;
+
+// A write to an object in a namespace.
+struct QuotaRequest {
+  const api::Resource& resource;  // as stored
+  const std::string& ns;
+  const api::Value& doc;
+  const api::Value* old;  // null on create
+};
+
+class QuotaUsage {
+ public:
+  explicit QuotaUsage(store::Store& store) : store_(store) {}
+
+  // Rejects a write that exceeds a quota; otherwise reserves its usage until the write settles.
+  // Namespaces without quotas are not tracked.
+  Result<void> admit(Call& call, const AdmissionRequest& request);
+  // Checks the write again, against the committed usage plus `in_flight`. Reserves nothing.
+  Result<void> recheck(const Core& core, const QuotaRequest& request,
+                       const QuotaCharges& in_flight);
+
+ private:
+  // One quota, as far as one kind is concerned.
+  struct Account {
+    api::QuotaTally tally{api::Value()};
+    // Usage reserved for writes that are not yet durable, by object key.
+    std::map<std::string, api::ResourceList, std::less<>> reserved;
+    api::ResourceList total_reserved;
+
+    void reserve(const std::string& key, const api::ResourceList& amounts);
+    void release(std::string_view key);
+  };
+  // One kind of one namespace.
+  struct Page {
+    api::GroupResource kind;
+    store::Range range;
+    std::unique_ptr<store::Watch> watch;                   // null while no quota is about this kind
+    std::map<std::string, Account, std::less<>> accounts;  // by the quota's name
+  };
+
+  // Returns the page, brought up to date with the store and with `quotas`.
+  Page& page_of(const Core& core, const std::string& ns, const api::Resource& resource,
+                const std::vector<store::ItemPtr>& quotas);
+  void update_accounts(Page& page, const std::vector<store::ItemPtr>& quotas);
+  // Extended resources are shared by pods and ResourceClaims.
+  struct ExtendedUsage {
+    const Page* other = nullptr;  // of the kind that is not written; null if no quota is concerned
+    const Page* pods = nullptr;
+    api::ResourceList claimed;  // by the namespace's claims
+    api::ResourceList added;    // by the claim that is written
+
+    // Adds to `wanted` what the write takes of this quota, and returns the committed usage that the
+    // page of the written kind does not count.
+    api::ResourceList apply(const std::string& quota, api::ResourceList& wanted) const;
+  };
+  ExtendedUsage extended_usage(const Core& core, const QuotaRequest& request,
+                               const std::vector<store::ItemPtr>& quotas);
+  // Returns what the write would use. If `in_flight` is null, this server's promises are counted.
+  Result<QuotaCharges> evaluate(const Core& core, const QuotaRequest& request,
+                                const std::vector<store::ItemPtr>& quotas,
+                                const QuotaCharges* in_flight);
+  void follow(Page& page);
+  void recount(Page& page, Account* only);
+  static Result<void> check(const QuotaRequest& request, const std::string& quota,
+                            const Account& account, const api::ResourceList& wanted,
+                            api::ResourceList taken);
+
+  store::Store& store_;
+  std::map<std::string, Page, std::less<>> pages_;  // by the prefix of their keys
+};
+
+}  // namespace skiff::registry

@@ -1,0 +1,201 @@
+// The subresources scale and token.
+#include "core/errors.hpp"
+#include "read/read.hpp"
+#include "skiff/api/apply.hpp"
+#include "skiff/api/crd.hpp"
+#include "skiff/api/editors/authentication.hpp"
+#include "skiff/api/editors/autoscaling.hpp"
+#include "storage/encode.hpp"
+#include "storage/keys.hpp"
+#include "write/managed_fields.hpp"
+#include "write/plan.hpp"
+
+namespace skiff::registry {
+namespace {
+
+using api::authenticationv1::TokenRequest;
+using api::autoscalingv1::Scale;
+
+constexpr std::string_view kReplicas = "replicas";
+constexpr std::int64_t kMinTokenSeconds = 600;
+constexpr std::int64_t kMaxTokenSeconds = std::int64_t{1} << 32U;
+constexpr std::int64_t kDefaultTokenSeconds = 3600;
+
+ItemPtr to_scale(const Target& target, const ItemPtr& item) {
+  return scale_of(*target.resource, item);
+}
+
+Result<std::int64_t> token_lifetime(TokenRequest request, const std::string& name) {
+  const std::int64_t seconds = request.spec().has_expiration_seconds()
+                                   ? request.spec().expiration_seconds()
+                                   : kDefaultTokenSeconds;
+  api::FieldErrors problems;
+  if (seconds < kMinTokenSeconds) {
+    problems.invalid("spec.expirationSeconds", seconds,
+                     "may not specify a duration less than 10 minutes");
+  } else if (seconds > kMaxTokenSeconds) {
+    problems.invalid("spec.expirationSeconds", seconds,
+                     "may not specify a duration larger than 2^32 seconds");
+  }
+  if (!problems.empty()) return problems.to_error("authentication.k8s.io", "TokenRequest", name);
+  return seconds;
+}
+
+// A token may be bound to a Pod, Secret or Node, and is then valid only while that object exists.
+Result<void> bind_token(const Core& core, const Target& target,
+                        api::authenticationv1::BoundObjectReference reference,
+                        ServiceAccountClaims& claims) {
+  const std::string& kind = reference.kind();
+  if (kind.empty()) return {};
+  claims.bound_kind = kind;
+  claims.bound_name = reference.name();
+  const bool node = kind == "Node";
+  const std::string_view plural = kind == "Pod" ? "pods" : kind == "Secret" ? "secrets" : "nodes";
+  if (kind != "Pod" && kind != "Secret" && !node) {
+    return bad_request("cannot bind token for serviceaccount \"" + target.name +
+                       "\" to an object of kind " + kind + "; it must be a Pod, Secret or Node");
+  }
+  const api::Resource& resource = *api::find_resource("", "v1", plural);
+  const ItemPtr item =
+      core.find("", plural, node ? std::string_view() : target.ns, claims.bound_name);
+  if (!item) return errors::not_found(resource, claims.bound_name);
+  const ObjectPtr bound = object_of(item);
+  claims.bound_uid = bound->uid();
+  const std::string& uid = reference.uid();
+  if (!uid.empty() && uid != claims.bound_uid) {
+    return errors::conflict(resource, claims.bound_name,
+                            "the UID in the bound object reference (" + uid +
+                                ") does not match the UID in record. The object might have been "
+                                "deleted and then recreated");
+  }
+  if (kind != "Pod") return {};
+  const auto pod = api::corev1::Pod(bound->root()).spec();
+  if (pod.service_account_name() != target.name) {
+    return bad_request("cannot bind token for serviceaccount \"" + target.name +
+                       "\" to pod running with different serviceaccount name.");
+  }
+  claims.node_name = pod.node_name();
+  if (const ItemPtr on = core.find("", "nodes", "", claims.node_name)) {
+    claims.node_uid = object_of(on)->uid();
+  }
+  return {};
+}
+
+// Returns the path of the replica count in the object behind a Scale.
+const std::vector<std::string>& replicas_path(const api::Resource& resource) {
+  static const std::vector<std::string> kTypical = {"spec", "replicas"};
+  return resource.custom ? resource.custom->spec_replicas : kTypical;
+}
+
+}  // namespace
+
+Result<void> apply_scale(const Core& core, const Target& target, const WriteContext& context,
+                         const Value& request, Plan& plan) {
+  const Scale scale(request);
+  const api::Resource& served = *target.resource;
+  if (scale.kind() != "Scale" || scale.api_version() != "autoscaling/v1") {
+    return bad_request("an apply to the subresource scale needs a Scale of autoscaling/v1");
+  }
+  const api::GroupVersion version{std::string(served.group), std::string(served.version)};
+  Value config;
+  api::edit<api::metav1::PartialObjectMetadata>(config)
+      .set_api_version(version.to_string())
+      .set_kind(served.kind)
+      .set_metadata(scale.metadata());
+  // The request is not decoded: an absent count gives up ownership, and a wrong type is refused.
+  if (const Value& replicas = scale.spec().json()[kReplicas]; !replicas.is_null()) {
+    Value* at = &config;
+    for (const std::string& name : replicas_path(served)) at = &at->member(name);
+    *at = replicas;
+  }
+  SKIFF_CHECK(apply_configuration(core, target, context, config, plan));
+  const Value* at = &plan.document;
+  for (const std::string& name : replicas_path(served)) at = &(*at)[name];
+  const std::int64_t replicas = at->as_int();
+  plan.document = object_of(scale_of(served, plan.replaces))->root();
+  api::edit<Scale>(plan.document).spec().set_replicas(replicas);
+  return {};
+}
+
+Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
+  const Target& target = write.target;
+  const ItemPtr& item = plan.replaces;
+  const std::int64_t replicas = Scale(plan.document).spec().replicas();
+  if (replicas < 0) {
+    api::FieldErrors problems;
+    problems.invalid("spec.replicas", replicas, "must be greater than or equal to 0");
+    return problems.to_error("autoscaling", "Scale", target.name);
+  }
+  Value doc = object_of(item)->root();
+  Value* at = &doc;
+  for (const std::string& name : replicas_path(*target.resource)) at = &at->member(name);
+  const bool same = at->is_int() && at->as_int() == replicas;
+  const bool same_owners =
+      !plan.managed_fields ||
+      api::equal_ignoring_timestamps(*plan.managed_fields, managed_fields_of(*item));
+  if (same && same_owners) {
+    plan.response = scale_of(*target.resource, item);
+    return {};
+  }
+  if (!same) {
+    *at = replicas;
+    edit_metadata(doc).set_generation(api::object_meta(doc).generation() + 1);
+  }
+  Plan changed;
+  changed.replaces = item;
+  changed.document = std::move(doc);
+  changed.managed_fields = plan.managed_fields;
+  if (!changed.managed_fields) {
+    SKIFF_CHECK(track_fields(call.core, target, call.context, Value(), changed));
+  }
+  plan.ops.push_back(put_op(call.resource, item->key, changed.document,
+                            managed_fields_after(changed), item->modified));
+  plan.render = to_scale;
+  return {};
+}
+
+namespace {
+
+Result<void> finish_token(Call& call, const Write& write, Plan& plan) {
+  const Target& target = write.target;
+  const Core& core = call.core;
+  const ItemPtr& account = plan.replaces;
+  const TokenRequest request(plan.document);
+  ServiceAccountClaims claims;
+  claims.ns = target.ns;
+  claims.name = target.name;
+  claims.uid = object_of(account)->uid();
+  SKIFF_TRY(claims.expiration_seconds, token_lifetime(request, target.name));
+  claims.audiences = api::to_vector(request.spec().audiences());
+  SKIFF_CHECK(bind_token(core, target, request.spec().bound_object_ref(), claims));
+  SKIFF_TRY(const IssuedToken issued, core.options.tokens->issue(claims));
+
+  Value response;
+  const auto out = api::edit<TokenRequest>(response);
+  out.set_kind("TokenRequest").set_api_version("authentication.k8s.io/v1");
+  out.metadata().set_name(target.name).set_namespace(target.ns).set_creation_timestamp(core.now());
+  if (request.spec().json().is_object()) out.set_spec(request.spec());
+  out.spec().set_audiences(issued.audiences).set_expiration_seconds(claims.expiration_seconds);
+  out.status().set_token(issued.token).set_expiration_timestamp(format_time(issued.expires));
+  plan.response = make_item(account->key, api::to_json(response), 0, 0);
+  plan.created = true;
+  return {};
+}
+
+}  // namespace
+
+Result<void> draft_token(Core& core, Write& write, Plan& plan) {
+  const Target& target = write.target;
+  plan.replaces = core.find("", "serviceaccounts", target.ns, target.name);
+  if (!plan.replaces) return errors::not_found(*target.resource, target.name);
+  if (!core.options.tokens) {
+    return Error{Code::not_found, "the server could not find the requested resource"};
+  }
+  plan.operation = Operation::create;
+  plan.is_object = false;
+  plan.document = std::move(write.object);
+  plan.finish = finish_token;
+  return {};
+}
+
+}  // namespace skiff::registry
