@@ -62,7 +62,6 @@ Leader::Leader(Env env, registry::Registry& registry, http::Handler& api,
                          "TCP/" + std::to_string(proxy::kHealthPort)},
       run_controllers_(!options.disabled("controllers")),
       run_scheduler_(!options.disabled("scheduler")),
-      serves_ingresses_(!options.disabled("ingress")),
       scheduler_(std::move(scheduler)),
       feature_controllers_(std::move(feature_controllers)),
       fork_(options.fork),
@@ -128,8 +127,7 @@ Names apiserver_controllers() {
 // The controllers that still run alongside an external kube-controller-manager.
 Names skiff_only_controllers() {
   Names out = apiserver_controllers();
-  out.insert({"cluster-dns", "gateway", "ingress", "local-path", "runtimeclass",
-              "service-ip-address", "service-lb"});
+  out.insert({"cluster-dns", "local-path", "runtimeclass", "service-ip-address", "service-lb"});
   return out;
 }
 
@@ -151,7 +149,6 @@ controllers::Options Leader::controller_options() const {
   if (!run_controllers_) o.disabled = all_except(skiff_only_controllers());
   if (api_only_) o.disabled = all_except(apiserver_controllers());
   if (options_.disabled("servicelb")) o.disabled.insert("service-lb");
-  if (!serves_ingresses_) o.disabled.insert({"ingress", "gateway"});
   if (!api_only_) o.additional = feature_controllers_;
   const auto pair = pki::load_key_pair(pki_directory_, "ca");
   auto authority = pair ? pki::CertificateAuthority::load(*pair) : pair.error();

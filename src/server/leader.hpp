@@ -52,7 +52,6 @@ class Leader {
   std::set<std::string> node_ports_in_use_;
   bool run_controllers_;
   bool run_scheduler_;
-  bool serves_ingresses_;
   scheduler::Options scheduler_;
   Feature::Controllers feature_controllers_;
   bool fork_;

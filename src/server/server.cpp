@@ -250,7 +250,6 @@ class Server {
     o.tokens = tokens_.get();
     if (options_.disabled("metrics-server")) o.disabled_groups.insert("metrics.k8s.io");
     SKIFF_TRY(o.admission, process::admission_settings(*options_.access));
-    for (const auto& feature : options_.features) feature->add_admission_plugins(options_, o);
     return o;
   }
 
@@ -306,6 +305,7 @@ class Server {
     api_options.checks.push_back({"membership", [this] { return membership_->check(); }});
     api_options.checks.push_back({"components", [this] { return supervision_.check(); }});
     for (const auto& feature : options_.features) {
+      feature->add_admission_plugins(feature_context(), api_options.admission_plugins);
       SKIFF_CO_CHECK(feature->add_routes(feature_context(), api_options));
     }
     api_ = std::make_unique<apiserver::ApiServer>(api_env_, *registry_, tokens_.get(),

@@ -30,8 +30,6 @@ OTHERS = (
     "kubelet/volumes/csi_checkpoint.cpp",
     "kubelet/devices/device_plugins_checkpoint.cpp",
     "kubelet/devices/resource_claims_checkpoint.cpp",  # node checkpoints
-    "controllers/network/gateway.",
-    "registry/write/ingress_warnings.",  # the Gateway API
     "controllers/apimachinery/storage_migration.",  # configs/storage-migration.yaml
     "simulated/rules.cpp",  # rules for simulated pods
     "simulated/scenario.cpp",  # the scenario of skiff sim
@@ -49,8 +47,6 @@ NAMES = {
     "targetAverageUtilization",  # metrics as autoscaling/v1 keeps them in annotations
     "windowSeconds",  # custom.metrics.k8s.io
     "password",  # a key that Secrets of one type must have
-    "listeners",
-    "certificateRefs",  # of Gateways, which nodes serve
     "none",  # a name for no value at all
     "Accept",  # an HTTP header
     # Arguments of the scheduler's plugins.

@@ -42,7 +42,6 @@ def module_dependencies():
                     todo.append(below)
         reach[module] = seen | {module, "base"}
     reach["cmd"] = reach["commands"]  # main.cpp also includes the generated skiff/features.hpp
-    reach["ingress"].add("controllers")  # for its types only, while controllers depends on ingress
     return reach
 
 

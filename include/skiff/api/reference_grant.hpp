@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <string_view>
 
-#include "skiff/api/object.hpp"
 #include "skiff/api/views/gateway.hpp"
 
 namespace skiff::api {
@@ -18,7 +17,8 @@ struct GrantedObject {
 };
 
 // Whether the ReferenceGrant `grant` lets `from` refer to `to`.
-inline bool grants_reference(const Object& grant, GrantedObject from, GrantedObject to) {
+inline bool grants_reference(gatewayv1::ReferenceGrant grant, GrantedObject from,
+                             GrantedObject to) {
   const auto is_source = [&](gatewayv1::ReferenceGrantFrom entry) {
     return entry.group() == from.group && entry.kind() == from.kind &&
            entry.namespace_() == from.ns;
@@ -27,7 +27,7 @@ inline bool grants_reference(const Object& grant, GrantedObject from, GrantedObj
     return entry.group() == to.group && entry.kind() == to.kind &&
            (entry.name().empty() || entry.name() == to.name);
   };
-  const auto spec = gatewayv1::ReferenceGrant(grant.root()).spec();
+  const auto spec = grant.spec();
   return grant.ns() == to.ns && std::ranges::any_of(spec.from(), is_source) &&
          std::ranges::any_of(spec.to(), is_target);
 }

@@ -34,6 +34,7 @@
 #include <vector>
 
 #include "skiff/api/version.hpp"
+#include "skiff/apiserver/access_rules.hpp"
 #include "skiff/base/env.hpp"
 #include "skiff/http/client.hpp"
 #include "skiff/http/server.hpp"
@@ -143,6 +144,7 @@ struct Options {
   // Additional plugins, in order. They run after the built-in ones, and before policies, webhooks
   // and ResourceQuota.
   std::vector<std::shared_ptr<registry::AdmissionPlugin>> admission_plugins;
+  std::vector<NodeSecretRule> node_secret_rules;  // for the Node authorizer; one match suffices
   std::vector<HealthCheck> checks;
   Backups* backups = nullptr;  // null disables snapshots; must outlive the server
   // Timeout for requests. Watches that specify none end after 30 to 60 minutes.

@@ -20,7 +20,7 @@ namespace cli { class Flags; }
 namespace controllers { struct ControllerDescriptor; }
 namespace membership { class Encryption; struct Identity; }
 namespace process { struct ServerOptions; }
-namespace registry { class Registry; struct Options; }
+namespace registry { class AdmissionPlugin; class Registry; }
 namespace scheduler { struct Options; }
 // clang-format on
 
@@ -64,6 +64,7 @@ class Feature {
   };
 
   using Controllers = std::vector<controllers::ControllerDescriptor>;
+  using AdmissionPlugins = std::vector<std::shared_ptr<registry::AdmissionPlugin>>;
 
   virtual ~Feature() = default;
 
@@ -86,9 +87,12 @@ class Feature {
                                        Controllers& /*controllers*/) const {
     return {};
   }
-  virtual void add_admission_plugins(const process::ServerOptions& /*options*/,
-                                     registry::Options& /*registry*/) {}
-  // The registry is running. What the API server is given must live until stop_server().
+  // The registry is running. The plugins run after the built-in ones, and before policies, webhooks
+  // and ResourceQuota.
+  virtual void add_admission_plugins(const ServerContext& /*server*/,
+                                     AdmissionPlugins& /*plugins*/) {}
+  // Adds routes, health checks and access rules. What the API server is given must live until
+  // stop_server().
   virtual Result<void> add_routes(const ServerContext& /*server*/, apiserver::Options& /*api*/) {
     return {};
   }

@@ -32,8 +32,9 @@ class Authorizer {
   };
 
   // `store` outlives this.
-  Authorizer(store::Store& store, std::vector<Member> members)
-      : members_(std::move(members)), nodes_(store), rbac_(store) {}
+  Authorizer(store::Store& store, std::vector<Member> members,
+             std::vector<NodeSecretRule> node_secret_rules)
+      : members_(std::move(members)), nodes_(store, std::move(node_secret_rules)), rbac_(store) {}
 
   // `user` and `a` outlive the call.
   Task<Authorization> authorize(const User* user, const Attributes* a);

@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "authz/attributes.hpp"
-#include "authz/ingress_secrets.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/api/views/resource.hpp"
 #include "skiff/api/views/storage.hpp"
@@ -154,7 +153,7 @@ bool NodeAuthorizer::applies_to_core(const std::string& node, const Attributes& 
   if (kind == "persistentvolumes") return own_volume(node, a);
   if (kind == "secrets") {
     return uses(node, kind, a.ns, a.name) || volumes_secret(node, a.ns, a.name) ||
-           is_needed_by_ingress(store_, a.ns, a.name);
+           std::ranges::any_of(secret_rules_, [&](const auto& rule) { return rule(a.ns, a.name); });
   }
   // Configures each node's DNS server.
   if (kind == "configmaps" && a.ns == "kube-system" && a.name == "kube-dns") return reads(a);

@@ -12,6 +12,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "skiff/apiserver/access_rules.hpp"
 #include "skiff/registry/admission.hpp"
 
 namespace skiff::apiserver {
@@ -21,7 +22,8 @@ struct Attributes;
 
 class NodeAuthorizer {
  public:
-  explicit NodeAuthorizer(store::Store& store) : store_(store) {}
+  NodeAuthorizer(store::Store& store, std::vector<NodeSecretRule> secret_rules)
+      : store_(store), secret_rules_(std::move(secret_rules)) {}
 
   // Returns the node name if `user` is a node, else "".
   static std::string node_of(const registry::User& user);
@@ -55,6 +57,7 @@ class NodeAuthorizer {
   bool volumes_secret(const std::string& node, const std::string& ns, const std::string& name);
 
   store::Store& store_;
+  std::vector<NodeSecretRule> secret_rules_;
   std::unordered_map<std::string, Uses> nodes_;
 };
 

@@ -125,20 +125,4 @@ Document<corev1::LoadBalancerStatus> balancer_status(corev1::Service service,
   return status;
 }
 
-bool moves_addresses(const ObjectPtr& previous, const ObjectPtr& current) {
-  return moves_addresses(*Ptr<corev1::Node>(previous), *Ptr<corev1::Node>(current));
-}
-
-void add_host_ports(Value& entry, std::span<const ExposedPort> ports,
-                    std::span<const ObjectPtr> nodes) {
-  add_host_ports(api::edit<corev1::LoadBalancerIngress>(entry), ports,
-                 std::vector<Ptr<corev1::Node>>(nodes.begin(), nodes.end()));
-}
-
-Value balancer_status(const Value& service, std::span<const ObjectPtr> nodes,
-                      const std::set<std::string>& with_endpoints) {
-  const std::vector<Ptr<corev1::Node>> typed(nodes.begin(), nodes.end());
-  return balancer_status(corev1::Service(service), typed, with_endpoints).release();
-}
-
 }  // namespace skiff::controllers

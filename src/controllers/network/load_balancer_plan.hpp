@@ -9,6 +9,7 @@
 
 #include "api_types.hpp"
 #include "objects.hpp"
+#include "skiff/controllers/node_addresses.hpp"
 
 namespace skiff::controllers {
 
@@ -32,11 +33,6 @@ std::vector<std::string> ignored_balancer_settings(corev1::Service service,
 // Whether a change of a node may change the addresses of load balancers. Either may be unset.
 bool moves_addresses(corev1::Node previous, corev1::Node current);
 
-struct ExposedPort {
-  std::string key;  // in the annotation api::kForwardedPorts
-  std::string protocol;
-  std::int64_t number = 0;
-};
 // If a local cluster forwards any of `ports` from another number, lists the host's numbers for all
 // of them, in order, in this element of status.loadBalancer.ingress.
 void add_host_ports(Editor<corev1::LoadBalancerIngress> entry, std::span<const ExposedPort> ports,
@@ -46,12 +42,5 @@ void add_host_ports(Editor<corev1::LoadBalancerIngress> entry, std::span<const E
 Document<corev1::LoadBalancerStatus> balancer_status(corev1::Service service,
                                                      std::span<const Ptr<corev1::Node>> nodes,
                                                      const std::set<std::string>& with_endpoints);
-
-// The same for untyped objects.
-bool moves_addresses(const ObjectPtr& previous, const ObjectPtr& current);
-void add_host_ports(Value& entry, std::span<const ExposedPort> ports,
-                    std::span<const ObjectPtr> nodes);
-Value balancer_status(const Value& service, std::span<const ObjectPtr> nodes,
-                      const std::set<std::string>& with_endpoints);
 
 }  // namespace skiff::controllers

@@ -1,1 +1,1 @@
-skiff_module(ingress FEATURE MODULES client linux pki process)
+skiff_module(ingress FEATURE MODULES controllers process)

@@ -1,13 +1,17 @@
-// The Ingress and Gateway API feature: its flags, its proxy on every node, and its cleanup.
+// The Ingress and Gateway API feature: its flags, its controllers, its additions to the API server,
+// its proxy on every node, and its cleanup.
 #include "skiff/ingress/feature.hpp"
 
 #include <charconv>
 #include <tuple>
 
+#include "server/controllers.hpp"
+#include "server/node_secrets.hpp"
+#include "server/warnings.hpp"
 #include "skiff/api/helpers/builtins.hpp"
 #include "skiff/api/ingress_support.hpp"
+#include "skiff/apiserver/apiserver.hpp"
 #include "skiff/cli/flags.hpp"
-#include "skiff/controllers/controller.hpp"
 #include "skiff/feature/builtin_objects.hpp"
 #include "skiff/ingress/gateway_informers.hpp"
 #include "skiff/ingress/ingress.hpp"
@@ -96,13 +100,27 @@ class IngressFeature final : public Feature {
 
   Result<void> add_controllers(const process::ServerOptions& server,
                                Controllers& out) const override {
-    if (server.disabled("ingress") && !server.fork) {
+    if (!server.disabled("ingress")) {
+      out.push_back({"gateway-controller", "ingress-controller", make_gateway_controller});
+      out.push_back({"ingress-controller", "ingress-controller", make_ingress_controller});
+    } else if (!server.fork) {
       const auto make = [](controllers::Context c) { return std::make_unique<BuiltinCleanup>(c); };
       out.push_back({.name = "ingress-cleanup",
                      .account = "builtin-addons",
                      .make = make,
                      .privileged = true});
     }
+    return {};
+  }
+
+  // This hook and the next ignore --disable, because other nodes may still run the proxy.
+  void add_admission_plugins(const ServerContext& server, AdmissionPlugins& out) override {
+    out.push_back(make_warning_plugin(server.registry.store()));
+  }
+
+  Result<void> add_routes(const ServerContext& server, apiserver::Options& api_server) override {
+    api_server.node_secret_rules.emplace_back(
+        std::bind_front(is_needed_by_nodes, std::cref(server.registry.store())));
     return {};
   }
 

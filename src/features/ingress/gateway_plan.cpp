@@ -128,7 +128,8 @@ class Planner {
         granted_.try_emplace({std::string(kind), from, std::string(to_kind), to}, false);
     if (!added) return known->second;
     return known->second = std::ranges::any_of(grants->second, [&](const api::Object* grant) {
-             return api::grants_reference(*grant, {group, kind, from, ""},
+             return api::grants_reference(api::gatewayv1::ReferenceGrant(grant->root()),
+                                          {group, kind, from, ""},
                                           {to_group, to_kind, to.ns, to.name});
            });
   }

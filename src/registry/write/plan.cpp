@@ -16,7 +16,6 @@
 #include "skiff/base/offload.hpp"
 #include "skiff/base/text.hpp"
 #include "write/encode.hpp"
-#include "write/ingress_warnings.hpp"
 #include "write/managed_fields.hpp"
 
 namespace skiff::registry {
@@ -220,7 +219,6 @@ Result<void> check_document(Call& call, const Value& doc, const Value* old) {
   if (strategy.check) strategy.check(call, doc, old, problems);
   if (problems.empty()) {
     for (const std::string& warning : problems.warnings()) call.warn(warning);
-    warn_about_unsupported_routing(call, doc);
     return {};
   }
   const Value& metadata = doc["metadata"];

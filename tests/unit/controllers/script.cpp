@@ -111,8 +111,8 @@ class World {
     options.ca_pem = "CA";
     options.terminated_pods = 3;
     options.cluster_cidr = "10.42.0.0/22";  // four nodes
-    // Their defaults would be the first writes everywhere.
-    options.disabled = {"flowcontrol", "gateway", "ingress"};
+    // Its defaults would be the first writes everywhere.
+    options.disabled = {"flowcontrol"};
     return options;
   }
 

@@ -7,7 +7,7 @@
 #include "skiff/base/log.hpp"
 #include "skiff/client/reconcile.hpp"
 
-namespace skiff::controllers {
+namespace skiff::ingress {
 
 // Writes a log line and a Warning Event for routing settings that the built-in proxy does not
 // implement, each time that an object's list of them changes. Loop thread only.
@@ -37,4 +37,4 @@ class UnsupportedReporter {
   std::map<std::string, std::vector<std::string>> reported_;  // by UID
 };
 
-}  // namespace skiff::controllers
+}  // namespace skiff::ingress

@@ -1,13 +1,23 @@
 // Maintains the built-in IngressClass and publishes the node addresses in Ingress status. Every
-// node serves every Ingress (see the ingress module).
-#include "network/load_balancer_plan.hpp"
-#include "network/network.hpp"
-#include "network/unsupported_reporter.hpp"
+// node serves every Ingress.
+#include "server/controllers.hpp"
+#include "server/unsupported_reporter.hpp"
 #include "skiff/api/ingress_support.hpp"
+#include "skiff/controllers/node_addresses.hpp"
 #include "skiff/ingress/credentials.hpp"
 
-namespace skiff::controllers {
+namespace skiff::ingress {
 namespace {
+
+using api::NamespacedName;
+using api::ObjectPtr;
+using api::Value;
+using client::Informer;
+using client::Outcome;
+using client::Ref;
+using client::WorkQueue;
+using controllers::Context;
+namespace resources = client::resources;
 
 const Ref kIngresses{"networking.k8s.io", "v1", "ingresses"};
 const Ref kClasses{"networking.k8s.io", "v1", "ingressclasses"};
@@ -29,7 +39,7 @@ std::vector<std::string> warnings_for(const ObjectPtr& service) {
   return api::unsupported_in_backend(service ? service->root() : Value()).warnings();
 }
 
-class IngressController final : public LoopController {
+class IngressController final : public controllers::LoopController {
  public:
   explicit IngressController(Context context)
       : LoopController(context),
@@ -53,9 +63,7 @@ class IngressController final : public LoopController {
       queue.add({"", api::kIngressClass});
       all();
     });
-    nodes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      if (!moves_addresses(previous, current)) return;
-      const Duration wait = batch_period(nodes_.all().size());
+    controllers::watch_node_addresses(nodes_, [this, &queue](Duration wait) {
       for (const auto& [key, ingress] : ingresses_.all()) queue.add_after(key, wait);
     });
     services_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
@@ -103,7 +111,7 @@ class IngressController final : public LoopController {
     };
     api::UnsupportedSettings settings = api::unsupported_with_backends(ingress->root(), service_of);
     const auto secret_named = [&](const std::string& name) { return secrets[name]; };
-    ingress::load_credentials(annotations, secret_named, settings.invalid);
+    load_credentials(annotations, secret_named, settings.invalid);
     // It may have been deleted meanwhile, and would then never be forgotten.
     if (ingresses_.get(ingress->key())) unsupported_.report(*ingress, settings);
     co_return Result<void>();
@@ -121,31 +129,21 @@ class IngressController final : public LoopController {
 
   // status.loadBalancer of every Ingress.
   Value addresses() const {
-    std::vector<ObjectPtr> nodes;
-    for (const auto& [key, node] : nodes_.all()) nodes.push_back(node);
-    Value spec = Value::object({{"ipFamilies", Value::array({"IPv4", "IPv6"})}});
-    const Value every = Value::object({{"spec", std::move(spec)}});
-    Value status = balancer_status(every, nodes, {});
-    if (status.empty()) return status;
-    const ExposedPort ports[] = {{"http", "TCP", 80}, {"https", "TCP", 443}};
-    for (Value& address : status.member("ingress").mutable_items()) {
-      if (address["ipMode"].as_string() == "Proxy") add_host_ports(address, ports, nodes);
-      address.erase("ipMode");
-    }
-    return status;
+    const controllers::ExposedPort ports[] = {{"http", "TCP", 80}, {"https", "TCP", 443}};
+    return controllers::node_addresses(nodes_, ports).release();
   }
 
   Informer& ingresses_;
   Informer& classes_;
-  Informer& nodes_;
+  client::TypedInformer<api::corev1::Node> nodes_;
   Informer& services_;
   UnsupportedReporter unsupported_;
 };
 
 }  // namespace
 
-std::unique_ptr<Controller> make_ingress(Context context, const Options& /*options*/) {
+std::unique_ptr<controllers::Controller> make_ingress_controller(Context context) {
   return std::make_unique<IngressController>(context);
 }
 
-}  // namespace skiff::controllers
+}  // namespace skiff::ingress

@@ -1,20 +1,29 @@
 // The Gateway API controller: installs the built-in CRDs unless others exist, and writes
-// statuses. The ingress module evaluates and serves the routes.
-#include "network/load_balancer_plan.hpp"
-#include "network/network.hpp"
-#include "network/unsupported_reporter.hpp"
+// statuses. The nodes serve the routes.
+#include "server/controllers.hpp"
+#include "server/unsupported_reporter.hpp"
 #include "skiff/api/helpers/builtins.hpp"
+#include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/controllers/node_addresses.hpp"
 #include "skiff/http/tls.hpp"
 #include "skiff/ingress/gateway_informers.hpp"
 #include "skiff/pki/keys.hpp"
 
-namespace skiff::controllers {
+namespace skiff::ingress {
 namespace {
 
-using namespace ingress;
+using api::NamespacedName;
+using api::ObjectPtr;
+using api::Value;
+using client::Informer;
+using client::Outcome;
+using client::Ref;
+using client::WorkQueue;
+using controllers::Context;
+namespace resources = client::resources;
 
-class GatewayController final : public Controller, public client::Reconciler {
+class GatewayController final : public controllers::Controller, public client::Reconciler {
  public:
   explicit GatewayController(Context context)
       : context_(context),
@@ -44,9 +53,8 @@ class GatewayController final : public Controller, public client::Reconciler {
       if (!known_.gateways.all().empty()) enqueue(before, now);
     };
     for (Informer* i : {&known_.services, &known_.namespaces}) i->add_handler(beside);
-    nodes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      if (known_.gateways.all().empty() || !moves_addresses(previous, current)) return;
-      queue.add_after({"", kGatewayClass}, batch_period(nodes_.all().size()));
+    controllers::watch_node_addresses(nodes_, [this, &queue](Duration delay) {
+      if (!known_.gateways.all().empty()) queue.add_after({"", kGatewayClass}, delay);
     });
     queue.add({"", kGatewayClass});
   }
@@ -70,7 +78,7 @@ class GatewayController final : public Controller, public client::Reconciler {
   Context context_;
   client::InformerFactory informers_;  // separate: the CRDs may be installed later
   client::InformerFactory optional_informers_;
-  Informer& nodes_;
+  client::TypedInformer<api::corev1::Node> nodes_;
   GatewayInformers known_;
   UnsupportedReporter unsupported_{context_.events};
   std::map<NamespacedName, std::string> certificates_;  // certificate errors
@@ -132,7 +140,8 @@ Task<void> GatewayController::begin(TaskGroup* group) {
       pause = std::min<Duration>(pause * 2, 1min);
     }
   }
-  for (Informer* i : {&known_.services, &known_.namespaces, &nodes_}) co_await i->wait_synced();
+  for (Informer* i : {&known_.services, &known_.namespaces, &nodes_.untyped()})
+    co_await i->wait_synced();
   client::LoopOptions options;
   options.workers = 1;
   client::run_reconciler(context_.env, *group, *this, informers_, options);
@@ -178,8 +187,9 @@ Task<void> GatewayController::inspect_certificates() {
 void GatewayController::set(Value& status, const Conditions& verdicts,
                             const api::Object& object) const {
   for (const Condition& v : verdicts) {
-    set_condition(status, make_condition(v.type, v.good ? "True" : "False", v.reason, v.message,
-                                         context_.env.clock->wall()));
+    api::set_condition(api::StructEditor(status),
+                       {v.type, v.good ? "True" : "False", v.reason, v.message},
+                       context_.env.clock->wall());
   }
   for (Value& condition : status.member("conditions").mutable_items()) {
     condition.set("observedGeneration", object.generation());
@@ -187,12 +197,8 @@ void GatewayController::set(Value& status, const Conditions& verdicts,
 }
 
 Value GatewayController::addresses() const {
-  std::vector<ObjectPtr> nodes;
-  for (const auto& [key, node] : nodes_.all()) nodes.push_back(node);
-  Value spec = Value::object({{"ipFamilies", Value::array({"IPv4", "IPv6"})}});
-  const Value every = Value::object({{"spec", std::move(spec)}});
   Value out = Value::array();
-  const Value status = balancer_status(every, nodes, {});
+  const Value status = controllers::node_addresses(nodes_).release();
   for (const Value& i : status["ingress"].items()) {
     if (out.size() == 16) break;  // the CRD's limit
     out.push_back(Value::object({{"type", "IPAddress"}, {"value", i["ip"]}}));
@@ -317,8 +323,8 @@ Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
 
 }  // namespace
 
-std::unique_ptr<Controller> make_gateway(Context context, const Options& /*options*/) {
+std::unique_ptr<controllers::Controller> make_gateway_controller(Context context) {
   return std::make_unique<GatewayController>(context);
 }
 
-}  // namespace skiff::controllers
+}  // namespace skiff::ingress

@@ -1,0 +1,31 @@
+// The node addresses at which clients outside the cluster reach ports that every node serves. They
+// are selected as for a Service of type LoadBalancer. Use only on the event loop.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <span>
+#include <string>
+
+#include "skiff/api/views/core.hpp"
+#include "skiff/client/typed_informer.hpp"
+
+namespace skiff::controllers {
+
+struct ExposedPort {
+  std::string key;  // in the annotation api::kForwardedPorts
+  std::string protocol;
+  std::int64_t number = 0;
+};
+
+// The addresses of both IP families, without ipMode. If a local cluster forwards any of `ports`
+// from another number, its address lists the host's numbers for all of them.
+api::Document<api::corev1::LoadBalancerStatus> node_addresses(
+    client::TypedInformer<api::corev1::Node> nodes, std::span<const ExposedPort> ports = {});
+
+// Calls `changed` when node_addresses() may have changed. `delay` is how long the caller should
+// collect further changes before it acts on them; it grows with the cluster.
+void watch_node_addresses(client::TypedInformer<api::corev1::Node> nodes,
+                          std::function<void(Duration delay)> changed);
+
+}  // namespace skiff::controllers

@@ -1,0 +1,30 @@
+#include "skiff/controllers/node_addresses.hpp"
+
+#include "controller.hpp"
+#include "network/load_balancer_plan.hpp"
+
+namespace skiff::controllers {
+
+Document<corev1::LoadBalancerStatus> node_addresses(client::TypedInformer<corev1::Node> nodes,
+                                                    std::span<const ExposedPort> ports) {
+  Document<corev1::Service> dual_stack;
+  dual_stack.edit().spec().set_ip_families(std::vector<std::string>{"IPv4", "IPv6"});
+  const std::vector<Ptr<corev1::Node>> all = nodes.list();
+  Document<corev1::LoadBalancerStatus> status = balancer_status(*dual_stack, all, {});
+  for (const auto entry : status.edit().ingress().items()) {
+    if (entry.view().ip_mode() == corev1::LoadBalancerIPMode::kProxy) {
+      add_host_ports(entry, ports, all);
+    }
+    entry.clear_ip_mode();
+  }
+  return status;
+}
+
+void watch_node_addresses(client::TypedInformer<corev1::Node> nodes,
+                          std::function<void(Duration delay)> changed) {
+  nodes.add_handler([nodes, changed = std::move(changed)](const auto& before, const auto& now) {
+    if (moves_addresses(*before, *now)) changed(batch_period(nodes.size()));
+  });
+}
+
+}  // namespace skiff::controllers
