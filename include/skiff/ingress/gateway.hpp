@@ -69,7 +69,4 @@ std::string route_name(const api::Object& route);
 // tasks run between objects.
 Task<GatewayResults> evaluate_gateways(GatewayInputs world);
 
-// The CustomResourceDefinitions of the kinds above.
-std::vector<api::Value> gateway_definitions();
-
 }  // namespace skiff::ingress

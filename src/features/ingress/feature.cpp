@@ -6,6 +6,7 @@
 #include <tuple>
 
 #include "server/controllers.hpp"
+#include "server/gateway_crds.hpp"
 #include "server/node_secrets.hpp"
 #include "server/warnings.hpp"
 #include "skiff/api/helpers/builtins.hpp"
@@ -50,14 +51,13 @@ Task<Result<void>> remove_builtin_objects(client::Client* client) {
   };
   client::ListOptions one;
   one.limit = 1;
-  const std::vector<api::Value> definitions = gateway_definitions();
-  for (const api::Value& crd : definitions) {
-    const client::Ref resource{crd["spec"]["group"].as_string(),
-                               crd["spec"]["versions"][std::size_t{0}]["name"].as_string(),
-                               crd["spec"]["names"]["plural"].as_string()};
+  const std::vector<api::Document<Crd>> crds = gateway_crds();
+  for (const api::Document<Crd>& crd : crds) {
+    const auto spec = crd->spec();
+    const client::Ref resource{spec.group(), spec.versions()[0].name(), spec.names().plural()};
     const Result<client::List> list = co_await client->list(resource, one);
     if (!list || !list->items.empty()) continue;
-    const client::Ref ref = client::resources::kCustomResourceDefinitions.of(crd);
+    const client::Ref ref = client::resources::kCustomResourceDefinitions.of(crd.json());
     SKIFF_CO_CHECK(co_await remove_builtin_object(client, ref, is_builtin_crd));
   }
   co_return Result<void>();

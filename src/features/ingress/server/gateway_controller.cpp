@@ -1,6 +1,7 @@
 // The Gateway API controller: installs the built-in CRDs unless others exist, and writes
 // statuses. The nodes serve the routes.
 #include "server/controllers.hpp"
+#include "server/gateway_crds.hpp"
 #include "server/unsupported_reporter.hpp"
 #include "skiff/api/helpers/builtins.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
@@ -119,7 +120,8 @@ bool is_rejection(const Error& error) {
 
 Task<void> GatewayController::begin(TaskGroup* group) {
   constexpr Duration kPause = 200ms;
-  for (const Value& definition : gateway_definitions()) {
+  for (const api::Document<Crd>& crd : gateway_crds()) {
+    const Value& definition = crd.json();
     Result<void> done = co_await install(definition);
     for (Duration pause = kPause; !done && !is_rejection(done.error());) {
       co_await context_.env.clock->sleep_for(pause);
