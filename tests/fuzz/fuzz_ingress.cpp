@@ -1,8 +1,8 @@
 // Fuzzes ingress routing with untrusted hosts, paths and queries.
 #include "fuzz.hpp"
 #include "proxy/access_log.hpp"
-#include "proxy/headers.hpp"
-#include "router.hpp"
+#include "routing/headers.hpp"
+#include "routing/router.hpp"
 
 using namespace skiff;
 using namespace skiff::ingress;

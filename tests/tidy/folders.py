@@ -25,7 +25,6 @@ KNOWN = {
     ("controllers", "controllers/network"),
     ("controllers", "controllers/node"),
     ("controllers", "controllers/storage"),
-    ("features/ingress/policy", "features/ingress/proxy"),
     ("features/kubectl", "features/kubectl/cmd"),
     ("proxy", "proxy/nftables"),
     ("proxy", "proxy/userspace"),

@@ -5,6 +5,9 @@
 #include <charconv>
 #include <tuple>
 
+#include "config/gateway_informers.hpp"
+#include "node/ingress.hpp"
+#include "proxy/main.hpp"
 #include "server/controllers.hpp"
 #include "server/gateway_crds.hpp"
 #include "server/node_secrets.hpp"
@@ -14,8 +17,6 @@
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/feature/builtin_objects.hpp"
-#include "skiff/ingress/gateway_informers.hpp"
-#include "skiff/ingress/ingress.hpp"
 #include "skiff/process/options.hpp"
 
 namespace skiff::ingress {

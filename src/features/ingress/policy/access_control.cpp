@@ -2,7 +2,7 @@
 
 #include "policy/cors.hpp"
 #include "policy/external_auth.hpp"
-#include "proxy/headers.hpp"
+#include "routing/headers.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -4,8 +4,8 @@
 
 #include "policy/admission.hpp"
 #include "policy/client_certificates.hpp"
-#include "proxy/backends.hpp"
-#include "proxy/transports.hpp"
+#include "policy/transports.hpp"
+#include "routing/backends.hpp"
 
 namespace skiff::ingress {
 

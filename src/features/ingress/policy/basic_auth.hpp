@@ -5,7 +5,7 @@
 #include <string>
 
 #include "policy/verdict.hpp"
-#include "shared_thread.hpp"
+#include "routing/shared_thread.hpp"
 #include "skiff/base/env.hpp"
 #include "skiff/base/mutex.hpp"
 

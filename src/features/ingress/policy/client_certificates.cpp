@@ -3,8 +3,8 @@
 #include <re2/re2.h>
 
 #include "policy/variables.hpp"
-#include "proxy/headers.hpp"
-#include "router.hpp"
+#include "routing/headers.hpp"
+#include "routing/router.hpp"
 #include "skiff/pki/certificate.hpp"
 
 namespace skiff::ingress {

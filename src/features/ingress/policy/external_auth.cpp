@@ -1,8 +1,8 @@
 #include "policy/external_auth.hpp"
 
-#include "plan.hpp"
+#include "config/plan.hpp"
 #include "policy/variables.hpp"
-#include "proxy/headers.hpp"
+#include "routing/headers.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -2,8 +2,8 @@
 #pragma once
 
 #include "policy/admission.hpp"
-#include "proxy/backends.hpp"
-#include "proxy/transports.hpp"
+#include "policy/transports.hpp"
+#include "routing/backends.hpp"
 
 namespace skiff::ingress {
 

@@ -4,8 +4,8 @@
 
 #include <memory>
 
+#include "config/route.hpp"
 #include "policy/basic_auth.hpp"
-#include "route.hpp"
 #include "skiff/linux/netlink.hpp"
 
 namespace re2 {

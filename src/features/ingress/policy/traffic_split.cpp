@@ -2,7 +2,7 @@
 
 #include <re2/re2.h>
 
-#include "proxy/headers.hpp"
+#include "routing/headers.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::ingress {

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "policy/admission.hpp"
-#include "proxy/backends.hpp"
+#include "routing/backends.hpp"
 
 namespace skiff::ingress {
 

@@ -1,7 +1,7 @@
 #include "policy/variables.hpp"
 
-#include "proxy/headers.hpp"
-#include "router.hpp"
+#include "routing/headers.hpp"
+#include "routing/router.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::ingress {

@@ -3,7 +3,7 @@
 
 #include <span>
 
-#include "route.hpp"
+#include "config/route.hpp"
 #include "skiff/http/message.hpp"
 
 namespace skiff::ingress {

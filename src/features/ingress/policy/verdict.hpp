@@ -4,7 +4,7 @@
 #include <optional>
 #include <string>
 
-#include "route.hpp"
+#include "config/route.hpp"
 
 namespace skiff::ingress {
 

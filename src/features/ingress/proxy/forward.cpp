@@ -5,10 +5,10 @@
 #include "policy/traffic_split.hpp"
 #include "policy/variables.hpp"
 #include "proxy/capacity.hpp"
-#include "proxy/headers.hpp"
+#include "routing/headers.hpp"
+#include "skiff/base/scope_exit.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/websocket.hpp"
-#include "skiff/base/scope_exit.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -6,9 +6,9 @@
 
 #include "policy/access_control.hpp"
 #include "proxy/access_log.hpp"
-#include "proxy/backends.hpp"
 #include "proxy/response_timeouts.hpp"
-#include "proxy/routing.hpp"
+#include "routing/backends.hpp"
+#include "routing/routing.hpp"
 #include "skiff/base/shares.hpp"
 
 namespace skiff::ingress {

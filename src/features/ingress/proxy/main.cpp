@@ -1,5 +1,7 @@
 // The ingress proxy process. The node process starts and configures it (frames.hpp), and it exits
 // with that process.
+#include "proxy/main.hpp"
+
 #include <unistd.h>
 
 #include <boost/asio/io_context.hpp>
@@ -7,14 +9,13 @@
 #include <future>
 #include <map>
 
-#include "frames.hpp"
+#include "config/frames.hpp"
 #include "proxy/capacity.hpp"
 #include "proxy/forward.hpp"
 #include "proxy/sandbox.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/memory.hpp"
 #include "skiff/base/program.hpp"
-#include "skiff/ingress/ingress.hpp"
 #include "skiff/linux/memory_limit.hpp"
 
 namespace skiff::ingress {

@@ -4,7 +4,7 @@
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/redirect_error.hpp>
 
-#include "proxy/transports.hpp"
+#include "policy/transports.hpp"
 #include "skiff/base/scope_exit.hpp"
 
 namespace skiff::ingress {
@@ -67,9 +67,9 @@ Task<ResponseTimeouts::Response> ResponseTimeouts::wait(Task<Response> call, Dur
   state->probed = std::move(probed);
   schedule_next_check(state);
   const ScopeExit done([&] {
- slot.clear();
- remove(*state);
- });
+    slot.clear();
+    remove(*state);
+  });
   // The call has a signal of its own, so that cancelling it does not cancel the caller.
   if (slot.is_connected()) {
     slot.assign([signal = &state->signal](asio::cancellation_type type) { signal->emit(type); });

@@ -5,7 +5,7 @@
 #include <map>
 #include <memory>
 
-#include "proxy/backends.hpp"
+#include "routing/backends.hpp"
 #include "skiff/http/client.hpp"
 
 namespace skiff::ingress {

@@ -1,5 +1,6 @@
 // The Gateway API controller: installs the built-in CRDs unless others exist, and writes
 // statuses. The nodes serve the routes.
+#include "config/gateway_informers.hpp"
 #include "server/controllers.hpp"
 #include "server/gateway_crds.hpp"
 #include "server/unsupported_reporter.hpp"
@@ -8,7 +9,6 @@
 #include "skiff/base/text.hpp"
 #include "skiff/controllers/node_addresses.hpp"
 #include "skiff/http/tls.hpp"
-#include "skiff/ingress/gateway_informers.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::ingress {

@@ -1,10 +1,10 @@
 // Maintains the built-in IngressClass and publishes the node addresses in Ingress status. Every
 // node serves every Ingress.
+#include "config/credentials.hpp"
 #include "server/controllers.hpp"
 #include "server/unsupported_reporter.hpp"
 #include "skiff/api/ingress_support.hpp"
 #include "skiff/controllers/node_addresses.hpp"
-#include "skiff/ingress/credentials.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -1,9 +1,9 @@
 #include "server/node_secrets.hpp"
 
+#include "config/gateway.hpp"
 #include "server/stored_objects.hpp"
 #include "skiff/api/nginx_annotations.hpp"
 #include "skiff/api/reference_grant.hpp"
-#include "skiff/ingress/gateway.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -1,7 +1,7 @@
 #include "server/warnings.hpp"
 
+#include "config/gateway.hpp"
 #include "server/stored_objects.hpp"
-#include "skiff/ingress/gateway.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -2,8 +2,8 @@
 #include <boost/asio/ip/tcp.hpp>
 #include <catch2/catch_test_macros.hpp>
 
+#include "config/route.hpp"
 #include "proxy/response_timeouts.hpp"
-#include "route.hpp"
 #include "support/loop.hpp"
 
 namespace skiff::ingress {

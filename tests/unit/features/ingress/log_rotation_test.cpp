@@ -1,4 +1,4 @@
-#include "log_rotation.hpp"
+#include "node/log_rotation.hpp"
 
 #include <unistd.h>
 

@@ -1,8 +1,8 @@
-#include "plan.hpp"
+#include "config/plan.hpp"
 
 #include <catch2/catch_test_macros.hpp>
 
-#include "gateway_plan.hpp"
+#include "config/gateway_plan.hpp"
 #include "skiff/api/ingress_support.hpp"
 
 using namespace skiff;

@@ -1,9 +1,9 @@
 #include <catch2/catch_test_macros.hpp>
 #include <future>
 
-#include "plan.hpp"
+#include "config/plan.hpp"
 #include "policy/rate_limiter.hpp"
-#include "shared_thread.hpp"
+#include "routing/shared_thread.hpp"
 #include "skiff/api/ingress_support.hpp"
 #include "skiff/base/lru_map.hpp"
 

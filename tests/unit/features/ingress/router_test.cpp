@@ -1,8 +1,8 @@
-#include "router.hpp"
+#include "routing/router.hpp"
 
 #include <catch2/catch_test_macros.hpp>
 
-#include "proxy/headers.hpp"
+#include "routing/headers.hpp"
 
 using namespace skiff;
 using namespace skiff::ingress;

@@ -1,0 +1,98 @@
+#include "config/credentials.hpp"
+
+#include "skiff/api/views/core.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/http/tls.hpp"
+#include "skiff/pki/certificate.hpp"
+#include "skiff/pki/password.hpp"
+
+namespace skiff::ingress {
+namespace {
+
+Result<void> load_users(const api::Object& secret, bool key_per_user, Credentials& out) {
+  std::string file = key_per_user ? "" : secret_value(secret, "auth");
+  for (const api::Member& entry : api::corev1::Secret(secret.root()).data().members()) {
+    if (key_per_user)
+      file += std::string(entry.name) + ":" + secret_value(secret, entry.name) + "\n";
+  }
+  std::string users;
+  std::size_t count = 0;
+  for (std::string_view line : split_nonempty(file, "\r\n")) {
+    if (line.starts_with('#') || trim(line).empty()) continue;
+    const std::string_view user = next_token(line, ':');
+    const std::string_view hash = next_token(line, ':');  // a comment may follow
+    ++count;
+    if (const auto valid = pki::check_password_hash(hash); !valid) {
+      return annotate(valid.error(), "entry " + std::to_string(count));
+    }
+    users.append(user).append(":").append(hash).append("\n");
+  }
+  if (users.empty()) return invalid(key_per_user ? "no users" : "no users in the key \"auth\"");
+  out.htpasswd = std::move(users);
+  return {};
+}
+
+// Without the text that may surround the certificates.
+Result<std::string> ca_bundle_of(const api::Object& secret) {
+  if (!secret_value(secret, "ca.crl").empty()) return invalid("ca.crl is not implemented");
+  const auto certificates = pki::Certificate::all_from_pem(secret_value(secret, "ca.crt"));
+  if (!certificates) return invalid("ca.crt is missing or invalid");
+  std::string pem;
+  for (const pki::Certificate& certificate : *certificates) pem += certificate.to_pem();
+  return pem;
+}
+
+Result<void> load_client_ca(const api::Object& secret, Credentials& out) {
+  constexpr std::size_t kMaxCaBytes = 64 * 1024;  // each verification parses all of it
+  if (secret_value(secret, "ca.crt").size() > kMaxCaBytes) return invalid("ca.crt exceeds 64 KiB");
+  SKIFF_TRY(out.client_ca_pem, ca_bundle_of(secret));
+  return {};
+}
+
+Result<void> load_backend_tls(const api::Object& secret, bool verify, Credentials& out) {
+  const http::TlsIdentity identity{secret_value(secret, "tls.crt"),
+                                   secret_value(secret, "tls.key")};
+  if (!identity.empty()) {
+    SKIFF_CHECK(http::check_identity(identity));
+  }
+  if (verify || identity.empty()) {
+    SKIFF_TRY(out.backend_ca_pem, ca_bundle_of(secret));
+  }
+  out.backend_certificate_pem = identity.certificate_pem;
+  out.backend_key_pem = identity.key_pem;
+  return {};
+}
+
+}  // namespace
+
+std::string secret_value(const api::Object& secret, std::string_view key) {
+  auto text = base64_decode(api::corev1::Secret(secret.root()).data()[key]);
+  return text ? std::move(*text) : std::string();
+}
+
+Credentials load_credentials(const api::nginx::Annotations& annotations, const SecretLookup& lookup,
+                             std::map<std::string, std::string>& problems) {
+  Credentials out;
+  const auto load = [&](const char* annotation, const std::string& name, const auto& read) {
+    if (name.empty()) return;
+    const api::ObjectPtr secret = lookup(name);
+    const Result<void> loaded = secret ? read(*secret) : Result<void>(invalid("not found"));
+    if (loaded) return;
+    problems.emplace(std::string(api::nginx::kPrefix) + annotation,
+                     "Secret " + name + ": " + loaded.error().message);
+  };
+  if (const auto& basic = annotations.basic_auth) {
+    load("auth-secret", basic->secret,
+         [&](const api::Object& secret) { return load_users(secret, basic->key_per_user, out); });
+  }
+  if (const auto& client = annotations.client_auth) {
+    load("auth-tls-secret", client->secret,
+         [&](const api::Object& secret) { return load_client_ca(secret, out); });
+  }
+  load("proxy-ssl-secret", annotations.backend.secret, [&](const api::Object& secret) {
+    return load_backend_tls(secret, annotations.backend.verify, out);
+  });
+  return out;
+}
+
+}  // namespace skiff::ingress

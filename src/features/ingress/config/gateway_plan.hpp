@@ -1,0 +1,34 @@
+// Translates Gateways and their routes into ingress proxy configuration. Pure functions.
+#pragma once
+
+#include "config/gateway.hpp"
+#include "config/plan.hpp"
+
+namespace skiff::ingress {
+
+struct GatewayPlan {
+  std::vector<Route> routes;
+  std::map<std::uint16_t, bool> ports;  // ports to open, and whether each uses TLS
+  struct Certificate {
+    std::uint16_t port = 0;
+    CertificateUse use;  // without hosts, it is the port's default
+  };
+  std::vector<Certificate> certificates;
+  GatewayResults verdicts;
+};
+
+// `web`: where the listeners of ports 80 and 443 are served on this node. Lets other tasks run
+// between objects.
+Task<GatewayPlan> plan_gateways(GatewayInputs world, WebPorts web);
+
+// Returns the intersection of a listener's and a route's hostname, or nullopt. "" matches every
+// host.
+std::optional<std::string> common_host(const std::string& listener, const std::string& route);
+
+// Routes of one HTTPRoute or GRPCRoute, for every host of `hosts` on `port`. A backend that cannot
+// be used gets its share of the requests and answers 500, as the API has it.
+std::vector<Route> routes_of(const api::Object& object, const std::vector<std::string>& hosts,
+                             std::uint16_t port,
+                             const std::function<bool(const Value& backend)>& usable);
+
+}  // namespace skiff::ingress

@@ -1,0 +1,434 @@
+// Translates Ingresses into routes, including the annotations that decide which route a request
+// takes. The proxy applies the others (policy/).
+#include <algorithm>
+
+#include "config/namespace_budget.hpp"
+#include "config/plan.hpp"
+#include "skiff/api/ingress_support.hpp"
+#include "skiff/api/nginx_patterns.hpp"
+#include "skiff/api/views/networking.hpp"
+#include "skiff/base/activity.hpp"
+#include "skiff/base/text.hpp"
+
+namespace skiff::ingress {
+namespace {
+
+namespace networkingv1 = api::networkingv1;
+
+constexpr const char* kTraefikEntryPoints = "traefik.ingress.kubernetes.io/router.entrypoints";
+constexpr const char* kTraefikTls = "traefik.ingress.kubernetes.io/router.tls";
+constexpr std::uint32_t kNginxReadTimeoutSeconds = 60;
+constexpr int kPermanentRedirect = 308;
+
+struct ParsedIngress {
+  explicit ParsedIngress(api::ObjectPtr ingress)
+      : object(std::move(ingress)),
+        name("ingress/" + object->key().to_string()),
+        spec(networkingv1::Ingress(object->root()).spec()),
+        nginx(api::nginx::parse_annotations(object->root())),
+        unsupported(api::unsupported_in_ingress(object->root())) {}
+
+  api::ObjectPtr object;
+  std::string name;
+  networkingv1::IngressSpec spec;
+  api::nginx::Annotations nginx;
+  api::UnsupportedSettings unsupported;
+};
+
+// "" for a resource backend, which is not supported.
+std::string pool_of(networkingv1::IngressBackend backend, const std::string& ns) {
+  const auto service = backend.service();
+  if (!service.is_set()) return "";
+  const auto port = service.port();
+  return PoolSource{{ns, service.name()},
+                    port.number() > 0 ? std::to_string(port.number()) : port.name()}
+      .name();
+}
+
+// Traefik's entry points on k3s are "web" for HTTP and "websecure" for HTTPS.
+std::vector<std::uint16_t> served_ports(const Value& annotations, const WebPorts& ports) {
+  const std::string& entry_points = annotations[kTraefikEntryPoints].as_string();
+  if (entry_points == "websecure" || annotations[kTraefikTls].as_string() == "true") {
+    return {ports.https};
+  }
+  if (entry_points == "web") return {ports.http};
+  return {ports.http, ports.https};
+}
+
+bool is_host_wide(const std::string& annotation) {
+  const std::string name = lower(annotation.substr(annotation.find('/') + 1));
+  return name.starts_with("auth-tls-") || name.starts_with("server-snippet") ||
+         name == "ssl-passthrough" || name == "router.tls.options";
+}
+
+bool refuses_whole_host(const ParsedIngress& ingress) {
+  return ingress.unsupported.refuses() &&
+         (ingress.nginx.client_auth ||
+          std::ranges::any_of(ingress.unsupported.restricting, is_host_wide) ||
+          std::ranges::any_of(ingress.unsupported.invalid,
+                              [](const auto& entry) { return is_host_wide(entry.first); }));
+}
+
+// An invalid pattern, which only a refused route has, is cut to its literal start.
+void make_pattern(Route& route) {
+  if (!api::nginx::is_valid_pattern(route.path)) {
+    route.path.resize(std::min(route.path.find_first_of("\\()[]{}*+?|^$"), route.path.size()));
+  }
+  route.pattern = true;
+  route.path = std::string(kPatternStart) + route.path + std::string(kPatternEnd);
+}
+
+// A CA must reach these over HTTP and without a client certificate (RFC 8555 section 8.3).
+bool is_acme_challenge(std::string_view path) {
+  return path.starts_with("/.well-known/acme-challenge/");
+}
+
+// About the memory of an Ingress's routes and certificate references, in bytes.
+std::size_t expanded_size(const ParsedIngress& ingress) {
+  const api::nginx::Annotations& nginx = ingress.nginx;
+  const std::size_t rules = ingress.spec.rules().size();
+  std::size_t routes = ingress.spec.default_backend().is_set() ? rules + 1 : 0;
+  std::size_t path_bytes = 0;
+  for (const auto rule : ingress.spec.rules()) {
+    routes += rule.http().paths().size();
+    for (const auto path : rule.http().paths()) path_bytes += path.path().size();
+  }
+  if (nginx.in_use) routes = 4 * routes + 2 * rules;                    // redirects and patterns
+  if (nginx.in_use || ingress.unsupported.refuses()) path_bytes *= 16;  // compiled
+  const std::size_t copied = nginx.rewrite_target.size() + nginx.app_root.size() +
+                             nginx.backend.host.size() + nginx.backend.forwarded_prefix.size() +
+                             (nginx.redirect ? nginx.redirect->url.size() : 0) +
+                             (nginx.external_auth ? nginx.external_auth->host.size() : 0);
+  return routes * (kRouteBytes + copied) + path_bytes + ingress.spec.tls().size() * kRouteBytes;
+}
+
+// The texts that planning may compile: paths and some annotations.
+std::vector<std::string_view> patterns_of(const api::Object& ingress) {
+  std::vector<std::string_view> out;
+  for (const auto rule : networkingv1::Ingress(ingress.root()).spec().rules()) {
+    for (const auto path : rule.http().paths()) out.push_back(path.path());
+  }
+  for (const auto& [name, value] : ingress.annotations().members()) {
+    if (name.ends_with("-pattern") || name.ends_with("-match-cn")) out.push_back(value.as_string());
+  }
+  return out;
+}
+
+constexpr std::string_view kIngressResource = "networking.k8s.io/v1/ingresses";
+
+bool isolate_ingress(const api::Object& ingress, const std::function<void()>& work) {
+  return isolate({"rules", kIngressResource, ingress.ns(), ingress.name(), ingress.uid()}, work);
+}
+
+// Caches the verdicts of the patterns that the planner will check, without holding the event loop.
+Task<void> check_patterns(const std::vector<api::ObjectPtr>* ingresses) {
+  constexpr std::size_t kBytesPerTurn = 100'000;
+  PatternBudget budget;
+  std::size_t bytes = 0;
+  for (const api::ObjectPtr& ingress : *ingresses) {
+    if ((bytes += ingress->json().size()) > kBytesPerTurn) {
+      bytes = 0;
+      co_await yield();
+    }
+    std::vector<std::string_view> patterns = patterns_of(*ingress);
+    std::erase_if(patterns, api::nginx::is_plain_path);
+    if (patterns.empty() || !isolate_ingress(*ingress, [] {})) continue;
+    const Activity activity("rules", ingress->ns(), ingress->name(), kIngressResource,
+                            ingress->uid());
+    for (const std::string_view pattern : patterns) {
+      if (!budget.has_left(ingress->ns())) break;
+      Task<std::size_t> checking = api::nginx::pattern_cost_offloading(std::string(pattern));
+      const std::size_t cost = co_await std::move(checking);
+      budget.spend(ingress->ns(), [cost] { return cost; });
+    }
+  }
+}
+
+class IngressPlanner {
+ public:
+  IngressPlanner(const std::vector<api::ObjectPtr>& ingresses, const WebPorts& ports)
+      : pending_(ingresses), ports_(ports) {}
+
+  // Plans for a few milliseconds, or for one Ingress. Returns false once only finish() remains.
+  bool advance() {
+    constexpr std::size_t kWorkPerTurn = 100'000;
+    for (work_ = 0; work_ < kWorkPerTurn;) {
+      if (!pending_.empty()) {
+        isolate_ingress(*pending_.front(), [&] { admit_within_budget(pending_.front()); });
+        pending_ = pending_.subspan(1);
+      } else if (added_ < ingresses_.size()) {
+        const ParsedIngress& ingress = ingresses_[added_++];
+        isolate_ingress(*ingress.object, [&] { add_ingress(ingress); });
+        work_ += expanded_size(ingress) / 16;
+      } else {
+        return false;
+      }
+    }
+    return true;
+  }
+
+  IngressPlan finish() {
+    std::erase_if(plan_.routes,
+                  [&](const Route& r) { return plan_.refused_hosts.contains(r.host); });
+    for (const auto& [host, name] : plan_.refused_hosts) {
+      Route& route = plan_.routes.emplace_back(bare_route(name, host));
+      route.refused = true;
+    }
+    return std::move(plan_);
+  }
+
+ private:
+  // As in ingress-nginx, some settings of one Ingress affect all paths of its hosts. Here, those
+  // that are not restrictions stay within the namespace.
+  using HostKey = std::pair<std::string, std::string>;                // namespace, host
+  using PathKey = std::tuple<std::string, std::string, std::string>;  // namespace, host, path
+  struct CanaryBackend {
+    std::string policy, pool;
+  };
+
+  // Parsing compiles the patterns, so their cost is checked first.
+  void admit_within_budget(const api::ObjectPtr& ingress) {
+    work_ += ingress->json().size();
+    const auto affordable = [&](std::string_view pattern) {
+      // A plain path costs nothing to check, so it is served after the budget is used up.
+      if (api::nginx::is_plain_path(pattern)) return true;
+      return pattern_budget_.spend(ingress->ns(), [&] {
+        const std::size_t cost = api::nginx::pattern_cost(pattern);
+        work_ += cost;
+        return cost;
+      });
+    };
+    if (std::ranges::all_of(patterns_of(*ingress), affordable))
+      return admit(ParsedIngress(ingress));
+    const std::string name = "ingress/" + ingress->key().to_string();
+    plan_.oversized.push_back(name);
+    const auto annotations = ingress->annotations().members();
+    if (std::ranges::none_of(annotations,
+                             [](const auto& a) { return is_host_wide(std::string(a.name)); }))
+      return;
+    for (const auto rule : networkingv1::Ingress(ingress->root()).spec().rules()) {
+      plan_.refused_hosts.emplace(rule.host(), name);
+    }
+  }
+
+  void admit(ParsedIngress ingress) {
+    if (!budget_.take(ingress.object->ns(), expanded_size(ingress))) {
+      plan_.oversized.push_back(ingress.name);
+      if (ingress.nginx.client_auth || refuses_whole_host(ingress)) refuse_hosts(ingress);
+      return;
+    }
+    if (refuses_whole_host(ingress)) refuse_hosts(ingress);
+    if (ingress.nginx.in_use) plan_.policies.emplace(ingress.name, ingress.object);
+    std::ranges::move(certificates_of(*ingress.object), std::back_inserter(plan_.certificates));
+    if (ingress.nginx.canary) return record_canary(ingress);
+    record_hosts(ingress);
+    ingresses_.push_back(std::move(ingress));
+  }
+
+  void refuse_hosts(const ParsedIngress& ingress) {
+    for (const auto rule : ingress.spec.rules())
+      plan_.refused_hosts.emplace(rule.host(), ingress.name);
+  }
+
+  void record_hosts(const ParsedIngress& ingress) {
+    const std::string& ns = ingress.object->ns();
+    for (const auto rule : ingress.spec.rules()) {
+      hosts_.insert(rule.host());
+      if (ingress.unsupported.refuses()) continue;
+      if (ingress.nginx.client_auth) plan_.client_auth_hosts.emplace(rule.host(), ingress.name);
+      for (const auto path : rule.http().paths()) {
+        if (ingress.nginx.is_regex(path.path())) regex_hosts_.emplace(ns, rule.host());
+      }
+    }
+    bool covers_all_rules = false;
+    for (const auto tls : ingress.spec.tls()) {
+      for (const std::string& host : tls.hosts()) tls_hosts_.emplace(ns, host);
+      covers_all_rules = covers_all_rules || tls.hosts().empty();
+    }
+    if (!covers_all_rules) return;
+    for (const auto rule : ingress.spec.rules()) tls_hosts_.emplace(ns, rule.host());
+  }
+
+  // A canary has no routes of its own. The path "" stands for the default backend.
+  void record_canary(const ParsedIngress& ingress) {
+    if (ingress.unsupported.refuses()) return;
+    const std::string& ns = ingress.object->ns();
+    for (const auto rule : ingress.spec.rules()) {
+      for (const auto path : rule.http().paths()) {
+        canaries_.emplace(PathKey(ns, rule.host(), path.path().empty() ? "/" : path.path()),
+                          CanaryBackend{ingress.name, pool_of(path.backend(), ns)});
+      }
+    }
+    if (!ingress.spec.default_backend().is_set()) return;
+    canaries_.emplace(PathKey(ns, "", ""),
+                      CanaryBackend{ingress.name, pool_of(ingress.spec.default_backend(), ns)});
+  }
+
+  bool has_certificate(const std::string& ns, const std::string& host) const {
+    const std::size_t dot = host.find('.');
+    return tls_hosts_.contains({ns, host}) ||
+           (dot != std::string::npos && tls_hosts_.contains({ns, "*" + host.substr(dot)}));
+  }
+
+  Route bare_route(const std::string& name, const std::string& host) const {
+    Route route;
+    route.name = name;
+    route.ports = {ports_.http, ports_.https};
+    route.host = host;
+    return route;
+  }
+
+  // `path` is as written; "" for the default backend.
+  Route backend_route(const ParsedIngress& ingress, const std::string& host,
+                      const std::string& path, networkingv1::IngressBackend backend) const {
+    const api::nginx::Annotations& nginx = ingress.nginx;
+    const std::string& ns = ingress.object->ns();
+    Route route = bare_route(ingress.name, host);
+    if (!path.empty()) route.path = path;
+    route.refused = ingress.unsupported.refuses();
+    if (route.refused) return route;
+    route.ports = served_ports(ingress.object->annotations(), ports_);
+    if (std::string pool = pool_of(backend, ns); !pool.empty()) {
+      route.shares.emplace_back().pool = std::move(pool);
+    }
+    if (nginx.client_auth) {
+      route.client_auth_policy = ingress.name;
+    } else if (plan_.client_auth_hosts.contains(host) && !is_acme_challenge(path)) {
+      route.client_auth_policy = plan_.client_auth_hosts.at(host);
+    }
+    route.restricted = nginx.restricts_access() || !route.client_auth_policy.empty();
+    if (const auto canary = canaries_.find({ns, path.empty() ? "" : host, path});
+        canary != canaries_.end()) {
+      route.canary_policy = canary->second.policy;
+      route.canary_pool = canary->second.pool;
+    }
+    if (nginx.in_use) apply_annotations(ingress, route);
+    return route;
+  }
+
+  static void apply_annotations(const ParsedIngress& ingress, Route& route) {
+    const api::nginx::Annotations& nginx = ingress.nginx;
+    route.policy = ingress.name;
+    route.new_host = nginx.backend.host;
+    if (api::ingress_class_of(ingress.object->root()) == "nginx") {
+      route.timeout = kNginxReadTimeoutSeconds * 1000;
+      route.drops_ambiguous_headers = true;
+    }
+    if (nginx.backend.read_timeout != 0) route.timeout = nginx.backend.read_timeout * 1000;
+    if (nginx.rewrite_target != route.path) route.rewrite_template = nginx.rewrite_target;
+    if (!nginx.backend.forwarded_prefix.empty()) {
+      route.request.set.emplace_back("X-Forwarded-Prefix", nginx.backend.forwarded_prefix);
+    }
+    if (const auto& auth = nginx.external_auth) {
+      const std::string& host = auth->host.empty() ? route.host : auth->host;
+      route.auth_pool =
+          PoolSource{
+              {ingress.object->ns(), host}, std::to_string(auth->port), PoolSource::Kind::host}
+              .name();
+    }
+    if (nginx.redirect) {
+      route.redirect.emplace().status = nginx.redirect->status;
+      route.redirect_template = nginx.redirect->url;
+    }
+  }
+
+  void add_ingress(const ParsedIngress& ingress) {
+    for (const auto rule : ingress.spec.rules()) {
+      add_host_redirects(ingress, rule.host());
+      for (const auto path : rule.http().paths()) add_path(ingress, rule.host(), path);
+    }
+    const auto fallback = ingress.spec.default_backend();
+    if (!fallback.is_set()) return;
+    // The default backend serves unmatched paths on this Ingress's own hosts.
+    for (const auto rule : ingress.spec.rules()) {
+      if (!rule.host().empty()) add(ingress, backend_route(ingress, rule.host(), "", fallback));
+    }
+    Route route = backend_route(ingress, "", "", fallback);
+    route.is_default_backend = true;
+    add(ingress, std::move(route));
+  }
+
+  void add_path(const ParsedIngress& ingress, const std::string& host,
+                networkingv1::HTTPIngressPath path) {
+    const std::string text = path.path().empty() ? "/" : path.path();
+    Route route = backend_route(ingress, host, text, path.backend());
+    route.exact = path.path_type() == networkingv1::PathType::kExact;
+    const bool regex =
+        ingress.nginx.is_regex(text) ||
+        (ingress.nginx.in_use && regex_hosts_.contains({ingress.object->ns(), host}));
+    // The controller that a restricted path was written for may read it as a string prefix or a
+    // regular expression. Requests that match only in that way must not reach another route.
+    const bool widen = (route.refused || ingress.nginx.restricts_access()) &&
+                       path.path_type() != networkingv1::PathType::kPrefix;
+    if (!route.exact && (regex || widen)) {
+      Route pattern = route;
+      if (route.refused || api::nginx::is_valid_pattern(text)) make_pattern(pattern);
+      add(ingress, std::move(pattern));
+      // A path such as "/c++" must also be covered as it is written.
+      if (ingress.nginx.is_regex(text) && !route.refused) return;
+    }
+    add(ingress, std::move(route));
+  }
+
+  void add_host_redirects(const ParsedIngress& ingress, const std::string& host) {
+    if (ingress.unsupported.refuses()) return;
+    if (!ingress.nginx.app_root.empty() && ingress.nginx.app_root != "/") {
+      Route& root = plan_.routes.emplace_back(bare_route(ingress.name, host));
+      root.exact = true;
+      root.redirect.emplace();
+      root.redirect_template = "$scheme://$http_host" + ingress.nginx.app_root;
+    }
+    if (!ingress.nginx.www_redirect || host.empty() || host.starts_with('*')) return;
+    const std::string alias = host.starts_with("www.") ? host.substr(4) : "www." + host;
+    if (!hosts_.insert(alias).second) return;
+    Route& other = plan_.routes.emplace_back(bare_route(ingress.name, alias));
+    other.redirect = Redirect{"", host, 0, std::nullopt, kPermanentRedirect};
+  }
+
+  // Adds `route`, and replaces it by a redirect on the HTTP port if the Ingress requires HTTPS.
+  void add(const ParsedIngress& ingress, Route route) {
+    const api::nginx::Annotations& nginx = ingress.nginx;
+    const bool https_only =
+        nginx.force_ssl_redirect ||
+        (nginx.ssl_redirect && has_certificate(ingress.object->ns(), route.host));
+    const std::string_view path =
+        std::string_view(route.path).substr(route.pattern ? kPatternStart.size() : 0);
+    if (https_only && !route.refused && !is_acme_challenge(path) &&
+        std::erase(route.ports, ports_.http) > 0) {
+      Route& plain = plan_.routes.emplace_back(route);
+      plain.ports = {ports_.http};
+      plain.redirect = Redirect{"https", "", ports_.https, std::nullopt, kPermanentRedirect};
+      plain.redirect_template.clear();
+    }
+    plan_.routes.push_back(std::move(route));
+  }
+
+  std::span<const api::ObjectPtr> pending_;
+  std::size_t added_ = 0;  // of `ingresses_`
+  std::size_t work_ = 0;   // of this turn, in units of about 0.1 microseconds
+  WebPorts ports_;
+  NamespaceBudget budget_;
+  PatternBudget pattern_budget_;
+  std::vector<ParsedIngress> ingresses_;  // without the canaries
+  std::set<std::string> hosts_;
+  std::set<HostKey> regex_hosts_, tls_hosts_;
+  std::map<PathKey, CanaryBackend> canaries_;  // the oldest for each path
+  IngressPlan plan_;
+};
+
+}  // namespace
+
+IngressPlan plan_ingresses(const std::vector<api::ObjectPtr>& ingresses, const WebPorts& ports) {
+  IngressPlanner planner(ingresses, ports);
+  while (planner.advance()) continue;
+  return planner.finish();
+}
+
+Task<IngressPlan> plan_ingresses_in_turns(std::vector<api::ObjectPtr> ingresses, WebPorts ports) {
+  co_await check_patterns(&ingresses);
+  IngressPlanner planner(ingresses, ports);
+  while (planner.advance()) co_await yield();
+  co_return planner.finish();
+}
+
+}  // namespace skiff::ingress

@@ -1,0 +1,66 @@
+// Translates Ingresses, Services and EndpointSlices into proxy configuration. Pure functions.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "config/route.hpp"
+#include "skiff/api/object.hpp"
+#include "skiff/base/task.hpp"
+
+namespace skiff::ingress {
+
+using api::NamespacedName;
+
+struct WebPorts {
+  std::uint16_t http = 80;
+  std::uint16_t https = 443;
+};
+
+// A pool's name says where its endpoints come from: "default/web:80" or "default/web:http".
+// After "@", as in "default/@auth.example:443", is a host name or an IP address that the namespace
+// uses. Namespaces do not share such pools, so each has limits of its own.
+struct PoolSource {
+  enum class Kind : std::uint8_t { service, host };
+
+  NamespacedName service;
+  std::string port;  // a number or a name of the Service's ports
+  Kind kind = Kind::service;
+
+  std::string name() const {
+    return service.ns + (kind == Kind::host ? "/@" : "/") + service.name + ":" + port;
+  }
+  static PoolSource parse(const std::string& name);
+};
+
+// "10.42.0.7:80", "[fd00::7]:80".
+std::string authority_of(const std::string& address, std::string_view port);
+
+// Returns a pool's ready endpoints or, if there are none, those that are terminating but still
+// serving. At most `max` of them, and only those that are http::is_allowed_destination().
+std::vector<std::string> endpoints_of(const PoolSource& pool, const Value& service,
+                                      const std::vector<api::ObjectPtr>& slices,
+                                      std::size_t max = SIZE_MAX);
+
+// A Secret with a certificate, and the hosts it is meant for; none: those it names itself.
+struct CertificateUse {
+  NamespacedName secret;
+  std::vector<std::string> hosts;
+};
+std::vector<CertificateUse> certificates_of(const api::Object& ingress);
+
+struct IngressPlan {
+  std::vector<Route> routes;
+  std::vector<CertificateUse> certificates;
+  std::vector<std::string> oversized;              // not served: they exceed their NamespaceBudget
+  std::map<std::string, api::ObjectPtr> policies;  // the Ingress of each policy that routes name
+  // Some restrictions cover every Ingress of a host. These give the name of the responsible route.
+  std::map<std::string, std::string> client_auth_hosts;
+  std::map<std::string, std::string> refused_hosts;  // the restriction is not implemented
+};
+// `ingresses` are those that skiff serves, oldest first.
+IngressPlan plan_ingresses(const std::vector<api::ObjectPtr>& ingresses, const WebPorts& ports);
+// The same, but lets other tasks run between Ingresses.
+Task<IngressPlan> plan_ingresses_in_turns(std::vector<api::ObjectPtr> ingresses, WebPorts ports);
+
+}  // namespace skiff::ingress

@@ -1,0 +1,139 @@
+// The ingress proxy's configuration as plain values, built by the node process from API objects and
+// sent to the proxy (see frames.hpp).
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "config/credentials.hpp"
+#include "skiff/api/value.hpp"
+
+namespace skiff::ingress {
+
+using api::Value;
+
+using Fields = std::vector<std::pair<std::string, std::string>>;
+
+struct HeaderChanges {
+  Fields set, add;
+  std::vector<std::string> remove;
+  bool operator==(const HeaderChanges&) const = default;
+};
+
+// A backend: the endpoints of one Service port, identified by their name in Pools.
+struct WeightedBackend {
+  std::string pool;
+  std::uint32_t weight = 1;
+  HeaderChanges request, response;
+  bool operator==(const WeightedBackend&) const = default;
+};
+
+// A backend that gets a copy of `part` out of every `whole` requests. Its responses are ignored.
+struct Mirror {
+  std::string pool;
+  std::uint32_t part = 1, whole = 1;
+  bool operator==(const Mirror&) const = default;
+};
+
+struct PathChange {
+  bool prefix = false;  // only the part that matched
+  std::string text;
+  bool operator==(const PathChange&) const = default;
+};
+
+// Empty fields keep the request's values.
+struct Redirect {
+  std::string scheme, host;
+  std::uint16_t port = 0;
+  std::optional<PathChange> path;
+  int status = 302;
+  bool operator==(const Redirect&) const = default;
+};
+
+// Around an Ingress path, makes a pattern that matches the start of a path in any case.
+inline constexpr std::string_view kPatternStart = "(?i)(?:", kPatternEnd = ").*";
+
+struct Route {
+  std::string name;                  // the source object, for the log: "ingress/default/web"
+  std::vector<std::uint16_t> ports;  // that it is served on
+  std::string host;                  // "shop.example", "*.shop.example", or "" for every host
+  bool deep = false;                 // "*" stands for any number of labels, not for one
+  bool exact = false;                // the whole path, not a prefix of whole elements
+  bool pattern = false;              // `path` is a regular expression for the whole path
+  std::string path = "/";
+  std::uint32_t specificity = 0;  // ranks the route in place of the length of `path`, unless 0
+  std::string method;             // "": any
+  Fields headers, query;          // that a request must have; names of headers in lower case
+  // The same, with regular expressions for whole values.
+  Fields header_patterns, query_patterns;
+  std::vector<WeightedBackend> shares;
+  std::vector<Mirror> mirrors;
+  HeaderChanges request, response;
+  std::optional<Redirect> redirect;
+  std::optional<PathChange> rewrite;
+  std::string new_host;             // Host header for the backend; "": the client's
+  std::uint32_t timeout = 0;        // response timeout in milliseconds; 0: none
+  bool is_default_backend = false;  // default backend, used if no other route matches
+  bool refused = false;  // answers 403: it has access restrictions that are not implemented
+  bool drops_ambiguous_headers = false;  // all of the client's, as nginx does (header_names.hpp)
+  // Only for Ingresses that use ingress-nginx annotations. Policies are named like their routes.
+  std::string policy;
+  bool restricted = false;         // a policy decides who may use this route
+  std::string client_auth_policy;  // the one that requires client certificates for the host
+  std::string auth_pool;           // the server of the policy's auth-url
+  std::string canary_policy, canary_pool;
+  std::string redirect_template;  // api::nginx::Template; answers with `redirect->status`
+  std::string rewrite_template;   // the same; may refer to the groups of a pattern
+  bool operator==(const Route&) const = default;
+
+  // The namespace in `name`.
+  std::string_view ns() const {
+    const std::string_view key = std::string_view(name).substr(name.find('/') + 1);
+    return key.substr(0, key.find('/'));
+  }
+};
+
+// What the proxy builds an Ingress's Policy from.
+struct PolicySource {
+  Value ingress;  // api::nginx::annotation_source()
+  Credentials credentials;
+  bool operator==(const PolicySource&) const = default;
+};
+
+// Host names whose TLS clients are asked for a certificate, and the CAs to name (PEM).
+using CertificateRequests = std::map<std::string, std::string>;
+
+inline constexpr std::string_view kH2c = "h2c://", kHttps = "https://";
+struct Pool {
+  // "10.42.0.7:80" or "[fd00::7]:80", after kH2c or kHttps if the Service asks for that protocol.
+  std::vector<std::string> endpoints;
+  std::string server_name;  // for TLS
+  bool external = false;    // not the endpoints of a Service, so possibly this proxy itself
+  bool refused = false;     // the Service may restrict access, so it has no endpoints here
+  bool operator==(const Pool&) const = default;
+};
+using Pools = std::map<std::string, Pool>;
+
+// A certificate and its SNI names. Without names, it is the default for these ports.
+struct Identity {
+  std::vector<std::uint16_t> ports;
+  std::vector<std::string> names;
+  std::string certificate_pem, key_pem;
+  bool operator==(const Identity&) const = default;
+};
+
+Value to_value(const Route& route);
+Route route_from(const Value& value);
+Value to_value(const Pool& pool);
+Pool pool_from(const Value& value);
+Value to_value(const PolicySource& source);
+PolicySource policy_source_from(const Value& value);
+Value to_value(const Identity& identity);
+Identity identity_from(const Value& value);
+
+}  // namespace skiff::ingress

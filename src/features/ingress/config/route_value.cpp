@@ -1,0 +1,217 @@
+// Serializes routes for transfer to the proxy process.
+#include "config/route.hpp"
+
+#include "skiff/base/text.hpp"
+
+namespace skiff::ingress {
+namespace {
+
+Value to_value(const Fields& fields) {
+  Value out = Value::array();
+  for (const auto& [name, value] : fields) out.push_back(Value::array({name, value}));
+  return out;
+}
+
+Fields fields_from(const Value& value) {
+  Fields out;
+  for (const Value& f : value.items()) {
+    out.emplace_back(f[std::size_t{0}].as_string(), f[std::size_t{1}].as_string());
+  }
+  return out;
+}
+
+template <class T>
+Value list_of(const std::vector<T>& items) {
+  Value out = Value::array();
+  for (const T& item : items) out.push_back(item);
+  return out;
+}
+
+std::vector<std::string> strings_from(const Value& value) {
+  std::vector<std::string> out;
+  for (const Value& item : value.items()) out.push_back(item.as_string());
+  return out;
+}
+
+std::vector<std::uint16_t> ports_from(const Value& value) {
+  std::vector<std::uint16_t> out;
+  for (const Value& item : value.items()) out.push_back(static_cast<std::uint16_t>(item.as_int()));
+  return out;
+}
+
+Value to_value(const HeaderChanges& changes) {
+  return Value::object({{"set", to_value(changes.set)},
+                        {"add", to_value(changes.add)},
+                        {"remove", list_of(changes.remove)}});
+}
+
+HeaderChanges changes_from(const Value& value) {
+  return {fields_from(value["set"]), fields_from(value["add"]), strings_from(value["remove"])};
+}
+
+Value to_value(const std::optional<PathChange>& change) {
+  if (!change) return {};
+  return Value::object({{"prefix", change->prefix}, {"text", change->text}});
+}
+
+std::optional<PathChange> path_from(const Value& value) {
+  if (value.is_null()) return std::nullopt;
+  return PathChange{value["prefix"].as_bool(), value["text"].as_string()};
+}
+
+Value to_value(const WeightedBackend& share) {
+  return Value::object({{"pool", share.pool},
+                        {"weight", share.weight},
+                        {"request", to_value(share.request)},
+                        {"response", to_value(share.response)}});
+}
+
+WeightedBackend backend_from(const Value& value) {
+  return {value["pool"].as_string(), static_cast<std::uint32_t>(value["weight"].as_int()),
+          changes_from(value["request"]), changes_from(value["response"])};
+}
+
+Value to_value(const Redirect& redirect) {
+  return Value::object({{"scheme", redirect.scheme},
+                        {"host", redirect.host},
+                        {"port", redirect.port},
+                        {"path", to_value(redirect.path)},
+                        {"status", redirect.status}});
+}
+
+Redirect redirect_from(const Value& value) {
+  return {value["scheme"].as_string(), value["host"].as_string(),
+          static_cast<std::uint16_t>(value["port"].as_int()), path_from(value["path"]),
+          static_cast<int>(value["status"].as_int())};
+}
+
+constexpr std::pair<const char*, std::string Route::*> kPolicyFields[] = {
+    {"policy", &Route::policy},
+    {"clientAuthPolicy", &Route::client_auth_policy},
+    {"authPool", &Route::auth_pool},
+    {"canaryPolicy", &Route::canary_policy},
+    {"canaryPool", &Route::canary_pool},
+    {"redirectTemplate", &Route::redirect_template},
+    {"rewriteTemplate", &Route::rewrite_template}};
+
+// Base64, because Secrets need not hold valid UTF-8.
+constexpr std::pair<const char*, std::string Credentials::*> kCredentialFields[] = {
+    {"htpasswd", &Credentials::htpasswd},
+    {"clientCA", &Credentials::client_ca_pem},
+    {"backendCA", &Credentials::backend_ca_pem},
+    {"backendCertificate", &Credentials::backend_certificate_pem},
+    {"backendKey", &Credentials::backend_key_pem}};
+
+}  // namespace
+
+Value to_value(const Route& route) {
+  Value out = Value::object({{"name", route.name},
+                             {"ports", list_of(route.ports)},
+                             {"host", route.host},
+                             {"deep", route.deep},
+                             {"exact", route.exact},
+                             {"pattern", route.pattern},
+                             {"path", route.path},
+                             {"specificity", route.specificity},
+                             {"method", route.method},
+                             {"headers", to_value(route.headers)},
+                             {"query", to_value(route.query)},
+                             {"headerPatterns", to_value(route.header_patterns)},
+                             {"queryPatterns", to_value(route.query_patterns)},
+                             {"request", to_value(route.request)},
+                             {"response", to_value(route.response)},
+                             {"rewrite", to_value(route.rewrite)},
+                             {"newHost", route.new_host},
+                             {"timeout", route.timeout},
+                             {"refused", route.refused},
+                             {"restricted", route.restricted},
+                             {"dropsAmbiguousHeaders", route.drops_ambiguous_headers},
+                             {"lastResort", route.is_default_backend}});
+  for (const auto& [key, field] : kPolicyFields) out.set(key, route.*field);
+  Value shares = Value::array();
+  for (const WeightedBackend& share : route.shares) shares.push_back(to_value(share));
+  out.set("shares", std::move(shares));
+  Value mirrors = Value::array();
+  for (const Mirror& m : route.mirrors) {
+    mirrors.push_back(Value::object({{"pool", m.pool}, {"part", m.part}, {"whole", m.whole}}));
+  }
+  out.set("mirrors", std::move(mirrors));
+  if (route.redirect) out.set("redirect", to_value(*route.redirect));
+  return out;
+}
+
+Route route_from(const Value& value) {
+  Route route;
+  route.name = value["name"].as_string();
+  route.ports = ports_from(value["ports"]);
+  route.host = value["host"].as_string();
+  route.deep = value["deep"].as_bool();
+  route.exact = value["exact"].as_bool();
+  route.pattern = value["pattern"].as_bool();
+  route.path = value["path"].as_string();
+  route.specificity = static_cast<std::uint32_t>(value["specificity"].as_int());
+  route.method = value["method"].as_string();
+  route.headers = fields_from(value["headers"]);
+  route.query = fields_from(value["query"]);
+  route.header_patterns = fields_from(value["headerPatterns"]);
+  route.query_patterns = fields_from(value["queryPatterns"]);
+  for (const Value& m : value["mirrors"].items()) {
+    route.mirrors.push_back({m["pool"].as_string(), static_cast<std::uint32_t>(m["part"].as_int()),
+                             static_cast<std::uint32_t>(m["whole"].as_int())});
+  }
+  for (const Value& share : value["shares"].items()) route.shares.push_back(backend_from(share));
+  route.request = changes_from(value["request"]);
+  route.response = changes_from(value["response"]);
+  if (value.has("redirect")) route.redirect = redirect_from(value["redirect"]);
+  route.rewrite = path_from(value["rewrite"]);
+  route.new_host = value["newHost"].as_string();
+  route.timeout = static_cast<std::uint32_t>(value["timeout"].as_int());
+  route.refused = value["refused"].as_bool();
+  route.drops_ambiguous_headers = value["dropsAmbiguousHeaders"].as_bool();
+  route.restricted = value["restricted"].as_bool();
+  for (const auto& [key, field] : kPolicyFields) route.*field = value[key].as_string();
+  route.is_default_backend = value["lastResort"].as_bool();
+  return route;
+}
+
+Value to_value(const Pool& pool) {
+  return Value::object({{"endpoints", list_of(pool.endpoints)},
+                        {"serverName", pool.server_name},
+                        {"external", pool.external},
+                        {"refused", pool.refused}});
+}
+
+Pool pool_from(const Value& value) {
+  return {strings_from(value["endpoints"]), value["serverName"].as_string(),
+          value["external"].as_bool(), value["refused"].as_bool()};
+}
+
+Value to_value(const PolicySource& source) {
+  Value out = Value::object({{"ingress", source.ingress}});
+  for (const auto& [key, field] : kCredentialFields) {
+    out.set(key, base64_encode(source.credentials.*field));
+  }
+  return out;
+}
+
+PolicySource policy_source_from(const Value& value) {
+  PolicySource out{value["ingress"], {}};
+  for (const auto& [key, field] : kCredentialFields) {
+    if (auto text = base64_decode(value[key].as_string())) out.credentials.*field = *text;
+  }
+  return out;
+}
+
+Value to_value(const Identity& identity) {
+  return Value::object({{"ports", list_of(identity.ports)},
+                        {"names", list_of(identity.names)},
+                        {"certificate", identity.certificate_pem},
+                        {"key", identity.key_pem}});
+}
+
+Identity identity_from(const Value& value) {
+  return {ports_from(value["ports"]), strings_from(value["names"]),
+          value["certificate"].as_string(), value["key"].as_string()};
+}
+
+}  // namespace skiff::ingress

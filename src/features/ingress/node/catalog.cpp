@@ -1,0 +1,327 @@
+#include "node/catalog.hpp"
+
+#include <algorithm>
+
+#include "config/namespace_budget.hpp"
+#include "skiff/api/ingress_support.hpp"
+#include "skiff/base/activity.hpp"
+#include "skiff/base/log.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/http/tls.hpp"
+#include "skiff/pki/certificate.hpp"
+
+namespace skiff::ingress {
+namespace {
+
+using api::ObjectPtr;
+namespace resources = client::resources;
+
+const client::Ref kIngresses{"networking.k8s.io", "v1", "ingresses"};
+const client::Ref kClasses{"networking.k8s.io", "v1", "ingressclasses"};
+
+// Writing its status changes nothing about an Ingress.
+bool affects_routes(const ObjectPtr& before, const ObjectPtr& now) {
+  return !before || !now || before->uid() != now->uid() || (*before)["spec"] != (*now)["spec"] ||
+         before->annotations() != now->annotations();
+}
+
+// Adds a frame {key: {name: value}} for the entries that differ from `sent`, and updates `sent`.
+// Entries that are gone go into a frame in `removals`, with null values.
+template <class T>
+void add_differences(const char* key, const std::map<std::string, T>& wanted,
+                     std::map<std::string, T>& sent, std::vector<Value>& updates,
+                     std::vector<Value>& removals) {
+  Value fresh = Value::object(), gone = Value::object();
+  for (const auto& [name, entry] : wanted) {
+    const auto previous = sent.find(name);
+    if (previous != sent.end() && previous->second == entry) continue;
+    fresh.set(name, to_value(entry));
+    sent.insert_or_assign(name, entry);
+  }
+  std::erase_if(sent, [&](const auto& entry) {
+    if (wanted.contains(entry.first)) return false;
+    gone.set(entry.first, Value());
+    return true;
+  });
+  if (!fresh.empty()) updates.push_back(Value::object({{key, std::move(fresh)}}));
+  if (!gone.empty()) removals.push_back(Value::object({{key, std::move(gone)}}));
+}
+
+std::set<std::string> pools_of(const std::vector<Route>& routes) {
+  std::set<std::string> names;
+  for (const Route& route : routes) {
+    for (const WeightedBackend& share : route.shares) names.insert(share.pool);
+    for (const Mirror& mirror : route.mirrors) names.insert(mirror.pool);
+    names.insert({route.auth_pool, route.canary_pool});
+  }
+  names.erase("");
+  return names;
+}
+
+}  // namespace
+
+Catalog::Catalog(Env env, client::Client& client, client::InformerFactory& informers,
+                 WebPorts ports, std::string cluster_domain, std::function<void()> moved)
+    : env_(env),
+      web_(ports),
+      moved_(std::move(moved)),
+      ingresses_(informers.get(kIngresses)),
+      classes_(informers.get(kClasses)),
+      services_(informers.get(resources::kServices)),
+      pools_(env, informers, std::move(cluster_domain), moved_),
+      secrets_(env, client,
+               [this] {
+                 identities_stale_ = true;
+                 moved_();
+               }),
+      gateways_(env, client, services_, [this] {
+        routes_stale_ = true;
+        moved_();
+      }) {
+  const auto routes = [this](const ObjectPtr& before, const ObjectPtr& now) {
+    if (!affects_routes(before, now)) return;
+    routes_stale_ = true;
+    moved_();
+  };
+  ingresses_.add_handler(routes);
+  classes_.add_handler(routes);
+}
+
+Task<void> Catalog::wait_synced() {
+  for (client::Informer* informer : {&ingresses_, &classes_}) co_await informer->wait_synced();
+  co_await pools_.wait_synced();
+}
+
+// Sorted by age, because the oldest Ingress wins a host and path conflict.
+std::vector<ObjectPtr> Catalog::served_ingresses() const {
+  const api::ControllerOf controller_of = [this](std::string_view name) -> std::string_view {
+    const ObjectPtr known = classes_.get("", std::string(name));
+    if (!known) return "";
+    return (*known)["spec"]["controller"].as_string();
+  };
+  std::vector<ObjectPtr> out;
+  for (const auto& [key, ingress] : ingresses_.all()) {
+    if (!ingress->deleting() && api::is_builtin_ingress(ingress->root(), controller_of))
+      out.push_back(ingress);
+  }
+  std::ranges::stable_sort(
+      out, {}, [](const ObjectPtr& i) { return i->metadata()["creationTimestamp"].as_string(); });
+  return out;
+}
+
+Task<void> Catalog::refresh(TaskGroup* group) {
+  if (std::exchange(routes_stale_, false)) {
+    Task<IngressPlan> planning = plan_ingresses_in_turns(served_ingresses(), web_);
+    IngressPlan served = co_await std::move(planning);
+    GatewayPlan gateways = co_await gateways_.plan(web_);
+    refresh_routes(std::move(served), std::move(gateways), *group);
+  }
+  if (std::exchange(identities_stale_, false)) {
+    refresh_identities();
+    refresh_policies();
+  }
+  pools_.refresh();
+}
+
+void Catalog::log_refused_hosts(const std::map<std::string, std::string>& hosts) {
+  for (const auto& [host, route] : hosts) {
+    if (refused_hosts_.contains(host)) continue;
+    log::warn("ingress",
+              "refusing all Ingresses of a host: a host-wide restriction is invalid or not "
+              "implemented",
+              {{"host", host}, {"route", route}});
+  }
+  refused_hosts_ = hosts;
+}
+
+void Catalog::log_oversized(const std::string& object) {
+  constexpr std::size_t kMaxRemembered = 1000;
+  if (oversized_.size() >= kMaxRemembered) oversized_.clear();
+  if (!oversized_.insert(object).second) return;
+  log::error("ingress", "failed to serve an object: it expands to too much proxy configuration",
+             {{"object", object}});
+}
+
+void Catalog::refresh_routes(IngressPlan served, GatewayPlan plan, TaskGroup& group) {
+  routes_ = std::move(served.routes);
+  policy_ingresses_ = std::move(served.policies);
+  client_auth_hosts_ = std::move(served.client_auth_hosts);
+  log_refused_hosts(served.refused_hosts);
+  for (const std::string& name : served.oversized) log_oversized(name);
+  certificates_.clear();
+  for (CertificateUse& use : served.certificates) {
+    certificates_.push_back({std::move(use), {web_.https}, false});
+  }
+  ports_.clear();
+  if (!routes_.empty()) ports_ = {{web_.http, false}, {web_.https, true}};
+  std::ranges::move(plan.routes, std::back_inserter(routes_));
+  for (GatewayPlan::Certificate& c : plan.certificates) {
+    const bool for_all = c.use.hosts.empty();
+    certificates_.push_back({std::move(c.use), {c.port}, for_all});
+  }
+  ports_.merge(plan.ports);
+  std::set<NamespacedName> secrets;
+  for (const Certificate& c : certificates_) secrets.insert(c.use.secret);
+  for (const auto& [policy, ingress] : policy_ingresses_) {
+    for (const std::string& name : api::nginx::parse_annotations(ingress->root()).secrets()) {
+      secrets.insert({ingress->ns(), name});
+    }
+  }
+  secrets_.follow(secrets, group);
+  std::erase_if(checked_secrets_,
+                [&](const auto& entry) { return !secrets.contains(entry.first); });
+  identities_stale_ = true;
+  for (const NamespacedName& service : pools_.follow(pools_of(routes_))) {
+    log_oversized("service/" + service.to_string());
+  }
+}
+
+// The proxy refuses the routes of a policy that it does not have.
+void Catalog::refresh_policies() {
+  auto previous = std::exchange(policies_, {});
+  auto previous_inputs = std::exchange(policy_inputs_, {});
+  NamespaceBudget budget;
+  for (const auto& [name, ingress] : policy_ingresses_) {
+    const auto annotations = api::nginx::parse_annotations(ingress->root());
+    const auto secret_named = [this, &ns = ingress->ns()](const std::string& secret) {
+      return secrets_.get({ns, secret}, nullptr);
+    };
+    std::vector<ObjectPtr> inputs{ingress};
+    for (const std::string& secret : annotations.secrets()) inputs.push_back(secret_named(secret));
+    std::size_t bytes = 0;
+    for (const ObjectPtr& input : inputs) {
+      if (input) bytes += (input == ingress ? input->annotations() : input->root()).footprint();
+    }
+    if (!budget.take(ingress->ns(), bytes)) {
+      log_oversized(name);
+      continue;
+    }
+    if (previous_inputs[name] == inputs) {
+      policies_.insert(previous.extract(name));
+    } else {
+      std::map<std::string, std::string> problems;  // the Ingress controller reports them
+      policies_[name] = {api::nginx::annotation_source(ingress->root()),
+                         load_credentials(annotations, secret_named, problems)};
+    }
+    policy_inputs_[name] = std::move(inputs);
+  }
+  certificate_requests_.clear();
+  for (const auto& [host, name] : client_auth_hosts_) {
+    if (!policies_.contains(name)) continue;
+    const std::string& ca_pem = policies_.at(name).credentials.client_ca_pem;
+    if (!ca_pem.empty() && budget.take(policy_ingresses_.at(name)->ns(), ca_pem.size())) {
+      certificate_requests_[host] = ca_pem;
+    }
+  }
+}
+
+const Identity* Catalog::key_pair(const NamespacedName& key) {
+  bool known = false;
+  const ObjectPtr secret = secrets_.get(key, &known);
+  if (!known) return nullptr;
+  const auto [entry, added] = checked_secrets_.try_emplace(key);
+  CheckedSecret& checked = entry->second;
+  if (!added && checked.secret == secret) return checked.key_pair ? &*checked.key_pair : nullptr;
+  checked = {secret, std::nullopt};
+  std::string problem = secret ? "internal error" : "Secret not found";
+  const auto check = [&] {
+    Identity identity{{}, {}, secret_value(*secret, "tls.crt"), secret_value(*secret, "tls.key")};
+    const auto usable = http::check_identity({identity.certificate_pem, identity.key_pem});
+    if (!usable) {
+      problem = usable.error().message;
+    } else {
+      const auto read = pki::Certificate::from_pem(identity.certificate_pem);
+      if (read) identity.names = read->dns_names();
+      checked.key_pair = std::move(identity);
+    }
+  };
+  if (secret) isolate({"rules", "v1/secrets", key.ns, key.name, secret->uid()}, check);
+  if (checked.key_pair) return &*checked.key_pair;
+  log::warn("ingress", "failed to load TLS Secret; using the default certificate",
+            {{"secret", key.to_string()}, {"error", problem}});
+  return nullptr;
+}
+
+void Catalog::refresh_identities() {
+  if (default_.certificate_pem.empty()) default_ = default_identity();
+  default_.ports.clear();
+  for (const auto& [port, tls] : ports_) {
+    if (tls) default_.ports.push_back(port);
+  }
+  identities_ = {default_};
+  NamespaceBudget budget;
+  const Identity* previous = nullptr;
+  for (const Certificate& c : certificates_) {
+    const Identity* pair = key_pair(c.use.secret);
+    if (pair == nullptr) continue;
+    const auto& names = c.use.hosts.empty() && !c.for_all ? pair->names : c.use.hosts;
+    if (names.empty() && !c.for_all) continue;
+    // Consecutive uses of a Secret, such as a wildcard certificate, share one copy.
+    Identity& last = identities_.back();
+    const bool shares =
+        pair == previous && last.ports == c.ports && !last.names.empty() && !names.empty();
+    std::size_t bytes = shares ? 0 : pair->certificate_pem.size() + pair->key_pem.size();
+    for (const std::string& name : names) bytes += sizeof name + name.size();
+    if (!budget.take(c.use.secret.ns, bytes)) {
+      log_oversized("secret/" + c.use.secret.to_string());
+    } else if (shares) {
+      last.names.insert(last.names.end(), names.begin(), names.end());
+    } else {
+      identities_.push_back({c.ports, names, pair->certificate_pem, pair->key_pem});
+      previous = pair;
+    }
+  }
+}
+
+Identity Catalog::default_identity() const {
+  const auto authority = pki::CertificateAuthority::create(*env_.clock, *env_.random,
+                                                           "skiff ingress, no certificate given");
+  pki::LeafOptions leaf;
+  leaf.subject.common_name = "ingress.default";
+  leaf.dns_names = {"ingress.default"};
+  leaf.server = true;
+  const auto pair = authority.issue(*env_.clock, *env_.random, leaf);
+  if (!pair) return {};
+  return {{}, {}, pair->certificate_pem, pair->key_pem};
+}
+
+Task<Result<void>> Catalog::take(std::function<Task<Result<void>>(Value)> send) {
+  std::vector<Value> frames, removals;
+  if (sent_identities_ != identities_ || sent_certificate_requests_ != certificate_requests_) {
+    Value list = Value::array(), requests = Value::object();
+    for (const Identity& i : identities_) list.push_back(to_value(i));
+    for (const auto& [host, ca_pem] : certificate_requests_) requests.set(host, ca_pem);
+    frames.push_back(Value::object(
+        {{"identities", std::move(list)}, {"certificateRequests", std::move(requests)}}));
+    sent_identities_ = identities_;
+    sent_certificate_requests_ = certificate_requests_;
+  }
+  add_differences("pools", pools_.pools(), sent_pools_, frames, removals);
+  add_differences("policies", policies_, sent_policies_, frames, removals);
+  for (Value& frame : frames) SKIFF_CO_CHECK(co_await send(std::move(frame)));
+  if (sent_routes_ != routes_) {
+    constexpr std::size_t kRoutesPerFrame = 256;
+    sent_routes_.emplace();
+    for (bool more = true; more;) {
+      Value list = Value::array();
+      while (list.size() < kRoutesPerFrame && sent_routes_->size() < routes_.size()) {
+        list.push_back(to_value(sent_routes_->emplace_back(routes_[sent_routes_->size()])));
+      }
+      more = sent_routes_->size() < routes_.size();
+      Value frame = Value::object({{"routes", std::move(list)}, {"more", more}});
+      SKIFF_CO_CHECK(co_await send(std::move(frame)));
+      if (more) co_await yield();  // sending does not have to suspend
+    }
+  }
+  for (Value& frame : removals) SKIFF_CO_CHECK(co_await send(std::move(frame)));
+  co_return Result<void>();
+}
+
+void Catalog::forget_taken() {
+  sent_routes_.reset();
+  sent_identities_.reset();
+  sent_pools_.clear();
+  sent_policies_.clear();
+}
+
+}  // namespace skiff::ingress

@@ -1,0 +1,100 @@
+// The ingress proxy's desired configuration, and the changes not yet sent to it. Use only on the
+// event loop.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "config/plan.hpp"
+#include "node/gateways.hpp"
+#include "node/pool_tracker.hpp"
+#include "node/secrets.hpp"
+#include "skiff/client/informer.hpp"
+
+namespace skiff::ingress {
+
+class Catalog {
+ public:
+  // `moved` is called when changed() may have become true.
+  Catalog(Env env, client::Client& client, client::InformerFactory& informers, WebPorts ports,
+          std::string cluster_domain, std::function<void()> moved);
+
+  Task<void> wait_synced();
+  bool changed() const noexcept { return routes_stale_ || identities_stale_ || pools_.changed(); }
+  // Processes changes, and watches the required Secrets in `group`.
+  Task<void> refresh(TaskGroup* group);
+
+  const std::vector<Route>& routes() const noexcept { return routes_; }
+  // The ports to open, and whether each uses TLS.
+  const std::map<std::uint16_t, bool>& ports() const noexcept { return ports_; }
+  // Follows the Gateway API from when the cluster has it; runs until cancelled.
+  Task<void> watch_gateways(TaskGroup* group) { return gateways_.run(group); }
+  // Looks up the names of external backends; runs until cancelled.
+  Task<void> resolve_names() { return pools_.resolve_names(); }
+
+  // Passes the frames (frames.hpp) for changes since the last call to `send`, ordered so that every
+  // request stays routable. Must not overlap with refresh().
+  Task<Result<void>> take(std::function<Task<Result<void>>(Value)> send);
+  // Makes the next take() send everything, for a restarted proxy.
+  void forget_taken();
+
+ private:
+  // A certificate and the ports it is for.
+  struct Certificate {
+    CertificateUse use;
+    std::vector<std::uint16_t> ports;
+    bool for_all = false;  // also the default for other or missing SNI names
+  };
+
+  void refresh_routes(IngressPlan served, GatewayPlan plan, TaskGroup& group);
+  void refresh_identities();
+  void refresh_policies();
+  void log_refused_hosts(const std::map<std::string, std::string>& hosts);
+  Identity default_identity() const;
+  std::vector<api::ObjectPtr> served_ingresses() const;
+  // A Secret's key pair and the names in it. Null if the Secret is missing or unusable.
+  const Identity* key_pair(const NamespacedName& key);
+  void log_oversized(const std::string& object);
+
+  Env env_;
+  WebPorts web_;
+  std::function<void()> moved_;
+  client::Informer& ingresses_;
+  client::Informer& classes_;
+  client::Informer& services_;
+  PoolTracker pools_;
+  Secrets secrets_;
+  Gateways gateways_;
+  Identity default_;  // used when no certificate matches the SNI name
+
+  bool routes_stale_ = true;
+  bool identities_stale_ = true;  // and the policies, which also depend on Secrets
+
+  std::vector<Route> routes_;
+  std::map<std::string, std::string> refused_hosts_;  // already logged
+  std::map<std::string, std::string> client_auth_hosts_;
+  std::map<std::string, api::ObjectPtr> policy_ingresses_;
+  std::map<std::string, PolicySource> policies_;
+  std::map<std::string, std::vector<api::ObjectPtr>> policy_inputs_;  // Ingress and Secrets
+  CertificateRequests certificate_requests_;
+  std::vector<Certificate> certificates_;
+  std::map<std::uint16_t, bool> ports_;
+  std::vector<Identity> identities_;
+  struct CheckedSecret {
+    api::ObjectPtr secret;
+    std::optional<Identity> key_pair;
+  };
+  std::map<NamespacedName, CheckedSecret> checked_secrets_;
+  std::set<std::string> oversized_;  // already logged
+
+  std::optional<std::vector<Route>> sent_routes_;
+  std::optional<std::vector<Identity>> sent_identities_;
+  CertificateRequests sent_certificate_requests_;
+  Pools sent_pools_;
+  std::map<std::string, PolicySource> sent_policies_;
+};
+
+}  // namespace skiff::ingress

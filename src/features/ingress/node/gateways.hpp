@@ -1,0 +1,34 @@
+// Watches Gateway API objects, whose CRDs may be absent or unused. Use only on the event loop.
+#pragma once
+
+#include <functional>
+
+#include "config/gateway_informers.hpp"
+#include "config/gateway_plan.hpp"
+
+namespace skiff::ingress {
+
+class Gateways {
+ public:
+  // `services` must outlive this. `changed` is called when the result of plan() may have changed.
+  Gateways(Env env, client::Client& client, client::Informer& services,
+           std::function<void()> changed);
+
+  // Waits for the CRDs, then for the first Gateway, before watching the other kinds.
+  Task<void> run(TaskGroup* group);
+  Task<GatewayPlan> plan(WebPorts web) const;
+
+ private:
+  void on_object_changed(const api::ObjectPtr& before, const api::ObjectPtr& now);
+
+  Env env_;
+  client::Client& client_;
+  std::function<void()> changed_;
+  Signal first_;
+  client::InformerFactory gateways_informer_;
+  client::InformerFactory others_;
+  GatewayInformers known_;
+  bool ready_ = false;
+};
+
+}  // namespace skiff::ingress

@@ -1,0 +1,198 @@
+// The per-node ingress controller, which runs and configures the proxy process.
+#include "node/ingress.hpp"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <filesystem>
+
+#include "node/catalog.hpp"
+#include "node/listeners.hpp"
+#include "node/log_rotation.hpp"
+#include "node/process.hpp"
+#include "skiff/base/log.hpp"
+#include "skiff/base/unique_fd.hpp"
+
+namespace skiff::ingress {
+namespace {
+
+constexpr Duration kGather = 10ms;  // debounce interval
+constexpr Duration kRetry = 1s;
+constexpr Duration kStableRun = 1min;  // of a restarted proxy
+constexpr Duration kLogCheckPeriod = 60s;
+constexpr off_t kLogSize = 64 * 1024 * 1024;
+
+// Opens the access log, rotating it first if it is full.
+Result<UniqueFd> open_log(const std::string& path) {
+  std::error_code ignored;
+  std::filesystem::create_directories(std::filesystem::path(path).parent_path(), ignored);
+  struct stat state {};
+  if (::stat(path.c_str(), &state) == 0 && state.st_size > kLogSize) {
+    if (const Result<void> rotated = rotate_log(path); !rotated) {
+      log::warn("ingress", "failed to rotate the ingress access log", {{"error", rotated.error()}});
+    }
+  }
+  UniqueFd fd(::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0640));
+  if (!fd) return errno_error(errno, path);
+  return fd;
+}
+
+}  // namespace
+
+struct Ingress::State {
+  State(Env e, client::Client& client, client::InformerFactory& informers, Options o)
+      : env(e),
+        options(std::move(o)),
+        moved(env.executor),
+        catalog(env, client, informers, {options.http_port, options.https_port},
+                options.cluster_domain, [this] { moved.notify_all(); }),
+        listeners(options.address) {}
+
+  Task<void> run(TaskGroup* tasks) {
+    group = tasks;
+    co_await catalog.wait_synced();
+    group->spawn("gateways", catalog.watch_gateways(group));
+    group->spawn("external names", catalog.resolve_names());
+    for (;;) {
+      co_await catalog.refresh(group);
+      const Result<void> reported = co_await report();
+      if (!reported) {
+        if (reported.error().message != failure) {
+          log::warn("ingress", "failed to serve Ingresses on this node",
+                    {{"error", reported.error()}});
+        }
+        failure = reported.error().message;
+        co_await race(until_lost(), env.clock->sleep_for(kRetry));
+        continue;
+      }
+      failure.clear();
+      while (!lost && !log_old && !catalog.changed()) co_await moved.wait();
+      co_await env.clock->sleep_for(kGather);
+    }
+  }
+
+  Task<void> until_lost() {
+    while (!lost) co_await moved.wait();
+  }
+
+  // Brings the proxy up to date, and into being with the first route.
+  Task<Result<void>> report() {
+    if (catalog.ports().empty()) {
+      process.reset();
+      lost = log_old = false;
+      for (const auto& [port, tls] : std::exchange(served, {})) listeners.close(port);
+      catalog.forget_taken();
+      co_return Result<void>{};
+    }
+    if (lost || !process) begin();
+    if (log_old) SKIFF_CO_CHECK(co_await send_log());
+    Task<Result<void>> sending =
+        catalog.take([this](api::Value frame) { return process->send(std::move(frame)); });
+    SKIFF_CO_CHECK(co_await std::move(sending));
+    co_return co_await serve_ports();
+  }
+
+  // One exit is repaired at once, while the ports stay open. If the proxy does not stay up, this
+  // fails the component, so that supervision backs off and reports it.
+  void on_exit(const std::string& how) {
+    const TimePoint now = env.clock->now();
+    const std::optional<TimePoint> previous = std::exchange(last_exit, now);
+    if (previous && now - *previous < kStableRun) {
+      throw std::runtime_error("the ingress proxy keeps exiting (" + how + "); see the node's log");
+    }
+    log::error("ingress", "ingress proxy exited; restarting", {{"cause", how}});
+    lost = true;
+    moved.notify_all();
+  }
+
+  void begin() {
+    process.reset();
+    auto started = Process::start(env, *group, [this](const std::string& how) { on_exit(how); });
+    if (!started) throw std::runtime_error(started.error().message);
+    process = std::move(*started);
+    lost = false;
+    log_old = true;
+    served.clear();
+    catalog.forget_taken();
+  }
+
+  // Ports are opened last, so that the first client finds the complete configuration.
+  Task<Result<void>> serve_ports() {
+    const std::map<std::uint16_t, bool> wanted =
+        catalog.ports();  // a copy: it may change meanwhile
+    for (const auto& [port, tls] : std::map(served)) {
+      const auto still = wanted.find(port);
+      if (still != wanted.end() && still->second == tls) continue;
+      api::Value frame = api::Value::object({{"close", port}});
+      SKIFF_CO_CHECK(co_await process->send(std::move(frame)));
+      listeners.close(port);
+      served.erase(port);
+    }
+    std::optional<Error> problem;
+    for (const auto& [port, tls] : wanted) {
+      if (served.contains(port)) continue;
+      const Result<int> socket = listeners.open(port);
+      if (!socket) {
+        problem = socket.error();  // the others are served all the same
+        continue;
+      }
+      api::Value frame = api::Value::object({{"listen", port}, {"tls", tls}});
+      SKIFF_CO_CHECK(co_await process->send(std::move(frame), *socket));
+      served.emplace(port, tls);
+      log::info("ingress", "serving", {{"port", port}, {"protocol", tls ? "HTTPS" : "HTTP"}});
+    }
+    if (problem) co_return *problem;
+    co_return Result<void>{};
+  }
+
+  Task<Result<void>> send_log() {
+    log_old = false;
+    if (options.log_file.empty()) co_return Result<void>{};
+    const Result<UniqueFd> fd = open_log(options.log_file);
+    if (!fd) {
+      log::warn("ingress", "failed to open the ingress access log", {{"error", fd.error()}});
+      co_return Result<void>{};
+    }
+    api::Value frame = api::Value::object({{"log", true}});
+    co_return co_await process->send(std::move(frame), fd->get());
+  }
+
+  Task<void> watch_log() {
+    for (;;) {
+      co_await env.clock->sleep_for(kLogCheckPeriod);
+      struct stat state {};
+      // Also reopen the log if it was moved away.
+      const bool there = ::stat(options.log_file.c_str(), &state) == 0;
+      if (!process || (there && state.st_size <= kLogSize)) continue;
+      log_old = true;
+      moved.notify_all();
+    }
+  }
+
+  Env env;
+  Options options;
+  Signal moved;
+  Catalog catalog;
+  Listeners listeners;
+  TaskGroup* group = nullptr;
+  std::unique_ptr<Process> process;
+  std::optional<TimePoint> last_exit;
+  bool lost = false;                     // the process has ended
+  bool log_old = false;                  // the file is to be opened again
+  std::map<std::uint16_t, bool> served;  // port -> over TLS
+  std::string failure;
+};
+
+Ingress::Ingress(Env env, client::Client& client, client::InformerFactory& informers,
+                 Options options)
+    : state_(std::make_unique<State>(env, client, informers, std::move(options))) {}
+
+Ingress::~Ingress() = default;
+
+void Ingress::start(TaskGroup& group) {
+  group.spawn("ingress", state_->run(&group));
+  if (!state_->options.log_file.empty()) group.spawn("ingress log", state_->watch_log());
+}
+
+}  // namespace skiff::ingress

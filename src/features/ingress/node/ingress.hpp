@@ -1,0 +1,48 @@
+// The per-node ingress controller: the HTTP and HTTPS ports and the reverse proxy behind them.
+//
+// Supports networking.k8s.io/v1 Ingress and IngressClass: hosts, wildcards, Exact, Prefix and
+// ImplementationSpecific paths, default backends, and certificates from Secrets.
+//
+// The proxy is a separate process of the same executable. It runs unprivileged, with few system
+// calls allowed, and receives only the Secrets that routes refer to. It starts with the first
+// Ingress; until then nothing listens. The ports are opened here and passed to it, so they stay
+// open if it exits.
+//
+// Every node serves every Ingress and connects directly to pods, not to the Service's address. Use
+// only on the event loop.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <string>
+
+#include "skiff/base/env.hpp"
+#include "skiff/client/informer.hpp"
+
+namespace skiff::ingress {
+
+struct Options {
+  std::string address = "0.0.0.0";  // IP address
+  std::uint16_t http_port = 80;
+  std::uint16_t https_port = 443;
+  std::string cluster_domain = "cluster.local";
+  // The access log, one line per request; "" disables it. Rotated to FILE.1 at 64 MiB.
+  std::string log_file;
+};
+
+class Ingress {
+ public:
+  // Gets informers, so construct before the factory's start(). `client` is used to read Secrets.
+  Ingress(Env env, client::Client& client, client::InformerFactory& informers, Options options);
+  // The proxy stops accepting and drains its requests for a few seconds.
+  ~Ingress();
+
+  // Spawns the sync tasks, which end when the group is cancelled. *this must outlive the group.
+  void start(TaskGroup& group);
+
+ private:
+  struct State;
+  std::unique_ptr<State> state_;
+};
+
+}  // namespace skiff::ingress

@@ -1,0 +1,84 @@
+#include "node/listeners.hpp"
+
+#include <arpa/inet.h>
+#include <netinet/in.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <cerrno>
+
+namespace skiff::ingress {
+namespace {
+
+constexpr int kBacklog = 4096;
+
+// IPv6's "every address" takes IPv4 as well.
+sockaddr_in6 to_socket_address(const std::string& address, std::uint16_t port) {
+  sockaddr_in6 out{};
+  out.sin6_family = AF_INET6;
+  out.sin6_port = htons(port);
+  const bool all = address == "0.0.0.0" || address == "::";
+  if (!all && ::inet_pton(AF_INET6, address.c_str(), &out.sin6_addr) != 1) {
+    ::inet_pton(AF_INET6, ("::ffff:" + address).c_str(), &out.sin6_addr);
+  }
+  return out;
+}
+
+int listen_wildcard(std::uint16_t port) {
+  const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+  sockaddr_in all{};
+  all.sin_family = AF_INET;
+  all.sin_port = htons(port);
+  const int on = 1;
+  ::setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
+  if (::bind(fd, reinterpret_cast<const sockaddr*>(&all), sizeof all) == 0 &&
+      ::listen(fd, kBacklog) == 0) {
+    return fd;
+  }
+  const int number = errno;
+  ::close(fd);
+  return -number;
+}
+
+int listen_on(const std::string& address, std::uint16_t port) {
+  const int fd = ::socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+  if (fd < 0) return listen_wildcard(port);  // a kernel without IPv6
+  const int on = 1, off = 0;
+  ::setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
+  ::setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof off);
+  const sockaddr_in6 where = to_socket_address(address, port);
+  if (::bind(fd, reinterpret_cast<const sockaddr*>(&where), sizeof where) == 0 &&
+      ::listen(fd, kBacklog) == 0) {
+    return fd;
+  }
+  const int number = errno;
+  ::close(fd);
+  return -number;
+}
+
+}  // namespace
+
+Listeners::~Listeners() {
+  for (const auto& [port, fd] : sockets_) ::close(fd);
+}
+
+Result<int> Listeners::open(std::uint16_t port) {
+  if (const auto known = sockets_.find(port); known != sockets_.end()) return known->second;
+  const int fd = listen_on(address_, port);
+  if (fd >= 0) return sockets_.emplace(port, fd).first->second;
+  if (fd == -EADDRINUSE) {
+    return Error{Code::unavailable,
+                 "port " + std::to_string(port) +
+                     " is in use by another program; stop it, or set --ingress-ports HTTP,HTTPS"};
+  }
+  return errno_error(-fd, "failed to listen on port " + std::to_string(port));
+}
+
+void Listeners::close(std::uint16_t port) {
+  const auto known = sockets_.find(port);
+  if (known == sockets_.end()) return;
+  ::close(known->second);
+  sockets_.erase(known);
+}
+
+}  // namespace skiff::ingress

@@ -1,0 +1,140 @@
+#include "node/pool_tracker.hpp"
+
+#include "skiff/api/ingress_support.hpp"
+#include "skiff/api/views/core.hpp"
+#include "skiff/base/activity.hpp"
+#include "skiff/base/text.hpp"
+
+namespace skiff::ingress {
+namespace {
+
+// Of one Service: its ports that routes use, and the endpoints of all of those together.
+constexpr std::size_t kMaxPools = 256, kMaxEndpoints = 50'000;
+constexpr const char* kByService = "ingress-service";
+constexpr const char* kServiceName = "kubernetes.io/service-name";
+
+NamespacedName service_of(const api::Object& slice) {
+  return {slice.ns(), slice.labels()[kServiceName].as_string()};
+}
+
+// An ExternalName Service need not list its ports. If it does, the target port applies.
+std::string external_port(api::corev1::ServiceSpec service, const std::string& wanted) {
+  for (const auto port : service.ports()) {
+    if (port.name() != wanted && std::to_string(port.port()) != wanted) continue;
+    const std::int64_t target = port.target_port().as_int();
+    return std::to_string(target > 0 ? target : port.port());
+  }
+  return wanted;
+}
+
+}  // namespace
+
+PoolTracker::PoolTracker(Env env, client::InformerFactory& informers, std::string cluster_domain,
+                         std::function<void()> moved)
+    : cluster_domain_(std::move(cluster_domain)),
+      moved_(std::move(moved)),
+      services_(informers.get(client::resources::kServices)),
+      slices_(informers.get(client::resources::kEndpointSlices)),
+      names_(env, [this](const NamespacedName& name) {
+        invalidate({PoolSource::Kind::host, name});
+      }) {
+  slices_.add_index(kByService, [](const api::Object& slice) {
+    return std::vector<std::string>{service_of(slice).to_string()};
+  });
+  services_.add_handler([this](const api::ObjectPtr& before, const api::ObjectPtr& now) {
+    invalidate({PoolSource::Kind::service, (now ? now : before)->key()});
+  });
+  slices_.add_handler([this](const api::ObjectPtr& before, const api::ObjectPtr& now) {
+    invalidate({PoolSource::Kind::service, service_of(now ? *now : *before)});
+  });
+}
+
+Task<void> PoolTracker::wait_synced() {
+  co_await services_.wait_synced();
+  co_await slices_.wait_synced();
+}
+
+// The pools record their dependencies again when they are recomputed.
+void PoolTracker::invalidate(const Dependency& dependency) {
+  auto entry = dependents_.extract(dependency);
+  if (!entry) return;
+  stale_.merge(entry.mapped());
+  moved_();
+}
+
+std::vector<NamespacedName> PoolTracker::follow(std::set<std::string> names) {
+  pools_.clear();
+  dependents_.clear();
+  pool_counts_.clear();
+  std::vector<NamespacedName> oversized;
+  for (const std::string& name : names) {
+    const NamespacedName service = PoolSource::parse(name).service;
+    if (++pool_counts_[service] == kMaxPools + 1) oversized.push_back(service);
+  }
+  stale_ = std::move(names);
+  return oversized;
+}
+
+void PoolTracker::refresh() {
+  for (const std::string& name : std::exchange(stale_, {})) pools_[name] = look_up(name);
+  names_.forget_if([this](const NamespacedName& name) {
+    return !dependents_.contains({PoolSource::Kind::host, name});
+  });
+}
+
+// "NAME.NAMESPACE.svc", with or without the cluster domain, which the node's resolver does not
+// know.
+std::optional<NamespacedName> PoolTracker::service_named(std::string_view host) const {
+  const std::string_view name = next_token(host, '.'), ns = next_token(host, '.');
+  if (ns.empty() || (host != "svc" && host != "svc." + cluster_domain_)) return std::nullopt;
+  return NamespacedName{std::string(ns), std::string(name)};
+}
+
+Pool PoolTracker::look_up(const std::string& name) {
+  constexpr int kMaxAliases = 4;  // ExternalName Services may refer to each other
+  PoolSource source = PoolSource::parse(name);
+  const std::string ns = source.service.ns;  // external names are charged to it
+  Pool pool;
+  const std::size_t siblings = pool_counts_.at(source.service);
+  if (siblings > kMaxPools) return pool;
+  for (int aliases = 0; aliases <= kMaxAliases; ++aliases) {
+    const bool through_name = source.kind == PoolSource::Kind::host;
+    if (through_name) {
+      const std::string host(trim(source.service.name, "."));
+      if (pool.server_name.empty()) pool.server_name = host;
+      const std::optional<NamespacedName> inside = service_named(host);
+      source.service = inside.value_or(NamespacedName{ns, host});
+      if (inside) source.kind = PoolSource::Kind::service;
+    }
+    dependents_[{source.kind, source.service}].insert(name);
+    if (source.kind == PoolSource::Kind::host) {
+      pool.external = true;
+      if (!parse_integer<std::uint16_t>(source.port)) break;
+      for (const std::string& address : names_.addresses(source.service)) {
+        pool.endpoints.push_back(authority_of(address, source.port));
+      }
+      break;
+    }
+    const api::ObjectPtr service = services_.get(source.service);
+    if (!service) break;
+    pool.refused = api::unsupported_in_backend(service->root()).refuses();
+    if (pool.refused) break;
+    const auto spec = api::corev1::Service(service->root()).spec();
+    if (spec.type() == api::corev1::ServiceType::kExternalName) {
+      source = {
+          {ns, spec.external_name()}, external_port(spec, source.port), PoolSource::Kind::host};
+      continue;
+    }
+    if (pool.server_name.empty()) pool.server_name = service->name() + "." + service->ns() + ".svc";
+    // Any number of names can lead to one Service, so each gets only the smallest share.
+    const std::size_t max = kMaxEndpoints / (through_name ? kMaxPools : siblings);
+    isolate({"rules", "v1/services", service->ns(), service->name(), service->uid()}, [&] {
+      const auto slices = slices_.by_index(kByService, source.service.to_string());
+      pool.endpoints = endpoints_of(source, service->root(), slices, max);
+    });
+    break;
+  }
+  return pool;
+}
+
+}  // namespace skiff::ingress

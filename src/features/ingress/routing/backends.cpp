@@ -1,0 +1,89 @@
+#include "routing/backends.hpp"
+
+#include <algorithm>
+
+#include "config/route.hpp"
+#include "skiff/pki/keys.hpp"
+
+namespace skiff::ingress {
+namespace {
+
+constexpr Duration kEjectionTime = 5s;
+
+EndpointPtr make_endpoint(const std::string& authority) {
+  constexpr std::size_t kIdDigits = 32;
+  auto endpoint = std::make_shared<Endpoint>();
+  endpoint->authority = authority;
+  endpoint->id = pki::sha256_hex(authority).substr(0, kIdDigits);
+  return endpoint;
+}
+
+}  // namespace
+
+void Backends::update(const api::Value& pools) {
+  for (const api::Member& pool : pools.members()) {
+    refused_.erase(pool.name);
+    if (pool.value.is_null()) {
+      pools_.erase(pool.name);
+      continue;
+    }
+    // Keep the state of endpoints that remain in the pool.
+    std::vector<EndpointPtr>& known = pools_[pool.name];
+    std::vector<EndpointPtr> now;
+    const Pool wanted = pool_from(pool.value);
+    if (wanted.refused) refused_.emplace(pool.name);
+    for (const std::string& item : wanted.endpoints) {
+      const std::string authority = item.substr(item.rfind('/') + 1);
+      const auto same = std::ranges::find(known, authority, &Endpoint::authority);
+      now.push_back(same == known.end() ? make_endpoint(authority) : *same);
+      now.back()->h2c = item.starts_with(kH2c);
+      now.back()->tls = item.starts_with(kHttps);
+      now.back()->server_name = wanted.server_name;
+      now.back()->external = wanted.external;
+    }
+    known = std::move(now);
+  }
+}
+
+EndpointPtr Backends::pick(const std::string& pool, const std::set<std::string>& tried) const {
+  const auto found = pools_.find(pool);
+  if (found == pools_.end() || found->second.empty()) return nullptr;
+  const TimePoint now = env_.clock->now();
+  const auto draw = [&](const std::vector<EndpointPtr>& from) {
+    return std::pair(&from[env_.random->below(from.size())],
+                     &from[env_.random->below(from.size())]);
+  };
+  const auto less_loaded = [](std::pair<const EndpointPtr*, const EndpointPtr*> two) {
+    return (*two.second)->active < (*two.first)->active ? *two.second : *two.first;
+  };
+  // Usually any endpoint will do, and the cost must not grow with the size of the pool.
+  if (tried.empty()) {
+    const auto two = draw(found->second);
+    if ((*two.first)->shunned <= now && (*two.second)->shunned <= now) return less_loaded(two);
+  }
+  std::vector<EndpointPtr> good, shunned;
+  for (const EndpointPtr& endpoint : found->second) {
+    if (tried.contains(endpoint->authority)) continue;
+    (endpoint->shunned > now ? shunned : good).push_back(endpoint);
+  }
+  const auto& list = good.empty() ? shunned : good;
+  return list.empty() ? nullptr : less_loaded(draw(list));
+}
+
+EndpointPtr Backends::find(const std::string& pool, std::string_view id) const {
+  if (!has_endpoints(pool)) return nullptr;
+  const std::vector<EndpointPtr>& endpoints = pools_.at(pool);
+  const auto found = std::ranges::find(endpoints, id, &Endpoint::id);
+  return found == endpoints.end() || (*found)->shunned > env_.clock->now() ? nullptr : *found;
+}
+
+bool Backends::has_endpoints(const std::string& pool) const {
+  const auto found = pools_.find(pool);
+  return found != pools_.end() && !found->second.empty();
+}
+
+void Backends::eject(Endpoint& endpoint) const {
+  endpoint.shunned = env_.clock->now() + kEjectionTime;
+}
+
+}  // namespace skiff::ingress

@@ -1,0 +1,196 @@
+#include "routing/headers.hpp"
+
+#include <algorithm>
+
+#include "routing/router.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/http/header_names.hpp"
+#include "skiff/http/reverse_proxy.hpp"
+#include "skiff/http/websocket.hpp"
+
+namespace skiff::ingress {
+namespace {
+
+// Backends take these for the word of their proxy. CGI turns Proxy into HTTP_PROXY (CVE-2016-5385).
+constexpr std::string_view kProxyHeaders[] = {"forwarded",
+                                              "proxy",
+                                              "x-forwarded-client-cert",
+                                              "x-forwarded-for",
+                                              "x-forwarded-host",
+                                              "x-forwarded-method",
+                                              "x-forwarded-port",
+                                              "x-forwarded-prefix",
+                                              "x-forwarded-proto",
+                                              "x-forwarded-protocol",
+                                              "x-forwarded-scheme",
+                                              "x-forwarded-server",
+                                              "x-forwarded-ssl",
+                                              "x-forwarded-tls-client-cert",
+                                              "x-forwarded-tls-client-cert-info",
+                                              "x-forwarded-uri",
+                                              "x-original-forwarded-for",
+                                              "x-real-ip",
+                                              "x-scheme"};
+// Only ClientCertificates sets these, on an Ingress that verifies client certificates.
+constexpr std::string_view kClientCertificatePrefix = "ssl-client-";
+// The others of these families may come from an earlier proxy, but only in their usual spelling.
+constexpr std::string_view kProxyHeaderPrefixes[] = {"x-auth-request-", "x-forwarded-",
+                                                     "x-original-"};
+
+bool is_untrusted(std::string_view name, const Route& route) {
+  const auto is = [&](std::string_view other) { return http::same_header_name(name, other); };
+  const auto starts = [&](std::string_view p) { return http::header_name_starts_with(name, p); };
+  return std::ranges::any_of(kProxyHeaders, is) || starts(kClientCertificatePrefix) ||
+         (http::is_ambiguous_header_name(name) &&
+          (route.drops_ambiguous_headers || std::ranges::any_of(kProxyHeaderPrefixes, starts)));
+}
+
+// In one pass, because a client may send a thousand fields that match.
+template <class Predicate>
+void erase_fields(http::Headers& headers, Predicate has_name) {
+  if (std::ranges::none_of(headers, has_name, &http::Headers::Field::name)) return;
+  http::Headers kept;
+  for (const auto& [name, value] : headers) {
+    if (!has_name(name)) kept.add(name, value);
+  }
+  headers = std::move(kept);
+}
+
+constexpr std::string_view kLoopHeader = "CDN-Loop", kLoopName = "skiff";
+
+std::size_t hops_of(const http::Request& request) {
+  std::size_t hops = 0;
+  for (const std::string_view list : request.headers.all(kLoopHeader)) {
+    hops += static_cast<std::size_t>(std::ranges::count(split_nonempty(list, ", "), kLoopName));
+  }
+  return hops;
+}
+
+// The rest of `path` behind a matched prefix, put behind another one.
+std::string changed(std::string_view path, const Route& route, const PathChange& change) {
+  if (!change.prefix) return change.text;
+  std::string_view prefix = route.path;
+  while (prefix.ends_with('/')) prefix.remove_suffix(1);
+  std::string_view rest = path.substr(std::min(prefix.size(), path.size()));
+  std::string out = change.text;
+  while (out.ends_with('/')) out.pop_back();
+  if (!rest.empty() && !rest.starts_with('/')) out += '/';
+  out += rest;
+  return out.empty() ? "/" : out;
+}
+
+std::string_view query_of(std::string_view target) {
+  const std::size_t request = target.find('?');
+  return request == std::string_view::npos ? std::string_view{} : target.substr(request);
+}
+
+// The path that was matched. The client's percent-encoding is kept where that cannot change which
+// route the path belongs to, because backends distinguish "a%2Fb" from "a/b" and verify signatures.
+std::string matched_path(const http::Request& request, const Route& route) {
+  const std::string matched = plain_path(request.path);
+  const std::string raw = plain_path(request.target.substr(0, request.target.find('?')));
+  const auto decoded = http::percent_decode(raw);
+  const auto head = http::percent_decode(raw.substr(0, lower(raw).find("%2f")));
+  if (decoded && head && plain_path(*decoded) == matched && raw.find('#') == std::string::npos) {
+    const std::string segments = *decoded + "/";
+    const bool encoded_dots =
+        segments.find("/./") != std::string::npos || segments.find("/../") != std::string::npos;
+    const std::size_t prefix = route.pattern ? 0 : route.path.find_last_not_of('/') + 1;
+    const bool encoded_slash_in_prefix = *head != *decoded && head->size() <= prefix;
+    if (!encoded_dots && !encoded_slash_in_prefix) return raw;
+  }
+  return http::percent_encode(matched, kKeptInPaths);
+}
+
+}  // namespace
+
+bool over_tls(const http::Request& request) { return !request.connection->tls_version.empty(); }
+
+std::optional<std::size_t> length_of(const http::Headers& headers) {
+  return parse_integer<std::size_t>(headers.get("Content-Length"));
+}
+
+void apply_changes(const HeaderChanges& changes, http::Headers& headers) {
+  erase_fields(headers, [&](std::string_view name) {
+    const auto is = [&](std::string_view other) { return http::same_header_name(name, other); };
+    return std::ranges::any_of(changes.remove, is) ||
+           std::ranges::any_of(changes.set, is, &Fields::value_type::first);
+  });
+  for (const auto& [name, value] : changes.set) headers.set(name, value);
+  for (const auto& [name, value] : changes.add) headers.add(name, value);
+}
+
+// The count is taken from the request as it arrived, whatever the route has removed since.
+void count_hop(const http::Request& request, http::Headers& outgoing) {
+  outgoing.erase(kLoopHeader);
+  for (const std::string_view list : request.headers.all(kLoopHeader)) {
+    outgoing.add(std::string(kLoopHeader), std::string(list));
+  }
+  outgoing.add(std::string(kLoopHeader), std::string(kLoopName));
+}
+
+bool is_looping(const http::Request& request) {
+  constexpr std::size_t kMaxHops = 3;
+  return hops_of(request) > kMaxHops;
+}
+
+http::Headers request_headers(const http::Request& request, const Route& route,
+                              const WeightedBackend& share) {
+  http::Headers out = http::end_to_end_headers(request.headers);
+  erase_fields(out, [&](std::string_view name) { return is_untrusted(name, route); });
+  const http::ConnectionInfo& from = *request.connection;
+  const std::string host(request.headers.get("Host"));
+  out.add("X-Forwarded-For", from.peer_address);
+  out.add("X-Forwarded-Host", host);
+  out.add("X-Forwarded-Port", std::to_string(from.local_port));
+  out.add("X-Forwarded-Proto", over_tls(request) ? "https" : "http");
+  out.add("X-Real-IP", from.peer_address);
+  if (!route.new_host.empty()) out.set("Host", route.new_host);
+  if (http::is_upgrade_request(request)) {
+    out.add("Upgrade", std::string(request.headers.get("Upgrade")));
+  }
+  apply_changes(route.request, out);
+  apply_changes(share.request, out);
+  return out;
+}
+
+http::Headers response_headers(const http::Headers& response, const Route& route,
+                               const WeightedBackend& share) {
+  http::Headers out = http::end_to_end_headers(response);
+  out.erase("Date");  // the server writes its own
+  apply_changes(route.response, out);
+  apply_changes(share.response, out);
+  return out;
+}
+
+std::string matched_target(const http::Request& request, const Route& route) {
+  return matched_path(request, route) + std::string(query_of(request.target));
+}
+
+std::string target_for(const http::Request& request, const Route& route) {
+  const std::string_view target = request.target;
+  if (route.rewrite) {
+    const std::string path = changed(plain_path(request.path), route, *route.rewrite);
+    return http::percent_encode(path, kKeptInPaths) + std::string(query_of(target));
+  }
+  return matched_target(request, route);
+}
+
+std::string redirect_url(const http::Request& request, const Route& route) {
+  const Redirect& to = *route.redirect;
+  const std::string scheme =
+      !to.scheme.empty() ? to.scheme : std::string(over_tls(request) ? "https" : "http");
+  std::uint16_t port = to.port;
+  // A new scheme implies its default port; otherwise keep the current port.
+  if (port == 0 && to.scheme.empty()) port = request.connection->local_port;
+  std::string url = scheme + "://";
+  url += to.host.empty() ? host_name(request.headers.get("Host")) : to.host;
+  const std::uint16_t usual = scheme == "https" ? 443 : 80;
+  if (port != 0 && port != usual) url += ":" + std::to_string(port);
+  const std::string path = plain_path(request.path);
+  url += http::percent_encode(to.path ? changed(path, route, *to.path) : path, kKeptInPaths);
+  url += query_of(request.target);
+  return url;
+}
+
+}  // namespace skiff::ingress

@@ -1,0 +1,41 @@
+// Header forwarding rules of the ingress proxy (RFC 9110 section 7.6). Pure functions.
+#pragma once
+
+#include "config/route.hpp"
+#include "skiff/http/message.hpp"
+
+namespace skiff::ingress {
+
+// Besides unreserved characters, those that need no percent-encoding in a path.
+inline constexpr std::string_view kKeptInPaths = "/:@!$&'()*+,;=";
+
+bool over_tls(const http::Request& request);
+std::optional<std::size_t> length_of(const http::Headers& headers);  // Content-Length
+
+// Removes, then sets, then adds. Removing or setting a header also removes its other spellings
+// (header_names.hpp).
+void apply_changes(const HeaderChanges& changes, http::Headers& headers);
+
+// An external backend or authentication service may be this proxy again. count_hop() records in
+// CDN-Loop (RFC 8586) that `request` has passed it once more.
+void count_hop(const http::Request& request, http::Headers& outgoing);
+bool is_looping(const http::Request& request);
+
+// Returns the headers for the backend: removes hop-by-hop and spoofable ones, and adds
+// X-Forwarded-For, -Host, -Port, -Proto and X-Real-IP.
+http::Headers request_headers(const http::Request& request, const Route& route,
+                              const WeightedBackend& share);
+
+// Returns the response headers to send to the client.
+http::Headers response_headers(const http::Headers& response, const Route& route,
+                               const WeightedBackend& share);
+
+// The path as it was matched, and the query.
+std::string matched_target(const http::Request& request, const Route& route);
+// The same after the route's PathChange, for the backend.
+std::string target_for(const http::Request& request, const Route& route);
+
+// Returns the target URL of a redirect.
+std::string redirect_url(const http::Request& request, const Route& route);
+
+}  // namespace skiff::ingress

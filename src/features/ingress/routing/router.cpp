@@ -1,0 +1,235 @@
+#include "routing/router.hpp"
+
+#include <re2/re2.h>
+
+#include <algorithm>
+#include <tuple>
+
+#include "skiff/api/regex.hpp"
+#include "skiff/base/loop_allowance.hpp"
+#include "skiff/base/text.hpp"
+
+namespace skiff::ingress {
+namespace {
+
+// "/shop" covers "/shop" and "/shop/cart", not "/shopping".
+bool covers(std::string_view prefix, std::string_view path) {
+  while (prefix.ends_with('/')) prefix.remove_suffix(1);
+  return path.starts_with(prefix) && (path.size() == prefix.size() || path[prefix.size()] == '/');
+}
+
+bool is_ingress_pattern(const Route& route) {
+  return route.pattern && route.path.starts_with(kPatternStart) &&
+         route.path.ends_with(kPatternEnd);
+}
+
+// Uses the length of the original path; otherwise the pattern for "/" would outrank "/admin".
+std::size_t path_length(const Route& route) {
+  if (route.specificity != 0) return route.specificity;
+  const std::size_t added = kPatternStart.size() + kPatternEnd.size();
+  return route.path.size() - (is_ingress_pattern(route) ? added : 0);
+}
+
+// The path as some backends read it: it ends at a NUL, a backslash separates segments, and
+// ";parameters" are not part of a segment.
+std::string lenient_path(std::string_view path) {
+  std::string out;
+  bool in_parameters = false;
+  for (char c : path.substr(0, path.find('\0'))) {
+    if (c == '\\') c = '/';
+    in_parameters = c == ';' || (in_parameters && c != '/');
+    if (!in_parameters) out += c;
+  }
+  return plain_path(out);
+}
+
+bool more_specific(const Route* a, const Route* b) {
+  const auto weight = [](const Route* r) {
+    return std::tuple(r->exact, path_length(*r), !r->method.empty(),
+                      r->headers.size() + r->header_patterns.size(),
+                      r->query.size() + r->query_patterns.size(), r->refused);
+  };
+  return weight(a) > weight(b);
+}
+
+}  // namespace
+
+std::string plain_path(std::string_view path) {
+  std::string out;
+  while (!path.empty()) {
+    const std::size_t end = std::min(path.find('/', 1), path.size());
+    const std::string_view element = path.substr(0, end);
+    path.remove_prefix(end);
+    const bool last = path.empty();
+    if (element == "/." || element == "/") {
+      if (last) out += '/';
+    } else if (element == "/..") {
+      out.erase(std::min(out.rfind('/'), out.size()));
+      if (last) out += '/';
+    } else {
+      out += element;
+    }
+  }
+  if (!out.starts_with('/')) out.insert(0, 1, '/');
+  return out;
+}
+
+std::string host_name(std::string_view authority) {
+  if (authority.starts_with('[')) {
+    authority = authority.substr(0, std::min(authority.find(']'), authority.size() - 1) + 1);
+  } else {
+    authority = authority.substr(0, authority.find(':'));
+  }
+  if (authority.ends_with('.')) authority.remove_suffix(1);
+  return lower(authority);
+}
+
+struct Router::Patterns {
+  using Pattern = std::shared_ptr<const api::Regex>;  // an invalid one matches nothing
+  Pattern path;
+  std::vector<std::pair<std::string, Pattern>> headers, query;
+
+  // A router shares its patterns with the one that it replaces, so a change compiles only new ones.
+  static inline thread_local std::map<std::pair<std::string, bool>, std::weak_ptr<const api::Regex>>
+      in_use;  // NOLINT
+
+  static Pattern compile(const std::string& text, bool match_bytes = false) {
+    std::weak_ptr<const api::Regex>& known = in_use[{text, match_bytes}];
+    if (Pattern pattern = known.lock()) return pattern;
+    const Pattern created = std::make_shared<const api::Regex>(
+        text, match_bytes ? api::RegexUse::byte_route : api::RegexUse::route);
+    known = created;
+    return created;
+  }
+  static bool covers(const Pattern& pattern, std::string_view text, Budget& steps) {
+    if (pattern->get() == nullptr || !steps.spend(pattern->match_steps(text))) return false;
+    LoopAllowance::charge(pattern->match_steps(text));
+    return re2::RE2::FullMatch(re2::StringPiece(text.data(), text.size()), *pattern->get());
+  }
+};
+
+Router::~Router() = default;
+
+Router::Router(std::vector<Route> routes) : routes_(std::move(routes)) {
+  std::erase_if(Patterns::in_use, [](const auto& entry) { return entry.second.expired(); });
+  for (const Route& route : routes_) {
+    if (!route.pattern && route.header_patterns.empty() && route.query_patterns.empty()) continue;
+    auto patterns = std::make_unique<Patterns>();
+    // As in nginx, the pattern of an Ingress also matches paths that are not valid UTF-8.
+    if (route.pattern) patterns->path = Patterns::compile(route.path, is_ingress_pattern(route));
+    for (const auto& [name, text] : route.header_patterns) {
+      patterns->headers.emplace_back(name, Patterns::compile(text));
+    }
+    for (const auto& [name, text] : route.query_patterns) {
+      patterns->query.emplace_back(name, Patterns::compile(text));
+    }
+    patterns_.emplace(&route, std::move(patterns));
+  }
+  for (const Route& route : routes_) {
+    for (const std::uint16_t port : route.ports) {
+      Port& at = ports_[port];
+      (route.is_default_backend ? at.is_default_backend : at.hosts[route.host]).push_back(&route);
+    }
+  }
+  for (auto& [number, port] : ports_) {
+    for (auto& [host, list] : port.hosts) std::ranges::stable_sort(list, more_specific);
+    std::ranges::stable_sort(port.is_default_backend, more_specific);
+  }
+}
+
+bool Router::matches(const Route& route, std::string_view path, const http::Request& request,
+                     Steps& steps) const {
+  const auto known = patterns_.find(&route);
+  const Patterns* patterns = known == patterns_.end() ? nullptr : known->second.get();
+  if (patterns != nullptr && steps.last_tried != nullptr) *steps.last_tried = &route;
+  if (route.pattern) {
+    // No other pattern matches invalid UTF-8, which must not be a way around a refusal.
+    const bool undecidable = route.refused && !is_ingress_pattern(route) && !api::is_utf8(path);
+    if (!undecidable && !Patterns::covers(patterns->path, path, steps)) return false;
+  } else if (route.exact ? route.path != path : !covers(route.path, path)) {
+    return false;
+  }
+  if (!route.method.empty() && route.method != request.method_name) return false;
+  const auto has = [](const auto& fields, const auto& wanted) {
+    const std::string* value = fields.find(wanted.first);
+    return value != nullptr && *value == wanted.second;
+  };
+  const auto fits = [&steps](const auto& fields, const auto& wanted) {
+    const std::string* value = fields.find(wanted.first);
+    return value != nullptr && Patterns::covers(wanted.second, *value, steps);
+  };
+  const auto header = [&](const auto& f) { return has(request.headers, f); };
+  const auto parameter = [&](const auto& f) { return has(request.query, f); };
+  if (!std::ranges::all_of(route.headers, header)) return false;
+  if (!std::ranges::all_of(route.query, parameter)) return false;
+  if (patterns == nullptr) return true;
+  const auto header_fits = [&](const auto& f) { return fits(request.headers, f); };
+  const auto parameter_fits = [&](const auto& f) { return fits(request.query, f); };
+  return std::ranges::all_of(patterns->headers, header_fits) &&
+         std::ranges::all_of(patterns->query, parameter_fits);
+}
+
+const Route* Router::first_match(const std::vector<const Route*>& routes, std::string_view path,
+                                 const http::Request& request, bool deep, Steps& steps) const {
+  for (const Route* route : routes) {
+    if ((!deep || route->deep) && matches(*route, path, request, steps)) return route;
+  }
+  return nullptr;
+}
+
+const Route* Router::find(std::uint16_t number, const http::Request& request,
+                          const Route** last_tried) const {
+  const auto port = ports_.find(number);
+  if (port == ports_.end()) return nullptr;
+  const std::string path = plain_path(request.path);
+  constexpr std::size_t kMaxSteps = 100'000'000;
+  Steps steps{Budget(kMaxSteps), last_tried};
+  const Route* route = find_path(port->second, path, request, steps);
+  constexpr std::string_view kAmbiguous(";\\\0", 3);
+  if (route == nullptr || route->refused || path.find_first_of(kAmbiguous) == std::string::npos) {
+    return route;
+  }
+  // The request must be routable in both readings, unless the route names this very path.
+  const Route* other = find_path(port->second, lenient_path(path), request, steps);
+  if (route->path == path) return route;
+  if (other == nullptr || other->refused) return other;
+  return other->restricted && other->name != route->name ? nullptr : route;
+}
+
+std::vector<std::string> Router::groups(const Route& route, std::string_view path) const {
+  const auto known = patterns_.find(&route);
+  if (known == patterns_.end() || !known->second->path || !known->second->path->get()) return {};
+  const re2::RE2& pattern = *known->second->path->get();
+  constexpr int kMaxGroups = 9;
+  constexpr std::size_t kWorkPerCapturingStep = 4;
+  LoopAllowance::charge(kWorkPerCapturingStep * known->second->path->match_steps(path));
+  re2::StringPiece found[kMaxGroups + 1];
+  const int count = std::min(pattern.NumberOfCapturingGroups(), kMaxGroups) + 1;
+  pattern.Match({path.data(), path.size()}, 0, path.size(), re2::RE2::ANCHOR_BOTH, found, count);
+  std::vector<std::string> out;
+  for (int i = 0; i < count; ++i) out.emplace_back(found[i].begin(), found[i].end());
+  return out;
+}
+
+const Route* Router::find_path(const Port& port, std::string_view path,
+                               const http::Request& request, Steps& steps) const {
+  const std::string host = host_name(request.headers.get("Host"));
+  const auto find_route = [&](std::string_view pattern, bool deep) -> const Route* {
+    const auto found = port.hosts.find(pattern);
+    if (found == port.hosts.end()) return nullptr;
+    return first_match(found->second, path, request, deep, steps);
+  };
+  const Route* route = host.empty() ? nullptr : find_route(host, false);
+  bool deep = false;
+  for (std::size_t dot = host.find('.'); route == nullptr && dot != std::string::npos;
+       dot = host.find('.', dot + 1)) {
+    if (dot > 0) route = find_route("*" + host.substr(dot), deep);
+    deep = true;
+  }
+  if (route == nullptr) route = find_route("", false);
+  if (route == nullptr) route = first_match(port.is_default_backend, path, request, false, steps);
+  // A route that was skipped may have been a restricted one.
+  return steps.exceeded() ? nullptr : route;
+}
+
+}  // namespace skiff::ingress

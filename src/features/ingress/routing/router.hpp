@@ -1,0 +1,66 @@
+// Matches a request to a route. No I/O; the input is untrusted.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "config/route.hpp"
+#include "skiff/base/budget.hpp"
+#include "skiff/http/message.hpp"
+
+namespace skiff::ingress {
+
+// The path without empty, "." and ".." segments (RFC 3986 section 5.2.4).
+// Matching anything else would let "/public/../admin" pass for "/public".
+std::string plain_path(std::string_view path);
+
+// "Shop.Example:8080" to "shop.example".
+std::string host_name(std::string_view authority);
+
+// The const functions may be called from any thread.
+class Router {
+ public:
+  // Among equivalent routes, a refused one takes precedence, otherwise the first.
+  explicit Router(std::vector<Route> routes);
+  ~Router();
+  Router(const Router&) = delete;
+  Router& operator=(const Router&) = delete;
+
+  // Returns null if no route matches. Precedence: the most specific host, then an exact path, the
+  // longest prefix, a method, the most headers, the most query parameters. Also returns null
+  // if matching the patterns of the request's host could take too long.
+  // May be stopped by a LoopAllowance; `*last_tried` is then the route whose pattern exceeded it.
+  const Route* find(std::uint16_t port, const http::Request& request,
+                    const Route** last_tried = nullptr) const;
+  // What the groups $0 to $9 of the route's pattern match in `path`, a plain_path().
+  std::vector<std::string> groups(const Route& route, std::string_view path) const;
+
+ private:
+  using Hosts = std::map<std::string, std::vector<const Route*>, std::less<>>;
+  struct Port {
+    Hosts hosts;
+    std::vector<const Route*> is_default_backend;
+  };
+
+  struct Patterns;  // a route's regular expressions
+  struct Steps : Budget {
+    const Route** last_tried;
+  };
+  // These spend `steps` on patterns, which match nothing once it is exceeded.
+  bool matches(const Route& route, std::string_view path, const http::Request& request,
+               Steps& steps) const;
+  const Route* find_path(const Port& port, std::string_view path, const http::Request& request,
+                         Steps& steps) const;
+  const Route* first_match(const std::vector<const Route*>& routes, std::string_view path,
+                           const http::Request& request, bool deep, Steps& steps) const;
+
+  std::vector<Route> routes_;
+  std::map<const Route*, std::unique_ptr<const Patterns>> patterns_;  // of those that have any
+  std::map<std::uint16_t, Port> ports_;
+};
+
+}  // namespace skiff::ingress

@@ -1,0 +1,36 @@
+#include "routing/routing.hpp"
+
+#include "skiff/base/loop_allowance.hpp"
+
+namespace skiff::ingress {
+namespace {
+
+void find_match(const http::Request& request, RouteMatch& match, const Route** last_tried) {
+  match.route = match.router->find(request.connection->local_port, request, last_tried);
+  if (match.route == nullptr || match.route->rewrite_template.empty()) return;
+  match.groups = match.router->groups(*match.route, plain_path(request.path));
+}
+
+}  // namespace
+
+Task<void> Routing::set_routes(std::vector<Route> routes) {
+  auto build = [&routes] { return std::make_shared<const Router>(std::move(routes)); };
+  router_ = co_await thread_.run(build);
+}
+
+bool Routing::find_on_loop(const http::Request& request, RouteMatch& match,
+                           std::string& queue) const {
+  match.router = router_;
+  const Route* last_tried = nullptr;
+  if (LoopAllowance().attempt([&] { find_match(request, match, &last_tried); })) return true;
+  queue = last_tried->ns();
+  return false;
+}
+
+Task<void> Routing::find_on_thread(const http::Request* request, RouteMatch* match,
+                                   std::string queue) {
+  return matching_.run(std::move(queue),
+                       [request, match] { find_match(*request, *match, nullptr); });
+}
+
+}  // namespace skiff::ingress
