@@ -69,7 +69,9 @@ NAMES = {
 # Code in which a misspelled field could allow a request (docs/decisions/0024-typed-views.md).
 TYPED_ONLY = (
     "api/helpers/",
-    "api/reference_grant.",
+    "ingress/config/reference_grant.",
+    "ingress/config/support.",
+    "ingress/server/node_secrets.",
     "apiserver/authz/",
     "apiserver/admission/",
     "apiserver/access/webhooks.",

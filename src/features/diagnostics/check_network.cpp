@@ -2,7 +2,6 @@
 #include <cstdio>
 
 #include "commands.hpp"
-#include "skiff/api/ingress_support.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/base/program.hpp"
 #include "skiff/cli/connection.hpp"
@@ -10,6 +9,7 @@
 #include "skiff/cli/output_flag.hpp"
 #include "skiff/cli/quoting.hpp"
 #include "skiff/client/http_client.hpp"
+#include "skiff/ingress/support.hpp"
 #include "skiff/network/explain.hpp"
 #include "skiff/network/routes.hpp"
 
@@ -120,12 +120,13 @@ void report_ingress(const Cluster& cluster, const api::Object& ingress, CheckCou
     if (known == nullptr) return "";
     return (*known)["spec"]["controller"].as_string();
   };
-  if (failure.empty() && api::is_builtin_ingress(ingress.root(), controller_of)) {
+  if (failure.empty() && skiff::ingress::is_builtin_ingress(ingress.root(), controller_of)) {
     const auto service_of = [&](const std::string& name) {
       const api::Object* service = cluster.find(cluster.services, ingress.ns(), name);
       return service != nullptr ? service->root() : Value();
     };
-    failure = api::unsupported_with_backends(ingress.root(), service_of).rejection_message();
+    failure =
+        skiff::ingress::unsupported_with_backends(ingress.root(), service_of).rejection_message();
   }
   const std::string who = "Ingress " + ingress.key().to_string();
   tally.report(failure.empty(),

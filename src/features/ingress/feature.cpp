@@ -13,10 +13,10 @@
 #include "server/node_secrets.hpp"
 #include "server/warnings.hpp"
 #include "skiff/api/helpers/builtins.hpp"
-#include "skiff/api/ingress_support.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/feature/builtin_objects.hpp"
+#include "skiff/ingress/support.hpp"
 #include "skiff/process/options.hpp"
 
 namespace skiff::ingress {
@@ -37,11 +37,11 @@ Result<std::pair<std::uint16_t, std::uint16_t>> parse_ingress_ports(std::string_
 Task<Result<void>> remove_builtin_objects(client::Client* client) {
   const client::Ref classes{"networking.k8s.io", "v1", "ingressclasses"};
   const client::Ref ingresses{"networking.k8s.io", "v1", "ingresses"};
-  const client::Ref ingress_class = classes.at("", api::kIngressClass);
+  const client::Ref ingress_class = classes.at("", kIngressClass);
   const client::Ref gateway_class = gateway_kind("gatewayclasses").at("", kGatewayClass);
   const ObjectPredicate is_builtin_class = [](const api::Object& o) {
-    return o["spec"]["controller"].as_string() == api::kIngressController ||
-           o["spec"]["controllerName"].as_string() == api::kGatewayController;
+    return o["spec"]["controller"].as_string() == kIngressController ||
+           o["spec"]["controllerName"].as_string() == kGatewayController;
   };
   SKIFF_CO_CHECK(co_await remove_builtin_object(client, ingress_class, is_builtin_class));
   SKIFF_CO_CHECK(co_await remove_builtin_object(client, gateway_class, is_builtin_class));

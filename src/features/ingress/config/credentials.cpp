@@ -1,6 +1,5 @@
 #include "config/credentials.hpp"
 
-#include "skiff/api/views/core.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/tls.hpp"
 #include "skiff/pki/certificate.hpp"
@@ -11,7 +10,7 @@ namespace {
 
 Result<void> load_users(const api::Object& secret, bool key_per_user, Credentials& out) {
   std::string file = key_per_user ? "" : secret_value(secret, "auth");
-  for (const api::Member& entry : api::corev1::Secret(secret.root()).data().members()) {
+  for (const api::Member& entry : corev1::Secret(secret.root()).data().members()) {
     if (key_per_user)
       file += std::string(entry.name) + ":" + secret_value(secret, entry.name) + "\n";
   }
@@ -66,11 +65,11 @@ Result<void> load_backend_tls(const api::Object& secret, bool verify, Credential
 }  // namespace
 
 std::string secret_value(const api::Object& secret, std::string_view key) {
-  auto text = base64_decode(api::corev1::Secret(secret.root()).data()[key]);
+  auto text = base64_decode(corev1::Secret(secret.root()).data()[key]);
   return text ? std::move(*text) : std::string();
 }
 
-Credentials load_credentials(const api::nginx::Annotations& annotations, const SecretLookup& lookup,
+Credentials load_credentials(const nginx::Annotations& annotations, const SecretLookup& lookup,
                              std::map<std::string, std::string>& problems) {
   Credentials out;
   const auto load = [&](const char* annotation, const std::string& name, const auto& read) {
@@ -78,7 +77,7 @@ Credentials load_credentials(const api::nginx::Annotations& annotations, const S
     const api::ObjectPtr secret = lookup(name);
     const Result<void> loaded = secret ? read(*secret) : Result<void>(invalid("not found"));
     if (loaded) return;
-    problems.emplace(std::string(api::nginx::kPrefix) + annotation,
+    problems.emplace(std::string(nginx::kPrefix) + annotation,
                      "Secret " + name + ": " + loaded.error().message);
   };
   if (const auto& basic = annotations.basic_auth) {

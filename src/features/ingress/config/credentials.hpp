@@ -6,7 +6,7 @@
 #include <map>
 #include <string>
 
-#include "skiff/api/nginx_annotations.hpp"
+#include "nginx/annotations.hpp"
 #include "skiff/api/object.hpp"
 
 namespace skiff::ingress {
@@ -24,7 +24,7 @@ using SecretLookup = std::function<api::ObjectPtr(const std::string& name)>;
 
 // Adds a reason to `problems`, by annotation key, for each Secret that cannot be used. The reasons
 // contain nothing of a Secret's data.
-Credentials load_credentials(const api::nginx::Annotations& annotations, const SecretLookup& lookup,
+Credentials load_credentials(const nginx::Annotations& annotations, const SecretLookup& lookup,
                              std::map<std::string, std::string>& problems);
 
 // The decoded value of `key`; "" if there is none.

@@ -9,16 +9,13 @@
 #include <string>
 #include <vector>
 
-#include "skiff/api/ingress_support.hpp"
 #include "skiff/api/object.hpp"
 #include "skiff/base/task.hpp"
+#include "skiff/ingress/support.hpp"
 
 namespace skiff::ingress {
 
 inline constexpr const char* kGatewayGroup = "gateway.networking.k8s.io";
-using api::kGatewayController;
-// The GatewayClass that every cluster has.
-inline constexpr const char* kGatewayClass = "skiff";
 
 // All inputs of the evaluation, with objects ordered oldest first.
 struct GatewayInputs {

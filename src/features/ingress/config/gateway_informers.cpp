@@ -3,8 +3,6 @@
 
 #include <algorithm>
 
-#include "skiff/api/views/core.hpp"
-
 namespace skiff::ingress {
 
 client::Ref gateway_kind(const char* plural, const char* version) {
@@ -46,8 +44,8 @@ GatewayInputs GatewayInformers::world() const {
   };
   world.has_service = [&known = services](const api::NamespacedName& key) {
     const api::ObjectPtr service = known.get(key);
-    return service && api::corev1::Service(service->root()).spec().type() !=
-                          api::corev1::ServiceType::kExternalName;
+    return service &&
+           corev1::Service(service->root()).spec().type() != corev1::ServiceType::kExternalName;
   };
   world.certificate_problem = [](const api::NamespacedName&) { return std::string(); };
   return world;

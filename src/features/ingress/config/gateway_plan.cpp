@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "config/namespace_budget.hpp"
-#include "skiff/api/reference_grant.hpp"
+#include "config/reference_grant.hpp"
 #include "skiff/api/regex.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/base/activity.hpp"
@@ -104,7 +104,7 @@ class Planner {
   }
 
   void index_grant(const api::Object& grant) {
-    for (const auto target : api::gatewayv1::ReferenceGrant(grant.root()).spec().to()) {
+    for (const auto target : gatewayv1::ReferenceGrant(grant.root()).spec().to()) {
       auto& grants = grants_[{grant.ns(), target.name()}];
       if (grants.empty() || grants.back() != &grant) grants.push_back(&grant);
     }
@@ -128,9 +128,8 @@ class Planner {
         granted_.try_emplace({std::string(kind), from, std::string(to_kind), to}, false);
     if (!added) return known->second;
     return known->second = std::ranges::any_of(grants->second, [&](const api::Object* grant) {
-             return api::grants_reference(api::gatewayv1::ReferenceGrant(grant->root()),
-                                          {group, kind, from, ""},
-                                          {to_group, to_kind, to.ns, to.name});
+             return grants_reference(gatewayv1::ReferenceGrant(grant->root()),
+                                     {group, kind, from, ""}, {to_group, to_kind, to.ns, to.name});
            });
   }
 
@@ -176,7 +175,7 @@ class Planner {
     l.serves = accepted.good && refs.good;
     if (l.serves) plan_.ports.emplace(l.port, l.tls);
     const std::string rejection =
-        api::unsupported_in_listener(l.gateway->root(), spec).rejection_message();
+        unsupported_in_listener(l.gateway->root(), spec).rejection_message();
     if (l.serves && !rejection.empty()) {
       accepted = {"Accepted", false, "UnsupportedValue", rejection};
       refuse_listener(l);
@@ -382,7 +381,7 @@ class Planner {
   }
 
   Condition evaluate_backends(const api::Object& route) const {
-    const std::string rejection = api::unsupported_in_http_route(route.root()).rejection_message();
+    const std::string rejection = unsupported_in_http_route(route.root()).rejection_message();
     if (!rejection.empty()) return {"ResolvedRefs", false, "InvalidKind", rejection};
     for (const Value& rule : route["spec"]["rules"].items()) {
       for (const Value& backend : rule["backendRefs"].items()) {

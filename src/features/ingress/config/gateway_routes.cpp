@@ -5,7 +5,6 @@
 
 #include "config/gateway_plan.hpp"
 #include "skiff/api/schedule.hpp"
-#include "skiff/api/views/gateway.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::ingress {
@@ -116,7 +115,7 @@ void apply_match(const Value& match, Route& route) {
 
 // A gRPC call is a request for "/SERVICE/METHOD". The longest service takes precedence, then the
 // longest method.
-void apply_grpc_match(api::gatewayv1::GRPCRouteMatch match, Route& route) {
+void apply_grpc_match(gatewayv1::GRPCRouteMatch match, Route& route) {
   constexpr std::size_t kMaxMethodLength = 1024;
   add_matches(match.headers().json(), true, route.headers, route.header_patterns);
   const std::string &service = match.method().service(), &method = match.method().method();
@@ -166,7 +165,7 @@ std::vector<Route> routes_of(const api::Object& object, const std::vector<std::s
     base.name = route_name(object);
     base.ports = {port};
     base.deep = true;
-    base.refused = !api::unsupported_in_route_rule(rule).restricting.empty();
+    base.refused = !unsupported_in_route_rule(rule).restricting.empty();
     base.timeout = timeout_of(rule["timeouts"]);
     apply_filters(rule["filters"], object.ns(), base, usable);
     for (const Value& backend : rule["backendRefs"].items()) {
@@ -182,7 +181,7 @@ std::vector<Route> routes_of(const api::Object& object, const std::vector<std::s
         Route route = base;
         route.host = host;
         if (object["kind"].as_string() == "GRPCRoute") {
-          apply_grpc_match(api::gatewayv1::GRPCRouteMatch(match), route);
+          apply_grpc_match(gatewayv1::GRPCRouteMatch(match), route);
         } else {
           apply_match(match, route);
         }

@@ -4,16 +4,13 @@
 
 #include "config/namespace_budget.hpp"
 #include "config/plan.hpp"
-#include "skiff/api/ingress_support.hpp"
-#include "skiff/api/nginx_patterns.hpp"
-#include "skiff/api/views/networking.hpp"
+#include "nginx/patterns.hpp"
 #include "skiff/base/activity.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/ingress/support.hpp"
 
 namespace skiff::ingress {
 namespace {
-
-namespace networkingv1 = api::networkingv1;
 
 constexpr const char* kTraefikEntryPoints = "traefik.ingress.kubernetes.io/router.entrypoints";
 constexpr const char* kTraefikTls = "traefik.ingress.kubernetes.io/router.tls";
@@ -25,14 +22,14 @@ struct ParsedIngress {
       : object(std::move(ingress)),
         name("ingress/" + object->key().to_string()),
         spec(networkingv1::Ingress(object->root()).spec()),
-        nginx(api::nginx::parse_annotations(object->root())),
-        unsupported(api::unsupported_in_ingress(object->root())) {}
+        nginx(nginx::parse_annotations(object->root())),
+        unsupported(unsupported_in_ingress(object->root())) {}
 
   api::ObjectPtr object;
   std::string name;
   networkingv1::IngressSpec spec;
-  api::nginx::Annotations nginx;
-  api::UnsupportedSettings unsupported;
+  nginx::Annotations nginx;
+  UnsupportedSettings unsupported;
 };
 
 // "" for a resource backend, which is not supported.
@@ -71,7 +68,7 @@ bool refuses_whole_host(const ParsedIngress& ingress) {
 
 // An invalid pattern, which only a refused route has, is cut to its literal start.
 void make_pattern(Route& route) {
-  if (!api::nginx::is_valid_pattern(route.path)) {
+  if (!nginx::is_valid_pattern(route.path)) {
     route.path.resize(std::min(route.path.find_first_of("\\()[]{}*+?|^$"), route.path.size()));
   }
   route.pattern = true;
@@ -85,7 +82,7 @@ bool is_acme_challenge(std::string_view path) {
 
 // About the memory of an Ingress's routes and certificate references, in bytes.
 std::size_t expanded_size(const ParsedIngress& ingress) {
-  const api::nginx::Annotations& nginx = ingress.nginx;
+  const nginx::Annotations& nginx = ingress.nginx;
   const std::size_t rules = ingress.spec.rules().size();
   std::size_t routes = ingress.spec.default_backend().is_set() ? rules + 1 : 0;
   std::size_t path_bytes = 0;
@@ -131,13 +128,13 @@ Task<void> check_patterns(const std::vector<api::ObjectPtr>* ingresses) {
       co_await yield();
     }
     std::vector<std::string_view> patterns = patterns_of(*ingress);
-    std::erase_if(patterns, api::nginx::is_plain_path);
+    std::erase_if(patterns, nginx::is_plain_path);
     if (patterns.empty() || !isolate_ingress(*ingress, [] {})) continue;
     const Activity activity("rules", ingress->ns(), ingress->name(), kIngressResource,
                             ingress->uid());
     for (const std::string_view pattern : patterns) {
       if (!budget.has_left(ingress->ns())) break;
-      Task<std::size_t> checking = api::nginx::pattern_cost_offloading(std::string(pattern));
+      Task<std::size_t> checking = nginx::pattern_cost_offloading(std::string(pattern));
       const std::size_t cost = co_await std::move(checking);
       budget.spend(ingress->ns(), [cost] { return cost; });
     }
@@ -191,9 +188,9 @@ class IngressPlanner {
     work_ += ingress->json().size();
     const auto affordable = [&](std::string_view pattern) {
       // A plain path costs nothing to check, so it is served after the budget is used up.
-      if (api::nginx::is_plain_path(pattern)) return true;
+      if (nginx::is_plain_path(pattern)) return true;
       return pattern_budget_.spend(ingress->ns(), [&] {
-        const std::size_t cost = api::nginx::pattern_cost(pattern);
+        const std::size_t cost = nginx::pattern_cost(pattern);
         work_ += cost;
         return cost;
       });
@@ -281,7 +278,7 @@ class IngressPlanner {
   // `path` is as written; "" for the default backend.
   Route backend_route(const ParsedIngress& ingress, const std::string& host,
                       const std::string& path, networkingv1::IngressBackend backend) const {
-    const api::nginx::Annotations& nginx = ingress.nginx;
+    const nginx::Annotations& nginx = ingress.nginx;
     const std::string& ns = ingress.object->ns();
     Route route = bare_route(ingress.name, host);
     if (!path.empty()) route.path = path;
@@ -307,10 +304,10 @@ class IngressPlanner {
   }
 
   static void apply_annotations(const ParsedIngress& ingress, Route& route) {
-    const api::nginx::Annotations& nginx = ingress.nginx;
+    const nginx::Annotations& nginx = ingress.nginx;
     route.policy = ingress.name;
     route.new_host = nginx.backend.host;
-    if (api::ingress_class_of(ingress.object->root()) == "nginx") {
+    if (ingress_class_of(ingress.object->root()) == "nginx") {
       route.timeout = kNginxReadTimeoutSeconds * 1000;
       route.drops_ambiguous_headers = true;
     }
@@ -362,7 +359,7 @@ class IngressPlanner {
                        path.path_type() != networkingv1::PathType::kPrefix;
     if (!route.exact && (regex || widen)) {
       Route pattern = route;
-      if (route.refused || api::nginx::is_valid_pattern(text)) make_pattern(pattern);
+      if (route.refused || nginx::is_valid_pattern(text)) make_pattern(pattern);
       add(ingress, std::move(pattern));
       // A path such as "/c++" must also be covered as it is written.
       if (ingress.nginx.is_regex(text) && !route.refused) return;
@@ -387,7 +384,7 @@ class IngressPlanner {
 
   // Adds `route`, and replaces it by a redirect on the HTTP port if the Ingress requires HTTPS.
   void add(const ParsedIngress& ingress, Route route) {
-    const api::nginx::Annotations& nginx = ingress.nginx;
+    const nginx::Annotations& nginx = ingress.nginx;
     const bool https_only =
         nginx.force_ssl_redirect ||
         (nginx.ssl_redirect && has_certificate(ingress.object->ns(), route.host));

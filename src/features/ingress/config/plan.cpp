@@ -2,9 +2,9 @@
 
 #include <algorithm>
 
-#include "skiff/api/ingress_support.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/addresses.hpp"
+#include "skiff/ingress/support.hpp"
 
 namespace skiff::ingress {
 namespace {
@@ -22,8 +22,7 @@ const std::string* port_name(const Value& service, const std::string& wanted) {
 // The prefix of a port's endpoints.
 std::string_view scheme_of(const Value& service, const Value& port) {
   const std::string& protocol = port["appProtocol"].as_string();
-  const std::string& annotation =
-      service["metadata"]["annotations"][api::kTraefikScheme].as_string();
+  const std::string& annotation = service["metadata"]["annotations"][kTraefikScheme].as_string();
   if (protocol == "kubernetes.io/h2c" || annotation == "h2c") return kH2c;
   return protocol == "https" || protocol == "kubernetes.io/wss" || annotation == "https" ? kHttps
                                                                                          : "";

@@ -10,8 +10,6 @@
 
 namespace skiff::ingress {
 
-using api::NamespacedName;
-
 struct WebPorts {
   std::uint16_t http = 80;
   std::uint16_t https = 443;

@@ -11,11 +11,9 @@
 #include <vector>
 
 #include "config/credentials.hpp"
-#include "skiff/api/value.hpp"
+#include "skiff/ingress/api_types.hpp"
 
 namespace skiff::ingress {
-
-using api::Value;
 
 using Fields = std::vector<std::pair<std::string, std::string>>;
 
@@ -87,7 +85,7 @@ struct Route {
   std::string client_auth_policy;  // the one that requires client certificates for the host
   std::string auth_pool;           // the server of the policy's auth-url
   std::string canary_policy, canary_pool;
-  std::string redirect_template;  // api::nginx::Template; answers with `redirect->status`
+  std::string redirect_template;  // nginx::Template; answers with `redirect->status`
   std::string rewrite_template;   // the same; may refer to the groups of a pattern
   bool operator==(const Route&) const = default;
 
@@ -100,7 +98,7 @@ struct Route {
 
 // What the proxy builds an Ingress's Policy from.
 struct PolicySource {
-  Value ingress;  // api::nginx::annotation_source()
+  Value ingress;  // nginx::annotation_source()
   Credentials credentials;
   bool operator==(const PolicySource&) const = default;
 };

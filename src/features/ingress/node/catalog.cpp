@@ -3,11 +3,11 @@
 #include <algorithm>
 
 #include "config/namespace_budget.hpp"
-#include "skiff/api/ingress_support.hpp"
 #include "skiff/base/activity.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/tls.hpp"
+#include "skiff/ingress/support.hpp"
 #include "skiff/pki/certificate.hpp"
 
 namespace skiff::ingress {
@@ -94,14 +94,14 @@ Task<void> Catalog::wait_synced() {
 
 // Sorted by age, because the oldest Ingress wins a host and path conflict.
 std::vector<ObjectPtr> Catalog::served_ingresses() const {
-  const api::ControllerOf controller_of = [this](std::string_view name) -> std::string_view {
+  const ControllerOf controller_of = [this](std::string_view name) -> std::string_view {
     const ObjectPtr known = classes_.get("", std::string(name));
     if (!known) return "";
     return (*known)["spec"]["controller"].as_string();
   };
   std::vector<ObjectPtr> out;
   for (const auto& [key, ingress] : ingresses_.all()) {
-    if (!ingress->deleting() && api::is_builtin_ingress(ingress->root(), controller_of))
+    if (!ingress->deleting() && is_builtin_ingress(ingress->root(), controller_of))
       out.push_back(ingress);
   }
   std::ranges::stable_sort(
@@ -163,7 +163,7 @@ void Catalog::refresh_routes(IngressPlan served, GatewayPlan plan, TaskGroup& gr
   std::set<NamespacedName> secrets;
   for (const Certificate& c : certificates_) secrets.insert(c.use.secret);
   for (const auto& [policy, ingress] : policy_ingresses_) {
-    for (const std::string& name : api::nginx::parse_annotations(ingress->root()).secrets()) {
+    for (const std::string& name : nginx::parse_annotations(ingress->root()).secrets()) {
       secrets.insert({ingress->ns(), name});
     }
   }
@@ -182,7 +182,7 @@ void Catalog::refresh_policies() {
   auto previous_inputs = std::exchange(policy_inputs_, {});
   NamespaceBudget budget;
   for (const auto& [name, ingress] : policy_ingresses_) {
-    const auto annotations = api::nginx::parse_annotations(ingress->root());
+    const auto annotations = nginx::parse_annotations(ingress->root());
     const auto secret_named = [this, &ns = ingress->ns()](const std::string& secret) {
       return secrets_.get({ns, secret}, nullptr);
     };
@@ -200,7 +200,7 @@ void Catalog::refresh_policies() {
       policies_.insert(previous.extract(name));
     } else {
       std::map<std::string, std::string> problems;  // the Ingress controller reports them
-      policies_[name] = {api::nginx::annotation_source(ingress->root()),
+      policies_[name] = {nginx::annotation_source(ingress->root()),
                          load_credentials(annotations, secret_named, problems)};
     }
     policy_inputs_[name] = std::move(inputs);

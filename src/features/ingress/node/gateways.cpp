@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "skiff/api/views/core.hpp"
-
 namespace skiff::ingress {
 using api::ObjectPtr;
 
@@ -31,7 +29,7 @@ Gateways::Gateways(Env env, client::Client& client, client::Informer& services,
   }
   services.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
     const auto type_of = [](const ObjectPtr& s) {
-      return api::corev1::Service(s->root()).spec().type().str();
+      return corev1::Service(s->root()).spec().type().str();
     };
     if (!before || !now || type_of(before) != type_of(now)) on_object_changed(before, now);
   });

@@ -1,9 +1,8 @@
 #include "node/pool_tracker.hpp"
 
-#include "skiff/api/ingress_support.hpp"
-#include "skiff/api/views/core.hpp"
 #include "skiff/base/activity.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/ingress/support.hpp"
 
 namespace skiff::ingress {
 namespace {
@@ -18,7 +17,7 @@ NamespacedName service_of(const api::Object& slice) {
 }
 
 // An ExternalName Service need not list its ports. If it does, the target port applies.
-std::string external_port(api::corev1::ServiceSpec service, const std::string& wanted) {
+std::string external_port(corev1::ServiceSpec service, const std::string& wanted) {
   for (const auto port : service.ports()) {
     if (port.name() != wanted && std::to_string(port.port()) != wanted) continue;
     const std::int64_t target = port.target_port().as_int();
@@ -117,10 +116,10 @@ Pool PoolTracker::look_up(const std::string& name) {
     }
     const api::ObjectPtr service = services_.get(source.service);
     if (!service) break;
-    pool.refused = api::unsupported_in_backend(service->root()).refuses();
+    pool.refused = unsupported_in_backend(service->root()).refuses();
     if (pool.refused) break;
-    const auto spec = api::corev1::Service(service->root()).spec();
-    if (spec.type() == api::corev1::ServiceType::kExternalName) {
+    const auto spec = corev1::Service(service->root()).spec();
+    if (spec.type() == corev1::ServiceType::kExternalName) {
       source = {
           {ns, spec.external_name()}, external_port(spec, source.port), PoolSource::Kind::host};
       continue;

@@ -18,8 +18,7 @@ bool origin_matches(std::string_view pattern, std::string_view origin) {
 
 }  // namespace
 
-Verdict apply_cors(const api::nginx::Cors& cors, const http::Request& request,
-                   HeaderChanges& response) {
+Verdict apply_cors(const nginx::Cors& cors, const http::Request& request, HeaderChanges& response) {
   std::string origin = "*";
   if (std::ranges::count(cors.origins, origin) == 0) {
     response.add.emplace_back("Vary", "Origin");

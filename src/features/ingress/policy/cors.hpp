@@ -9,7 +9,6 @@ namespace skiff::ingress {
 
 // Adds the headers for an allowed origin to `response`, and answers its OPTIONS requests. Requests
 // from other origins are forwarded as they are; the browser enforces the policy.
-Verdict apply_cors(const api::nginx::Cors& cors, const http::Request& request,
-                   HeaderChanges& response);
+Verdict apply_cors(const nginx::Cors& cors, const http::Request& request, HeaderChanges& response);
 
 }  // namespace skiff::ingress

@@ -14,8 +14,6 @@ class RE2;
 
 namespace skiff::ingress {
 
-namespace nginx = api::nginx;
-
 class AddressSet {
  public:
   explicit AddressSet(const nginx::Cidrs& cidrs);

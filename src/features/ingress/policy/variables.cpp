@@ -54,9 +54,9 @@ std::string expand_for(std::string_view text, const http::Request& request, cons
     return *group < groups.size() ? http::percent_encode(groups[*group], kept) : "";
   };
   const std::size_t query = std::min(text.find('?'), text.size());
-  const std::string start = api::nginx::expand(text.substr(0, query), value_of);
+  const std::string start = nginx::expand(text.substr(0, query), value_of);
   kept = "/";
-  return start + api::nginx::expand(text.substr(query), value_of);
+  return start + nginx::expand(text.substr(query), value_of);
 }
 
 std::optional<std::string> rewritten_target(const http::Request& request, const Route& route,

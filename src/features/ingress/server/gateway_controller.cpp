@@ -14,9 +14,7 @@
 namespace skiff::ingress {
 namespace {
 
-using api::NamespacedName;
 using api::ObjectPtr;
-using api::Value;
 using client::Informer;
 using client::Outcome;
 using client::Ref;
@@ -79,7 +77,7 @@ class GatewayController final : public controllers::Controller, public client::R
   Context context_;
   client::InformerFactory informers_;  // separate: the CRDs may be installed later
   client::InformerFactory optional_informers_;
-  client::TypedInformer<api::corev1::Node> nodes_;
+  client::TypedInformer<corev1::Node> nodes_;
   GatewayInformers known_;
   UnsupportedReporter unsupported_{context_.events};
   std::map<NamespacedName, std::string> certificates_;  // certificate errors
@@ -298,7 +296,7 @@ Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
   for (const auto& [key, verdict] : verdicts.gateways) {
     const ObjectPtr gateway = known_.gateways.get(key);
     if (!gateway) continue;  // deleted while an earlier status was being written
-    unsupported_.report(*gateway, api::unsupported_in_gateway(gateway->root()));
+    unsupported_.report(*gateway, unsupported_in_gateway(gateway->root()));
     Value status = status_of(*gateway, verdict);
     SKIFF_CO_CHECK(co_await store(&known_.gateways, gateway_kind("gateways"), gateway,
                                   std::move(status), &outcome));
@@ -309,7 +307,7 @@ Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
     const bool ever = !(*route)["status"]["parents"].empty();
     if (found == verdicts.routes.end() && !ever) continue;
     if (found != verdicts.routes.end()) {
-      unsupported_.report(*route, api::unsupported_in_http_route(route->root()));
+      unsupported_.report(*route, unsupported_in_http_route(route->root()));
     }
     static const std::vector<ParentResult> none;
     Value status = status_of(*route, found == verdicts.routes.end() ? none : found->second);

@@ -3,15 +3,13 @@
 #include "config/credentials.hpp"
 #include "server/controllers.hpp"
 #include "server/unsupported_reporter.hpp"
-#include "skiff/api/ingress_support.hpp"
 #include "skiff/controllers/node_addresses.hpp"
+#include "skiff/ingress/support.hpp"
 
 namespace skiff::ingress {
 namespace {
 
-using api::NamespacedName;
 using api::ObjectPtr;
-using api::Value;
 using client::Informer;
 using client::Outcome;
 using client::Ref;
@@ -26,17 +24,17 @@ constexpr const char* kDefault = "ingressclass.kubernetes.io/is-default-class";
 constexpr Duration kSecretCheckPeriod = 30s;
 
 Value class_document() {
-  Value meta = Value::object({{"name", api::kIngressClass}});
+  Value meta = Value::object({{"name", kIngressClass}});
   meta.set("annotations", Value::object({{kDefault, "true"}}));
   Value document =
       Value::object({{"apiVersion", "networking.k8s.io/v1"}, {"kind", "IngressClass"}});
   document.set("metadata", std::move(meta));
-  document.set("spec", Value::object({{"controller", api::kIngressController}}));
+  document.set("spec", Value::object({{"controller", kIngressController}}));
   return document;
 }
 
 std::vector<std::string> warnings_for(const ObjectPtr& service) {
-  return api::unsupported_in_backend(service ? service->root() : Value()).warnings();
+  return unsupported_in_backend(service ? service->root() : Value()).warnings();
 }
 
 class IngressController final : public controllers::LoopController {
@@ -60,7 +58,7 @@ class IngressController final : public controllers::LoopController {
       for (const auto& [key, ingress] : ingresses_.all()) queue.add(key);
     };
     classes_.add_handler([&queue, all](const ObjectPtr&, const ObjectPtr&) {
-      queue.add({"", api::kIngressClass});
+      queue.add({"", kIngressClass});
       all();
     });
     controllers::watch_node_addresses(nodes_, [this, &queue](Duration wait) {
@@ -71,7 +69,7 @@ class IngressController final : public controllers::LoopController {
       const std::string& ns = (current ? current : previous)->ns();
       for (const ObjectPtr& ingress : ingresses_.in_namespace(ns)) queue.add(ingress->key());
     });
-    queue.add({"", api::kIngressClass});
+    queue.add({"", kIngressClass});
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -84,7 +82,7 @@ class IngressController final : public controllers::LoopController {
       if (!known) return "";
       return (*known)["spec"]["controller"].as_string();
     };
-    if (!api::is_builtin_ingress(ingress->root(), controller_of)) co_return outcome;
+    if (!is_builtin_ingress(ingress->root(), controller_of)) co_return outcome;
     SKIFF_CO_CHECK(co_await report_problems(ingress, &outcome));
     Value status = (*ingress)["status"];
     status.set("loadBalancer", addresses());
@@ -96,7 +94,7 @@ class IngressController final : public controllers::LoopController {
 
  private:
   Task<Result<void>> report_problems(ObjectPtr ingress, Outcome* outcome) {
-    const auto annotations = api::nginx::parse_annotations(ingress->root());
+    const auto annotations = nginx::parse_annotations(ingress->root());
     std::map<std::string, ObjectPtr> secrets;
     for (const std::string& name : annotations.secrets()) {
       const NamespacedName key{ingress->ns(), name};
@@ -109,7 +107,7 @@ class IngressController final : public controllers::LoopController {
       const ObjectPtr service = services_.get(ingress->ns(), name);
       return service ? service->root() : Value();
     };
-    api::UnsupportedSettings settings = api::unsupported_with_backends(ingress->root(), service_of);
+    UnsupportedSettings settings = unsupported_with_backends(ingress->root(), service_of);
     const auto secret_named = [&](const std::string& name) { return secrets[name]; };
     load_credentials(annotations, secret_named, settings.invalid);
     // It may have been deleted meanwhile, and would then never be forgotten.
@@ -119,7 +117,7 @@ class IngressController final : public controllers::LoopController {
 
   Task<Result<Outcome>> ensure_class() {
     Outcome outcome;
-    if (classes_.get("", api::kIngressClass)) co_return outcome;
+    if (classes_.get("", kIngressClass)) co_return outcome;
     Value document = class_document();
     const Result<ObjectPtr> created = co_await create(kClasses, std::move(document));
     if (!created) co_return created.error();
@@ -135,7 +133,7 @@ class IngressController final : public controllers::LoopController {
 
   Informer& ingresses_;
   Informer& classes_;
-  client::TypedInformer<api::corev1::Node> nodes_;
+  client::TypedInformer<corev1::Node> nodes_;
   Informer& services_;
   UnsupportedReporter unsupported_;
 };

@@ -1,14 +1,14 @@
 #include "server/node_secrets.hpp"
 
 #include "config/gateway.hpp"
+#include "config/reference_grant.hpp"
+#include "nginx/annotations.hpp"
 #include "server/stored_objects.hpp"
-#include "skiff/api/nginx_annotations.hpp"
-#include "skiff/api/reference_grant.hpp"
 
 namespace skiff::ingress {
 namespace {
 
-bool has_certificate_ref(api::gatewayv1::Gateway gateway, const std::string& ns,
+bool has_certificate_ref(gatewayv1::Gateway gateway, const std::string& ns,
                          const std::string& secret) {
   for (const auto listener : gateway.spec().listeners()) {
     if (listener.protocol() != "HTTPS") continue;
@@ -28,23 +28,23 @@ bool has_certificate_ref(api::gatewayv1::Gateway gateway, const std::string& ns,
 bool is_needed_by_nodes(const store::Store& store, const std::string& ns,
                         const std::string& secret) {
   if (ns.empty() || secret.empty()) return false;
-  const auto ingress_uses_it = [&](api::networkingv1::Ingress ingress) {
+  const auto ingress_uses_it = [&](networkingv1::Ingress ingress) {
     const auto tls = ingress.spec().tls();
     return (std::ranges::any_of(tls, [&](auto one) { return one.secret_name() == secret; }) ||
-            api::nginx::parse_annotations(ingress.json()).secrets().contains(secret)) &&
+            nginx::parse_annotations(ingress.json()).secrets().contains(secret)) &&
            has_builtin_class(store, ingress);
   };
-  const auto gateway_uses_it = [&](api::gatewayv1::Gateway gateway) {
-    const auto grants_it = [&](api::gatewayv1::ReferenceGrant grant) {
-      return api::grants_reference(grant, {kGatewayGroup, "Gateway", gateway.ns(), ""},
-                                   {"", "Secret", ns, secret});
+  const auto gateway_uses_it = [&](gatewayv1::Gateway gateway) {
+    const auto grants_it = [&](gatewayv1::ReferenceGrant grant) {
+      return grants_reference(grant, {kGatewayGroup, "Gateway", gateway.ns(), ""},
+                              {"", "Secret", ns, secret});
     };
     return has_certificate_ref(gateway, ns, secret) && has_builtin_class(store, gateway) &&
-           (gateway.ns() == ns || any_stored<api::gatewayv1::ReferenceGrant>(
+           (gateway.ns() == ns || any_stored<gatewayv1::ReferenceGrant>(
                                       store, kReferenceGrantKeys + ns + "/", grants_it));
   };
-  return any_stored<api::networkingv1::Ingress>(store, kIngressKeys + ns + "/", ingress_uses_it) ||
-         any_stored<api::gatewayv1::Gateway>(store, kGatewayKeys, gateway_uses_it);
+  return any_stored<networkingv1::Ingress>(store, kIngressKeys + ns + "/", ingress_uses_it) ||
+         any_stored<gatewayv1::Gateway>(store, kGatewayKeys, gateway_uses_it);
 }
 
 }  // namespace skiff::ingress

@@ -3,9 +3,9 @@
 
 #include <map>
 
-#include "skiff/api/ingress_support.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/client/reconcile.hpp"
+#include "skiff/ingress/support.hpp"
 
 namespace skiff::ingress {
 
@@ -15,7 +15,7 @@ class UnsupportedReporter {
  public:
   explicit UnsupportedReporter(client::EventRecorder* events) : events_(events) {}
 
-  void report(const api::Object& object, const api::UnsupportedSettings& settings) {
+  void report(const api::Object& object, const UnsupportedSettings& settings) {
     const std::vector<std::string> warnings = settings.warnings();
     if (warnings.empty()) return forget(object);
     if (std::exchange(reported_[object.uid()], warnings) == warnings) return;

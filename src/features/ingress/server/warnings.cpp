@@ -24,55 +24,52 @@ class WarningPlugin final : public registry::AdmissionPlugin {
   }
 
  private:
-  api::UnsupportedSettings unsupported_in(const api::Resource& kind,
-                                          const api::Value& object) const {
-    api::UnsupportedSettings out;
+  UnsupportedSettings unsupported_in(const api::Resource& kind, const api::Value& object) const {
+    UnsupportedSettings out;
     if (kind.is("", "services")) {
-      if (replaces_traefik()) out = api::unsupported_in_backend(object);
+      if (replaces_traefik()) out = unsupported_in_backend(object);
     } else if (kind.is("networking.k8s.io", "ingresses")) {
-      const api::networkingv1::Ingress ingress(object);
+      const networkingv1::Ingress ingress(object);
       const auto service_of = [&](const std::string& name) {
-        return find_stored<api::corev1::Service>(store_, kServiceKeys + ingress.ns() + "/" + name)
+        return find_stored<corev1::Service>(store_, kServiceKeys + ingress.ns() + "/" + name)
             ->json();
       };
-      if (has_builtin_class(store_, ingress))
-        out = api::unsupported_with_backends(object, service_of);
+      if (has_builtin_class(store_, ingress)) out = unsupported_with_backends(object, service_of);
     } else if (kind.is("networking.k8s.io", "ingressclasses")) {
-      const auto spec = api::networkingv1::IngressClass(object).spec();
-      if (spec.controller() == api::kIngressController && spec.has_parameters()) {
+      const auto spec = networkingv1::IngressClass(object).spec();
+      if (spec.controller() == kIngressController && spec.has_parameters()) {
         out.ignored.insert("spec.parameters");
       }
     } else if (kind.is(kGatewayGroup, "gatewayclasses")) {
-      const auto spec = api::gatewayv1::GatewayClass(object).spec();
-      if (spec.controller_name() == api::kGatewayController && spec.has_parameters_ref()) {
+      const auto spec = gatewayv1::GatewayClass(object).spec();
+      if (spec.controller_name() == kGatewayController && spec.has_parameters_ref()) {
         out.ignored.insert("spec.parametersRef");
       }
     } else if (kind.is(kGatewayGroup, "gateways")) {
-      const api::gatewayv1::Gateway gateway(object);
-      if (has_builtin_class(store_, gateway)) out = api::unsupported_in_gateway(object);
+      const gatewayv1::Gateway gateway(object);
+      if (has_builtin_class(store_, gateway)) out = unsupported_in_gateway(object);
     } else if (kind.is(kGatewayGroup, "httproutes") || kind.is(kGatewayGroup, "grpcroutes")) {
-      const api::gatewayv1::HTTPRoute route(object);
-      if (may_have_builtin_parent(route)) out = api::unsupported_in_http_route(object);
+      const gatewayv1::HTTPRoute route(object);
+      if (may_have_builtin_parent(route)) out = unsupported_in_http_route(object);
     }
     return out;
   }
 
   // True if the built-in proxy is enabled and Traefik is not installed.
   bool replaces_traefik() const {
-    return store_.get(kIngressClassKeys + api::kIngressClass).has_value() &&
+    return store_.get(kIngressClassKeys + kIngressClass).has_value() &&
            !store_.get(kIngressClassKeys + "traefik").has_value();
   }
 
   // A Gateway that does not exist yet may turn out to be built-in.
-  bool may_have_builtin_parent(api::gatewayv1::HTTPRoute route) const {
-    return std::ranges::any_of(
-        route.spec().parent_refs(), [&](api::gatewayv1::ParentReference parent) {
-          if (!parent.kind().empty() && parent.kind() != "Gateway") return false;
-          const std::string& ns = parent.namespace_().empty() ? route.ns() : parent.namespace_();
-          const auto gateway =
-              find_stored<api::gatewayv1::Gateway>(store_, kGatewayKeys + ns + "/" + parent.name());
-          return !gateway || has_builtin_class(store_, *gateway);
-        });
+  bool may_have_builtin_parent(gatewayv1::HTTPRoute route) const {
+    return std::ranges::any_of(route.spec().parent_refs(), [&](gatewayv1::ParentReference parent) {
+      if (!parent.kind().empty() && parent.kind() != "Gateway") return false;
+      const std::string& ns = parent.namespace_().empty() ? route.ns() : parent.namespace_();
+      const auto gateway =
+          find_stored<gatewayv1::Gateway>(store_, kGatewayKeys + ns + "/" + parent.name());
+      return !gateway || has_builtin_class(store_, *gateway);
+    });
   }
 
   const store::Store& store_;

@@ -3,7 +3,7 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "config/gateway_plan.hpp"
-#include "skiff/api/ingress_support.hpp"
+#include "skiff/ingress/support.hpp"
 
 using namespace skiff;
 using namespace skiff::ingress;
@@ -94,11 +94,11 @@ endpoints:
 
 TEST_CASE("skiff serves its own and unclaimed Ingress classes") {
   const auto controller_of = [](std::string_view name) -> std::string_view {
-    if (name == "skiff" || name == "mine") return api::kIngressController;
+    if (name == "skiff" || name == "mine") return kIngressController;
     return name == "nginx" ? "k8s.io/ingress-nginx" : "";
   };
   const auto ours = [&](const char* yaml) {
-    return api::is_builtin_ingress(object(yaml)->root(), controller_of);
+    return is_builtin_ingress(object(yaml)->root(), controller_of);
   };
   CHECK(ours("spec: {ingressClassName: skiff}"));
   CHECK(ours("spec: {ingressClassName: mine}"));

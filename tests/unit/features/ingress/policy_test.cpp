@@ -4,8 +4,8 @@
 #include "config/plan.hpp"
 #include "policy/rate_limiter.hpp"
 #include "routing/shared_thread.hpp"
-#include "skiff/api/ingress_support.hpp"
 #include "skiff/base/lru_map.hpp"
+#include "skiff/ingress/support.hpp"
 
 using namespace skiff;
 using namespace skiff::ingress;
@@ -25,7 +25,7 @@ api::ObjectPtr annotated_ingress(const std::string& ns, const std::string& host,
   metadata.set("namespace", ns);
   metadata.set("name", std::to_string(annotations.size()) + path);
   for (const auto& [name, value] : annotations) {
-    metadata.member("annotations").set(std::string(api::nginx::kPrefix) + name, value);
+    metadata.member("annotations").set(std::string(nginx::kPrefix) + name, value);
   }
   return api::Object::make(std::move(root));
 }
@@ -35,7 +35,7 @@ api::ObjectPtr annotated_ingress(const std::string& ns, const std::string& host,
 TEST_CASE("a client cannot choose the authentication server") {
   const auto refused = [](const std::string& host, const std::string& url) {
     const auto ingress = annotated_ingress("a", host, "/", {{"auth-url", url}});
-    return api::unsupported_in_ingress(ingress->root()).refuses();
+    return unsupported_in_ingress(ingress->root()).refuses();
   };
   CHECK(!refused("shop.example", "https://$host/oauth2/auth"));
   CHECK(!refused("", "http://[2001:db8::1]:8080?uri=$escaped_request_uri"));
@@ -78,7 +78,7 @@ TEST_CASE("the clients of one namespace cannot reset the rate limits of another"
   SystemRandom random;
   const Env env{io.get_executor(), nullptr, &random, nullptr, nullptr};
   const auto ingress = annotated_ingress("a", "shop", "/", {{"limit-rpm", "1"}});
-  const PolicySource source{api::nginx::annotation_source(ingress->root()), {}};
+  const PolicySource source{nginx::annotation_source(ingress->root()), {}};
   const Policy quiet(env, "1", source), busy(env, "2", source);
   RateLimiter limiter;
   RateLimiter::Permit permit;

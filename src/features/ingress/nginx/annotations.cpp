@@ -1,30 +1,31 @@
 // Parses an Ingress's ingress-nginx annotations.
 #include <algorithm>
 
+#include "nginx/patterns.hpp"
 #include "nginx/sections.hpp"
-#include "skiff/api/ingress_support.hpp"
-#include "skiff/api/nginx_patterns.hpp"
 #include "skiff/api/regex.hpp"
-#include "skiff/api/views/networking.hpp"
+#include "skiff/ingress/classes.hpp"
 
-namespace skiff::api::nginx {
+namespace skiff::ingress::nginx {
 namespace {
 
 constexpr std::uint64_t kDefaultMaxBodyBytes = 1024 * 1024;
 constexpr std::size_t kMaxRegexPaths = 1000;
 
-bool has_nginx_prefix(const Member& annotation) { return annotation.name.starts_with(kPrefix); }
+bool has_nginx_prefix(const api::Member& annotation) {
+  return annotation.name.starts_with(kPrefix);
+}
 
 constexpr std::size_t kMaxParsingCost = 32 * 1024;
 
 // The pattern that the router makes of a path.
 std::string routed_pattern(std::string_view path) { return "(?i)(?:" + std::string(path) + ").*"; }
 
-RegexVerdict check_path_pattern(std::string_view pattern) {
+api::RegexVerdict check_path_pattern(std::string_view pattern) {
   constexpr std::size_t kMaxCost = 4 * kMaxParsingCost;
-  if (min_regex_cost(pattern) > kMaxParsingCost) return {false, pattern.size()};
+  if (api::min_regex_cost(pattern) > kMaxParsingCost) return {false, pattern.size()};
   if (is_plain_path(pattern)) return {true, pattern.size()};
-  const auto verdict = check_regex(routed_pattern(pattern), RegexUse::byte_route);
+  const auto verdict = api::check_regex(routed_pattern(pattern), api::RegexUse::byte_route);
   return {verdict.valid && verdict.cost <= kMaxCost, verdict.cost};
 }
 
@@ -40,7 +41,8 @@ void check_rules(networkingv1::IngressSpec spec, Reader& in, const Annotations& 
         continue;
       if (++regex_paths > kMaxRegexPaths) {
         in.reject(regex_cause, "allows at most " + std::to_string(kMaxRegexPaths) + " paths");
-      } else if (cost > kMaxRegexCost || (cost += pattern_cost(path.path())) > kMaxRegexCost) {
+      } else if (cost > api::kMaxRegexCost ||
+                 (cost += pattern_cost(path.path())) > api::kMaxRegexCost) {
         in.reject(regex_cause, "has paths that are too expensive to compile");
       } else if (!is_valid_pattern(path.path())) {
         in.reject(regex_cause, "requires paths in RE2 syntax, unlike " + path.path().substr(0, 80));
@@ -101,7 +103,7 @@ Value annotation_source(const Value& ingress) {
   Value out;
   out.member("spec").set("ingressClassName", ingress_class_of(ingress));
   out.member("metadata").set("namespace", metadata.namespace_());
-  for (const Member& annotation : metadata.annotations().members()) {
+  for (const api::Member& annotation : metadata.annotations().members()) {
     if (!has_nginx_prefix(annotation)) continue;
     out.member("metadata").member("annotations").set(annotation.name, annotation.value);
   }
@@ -117,12 +119,12 @@ bool is_plain_path(std::string_view pattern) {
 std::size_t pattern_cost(std::string_view pattern) { return check_path_pattern(pattern).cost; }
 
 Task<std::size_t> pattern_cost_offloading(std::string pattern) {
-  if (min_regex_cost(pattern) <= kMaxParsingCost && !is_plain_path(pattern)) {
-    Task<RegexVerdict> checking =
-        check_regex_offloading(routed_pattern(pattern), RegexUse::byte_route);
+  if (api::min_regex_cost(pattern) <= kMaxParsingCost && !is_plain_path(pattern)) {
+    Task<api::RegexVerdict> checking =
+        api::check_regex_offloading(routed_pattern(pattern), api::RegexUse::byte_route);
     co_await std::move(checking);
   }
   co_return pattern_cost(pattern);
 }
 
-}  // namespace skiff::api::nginx
+}  // namespace skiff::ingress::nginx

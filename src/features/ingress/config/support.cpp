@@ -1,13 +1,11 @@
 // Determines which Ingress and Gateway API settings the built-in proxy supports.
-#include "skiff/api/ingress_support.hpp"
+#include "skiff/ingress/support.hpp"
 
+#include "nginx/annotations.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/api/nginx_annotations.hpp"
-#include "skiff/api/views/gateway.hpp"
-#include "skiff/api/views/networking.hpp"
 #include "skiff/base/text.hpp"
 
-namespace skiff::api {
+namespace skiff::ingress {
 namespace {
 
 // Lists of patterns, separated by spaces. A leading or trailing "*" matches any text.
@@ -77,7 +75,7 @@ bool annotation_may_restrict(std::string_view name, std::string_view value) {
 }
 
 // Whether the annotation only limits the Ingress to the HTTP or the HTTPS port, which
-// ingress::plan_ingresses() implements.
+// plan_ingresses() implements.
 bool selects_one_port(const Value& annotations, std::string_view key) {
   constexpr std::string_view kEntryPoints = "traefik.ingress.kubernetes.io/router.entrypoints";
   const std::string& entry_points = annotations[kEntryPoints].as_string();
@@ -114,20 +112,6 @@ std::string list_settings(const char* introduction, const std::set<std::string>&
 
 }  // namespace
 
-std::string_view ingress_class_of(const Value& ingress) {
-  const networkingv1::Ingress view(ingress);
-  const std::string& name = view.spec().ingress_class_name();
-  return name.empty() ? view.metadata().annotations()["kubernetes.io/ingress.class"] : name;
-}
-
-bool is_builtin_ingress(const Value& ingress, const ControllerOf& controller_of) {
-  const std::string_view name = ingress_class_of(ingress);
-  if (name.empty()) return false;
-  const std::string_view controller = controller_of(name);
-  if (!controller.empty()) return controller == kIngressController;
-  return name == kIngressClass || name == "traefik" || name == "nginx";
-}
-
 std::string UnsupportedSettings::rejection_message() const {
   if (restricting.empty()) {
     std::set<std::string> problems;
@@ -158,7 +142,7 @@ UnsupportedSettings unsupported_in_ingress(const Value& ingress) {
   const nginx::Annotations parsed = nginx::parse_and_check_annotations(ingress);
   out.invalid = parsed.invalid;
   const auto annotations = networkingv1::Ingress(ingress).metadata().annotations();
-  for (const Member& annotation : annotations.members()) {
+  for (const api::Member& annotation : annotations.members()) {
     const std::string key(annotation.name);
     const std::string& value = annotation.value.as_string();
     if (parsed.implemented.contains(key) || selects_one_port(annotations.json(), key)) continue;
@@ -180,8 +164,8 @@ UnsupportedSettings unsupported_in_ingress(const Value& ingress) {
 
 UnsupportedSettings unsupported_in_backend(const Value& service) {
   UnsupportedSettings out;
-  const auto metadata = object_meta(service);
-  for (const Member& annotation : metadata.annotations().members()) {
+  const auto metadata = api::object_meta(service);
+  for (const api::Member& annotation : metadata.annotations().members()) {
     const std::string key(annotation.name);
     const std::string lowered = lower(key);
     std::string_view name = lowered;
@@ -262,4 +246,4 @@ UnsupportedSettings unsupported_in_gateway(const Value& gateway) {
   return out;
 }
 
-}  // namespace skiff::api
+}  // namespace skiff::ingress

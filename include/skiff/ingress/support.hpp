@@ -1,5 +1,5 @@
-// Which Ingresses the built-in proxy serves, and which settings of Ingresses, Gateways and
-// their routes it does not implement. Shared by the proxy, API warnings and Events. Pure.
+// Which settings of Ingresses, Gateways and their routes the built-in proxy does not implement.
+// Shared by the proxy, API warnings, Events and `skiff check`. Pure.
 // Sources: the annotation references of ingress-nginx and Traefik; the Gateway API reference.
 #pragma once
 
@@ -10,28 +10,12 @@
 #include <string_view>
 #include <vector>
 
-#include "skiff/api/object.hpp"
+#include "skiff/ingress/classes.hpp"
 
-namespace skiff::api {
+namespace skiff::ingress {
 
-// spec.controller of the IngressClasses that skiff serves, and the name of the built-in class.
-inline constexpr const char* kIngressController = "skiff.io/ingress";
-inline constexpr const char* kIngressClass = "skiff";
-// spec.controllerName of the GatewayClasses served here.
-inline constexpr const char* kGatewayController = "skiff.io/gateway";
 // The Service annotation that selects the protocol towards its endpoints.
 inline constexpr const char* kTraefikScheme = "traefik.ingress.kubernetes.io/service.serversscheme";
-
-// spec.ingressClassName, or else the legacy class annotation.
-std::string_view ingress_class_of(const Value& ingress);
-
-// spec.controller of the IngressClass `name`; "" when there is no such class.
-using ControllerOf = std::function<std::string_view(std::string_view name)>;
-
-// Decides by the Ingress's class or the legacy class annotation. For compatibility, "traefik" (k3s)
-// and "nginx" (most tutorials) are also served, unless an IngressClass of that name exists for
-// another controller.
-bool is_builtin_ingress(const Value& ingress, const ControllerOf& controller_of);
 
 // Names of annotations, filters or fields that are not implemented.
 struct UnsupportedSettings {
@@ -47,7 +31,7 @@ struct UnsupportedSettings {
 };
 
 // An unimplemented annotation of ingress-nginx or Traefik is restricting unless it is known not to
-// be. The implemented ones are in nginx_annotations.hpp.
+// be. The implemented ones are in nginx/annotations.hpp.
 UnsupportedSettings unsupported_in_ingress(const Value& ingress);
 // Traefik reads some annotations from the Service behind a route.
 UnsupportedSettings unsupported_in_backend(const Value& service);
@@ -62,4 +46,4 @@ UnsupportedSettings unsupported_in_http_route(const Value& route);  // all rules
 UnsupportedSettings unsupported_in_listener(const Value& gateway, const Value& listener);
 UnsupportedSettings unsupported_in_gateway(const Value& gateway);  // all listeners
 
-}  // namespace skiff::api
+}  // namespace skiff::ingress

@@ -3,10 +3,9 @@
 #include <algorithm>
 #include <boost/asio/ip/address.hpp>
 
-#include "skiff/api/views/networking.hpp"
 #include "skiff/base/text.hpp"
 
-namespace skiff::api::nginx {
+namespace skiff::ingress::nginx {
 namespace {
 
 constexpr std::size_t kMaxTextBytes = 4096;
@@ -198,4 +197,4 @@ std::string expand(std::string_view text,
   return out += text;
 }
 
-}  // namespace skiff::api::nginx
+}  // namespace skiff::ingress::nginx

@@ -1,9 +1,9 @@
 // Reads annotation values by type, and records which keys were read and which are invalid.
 #pragma once
 
-#include "skiff/api/nginx_annotations.hpp"
+#include "nginx/annotations.hpp"
 
-namespace skiff::api::nginx {
+namespace skiff::ingress::nginx {
 
 // Names are given without kPrefix. An absent, empty or invalid value reads as the fallback, or as
 // empty.
@@ -48,4 +48,4 @@ class Reader {
 bool is_word(std::string_view text, std::string_view punctuation);
 bool is_ip_address(const std::string& text);
 
-}  // namespace skiff::api::nginx
+}  // namespace skiff::ingress::nginx

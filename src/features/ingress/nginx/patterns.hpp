@@ -7,7 +7,7 @@
 
 #include "skiff/base/task.hpp"
 
-namespace skiff::api::nginx {
+namespace skiff::ingress::nginx {
 
 // Whether `pattern` has no groups, classes, escapes or operators, so checking it compiles nothing.
 bool is_plain_path(std::string_view pattern);
@@ -16,4 +16,4 @@ std::size_t pattern_cost(std::string_view pattern);
 // The same by check_regex_offloading(). Later checks on the event loop find the verdict cached.
 Task<std::size_t> pattern_cost_offloading(std::string pattern);
 
-}  // namespace skiff::api::nginx
+}  // namespace skiff::ingress::nginx

@@ -12,9 +12,9 @@
 #include <string_view>
 #include <vector>
 
-#include "skiff/api/value.hpp"
+#include "skiff/ingress/api_types.hpp"
 
-namespace skiff::api::nginx {
+namespace skiff::ingress::nginx {
 
 inline constexpr std::string_view kPrefix = "nginx.ingress.kubernetes.io/";
 
@@ -143,4 +143,4 @@ bool is_valid_pattern(std::string_view pattern);
 std::string expand(std::string_view text,
                    const std::function<std::string(std::string_view name)>& value_of);
 
-}  // namespace skiff::api::nginx
+}  // namespace skiff::ingress::nginx

@@ -5,9 +5,9 @@
 #include <algorithm>
 #include <string_view>
 
-#include "skiff/api/views/gateway.hpp"
+#include "skiff/ingress/api_types.hpp"
 
-namespace skiff::api {
+namespace skiff::ingress {
 
 struct GrantedObject {
   std::string_view group;  // "" for core
@@ -32,4 +32,4 @@ inline bool grants_reference(gatewayv1::ReferenceGrant grant, GrantedObject from
          std::ranges::any_of(spec.to(), is_target);
 }
 
-}  // namespace skiff::api
+}  // namespace skiff::ingress

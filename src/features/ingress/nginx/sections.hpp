@@ -3,7 +3,7 @@
 
 #include "nginx/reader.hpp"
 
-namespace skiff::api::nginx {
+namespace skiff::ingress::nginx {
 
 // Source ranges, authentication and rate limits.
 void read_access(Reader& in, Annotations& out);
@@ -11,4 +11,4 @@ void read_access(Reader& in, Annotations& out);
 void read_routing(Reader& in, Annotations& out);
 std::optional<Canary> read_canary(Reader& in);
 
-}  // namespace skiff::api::nginx
+}  // namespace skiff::ingress::nginx

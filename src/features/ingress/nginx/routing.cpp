@@ -2,7 +2,7 @@
 #include "nginx/sections.hpp"
 #include "skiff/base/text.hpp"
 
-namespace skiff::api::nginx {
+namespace skiff::ingress::nginx {
 namespace {
 
 std::optional<Redirect> read_redirect(Reader& in) {
@@ -115,4 +115,4 @@ std::optional<Canary> read_canary(Reader& in) {
   return out;
 }
 
-}  // namespace skiff::api::nginx
+}  // namespace skiff::ingress::nginx

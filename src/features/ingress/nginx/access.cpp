@@ -2,7 +2,7 @@
 #include "nginx/sections.hpp"
 #include "skiff/base/text.hpp"
 
-namespace skiff::api::nginx {
+namespace skiff::ingress::nginx {
 namespace {
 
 // "allowlist" replaced "whitelist". If an Ingress has both, they must agree.
@@ -103,4 +103,4 @@ void read_access(Reader& in, Annotations& out) {
   out.rate_limits = read_rate_limits(in);
 }
 
-}  // namespace skiff::api::nginx
+}  // namespace skiff::ingress::nginx

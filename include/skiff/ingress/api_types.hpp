@@ -1,0 +1,19 @@
+// Short names for the API types that this feature uses.
+#pragma once
+
+#include "skiff/api/views/core.hpp"
+#include "skiff/api/views/gateway.hpp"
+#include "skiff/api/views/networking.hpp"
+
+namespace skiff::ingress {
+
+namespace corev1 = api::corev1;
+namespace gatewayv1 = api::gatewayv1;
+namespace networkingv1 = api::networkingv1;
+
+using api::ListView;
+using api::NamespacedName;
+using api::Ptr;
+using api::Value;
+
+}  // namespace skiff::ingress
