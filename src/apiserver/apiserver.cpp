@@ -41,7 +41,7 @@ struct ApiServer::State {
   Authenticator authenticator{env, registry, tokens, options.static_tokens};
   Authorizer authorizer{registry.store(), configured_authorizers(options),
                         options.node_secret_rules};
-  ServerAdmission admission{env, registry, authorizer, options.own_node};
+  ServerAdmission admission{env, registry, authorizer, options.own_node, options.delegation_rules};
   FlowControl flow_control{env, registry, flow_options(options)};
   Aggregator aggregator{env, registry, options.front_proxy};
   RemoteDiscovery remote_discovery{env, aggregator};

@@ -145,6 +145,7 @@ struct Options {
   // and ResourceQuota.
   std::vector<std::shared_ptr<registry::AdmissionPlugin>> admission_plugins;
   std::vector<NodeSecretRule> node_secret_rules;  // for the Node authorizer; one match suffices
+  std::vector<DelegationRule> delegation_rules;
   std::vector<HealthCheck> checks;
   Backups* backups = nullptr;  // null disables snapshots; must outlive the server
   // Timeout for requests. Watches that specify none end after 30 to 60 minutes.

@@ -7,7 +7,6 @@
 #include "authz/resource_claim_status.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/meta.hpp"
-#include "skiff/api/helm_chart.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/certificates.hpp"
 #include "skiff/base/text.hpp"
@@ -183,8 +182,8 @@ Result<void> admit_owners(registry::Catalog& catalog, AccessChecks& checks,
 }
 
 // The permissions that depend on the document. Upstream checks them outside of admission.
-Result<void> authorize_document(Authorizer& authorizer, AccessChecks& checks,
-                                const AdmissionRequest& request) {
+Result<void> authorize_document(Authorizer& authorizer, const std::vector<DelegationRule>& rules,
+                                AccessChecks& checks, const AdmissionRequest& request) {
   if (!request.object) return {};
   const api::Resource& resource = *request.resource;
   SKIFF_CHECK(admit_creation(checks, request));
@@ -198,8 +197,9 @@ Result<void> authorize_document(Authorizer& authorizer, AccessChecks& checks,
   }
   if (resource.group == "resource.k8s.io") return admit_claim_status(checks, request);
   if (resource.is("", "persistentvolumeclaims")) return admit_volume_restore(checks, request);
-  if (resource.group == api::helm_chart::kGroup && !only_for_collection(request)) {
-    return admit_helm_chart(checks, request);
+  for (const DelegationRule& rule : rules) {
+    if (resource.group != rule.group || only_for_collection(request)) continue;
+    SKIFF_CHECK(admit_delegation(checks, request, rule));
   }
   return {};
 }
@@ -307,8 +307,8 @@ std::vector<registry::PluginEntry> ServerAdmission::plugins() {
   };
   std::vector<registry::PluginEntry> out{
       {Plugin::node_restriction, permission(restrict_node)},
-      {Plugin::authorization,
-       permission(std::bind_front(authorize_document, std::ref(authorizer_)))},
+      {Plugin::authorization, permission(std::bind_front(authorize_document, std::ref(authorizer_),
+                                                         std::cref(delegation_rules_)))},
       {Plugin::owner_references_permission_enforcement,
        permission(std::bind_front(admit_owners, std::ref(registry_.catalog())))},
       {Plugin::certificate_approval, permission(admit_csr_approval)},

@@ -4,6 +4,7 @@
 #include "admission/policies.hpp"
 #include "admission/webhooks.hpp"
 #include "authz/authorizer.hpp"
+#include "skiff/apiserver/access_rules.hpp"
 #include "skiff/registry/admission.hpp"
 
 namespace skiff::apiserver {
@@ -12,10 +13,11 @@ class ServerAdmission final : public registry::Admission {
  public:
   // `own_node`: the node in this server's process; "" for none.
   ServerAdmission(Env env, registry::Registry& registry, Authorizer& authorizer,
-                  std::string own_node)
+                  std::string own_node, std::vector<DelegationRule> delegation_rules)
       : registry_(registry),
         authorizer_(authorizer),
         own_node_(std::move(own_node)),
+        delegation_rules_(std::move(delegation_rules)),
         client_(env, registry),
         converter_(env, client_),
         policies_(registry, authorizer, converter_),
@@ -38,6 +40,7 @@ class ServerAdmission final : public registry::Admission {
   registry::Registry& registry_;
   Authorizer& authorizer_;
   std::string own_node_;
+  std::vector<DelegationRule> delegation_rules_;
   WebhookClient client_;
   Converter converter_;
   Policies policies_;

@@ -1,6 +1,5 @@
 #include "authz/delegated_work.hpp"
 
-#include "skiff/api/helm_chart.hpp"
 #include "skiff/api/local_path.hpp"
 
 namespace skiff::apiserver {
@@ -28,17 +27,15 @@ Result<void> admit_volume_restore(AccessChecks& checks, const registry::Admissio
                          " gives access to the data of a deleted volume");
 }
 
-Result<void> admit_helm_chart(AccessChecks& checks, const registry::AdmissionRequest& request) {
+Result<void> admit_delegation(AccessChecks& checks, const registry::AdmissionRequest& request,
+                              const DelegationRule& rule) {
   if (request.target->subresource == "status") return {};
-  const std::string& ns = request.target->ns;
-  const Attributes job{.verb = "create", .group = "batch", .resource = "jobs", .ns = ns};
-  SKIFF_CHECK(require_for(checks, request, job, "a HelmChart runs a Job"));
-  if (ns != api::helm_chart::kPrivilegedNamespace) return {};
-  const Attributes binding{.verb = "bind",
-                           .group = "rbac.authorization.k8s.io",
-                           .resource = "clusterroles",
-                           .name = api::helm_chart::kPrivilegedRole};
-  return require_for(checks, request, binding, "a HelmChart in " + ns + " runs as " + binding.name);
+  for (const RequiredPermission& p : rule.permissions(request.target->ns)) {
+    const Attributes a{
+        .verb = p.verb, .group = p.group, .resource = p.resource, .ns = p.ns, .name = p.name};
+    SKIFF_CHECK(require_for(checks, request, a, p.purpose));
+  }
+  return {};
 }
 
 }  // namespace skiff::apiserver

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "authz/authorizer.hpp"
+#include "skiff/apiserver/access_rules.hpp"
 #include "skiff/registry/admission.hpp"
 
 namespace skiff::apiserver {
@@ -12,8 +13,8 @@ namespace skiff::apiserver {
 // history of that volume. The node knows the volume's namespace only by name, which may be reused.
 Result<void> admit_volume_restore(AccessChecks& checks, const registry::AdmissionRequest& request);
 
-// Whoever writes a HelmChart or a HelmChartConfig must be allowed to do what the Helm controller
-// then does: create a Job and, in kube-system, bind its ServiceAccount to cluster-admin.
-Result<void> admit_helm_chart(AccessChecks& checks, const registry::AdmissionRequest& request);
+// The user must have the permissions that `rule` lists for the object's namespace.
+Result<void> admit_delegation(AccessChecks& checks, const registry::AdmissionRequest& request,
+                              const DelegationRule& rule);
 
 }  // namespace skiff::apiserver

@@ -1,9 +1,11 @@
-// The Helm feature: runs the controller for HelmCharts.
+// The Helm feature: runs the controller for HelmCharts, and limits who may write them.
 #include "skiff/helm/feature.hpp"
 
 #include <cstdlib>
 
 #include "helm.hpp"
+#include "permissions.hpp"
+#include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/http/proxy.hpp"
@@ -52,6 +54,13 @@ class HelmFeature final : public Feature {
                    .account = "helm-controller",
                    .make = make,
                    .privileged = true});
+    return {};
+  }
+
+  // This ignores --disable, because the controller may run later or on another server.
+  Result<void> add_routes(const ServerContext& /*server*/,
+                          apiserver::Options& api_server) override {
+    api_server.delegation_rules.push_back(delegation_rule());
     return {};
   }
 

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "skiff/api/helm_chart.hpp"
+#include "permissions.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/seconds.hpp"
 #include "skiff/base/text.hpp"
@@ -316,7 +316,7 @@ std::vector<Value> account_of(const api::Object& chart) {
                          helm_binding_name(chart.root()));
   binding.set("roleRef", Value::object({{"apiGroup", "rbac.authorization.k8s.io"},
                                         {"kind", "ClusterRole"},
-                                        {"name", api::helm_chart::kPrivilegedRole}}));
+                                        {"name", kPrivilegedRole}}));
   Value subject = Value::object({{"kind", "ServiceAccount"}, {"namespace", chart.ns()}});
   subject.set("name", helm_account_name(chart.root()));
   binding.set("subjects", Value::array({std::move(subject)}));
@@ -329,9 +329,7 @@ std::vector<Value> account_of(const api::Object& chart) {
 std::string install_job_name(const Value& chart) { return "helm-install-" + name_of(chart); }
 std::string uninstall_job_name(const Value& chart) { return "helm-delete-" + name_of(chart); }
 std::string helm_account_name(const Value& chart) { return "helm-" + name_of(chart); }
-bool helm_is_privileged(const Value& chart) {
-  return ns_of(chart) == api::helm_chart::kPrivilegedNamespace;
-}
+bool helm_is_privileged(const Value& chart) { return ns_of(chart) == kPrivilegedNamespace; }
 std::string helm_binding_name(const Value& chart) {
   return "helm-" + ns_of(chart) + "-" + name_of(chart);
 }

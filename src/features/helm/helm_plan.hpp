@@ -41,7 +41,7 @@ HelmInstall plan_uninstall(const api::Object& chart, const HelmSettings& setting
 std::string install_job_name(const Value& chart);
 std::string uninstall_job_name(const Value& chart);
 std::string helm_account_name(const Value& chart);
-// Whether the Job gets a ClusterRoleBinding (api/helm_chart.hpp).
+// Whether the Job gets a ClusterRoleBinding (permissions.hpp).
 bool helm_is_privileged(const Value& chart);
 // The name of the Job's ClusterRoleBinding, which the garbage collector cannot clean up.
 std::string helm_binding_name(const Value& chart);

@@ -1,0 +1,17 @@
+// What the Job of a HelmChart may do, and who may therefore write one.
+#pragma once
+
+#include "skiff/apiserver/access_rules.hpp"
+
+namespace skiff::helm {
+
+// The Job of a HelmChart in this namespace is bound to this ClusterRole. Other Jobs are granted
+// nothing, because whoever can run a pod in a namespace can use all of its ServiceAccounts.
+inline constexpr const char* kPrivilegedNamespace = "kube-system";
+inline constexpr const char* kPrivilegedRole = "cluster-admin";
+
+// Whoever writes a HelmChart or a HelmChartConfig must be allowed to do what the Helm controller
+// then does: create a Job and, in kube-system, bind its ServiceAccount to cluster-admin.
+apiserver::DelegationRule delegation_rule();
+
+}  // namespace skiff::helm
