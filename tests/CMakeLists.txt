@@ -27,7 +27,7 @@ add_library(skiff_test_support STATIC ${support})
 target_include_directories(skiff_test_support PUBLIC ${CMAKE_SOURCE_DIR}/tests)
 target_link_libraries(skiff_test_support PUBLIC skiff_client)
 target_precompile_headers(skiff_test_support REUSE_FROM skiff_test_pch)
-set(modules_without_client base linux http grpc pki api store s3 raft etcd runtime)
+set(modules_without_client base linux http grpc pki api wellknown store s3 raft etcd runtime)
 
 foreach(module IN LISTS modules)
   # A module links whole into an empty program with only the libraries below it.

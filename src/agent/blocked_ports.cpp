@@ -1,9 +1,9 @@
 #include "skiff/agent/blocked_ports.hpp"
 
 #include "skiff/agent/addresses.hpp"
-#include "skiff/api/simulated_node.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/linux/firewall_ports.hpp"
+#include "skiff/wellknown/simulated_node.hpp"
 
 namespace skiff::agent {
 namespace {
@@ -26,7 +26,7 @@ std::vector<netlink::IpAddress> other_node_ips(const client::Informer& nodes,
   std::vector<netlink::IpAddress> out;
   for (const auto& [key, node] : nodes.all()) {
     if (out.size() == kMaxNodes) break;
-    if (node->name() == own_name || api::is_simulated(node->root())) continue;
+    if (node->name() == own_name || wellknown::is_simulated(node->root())) continue;
     for (const auto entry : api::corev1::Node(node->root()).status().addresses()) {
       const auto address = netlink::IpAddress::parse(entry.address());
       if (entry.type() != "InternalIP" || !address) continue;

@@ -12,8 +12,6 @@
 #include "skiff/agent/check_firewall.hpp"
 #include "skiff/agent/cleanup.hpp"
 #include "skiff/agent/images_lock.hpp"
-#include "skiff/api/autonomous_node.hpp"
-#include "skiff/api/network_policy_support.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/supervisor.hpp"
 #include "skiff/cli/local_cluster.hpp"
@@ -27,6 +25,8 @@
 #include "skiff/process/runtime_handlers.hpp"
 #include "skiff/process/version.hpp"
 #include "skiff/process/zpages.hpp"
+#include "skiff/wellknown/autonomous_node.hpp"
+#include "skiff/wellknown/network_policy_support.hpp"
 
 namespace skiff::agent {
 namespace {
@@ -568,11 +568,11 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   o.version = process::kubernetes_version();
   o.default_registry = options_.default_registry;
   o.node_annotations["skiff.io/service-proxy"] = uses_userspace_proxy() ? "userspace" : "nftables";
-  o.node_annotations[api::kNetworkPolicyByPlugin] =
+  o.node_annotations[wellknown::kNetworkPolicyByPlugin] =
       leaves_policies_to_plugin(options_) ? "true" : "";
   o.zpages = process::kubelet_zpages(env_.clock, &options_);
   o.autonomous = options_.autonomous;
-  o.node_annotations[api::kAutonomousNode] = options_.autonomous ? "true" : "";
+  o.node_annotations[wellknown::kAutonomousNode] = options_.autonomous ? "true" : "";
   if (!options_.agent) o.node_labels = {{"node-role.kubernetes.io/control-plane", ""}};
   o.port = static_cast<std::uint16_t>(options_.kubelet_port);
   o.bind_address = options_.bind_address;

@@ -12,7 +12,6 @@
 #include "image_spool.hpp"
 #include "pull_bar.hpp"
 #include "skiff/agent/images_lock.hpp"
-#include "skiff/api/forwarded_ports.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/program.hpp"
@@ -28,6 +27,7 @@
 #include "skiff/process/options.hpp"
 #include "skiff/process/process.hpp"
 #include "skiff/runtime/images.hpp"
+#include "skiff/wellknown/forwarded_ports.hpp"
 
 namespace skiff::commands {
 namespace {
@@ -173,7 +173,7 @@ Task<Result<api::Value>> call_node(client::HttpClient* client, std::string node,
 // cluster of root's can be used without access to its files.
 Task<Result<std::vector<std::string>>> local_nodes(client::HttpClient* client) {
   client::ListOptions options;
-  options.label_selector = api::kLocalCluster;
+  options.label_selector = wellknown::kLocalCluster;
   SKIFF_CO_TRY(const auto list, co_await client->list(client::resources::kNodes, options));
   std::vector<std::string> nodes;
   for (const client::ObjectPtr& node : list.items) nodes.push_back(node->name());

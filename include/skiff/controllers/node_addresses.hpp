@@ -13,7 +13,7 @@
 namespace skiff::controllers {
 
 struct ExposedPort {
-  std::string key;  // in the annotation api::kForwardedPorts
+  std::string key;  // in the annotation wellknown::kForwardedPorts
   std::string protocol;
   std::int64_t number = 0;
 };

@@ -24,10 +24,4 @@ bool replaces_local_path_class(const Value& current, const Value& next) {
          storagev1::StorageClass(next).provisioner() == "rancher.io/local-path";
 }
 
-// Upstream's CRDs name a pull request in this annotation, and the built-in ones the repository.
-bool is_builtin_gateway_definition(const Value& crd) {
-  return object_meta(crd).annotations()["api-approved.kubernetes.io"] ==
-         "https://github.com/kubernetes-sigs/gateway-api";
-}
-
 }  // namespace skiff::api

@@ -5,10 +5,10 @@
 #include "authz/node_authorizer.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/api/local_path.hpp"
 #include "skiff/api/views/authentication.hpp"
 #include "skiff/api/views/resource.hpp"
 #include "skiff/api/views/storage.hpp"
+#include "skiff/wellknown/local_path.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -142,11 +142,11 @@ Result<void> admit_pod(const std::string& node, const AdmissionRequest& r) {
 // report the resized capacity of a PVC.
 Result<void> admit_storage(const AdmissionRequest& r) {
   if (!r.object || !r.old) return {};
-  using api::local_path::kDirectory;
+  using wellknown::local_path::kDirectory;
   const auto annotations = corev1::PersistentVolume(*r.object).metadata().annotations();
-  const bool reports_directory =
-      r.target->resource->is("", "persistentvolumes") &&
-      (!annotations.contains(kDirectory) || annotations[kDirectory] == api::local_path::kMissing);
+  const bool reports_directory = r.target->resource->is("", "persistentvolumes") &&
+                                 (!annotations.contains(kDirectory) ||
+                                  annotations[kDirectory] == wellknown::local_path::kMissing);
   const auto rest = [&](Value doc) {
     const auto claim = api::edit<corev1::PersistentVolumeClaim>(doc);
     if (reports_directory) claim.metadata().annotations().set(kDirectory, std::string());

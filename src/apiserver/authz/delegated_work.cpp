@@ -1,6 +1,6 @@
 #include "authz/delegated_work.hpp"
 
-#include "skiff/api/local_path.hpp"
+#include "skiff/wellknown/local_path.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -16,14 +16,14 @@ Result<void> require_for(AccessChecks& checks, const registry::AdmissionRequest&
 
 Result<void> admit_volume_restore(AccessChecks& checks, const registry::AdmissionRequest& request) {
   const auto source = [](const api::Value* claim) -> const std::string& {
-    return api::object_meta(claim).annotations()[api::local_path::kRestoreFrom];
+    return api::object_meta(claim).annotations()[wellknown::local_path::kRestoreFrom];
   };
   const std::string& volume = source(request.object);
   if (volume.empty() || volume == source(request.old)) return {};
   const Attributes a{
       .verb = "get", .resource = "persistentvolumes", .subresource = "history", .name = volume};
   return require_for(checks, request, a,
-                     std::string("the annotation ") + api::local_path::kRestoreFrom +
+                     std::string("the annotation ") + wellknown::local_path::kRestoreFrom +
                          " gives access to the data of a deleted volume");
 }
 

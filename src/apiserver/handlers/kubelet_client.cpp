@@ -1,6 +1,6 @@
 #include "handlers/kubelet_client.hpp"
 
-#include "skiff/api/simulated_node.hpp"
+#include "skiff/wellknown/simulated_node.hpp"
 
 namespace skiff::apiserver {
 
@@ -54,7 +54,7 @@ Result<std::string> KubeletClient::url_for_node(const std::string& node_name) co
   SKIFF_TRY(const registry::ItemPtr item,
             registry_.get({api::find_resource("", "v1", "nodes"), "", node_name, ""}));
   const registry::ObjectPtr node = registry::object_of(item);
-  if (api::is_simulated(node->root())) {
+  if (wellknown::is_simulated(node->root())) {
     return Error{Code::bad_request, "node " + node_name +
                                         " is simulated: its pods have no processes, and so no "
                                         "logs, ports or shells"};

@@ -1,8 +1,8 @@
 #include "network/load_balancer_plan.hpp"
 
 #include "network/endpoint_plan.hpp"
-#include "skiff/api/forwarded_ports.hpp"
 #include "skiff/api/helpers/conditions.hpp"
+#include "skiff/wellknown/forwarded_ports.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -35,7 +35,7 @@ std::string port_key(corev1::ServicePort port) {
 // Only the server's node counts: other nodes can write their own annotations.
 std::string_view forwarded_ports(corev1::Node node) {
   if (!node.labels().contains("node-role.kubernetes.io/control-plane")) return "";
-  return node.annotations()[api::kForwardedPorts];
+  return node.annotations()[wellknown::kForwardedPorts];
 }
 
 }  // namespace
@@ -91,7 +91,8 @@ bool moves_addresses(corev1::Node previous, corev1::Node current) {
   if (accepts_traffic(previous) != accepts_traffic(current)) return true;
   return accepts_traffic(current) &&
          (previous.status().addresses() != current.status().addresses() ||
-          previous.labels()[api::kForwardedFrom] != current.labels()[api::kForwardedFrom]);
+          previous.labels()[wellknown::kForwardedFrom] !=
+              current.labels()[wellknown::kForwardedFrom]);
 }
 
 Document<corev1::LoadBalancerStatus> balancer_status(corev1::Service service,
@@ -101,7 +102,7 @@ Document<corev1::LoadBalancerStatus> balancer_status(corev1::Service service,
   Document<corev1::LoadBalancerStatus> status;
   const auto ingress = status.edit().ingress();
   for (const auto& node : nodes) {
-    const std::string& host = node->labels()[api::kForwardedFrom];
+    const std::string& host = node->labels()[wellknown::kForwardedFrom];
     if (host.empty() || !accepts_traffic(*node)) continue;
     std::vector<ExposedPort> ports;
     for (const corev1::ServicePort port : service.spec().ports()) {

@@ -2,8 +2,8 @@
 #include "controller.hpp"
 #include "node/node_ipam_plan.hpp"
 #include "node/node_plan.hpp"
-#include "skiff/api/simulated_node.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/wellknown/simulated_node.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -129,7 +129,7 @@ void NodeIpamController::node_changed(const Ptr<corev1::Node>& previous,
   }
   // The pods of a simulated node need no routable addresses.
   if (current->spec().pod_cidrs().empty() && has_kubelet(*current) &&
-      !api::is_simulated(current->json())) {
+      !wellknown::is_simulated(current->json())) {
     pending_.insert(current->name());
   } else {
     pending_.erase(current->name());

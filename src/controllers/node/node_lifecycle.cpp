@@ -2,8 +2,8 @@
 // taints, and marks pods on NotReady nodes as not ready.
 #include "controller.hpp"
 #include "node/node_plan.hpp"
-#include "skiff/api/simulated_node.hpp"
 #include "skiff/api/views/coordination.hpp"
+#include "skiff/wellknown/simulated_node.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -184,7 +184,7 @@ Task<Result<Outcome>> NodeLifecycleController::reconcile(NamespacedName key) {
   const auto health = health_.find(key.name);
   if (!node || health == health_.end()) co_return outcome;
   // A simulated node has neither a kubelet nor a Lease.
-  const bool simulated = api::is_simulated(node->json());
+  const bool simulated = wellknown::is_simulated(node->json());
   if (node_readiness(*node) == "True") allow_for_stall(health->second);
   if (!simulated) outcome.requeue_after = time_left(*node, health->second);
   if (!simulated && !outcome.requeue_after) {

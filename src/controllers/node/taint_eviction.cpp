@@ -3,7 +3,7 @@
 #include "node/taint_eviction.hpp"
 
 #include "node/node_plan.hpp"
-#include "skiff/api/autonomous_node.hpp"
+#include "skiff/wellknown/autonomous_node.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -15,7 +15,7 @@ ListDocument<corev1::Taint> evicting_taints(corev1::Node node) {
   for (const corev1::Taint taint : node.spec().taints()) {
     if (taint.effect() != corev1::TaintEffect::kNoExecute) continue;
     const bool for_readiness = taint.key() == kUnreachable || taint.key() == kNotReady;
-    if (for_readiness && api::is_autonomous(node.json())) continue;
+    if (for_readiness && wellknown::is_autonomous(node.json())) continue;
     out.emplace_back(taint).edit().clear_time_added();
   }
   return to_list(std::move(out));

@@ -1,7 +1,7 @@
 // The local-path provisioner: creates, expands and deletes PersistentVolumes backed by directories
 // on nodes. It uses the standard provisioner protocol, so it also works with
 // kube-controller-manager's binder.
-#include "skiff/api/local_path.hpp"
+#include "skiff/wellknown/local_path.hpp"
 #include "controller.hpp"
 #include "skiff/api/volume_match.hpp"
 #include "storage/volume_plan.hpp"
@@ -14,7 +14,7 @@ bool is_local_path(Pv volume) { return volume.annotations()[kProvisionedBy] == k
 // Gives the status of the volume's claim the condition DataMissing, or removes it.
 void report_missing_data(Editor<corev1::PersistentVolumeClaimStatus> status, Pv volume,
                          WallTime now) {
-  using namespace api::local_path;
+  using namespace wellknown::local_path;
   if (volume.annotations()[kDirectory] == kMissing) {
     const std::string message = "the directory " + volume.spec().local().path() +
                                 " is missing on node " + volume.labels()[kLocalNode];

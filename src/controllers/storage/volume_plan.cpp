@@ -3,9 +3,9 @@
 #include <algorithm>
 
 #include "skiff/api/helpers/scheduling.hpp"
-#include "skiff/api/local_path.hpp"
-#include "skiff/api/simulated_node.hpp"
 #include "skiff/api/volume_match.hpp"
+#include "skiff/wellknown/local_path.hpp"
+#include "skiff/wellknown/simulated_node.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -13,7 +13,7 @@ namespace {
 api::Quantity capacity_of(Pv volume) { return api::storage_size(volume.spec().capacity().json()); }
 
 void set_local_metadata(Editor<metav1::ObjectMeta> metadata, Pvc claim, corev1::Node node) {
-  using namespace api::local_path;
+  using namespace wellknown::local_path;
   metadata.labels().set(kLocalNode, node.name());
   const auto annotations = metadata.annotations();
   annotations.set(kProvisionedBy, kLocalPath);
@@ -24,7 +24,7 @@ void set_local_metadata(Editor<metav1::ObjectMeta> metadata, Pvc claim, corev1::
     if (owner.kind() == "Pod") annotations.set(kEphemeral, "");
   }
   // A simulated node has no directory that would have to be removed.
-  if (api::is_simulated(node.json())) return;
+  if (wellknown::is_simulated(node.json())) return;
   metadata.finalizers().add(kLocalFinalizer);
   annotations.set(kDirectory, kUnused);
 }
@@ -107,7 +107,7 @@ Result<Document<Pv>> local_volume(Pvc claim, api::storagev1::StorageClass storag
                                   corev1::Node node) {
   constexpr const char* kHostname = "kubernetes.io/hostname";
   const std::string directory =
-      api::is_simulated(node.json()) ? "/simulated" : node.annotations()[kLocalDirectory];
+      wellknown::is_simulated(node.json()) ? "/simulated" : node.annotations()[kLocalDirectory];
   if (directory.empty()) {
     return Error{Code::unavailable,
                  "node " + node.name() + " has no directory for local-path volumes"};

@@ -4,12 +4,12 @@
 
 #include "skiff/agent/problems.hpp"
 #include "skiff/api/codec.hpp"
-#include "skiff/api/forwarded_ports.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/quoting.hpp"
 #include "skiff/network/host_firewall.hpp"
+#include "skiff/wellknown/forwarded_ports.hpp"
 
 namespace skiff::diagnostics {
 namespace {
@@ -39,7 +39,8 @@ void check_node(const Value& node, Health& out) {
   }
   const std::string& name = node["metadata"]["name"].as_string();
   const Value& ready = condition(node, "Ready");
-  const std::string& local_cluster = node["metadata"]["labels"][api::kLocalCluster].as_string();
+  const std::string& local_cluster =
+      node["metadata"]["labels"][wellknown::kLocalCluster].as_string();
   if (ready["status"].as_string() != "True" && !local_cluster.empty()) {
     out.warnings.push_back(
         {"node " + name + " is not ready: " + ready["message"].as_string(),
@@ -117,13 +118,13 @@ void check_server(const Value& server, Health& out) {
 void add_moved_ports(const Value& node, Health& out) {
   const auto metadata = api::object_meta(node);
   if (!metadata.labels().contains("node-role.kubernetes.io/control-plane")) return;
-  const auto ports = api::parse_json(metadata.annotations()[api::kForwardedPorts]);
-  const auto targets = api::parse_json(metadata.annotations()[api::kForwardedTargets]);
+  const auto ports = api::parse_json(metadata.annotations()[wellknown::kForwardedPorts]);
+  const auto targets = api::parse_json(metadata.annotations()[wellknown::kForwardedTargets]);
   if (!ports || !targets) return;
   for (const auto& [port, target] : targets->members()) {
     const std::string number = std::to_string((*ports)[port].as_int());
     out.moved_ports.push_back({cli::one_line(std::string(port)),
-                               metadata.labels()[api::kForwardedFrom] + ":" + number,
+                               metadata.labels()[wellknown::kForwardedFrom] + ":" + number,
                                cli::one_line(target.as_string())});
   }
 }

@@ -5,12 +5,12 @@
 #include <map>
 
 #include "skiff/api/helpers/conditions.hpp"
-#include "skiff/api/local_path.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/batch.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/base/seconds.hpp"
 #include "skiff/cli/quoting.hpp"
+#include "skiff/wellknown/local_path.hpp"
 
 namespace skiff::diagnostics {
 namespace {
@@ -61,10 +61,10 @@ class Diagnosis {
     for (const Value& item : in_.claims["items"].items()) {
       const corev1::PersistentVolumeClaim claim(item);
       const corev1::PersistentVolumeClaimCondition missing(
-          api::find_condition(claim.status().json(), api::local_path::kDataMissing));
+          api::find_condition(claim.status().json(), wellknown::local_path::kDataMissing));
       if (missing.is_set()) {
         add("", "persistentvolumeclaims", "pvc", claim.metadata(),
-            {api::local_path::kDataMissing, "has no data: " + missing.message(),
+            {wellknown::local_path::kDataMissing, "has no data: " + missing.message(),
              "put the directory back, or create it to start with an empty volume"});
       }
       const std::string& phase = claim.status().phase();

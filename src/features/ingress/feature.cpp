@@ -12,12 +12,12 @@
 #include "server/gateway_crds.hpp"
 #include "server/node_secrets.hpp"
 #include "server/warnings.hpp"
-#include "skiff/api/helpers/builtins.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/feature/builtin_objects.hpp"
 #include "skiff/ingress/support.hpp"
 #include "skiff/process/options.hpp"
+#include "skiff/wellknown/gateway_crds.hpp"
 
 namespace skiff::ingress {
 namespace {
@@ -48,7 +48,7 @@ Task<Result<void>> remove_builtin_objects(client::Client* client) {
   SKIFF_CO_CHECK(co_await clear_load_balancer_addresses(client, ingresses));
   // Deleting a CRD deletes its objects, so those in use stay.
   const ObjectPredicate is_builtin_crd = [](const api::Object& o) {
-    return api::is_builtin_gateway_definition(o.root());
+    return wellknown::is_builtin_gateway_crd(o.root());
   };
   client::ListOptions one;
   one.limit = 1;

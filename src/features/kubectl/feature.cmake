@@ -1,1 +1,1 @@
-skiff_module(kubectl FEATURE COLD MODULES cli feature LIBS skiff::archive)
+skiff_module(kubectl FEATURE COLD MODULES cli feature wellknown LIBS skiff::archive)

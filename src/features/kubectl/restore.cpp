@@ -9,7 +9,7 @@
 #include "diff.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/api/local_path.hpp"
+#include "skiff/wellknown/local_path.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -55,7 +55,7 @@ bool is_controllers(std::string_view annotation) {
          annotation.starts_with("volume.kubernetes.io/") ||
          annotation.starts_with("volume.beta.kubernetes.io/storage-provisioner") ||
          annotation == "kubernetes.io/service-account.uid" ||
-         annotation == api::local_path::kRestoreFrom;
+         annotation == wellknown::local_path::kRestoreFrom;
 }
 
 // Replaces the controller-managed annotations of `doc` with those of `now`.
@@ -356,7 +356,7 @@ Omissions find_omissions(const std::vector<Dated>& was, const std::vector<Dated>
     const api::corev1::PersistentVolumeClaim claim(there->object);
     const std::string& volume = api::corev1::PersistentVolumeClaim(d.object).spec().volume_name();
     if (claim.spec().volume_name() == volume) continue;
-    if (claim.metadata().annotations()[api::local_path::kRestoreFrom] == volume) continue;
+    if (claim.metadata().annotations()[wellknown::local_path::kRestoreFrom] == volume) continue;
     out.replaced_claims.push_back(claim.metadata().name());
   }
   return out;

@@ -1,7 +1,7 @@
 #include "restore_volumes.hpp"
 
-#include "skiff/api/local_path.hpp"
 #include "skiff/api/views/core.hpp"
+#include "skiff/wellknown/local_path.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -38,7 +38,7 @@ Task<Result<std::string>> use_retained_data(Session* s, RestoreStep* step) {
   const PersistentVolumeClaim claim(step->before);
   const std::string& volume = claim.spec().volume_name();
   const std::string& node = claim.metadata().annotations()[kSelectedNode];
-  if (claim.metadata().annotations()[kStorageProvisioner] != api::local_path::kProvisioner) {
+  if (claim.metadata().annotations()[kStorageProvisioner] != wellknown::local_path::kProvisioner) {
     co_return "volume " + volume + " was deleted";
   }
   auto request = s->get("/api/v1/nodes/" + http::percent_encode(node) + "/proxy/released-volumes",
@@ -54,7 +54,7 @@ Task<Result<std::string>> use_retained_data(Session* s, RestoreStep* step) {
   }
   Value& annotations = step->document.member("metadata").member("annotations");
   annotations.set(kSelectedNode, node);
-  annotations.set(api::local_path::kRestoreFrom, volume);
+  annotations.set(wellknown::local_path::kRestoreFrom, volume);
   co_return std::string();
 }
 

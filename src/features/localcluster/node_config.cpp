@@ -4,12 +4,12 @@
 #include <set>
 
 #include "node_root.hpp"
-#include "skiff/api/forwarded_ports.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/localcluster/namespace_init.hpp"
 #include "skiff/process/flag_list.hpp"
 #include "skiff/process/options.hpp"
+#include "skiff/wellknown/forwarded_ports.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -95,8 +95,8 @@ Result<std::string> write_node_config(const cli::LocalCluster& cluster,
     config.set(flag.name, std::move(value));
   }
   auto labels = split_nonempty<std::string>(config["node-label"].as_string(), ",");
-  labels.push_back(std::string(api::kLocalCluster) + "=" + cluster.name());
-  labels.push_back(std::string(api::kForwardedFrom) + "=" +
+  labels.push_back(std::string(wellknown::kLocalCluster) + "=" + cluster.name());
+  labels.push_back(std::string(wellknown::kForwardedFrom) + "=" +
                    (settings.address == "0.0.0.0" ? "127.0.0.1" : settings.address));
   config.set("node-label", join(labels, ","));
   const std::string directory = cluster.file(cli::node_name(number));

@@ -1,10 +1,10 @@
 #include "port_forwarding.hpp"
 
-#include "skiff/api/forwarded_ports.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/process/flag_list.hpp"
 #include "skiff/process/options.hpp"
+#include "skiff/wellknown/forwarded_ports.hpp"
 
 namespace skiff::localcluster {
 
@@ -250,8 +250,8 @@ api::Value PortForwarder::node_annotations() const {
       if (port == ClusterPort{number, false}) ports.set(name, on_host);
     }
   }
-  return api::Value::object({{api::kForwardedPorts, api::to_json(ports)},
-                             {api::kForwardedTargets, api::to_json(targets)}});
+  return api::Value::object({{wellknown::kForwardedPorts, api::to_json(ports)},
+                             {wellknown::kForwardedTargets, api::to_json(targets)}});
 }
 
 Task<void> PortForwarder::annotate_node(client::Client* client) {

@@ -3,8 +3,8 @@
 //
 // A port keeps its number on the host if possible. If it is in use, the next free one is chosen,
 // and if it needs root, the first free one from 9000 above it. The cluster's file `ports` lists the
-// result, and so does the node annotation api::kForwardedPorts. An object whose port has another
-// number on the host gets an Event.
+// result, and so does the node annotation wellknown::kForwardedPorts. An object whose port has
+// another number on the host gets an Event.
 #pragma once
 
 #include <map>

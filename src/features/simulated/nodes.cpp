@@ -7,7 +7,7 @@
 #include "pod_plan.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
-#include "skiff/api/simulated_node.hpp"
+#include "skiff/wellknown/simulated_node.hpp"
 
 namespace skiff::simulated {
 namespace {
@@ -60,7 +60,7 @@ Value new_node(const std::string& name, std::int64_t number, const std::string& 
   labels.set("topology.kubernetes.io/region", "sim");
   labels.set("topology.kubernetes.io/zone", "sim-" + std::string(1, "abc"[number % kZones]));
   Value metadata = Value::object({{"name", name}, {"labels", std::move(labels)}});
-  metadata.set("annotations", Value::object({{api::kSimulatedNode, "true"}}));
+  metadata.set("annotations", Value::object({{wellknown::kSimulatedNode, "true"}}));
   Value out = Value::object({{"metadata", std::move(metadata)}});
   out.set("status", complete_status(Value(), now));
   return out;
@@ -99,16 +99,16 @@ struct Nodes::State {
 
   bool is_simulated(const std::string& node) const {
     const ObjectPtr found = node.empty() ? nullptr : nodes.get("", node);
-    return found && api::is_simulated(found->root());
+    return found && wellknown::is_simulated(found->root());
   }
 
   void node_changed(const ObjectPtr& before, const api::Object& node) {
-    if (!api::is_simulated(node.root())) return;
+    if (!wellknown::is_simulated(node.root())) return;
     if (!is_ready(node)) {
       waking.push_back(node.name());
       more.notify_all();
     }
-    if (before && api::is_simulated(before->root())) return;
+    if (before && wellknown::is_simulated(before->root())) return;
     for (const ObjectPtr& pod : pods.by_index(kPodsByNode, node.name())) plan(*pod);
   }
 
@@ -179,7 +179,7 @@ struct Nodes::State {
     while (!waking.empty() && writes.size() < kBatch) {
       const ObjectPtr node = nodes.get("", waking.back());
       waking.pop_back();
-      if (!node || is_ready(*node) || !api::is_simulated(node->root())) continue;
+      if (!node || is_ready(*node) || !wellknown::is_simulated(node->root())) continue;
       Write write;
       write.type = Write::Type::patch;
       write.ref = client::resources::kNodes.at("", node->name()).sub("status");

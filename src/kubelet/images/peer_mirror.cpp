@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "skiff/api/helpers/conditions.hpp"
-#include "skiff/api/simulated_node.hpp"
+#include "skiff/wellknown/simulated_node.hpp"
 
 namespace skiff::kubelet {
 
@@ -51,7 +51,8 @@ std::vector<std::string> peers_for(const std::string& image,
   std::vector<std::string> likely;
   std::vector<std::string> others;
   for (const Ptr<corev1::Node>& node : nodes) {
-    if (node->name() == own || api::is_simulated(node->json()) || !api::is_ready(*node)) continue;
+    if (node->name() == own || wellknown::is_simulated(node->json()) || !api::is_ready(*node))
+      continue;
     std::string url = url_of(*node);
     if (url.empty()) continue;
     (has_image(*node, image) ? likely : others).push_back(std::move(url));

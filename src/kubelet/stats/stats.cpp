@@ -1,6 +1,6 @@
 #include "stats/stats.hpp"
 
-#include "skiff/api/forwarded_ports.hpp"
+#include "skiff/wellknown/forwarded_ports.hpp"
 #include "stats/process_usage.hpp"
 
 namespace skiff::kubelet {
@@ -114,7 +114,7 @@ Value StatsProvider::container_stats(const ContainerUsage& usage) {
 
 Task<std::optional<runtime::Usage>> StatsProvider::own_usage(NodeUsage host) {
   runtime::Usage out;
-  if (!options_.node_labels.contains(api::kLocalCluster)) {
+  if (!options_.node_labels.contains(wellknown::kLocalCluster)) {
     out.cpu_nanoseconds = host.cpu_nanoseconds;
     out.memory_usage = host.memory_used;
     out.memory_working_set = host.memory_total - host.memory_available;

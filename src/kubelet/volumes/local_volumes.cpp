@@ -6,15 +6,15 @@
 #include <set>
 
 #include "skiff/api/editors/core.hpp"
-#include "skiff/api/local_path.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/wellknown/local_path.hpp"
 #include "volumes/released_volumes.hpp"
 #include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
 namespace {
 
-constexpr const char* kFinalizer = api::local_path::kProvisioner;
+constexpr const char* kFinalizer = wellknown::local_path::kProvisioner;
 constexpr Duration kDirectoryCheckPeriod = 30s;
 constexpr Duration kExpiryRetryPeriod = 10min;
 constexpr Duration kPurgeLimit = 1min;
@@ -32,7 +32,7 @@ bool awaits_release(corev1::PersistentVolume volume) {
 }
 
 bool is_marked_missing(corev1::PersistentVolume volume) {
-  return volume.annotations()[api::local_path::kDirectory] == api::local_path::kMissing;
+  return volume.annotations()[wellknown::local_path::kDirectory] == wellknown::local_path::kMissing;
 }
 
 // The retained data that these volumes can take back. A restored snapshot or an undo brings back a
@@ -227,10 +227,10 @@ Task<Result<client::Outcome>> LocalVolumes::check(VolumePtr volume) {
   if (state.missing == is_marked_missing(*volume)) co_return outcome;
   Document next(*volume);
   if (state.missing) {
-    next.edit().metadata().annotations().set(api::local_path::kDirectory,
-                                             api::local_path::kMissing);
+    next.edit().metadata().annotations().set(wellknown::local_path::kDirectory,
+                                             wellknown::local_path::kMissing);
   } else {
-    next.edit().metadata().annotations().erase(api::local_path::kDirectory);
+    next.edit().metadata().annotations().erase(wellknown::local_path::kDirectory);
   }
   auto updating = volumes_.update(std::move(next), &outcome);
   SKIFF_CO_CHECK(co_await std::move(updating));
@@ -239,7 +239,7 @@ Task<Result<client::Outcome>> LocalVolumes::check(VolumePtr volume) {
 
 Task<Result<client::Outcome>> LocalVolumes::release(VolumePtr volume) {
   const bool retain = options_.deleted_volume_retention > Duration::zero() &&
-                      !volume->annotations().contains(api::local_path::kEphemeral);
+                      !volume->annotations().contains(wellknown::local_path::kEphemeral);
   // As upstream, the data of a volume with the policy Retain outlives its PersistentVolume.
   const bool reclaim = volume->spec().persistent_volume_reclaim_policy() ==
                        corev1::PersistentVolumeReclaimPolicy::kDelete;

@@ -6,11 +6,11 @@
 #include <fstream>
 
 #include "skiff/api/editors/core.hpp"
-#include "skiff/api/local_path.hpp"
 #include "skiff/base/fan_out.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/client/resource.hpp"
 #include "skiff/linux/program.hpp"
+#include "skiff/wellknown/local_path.hpp"
 #include "volumes/csi_checkpoint.hpp"
 #include "volumes/csi_volumes.hpp"
 #include "volumes/layout.hpp"
@@ -43,7 +43,7 @@ Task<Result<void>> mark_as_used(client::Client* client, Ptr<corev1::PersistentVo
   const api::NamespacedName key = volume->key();
   while (is_unused_volume(*volume)) {
     auto updating = volumes.edit(volume, [](auto next) {
-      next.metadata().annotations().erase(api::local_path::kDirectory);
+      next.metadata().annotations().erase(wellknown::local_path::kDirectory);
     });
     const auto written = co_await std::move(updating);
     if (written) break;
@@ -238,7 +238,8 @@ Task<Result<void>> VolumeManager::set_up_host_volume(PodPtr pod, std::string nam
   const std::string path = local ? spec.local().path() : spec.host_path().path();
   const corev1::HostPathType type = spec.host_path().type();
   const bool block = spec.volume_mode() == corev1::PersistentVolumeMode::kBlock;
-  const bool provisioned = volume->annotations()[kProvisionedBy] == api::local_path::kProvisioner;
+  const bool provisioned =
+      volume->annotations()[kProvisionedBy] == wellknown::local_path::kProvisioner;
   // Directories of the built-in provisioner are made when a pod first needs them.
   const bool unused = provisioned && is_unused_volume(*volume);
   const bool creates = type == corev1::HostPathType::kDirectoryOrCreate || (!local && type.empty());

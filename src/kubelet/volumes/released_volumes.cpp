@@ -6,9 +6,9 @@
 #include <cstdio>
 #include <filesystem>
 
-#include "skiff/api/local_path.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/linux/file_tree.hpp"
+#include "skiff/wellknown/local_path.hpp"
 #include "volumes/layout.hpp"
 
 namespace skiff::kubelet {
@@ -43,7 +43,7 @@ Result<bool> move_back(const std::string& storage, const std::string& name,
 }  // namespace
 
 bool is_unused_volume(corev1::PersistentVolume volume) {
-  return volume.annotations()[api::local_path::kDirectory] == api::local_path::kUnused;
+  return volume.annotations()[wellknown::local_path::kDirectory] == wellknown::local_path::kUnused;
 }
 
 Result<void> release_volume(const std::string& storage, corev1::PersistentVolume volume,
@@ -88,18 +88,18 @@ Result<void> restore_volume(const std::string& storage, corev1::PersistentVolume
                                       " does not exist; put the directory back, or create it to "
                                       "start with an empty volume"};
   }
-  const std::string& source = volume.annotations()[api::local_path::kRestoreFrom];
+  const std::string& source = volume.annotations()[wellknown::local_path::kRestoreFrom];
   if (source.empty()) return {};
   return Error{Code::not_found,
                "failed to restore volume " + source +
                    ": this node does not retain its data for this namespace; to start with an "
                    "empty volume, remove the annotation " +
-                   api::local_path::kRestoreFrom + " from PersistentVolume " + volume.name()};
+                   wellknown::local_path::kRestoreFrom + " from PersistentVolume " + volume.name()};
 }
 
 std::vector<std::string> restorable_names(corev1::PersistentVolume volume) {
   std::vector<std::string> out{released_name(volume, volume.name())};
-  const std::string& source = volume.annotations()[api::local_path::kRestoreFrom];
+  const std::string& source = volume.annotations()[wellknown::local_path::kRestoreFrom];
   if (is_unused_volume(volume) && !source.empty()) out.push_back(released_name(volume, source));
   return out;
 }

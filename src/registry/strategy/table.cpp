@@ -4,8 +4,8 @@
 
 #include "keys.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/api/network_policy_support.hpp"
 #include "skiff/registry/deletion.hpp"
+#include "skiff/wellknown/network_policy_support.hpp"
 #include "strategy/devices.hpp"
 #include "strategy/strategy.hpp"
 
@@ -44,9 +44,9 @@ Result<void> daemon_set_update(Call&, Value& doc, const Value& old) {
 void network_policy_check(Call& call, const Value&, const Value*, api::FieldErrors& errors) {
   for (const ItemPtr& item : call.core.all("", "nodes", "")) {
     // Avoids decoding every Node of a large cluster.
-    if (item->value.find(api::kNetworkPolicyByPlugin) == std::string::npos) continue;
+    if (item->value.find(wellknown::kNetworkPolicyByPlugin) == std::string::npos) continue;
     const ObjectPtr node = object_of(item);
-    if (!api::object_meta(node->root()).annotations().contains(api::kNetworkPolicyByPlugin))
+    if (!api::object_meta(node->root()).annotations().contains(wellknown::kNetworkPolicyByPlugin))
       continue;
     errors.warn("skiff does not enforce NetworkPolicies on nodes with --pod-network cni, such as " +
                 node->name() +

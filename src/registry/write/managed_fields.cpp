@@ -6,6 +6,7 @@
 #include "skiff/api/apply.hpp"
 #include "skiff/api/helpers/builtins.hpp"
 #include "skiff/base/offload.hpp"
+#include "skiff/wellknown/gateway_crds.hpp"
 #include "write/encode.hpp"
 
 namespace skiff::registry {
@@ -88,7 +89,7 @@ bool replaces_builtin(const api::Resource& r, const Value* live, const Value& co
   if (r.is("storage.k8s.io", "storageclasses"))
     return api::replaces_local_path_class(*live, config);
   return r.is("apiextensions.k8s.io", "customresourcedefinitions") &&
-         api::is_builtin_gateway_definition(*live);
+         wellknown::is_builtin_gateway_crd(*live);
 }
 
 // One write as the rules see it, with all that it points to.

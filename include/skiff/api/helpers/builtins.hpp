@@ -14,7 +14,4 @@ Value local_path_class();
 // True if the StorageClass `next` is local-path-provisioner's, and `current` is the built-in one.
 bool replaces_local_path_class(const Value& current, const Value& next);
 
-// True if `crd` is a Gateway API CRD that skiff installed.
-bool is_builtin_gateway_definition(const Value& crd);
-
 }  // namespace skiff::api

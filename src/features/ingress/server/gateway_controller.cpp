@@ -4,12 +4,12 @@
 #include "server/controllers.hpp"
 #include "server/gateway_crds.hpp"
 #include "server/unsupported_reporter.hpp"
-#include "skiff/api/helpers/builtins.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/controllers/node_addresses.hpp"
 #include "skiff/http/tls.hpp"
 #include "skiff/pki/keys.hpp"
+#include "skiff/wellknown/gateway_crds.hpp"
 
 namespace skiff::ingress {
 namespace {
@@ -99,7 +99,7 @@ Task<Result<void>> GatewayController::install(Value definition) const {
   const Ref ref = definitions.of(definition);
   SKIFF_CO_TRY(const ObjectPtr existing, co_await context_.client->get(ref));
   const Value& versions = definition["spec"]["versions"];
-  if (!api::is_builtin_gateway_definition(existing->root()) ||
+  if (!wellknown::is_builtin_gateway_crd(existing->root()) ||
       (*existing)["spec"]["versions"] == versions) {
     co_return Result<void>();
   }

@@ -6,9 +6,9 @@
 #include "restore_volumes.hpp"
 #include "session.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/api/local_path.hpp"
 #include "skiff/api/undo_trial.hpp"
 #include "skiff/kubectl/history.hpp"
+#include "skiff/wellknown/local_path.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -156,7 +156,7 @@ void emit(const Session& s, const RestoreStep& step, UndoReport* report) {
   const bool with_data =
       step.type == RestoreStep::Type::create && step.resource->is("", "persistentvolumeclaims") &&
       (step.document["spec"].has("volumeName") ||
-       step.document["metadata"]["annotations"].has(api::local_path::kRestoreFrom));
+       step.document["metadata"]["annotations"].has(wellknown::local_path::kRestoreFrom));
   report->text += display_name(*step.resource, step.name) + " " + verb +
                   (with_data ? " with its data" : "") + (s.request.all ? " (dry run)\n" : "\n");
   ++report->changes;

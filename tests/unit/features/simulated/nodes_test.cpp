@@ -2,7 +2,7 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "pod_plan.hpp"
-#include "skiff/api/simulated_node.hpp"
+#include "skiff/wellknown/simulated_node.hpp"
 #include "support/fake_client.hpp"
 #include "support/loop.hpp"
 

@@ -1,7 +1,7 @@
 // How a local cluster tells controllers and clients where its ports are on the host.
 #pragma once
 
-namespace skiff::api {
+namespace skiff::wellknown {
 
 // A label of its nodes: the cluster's name.
 inline constexpr const char* kLocalCluster = "skiff.io/local-cluster";
@@ -17,4 +17,4 @@ inline constexpr const char* kForwardedPorts = "skiff.io/forwarded-ports";
 // host leads to, such as {"TCP/81":"default/web:81"}.
 inline constexpr const char* kForwardedTargets = "skiff.io/forwarded-targets";
 
-}  // namespace skiff::api
+}  // namespace skiff::wellknown

@@ -1,7 +1,7 @@
 // Names that the local-path provisioner, the kubelet and `skiff undo` share.
 #pragma once
 
-namespace skiff::api::local_path {
+namespace skiff::wellknown::local_path {
 
 // The provisioner's name, and the finalizer that a volume's node removes.
 inline constexpr const char* kProvisioner = "skiff.io/local-path";
@@ -19,4 +19,4 @@ inline constexpr const char* kMissing = "missing";
 // Condition of a PVC whose volume is kMissing.
 inline constexpr const char* kDataMissing = "DataMissing";
 
-}  // namespace skiff::api::local_path
+}  // namespace skiff::wellknown::local_path

@@ -4,13 +4,11 @@
 
 #include "skiff/api/value.hpp"
 
-namespace skiff::api {
+namespace skiff::wellknown {
 
 inline constexpr const char* kAutonomousNode = "skiff.io/autonomous";
 
 // Returns true if a Node has the annotation `skiff.io/autonomous: "true"`.
-inline bool is_autonomous(const Value& node) {
-  return node["metadata"]["annotations"][kAutonomousNode].as_string() == "true";
-}
+bool is_autonomous(const api::Value& node);
 
-}  // namespace skiff::api
+}  // namespace skiff::wellknown
