@@ -1,7 +1,7 @@
 // Immutable, lazily parsed API objects.
 #include "skiff/api/object.hpp"
 
-#include "codec/shared_parts.hpp"
+#include "shared_parts.hpp"
 #include "skiff/base/log.hpp"
 
 namespace skiff::api {

@@ -2,9 +2,9 @@
 #include <algorithm>
 #include <optional>
 
+#include "formats/formats.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/base/text.hpp"
-#include "validation/formats.hpp"
 
 namespace skiff::api {
 namespace {

@@ -6,7 +6,7 @@
 #include <cmath>
 #include <set>
 
-#include "codec/shared_parts.hpp"
+#include "shared_parts.hpp"
 #include "skiff/base/memory.hpp"
 #include "skiff/base/time_limit.hpp"
 

@@ -13,7 +13,7 @@ TARGETS = sorted(path.stem.removeprefix("fuzz_") for path in HERE.glob("fuzz_*.c
 KEYWORDS = {
     "api": ["apiserver/handlers"],
     "cel": ["api/cel"],
-    "crd": ["api/crd", "api/cel"],
+    "crd": ["api/crd", "api/cel", "api/formats"],
     "jwt": ["apiserver/authn", "api/cel"],
     "patch": ["api/patch"],
 }

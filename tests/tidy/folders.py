@@ -5,9 +5,6 @@ import re
 
 # The pairs that still do. Remove a pair when it is untangled, and add none.
 KNOWN = {
-    ("api", "api/codec"),
-    ("api/codec", "api/crd"),
-    ("api/crd", "api/validation"),
     ("apiserver", "apiserver/access"),
     ("apiserver", "apiserver/admission"),
     ("apiserver", "apiserver/aggregator"),

@@ -58,6 +58,9 @@ struct Bindings {
 // Upstream's cost limit for one expression. One unit is about one operation.
 inline constexpr std::uint64_t kExpressionBudget = 1'000'000;
 
+// The reason of an evaluation that applies a function or operator to values of the wrong types.
+inline constexpr ErrorReason kNoOverload{"CelNoOverload"};
+
 class Program {
  public:
   // Compiles an expression that may refer to `variables`. Fails with bad_request in upstream's

@@ -68,6 +68,9 @@ struct Checked {
   TypePtr type;            // result type
   std::uint64_t most = 0;  // worst-case cost, in budget units
 };
+// The reason of a check() that fails because an object type lacks a selected field.
+inline constexpr ErrorReason kUndefinedField{"CelUndefinedField"};
+
 // Type-checks an expression over `variables` and estimates its cost. Fails with bad_request if
 // Program::compile rejects it or on a type error, with the position and in upstream's wording:
 // `found no matching overload for '_+_' applied to '(int, string)'`.

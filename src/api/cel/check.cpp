@@ -5,7 +5,6 @@
 #include "cel/syntax.hpp"
 #include "skiff/base/budget.hpp"
 #include "skiff/base/time_limit.hpp"
-#include "cel/error_reasons.hpp"
 
 namespace skiff::api::cel {
 namespace {
@@ -179,10 +178,10 @@ class Checker {
         }
         const auto at = from->fields.find(n.text);
         if (at == from->fields.end()) {
-Error error = bad(n, "undefined field '" + n.text + "'");
-error.reason = kUndefinedField;
-return error;
-}
+          Error error = bad(n, "undefined field '" + n.text + "'");
+          error.reason = kUndefinedField;
+          return error;
+        }
         return at->second;
       }
       default:

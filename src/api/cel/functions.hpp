@@ -8,7 +8,6 @@
 #include "cel/syntax.hpp"
 #include "skiff/api/cel.hpp"
 #include "skiff/base/loop_allowance.hpp"
-#include "cel/error_reasons.hpp"
 
 namespace skiff::api::cel {
 
@@ -55,7 +54,9 @@ Result<Data> evaluate_with(const Node& root, const std::string& name, Data value
 
 Function find_function(std::string_view name, bool method, std::size_t arguments);
 
-inline Error no_overload() { return make_error(Code::bad_request, kNoOverload, "no such overload"); }
+inline Error no_overload() {
+  return make_error(Code::bad_request, kNoOverload, "no such overload");
+}
 inline Error cost_limit_error() {
   return {Code::too_large, "operation cancelled: actual cost limit exceeded"};
 }

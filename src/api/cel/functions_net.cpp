@@ -5,8 +5,8 @@
 #include <cstring>
 
 #include "cel/functions.hpp"
-#include "crd/custom.hpp"
-#include "validation/formats.hpp"
+#include "formats/formats.hpp"
+#include "formats/openapi.hpp"
 
 namespace skiff::api::cel {
 namespace {
@@ -356,7 +356,7 @@ Result<Data> masked(Scope&, Arguments a) {
 // URLs
 
 std::optional<Opaque> parse_url(const std::string& text) {
-  if (!custom::has_format("uri", text)) return std::nullopt;
+  if (!has_openapi_format("uri", text)) return std::nullopt;
   Opaque out{Opaque::Kind::url, text, {}};
   std::string_view rest = text;
   const auto colon = rest.find("://");

@@ -3,10 +3,10 @@
 #include <re2/re2.h>
 
 #include "cel/functions.hpp"
-#include "crd/custom.hpp"
+#include "formats/formats.hpp"
+#include "formats/openapi.hpp"
 #include "skiff/api/regex.hpp"
 #include "skiff/base/text.hpp"
-#include "validation/formats.hpp"
 
 namespace skiff::api::cel {
 namespace {
@@ -355,23 +355,23 @@ struct NamedFormat {
   ErrorMessages (*check)(std::string_view);
 };
 ErrorMessages uri_errors(std::string_view text) {
-  return custom::has_format("uri", std::string(text)) ? ErrorMessages()
+  return has_openapi_format("uri", std::string(text)) ? ErrorMessages()
                                                       : ErrorMessages{"invalid URI"};
 }
 ErrorMessages uuid_errors(std::string_view text) {
-  if (custom::has_format("uuid", std::string(text))) return {};
+  if (has_openapi_format("uuid", std::string(text))) return {};
   return {"does not match the UUID format"};
 }
 ErrorMessages byte_errors(std::string_view text) {
-  return custom::has_format("byte", std::string(text)) ? ErrorMessages()
+  return has_openapi_format("byte", std::string(text)) ? ErrorMessages()
                                                        : ErrorMessages{"invalid base64"};
 }
 ErrorMessages date_errors(std::string_view text) {
-  return custom::has_format("date", std::string(text)) ? ErrorMessages()
+  return has_openapi_format("date", std::string(text)) ? ErrorMessages()
                                                        : ErrorMessages{"invalid date"};
 }
 ErrorMessages datetime_errors(std::string_view text) {
-  if (custom::has_format("datetime", std::string(text))) return {};
+  if (has_openapi_format("datetime", std::string(text))) return {};
   return {"invalid datetime"};
 }
 ErrorMessages label_value_errors(std::string_view text) {

@@ -3,10 +3,10 @@
 #include <array>
 #include <cmath>
 
-#include "codec/field_reports.hpp"
 #include "codec/go_text.hpp"
 #include "codec/scalars.hpp"
 #include "crd/custom.hpp"
+#include "field_reports.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/base/budget.hpp"

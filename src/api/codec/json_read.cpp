@@ -5,9 +5,9 @@
 #include <algorithm>
 #include <charconv>
 
-#include "codec/field_reports.hpp"
 #include "codec/json_text.hpp"
-#include "codec/shared_parts.hpp"
+#include "field_reports.hpp"
+#include "shared_parts.hpp"
 #include "skiff/api/value.hpp"
 
 namespace skiff::api {

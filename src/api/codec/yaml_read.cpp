@@ -7,9 +7,9 @@
 #include <optional>
 #include <unordered_map>
 
-#include "codec/field_reports.hpp"
 #include "codec/json_text.hpp"
 #include "codec/yaml_scalar.hpp"
+#include "field_reports.hpp"
 #include "member_index.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/budget.hpp"

@@ -52,12 +52,6 @@ void validate(const Value& schema, const Value& doc, const Value* old, FieldErro
 void validate_list_types(const Value& schema, const Value& doc, const Value* old,
                          FieldErrors& errors);
 
-// Returns true if `text` has the OpenAPI format. Unknown formats accept everything.
-bool has_format(std::string_view format, const std::string& text);
-// Whether has_format() checks the format, or it is one that only annotates a value.
-bool is_known_format(std::string_view format);
-// Matches a constant regular expression. Patterns from users need the limits of api::Regex.
-bool matches(const std::string& pattern, std::string_view text);
 // Whether the distinct patterns in all of a CRD's `versions` are cheap enough to compile together.
 bool has_affordable_patterns(const Value& versions);
 

@@ -1,7 +1,7 @@
 // Prunes and defaults custom resources on write and on read. Semantics: KEP-1693 (structural
 // schemas, pruning, defaulting, nullable).
-#include "codec/field_reports.hpp"
 #include "crd/custom.hpp"
+#include "field_reports.hpp"
 #include "member_index.hpp"
 #include "skiff/base/memory.hpp"
 

@@ -3,9 +3,9 @@
 #include <array>
 
 #include "crd/custom.hpp"
+#include "field_path.hpp"
 #include "skiff/api/cel.hpp"
 #include "skiff/api/cel_types.hpp"
-#include "validation/validation.hpp"
 
 namespace skiff::api::custom {
 namespace {

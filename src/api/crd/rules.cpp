@@ -6,7 +6,6 @@
 #include "skiff/api/cel.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/base/time_limit.hpp"
-#include "cel/error_reasons.hpp"
 
 namespace skiff::api::custom {
 namespace {

@@ -5,11 +5,12 @@
 #include "crd/custom.hpp"
 #include "crd/rule_types.hpp"
 #include "crd/rules.hpp"
+#include "field_path.hpp"
+#include "formats/openapi.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/api/regex.hpp"
 #include "skiff/base/budget.hpp"
 #include "skiff/base/time_limit.hpp"
-#include "validation/validation.hpp"
 
 namespace skiff::api {
 namespace {
@@ -109,7 +110,7 @@ class Checker {
         errors_.forbidden(child(path, name), std::string(name) + " is not supported");
     }
     if (const std::string& format = schema["format"].as_string();
-        !format.empty() && !custom::is_known_format(format))
+        !format.empty() && !is_known_openapi_format(format))
       errors_.warn("unrecognized format " + to_json(schema["format"]));
     if (schema["uniqueItems"].as_bool()) {
       errors_.forbidden(child(path, "uniqueItems"),

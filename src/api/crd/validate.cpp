@@ -3,6 +3,7 @@
 #include <set>
 
 #include "crd/custom.hpp"
+#include "formats/openapi.hpp"
 #include "skiff/api/regex.hpp"
 #include "skiff/base/time_limit.hpp"
 
@@ -228,7 +229,7 @@ class Validator {
       }
     }
     const std::string& format = schema["format"].as_string();
-    if (!format.empty() && !is_int_or_string(schema) && !has_format(format, text)) {
+    if (!format.empty() && !is_int_or_string(schema) && !has_openapi_format(format, text)) {
       out.add({SchemaViolation::Type::type,
                path,
                value,

@@ -1,8 +1,8 @@
 // Defaulting for pods and pod templates (upstream's core/v1 defaulting).
 #include <map>
 
-#include "crd/custom.hpp"
 #include "defaults/defaults.hpp"
+#include "formats/openapi.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
 
@@ -20,8 +20,8 @@ bool is_repository(std::string_view name) {
   constexpr std::size_t kMaxName = 255;
   // A name without a slash is short for library/NAME.
   const std::size_t implied = name.find('/') == name.npos ? std::string_view("library/").size() : 0;
-  const bool is_image_id = custom::matches("^[a-f0-9]{64}$", name);
-  return implied + name.size() <= kMaxName && !is_image_id && custom::matches(kPattern, name);
+  const bool is_image_id = matches_regex("^[a-f0-9]{64}$", name);
+  return implied + name.size() <= kMaxName && !is_image_id && matches_regex(kPattern, name);
 }
 
 // Always for `latest` (also when no tag is given and nothing pins the image), else IfNotPresent.

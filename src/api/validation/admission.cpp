@@ -1,13 +1,12 @@
 // Validates admission webhook configurations, admission policies and their bindings.
 #include <set>
 
-#include "crd/custom.hpp"
+#include "formats/openapi.hpp"
 #include "skiff/api/cel.hpp"
 #include "skiff/api/cel_types.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
-#include "cel/error_reasons.hpp"
 
 namespace skiff::api {
 namespace {
@@ -158,7 +157,7 @@ class PolicyExpressions {
 
   void declare(const Path& path, admissionregistrationv1::Variable variable) {
     const std::string& name = variable.name();
-    if (!name.empty() && !custom::matches("^[_a-zA-Z][_a-zA-Z0-9]*$", name))
+    if (!name.empty() && !matches_regex("^[_a-zA-Z][_a-zA-Z0-9]*$", name))
       errors_.invalid(child(path, "name"), name, "must be a valid CEL identifier");
     check(child(path, "expression"), variable.expression());
     declared_->fields.emplace(name, cel::plain_type(ResultKind::dyn));

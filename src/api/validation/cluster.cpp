@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <set>
 
-#include "crd/custom.hpp"
+#include "formats/openapi.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/selector.hpp"
 #include "validation/validation.hpp"
@@ -31,7 +31,7 @@ void validate_taints(FieldErrors& errors, const Path& path, const Value& taints)
 void validate_declared_features(FieldErrors& errors, ListView<std::string> features) {
   for (std::size_t i = 0; i < features.size(); ++i) {
     const Path path = at("status.declaredFeatures", i);
-    if (!custom::matches("^[A-Z][a-zA-Z0-9]*(/[a-zA-Z][a-zA-Z0-9]*)*$", features[i]))
+    if (!matches_regex("^[A-Z][a-zA-Z0-9]*(/[a-zA-Z][a-zA-Z0-9]*)*$", features[i]))
       errors.invalid(path, features[i], "must be a name in upper camel case");
     if (i > 0 && features[i] <= features[i - 1])
       errors.invalid(path, features[i], "must follow the previous name in alphabetical order");

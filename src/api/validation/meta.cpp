@@ -2,7 +2,7 @@
 #include <algorithm>
 
 #include <set>
-#include "crd/custom.hpp"
+#include "formats/openapi.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
 
@@ -230,7 +230,7 @@ void validate_conditions(FieldErrors& errors, const Path& path, const Value& con
       errors.required(child(here, "lastTransitionTime"));
     if (condition.reason().empty())
       errors.required(child(here, "reason"));
-    else if (!custom::matches("^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$", condition.reason()))
+    else if (!matches_regex("^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$", condition.reason()))
       errors.invalid(child(here, "reason"), condition.reason(),
                      "must start with a letter and have only letters, digits, '_', ',' and ':'");
     check_max_bytes(errors, child(here, "reason"), condition.reason(), kMaxReason);

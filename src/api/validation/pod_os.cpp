@@ -1,5 +1,5 @@
 // Validates the pod fields that depend on the operating system (KEP-2802, KEP-1981).
-#include "crd/custom.hpp"
+#include "formats/openapi.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {
@@ -64,7 +64,7 @@ bool is_windows_user_name(const std::string& name) {
       R"(([^\\/:*?"<>|.[:cntrl:]][^\\/:*?"<>|[:cntrl:]]{0,14}|[a-zA-Z0-9][a-zA-Z0-9.-]{0,254}))";
   static const std::string kUser = R"([^"/\\:;|=,+*?<>@\[\][:cntrl:]]{1,104})";
   const std::size_t user = name.find('\\') + 1;  // 0 without a domain
-  return custom::matches("^(" + kDomain + R"(\\)?)" + kUser + "$", name) &&
+  return matches_regex("^(" + kDomain + R"(\\)?)" + kUser + "$", name) &&
          name.find_first_not_of(". ", user) != std::string::npos;
 }
 

@@ -1,27 +1,16 @@
-// Shared validation helpers. Field paths are user-facing: `spec.containers[0].name`.
+// Shared validation helpers.
 #pragma once
 
 #include <span>
 #include <string>
 #include <string_view>
 
+#include "field_path.hpp"
+#include "formats/formats.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "validation/formats.hpp"
 
 namespace skiff::api {
-
-using Path = std::string;
-
-inline Path child(const Path& path, std::string_view name) {
-  return path.empty() ? Path(name) : path + "." + std::string(name);
-}
-inline Path at(const Path& path, std::size_t index) {
-  return path + "[" + std::to_string(index) + "]";
-}
-inline Path key(const Path& path, std::string_view name) {
-  return path + "[" + std::string(name) + "]";
-}
 
 constexpr std::string_view kImmutable = "field is immutable";
 constexpr std::string_view kNotNegative = "must be greater than or equal to 0";

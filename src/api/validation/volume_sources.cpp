@@ -1,5 +1,5 @@
 // Validates the volume sources that pods and PersistentVolumes have in common.
-#include "crd/custom.hpp"
+#include "formats/openapi.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
 
@@ -38,7 +38,7 @@ void check_secret_reference(FieldErrors& errors, const Path& path, const Value& 
 void check_iscsi_name(FieldErrors& errors, const Path& path, const std::string& name) {
   static const std::string kForms = R"(^(iqn\.\d{4}-\d{2}\.[[:alnum:].-]+:[^,;*&$|\s]+|)"
                                     R"(eui.[[:alnum:]]{16}|naa.[[:alnum:]]{32})$)";
-  if (!custom::matches(kForms, name))
+  if (!matches_regex(kForms, name))
     errors.invalid(path, name, "must be an iSCSI name in iqn, eui or naa format");
 }
 
@@ -105,7 +105,7 @@ void check_quobyte(FieldErrors& errors, const Path& path, const Value& source) {
   check_max_bytes(errors, child(path, "tenant"), quobyte.tenant(), kMaxTenant);
   const std::string address = R"((\[[^\],]*\]|[^:,]*):[^:,]*)";
   if (!quobyte.registry().empty() &&
-      !custom::matches("^" + address + "(," + address + ")*$", quobyte.registry()))
+      !matches_regex("^" + address + "(," + address + ")*$", quobyte.registry()))
     errors.invalid(child(path, "registry"), quobyte.registry(),
                    "must be a comma-separated list of host:port pairs");
 }

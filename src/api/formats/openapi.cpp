@@ -1,12 +1,13 @@
-// String formats and patterns in CRD schemas. The formats follow kube-openapi's strfmt.
+// The formats follow kube-openapi's strfmt.
+#include "formats/openapi.hpp"
+
 #include <algorithm>
 
-#include "crd/custom.hpp"
+#include "formats/formats.hpp"
 #include "skiff/api/regex.hpp"
 #include "skiff/base/text.hpp"
-#include "validation/formats.hpp"
 
-namespace skiff::api::custom {
+namespace skiff::api {
 namespace {
 
 struct Pattern {
@@ -93,11 +94,11 @@ bool is_credit_card(std::string_view text) {
 
 }  // namespace
 
-bool matches(const std::string& pattern, std::string_view text) {
+bool matches_regex(const std::string& pattern, std::string_view text) {
   return Regex::cached(pattern, RegexUse::schema)->is_in(text);
 }
 
-bool is_known_format(std::string_view format) {
+bool is_known_openapi_format(std::string_view format) {
   constexpr std::string_view kOthers[] = {"ipv4",   "ipv6",  "cidr",       "byte",     "isbn10",
                                           "isbn13", "isbn",  "creditcard", "password", "int32",
                                           "int64",  "float", "double"};
@@ -107,7 +108,7 @@ bool is_known_format(std::string_view format) {
          0;
 }
 
-bool has_format(std::string_view format, const std::string& text) {
+bool has_openapi_format(std::string_view format, const std::string& text) {
   std::string name(format);
   std::erase(name, '-');  // "date-time" is "datetime"
   if (name == "ipv4") return address_family(text) == AddressFamily::v4;
@@ -119,9 +120,9 @@ bool has_format(std::string_view format, const std::string& text) {
   if (name == "isbn") return is_isbn10(text) || is_isbn13(text);
   if (name == "creditcard") return is_credit_card(text);
   for (const Pattern& p : patterns()) {
-    if (p.name == name) return matches(p.pattern, text);
+    if (p.name == name) return matches_regex(p.pattern, text);
   }
   return true;
 }
 
-}  // namespace skiff::api::custom
+}  // namespace skiff::api

@@ -1,4 +1,4 @@
-#include "codec/shared_parts.hpp"
+#include "shared_parts.hpp"
 
 #include <catch2/catch_test_macros.hpp>
 #include <random>

@@ -1,4 +1,4 @@
-#include "validation/formats.hpp"
+#include "formats/formats.hpp"
 
 #include <arpa/inet.h>
 
