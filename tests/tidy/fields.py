@@ -36,6 +36,9 @@ OTHERS = (
     "scheduler/configuration.cpp",  # KubeSchedulerConfiguration
     "scheduler/extender.cpp",  # scheduler extender requests and responses
     "network/cni",  # the Container Network Interface
+    "ingress/config/route_value.cpp",
+    "ingress/node/catalog.cpp",
+    "ingress/node/ingress.cpp",  # frames for the proxy process
     "dns/settings.cpp",  # settings in a ConfigMap
 )
 NAMES = {
@@ -69,9 +72,13 @@ NAMES = {
 # Code in which a misspelled field could allow a request (docs/decisions/0024-typed-views.md).
 TYPED_ONLY = (
     "api/helpers/",
-    "ingress/config/reference_grant.",
-    "ingress/config/support.",
-    "ingress/server/node_secrets.",
+    "ingress/config/",
+    "ingress/feature.",
+    "ingress/nginx/",
+    "ingress/node/",
+    "ingress/policy/",
+    "ingress/routing/",
+    "ingress/server/",
     "apiserver/authz/",
     "apiserver/admission/",
     "apiserver/access/webhooks.",

@@ -3,7 +3,6 @@
 
 #include <functional>
 #include <string>
-#include <string_view>
 
 #include "skiff/ingress/api_types.hpp"
 
@@ -17,22 +16,21 @@ inline constexpr const char* kGatewayController = "skiff.io/gateway";
 inline constexpr const char* kGatewayClass = "skiff";
 
 // spec.ingressClassName, or else the legacy class annotation.
-inline std::string_view ingress_class_of(const Value& ingress) {
-  const networkingv1::Ingress view(ingress);
-  const std::string& name = view.spec().ingress_class_name();
-  return name.empty() ? view.metadata().annotations()["kubernetes.io/ingress.class"] : name;
+inline const std::string& ingress_class_of(networkingv1::Ingress ingress) {
+  const std::string& name = ingress.spec().ingress_class_name();
+  return name.empty() ? ingress.annotations()["kubernetes.io/ingress.class"] : name;
 }
 
 // spec.controller of the IngressClass `name`; "" when there is no such class.
-using ControllerOf = std::function<std::string_view(std::string_view name)>;
+using ControllerOf = std::function<std::string(const std::string& name)>;
 
 // Decides by the Ingress's class or the legacy class annotation. For compatibility, "traefik" (k3s)
 // and "nginx" (most tutorials) are also served, unless an IngressClass of that name exists for
 // another controller.
-inline bool is_builtin_ingress(const Value& ingress, const ControllerOf& controller_of) {
-  const std::string_view name = ingress_class_of(ingress);
+inline bool is_builtin_ingress(networkingv1::Ingress ingress, const ControllerOf& controller_of) {
+  const std::string& name = ingress_class_of(ingress);
   if (name.empty()) return false;
-  const std::string_view controller = controller_of(name);
+  const std::string controller = controller_of(name);
   if (!controller.empty()) return controller == kIngressController;
   return name == kIngressClass || name == "traefik" || name == "nginx";
 }

@@ -32,18 +32,19 @@ struct UnsupportedSettings {
 
 // An unimplemented annotation of ingress-nginx or Traefik is restricting unless it is known not to
 // be. The implemented ones are in nginx/annotations.hpp.
-UnsupportedSettings unsupported_in_ingress(const Value& ingress);
+UnsupportedSettings unsupported_in_ingress(networkingv1::Ingress ingress);
 // Traefik reads some annotations from the Service behind a route.
-UnsupportedSettings unsupported_in_backend(const Value& service);
+UnsupportedSettings unsupported_in_backend(corev1::Service service);
 // The Service `name` in the Ingress's namespace; null when there is none.
-using ServiceOf = std::function<Value(const std::string& name)>;
+using ServiceOf = std::function<Ptr<corev1::Service>(const std::string& name)>;
 // The same as unsupported_in_ingress(), and the settings of its backends. For messages: a long list
 // is cut short.
-UnsupportedSettings unsupported_with_backends(const Value& ingress, const ServiceOf& service_of);
-// These two also take a GRPCRoute, whose filters and backends have the same shape.
-UnsupportedSettings unsupported_in_route_rule(const Value& rule);
-UnsupportedSettings unsupported_in_http_route(const Value& route);  // all rules
-UnsupportedSettings unsupported_in_listener(const Value& gateway, const Value& listener);
-UnsupportedSettings unsupported_in_gateway(const Value& gateway);  // all listeners
+UnsupportedSettings unsupported_with_backends(networkingv1::Ingress ingress,
+                                              const ServiceOf& service_of);
+UnsupportedSettings unsupported_in_route_rule(gatewayv1::HTTPRouteRule rule);
+UnsupportedSettings unsupported_in_http_route(GatewayRoute route);  // all rules
+UnsupportedSettings unsupported_in_listener(gatewayv1::Gateway gateway,
+                                            gatewayv1::Listener listener);
+UnsupportedSettings unsupported_in_gateway(gatewayv1::Gateway gateway);  // all listeners
 
 }  // namespace skiff::ingress

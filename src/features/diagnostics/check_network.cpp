@@ -1,4 +1,5 @@
 // `skiff check network`: tests connectivity in a cluster and explains failures.
+#include <algorithm>
 #include <cstdio>
 
 #include "commands.hpp"
@@ -115,18 +116,20 @@ void report_ingress(const Cluster& cluster, const api::Object& ingress, CheckCou
       failure = "there is no Secret " + name + " with its certificate";
     }
   }
-  const auto controller_of = [&](std::string_view name) -> std::string_view {
-    const api::Object* known = cluster.find(cluster.ingress_classes, "", std::string(name));
-    if (known == nullptr) return "";
-    return (*known)["spec"]["controller"].as_string();
+  const auto controller_of = [&](const std::string& name) {
+    const api::Object* found = cluster.find(cluster.ingress_classes, "", name);
+    return found ? api::networkingv1::IngressClass(found->root()).spec().controller()
+                 : std::string();
   };
-  if (failure.empty() && skiff::ingress::is_builtin_ingress(ingress.root(), controller_of)) {
+  const api::networkingv1::Ingress view(ingress.root());
+  if (failure.empty() && skiff::ingress::is_builtin_ingress(view, controller_of)) {
     const auto service_of = [&](const std::string& name) {
-      const api::Object* service = cluster.find(cluster.services, ingress.ns(), name);
-      return service != nullptr ? service->root() : Value();
+      const auto found = std::ranges::find_if(cluster.services, [&](const ObjectPtr& service) {
+        return service->ns() == ingress.ns() && service->name() == name;
+      });
+      return api::Ptr<api::corev1::Service>(found == cluster.services.end() ? nullptr : *found);
     };
-    failure =
-        skiff::ingress::unsupported_with_backends(ingress.root(), service_of).rejection_message();
+    failure = skiff::ingress::unsupported_with_backends(view, service_of).rejection_message();
   }
   const std::string who = "Ingress " + ingress.key().to_string();
   tally.report(failure.empty(),

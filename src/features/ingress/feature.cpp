@@ -15,7 +15,7 @@
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/feature/builtin_objects.hpp"
-#include "skiff/ingress/support.hpp"
+#include "skiff/ingress/classes.hpp"
 #include "skiff/process/options.hpp"
 #include "skiff/wellknown/gateway_crds.hpp"
 
@@ -35,13 +35,13 @@ Result<std::pair<std::uint16_t, std::uint16_t>> parse_ingress_ports(std::string_
 }
 
 Task<Result<void>> remove_builtin_objects(client::Client* client) {
-  const client::Ref classes{"networking.k8s.io", "v1", "ingressclasses"};
-  const client::Ref ingresses{"networking.k8s.io", "v1", "ingresses"};
-  const client::Ref ingress_class = classes.at("", kIngressClass);
+  const client::Ref ingresses = client::ref_of<networkingv1::Ingress>();
+  const client::Ref ingress_class =
+      client::ref_of<networkingv1::IngressClass>().at("", kIngressClass);
   const client::Ref gateway_class = gateway_kind("gatewayclasses").at("", kGatewayClass);
   const ObjectPredicate is_builtin_class = [](const api::Object& o) {
-    return o["spec"]["controller"].as_string() == kIngressController ||
-           o["spec"]["controllerName"].as_string() == kGatewayController;
+    return networkingv1::IngressClass(o.root()).spec().controller() == kIngressController ||
+           gatewayv1::GatewayClass(o.root()).spec().controller_name() == kGatewayController;
   };
   SKIFF_CO_CHECK(co_await remove_builtin_object(client, ingress_class, is_builtin_class));
   SKIFF_CO_CHECK(co_await remove_builtin_object(client, gateway_class, is_builtin_class));
@@ -52,8 +52,8 @@ Task<Result<void>> remove_builtin_objects(client::Client* client) {
   };
   client::ListOptions one;
   one.limit = 1;
-  const std::vector<api::Document<Crd>> crds = gateway_crds();
-  for (const api::Document<Crd>& crd : crds) {
+  const std::vector<Document<Crd>> crds = gateway_crds();
+  for (const Document<Crd>& crd : crds) {
     const auto spec = crd->spec();
     const client::Ref resource{spec.group(), spec.versions()[0].name(), spec.names().plural()};
     const Result<client::List> list = co_await client->list(resource, one);

@@ -8,9 +8,9 @@
 namespace skiff::ingress {
 namespace {
 
-Result<void> load_users(const api::Object& secret, bool key_per_user, Credentials& out) {
+Result<void> load_users(corev1::Secret secret, bool key_per_user, Credentials& out) {
   std::string file = key_per_user ? "" : secret_value(secret, "auth");
-  for (const api::Member& entry : corev1::Secret(secret.root()).data().members()) {
+  for (const api::Member& entry : secret.data().members()) {
     if (key_per_user)
       file += std::string(entry.name) + ":" + secret_value(secret, entry.name) + "\n";
   }
@@ -32,7 +32,7 @@ Result<void> load_users(const api::Object& secret, bool key_per_user, Credential
 }
 
 // Without the text that may surround the certificates.
-Result<std::string> ca_bundle_of(const api::Object& secret) {
+Result<std::string> ca_bundle_of(corev1::Secret secret) {
   if (!secret_value(secret, "ca.crl").empty()) return invalid("ca.crl is not implemented");
   const auto certificates = pki::Certificate::all_from_pem(secret_value(secret, "ca.crt"));
   if (!certificates) return invalid("ca.crt is missing or invalid");
@@ -41,14 +41,14 @@ Result<std::string> ca_bundle_of(const api::Object& secret) {
   return pem;
 }
 
-Result<void> load_client_ca(const api::Object& secret, Credentials& out) {
+Result<void> load_client_ca(corev1::Secret secret, Credentials& out) {
   constexpr std::size_t kMaxCaBytes = 64 * 1024;  // each verification parses all of it
   if (secret_value(secret, "ca.crt").size() > kMaxCaBytes) return invalid("ca.crt exceeds 64 KiB");
   SKIFF_TRY(out.client_ca_pem, ca_bundle_of(secret));
   return {};
 }
 
-Result<void> load_backend_tls(const api::Object& secret, bool verify, Credentials& out) {
+Result<void> load_backend_tls(corev1::Secret secret, bool verify, Credentials& out) {
   const http::TlsIdentity identity{secret_value(secret, "tls.crt"),
                                    secret_value(secret, "tls.key")};
   if (!identity.empty()) {
@@ -64,8 +64,8 @@ Result<void> load_backend_tls(const api::Object& secret, bool verify, Credential
 
 }  // namespace
 
-std::string secret_value(const api::Object& secret, std::string_view key) {
-  auto text = base64_decode(corev1::Secret(secret.root()).data()[key]);
+std::string secret_value(corev1::Secret secret, std::string_view key) {
+  auto text = base64_decode(secret.data()[key]);
   return text ? std::move(*text) : std::string();
 }
 
@@ -74,7 +74,7 @@ Credentials load_credentials(const nginx::Annotations& annotations, const Secret
   Credentials out;
   const auto load = [&](const char* annotation, const std::string& name, const auto& read) {
     if (name.empty()) return;
-    const api::ObjectPtr secret = lookup(name);
+    const Ptr<corev1::Secret> secret = lookup(name);
     const Result<void> loaded = secret ? read(*secret) : Result<void>(invalid("not found"));
     if (loaded) return;
     problems.emplace(std::string(nginx::kPrefix) + annotation,
@@ -82,13 +82,13 @@ Credentials load_credentials(const nginx::Annotations& annotations, const Secret
   };
   if (const auto& basic = annotations.basic_auth) {
     load("auth-secret", basic->secret,
-         [&](const api::Object& secret) { return load_users(secret, basic->key_per_user, out); });
+         [&](corev1::Secret secret) { return load_users(secret, basic->key_per_user, out); });
   }
   if (const auto& client = annotations.client_auth) {
     load("auth-tls-secret", client->secret,
-         [&](const api::Object& secret) { return load_client_ca(secret, out); });
+         [&](corev1::Secret secret) { return load_client_ca(secret, out); });
   }
-  load("proxy-ssl-secret", annotations.backend.secret, [&](const api::Object& secret) {
+  load("proxy-ssl-secret", annotations.backend.secret, [&](corev1::Secret secret) {
     return load_backend_tls(secret, annotations.backend.verify, out);
   });
   return out;

@@ -7,7 +7,6 @@
 #include <string>
 
 #include "nginx/annotations.hpp"
-#include "skiff/api/object.hpp"
 
 namespace skiff::ingress {
 
@@ -20,7 +19,7 @@ struct Credentials {
 };
 
 // Returns the Secret of this name in the Ingress's namespace, or null.
-using SecretLookup = std::function<api::ObjectPtr(const std::string& name)>;
+using SecretLookup = std::function<Ptr<corev1::Secret>(const std::string& name)>;
 
 // Adds a reason to `problems`, by annotation key, for each Secret that cannot be used. The reasons
 // contain nothing of a Secret's data.
@@ -28,6 +27,6 @@ Credentials load_credentials(const nginx::Annotations& annotations, const Secret
                              std::map<std::string, std::string>& problems);
 
 // The decoded value of `key`; "" if there is none.
-std::string secret_value(const api::Object& secret, std::string_view key);
+std::string secret_value(corev1::Secret secret, std::string_view key);
 
 }  // namespace skiff::ingress

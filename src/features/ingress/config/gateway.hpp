@@ -9,7 +9,6 @@
 #include <string>
 #include <vector>
 
-#include "skiff/api/object.hpp"
 #include "skiff/base/task.hpp"
 #include "skiff/ingress/support.hpp"
 
@@ -17,15 +16,23 @@ namespace skiff::ingress {
 
 inline constexpr const char* kGatewayGroup = "gateway.networking.k8s.io";
 
+// The object that a parentRef, backendRef or certificateRef of an object in `ns` refers to.
+template <class Reference>
+NamespacedName target_of(Reference ref, const std::string& ns) {
+  return {ref.namespace_().empty() ? ns : ref.namespace_(), ref.name()};
+}
+
 // All inputs of the evaluation, with objects ordered oldest first.
 struct GatewayInputs {
-  std::vector<api::ObjectPtr> classes, gateways, grants;
-  std::vector<api::ObjectPtr> routes;  // HTTPRoutes and GRPCRoutes
-  std::function<const api::Value&(const std::string& ns)> namespace_labels;
+  std::vector<Ptr<gatewayv1::GatewayClass>> classes;
+  std::vector<Ptr<gatewayv1::Gateway>> gateways;
+  std::vector<Ptr<gatewayv1::ReferenceGrant>> grants;
+  std::vector<Ptr<GatewayRoute>> routes;
+  std::function<Ptr<corev1::Namespace>(const std::string& name)> find_namespace;
   // False for an ExternalName Service, which could bypass ReferenceGrants (CVE-2021-25740).
-  std::function<bool(const api::NamespacedName& service)> has_service;
+  std::function<bool(const NamespacedName& service)> has_service;
   // Returns the error in a Secret's certificate, or "" if it is valid.
-  std::function<std::string(const api::NamespacedName& secret)> certificate_problem;
+  std::function<std::string(const NamespacedName& secret)> certificate_problem;
 };
 
 // A status condition without timestamps.
@@ -50,17 +57,17 @@ struct GatewayResult {
 };
 
 struct ParentResult {
-  api::Value parent;  // the route's own parentRef
+  Document<gatewayv1::ParentReference> parent;  // the route's own parentRef
   Conditions conditions;
 };
 
 struct GatewayResults {
-  std::map<api::NamespacedName, GatewayResult> gateways;
+  std::map<NamespacedName, GatewayResult> gateways;
   std::map<std::string, std::vector<ParentResult>> routes;  // by route_name()
 };
 
 // "httproute/default/web" or "grpcroute/default/web".
-std::string route_name(const api::Object& route);
+std::string route_name(GatewayRoute route);
 
 // Evaluates all Gateways of skiff's classes and the routes that refer to them. Lets other
 // tasks run between objects.

@@ -2,10 +2,11 @@
 // writes their status. Use only on the event loop.
 #pragma once
 
+#include <algorithm>
 #include <vector>
 
 #include "config/gateway.hpp"
-#include "skiff/client/informer.hpp"
+#include "skiff/client/typed_informer.hpp"
 
 namespace skiff::ingress {
 
@@ -13,21 +14,52 @@ namespace skiff::ingress {
 client::Ref gateway_kind(const char* plural, const char* version = "v1");
 
 // Returns the objects oldest first, because the older object wins a conflict.
-std::vector<api::ObjectPtr> oldest_first(const client::Informer& informer);
+template <class T>
+std::vector<Ptr<T>> oldest_first(client::TypedInformer<T> informer) {
+  std::vector<Ptr<T>> out = informer.list();
+  std::ranges::stable_sort(out, {}, [](const Ptr<T>& object) -> const std::string& {
+    return object->metadata().creation_timestamp();
+  });
+  return out;
+}
+
+// Whether a change of an object may change the evaluation of Gateways. Either may be null.
+template <class T>
+bool affects_gateways(const Ptr<T>& before, const Ptr<T>& now) {
+  return !before || !now || before->spec() != now->spec() || before->labels() != now->labels() ||
+         before->deleting() != now->deleting();
+}
 
 struct GatewayInformers {
-  client::Informer& classes;
-  client::Informer& gateways;
-  client::Informer& routes;
-  client::Informer& grpc_routes;  // never syncs if older CRDs from another source are installed
-  client::Informer& grants;
-  client::Informer& namespaces;
-  client::Informer& services;
+  client::TypedInformer<gatewayv1::GatewayClass> classes;
+  client::TypedInformer<gatewayv1::Gateway> gateways;
+  client::TypedInformer<GatewayRoute> http_routes;
+  // Never syncs if older CRDs from another source are installed.
+  client::TypedInformer<GatewayRoute> grpc_routes;
+  client::TypedInformer<gatewayv1::ReferenceGrant> grants;
+  client::TypedInformer<corev1::Namespace> namespaces;
+  client::TypedInformer<corev1::Service> services;
 
-  // Gets the Gateway API informers from `own`, which may start later than the other informers, and
-  // `grpc_routes` from `optional`, which nothing may wait for.
-  static GatewayInformers get(client::InformerFactory& own, client::InformerFactory& optional,
-                              client::Informer& namespaces, client::Informer& services);
+  // Where each informer comes from, so that they can start at different times.
+  struct Factories {
+    client::InformerFactory& gateways;
+    client::InformerFactory& grpc_routes;
+    client::InformerFactory& other_gateway_kinds;
+    client::InformerFactory& namespaces;
+    client::InformerFactory& services;
+  };
+  explicit GatewayInformers(const Factories& from);
+
+  // Adds `handler`, which takes Ptrs of any kind, to the informers of the Gateway API.
+  template <class Handler>
+  void add_gateway_api_handler(const Handler& handler) const {
+    classes.add_handler(handler);
+    gateways.add_handler(handler);
+    http_routes.add_handler(handler);
+    grpc_routes.add_handler(handler);
+    grants.add_handler(handler);
+  }
+
   // Returns the current cache contents, valid as long as the informers. Treats all certificates as
   // valid.
   GatewayInputs world() const;

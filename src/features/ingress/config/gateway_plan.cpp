@@ -12,50 +12,48 @@
 namespace skiff::ingress {
 namespace {
 
-using api::ObjectPtr;
-
 struct Listener {
-  const api::Object* gateway = nullptr;
-  const Value* spec = nullptr;
+  gatewayv1::Gateway gateway;
+  gatewayv1::Listener spec;
   std::uint16_t port = 0;  // on the node
   bool tls = false;
   std::optional<api::LabelSelector> namespaces;  // of allowedRoutes, if it is valid
   std::set<std::string> routes;                  // attached ones
-  const api::Object* last_route = nullptr;       // that a parentRef has named
+  const Value* last_route = nullptr;             // that a parentRef has named
   bool allows_last_route = false, hosts_last_route = false;
   bool serves = false;
   bool refuses = false;  // its port is open, and its routes answer 403
   ListenerResult verdict;
 
-  const std::string& host() const { return (*spec)["hostname"].as_string(); }
+  const std::string& host() const { return spec.hostname(); }
 };
 
-bool is_kind(const Value& ref, std::string_view group, std::string_view kind) {
-  const Value& g = ref["group"];
-  const Value& k = ref["kind"];
-  return (g.is_null() || g.as_string() == group) && (k.is_null() || k.as_string() == kind);
+// An absent group or kind matches.
+template <class Reference>
+bool is_kind(Reference ref, std::string_view group, std::string_view kind) {
+  return (!ref.has_group() || ref.group() == group) && (!ref.has_kind() || ref.kind() == kind);
 }
 
-Activity::View activity_of(const api::Object& object, std::string_view resource) {
+Activity::View activity_of(api::ObjectView object, std::string_view resource) {
   return {"rules", resource, object.ns(), object.name(), object.uid()};
 }
 
 // About the memory of an HTTPRoute's routes for one host on one listener, in bytes.
-std::size_t size_per_host(const api::Object& route) {
+std::size_t size_per_host(GatewayRoute route) {
   std::size_t bytes = 0;
-  for (const Value& rule : route["spec"]["rules"].items()) {
-    const std::size_t each =
-        kRouteBytes + rule["filters"].footprint() + rule["backendRefs"].footprint() / 2;
-    bytes +=
-        rule["matches"].footprint() / 2 + std::max<std::size_t>(rule["matches"].size(), 1) * each;
+  for (const auto rule : route.spec().rules()) {
+    const std::size_t each = kRouteBytes + rule.filters().json().footprint() +
+                             rule.backend_refs().json().footprint() / 2;
+    bytes += rule.matches().json().footprint() / 2 +
+             std::max<std::size_t>(rule.matches().size(), 1) * each;
   }
   return bytes;
 }
 
 // The proxy compiles a pattern once, however many listeners and hosts share it.
-std::vector<std::string> patterns_of_route(const api::Object& object) {
+std::vector<std::string> patterns_of_route(GatewayRoute object) {
   std::vector<std::string> out;
-  const auto no_backend = [](const Value&) { return false; };
+  const auto no_backend = [](gatewayv1::BackendObjectReference) { return false; };
   for (Route& route : routes_of(object, {""}, 0, no_backend)) {
     if (route.pattern) out.push_back(std::move(route.path));
     for (Fields* fields : {&route.header_patterns, &route.query_patterns}) {
@@ -72,18 +70,18 @@ class Planner {
   Task<GatewayPlan> run() {
     constexpr std::size_t kGrantsPerTurn = 256;
     for (std::size_t i = 0; i < world_.grants.size(); ++i) {
-      index_grant(*world_.grants[i]);
+      index_grant(world_.grants[i]);
       if ((i + 1) % kGrantsPerTurn == 0) co_await yield();
     }
-    for (const ObjectPtr& gateway : world_.gateways) {
+    for (const auto& gateway : world_.gateways) {
       if (gateway->deleting() || !is_ours(*gateway)) continue;
       isolate(activity_of(*gateway, "gateway.networking.k8s.io/v1/gateways"),
               [&] { add_gateway(*gateway); });
       co_await yield();
     }
-    for (const ObjectPtr& route : world_.routes) {
+    for (const auto& route : world_.routes) {
       if (route->deleting()) continue;
-      co_await add_route(route.get());
+      co_await add_route(*route);
       co_await yield();
     }
     for (auto& [gateway, listeners] : listeners_) {
@@ -96,17 +94,17 @@ class Planner {
   }
 
  private:
-  bool is_ours(const api::Object& gateway) const {
-    const std::string& name = gateway["spec"]["gatewayClassName"].as_string();
-    return std::ranges::any_of(world_.classes, [&](const ObjectPtr& c) {
-      return c->name() == name && (*c)["spec"]["controllerName"].as_string() == kGatewayController;
+  bool is_ours(gatewayv1::Gateway gateway) const {
+    const std::string& name = gateway.spec().gateway_class_name();
+    return std::ranges::any_of(world_.classes, [&](const auto& c) {
+      return c->name() == name && c->spec().controller_name() == kGatewayController;
     });
   }
 
-  void index_grant(const api::Object& grant) {
-    for (const auto target : gatewayv1::ReferenceGrant(grant.root()).spec().to()) {
-      auto& grants = grants_[{grant.ns(), target.name()}];
-      if (grants.empty() || grants.back() != &grant) grants.push_back(&grant);
+  void index_grant(const Ptr<gatewayv1::ReferenceGrant>& grant) {
+    for (const auto target : grant->spec().to()) {
+      auto& grants = grants_[{grant->ns(), target.name()}];
+      if (grants.empty() || grants.back() != grant) grants.push_back(grant);
     }
   }
 
@@ -127,20 +125,19 @@ class Planner {
     const auto [known, added] =
         granted_.try_emplace({std::string(kind), from, std::string(to_kind), to}, false);
     if (!added) return known->second;
-    return known->second = std::ranges::any_of(grants->second, [&](const api::Object* grant) {
-             return grants_reference(gatewayv1::ReferenceGrant(grant->root()),
-                                     {group, kind, from, ""}, {to_group, to_kind, to.ns, to.name});
+    return known->second = std::ranges::any_of(grants->second, [&](const auto& grant) {
+             return grants_reference(*grant, {group, kind, from, ""},
+                                     {to_group, to_kind, to.ns, to.name});
            });
   }
 
-  void add_gateway(const api::Object& gateway) {
+  void add_gateway(gatewayv1::Gateway gateway) {
     bool any = false, all = true;
-    for (const Value& spec : gateway["spec"]["listeners"].items()) {
-      Listener& l = listeners_[gateway.key()].emplace_back();
-      l.gateway = &gateway;
-      l.spec = &spec;
-      l.verdict.name = spec["name"].as_string();
-      auto selector = api::LabelSelector::from(spec["allowedRoutes"]["namespaces"]["selector"]);
+    for (const auto spec : gateway.spec().listeners()) {
+      Listener& l = listeners_[gateway.key()].emplace_back(Listener{gateway, spec});
+      l.verdict.name = spec.name();
+      auto selector =
+          api::LabelSelector::from(spec.allowed_routes().namespaces().selector().json());
       if (selector) l.namespaces = std::move(*selector);
       evaluate_listener(l);
       any = any || l.serves;
@@ -155,15 +152,14 @@ class Planner {
   }
 
   void evaluate_listener(Listener& l) {
-    const Value& spec = *l.spec;
-    const std::string& protocol = spec["protocol"].as_string();
-    const std::int64_t port = spec["port"].as_int();
+    const std::string& protocol = l.spec.protocol();
+    const std::int64_t port = l.spec.port();
     l.tls = protocol == "HTTPS";
     l.port = port == 80 ? web_.http : port == 443 ? web_.https : static_cast<std::uint16_t>(port);
     Condition accepted{"Accepted", true, "Accepted", "The listener is accepted"};
     if (protocol != "HTTP" && !l.tls) {
       accepted = {"Accepted", false, "UnsupportedProtocol", "Only HTTP and HTTPS are supported"};
-    } else if (l.tls && spec["tls"]["mode"].as_string_or("Terminate") != "Terminate") {
+    } else if (l.tls && !l.spec.tls().mode().empty() && l.spec.tls().mode() != "Terminate") {
       accepted = {"Accepted", false, "UnsupportedValue", "Only TLS mode Terminate is supported"};
     }
     const Condition refs = evaluate_references(l);
@@ -174,8 +170,7 @@ class Planner {
                   "The port is in use with a different protocol"};
     l.serves = accepted.good && refs.good;
     if (l.serves) plan_.ports.emplace(l.port, l.tls);
-    const std::string rejection =
-        unsupported_in_listener(l.gateway->root(), spec).rejection_message();
+    const std::string rejection = unsupported_in_listener(l.gateway, l.spec).rejection_message();
     if (l.serves && !rejection.empty()) {
       accepted = {"Accepted", false, "UnsupportedValue", rejection};
       refuse_listener(l);
@@ -195,20 +190,21 @@ class Planner {
     l.refuses = true;
     if (l.host().empty()) return;
     Route& rest = plan_.routes.emplace_back();
-    rest.name = "gateway/" + l.gateway->key().to_string();
+    rest.name = "gateway/" + l.gateway.key().to_string();
     rest.ports = {l.port};
     rest.host = l.host();
     rest.deep = rest.refused = true;
   }
 
   Condition evaluate_references(Listener& l) {
-    const Value& kinds = (*l.spec)["allowedRoutes"]["kinds"];
+    const auto kinds = l.spec.allowed_routes().kinds();
     Condition out{"ResolvedRefs", true, "ResolvedRefs", "All references are resolved"};
     const std::vector<std::string> supported = {"HTTPRoute", "GRPCRoute"};
     if (kinds.empty()) l.verdict.kinds = supported;
-    for (const Value& kind : kinds.items()) {
-      const std::string& name = kind["kind"].as_string();
-      if (!is_kind(kind, kGatewayGroup, name) || std::ranges::count(supported, name) == 0) {
+    for (const auto kind : kinds) {
+      const std::string& name = kind.kind();
+      if ((kind.has_group() && kind.group() != kGatewayGroup) ||
+          std::ranges::count(supported, name) == 0) {
         out = {"ResolvedRefs", false, "InvalidRouteKinds",
                "Only HTTPRoute and GRPCRoute are supported"};
       } else if (std::ranges::count(l.verdict.kinds, name) == 0) {
@@ -216,14 +212,13 @@ class Planner {
       }
     }
     if (!l.tls) return out;
-    for (const Value& ref : (*l.spec)["tls"]["certificateRefs"].items()) {
-      const std::string& ns = ref["namespace"].as_string();
-      const NamespacedName secret{ns.empty() ? l.gateway->ns() : ns, ref["name"].as_string()};
+    for (const auto ref : l.spec.tls().certificate_refs()) {
+      const NamespacedName secret = target_of(ref, l.gateway.ns());
       if (!is_kind(ref, "", "Secret")) {
         return {"ResolvedRefs", false, "InvalidCertificateRef",
                 "A certificateRef must refer to a Secret"};
       }
-      if (!granted(kGatewayGroup, "Gateway", l.gateway->ns(), "", "Secret", secret)) {
+      if (!granted(kGatewayGroup, "Gateway", l.gateway.ns(), "", "Secret", secret)) {
         return {"ResolvedRefs", false, "RefNotPermitted",
                 "No ReferenceGrant in " + secret.ns + " allows the Secret " + secret.name};
       }
@@ -236,20 +231,19 @@ class Planner {
       if (!l.host().empty()) use.hosts = {l.host()};
       plan_.certificates.push_back({l.port, std::move(use)});
     }
-    if ((*l.spec)["tls"]["certificateRefs"].empty()) {
+    if (l.spec.tls().certificate_refs().empty()) {
       return {"ResolvedRefs", false, "InvalidCertificateRef", "HTTPS needs a certificateRef"};
     }
     return out;
   }
 
-  bool allows_route(const Listener& l, const api::Object& route) const {
-    const Value& from = (*l.spec)["allowedRoutes"]["namespaces"];
-    const std::string_view which = from["from"].as_string_or("Same");
-    if (std::ranges::count(l.verdict.kinds, route["kind"].as_string()) == 0) return false;
-    if (which == "All") return true;
-    if (which == "Same") return route.ns() == l.gateway->ns();
-    return which == "Selector" && l.namespaces &&
-           l.namespaces->matches(world_.namespace_labels(route.ns()));
+  bool allows_route(const Listener& l, GatewayRoute route) const {
+    const std::string& from = l.spec.allowed_routes().namespaces().from();
+    if (std::ranges::count(l.verdict.kinds, route.kind()) == 0) return false;
+    if (from == "All") return true;
+    if (from.empty() || from == "Same") return route.ns() == l.gateway.ns();
+    return from == "Selector" && l.namespaces &&
+           l.namespaces->matches(world_.find_namespace(route.ns())->labels().json());
   }
 
   // The listeners that a route is attached to, each once, with the hosts that it serves there.
@@ -262,35 +256,35 @@ class Planner {
     std::string excess;  // why the route is not served
   };
 
-  Task<void> add_route(const api::Object* route) {
-    const std::string resource = "gateway.networking.k8s.io/v1/" + lower(route->kind()) + "s";
-    const Activity::View view = activity_of(*route, resource);
+  Task<void> add_route(GatewayRoute route) {
+    const std::string resource = "gateway.networking.k8s.io/v1/" + lower(route.kind()) + "s";
+    const Activity::View view = activity_of(route, resource);
     AttachedRoute attached;
-    if (!isolate(view, [&] { attached = attach_route(*route); })) co_return;
+    if (!isolate(view, [&] { attached = attach_route(route); })) co_return;
     for (std::string& pattern : attached.patterns) {
       const Activity activity(view.operation, view.ns, view.name, view.resource, view.uid);
       api::RegexVerdict verdict;
-      if (pattern_budget_.has_left(route->ns())) {
+      if (pattern_budget_.has_left(route.ns())) {
         auto checking = api::check_regex_offloading(std::move(pattern), api::RegexUse::route);
         verdict = co_await std::move(checking);
       }
-      if (pattern_budget_.spend(route->ns(), [&] { return verdict.cost; })) continue;
+      if (pattern_budget_.spend(route.ns(), [&] { return verdict.cost; })) continue;
       attached.excess = "The regular expressions of the namespace's routes are too expensive";
       break;
     }
-    isolate(view, [&] { serve_route(*route, std::move(attached)); });
+    isolate(view, [&] { serve_route(route, std::move(attached)); });
   }
 
-  AttachedRoute attach_route(const api::Object& route) {
+  AttachedRoute attach_route(GatewayRoute route) {
     const Condition refs = evaluate_backends(route);
     AttachedRoute out;
     auto& [attachments, parents, patterns, excess] = out;
-    for (const Value& parent : route["spec"]["parentRefs"].items()) {
+    for (const auto parent : route.spec().parent_refs()) {
       if (!is_kind(parent, kGatewayGroup, "Gateway")) continue;
-      const std::string& ns = parent["namespace"].as_string();
-      const NamespacedName key{ns.empty() ? route.ns() : ns, parent["name"].as_string()};
+      const NamespacedName key = target_of(parent, route.ns());
       if (!plan_.verdicts.gateways.contains(key)) continue;
-      parents.push_back({parent, {attach(route, parent, listeners_[key], attachments), refs}});
+      parents.push_back(
+          {Document(parent), {attach(route, parent, listeners_[key], attachments), refs}});
     }
     std::size_t hosts = 0;
     for (const auto& attachment : attachments) hosts += attachment.second.size();
@@ -302,14 +296,16 @@ class Planner {
     return out;
   }
 
-  void serve_route(const api::Object& route, AttachedRoute attached) {
+  void serve_route(GatewayRoute route, AttachedRoute attached) {
     auto& [attachments, parents, patterns, excess] = attached;
     if (!excess.empty()) attachments.clear();
     for (ParentResult& parent : parents) {
       if (excess.empty() || !parent.conditions.front().good) continue;
       parent.conditions.front() = {"Accepted", false, "UnsupportedValue", excess};
     }
-    const auto usable = [&](const Value& b) { return backend_problem(route, b).good; };
+    const auto usable = [&](gatewayv1::BackendObjectReference b) {
+      return backend_problem(route, b).good;
+    };
     for (const auto& [l, names] : attachments) {
       l->routes.insert(route_name(route));
       if (!l->serves && !l->refuses) continue;
@@ -321,18 +317,16 @@ class Planner {
     if (!parents.empty()) plan_.verdicts.routes[route_name(route)] = std::move(parents);
   }
 
-  Condition attach(const api::Object& route, const Value& parent, std::vector<Listener>& listeners,
-                   Attachments& attachments) {
+  Condition attach(GatewayRoute route, gatewayv1::ParentReference parent,
+                   std::vector<Listener>& listeners, Attachments& attachments) {
     bool named = false, allowed = false, hosted = false;
     for (Listener& l : listeners) {
-      const Value& section = parent["sectionName"];
-      const Value& port = parent["port"];
-      if ((!section.is_null() && section.as_string() != l.verdict.name) ||
-          (!port.is_null() && port.as_int() != (*l.spec)["port"].as_int())) {
+      if ((parent.has_section_name() && parent.section_name() != l.spec.name()) ||
+          (parent.has_port() && parent.port() != l.spec.port())) {
         continue;
       }
       named = true;
-      if (std::exchange(l.last_route, &route) != &route) {
+      if (std::exchange(l.last_route, &route.json()) != &route.json()) {
         l.allows_last_route = allows_route(l, route);
         std::vector<std::string> hosts;
         if (l.allows_last_route) hosts = hosts_of(l, route);
@@ -351,24 +345,22 @@ class Planner {
             "No listener matches the route's hostnames"};
   }
 
-  static std::vector<std::string> hosts_of(const Listener& l, const api::Object& route) {
-    const Value& own = route["spec"]["hostnames"];
+  static std::vector<std::string> hosts_of(const Listener& l, GatewayRoute route) {
+    const auto own = route.spec().hostnames();
     if (own.empty()) return {l.host()};
     std::vector<std::string> hosts;
-    for (const Value& host : own.items()) {
-      if (auto common = common_host(l.host(), host.as_string()))
-        hosts.push_back(std::move(*common));
+    for (const std::string& host : own) {
+      if (auto common = common_host(l.host(), host)) hosts.push_back(std::move(*common));
     }
     return hosts;
   }
 
-  Condition backend_problem(const api::Object& route, const Value& backend) const {
-    const std::string& ns = backend["namespace"].as_string();
-    const NamespacedName service{ns.empty() ? route.ns() : ns, backend["name"].as_string()};
+  Condition backend_problem(GatewayRoute route, gatewayv1::BackendObjectReference backend) const {
+    const NamespacedName service = target_of(backend, route.ns());
     if (!is_kind(backend, "", "Service")) {
       return {"ResolvedRefs", false, "InvalidKind", "A backendRef must refer to a Service"};
     }
-    if (!granted(kGatewayGroup, route["kind"].as_string(), route.ns(), "", "Service", service)) {
+    if (!granted(kGatewayGroup, route.kind(), route.ns(), "", "Service", service)) {
       return {"ResolvedRefs", false, "RefNotPermitted",
               "No ReferenceGrant in " + service.ns + " allows the Service " + service.name};
     }
@@ -380,17 +372,18 @@ class Planner {
     return {"ResolvedRefs", true, "ResolvedRefs", "All references are resolved"};
   }
 
-  Condition evaluate_backends(const api::Object& route) const {
-    const std::string rejection = unsupported_in_http_route(route.root()).rejection_message();
+  Condition evaluate_backends(GatewayRoute route) const {
+    const std::string rejection = unsupported_in_http_route(route).rejection_message();
     if (!rejection.empty()) return {"ResolvedRefs", false, "InvalidKind", rejection};
-    for (const Value& rule : route["spec"]["rules"].items()) {
-      for (const Value& backend : rule["backendRefs"].items()) {
-        Condition verdict = backend_problem(route, backend);
+    for (const auto rule : route.spec().rules()) {
+      for (const auto backend : rule.backend_refs()) {
+        Condition verdict =
+            backend_problem(route, gatewayv1::BackendObjectReference(backend.json()));
         if (!verdict.good) return verdict;
       }
-      for (const Value& filter : rule["filters"].items()) {
-        if (filter["type"].as_string() != "RequestMirror") continue;
-        Condition verdict = backend_problem(route, filter["requestMirror"]["backendRef"]);
+      for (const auto filter : rule.filters()) {
+        if (filter.type() != "RequestMirror") continue;
+        Condition verdict = backend_problem(route, filter.request_mirror().backend_ref());
         if (!verdict.good) return verdict;
       }
     }
@@ -399,8 +392,8 @@ class Planner {
 
   const GatewayInputs& world_;
   const WebPorts& web_;
-  std::map<NamespacedName, std::vector<Listener>> listeners_;         // by Gateway
-  std::map<NamespacedName, std::vector<const api::Object*>> grants_;  // by target
+  std::map<NamespacedName, std::vector<Listener>> listeners_;                     // by Gateway
+  std::map<NamespacedName, std::vector<Ptr<gatewayv1::ReferenceGrant>>> grants_;  // by target
   // By the kind and namespace that refer, and the kind and name of the target.
   mutable std::map<std::tuple<std::string, std::string, std::string, NamespacedName>, bool>
       granted_;

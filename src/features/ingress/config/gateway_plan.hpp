@@ -25,10 +25,11 @@ Task<GatewayPlan> plan_gateways(GatewayInputs world, WebPorts web);
 // host.
 std::optional<std::string> common_host(const std::string& listener, const std::string& route);
 
+using IsUsableBackend = std::function<bool(gatewayv1::BackendObjectReference)>;
+
 // Routes of one HTTPRoute or GRPCRoute, for every host of `hosts` on `port`. A backend that cannot
 // be used gets its share of the requests and answers 500, as the API has it.
-std::vector<Route> routes_of(const api::Object& object, const std::vector<std::string>& hosts,
-                             std::uint16_t port,
-                             const std::function<bool(const Value& backend)>& usable);
+std::vector<Route> routes_of(GatewayRoute object, const std::vector<std::string>& hosts,
+                             std::uint16_t port, const IsUsableBackend& usable);
 
 }  // namespace skiff::ingress

@@ -10,114 +10,100 @@
 namespace skiff::ingress {
 namespace {
 
-Fields fields_of(const Value& list) {
-  Fields out;
-  for (const Value& f : list.items()) {
-    out.emplace_back(f["name"].as_string(), f["value"].as_string());
+void add_changes(gatewayv1::HTTPHeaderFilter filter, HeaderChanges& changes) {
+  for (const auto header : filter.set()) changes.set.emplace_back(header.name(), header.value());
+  for (const auto header : filter.add()) changes.add.emplace_back(header.name(), header.value());
+  for (const std::string& name : filter.remove()) changes.remove.push_back(name);
+}
+
+void add_header_changes(gatewayv1::RouteFilter filter, HeaderChanges& request,
+                        HeaderChanges& response) {
+  if (filter.type() == "RequestHeaderModifier") {
+    add_changes(filter.request_header_modifier(), request);
+  } else if (filter.type() == "ResponseHeaderModifier") {
+    add_changes(filter.response_header_modifier(), response);
   }
-  return out;
 }
 
-void add_changes(const Value& modifier, HeaderChanges& changes) {
-  std::ranges::move(fields_of(modifier["set"]), std::back_inserter(changes.set));
-  std::ranges::move(fields_of(modifier["add"]), std::back_inserter(changes.add));
-  for (const Value& name : modifier["remove"].items()) changes.remove.push_back(name.as_string());
-}
-
-std::optional<PathChange> path_of(const Value& path) {
-  const std::string& type = path["type"].as_string();
-  if (type == "ReplaceFullPath") return PathChange{false, path["replaceFullPath"].as_string()};
-  if (type == "ReplacePrefixMatch") return PathChange{true, path["replacePrefixMatch"].as_string()};
+std::optional<PathChange> path_of(gatewayv1::HTTPPathModifier path) {
+  if (path.type() == "ReplaceFullPath") return PathChange{false, path.replace_full_path()};
+  if (path.type() == "ReplacePrefixMatch") return PathChange{true, path.replace_prefix_match()};
   return std::nullopt;
 }
 
-Redirect redirect_of(const Value& filter) {
-  Redirect out;
-  out.scheme = filter["scheme"].as_string();
-  out.host = filter["hostname"].as_string();
-  out.port = static_cast<std::uint16_t>(filter["port"].as_int());
-  out.path = path_of(filter["path"]);
-  out.status = static_cast<int>(filter["statusCode"].as_int(302));
+Redirect redirect_of(gatewayv1::HTTPRequestRedirectFilter filter) {
+  Redirect out{filter.scheme(), filter.hostname(), static_cast<std::uint16_t>(filter.port()),
+               path_of(filter.path())};
+  if (filter.has_status_code()) out.status = static_cast<int>(filter.status_code());
   return out;
 }
 
-Mirror mirror_of(const Value& filter, const std::string& ns) {
-  Mirror out;
-  const Value& backend = filter["backendRef"];
-  const std::string& other = backend["namespace"].as_string();
-  const PoolSource pool{{other.empty() ? ns : other, backend["name"].as_string()},
-                        std::to_string(backend["port"].as_int())};
-  out.pool = pool.name();
-  if (const Value& percent = filter["percent"]; !percent.is_null()) {
-    out.part = static_cast<std::uint32_t>(percent.as_int());
+std::string backend_pool(gatewayv1::BackendObjectReference backend, const std::string& ns) {
+  return PoolSource{target_of(backend, ns), std::to_string(backend.port())}.name();
+}
+
+Mirror mirror_of(gatewayv1::HTTPRequestMirrorFilter filter, const std::string& ns) {
+  Mirror out{backend_pool(filter.backend_ref(), ns)};
+  if (filter.has_percent()) {
+    out.part = static_cast<std::uint32_t>(filter.percent());
     out.whole = 100;
   }
-  if (const Value& fraction = filter["fraction"]; !fraction.is_null()) {
-    out.part = static_cast<std::uint32_t>(fraction["numerator"].as_int());
-    out.whole = static_cast<std::uint32_t>(fraction["denominator"].as_int(100));
+  if (const auto fraction = filter.fraction(); fraction.is_set()) {
+    out.part = static_cast<std::uint32_t>(fraction.numerator());
+    out.whole =
+        fraction.has_denominator() ? static_cast<std::uint32_t>(fraction.denominator()) : 100;
   }
   return out;
 }
 
-void apply_filters(const Value& filters, const std::string& ns, Route& route,
-                   const std::function<bool(const Value& backend)>& usable) {
-  for (const Value& filter : filters.items()) {
-    const std::string& type = filter["type"].as_string();
-    if (type == "RequestHeaderModifier") {
-      add_changes(filter["requestHeaderModifier"], route.request);
-    } else if (type == "ResponseHeaderModifier") {
-      add_changes(filter["responseHeaderModifier"], route.response);
-    } else if (type == "RequestRedirect") {
-      route.redirect = redirect_of(filter["requestRedirect"]);
-    } else if (type == "URLRewrite") {
-      route.rewrite = path_of(filter["urlRewrite"]["path"]);
-      route.new_host = filter["urlRewrite"]["hostname"].as_string();
-    } else if (type == "RequestMirror" && usable(filter["requestMirror"]["backendRef"])) {
-      route.mirrors.push_back(mirror_of(filter["requestMirror"], ns));
+void apply_filters(ListView<gatewayv1::RouteFilter> filters, const std::string& ns, Route& route,
+                   const IsUsableBackend& usable) {
+  for (const auto filter : filters) {
+    add_header_changes(filter, route.request, route.response);
+    if (filter.type() == "RequestRedirect") {
+      route.redirect = redirect_of(filter.request_redirect());
+    } else if (filter.type() == "URLRewrite") {
+      route.rewrite = path_of(filter.url_rewrite().path());
+      route.new_host = filter.url_rewrite().hostname();
+    } else if (filter.type() == "RequestMirror" && usable(filter.request_mirror().backend_ref())) {
+      route.mirrors.push_back(mirror_of(filter.request_mirror(), ns));
     }
   }
 }
 
-WeightedBackend backend_of(const Value& backend, const std::string& route_ns) {
-  const std::string& ns = backend["namespace"].as_string();
-  const PoolSource pool{{ns.empty() ? route_ns : ns, backend["name"].as_string()},
-                        std::to_string(backend["port"].as_int())};
-  WeightedBackend share;
-  share.pool = pool.name();
-  for (const Value& filter : backend["filters"].items()) {
-    const std::string& type = filter["type"].as_string();
-    if (type == "RequestHeaderModifier")
-      add_changes(filter["requestHeaderModifier"], share.request);
-    if (type == "ResponseHeaderModifier") {
-      add_changes(filter["responseHeaderModifier"], share.response);
-    }
-  }
-  return share;
+WeightedBackend backend_of(gatewayv1::BackendRef backend, const std::string& ns,
+                           const IsUsableBackend& usable) {
+  const gatewayv1::BackendObjectReference target(backend.json());
+  WeightedBackend out;
+  if (usable(target)) out.pool = backend_pool(target, ns);
+  if (backend.has_weight()) out.weight = static_cast<std::uint32_t>(backend.weight());
+  for (const auto filter : backend.filters()) add_header_changes(filter, out.request, out.response);
+  return out;
 }
 
 // Exact ones and regular expressions, names in lower case where case does not matter.
-void add_matches(const Value& list, bool any_case, Fields& exact, Fields& patterns) {
-  for (const Value& f : list.items()) {
-    const std::string& name = f["name"].as_string();
-    Fields& to = f["type"].as_string() == "RegularExpression" ? patterns : exact;
-    to.emplace_back(any_case ? lower(name) : name, f["value"].as_string());
+void add_matches(ListView<gatewayv1::NameValueMatch> matches, bool any_case, Fields& exact,
+                 Fields& patterns) {
+  for (const auto match : matches) {
+    Fields& to = match.type() == "RegularExpression" ? patterns : exact;
+    to.emplace_back(any_case ? lower(match.name()) : match.name(), match.value());
   }
 }
 
-void apply_match(const Value& match, Route& route) {
-  route.exact = match["path"]["type"].as_string() == "Exact";
-  route.pattern = match["path"]["type"].as_string() == "RegularExpression";
-  if (const Value& path = match["path"]["value"]; path.is_string()) route.path = path.as_string();
-  route.method = match["method"].as_string();
-  add_matches(match["headers"], true, route.headers, route.header_patterns);
-  add_matches(match["queryParams"], false, route.query, route.query_patterns);
+void apply_match(gatewayv1::HTTPRouteMatch match, Route& route) {
+  route.exact = match.path().type() == "Exact";
+  route.pattern = match.path().type() == "RegularExpression";
+  if (match.path().has_value()) route.path = match.path().value();
+  route.method = match.method();
+  add_matches(match.headers(), true, route.headers, route.header_patterns);
+  add_matches(match.query_params(), false, route.query, route.query_patterns);
 }
 
 // A gRPC call is a request for "/SERVICE/METHOD". The longest service takes precedence, then the
 // longest method.
 void apply_grpc_match(gatewayv1::GRPCRouteMatch match, Route& route) {
   constexpr std::size_t kMaxMethodLength = 1024;
-  add_matches(match.headers().json(), true, route.headers, route.header_patterns);
+  add_matches(match.headers(), true, route.headers, route.header_patterns);
   const std::string &service = match.method().service(), &method = match.method().method();
   route.specificity =
       static_cast<std::uint32_t>(service.size() * (kMaxMethodLength + 1) + method.size());
@@ -138,10 +124,10 @@ void apply_grpc_match(gatewayv1::GRPCRouteMatch match, Route& route) {
   route.path = "/" + segment(service) + "/" + segment(method);
 }
 
-std::uint32_t timeout_of(const Value& timeouts) {
+std::uint32_t timeout_of(gatewayv1::HTTPRouteTimeouts timeouts) {
   // That of one try is never the longer of the two.
-  auto limit = api::parse_go_duration(timeouts["backendRequest"].as_string());
-  const auto whole = api::parse_go_duration(timeouts["request"].as_string());
+  auto limit = api::parse_go_duration(timeouts.backend_request());
+  const auto whole = api::parse_go_duration(timeouts.request());
   if (whole && (!limit || limit->count() == 0)) limit = whole;
   if (!limit) return 0;
   // The Gateway API defines zero as no timeout, or else the longest possible one: 49 days here.
@@ -152,40 +138,35 @@ std::uint32_t timeout_of(const Value& timeouts) {
 
 }  // namespace
 
-std::string route_name(const api::Object& route) {
-  return lower(route["kind"].as_string()) + "/" + route.key().to_string();
+std::string route_name(GatewayRoute route) {
+  return lower(route.kind()) + "/" + route.key().to_string();
 }
 
-std::vector<Route> routes_of(const api::Object& object, const std::vector<std::string>& hosts,
-                             std::uint16_t port,
-                             const std::function<bool(const Value& backend)>& usable) {
+std::vector<Route> routes_of(GatewayRoute object, const std::vector<std::string>& hosts,
+                             std::uint16_t port, const IsUsableBackend& usable) {
   std::vector<Route> out;
-  for (const Value& rule : object["spec"]["rules"].items()) {
+  for (const auto rule : object.spec().rules()) {
     Route base;
     base.name = route_name(object);
     base.ports = {port};
     base.deep = true;
     base.refused = !unsupported_in_route_rule(rule).restricting.empty();
-    base.timeout = timeout_of(rule["timeouts"]);
-    apply_filters(rule["filters"], object.ns(), base, usable);
-    for (const Value& backend : rule["backendRefs"].items()) {
-      WeightedBackend share = backend_of(backend, object.ns());
-      if (!usable(backend)) share.pool.clear();
-      share.weight = static_cast<std::uint32_t>(backend["weight"].as_int(1));
-      base.shares.push_back(std::move(share));
+    base.timeout = timeout_of(rule.timeouts());
+    apply_filters(rule.filters(), object.ns(), base, usable);
+    for (const auto backend : rule.backend_refs()) {
+      base.shares.push_back(backend_of(backend, object.ns(), usable));
     }
-    std::vector<Value> matches(rule["matches"].items().begin(), rule["matches"].items().end());
-    if (matches.empty()) matches.emplace_back();
+    // A rule without matches has one that is unset, and applies to all requests.
+    const std::size_t matches = std::max<std::size_t>(rule.matches().size(), 1);
     for (const std::string& host : hosts) {
-      for (const Value& match : matches) {
-        Route route = base;
+      for (std::size_t i = 0; i < matches; ++i) {
+        Route& route = out.emplace_back(base);
         route.host = host;
-        if (object["kind"].as_string() == "GRPCRoute") {
-          apply_grpc_match(gatewayv1::GRPCRouteMatch(match), route);
+        if (object.kind() == "GRPCRoute") {
+          apply_grpc_match(gatewayv1::GRPCRouteMatch(rule.matches()[i].json()), route);
         } else {
-          apply_match(match, route);
+          apply_match(rule.matches()[i], route);
         }
-        out.push_back(std::move(route));
       }
     }
   }

@@ -18,14 +18,14 @@ constexpr std::uint32_t kNginxReadTimeoutSeconds = 60;
 constexpr int kPermanentRedirect = 308;
 
 struct ParsedIngress {
-  explicit ParsedIngress(api::ObjectPtr ingress)
+  explicit ParsedIngress(Ptr<networkingv1::Ingress> ingress)
       : object(std::move(ingress)),
         name("ingress/" + object->key().to_string()),
-        spec(networkingv1::Ingress(object->root()).spec()),
-        nginx(nginx::parse_annotations(object->root())),
-        unsupported(unsupported_in_ingress(object->root())) {}
+        spec(object->spec()),
+        nginx(nginx::parse_annotations(*object)),
+        unsupported(unsupported_in_ingress(*object)) {}
 
-  api::ObjectPtr object;
+  Ptr<networkingv1::Ingress> object;
   std::string name;
   networkingv1::IngressSpec spec;
   nginx::Annotations nginx;
@@ -43,9 +43,10 @@ std::string pool_of(networkingv1::IngressBackend backend, const std::string& ns)
 }
 
 // Traefik's entry points on k3s are "web" for HTTP and "websecure" for HTTPS.
-std::vector<std::uint16_t> served_ports(const Value& annotations, const WebPorts& ports) {
-  const std::string& entry_points = annotations[kTraefikEntryPoints].as_string();
-  if (entry_points == "websecure" || annotations[kTraefikTls].as_string() == "true") {
+std::vector<std::uint16_t> served_ports(api::MapView<std::string> annotations,
+                                        const WebPorts& ports) {
+  const std::string& entry_points = annotations[kTraefikEntryPoints];
+  if (entry_points == "websecure" || annotations[kTraefikTls] == "true") {
     return {ports.https};
   }
   if (entry_points == "web") return {ports.http};
@@ -100,30 +101,30 @@ std::size_t expanded_size(const ParsedIngress& ingress) {
 }
 
 // The texts that planning may compile: paths and some annotations.
-std::vector<std::string_view> patterns_of(const api::Object& ingress) {
+std::vector<std::string_view> patterns_of(networkingv1::Ingress ingress) {
   std::vector<std::string_view> out;
-  for (const auto rule : networkingv1::Ingress(ingress.root()).spec().rules()) {
+  for (const auto rule : ingress.spec().rules()) {
     for (const auto path : rule.http().paths()) out.push_back(path.path());
   }
-  for (const auto& [name, value] : ingress.annotations().members()) {
-    if (name.ends_with("-pattern") || name.ends_with("-match-cn")) out.push_back(value.as_string());
+  for (const auto& [name, value] : ingress.annotations()) {
+    if (name.ends_with("-pattern") || name.ends_with("-match-cn")) out.push_back(value);
   }
   return out;
 }
 
 constexpr std::string_view kIngressResource = "networking.k8s.io/v1/ingresses";
 
-bool isolate_ingress(const api::Object& ingress, const std::function<void()>& work) {
+bool isolate_ingress(networkingv1::Ingress ingress, const std::function<void()>& work) {
   return isolate({"rules", kIngressResource, ingress.ns(), ingress.name(), ingress.uid()}, work);
 }
 
 // Caches the verdicts of the patterns that the planner will check, without holding the event loop.
-Task<void> check_patterns(const std::vector<api::ObjectPtr>* ingresses) {
+Task<void> check_patterns(const std::vector<Ptr<networkingv1::Ingress>>* ingresses) {
   constexpr std::size_t kBytesPerTurn = 100'000;
   PatternBudget budget;
   std::size_t bytes = 0;
-  for (const api::ObjectPtr& ingress : *ingresses) {
-    if ((bytes += ingress->json().size()) > kBytesPerTurn) {
+  for (const Ptr<networkingv1::Ingress>& ingress : *ingresses) {
+    if ((bytes += ingress.object()->json().size()) > kBytesPerTurn) {
       bytes = 0;
       co_await yield();
     }
@@ -143,7 +144,7 @@ Task<void> check_patterns(const std::vector<api::ObjectPtr>* ingresses) {
 
 class IngressPlanner {
  public:
-  IngressPlanner(const std::vector<api::ObjectPtr>& ingresses, const WebPorts& ports)
+  IngressPlanner(const std::vector<Ptr<networkingv1::Ingress>>& ingresses, const WebPorts& ports)
       : pending_(ingresses), ports_(ports) {}
 
   // Plans for a few milliseconds, or for one Ingress. Returns false once only finish() remains.
@@ -184,8 +185,8 @@ class IngressPlanner {
   };
 
   // Parsing compiles the patterns, so their cost is checked first.
-  void admit_within_budget(const api::ObjectPtr& ingress) {
-    work_ += ingress->json().size();
+  void admit_within_budget(const Ptr<networkingv1::Ingress>& ingress) {
+    work_ += ingress.object()->json().size();
     const auto affordable = [&](std::string_view pattern) {
       // A plain path costs nothing to check, so it is served after the budget is used up.
       if (nginx::is_plain_path(pattern)) return true;
@@ -203,7 +204,7 @@ class IngressPlanner {
     if (std::ranges::none_of(annotations,
                              [](const auto& a) { return is_host_wide(std::string(a.name)); }))
       return;
-    for (const auto rule : networkingv1::Ingress(ingress->root()).spec().rules()) {
+    for (const auto rule : ingress->spec().rules()) {
       plan_.refused_hosts.emplace(rule.host(), name);
     }
   }
@@ -307,7 +308,7 @@ class IngressPlanner {
     const nginx::Annotations& nginx = ingress.nginx;
     route.policy = ingress.name;
     route.new_host = nginx.backend.host;
-    if (ingress_class_of(ingress.object->root()) == "nginx") {
+    if (ingress_class_of(*ingress.object) == "nginx") {
       route.timeout = kNginxReadTimeoutSeconds * 1000;
       route.drops_ambiguous_headers = true;
     }
@@ -400,7 +401,7 @@ class IngressPlanner {
     plan_.routes.push_back(std::move(route));
   }
 
-  std::span<const api::ObjectPtr> pending_;
+  std::span<const Ptr<networkingv1::Ingress>> pending_;
   std::size_t added_ = 0;  // of `ingresses_`
   std::size_t work_ = 0;   // of this turn, in units of about 0.1 microseconds
   WebPorts ports_;
@@ -415,13 +416,15 @@ class IngressPlanner {
 
 }  // namespace
 
-IngressPlan plan_ingresses(const std::vector<api::ObjectPtr>& ingresses, const WebPorts& ports) {
+IngressPlan plan_ingresses(const std::vector<Ptr<networkingv1::Ingress>>& ingresses,
+                           const WebPorts& ports) {
   IngressPlanner planner(ingresses, ports);
   while (planner.advance()) continue;
   return planner.finish();
 }
 
-Task<IngressPlan> plan_ingresses_in_turns(std::vector<api::ObjectPtr> ingresses, WebPorts ports) {
+Task<IngressPlan> plan_ingresses_in_turns(std::vector<Ptr<networkingv1::Ingress>> ingresses,
+                                          WebPorts ports) {
   co_await check_patterns(&ingresses);
   IngressPlanner planner(ingresses, ports);
   while (planner.advance()) co_await yield();

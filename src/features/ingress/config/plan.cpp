@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/addresses.hpp"
 #include "skiff/ingress/support.hpp"
@@ -10,19 +11,18 @@ namespace skiff::ingress {
 namespace {
 
 // The name that the Service's port has in its slices; null when it has no such port.
-const std::string* port_name(const Value& service, const std::string& wanted) {
+const std::string* port_name(corev1::Service service, const std::string& wanted) {
   const std::optional<std::int64_t> number = parse_integer(wanted);
-  for (const Value& port : service["spec"]["ports"].items()) {
-    const std::string& name = port["name"].as_string();
-    if (name == wanted || port["port"].as_int() == number) return &name;
+  for (const auto port : service.spec().ports()) {
+    if (port.name() == wanted || port.port() == number) return &port.name();
   }
   return nullptr;
 }
 
 // The prefix of a port's endpoints.
-std::string_view scheme_of(const Value& service, const Value& port) {
-  const std::string& protocol = port["appProtocol"].as_string();
-  const std::string& annotation = service["metadata"]["annotations"][kTraefikScheme].as_string();
+std::string_view scheme_of(corev1::Service service, api::discoveryv1::EndpointPort port) {
+  const std::string& protocol = port.app_protocol();
+  const std::string& annotation = service.annotations()[kTraefikScheme];
   if (protocol == "kubernetes.io/h2c" || annotation == "h2c") return kH2c;
   return protocol == "https" || protocol == "kubernetes.io/wss" || annotation == "https" ? kHttps
                                                                                          : "";
@@ -45,42 +45,40 @@ PoolSource PoolSource::parse(const std::string& name) {
           host ? Kind::host : Kind::service};
 }
 
-std::vector<std::string> endpoints_of(const PoolSource& pool, const Value& service,
-                                      const std::vector<api::ObjectPtr>& slices, std::size_t max) {
+std::vector<std::string> endpoints_of(
+    const PoolSource& pool, corev1::Service service,
+    const std::vector<Ptr<api::discoveryv1::EndpointSlice>>& slices, std::size_t max) {
   const std::string* name = port_name(service, pool.port);
   if (name == nullptr) return {};
-  std::vector<std::string> ready, leaving;
-  for (const api::ObjectPtr& slice : slices) {
-    for (const Value& port : (*slice)["ports"].items()) {
-      if (port["name"].as_string() != *name || port["protocol"].as_string_or("TCP") != "TCP") {
-        continue;
-      }
+  std::vector<std::string> ready, terminating;
+  for (const auto& slice : slices) {
+    for (const auto port : slice->ports()) {
+      const bool tcp = port.protocol().empty() || port.protocol() == corev1::Protocol::kTCP;
+      if (port.name() != *name || !tcp) continue;
       const std::string scheme(scheme_of(service, port));
-      const std::string number = std::to_string(port["port"].as_int());
-      for (const Value& endpoint : (*slice)["endpoints"].items()) {
-        const Value& conditions = endpoint["conditions"];
-        const bool is_ready = conditions["ready"].as_bool(true);
-        const bool serves = conditions["serving"].as_bool(is_ready);
-        const Value& address = endpoint["addresses"][std::size_t{0}];
-        std::vector<std::string>& list = is_ready ? ready : leaving;
-        if (!(is_ready || serves) || list.size() >= max) continue;
-        if (!http::is_allowed_destination(address.as_string())) continue;
-        list.push_back(scheme + authority_of(address.as_string(), number));
+      const std::string number = std::to_string(port.port());
+      for (const auto endpoint : slice->endpoints()) {
+        const auto conditions = endpoint.conditions();
+        const bool is_ready = !conditions.has_ready() || conditions.ready();
+        const std::string& address = endpoint.addresses()[0];
+        std::vector<std::string>& list = is_ready ? ready : terminating;
+        if (!(is_ready || conditions.serving()) || list.size() >= max) continue;
+        if (!http::is_allowed_destination(address)) continue;
+        list.push_back(scheme + authority_of(address, number));
       }
     }
   }
-  std::vector<std::string>& chosen = ready.empty() ? leaving : ready;
+  std::vector<std::string>& chosen = ready.empty() ? terminating : ready;
   std::ranges::sort(chosen);
   chosen.erase(std::unique(chosen.begin(), chosen.end()), chosen.end());
   return std::move(chosen);
 }
 
-std::vector<CertificateUse> certificates_of(const api::Object& ingress) {
+std::vector<CertificateUse> certificates_of(networkingv1::Ingress ingress) {
   std::vector<CertificateUse> out;
-  for (const Value& tls : ingress["spec"]["tls"].items()) {
-    CertificateUse use{{ingress.ns(), tls["secretName"].as_string()}, {}};
-    for (const Value& host : tls["hosts"].items()) use.hosts.push_back(host.as_string());
-    if (!use.secret.name.empty()) out.push_back(std::move(use));
+  for (const auto tls : ingress.spec().tls()) {
+    if (tls.secret_name().empty()) continue;
+    out.push_back({{ingress.ns(), tls.secret_name()}, api::to_vector(tls.hosts())});
   }
   return out;
 }

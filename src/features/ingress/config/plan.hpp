@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "config/route.hpp"
-#include "skiff/api/object.hpp"
+#include "skiff/api/views/discovery.hpp"
 #include "skiff/base/task.hpp"
 
 namespace skiff::ingress {
@@ -36,29 +36,32 @@ std::string authority_of(const std::string& address, std::string_view port);
 
 // Returns a pool's ready endpoints or, if there are none, those that are terminating but still
 // serving. At most `max` of them, and only those that are http::is_allowed_destination().
-std::vector<std::string> endpoints_of(const PoolSource& pool, const Value& service,
-                                      const std::vector<api::ObjectPtr>& slices,
-                                      std::size_t max = SIZE_MAX);
+std::vector<std::string> endpoints_of(
+    const PoolSource& pool, corev1::Service service,
+    const std::vector<Ptr<api::discoveryv1::EndpointSlice>>& slices, std::size_t max = SIZE_MAX);
 
 // A Secret with a certificate, and the hosts it is meant for; none: those it names itself.
 struct CertificateUse {
   NamespacedName secret;
   std::vector<std::string> hosts;
 };
-std::vector<CertificateUse> certificates_of(const api::Object& ingress);
+std::vector<CertificateUse> certificates_of(networkingv1::Ingress ingress);
 
 struct IngressPlan {
   std::vector<Route> routes;
   std::vector<CertificateUse> certificates;
-  std::vector<std::string> oversized;              // not served: they exceed their NamespaceBudget
-  std::map<std::string, api::ObjectPtr> policies;  // the Ingress of each policy that routes name
+  std::vector<std::string> oversized;  // not served: they exceed their NamespaceBudget
+  std::map<std::string, Ptr<networkingv1::Ingress>>
+      policies;  // the Ingress of each policy that routes name
   // Some restrictions cover every Ingress of a host. These give the name of the responsible route.
   std::map<std::string, std::string> client_auth_hosts;
   std::map<std::string, std::string> refused_hosts;  // the restriction is not implemented
 };
 // `ingresses` are those that skiff serves, oldest first.
-IngressPlan plan_ingresses(const std::vector<api::ObjectPtr>& ingresses, const WebPorts& ports);
+IngressPlan plan_ingresses(const std::vector<Ptr<networkingv1::Ingress>>& ingresses,
+                           const WebPorts& ports);
 // The same, but lets other tasks run between Ingresses.
-Task<IngressPlan> plan_ingresses_in_turns(std::vector<api::ObjectPtr> ingresses, WebPorts ports);
+Task<IngressPlan> plan_ingresses_in_turns(std::vector<Ptr<networkingv1::Ingress>> ingresses,
+                                          WebPorts ports);
 
 }  // namespace skiff::ingress

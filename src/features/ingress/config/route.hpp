@@ -98,7 +98,7 @@ struct Route {
 
 // What the proxy builds an Ingress's Policy from.
 struct PolicySource {
-  Value ingress;  // nginx::annotation_source()
+  Document<networkingv1::Ingress> ingress;  // nginx::annotation_source()
   Credentials credentials;
   bool operator==(const PolicySource&) const = default;
 };

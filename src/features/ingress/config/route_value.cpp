@@ -187,7 +187,7 @@ Pool pool_from(const Value& value) {
 }
 
 Value to_value(const PolicySource& source) {
-  Value out = Value::object({{"ingress", source.ingress}});
+  Value out = Value::object({{"ingress", source.ingress.json()}});
   for (const auto& [key, field] : kCredentialFields) {
     out.set(key, base64_encode(source.credentials.*field));
   }
@@ -195,7 +195,7 @@ Value to_value(const PolicySource& source) {
 }
 
 PolicySource policy_source_from(const Value& value) {
-  PolicySource out{value["ingress"], {}};
+  PolicySource out{Document<networkingv1::Ingress>(value["ingress"]), {}};
   for (const auto& [key, field] : kCredentialFields) {
     if (auto text = base64_decode(value[key].as_string())) out.credentials.*field = *text;
   }

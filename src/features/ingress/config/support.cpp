@@ -2,7 +2,6 @@
 #include "skiff/ingress/support.hpp"
 
 #include "nginx/annotations.hpp"
-#include "skiff/api/helpers/views.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::ingress {
@@ -76,12 +75,12 @@ bool annotation_may_restrict(std::string_view name, std::string_view value) {
 
 // Whether the annotation only limits the Ingress to the HTTP or the HTTPS port, which
 // plan_ingresses() implements.
-bool selects_one_port(const Value& annotations, std::string_view key) {
+bool selects_one_port(api::MapView<std::string> annotations, std::string_view key) {
   constexpr std::string_view kEntryPoints = "traefik.ingress.kubernetes.io/router.entrypoints";
-  const std::string& entry_points = annotations[kEntryPoints].as_string();
+  const std::string& entry_points = annotations[kEntryPoints];
   if (key == kEntryPoints) return entry_points == "web" || entry_points == "websecure";
-  return key == "traefik.ingress.kubernetes.io/router.tls" &&
-         annotations[key].as_string() == "true" && entry_points != "web";
+  return key == "traefik.ingress.kubernetes.io/router.tls" && annotations[key] == "true" &&
+         entry_points != "web";
 }
 
 void add_unsupported_filters(ListView<gatewayv1::RouteFilter> filters, std::string_view implemented,
@@ -137,15 +136,13 @@ std::vector<std::string> UnsupportedSettings::warnings() const {
   return out;
 }
 
-UnsupportedSettings unsupported_in_ingress(const Value& ingress) {
+UnsupportedSettings unsupported_in_ingress(networkingv1::Ingress ingress) {
   UnsupportedSettings out;
   const nginx::Annotations parsed = nginx::parse_and_check_annotations(ingress);
   out.invalid = parsed.invalid;
-  const auto annotations = networkingv1::Ingress(ingress).metadata().annotations();
-  for (const api::Member& annotation : annotations.members()) {
-    const std::string key(annotation.name);
-    const std::string& value = annotation.value.as_string();
-    if (parsed.implemented.contains(key) || selects_one_port(annotations.json(), key)) continue;
+  for (const auto& [annotation, value] : ingress.annotations()) {
+    const std::string key(annotation);
+    if (parsed.implemented.contains(key) || selects_one_port(ingress.annotations(), key)) continue;
     const std::string lowered = lower(key);  // Traefik ignores case
     std::string_view name = lowered;
     const std::string_view prefix = next_token(name, '/');
@@ -162,30 +159,29 @@ UnsupportedSettings unsupported_in_ingress(const Value& ingress) {
   return out;
 }
 
-UnsupportedSettings unsupported_in_backend(const Value& service) {
+UnsupportedSettings unsupported_in_backend(corev1::Service service) {
   UnsupportedSettings out;
-  const auto metadata = api::object_meta(service);
-  for (const api::Member& annotation : metadata.annotations().members()) {
-    const std::string key(annotation.name);
+  for (const auto& [annotation, value] : service.annotations()) {
+    const std::string key(annotation);
     const std::string lowered = lower(key);
     std::string_view name = lowered;
     if (next_token(name, '/') != "traefik.ingress.kubernetes.io" || key == kTraefikScheme) continue;
     // Router settings, which charts often copy to every object, have no effect on a Service.
-    const bool restricts =
-        !name.starts_with("router.") && annotation_may_restrict(name, annotation.value.as_string());
-    (restricts ? out.restricting : out.ignored).insert(key + " of Service " + metadata.name());
+    const bool restricts = !name.starts_with("router.") && annotation_may_restrict(name, value);
+    (restricts ? out.restricting : out.ignored).insert(key + " of Service " + service.name());
   }
   return out;
 }
 
-UnsupportedSettings unsupported_with_backends(const Value& ingress, const ServiceOf& service_of) {
+UnsupportedSettings unsupported_with_backends(networkingv1::Ingress ingress,
+                                              const ServiceOf& service_of) {
   UnsupportedSettings out = unsupported_in_ingress(ingress);
   std::set<std::string> services;
   const auto add = [&](networkingv1::IngressBackend backend) {
     if (backend.has_resource()) out.ignored.insert("resource backends");
     if (backend.has_service()) services.insert(backend.service().name());
   };
-  const auto spec = networkingv1::Ingress(ingress).spec();
+  const auto spec = ingress.spec();
   add(spec.default_backend());
   for (const auto rule : spec.rules()) {
     for (const auto path : rule.http().paths()) add(path.backend());
@@ -193,52 +189,51 @@ UnsupportedSettings unsupported_with_backends(const Value& ingress, const Servic
   for (const std::string& name : services) {
     constexpr std::size_t kMaxNames = 100;  // only limits the message; pools check every Service
     if (out.restricting.size() + out.ignored.size() > kMaxNames) break;
-    merge_settings(out, unsupported_in_backend(service_of(name)));
+    merge_settings(out, unsupported_in_backend(*service_of(name)));
   }
   return out;
 }
 
-UnsupportedSettings unsupported_in_route_rule(const Value& rule) {
+UnsupportedSettings unsupported_in_route_rule(gatewayv1::HTTPRouteRule rule) {
   UnsupportedSettings out;
-  const gatewayv1::HTTPRouteRule view(rule);
-  add_unsupported_filters(view.filters(), "RequestRedirect URLRewrite RequestMirror", out);
-  for (const auto backend : view.backend_refs()) {
+  add_unsupported_filters(rule.filters(), "RequestRedirect URLRewrite RequestMirror", out);
+  for (const auto backend : rule.backend_refs()) {
     add_unsupported_filters(backend.filters(), "", out);
   }
-  if (view.has_retry()) out.ignored.insert("retry");
-  if (view.has_session_persistence()) out.ignored.insert("sessionPersistence");
+  if (rule.has_retry()) out.ignored.insert("retry");
+  if (rule.has_session_persistence()) out.ignored.insert("sessionPersistence");
   return out;
 }
 
-UnsupportedSettings unsupported_in_http_route(const Value& route) {
+UnsupportedSettings unsupported_in_http_route(GatewayRoute route) {
   UnsupportedSettings out;
-  for (const auto rule : gatewayv1::HTTPRoute(route).spec().rules()) {
-    merge_settings(out, unsupported_in_route_rule(rule.json()));
+  for (const auto rule : route.spec().rules()) {
+    merge_settings(out, unsupported_in_route_rule(rule));
   }
   return out;
 }
 
-UnsupportedSettings unsupported_in_listener(const Value& gateway, const Value& listener) {
+UnsupportedSettings unsupported_in_listener(gatewayv1::Gateway gateway,
+                                            gatewayv1::Listener listener) {
   UnsupportedSettings out;
-  const gatewayv1::Listener view(listener);
-  if (view.protocol() != "HTTPS") return out;
-  const auto frontend = gatewayv1::Gateway(gateway).spec().tls().frontend();
+  if (listener.protocol() != "HTTPS") return out;
+  const auto frontend = gateway.spec().tls().frontend();
   gatewayv1::TLSConfig tls = frontend.default_();
   for (const auto entry : frontend.per_port()) {
-    if (entry.port() == view.port()) tls = entry.tls();
+    if (entry.port() == listener.port()) tls = entry.tls();
   }
   if (tls.has_validation()) out.restricting.insert("spec.tls.frontend validation");
-  if (view.tls().has_frontend_validation()) out.restricting.insert("tls.frontendValidation");
+  if (listener.tls().has_frontend_validation()) out.restricting.insert("tls.frontendValidation");
   // Some implementations require client certificates through these.
-  if (!view.tls().options().empty()) out.restricting.insert("tls.options");
+  if (!listener.tls().options().empty()) out.restricting.insert("tls.options");
   return out;
 }
 
-UnsupportedSettings unsupported_in_gateway(const Value& gateway) {
+UnsupportedSettings unsupported_in_gateway(gatewayv1::Gateway gateway) {
   UnsupportedSettings out;
-  const auto spec = gatewayv1::Gateway(gateway).spec();
+  const auto spec = gateway.spec();
   for (const auto listener : spec.listeners()) {
-    merge_settings(out, unsupported_in_listener(gateway, listener.json()));
+    merge_settings(out, unsupported_in_listener(gateway, listener));
   }
   if (spec.tls().has_backend()) out.ignored.insert("spec.tls.backend");
   if (!spec.addresses().empty()) out.ignored.insert("spec.addresses");

@@ -3,6 +3,7 @@
 
 #include "nginx/patterns.hpp"
 #include "nginx/sections.hpp"
+#include "skiff/api/editors/networking.hpp"
 #include "skiff/api/regex.hpp"
 #include "skiff/ingress/classes.hpp"
 
@@ -76,11 +77,11 @@ std::set<std::string> Annotations::secrets() const {
   return names;
 }
 
-Annotations parse_annotations(const Value& ingress) {
+Annotations parse_annotations(networkingv1::Ingress ingress) {
   Annotations out;
   const bool nginx_class = ingress_class_of(ingress) == "nginx";
-  const auto annotations = networkingv1::Ingress(ingress).metadata().annotations();
-  out.in_use = nginx_class || std::ranges::any_of(annotations.members(), has_nginx_prefix);
+  out.in_use =
+      nginx_class || std::ranges::any_of(ingress.annotations().members(), has_nginx_prefix);
   if (!out.in_use) return out;
   Reader in(ingress, out);
   out.canary = read_canary(in);
@@ -91,21 +92,19 @@ Annotations parse_annotations(const Value& ingress) {
   return out;
 }
 
-Annotations parse_and_check_annotations(const Value& ingress) {
+Annotations parse_and_check_annotations(networkingv1::Ingress ingress) {
   Annotations out = parse_annotations(ingress);
   Reader in(ingress, out);
-  check_rules(networkingv1::Ingress(ingress).spec(), in, out);
+  check_rules(ingress.spec(), in, out);
   return out;
 }
 
-Value annotation_source(const Value& ingress) {
-  const auto metadata = networkingv1::Ingress(ingress).metadata();
-  Value out;
-  out.member("spec").set("ingressClassName", ingress_class_of(ingress));
-  out.member("metadata").set("namespace", metadata.namespace_());
-  for (const api::Member& annotation : metadata.annotations().members()) {
-    if (!has_nginx_prefix(annotation)) continue;
-    out.member("metadata").member("annotations").set(annotation.name, annotation.value);
+Document<networkingv1::Ingress> annotation_source(networkingv1::Ingress ingress) {
+  Document<networkingv1::Ingress> out;
+  out.edit().spec().set_ingress_class_name(ingress_class_of(ingress));
+  const auto metadata = out.edit().metadata().set_namespace(ingress.ns());
+  for (const auto& [key, value] : ingress.annotations()) {
+    if (key.starts_with(kPrefix)) metadata.annotations().set(key, value);
   }
   return out;
 }

@@ -128,11 +128,11 @@ struct Annotations {
 };
 
 // Reads only the namespace, the annotations and the class.
-Annotations parse_annotations(const Value& ingress);
+Annotations parse_annotations(networkingv1::Ingress ingress);
 // Like parse_annotations(), and also checks them against the hosts and paths of the rules.
-Annotations parse_and_check_annotations(const Value& ingress);
+Annotations parse_and_check_annotations(networkingv1::Ingress ingress);
 // The part of `ingress` that parse_annotations() reads.
-Value annotation_source(const Value& ingress);
+Document<networkingv1::Ingress> annotation_source(networkingv1::Ingress ingress);
 
 // Whether RE2 accepts `pattern` within the size limit for paths and annotations.
 bool is_valid_pattern(std::string_view pattern);

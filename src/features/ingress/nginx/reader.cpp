@@ -33,17 +33,15 @@ bool is_ip_address(const std::string& text) {
   return !malformed && is_word(text, ".:");  // no zone
 }
 
-Reader::Reader(const Value& ingress, Annotations& out)
-    : annotations_(networkingv1::Ingress(ingress).metadata().annotations().json()),
-      namespace_(networkingv1::Ingress(ingress).metadata().namespace_()),
-      out_(out) {}
+Reader::Reader(networkingv1::Ingress ingress, Annotations& out)
+    : annotations_(ingress.annotations()), namespace_(ingress.ns()), out_(out) {}
 
 std::string_view Reader::peek(std::string_view name) const {
-  return trim(annotations_[key_of(name)].as_string());
+  return trim(annotations_[key_of(name)]);
 }
 
 std::string_view Reader::read(std::string_view name) {
-  if (std::string key = key_of(name); annotations_.has(key)) {
+  if (std::string key = key_of(name); annotations_.contains(key)) {
     out_.implemented.insert(std::move(key));
   }
   return peek(name);

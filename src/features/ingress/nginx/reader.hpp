@@ -10,7 +10,7 @@ namespace skiff::ingress::nginx {
 class Reader {
  public:
   // Both must outlive the reader.
-  Reader(const Value& ingress, Annotations& out);
+  Reader(networkingv1::Ingress ingress, Annotations& out);
 
   bool has(std::string_view name) const { return !peek(name).empty(); }
   // The trimmed value, without marking it as implemented.
@@ -40,7 +40,7 @@ class Reader {
  private:
   std::string_view read(std::string_view name);
 
-  const Value& annotations_;
+  api::MapView<std::string> annotations_;
   const std::string& namespace_;
   Annotations& out_;
 };

@@ -13,15 +13,10 @@
 namespace skiff::ingress {
 namespace {
 
-using api::ObjectPtr;
-namespace resources = client::resources;
-
-const client::Ref kIngresses{"networking.k8s.io", "v1", "ingresses"};
-const client::Ref kClasses{"networking.k8s.io", "v1", "ingressclasses"};
-
 // Writing its status changes nothing about an Ingress.
-bool affects_routes(const ObjectPtr& before, const ObjectPtr& now) {
-  return !before || !now || before->uid() != now->uid() || (*before)["spec"] != (*now)["spec"] ||
+template <class T>
+bool affects_routes(const Ptr<T>& before, const Ptr<T>& now) {
+  return !before || !now || before->uid() != now->uid() || before->spec() != now->spec() ||
          before->annotations() != now->annotations();
 }
 
@@ -65,20 +60,19 @@ Catalog::Catalog(Env env, client::Client& client, client::InformerFactory& infor
     : env_(env),
       web_(ports),
       moved_(std::move(moved)),
-      ingresses_(informers.get(kIngresses)),
-      classes_(informers.get(kClasses)),
-      services_(informers.get(resources::kServices)),
+      ingresses_(informers),
+      classes_(informers),
       pools_(env, informers, std::move(cluster_domain), moved_),
       secrets_(env, client,
                [this] {
                  identities_stale_ = true;
                  moved_();
                }),
-      gateways_(env, client, services_, [this] {
+      gateways_(env, client, informers, [this] {
         routes_stale_ = true;
         moved_();
       }) {
-  const auto routes = [this](const ObjectPtr& before, const ObjectPtr& now) {
+  const auto routes = [this](const auto& before, const auto& now) {
     if (!affects_routes(before, now)) return;
     routes_stale_ = true;
     moved_();
@@ -88,24 +82,19 @@ Catalog::Catalog(Env env, client::Client& client, client::InformerFactory& infor
 }
 
 Task<void> Catalog::wait_synced() {
-  for (client::Informer* informer : {&ingresses_, &classes_}) co_await informer->wait_synced();
+  co_await ingresses_.wait_synced();
+  co_await classes_.wait_synced();
   co_await pools_.wait_synced();
 }
 
-// Sorted by age, because the oldest Ingress wins a host and path conflict.
-std::vector<ObjectPtr> Catalog::served_ingresses() const {
-  const ControllerOf controller_of = [this](std::string_view name) -> std::string_view {
-    const ObjectPtr known = classes_.get("", std::string(name));
-    if (!known) return "";
-    return (*known)["spec"]["controller"].as_string();
+std::vector<Ptr<networkingv1::Ingress>> Catalog::served_ingresses() const {
+  const ControllerOf controller_of = [this](const std::string& name) {
+    return classes_.get("", name)->spec().controller();
   };
-  std::vector<ObjectPtr> out;
-  for (const auto& [key, ingress] : ingresses_.all()) {
-    if (!ingress->deleting() && is_builtin_ingress(ingress->root(), controller_of))
-      out.push_back(ingress);
-  }
-  std::ranges::stable_sort(
-      out, {}, [](const ObjectPtr& i) { return i->metadata()["creationTimestamp"].as_string(); });
+  std::vector<Ptr<networkingv1::Ingress>> out = oldest_first(ingresses_);
+  std::erase_if(out, [&](const auto& ingress) {
+    return ingress->deleting() || !is_builtin_ingress(*ingress, controller_of);
+  });
   return out;
 }
 
@@ -163,7 +152,7 @@ void Catalog::refresh_routes(IngressPlan served, GatewayPlan plan, TaskGroup& gr
   std::set<NamespacedName> secrets;
   for (const Certificate& c : certificates_) secrets.insert(c.use.secret);
   for (const auto& [policy, ingress] : policy_ingresses_) {
-    for (const std::string& name : nginx::parse_annotations(ingress->root()).secrets()) {
+    for (const std::string& name : nginx::parse_annotations(*ingress).secrets()) {
       secrets.insert({ingress->ns(), name});
     }
   }
@@ -182,15 +171,16 @@ void Catalog::refresh_policies() {
   auto previous_inputs = std::exchange(policy_inputs_, {});
   NamespaceBudget budget;
   for (const auto& [name, ingress] : policy_ingresses_) {
-    const auto annotations = nginx::parse_annotations(ingress->root());
+    const auto annotations = nginx::parse_annotations(*ingress);
     const auto secret_named = [this, &ns = ingress->ns()](const std::string& secret) {
       return secrets_.get({ns, secret}, nullptr);
     };
-    std::vector<ObjectPtr> inputs{ingress};
-    for (const std::string& secret : annotations.secrets()) inputs.push_back(secret_named(secret));
-    std::size_t bytes = 0;
-    for (const ObjectPtr& input : inputs) {
-      if (input) bytes += (input == ingress ? input->annotations() : input->root()).footprint();
+    std::vector<api::ObjectPtr> inputs{ingress.object()};
+    std::size_t bytes = ingress->annotations().json().footprint();
+    for (const std::string& secret_name : annotations.secrets()) {
+      const Ptr<corev1::Secret> secret = secret_named(secret_name);
+      inputs.push_back(secret.object());
+      if (secret) bytes += secret->json().footprint();
     }
     if (!budget.take(ingress->ns(), bytes)) {
       log_oversized(name);
@@ -200,7 +190,7 @@ void Catalog::refresh_policies() {
       policies_.insert(previous.extract(name));
     } else {
       std::map<std::string, std::string> problems;  // the Ingress controller reports them
-      policies_[name] = {nginx::annotation_source(ingress->root()),
+      policies_[name] = {nginx::annotation_source(*ingress),
                          load_credentials(annotations, secret_named, problems)};
     }
     policy_inputs_[name] = std::move(inputs);
@@ -217,7 +207,7 @@ void Catalog::refresh_policies() {
 
 const Identity* Catalog::key_pair(const NamespacedName& key) {
   bool known = false;
-  const ObjectPtr secret = secrets_.get(key, &known);
+  const Ptr<corev1::Secret> secret = secrets_.get(key, &known);
   if (!known) return nullptr;
   const auto [entry, added] = checked_secrets_.try_emplace(key);
   CheckedSecret& checked = entry->second;

@@ -12,7 +12,7 @@
 #include "node/gateways.hpp"
 #include "node/pool_tracker.hpp"
 #include "node/secrets.hpp"
-#include "skiff/client/informer.hpp"
+#include "skiff/client/typed_informer.hpp"
 
 namespace skiff::ingress {
 
@@ -54,7 +54,7 @@ class Catalog {
   void refresh_policies();
   void log_refused_hosts(const std::map<std::string, std::string>& hosts);
   Identity default_identity() const;
-  std::vector<api::ObjectPtr> served_ingresses() const;
+  std::vector<Ptr<networkingv1::Ingress>> served_ingresses() const;
   // A Secret's key pair and the names in it. Null if the Secret is missing or unusable.
   const Identity* key_pair(const NamespacedName& key);
   void log_oversized(const std::string& object);
@@ -62,9 +62,8 @@ class Catalog {
   Env env_;
   WebPorts web_;
   std::function<void()> moved_;
-  client::Informer& ingresses_;
-  client::Informer& classes_;
-  client::Informer& services_;
+  client::TypedInformer<networkingv1::Ingress> ingresses_;
+  client::TypedInformer<networkingv1::IngressClass> classes_;
   PoolTracker pools_;
   Secrets secrets_;
   Gateways gateways_;
@@ -76,7 +75,7 @@ class Catalog {
   std::vector<Route> routes_;
   std::map<std::string, std::string> refused_hosts_;  // already logged
   std::map<std::string, std::string> client_auth_hosts_;
-  std::map<std::string, api::ObjectPtr> policy_ingresses_;
+  std::map<std::string, Ptr<networkingv1::Ingress>> policy_ingresses_;
   std::map<std::string, PolicySource> policies_;
   std::map<std::string, std::vector<api::ObjectPtr>> policy_inputs_;  // Ingress and Secrets
   CertificateRequests certificate_requests_;
@@ -84,7 +83,7 @@ class Catalog {
   std::map<std::uint16_t, bool> ports_;
   std::vector<Identity> identities_;
   struct CheckedSecret {
-    api::ObjectPtr secret;
+    Ptr<corev1::Secret> secret;
     std::optional<Identity> key_pair;
   };
   std::map<NamespacedName, CheckedSecret> checked_secrets_;

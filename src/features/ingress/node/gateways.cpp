@@ -1,11 +1,10 @@
 #include "node/gateways.hpp"
 
-#include <algorithm>
+#include "skiff/base/backoff.hpp"
 
 namespace skiff::ingress {
-using api::ObjectPtr;
 
-Gateways::Gateways(Env env, client::Client& client, client::Informer& services,
+Gateways::Gateways(Env env, client::Client& client, client::InformerFactory& shared,
                    std::function<void()> changed)
     : env_(env),
       client_(client),
@@ -13,53 +12,39 @@ Gateways::Gateways(Env env, client::Client& client, client::Informer& services,
       first_(env.executor),
       gateways_informer_(env, client),
       others_(env, client),
-      known_{others_.get(gateway_kind("gatewayclasses")),
-             gateways_informer_.get(gateway_kind("gateways")),
-             others_.get(gateway_kind("httproutes")),
-             others_.get(gateway_kind("grpcroutes")),
-             others_.get(gateway_kind("referencegrants", "v1beta1")),
-             others_.get(client::resources::kNamespaces),
-             services} {
-  const auto handler = [this](const ObjectPtr& before, const ObjectPtr& now) {
-    on_object_changed(before, now);
+      known_({.gateways = gateways_informer_,
+              .grpc_routes = others_,
+              .other_gateway_kinds = others_,
+              .namespaces = others_,
+              .services = shared}) {
+  const auto handler = [this](const auto& before, const auto& now) {
+    if (!affects_gateways(before, now)) return;
+    first_.notify_all();
+    if (ready_) changed_();
   };
-  for (client::Informer* i : {&known_.gateways, &known_.classes, &known_.routes,
-                              &known_.grpc_routes, &known_.grants, &known_.namespaces}) {
-    i->add_handler(handler);
-  }
-  services.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
-    const auto type_of = [](const ObjectPtr& s) {
-      return corev1::Service(s->root()).spec().type().str();
-    };
-    if (!before || !now || type_of(before) != type_of(now)) on_object_changed(before, now);
+  known_.add_gateway_api_handler(handler);
+  known_.namespaces.add_handler(handler);
+  known_.services.add_handler([handler](const auto& before, const auto& now) {
+    if (!before || !now || before->spec().type() != now->spec().type()) handler(before, now);
   });
 }
 
-void Gateways::on_object_changed(const ObjectPtr& before, const ObjectPtr& now) {
-  const bool same = before && now && (*before)["spec"] == (*now)["spec"] &&
-                    before->labels() == now->labels() && before->deleting() == now->deleting();
-  if (same) return;
-  first_.notify_all();
-  if (ready_) changed_();
-}
-
 Task<void> Gateways::run(TaskGroup* group) {
-  Duration pause = 1s;
+  Backoff backoff(1s, 1min);
   client::ListOptions one;
   one.limit = 1;
   for (;;) {
     const auto listed = co_await client_.list(gateway_kind("gateways"), one);
     if (listed) break;
-    co_await env_.clock->sleep_for(pause);
-    pause = std::min<Duration>(pause * 2, 1min);
+    co_await env_.clock->sleep_for(backoff.next());
   }
   gateways_informer_.start(*group);
-  while (known_.gateways.all().empty()) co_await first_.wait();
+  while (known_.gateways.size() == 0) co_await first_.wait();
   others_.start(*group);
-  for (client::Informer* i :
-       {&known_.classes, &known_.routes, &known_.grants, &known_.namespaces}) {
-    co_await i->wait_synced();
-  }
+  co_await known_.classes.wait_synced();
+  co_await known_.http_routes.wait_synced();
+  co_await known_.grants.wait_synced();
+  co_await known_.namespaces.wait_synced();
   ready_ = true;
   changed_();
 }

@@ -10,8 +10,9 @@ namespace skiff::ingress {
 
 class Gateways {
  public:
-  // `services` must outlive this. `changed` is called when the result of plan() may have changed.
-  Gateways(Env env, client::Client& client, client::Informer& services,
+  // Gets the informer of Services from `shared`. `changed` is called when the result of plan() may
+  // have changed.
+  Gateways(Env env, client::Client& client, client::InformerFactory& shared,
            std::function<void()> changed);
 
   // Waits for the CRDs, then for the first Gateway, before watching the other kinds.
@@ -19,8 +20,6 @@ class Gateways {
   Task<GatewayPlan> plan(WebPorts web) const;
 
  private:
-  void on_object_changed(const api::ObjectPtr& before, const api::ObjectPtr& now);
-
   Env env_;
   client::Client& client_;
   std::function<void()> changed_;

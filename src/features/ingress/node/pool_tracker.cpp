@@ -12,8 +12,8 @@ constexpr std::size_t kMaxPools = 256, kMaxEndpoints = 50'000;
 constexpr const char* kByService = "ingress-service";
 constexpr const char* kServiceName = "kubernetes.io/service-name";
 
-NamespacedName service_of(const api::Object& slice) {
-  return {slice.ns(), slice.labels()[kServiceName].as_string()};
+NamespacedName service_of(api::discoveryv1::EndpointSlice slice) {
+  return {slice.ns(), slice.labels()[kServiceName]};
 }
 
 // An ExternalName Service need not list its ports. If it does, the target port applies.
@@ -32,18 +32,18 @@ PoolTracker::PoolTracker(Env env, client::InformerFactory& informers, std::strin
                          std::function<void()> moved)
     : cluster_domain_(std::move(cluster_domain)),
       moved_(std::move(moved)),
-      services_(informers.get(client::resources::kServices)),
-      slices_(informers.get(client::resources::kEndpointSlices)),
+      services_(informers),
+      slices_(informers),
       names_(env, [this](const NamespacedName& name) {
         invalidate({PoolSource::Kind::host, name});
       }) {
-  slices_.add_index(kByService, [](const api::Object& slice) {
+  slices_.add_index(kByService, [](api::discoveryv1::EndpointSlice slice) {
     return std::vector<std::string>{service_of(slice).to_string()};
   });
-  services_.add_handler([this](const api::ObjectPtr& before, const api::ObjectPtr& now) {
+  services_.add_handler([this](const auto& before, const auto& now) {
     invalidate({PoolSource::Kind::service, (now ? now : before)->key()});
   });
-  slices_.add_handler([this](const api::ObjectPtr& before, const api::ObjectPtr& now) {
+  slices_.add_handler([this](const auto& before, const auto& now) {
     invalidate({PoolSource::Kind::service, service_of(now ? *now : *before)});
   });
 }
@@ -114,11 +114,11 @@ Pool PoolTracker::look_up(const std::string& name) {
       }
       break;
     }
-    const api::ObjectPtr service = services_.get(source.service);
+    const Ptr<corev1::Service> service = services_.get(source.service);
     if (!service) break;
-    pool.refused = unsupported_in_backend(service->root()).refuses();
+    pool.refused = unsupported_in_backend(*service).refuses();
     if (pool.refused) break;
-    const auto spec = corev1::Service(service->root()).spec();
+    const auto spec = service->spec();
     if (spec.type() == corev1::ServiceType::kExternalName) {
       source = {
           {ns, spec.external_name()}, external_port(spec, source.port), PoolSource::Kind::host};
@@ -129,7 +129,7 @@ Pool PoolTracker::look_up(const std::string& name) {
     const std::size_t max = kMaxEndpoints / (through_name ? kMaxPools : siblings);
     isolate({"rules", "v1/services", service->ns(), service->name(), service->uid()}, [&] {
       const auto slices = slices_.by_index(kByService, source.service.to_string());
-      pool.endpoints = endpoints_of(source, service->root(), slices, max);
+      pool.endpoints = endpoints_of(source, *service, slices, max);
     });
     break;
   }

@@ -8,7 +8,7 @@
 
 #include "config/plan.hpp"
 #include "node/external_names.hpp"
-#include "skiff/client/informer.hpp"
+#include "skiff/client/typed_informer.hpp"
 
 namespace skiff::ingress {
 
@@ -37,8 +37,8 @@ class PoolTracker {
 
   std::string cluster_domain_;
   std::function<void()> moved_;
-  client::Informer& services_;
-  client::Informer& slices_;
+  client::TypedInformer<corev1::Service> services_;
+  client::TypedInformer<api::discoveryv1::EndpointSlice> slices_;
   ExternalNames names_;
   Pools pools_;
   std::set<std::string> stale_;

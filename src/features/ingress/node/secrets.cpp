@@ -5,7 +5,7 @@
 namespace skiff::ingress {
 
 struct Secrets::WatchedSecret final : client::WatchSink {
-  WatchedSecret(const Executor& executor, api::NamespacedName k, std::function<void()> c)
+  WatchedSecret(const Executor& executor, NamespacedName k, std::function<void()> c)
       : key(std::move(k)), changed(std::move(c)), dropped(executor) {}
 
   void list_begin() override { listed = nullptr; }
@@ -25,7 +25,7 @@ struct Secrets::WatchedSecret final : client::WatchSink {
   }
   void reached(std::int64_t /*revision*/) override {}
 
-  api::NamespacedName key;
+  NamespacedName key;
   std::function<void()> changed;
   Signal dropped;
   bool wanted = true;
@@ -64,7 +64,7 @@ Task<void> Secrets::start(Env env, client::Client* client, TaskGroup* group,
   }
 }
 
-void Secrets::follow(const std::set<api::NamespacedName>& wanted, TaskGroup& group) {
+void Secrets::follow(const std::set<NamespacedName>& wanted, TaskGroup& group) {
   std::erase_if(followed_, [&](const auto& entry) {
     if (wanted.contains(entry.first)) return false;
     entry.second->wanted = false;
@@ -73,7 +73,7 @@ void Secrets::follow(const std::set<api::NamespacedName>& wanted, TaskGroup& gro
     return true;
   });
   std::vector<std::shared_ptr<WatchedSecret>> added;
-  for (const api::NamespacedName& key : wanted) {
+  for (const NamespacedName& key : wanted) {
     if (followed_.contains(key)) continue;
     const auto one = std::make_shared<WatchedSecret>(env_.executor, key, changed_);
     followed_.emplace(key, one);
@@ -82,11 +82,11 @@ void Secrets::follow(const std::set<api::NamespacedName>& wanted, TaskGroup& gro
   if (!added.empty()) group.spawn("secrets", start(env_, &client_, &group, std::move(added)));
 }
 
-api::ObjectPtr Secrets::get(const api::NamespacedName& key, bool* known) const {
+Ptr<corev1::Secret> Secrets::get(const NamespacedName& key, bool* known) const {
   const auto found = followed_.find(key);
   const bool there = found != followed_.end();
   if (known != nullptr) *known = there && found->second->known;
-  return there ? found->second->secret : nullptr;
+  return Ptr<corev1::Secret>(there ? found->second->secret : nullptr);
 }
 
 }  // namespace skiff::ingress

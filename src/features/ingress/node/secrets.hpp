@@ -7,6 +7,7 @@
 #include <set>
 
 #include "skiff/client/client.hpp"
+#include "skiff/ingress/api_types.hpp"
 
 namespace skiff::ingress {
 
@@ -17,9 +18,9 @@ class Secrets {
   ~Secrets();
 
   // Sets the Secrets to watch. The watches run in `group`.
-  void follow(const std::set<api::NamespacedName>& wanted, TaskGroup& group);
+  void follow(const std::set<NamespacedName>& wanted, TaskGroup& group);
   // Null when there is none. `known` (may be null) says whether that is certain yet.
-  api::ObjectPtr get(const api::NamespacedName& key, bool* known) const;
+  Ptr<corev1::Secret> get(const NamespacedName& key, bool* known) const;
 
  private:
   struct WatchedSecret;
@@ -30,7 +31,7 @@ class Secrets {
   Env env_;
   client::Client& client_;
   std::function<void()> changed_;
-  std::map<api::NamespacedName, std::shared_ptr<WatchedSecret>> followed_;
+  std::map<NamespacedName, std::shared_ptr<WatchedSecret>> followed_;
 };
 
 }  // namespace skiff::ingress

@@ -26,7 +26,7 @@ bool AddressSet::contains(const std::string& address) const {
 
 Policy::Policy(Env env, std::string unique_id, const PolicySource& source)
     : id(std::move(unique_id)),
-      settings(nginx::parse_annotations(source.ingress)),
+      settings(nginx::parse_annotations(*source.ingress)),
       credentials(source.credentials),
       allowed(settings.allowed_sources),
       denied(settings.denied_sources),

@@ -1,59 +1,54 @@
 // The Gateway API controller: installs the built-in CRDs unless others exist, and writes
 // statuses. The nodes serve the routes.
+#include "config/credentials.hpp"
 #include "config/gateway_informers.hpp"
 #include "server/controllers.hpp"
 #include "server/gateway_crds.hpp"
 #include "server/unsupported_reporter.hpp"
+#include "skiff/api/editors/apiextensions.hpp"
+#include "skiff/api/editors/gateway.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/base/backoff.hpp"
 #include "skiff/controllers/node_addresses.hpp"
 #include "skiff/http/tls.hpp"
-#include "skiff/pki/keys.hpp"
 #include "skiff/wellknown/gateway_crds.hpp"
 
 namespace skiff::ingress {
 namespace {
 
-using api::ObjectPtr;
-using client::Informer;
 using client::Outcome;
-using client::Ref;
-using client::WorkQueue;
-using controllers::Context;
-namespace resources = client::resources;
 
-class GatewayController final : public controllers::Controller, public client::Reconciler {
+class GatewayController final : public controllers::LoopController {
  public:
-  explicit GatewayController(Context context)
-      : context_(context),
-        informers_(context.env, *context.client),
-        optional_informers_(context.env, *context.client),
-        nodes_(context.informers->get(resources::kNodes)),
-        known_(GatewayInformers::get(informers_, optional_informers_,
-                                     context.informers->get(resources::kNamespaces),
-                                     context.informers->get(resources::kServices))) {}
+  explicit GatewayController(controllers::Context context)
+      : LoopController(context),
+        required_factory_(context.env, *context.client),
+        optional_factory_(context.env, *context.client),
+        nodes_(*context.informers),
+        known_({.gateways = required_factory_,
+                .grpc_routes = optional_factory_,
+                .other_gateway_kinds = required_factory_,
+                .namespaces = *context.informers,
+                .services = *context.informers}) {}
 
   std::string_view name() const override { return "gateway"; }
 
-  void start(TaskGroup& group) override { group.spawn("gateway", begin(&group)); }
+  void start(TaskGroup& group) override { group.spawn("gateway", install_crds_and_run(&group)); }
 
   // These objects depend on each other and are few, so they share one queue key.
-  void watch(WorkQueue& queue) override {
-    const auto enqueue = [this, &queue](const ObjectPtr& before, const ObjectPtr& now) {
+  void watch(client::WorkQueue& queue) override {
+    const auto enqueue = [this, &queue](const auto& before, const auto& now) {
       if (!now) unsupported_.forget(*before);
-      const bool same = before && now && (*before)["spec"] == (*now)["spec"] &&
-                        before->labels() == now->labels() && before->deleting() == now->deleting();
-      if (!same) queue.add({"", kGatewayClass});
+      if (affects_gateways(before, now)) queue.add({"", kGatewayClass});
     };
-    for (Informer* i :
-         {&known_.classes, &known_.gateways, &known_.routes, &known_.grpc_routes, &known_.grants})
-      i->add_handler(enqueue);
-    const auto beside = [this, enqueue](const ObjectPtr& before, const ObjectPtr& now) {
-      if (!known_.gateways.all().empty()) enqueue(before, now);
+    known_.add_gateway_api_handler(enqueue);
+    const auto enqueue_if_used = [this, enqueue](const auto& before, const auto& now) {
+      if (known_.gateways.size() > 0) enqueue(before, now);
     };
-    for (Informer* i : {&known_.services, &known_.namespaces}) i->add_handler(beside);
+    known_.services.add_handler(enqueue_if_used);
+    known_.namespaces.add_handler(enqueue_if_used);
     controllers::watch_node_addresses(nodes_, [this, &queue](Duration delay) {
-      if (!known_.gateways.all().empty()) queue.add_after({"", kGatewayClass}, delay);
+      if (known_.gateways.size() > 0) queue.add_after({"", kGatewayClass}, delay);
     });
     queue.add({"", kGatewayClass});
   }
@@ -61,29 +56,34 @@ class GatewayController final : public controllers::Controller, public client::R
   Task<Result<Outcome>> reconcile(NamespacedName /*key*/) override;
 
  private:
-  Task<void> begin(TaskGroup* group);
-  Task<Result<void>> install(Value definition) const;
-  Task<bool> is_served(Ref ref) const;
-  Task<Result<void>> make_class(Outcome* outcome);
-  Task<void> inspect_certificates();
+  Task<void> install_crds_and_run(TaskGroup* group);
+  Task<Result<void>> install(Document<Crd> crd) const;
+  Task<bool> is_served(client::Ref ref) const;
+  Task<Result<void>> ensure_class(Outcome* outcome);
+  Task<void> check_certificates();
   GatewayInputs world() const;
-  Value addresses() const;
-  void set(Value& conditions_of, const Conditions& verdicts, const api::Object& object) const;
-  Value status_of(const api::Object& gateway, const GatewayResult& verdict) const;
-  Value status_of(const api::Object& route, const std::vector<ParentResult>& verdicts) const;
-  Task<Result<void>> store(Informer* cache, Ref ref, ObjectPtr object, Value status,
-                           Outcome* outcome);
+  template <class Status>
+  void set_conditions(Editor<Status> status, const Conditions& conditions,
+                      api::ObjectView object) const;
+  Document<gatewayv1::GatewayStatus> status_of(gatewayv1::Gateway gateway,
+                                               const GatewayResult& result) const;
+  Document<gatewayv1::RouteStatus> status_of(GatewayRoute route,
+                                             std::span<const ParentResult> results) const;
+  template <class T>
+  client::CachedResource<T> writer(client::TypedInformer<T> informer) const {
+    return client::CachedResource<T>(*context_.client, informer.untyped());
+  }
 
-  Context context_;
-  client::InformerFactory informers_;  // separate: the CRDs may be installed later
-  client::InformerFactory optional_informers_;
+  // These start once the CRDs are installed. Nothing waits for the optional one.
+  client::InformerFactory required_factory_;
+  client::InformerFactory optional_factory_;
   client::TypedInformer<corev1::Node> nodes_;
   GatewayInformers known_;
   UnsupportedReporter unsupported_{context_.events};
-  std::map<NamespacedName, std::string> certificates_;  // certificate errors
+  std::map<NamespacedName, std::string> certificate_errors_;  // "" for a valid one
 };
 
-Task<bool> GatewayController::is_served(Ref ref) const {
+Task<bool> GatewayController::is_served(client::Ref ref) const {
   client::ListOptions one;
   one.limit = 1;
   const auto listed = co_await context_.client->list(std::move(ref), std::move(one));
@@ -91,21 +91,20 @@ Task<bool> GatewayController::is_served(Ref ref) const {
 }
 
 // Also updates a CRD that an earlier version installed, whose schema may prune access restrictions.
-Task<Result<void>> GatewayController::install(Value definition) const {
-  const Ref& definitions = resources::kCustomResourceDefinitions;
-  const auto created = co_await context_.client->create(definitions, definition);
+Task<Result<void>> GatewayController::install(Document<Crd> crd) const {
+  const client::Resource<Crd> crds(*context_.client);
+  const auto created = co_await crds.create(crd);
   if (created) co_return Result<void>();
   if (created.error().code != Code::already_exists) co_return created.error();
-  const Ref ref = definitions.of(definition);
-  SKIFF_CO_TRY(const ObjectPtr existing, co_await context_.client->get(ref));
-  const Value& versions = definition["spec"]["versions"];
-  if (!wellknown::is_builtin_gateway_crd(existing->root()) ||
-      (*existing)["spec"]["versions"] == versions) {
+  const NamespacedName key = crd->key();
+  SKIFF_CO_TRY(const Ptr<Crd> existing, co_await crds.get(key));
+  if (!wellknown::is_builtin_gateway_crd(existing->json()) ||
+      existing->spec().versions() == crd->spec().versions()) {
     co_return Result<void>();
   }
-  Value next = existing->root();
-  next.member("spec").set("versions", versions);
-  const auto updated = co_await context_.client->update(ref, std::move(next));
+  Document<Crd> next(*existing);
+  next.edit().spec().set_versions(crd->spec().versions());
+  const auto updated = co_await crds.update(std::move(next));
   if (!updated) co_return updated.error();
   co_return Result<void>();
 }
@@ -116,214 +115,186 @@ bool is_rejection(const Error& error) {
          error.code == Code::bad_request;
 }
 
-Task<void> GatewayController::begin(TaskGroup* group) {
-  constexpr Duration kPause = 200ms;
-  for (const api::Document<Crd>& crd : gateway_crds()) {
-    const Value& definition = crd.json();
-    Result<void> done = co_await install(definition);
-    for (Duration pause = kPause; !done && !is_rejection(done.error());) {
-      co_await context_.env.clock->sleep_for(pause);
-      pause = std::min<Duration>(pause * 2, 1min);
-      done = co_await install(definition);
+Task<void> GatewayController::install_crds_and_run(TaskGroup* group) {
+  constexpr Backoff kRetries(200ms, 1min);
+  const std::vector<Document<Crd>> crds = gateway_crds();
+  for (const Document<Crd>& crd : crds) {
+    Result<void> done = co_await install(crd);
+    for (Backoff backoff = kRetries; !done && !is_rejection(done.error());) {
+      co_await context_.env.clock->sleep_for(backoff.next());
+      done = co_await install(crd);
     }
     if (!done) {
       log::warn("controllers", "failed to install Gateway API CRD", {{"error", done.error()}});
     }
   }
-  const std::vector<Ref> needed = {gateway_kind("gatewayclasses"), gateway_kind("gateways"),
-                                   gateway_kind("httproutes"),
-                                   gateway_kind("referencegrants", "v1beta1")};
-  for (const Ref& ref : needed) {
-    Duration pause = kPause;
-    while (!co_await is_served(ref)) {
-      co_await context_.env.clock->sleep_for(pause);
-      pause = std::min<Duration>(pause * 2, 1min);
-    }
+  const std::vector<client::Ref> needed = {gateway_kind("gatewayclasses"), gateway_kind("gateways"),
+                                           gateway_kind("httproutes"),
+                                           gateway_kind("referencegrants", "v1beta1")};
+  for (const client::Ref& ref : needed) {
+    Backoff backoff = kRetries;
+    while (!co_await is_served(ref)) co_await context_.env.clock->sleep_for(backoff.next());
   }
-  for (Informer* i : {&known_.services, &known_.namespaces, &nodes_.untyped()})
-    co_await i->wait_synced();
+  co_await known_.services.wait_synced();
+  co_await known_.namespaces.wait_synced();
+  co_await nodes_.wait_synced();
   client::LoopOptions options;
   options.workers = 1;
-  client::run_reconciler(context_.env, *group, *this, informers_, options);
-  informers_.start(*group);
-  optional_informers_.start(*group);
+  client::run_reconciler(context_.env, *group, *this, required_factory_, options);
+  required_factory_.start(*group);
+  optional_factory_.start(*group);
 }
 
 GatewayInputs GatewayController::world() const {
   GatewayInputs world = known_.world();
   world.certificate_problem = [this](const NamespacedName& key) {
-    const auto known = certificates_.find(key);
-    return known == certificates_.end() ? std::string() : known->second;
+    const auto found = certificate_errors_.find(key);
+    return found == certificate_errors_.end() ? std::string() : found->second;
   };
   return world;
 }
 
-Task<void> GatewayController::inspect_certificates() {
-  certificates_.clear();
-  for (const ObjectPtr& gateway : oldest_first(known_.gateways)) {
-    for (const Value& listener : (*gateway)["spec"]["listeners"].items()) {
-      for (const Value& ref : listener["tls"]["certificateRefs"].items()) {
-        const std::string& ns = ref["namespace"].as_string();
-        const NamespacedName key{ns.empty() ? gateway->ns() : ns, ref["name"].as_string()};
-        if (!certificates_.try_emplace(key).second) continue;
+Task<void> GatewayController::check_certificates() {
+  const client::Resource<corev1::Secret> secrets(*context_.client);
+  certificate_errors_.clear();
+  for (const auto& gateway : oldest_first(known_.gateways)) {
+    for (const auto listener : gateway->spec().listeners()) {
+      for (const auto ref : listener.tls().certificate_refs()) {
+        const NamespacedName key = target_of(ref, gateway->ns());
+        if (!certificate_errors_.try_emplace(key).second) continue;
         co_await yield();  // an in-process client does not have to suspend
-        const auto secret = co_await context_.client->get(resources::kSecrets.at(key));
+        const auto secret = co_await secrets.get(key);
         if (!secret) {
-          certificates_[key] = "Secret not found";
+          certificate_errors_[key] = "Secret not found";
           continue;
         }
-        const auto crt = base64_decode((**secret)["data"]["tls.crt"].as_string());
-        const auto pem = base64_decode((**secret)["data"]["tls.key"].as_string());
-        http::TlsIdentity identity;
-        if (crt) identity.certificate_pem = *crt;
-        if (pem) identity.key_pem = *pem;
+        const http::TlsIdentity identity{secret_value(**secret, "tls.crt"),
+                                         secret_value(**secret, "tls.key")};
         const auto usable = http::check_identity(identity);
-        if (!usable) certificates_[key] = usable.error().message;
+        if (!usable) certificate_errors_[key] = usable.error().message;
       }
     }
   }
 }
 
-void GatewayController::set(Value& status, const Conditions& verdicts,
-                            const api::Object& object) const {
-  for (const Condition& v : verdicts) {
-    api::set_condition(api::StructEditor(status),
-                       {v.type, v.good ? "True" : "False", v.reason, v.message},
-                       context_.env.clock->wall());
+template <class Status>
+void GatewayController::set_conditions(Editor<Status> status, const Conditions& conditions,
+                                       api::ObjectView object) const {
+  for (const Condition& c : conditions) {
+    const api::ConditionUpdate update{c.type, c.good ? "True" : "False", c.reason, c.message};
+    api::set_condition(status, update, now());
   }
-  for (Value& condition : status.member("conditions").mutable_items()) {
-    condition.set("observedGeneration", object.generation());
+  for (const auto condition : status.conditions().items()) {
+    condition.set_observed_generation(object.generation());
   }
 }
 
-Value GatewayController::addresses() const {
-  Value out = Value::array();
-  const Value status = controllers::node_addresses(nodes_).release();
-  for (const Value& i : status["ingress"].items()) {
-    if (out.size() == 16) break;  // the CRD's limit
-    out.push_back(Value::object({{"type", "IPAddress"}, {"value", i["ip"]}}));
+Document<gatewayv1::GatewayStatus> GatewayController::status_of(gatewayv1::Gateway gateway,
+                                                                const GatewayResult& result) const {
+  constexpr std::size_t kMaxAddresses = 16;  // the CRD's limit
+  Document<gatewayv1::GatewayStatus> out(gateway.status());
+  const auto status = out.edit();
+  set_conditions(status, result.conditions, gateway);
+  status.addresses().reset();
+  const auto addresses = controllers::node_addresses(nodes_);
+  for (const auto address : addresses->ingress()) {
+    if (out->addresses().size() == kMaxAddresses) break;
+    status.addresses().add().set_type("IPAddress").set_value(address.ip());
+  }
+  status.listeners().reset();
+  for (const ListenerResult& listener : result.listeners) {
+    const auto entry = status.listeners().add().set_name(listener.name);
+    for (const auto old : gateway.status().listeners()) {
+      if (old.name() == listener.name) entry.set_conditions(old.conditions());
+    }
+    set_conditions(entry, listener.conditions, gateway);
+    entry.set_attached_routes(listener.routes).supported_kinds().reset();
+    for (const std::string& kind : listener.kinds) {
+      entry.supported_kinds().add().set_group(kGatewayGroup).set_kind(kind);
+    }
   }
   return out;
 }
 
-Value GatewayController::status_of(const api::Object& gateway, const GatewayResult& verdict) const {
-  Value status = gateway["status"];
-  set(status, verdict.conditions, gateway);
-  status.set("addresses", addresses());
-  const Value before = status["listeners"];
-  Value listeners = Value::array();
-  for (const ListenerResult& l : verdict.listeners) {
-    Value one = Value::object({{"name", l.name}});
-    for (const Value& old : before.items()) {
-      if (old["name"].as_string() == l.name) one.set("conditions", old["conditions"]);
-    }
-    set(one, l.conditions, gateway);
-    one.set("attachedRoutes", l.routes);
-    Value kinds = Value::array();
-    for (const std::string& k : l.kinds) {
-      kinds.push_back(Value::object({{"group", kGatewayGroup}, {"kind", k}}));
-    }
-    one.set("supportedKinds", std::move(kinds));
-    listeners.push_back(std::move(one));
+Document<gatewayv1::RouteStatus> GatewayController::status_of(
+    GatewayRoute route, std::span<const ParentResult> results) const {
+  Document<gatewayv1::RouteStatus> out;
+  const auto parents = out.edit().parents();
+  parents.reset();
+  for (const auto old : route.status().parents()) {
+    if (old.controller_name() != kGatewayController) parents.add(old);
   }
-  status.set("listeners", std::move(listeners));
-  return status;
+  for (const ParentResult& result : results) {
+    const auto entry =
+        parents.add().set_parent_ref(*result.parent).set_controller_name(kGatewayController);
+    for (const auto old : route.status().parents()) {
+      if (old.controller_name() == kGatewayController && old.parent_ref() == *result.parent) {
+        entry.set_conditions(old.conditions());
+      }
+    }
+    set_conditions(entry, result.conditions, route);
+  }
+  return out;
 }
 
-Value GatewayController::status_of(const api::Object& route,
-                                   const std::vector<ParentResult>& verdicts) const {
-  Value status = Value::object();
-  Value parents = Value::array();
-  const Value& before = route["status"]["parents"];
-  for (const Value& old : before.items()) {
-    if (old["controllerName"].as_string() != kGatewayController) parents.push_back(old);
-  }
-  for (const ParentResult& v : verdicts) {
-    Value one = Value::object({{"parentRef", v.parent}, {"controllerName", kGatewayController}});
-    for (const Value& old : before.items()) {
-      const bool same =
-          old["controllerName"].as_string() == kGatewayController && old["parentRef"] == v.parent;
-      if (same) one.set("conditions", old["conditions"]);
-    }
-    set(one, v.conditions, route);
-    parents.push_back(std::move(one));
-  }
-  status.set("parents", std::move(parents));
-  return status;
-}
-
-Task<Result<void>> GatewayController::store(Informer* cache, Ref ref, ObjectPtr object,
-                                            Value status, Outcome* outcome) {
-  if (status == (*object)["status"]) co_return Result<void>{};
-  Value document = object->root();
-  document.set("status", std::move(status));
-  const Ref at = ref.at(object->key()).sub("status");
-  const auto written = co_await context_.client->update(at, std::move(document));
-  if (written) outcome->wrote(*cache, **written);
-  if (written || written.error().code == Code::not_found) co_return Result<void>{};
-  co_return written.error();
-}
-
-Task<Result<void>> GatewayController::make_class(Outcome* outcome) {
-  if (known_.classes.get("", kGatewayClass)) co_return Result<void>{};
-  Value document =
-      Value::object({{"apiVersion", std::string(kGatewayGroup) + "/v1"}, {"kind", "GatewayClass"}});
-  document.set("metadata", Value::object({{"name", kGatewayClass}}));
-  document.set("spec", Value::object({{"controllerName", kGatewayController}}));
-  const Ref ref = gateway_kind("gatewayclasses");
-  const auto created = co_await context_.client->create(ref, std::move(document));
+Task<Result<void>> GatewayController::ensure_class(Outcome* outcome) {
+  if (known_.classes.get("", kGatewayClass)) co_return Result<void>();
+  Document<gatewayv1::GatewayClass> builtin;
+  builtin.edit().set_api_version(std::string(kGatewayGroup) + "/v1").set_kind("GatewayClass");
+  builtin.edit().metadata().set_name(kGatewayClass);
+  builtin.edit().spec().set_controller_name(kGatewayController);
+  const auto classes = writer(known_.classes);
+  const auto created = co_await classes.create(std::move(builtin), outcome);
   if (!created) co_return created.error();
-  outcome->wrote(known_.classes, **created);
-  co_return Result<void>{};
+  co_return Result<void>();
 }
 
 Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
   Outcome outcome;
-  SKIFF_CO_CHECK(co_await make_class(&outcome));
-  co_await inspect_certificates();
-  for (const ObjectPtr& one : oldest_first(known_.classes)) {
-    if ((*one)["spec"]["controllerName"].as_string() != kGatewayController) continue;
-    Value status = (*one)["status"];
-    const Conditions accepted = {
-        {"Accepted", true, "Accepted", "Handled by the built-in ingress proxy"}};
-    set(status, accepted, *one);
-    SKIFF_CO_CHECK(co_await store(&known_.classes, gateway_kind("gatewayclasses"), one,
-                                  std::move(status), &outcome));
+  SKIFF_CO_CHECK(co_await ensure_class(&outcome));
+  co_await check_certificates();
+  const auto classes = writer(known_.classes);
+  const Conditions accepted = {
+      {"Accepted", true, "Accepted", "Handled by the built-in ingress proxy"}};
+  for (const auto& gateway_class : oldest_first(known_.classes)) {
+    if (gateway_class->spec().controller_name() != kGatewayController) continue;
+    Document<gatewayv1::GatewayClassStatus> status(gateway_class->status());
+    set_conditions(status.edit(), accepted, *gateway_class);
+    SKIFF_CO_CHECK(co_await classes.store_status(gateway_class, std::move(status), &outcome));
   }
   const GatewayInputs inputs = world();
   Task<GatewayResults> evaluating = evaluate_gateways(inputs);
-  const GatewayResults verdicts = co_await std::move(evaluating);
-  for (const auto& [key, verdict] : verdicts.gateways) {
-    const ObjectPtr gateway = known_.gateways.get(key);
+  const GatewayResults results = co_await std::move(evaluating);
+  const auto gateways = writer(known_.gateways);
+  for (const auto& [key, result] : results.gateways) {
+    const Ptr<gatewayv1::Gateway> gateway = gateways.get(key);
     if (!gateway) continue;  // deleted while an earlier status was being written
-    unsupported_.report(*gateway, unsupported_in_gateway(gateway->root()));
-    Value status = status_of(*gateway, verdict);
-    SKIFF_CO_CHECK(co_await store(&known_.gateways, gateway_kind("gateways"), gateway,
-                                  std::move(status), &outcome));
+    unsupported_.report(*gateway, unsupported_in_gateway(*gateway));
+    auto status = status_of(*gateway, result);
+    SKIFF_CO_CHECK(co_await gateways.store_status(gateway, std::move(status), &outcome));
   }
-  for (const ObjectPtr& route : inputs.routes) {
+  for (const Ptr<GatewayRoute>& route : inputs.routes) {
     co_await yield();  // an unchanged status is not written
-    const auto found = verdicts.routes.find(route_name(*route));
-    const bool ever = !(*route)["status"]["parents"].empty();
-    if (found == verdicts.routes.end() && !ever) continue;
-    if (found != verdicts.routes.end()) {
-      unsupported_.report(*route, unsupported_in_http_route(route->root()));
+    std::span<const ParentResult> parents;
+    if (const auto found = results.routes.find(route_name(*route)); found != results.routes.end()) {
+      parents = found->second;
+      unsupported_.report(*route, unsupported_in_http_route(*route));
+    } else if (route->status().parents().empty()) {
+      continue;
     }
-    static const std::vector<ParentResult> none;
-    Value status = status_of(*route, found == verdicts.routes.end() ? none : found->second);
-    const bool grpc = (*route)["kind"].as_string() == "GRPCRoute";
-    Informer* cache = grpc ? &known_.grpc_routes : &known_.routes;
-    const Ref ref = gateway_kind(grpc ? "grpcroutes" : "httproutes");
-    SKIFF_CO_CHECK(co_await store(cache, ref, route, std::move(status), &outcome));
+    auto status = status_of(*route, parents);
+    const auto routes =
+        writer(route->kind() == "GRPCRoute" ? known_.grpc_routes : known_.http_routes);
+    SKIFF_CO_CHECK(co_await routes.store_status(route, std::move(status), &outcome));
   }
   // Secrets are read, not watched: there may be many, and few are certificates.
-  if (!certificates_.empty()) outcome.requeue_after = 15s;
+  if (!certificate_errors_.empty()) outcome.requeue_after = 15s;
   co_return outcome;
 }
 
 }  // namespace
 
-std::unique_ptr<controllers::Controller> make_gateway_controller(Context context) {
+std::unique_ptr<controllers::Controller> make_gateway_controller(controllers::Context context) {
   return std::make_unique<GatewayController>(context);
 }
 

@@ -4,8 +4,8 @@
 
 namespace skiff::ingress {
 
-std::vector<api::Document<Crd>> gateway_crds() {
-  std::vector<api::Document<Crd>> out;
+std::vector<Document<Crd>> gateway_crds() {
+  std::vector<Document<Crd>> out;
   for (const std::string_view text : gateway_crd_files()) {
     Result<api::Value> crd = api::parse_yaml(text);
     SKIFF_ENSURE(crd.has_value(), "invalid built-in CRD");

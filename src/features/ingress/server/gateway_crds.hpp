@@ -3,13 +3,13 @@
 
 #include <vector>
 
-#include "skiff/api/editor.hpp"
 #include "skiff/api/views/apiextensions.hpp"
+#include "skiff/ingress/api_types.hpp"
 
 namespace skiff::ingress {
 
 using Crd = api::apiextensionsv1::CustomResourceDefinition;
 
-std::vector<api::Document<Crd>> gateway_crds();
+std::vector<Document<Crd>> gateway_crds();
 
 }  // namespace skiff::ingress

@@ -3,111 +3,87 @@
 #include "config/credentials.hpp"
 #include "server/controllers.hpp"
 #include "server/unsupported_reporter.hpp"
+#include "skiff/api/editors/networking.hpp"
 #include "skiff/controllers/node_addresses.hpp"
-#include "skiff/ingress/support.hpp"
 
 namespace skiff::ingress {
 namespace {
 
-using api::ObjectPtr;
-using client::Informer;
 using client::Outcome;
-using client::Ref;
-using client::WorkQueue;
-using controllers::Context;
-namespace resources = client::resources;
 
-const Ref kIngresses{"networking.k8s.io", "v1", "ingresses"};
-const Ref kClasses{"networking.k8s.io", "v1", "ingressclasses"};
-constexpr const char* kDefault = "ingressclass.kubernetes.io/is-default-class";
+constexpr const char* kIsDefaultClass = "ingressclass.kubernetes.io/is-default-class";
 // Secrets are read, not watched: there may be many, and few belong to Ingresses.
 constexpr Duration kSecretCheckPeriod = 30s;
 
-Value class_document() {
-  Value meta = Value::object({{"name", kIngressClass}});
-  meta.set("annotations", Value::object({{kDefault, "true"}}));
-  Value document =
-      Value::object({{"apiVersion", "networking.k8s.io/v1"}, {"kind", "IngressClass"}});
-  document.set("metadata", std::move(meta));
-  document.set("spec", Value::object({{"controller", kIngressController}}));
-  return document;
-}
-
-std::vector<std::string> warnings_for(const ObjectPtr& service) {
-  return unsupported_in_backend(service ? service->root() : Value()).warnings();
-}
-
 class IngressController final : public controllers::LoopController {
  public:
-  explicit IngressController(Context context)
+  explicit IngressController(controllers::Context context)
       : LoopController(context),
-        ingresses_(informer(kIngresses)),
-        classes_(informer(kClasses)),
-        nodes_(informer(resources::kNodes)),
-        services_(informer(resources::kServices)),
+        ingresses_(resource<networkingv1::Ingress>()),
+        classes_(resource<networkingv1::IngressClass>()),
+        nodes_(*context.informers),
+        services_(*context.informers),
+        secrets_(*context.client),
         unsupported_(context.events) {}
 
   std::string_view name() const override { return "ingress"; }
 
-  void watch(WorkQueue& queue) override {
-    ingresses_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+  void watch(client::WorkQueue& queue) override {
+    ingresses_.add_handler([this, &queue](const auto& previous, const auto& current) {
       if (!current) unsupported_.forget(*previous);
       if (current) queue.add(current->key());
     });
-    const auto all = [this, &queue] {
-      for (const auto& [key, ingress] : ingresses_.all()) queue.add(key);
-    };
-    classes_.add_handler([&queue, all](const ObjectPtr&, const ObjectPtr&) {
+    classes_.add_handler([this, &queue](const auto&, const auto&) {
       queue.add({"", kIngressClass});
-      all();
+      for (const auto& ingress : ingresses_.all()) queue.add(ingress->key());
     });
-    controllers::watch_node_addresses(nodes_, [this, &queue](Duration wait) {
-      for (const auto& [key, ingress] : ingresses_.all()) queue.add_after(key, wait);
+    controllers::watch_node_addresses(nodes_, [this, &queue](Duration delay) {
+      for (const auto& ingress : ingresses_.all()) queue.add_after(ingress->key(), delay);
     });
-    services_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      if (warnings_for(previous) == warnings_for(current)) return;
+    services_.add_handler([this, &queue](const auto& previous, const auto& current) {
+      if (unsupported_in_backend(*previous).warnings() ==
+          unsupported_in_backend(*current).warnings())
+        return;
       const std::string& ns = (current ? current : previous)->ns();
-      for (const ObjectPtr& ingress : ingresses_.in_namespace(ns)) queue.add(ingress->key());
+      for (const auto& ingress : ingresses_.in_namespace(ns)) queue.add(ingress->key());
     });
     queue.add({"", kIngressClass});
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
-    if (key.ns.empty()) co_return co_await ensure_class();
     Outcome outcome;
-    const ObjectPtr ingress = ingresses_.get(key);
-    if (!ingress || ingress->deleting()) co_return outcome;
-    const auto controller_of = [this](std::string_view name) -> std::string_view {
-      const ObjectPtr known = classes_.get("", std::string(name));
-      if (!known) return "";
-      return (*known)["spec"]["controller"].as_string();
+    if (key.ns.empty()) {
+      SKIFF_CO_CHECK(co_await ensure_class(&outcome));
+      co_return outcome;
+    }
+    const Ptr<networkingv1::Ingress> ingress = ingresses_.get(key);
+    const auto controller_of = [this](const std::string& name) {
+      return classes_.get("", name)->spec().controller();
     };
-    if (!is_builtin_ingress(ingress->root(), controller_of)) co_return outcome;
+    if (!ingress || ingress->deleting() || !is_builtin_ingress(*ingress, controller_of))
+      co_return outcome;
     SKIFF_CO_CHECK(co_await report_problems(ingress, &outcome));
-    Value status = (*ingress)["status"];
-    status.set("loadBalancer", addresses());
-    const Result<void> stored =
-        co_await store_status(ingresses_, ingress, std::move(status), &outcome);
-    if (!stored) co_return stored.error();
+    Document<networkingv1::IngressStatus> status(ingress->status());
+    status.edit().set_load_balancer(addresses());
+    SKIFF_CO_CHECK(co_await ingresses_.store_status(ingress, std::move(status), &outcome));
     co_return outcome;
   }
 
  private:
-  Task<Result<void>> report_problems(ObjectPtr ingress, Outcome* outcome) {
-    const auto annotations = nginx::parse_annotations(ingress->root());
-    std::map<std::string, ObjectPtr> secrets;
+  Task<Result<void>> report_problems(Ptr<networkingv1::Ingress> ingress, Outcome* outcome) {
+    const auto annotations = nginx::parse_annotations(*ingress);
+    std::map<std::string, Ptr<corev1::Secret>> secrets;
     for (const std::string& name : annotations.secrets()) {
       const NamespacedName key{ingress->ns(), name};
-      const auto secret = co_await context_.client->get(resources::kSecrets.at(key));
+      const auto secret = co_await secrets_.get(key);
       if (!secret && secret.error().code != Code::not_found) co_return secret.error();
       if (secret) secrets[name] = *secret;
       outcome->requeue_after = kSecretCheckPeriod;
     }
     const auto service_of = [&](const std::string& name) {
-      const ObjectPtr service = services_.get(ingress->ns(), name);
-      return service ? service->root() : Value();
+      return services_.get(ingress->ns(), name);
     };
-    UnsupportedSettings settings = unsupported_with_backends(ingress->root(), service_of);
+    UnsupportedSettings settings = unsupported_with_backends(*ingress, service_of);
     const auto secret_named = [&](const std::string& name) { return secrets[name]; };
     load_credentials(annotations, secret_named, settings.invalid);
     // It may have been deleted meanwhile, and would then never be forgotten.
@@ -115,32 +91,34 @@ class IngressController final : public controllers::LoopController {
     co_return Result<void>();
   }
 
-  Task<Result<Outcome>> ensure_class() {
-    Outcome outcome;
-    if (classes_.get("", kIngressClass)) co_return outcome;
-    Value document = class_document();
-    const Result<ObjectPtr> created = co_await create(kClasses, std::move(document));
+  Task<Result<void>> ensure_class(Outcome* outcome) {
+    if (classes_.get("", kIngressClass)) co_return Result<void>();
+    Document<networkingv1::IngressClass> builtin;
+    builtin.edit().metadata().set_name(kIngressClass).annotations().set(kIsDefaultClass, "true");
+    builtin.edit().spec().set_controller(kIngressController);
+    const auto created = co_await classes_.create(std::move(builtin), outcome);
     if (!created) co_return created.error();
-    outcome.wrote(classes_, **created);
-    co_return outcome;
+    co_return Result<void>();
   }
 
-  // status.loadBalancer of every Ingress.
-  Value addresses() const {
+  // The same for every Ingress. The type has the fields of a Service's, except for ipMode.
+  Document<networkingv1::IngressLoadBalancerStatus> addresses() const {
     const controllers::ExposedPort ports[] = {{"http", "TCP", 80}, {"https", "TCP", 443}};
-    return controllers::node_addresses(nodes_, ports).release();
+    return Document<networkingv1::IngressLoadBalancerStatus>(
+        controllers::node_addresses(nodes_, ports).release());
   }
 
-  Informer& ingresses_;
-  Informer& classes_;
+  client::CachedResource<networkingv1::Ingress> ingresses_;
+  client::CachedResource<networkingv1::IngressClass> classes_;
   client::TypedInformer<corev1::Node> nodes_;
-  Informer& services_;
+  client::TypedInformer<corev1::Service> services_;
+  client::Resource<corev1::Secret> secrets_;
   UnsupportedReporter unsupported_;
 };
 
 }  // namespace
 
-std::unique_ptr<controllers::Controller> make_ingress_controller(Context context) {
+std::unique_ptr<controllers::Controller> make_ingress_controller(controllers::Context context) {
   return std::make_unique<IngressController>(context);
 }
 

@@ -13,9 +13,8 @@ bool has_certificate_ref(gatewayv1::Gateway gateway, const std::string& ns,
   for (const auto listener : gateway.spec().listeners()) {
     if (listener.protocol() != "HTTPS") continue;
     for (const auto ref : listener.tls().certificate_refs()) {
-      const std::string& other = ref.namespace_();
       if (ref.group().empty() && (ref.kind().empty() || ref.kind() == "Secret") &&
-          ref.name() == secret && (other.empty() ? gateway.ns() : other) == ns) {
+          ref.name() == secret && target_of(ref, gateway.ns()).ns == ns) {
         return true;
       }
     }
@@ -31,7 +30,7 @@ bool is_needed_by_nodes(const store::Store& store, const std::string& ns,
   const auto ingress_uses_it = [&](networkingv1::Ingress ingress) {
     const auto tls = ingress.spec().tls();
     return (std::ranges::any_of(tls, [&](auto one) { return one.secret_name() == secret; }) ||
-            nginx::parse_annotations(ingress.json()).secrets().contains(secret)) &&
+            nginx::parse_annotations(ingress).secrets().contains(secret)) &&
            has_builtin_class(store, ingress);
   };
   const auto gateway_uses_it = [&](gatewayv1::Gateway gateway) {

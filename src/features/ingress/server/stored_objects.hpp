@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <string>
 
-#include "skiff/ingress/support.hpp"
+#include "skiff/ingress/classes.hpp"
 #include "skiff/registry/registry.hpp"
 
 namespace skiff::ingress {
@@ -34,10 +34,10 @@ bool any_stored(const store::Store& store, const std::string& prefix, const Pred
 }
 
 inline bool has_builtin_class(const store::Store& store, networkingv1::Ingress ingress) {
-  Ptr<networkingv1::IngressClass> found;  // owns the text that is returned
-  return is_builtin_ingress(ingress.json(), [&](std::string_view name) -> std::string_view {
-    found = find_stored<networkingv1::IngressClass>(store, kIngressClassKeys + std::string(name));
-    return found->spec().controller();
+  return is_builtin_ingress(ingress, [&](const std::string& name) {
+    return find_stored<networkingv1::IngressClass>(store, kIngressClassKeys + name)
+        ->spec()
+        .controller();
   });
 }
 

@@ -15,7 +15,7 @@ class UnsupportedReporter {
  public:
   explicit UnsupportedReporter(client::EventRecorder* events) : events_(events) {}
 
-  void report(const api::Object& object, const UnsupportedSettings& settings) {
+  void report(api::ObjectView object, const UnsupportedSettings& settings) {
     const std::vector<std::string> warnings = settings.warnings();
     if (warnings.empty()) return forget(object);
     if (std::exchange(reported_[object.uid()], warnings) == warnings) return;
@@ -23,13 +23,13 @@ class UnsupportedReporter {
     emit(object, "SettingsIgnored", settings.ignored_message());
   }
   // Call when the object has been deleted.
-  void forget(const api::Object& object) { reported_.erase(object.uid()); }
+  void forget(api::ObjectView object) { reported_.erase(object.uid()); }
 
  private:
-  void emit(const api::Object& object, std::string_view reason, const std::string& message) {
+  void emit(api::ObjectView object, std::string_view reason, const std::string& message) {
     if (message.empty()) return;
-    log::warn("ingress", message,
-              {{"kind", object["kind"].as_string()}, {"object", object.key().to_string()}});
+    const std::string& kind = api::metav1::PartialObjectMetadata(object.json()).kind();
+    log::warn("ingress", message, {{"kind", kind}, {"object", object.key().to_string()}});
     events_->event(object, "Warning", reason, message);
   }
 

@@ -24,17 +24,16 @@ class WarningPlugin final : public registry::AdmissionPlugin {
   }
 
  private:
-  UnsupportedSettings unsupported_in(const api::Resource& kind, const api::Value& object) const {
+  UnsupportedSettings unsupported_in(const api::Resource& kind, const Value& object) const {
     UnsupportedSettings out;
     if (kind.is("", "services")) {
-      if (replaces_traefik()) out = unsupported_in_backend(object);
+      if (replaces_traefik()) out = unsupported_in_backend(corev1::Service(object));
     } else if (kind.is("networking.k8s.io", "ingresses")) {
       const networkingv1::Ingress ingress(object);
       const auto service_of = [&](const std::string& name) {
-        return find_stored<corev1::Service>(store_, kServiceKeys + ingress.ns() + "/" + name)
-            ->json();
+        return find_stored<corev1::Service>(store_, kServiceKeys + ingress.ns() + "/" + name);
       };
-      if (has_builtin_class(store_, ingress)) out = unsupported_with_backends(object, service_of);
+      if (has_builtin_class(store_, ingress)) out = unsupported_with_backends(ingress, service_of);
     } else if (kind.is("networking.k8s.io", "ingressclasses")) {
       const auto spec = networkingv1::IngressClass(object).spec();
       if (spec.controller() == kIngressController && spec.has_parameters()) {
@@ -47,10 +46,10 @@ class WarningPlugin final : public registry::AdmissionPlugin {
       }
     } else if (kind.is(kGatewayGroup, "gateways")) {
       const gatewayv1::Gateway gateway(object);
-      if (has_builtin_class(store_, gateway)) out = unsupported_in_gateway(object);
+      if (has_builtin_class(store_, gateway)) out = unsupported_in_gateway(gateway);
     } else if (kind.is(kGatewayGroup, "httproutes") || kind.is(kGatewayGroup, "grpcroutes")) {
-      const gatewayv1::HTTPRoute route(object);
-      if (may_have_builtin_parent(route)) out = unsupported_in_http_route(object);
+      const GatewayRoute route(object);
+      if (may_have_builtin_parent(route)) out = unsupported_in_http_route(route);
     }
     return out;
   }
@@ -62,12 +61,11 @@ class WarningPlugin final : public registry::AdmissionPlugin {
   }
 
   // A Gateway that does not exist yet may turn out to be built-in.
-  bool may_have_builtin_parent(gatewayv1::HTTPRoute route) const {
+  bool may_have_builtin_parent(GatewayRoute route) const {
     return std::ranges::any_of(route.spec().parent_refs(), [&](gatewayv1::ParentReference parent) {
       if (!parent.kind().empty() && parent.kind() != "Gateway") return false;
-      const std::string& ns = parent.namespace_().empty() ? route.ns() : parent.namespace_();
-      const auto gateway =
-          find_stored<gatewayv1::Gateway>(store_, kGatewayKeys + ns + "/" + parent.name());
+      const auto gateway = find_stored<gatewayv1::Gateway>(
+          store_, kGatewayKeys + target_of(parent, route.ns()).to_string());
       return !gateway || has_builtin_class(store_, *gateway);
     });
   }

@@ -8,13 +8,15 @@
 using namespace skiff;
 using namespace skiff::ingress;
 using api::Object;
+using api::discoveryv1::EndpointSlice;
 
 namespace {
 
-api::ObjectPtr object(std::string_view yaml) {
+template <class T = networkingv1::Ingress>
+Ptr<T> object(std::string_view yaml) {
   auto value = api::parse_yaml(yaml);
   REQUIRE(value.has_value());
-  return Object::make(std::move(*value));
+  return Ptr<T>(Object::make(std::move(*value)));
 }
 
 }  // namespace
@@ -68,20 +70,22 @@ spec:
 }
 
 TEST_CASE("a backend pool contains the usable endpoints") {
-  const auto service = object("spec: {ports: [{name: http, port: 80}, {name: admin, port: 81}]}");
-  const std::vector<api::ObjectPtr> slices = {
-      object(R"(
+  const auto service =
+      object<corev1::Service>("spec: {ports: [{name: http, port: 80}, {name: admin, port: 81}]}");
+  const std::vector<Ptr<EndpointSlice>> slices = {
+      object<EndpointSlice>(R"(
 ports: [{name: http, port: 8080}, {name: admin, port: 8081}]
 endpoints:
 - {addresses: [10.42.0.5], conditions: {ready: true}}
 - {addresses: [10.42.0.6], conditions: {ready: false, serving: true, terminating: true}}
 - {addresses: [10.42.0.7], conditions: {ready: false, serving: false}}
 )"),
-      object("{ports: [{name: http, port: 8080}], endpoints: [{addresses: ['fd00::5']}]}"),
+      object<EndpointSlice>(
+          "{ports: [{name: http, port: 8080}], endpoints: [{addresses: ['fd00::5']}]}"),
   };
   using List = std::vector<std::string>;
   const auto pool = [&](std::string port) {
-    return endpoints_of({{"default", "web"}, std::move(port)}, service->root(), slices);
+    return endpoints_of({{"default", "web"}, std::move(port)}, *service, slices);
   };
   CHECK(pool("80") == List{"10.42.0.5:8080", "[fd00::5]:8080"});
   CHECK(pool("http") == List{"10.42.0.5:8080", "[fd00::5]:8080"});
@@ -93,12 +97,12 @@ endpoints:
 }
 
 TEST_CASE("skiff serves its own and unclaimed Ingress classes") {
-  const auto controller_of = [](std::string_view name) -> std::string_view {
+  const auto controller_of = [](const std::string& name) -> std::string {
     if (name == "skiff" || name == "mine") return kIngressController;
     return name == "nginx" ? "k8s.io/ingress-nginx" : "";
   };
   const auto ours = [&](const char* yaml) {
-    return is_builtin_ingress(object(yaml)->root(), controller_of);
+    return is_builtin_ingress(*object(yaml), controller_of);
   };
   CHECK(ours("spec: {ingressClassName: skiff}"));
   CHECK(ours("spec: {ingressClassName: mine}"));
@@ -111,8 +115,9 @@ TEST_CASE("skiff serves its own and unclaimed Ingress classes") {
 
 TEST_CASE("a route's timeout of zero is the longest one") {
   const auto milliseconds = [](const std::string& timeouts) {
-    const auto route = object("{kind: HTTPRoute, spec: {rules: [{timeouts: " + timeouts + "}]}}");
-    return routes_of(*route, {"a"}, 80, [](const api::Value&) { return true; }).at(0).timeout;
+    const auto route =
+        object<GatewayRoute>("{kind: HTTPRoute, spec: {rules: [{timeouts: " + timeouts + "}]}}");
+    return routes_of(*route, {"a"}, 80, [](auto) { return true; }).at(0).timeout;
   };
   constexpr auto kMaxTimeout = std::numeric_limits<std::uint32_t>::max();
   CHECK(milliseconds("{}") == 0);  // the proxy's default

@@ -13,8 +13,8 @@ using namespace skiff::ingress;
 namespace {
 
 // Annotation names are given without their prefix.
-api::ObjectPtr annotated_ingress(const std::string& ns, const std::string& host,
-                                 const std::string& path, const Fields& annotations) {
+Ptr<networkingv1::Ingress> annotated_ingress(const std::string& ns, const std::string& host,
+                                             const std::string& path, const Fields& annotations) {
   Value rule = *api::parse_yaml(
       "http: {paths: [{pathType: Prefix, backend: {service: {name: a, port: {number: 80}}}}]}");
   rule.set("host", host);
@@ -27,7 +27,7 @@ api::ObjectPtr annotated_ingress(const std::string& ns, const std::string& host,
   for (const auto& [name, value] : annotations) {
     metadata.member("annotations").set(std::string(nginx::kPrefix) + name, value);
   }
-  return api::Object::make(std::move(root));
+  return Ptr<networkingv1::Ingress>(api::Object::make(std::move(root)));
 }
 
 }  // namespace
@@ -35,7 +35,7 @@ api::ObjectPtr annotated_ingress(const std::string& ns, const std::string& host,
 TEST_CASE("a client cannot choose the authentication server") {
   const auto refused = [](const std::string& host, const std::string& url) {
     const auto ingress = annotated_ingress("a", host, "/", {{"auth-url", url}});
-    return unsupported_in_ingress(ingress->root()).refuses();
+    return unsupported_in_ingress(*ingress).refuses();
   };
   CHECK(!refused("shop.example", "https://$host/oauth2/auth"));
   CHECK(!refused("", "http://[2001:db8::1]:8080?uri=$escaped_request_uri"));
@@ -64,13 +64,14 @@ TEST_CASE("canaries and regular expressions do not reach into other namespaces")
 }
 
 TEST_CASE("endpoints on the node's loopback or link-local networks are left out") {
-  const auto slice = api::Object::make(*api::parse_yaml(R"(
+  const Ptr<api::discoveryv1::EndpointSlice> slice(api::Object::make(*api::parse_yaml(R"(
 ports: [{port: 80}]
 endpoints: [{addresses: [localhost]}, {addresses: ['fe80::1']}, {addresses: ['::ffff:7f00:1']},
             {addresses: [169.254.169.254]}, {addresses: [10.42.0.5]}]
-)"));
-  CHECK(endpoints_of({{"a", "b"}, "80"}, *api::parse_yaml("spec: {ports: [{port: 80}]}"),
-                     {slice}) == std::vector<std::string>{"10.42.0.5:80"});
+)")));
+  const Value service = *api::parse_yaml("spec: {ports: [{port: 80}]}");
+  CHECK(endpoints_of({{"a", "b"}, "80"}, corev1::Service(service), {slice}) ==
+        std::vector<std::string>{"10.42.0.5:80"});
 }
 
 TEST_CASE("the clients of one namespace cannot reset the rate limits of another") {
@@ -78,7 +79,7 @@ TEST_CASE("the clients of one namespace cannot reset the rate limits of another"
   SystemRandom random;
   const Env env{io.get_executor(), nullptr, &random, nullptr, nullptr};
   const auto ingress = annotated_ingress("a", "shop", "/", {{"limit-rpm", "1"}});
-  const PolicySource source{nginx::annotation_source(ingress->root()), {}};
+  const PolicySource source{nginx::annotation_source(*ingress), {}};
   const Policy quiet(env, "1", source), busy(env, "2", source);
   RateLimiter limiter;
   RateLimiter::Permit permit;
