@@ -80,7 +80,7 @@ void measure_http(Costs& costs) {
   pools.set("web", to_value(ingress::Pool{.endpoints = {endpoint}}));
   forwarder.backends().update(pools);
   const ingress::Route route{
-      .name = "ingress/default/web", .ports = {proxy.port()}, .shares = {{"web"}}};
+      .name = "ingress/default/web", .ports = {proxy.port()}, .backends = {{"web"}}};
   tasks.group.spawn("routes", forwarder.routing().set_routes({route}));
   loop.run();
   costs.push_back(proxy.measure_requests("http1-request-through-ingress"));

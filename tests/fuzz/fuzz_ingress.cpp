@@ -38,17 +38,18 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   request.target = text.substr(space);
   request.connection = std::make_shared<http::ConnectionInfo>();
 
-  const std::string plain = plain_path(request.path);
+  const std::string plain = normalize_path(request.path);
   SKIFF_ASSERT(plain.starts_with('/'), "a path begins at the root");
-  SKIFF_ASSERT(plain_path(plain) == plain, "a plain path stays as it is");
+  SKIFF_ASSERT(normalize_path(plain) == plain, "a plain path stays as it is");
   SKIFF_ASSERT((plain + "/").find("/../") == std::string::npos, "a plain path climbs nowhere");
   const Route* route = router.find(80, request);
   SKIFF_ASSERT(route != nullptr, "the last route takes everything");
-  for (const std::string& url : {target_for(request, *route), redirect_url(request, *route)}) {
+  for (const std::string& url : {backend_target(request, *route), redirect_url(request, *route)}) {
     SKIFF_ASSERT(url.find('\n') == std::string::npos || text.find('\n') != std::string::npos,
                  "no line break comes out of an escape");
   }
-  for (const char c : escaped(text)) SKIFF_ASSERT(c != '\n' && c != '"', "a log line stays one");
+  for (const char c : escape_for_log(text))
+    SKIFF_ASSERT(c != '\n' && c != '"', "a log line stays one");
   return 0;
 }
 

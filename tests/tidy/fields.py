@@ -37,8 +37,8 @@ OTHERS = (
     "scheduler/extender.cpp",  # scheduler extender requests and responses
     "network/cni",  # the Container Network Interface
     "ingress/config/route_value.cpp",
-    "ingress/node/catalog.cpp",
-    "ingress/node/ingress.cpp",  # frames for the proxy process
+    "ingress/node/config_tracker.cpp",
+    "ingress/node/proxy_manager.cpp",  # frames for the proxy process
     "dns/settings.cpp",  # settings in a ConfigMap
 )
 NAMES = {

@@ -6,7 +6,7 @@
 #include <tuple>
 
 #include "config/gateway_informers.hpp"
-#include "node/ingress.hpp"
+#include "node/proxy_manager.hpp"
 #include "proxy/main.hpp"
 #include "server/controllers.hpp"
 #include "server/gateway_crds.hpp"
@@ -38,7 +38,7 @@ Task<Result<void>> remove_builtin_objects(client::Client* client) {
   const client::Ref ingresses = client::ref_of<networkingv1::Ingress>();
   const client::Ref ingress_class =
       client::ref_of<networkingv1::IngressClass>().at("", kIngressClass);
-  const client::Ref gateway_class = gateway_kind("gatewayclasses").at("", kGatewayClass);
+  const client::Ref gateway_class = gateway_resource("gatewayclasses").at("", kGatewayClass);
   const ObjectPredicate is_builtin_class = [](const api::Object& o) {
     return networkingv1::IngressClass(o.root()).spec().controller() == kIngressController ||
            gatewayv1::GatewayClass(o.root()).spec().controller_name() == kGatewayController;
@@ -135,8 +135,8 @@ class IngressFeature final : public Feature {
       options.log_file = log_file_.empty() ? node.data_dir + "/logs/ingress.log" : log_file_;
     }
     out.push_back({"ingress", "", [options](controllers::Context c) {
-                     return controllers::make_controller<Ingress>(c.env, *c.client, *c.informers,
-                                                                  options);
+                     return controllers::make_controller<ProxyManager>(c.env, *c.client,
+                                                                       *c.informers, options);
                    }});
   }
 

@@ -9,10 +9,10 @@
 namespace skiff::ingress {
 namespace {
 
-constexpr std::size_t kMax = 512 * 1024 * 1024;
-constexpr std::size_t kPart = 64 * 1024;
+constexpr std::size_t kMaxFrameBytes = 512 * 1024 * 1024;
+constexpr std::size_t kReadBytes = 64 * 1024;
 
-Error gone() { return {Code::unavailable, "the peer process has exited"}; }
+Error peer_exited() { return {Code::unavailable, "the peer process has exited"}; }
 
 // Control message space for one file descriptor.
 union Control {
@@ -71,9 +71,9 @@ Task<Result<void>> FrameSocket::send(api::Value value, int fd) {
       boost::system::error_code ec;
       co_await socket_.async_wait(asio::posix::descriptor_base::wait_write,
                                   asio::redirect_error(asio::use_awaitable, ec));
-      if (ec) co_return gone();
+      if (ec) co_return peer_exited();
     } else if (errno != EINTR) {
-      co_return gone();
+      co_return peer_exited();
     }
   }
   co_return Result<void>{};
@@ -82,17 +82,17 @@ Task<Result<void>> FrameSocket::send(api::Value value, int fd) {
 Task<Result<void>> FrameSocket::read(std::string* into, std::size_t size, int* fd) {
   while (into->size() < size) {
     const std::size_t had = into->size();
-    into->resize(std::min(size, had + kPart));
+    into->resize(std::min(size, had + kReadBytes));
     const ssize_t n =
         receive_some(socket_.native_handle(), into->data() + had, into->size() - had, fd);
     const int number = n < 0 ? errno : 0;
     into->resize(had + static_cast<std::size_t>(std::max<ssize_t>(n, 0)));
-    if (n == 0 || (n < 0 && number != EAGAIN && number != EINTR)) co_return gone();
+    if (n == 0 || (n < 0 && number != EAGAIN && number != EINTR)) co_return peer_exited();
     if (number != EAGAIN) continue;
     boost::system::error_code ec;
     co_await socket_.async_wait(asio::posix::descriptor_base::wait_read,
                                 asio::redirect_error(asio::use_awaitable, ec));
-    if (ec) co_return gone();
+    if (ec) co_return peer_exited();
   }
   co_return Result<void>{};
 }
@@ -100,16 +100,16 @@ Task<Result<void>> FrameSocket::read(std::string* into, std::size_t size, int* f
 Task<Result<FrameSocket::Frame>> FrameSocket::receive() {
   Frame frame;
   std::string head;
-  const Result<void> begun = co_await read(&head, 4, &frame.fd);
-  if (!begun) co_return begun.error();
+  const Result<void> header_read = co_await read(&head, 4, &frame.fd);
+  if (!header_read) co_return header_read.error();
   std::uint32_t size = 0;
   std::memcpy(&size, head.data(), sizeof size);
-  if (size > kMax) co_return Error{Code::too_large, "a frame is too long"};
+  if (size > kMaxFrameBytes) co_return Error{Code::too_large, "a frame is too long"};
   std::string text;
-  const Result<void> whole = co_await read(&text, size, &frame.fd);
-  if (!whole) co_return whole.error();
+  const Result<void> body_read = co_await read(&text, size, &frame.fd);
+  if (!body_read) co_return body_read.error();
   api::ParseLimits limits;
-  limits.max_bytes = kMax;
+  limits.max_bytes = kMaxFrameBytes;
   auto value = api::parse_json(text, limits);
   if (!value) co_return value.error();
   frame.value = std::move(*value);

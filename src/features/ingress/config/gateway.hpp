@@ -38,7 +38,7 @@ struct GatewayInputs {
 // A status condition without timestamps.
 struct Condition {
   std::string type;
-  bool good = true;  // the condition's status; for Conflicted, true means a problem
+  bool status = true;  // for Conflicted, true means a problem
   std::string reason, message;
   bool operator==(const Condition&) const = default;
 };
@@ -71,6 +71,6 @@ std::string route_name(GatewayRoute route);
 
 // Evaluates all Gateways of skiff's classes and the routes that refer to them. Lets other
 // tasks run between objects.
-Task<GatewayResults> evaluate_gateways(GatewayInputs world);
+Task<GatewayResults> evaluate_gateways(GatewayInputs inputs);
 
 }  // namespace skiff::ingress

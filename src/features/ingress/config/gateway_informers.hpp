@@ -11,7 +11,7 @@
 namespace skiff::ingress {
 
 // A kind of the Gateway API, by its plural.
-client::Ref gateway_kind(const char* plural, const char* version = "v1");
+client::Ref gateway_resource(const char* plural, const char* version = "v1");
 
 // Returns the objects oldest first, because the older object wins a conflict.
 template <class T>
@@ -62,7 +62,7 @@ struct GatewayInformers {
 
   // Returns the current cache contents, valid as long as the informers. Treats all certificates as
   // valid.
-  GatewayInputs world() const;
+  GatewayInputs inputs() const;
 };
 
 }  // namespace skiff::ingress

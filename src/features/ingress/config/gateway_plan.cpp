@@ -20,10 +20,10 @@ struct Listener {
   std::optional<api::LabelSelector> namespaces;  // of allowedRoutes, if it is valid
   std::set<std::string> routes;                  // attached ones
   const Value* last_route = nullptr;             // that a parentRef has named
-  bool allows_last_route = false, hosts_last_route = false;
+  bool allows_last_route = false, matches_last_route_host = false;
   bool serves = false;
   bool refuses = false;  // its port is open, and its routes answer 403
-  ListenerResult verdict;
+  ListenerResult result;
 
   const std::string& host() const { return spec.hostname(); }
 };
@@ -65,38 +65,39 @@ std::vector<std::string> patterns_of_route(GatewayRoute object) {
 
 class Planner {
  public:
-  Planner(const GatewayInputs& world, const WebPorts& web) : world_(world), web_(web) {}
+  Planner(const GatewayInputs& inputs, const WebPorts& web_ports)
+      : inputs_(inputs), web_ports_(web_ports) {}
 
   Task<GatewayPlan> run() {
     constexpr std::size_t kGrantsPerTurn = 256;
-    for (std::size_t i = 0; i < world_.grants.size(); ++i) {
-      index_grant(world_.grants[i]);
+    for (std::size_t i = 0; i < inputs_.grants.size(); ++i) {
+      index_grant(inputs_.grants[i]);
       if ((i + 1) % kGrantsPerTurn == 0) co_await yield();
     }
-    for (const auto& gateway : world_.gateways) {
-      if (gateway->deleting() || !is_ours(*gateway)) continue;
+    for (const auto& gateway : inputs_.gateways) {
+      if (gateway->deleting() || !has_builtin_class(*gateway)) continue;
       isolate(activity_of(*gateway, "gateway.networking.k8s.io/v1/gateways"),
               [&] { add_gateway(*gateway); });
       co_await yield();
     }
-    for (const auto& route : world_.routes) {
+    for (const auto& route : inputs_.routes) {
       if (route->deleting()) continue;
       co_await add_route(*route);
       co_await yield();
     }
     for (auto& [gateway, listeners] : listeners_) {
       for (Listener& l : listeners) {
-        l.verdict.routes = l.routes.size();
-        plan_.verdicts.gateways[gateway].listeners.push_back(std::move(l.verdict));
+        l.result.routes = l.routes.size();
+        plan_.results.gateways[gateway].listeners.push_back(std::move(l.result));
       }
     }
     co_return std::move(plan_);
   }
 
  private:
-  bool is_ours(gatewayv1::Gateway gateway) const {
+  bool has_builtin_class(gatewayv1::Gateway gateway) const {
     const std::string& name = gateway.spec().gateway_class_name();
-    return std::ranges::any_of(world_.classes, [&](const auto& c) {
+    return std::ranges::any_of(inputs_.classes, [&](const auto& c) {
       return c->name() == name && c->spec().controller_name() == kGatewayController;
     });
   }
@@ -109,9 +110,9 @@ class Planner {
   }
 
   // Whether a reference from one namespace into another is allowed there.
-  bool granted(std::string_view group, std::string_view kind, const std::string& from,
-               std::string_view to_group, std::string_view to_kind,
-               const NamespacedName& to) const {
+  bool is_reference_allowed(std::string_view group, std::string_view kind, const std::string& from,
+                            std::string_view to_group, std::string_view to_kind,
+                            const NamespacedName& to) const {
     return from == to.ns || has_grant(group, kind, from, to_group, to_kind, {to.ns, ""}) ||
            has_grant(group, kind, from, to_group, to_kind, to);
   }
@@ -135,7 +136,7 @@ class Planner {
     bool any = false, all = true;
     for (const auto spec : gateway.spec().listeners()) {
       Listener& l = listeners_[gateway.key()].emplace_back(Listener{gateway, spec});
-      l.verdict.name = spec.name();
+      l.result.name = spec.name();
       auto selector =
           api::LabelSelector::from(spec.allowed_routes().namespaces().selector().json());
       if (selector) l.namespaces = std::move(*selector);
@@ -143,8 +144,8 @@ class Planner {
       any = any || l.serves;
       all = all && l.serves;
     }
-    GatewayResult& verdict = plan_.verdicts.gateways[gateway.key()];
-    verdict.conditions = {
+    GatewayResult& result = plan_.results.gateways[gateway.key()];
+    result.conditions = {
         {"Accepted", any, all ? "Accepted" : "ListenersNotValid",
          all ? "The Gateway is accepted" : "Some listeners are invalid; see their conditions"},
         {"Programmed", any, any ? "Programmed" : "Invalid",
@@ -155,7 +156,9 @@ class Planner {
     const std::string& protocol = l.spec.protocol();
     const std::int64_t port = l.spec.port();
     l.tls = protocol == "HTTPS";
-    l.port = port == 80 ? web_.http : port == 443 ? web_.https : static_cast<std::uint16_t>(port);
+    l.port = port == 80    ? web_ports_.http
+             : port == 443 ? web_ports_.https
+                           : static_cast<std::uint16_t>(port);
     Condition accepted{"Accepted", true, "Accepted", "The listener is accepted"};
     if (protocol != "HTTP" && !l.tls) {
       accepted = {"Accepted", false, "UnsupportedProtocol", "Only HTTP and HTTPS are supported"};
@@ -168,14 +171,14 @@ class Planner {
     if (conflict)
       accepted = {"Accepted", false, "PortUnavailable",
                   "The port is in use with a different protocol"};
-    l.serves = accepted.good && refs.good;
+    l.serves = accepted.status && refs.status;
     if (l.serves) plan_.ports.emplace(l.port, l.tls);
     const std::string rejection = unsupported_in_listener(l.gateway, l.spec).rejection_message();
     if (l.serves && !rejection.empty()) {
       accepted = {"Accepted", false, "UnsupportedValue", rejection};
       refuse_listener(l);
     }
-    l.verdict.conditions = {
+    l.result.conditions = {
         accepted,
         refs,
         {"Programmed", l.serves, l.serves ? "Programmed" : "Invalid",
@@ -193,22 +196,22 @@ class Planner {
     rest.name = "gateway/" + l.gateway.key().to_string();
     rest.ports = {l.port};
     rest.host = l.host();
-    rest.deep = rest.refused = true;
+    rest.multi_label_wildcard = rest.refused = true;
   }
 
   Condition evaluate_references(Listener& l) {
     const auto kinds = l.spec.allowed_routes().kinds();
     Condition out{"ResolvedRefs", true, "ResolvedRefs", "All references are resolved"};
     const std::vector<std::string> supported = {"HTTPRoute", "GRPCRoute"};
-    if (kinds.empty()) l.verdict.kinds = supported;
+    if (kinds.empty()) l.result.kinds = supported;
     for (const auto kind : kinds) {
       const std::string& name = kind.kind();
       if ((kind.has_group() && kind.group() != kGatewayGroup) ||
           std::ranges::count(supported, name) == 0) {
         out = {"ResolvedRefs", false, "InvalidRouteKinds",
                "Only HTTPRoute and GRPCRoute are supported"};
-      } else if (std::ranges::count(l.verdict.kinds, name) == 0) {
-        l.verdict.kinds.push_back(name);
+      } else if (std::ranges::count(l.result.kinds, name) == 0) {
+        l.result.kinds.push_back(name);
       }
     }
     if (!l.tls) return out;
@@ -218,11 +221,11 @@ class Planner {
         return {"ResolvedRefs", false, "InvalidCertificateRef",
                 "A certificateRef must refer to a Secret"};
       }
-      if (!granted(kGatewayGroup, "Gateway", l.gateway.ns(), "", "Secret", secret)) {
+      if (!is_reference_allowed(kGatewayGroup, "Gateway", l.gateway.ns(), "", "Secret", secret)) {
         return {"ResolvedRefs", false, "RefNotPermitted",
                 "No ReferenceGrant in " + secret.ns + " allows the Secret " + secret.name};
       }
-      const std::string problem = world_.certificate_problem(secret);
+      const std::string problem = inputs_.certificate_problem(secret);
       if (!problem.empty()) {
         return {"ResolvedRefs", false, "InvalidCertificateRef",
                 "Secret " + secret.to_string() + ": " + problem};
@@ -239,11 +242,11 @@ class Planner {
 
   bool allows_route(const Listener& l, GatewayRoute route) const {
     const std::string& from = l.spec.allowed_routes().namespaces().from();
-    if (std::ranges::count(l.verdict.kinds, route.kind()) == 0) return false;
+    if (std::ranges::count(l.result.kinds, route.kind()) == 0) return false;
     if (from == "All") return true;
     if (from.empty() || from == "Same") return route.ns() == l.gateway.ns();
     return from == "Selector" && l.namespaces &&
-           l.namespaces->matches(world_.find_namespace(route.ns())->labels().json());
+           l.namespaces->matches(inputs_.find_namespace(route.ns())->labels().json());
   }
 
   // The listeners that a route is attached to, each once, with the hosts that it serves there.
@@ -282,7 +285,7 @@ class Planner {
     for (const auto parent : route.spec().parent_refs()) {
       if (!is_kind(parent, kGatewayGroup, "Gateway")) continue;
       const NamespacedName key = target_of(parent, route.ns());
-      if (!plan_.verdicts.gateways.contains(key)) continue;
+      if (!plan_.results.gateways.contains(key)) continue;
       parents.push_back(
           {Document(parent), {attach(route, parent, listeners_[key], attachments), refs}});
     }
@@ -300,11 +303,11 @@ class Planner {
     auto& [attachments, parents, patterns, excess] = attached;
     if (!excess.empty()) attachments.clear();
     for (ParentResult& parent : parents) {
-      if (excess.empty() || !parent.conditions.front().good) continue;
+      if (excess.empty() || !parent.conditions.front().status) continue;
       parent.conditions.front() = {"Accepted", false, "UnsupportedValue", excess};
     }
     const auto usable = [&](gatewayv1::BackendObjectReference b) {
-      return backend_problem(route, b).good;
+      return evaluate_backend(route, b).status;
     };
     for (const auto& [l, names] : attachments) {
       l->routes.insert(route_name(route));
@@ -314,12 +317,12 @@ class Planner {
         plan_.routes.push_back(std::move(created));
       }
     }
-    if (!parents.empty()) plan_.verdicts.routes[route_name(route)] = std::move(parents);
+    if (!parents.empty()) plan_.results.routes[route_name(route)] = std::move(parents);
   }
 
   Condition attach(GatewayRoute route, gatewayv1::ParentReference parent,
                    std::vector<Listener>& listeners, Attachments& attachments) {
-    bool named = false, allowed = false, hosted = false;
+    bool named = false, allowed = false, host_matches = false;
     for (Listener& l : listeners) {
       if ((parent.has_section_name() && parent.section_name() != l.spec.name()) ||
           (parent.has_port() && parent.port() != l.spec.port())) {
@@ -330,13 +333,13 @@ class Planner {
         l.allows_last_route = allows_route(l, route);
         std::vector<std::string> hosts;
         if (l.allows_last_route) hosts = hosts_of(l, route);
-        l.hosts_last_route = !hosts.empty();
-        if (l.hosts_last_route) attachments.emplace_back(&l, std::move(hosts));
+        l.matches_last_route_host = !hosts.empty();
+        if (l.matches_last_route_host) attachments.emplace_back(&l, std::move(hosts));
       }
       allowed = allowed || l.allows_last_route;
-      hosted = hosted || l.hosts_last_route;
+      host_matches = host_matches || l.matches_last_route_host;
     }
-    if (hosted) return {"Accepted", true, "Accepted", "The route is accepted"};
+    if (host_matches) return {"Accepted", true, "Accepted", "The route is accepted"};
     if (!named) return {"Accepted", false, "NoMatchingParent", "The Gateway has no such listener"};
     if (!allowed) {
       return {"Accepted", false, "NotAllowedByListeners", "No listener allows this route"};
@@ -355,16 +358,16 @@ class Planner {
     return hosts;
   }
 
-  Condition backend_problem(GatewayRoute route, gatewayv1::BackendObjectReference backend) const {
+  Condition evaluate_backend(GatewayRoute route, gatewayv1::BackendObjectReference backend) const {
     const NamespacedName service = target_of(backend, route.ns());
     if (!is_kind(backend, "", "Service")) {
       return {"ResolvedRefs", false, "InvalidKind", "A backendRef must refer to a Service"};
     }
-    if (!granted(kGatewayGroup, route.kind(), route.ns(), "", "Service", service)) {
+    if (!is_reference_allowed(kGatewayGroup, route.kind(), route.ns(), "", "Service", service)) {
       return {"ResolvedRefs", false, "RefNotPermitted",
               "No ReferenceGrant in " + service.ns + " allows the Service " + service.name};
     }
-    if (!world_.has_service(service)) {
+    if (!inputs_.has_service(service)) {
       return {
           "ResolvedRefs", false, "BackendNotFound",
           "The Service " + service.to_string() + " does not exist or has the type ExternalName"};
@@ -377,21 +380,21 @@ class Planner {
     if (!rejection.empty()) return {"ResolvedRefs", false, "InvalidKind", rejection};
     for (const auto rule : route.spec().rules()) {
       for (const auto backend : rule.backend_refs()) {
-        Condition verdict =
-            backend_problem(route, gatewayv1::BackendObjectReference(backend.json()));
-        if (!verdict.good) return verdict;
+        Condition resolved =
+            evaluate_backend(route, gatewayv1::BackendObjectReference(backend.json()));
+        if (!resolved.status) return resolved;
       }
       for (const auto filter : rule.filters()) {
         if (filter.type() != "RequestMirror") continue;
-        Condition verdict = backend_problem(route, filter.request_mirror().backend_ref());
-        if (!verdict.good) return verdict;
+        Condition resolved = evaluate_backend(route, filter.request_mirror().backend_ref());
+        if (!resolved.status) return resolved;
       }
     }
     return {"ResolvedRefs", true, "ResolvedRefs", "All references are resolved"};
   }
 
-  const GatewayInputs& world_;
-  const WebPorts& web_;
+  const GatewayInputs& inputs_;
+  const WebPorts& web_ports_;
   std::map<NamespacedName, std::vector<Listener>> listeners_;                     // by Gateway
   std::map<NamespacedName, std::vector<Ptr<gatewayv1::ReferenceGrant>>> grants_;  // by target
   // By the kind and namespace that refer, and the kind and name of the target.
@@ -417,15 +420,15 @@ std::optional<std::string> common_host(const std::string& listener, const std::s
   return std::nullopt;
 }
 
-Task<GatewayPlan> plan_gateways(GatewayInputs world, WebPorts web) {
-  Planner planner(world, web);
+Task<GatewayPlan> plan_gateways(GatewayInputs inputs, WebPorts web_ports) {
+  Planner planner(inputs, web_ports);
   co_return co_await planner.run();
 }
 
-Task<GatewayResults> evaluate_gateways(GatewayInputs world) {
-  Task<GatewayPlan> planning = plan_gateways(std::move(world), WebPorts());
+Task<GatewayResults> evaluate_gateways(GatewayInputs inputs) {
+  Task<GatewayPlan> planning = plan_gateways(std::move(inputs), WebPorts());
   GatewayPlan plan = co_await std::move(planning);
-  co_return std::move(plan.verdicts);
+  co_return std::move(plan.results);
 }
 
 }  // namespace skiff::ingress

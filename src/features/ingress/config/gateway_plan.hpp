@@ -14,12 +14,12 @@ struct GatewayPlan {
     CertificateUse use;  // without hosts, it is the port's default
   };
   std::vector<Certificate> certificates;
-  GatewayResults verdicts;
+  GatewayResults results;
 };
 
-// `web`: where the listeners of ports 80 and 443 are served on this node. Lets other tasks run
-// between objects.
-Task<GatewayPlan> plan_gateways(GatewayInputs world, WebPorts web);
+// `web_ports`: where the listeners of ports 80 and 443 are served on this node. Lets other tasks
+// run between objects.
+Task<GatewayPlan> plan_gateways(GatewayInputs inputs, WebPorts web_ports);
 
 // Returns the intersection of a listener's and a route's hostname, or nullopt. "" matches every
 // host.

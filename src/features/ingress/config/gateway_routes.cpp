@@ -149,12 +149,12 @@ std::vector<Route> routes_of(GatewayRoute object, const std::vector<std::string>
     Route base;
     base.name = route_name(object);
     base.ports = {port};
-    base.deep = true;
+    base.multi_label_wildcard = true;
     base.refused = !unsupported_in_route_rule(rule).restricting.empty();
     base.timeout = timeout_of(rule.timeouts());
     apply_filters(rule.filters(), object.ns(), base, usable);
     for (const auto backend : rule.backend_refs()) {
-      base.shares.push_back(backend_of(backend, object.ns(), usable));
+      base.backends.push_back(backend_of(backend, object.ns(), usable));
     }
     // A rule without matches has one that is unset, and applies to all requests.
     const std::size_t matches = std::max<std::size_t>(rule.matches().size(), 1);

@@ -187,7 +187,7 @@ class IngressPlanner {
   // Parsing compiles the patterns, so their cost is checked first.
   void admit_within_budget(const Ptr<networkingv1::Ingress>& ingress) {
     work_ += ingress.object()->json().size();
-    const auto affordable = [&](std::string_view pattern) {
+    const auto is_within_budget = [&](std::string_view pattern) {
       // A plain path costs nothing to check, so it is served after the budget is used up.
       if (nginx::is_plain_path(pattern)) return true;
       return pattern_budget_.spend(ingress->ns(), [&] {
@@ -196,7 +196,7 @@ class IngressPlanner {
         return cost;
       });
     };
-    if (std::ranges::all_of(patterns_of(*ingress), affordable))
+    if (std::ranges::all_of(patterns_of(*ingress), is_within_budget))
       return admit(ParsedIngress(ingress));
     const std::string name = "ingress/" + ingress->key().to_string();
     plan_.oversized.push_back(name);
@@ -287,7 +287,7 @@ class IngressPlanner {
     if (route.refused) return route;
     route.ports = served_ports(ingress.object->annotations(), ports_);
     if (std::string pool = pool_of(backend, ns); !pool.empty()) {
-      route.shares.emplace_back().pool = std::move(pool);
+      route.backends.emplace_back().pool = std::move(pool);
     }
     if (nginx.client_auth) {
       route.client_auth_policy = ingress.name;
@@ -423,7 +423,7 @@ IngressPlan plan_ingresses(const std::vector<Ptr<networkingv1::Ingress>>& ingres
   return planner.finish();
 }
 
-Task<IngressPlan> plan_ingresses_in_turns(std::vector<Ptr<networkingv1::Ingress>> ingresses,
+Task<IngressPlan> plan_ingresses_yielding(std::vector<Ptr<networkingv1::Ingress>> ingresses,
                                           WebPorts ports) {
   co_await check_patterns(&ingresses);
   IngressPlanner planner(ingresses, ports);

@@ -61,7 +61,7 @@ struct IngressPlan {
 IngressPlan plan_ingresses(const std::vector<Ptr<networkingv1::Ingress>>& ingresses,
                            const WebPorts& ports);
 // The same, but lets other tasks run between Ingresses.
-Task<IngressPlan> plan_ingresses_in_turns(std::vector<Ptr<networkingv1::Ingress>> ingresses,
+Task<IngressPlan> plan_ingresses_yielding(std::vector<Ptr<networkingv1::Ingress>> ingresses,
                                           WebPorts ports);
 
 }  // namespace skiff::ingress

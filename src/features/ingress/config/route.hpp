@@ -57,19 +57,19 @@ struct Redirect {
 inline constexpr std::string_view kPatternStart = "(?i)(?:", kPatternEnd = ").*";
 
 struct Route {
-  std::string name;                  // the source object, for the log: "ingress/default/web"
-  std::vector<std::uint16_t> ports;  // that it is served on
-  std::string host;                  // "shop.example", "*.shop.example", or "" for every host
-  bool deep = false;                 // "*" stands for any number of labels, not for one
-  bool exact = false;                // the whole path, not a prefix of whole elements
-  bool pattern = false;              // `path` is a regular expression for the whole path
+  std::string name;                   // the source object, for the log: "ingress/default/web"
+  std::vector<std::uint16_t> ports;   // that it is served on
+  std::string host;                   // "shop.example", "*.shop.example", or "" for every host
+  bool multi_label_wildcard = false;  // "*" stands for any number of labels, not for one
+  bool exact = false;                 // the whole path, not a prefix of whole elements
+  bool pattern = false;               // `path` is a regular expression for the whole path
   std::string path = "/";
   std::uint32_t specificity = 0;  // ranks the route in place of the length of `path`, unless 0
   std::string method;             // "": any
   Fields headers, query;          // that a request must have; names of headers in lower case
   // The same, with regular expressions for whole values.
   Fields header_patterns, query_patterns;
-  std::vector<WeightedBackend> shares;
+  std::vector<WeightedBackend> backends;
   std::vector<Mirror> mirrors;
   HeaderChanges request, response;
   std::optional<Redirect> redirect;
@@ -118,11 +118,11 @@ struct Pool {
 using Pools = std::map<std::string, Pool>;
 
 // A certificate and its SNI names. Without names, it is the default for these ports.
-struct Identity {
+struct ServerCertificate {
   std::vector<std::uint16_t> ports;
   std::vector<std::string> names;
   std::string certificate_pem, key_pem;
-  bool operator==(const Identity&) const = default;
+  bool operator==(const ServerCertificate&) const = default;
 };
 
 Value to_value(const Route& route);
@@ -131,7 +131,7 @@ Value to_value(const Pool& pool);
 Pool pool_from(const Value& value);
 Value to_value(const PolicySource& source);
 PolicySource policy_source_from(const Value& value);
-Value to_value(const Identity& identity);
-Identity identity_from(const Value& value);
+Value to_value(const ServerCertificate& identity);
+ServerCertificate server_certificate_from(const Value& value);
 
 }  // namespace skiff::ingress

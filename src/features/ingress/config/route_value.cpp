@@ -59,11 +59,11 @@ std::optional<PathChange> path_from(const Value& value) {
   return PathChange{value["prefix"].as_bool(), value["text"].as_string()};
 }
 
-Value to_value(const WeightedBackend& share) {
-  return Value::object({{"pool", share.pool},
-                        {"weight", share.weight},
-                        {"request", to_value(share.request)},
-                        {"response", to_value(share.response)}});
+Value to_value(const WeightedBackend& backend) {
+  return Value::object({{"pool", backend.pool},
+                        {"weight", backend.weight},
+                        {"request", to_value(backend.request)},
+                        {"response", to_value(backend.response)}});
 }
 
 WeightedBackend backend_from(const Value& value) {
@@ -108,7 +108,7 @@ Value to_value(const Route& route) {
   Value out = Value::object({{"name", route.name},
                              {"ports", list_of(route.ports)},
                              {"host", route.host},
-                             {"deep", route.deep},
+                             {"multiLabelWildcard", route.multi_label_wildcard},
                              {"exact", route.exact},
                              {"pattern", route.pattern},
                              {"path", route.path},
@@ -126,11 +126,11 @@ Value to_value(const Route& route) {
                              {"refused", route.refused},
                              {"restricted", route.restricted},
                              {"dropsAmbiguousHeaders", route.drops_ambiguous_headers},
-                             {"lastResort", route.is_default_backend}});
+                             {"isDefaultBackend", route.is_default_backend}});
   for (const auto& [key, field] : kPolicyFields) out.set(key, route.*field);
-  Value shares = Value::array();
-  for (const WeightedBackend& share : route.shares) shares.push_back(to_value(share));
-  out.set("shares", std::move(shares));
+  Value backends = Value::array();
+  for (const WeightedBackend& backend : route.backends) backends.push_back(to_value(backend));
+  out.set("backends", std::move(backends));
   Value mirrors = Value::array();
   for (const Mirror& m : route.mirrors) {
     mirrors.push_back(Value::object({{"pool", m.pool}, {"part", m.part}, {"whole", m.whole}}));
@@ -145,7 +145,7 @@ Route route_from(const Value& value) {
   route.name = value["name"].as_string();
   route.ports = ports_from(value["ports"]);
   route.host = value["host"].as_string();
-  route.deep = value["deep"].as_bool();
+  route.multi_label_wildcard = value["multiLabelWildcard"].as_bool();
   route.exact = value["exact"].as_bool();
   route.pattern = value["pattern"].as_bool();
   route.path = value["path"].as_string();
@@ -159,7 +159,8 @@ Route route_from(const Value& value) {
     route.mirrors.push_back({m["pool"].as_string(), static_cast<std::uint32_t>(m["part"].as_int()),
                              static_cast<std::uint32_t>(m["whole"].as_int())});
   }
-  for (const Value& share : value["shares"].items()) route.shares.push_back(backend_from(share));
+  for (const Value& backend : value["backends"].items())
+    route.backends.push_back(backend_from(backend));
   route.request = changes_from(value["request"]);
   route.response = changes_from(value["response"]);
   if (value.has("redirect")) route.redirect = redirect_from(value["redirect"]);
@@ -170,7 +171,7 @@ Route route_from(const Value& value) {
   route.drops_ambiguous_headers = value["dropsAmbiguousHeaders"].as_bool();
   route.restricted = value["restricted"].as_bool();
   for (const auto& [key, field] : kPolicyFields) route.*field = value[key].as_string();
-  route.is_default_backend = value["lastResort"].as_bool();
+  route.is_default_backend = value["isDefaultBackend"].as_bool();
   return route;
 }
 
@@ -202,14 +203,14 @@ PolicySource policy_source_from(const Value& value) {
   return out;
 }
 
-Value to_value(const Identity& identity) {
+Value to_value(const ServerCertificate& identity) {
   return Value::object({{"ports", list_of(identity.ports)},
                         {"names", list_of(identity.names)},
                         {"certificate", identity.certificate_pem},
                         {"key", identity.key_pem}});
 }
 
-Identity identity_from(const Value& value) {
+ServerCertificate server_certificate_from(const Value& value) {
   return {ports_from(value["ports"]), strings_from(value["names"]),
           value["certificate"].as_string(), value["key"].as_string()};
 }

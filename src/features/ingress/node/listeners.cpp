@@ -24,7 +24,7 @@ sockaddr_in6 to_socket_address(const std::string& address, std::uint16_t port) {
   return out;
 }
 
-int listen_wildcard(std::uint16_t port) {
+int listen_on_all_ipv4(std::uint16_t port) {
   const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
   sockaddr_in all{};
   all.sin_family = AF_INET;
@@ -42,7 +42,7 @@ int listen_wildcard(std::uint16_t port) {
 
 int listen_on(const std::string& address, std::uint16_t port) {
   const int fd = ::socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  if (fd < 0) return listen_wildcard(port);  // a kernel without IPv6
+  if (fd < 0) return listen_on_all_ipv4(port);  // a kernel without IPv6
   const int on = 1, off = 0;
   ::setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
   ::setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof off);

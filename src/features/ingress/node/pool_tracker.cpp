@@ -29,9 +29,9 @@ std::string external_port(corev1::ServiceSpec service, const std::string& wanted
 }  // namespace
 
 PoolTracker::PoolTracker(Env env, client::InformerFactory& informers, std::string cluster_domain,
-                         std::function<void()> moved)
+                         std::function<void()> on_change)
     : cluster_domain_(std::move(cluster_domain)),
-      moved_(std::move(moved)),
+      on_change_(std::move(on_change)),
       services_(informers),
       slices_(informers),
       names_(env, [this](const NamespacedName& name) {
@@ -58,10 +58,10 @@ void PoolTracker::invalidate(const Dependency& dependency) {
   auto entry = dependents_.extract(dependency);
   if (!entry) return;
   stale_.merge(entry.mapped());
-  moved_();
+  on_change_();
 }
 
-std::vector<NamespacedName> PoolTracker::follow(std::set<std::string> names) {
+std::vector<NamespacedName> PoolTracker::track(std::set<std::string> names) {
   pools_.clear();
   dependents_.clear();
   pool_counts_.clear();

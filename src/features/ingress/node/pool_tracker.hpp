@@ -14,16 +14,16 @@ namespace skiff::ingress {
 
 class PoolTracker {
  public:
-  // `moved` is called when changed() may have become true.
+  // `on_change` is called when changed() may have become true.
   PoolTracker(Env env, client::InformerFactory& informers, std::string cluster_domain,
-              std::function<void()> moved);
+              std::function<void()> on_change);
 
   Task<void> wait_synced();
   Task<void> resolve_names() { return names_.run(); }
 
   // Sets the pools to track, by PoolSource::name(). Returns the Services of which too many ports
   // are in use; their pools stay empty.
-  std::vector<NamespacedName> follow(std::set<std::string> names);
+  std::vector<NamespacedName> track(std::set<std::string> names);
   bool changed() const noexcept { return !stale_.empty(); }
   void refresh();
   const Pools& pools() const noexcept { return pools_; }
@@ -36,7 +36,7 @@ class PoolTracker {
   void invalidate(const Dependency& dependency);
 
   std::string cluster_domain_;
-  std::function<void()> moved_;
+  std::function<void()> on_change_;
   client::TypedInformer<corev1::Service> services_;
   client::TypedInformer<api::discoveryv1::EndpointSlice> slices_;
   ExternalNames names_;

@@ -38,7 +38,7 @@ Verdict RateLimiter::check(const Policy& policy, std::string_view ns, const std:
       return DirectResponse{503, "This address has too many concurrent requests."};
     }
     ++count->second;
-    permit = Permit(nullptr, [this, count](void*) {
+    permit.emplace([this, count] {
       if (--count->second == 0) concurrent_.erase(count);
     });
   }

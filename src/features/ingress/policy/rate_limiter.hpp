@@ -1,10 +1,13 @@
 // Limits the request rate and the concurrent requests of each client address and Ingress.
 #pragma once
 
+#include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 
 #include "policy/policy.hpp"
+#include "skiff/base/scope_exit.hpp"
 #include "skiff/base/shares.hpp"
 
 namespace skiff::ingress {
@@ -12,7 +15,7 @@ namespace skiff::ingress {
 class RateLimiter {
  public:
   // Counts as a concurrent request until it is destroyed, which must be before the limiter is.
-  using Permit = std::shared_ptr<void>;
+  using Permit = std::optional<ScopeExit<std::function<void()>>>;
 
   // Beyond this number of tracked clients, the namespace with the most loses the one that was seen
   // least recently, which starts afresh.

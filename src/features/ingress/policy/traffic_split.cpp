@@ -47,7 +47,7 @@ bool goes_to_canary(const Admission& admission, const Policy& canary, const Back
   if (!canary.settings.canary || !backends.has_endpoints(route.canary_pool)) return false;
   const nginx::Canary& rules = *canary.settings.canary;
   if (rules.sticky) {
-    if (pinned_endpoint(admission, backends, route.shares.front().pool)) return false;
+    if (pinned_endpoint(admission, backends, route.backends.front().pool)) return false;
     if (pinned_endpoint(admission, backends, route.canary_pool)) return true;
   }
   std::optional<bool> decision = decide_by_header(canary, *admission.request);

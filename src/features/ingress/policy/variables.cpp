@@ -18,7 +18,7 @@ std::string request_variable(std::string_view name, const http::Request& request
   if (name == "scheme") return over_tls(request) ? "https" : "http";
   if (name == "request_uri") return matched_target(request, route);
   if (name == "escaped_request_uri") return http::percent_encode(matched_target(request, route));
-  if (name == "uri") return http::percent_encode(plain_path(request.path), kKeptInPaths);
+  if (name == "uri") return http::percent_encode(normalize_path(request.path), kKeptInPaths);
   if (name == "args") return std::string(arguments_of(request));
   if (name == "is_args") return arguments_of(request).empty() ? "" : "?";
   if (name == "request_method") return http::percent_encode(request.method_name);

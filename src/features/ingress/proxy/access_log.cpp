@@ -6,14 +6,14 @@
 namespace skiff::ingress {
 namespace {
 
-constexpr std::size_t kBatch = 16 * 1024;
-constexpr Duration kMax = 500ms;  // that a line waits
+constexpr std::size_t kBatchBytes = 16 * 1024;
+constexpr Duration kMaxDelay = 500ms;
 
 std::string or_dash(std::string text) { return text.empty() ? "-" : std::move(text); }
 
 }  // namespace
 
-std::string escaped(std::string_view text) {
+std::string escape_for_log(std::string_view text) {
   std::string out;
   out.reserve(text.size());
   for (const char c : text) {
@@ -33,26 +33,26 @@ void AccessLog::write_to(int fd) {
   fd_.reset(fd);
 }
 
-void AccessLog::add(const AccessLogEntry& v) {
+void AccessLog::add(const AccessLogEntry& entry) {
   if (!fd_) return;
-  const double seconds = std::chrono::duration<double>(env_.clock->now() - v.begun).count();
-  lines_ += fmt::format("{} - - [{}] \"{} {} HTTP/{}\" {} {} \"{}\" \"{}\" {:.3f} {} {} {}\n",
-                        or_dash(v.peer), format_time(env_.clock->wall()), escaped(v.method),
-                        escaped(v.target),
-                        v.minor_version > 1 ? "2" : fmt::format("1.{}", v.minor_version), v.status,
-                        v.bytes, or_dash(escaped(v.referrer)), or_dash(escaped(v.agent)), seconds,
-                        or_dash(escaped(v.host)), or_dash(v.route), or_dash(v.endpoint));
-  if (lines_.size() >= kBatch) {
+  const double seconds = std::chrono::duration<double>(env_.clock->now() - entry.begun).count();
+  lines_ += fmt::format(
+      "{} - - [{}] \"{} {} HTTP/{}\" {} {} \"{}\" \"{}\" {:.3f} {} {} {}\n", or_dash(entry.peer),
+      format_time(env_.clock->wall()), escape_for_log(entry.method), escape_for_log(entry.target),
+      entry.minor_version > 1 ? "2" : fmt::format("1.{}", entry.minor_version), entry.status,
+      entry.bytes, or_dash(escape_for_log(entry.referrer)), or_dash(escape_for_log(entry.agent)),
+      seconds, or_dash(escape_for_log(entry.host)), or_dash(entry.route), or_dash(entry.endpoint));
+  if (lines_.size() >= kBatchBytes) {
     flush();
   } else {
-    something_.notify_all();
+    has_lines_.notify_all();
   }
 }
 
 Task<void> AccessLog::run() {
   for (;;) {
-    while (lines_.empty()) co_await something_.wait();
-    co_await env_.clock->sleep_for(kMax);
+    while (lines_.empty()) co_await has_lines_.wait();
+    co_await env_.clock->sleep_for(kMaxDelay);
     flush();
   }
 }

@@ -22,12 +22,12 @@ struct AccessLogEntry {
 
 class AccessLog {
  public:
-  explicit AccessLog(Env env) : env_(env), something_(env.executor) {}
+  explicit AccessLog(Env env) : env_(env), has_lines_(env.executor) {}
   ~AccessLog();
 
   // Takes the file over; -1: nothing is written.
   void write_to(int fd);
-  void add(const AccessLogEntry& visit);
+  void add(const AccessLogEntry& entry);
   // Writes the buffered lines.
   void flush();
   // Flushes lines after a short delay. Runs until cancelled.
@@ -37,10 +37,10 @@ class AccessLog {
   Env env_;
   UniqueFd fd_;
   std::string lines_;
-  Signal something_;
+  Signal has_lines_;
 };
 
 // Quotes and what is not printable become \xNN: a line stays one line.
-std::string escaped(std::string_view text);
+std::string escape_for_log(std::string_view text);
 
 }  // namespace skiff::ingress

@@ -13,11 +13,11 @@
 namespace skiff::ingress {
 namespace {
 
-constexpr std::size_t kMaxTried = 4;     // endpoints for one request
-constexpr std::size_t kMaxCopies = 200;  // mirrored requests in flight
-constexpr Duration kTimeout = 120s;      // time to first response byte
+constexpr std::size_t kMaxTried = 4;       // endpoints for one request
+constexpr std::size_t kMaxMirrored = 200;  // mirrored requests in flight
+constexpr Duration kTimeout = 120s;        // time to first response byte
 // Requests and responses below this size are buffered instead of streamed.
-constexpr std::size_t kWhole = 64 * 1024;
+constexpr std::size_t kMaxBufferedBytes = 64 * 1024;
 
 Duration timeout_of(const Route& route) {
   return route.timeout == 0 ? kTimeout : Duration(std::chrono::milliseconds(route.timeout));
@@ -46,13 +46,13 @@ Verdict answer_from_route(const http::Request& request, const Route* route) {
 }
 
 // Null if all weights are 0.
-const WeightedBackend* draw_share(const Route& route, Random& random) {
+const WeightedBackend* pick_backend(const Route& route, Random& random) {
   std::uint64_t all = 0;
-  for (const WeightedBackend& share : route.shares) all += share.weight;
+  for (const WeightedBackend& backend : route.backends) all += backend.weight;
   std::uint64_t drawn = all == 0 ? 0 : random.below(all);
-  for (const WeightedBackend& share : route.shares) {
-    if (drawn < share.weight) return &share;
-    drawn -= share.weight;
+  for (const WeightedBackend& backend : route.backends) {
+    if (drawn < backend.weight) return &backend;
+    drawn -= backend.weight;
   }
   return nullptr;
 }
@@ -66,9 +66,9 @@ Task<Result<T>> within_seconds(Clock& clock, std::uint32_t seconds, Task<Result<
 
 }  // namespace
 
-// One request on its way.
+// The state of one request.
 struct Forwarder::RequestState : RouteMatch {
-  const WeightedBackend* share = nullptr;
+  const WeightedBackend* chosen_backend = nullptr;
   http::Request request;
   Admission admission;
   std::string target;  // for the backend
@@ -76,21 +76,21 @@ struct Forwarder::RequestState : RouteMatch {
   EndpointPtr endpoint;  // of the current attempt
   TransportPtr transport;
   http::Exchange* exchange = nullptr;
-  AccessLogEntry visit;
+  AccessLogEntry log_entry;
   http::BodyReader* body = nullptr;  // the rest of the request; null: all of it is here
   bool responded = false;
   bool h2c = false;              // towards the endpoint
   bool allows_trailers = false;  // trailers may follow the response body
 
   const Policy* policy() const { return admission.policy.get(); }
-  const nginx::Backend& backend() const {
+  const nginx::Backend& backend_settings() const {
     static const nginx::Backend defaults;
     return admission.policy ? admission.policy->settings.backend : defaults;
   }
-  bool uses_tls(const Endpoint& to) const { return to.tls || backend().tls; }
+  bool uses_tls(const Endpoint& to) const { return to.tls || backend_settings().tls; }
 
   http::Headers headers_for_client(const http::ResponseStream& response) const {
-    http::Headers headers = response_headers(response.headers(), *route, *share);
+    http::Headers headers = response_headers(response.headers(), *route, *chosen_backend);
     apply_changes(admission.to_client, headers);
     if (response.status() < 400) apply_changes(admission.on_success, headers);
     std::string cookie = affinity_cookie(admission, *endpoint);
@@ -104,7 +104,7 @@ Forwarder::Forwarder(Env env, TaskGroup& group, BlockingPool& hashing, BlockingP
     : env_(env),
       group_(group),
       tunnel_slots_(tunnels, Shares::WhenLargest::refuse),
-      copies_(kMaxCopies, Shares::WhenLargest::refuse),
+      mirror_slots_(kMaxMirrored, Shares::WhenLargest::refuse),
       transports_(env, group),
       backends_(env),
       policies_(env),
@@ -114,130 +114,131 @@ Forwarder::Forwarder(Env env, TaskGroup& group, BlockingPool& hashing, BlockingP
       routing_(env.executor, matching) {}
 
 bool Forwarder::reads_body(const http::Request& header) {
-  const auto length = length_of(header.headers);
-  return !length || *length > kWhole;
+  const auto length = content_length(header.headers);
+  return !length || *length > kMaxBufferedBytes;
 }
 
-void Forwarder::reject(RequestState* work, int status, std::string reason) {
-  respond(work, {status, std::move(reason)});
+void Forwarder::reject(RequestState* state, int status, std::string reason) {
+  respond(state, {status, std::move(reason)});
 }
 
-void Forwarder::respond(RequestState* work, DirectResponse direct) {
+void Forwarder::respond(RequestState* state, DirectResponse direct) {
   std::string text;
   if (!direct.reason.empty()) {
     text = std::to_string(direct.status) + " " + std::string(http::reason_of(direct.status));
     text += "\n" + direct.reason + "\n";
   }
-  work->visit.status = direct.status;
-  work->visit.bytes = text.size();
-  work->responded = true;
+  state->log_entry.status = direct.status;
+  state->log_entry.bytes = text.size();
+  state->responded = true;
   http::Response response = http::Response::text(direct.status, std::move(text));
   for (auto& [name, value] : direct.headers) response.headers.add(name, std::move(value));
-  apply_changes(work->admission.to_client, response.headers);
-  work->exchange->respond(std::move(response));
+  apply_changes(state->admission.to_client, response.headers);
+  state->exchange->respond(std::move(response));
 }
 
 Task<void> Forwarder::handle(http::Request request, http::Exchange& exchange) {
-  RequestState work;
-  work.exchange = &exchange;
-  work.visit.begun = env_.clock->now();
-  work.visit.peer = request.connection->peer_address;
-  work.visit.method = request.method_name;
-  work.visit.target = request.target;
-  work.visit.host = request.headers.get("Host");
-  work.visit.referrer = request.headers.get("Referer");
-  work.visit.agent = request.headers.get("User-Agent");
-  work.visit.minor_version = request.minor_version;
-  work.request = std::move(request);
+  RequestState state;
+  state.exchange = &exchange;
+  state.log_entry.begun = env_.clock->now();
+  state.log_entry.peer = request.connection->peer_address;
+  state.log_entry.method = request.method_name;
+  state.log_entry.target = request.target;
+  state.log_entry.host = request.headers.get("Host");
+  state.log_entry.referrer = request.headers.get("Referer");
+  state.log_entry.agent = request.headers.get("User-Agent");
+  state.log_entry.minor_version = request.minor_version;
+  state.request = std::move(request);
   auto* body = dynamic_cast<http::BodyReader*>(&exchange);
-  if (body != nullptr && body->body_follows()) work.body = body;
+  if (body != nullptr && body->body_follows()) state.body = body;
   // Written also when the client leaves and this coroutine is ended.
-  const ScopeExit log_request([&] { log_.add(work.visit); });
+  const ScopeExit log_request([&] { log_.add(state.log_entry); });
   std::string queue;
-  if (!routing_.find_on_loop(work.request, work, queue)) {
-    Task<void> finding = routing_.find_on_thread(&work.request, &work, std::move(queue));
+  if (!routing_.find_on_loop(state.request, state, queue)) {
+    Task<void> finding = routing_.find_on_thread(&state.request, &state, std::move(queue));
     co_await std::move(finding);
   }
-  co_await forward(&work);
+  co_await forward(&state);
 }
 
-Task<void> Forwarder::forward(RequestState* work) {
-  const Route* route = work->route;
-  if (route != nullptr) work->visit.route = route->name;
-  work->admission.request = &work->request;
-  work->admission.route = route;
-  Verdict verdict = answer_from_route(work->request, route);
+Task<void> Forwarder::forward(RequestState* state) {
+  const Route* route = state->route;
+  if (route != nullptr) state->log_entry.route = route->name;
+  state->admission.request = &state->request;
+  state->admission.route = route;
+  Verdict verdict = answer_from_route(state->request, route);
   if (!verdict && (route->restricted || !route->policy.empty())) {
-    verdict = co_await access_.admit(&work->admission);
+    verdict = co_await access_.admit(&state->admission);
   }
-  if (!verdict) verdict = choose_destination(*work);
-  if (verdict) co_return respond(work, std::move(*verdict));
-  mirror(*work);
-  co_await try_endpoints(work);
+  if (!verdict) verdict = choose_destination(*state);
+  if (verdict) co_return respond(state, std::move(*verdict));
+  mirror(*state);
+  co_await try_endpoints(state);
 }
 
-// Sets the share, the pool and the target.
-Verdict Forwarder::choose_destination(RequestState& work) {
-  const Route& route = *work.route;
+// Sets the backend, the pool and the target.
+Verdict Forwarder::choose_destination(RequestState& state) {
+  const Route& route = *state.route;
   if (route.rewrite_template.empty()) {
-    work.target = target_for(work.request, route);
+    state.target = backend_target(state.request, route);
   } else {
-    const auto target = rewritten_target(work.request, route, work.groups);
+    const auto target = rewritten_target(state.request, route, state.groups);
     if (!target) return DirectResponse{400, "The rewritten path is not allowed."};
     if (is_absolute_url(route.rewrite_template)) return DirectResponse::redirect(302, *target);
-    work.target = *target;
+    state.target = *target;
   }
-  work.share = draw_share(route, *env_.random);
-  const int status = is_grpc(work.request) ? 503 : 500;  // gRPC clients read 503 as UNAVAILABLE
-  if (work.share == nullptr) return DirectResponse{status, "The route has no backend."};
-  if (work.share->pool.empty()) {
+  state.chosen_backend = pick_backend(route, *env_.random);
+  const int status = is_grpc(state.request) ? 503 : 500;  // gRPC clients read 503 as UNAVAILABLE
+  if (state.chosen_backend == nullptr) return DirectResponse{status, "The route has no backend."};
+  if (state.chosen_backend->pool.empty()) {
     return DirectResponse{status, "The route's backend is invalid; see the route's status."};
   }
-  if (backends_.is_refused(work.share->pool)) {
+  if (backends_.is_refused(state.chosen_backend->pool)) {
     return DirectResponse{403, "The Service has unimplemented annotations that restrict access."};
   }
   const PolicyPtr canary = policies_.find(route.canary_policy);
-  const bool to_canary = canary && goes_to_canary(work.admission, *canary, backends_, *env_.random);
-  work.pool = to_canary ? &route.canary_pool : &work.share->pool;
-  if (to_canary) work.visit.route = route.canary_policy;
+  const bool to_canary =
+      canary && goes_to_canary(state.admission, *canary, backends_, *env_.random);
+  state.pool = to_canary ? &route.canary_pool : &state.chosen_backend->pool;
+  if (to_canary) state.log_entry.route = route.canary_policy;
   return {};
 }
 
-Task<void> Forwarder::try_endpoints(RequestState* work) {
+Task<void> Forwarder::try_endpoints(RequestState* state) {
   std::set<std::string> tried;
-  while (!work->responded && tried.size() < kMaxTried) {
+  while (!state->responded && tried.size() < kMaxTried) {
     EndpointPtr endpoint;
-    if (tried.empty()) endpoint = pinned_endpoint(work->admission, backends_, *work->pool);
-    if (!endpoint) endpoint = backends_.pick(*work->pool, tried);
+    if (tried.empty()) endpoint = pinned_endpoint(state->admission, backends_, *state->pool);
+    if (!endpoint) endpoint = backends_.pick(*state->pool, tried);
     if (!endpoint) break;
-    work->endpoint = endpoint;
-    work->transport = transports_.get(work->policy(), *endpoint, work->uses_tls(*endpoint));
-    work->h2c = (endpoint->h2c || work->backend().http2 || is_grpc(work->request)) &&
-                !http::is_upgrade_request(work->request);
-    if (work->body != nullptr || work->h2c) {
-      co_await pass_through(work, std::move(endpoint));
+    state->endpoint = endpoint;
+    state->transport = transports_.get(state->policy(), *endpoint, state->uses_tls(*endpoint));
+    state->h2c = (endpoint->h2c || state->backend_settings().http2 || is_grpc(state->request)) &&
+                 !http::is_upgrade_request(state->request);
+    if (state->body != nullptr || state->h2c) {
+      co_await stream_request(state, std::move(endpoint));
     } else {
-      co_await send_request(work, std::move(endpoint));
+      co_await send_request(state, std::move(endpoint));
     }
-    if (!work->responded) tried.insert(work->endpoint->authority);
+    if (!state->responded) tried.insert(state->endpoint->authority);
   }
-  if (work->responded) co_return;
-  reject(work, 503,
+  if (state->responded) co_return;
+  reject(state, 503,
          tried.empty() ? "The service has no ready endpoints."
                        : "No endpoint of the service accepts connections.");
 }
 
 // Sends a copy of the request to each mirror. Large requests are not mirrored.
-void Forwarder::mirror(const RequestState& work) {
-  for (const Mirror& m : work.route->mirrors) {
-    if (work.body != nullptr || m.whole == 0) continue;
+void Forwarder::mirror(const RequestState& state) {
+  for (const Mirror& m : state.route->mirrors) {
+    if (state.body != nullptr || m.whole == 0) continue;
     if (env_.random->below(m.whole) >= m.part) continue;
     const EndpointPtr endpoint = backends_.pick(m.pool, {});
     if (!endpoint) continue;
-    Shares::Lease lease = copies_.acquire(work.route->ns());
+    Shares::Lease lease = mirror_slots_.acquire(state.route->ns());
     if (!lease) continue;
-    http::ClientRequest request = request_for(work, *endpoint);
-    request.body = work.request.body;
+    http::ClientRequest request = request_for(state, *endpoint);
+    request.body = state.request.body;
     TransportPtr transport = transports_.get(nullptr, *endpoint, endpoint->tls);
     group_.spawn("copy of a request",
                  send_mirror(std::move(transport), std::move(request), std::move(lease)));
@@ -250,207 +251,209 @@ Task<void> Forwarder::send_mirror(TransportPtr transport, http::ClientRequest re
   (void)co_await race_for(std::move(sending), lease.revoked());
 }
 
-http::ClientRequest Forwarder::request_for(const RequestState& work,
+http::ClientRequest Forwarder::request_for(const RequestState& state,
                                            const Endpoint& endpoint) const {
   http::ClientRequest request;
-  request.method = work.request.method;
-  request.method_name = work.request.method_name;
-  const std::string_view scheme = work.uses_tls(endpoint) ? "https://" : "http://";
-  request.url.reserve(scheme.size() + endpoint.authority.size() + work.target.size());
-  request.url.append(scheme).append(endpoint.authority).append(work.target);
-  request.headers = request_headers(work.request, *work.route, *work.share);
-  apply_changes(work.admission.to_backend, request.headers);
-  if (endpoint.external) count_hop(work.request, request.headers);
-  request.timeout = timeout_of(*work.route);
+  request.method = state.request.method;
+  request.method_name = state.request.method_name;
+  const std::string_view scheme = state.uses_tls(endpoint) ? "https://" : "http://";
+  request.url.reserve(scheme.size() + endpoint.authority.size() + state.target.size());
+  request.url.append(scheme).append(endpoint.authority).append(state.target);
+  request.headers = request_headers(state.request, *state.route, *state.chosen_backend);
+  apply_changes(state.admission.to_backend, request.headers);
+  if (endpoint.external) count_hop(state.request, request.headers);
+  request.timeout = timeout_of(*state.route);
   return request;
 }
 
 namespace {
 
-// An endpoint at work on a request.
-struct Busy {
+// Counts a request in flight to an endpoint.
+struct InFlight {
   Endpoint& endpoint;
-  explicit Busy(Endpoint& e) : endpoint(e) { ++e.active; }
-  ~Busy() { --endpoint.active; }
+  explicit InFlight(Endpoint& e) : endpoint(e) { ++e.active; }
+  ~InFlight() { --endpoint.active; }
 };
 
 }  // namespace
 
-Task<void> Forwarder::send_request(RequestState* work, EndpointPtr endpoint) {
-  const Busy busy(*endpoint);
-  work->visit.endpoint = endpoint->authority;
+Task<void> Forwarder::send_request(RequestState* state, EndpointPtr endpoint) {
+  const InFlight in_flight(*endpoint);
+  state->log_entry.endpoint = endpoint->authority;
   bool sent = false;
-  http::ClientRequest request = request_for(*work, *endpoint);
-  request.body = work->request.body;
+  http::ClientRequest request = request_for(*state, *endpoint);
+  request.body = state->request.body;
   request.sent = &sent;
   // Safe methods (RFC 9110 section 9.2.1) may be retried if the first backend fails.
   const http::Method method = request.method;
   const bool safe = method == http::Method::get || method == http::Method::head ||
                     method == http::Method::options;
   const Duration timeout = std::exchange(request.timeout, Duration::zero());
-  auto call = timeouts_.wait(work->transport->http1.stream(std::move(request)), timeout,
+  auto call = timeouts_.wait(state->transport->http1.stream(std::move(request)), timeout,
                              safe ? endpoint : nullptr);
   const ResponseTimeouts::Response response = co_await std::move(call);
   if (response) {
-    work->responded = true;
-    co_await relay(work, response->get());
+    state->responded = true;
+    co_await relay(state, response->get());
     co_return;
   }
   if (!sent || (safe && response.error().code == Code::unavailable)) {
     backends_.eject(*endpoint);
     co_return;  // the next one
   }
-  give_up(work, response.error());
+  reject_backend_error(state, response.error());
 }
 
-void Forwarder::give_up(RequestState* work, const Error& error) {
+void Forwarder::reject_backend_error(RequestState* state, const Error& error) {
   if (error.code == Code::timeout) {
-    reject(work, 504, "The service did not respond in time.");
+    reject(state, 504, "The service did not respond in time.");
   } else {
-    reject(work, 502, "The service closed the connection before responding.");
+    reject(state, 502, "The service closed the connection before responding.");
   }
 }
 
 // Streams a large or HTTP/2 request. The response may start before the request ends.
-Task<void> Forwarder::pass_through(RequestState* work, EndpointPtr endpoint) {
-  const Busy busy(*endpoint);
-  work->visit.endpoint = endpoint->authority;
+Task<void> Forwarder::stream_request(RequestState* state, EndpointPtr endpoint) {
+  const InFlight in_flight(*endpoint);
+  state->log_entry.endpoint = endpoint->authority;
   bool sent = false;
-  http::ClientRequest request = request_for(*work, *endpoint);
+  http::ClientRequest request = request_for(*state, *endpoint);
   request.sent = &sent;
-  const auto length = work->body ? length_of(work->request.headers) : work->request.body.size();
-  auto beginning = work->h2c
-                       ? work->transport->http2.begin(std::move(request), length)
-                       : http::begin_request(&work->transport->http1, std::move(request), length);
+  const auto length =
+      state->body ? content_length(state->request.headers) : state->request.body.size();
+  auto beginning = state->h2c
+                       ? state->transport->http2.begin(std::move(request), length)
+                       : http::begin_request(&state->transport->http1, std::move(request), length);
   auto stream = co_await std::move(beginning);
   if (!stream && !sent) {
     backends_.eject(*endpoint);
     co_return;  // the next one
   }
   if (!stream) {
-    give_up(work, stream.error());
+    reject_backend_error(state, stream.error());
     co_return;
   }
   http::RequestStream* to = stream->get();
-  Task<void> passing = race(handle_upload(work, &*stream), upload(work, to));
-  auto* client = dynamic_cast<http::Http2Stream*>(work->exchange);
+  Task<void> passing = race(relay_upload_response(state, &*stream), upload(state, to));
+  auto* client = dynamic_cast<http::Http2Stream*>(state->exchange);
   Task<void> whole = client ? race(std::move(passing), client->abandoned()) : std::move(passing);
   co_await std::move(whole);
-  if (!work->exchange->responded()) reject(work, 400, "The request was canceled.");
+  if (!state->exchange->responded()) reject(state, 400, "The request was canceled.");
 }
 
 // Returns only if the client aborts or no response arrives. Otherwise, the end of the response ends
 // the exchange.
-Task<void> Forwarder::upload(RequestState* work, http::RequestStream* to) {
+Task<void> Forwarder::upload(RequestState* state, http::RequestStream* to) {
   for (std::uint64_t bytes = 0;;) {
-    Result<std::string> part = std::exchange(work->request.body, std::string());
-    if (part->empty() && work->body != nullptr) part = co_await work->body->read_body();
+    Result<std::string> part = std::exchange(state->request.body, std::string());
+    if (part->empty() && state->body != nullptr) part = co_await state->body->read_body();
     if (!part) {
-      if (!work->responded) reject(work, 400, "The request body is incomplete.");
+      if (!state->responded) reject(state, 400, "The request body is incomplete.");
       co_return;
     }
     bytes += part->size();
-    if (Verdict too_large = check_body_size(work->policy(), bytes)) {
-      if (work->responded) co_return work->exchange->abort();
-      co_return respond(work, std::move(*too_large));
+    if (Verdict too_large = check_body_size(state->policy(), bytes)) {
+      if (state->responded) co_return state->exchange->abort();
+      co_return respond(state, std::move(*too_large));
     }
     const bool last = part->empty();
     Task<Result<void>> sending = last ? to->finish() : to->write(std::move(*part));
-    auto limited = within_seconds(*env_.clock, work->backend().send_timeout, std::move(sending));
-    const Result<void> taken = co_await std::move(limited);
-    if (!taken && taken.error().code == Code::timeout && !work->responded) {
-      co_return give_up(work, taken.error());
+    auto limited =
+        within_seconds(*env_.clock, state->backend_settings().send_timeout, std::move(sending));
+    const Result<void> written = co_await std::move(limited);
+    if (!written && written.error().code == Code::timeout && !state->responded) {
+      co_return reject_backend_error(state, written.error());
     }
-    if (last || !taken) break;  // a backend may respond before reading everything
+    if (last || !written) break;  // a backend may respond before reading everything
   }
-  co_await enforce_timeout(work);
+  co_await enforce_timeout(state);
 }
 
-Task<void> Forwarder::enforce_timeout(RequestState* work) {
+Task<void> Forwarder::enforce_timeout(RequestState* state) {
   // A call of gRPC brings its own deadline, and a stream may be silent for hours.
   const bool endless =
-      is_grpc(work->request) && dynamic_cast<http::Http2Stream*>(work->exchange) != nullptr;
-  if (work->route->timeout != 0 || !endless) {
-    co_await env_.clock->sleep_for(timeout_of(*work->route));
-    if (!work->responded) co_return give_up(work, {Code::timeout, ""});
+      is_grpc(state->request) && dynamic_cast<http::Http2Stream*>(state->exchange) != nullptr;
+  if (state->route->timeout != 0 || !endless) {
+    co_await env_.clock->sleep_for(timeout_of(*state->route));
+    if (!state->responded) co_return reject_backend_error(state, {Code::timeout, ""});
   }
   Signal never(env_.executor);
   co_await never.wait();
 }
 
-Task<void> Forwarder::handle_upload(RequestState* work,
-                                    std::unique_ptr<http::RequestStream>* stream) {
+Task<void> Forwarder::relay_upload_response(RequestState* state,
+                                            std::unique_ptr<http::RequestStream>* stream) {
   const Result<void> header = co_await (*stream)->responded();
-  if (work->responded) co_return;  // by upload(), in this very turn
+  if (state->responded) co_return;  // by upload()
   if (!header) {
-    give_up(work, header.error());
+    reject_backend_error(state, header.error());
     co_return;
   }
-  work->responded = true;
-  work->allows_trailers = work->h2c && !(*stream)->header_only();
-  co_await relay(work, stream->get());
-  auto* client = dynamic_cast<http::Http2Stream*>(work->exchange);
+  state->responded = true;
+  state->allows_trailers = state->h2c && !(*stream)->header_only();
+  co_await relay(state, stream->get());
+  auto* client = dynamic_cast<http::Http2Stream*>(state->exchange);
   if (client != nullptr) client->set_trailers((*stream)->trailers());
 }
 
-Task<void> Forwarder::relay(RequestState* work, http::ResponseStream* reply) {
+Task<void> Forwarder::relay(RequestState* state, http::ResponseStream* reply) {
   if (reply->status() == 101) {
-    co_await proxy_upgrade(work, reply);
+    co_await proxy_upgrade(state, reply);
     co_return;
   }
   http::Response response;
   response.status = reply->status();
-  response.headers = work->headers_for_client(*reply);
+  response.headers = state->headers_for_client(*reply);
   response.compressible = false;
-  work->visit.status = response.status;
-  response.length = length_of(reply->headers());
+  state->log_entry.status = response.status;
+  response.length = content_length(reply->headers());
   const bool bodiless = response.status == 204 || response.status == 304 ||
-                        work->request.method == http::Method::head;
+                        state->request.method == http::Method::head;
   // gRPC reports its status in trailers, or in a header that ends the stream.
-  const bool whole =
-      work->h2c ? !work->allows_trailers : response.length && *response.length <= kWhole;
-  const std::uint32_t read_timeout = work->backend().read_timeout;
+  const bool whole = state->h2c ? !state->allows_trailers
+                                : response.length && *response.length <= kMaxBufferedBytes;
+  const std::uint32_t read_timeout = state->backend_settings().read_timeout;
   if (bodiless || whole) {
-    auto reading = within_seconds(*env_.clock, read_timeout, reply->read_all(kWhole));
+    auto reading = within_seconds(*env_.clock, read_timeout, reply->read_all(kMaxBufferedBytes));
     auto body = co_await std::move(reading);
     if (!body) {
-      reject(work, 502, "The service sent an incomplete response.");
+      reject(state, 502, "The service sent an incomplete response.");
       co_return;
     }
-    work->visit.bytes = body->size();
+    state->log_entry.bytes = body->size();
     if (!bodiless) response.body.emplace_back(std::move(*body));
-    work->exchange->respond(std::move(response));
+    state->exchange->respond(std::move(response));
     co_return;
   }
-  if (work->h2c) work->exchange->set_read_ahead(http::kH2cWindowBytes);
-  Result<void> taken = co_await work->exchange->start(std::move(response));
-  while (taken) {
+  if (state->h2c) state->exchange->set_read_ahead(http::kH2cWindowBytes);
+  Result<void> written = co_await state->exchange->start(std::move(response));
+  while (written) {
     auto reading = within_seconds(*env_.clock, read_timeout, reply->read());
     auto part = co_await std::move(reading);
-    if (!part) work->exchange->abort();
+    if (!part) state->exchange->abort();
     if (!part || part->empty()) co_return;
-    work->visit.bytes += part->size();
+    state->log_entry.bytes += part->size();
     http::Buffers out;
     out.emplace_back(std::move(*part));
-    taken = co_await work->exchange->write(std::move(out));
+    written = co_await state->exchange->write(std::move(out));
   }
 }
 
 // Relays an upgraded connection, such as a WebSocket, in both directions.
-Task<void> Forwarder::proxy_upgrade(RequestState* work, http::ResponseStream* response) {
-  http::Headers headers = work->headers_for_client(*response);
+Task<void> Forwarder::proxy_upgrade(RequestState* state, http::ResponseStream* response) {
+  http::Headers headers = state->headers_for_client(*response);
   headers.add("Upgrade", std::string(response->headers().get("Upgrade")));
-  work->visit.status = 101;
-  auto client = co_await work->exchange->upgrade(std::move(headers));
+  state->log_entry.status = 101;
+  auto client = co_await state->exchange->upgrade(std::move(headers));
   if (!client) co_return;
   // The backend accepted this client, and the connection carries no further requests. Within the
   // budget, idle tunnels would be the first to be evicted.
   Shares::Lease slot;
-  if (fits_tunnel_slot(work->request)) slot = tunnel_slots_.acquire(work->route->ns());
+  if (fits_tunnel_slot(state->request)) slot = tunnel_slots_.acquire(state->route->ns());
   const std::unique_ptr<http::ByteStream> backend = response->upgraded();
   Task<void> relaying = http::join(env_.clock, *client, backend.get());
   if (slot) {
-    work->exchange->mark_authenticated();
+    state->exchange->mark_authenticated();
     relaying = race(std::move(relaying), slot.revoked());
   }
   co_await std::move(relaying);

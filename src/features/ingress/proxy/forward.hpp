@@ -33,27 +33,28 @@ class Forwarder final : public http::BodyHandler {
 
  private:
   struct RequestState;
-  Task<void> forward(RequestState* work);
-  Verdict choose_destination(RequestState& work);
-  Task<void> try_endpoints(RequestState* work);
-  void mirror(const RequestState& work);
+  Task<void> forward(RequestState* state);
+  Verdict choose_destination(RequestState& state);
+  Task<void> try_endpoints(RequestState* state);
+  void mirror(const RequestState& state);
   Task<void> send_mirror(TransportPtr transport, http::ClientRequest request, Shares::Lease lease);
-  http::ClientRequest request_for(const RequestState& work, const Endpoint& endpoint) const;
-  Task<void> send_request(RequestState* work, EndpointPtr endpoint);
-  Task<void> pass_through(RequestState* work, EndpointPtr endpoint);
-  Task<void> upload(RequestState* work, http::RequestStream* to);
-  Task<void> enforce_timeout(RequestState* work);
-  Task<void> handle_upload(RequestState* work, std::unique_ptr<http::RequestStream>* stream);
-  void give_up(RequestState* work, const Error& error);
-  Task<void> relay(RequestState* work, http::ResponseStream* response);
-  Task<void> proxy_upgrade(RequestState* work, http::ResponseStream* response);
-  void reject(RequestState* work, int status, std::string reason);
-  void respond(RequestState* work, DirectResponse direct);
+  http::ClientRequest request_for(const RequestState& state, const Endpoint& endpoint) const;
+  Task<void> send_request(RequestState* state, EndpointPtr endpoint);
+  Task<void> stream_request(RequestState* state, EndpointPtr endpoint);
+  Task<void> upload(RequestState* state, http::RequestStream* to);
+  Task<void> enforce_timeout(RequestState* state);
+  Task<void> relay_upload_response(RequestState* state,
+                                   std::unique_ptr<http::RequestStream>* stream);
+  void reject_backend_error(RequestState* state, const Error& error);
+  Task<void> relay(RequestState* state, http::ResponseStream* response);
+  Task<void> proxy_upgrade(RequestState* state, http::ResponseStream* response);
+  void reject(RequestState* state, int status, std::string reason);
+  void respond(RequestState* state, DirectResponse direct);
 
   Env env_;
   TaskGroup& group_;
   Shares tunnel_slots_;  // by the namespace of the route
-  Shares copies_;        // mirrored requests in flight; the same
+  Shares mirror_slots_;  // mirrored requests in flight; the same
   Transports transports_;
   Backends backends_;
   Policies policies_;

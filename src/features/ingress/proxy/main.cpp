@@ -41,7 +41,7 @@ class Proxy {
     for (;;) {
       auto frame = co_await node_.receive();
       if (!frame) break;
-      co_await take(std::move(*frame));
+      co_await apply_frame(std::move(*frame));
     }
     for (auto& [port, listener] : listeners_) co_await listener.server->stop(kGrace);
     tasks_.cancel();
@@ -55,11 +55,12 @@ class Proxy {
     std::unique_ptr<http::Server> server;
   };
 
-  Task<void> take(FrameSocket::Frame frame) {
+  Task<void> apply_frame(FrameSocket::Frame frame) {
     const api::Value& v = frame.value;
     if (v.has("identities")) {
       identities_.clear();
-      for (const api::Value& i : v["identities"].items()) identities_.push_back(identity_from(i));
+      for (const api::Value& i : v["identities"].items())
+        identities_.push_back(server_certificate_from(i));
       certificate_requests_.clear();
       for (const api::Member& host : v["certificateRequests"].members()) {
         certificate_requests_.emplace(host.name, host.value.as_string());
@@ -93,7 +94,7 @@ class Proxy {
   http::TlsServerOptions tls_for(std::uint16_t port) const {
     http::TlsServerOptions tls;
     tls.request_certificate_for = certificate_requests_;
-    for (const Identity& i : identities_) {
+    for (const ServerCertificate& i : identities_) {
       if (std::find(i.ports.begin(), i.ports.end(), port) == i.ports.end()) continue;
       const http::TlsIdentity identity{i.certificate_pem, i.key_pem};
       if (i.names.empty()) tls.identity = identity;
@@ -132,7 +133,7 @@ class Proxy {
   Forwarder forwarder_;
   std::shared_ptr<http::MemoryBudget> budget_ = http::make_memory_budget(kMemoryBudgetBytes);
   std::vector<Route> next_routes_;
-  std::vector<Identity> identities_;
+  std::vector<ServerCertificate> identities_;
   CertificateRequests certificate_requests_;
   std::map<std::uint16_t, Listener> listeners_;
 };
@@ -156,9 +157,9 @@ int proxy_main() {
     start_thread(hashing);
     start_thread(matching);
   };
-  if (const auto jailed = enter_sandbox(start_threads); !jailed) {
+  if (const auto sandboxed = enter_sandbox(start_threads); !sandboxed) {
     log::error("ingress", "failed to sandbox the ingress proxy; exiting",
-               {{"error", jailed.error()}});
+               {{"error", sandboxed.error()}});
     return 1;
   }
   asio::io_context io(1);

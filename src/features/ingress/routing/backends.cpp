@@ -59,14 +59,15 @@ EndpointPtr Backends::pick(const std::string& pool, const std::set<std::string>&
   // Usually any endpoint will do, and the cost must not grow with the size of the pool.
   if (tried.empty()) {
     const auto two = draw(found->second);
-    if ((*two.first)->shunned <= now && (*two.second)->shunned <= now) return less_loaded(two);
+    if ((*two.first)->ejected_until <= now && (*two.second)->ejected_until <= now)
+      return less_loaded(two);
   }
-  std::vector<EndpointPtr> good, shunned;
+  std::vector<EndpointPtr> healthy, ejected;
   for (const EndpointPtr& endpoint : found->second) {
     if (tried.contains(endpoint->authority)) continue;
-    (endpoint->shunned > now ? shunned : good).push_back(endpoint);
+    (endpoint->ejected_until > now ? ejected : healthy).push_back(endpoint);
   }
-  const auto& list = good.empty() ? shunned : good;
+  const auto& list = healthy.empty() ? ejected : healthy;
   return list.empty() ? nullptr : less_loaded(draw(list));
 }
 
@@ -74,7 +75,7 @@ EndpointPtr Backends::find(const std::string& pool, std::string_view id) const {
   if (!has_endpoints(pool)) return nullptr;
   const std::vector<EndpointPtr>& endpoints = pools_.at(pool);
   const auto found = std::ranges::find(endpoints, id, &Endpoint::id);
-  return found == endpoints.end() || (*found)->shunned > env_.clock->now() ? nullptr : *found;
+  return found == endpoints.end() || (*found)->ejected_until > env_.clock->now() ? nullptr : *found;
 }
 
 bool Backends::has_endpoints(const std::string& pool) const {
@@ -83,7 +84,7 @@ bool Backends::has_endpoints(const std::string& pool) const {
 }
 
 void Backends::eject(Endpoint& endpoint) const {
-  endpoint.shunned = env_.clock->now() + kEjectionTime;
+  endpoint.ejected_until = env_.clock->now() + kEjectionTime;
 }
 
 }  // namespace skiff::ingress

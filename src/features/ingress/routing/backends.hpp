@@ -13,9 +13,9 @@
 namespace skiff::ingress {
 
 struct Endpoint {
-  std::string authority;   // "10.42.0.7:80"
-  std::size_t active = 0;  // requests in flight
-  TimePoint shunned{};     // after a connect failure, deprioritized until this time
+  std::string authority;      // "10.42.0.7:80"
+  std::size_t active = 0;     // requests in flight
+  TimePoint ejected_until{};  // after a connect failure, deprioritized until this time
   bool h2c = false, tls = false;
   std::string id;           // for affinity cookies; the same on every node
   std::string server_name;  // of its Pool

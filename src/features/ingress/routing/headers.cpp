@@ -11,7 +11,7 @@
 namespace skiff::ingress {
 namespace {
 
-// Backends take these for the word of their proxy. CGI turns Proxy into HTTP_PROXY (CVE-2016-5385).
+// Backends trust these to come from their proxy. CGI turns Proxy into HTTP_PROXY (CVE-2016-5385).
 constexpr std::string_view kProxyHeaders[] = {"forwarded",
                                               "proxy",
                                               "x-forwarded-client-cert",
@@ -66,8 +66,8 @@ std::size_t hops_of(const http::Request& request) {
   return hops;
 }
 
-// The rest of `path` behind a matched prefix, put behind another one.
-std::string changed(std::string_view path, const Route& route, const PathChange& change) {
+// Replaces the whole path, or the prefix that the route matched.
+std::string apply_path_change(std::string_view path, const Route& route, const PathChange& change) {
   if (!change.prefix) return change.text;
   std::string_view prefix = route.path;
   while (prefix.ends_with('/')) prefix.remove_suffix(1);
@@ -80,18 +80,19 @@ std::string changed(std::string_view path, const Route& route, const PathChange&
 }
 
 std::string_view query_of(std::string_view target) {
-  const std::size_t request = target.find('?');
-  return request == std::string_view::npos ? std::string_view{} : target.substr(request);
+  const std::size_t start = target.find('?');
+  return start == std::string_view::npos ? std::string_view{} : target.substr(start);
 }
 
 // The path that was matched. The client's percent-encoding is kept where that cannot change which
 // route the path belongs to, because backends distinguish "a%2Fb" from "a/b" and verify signatures.
 std::string matched_path(const http::Request& request, const Route& route) {
-  const std::string matched = plain_path(request.path);
-  const std::string raw = plain_path(request.target.substr(0, request.target.find('?')));
+  const std::string matched = normalize_path(request.path);
+  const std::string raw = normalize_path(request.target.substr(0, request.target.find('?')));
   const auto decoded = http::percent_decode(raw);
   const auto head = http::percent_decode(raw.substr(0, lower(raw).find("%2f")));
-  if (decoded && head && plain_path(*decoded) == matched && raw.find('#') == std::string::npos) {
+  if (decoded && head && normalize_path(*decoded) == matched &&
+      raw.find('#') == std::string::npos) {
     const std::string segments = *decoded + "/";
     const bool encoded_dots =
         segments.find("/./") != std::string::npos || segments.find("/../") != std::string::npos;
@@ -106,7 +107,7 @@ std::string matched_path(const http::Request& request, const Route& route) {
 
 bool over_tls(const http::Request& request) { return !request.connection->tls_version.empty(); }
 
-std::optional<std::size_t> length_of(const http::Headers& headers) {
+std::optional<std::size_t> content_length(const http::Headers& headers) {
   return parse_integer<std::size_t>(headers.get("Content-Length"));
 }
 
@@ -135,7 +136,7 @@ bool is_looping(const http::Request& request) {
 }
 
 http::Headers request_headers(const http::Request& request, const Route& route,
-                              const WeightedBackend& share) {
+                              const WeightedBackend& backend) {
   http::Headers out = http::end_to_end_headers(request.headers);
   erase_fields(out, [&](std::string_view name) { return is_untrusted(name, route); });
   const http::ConnectionInfo& from = *request.connection;
@@ -150,16 +151,16 @@ http::Headers request_headers(const http::Request& request, const Route& route,
     out.add("Upgrade", std::string(request.headers.get("Upgrade")));
   }
   apply_changes(route.request, out);
-  apply_changes(share.request, out);
+  apply_changes(backend.request, out);
   return out;
 }
 
 http::Headers response_headers(const http::Headers& response, const Route& route,
-                               const WeightedBackend& share) {
+                               const WeightedBackend& backend) {
   http::Headers out = http::end_to_end_headers(response);
   out.erase("Date");  // the server writes its own
   apply_changes(route.response, out);
-  apply_changes(share.response, out);
+  apply_changes(backend.response, out);
   return out;
 }
 
@@ -167,10 +168,10 @@ std::string matched_target(const http::Request& request, const Route& route) {
   return matched_path(request, route) + std::string(query_of(request.target));
 }
 
-std::string target_for(const http::Request& request, const Route& route) {
+std::string backend_target(const http::Request& request, const Route& route) {
   const std::string_view target = request.target;
   if (route.rewrite) {
-    const std::string path = changed(plain_path(request.path), route, *route.rewrite);
+    const std::string path = apply_path_change(normalize_path(request.path), route, *route.rewrite);
     return http::percent_encode(path, kKeptInPaths) + std::string(query_of(target));
   }
   return matched_target(request, route);
@@ -187,8 +188,9 @@ std::string redirect_url(const http::Request& request, const Route& route) {
   url += to.host.empty() ? host_name(request.headers.get("Host")) : to.host;
   const std::uint16_t usual = scheme == "https" ? 443 : 80;
   if (port != 0 && port != usual) url += ":" + std::to_string(port);
-  const std::string path = plain_path(request.path);
-  url += http::percent_encode(to.path ? changed(path, route, *to.path) : path, kKeptInPaths);
+  const std::string path = normalize_path(request.path);
+  url +=
+      http::percent_encode(to.path ? apply_path_change(path, route, *to.path) : path, kKeptInPaths);
   url += query_of(request.target);
   return url;
 }

@@ -10,7 +10,7 @@ namespace skiff::ingress {
 inline constexpr std::string_view kKeptInPaths = "/:@!$&'()*+,;=";
 
 bool over_tls(const http::Request& request);
-std::optional<std::size_t> length_of(const http::Headers& headers);  // Content-Length
+std::optional<std::size_t> content_length(const http::Headers& headers);  // Content-Length
 
 // Removes, then sets, then adds. Removing or setting a header also removes its other spellings
 // (header_names.hpp).
@@ -24,16 +24,16 @@ bool is_looping(const http::Request& request);
 // Returns the headers for the backend: removes hop-by-hop and spoofable ones, and adds
 // X-Forwarded-For, -Host, -Port, -Proto and X-Real-IP.
 http::Headers request_headers(const http::Request& request, const Route& route,
-                              const WeightedBackend& share);
+                              const WeightedBackend& backend);
 
 // Returns the response headers to send to the client.
 http::Headers response_headers(const http::Headers& response, const Route& route,
-                               const WeightedBackend& share);
+                               const WeightedBackend& backend);
 
 // The path as it was matched, and the query.
 std::string matched_target(const http::Request& request, const Route& route);
 // The same after the route's PathChange, for the backend.
-std::string target_for(const http::Request& request, const Route& route);
+std::string backend_target(const http::Request& request, const Route& route);
 
 // Returns the target URL of a redirect.
 std::string redirect_url(const http::Request& request, const Route& route);

@@ -12,8 +12,8 @@
 namespace skiff::ingress {
 namespace {
 
-// "/shop" covers "/shop" and "/shop/cart", not "/shopping".
-bool covers(std::string_view prefix, std::string_view path) {
+// "/shop" is a prefix of "/shop" and "/shop/cart", not of "/shopping".
+bool has_path_prefix(std::string_view prefix, std::string_view path) {
   while (prefix.ends_with('/')) prefix.remove_suffix(1);
   return path.starts_with(prefix) && (path.size() == prefix.size() || path[prefix.size()] == '/');
 }
@@ -40,7 +40,7 @@ std::string lenient_path(std::string_view path) {
     in_parameters = c == ';' || (in_parameters && c != '/');
     if (!in_parameters) out += c;
   }
-  return plain_path(out);
+  return normalize_path(out);
 }
 
 bool more_specific(const Route* a, const Route* b) {
@@ -54,7 +54,7 @@ bool more_specific(const Route* a, const Route* b) {
 
 }  // namespace
 
-std::string plain_path(std::string_view path) {
+std::string normalize_path(std::string_view path) {
   std::string out;
   while (!path.empty()) {
     const std::size_t end = std::min(path.find('/', 1), path.size());
@@ -101,7 +101,7 @@ struct Router::Patterns {
     known = created;
     return created;
   }
-  static bool covers(const Pattern& pattern, std::string_view text, Budget& steps) {
+  static bool full_match(const Pattern& pattern, std::string_view text, Budget& steps) {
     if (pattern->get() == nullptr || !steps.spend(pattern->match_steps(text))) return false;
     LoopAllowance::charge(pattern->match_steps(text));
     return re2::RE2::FullMatch(re2::StringPiece(text.data(), text.size()), *pattern->get());
@@ -128,12 +128,12 @@ Router::Router(std::vector<Route> routes) : routes_(std::move(routes)) {
   for (const Route& route : routes_) {
     for (const std::uint16_t port : route.ports) {
       Port& at = ports_[port];
-      (route.is_default_backend ? at.is_default_backend : at.hosts[route.host]).push_back(&route);
+      (route.is_default_backend ? at.default_backends : at.hosts[route.host]).push_back(&route);
     }
   }
   for (auto& [number, port] : ports_) {
     for (auto& [host, list] : port.hosts) std::ranges::stable_sort(list, more_specific);
-    std::ranges::stable_sort(port.is_default_backend, more_specific);
+    std::ranges::stable_sort(port.default_backends, more_specific);
   }
 }
 
@@ -145,8 +145,8 @@ bool Router::matches(const Route& route, std::string_view path, const http::Requ
   if (route.pattern) {
     // No other pattern matches invalid UTF-8, which must not be a way around a refusal.
     const bool undecidable = route.refused && !is_ingress_pattern(route) && !api::is_utf8(path);
-    if (!undecidable && !Patterns::covers(patterns->path, path, steps)) return false;
-  } else if (route.exact ? route.path != path : !covers(route.path, path)) {
+    if (!undecidable && !Patterns::full_match(patterns->path, path, steps)) return false;
+  } else if (route.exact ? route.path != path : !has_path_prefix(route.path, path)) {
     return false;
   }
   if (!route.method.empty() && route.method != request.method_name) return false;
@@ -156,7 +156,7 @@ bool Router::matches(const Route& route, std::string_view path, const http::Requ
   };
   const auto fits = [&steps](const auto& fields, const auto& wanted) {
     const std::string* value = fields.find(wanted.first);
-    return value != nullptr && Patterns::covers(wanted.second, *value, steps);
+    return value != nullptr && Patterns::full_match(wanted.second, *value, steps);
   };
   const auto header = [&](const auto& f) { return has(request.headers, f); };
   const auto parameter = [&](const auto& f) { return has(request.query, f); };
@@ -170,9 +170,11 @@ bool Router::matches(const Route& route, std::string_view path, const http::Requ
 }
 
 const Route* Router::first_match(const std::vector<const Route*>& routes, std::string_view path,
-                                 const http::Request& request, bool deep, Steps& steps) const {
+                                 const http::Request& request, bool multi_label,
+                                 Steps& steps) const {
   for (const Route* route : routes) {
-    if ((!deep || route->deep) && matches(*route, path, request, steps)) return route;
+    if ((!multi_label || route->multi_label_wildcard) && matches(*route, path, request, steps))
+      return route;
   }
   return nullptr;
 }
@@ -181,7 +183,7 @@ const Route* Router::find(std::uint16_t number, const http::Request& request,
                           const Route** last_tried) const {
   const auto port = ports_.find(number);
   if (port == ports_.end()) return nullptr;
-  const std::string path = plain_path(request.path);
+  const std::string path = normalize_path(request.path);
   constexpr std::size_t kMaxSteps = 100'000'000;
   Steps steps{Budget(kMaxSteps), last_tried};
   const Route* route = find_path(port->second, path, request, steps);
@@ -214,20 +216,20 @@ std::vector<std::string> Router::groups(const Route& route, std::string_view pat
 const Route* Router::find_path(const Port& port, std::string_view path,
                                const http::Request& request, Steps& steps) const {
   const std::string host = host_name(request.headers.get("Host"));
-  const auto find_route = [&](std::string_view pattern, bool deep) -> const Route* {
+  const auto find_route = [&](std::string_view pattern, bool multi_label) -> const Route* {
     const auto found = port.hosts.find(pattern);
     if (found == port.hosts.end()) return nullptr;
-    return first_match(found->second, path, request, deep, steps);
+    return first_match(found->second, path, request, multi_label, steps);
   };
   const Route* route = host.empty() ? nullptr : find_route(host, false);
-  bool deep = false;
+  bool multi_label = false;
   for (std::size_t dot = host.find('.'); route == nullptr && dot != std::string::npos;
        dot = host.find('.', dot + 1)) {
-    if (dot > 0) route = find_route("*" + host.substr(dot), deep);
-    deep = true;
+    if (dot > 0) route = find_route("*" + host.substr(dot), multi_label);
+    multi_label = true;
   }
   if (route == nullptr) route = find_route("", false);
-  if (route == nullptr) route = first_match(port.is_default_backend, path, request, false, steps);
+  if (route == nullptr) route = first_match(port.default_backends, path, request, false, steps);
   // A route that was skipped may have been a restricted one.
   return steps.exceeded() ? nullptr : route;
 }

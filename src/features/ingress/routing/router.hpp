@@ -16,7 +16,7 @@ namespace skiff::ingress {
 
 // The path without empty, "." and ".." segments (RFC 3986 section 5.2.4).
 // Matching anything else would let "/public/../admin" pass for "/public".
-std::string plain_path(std::string_view path);
+std::string normalize_path(std::string_view path);
 
 // "Shop.Example:8080" to "shop.example".
 std::string host_name(std::string_view authority);
@@ -36,14 +36,14 @@ class Router {
   // May be stopped by a LoopAllowance; `*last_tried` is then the route whose pattern exceeded it.
   const Route* find(std::uint16_t port, const http::Request& request,
                     const Route** last_tried = nullptr) const;
-  // What the groups $0 to $9 of the route's pattern match in `path`, a plain_path().
+  // What the groups $0 to $9 of the route's pattern match in `path`, a normalize_path().
   std::vector<std::string> groups(const Route& route, std::string_view path) const;
 
  private:
   using Hosts = std::map<std::string, std::vector<const Route*>, std::less<>>;
   struct Port {
     Hosts hosts;
-    std::vector<const Route*> is_default_backend;
+    std::vector<const Route*> default_backends;
   };
 
   struct Patterns;  // a route's regular expressions
@@ -56,7 +56,7 @@ class Router {
   const Route* find_path(const Port& port, std::string_view path, const http::Request& request,
                          Steps& steps) const;
   const Route* first_match(const std::vector<const Route*>& routes, std::string_view path,
-                           const http::Request& request, bool deep, Steps& steps) const;
+                           const http::Request& request, bool multi_label, Steps& steps) const;
 
   std::vector<Route> routes_;
   std::map<const Route*, std::unique_ptr<const Patterns>> patterns_;  // of those that have any

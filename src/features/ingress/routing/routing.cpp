@@ -8,7 +8,7 @@ namespace {
 void find_match(const http::Request& request, RouteMatch& match, const Route** last_tried) {
   match.route = match.router->find(request.connection->local_port, request, last_tried);
   if (match.route == nullptr || match.route->rewrite_template.empty()) return;
-  match.groups = match.router->groups(*match.route, plain_path(request.path));
+  match.groups = match.router->groups(*match.route, normalize_path(request.path));
 }
 
 }  // namespace

@@ -25,11 +25,11 @@ class GatewayController final : public controllers::LoopController {
         required_factory_(context.env, *context.client),
         optional_factory_(context.env, *context.client),
         nodes_(*context.informers),
-        known_({.gateways = required_factory_,
-                .grpc_routes = optional_factory_,
-                .other_gateway_kinds = required_factory_,
-                .namespaces = *context.informers,
-                .services = *context.informers}) {}
+        informers_({.gateways = required_factory_,
+                    .grpc_routes = optional_factory_,
+                    .other_gateway_kinds = required_factory_,
+                    .namespaces = *context.informers,
+                    .services = *context.informers}) {}
 
   std::string_view name() const override { return "gateway"; }
 
@@ -41,14 +41,14 @@ class GatewayController final : public controllers::LoopController {
       if (!now) unsupported_.forget(*before);
       if (affects_gateways(before, now)) queue.add({"", kGatewayClass});
     };
-    known_.add_gateway_api_handler(enqueue);
+    informers_.add_gateway_api_handler(enqueue);
     const auto enqueue_if_used = [this, enqueue](const auto& before, const auto& now) {
-      if (known_.gateways.size() > 0) enqueue(before, now);
+      if (informers_.gateways.size() > 0) enqueue(before, now);
     };
-    known_.services.add_handler(enqueue_if_used);
-    known_.namespaces.add_handler(enqueue_if_used);
+    informers_.services.add_handler(enqueue_if_used);
+    informers_.namespaces.add_handler(enqueue_if_used);
     controllers::watch_node_addresses(nodes_, [this, &queue](Duration delay) {
-      if (known_.gateways.size() > 0) queue.add_after({"", kGatewayClass}, delay);
+      if (informers_.gateways.size() > 0) queue.add_after({"", kGatewayClass}, delay);
     });
     queue.add({"", kGatewayClass});
   }
@@ -61,7 +61,7 @@ class GatewayController final : public controllers::LoopController {
   Task<bool> is_served(client::Ref ref) const;
   Task<Result<void>> ensure_class(Outcome* outcome);
   Task<void> check_certificates();
-  GatewayInputs world() const;
+  GatewayInputs current_inputs() const;
   template <class Status>
   void set_conditions(Editor<Status> status, const Conditions& conditions,
                       api::ObjectView object) const;
@@ -78,7 +78,7 @@ class GatewayController final : public controllers::LoopController {
   client::InformerFactory required_factory_;
   client::InformerFactory optional_factory_;
   client::TypedInformer<corev1::Node> nodes_;
-  GatewayInformers known_;
+  GatewayInformers informers_;
   UnsupportedReporter unsupported_{context_.events};
   std::map<NamespacedName, std::string> certificate_errors_;  // "" for a valid one
 };
@@ -128,15 +128,15 @@ Task<void> GatewayController::install_crds_and_run(TaskGroup* group) {
       log::warn("controllers", "failed to install Gateway API CRD", {{"error", done.error()}});
     }
   }
-  const std::vector<client::Ref> needed = {gateway_kind("gatewayclasses"), gateway_kind("gateways"),
-                                           gateway_kind("httproutes"),
-                                           gateway_kind("referencegrants", "v1beta1")};
+  const std::vector<client::Ref> needed = {
+      gateway_resource("gatewayclasses"), gateway_resource("gateways"),
+      gateway_resource("httproutes"), gateway_resource("referencegrants", "v1beta1")};
   for (const client::Ref& ref : needed) {
     Backoff backoff = kRetries;
     while (!co_await is_served(ref)) co_await context_.env.clock->sleep_for(backoff.next());
   }
-  co_await known_.services.wait_synced();
-  co_await known_.namespaces.wait_synced();
+  co_await informers_.services.wait_synced();
+  co_await informers_.namespaces.wait_synced();
   co_await nodes_.wait_synced();
   client::LoopOptions options;
   options.workers = 1;
@@ -145,19 +145,19 @@ Task<void> GatewayController::install_crds_and_run(TaskGroup* group) {
   optional_factory_.start(*group);
 }
 
-GatewayInputs GatewayController::world() const {
-  GatewayInputs world = known_.world();
-  world.certificate_problem = [this](const NamespacedName& key) {
+GatewayInputs GatewayController::current_inputs() const {
+  GatewayInputs inputs = informers_.inputs();
+  inputs.certificate_problem = [this](const NamespacedName& key) {
     const auto found = certificate_errors_.find(key);
     return found == certificate_errors_.end() ? std::string() : found->second;
   };
-  return world;
+  return inputs;
 }
 
 Task<void> GatewayController::check_certificates() {
   const client::Resource<corev1::Secret> secrets(*context_.client);
   certificate_errors_.clear();
-  for (const auto& gateway : oldest_first(known_.gateways)) {
+  for (const auto& gateway : oldest_first(informers_.gateways)) {
     for (const auto listener : gateway->spec().listeners()) {
       for (const auto ref : listener.tls().certificate_refs()) {
         const NamespacedName key = target_of(ref, gateway->ns());
@@ -181,7 +181,7 @@ template <class Status>
 void GatewayController::set_conditions(Editor<Status> status, const Conditions& conditions,
                                        api::ObjectView object) const {
   for (const Condition& c : conditions) {
-    const api::ConditionUpdate update{c.type, c.good ? "True" : "False", c.reason, c.message};
+    const api::ConditionUpdate update{c.type, c.status ? "True" : "False", c.reason, c.message};
     api::set_condition(status, update, now());
   }
   for (const auto condition : status.conditions().items()) {
@@ -238,12 +238,12 @@ Document<gatewayv1::RouteStatus> GatewayController::status_of(
 }
 
 Task<Result<void>> GatewayController::ensure_class(Outcome* outcome) {
-  if (known_.classes.get("", kGatewayClass)) co_return Result<void>();
+  if (informers_.classes.get("", kGatewayClass)) co_return Result<void>();
   Document<gatewayv1::GatewayClass> builtin;
   builtin.edit().set_api_version(std::string(kGatewayGroup) + "/v1").set_kind("GatewayClass");
   builtin.edit().metadata().set_name(kGatewayClass);
   builtin.edit().spec().set_controller_name(kGatewayController);
-  const auto classes = writer(known_.classes);
+  const auto classes = writer(informers_.classes);
   const auto created = co_await classes.create(std::move(builtin), outcome);
   if (!created) co_return created.error();
   co_return Result<void>();
@@ -253,19 +253,19 @@ Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
   Outcome outcome;
   SKIFF_CO_CHECK(co_await ensure_class(&outcome));
   co_await check_certificates();
-  const auto classes = writer(known_.classes);
+  const auto classes = writer(informers_.classes);
   const Conditions accepted = {
       {"Accepted", true, "Accepted", "Handled by the built-in ingress proxy"}};
-  for (const auto& gateway_class : oldest_first(known_.classes)) {
+  for (const auto& gateway_class : oldest_first(informers_.classes)) {
     if (gateway_class->spec().controller_name() != kGatewayController) continue;
     Document<gatewayv1::GatewayClassStatus> status(gateway_class->status());
     set_conditions(status.edit(), accepted, *gateway_class);
     SKIFF_CO_CHECK(co_await classes.store_status(gateway_class, std::move(status), &outcome));
   }
-  const GatewayInputs inputs = world();
+  const GatewayInputs inputs = current_inputs();
   Task<GatewayResults> evaluating = evaluate_gateways(inputs);
   const GatewayResults results = co_await std::move(evaluating);
-  const auto gateways = writer(known_.gateways);
+  const auto gateways = writer(informers_.gateways);
   for (const auto& [key, result] : results.gateways) {
     const Ptr<gatewayv1::Gateway> gateway = gateways.get(key);
     if (!gateway) continue;  // deleted while an earlier status was being written
@@ -284,7 +284,7 @@ Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
     }
     auto status = status_of(*route, parents);
     const auto routes =
-        writer(route->kind() == "GRPCRoute" ? known_.grpc_routes : known_.http_routes);
+        writer(route->kind() == "GRPCRoute" ? informers_.grpc_routes : informers_.http_routes);
     SKIFF_CO_CHECK(co_await routes.store_status(route, std::move(status), &outcome));
   }
   // Secrets are read, not watched: there may be many, and few are certificates.

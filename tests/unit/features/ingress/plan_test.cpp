@@ -39,12 +39,12 @@ spec:
   CHECK(routes[0].exact);
   CHECK(routes[0].host == "shop.example");
   CHECK(routes[0].ports == std::vector<std::uint16_t>{8080, 8443});
-  CHECK(routes[0].shares.front().pool == "default/cart:8080");
-  CHECK(routes[1].shares.front().pool == "default/shop:web");
+  CHECK(routes[0].backends.front().pool == "default/cart:8080");
+  CHECK(routes[1].backends.front().pool == "default/shop:web");
   CHECK(!routes[1].exact);
   CHECK(routes[2].host == "shop.example");
   CHECK(routes[3].is_default_backend);
-  CHECK(routes[3].shares.front().pool == "default/rest:http");
+  CHECK(routes[3].backends.front().pool == "default/rest:http");
   const auto certificates = certificates_of(*ingress);
   REQUIRE(certificates.size() == 1);
   CHECK(certificates[0].secret.name == "shop-tls");

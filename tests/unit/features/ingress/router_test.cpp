@@ -100,7 +100,7 @@ TEST_CASE("routes can match on method, headers and query parameters") {
 TEST_CASE("a wildcard matches one label, or several if configured") {
   Route one = route("one", "*.a.example", "/");
   Route deep = route("deep", "*.example", "/");
-  deep.deep = true;
+  deep.multi_label_wildcard = true;
   const Router router({one, deep});
   CHECK(found(router, request("x.a.example", "/")) == "one");
   CHECK(found(router, request("x.y.a.example", "/")) == "deep");
@@ -153,7 +153,7 @@ TEST_CASE("paths are rewritten and redirected") {
     to.rewrite = row.change;
     http::Request r = request("shop.example", row.path);
     r.path = row.path.substr(0, row.path.find('?'));
-    CHECK(target_for(r, to) == row.result);
+    CHECK(backend_target(r, to) == row.result);
     to.redirect = Redirect{"https", "", 0, row.change, 308};
     CHECK(redirect_url(r, to) == "https://shop.example" + row.result);
   }
@@ -161,19 +161,19 @@ TEST_CASE("paths are rewritten and redirected") {
 
 TEST_CASE("routes and certificates round-trip through the control protocol") {
   Route r = route("ingress/a/b", "*.example", "/x", true);
-  r.deep = r.is_default_backend = true;
+  r.multi_label_wildcard = r.is_default_backend = true;
   r.method = "PUT";
   r.headers = {{"a", "b"}};
   r.query = {{"c", "d"}};
-  r.shares = {{"a/b:80", 3, {{{"e", "f"}}, {{"g", "h"}}, {"i"}}, {}}};
+  r.backends = {{"a/b:80", 3, {{{"e", "f"}}, {{"g", "h"}}, {"i"}}, {}}};
   r.response.add = {{"j", "k"}};
   r.redirect = Redirect{"https", "h", 8443, PathChange{true, "/y"}, 301};
   r.rewrite = PathChange{false, "/z"};
   r.new_host = "inner";
   r.timeout = 1500;
   CHECK(route_from(to_value(r)) == r);
-  const Identity i{{443}, {"a.example"}, "certificate", "key"};
-  CHECK(identity_from(to_value(i)) == i);
+  const ServerCertificate i{{443}, {"a.example"}, "certificate", "key"};
+  CHECK(server_certificate_from(to_value(i)) == i);
 }
 
 TEST_CASE("regular expressions are for whole paths and values") {

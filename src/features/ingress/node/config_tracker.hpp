@@ -9,18 +9,18 @@
 #include <vector>
 
 #include "config/plan.hpp"
-#include "node/gateways.hpp"
+#include "node/gateway_watcher.hpp"
 #include "node/pool_tracker.hpp"
-#include "node/secrets.hpp"
+#include "node/secret_watcher.hpp"
 #include "skiff/client/typed_informer.hpp"
 
 namespace skiff::ingress {
 
-class Catalog {
+class ConfigTracker {
  public:
-  // `moved` is called when changed() may have become true.
-  Catalog(Env env, client::Client& client, client::InformerFactory& informers, WebPorts ports,
-          std::string cluster_domain, std::function<void()> moved);
+  // `on_change` is called when changed() may have become true.
+  ConfigTracker(Env env, client::Client& client, client::InformerFactory& informers, WebPorts ports,
+                std::string cluster_domain, std::function<void()> on_change);
 
   Task<void> wait_synced();
   bool changed() const noexcept { return routes_stale_ || identities_stale_ || pools_.changed(); }
@@ -37,37 +37,37 @@ class Catalog {
 
   // Passes the frames (frames.hpp) for changes since the last call to `send`, ordered so that every
   // request stays routable. Must not overlap with refresh().
-  Task<Result<void>> take(std::function<Task<Result<void>>(Value)> send);
-  // Makes the next take() send everything, for a restarted proxy.
-  void forget_taken();
+  Task<Result<void>> send_changes(std::function<Task<Result<void>>(Value)> send);
+  // Makes the next send_changes() send everything, for a restarted proxy.
+  void forget_sent();
 
  private:
   // A certificate and the ports it is for.
   struct Certificate {
     CertificateUse use;
     std::vector<std::uint16_t> ports;
-    bool for_all = false;  // also the default for other or missing SNI names
+    bool is_default = false;  // also the default for other or missing SNI names
   };
 
   void refresh_routes(IngressPlan served, GatewayPlan plan, TaskGroup& group);
   void refresh_identities();
   void refresh_policies();
   void log_refused_hosts(const std::map<std::string, std::string>& hosts);
-  Identity default_identity() const;
+  ServerCertificate default_identity() const;
   std::vector<Ptr<networkingv1::Ingress>> served_ingresses() const;
   // A Secret's key pair and the names in it. Null if the Secret is missing or unusable.
-  const Identity* key_pair(const NamespacedName& key);
+  const ServerCertificate* key_pair(const NamespacedName& key);
   void log_oversized(const std::string& object);
 
   Env env_;
-  WebPorts web_;
-  std::function<void()> moved_;
+  WebPorts web_ports_;
+  std::function<void()> on_change_;
   client::TypedInformer<networkingv1::Ingress> ingresses_;
   client::TypedInformer<networkingv1::IngressClass> classes_;
   PoolTracker pools_;
-  Secrets secrets_;
-  Gateways gateways_;
-  Identity default_;  // used when no certificate matches the SNI name
+  SecretWatcher secrets_;
+  GatewayWatcher gateways_;
+  ServerCertificate default_certificate_;  // used when no certificate matches the SNI name
 
   bool routes_stale_ = true;
   bool identities_stale_ = true;  // and the policies, which also depend on Secrets
@@ -81,16 +81,16 @@ class Catalog {
   CertificateRequests certificate_requests_;
   std::vector<Certificate> certificates_;
   std::map<std::uint16_t, bool> ports_;
-  std::vector<Identity> identities_;
+  std::vector<ServerCertificate> identities_;
   struct CheckedSecret {
     Ptr<corev1::Secret> secret;
-    std::optional<Identity> key_pair;
+    std::optional<ServerCertificate> key_pair;
   };
   std::map<NamespacedName, CheckedSecret> checked_secrets_;
   std::set<std::string> oversized_;  // already logged
 
   std::optional<std::vector<Route>> sent_routes_;
-  std::optional<std::vector<Identity>> sent_identities_;
+  std::optional<std::vector<ServerCertificate>> sent_identities_;
   CertificateRequests sent_certificate_requests_;
   Pools sent_pools_;
   std::map<std::string, PolicySource> sent_policies_;

@@ -30,12 +30,13 @@ struct Options {
   std::string log_file;
 };
 
-class Ingress {
+class ProxyManager {
  public:
   // Gets informers, so construct before the factory's start(). `client` is used to read Secrets.
-  Ingress(Env env, client::Client& client, client::InformerFactory& informers, Options options);
+  ProxyManager(Env env, client::Client& client, client::InformerFactory& informers,
+               Options options);
   // The proxy stops accepting and drains its requests for a few seconds.
-  ~Ingress();
+  ~ProxyManager();
 
   // Spawns the sync tasks, which end when the group is cancelled. *this must outlive the group.
   void start(TaskGroup& group);

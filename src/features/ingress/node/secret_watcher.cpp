@@ -1,10 +1,10 @@
-#include "node/secrets.hpp"
+#include "node/secret_watcher.hpp"
 
 #include "skiff/client/reflector.hpp"
 
 namespace skiff::ingress {
 
-struct Secrets::WatchedSecret final : client::WatchSink {
+struct SecretWatcher::WatchedSecret final : client::WatchSink {
   WatchedSecret(const Executor& executor, NamespacedName k, std::function<void()> c)
       : key(std::move(k)), changed(std::move(c)), dropped(executor) {}
 
@@ -13,7 +13,7 @@ struct Secrets::WatchedSecret final : client::WatchSink {
     if (!objects.empty()) listed = objects.front();
   }
   void list_end(std::int64_t /*revision*/) override {
-    known = true;
+    synced = true;
     secret = std::move(listed);
     changed();
   }
@@ -29,7 +29,7 @@ struct Secrets::WatchedSecret final : client::WatchSink {
   std::function<void()> changed;
   Signal dropped;
   bool wanted = true;
-  bool known = false;
+  bool synced = false;
   api::ObjectPtr secret, listed;
 };
 
@@ -41,31 +41,33 @@ Task<void> until_dropped(const bool* wanted, Signal* dropped) {
 
 }  // namespace
 
-Secrets::Secrets(Env env, client::Client& client, std::function<void()> changed)
+SecretWatcher::SecretWatcher(Env env, client::Client& client, std::function<void()> changed)
     : env_(env), client_(client), changed_(std::move(changed)) {}
 
-Secrets::~Secrets() = default;
+SecretWatcher::~SecretWatcher() = default;
 
-Task<void> Secrets::run(Env env, client::Client* client, std::shared_ptr<WatchedSecret> one) {
+Task<void> SecretWatcher::run(Env env, client::Client* client,
+                              std::shared_ptr<WatchedSecret> watched) {
   client::ListOptions options;
-  options.field_selector = "metadata.name=" + one->key.name;
-  client::Ref ref = client::resources::kSecrets.in(one->key.ns);
-  auto follow = client::reflect(env, client, std::move(ref), std::move(options), one.get());
-  co_await race(std::move(follow), until_dropped(&one->wanted, &one->dropped));
+  options.field_selector = "metadata.name=" + watched->key.name;
+  client::Ref ref = client::resources::kSecrets.in(watched->key.ns);
+  auto watching = client::reflect(env, client, std::move(ref), std::move(options), watched.get());
+  co_await race(std::move(watching), until_dropped(&watched->wanted, &watched->dropped));
 }
 
 // One at a time, because each request is authorized by a search of the namespace's Ingresses.
-Task<void> Secrets::start(Env env, client::Client* client, TaskGroup* group,
-                          std::vector<std::shared_ptr<WatchedSecret>> added) {
-  for (const auto& one : added) {
+Task<void> SecretWatcher::start(Env env, client::Client* client, TaskGroup* group,
+                                std::vector<std::shared_ptr<WatchedSecret>> added) {
+  for (const auto& watched : added) {
     if (co_await stop_requested()) co_return;
-    if (one->wanted) group->spawn("secret " + one->key.to_string(), run(env, client, one));
+    if (watched->wanted)
+      group->spawn("secret " + watched->key.to_string(), run(env, client, watched));
     co_await yield();
   }
 }
 
-void Secrets::follow(const std::set<NamespacedName>& wanted, TaskGroup& group) {
-  std::erase_if(followed_, [&](const auto& entry) {
+void SecretWatcher::track(const std::set<NamespacedName>& wanted, TaskGroup& group) {
+  std::erase_if(tracked_, [&](const auto& entry) {
     if (wanted.contains(entry.first)) return false;
     entry.second->wanted = false;
     entry.second->changed = [] {};
@@ -74,18 +76,18 @@ void Secrets::follow(const std::set<NamespacedName>& wanted, TaskGroup& group) {
   });
   std::vector<std::shared_ptr<WatchedSecret>> added;
   for (const NamespacedName& key : wanted) {
-    if (followed_.contains(key)) continue;
-    const auto one = std::make_shared<WatchedSecret>(env_.executor, key, changed_);
-    followed_.emplace(key, one);
-    added.push_back(one);
+    if (tracked_.contains(key)) continue;
+    const auto watched = std::make_shared<WatchedSecret>(env_.executor, key, changed_);
+    tracked_.emplace(key, watched);
+    added.push_back(watched);
   }
   if (!added.empty()) group.spawn("secrets", start(env_, &client_, &group, std::move(added)));
 }
 
-Ptr<corev1::Secret> Secrets::get(const NamespacedName& key, bool* known) const {
-  const auto found = followed_.find(key);
-  const bool there = found != followed_.end();
-  if (known != nullptr) *known = there && found->second->known;
+Ptr<corev1::Secret> SecretWatcher::get(const NamespacedName& key, bool* synced) const {
+  const auto found = tracked_.find(key);
+  const bool there = found != tracked_.end();
+  if (synced != nullptr) *synced = there && found->second->synced;
   return Ptr<corev1::Secret>(there ? found->second->secret : nullptr);
 }
 

@@ -1,5 +1,5 @@
 // The per-node ingress controller, which runs and configures the proxy process.
-#include "node/ingress.hpp"
+#include "node/proxy_manager.hpp"
 
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -7,7 +7,7 @@
 
 #include <filesystem>
 
-#include "node/catalog.hpp"
+#include "node/config_tracker.hpp"
 #include "node/listeners.hpp"
 #include "node/log_rotation.hpp"
 #include "node/process.hpp"
@@ -17,18 +17,18 @@
 namespace skiff::ingress {
 namespace {
 
-constexpr Duration kGather = 10ms;  // debounce interval
+constexpr Duration kDebounce = 10ms;
 constexpr Duration kRetry = 1s;
 constexpr Duration kStableRun = 1min;  // of a restarted proxy
 constexpr Duration kLogCheckPeriod = 60s;
-constexpr off_t kLogSize = 64 * 1024 * 1024;
+constexpr off_t kMaxLogBytes = 64 * 1024 * 1024;
 
 // Opens the access log, rotating it first if it is full.
 Result<UniqueFd> open_log(const std::string& path) {
   std::error_code ignored;
   std::filesystem::create_directories(std::filesystem::path(path).parent_path(), ignored);
   struct stat state {};
-  if (::stat(path.c_str(), &state) == 0 && state.st_size > kLogSize) {
+  if (::stat(path.c_str(), &state) == 0 && state.st_size > kMaxLogBytes) {
     if (const Result<void> rotated = rotate_log(path); !rotated) {
       log::warn("ingress", "failed to rotate the ingress access log", {{"error", rotated.error()}});
     }
@@ -40,55 +40,55 @@ Result<UniqueFd> open_log(const std::string& path) {
 
 }  // namespace
 
-struct Ingress::State {
+struct ProxyManager::State {
   State(Env e, client::Client& client, client::InformerFactory& informers, Options o)
       : env(e),
         options(std::move(o)),
-        moved(env.executor),
-        catalog(env, client, informers, {options.http_port, options.https_port},
-                options.cluster_domain, [this] { moved.notify_all(); }),
+        wakeup(env.executor),
+        config(env, client, informers, {options.http_port, options.https_port},
+               options.cluster_domain, [this] { wakeup.notify_all(); }),
         listeners(options.address) {}
 
   Task<void> run(TaskGroup* tasks) {
     group = tasks;
-    co_await catalog.wait_synced();
-    group->spawn("gateways", catalog.watch_gateways(group));
-    group->spawn("external names", catalog.resolve_names());
+    co_await config.wait_synced();
+    group->spawn("gateways", config.watch_gateways(group));
+    group->spawn("external names", config.resolve_names());
     for (;;) {
-      co_await catalog.refresh(group);
-      const Result<void> reported = co_await report();
-      if (!reported) {
-        if (reported.error().message != failure) {
+      co_await config.refresh(group);
+      const Result<void> synced = co_await sync_proxy();
+      if (!synced) {
+        if (synced.error().message != logged_error) {
           log::warn("ingress", "failed to serve Ingresses on this node",
-                    {{"error", reported.error()}});
+                    {{"error", synced.error()}});
         }
-        failure = reported.error().message;
-        co_await race(until_lost(), env.clock->sleep_for(kRetry));
+        logged_error = synced.error().message;
+        co_await race(wait_for_exit(), env.clock->sleep_for(kRetry));
         continue;
       }
-      failure.clear();
-      while (!lost && !log_old && !catalog.changed()) co_await moved.wait();
-      co_await env.clock->sleep_for(kGather);
+      logged_error.clear();
+      while (!proxy_exited && !reopen_log && !config.changed()) co_await wakeup.wait();
+      co_await env.clock->sleep_for(kDebounce);
     }
   }
 
-  Task<void> until_lost() {
-    while (!lost) co_await moved.wait();
+  Task<void> wait_for_exit() {
+    while (!proxy_exited) co_await wakeup.wait();
   }
 
-  // Brings the proxy up to date, and into being with the first route.
-  Task<Result<void>> report() {
-    if (catalog.ports().empty()) {
+  // Sends the changes to the proxy, which runs only while there are ports to serve.
+  Task<Result<void>> sync_proxy() {
+    if (config.ports().empty()) {
       process.reset();
-      lost = log_old = false;
+      proxy_exited = reopen_log = false;
       for (const auto& [port, tls] : std::exchange(served, {})) listeners.close(port);
-      catalog.forget_taken();
+      config.forget_sent();
       co_return Result<void>{};
     }
-    if (lost || !process) begin();
-    if (log_old) SKIFF_CO_CHECK(co_await send_log());
+    if (proxy_exited || !process) start_proxy();
+    if (reopen_log) SKIFF_CO_CHECK(co_await send_log());
     Task<Result<void>> sending =
-        catalog.take([this](api::Value frame) { return process->send(std::move(frame)); });
+        config.send_changes([this](api::Value frame) { return process->send(std::move(frame)); });
     SKIFF_CO_CHECK(co_await std::move(sending));
     co_return co_await serve_ports();
   }
@@ -102,25 +102,24 @@ struct Ingress::State {
       throw std::runtime_error("the ingress proxy keeps exiting (" + how + "); see the node's log");
     }
     log::error("ingress", "ingress proxy exited; restarting", {{"cause", how}});
-    lost = true;
-    moved.notify_all();
+    proxy_exited = true;
+    wakeup.notify_all();
   }
 
-  void begin() {
+  void start_proxy() {
     process.reset();
     auto started = Process::start(env, *group, [this](const std::string& how) { on_exit(how); });
     if (!started) throw std::runtime_error(started.error().message);
     process = std::move(*started);
-    lost = false;
-    log_old = true;
+    proxy_exited = false;
+    reopen_log = true;
     served.clear();
-    catalog.forget_taken();
+    config.forget_sent();
   }
 
   // Ports are opened last, so that the first client finds the complete configuration.
   Task<Result<void>> serve_ports() {
-    const std::map<std::uint16_t, bool> wanted =
-        catalog.ports();  // a copy: it may change meanwhile
+    const std::map<std::uint16_t, bool> wanted = config.ports();  // a copy: it may change meanwhile
     for (const auto& [port, tls] : std::map(served)) {
       const auto still = wanted.find(port);
       if (still != wanted.end() && still->second == tls) continue;
@@ -147,7 +146,7 @@ struct Ingress::State {
   }
 
   Task<Result<void>> send_log() {
-    log_old = false;
+    reopen_log = false;
     if (options.log_file.empty()) co_return Result<void>{};
     const Result<UniqueFd> fd = open_log(options.log_file);
     if (!fd) {
@@ -163,34 +162,34 @@ struct Ingress::State {
       co_await env.clock->sleep_for(kLogCheckPeriod);
       struct stat state {};
       // Also reopen the log if it was moved away.
-      const bool there = ::stat(options.log_file.c_str(), &state) == 0;
-      if (!process || (there && state.st_size <= kLogSize)) continue;
-      log_old = true;
-      moved.notify_all();
+      const bool exists = ::stat(options.log_file.c_str(), &state) == 0;
+      if (!process || (exists && state.st_size <= kMaxLogBytes)) continue;
+      reopen_log = true;
+      wakeup.notify_all();
     }
   }
 
   Env env;
   Options options;
-  Signal moved;
-  Catalog catalog;
+  Signal wakeup;
+  ConfigTracker config;
   Listeners listeners;
   TaskGroup* group = nullptr;
   std::unique_ptr<Process> process;
   std::optional<TimePoint> last_exit;
-  bool lost = false;                     // the process has ended
-  bool log_old = false;                  // the file is to be opened again
+  bool proxy_exited = false;
+  bool reopen_log = false;
   std::map<std::uint16_t, bool> served;  // port -> over TLS
-  std::string failure;
+  std::string logged_error;
 };
 
-Ingress::Ingress(Env env, client::Client& client, client::InformerFactory& informers,
-                 Options options)
+ProxyManager::ProxyManager(Env env, client::Client& client, client::InformerFactory& informers,
+                           Options options)
     : state_(std::make_unique<State>(env, client, informers, std::move(options))) {}
 
-Ingress::~Ingress() = default;
+ProxyManager::~ProxyManager() = default;
 
-void Ingress::start(TaskGroup& group) {
+void ProxyManager::start(TaskGroup& group) {
   group.spawn("ingress", state_->run(&group));
   if (!state_->options.log_file.empty()) group.spawn("ingress log", state_->watch_log());
 }

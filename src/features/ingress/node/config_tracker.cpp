@@ -1,4 +1,4 @@
-#include "node/catalog.hpp"
+#include "node/config_tracker.hpp"
 
 #include <algorithm>
 
@@ -45,7 +45,7 @@ void add_differences(const char* key, const std::map<std::string, T>& wanted,
 std::set<std::string> pools_of(const std::vector<Route>& routes) {
   std::set<std::string> names;
   for (const Route& route : routes) {
-    for (const WeightedBackend& share : route.shares) names.insert(share.pool);
+    for (const WeightedBackend& backend : route.backends) names.insert(backend.pool);
     for (const Mirror& mirror : route.mirrors) names.insert(mirror.pool);
     names.insert({route.auth_pool, route.canary_pool});
   }
@@ -55,39 +55,40 @@ std::set<std::string> pools_of(const std::vector<Route>& routes) {
 
 }  // namespace
 
-Catalog::Catalog(Env env, client::Client& client, client::InformerFactory& informers,
-                 WebPorts ports, std::string cluster_domain, std::function<void()> moved)
+ConfigTracker::ConfigTracker(Env env, client::Client& client, client::InformerFactory& informers,
+                             WebPorts ports, std::string cluster_domain,
+                             std::function<void()> on_change)
     : env_(env),
-      web_(ports),
-      moved_(std::move(moved)),
+      web_ports_(ports),
+      on_change_(std::move(on_change)),
       ingresses_(informers),
       classes_(informers),
-      pools_(env, informers, std::move(cluster_domain), moved_),
+      pools_(env, informers, std::move(cluster_domain), on_change_),
       secrets_(env, client,
                [this] {
                  identities_stale_ = true;
-                 moved_();
+                 on_change_();
                }),
       gateways_(env, client, informers, [this] {
         routes_stale_ = true;
-        moved_();
+        on_change_();
       }) {
   const auto routes = [this](const auto& before, const auto& now) {
     if (!affects_routes(before, now)) return;
     routes_stale_ = true;
-    moved_();
+    on_change_();
   };
   ingresses_.add_handler(routes);
   classes_.add_handler(routes);
 }
 
-Task<void> Catalog::wait_synced() {
+Task<void> ConfigTracker::wait_synced() {
   co_await ingresses_.wait_synced();
   co_await classes_.wait_synced();
   co_await pools_.wait_synced();
 }
 
-std::vector<Ptr<networkingv1::Ingress>> Catalog::served_ingresses() const {
+std::vector<Ptr<networkingv1::Ingress>> ConfigTracker::served_ingresses() const {
   const ControllerOf controller_of = [this](const std::string& name) {
     return classes_.get("", name)->spec().controller();
   };
@@ -98,11 +99,11 @@ std::vector<Ptr<networkingv1::Ingress>> Catalog::served_ingresses() const {
   return out;
 }
 
-Task<void> Catalog::refresh(TaskGroup* group) {
+Task<void> ConfigTracker::refresh(TaskGroup* group) {
   if (std::exchange(routes_stale_, false)) {
-    Task<IngressPlan> planning = plan_ingresses_in_turns(served_ingresses(), web_);
+    Task<IngressPlan> planning = plan_ingresses_yielding(served_ingresses(), web_ports_);
     IngressPlan served = co_await std::move(planning);
-    GatewayPlan gateways = co_await gateways_.plan(web_);
+    GatewayPlan gateways = co_await gateways_.plan(web_ports_);
     refresh_routes(std::move(served), std::move(gateways), *group);
   }
   if (std::exchange(identities_stale_, false)) {
@@ -112,7 +113,7 @@ Task<void> Catalog::refresh(TaskGroup* group) {
   pools_.refresh();
 }
 
-void Catalog::log_refused_hosts(const std::map<std::string, std::string>& hosts) {
+void ConfigTracker::log_refused_hosts(const std::map<std::string, std::string>& hosts) {
   for (const auto& [host, route] : hosts) {
     if (refused_hosts_.contains(host)) continue;
     log::warn("ingress",
@@ -123,7 +124,7 @@ void Catalog::log_refused_hosts(const std::map<std::string, std::string>& hosts)
   refused_hosts_ = hosts;
 }
 
-void Catalog::log_oversized(const std::string& object) {
+void ConfigTracker::log_oversized(const std::string& object) {
   constexpr std::size_t kMaxRemembered = 1000;
   if (oversized_.size() >= kMaxRemembered) oversized_.clear();
   if (!oversized_.insert(object).second) return;
@@ -131,7 +132,7 @@ void Catalog::log_oversized(const std::string& object) {
              {{"object", object}});
 }
 
-void Catalog::refresh_routes(IngressPlan served, GatewayPlan plan, TaskGroup& group) {
+void ConfigTracker::refresh_routes(IngressPlan served, GatewayPlan plan, TaskGroup& group) {
   routes_ = std::move(served.routes);
   policy_ingresses_ = std::move(served.policies);
   client_auth_hosts_ = std::move(served.client_auth_hosts);
@@ -139,14 +140,14 @@ void Catalog::refresh_routes(IngressPlan served, GatewayPlan plan, TaskGroup& gr
   for (const std::string& name : served.oversized) log_oversized(name);
   certificates_.clear();
   for (CertificateUse& use : served.certificates) {
-    certificates_.push_back({std::move(use), {web_.https}, false});
+    certificates_.push_back({std::move(use), {web_ports_.https}, false});
   }
   ports_.clear();
-  if (!routes_.empty()) ports_ = {{web_.http, false}, {web_.https, true}};
+  if (!routes_.empty()) ports_ = {{web_ports_.http, false}, {web_ports_.https, true}};
   std::ranges::move(plan.routes, std::back_inserter(routes_));
   for (GatewayPlan::Certificate& c : plan.certificates) {
-    const bool for_all = c.use.hosts.empty();
-    certificates_.push_back({std::move(c.use), {c.port}, for_all});
+    const bool is_default = c.use.hosts.empty();
+    certificates_.push_back({std::move(c.use), {c.port}, is_default});
   }
   ports_.merge(plan.ports);
   std::set<NamespacedName> secrets;
@@ -156,17 +157,17 @@ void Catalog::refresh_routes(IngressPlan served, GatewayPlan plan, TaskGroup& gr
       secrets.insert({ingress->ns(), name});
     }
   }
-  secrets_.follow(secrets, group);
+  secrets_.track(secrets, group);
   std::erase_if(checked_secrets_,
                 [&](const auto& entry) { return !secrets.contains(entry.first); });
   identities_stale_ = true;
-  for (const NamespacedName& service : pools_.follow(pools_of(routes_))) {
+  for (const NamespacedName& service : pools_.track(pools_of(routes_))) {
     log_oversized("service/" + service.to_string());
   }
 }
 
 // The proxy refuses the routes of a policy that it does not have.
-void Catalog::refresh_policies() {
+void ConfigTracker::refresh_policies() {
   auto previous = std::exchange(policies_, {});
   auto previous_inputs = std::exchange(policy_inputs_, {});
   NamespaceBudget budget;
@@ -205,7 +206,7 @@ void Catalog::refresh_policies() {
   }
 }
 
-const Identity* Catalog::key_pair(const NamespacedName& key) {
+const ServerCertificate* ConfigTracker::key_pair(const NamespacedName& key) {
   bool known = false;
   const Ptr<corev1::Secret> secret = secrets_.get(key, &known);
   if (!known) return nullptr;
@@ -215,7 +216,8 @@ const Identity* Catalog::key_pair(const NamespacedName& key) {
   checked = {secret, std::nullopt};
   std::string problem = secret ? "internal error" : "Secret not found";
   const auto check = [&] {
-    Identity identity{{}, {}, secret_value(*secret, "tls.crt"), secret_value(*secret, "tls.key")};
+    ServerCertificate identity{
+        {}, {}, secret_value(*secret, "tls.crt"), secret_value(*secret, "tls.key")};
     const auto usable = http::check_identity({identity.certificate_pem, identity.key_pem});
     if (!usable) {
       problem = usable.error().message;
@@ -232,29 +234,29 @@ const Identity* Catalog::key_pair(const NamespacedName& key) {
   return nullptr;
 }
 
-void Catalog::refresh_identities() {
-  if (default_.certificate_pem.empty()) default_ = default_identity();
-  default_.ports.clear();
+void ConfigTracker::refresh_identities() {
+  if (default_certificate_.certificate_pem.empty()) default_certificate_ = default_identity();
+  default_certificate_.ports.clear();
   for (const auto& [port, tls] : ports_) {
-    if (tls) default_.ports.push_back(port);
+    if (tls) default_certificate_.ports.push_back(port);
   }
-  identities_ = {default_};
+  identities_ = {default_certificate_};
   NamespaceBudget budget;
-  const Identity* previous = nullptr;
+  const ServerCertificate* previous = nullptr;
   for (const Certificate& c : certificates_) {
-    const Identity* pair = key_pair(c.use.secret);
+    const ServerCertificate* pair = key_pair(c.use.secret);
     if (pair == nullptr) continue;
-    const auto& names = c.use.hosts.empty() && !c.for_all ? pair->names : c.use.hosts;
-    if (names.empty() && !c.for_all) continue;
+    const auto& names = c.use.hosts.empty() && !c.is_default ? pair->names : c.use.hosts;
+    if (names.empty() && !c.is_default) continue;
     // Consecutive uses of a Secret, such as a wildcard certificate, share one copy.
-    Identity& last = identities_.back();
-    const bool shares =
+    ServerCertificate& last = identities_.back();
+    const bool reuses_last =
         pair == previous && last.ports == c.ports && !last.names.empty() && !names.empty();
-    std::size_t bytes = shares ? 0 : pair->certificate_pem.size() + pair->key_pem.size();
+    std::size_t bytes = reuses_last ? 0 : pair->certificate_pem.size() + pair->key_pem.size();
     for (const std::string& name : names) bytes += sizeof name + name.size();
     if (!budget.take(c.use.secret.ns, bytes)) {
       log_oversized("secret/" + c.use.secret.to_string());
-    } else if (shares) {
+    } else if (reuses_last) {
       last.names.insert(last.names.end(), names.begin(), names.end());
     } else {
       identities_.push_back({c.ports, names, pair->certificate_pem, pair->key_pem});
@@ -263,7 +265,7 @@ void Catalog::refresh_identities() {
   }
 }
 
-Identity Catalog::default_identity() const {
+ServerCertificate ConfigTracker::default_identity() const {
   const auto authority = pki::CertificateAuthority::create(*env_.clock, *env_.random,
                                                            "skiff ingress, no certificate given");
   pki::LeafOptions leaf;
@@ -275,11 +277,11 @@ Identity Catalog::default_identity() const {
   return {{}, {}, pair->certificate_pem, pair->key_pem};
 }
 
-Task<Result<void>> Catalog::take(std::function<Task<Result<void>>(Value)> send) {
+Task<Result<void>> ConfigTracker::send_changes(std::function<Task<Result<void>>(Value)> send) {
   std::vector<Value> frames, removals;
   if (sent_identities_ != identities_ || sent_certificate_requests_ != certificate_requests_) {
     Value list = Value::array(), requests = Value::object();
-    for (const Identity& i : identities_) list.push_back(to_value(i));
+    for (const ServerCertificate& i : identities_) list.push_back(to_value(i));
     for (const auto& [host, ca_pem] : certificate_requests_) requests.set(host, ca_pem);
     frames.push_back(Value::object(
         {{"identities", std::move(list)}, {"certificateRequests", std::move(requests)}}));
@@ -307,7 +309,7 @@ Task<Result<void>> Catalog::take(std::function<Task<Result<void>>(Value)> send) 
   co_return Result<void>();
 }
 
-void Catalog::forget_taken() {
+void ConfigTracker::forget_sent() {
   sent_routes_.reset();
   sent_identities_.reset();
   sent_pools_.clear();

@@ -8,25 +8,25 @@
 
 namespace skiff::ingress {
 
-class Gateways {
+class GatewayWatcher {
  public:
   // Gets the informer of Services from `shared`. `changed` is called when the result of plan() may
   // have changed.
-  Gateways(Env env, client::Client& client, client::InformerFactory& shared,
-           std::function<void()> changed);
+  GatewayWatcher(Env env, client::Client& client, client::InformerFactory& shared,
+                 std::function<void()> changed);
 
   // Waits for the CRDs, then for the first Gateway, before watching the other kinds.
   Task<void> run(TaskGroup* group);
-  Task<GatewayPlan> plan(WebPorts web) const;
+  Task<GatewayPlan> plan(WebPorts web_ports) const;
 
  private:
   Env env_;
   client::Client& client_;
   std::function<void()> changed_;
-  Signal first_;
-  client::InformerFactory gateways_informer_;
-  client::InformerFactory others_;
-  GatewayInformers known_;
+  Signal gateway_added_;
+  client::InformerFactory gateways_factory_;
+  client::InformerFactory others_factory_;
+  GatewayInformers informers_;
   bool ready_ = false;
 };
 

@@ -1,0 +1,57 @@
+#include "node/gateway_watcher.hpp"
+
+#include "skiff/base/backoff.hpp"
+
+namespace skiff::ingress {
+
+GatewayWatcher::GatewayWatcher(Env env, client::Client& client, client::InformerFactory& shared,
+                               std::function<void()> changed)
+    : env_(env),
+      client_(client),
+      changed_(std::move(changed)),
+      gateway_added_(env.executor),
+      gateways_factory_(env, client),
+      others_factory_(env, client),
+      informers_({.gateways = gateways_factory_,
+                  .grpc_routes = others_factory_,
+                  .other_gateway_kinds = others_factory_,
+                  .namespaces = others_factory_,
+                  .services = shared}) {
+  const auto handler = [this](const auto& before, const auto& now) {
+    if (!affects_gateways(before, now)) return;
+    gateway_added_.notify_all();
+    if (ready_) changed_();
+  };
+  informers_.add_gateway_api_handler(handler);
+  informers_.namespaces.add_handler(handler);
+  informers_.services.add_handler([handler](const auto& before, const auto& now) {
+    if (!before || !now || before->spec().type() != now->spec().type()) handler(before, now);
+  });
+}
+
+Task<void> GatewayWatcher::run(TaskGroup* group) {
+  Backoff backoff(1s, 1min);
+  client::ListOptions one;
+  one.limit = 1;
+  for (;;) {
+    const auto listed = co_await client_.list(gateway_resource("gateways"), one);
+    if (listed) break;
+    co_await env_.clock->sleep_for(backoff.next());
+  }
+  gateways_factory_.start(*group);
+  while (informers_.gateways.size() == 0) co_await gateway_added_.wait();
+  others_factory_.start(*group);
+  co_await informers_.classes.wait_synced();
+  co_await informers_.http_routes.wait_synced();
+  co_await informers_.grants.wait_synced();
+  co_await informers_.namespaces.wait_synced();
+  ready_ = true;
+  changed_();
+}
+
+Task<GatewayPlan> GatewayWatcher::plan(WebPorts web_ports) const {
+  // An invalid certificate is replaced by the default one and reported in the listener's status.
+  return plan_gateways(ready_ ? informers_.inputs() : GatewayInputs(), web_ports);
+}
+
+}  // namespace skiff::ingress
