@@ -76,7 +76,7 @@ std::vector<const Member*> sorted_members(const Value* v) {
   return out;
 }
 
-bool is_hollow(const Value* v) { return !v || v->size() == 0; }
+bool is_absent_or_empty(const Value* v) { return !v || v->size() == 0; }
 
 // The difference at one path: the node itself may be changed or removed, and so may its children.
 struct Mark {
@@ -88,7 +88,7 @@ struct Mark {
 Mark differ(const Value* before, const Value* after, const Shape& shape);
 
 // Merges the result for the child at `step` into its parent's difference.
-void note(Difference& out, Name step, Mark mark) {
+void record_child(Difference& out, Name step, Mark mark) {
   const bool removed = mark.removed || !mark.below.removed.empty();
   if (removed) out.removed.append(step, mark.removed, std::move(mark.below.removed));
   if (mark.changed || !mark.below.changed.empty()) {
@@ -98,7 +98,7 @@ void note(Difference& out, Name step, Mark mark) {
 
 void record_field(Difference& out, std::string_view name, Mark mark) {
   if (!mark.changed && !mark.removed && mark.below.empty()) return;
-  note(out, field_step(name), std::move(mark));
+  record_child(out, field_step(name), std::move(mark));
 }
 
 void differ_in_fields(const Value* before, const Value* after, const Type& type, Difference& out) {
@@ -174,7 +174,7 @@ void differ_in_items(const Value* before, const Value* after, const Shape& shape
     b = b.subspan(from.size());
     a = a.subspan(to.size());
     Mark mark = differ_in_item(from, to, shape.item());
-    note(out, step, std::move(mark));
+    record_child(out, step, std::move(mark));
   }
 }
 
@@ -184,7 +184,7 @@ Mark differ(const Value* before, const Value* after, const Shape& shape) {
   const auto may_be_object = [](const Value* v) { return !v || v->is_null() || v->is_object(); };
   const bool mixed = shape.kind == Kind::any && !(may_be_object(before) && may_be_object(after));
   // Two empty containers are compared as leaves, because `{}` differs from null.
-  if (!shape.has_parts() || mixed || (is_hollow(before) && is_hollow(after))) {
+  if (!shape.has_parts() || mixed || (is_absent_or_empty(before) && is_absent_or_empty(after))) {
     mark.changed = after != nullptr;
     mark.removed = after == nullptr;
     if (!mixed || !shape.has_parts()) return mark;

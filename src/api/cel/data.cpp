@@ -91,7 +91,7 @@ std::shared_ptr<const Data> share(Data d) { return std::make_shared<const Data>(
 
 Data by_format(const std::string& text, const std::string& format) {
   if (format == "duration") {
-    if (const auto span = parse_span(text)) return Data(*span);
+    if (const auto span = parse_cel_duration(text)) return Data(*span);
   } else if (format == "date-time" || format == "date") {
     if (const auto time = parse_time(format == "date" ? text + "T00:00:00Z" : text))
       return Data(Timestamp{*time});
@@ -195,7 +195,7 @@ Value to_json_value(const Data& d) {
   if (const auto* f = d.get<double>()) return *f;
   if (const auto* s = d.get<std::string>()) return *s;
   if (const auto* s = d.get<Bytes>()) return s->value;
-  if (const auto* s = d.get<Span>()) return format_span(*s);
+  if (const auto* s = d.get<DurationValue>()) return format_cel_duration(*s);
   if (const auto* m = d.get<Timestamp>()) return format_time(m->value);
   if (const auto* t = d.get<TypeName>()) return t->value;
   if (const auto* o = d.get<Optional>()) return o->value ? to_json_value(*o->value) : Value();
@@ -393,7 +393,7 @@ std::optional<int> compare(const Data& a, const Data& b) {
   if (const auto* x = a.get<bool>()) return order(*x, *b.get<bool>());
   if (const auto* x = a.get<std::string>()) return order(*x, *b.get<std::string>());
   if (const auto* x = a.get<Bytes>()) return order(x->value, b.get<Bytes>()->value);
-  if (const auto* x = a.get<Span>()) return order(x->value, b.get<Span>()->value);
+  if (const auto* x = a.get<DurationValue>()) return order(x->value, b.get<DurationValue>()->value);
   if (const auto* x = a.get<Timestamp>()) return order(x->value, b.get<Timestamp>()->value);
   const Opaque* x = opaque_of(a, Opaque::Kind::quantity);
   const Opaque* y = opaque_of(b, Opaque::Kind::quantity);
@@ -414,7 +414,7 @@ std::string type_name(const Data& d) {
   if (d.is<double>()) return "double";
   if (d.is<std::string>()) return "string";
   if (d.is<Bytes>()) return "bytes";
-  if (d.is<Span>()) return "google.protobuf.Duration";
+  if (d.is<DurationValue>()) return "google.protobuf.Duration";
   if (d.is<Timestamp>()) return "google.protobuf.Timestamp";
   if (d.is<TypeName>()) return "type";
   if (d.is<Optional>()) return "optional_type";
@@ -438,7 +438,7 @@ std::string type_name(const Data& d) {
   }
 }
 
-std::optional<Span> parse_span(std::string_view text) {
+std::optional<DurationValue> parse_cel_duration(std::string_view text) {
   struct Unit {
     std::string_view name;
     double nanos;
@@ -451,7 +451,7 @@ std::optional<Span> parse_span(std::string_view text) {
     sign = text.front() == '-' ? -1 : 1;
     text.remove_prefix(1);
   }
-  if (text == "0") return Span{};
+  if (text == "0") return DurationValue{};
   double total = 0;
   while (!text.empty()) {
     double n = 0;
@@ -468,10 +468,10 @@ std::optional<Span> parse_span(std::string_view text) {
     total += n * unit->nanos;
   }
   if (total > 9.2e18) return std::nullopt;
-  return Span{std::chrono::nanoseconds(static_cast<std::int64_t>(sign * total))};
+  return DurationValue{std::chrono::nanoseconds(static_cast<std::int64_t>(sign * total))};
 }
 
-std::string format_span(Span span) {
+std::string format_cel_duration(DurationValue span) {
   const std::int64_t nanos = span.value.count();
   std::string out = std::to_string(nanos / 1'000'000'000);
   if (std::int64_t rest = std::abs(nanos % 1'000'000'000); rest != 0) {

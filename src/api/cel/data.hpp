@@ -24,7 +24,7 @@ struct Unsigned {
 struct Bytes {
   std::string value;
 };
-struct Span {  // a duration
+struct DurationValue {
   std::chrono::nanoseconds value{};
 };
 struct Timestamp {
@@ -62,9 +62,9 @@ struct Opaque {
 };
 
 struct Data {
-  using Variant =
-      std::variant<std::monostate, bool, std::int64_t, Unsigned, double, std::string, Bytes, Span,
-                   Timestamp, TypeName, Json, List, Map, Optional, std::shared_ptr<const Opaque>>;
+  using Variant = std::variant<std::monostate, bool, std::int64_t, Unsigned, double, std::string,
+                               Bytes, DurationValue, Timestamp, TypeName, Json, List, Map, Optional,
+                               std::shared_ptr<const Opaque>>;
   Variant v;
 
   Data() = default;
@@ -147,7 +147,7 @@ bool equal(const Data& a, const Data& b);
 std::optional<int> compare(const Data& a, const Data& b);
 std::string type_name(const Data& data);
 
-std::optional<Span> parse_span(std::string_view text);  // "1h30m", "1.5s"
-std::string format_span(Span span);                     // "5400s"
+std::optional<DurationValue> parse_cel_duration(std::string_view text);  // "1h30m", "1.5s"
+std::string format_cel_duration(DurationValue span);                     // "5400s"
 
 }  // namespace skiff::api::cel

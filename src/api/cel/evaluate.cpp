@@ -40,8 +40,8 @@ void add_expanded_size(const Data& d, std::size_t& bytes) {
   }
 }
 
-bool pay_for_traversal(Scope& scope, const Data& d) {
-  if (const auto* o = d.get<Optional>()) return !o->value || pay_for_traversal(scope, *o->value);
+bool charge_traversal(Scope& scope, const Data& d) {
+  if (const auto* o = d.get<Optional>()) return !o->value || charge_traversal(scope, *o->value);
   if (!d.is<List>() && !d.is<Map>()) return true;
   std::size_t bytes = 0;
   add_expanded_size(d, bytes);
@@ -61,7 +61,7 @@ class Evaluator {
   // For a result that may be compared or serialized.
   Result<Data> run_traversed(const Node& n) {
     Result<Data> result = run(n);
-    if (result && !pay_for_traversal(scope_, *result)) return cost_limit_error();
+    if (result && !charge_traversal(scope_, *result)) return cost_limit_error();
     return result;
   }
 
@@ -489,9 +489,11 @@ Result<Data> evaluate_with(const Node& root, const std::string& name, Data value
 }
 
 std::string as_message(const Result<Value>& reported) {
-  constexpr std::size_t kMax = 5 * 1024;
+  constexpr std::size_t kMaxMessageBytes = 5 * 1024;
   const std::string_view text = reported ? trim(reported->as_string()) : "";
-  return text.size() > kMax || text.find('\n') != std::string_view::npos ? "" : std::string(text);
+  return text.size() > kMaxMessageBytes || text.find('\n') != std::string_view::npos
+             ? ""
+             : std::string(text);
 }
 
 bool Program::uses(std::string_view variable) const { return used_.contains(variable); }

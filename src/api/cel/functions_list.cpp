@@ -113,7 +113,7 @@ Result<Data> range(Scope& scope, Arguments a) {
 }
 
 template <bool last>
-Result<Data> end_of(Scope&, Arguments a) {
+Result<Data> first_or_last(Scope&, Arguments a) {
   if (!is_list(a[0])) return no_overload();
   std::vector<Data> items = items_of(a[0]);
   if (items.empty()) return Data(Optional{});
@@ -247,8 +247,8 @@ constexpr FunctionRow kListTable[] = {
     {"distinct", true, 0, 0, distinct},
     {"flatten", true, 0, 1, flatten},
     {"lists.range", false, 1, 1, range},
-    {"first", true, 0, 0, end_of<false>},
-    {"last", true, 0, 0, end_of<true>},
+    {"first", true, 0, 0, first_or_last<false>},
+    {"last", true, 0, 0, first_or_last<true>},
     {"slice", true, 2, 2, slice},
     {"sort", true, 0, 0, sort},
     {"sets.contains", false, 2, 2, sets_contains},

@@ -104,7 +104,7 @@ std::optional<Version> parse_version(std::string_view text) {
   }
 }
 
-int compare_stages(const std::vector<std::string>& a, const std::vector<std::string>& b) {
+int compare_prereleases(const std::vector<std::string>& a, const std::vector<std::string>& b) {
   if (a.empty() || b.empty()) return a.empty() == b.empty() ? 0 : a.empty() ? 1 : -1;
   for (std::size_t i = 0; i < a.size() && i < b.size(); ++i) {
     const bool x = a[i].find_first_not_of("0123456789") == std::string::npos;
@@ -120,7 +120,7 @@ int compare_versions(const Version& a, const Version& b) {
   for (int i = 0; i < 3; ++i) {
     if (a.numbers[i] != b.numbers[i]) return a.numbers[i] < b.numbers[i] ? -1 : 1;
   }
-  return compare_stages(a.stage, b.stage);
+  return compare_prereleases(a.stage, b.stage);
 }
 
 // Normalizes a version: "v1.02" becomes 1.2.0.

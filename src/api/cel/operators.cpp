@@ -74,9 +74,9 @@ Result<Data> add(Scope& scope, Arguments a) {
     if (!scope.charge_cost(size_of(a[0]) + size_of(a[1]))) return cost_limit_error();
     return joined(a[0], a[1]);
   }
-  const auto *s = a[0].get<Span>(), *t = a[1].get<Span>();
+  const auto *s = a[0].get<DurationValue>(), *t = a[1].get<DurationValue>();
   const auto *m = a[0].get<Timestamp>(), *n = a[1].get<Timestamp>();
-  if (s && t) return Data(Span{s->value + t->value});
+  if (s && t) return Data(DurationValue{s->value + t->value});
   if (m && t)
     return Data(Timestamp{m->value + std::chrono::duration_cast<WallTime::duration>(t->value)});
   if (s && n)
@@ -87,10 +87,10 @@ Result<Data> add(Scope& scope, Arguments a) {
 }
 
 Result<Data> subtract(Scope&, Arguments a) {
-  const auto *s = a[0].get<Span>(), *t = a[1].get<Span>();
+  const auto *s = a[0].get<DurationValue>(), *t = a[1].get<DurationValue>();
   const auto *m = a[0].get<Timestamp>(), *n = a[1].get<Timestamp>();
-  if (s && t) return Data(Span{s->value - t->value});
-  if (m && n) return Data(Span{m->value - n->value});
+  if (s && t) return Data(DurationValue{s->value - t->value});
+  if (m && n) return Data(DurationValue{m->value - n->value});
   if (m && t)
     return Data(Timestamp{m->value - std::chrono::duration_cast<WallTime::duration>(t->value)});
   return arithmetic(
@@ -104,7 +104,7 @@ Result<Data> negate(Scope&, Arguments a) {
     return Data(*i == std::numeric_limits<std::int64_t>::min() ? *i : -*i);
   }
   if (const auto* d = a[0].get<double>()) return Data(-*d);
-  if (const auto* s = a[0].get<Span>()) return Data(Span{-s->value});
+  if (const auto* s = a[0].get<DurationValue>()) return Data(DurationValue{-s->value});
   return no_overload();
 }
 
@@ -224,10 +224,10 @@ Result<Data> to_bool(Scope&, Arguments a) {
 }
 
 Result<Data> to_duration(Scope&, Arguments a) {
-  if (a[0].is<Span>()) return a[0];
+  if (a[0].is<DurationValue>()) return a[0];
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
-  if (const auto span = parse_span(*s)) return Data(*span);
+  if (const auto span = parse_cel_duration(*s)) return Data(*span);
   return failed("time: invalid duration \"" + *s + "\"");
 }
 
@@ -278,7 +278,7 @@ std::optional<std::chrono::seconds> offset_in(const std::string& zone, WallTime 
 template <TimeField part>
 Result<Data> time_part(Scope&, Arguments a) {
   using namespace std::chrono;
-  if (const auto* span = a[0].get<Span>()) {
+  if (const auto* span = a[0].get<DurationValue>()) {
     const auto n = span->value;
     if (part == TimeField::hours) return Data(std::int64_t{duration_cast<hours>(n).count()});
     if (part == TimeField::minutes) return Data(std::int64_t{duration_cast<minutes>(n).count()});

@@ -328,7 +328,7 @@ std::string explain(rapidjson::ParseErrorCode code, std::string_view text, std::
 
 // Why the builder or RapidJSON would not take a well-formed `token`, to which the text's rest
 // belongs.
-std::string refused(std::string_view token) {
+std::string rejected_token_message(std::string_view token) {
   if (token[0] == '{' || token[0] == '[') return "exceeded max depth";
   double ignored = 0;
   const char* end = std::from_chars(token.data(), token.data() + token.size(), ignored).ptr;
@@ -341,8 +341,8 @@ Error error_of(const rapidjson::ParseResult& result, std::string_view text, std:
   const bool rejection = result.Code() == rapidjson::kParseErrorTermination ||
                          result.Code() == rapidjson::kParseErrorNumberTooBig;
   const std::size_t at = rejection ? result.Offset() : here;
-  const std::string message =
-      rejection ? refused(text.substr(at)) : explain(result.Code(), text, result.Offset(), here);
+  const std::string message = rejection ? rejected_token_message(text.substr(at))
+                                        : explain(result.Code(), text, result.Offset(), here);
   return Error{Code::bad_request, message + " (offset " + std::to_string(at) + ")"};
 }
 

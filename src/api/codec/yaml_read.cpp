@@ -26,10 +26,10 @@ constexpr std::size_t kFreeNesting = 24;
 constexpr std::size_t kMaxNestingCost = 16'000'000;
 constexpr std::string_view kTagPrefix = "tag:yaml.org,2002:";
 
-std::size_t weight(const Value& v) {
+std::size_t expansion_cost(const Value& v) {
   std::size_t sum = 1 + v.as_string().size() / 32;
-  for (const Value& child : v.items()) sum += weight(child);
-  for (const Member& m : v.members()) sum += weight(m.value) + m.name.size() / 32;
+  for (const Value& child : v.items()) sum += expansion_cost(child);
+  for (const Member& m : v.members()) sum += expansion_cost(m.value) + m.name.size() / 32;
   return sum;
 }
 
@@ -248,7 +248,7 @@ Result<void> Reader::alias(const yaml_event_t& event) {
   const auto found = anchors_.find(name);
   if (found == anchors_.end()) return error(event, "unknown anchor '" + name + "' referenced");
   if (!found->second) return error(event, "anchor '" + name + "' value contains itself");
-  copied_ += weight(*found->second);
+  copied_ += expansion_cost(*found->second);
   if (copied_ > kMaxCopied) return error(event, "document contains excessive aliasing");
   Value v = *found->second;
   if (frames_.size() + v.depth() > limits_.max_depth) {
@@ -276,7 +276,7 @@ Result<void> Reader::alias(const yaml_event_t& event) {
 
 Result<void> Reader::remember(const yaml_event_t& event, const std::string& anchor,
                               const Value& v) {
-  copied_ += weight(v);
+  copied_ += expansion_cost(v);
   if (copied_ > kMaxCopied) return error(event, "document contains excessive aliasing");
   anchors_[anchor] = v;
   return {};

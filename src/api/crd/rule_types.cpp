@@ -72,11 +72,11 @@ class Walk {
 
   void total(const Path& path) {
     if (total_ <= kSchemaLimit) return;
-    std::stable_sort(dear_.begin(), dear_.end(),
+    std::stable_sort(expensive_.begin(), expensive_.end(),
                      [](const auto& a, const auto& b) { return a.second > b.second; });
-    constexpr std::size_t kMax = 4;
-    for (std::size_t i = 0; i < std::min(dear_.size(), kMax); ++i) {
-      errors_.forbidden(dear_[i].first,
+    constexpr std::size_t kMaxReported = 4;
+    for (std::size_t i = 0; i < std::min(expensive_.size(), kMaxReported); ++i) {
+      errors_.forbidden(expensive_[i].first,
                         "contributed to estimated rule cost total exceeding cost limit for entire "
                         "OpenAPIv3 schema");
     }
@@ -100,7 +100,7 @@ class Walk {
 
   void observe(const Path& path, std::uint64_t cost) {
     total_ = total_ > UINT64_MAX - cost ? UINT64_MAX : total_ + cost;
-    if (cost >= kSchemaLimit / 100) dear_.emplace_back(path, cost);
+    if (cost >= kSchemaLimit / 100) expensive_.emplace_back(path, cost);
   }
 
   void rules(const Path& path, const Value& schema, const WalkFrame& place) {
@@ -170,7 +170,7 @@ class Walk {
 
   FieldErrors& errors_;
   std::uint64_t total_ = 0;
-  std::vector<std::pair<Path, std::uint64_t>> dear_;
+  std::vector<std::pair<Path, std::uint64_t>> expensive_;
 };
 
 }  // namespace

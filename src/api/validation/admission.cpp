@@ -68,8 +68,8 @@ void check_rule(FieldErrors& errors, const Path& path, const Value& rule) {
 using ResultKind = cel::Type::Kind;
 
 // Object types are unknown until request time, so only definite type mismatches are rejected.
-void check_yield(FieldErrors& errors, const Path& path, const Value& expression,
-                 const std::set<std::string>& variables, ResultKind wanted) {
+void check_result_type(FieldErrors& errors, const Path& path, const Value& expression,
+                       const std::set<std::string>& variables, ResultKind wanted) {
   cel::Variables untyped;
   for (const std::string& name : variables) untyped.emplace(name, cel::plain_type(ResultKind::dyn));
   const auto checked = cel::check(expression.as_string(), untyped);
@@ -86,7 +86,7 @@ void check_expression(FieldErrors& errors, const Path& path, const Value& expres
   if (text.find_first_not_of(" \t\r\n") == std::string::npos) return errors.required(path);
   if (const auto program = cel::Program::compile(text, variables); !program)
     errors.invalid(path, expression, "compilation failed: " + program.error().message);
-  if (wanted != ResultKind::dyn) check_yield(errors, path, expression, variables, wanted);
+  if (wanted != ResultKind::dyn) check_result_type(errors, path, expression, variables, wanted);
 }
 
 void check_match_conditions(FieldErrors& errors, const Path& path, const Value& conditions,
@@ -101,8 +101,9 @@ void check_match_conditions(FieldErrors& errors, const Path& path, const Value& 
     check_expression(errors, child(here, "expression"), c["expression"], variables,
                      ResultKind::boolean);
   }
-  constexpr std::size_t kMax = 64;
-  if (conditions.size() > kMax) errors.too_many(path, conditions.size(), kMax);
+  constexpr std::size_t kMaxMatchConditions = 64;
+  if (conditions.size() > kMaxMatchConditions)
+    errors.too_many(path, conditions.size(), kMaxMatchConditions);
 }
 
 const std::set<std::string>& request_variables() {

@@ -14,7 +14,7 @@ std::size_t decoded_size(std::string_view base64) {
   return bytes ? bytes->size() : 0;
 }
 
-void check_frozen(const Subject& s, std::initializer_list<const char*> fields) {
+void check_immutable_data(const Subject& s, std::initializer_list<const char*> fields) {
   if (!s.before()["immutable"].as_bool()) return;
   constexpr const char* kSet = "field is immutable when `immutable` is set";
   if (!s.doc["immutable"].as_bool()) s.errors.forbidden("immutable", kSet);
@@ -38,7 +38,7 @@ void check_config_map(const Subject& s) {
     size += decoded_size(m.value.as_string());
   }
   if (size > kMaxData) s.errors.too_long("[]", kMaxData);
-  check_frozen(s, {"data", "binaryData"});
+  check_immutable_data(s, {"data", "binaryData"});
 }
 
 void require_key(const Subject& s, const char* name) {
@@ -86,7 +86,7 @@ void check_secret(const Subject& s) {
   }
   if (size > kMaxData) s.errors.too_long("data", kMaxData);
   check_secret_type(s);
-  check_frozen(s, {"data"});
+  check_immutable_data(s, {"data"});
 }
 
 // --- limits and quotas ---

@@ -9,12 +9,12 @@ namespace skiff::api::devices {
 namespace {
 
 constexpr std::size_t kMaxRequests = 32;  // also limits constraints, configs, selectors and devices
-constexpr std::size_t kMaxAlternatives = 8;
+constexpr std::size_t kMaxSubrequests = 8;
 constexpr std::size_t kMaxTolerations = 16;
-constexpr std::size_t kMaxUsers = 256;
+constexpr std::size_t kMaxReservedFor = 256;
 constexpr std::size_t kMaxDriverLength = 63;
 constexpr std::size_t kMaxExpressionLength = 10 * 1024;
-constexpr std::size_t kMaxSettings = 10 * 1024;
+constexpr std::size_t kMaxJsonObjectBytes = 10 * 1024;
 constexpr const char* kRequestRef =
     "must be the name of a request in the claim or the name of a request and a subrequest "
     "separated by '/'";
@@ -95,7 +95,7 @@ void check_request(FieldErrors& errors, const Path& path, const Value& request) 
     return errors.invalid(path, Value(), std::string(kOne) + ", but multiple fields are set");
   }
   if (exact) return check_request_spec(errors, child(path, "exactly"), request["exactly"]);
-  validate_unique(errors, child(path, "firstAvailable"), alternatives, kMaxAlternatives, name_of,
+  validate_unique(errors, child(path, "firstAvailable"), alternatives, kMaxSubrequests, name_of,
                   [&](const Path& here, const Value& alternative) {
                     if (!name_of(alternative).empty()) {
                       check_text(errors, child(here, "name"), alternative["name"],
@@ -144,7 +144,8 @@ void check_constraint(FieldErrors& errors, const Path& path, const Value& constr
 
 void check_json_object(FieldErrors& errors, const Path& path, const Value& document) {
   if (document.is_null()) return errors.required(path);
-  if (to_json(document).size() > kMaxSettings) return errors.too_long(path, kMaxSettings);
+  if (to_json(document).size() > kMaxJsonObjectBytes)
+    return errors.too_long(path, kMaxJsonObjectBytes);
   if (!document.is_object()) {
     errors.invalid(path, Value("<value omitted>"), "must be a valid JSON object");
   }
@@ -228,12 +229,12 @@ void check_allocation(const Subject& s) {
   }
 }
 
-void check_claim_users(const Subject& s) {
+void check_reserved_for(const Subject& s) {
   const Path path = "status.reservedFor";
   const Value& users = s.doc["status"]["reservedFor"];
   validate_unique(
-      s.errors, path, users, kMaxUsers, [](const Value& user) { return user["uid"].as_string(); },
-      [](const Path&, const Value&) {});
+      s.errors, path, users, kMaxReservedFor,
+      [](const Value& user) { return user["uid"].as_string(); }, [](const Path&, const Value&) {});
   if (users.empty()) return;
   if (!s.doc["status"]["allocation"].is_object()) {
     return s.errors.forbidden(path, "may not be specified when `allocated` is not set");
@@ -251,7 +252,7 @@ void check_claim_users(const Subject& s) {
 }
 
 void check_claim_status(const Subject& s) {
-  check_claim_users(s);
+  check_reserved_for(s);
   const Value& status = s.doc["status"];
   std::set<std::string> allocated;
   for (const Value& result : status["allocation"]["devices"]["results"].items()) {
@@ -381,10 +382,10 @@ void check_driver(FieldErrors& errors, const Path& path, const Value& name) {
 }
 
 void check_pool_name(FieldErrors& errors, const Path& path, const Value& name) {
-  constexpr std::size_t kMax = 253;
+  constexpr std::size_t kMaxLength = 253;
   std::string_view rest = name.as_string();
   if (rest.empty()) return errors.required(path);
-  if (rest.size() > kMax) errors.too_long(path, kMax);
+  if (rest.size() > kMaxLength) errors.too_long(path, kMaxLength);
   for (;;) {
     const auto slash = rest.find('/');
     const std::string_view part = rest.substr(0, slash);
@@ -395,7 +396,7 @@ void check_pool_name(FieldErrors& errors, const Path& path, const Value& name) {
 }
 
 void check_qualified_name(FieldErrors& errors, const Path& path, std::string_view name) {
-  constexpr std::size_t kMax = 32;
+  constexpr std::size_t kMaxLength = 32;
   const auto slash = name.find('/');
   if (slash != std::string_view::npos) {
     const Value domain(name.substr(0, slash));
@@ -407,7 +408,7 @@ void check_qualified_name(FieldErrors& errors, const Path& path, std::string_vie
     name.remove_prefix(slash + 1);
     if (name.empty()) return errors.invalid(path, Value(""), "the name must not be empty");
   }
-  if (name.size() > kMax) errors.too_long(path, kMax);
+  if (name.size() > kMaxLength) errors.too_long(path, kMaxLength);
   const auto letter = [](char c) {
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || c == '_';
   };

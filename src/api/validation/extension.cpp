@@ -43,9 +43,10 @@ void validate_crd_scale(FieldErrors& errors, const Path& path, const Value& scal
 }
 
 void validate_selectable_fields(FieldErrors& errors, const Path& path, const Value& version) {
-  constexpr std::size_t kMax = 8;
+  constexpr std::size_t kMaxSelectableFields = 8;
   const Value& fields = version["selectableFields"];
-  if (fields.size() > kMax) errors.too_many(path, fields.size(), kMax);
+  if (fields.size() > kMaxSelectableFields)
+    errors.too_many(path, fields.size(), kMaxSelectableFields);
   check_unique(errors, path, fields, "jsonPath");
   for (std::size_t i = 0; i < fields.size(); ++i) {
     std::string_view rest = fields[i]["jsonPath"].as_string();

@@ -14,22 +14,22 @@
 namespace skiff::api {
 namespace {
 
-constexpr std::int64_t kIndexesLimit = 100'000;
+constexpr std::int64_t kMaxIndexedCount = 100'000;
 // Of an indexed job with more indexes than that and a back-off limit for each.
-constexpr std::int64_t kMaxOfMany = 10'000;
+constexpr std::int64_t kMaxWithHighCompletions = 10'000;
 constexpr std::size_t kMaxRules = 20;
 constexpr std::size_t kMaxExitCodes = 255;
 constexpr std::size_t kMaxPodConditionPatterns = 20;
 constexpr std::size_t kMaxManagedByLength = 63;
-constexpr std::size_t kMaxIndexes = std::size_t{64} * 1024;
+constexpr std::size_t kMaxSucceededIndexesLength = std::size_t{64} * 1024;
 
 void check_at_most(FieldErrors& errors, const Path& path, const Value& value, std::int64_t limit,
                    const std::string& detail) {
   if (value.as_int() > limit) errors.invalid(path, value, detail);
 }
 
-void check_many_indexes(FieldErrors& errors, const Path& path, const Value& spec) {
-  const bool many = spec["completions"].as_int() > kIndexesLimit;
+void check_high_completions(FieldErrors& errors, const Path& path, const Value& spec) {
+  const bool many = spec["completions"].as_int() > kMaxIndexedCount;
   if (!many || spec["backoffLimitPerIndex"].is_null()) return;
   const std::string when =
       "must be less than or equal to 10000 when completions are above 100000 and used with backoff "
@@ -38,7 +38,7 @@ void check_many_indexes(FieldErrors& errors, const Path& path, const Value& spec
     errors.required(child(path, "maxFailedIndexes"),
                     "must be specified when completions is above 100000");
   for (const char* field : {"parallelism", "maxFailedIndexes"})
-    check_at_most(errors, child(path, field), spec[field], kMaxOfMany, when);
+    check_at_most(errors, child(path, field), spec[field], kMaxWithHighCompletions, when);
 }
 
 void check_indexed(FieldErrors& errors, const Path& path, const Value& spec) {
@@ -55,14 +55,14 @@ void check_indexed(FieldErrors& errors, const Path& path, const Value& spec) {
   }
   if (completions.is_null())
     errors.required(child(path, "completions"), "when completion mode is Indexed");
-  check_at_most(errors, child(path, "parallelism"), spec["parallelism"], kIndexesLimit,
+  check_at_most(errors, child(path, "parallelism"), spec["parallelism"], kMaxIndexedCount,
                 "must be less than or equal to 100000 when completion mode is Indexed");
   if (!completions.is_null())
     check_at_most(errors, max_failed_path, max_failed, completions.as_int(),
                   "must be less than or equal to completions");
-  check_at_most(errors, max_failed_path, max_failed, kIndexesLimit,
+  check_at_most(errors, max_failed_path, max_failed, kMaxIndexedCount,
                 "must be less than or equal to 100000");
-  check_many_indexes(errors, path, spec);
+  check_high_completions(errors, path, spec);
 }
 
 void check_exit_codes(FieldErrors& errors, const Path& path, const Value& rule, const Value& pod) {
@@ -158,7 +158,8 @@ void check_success_policy(FieldErrors& errors, const Path& path, const Value& sp
     std::int64_t named = completions;
     if (!indexes.is_null()) {
       const Path indexes_path = child(here, "succeededIndexes");
-      if (indexes.as_string().size() > kMaxIndexes) errors.too_long(indexes_path, kMaxIndexes);
+      if (indexes.as_string().size() > kMaxSucceededIndexesLength)
+        errors.too_long(indexes_path, kMaxSucceededIndexesLength);
       const auto total = count_indexes(indexes.as_string(), completions);
       if (!total)
         errors.invalid(indexes_path, indexes,
@@ -223,7 +224,7 @@ void copy(Value& to, const Value& from, std::string_view field) {
 }
 
 // The scheduling directives and resources of a suspended Job are mutable.
-Value with_choices_of(Value before, const Value& now) {
+Value with_mutable_fields_of(Value before, const Value& now) {
   Value& meta = before.member("metadata");
   copy(meta, now["metadata"], "labels");
   copy(meta, now["metadata"], "annotations");
@@ -257,7 +258,7 @@ void check_job_update(const Subject& s) {
                      (has_true_condition(status, "Suspended") || status["startTime"].is_null());
   check_immutable(
       s.errors, "spec.template", spec["template"],
-      waits ? with_choices_of(before["template"], spec["template"]) : before["template"]);
+      waits ? with_mutable_fields_of(before["template"], spec["template"]) : before["template"]);
 }
 
 void check_status_indexes(const Subject& s) {

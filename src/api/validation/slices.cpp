@@ -15,8 +15,8 @@ constexpr std::size_t kMaxEntries = 32;         // attributes and capacities of 
 constexpr std::size_t kMaxValueLength = 64;
 constexpr std::size_t kMaxTaints = 16;
 constexpr std::size_t kMaxCounterSets = 8;
-constexpr std::size_t kMaxCounters = 32;  // per counter set
-constexpr std::size_t kMaxConsumed = 2;   // sets that a device counts on
+constexpr std::size_t kMaxCounters = 32;            // per counter set
+constexpr std::size_t kMaxCounterConsumptions = 2;  // sets that a device counts on
 constexpr std::size_t kMaxValidValues = 10;
 
 // semver.org 2.0.0
@@ -155,7 +155,8 @@ void check_taints(FieldErrors& errors, const Path& path, const Value& taints) {
 }
 
 // Returns the node selection fields that are set on a slice or device.
-std::vector<std::string> check_reach(FieldErrors& errors, const Path& path, const Value& holder) {
+std::vector<std::string> check_node_selection(FieldErrors& errors, const Path& path,
+                                              const Value& holder) {
   std::vector<std::string> out;
   const Value& node = holder["nodeName"];
   if (node.is_string()) {
@@ -188,8 +189,8 @@ std::vector<std::string> check_reach(FieldErrors& errors, const Path& path, cons
 }
 
 // Exactly one has to be there.
-void check_one(FieldErrors& errors, const Path& path, const std::vector<std::string>& fields,
-               const std::string& rule) {
+void check_exactly_one(FieldErrors& errors, const Path& path,
+                       const std::vector<std::string>& fields, const std::string& rule) {
   if (fields.empty()) return errors.required(path, rule);
   if (fields.size() == 1) return;
   std::string all;
@@ -225,17 +226,17 @@ void check_device(FieldErrors& errors, const Path& path, const Value& device, bo
   }
   check_taints(errors, child(path, "taints"), device["taints"]);
   validate_unique(
-      errors, child(path, "consumesCounters"), device["consumesCounters"], kMaxConsumed,
+      errors, child(path, "consumesCounters"), device["consumesCounters"], kMaxCounterConsumptions,
       [](const Value& consumed) { return consumed["counterSet"].as_string(); },
       [&](const Path& here, const Value& consumed) {
         check_counters(errors, child(here, "counters"), consumed["counters"]);
       });
   check_binding_conditions(errors, path, device);
-  const auto reach = check_reach(errors, path, device);
+  const auto reach = check_node_selection(errors, path, device);
   if (each_by_itself) {
-    check_one(errors, path, reach,
-              "exactly one of `nodeName`, `nodeSelector`, or `allNodes` is required when "
-              "`perDeviceNodeSelection` is set to true in the ResourceSlice spec");
+    check_exactly_one(errors, path, reach,
+                      "exactly one of `nodeName`, `nodeSelector`, or `allNodes` is required when "
+                      "`perDeviceNodeSelection` is set to true in the ResourceSlice spec");
   } else if (!reach.empty()) {
     errors.invalid(path, Value(),
                    "`nodeName`, `nodeSelector` and `allNodes` can only be set if "
@@ -263,9 +264,10 @@ void check_slice(const Subject& s) {
   const Value& spec = s.doc["spec"];
   check_driver(s.errors, "spec.driver", spec["driver"]);
   check_pool(s);
-  check_one(s.errors, "spec", check_reach(s.errors, "spec", spec),
-            "exactly one of `nodeName`, `nodeSelector`, `allNodes`, `perDeviceNodeSelection` is "
-            "required");
+  check_exactly_one(
+      s.errors, "spec", check_node_selection(s.errors, "spec", spec),
+      "exactly one of `nodeName`, `nodeSelector`, `allNodes`, `perDeviceNodeSelection` is "
+      "required");
   if (!spec["sharedCounters"].empty() && !spec["devices"].empty()) {
     s.errors.invalid("spec", Value(""), "only one of `sharedCounters` or `devices` is allowed");
   }

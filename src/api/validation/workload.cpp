@@ -41,8 +41,8 @@ std::optional<Amount> check_amount(FieldErrors& errors, const Path& path, const 
   return Amount{v.as_int(), false};
 }
 
-void check_at_most_all(FieldErrors& errors, const Path& path, const Value& v,
-                       const std::optional<Amount>& amount) {
+void check_at_most_100_percent(FieldErrors& errors, const Path& path, const Value& v,
+                               const std::optional<Amount>& amount) {
   if (amount && amount->percent && amount->value > 100)
     errors.invalid(path, v, "must not be greater than 100%");
 }
@@ -54,12 +54,12 @@ void check_rolling(FieldErrors& errors, const Path& path, const Value& rolling) 
   if (unavailable && surge && unavailable->value == 0 && surge->value == 0)
     errors.invalid(unavailable_path, rolling["maxUnavailable"],
                    "may not be 0 when `maxSurge` is 0");
-  check_at_most_all(errors, unavailable_path, rolling["maxUnavailable"], unavailable);
+  check_at_most_100_percent(errors, unavailable_path, rolling["maxUnavailable"], unavailable);
 }
 
 // Pods of controllers that keep them running.
-void check_restarted_template(FieldErrors& errors, const Value& pod_template,
-                              std::string_view kind) {
+void check_long_running_template(FieldErrors& errors, const Value& pod_template,
+                                 std::string_view kind) {
   validate_pod_template(errors, "spec.template", pod_template);
   const corev1::PodSpec spec = corev1::PodTemplateSpec(pod_template).spec();
   if (!spec.restart_policy().empty())  // the schema requires it
@@ -73,7 +73,7 @@ void check_restarted_template(FieldErrors& errors, const Value& pod_template,
 void check_deployment(const Subject& s) {
   const Value& spec = s.doc["spec"];
   check_template(s.errors, spec, "deployment");
-  check_restarted_template(s.errors, spec["template"], "ReplicaSet");
+  check_long_running_template(s.errors, spec["template"], "ReplicaSet");
   const Value& strategy = spec["strategy"];
   if (strategy["type"].as_string() == "Recreate" && strategy["rollingUpdate"].is_object())
     s.errors.forbidden("spec.strategy.rollingUpdate",
@@ -119,7 +119,7 @@ void check_replica_set_status(const Subject& s) {
 void check_replica_set(const Subject& s) {
   const Value& spec = s.doc["spec"];
   check_template(s.errors, spec, "deployment");
-  check_restarted_template(s.errors, spec["template"], "ReplicaSet");
+  check_long_running_template(s.errors, spec["template"], "ReplicaSet");
 }
 
 void check_replication_controller(const Subject& s) {
@@ -130,13 +130,13 @@ void check_replication_controller(const Subject& s) {
   if (!LabelSelector::from_map(spec["selector"]).matches(labels))
     s.errors.invalid("spec.template.metadata.labels", labels.is_null() ? Value::object() : labels,
                      "`selector` does not match template `labels`");
-  check_restarted_template(s.errors, spec["template"], "ReplicationController");
+  check_long_running_template(s.errors, spec["template"], "ReplicationController");
 }
 
 void check_daemon_set(const Subject& s) {
   const Value& spec = s.doc["spec"];
   check_template(s.errors, spec, "daemonset");
-  check_restarted_template(s.errors, spec["template"], "DaemonSet");
+  check_long_running_template(s.errors, spec["template"], "DaemonSet");
   const Value& strategy = spec["updateStrategy"];
   if (strategy["type"].as_string() != "RollingUpdate") return;
   const Value& rolling = strategy["rollingUpdate"];
@@ -150,8 +150,9 @@ void check_daemon_set(const Subject& s) {
                      "may not be set when maxUnavailable is non-zero");
   else if (unavailable->value == 0 && surge->value == 0)
     s.errors.required(path + ".maxUnavailable", "cannot be 0 when maxSurge is 0");
-  check_at_most_all(s.errors, path + ".maxUnavailable", rolling["maxUnavailable"], unavailable);
-  check_at_most_all(s.errors, path + ".maxSurge", rolling["maxSurge"], surge);
+  check_at_most_100_percent(s.errors, path + ".maxUnavailable", rolling["maxUnavailable"],
+                            unavailable);
+  check_at_most_100_percent(s.errors, path + ".maxSurge", rolling["maxSurge"], surge);
 }
 
 void check_stateful_set_update(const Subject& s) {
@@ -214,10 +215,10 @@ void check_stateful_set(const Subject& s) {
     const Path path = "spec.updateStrategy.rollingUpdate.maxUnavailable";
     auto amount = check_amount(s.errors, path, limit);
     if (amount && amount->value == 0) s.errors.invalid(path, limit, "cannot be 0");
-    check_at_most_all(s.errors, path, limit, amount);
+    check_at_most_100_percent(s.errors, path, limit, amount);
   }
   check_template(s.errors, spec, "statefulset");
-  check_restarted_template(s.errors, with_claim_volumes(spec), "StatefulSet");
+  check_long_running_template(s.errors, with_claim_volumes(spec), "StatefulSet");
   std::size_t index = 0;
   for (const Value& claim : spec["volumeClaimTemplates"].items())
     validate_claim_spec(s.errors, child(at("spec.volumeClaimTemplates", index++), "spec"),
