@@ -118,11 +118,11 @@ struct Pool {
 using Pools = std::map<std::string, Pool>;
 
 // A certificate and its SNI names. Without names, it is the default for these ports.
-struct ServerCertificate {
+struct ServerIdentity {
   std::vector<std::uint16_t> ports;
   std::vector<std::string> names;
   std::string certificate_pem, key_pem;
-  bool operator==(const ServerCertificate&) const = default;
+  bool operator==(const ServerIdentity&) const = default;
 };
 
 Value to_value(const Route& route);
@@ -131,7 +131,7 @@ Value to_value(const Pool& pool);
 Pool pool_from(const Value& value);
 Value to_value(const PolicySource& source);
 PolicySource policy_source_from(const Value& value);
-Value to_value(const ServerCertificate& identity);
-ServerCertificate server_certificate_from(const Value& value);
+Value to_value(const ServerIdentity& identity);
+ServerIdentity identity_from(const Value& value);
 
 }  // namespace skiff::ingress

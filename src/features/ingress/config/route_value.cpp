@@ -203,14 +203,14 @@ PolicySource policy_source_from(const Value& value) {
   return out;
 }
 
-Value to_value(const ServerCertificate& identity) {
+Value to_value(const ServerIdentity& identity) {
   return Value::object({{"ports", list_of(identity.ports)},
                         {"names", list_of(identity.names)},
                         {"certificate", identity.certificate_pem},
                         {"key", identity.key_pem}});
 }
 
-ServerCertificate server_certificate_from(const Value& value) {
+ServerIdentity identity_from(const Value& value) {
   return {ports_from(value["ports"]), strings_from(value["names"]),
           value["certificate"].as_string(), value["key"].as_string()};
 }

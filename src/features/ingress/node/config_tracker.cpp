@@ -206,7 +206,7 @@ void ConfigTracker::refresh_policies() {
   }
 }
 
-const ServerCertificate* ConfigTracker::key_pair(const NamespacedName& key) {
+const ServerIdentity* ConfigTracker::key_pair(const NamespacedName& key) {
   bool known = false;
   const Ptr<corev1::Secret> secret = secrets_.get(key, &known);
   if (!known) return nullptr;
@@ -216,7 +216,7 @@ const ServerCertificate* ConfigTracker::key_pair(const NamespacedName& key) {
   checked = {secret, std::nullopt};
   std::string problem = secret ? "internal error" : "Secret not found";
   const auto check = [&] {
-    ServerCertificate identity{
+    ServerIdentity identity{
         {}, {}, secret_value(*secret, "tls.crt"), secret_value(*secret, "tls.key")};
     const auto usable = http::check_identity({identity.certificate_pem, identity.key_pem});
     if (!usable) {
@@ -235,21 +235,21 @@ const ServerCertificate* ConfigTracker::key_pair(const NamespacedName& key) {
 }
 
 void ConfigTracker::refresh_identities() {
-  if (default_certificate_.certificate_pem.empty()) default_certificate_ = default_identity();
-  default_certificate_.ports.clear();
+  if (default_identity_.certificate_pem.empty()) default_identity_ = default_identity();
+  default_identity_.ports.clear();
   for (const auto& [port, tls] : ports_) {
-    if (tls) default_certificate_.ports.push_back(port);
+    if (tls) default_identity_.ports.push_back(port);
   }
-  identities_ = {default_certificate_};
+  identities_ = {default_identity_};
   NamespaceBudget budget;
-  const ServerCertificate* previous = nullptr;
+  const ServerIdentity* previous = nullptr;
   for (const Certificate& c : certificates_) {
-    const ServerCertificate* pair = key_pair(c.use.secret);
+    const ServerIdentity* pair = key_pair(c.use.secret);
     if (pair == nullptr) continue;
     const auto& names = c.use.hosts.empty() && !c.is_default ? pair->names : c.use.hosts;
     if (names.empty() && !c.is_default) continue;
     // Consecutive uses of a Secret, such as a wildcard certificate, share one copy.
-    ServerCertificate& last = identities_.back();
+    ServerIdentity& last = identities_.back();
     const bool reuses_last =
         pair == previous && last.ports == c.ports && !last.names.empty() && !names.empty();
     std::size_t bytes = reuses_last ? 0 : pair->certificate_pem.size() + pair->key_pem.size();
@@ -265,7 +265,7 @@ void ConfigTracker::refresh_identities() {
   }
 }
 
-ServerCertificate ConfigTracker::default_identity() const {
+ServerIdentity ConfigTracker::default_identity() const {
   const auto authority = pki::CertificateAuthority::create(*env_.clock, *env_.random,
                                                            "skiff ingress, no certificate given");
   pki::LeafOptions leaf;
@@ -281,7 +281,7 @@ Task<Result<void>> ConfigTracker::send_changes(std::function<Task<Result<void>>(
   std::vector<Value> frames, removals;
   if (sent_identities_ != identities_ || sent_certificate_requests_ != certificate_requests_) {
     Value list = Value::array(), requests = Value::object();
-    for (const ServerCertificate& i : identities_) list.push_back(to_value(i));
+    for (const ServerIdentity& i : identities_) list.push_back(to_value(i));
     for (const auto& [host, ca_pem] : certificate_requests_) requests.set(host, ca_pem);
     frames.push_back(Value::object(
         {{"identities", std::move(list)}, {"certificateRequests", std::move(requests)}}));

@@ -53,10 +53,10 @@ class ConfigTracker {
   void refresh_identities();
   void refresh_policies();
   void log_refused_hosts(const std::map<std::string, std::string>& hosts);
-  ServerCertificate default_identity() const;
+  ServerIdentity default_identity() const;
   std::vector<Ptr<networkingv1::Ingress>> served_ingresses() const;
   // A Secret's key pair and the names in it. Null if the Secret is missing or unusable.
-  const ServerCertificate* key_pair(const NamespacedName& key);
+  const ServerIdentity* key_pair(const NamespacedName& key);
   void log_oversized(const std::string& object);
 
   Env env_;
@@ -67,7 +67,7 @@ class ConfigTracker {
   PoolTracker pools_;
   SecretWatcher secrets_;
   GatewayWatcher gateways_;
-  ServerCertificate default_certificate_;  // used when no certificate matches the SNI name
+  ServerIdentity default_identity_;  // used when no certificate matches the SNI name
 
   bool routes_stale_ = true;
   bool identities_stale_ = true;  // and the policies, which also depend on Secrets
@@ -81,16 +81,16 @@ class ConfigTracker {
   CertificateRequests certificate_requests_;
   std::vector<Certificate> certificates_;
   std::map<std::uint16_t, bool> ports_;
-  std::vector<ServerCertificate> identities_;
+  std::vector<ServerIdentity> identities_;
   struct CheckedSecret {
     Ptr<corev1::Secret> secret;
-    std::optional<ServerCertificate> key_pair;
+    std::optional<ServerIdentity> key_pair;
   };
   std::map<NamespacedName, CheckedSecret> checked_secrets_;
   std::set<std::string> oversized_;  // already logged
 
   std::optional<std::vector<Route>> sent_routes_;
-  std::optional<std::vector<ServerCertificate>> sent_identities_;
+  std::optional<std::vector<ServerIdentity>> sent_identities_;
   CertificateRequests sent_certificate_requests_;
   Pools sent_pools_;
   std::map<std::string, PolicySource> sent_policies_;

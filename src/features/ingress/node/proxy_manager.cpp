@@ -1,4 +1,4 @@
-// The per-node ingress controller, which runs and configures the proxy process.
+// Runs and configures the proxy process of a node.
 #include "node/proxy_manager.hpp"
 
 #include <fcntl.h>

@@ -59,8 +59,7 @@ class Proxy {
     const api::Value& v = frame.value;
     if (v.has("identities")) {
       identities_.clear();
-      for (const api::Value& i : v["identities"].items())
-        identities_.push_back(server_certificate_from(i));
+      for (const api::Value& i : v["identities"].items()) identities_.push_back(identity_from(i));
       certificate_requests_.clear();
       for (const api::Member& host : v["certificateRequests"].members()) {
         certificate_requests_.emplace(host.name, host.value.as_string());
@@ -94,7 +93,7 @@ class Proxy {
   http::TlsServerOptions tls_for(std::uint16_t port) const {
     http::TlsServerOptions tls;
     tls.request_certificate_for = certificate_requests_;
-    for (const ServerCertificate& i : identities_) {
+    for (const ServerIdentity& i : identities_) {
       if (std::find(i.ports.begin(), i.ports.end(), port) == i.ports.end()) continue;
       const http::TlsIdentity identity{i.certificate_pem, i.key_pem};
       if (i.names.empty()) tls.identity = identity;
@@ -133,7 +132,7 @@ class Proxy {
   Forwarder forwarder_;
   std::shared_ptr<http::MemoryBudget> budget_ = http::make_memory_budget(kMemoryBudgetBytes);
   std::vector<Route> next_routes_;
-  std::vector<ServerCertificate> identities_;
+  std::vector<ServerIdentity> identities_;
   CertificateRequests certificate_requests_;
   std::map<std::uint16_t, Listener> listeners_;
 };

@@ -172,8 +172,8 @@ TEST_CASE("routes and certificates round-trip through the control protocol") {
   r.new_host = "inner";
   r.timeout = 1500;
   CHECK(route_from(to_value(r)) == r);
-  const ServerCertificate i{{443}, {"a.example"}, "certificate", "key"};
-  CHECK(server_certificate_from(to_value(i)) == i);
+  const ServerIdentity i{{443}, {"a.example"}, "certificate", "key"};
+  CHECK(identity_from(to_value(i)) == i);
 }
 
 TEST_CASE("regular expressions are for whole paths and values") {
