@@ -31,8 +31,6 @@ OTHERS = (
     "kubelet/volumes/csi_checkpoint.cpp",
     "kubelet/devices/device_plugins_checkpoint.cpp",
     "kubelet/devices/resource_claims_checkpoint.cpp",  # node checkpoints
-    "controllers/network/gateway.",
-    "registry/write/ingress_warnings.",  # the Gateway API
     "controllers/autoscaling/adapter_metrics.",  # custom.metrics.k8s.io and external.metrics.k8s.io
     "controllers/apimachinery/storage_migration.",  # configs/storage-migration.yaml
     "simulated/rules.cpp",  # rules for simulated pods
@@ -43,6 +41,9 @@ OTHERS = (
     "scheduler/plugins/args.cpp",  # the pluginConfig of a KubeSchedulerConfiguration
     "network/cni",  # the Container Network Interface
     "apiserver/admission/converter.cpp",  # ConversionReview, and objects of any kind
+    "ingress/config/route_value.cpp",
+    "ingress/node/config_tracker.cpp",
+    "ingress/node/proxy_manager.cpp",  # frames for the proxy process
     "dns/settings.cpp",  # settings in a ConfigMap
 )
 NAMES = {
@@ -53,8 +54,6 @@ NAMES = {
     "metricName",
     "targetAverageUtilization",  # metrics as autoscaling/v1 keeps them in annotations
     "password",  # a key that Secrets of one type must have
-    "listeners",
-    "certificateRefs",  # of Gateways, which nodes serve
     "none",  # a name for no value at all
     "Accept",  # an HTTP header
     "NodeResourcesFit",  # the name of a scheduler plugin
@@ -63,7 +62,6 @@ NAMES = {
 # Code in which a misspelled field could allow a request (docs/decisions/0024-typed-views.md).
 TYPED_ONLY = (
     "api/helpers/",
-    "api/reference_grant.",
     "src/proxy/",
     "src/dns/",
     "src/network/",
@@ -77,6 +75,14 @@ TYPED_ONLY = (
     "features/simulated/",
     "diagnostics/workloads.",
     "backup/fork_nodes.",
+    "ingress/config/",
+    "ingress/feature.",
+    "ingress/nginx/annotations.",
+    "ingress/nginx/reader.",
+    "ingress/node/",
+    "ingress/policy/",
+    "ingress/routing/",
+    "ingress/server/",
     "apiserver/authz/",
     "apiserver/admission/",
     "apiserver/aggregator/aggregator.",
@@ -95,7 +101,7 @@ TYPED_ONLY = (
     "controllers/",
 )
 # Files in those places that still use string keys.
-NOT_CONVERTED = ("controllers/network/ingress.", "controllers/network/unsupported_reporter.")
+NOT_CONVERTED = ()
 # Keys of labels, annotations and resource lists contain "." or "/", or are listed here.
 FIELD = r'"(?!(?:cpu|memory|storage)")[a-z][A-Za-z0-9]*"'
 STRING_KEY = re.compile(

@@ -125,6 +125,7 @@ struct Options {
   // and ResourceQuota.
   std::vector<std::shared_ptr<registry::AdmissionPlugin>> admission_plugins;
   std::vector<PermissionRule> permission_rules;
+  std::vector<NodeSecretRule> node_secret_rules;  // for the Node authorizer; one match suffices
   std::vector<Route> routes;
   std::vector<HealthCheck> checks;
   // Timeout for requests. Watches that specify none end after 30 to 60 minutes.

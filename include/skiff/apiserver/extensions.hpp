@@ -66,6 +66,9 @@ struct RequiredPermission {
 using PermissionRule =
     std::function<std::vector<RequiredPermission>(const registry::AdmissionRequest&)>;
 
+// Whether every node may read this Secret, although none of its pods refers to it.
+using NodeSecretRule = std::function<bool(const std::string& ns, const std::string& name)>;
+
 // Returns 200 with the content type application/json.
 http::Response json_text_response(std::string text);
 

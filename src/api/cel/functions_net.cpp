@@ -5,8 +5,8 @@
 #include <cstring>
 
 #include "cel/functions.hpp"
-#include "crd/custom.hpp"
-#include "validation/formats.hpp"
+#include "formats/formats.hpp"
+#include "formats/openapi.hpp"
 
 namespace skiff::api::cel {
 namespace {
@@ -104,7 +104,7 @@ std::optional<Version> parse_version(std::string_view text) {
   }
 }
 
-int compare_stages(const std::vector<std::string>& a, const std::vector<std::string>& b) {
+int compare_prereleases(const std::vector<std::string>& a, const std::vector<std::string>& b) {
   if (a.empty() || b.empty()) return a.empty() == b.empty() ? 0 : a.empty() ? 1 : -1;
   for (std::size_t i = 0; i < a.size() && i < b.size(); ++i) {
     const bool x = a[i].find_first_not_of("0123456789") == std::string::npos;
@@ -120,7 +120,7 @@ int compare_versions(const Version& a, const Version& b) {
   for (int i = 0; i < 3; ++i) {
     if (a.numbers[i] != b.numbers[i]) return a.numbers[i] < b.numbers[i] ? -1 : 1;
   }
-  return compare_stages(a.stage, b.stage);
+  return compare_prereleases(a.stage, b.stage);
 }
 
 // Normalizes a version: "v1.02" becomes 1.2.0.
@@ -356,7 +356,7 @@ Result<Data> masked(Scope&, Arguments a) {
 // URLs
 
 std::optional<Opaque> parse_url(const std::string& text) {
-  if (!custom::has_format("uri", text)) return std::nullopt;
+  if (!has_openapi_format("uri", text)) return std::nullopt;
   Opaque out{Opaque::Kind::url, text, {}};
   std::string_view rest = text;
   const auto colon = rest.find("://");

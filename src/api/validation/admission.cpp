@@ -1,13 +1,12 @@
 // Validates admission webhook configurations, admission policies and their bindings.
 #include <set>
 
-#include "crd/custom.hpp"
+#include "formats/openapi.hpp"
 #include "skiff/api/cel.hpp"
 #include "skiff/api/cel_types.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
-#include "cel/error_reasons.hpp"
 
 namespace skiff::api {
 namespace {
@@ -69,8 +68,8 @@ void check_rule(FieldErrors& errors, const Path& path, const Value& rule) {
 using ResultKind = cel::Type::Kind;
 
 // Object types are unknown until request time, so only definite type mismatches are rejected.
-void check_yield(FieldErrors& errors, const Path& path, const Value& expression,
-                 const std::set<std::string>& variables, ResultKind wanted) {
+void check_result_type(FieldErrors& errors, const Path& path, const Value& expression,
+                       const std::set<std::string>& variables, ResultKind wanted) {
   cel::Variables untyped;
   for (const std::string& name : variables) untyped.emplace(name, cel::plain_type(ResultKind::dyn));
   const auto checked = cel::check(expression.as_string(), untyped);
@@ -87,7 +86,7 @@ void check_expression(FieldErrors& errors, const Path& path, const Value& expres
   if (text.find_first_not_of(" \t\r\n") == std::string::npos) return errors.required(path);
   if (const auto program = cel::Program::compile(text, variables); !program)
     errors.invalid(path, expression, "compilation failed: " + program.error().message);
-  if (wanted != ResultKind::dyn) check_yield(errors, path, expression, variables, wanted);
+  if (wanted != ResultKind::dyn) check_result_type(errors, path, expression, variables, wanted);
 }
 
 void check_match_conditions(FieldErrors& errors, const Path& path, const Value& conditions,
@@ -102,8 +101,9 @@ void check_match_conditions(FieldErrors& errors, const Path& path, const Value& 
     check_expression(errors, child(here, "expression"), c["expression"], variables,
                      ResultKind::boolean);
   }
-  constexpr std::size_t kMax = 64;
-  if (conditions.size() > kMax) errors.too_many(path, conditions.size(), kMax);
+  constexpr std::size_t kMaxMatchConditions = 64;
+  if (conditions.size() > kMaxMatchConditions)
+    errors.too_many(path, conditions.size(), kMaxMatchConditions);
 }
 
 const std::set<std::string>& request_variables() {
@@ -158,7 +158,7 @@ class PolicyExpressions {
 
   void declare(const Path& path, admissionregistrationv1::Variable variable) {
     const std::string& name = variable.name();
-    if (!name.empty() && !custom::matches("^[_a-zA-Z][_a-zA-Z0-9]*$", name))
+    if (!name.empty() && !matches_regex("^[_a-zA-Z][_a-zA-Z0-9]*$", name))
       errors_.invalid(child(path, "name"), name, "must be a valid CEL identifier");
     check(child(path, "expression"), variable.expression());
     declared_->fields.emplace(name, cel::plain_type(ResultKind::dyn));

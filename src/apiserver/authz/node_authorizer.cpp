@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "authz/ingress_secrets.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/api/views/resource.hpp"
 #include "skiff/api/views/storage.hpp"
@@ -156,7 +155,7 @@ bool NodeAuthorizer::is_related_in_core_group(const std::string& node, const Att
   if (kind == "persistentvolumes") return may_access_volume(node, a);
   if (kind == "secrets") {
     return uses(node, kind, a.ns, a.name) || is_volume_secret(node, a.ns, a.name) ||
-           is_needed_by_ingress(store_, a.ns, a.name);
+           std::ranges::any_of(secret_rules_, [&](const auto& rule) { return rule(a.ns, a.name); });
   }
   // Configures each node's DNS server.
   if (kind == "configmaps" && a.ns == "kube-system" && a.name == "kube-dns") return is_read(a);

@@ -3,8 +3,8 @@
 #include "controller.hpp"
 #include "node/node_plan.hpp"
 #include "pod_index.hpp"
-#include "skiff/api/simulated_node.hpp"
 #include "skiff/api/views/coordination.hpp"
+#include "skiff/wellknown/simulated_node.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -185,7 +185,7 @@ Task<Result<Outcome>> NodeLifecycleController::reconcile(NamespacedName key) {
   const auto health = health_.find(key.name);
   if (!node || health == health_.end()) co_return outcome;
   // A simulated node has neither a kubelet nor a Lease.
-  const bool simulated = api::is_simulated(node->json());
+  const bool simulated = wellknown::is_simulated(node->json());
   if (node_readiness(*node) == "True") allow_for_stall(health->second);
   if (!simulated) outcome.requeue_after = time_left(*node, health->second);
   if (!simulated && !outcome.requeue_after) {

@@ -1,8 +1,8 @@
 // `skiff check network`: tests connectivity in a cluster and explains failures.
+#include <algorithm>
 #include <cstdio>
 
 #include "commands.hpp"
-#include "skiff/api/ingress_support.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/discovery.hpp"
 #include "skiff/base/program.hpp"
@@ -12,6 +12,7 @@
 #include "skiff/cli/quoting.hpp"
 #include "skiff/client/http_client.hpp"
 #include "skiff/client/resource.hpp"
+#include "skiff/ingress/support.hpp"
 #include "skiff/network/explain.hpp"
 #include "skiff/network/routes.hpp"
 
@@ -134,14 +135,14 @@ void report_ingress(const Cluster& cluster, networkingv1::Ingress ingress, Check
       failure = "there is no Secret " + name + " with its certificate";
     }
   }
-  const auto controller_of = [&](std::string_view name) -> std::string_view {
+  const auto controller_of = [&](const std::string& name) -> std::string {
     return find_object(cluster.ingress_classes, "", name)->spec().controller();
   };
-  if (failure.empty() && api::is_builtin_ingress(ingress.json(), controller_of)) {
+  if (failure.empty() && skiff::ingress::is_builtin_ingress(ingress, controller_of)) {
     const auto service_of = [&](const std::string& name) {
-      return find_object(cluster.services, ingress.ns(), name)->json();
+      return find_object(cluster.services, ingress.ns(), name);
     };
-    failure = api::unsupported_with_backends(ingress.json(), service_of).rejection_message();
+    failure = skiff::ingress::unsupported_with_backends(ingress, service_of).rejection_message();
   }
   const std::string who = "Ingress " + ingress.key().to_string();
   tally.report(failure.empty(),

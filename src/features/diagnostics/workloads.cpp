@@ -5,12 +5,12 @@
 #include <map>
 
 #include "skiff/api/helpers/conditions.hpp"
-#include "skiff/api/local_path.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/batch.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/base/seconds.hpp"
 #include "skiff/cli/quoting.hpp"
+#include "skiff/wellknown/local_path.hpp"
 
 namespace skiff::diagnostics {
 namespace {
@@ -58,10 +58,10 @@ class Diagnosis {
     check_pods();
     check_controllers();
     for (const auto claim : corev1::PersistentVolumeClaimList(in_.claims).items()) {
-      const auto missing = api::find_condition(claim.status(), api::local_path::kDataMissing);
+      const auto missing = api::find_condition(claim.status(), wellknown::local_path::kDataMissing);
       if (missing.is_set()) {
         add("", "persistentvolumeclaims", "pvc", claim.metadata(),
-            {api::local_path::kDataMissing, "has no data: " + missing.message(),
+            {wellknown::local_path::kDataMissing, "has no data: " + missing.message(),
              "put the directory back, or create it to start with an empty volume"});
       }
       const std::string& phase = claim.status().phase();

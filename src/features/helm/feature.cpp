@@ -1,4 +1,4 @@
-// The Helm feature: runs the controller for HelmCharts.
+// The Helm feature: runs the controller for HelmCharts, and limits who may write them.
 #include "skiff/helm/feature.hpp"
 
 #include <cstdlib>

@@ -6,8 +6,8 @@
 #include "restore_owners.hpp"
 #include "restore_volumes.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/api/local_path.hpp"
 #include "skiff/history/undo.hpp"
+#include "skiff/wellknown/local_path.hpp"
 #include "undo_admission.hpp"
 
 namespace skiff::history {
@@ -155,7 +155,7 @@ void emit(const Session& s, const RestoreStep& step, UndoReport* report) {
   const bool with_data =
       step.type == RestoreStep::Type::create && step.resource->is("", "persistentvolumeclaims") &&
       (step.document["spec"].has("volumeName") ||
-       step.document["metadata"]["annotations"].has(api::local_path::kRestoreFrom));
+       step.document["metadata"]["annotations"].has(wellknown::local_path::kRestoreFrom));
   report->text += display_name(*step.resource, step.name) + " " + verb +
                   (with_data ? " with its data" : "") + (s.request.all ? " (dry run)\n" : "\n");
   ++report->changes;

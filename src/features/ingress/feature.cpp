@@ -1,17 +1,23 @@
-// The Ingress and Gateway API feature: its flags, its proxy on every node, and its cleanup.
+// The Ingress and Gateway API feature: its flags, its controllers, its additions to the API server,
+// its proxy on every node, and its cleanup.
 #include "skiff/ingress/feature.hpp"
 
 #include <charconv>
 #include <tuple>
 
-#include "skiff/api/helpers/builtins.hpp"
-#include "skiff/api/ingress_support.hpp"
+#include "config/gateway_informers.hpp"
+#include "node/proxy_manager.hpp"
+#include "proxy/main.hpp"
+#include "server/controllers.hpp"
+#include "server/gateway_crds.hpp"
+#include "server/node_secrets.hpp"
+#include "server/warnings.hpp"
+#include "skiff/apiserver/apiserver.hpp"
 #include "skiff/cli/flags.hpp"
-#include "skiff/controllers/controller.hpp"
 #include "skiff/feature/builtin_objects.hpp"
-#include "skiff/ingress/gateway_informers.hpp"
-#include "skiff/ingress/ingress.hpp"
+#include "skiff/ingress/classes.hpp"
 #include "skiff/process/options.hpp"
+#include "skiff/wellknown/gateway_crds.hpp"
 
 namespace skiff::ingress {
 namespace {
@@ -29,31 +35,30 @@ Result<std::pair<std::uint16_t, std::uint16_t>> parse_ingress_ports(std::string_
 }
 
 Task<Result<void>> remove_builtin_objects(client::Client* client) {
-  const client::Ref classes{"networking.k8s.io", "v1", "ingressclasses"};
-  const client::Ref ingresses{"networking.k8s.io", "v1", "ingresses"};
-  const client::Ref ingress_class = classes.at("", api::kIngressClass);
-  const client::Ref gateway_class = gateway_kind("gatewayclasses").at("", kGatewayClass);
+  const client::Ref ingresses = client::ref_of<networkingv1::Ingress>();
+  const client::Ref ingress_class =
+      client::ref_of<networkingv1::IngressClass>().at("", kIngressClass);
+  const client::Ref gateway_class = gateway_resource("gatewayclasses").at("", kGatewayClass);
   const ObjectPredicate is_builtin_class = [](const api::Object& o) {
-    return o["spec"]["controller"].as_string() == api::kIngressController ||
-           o["spec"]["controllerName"].as_string() == api::kGatewayController;
+    return networkingv1::IngressClass(o.root()).spec().controller() == kIngressController ||
+           gatewayv1::GatewayClass(o.root()).spec().controller_name() == kGatewayController;
   };
   SKIFF_CO_CHECK(co_await remove_builtin_object(client, ingress_class, is_builtin_class));
   SKIFF_CO_CHECK(co_await remove_builtin_object(client, gateway_class, is_builtin_class));
   SKIFF_CO_CHECK(co_await clear_load_balancer_addresses(client, ingresses));
   // Deleting a CRD deletes its objects, so those in use stay.
   const ObjectPredicate is_builtin_crd = [](const api::Object& o) {
-    return api::is_builtin_gateway_definition(o.root());
+    return wellknown::is_builtin_gateway_crd(o.root());
   };
   client::ListOptions one;
   one.limit = 1;
-  const std::vector<api::Value> definitions = gateway_definitions();
-  for (const api::Value& crd : definitions) {
-    const client::Ref resource{crd["spec"]["group"].as_string(),
-                               crd["spec"]["versions"][std::size_t{0}]["name"].as_string(),
-                               crd["spec"]["names"]["plural"].as_string()};
+  const std::vector<Document<Crd>> crds = gateway_crds();
+  for (const Document<Crd>& crd : crds) {
+    const auto spec = crd->spec();
+    const client::Ref resource{spec.group(), spec.versions()[0].name(), spec.names().plural()};
     const Result<client::List> list = co_await client->list(resource, one);
     if (!list || !list->items.empty()) continue;
-    const client::Ref ref = client::resources::kCustomResourceDefinitions.of(crd);
+    const client::Ref ref = client::resources::kCustomResourceDefinitions.of(crd.json());
     SKIFF_CO_CHECK(co_await remove_builtin_object(client, ref, is_builtin_crd));
   }
   co_return Result<void>();
@@ -96,13 +101,27 @@ class IngressFeature final : public Feature {
 
   Result<void> add_controllers(const process::ServerOptions& server,
                                Controllers& out) const override {
-    if (server.disabled("ingress") && !server.fork) {
+    if (!server.disabled("ingress")) {
+      out.push_back({"gateway-controller", "ingress-controller", make_gateway_controller});
+      out.push_back({"ingress-controller", "ingress-controller", make_ingress_controller});
+    } else if (!server.fork) {
       const auto make = [](controllers::Context c) { return std::make_unique<BuiltinCleanup>(c); };
       out.push_back({.name = "ingress-cleanup",
                      .account = "builtin-addons",
                      .make = make,
                      .privileged = true});
     }
+    return {};
+  }
+
+  // This hook and the next ignore --disable, because other nodes may still run the proxy.
+  void add_admission_plugins(const ServerContext& server, AdmissionPlugins& out) override {
+    out.push_back(make_warning_plugin(server.registry.store()));
+  }
+
+  Result<void> add_routes(const ServerContext& server, apiserver::Options& api_server) override {
+    api_server.node_secret_rules.emplace_back(
+        std::bind_front(is_needed_by_nodes, std::cref(server.registry.store())));
     return {};
   }
 
@@ -116,8 +135,8 @@ class IngressFeature final : public Feature {
       options.log_file = log_file_.empty() ? node.data_dir + "/logs/ingress.log" : log_file_;
     }
     out.push_back({"ingress", "", [options](controllers::Context c) {
-                     return controllers::make_controller<Ingress>(c.env, *c.client, *c.informers,
-                                                                  options);
+                     return controllers::make_controller<ProxyManager>(c.env, *c.client,
+                                                                       *c.informers, options);
                    }});
   }
 

@@ -7,8 +7,8 @@
 #include "pod_plan.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
-#include "skiff/api/simulated_node.hpp"
 #include "skiff/client/typed_informer.hpp"
+#include "skiff/wellknown/simulated_node.hpp"
 
 namespace skiff::simulated {
 namespace {
@@ -58,7 +58,7 @@ api::Document<Node> new_node(const std::string& name, std::int64_t number, const
   labels.set(kCreatedAtStart, "true");
   labels.set("topology.kubernetes.io/region", "sim");
   labels.set("topology.kubernetes.io/zone", "sim-" + std::string(1, "abc"[number % kZones]));
-  metadata.annotations().set(api::kSimulatedNode, "true");
+  metadata.annotations().set(wellknown::kSimulatedNode, "true");
   complete_status(node.edit().status(), now);
   return node;
 }
@@ -94,16 +94,16 @@ struct Nodes::State {
 
   bool is_simulated(const std::string& node) const {
     const Ptr<Node> found = node.empty() ? nullptr : nodes.get("", node);
-    return found && api::is_simulated(found->json());
+    return found && wellknown::is_simulated(found->json());
   }
 
   void node_changed(const Ptr<Node>& before, Node node) {
-    if (!api::is_simulated(node.json())) return;
+    if (!wellknown::is_simulated(node.json())) return;
     if (!api::is_ready(node)) {
       not_ready.push_back(node.name());
       work_added.notify_all();
     }
-    if (before && api::is_simulated(before->json())) return;
+    if (before && wellknown::is_simulated(before->json())) return;
     for (const Ptr<Pod>& pod : pods.by_index(kPodsByNode, node.name())) plan(*pod);
   }
 
@@ -177,7 +177,7 @@ struct Nodes::State {
     while (!not_ready.empty() && writes.size() < kBatch) {
       const Ptr<Node> node = nodes.get("", not_ready.back());
       not_ready.pop_back();
-      if (!node || api::is_ready(*node) || !api::is_simulated(node->json())) continue;
+      if (!node || api::is_ready(*node) || !wellknown::is_simulated(node->json())) continue;
       Write write;
       write.type = Write::Type::patch;
       write.ref = client::resources::kNodes.at("", node->name()).sub("status");

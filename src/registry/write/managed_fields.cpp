@@ -4,6 +4,7 @@
 #include "skiff/api/apply.hpp"
 #include "skiff/api/helpers/builtins.hpp"
 #include "skiff/base/offload.hpp"
+#include "skiff/wellknown/gateway_crds.hpp"
 #include "storage/conversion.hpp"
 #include "storage/encode.hpp"
 #include "storage/keys.hpp"
@@ -88,7 +89,7 @@ bool replaces_builtin(const api::Resource& r, const Value* live, const Value& co
   if (r.is("storage.k8s.io", "storageclasses"))
     return api::replaces_local_path_class(*live, config);
   return r.is("apiextensions.k8s.io", "customresourcedefinitions") &&
-         api::is_builtin_gateway_definition(*live);
+         wellknown::is_builtin_gateway_crd(*live);
 }
 
 // An api::FieldWrite with the data that it points to.

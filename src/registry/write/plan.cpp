@@ -15,7 +15,6 @@
 #include "storage/decode_offloaded.hpp"
 #include "storage/encode.hpp"
 #include "storage/keys.hpp"
-#include "write/ingress_warnings.hpp"
 #include "write/managed_fields.hpp"
 
 namespace skiff::registry {
@@ -231,7 +230,6 @@ Result<void> check_document(Call& call, const Value& doc, const Value* old) {
   if (strategy.validate) strategy.validate(call, doc, old, problems);
   if (problems.empty()) {
     for (const std::string& warning : problems.warnings()) call.warn(warning);
-    warn_about_unsupported_routing(call, doc);
     return {};
   }
   return errors::invalid(call.resource, api::object_meta(doc).name(), problems);

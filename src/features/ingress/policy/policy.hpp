@@ -4,8 +4,8 @@
 
 #include <memory>
 
+#include "config/route.hpp"
 #include "policy/basic_auth.hpp"
-#include "route.hpp"
 #include "skiff/linux/netlink.hpp"
 
 namespace re2 {
@@ -13,8 +13,6 @@ class RE2;
 }
 
 namespace skiff::ingress {
-
-namespace nginx = api::nginx;
 
 class AddressSet {
  public:

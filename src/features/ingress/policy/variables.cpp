@@ -1,7 +1,7 @@
 #include "policy/variables.hpp"
 
-#include "proxy/headers.hpp"
-#include "router.hpp"
+#include "routing/headers.hpp"
+#include "routing/router.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::ingress {
@@ -18,7 +18,7 @@ std::string request_variable(std::string_view name, const http::Request& request
   if (name == "scheme") return over_tls(request) ? "https" : "http";
   if (name == "request_uri") return matched_target(request, route);
   if (name == "escaped_request_uri") return http::percent_encode(matched_target(request, route));
-  if (name == "uri") return http::percent_encode(plain_path(request.path), kKeptInPaths);
+  if (name == "uri") return http::percent_encode(normalize_path(request.path), kKeptInPaths);
   if (name == "args") return std::string(arguments_of(request));
   if (name == "is_args") return arguments_of(request).empty() ? "" : "?";
   if (name == "request_method") return http::percent_encode(request.method_name);
@@ -54,9 +54,9 @@ std::string expand_for(std::string_view text, const http::Request& request, cons
     return *group < groups.size() ? http::percent_encode(groups[*group], kept) : "";
   };
   const std::size_t query = std::min(text.find('?'), text.size());
-  const std::string start = api::nginx::expand(text.substr(0, query), value_of);
+  const std::string start = nginx::expand(text.substr(0, query), value_of);
   kept = "/";
-  return start + api::nginx::expand(text.substr(query), value_of);
+  return start + nginx::expand(text.substr(query), value_of);
 }
 
 std::optional<std::string> rewritten_target(const http::Request& request, const Route& route,

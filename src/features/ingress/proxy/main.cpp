@@ -1,5 +1,7 @@
 // The ingress proxy process. The node process starts and configures it (frames.hpp), and it exits
 // with that process.
+#include "proxy/main.hpp"
+
 #include <unistd.h>
 
 #include <boost/asio/io_context.hpp>
@@ -7,14 +9,13 @@
 #include <future>
 #include <map>
 
-#include "frames.hpp"
+#include "config/frames.hpp"
 #include "proxy/capacity.hpp"
 #include "proxy/forward.hpp"
 #include "proxy/sandbox.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/memory.hpp"
 #include "skiff/base/program.hpp"
-#include "skiff/ingress/ingress.hpp"
 #include "skiff/linux/memory_limit.hpp"
 
 namespace skiff::ingress {
@@ -40,7 +41,7 @@ class Proxy {
     for (;;) {
       auto frame = co_await node_.receive();
       if (!frame) break;
-      co_await take(std::move(*frame));
+      co_await apply_frame(std::move(*frame));
     }
     for (auto& [port, listener] : listeners_) co_await listener.server->stop(kGrace);
     tasks_.cancel();
@@ -54,7 +55,7 @@ class Proxy {
     std::unique_ptr<http::Server> server;
   };
 
-  Task<void> take(FrameSocket::Frame frame) {
+  Task<void> apply_frame(FrameSocket::Frame frame) {
     const api::Value& v = frame.value;
     if (v.has("identities")) {
       identities_.clear();
@@ -92,7 +93,7 @@ class Proxy {
   http::TlsServerOptions tls_for(std::uint16_t port) const {
     http::TlsServerOptions tls;
     tls.request_certificate_for = certificate_requests_;
-    for (const Identity& i : identities_) {
+    for (const ServerIdentity& i : identities_) {
       if (std::find(i.ports.begin(), i.ports.end(), port) == i.ports.end()) continue;
       const http::TlsIdentity identity{i.certificate_pem, i.key_pem};
       if (i.names.empty()) tls.identity = identity;
@@ -131,7 +132,7 @@ class Proxy {
   Forwarder forwarder_;
   std::shared_ptr<http::MemoryBudget> budget_ = http::make_memory_budget(kMemoryBudgetBytes);
   std::vector<Route> next_routes_;
-  std::vector<Identity> identities_;
+  std::vector<ServerIdentity> identities_;
   CertificateRequests certificate_requests_;
   std::map<std::uint16_t, Listener> listeners_;
 };
@@ -155,9 +156,9 @@ int proxy_main() {
     start_thread(hashing);
     start_thread(matching);
   };
-  if (const auto jailed = enter_sandbox(start_threads); !jailed) {
+  if (const auto sandboxed = enter_sandbox(start_threads); !sandboxed) {
     log::error("ingress", "failed to sandbox the ingress proxy; exiting",
-               {{"error", jailed.error()}});
+               {{"error", sandboxed.error()}});
     return 1;
   }
   asio::io_context io(1);

@@ -1,0 +1,22 @@
+// Names that the local-path provisioner, the kubelet and `skiff undo` share.
+#pragma once
+
+namespace skiff::wellknown::local_path {
+
+// The provisioner's name, and the finalizer that a volume's node removes.
+inline constexpr const char* kProvisioner = "skiff.io/local-path";
+// Annotation of a PVC, copied to its PersistentVolume: the deleted volume of the same namespace
+// whose retained data the new volume starts with.
+inline constexpr const char* kRestoreFrom = "skiff.io/restore-from-volume";
+// Annotation of a PersistentVolume whose data is not retained after deletion.
+inline constexpr const char* kEphemeral = "skiff.io/ephemeral";
+// Annotation of a PersistentVolume that has no directory. A node creates an empty one only for
+// kUnused, which the provisioner sets and the node removes before the first pod starts. The node
+// sets kMissing while the directory of a volume that was used is not there.
+inline constexpr const char* kDirectory = "skiff.io/directory";
+inline constexpr const char* kUnused = "unused";
+inline constexpr const char* kMissing = "missing";
+// Condition of a PVC whose volume is kMissing.
+inline constexpr const char* kDataMissing = "DataMissing";
+
+}  // namespace skiff::wellknown::local_path

@@ -1,0 +1,319 @@
+#include "node/config_tracker.hpp"
+
+#include <algorithm>
+
+#include "config/namespace_budget.hpp"
+#include "skiff/base/activity.hpp"
+#include "skiff/base/log.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/http/tls.hpp"
+#include "skiff/ingress/support.hpp"
+#include "skiff/pki/certificate.hpp"
+
+namespace skiff::ingress {
+namespace {
+
+// Writing its status changes nothing about an Ingress.
+template <class T>
+bool affects_routes(const Ptr<T>& before, const Ptr<T>& now) {
+  return !before || !now || before->uid() != now->uid() || before->spec() != now->spec() ||
+         before->annotations() != now->annotations();
+}
+
+// Adds a frame {key: {name: value}} for the entries that differ from `sent`, and updates `sent`.
+// Entries that are gone go into a frame in `removals`, with null values.
+template <class T>
+void add_differences(const char* key, const std::map<std::string, T>& wanted,
+                     std::map<std::string, T>& sent, std::vector<Value>& updates,
+                     std::vector<Value>& removals) {
+  Value fresh = Value::object(), gone = Value::object();
+  for (const auto& [name, entry] : wanted) {
+    const auto previous = sent.find(name);
+    if (previous != sent.end() && previous->second == entry) continue;
+    fresh.set(name, to_value(entry));
+    sent.insert_or_assign(name, entry);
+  }
+  std::erase_if(sent, [&](const auto& entry) {
+    if (wanted.contains(entry.first)) return false;
+    gone.set(entry.first, Value());
+    return true;
+  });
+  if (!fresh.empty()) updates.push_back(Value::object({{key, std::move(fresh)}}));
+  if (!gone.empty()) removals.push_back(Value::object({{key, std::move(gone)}}));
+}
+
+std::set<std::string> pools_of(const std::vector<Route>& routes) {
+  std::set<std::string> names;
+  for (const Route& route : routes) {
+    for (const WeightedBackend& backend : route.backends) names.insert(backend.pool);
+    for (const Mirror& mirror : route.mirrors) names.insert(mirror.pool);
+    names.insert({route.auth_pool, route.canary_pool});
+  }
+  names.erase("");
+  return names;
+}
+
+}  // namespace
+
+ConfigTracker::ConfigTracker(Env env, client::Client& client, client::InformerFactory& informers,
+                             WebPorts ports, std::string cluster_domain,
+                             std::function<void()> on_change)
+    : env_(env),
+      web_ports_(ports),
+      on_change_(std::move(on_change)),
+      ingresses_(informers),
+      classes_(informers),
+      pools_(env, informers, std::move(cluster_domain), on_change_),
+      secrets_(env, client,
+               [this] {
+                 identities_stale_ = true;
+                 on_change_();
+               }),
+      gateways_(env, client, informers, [this] {
+        routes_stale_ = true;
+        on_change_();
+      }) {
+  const auto routes = [this](const auto& before, const auto& now) {
+    if (!affects_routes(before, now)) return;
+    routes_stale_ = true;
+    on_change_();
+  };
+  ingresses_.add_handler(routes);
+  classes_.add_handler(routes);
+}
+
+Task<void> ConfigTracker::wait_synced() {
+  co_await ingresses_.wait_synced();
+  co_await classes_.wait_synced();
+  co_await pools_.wait_synced();
+}
+
+std::vector<Ptr<networkingv1::Ingress>> ConfigTracker::served_ingresses() const {
+  const ControllerOf controller_of = [this](const std::string& name) {
+    return classes_.get("", name)->spec().controller();
+  };
+  std::vector<Ptr<networkingv1::Ingress>> out = oldest_first(ingresses_);
+  std::erase_if(out, [&](const auto& ingress) {
+    return ingress->deleting() || !is_builtin_ingress(*ingress, controller_of);
+  });
+  return out;
+}
+
+Task<void> ConfigTracker::refresh(TaskGroup* group) {
+  if (std::exchange(routes_stale_, false)) {
+    Task<IngressPlan> planning = plan_ingresses_yielding(served_ingresses(), web_ports_);
+    IngressPlan served = co_await std::move(planning);
+    GatewayPlan gateways = co_await gateways_.plan(web_ports_);
+    refresh_routes(std::move(served), std::move(gateways), *group);
+  }
+  if (std::exchange(identities_stale_, false)) {
+    refresh_identities();
+    refresh_policies();
+  }
+  pools_.refresh();
+}
+
+void ConfigTracker::log_refused_hosts(const std::map<std::string, std::string>& hosts) {
+  for (const auto& [host, route] : hosts) {
+    if (refused_hosts_.contains(host)) continue;
+    log::warn("ingress",
+              "refusing all Ingresses of a host: a host-wide restriction is invalid or not "
+              "implemented",
+              {{"host", host}, {"route", route}});
+  }
+  refused_hosts_ = hosts;
+}
+
+void ConfigTracker::log_oversized(const std::string& object) {
+  constexpr std::size_t kMaxRemembered = 1000;
+  if (oversized_.size() >= kMaxRemembered) oversized_.clear();
+  if (!oversized_.insert(object).second) return;
+  log::error("ingress", "failed to serve an object: it expands to too much proxy configuration",
+             {{"object", object}});
+}
+
+void ConfigTracker::refresh_routes(IngressPlan served, GatewayPlan plan, TaskGroup& group) {
+  routes_ = std::move(served.routes);
+  policy_ingresses_ = std::move(served.policies);
+  client_auth_hosts_ = std::move(served.client_auth_hosts);
+  log_refused_hosts(served.refused_hosts);
+  for (const std::string& name : served.oversized) log_oversized(name);
+  certificates_.clear();
+  for (CertificateUse& use : served.certificates) {
+    certificates_.push_back({std::move(use), {web_ports_.https}, false});
+  }
+  ports_.clear();
+  if (!routes_.empty()) ports_ = {{web_ports_.http, false}, {web_ports_.https, true}};
+  std::ranges::move(plan.routes, std::back_inserter(routes_));
+  for (GatewayPlan::Certificate& c : plan.certificates) {
+    const bool is_default = c.use.hosts.empty();
+    certificates_.push_back({std::move(c.use), {c.port}, is_default});
+  }
+  ports_.merge(plan.ports);
+  std::set<NamespacedName> secrets;
+  for (const Certificate& c : certificates_) secrets.insert(c.use.secret);
+  for (const auto& [policy, ingress] : policy_ingresses_) {
+    for (const std::string& name : nginx::parse_annotations(*ingress).secrets()) {
+      secrets.insert({ingress->ns(), name});
+    }
+  }
+  secrets_.track(secrets, group);
+  std::erase_if(checked_secrets_,
+                [&](const auto& entry) { return !secrets.contains(entry.first); });
+  identities_stale_ = true;
+  for (const NamespacedName& service : pools_.track(pools_of(routes_))) {
+    log_oversized("service/" + service.to_string());
+  }
+}
+
+// The proxy refuses the routes of a policy that it does not have.
+void ConfigTracker::refresh_policies() {
+  auto previous = std::exchange(policies_, {});
+  auto previous_inputs = std::exchange(policy_inputs_, {});
+  NamespaceBudget budget;
+  for (const auto& [name, ingress] : policy_ingresses_) {
+    const auto annotations = nginx::parse_annotations(*ingress);
+    const auto secret_named = [this, &ns = ingress->ns()](const std::string& secret) {
+      return secrets_.get({ns, secret}, nullptr);
+    };
+    std::vector<api::ObjectPtr> inputs{ingress.object()};
+    std::size_t bytes = ingress->annotations().json().footprint();
+    for (const std::string& secret_name : annotations.secrets()) {
+      const Ptr<corev1::Secret> secret = secret_named(secret_name);
+      inputs.push_back(secret.object());
+      if (secret) bytes += secret->json().footprint();
+    }
+    if (!budget.take(ingress->ns(), bytes)) {
+      log_oversized(name);
+      continue;
+    }
+    if (previous_inputs[name] == inputs) {
+      policies_.insert(previous.extract(name));
+    } else {
+      std::map<std::string, std::string> problems;  // the Ingress controller reports them
+      policies_[name] = {nginx::annotation_source(*ingress),
+                         load_credentials(annotations, secret_named, problems)};
+    }
+    policy_inputs_[name] = std::move(inputs);
+  }
+  certificate_requests_.clear();
+  for (const auto& [host, name] : client_auth_hosts_) {
+    if (!policies_.contains(name)) continue;
+    const std::string& ca_pem = policies_.at(name).credentials.client_ca_pem;
+    if (!ca_pem.empty() && budget.take(policy_ingresses_.at(name)->ns(), ca_pem.size())) {
+      certificate_requests_[host] = ca_pem;
+    }
+  }
+}
+
+const ServerIdentity* ConfigTracker::key_pair(const NamespacedName& key) {
+  bool known = false;
+  const Ptr<corev1::Secret> secret = secrets_.get(key, &known);
+  if (!known) return nullptr;
+  const auto [entry, added] = checked_secrets_.try_emplace(key);
+  CheckedSecret& checked = entry->second;
+  if (!added && checked.secret == secret) return checked.key_pair ? &*checked.key_pair : nullptr;
+  checked = {secret, std::nullopt};
+  std::string problem = secret ? "internal error" : "Secret not found";
+  const auto check = [&] {
+    ServerIdentity identity{
+        {}, {}, secret_value(*secret, "tls.crt"), secret_value(*secret, "tls.key")};
+    const auto usable = http::check_identity({identity.certificate_pem, identity.key_pem});
+    if (!usable) {
+      problem = usable.error().message;
+    } else {
+      const auto read = pki::Certificate::from_pem(identity.certificate_pem);
+      if (read) identity.names = read->dns_names();
+      checked.key_pair = std::move(identity);
+    }
+  };
+  if (secret) isolate({"rules", "v1/secrets", key.ns, key.name, secret->uid()}, check);
+  if (checked.key_pair) return &*checked.key_pair;
+  log::warn("ingress", "failed to load TLS Secret; using the default certificate",
+            {{"secret", key.to_string()}, {"error", problem}});
+  return nullptr;
+}
+
+void ConfigTracker::refresh_identities() {
+  if (default_identity_.certificate_pem.empty()) default_identity_ = default_identity();
+  default_identity_.ports.clear();
+  for (const auto& [port, tls] : ports_) {
+    if (tls) default_identity_.ports.push_back(port);
+  }
+  identities_ = {default_identity_};
+  NamespaceBudget budget;
+  const ServerIdentity* previous = nullptr;
+  for (const Certificate& c : certificates_) {
+    const ServerIdentity* pair = key_pair(c.use.secret);
+    if (pair == nullptr) continue;
+    const auto& names = c.use.hosts.empty() && !c.is_default ? pair->names : c.use.hosts;
+    if (names.empty() && !c.is_default) continue;
+    // Consecutive uses of a Secret, such as a wildcard certificate, share one copy.
+    ServerIdentity& last = identities_.back();
+    const bool reuses_last =
+        pair == previous && last.ports == c.ports && !last.names.empty() && !names.empty();
+    std::size_t bytes = reuses_last ? 0 : pair->certificate_pem.size() + pair->key_pem.size();
+    for (const std::string& name : names) bytes += sizeof name + name.size();
+    if (!budget.take(c.use.secret.ns, bytes)) {
+      log_oversized("secret/" + c.use.secret.to_string());
+    } else if (reuses_last) {
+      last.names.insert(last.names.end(), names.begin(), names.end());
+    } else {
+      identities_.push_back({c.ports, names, pair->certificate_pem, pair->key_pem});
+      previous = pair;
+    }
+  }
+}
+
+ServerIdentity ConfigTracker::default_identity() const {
+  const auto authority = pki::CertificateAuthority::create(*env_.clock, *env_.random,
+                                                           "skiff ingress, no certificate given");
+  pki::LeafOptions leaf;
+  leaf.subject.common_name = "ingress.default";
+  leaf.dns_names = {"ingress.default"};
+  leaf.server = true;
+  const auto pair = authority.issue(*env_.clock, *env_.random, leaf);
+  if (!pair) return {};
+  return {{}, {}, pair->certificate_pem, pair->key_pem};
+}
+
+Task<Result<void>> ConfigTracker::send_changes(std::function<Task<Result<void>>(Value)> send) {
+  std::vector<Value> frames, removals;
+  if (sent_identities_ != identities_ || sent_certificate_requests_ != certificate_requests_) {
+    Value list = Value::array(), requests = Value::object();
+    for (const ServerIdentity& i : identities_) list.push_back(to_value(i));
+    for (const auto& [host, ca_pem] : certificate_requests_) requests.set(host, ca_pem);
+    frames.push_back(Value::object(
+        {{"identities", std::move(list)}, {"certificateRequests", std::move(requests)}}));
+    sent_identities_ = identities_;
+    sent_certificate_requests_ = certificate_requests_;
+  }
+  add_differences("pools", pools_.pools(), sent_pools_, frames, removals);
+  add_differences("policies", policies_, sent_policies_, frames, removals);
+  for (Value& frame : frames) SKIFF_CO_CHECK(co_await send(std::move(frame)));
+  if (sent_routes_ != routes_) {
+    constexpr std::size_t kRoutesPerFrame = 256;
+    sent_routes_.emplace();
+    for (bool more = true; more;) {
+      Value list = Value::array();
+      while (list.size() < kRoutesPerFrame && sent_routes_->size() < routes_.size()) {
+        list.push_back(to_value(sent_routes_->emplace_back(routes_[sent_routes_->size()])));
+      }
+      more = sent_routes_->size() < routes_.size();
+      Value frame = Value::object({{"routes", std::move(list)}, {"more", more}});
+      SKIFF_CO_CHECK(co_await send(std::move(frame)));
+      if (more) co_await yield();  // sending does not have to suspend
+    }
+  }
+  for (Value& frame : removals) SKIFF_CO_CHECK(co_await send(std::move(frame)));
+  co_return Result<void>();
+}
+
+void ConfigTracker::forget_sent() {
+  sent_routes_.reset();
+  sent_identities_.reset();
+  sent_pools_.clear();
+  sent_policies_.clear();
+}
+
+}  // namespace skiff::ingress

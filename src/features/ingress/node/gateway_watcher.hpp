@@ -1,0 +1,33 @@
+// Watches Gateway API objects, whose CRDs may be absent or unused. Use only on the event loop.
+#pragma once
+
+#include <functional>
+
+#include "config/gateway_informers.hpp"
+#include "config/gateway_plan.hpp"
+
+namespace skiff::ingress {
+
+class GatewayWatcher {
+ public:
+  // Gets the informer of Services from `shared`. `changed` is called when the result of plan() may
+  // have changed.
+  GatewayWatcher(Env env, client::Client& client, client::InformerFactory& shared,
+                 std::function<void()> changed);
+
+  // Waits for the CRDs, then for the first Gateway, before watching the other kinds.
+  Task<void> run(TaskGroup* group);
+  Task<GatewayPlan> plan(WebPorts web_ports) const;
+
+ private:
+  Env env_;
+  client::Client& client_;
+  std::function<void()> changed_;
+  Signal gateway_added_;
+  client::InformerFactory gateways_factory_;
+  client::InformerFactory others_factory_;
+  GatewayInformers informers_;
+  bool ready_ = false;
+};
+
+}  // namespace skiff::ingress

@@ -1,0 +1,125 @@
+// Maintains the built-in IngressClass and publishes the node addresses in Ingress status. Every
+// node serves every Ingress.
+#include "config/credentials.hpp"
+#include "server/controllers.hpp"
+#include "server/unsupported_reporter.hpp"
+#include "skiff/api/editors/networking.hpp"
+#include "skiff/controllers/node_addresses.hpp"
+
+namespace skiff::ingress {
+namespace {
+
+using client::Outcome;
+
+constexpr const char* kIsDefaultClass = "ingressclass.kubernetes.io/is-default-class";
+// Secrets are read, not watched: there may be many, and few belong to Ingresses.
+constexpr Duration kSecretCheckPeriod = 30s;
+
+class IngressController final : public controllers::LoopController {
+ public:
+  explicit IngressController(controllers::Context context)
+      : LoopController(context),
+        ingresses_(resource<networkingv1::Ingress>()),
+        classes_(resource<networkingv1::IngressClass>()),
+        nodes_(*context.informers),
+        services_(*context.informers),
+        secrets_(*context.client),
+        unsupported_(context.events) {}
+
+  std::string_view name() const override { return "ingress"; }
+
+  void watch(client::WorkQueue& queue) override {
+    ingresses_.add_handler([this, &queue](const auto& previous, const auto& current) {
+      if (!current) unsupported_.forget(*previous);
+      if (current) queue.add(current->key());
+    });
+    classes_.add_handler([this, &queue](const auto&, const auto&) {
+      queue.add({"", kIngressClass});
+      for (const auto& ingress : ingresses_.all()) queue.add(ingress->key());
+    });
+    controllers::watch_node_addresses(nodes_, [this, &queue](Duration delay) {
+      for (const auto& ingress : ingresses_.all()) queue.add_after(ingress->key(), delay);
+    });
+    services_.add_handler([this, &queue](const auto& previous, const auto& current) {
+      if (unsupported_in_backend(*previous).warnings() ==
+          unsupported_in_backend(*current).warnings())
+        return;
+      const std::string& ns = (current ? current : previous)->ns();
+      for (const auto& ingress : ingresses_.in_namespace(ns)) queue.add(ingress->key());
+    });
+    queue.add({"", kIngressClass});
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override {
+    Outcome outcome;
+    if (key.ns.empty()) {
+      SKIFF_CO_CHECK(co_await ensure_class(&outcome));
+      co_return outcome;
+    }
+    const Ptr<networkingv1::Ingress> ingress = ingresses_.get(key);
+    const auto controller_of = [this](const std::string& name) {
+      return classes_.get("", name)->spec().controller();
+    };
+    if (!ingress || ingress->deleting() || !is_builtin_ingress(*ingress, controller_of))
+      co_return outcome;
+    SKIFF_CO_CHECK(co_await report_problems(ingress, &outcome));
+    Document<networkingv1::IngressStatus> status(ingress->status());
+    status.edit().set_load_balancer(addresses());
+    SKIFF_CO_CHECK(co_await ingresses_.store_status(ingress, std::move(status), &outcome));
+    co_return outcome;
+  }
+
+ private:
+  Task<Result<void>> report_problems(Ptr<networkingv1::Ingress> ingress, Outcome* outcome) {
+    const auto annotations = nginx::parse_annotations(*ingress);
+    std::map<std::string, Ptr<corev1::Secret>> secrets;
+    for (const std::string& name : annotations.secrets()) {
+      const NamespacedName key{ingress->ns(), name};
+      const auto secret = co_await secrets_.get(key);
+      if (!secret && secret.error().code != Code::not_found) co_return secret.error();
+      if (secret) secrets[name] = *secret;
+      outcome->requeue_after = kSecretCheckPeriod;
+    }
+    const auto service_of = [&](const std::string& name) {
+      return services_.get(ingress->ns(), name);
+    };
+    UnsupportedSettings settings = unsupported_with_backends(*ingress, service_of);
+    const auto secret_named = [&](const std::string& name) { return secrets[name]; };
+    load_credentials(annotations, secret_named, settings.invalid);
+    // It may have been deleted meanwhile, and would then never be forgotten.
+    if (ingresses_.get(ingress->key())) unsupported_.report(*ingress, settings);
+    co_return Result<void>();
+  }
+
+  Task<Result<void>> ensure_class(Outcome* outcome) {
+    if (classes_.get("", kIngressClass)) co_return Result<void>();
+    Document<networkingv1::IngressClass> builtin;
+    builtin.edit().metadata().set_name(kIngressClass).annotations().set(kIsDefaultClass, "true");
+    builtin.edit().spec().set_controller(kIngressController);
+    const auto created = co_await classes_.create(std::move(builtin), outcome);
+    if (!created) co_return created.error();
+    co_return Result<void>();
+  }
+
+  // The same for every Ingress. The type has the fields of a Service's, except for ipMode.
+  Document<networkingv1::IngressLoadBalancerStatus> addresses() const {
+    const controllers::ExposedPort ports[] = {{"http", "TCP", 80}, {"https", "TCP", 443}};
+    return Document<networkingv1::IngressLoadBalancerStatus>(
+        controllers::node_addresses(nodes_, ports).release());
+  }
+
+  client::CachedResource<networkingv1::Ingress> ingresses_;
+  client::CachedResource<networkingv1::IngressClass> classes_;
+  client::TypedInformer<corev1::Node> nodes_;
+  client::TypedInformer<corev1::Service> services_;
+  client::Resource<corev1::Secret> secrets_;
+  UnsupportedReporter unsupported_;
+};
+
+}  // namespace
+
+std::unique_ptr<controllers::Controller> make_ingress_controller(controllers::Context context) {
+  return std::make_unique<IngressController>(context);
+}
+
+}  // namespace skiff::ingress
