@@ -100,8 +100,6 @@ TYPED_ONLY = (
     "src/scheduler/",
     "controllers/",
 )
-# Files in those places that still use string keys.
-NOT_CONVERTED = ()
 # Keys of labels, annotations and resource lists contain "." or "/", or are listed here.
 FIELD = r'"(?!(?:cpu|memory|storage)")[a-z][A-Za-z0-9]*"'
 STRING_KEY = re.compile(
@@ -162,7 +160,7 @@ def string_keys(path, text):
     """Yields the lines of `text` that access a field by string key where only typed access is allowed."""
     if not any(part in path for part in TYPED_ONLY) or path.startswith("tests/"):
         return
-    if any(part in path for part in OTHERS + NOT_CONVERTED):
+    if any(part in path for part in OTHERS):
         return
     for access in STRING_KEY.finditer(text):
         yield text.count("\n", 0, access.start()) + 1, "field access by string key; use a typed view or editor"
