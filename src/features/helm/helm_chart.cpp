@@ -33,8 +33,13 @@ constexpr Duration kInitialWait = 50ms;  // for the kinds to be served
 constexpr Duration kMaxWait = 10s;
 constexpr Duration kSecretPollPeriod = 60s;
 
-bool is_job_of(Job job, const api::Object& chart) {
-  return job.labels()[kHelmChartLabel] == chart.name();
+// Whether the controller, or that of k3s, created `object` for a chart of this name.
+bool belongs_to(api::ObjectView object, const api::Object& chart) {
+  const auto is_chart = [&](api::metav1::OwnerReference owner) {
+    return owner.kind() == "HelmChart" && owner.name() == chart.name();
+  };
+  return object.labels()[kHelmChartLabel] == chart.name() ||
+         object.metadata().owner_references().find_if(is_chart).is_set();
 }
 
 class HelmController final : public controllers::LoopController {
@@ -75,7 +80,7 @@ class HelmController final : public controllers::LoopController {
   Task<Result<Outcome>> install(ObjectPtr chart);
   Task<Result<Outcome>> uninstall(ObjectPtr chart);
   Task<Result<bool>> is_released(const api::Object* chart);
-  Task<Result<void>> create_job(HelmInstall plan, Outcome* outcome);
+  Task<Result<void>> create_job(ObjectPtr chart, HelmInstall plan, Outcome* outcome);
   Task<Result<Outcome>> set_finalizer(ObjectPtr chart, bool desired);
   Task<Result<void>> clean_up(const api::Object* chart);
 
@@ -178,7 +183,7 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
   }
   HelmInstall plan = plan_install(**complete, overrides, secrets, settings_);
   const Ptr<Job> job = jobs_.get(chart->ns(), install_job_name(chart->root()));
-  if (job && !is_job_of(*job, *chart)) {
+  if (job && !belongs_to(api::ObjectView(job->json()), *chart)) {
     event(*chart, "Warning", "JobConflict",
           "the Job " + job->name() + " does not belong to this HelmChart; delete or rename it");
     outcome.requeue_after = kMaxWait;
@@ -196,7 +201,7 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
   }
   if (job && job->deleting()) co_return outcome;
   if (!job) {
-    SKIFF_CO_CHECK(co_await create_job(std::move(plan), &outcome));
+    SKIFF_CO_CHECK(co_await create_job(chart, std::move(plan), &outcome));
     event(*chart, "Normal", "ApplyJob",
           "Applying HelmChart using Job " + chart->ns() + "/" + install_job_name(chart->root()));
     if (!helm_is_privileged(chart->root())) {
@@ -218,7 +223,7 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
   co_return outcome;
 }
 
-Task<Result<void>> HelmController::create_job(HelmInstall plan, Outcome* outcome) {
+Task<Result<void>> HelmController::create_job(ObjectPtr chart, HelmInstall plan, Outcome* outcome) {
   client::WriteOptions options;
   options.field_manager = kHelmController;
   options.force = true;
@@ -230,6 +235,16 @@ Task<Result<void>> HelmController::create_job(HelmInstall plan, Outcome* outcome
                      : kind == "ConfigMap"    ? &resources::kConfigMaps
                                               : &kBindings;
     const Ref at = all->at(header.key());
+    const auto present = co_await context_.client->get(at);
+    if (!present && present.error().code != Code::not_found) co_return present.error();
+    if (present && !belongs_to(api::ObjectView((*present)->root()), *chart)) {
+      // An administrator may prepare the account and its permissions.
+      if (all == &resources::kServiceAccounts || all == &kBindings) continue;
+      const std::string message =
+          "the " + kind + " " + at.name + " does not belong to this HelmChart; delete or rename it";
+      event(*chart, "Warning", kind + "Conflict", message);
+      co_return invalid(message);
+    }
     const auto applied =
         co_await context_.client->patch(at, api::PatchType::apply, std::move(object), options);
     if (!applied) co_return applied.error();
@@ -256,7 +271,7 @@ Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
     co_return outcome;
   }
   const Ptr<Job> installing = jobs_.get(chart->ns(), install_job_name(chart->root()));
-  if (installing && is_job_of(*installing, *chart)) {
+  if (installing && belongs_to(api::ObjectView(installing->json()), *chart)) {
     if (installing->deleting()) co_return outcome;
     client::DeleteOptions options;
     options.propagation_policy = "Foreground";
@@ -275,7 +290,7 @@ Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
   }
   if (job) co_return outcome;
   HelmInstall plan = plan_uninstall(*chart, settings_);
-  const Result<void> created = co_await create_job(std::move(plan), &outcome);
+  const Result<void> created = co_await create_job(chart, std::move(plan), &outcome);
   // Deleting the namespace also deletes the release's objects in it.
   if (!created && has_cause(created.error(), "NamespaceTerminating"))
     co_return co_await set_finalizer(chart, false);
@@ -295,6 +310,10 @@ Task<Result<void>> HelmController::clean_up(const api::Object* chart) {
   client::DeleteOptions options;
   options.propagation_policy = "Background";
   for (const Ref& at : all) {
+    const auto present = co_await context_.client->get(at);
+    if (!present && present.error().code != Code::not_found) co_return present.error();
+    if (!present || !belongs_to(api::ObjectView((*present)->root()), *chart)) continue;
+    options.uid = (*present)->uid();
     const auto removed = co_await context_.client->remove(at, options);
     if (!removed && removed.error().code != Code::not_found) co_return removed.error();
   }

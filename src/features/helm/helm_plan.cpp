@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "skiff/api/editors/rbac.hpp"
 #include "permissions.hpp"
+#include "skiff/api/editors/rbac.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/seconds.hpp"
 #include "skiff/base/text.hpp"
@@ -34,6 +34,7 @@ template <class T>
 Document<T> owned_object(const api::Object& chart, const std::string& name) {
   Document<T> object;
   const auto metadata = object.edit().metadata().set_name(name).set_namespace(chart.ns());
+  metadata.labels().set(kHelmChartLabel, chart.name());
   if (chart.deleting()) return object;
   const Value owner = controllers::controller_reference(chart);
   metadata.owner_references().add(api::metav1::OwnerReference(owner));
@@ -116,7 +117,6 @@ void add_environment(api::ListEditor<corev1::EnvVar> env, const Value& chart, co
   add("INSECURE_SKIP_TLS_VERIFY", flag("insecureSkipTLSVerify"));
   add("PLAIN_HTTP", flag("plainHTTP"));
   if (!text(spec, "timeout").empty()) add("TIMEOUT", text(spec, "timeout"));
-  for (const auto& [name, value] : settings.environment) add(name, value);
   if (spec["bootstrap"].as_bool()) {
     // The chart may provide the Service proxy, so the Job cannot use the cluster IP.
     env.add()
@@ -263,6 +263,14 @@ class Values {
     volume_.edit().sources().items().front().secret().items().add().set_key(key).set_path(path);
   }
 
+  // Returns a reference for a variable. The key is not mounted.
+  Document<corev1::SecretKeySelector> hide(const std::string& key, const std::string& value) {
+    secret_.edit().data().set(key, base64_encode(value));
+    Document<corev1::SecretKeySelector> reference;
+    reference.edit().set_name(secret_->name()).set_key(key);
+    return reference;
+  }
+
   corev1::Secret secret() const { return *secret_; }
   corev1::ProjectedVolumeSource volume() const { return *volume_; }
 
@@ -270,6 +278,23 @@ class Values {
   Document<corev1::Secret> secret_;
   Document<corev1::ProjectedVolumeSource> volume_;
 };
+
+// A proxy's password is the server's secret, and everyone who may view a namespace reads its Jobs.
+// Without `secret`, the Job gets the proxy's URL without the user and password.
+void add_proxy(api::ListEditor<corev1::EnvVar> env, const HelmSettings& settings, Values* secret) {
+  for (const auto& [name, url] : settings.environment) {
+    const auto variable = env.add().set_name(name);
+    const std::size_t at = url.rfind('@');
+    if (at == std::string::npos) {
+      variable.set_value(url);
+    } else if (secret != nullptr) {
+      variable.value_from().set_secret_key_ref(*secret->hide(name, url));
+    } else {
+      const std::size_t scheme = url.find("://");
+      variable.set_value(url.substr(0, scheme < at ? scheme + 3 : 0) + url.substr(at + 1));
+    }
+  }
+}
 
 // `hash` holds the other inputs, and receives the hash of all of them.
 Document<api::batchv1::Job> job_of(const api::Object& chart, const std::string& name,
@@ -280,7 +305,6 @@ Document<api::batchv1::Job> job_of(const api::Object& chart, const std::string& 
   *hash = "SHA256=" + pki::sha256_hex(*hash);
   pod.edit().metadata().annotations().set(kHelmHash, *hash);
   auto job = owned_object<api::batchv1::Job>(chart, name);
-  job.edit().metadata().labels().set(kHelmChartLabel, chart.name());
   job.edit().metadata().annotations().set(kHelmHash, *hash);
   job.edit().spec().set_backoff_limit(backoff_limit.as_int(1000)).set_template(std::move(pod));
   return job;
@@ -293,7 +317,8 @@ std::vector<Value> account_of(const api::Object& chart) {
   out.push_back(owned_object<corev1::ServiceAccount>(chart, account).release());
   if (!helm_is_privileged(chart.root())) return out;
   Document<api::rbacv1::ClusterRoleBinding> binding;
-  binding.edit().metadata().set_name(helm_binding_name(chart.root()));
+  const auto metadata = binding.edit().metadata().set_name(helm_binding_name(chart.root()));
+  metadata.labels().set(kHelmChartLabel, chart.name());
   const auto role = binding.edit().role_ref().set_api_group("rbac.authorization.k8s.io");
   role.set_kind("ClusterRole").set_name(kPrivilegedRole);
   binding.edit()
@@ -361,6 +386,7 @@ HelmInstall plan_install(const api::Object& chart, const Value& config, const He
   const auto pod_spec = pod.edit().spec();
   add_environment(helm_container(pod_spec).set_args(install_arguments(spec)).env(), root, config,
                   settings);
+  add_proxy(helm_container(pod_spec).env(), settings, helm_is_privileged(root) ? &values : nullptr);
   add_credentials(pod_spec, spec);
   add_volume(pod_spec, "values", "/config").set_projected(values.volume());
   add_volume(pod_spec, "content", "/chart").config_map().set_name(content->name());
@@ -383,6 +409,7 @@ HelmInstall plan_uninstall(const api::Object& chart, const HelmSettings& setting
   const auto container = helm_container(pod.edit().spec());
   container.args().add("delete");
   add_environment(container.env(), chart.root(), none, settings);
+  add_proxy(container.env(), settings, nullptr);
   out.needed = account_of(chart);
   out.job = job_of(chart, uninstall_job_name(chart.root()), std::move(pod), &out.hash);
   return out;

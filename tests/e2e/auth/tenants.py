@@ -281,6 +281,17 @@ def a_helm_chart_grants_nothing_to_a_tenant():
     cluster.kubectl("get", "clusterrolebinding", "helm-shop-own")
 
 
+def a_helm_chart_takes_over_nothing():
+    foreign = ("serviceaccount/helm-ci", "configmap/chart-content-ci")
+    for name in foreign:
+        cluster.kubectl("-n", "shop", "create", *name.split("/"))
+    cluster.apply(chart("shop", "ci"))
+    wait_for("an explanation", lambda: "ConfigMapConflict" in cluster.kubectl("-n", "shop", "get", "events").stdout)
+    cluster.kubectl("-n", "shop", "delete", "helmchart", "ci")
+    for item in cluster.json("-n", "shop", "get", *foreign)["items"]:
+        check("ownerReferences" not in item["metadata"], item)
+
+
 def writing_a_helm_chart_needs_the_permissions_of_its_job():
     cluster.apply(chart("kube-system", "system"))
     check(job_is_administrator("kube-system", "system"), "a HelmChart in kube-system lacks its permissions")
@@ -315,6 +326,7 @@ raise SystemExit(
             the_same_holds_after_a_restart,
             earlier_volumes_are_not_readable,
             a_helm_chart_grants_nothing_to_a_tenant,
+            a_helm_chart_takes_over_nothing,
             writing_a_helm_chart_needs_the_permissions_of_its_job,
         ],
         cluster,

@@ -38,6 +38,25 @@ const Value& needed(const HelmInstall& plan, const std::string& kind) {
   return none;
 }
 
+TEST_CASE("a proxy's password is only in a Secret of kube-system") {
+  const std::string url = "http://corp:canary@proxy:3128";
+  const HelmSettings settings{"example/helm:1", {{"HTTPS_PROXY", url}}};
+  const auto system = chart("  chart: web\n");
+  Value elsewhere = system->root();
+  elsewhere.member("metadata").set("namespace", "shop");
+  const auto tenant = api::Object::make(std::move(elsewhere));
+
+  const HelmInstall trusted = plan_install(*system, Value(), {}, settings);
+  CHECK(api::to_json(trusted.job.json()).find("canary") == std::string::npos);
+  CHECK(needed(trusted, "Secret")["data"]["HTTPS_PROXY"].as_string() == base64_encode(url));
+  for (const HelmInstall& plan :
+       {plan_install(*tenant, Value(), {}, settings), plan_uninstall(*tenant, settings),
+        plan_uninstall(*system, settings)}) {
+    CHECK(variable(plan, "HTTPS_PROXY") == "http://proxy:3128");
+    CHECK(needed(plan, "Secret")["data"].empty());
+  }
+}
+
 TEST_CASE("a HelmChart produces the Job that its image expects") {
   const auto c = chart(
       "  chart: grafana\n  repo: https://charts.example\n  version: 1.2.3\n"
