@@ -146,6 +146,23 @@ Task<Result<void>> apply_settings(Env env, cli::LocalCluster cluster,
   co_return Result<void>();
 }
 
+// The name of a node above `nodes` that holds data of the volume, or "".
+std::string removed_holder(const cli::LocalCluster& cluster, std::int64_t nodes,
+                           api::corev1::PersistentVolumeSpec volume) {
+  // A local-path volume names its node.
+  const auto terms = volume.node_affinity().required().node_selector_terms();
+  const std::string& named = terms[0].match_expressions()[0].values()[0];
+  if (cli::node_number(named) > nodes) return named;
+  // Other volumes are wherever their pods have run.
+  const std::string& path = volume.has_local() ? volume.local().path() : volume.host_path().path();
+  for (std::int64_t number = nodes + 1; !path.empty() && number <= kMaxMachines; ++number) {
+    std::error_code ec;
+    const bool empty = fs::is_empty(cluster.file(cli::node_name(number)) + "/root/" + path, ec);
+    if (!empty && ec != std::errc::no_such_file_or_directory) return cli::node_name(number);
+  }
+  return "";
+}
+
 // Fails if a node above `nodes` holds the data of a volume that was not given up for deletion.
 Task<Result<void>> check_volumes(client::HttpClient* client, cli::LocalCluster cluster,
                                  std::int64_t nodes) {
@@ -158,9 +175,8 @@ Task<Result<void>> check_volumes(client::HttpClient* client, cli::LocalCluster c
   for (const client::ObjectPtr& object : list.items) {
     names.insert(object->name());
     const api::corev1::PersistentVolume volume(object->root());
-    const auto terms = volume.spec().node_affinity().required().node_selector_terms();
-    const std::string& node = terms[0].match_expressions()[0].values()[0];
-    if (cli::node_number(node) <= nodes) continue;
+    const std::string node = removed_holder(cluster, nodes, volume.spec());
+    if (node.empty()) continue;
     const auto claim = volume.spec().claim_ref();
     if (volume.status().phase() == "Bound") {
       co_return refuse(node, "the data of the claim " + claim.namespace_() + "/" + claim.name() +

@@ -2,9 +2,7 @@
 """Local clusters start and end in parallel, and `skiff down` deletes only what was meant."""
 import concurrent.futures
 import json
-import os
-import pty
-import subprocess
+import shutil
 
 import harness
 from harness import check
@@ -36,22 +34,7 @@ def contexts():
 
 
 def on_terminal(line, answer, redirected=False):
-    """Returns the exit code and the output."""
-    ours, theirs = pty.openpty()
-    os.write(ours, answer.encode())
-    sink = subprocess.DEVNULL if redirected else theirs
-    done = subprocess.run(
-        [user.skiff, *line.split()], env=user.env, stdin=theirs, stdout=sink, stderr=sink, timeout=120
-    )
-    os.close(theirs)
-    output = b""
-    try:
-        while piece := os.read(ours, 4096):
-            output += piece
-    except OSError:  # the end of a terminal's output
-        pass
-    os.close(ours)
-    return done.returncode, output.decode()
+    return harness.on_terminal([user.skiff, *line.split()], answer, user.env, redirected)
 
 
 def clusters_start_in_parallel():
@@ -103,6 +86,22 @@ def a_node_with_data_is_kept():
         "data without a PersistentVolume" in skiff("up precious --nodes 1").stderr and data.exists(),
         "the node was removed",
     )
+    data.rmdir()
+
+    data = CLUSTERS / "precious/node-2/root/mnt/data/row"
+    data.parent.mkdir(parents=True)
+    data.write_text("mine")
+    sizes = {"accessModes": ["ReadWriteOnce"], "storageClassName": "manual"}
+    for kind, spec in (
+        ("PersistentVolume", {"capacity": {"storage": "1Mi"}, "hostPath": {"path": "/mnt/data"}}),
+        ("PersistentVolumeClaim", {"resources": {"requests": {"storage": "1Mi"}}}),
+    ):
+        document = {"apiVersion": "v1", "kind": kind, "metadata": {"name": "static"}, "spec": {**sizes, **spec}}
+        (user.home / "object.json").write_text(json.dumps(document))
+        user.kubectl("create", "-f", user.home / "object.json")
+    user.kubectl("wait", "--for=jsonpath={.status.phase}=Bound", "pv/static")
+    check("default/static" in skiff("up precious --nodes 1").stderr and data.exists(), "a hostPath volume was deleted")
+    shutil.rmtree(data.parent)
 
 
 def a_terminal_is_asked():

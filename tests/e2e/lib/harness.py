@@ -46,6 +46,23 @@ def skip(why):
     sys.exit(SKIP)
 
 
+def on_terminal(command, answer, env=None, redirected=False):
+    """Runs a command with a terminal as its input. Returns the exit code and what the terminal showed."""
+    ours, theirs = os.openpty()
+    os.write(ours, answer.encode())
+    sink = subprocess.DEVNULL if redirected else theirs
+    done = subprocess.run(command, env=env, stdin=theirs, stdout=sink, stderr=sink, timeout=120)
+    os.close(theirs)
+    output = b""
+    try:
+        while piece := os.read(ours, 4096):
+            output += piece
+    except OSError:  # the end of a terminal's output
+        pass
+    os.close(ours)
+    return done.returncode, output.decode()
+
+
 def enter_namespace():
     """Returns only inside the namespace."""
     if os.environ.get("SKIFF_E2E_NETNS"):
