@@ -57,6 +57,8 @@ int own_main(const std::string& verb, std::vector<std::string> args, ClusterReso
           "recreate PersistentVolumeClaims even if their data cannot be restored");
     f.add("partial", request.options.add_switch("partial"), "",
           "roll back a namespace even if some of its objects cannot be restored");
+    f.add("yes", request.options.add_switch("yes"), "",
+          "do not ask before deleting PersistentVolumeClaims", 'y');
     f.add("dry-run", &request.all, "",
           "print the changes and validate them on the server without applying them");
   }

@@ -408,4 +408,17 @@ std::vector<RestoreStep> plan_restore(const std::vector<Dated>& was,
   return creates;
 }
 
+void postpone_limits(std::vector<RestoreStep>& steps) {
+  const auto phase = [](const RestoreStep& step) {
+    const api::Resource& r = *step.resource;
+    if (step.type != RestoreStep::Type::create) return 2;
+    if (r.is("", "resourcequotas") || r.is("", "limitranges")) return 1;
+    if (api::find_resource(r.group, r.version, r.plural) == nullptr) return 2;
+    const bool early = r.group.empty() ? r.plural != "replicationcontrollers"
+                                       : r.group == "policy" || r.group.ends_with(".k8s.io");
+    return early ? 0 : 2;
+  };
+  std::ranges::stable_sort(steps, {}, phase);
+}
+
 }  // namespace skiff::history

@@ -67,4 +67,8 @@ struct Omissions {
 };
 Omissions find_omissions(const std::vector<Dated>& was, const std::vector<Dated>& now);
 
+// Quotas and LimitRanges never applied to what was there before them, and no dry run can include
+// them. So they are recreated as late as possible: just before the controllers of pods.
+void postpone_limits(std::vector<RestoreStep>& steps);
+
 }  // namespace skiff::history

@@ -6,6 +6,8 @@
 #include "restore_owners.hpp"
 #include "restore_volumes.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/cli/confirm.hpp"
 #include "skiff/history/undo.hpp"
 #include "skiff/wellknown/local_path.hpp"
 #include "undo_admission.hpp"
@@ -266,21 +268,6 @@ Task<Result<void>> try_step(Session* s, const RestoreStep* step, std::span<Resto
   co_return tried;
 }
 
-// Quotas and LimitRanges never applied to what was there before them, and no dry run can include
-// them. So they are recreated as late as possible: just before the controllers of pods.
-void postpone_limits(std::vector<RestoreStep>& steps) {
-  const auto phase = [](const RestoreStep& step) {
-    const api::Resource& r = *step.resource;
-    if (step.type != RestoreStep::Type::create) return 2;
-    if (r.is("", "resourcequotas") || r.is("", "limitranges")) return 1;
-    if (api::find_resource(r.group, r.version, r.plural) == nullptr) return 2;
-    const bool early = r.group.empty() ? r.plural != "replicationcontrollers"
-                                       : r.group == "policy" || r.group.ends_with(".k8s.io");
-    return early ? 0 : 2;
-  };
-  std::ranges::stable_sort(steps, {}, phase);
-}
-
 // Fails before anything is written if the undo would be incomplete, unless the user accepts that.
 // `problems` are the lines about what is already known to be missing.
 Task<Result<void>> check_plan(Session* s, std::span<RestoreStep> steps, std::int64_t trial,
@@ -301,6 +288,19 @@ Task<Result<void>> check_plan(Session* s, std::span<RestoreStep> steps, std::int
       Code::bad_request,
       problems +
           "Nothing was changed. To restore the other objects, run skiff undo with --partial"};
+}
+
+// Asks before claims are deleted. Their volumes go with them.
+Result<void> confirm_removals(const Session& s, std::span<const RestoreStep> steps) {
+  if (s.request.all || s.request.options.on("yes")) return {};
+  std::vector<std::string> claims;
+  for (const RestoreStep& step : steps) {
+    if (step.type == RestoreStep::Type::remove && step.resource->is("", "persistentvolumeclaims")) {
+      claims.push_back(display_name(*step.resource, step.name));
+    }
+  }
+  if (claims.empty()) return {};
+  return cli::confirm_deletion(join(claims, " and ") + ", created since that revision");
 }
 
 std::string omissions_text(const Omissions& omitted, std::int64_t revision) {
@@ -438,6 +438,7 @@ Task<Result<void>> undo_deletion(Session* s, RestoreStep own, const EarlierState
   if (steps.size() > 1) {
     auto checking = check_plan(s, all, 0, "", report);
     SKIFF_CO_CHECK(co_await std::move(checking));
+    SKIFF_CO_CHECK(confirm_removals(*s, all));
     co_await perform_all(s, all, 0, report);
   } else {
     SKIFF_CO_CHECK(co_await perform(s, &steps.back()));
@@ -520,6 +521,7 @@ Task<Result<void>> undo_namespace(Session* s, UndoReport* report) {
   SKIFF_CO_CHECK(co_await plan_volumes(s, all, &omitted, report));
   const std::string undefined = co_await deleted_definitions(s, to);
   SKIFF_CO_CHECK(co_await check_plan(s, all, to, undefined, report));
+  SKIFF_CO_CHECK(confirm_removals(*s, all));
   report->text += was.warnings + omissions_text(omitted, to);
   if (deleted.resource != nullptr) SKIFF_CO_CHECK(co_await recreate_namespace(s, &deleted, report));
   const std::size_t written = report->text.size();
@@ -578,6 +580,7 @@ Task<Result<UndoReport>> undo(Env env, client::ClusterAccess access, UndoRequest
   request.to_revision = query.to_revision;
   request.all = query.dry_run;
   *request.options.add_switch("partial") = true;
+  *request.options.add_switch("yes") = true;  // the caller has shown a dry run
   if (!query.resource.empty()) request.words = {query.resource, query.name};
   Session session(env, std::move(access), std::move(request));
   co_return co_await undo_requested(&session);

@@ -135,6 +135,18 @@ def a_recreated_namespace_is_not_taken_for_the_old_one():
     check(shell("app", "files", "cat /data/row") == "files", "the claim has lost its data")
 
 
+def deleting_a_claim_is_confirmed():
+    cluster.kubectl("create", "namespace", "asking")
+    before = revision()
+    cluster.apply(claim("newer", "asking"))
+    undo = [cluster.skiff, "undo", "-n", "asking", "--to-revision", before, "--data-dir", cluster.data]
+    code, shown = harness.on_terminal(undo, "\n")
+    check(code == 1 and "persistentvolumeclaim/newer" in shown and "[y/N]" in shown, shown)
+    check("deletionTimestamp" not in cluster.json("-n", "asking", "get", "pvc", "newer")["metadata"], "it was deleted")
+    code, shown = harness.on_terminal(undo, "y\n")
+    check(code == 0 and "persistentvolumeclaim/newer deleted" in shown, shown)
+
+
 def an_incomplete_undo_is_refused():
     cluster.kubectl("-n", "app", "create", "configmap", "sealed", "--from-literal=a=1")
     before = revision()
@@ -282,6 +294,7 @@ raise SystemExit(
             an_application_has_data,
             a_namespace_comes_back_with_its_data,
             a_recreated_namespace_is_not_taken_for_the_old_one,
+            deleting_a_claim_is_confirmed,
             an_incomplete_undo_is_refused,
             admission_is_asked_before_anything_is_done,
             another_namespace_cannot_take_the_data,
