@@ -7,18 +7,6 @@
 
 namespace skiff::controllers {
 
-Value make_condition(std::string_view type, std::string_view status, std::string_view reason,
-                     std::string_view message, WallTime now) {
-  Document<metav1::Condition> condition;
-  condition.edit()
-      .set_type(type)
-      .set_status(status)
-      .set_last_transition_time(format_time(now))
-      .set_reason(reason)
-      .set_message(message);
-  return std::move(condition).release();
-}
-
 std::optional<WallTime> time_of(const std::string& text) {
   if (text.empty()) return std::nullopt;
   const auto parsed = parse_clamped_time(text);

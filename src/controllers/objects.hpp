@@ -40,9 +40,6 @@ std::vector<ObjectPtr> as_untyped(const std::vector<Ptr<T>>& objects) {
   return out;
 }
 
-Value make_condition(std::string_view type, std::string_view status, std::string_view reason,
-                     std::string_view message, WallTime now);
-
 // Nullopt if `text` is empty or not a timestamp.
 std::optional<WallTime> time_of(const std::string& text);
 WallTime created_at(api::ObjectView object);  // the epoch if it is unknown
