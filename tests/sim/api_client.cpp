@@ -181,11 +181,14 @@ void ApiClient::read_response(ApiCall& call, const std::string& body) {
   for (const ApiVersion& version : call.returned) seen_[version.name] = version.revision;
 }
 
-// The quota is created at the same time as the first Secrets.
+// Secrets follow the quota at once, so their servers may not have seen it yet.
 Task<void> ApiClient::compete_for_quota() {
-  std::vector<ApiRequest> requests;
   const std::string limit = fmt::format(R"("spec":{{"hard":{{"secrets":"{}"}}}})", kSecretQuota);
-  requests.push_back({"POST", kCore + "/resourcequotas", named("secrets", limit)});
+  const ApiRequest quota{"POST", kCore + "/resourcequotas", named("secrets", limit)};
+  auto creating = send(quota);
+  const Answer answer = co_await std::move(creating);
+  if (answer.status != 201 && answer.status != 409) co_return;
+  std::vector<ApiRequest> requests;
   const bool create = dice_.chance(0.5);
   for (int i = 0; i < 4; ++i) {
     const std::string name = "s" + std::to_string(dice_.below(3 * kSecretQuota));
