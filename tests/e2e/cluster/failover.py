@@ -145,7 +145,8 @@ def fail_over(name, fault):
     check(all(server_of(agent) is not failed for agent in agents), "an agent stayed")
     wait_for("the end of the pods' watches", lambda: all(len(w.lines) > 1 for w in watching), 20)
     print(f"     the pods' watches had ended after {time.monotonic() - began:.1f} s")
-    check(endpoints(other) == {s.ip for s in servers if s is not failed}, f"endpoints: {endpoints(other)}")
+    # A server that is cut off may end its watches before the leader has removed it.
+    wait_for("two endpoints", lambda: endpoints(other) == {s.ip for s in testbed.others(failed)}, 10)
     for watcher in watching:
         check(watcher.lines == ["watching", failed.name], f"watches that ended: {watcher.lines}")
         watcher.stop()
