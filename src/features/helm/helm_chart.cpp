@@ -34,7 +34,8 @@ constexpr Duration kMaxWait = 10s;
 constexpr Duration kSecretPollPeriod = 60s;
 
 // Whether the controller, or that of k3s, created `object` for a chart of this name.
-bool belongs_to(api::ObjectView object, const api::Object& chart) {
+bool belongs_to(const api::Object& any, const api::Object& chart) {
+  const api::metav1::PartialObjectMetadata object(any.root());
   const auto is_chart = [&](api::metav1::OwnerReference owner) {
     return owner.kind() == "HelmChart" && owner.name() == chart.name();
   };
@@ -183,7 +184,7 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
   }
   HelmInstall plan = plan_install(**complete, overrides, secrets, settings_);
   const Ptr<Job> job = jobs_.get(chart->ns(), install_job_name(chart->root()));
-  if (job && !belongs_to(api::ObjectView(job->json()), *chart)) {
+  if (job && !belongs_to(*job.object(), *chart)) {
     event(*chart, "Warning", "JobConflict",
           "the Job " + job->name() + " does not belong to this HelmChart; delete or rename it");
     outcome.requeue_after = kMaxWait;
@@ -237,7 +238,7 @@ Task<Result<void>> HelmController::create_job(ObjectPtr chart, HelmInstall plan,
     const Ref at = all->at(header.key());
     const auto present = co_await context_.client->get(at);
     if (!present && present.error().code != Code::not_found) co_return present.error();
-    if (present && !belongs_to(api::ObjectView((*present)->root()), *chart)) {
+    if (present && !belongs_to(**present, *chart)) {
       // An administrator may prepare the account and its permissions.
       if (all == &resources::kServiceAccounts || all == &kBindings) continue;
       const std::string message =
@@ -271,7 +272,7 @@ Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
     co_return outcome;
   }
   const Ptr<Job> installing = jobs_.get(chart->ns(), install_job_name(chart->root()));
-  if (installing && belongs_to(api::ObjectView(installing->json()), *chart)) {
+  if (installing && belongs_to(*installing.object(), *chart)) {
     if (installing->deleting()) co_return outcome;
     client::DeleteOptions options;
     options.propagation_policy = "Foreground";
@@ -312,7 +313,7 @@ Task<Result<void>> HelmController::clean_up(const api::Object* chart) {
   for (const Ref& at : all) {
     const auto present = co_await context_.client->get(at);
     if (!present && present.error().code != Code::not_found) co_return present.error();
-    if (!present || !belongs_to(api::ObjectView((*present)->root()), *chart)) continue;
+    if (!present || !belongs_to(**present, *chart)) continue;
     options.uid = (*present)->uid();
     const auto removed = co_await context_.client->remove(at, options);
     if (!removed && removed.error().code != Code::not_found) co_return removed.error();
