@@ -211,7 +211,8 @@ std::vector<Target> targets(const std::vector<const Endpoint*>& endpoints) {
 
 }  // namespace
 
-Backends choose(const std::vector<Endpoint>& endpoints, const NodeTopology& topology) {
+Backends categorize_endpoints(const std::vector<Endpoint>& endpoints,
+                              const NodeTopology& topology) {
   std::vector<const Endpoint*> ready, terminating, local_ready, local_terminating;
   for (const auto& e : endpoints) {
     if (e.ready) {
