@@ -99,6 +99,7 @@ Task<Result<void>> RaftLogImpl::change(Verb verb, Server server) {
   put_number(payload, server.id);
   put_bytes(payload, server.address);
   const auto response = co_await request_leader(FrameType::change, std::move(payload));
+  if (removed_ && verb == Verb::remove && server.id == options_.id) co_return Result<void>();
   if (!response) co_return response.error();
   if (response->size() != 1) co_return Error{Code::unavailable, "the leader's response is corrupt"};
   if (!response->front()) co_return response->front().error();

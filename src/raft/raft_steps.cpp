@@ -444,6 +444,9 @@ void RaftLogImpl::receive_non_member(const FrameHeader& header, std::string_view
   const Term term = in.number();
   if (!in.done() || removed_ || leading() || term < core_.term()) return;
   removed_ = true;
+  // The server stops now, and would not receive the responses.
+  requests_.fail_all(unavailable(
+      "this server was removed from the cluster; it is not known whether the request was applied"));
   log::warn("raft", "this server was removed from the cluster", {{"reported_by", header.address}});
   status_signal_.notify_all();
 }

@@ -81,8 +81,10 @@ Task<ClusterApi::Response> ClusterApi::remove_server(std::string name) {
   });
   const Result<void> removed = co_await membership_.remove(name);
   if (!removed && (member || !report["quorum"].as_bool())) co_return removed.error();
+  // A server that removed itself cannot write, and is stopping. Repeating the command on another
+  // one releases its name.
+  if (removed && name == options_.node_name) co_return api::Value::object({{"removed", name}});
   apiserver::NodeBindings bindings(registry_);
-  // A server that removed itself may be unable to write; repeating the command releases its name.
   const Result<void> released = co_await bindings.release_server(name);
   if (!removed && !released) co_return removed.error();
   co_return api::Value::object({{"removed", name}});

@@ -79,7 +79,7 @@ def a_removal_cannot_destroy_the_quorum():
 
 
 def a_server_that_removed_itself_joins_again():
-    testbed.command("server", "remove", "b", at="b", ok=False)  # it may stop before it has answered
+    testbed.command("server", "remove", "b", at="b")
     wait_for("b ends", lambda: b.process.poll() is not None, 20)
     check("empty --data-dir" in b.refused(), "b starts")
     b.wipe()
@@ -160,7 +160,7 @@ def a_reset_beside_running_servers_is_reported():
     a.start()
     wait_for("the warning", lambda: "before a reset or restore" in status(a))
     wait_for("the endpoints of the reset cluster", lambda: endpoints(a) == [a.ip])
-    check("! server a is unhealthy" in status(b), "the former cluster does not miss a")
+    wait_for("the former cluster's warning", lambda: "! server a is unhealthy" in status(b))
     wait_for("the endpoints of the former cluster", lambda: endpoints(b) == [b.ip, c.ip])
     for server in (b, c):  # as the warning advises
         server.kill()
