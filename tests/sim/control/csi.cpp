@@ -1,5 +1,7 @@
 #include "csi.hpp"
 
+#include <filesystem>
+
 #include "skiff/grpc/message.hpp"
 
 namespace skiff::sim {
@@ -103,6 +105,9 @@ Result<void> CsiNodePlugin::change_disk(const std::string& method, const std::st
   if (method == "NodeUnpublishVolume") disk.targets.erase(fields.text(2));
   if (method == "NodePublishVolume") {
     if (!disk.staged) monitor_.violation("csi: a disk was published before it was staged");
+    std::error_code ec;  // the specification leaves creating the target to the driver
+    std::filesystem::create_directories(fields.text(4), ec);
+    if (ec) return unavailable("failed to create the target: " + ec.message());
     disk.targets.insert(fields.text(4));
   }
   if (method == "NodeUnstageVolume") {
