@@ -78,7 +78,7 @@ READS = r"""
 -n shop get -f app -o name
 -n shop diff -f app
 -n shop diff -f changed
-delete -f app --dry-run=client
+-n shop delete -f app/settings.yaml --dry-run=client
 -n shop describe ingress web
 -n shop describe job once
 -n shop describe cronjob yearly
@@ -188,7 +188,8 @@ def start():
     cluster.import_busybox()
     for name, values in ("app", (1, "b2xk")), ("changed", (2, "bmV3")):
         (cluster.data / name).mkdir()
-        (cluster.data / name / "objects.yaml").write_text("# YAML\n" + OBJECTS + SETTINGS % values)
+        (cluster.data / name / "objects.yaml").write_text("# YAML\n" + OBJECTS)
+        (cluster.data / name / "settings.yaml").write_text(SETTINGS % values)
     (cluster.data / "template.txt").write_text("{{range $k, $v := .data -}}\n  {{$k}}\n{{end}}")
     done = run(SKIFF, "-n shop apply -f app")
     check(done.returncode == 0, done.stderr)

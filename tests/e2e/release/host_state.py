@@ -234,6 +234,7 @@ def files_that_skiff_would_clean_up_are_refused():
         mine.write_text("mine")
         command = ["skiff", "server", "--data-dir", HOME / "shared"]
         done = subprocess.run(command, capture_output=True, text=True, timeout=30)
+        skiff("uninstall", "--data-dir", HOME / "shared")
         check(done.returncode == 1 and "did not create" in done.stderr and mine.exists(), done.stderr)
         shutil.rmtree(HOME / "shared")
 
