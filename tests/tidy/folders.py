@@ -3,11 +3,6 @@ the dependencies between modules have no cycle."""
 import os
 import re
 
-# The pairs that still do. Remove a pair when it is untangled, and add none.
-KNOWN = {
-    ("features/kubectl", "features/kubectl/cmd"),
-}
-
 
 def included_folders(root):
     """Yields (folder, included folder, file) for the includes of private headers, relative to src."""
@@ -24,7 +19,5 @@ def included_folders(root):
 def problems(root):
     edges = {(folder, other): path for folder, other, path in included_folders(root)}
     mutual = {(a, b) for a, b in edges if a < b and (b, a) in edges}
-    for a, b in sorted(mutual - KNOWN):
+    for a, b in sorted(mutual):
         yield f"src/{a} and src/{b} include each other, as in {edges[a, b].name} and {edges[b, a].name}"
-    for a, b in sorted(KNOWN - mutual):
-        yield f"tests/tidy/folders.py: {a} and {b} no longer include each other; remove the pair"

@@ -5,7 +5,7 @@
 #include <cstdio>
 #include <map>
 
-#include "cmd/config.hpp"
+#include "config.hpp"
 #include "errors.hpp"
 #include "output.hpp"
 #include "skiff/base/program.hpp"

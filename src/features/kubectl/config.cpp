@@ -1,5 +1,5 @@
 // kubectl config: shows the kubeconfig and selects the current context.
-#include "cmd/config.hpp"
+#include "config.hpp"
 
 #include <cstdio>
 
