@@ -95,11 +95,13 @@ TEST_CASE("a node may only report that the directory of its volume is used or mi
   };
   const std::string volume = "/api/v1/persistentvolumes/v";
   REQUIRE(c.send("PATCH", volume, annotate(before), kMergePatch).status == 200);
-  Call call{.method = "PATCH", .target = volume, .body = annotate(after)};
-  call.headers.add("Content-Type", kMergePatch);
+  const Recorder changed = c.send("PATCH", volume + "?dryRun=All", annotate(after), kMergePatch);
+  Call call{.method = "PUT", .target = volume, .body = changed.body};
+  call.headers.add("Content-Type", "application/json");
   call.headers.add("Impersonate-User", "system:node:n");
   call.headers.add("Impersonate-Group", "system:nodes");
   const Recorder response = c.send_request(std::move(call));
+  INFO(response.body);
   const bool allowed = after == before || after == "null" || after == R"("missing")";
   CHECK(response.status == (allowed ? 200 : 403));
   if (!allowed) CHECK(response.body.find("a node may only update") != std::string::npos);

@@ -57,7 +57,7 @@ TEST_CASE("one tenant cannot push another's events out of the webhook's buffer")
     const http::Request request;
     const RequestInfo info;
     const registry::User user{.name = name};
-    AuditEntry(audit, {.level = AuditLevel::metadata}, {&request, &info, &user}).received();
+    const AuditEntry entry(audit, {.level = AuditLevel::metadata}, {&request, &info, &user});
   };
   request_by("jane");
   for (int i = 0; i < 10'100; ++i) request_by("system:serviceaccount:flood:a" + std::to_string(i));
