@@ -154,6 +154,8 @@ class Server:
         self.log.close()
         harness.end_pods(self.state)
         harness.remove_files(self.state, self.data)
+        # The kernel destroys a namespace, and with it the link, only some time after its deletion.
+        subprocess.run(["ip", "link", "del", self.link], capture_output=True)
         subprocess.run(["ip", "netns", "del", self.space])
 
 
