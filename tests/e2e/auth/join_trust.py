@@ -140,7 +140,7 @@ def lost_settings_are_replaced_by_the_real_ones():
 
 def the_health_check_does_not_adopt_a_forged_time():
     agent.stop()
-    (agent.data / "servers").unlink()  # or it would switch to the real server first
+    (agent.data / "servers").unlink(missing_ok=True)  # or it would switch to the real server first
     relay.relaying, relay.history = False, []
     start_agent(RELAY)
     wait_for("a connection after a forged answer", lambda: "answer connection" in " ".join(relay.history))
