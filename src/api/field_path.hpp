@@ -14,6 +14,15 @@ inline Path child(const Path& path, std::string_view name) {
 inline Path at(const Path& path, std::size_t index) {
   return path + "[" + std::to_string(index) + "]";
 }
+// at(child(parent, field), index), without the intermediate strings.
+inline Path element_path(std::string_view parent, std::string_view field, std::size_t index) {
+  const std::string digits = std::to_string(index);
+  const std::string_view dot = parent.empty() ? "" : ".";
+  Path path;
+  path.reserve(parent.size() + dot.size() + field.size() + digits.size() + 2);
+  path.append(parent).append(dot).append(field).append("[").append(digits).append("]");
+  return path;
+}
 inline Path key(const Path& path, std::string_view name) {
   return path + "[" + std::string(name) + "]";
 }

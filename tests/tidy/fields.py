@@ -62,6 +62,7 @@ NAMES = {
 # Code in which a misspelled field could allow a request (docs/decisions/0024-typed-views.md).
 TYPED_ONLY = (
     "api/helpers/",
+    "api/validation/",
     "src/proxy/",
     "src/dns/",
     "src/network/",

@@ -5,40 +5,43 @@
 #include "skiff/api/cel.hpp"
 #include "skiff/api/cel_types.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
+#include "skiff/api/views/apiextensions.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {
 namespace {
 
-void validate_webhook_client(FieldErrors& errors, const Path& path, const Value& config) {
-  bool url = !config["url"].is_null();
-  bool service = config["service"].is_object();
-  if (url == service) return errors.required(path, "exactly one of url or service is required");
-  if (url && !lower(config["url"].as_string()).starts_with("https://"))
-    errors.invalid(child(path, "url"), config["url"],
+// `config` is the WebhookClientConfig of admissionregistration.k8s.io or apiextensions.k8s.io.
+template <class Config>
+void validate_webhook_client(FieldErrors& errors, const Path& path, Config config) {
+  constexpr std::string_view kScheme = "https://";
+  if (config.has_url() == config.has_service())
+    return errors.required(path, "exactly one of url or service is required");
+  const std::string& url = config.url();
+  if (config.has_url() && !lower(url).starts_with(kScheme))
+    errors.invalid(child(path, "url"), url,
                    "'https' is the only allowed URL scheme; desired format: https://host[/path]");
-  const std::string& text = config["url"].as_string();
-  const std::size_t host_end = text.find('/', std::string_view("https://").size());
-  if (text.find_first_of("?#") != std::string::npos || text.find('@') < host_end)
-    errors.invalid(child(path, "url"), text,
+  const std::size_t host_end = url.find('/', kScheme.size());
+  if (url.find_first_of("?#") != std::string::npos || url.find('@') < host_end)
+    errors.invalid(child(path, "url"), url,
                    "a user, a query or a fragment are not permitted in the URL");
-  if (url && std::min(host_end, text.size()) == std::string_view("https://").size())
-    errors.invalid(child(path, "url"), text, "host must be specified");
-  const std::string& below = config["service"]["path"].as_string();
-  if (below.empty()) return;
+  if (config.has_url() && std::min(host_end, url.size()) == kScheme.size())
+    errors.invalid(child(path, "url"), url, "host must be specified");
+  const std::string& url_path = config.service().path();
+  if (url_path.empty()) return;
   const Path here = child(path, "service.path");
-  if (!below.starts_with('/')) return errors.invalid(here, below, "must start with a '/'");
-  for (std::string_view rest = std::string_view(below).substr(1); !rest.empty();)
-    add_error(errors, here, below, dns1123_subdomain_errors(next_token(rest, '/')));
+  if (!url_path.starts_with('/')) return errors.invalid(here, url_path, "must start with a '/'");
+  for (std::string_view rest = std::string_view(url_path).substr(1); !rest.empty();)
+    add_errors(errors, here, url_path, dns1123_subdomain_errors(next_token(rest, '/')));
 }
 
 // A list must not name what one of its wildcards already covers.
-void check_rule_resources(FieldErrors& errors, const Path& path, const Value& resources) {
+void check_rule_resources(FieldErrors& errors, const Path& path, ListView<std::string> resources) {
   std::set<std::string> earlier;
   bool ends_with_plain = false;  // as upstream, only the last resource without a slash counts
   for (std::size_t i = 0; i < resources.size(); ++i) {
-    const std::string& name = resources[i].as_string();
+    const std::string& name = resources[i];
     const std::size_t slash = name.find('/');
     if (slash == std::string::npos)
       ends_with_plain = name != "*";
@@ -49,30 +52,36 @@ void check_rule_resources(FieldErrors& errors, const Path& path, const Value& re
   }
   if ((earlier.contains("*/*") && resources.size() > 1) ||
       (earlier.contains("*") && ends_with_plain))
-    errors.invalid(path, resources, "must not specify resources that a wildcard covers");
+    errors.invalid(path, resources.json(), "must not specify resources that a wildcard covers");
 }
 
-void check_rule(FieldErrors& errors, const Path& path, const Value& rule) {
-  for (const char* list : {"operations", "apiGroups", "apiVersions", "resources"})
-    if (rule[list].empty()) errors.required(child(path, list));
-  for (const char* list : {"apiVersions", "resources"})
-    if (has_item(rule[list], ""))
-      errors.required(child(path, list), "must not contain empty entries");
-  check_lone_wildcard(errors, child(path, "operations"), rule["operations"], "operations");
-  check_lone_wildcard(errors, child(path, "apiGroups"), rule["apiGroups"], "API groups");
-  check_lone_wildcard(errors, child(path, "apiVersions"), rule["apiVersions"], "API versions");
-  check_rule_resources(errors, child(path, "resources"), rule["resources"]);
-  check_unique(errors, child(path, "resourceNames"), rule["resourceNames"]);
+// `rule` is a RuleWithOperations or a NamedRuleWithOperations.
+template <class Rule>
+void check_rule(FieldErrors& errors, const Path& path, Rule rule) {
+  if (rule.operations().empty()) errors.required(child(path, "operations"));
+  if (rule.api_groups().empty()) errors.required(child(path, "apiGroups"));
+  if (rule.api_versions().empty()) errors.required(child(path, "apiVersions"));
+  if (rule.resources().empty()) errors.required(child(path, "resources"));
+  if (rule.api_versions().contains(""))
+    errors.required(child(path, "apiVersions"), "must not contain empty entries");
+  if (rule.resources().contains(""))
+    errors.required(child(path, "resources"), "must not contain empty entries");
+  check_lone_wildcard(errors, child(path, "operations"), rule.operations(), "operations");
+  check_lone_wildcard(errors, child(path, "apiGroups"), rule.api_groups(), "API groups");
+  check_lone_wildcard(errors, child(path, "apiVersions"), rule.api_versions(), "API versions");
+  check_rule_resources(errors, child(path, "resources"), rule.resources());
+  if constexpr (std::same_as<Rule, admissionregistrationv1::NamedRuleWithOperations>)
+    check_unique(errors, child(path, "resourceNames"), rule.resource_names());
 }
 
 using ResultKind = cel::Type::Kind;
 
 // Object types are unknown until request time, so only definite type mismatches are rejected.
-void check_result_type(FieldErrors& errors, const Path& path, const Value& expression,
+void check_result_type(FieldErrors& errors, const Path& path, const std::string& expression,
                        const std::set<std::string>& variables, ResultKind wanted) {
   cel::Variables untyped;
   for (const std::string& name : variables) untyped.emplace(name, cel::plain_type(ResultKind::dyn));
-  const auto checked = cel::check(expression.as_string(), untyped);
+  const auto checked = cel::check(expression, untyped);
   const ResultKind got = checked ? checked->type->kind : ResultKind::dyn;
   if (got != ResultKind::dyn && got != ResultKind::null && got != wanted)
     errors.invalid(path, expression,
@@ -80,30 +89,27 @@ void check_result_type(FieldErrors& errors, const Path& path, const Value& expre
                        checked->type->text());
 }
 
-void check_expression(FieldErrors& errors, const Path& path, const Value& expression,
+void check_expression(FieldErrors& errors, const Path& path, const std::string& expression,
                       const std::set<std::string>& variables, ResultKind wanted = ResultKind::dyn) {
-  const std::string& text = expression.as_string();
-  if (text.find_first_not_of(" \t\r\n") == std::string::npos) return errors.required(path);
-  if (const auto program = cel::Program::compile(text, variables); !program)
+  if (expression.find_first_not_of(" \t\r\n") == std::string::npos) return errors.required(path);
+  if (const auto program = cel::Program::compile(expression, variables); !program)
     errors.invalid(path, expression, "compilation failed: " + program.error().message);
   if (wanted != ResultKind::dyn) check_result_type(errors, path, expression, variables, wanted);
 }
 
-void check_match_conditions(FieldErrors& errors, const Path& path, const Value& conditions,
+void check_match_conditions(FieldErrors& errors, const Path& path,
+                            ListView<admissionregistrationv1::MatchCondition> conditions,
                             const std::set<std::string>& variables) {
-  std::size_t index = 0;
+  constexpr std::size_t kMaxMatchConditions = 64;
   std::set<std::string_view> names;
-  for (const Value& c : conditions.items()) {
-    const Path here = at(path, index++);
-    if (c["name"].as_string().empty()) errors.required(child(here, "name"));
-    if (!names.insert(c["name"].as_string()).second)
-      errors.duplicate(child(here, "name"), c["name"]);
-    check_expression(errors, child(here, "expression"), c["expression"], variables,
+  for (const auto& [here, condition] : elements(path, conditions)) {
+    if (condition.name().empty()) errors.required(child(here, "name"));
+    if (!names.insert(condition.name()).second)
+      errors.duplicate(child(here, "name"), condition.name());
+    check_expression(errors, child(here, "expression"), condition.expression(), variables,
                      ResultKind::boolean);
   }
-  constexpr std::size_t kMaxMatchConditions = 64;
-  if (conditions.size() > kMaxMatchConditions)
-    errors.too_many(path, conditions.size(), kMaxMatchConditions);
+  check_max_items(errors, path, conditions, kMaxMatchConditions);
 }
 
 const std::set<std::string>& request_variables() {
@@ -111,29 +117,25 @@ const std::set<std::string>& request_variables() {
   return names;
 }
 
+template <class Configuration>
 void check_webhooks(const Subject& s) {
   std::set<std::string_view> names;
-  std::size_t index = 0;
-  for (const Value& hook : s.doc["webhooks"].items()) {
-    Path here = at("webhooks", index++);
-    const Value& name = hook["name"];
-    const std::string& text = name.as_string();
-    if (!text.empty()) {
+  for (const auto& [here, webhook] : elements("webhooks", Configuration(s.doc).webhooks())) {
+    if (const std::string& name = webhook.name(); !name.empty()) {
       check_text(s.errors, child(here, "name"), name, dns1123_subdomain_errors);
-      if (text.find('.') == text.rfind('.'))
+      if (name.find('.') == name.rfind('.'))
         s.errors.invalid(child(here, "name"), name,
                          "should be a domain with at least three segments separated by dots");
-      if (!names.insert(text).second) s.errors.duplicate(child(here, "name"), name);
+      if (!names.insert(name).second) s.errors.duplicate(child(here, "name"), name);
     }
-    const Value& versions = hook["admissionReviewVersions"];
-    if (!versions.empty() && !has_item(versions, "v1") && !has_item(versions, "v1beta1"))
-      s.errors.invalid(child(here, "admissionReviewVersions"), versions,
-                       "must include at least one of v1, v1beta1");
-    check_unique(s.errors, child(here, "admissionReviewVersions"), versions);
-    for (std::size_t i = 0; i < versions.size(); ++i)
-      check_text(s.errors, at(child(here, "admissionReviewVersions"), i), versions[i],
-                 dns1035_label_errors);
-    check_match_conditions(s.errors, child(here, "matchConditions"), hook["matchConditions"],
+    const auto versions = webhook.admission_review_versions();
+    const Path versions_path = child(here, "admissionReviewVersions");
+    if (!versions.empty() && !versions.contains("v1") && !versions.contains("v1beta1"))
+      s.errors.invalid(versions_path, versions.json(), "must include at least one of v1, v1beta1");
+    check_unique(s.errors, versions_path, versions);
+    for (const auto& [path, version] : elements(versions_path, versions))
+      check_text(s.errors, path, version, dns1035_label_errors);
+    check_match_conditions(s.errors, child(here, "matchConditions"), webhook.match_conditions(),
                            request_variables());
   }
 }
@@ -146,7 +148,7 @@ class PolicyExpressions {
     declared_->kind = ResultKind::object;
     declared_->name = "kubernetes.variables";
     for (const std::string& name : names_) types_.emplace(name, cel::plain_type(ResultKind::dyn));
-    types_["variables"] = declared_;
+    types_.insert_or_assign("variables", declared_);
   }
 
   void check(const Path& path, const std::string& text, ResultKind wanted = ResultKind::dyn) const {
@@ -179,7 +181,7 @@ PolicyExpressions check_policy(const Subject& s, std::set<std::string> names) {
   if (spec.has_param_kind()) names.insert("params");
   if (spec.has_match_constraints() && spec.match_constraints().resource_rules().empty())
     s.errors.required("spec.matchConstraints.resourceRules");
-  check_match_conditions(s.errors, "spec.matchConditions", spec.match_conditions().json(), names);
+  check_match_conditions(s.errors, "spec.matchConditions", spec.match_conditions(), names);
   names.insert("variables");
   PolicyExpressions expressions(s.errors, std::move(names));
   for (std::size_t i = 0; i < spec.variables().size(); ++i)
@@ -206,13 +208,14 @@ void check_validating_policy(const Subject& s) {
     if (line.empty() != message.empty() || line.find_first_of("\r\n") != std::string_view::npos)
       s.errors.invalid(child(here, "message"), message, "must be one line that is not blank");
   }
-  check_max_items(s.errors, "spec.auditAnnotations", annotations.json(), kMaxAuditAnnotations);
-  check_unique(s.errors, "spec.auditAnnotations", annotations.json(), "key");
+  check_max_items(s.errors, "spec.auditAnnotations", annotations, kMaxAuditAnnotations);
+  check_unique(s.errors, "spec.auditAnnotations", annotations, "key",
+               &admissionregistrationv1::AuditAnnotation::key);
   for (std::size_t i = 0; i < annotations.size(); ++i) {
     const Path here = at("spec.auditAnnotations", i);
     // The audit log has the key after the policy's name.
-    add_error(s.errors, child(here, "key"), annotations[i].key(),
-              label_key_errors(policy.metadata().name() + "/" + annotations[i].key()));
+    add_errors(s.errors, child(here, "key"), annotations[i].key(),
+               label_key_errors(policy.metadata().name() + "/" + annotations[i].key()));
     const std::string& text = annotations[i].value_expression();
     check_max_bytes(s.errors, child(here, "valueExpression"), trim(text), kMaxValueExpression);
     expressions.check(child(here, "valueExpression"), text, ResultKind::string);
@@ -220,9 +223,10 @@ void check_validating_policy(const Subject& s) {
 }
 
 // An object that is being deleted cannot be mutated.
-void check_mutated_operations(FieldErrors& errors, const Path& path, const Value& match) {
-  for (const auto rule : admissionregistrationv1::MatchResources(match).resource_rules())
-    if (has_item(rule.operations().json(), "DELETE"))
+void check_mutated_operations(FieldErrors& errors, const Path& path,
+                              admissionregistrationv1::MatchResources match) {
+  for (const auto rule : match.resource_rules())
+    if (rule.operations().contains(admissionregistrationv1::OperationType::kDELETE))
       errors.not_supported(child(path, "resourceRules.operations"), "DELETE",
                            {"*", "CONNECT", "CREATE", "UPDATE"});
 }
@@ -230,69 +234,80 @@ void check_mutated_operations(FieldErrors& errors, const Path& path, const Value
 void check_mutating_policy(const Subject& s) {
   const auto spec = admissionregistrationv1::MutatingAdmissionPolicy(s.doc).spec();
   const PolicyExpressions expressions = check_policy(s, {"Object", "JSONPatch"});
-  check_mutated_operations(s.errors, "spec.matchConstraints", spec.match_constraints().json());
-  for (std::size_t i = 0; i < spec.mutations().size(); ++i) {
-    const admissionregistrationv1::Mutation mutation = spec.mutations()[i];
-    const Path here = at("spec.mutations", i);
-    const bool json = mutation.patch_type().str() == "JSONPatch";
-    const char* field = json ? "jsonPatch" : "applyConfiguration";
-    const char* other = json ? "applyConfiguration" : "jsonPatch";
-    expressions.check(child(child(here, field), "expression"),
-                      mutation.json()[field]["expression"].as_string());
-    if (mutation.json().has(other))
-      s.errors.forbidden(child(here, other), "may not be set with this patchType");
+  check_mutated_operations(s.errors, "spec.matchConstraints", spec.match_constraints());
+  for (const auto& [here, mutation] : elements("spec.mutations", spec.mutations())) {
+    const bool is_json_patch =
+        mutation.patch_type() == admissionregistrationv1::MutationPatchType::kJSONPatch;
+    if (is_json_patch)
+      expressions.check(child(here, "jsonPatch.expression"), mutation.json_patch().expression());
+    else
+      expressions.check(child(here, "applyConfiguration.expression"),
+                        mutation.apply_configuration().expression());
+    forbid_fields(s.errors, here, "may not be set with this patchType",
+                  {{"applyConfiguration", is_json_patch && mutation.has_apply_configuration()},
+                   {"jsonPatch", !is_json_patch && mutation.has_json_patch()}});
   }
 }
 
 void check_mutating_binding(const Subject& s) {
-  check_mutated_operations(s.errors, "spec.matchResources", s.doc["spec"]["matchResources"]);
+  const auto spec = admissionregistrationv1::MutatingAdmissionPolicyBinding(s.doc).spec();
+  check_mutated_operations(s.errors, "spec.matchResources", spec.match_resources());
 }
 
-void check_param_kind(FieldErrors& errors, const Path& path, const Value& part) {
-  const admissionregistrationv1::ParamKind param(part);
+void check_param_kind(FieldErrors& errors, const Path& path,
+                      admissionregistrationv1::ParamKind param) {
   if (!param.kind().empty())
-    add_error(errors, child(path, "kind"), param.kind(), dns1035_label_errors(lower(param.kind())));
+    add_errors(errors, child(path, "kind"), param.kind(),
+               dns1035_label_errors(lower(param.kind())));
   const std::string& text = param.api_version();
   if (text.empty()) return;
   const std::size_t version = text.find('/') + 1;  // 0 without a group
-  add_error(errors, child(path, "apiVersion"), text, dns1035_label_errors(text.substr(version)));
+  add_errors(errors, child(path, "apiVersion"), text, dns1035_label_errors(text.substr(version)));
   if (version > 1)
-    add_error(errors, child(path, "apiVersion"), text,
-              dns1123_subdomain_errors(text.substr(0, version - 1)));
+    add_errors(errors, child(path, "apiVersion"), text,
+               dns1123_subdomain_errors(text.substr(0, version - 1)));
 }
 
-void check_param_ref(FieldErrors& errors, const Path& path, const Value& ref) {
-  if (ref.has("name") && ref.has("selector"))
+void check_param_ref(FieldErrors& errors, const Path& path, admissionregistrationv1::ParamRef ref) {
+  if (!ref.name().empty() && ref.has_selector())
     errors.forbidden(child(path, "name"), "name and selector are mutually exclusive");
-  if (!ref.has("name") && !ref.has("selector"))
+  if (ref.name().empty() && !ref.has_selector())
     errors.required(path, "one of name or selector must be specified");
 }
 
-void check_actions(FieldErrors& errors, const Path& path, const Value& spec) {
+void check_actions(FieldErrors& errors, const Path& path,
+                   admissionregistrationv1::ValidatingAdmissionPolicyBindingSpec spec) {
+  using Action = admissionregistrationv1::ValidationAction;
   const Path here = child(path, "validationActions");
-  const Value& actions = spec["validationActions"];
+  const auto actions = spec.validation_actions();
   check_unique(errors, here, actions);
-  if (has_item(actions, "Deny") && has_item(actions, "Warn"))
-    errors.invalid(here, actions, "must not contain both Deny and Warn");
+  if (actions.contains(Action::kDeny) && actions.contains(Action::kWarn))
+    errors.invalid(here, actions.json(), "must not contain both Deny and Warn");
 }
 
 constexpr KindRule kAdmissionRules[] = {
-    {"io.k8s.api.admissionregistration.v1.ValidatingWebhookConfiguration", check_webhooks},
-    {"io.k8s.api.admissionregistration.v1.MutatingWebhookConfiguration", check_webhooks},
+    {"io.k8s.api.admissionregistration.v1.ValidatingWebhookConfiguration",
+     check_webhooks<admissionregistrationv1::ValidatingWebhookConfiguration>},
+    {"io.k8s.api.admissionregistration.v1.MutatingWebhookConfiguration",
+     check_webhooks<admissionregistrationv1::MutatingWebhookConfiguration>},
     {"io.k8s.api.admissionregistration.v1.ValidatingAdmissionPolicy", check_validating_policy},
     {"io.k8s.api.admissionregistration.v1.MutatingAdmissionPolicy", check_mutating_policy},
     {"io.k8s.api.admissionregistration.v1.MutatingAdmissionPolicyBinding", check_mutating_binding},
 };
 
 constexpr PartRule kPartRules[] = {
-    {"io.k8s.api.admissionregistration.v1.WebhookClientConfig", validate_webhook_client},
+    {"io.k8s.api.admissionregistration.v1.WebhookClientConfig",
+     with_view<validate_webhook_client<admissionregistrationv1::WebhookClientConfig>>},
     {"io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.WebhookClientConfig",
-     validate_webhook_client},
-    {"io.k8s.api.admissionregistration.v1.RuleWithOperations", check_rule},
-    {"io.k8s.api.admissionregistration.v1.NamedRuleWithOperations", check_rule},
-    {"io.k8s.api.admissionregistration.v1.ParamRef", check_param_ref},
-    {"io.k8s.api.admissionregistration.v1.ParamKind", check_param_kind},
-    {"io.k8s.api.admissionregistration.v1.ValidatingAdmissionPolicyBindingSpec", check_actions},
+     with_view<validate_webhook_client<apiextensionsv1::WebhookClientConfig>>},
+    {"io.k8s.api.admissionregistration.v1.RuleWithOperations",
+     with_view<check_rule<admissionregistrationv1::RuleWithOperations>>},
+    {"io.k8s.api.admissionregistration.v1.NamedRuleWithOperations",
+     with_view<check_rule<admissionregistrationv1::NamedRuleWithOperations>>},
+    {"io.k8s.api.admissionregistration.v1.ParamRef", with_view<check_param_ref>},
+    {"io.k8s.api.admissionregistration.v1.ParamKind", with_view<check_param_kind>},
+    {"io.k8s.api.admissionregistration.v1.ValidatingAdmissionPolicyBindingSpec",
+     with_view<check_actions>},
 };
 
 }  // namespace

@@ -44,7 +44,8 @@ void check_metric_target(FieldErrors& errors, const Path& path, autoscalingv2::M
                          std::string_view source) {
   const bool of_resource = source == "resource" || source == "containerResource";
   const std::string other = of_resource ? "averageUtilization" : "value";
-  const bool has_other = source != "pods" && target.json().has(other);
+  const bool has_other =
+      of_resource ? target.has_average_utilization() : source != "pods" && target.has_value();
   if (!target.has_average_value() && !has_other)
     errors.required(child(path, "averageValue"), source == "pods" ? "" : "or " + other);
   if (target.has_average_value() && has_other && source != "object")
@@ -52,26 +53,41 @@ void check_metric_target(FieldErrors& errors, const Path& path, autoscalingv2::M
   if (target.has_average_utilization() && target.average_utilization() < 1)
     errors.invalid(child(path, "averageUtilization"), target.average_utilization(),
                    "must be greater than 0");
-  for (const char* field : {"value", "averageValue"}) {
-    const auto amount = Quantity::parse(target.json()[field].as_string_or("1"));
+  const auto check_positive = [&](std::string_view field, const Value& value) {
+    const auto amount = Quantity::parse(value.as_string_or("1"));
     if (amount && *amount <= Quantity())
-      errors.invalid(child(path, field), target.json()[field], "must be positive");
-  }
+      errors.invalid(child(path, field), value, "must be positive");
+  };
+  check_positive("value", target.value());
+  check_positive("averageValue", target.average_value());
 }
 
-void check_metric(FieldErrors& errors, const Path& path, const Value& part) {
-  const autoscalingv2::MetricSpec metric(part);
-  std::string source = metric.type().str();
-  if (source.empty()) return;  // the schema requires it
-  source.front() = static_cast<char>(std::tolower(static_cast<unsigned char>(source.front())));
-  for (const Member& m : part.members())
-    if (m.value.is_object() && m.name != source)
+// The target of `source`, which is a member of `metric`.
+autoscalingv2::MetricTarget metric_target(autoscalingv2::MetricSpec metric, const Member& source) {
+  if (is_field(source, metric.object())) return metric.object().target();
+  if (is_field(source, metric.pods())) return metric.pods().target();
+  if (is_field(source, metric.resource())) return metric.resource().target();
+  if (is_field(source, metric.container_resource())) return metric.container_resource().target();
+  return metric.external().target();
+}
+
+void check_metric(FieldErrors& errors, const Path& path, autoscalingv2::MetricSpec metric) {
+  std::string field = metric.type().str();
+  if (field.empty()) return;  // the schema requires it
+  field.front() = static_cast<char>(std::tolower(static_cast<unsigned char>(field.front())));
+  const Member* source = nullptr;
+  for (const Member& m : metric.json().members()) {
+    if (!m.value.is_object()) continue;
+    if (m.name == field)
+      source = &m;
+    else
       errors.forbidden(child(path, m.name), "must populate the given metric source only");
-  if (!part[source].is_object())
-    return errors.required(child(path, source),
+  }
+  if (!source)
+    return errors.required(child(path, field),
                            "must populate information for the given metric source");
-  check_metric_target(errors, child(child(path, source), "target"),
-                      autoscalingv2::MetricTarget(part[source]["target"]), source);
+  check_metric_target(errors, child(child(path, field), "target"), metric_target(metric, *source),
+                      field);
   if (metric.has_object())
     check_target_version(errors, child(path, "object.describedObject"),
                          metric.object().described_object(), false);
@@ -79,8 +95,8 @@ void check_metric(FieldErrors& errors, const Path& path, const Value& part) {
     validate_resource_name(errors, child(path, "containerResource.name"), name);
 }
 
-void check_scaling_rules(FieldErrors& errors, const Path& path, const Value& part) {
-  const autoscalingv2::HPAScalingRules rules(part);
+void check_scaling_rules(FieldErrors& errors, const Path& path,
+                         autoscalingv2::HPAScalingRules rules) {
   if (rules.has_tolerance())
     validate_quantity_not_negative(errors, child(path, "tolerance"), rules.tolerance());
 }
@@ -90,8 +106,8 @@ constexpr KindRule kAutoscalingRules[] = {
 };
 
 constexpr PartRule kAutoscalingPartRules[] = {
-    {"io.k8s.api.autoscaling.v2.MetricSpec", check_metric},
-    {"io.k8s.api.autoscaling.v2.HPAScalingRules", check_scaling_rules},
+    {"io.k8s.api.autoscaling.v2.MetricSpec", with_view<check_metric>},
+    {"io.k8s.api.autoscaling.v2.HPAScalingRules", with_view<check_scaling_rules>},
 };
 
 }  // namespace

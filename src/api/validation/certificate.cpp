@@ -1,14 +1,15 @@
 // Validates CertificateSigningRequests. The PEM contents are left to the signer.
 #include <algorithm>
 #include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/views/certificates.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {
 namespace {
 
-bool has_pem_block(const Value& encoded, const std::string& type) {
-  const auto text = base64_decode(encoded.as_string());
+bool has_pem_block(const std::string& encoded, const std::string& type) {
+  const auto text = base64_decode(encoded);
   return text && text->find("-----BEGIN " + type + "-----") != std::string::npos;
 }
 
@@ -23,66 +24,64 @@ bool is_signer_name(std::string_view name) {
 }
 
 void check_signing_request(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  if (spec["usages"].empty()) s.errors.required("spec.usages");
-  check_unique(s.errors, "spec.usages", spec["usages"]);
-  if (!has_pem_block(spec["request"], "CERTIFICATE REQUEST"))
-    s.errors.invalid("spec.request", spec["request"], "PEM block type must be CERTIFICATE REQUEST");
-  const Value& seconds = spec["expirationSeconds"];
-  if (!seconds.is_null() && seconds.as_int() < 600)
-    s.errors.invalid("spec.expirationSeconds", seconds,
+  const auto spec = certificatesv1::CertificateSigningRequest(s.doc).spec();
+  if (spec.usages().empty()) s.errors.required("spec.usages");
+  check_unique(s.errors, "spec.usages", spec.usages());
+  if (!has_pem_block(spec.request(), "CERTIFICATE REQUEST"))
+    invalid_field(s.errors, "spec", spec, "request", "PEM block type must be CERTIFICATE REQUEST");
+  if (spec.has_expiration_seconds() && spec.expiration_seconds() < 600)
+    s.errors.invalid("spec.expirationSeconds", spec.expiration_seconds(),
                      "may not specify a duration less than 600 seconds (10 minutes)");
-  const std::string& signer = spec["signerName"].as_string();
+  const std::string& signer = spec.signer_name();
   if (signer == "kubernetes.io/legacy-unknown")
     s.errors.invalid("spec.signerName", signer, "the legacy signerName is not allowed");
   else if (!signer.empty() && !is_signer_name(signer))
-    s.errors.invalid("spec.signerName", spec["signerName"],
+    s.errors.invalid("spec.signerName", signer,
                      "must be a fully qualified domain and path of the form "
                      "'example.com/signer-name'");
 }
 
-const Value* condition_of(const Value& request, std::string_view type) {
-  const Value& condition = find_condition(request["status"], type);
-  return condition.is_null() ? nullptr : &condition;
-}
-
 // Approval or denial is final and must use the approval subresource.
-void check_decisions(const Subject& s) {
+void check_approval(const Subject& s) {
+  const auto status = certificatesv1::CertificateSigningRequest(s.doc).status();
+  const auto old = certificatesv1::CertificateSigningRequest(s.before()).status();
   const Path path = "status.conditions";
   for (const std::string type : {"Approved", "Denied", "Failed"}) {
-    const Value *now = condition_of(s.doc, type), *before = condition_of(s.before(), type);
+    const auto now = find_condition(status, type), before = find_condition(old, type);
     const std::string what = " a condition of type \"" + type + '"';
-    if (before && !now) s.errors.forbidden(path, "updates may not remove" + what);
-    if (!now) continue;
-    check_one_of(s.errors, key(path, type) + ".status", (*now)["status"], {"True"});
-    if (type == "Failed" || s.subresource == "approval" || (before && *before == *now)) continue;
-    s.errors.forbidden(path, (before ? "updates may not modify" : "updates may not add") + what);
+    if (before.is_set() && !now.is_set()) s.errors.forbidden(path, "updates may not remove" + what);
+    if (!now.is_set()) continue;
+    check_one_of(s.errors, key(path, type) + ".status", now.status(), {"True"});
+    if (type == "Failed" || s.subresource == "approval" || before == now) continue;
+    s.errors.forbidden(path,
+                       (before.is_set() ? "updates may not modify" : "updates may not add") + what);
   }
-  if (condition_of(s.doc, "Approved") && condition_of(s.doc, "Denied"))
+  if (find_condition(status, "Approved").is_set() && find_condition(status, "Denied").is_set())
     s.errors.invalid(path, "Denied", "Approved and Denied conditions are mutually exclusive");
 }
 
-void check_status(const Subject& s) {
-  check_unique(s.errors, "status.conditions", s.doc["status"]["conditions"], "type");
-  for (std::size_t i = 0; i < s.doc["status"]["conditions"].size(); ++i)
-    if (const Value& status = s.doc["status"]["conditions"][i]["status"];
-        !status.as_string().empty())
-      check_one_of(s.errors, child(at("status.conditions", i), "status"), status,
+void check_signing_request_status(const Subject& s) {
+  const auto status = certificatesv1::CertificateSigningRequest(s.doc).status();
+  const auto old = certificatesv1::CertificateSigningRequest(s.before()).status();
+  check_unique(s.errors, "status.conditions", status.conditions(), "type",
+               &certificatesv1::CertificateSigningRequestCondition::type);
+  for (const auto& [here, condition] : elements("status.conditions", status.conditions()))
+    if (!condition.status().empty())
+      check_one_of(s.errors, child(here, "status"), condition.status(),
                    {"False", "True", "Unknown"});
-  check_decisions(s);
-  const Value &now = s.doc["status"]["certificate"], &before = s.before()["status"]["certificate"];
-  if (now == before) return;
-  if (!before.is_null())
+  check_approval(s);
+  if (status.certificate() == old.certificate()) return;
+  if (!old.certificate().empty())
     return s.errors.forbidden("status.certificate",
                               "updates may not modify existing certificate content");
-  if (!has_pem_block(now, "CERTIFICATE"))
+  if (!has_pem_block(status.certificate(), "CERTIFICATE"))
     s.errors.invalid("status.certificate", "<certificate data>",
                      "must contain at least one CERTIFICATE PEM block");
 }
 
 constexpr KindRule kCertificateRules[] = {
     {"io.k8s.api.certificates.v1.CertificateSigningRequest", check_signing_request},
-    {"io.k8s.api.certificates.v1.CertificateSigningRequest", check_status, true},
+    {"io.k8s.api.certificates.v1.CertificateSigningRequest", check_signing_request_status, true},
 };
 
 }  // namespace

@@ -4,8 +4,14 @@
 #include <set>
 
 #include "formats/openapi.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/api/views/coordination.hpp"
+#include "skiff/api/views/node.hpp"
+#include "skiff/api/views/policy.hpp"
+#include "skiff/api/views/rbac.hpp"
+#include "skiff/api/views/scheduling.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {
@@ -14,16 +20,13 @@ namespace {
 constexpr std::int64_t kMaxUserPriority = 1'000'000'000;
 constexpr std::string_view kRbac = "rbac.authorization.k8s.io";
 
-void validate_taints(FieldErrors& errors, const Path& path, const Value& taints) {
+void validate_taints(FieldErrors& errors, const Path& path, ListView<corev1::Taint> taints) {
   std::set<std::string> seen;
-  std::size_t index = 0;
-  for (const Value& taint : taints.items()) {
-    Path here = at(path, index++);
-    add_error(errors, child(here, "key"), taint["key"], label_key_errors(taint["key"].as_string()));
-    add_error(errors, child(here, "value"), taint["value"],
-              label_value_errors(taint["value"].as_string()));
-    if (!seen.insert(taint["key"].as_string() + "/" + taint["effect"].as_string()).second)
-      errors.duplicate(child(here, "key"), taint["key"]);
+  for (const auto& [here, taint] : elements(path, taints)) {
+    check_text(errors, child(here, "key"), taint.key(), label_key_errors);
+    check_text(errors, child(here, "value"), taint.value(), label_value_errors);
+    if (!seen.insert(taint.key() + "/" + taint.effect().str()).second)
+      errors.duplicate(child(here, "key"), taint.key());
   }
 }
 
@@ -39,159 +42,150 @@ void validate_declared_features(FieldErrors& errors, ListView<std::string> featu
 }
 
 // A Node is created together with its status.
-void validate_node_status(FieldErrors& errors, const Value& status) {
-  validate_declared_features(errors, corev1::NodeStatus(status).declared_features());
-  for (const char* list : {"capacity", "allocatable"})
-    for (const Member& m : status[list].members())
-      validate_resource_amount(errors, key(child("status", list), m.name), m.name, m.value);
+void validate_node_status(FieldErrors& errors, corev1::NodeStatus status) {
+  validate_declared_features(errors, status.declared_features());
+  for (const auto [name, amount] : status.capacity())
+    validate_resource_amount(errors, key("status.capacity", name), name, amount);
+  for (const auto [name, amount] : status.allocatable())
+    validate_resource_amount(errors, key("status.allocatable", name), name, amount);
 }
 
 void check_node(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  validate_taints(s.errors, "spec.taints", spec["taints"]);
-  std::size_t index = 0;
-  for (const Value& cidr : spec["podCIDRs"].items())
-    check_text(s.errors, at("spec.podCIDRs", index++), cidr, network_errors);
-  if (index > 1) {
-    const auto six = [](const Value& cidr) {
-      return cidr.as_string().find(':') != std::string::npos;
-    };
-    const auto cidrs = spec["podCIDRs"].items();
-    if (index > 2 || six(cidrs[0]) == six(cidrs[1]))
-      s.errors.invalid("spec.podCIDRs", spec["podCIDRs"],
-                       "may specify no more than one CIDR for each IP family");
-  }
-  if (!s.old) return validate_node_status(s.errors, s.doc["status"]);
-  const Value& before = s.before()["spec"];
-  if (!before["podCIDRs"].empty() && spec["podCIDRs"] != before["podCIDRs"])
+  const corev1::Node node(s.doc);
+  const corev1::NodeSpec spec = node.spec();
+  validate_taints(s.errors, "spec.taints", spec.taints());
+  const auto cidrs = spec.pod_cidrs();
+  for (const auto& [here, cidr] : elements("spec.podCIDRs", cidrs))
+    check_text(s.errors, here, cidr, network_errors);
+  const auto is_ipv6 = [&](std::size_t i) { return cidrs[i].find(':') != std::string::npos; };
+  if (cidrs.size() > 2 || (cidrs.size() == 2 && is_ipv6(0) == is_ipv6(1)))
+    s.errors.invalid("spec.podCIDRs", cidrs.json(),
+                     "may specify no more than one CIDR for each IP family");
+  if (!s.old) return validate_node_status(s.errors, node.status());
+  const corev1::NodeSpec before = corev1::Node(*s.old).spec();
+  if (!before.pod_cidrs().empty() && cidrs != before.pod_cidrs())
     s.errors.forbidden("spec.podCIDRs",
                        "node updates may not change podCIDR except from \"\" to valid");
-  if (!before["providerID"].as_string().empty() && spec["providerID"] != before["providerID"])
+  if (!before.provider_id().empty() && spec.provider_id() != before.provider_id())
     s.errors.forbidden("spec.providerID",
                        "node updates may not change providerID except from \"\" to valid");
 }
 
 void check_node_status(const Subject& s) {
-  const Value& status = s.doc["status"];
+  const corev1::NodeStatus status = corev1::Node(s.doc).status();
   std::set<std::string> seen;
-  std::size_t index = 0;
-  for (const Value& a : status["addresses"].items()) {
-    Path here = at("status.addresses", index++);
-    if (!seen.insert(a["type"].as_string() + "/" + a["address"].as_string()).second)
-      s.errors.duplicate(here, a);
-  }
+  for (const auto& [here, address] : elements("status.addresses", status.addresses()))
+    if (!seen.insert(address.type() + "/" + address.address()).second)
+      s.errors.duplicate(here, address.json());
   validate_node_status(s.errors, status);
 }
 
 void check_namespace(const Subject& s) {
-  std::size_t index = 0;
-  for (const Value& f : s.doc["spec"]["finalizers"].items()) {
-    Path here = at("spec.finalizers", index++);
-    add_error(s.errors, here, f, label_key_errors(f.as_string()));
-    if (f.as_string().find('/') == std::string::npos && f.as_string() != "kubernetes")
-      s.errors.invalid(here, f,
+  for (const auto& [here, name] :
+       elements("spec.finalizers", corev1::Namespace(s.doc).spec().finalizers())) {
+    check_text(s.errors, here, name, label_key_errors);
+    if (name.find('/') == std::string::npos && name != "kubernetes")
+      s.errors.invalid(here, name,
                        "name is neither a standard finalizer name nor is it fully qualified");
   }
 }
 
 void check_namespace_status(const Subject& s) {
-  const Value& phase = s.doc["status"]["phase"];
-  bool deleting = !s.doc["metadata"]["deletionTimestamp"].is_null();
-  if (!deleting && phase.as_string() != "Active")
+  const corev1::Namespace ns(s.doc);
+  const std::string& phase = ns.status().phase();
+  if (!ns.deleting() && phase != "Active")
     s.errors.invalid("status.Phase", phase, "may only be 'Active' if `deletionTimestamp` is empty");
-  if (deleting && phase.as_string() != "Terminating")
+  if (ns.deleting() && phase != "Terminating")
     s.errors.invalid("status.Phase", phase,
                      "may only be 'Terminating' if `deletionTimestamp` is not empty");
 }
 
 void check_lease(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  const Value& duration = spec["leaseDurationSeconds"];
-  if (!duration.is_null() && duration.as_int() <= 0)
-    s.errors.invalid("spec.leaseDurationSeconds", duration, "must be greater than 0");
-  const Value& transitions = spec["leaseTransitions"];
-  if (!transitions.is_null() && transitions.as_int() < 0)
-    s.errors.invalid("spec.leaseTransitions", transitions, std::string(kNotNegative));
+  const coordinationv1::LeaseSpec spec = coordinationv1::Lease(s.doc).spec();
+  if (spec.has_lease_duration_seconds() && spec.lease_duration_seconds() <= 0)
+    s.errors.invalid("spec.leaseDurationSeconds", spec.lease_duration_seconds(),
+                     "must be greater than 0");
+  if (spec.lease_transitions() < 0)
+    s.errors.invalid("spec.leaseTransitions", spec.lease_transitions(), std::string(kNotNegative));
 }
 
 void check_priority_class(const Subject& s) {
-  const std::string& name = s.doc["metadata"]["name"].as_string();
-  std::int64_t value = s.doc["value"].as_int();
+  const schedulingv1::PriorityClass priority(s.doc);
+  const std::string& name = priority.name();
   if (name.starts_with("system-")) {
     if (name != "system-node-critical" && name != "system-cluster-critical")
       s.errors.forbidden("metadata.name",
                          "priority class names with 'system-' prefix are reserved for system use "
                          "only. error: " +
                              name + " is not a known system priority class");
-  } else if (value > kMaxUserPriority) {
+  } else if (priority.value() > kMaxUserPriority) {
     s.errors.forbidden("value", "maximum allowed value of a user defined priority is 1000000000");
   }
-  if (s.old && s.doc["value"] != s.before()["value"])
+  if (s.old && priority.value() != schedulingv1::PriorityClass(*s.old).value())
     s.errors.forbidden("value", "may not be changed in an update.");
 }
 
 // --- RBAC ---
 
-void check_policy_rule(FieldErrors& errors, const Path& here, const Value& rule, bool namespaced) {
-  if (rule["verbs"].empty())
-    errors.required(child(here, "verbs"), "verbs must contain at least one value");
-  if (!rule["nonResourceURLs"].empty()) {
+void check_policy_rule(FieldErrors& errors, const Path& path, rbacv1::PolicyRule rule,
+                       bool namespaced) {
+  if (rule.verbs().empty())
+    errors.required(child(path, "verbs"), "verbs must contain at least one value");
+  if (!rule.non_resource_urls().empty()) {
     if (namespaced)
-      errors.invalid(child(here, "nonResourceURLs"), rule["nonResourceURLs"],
-                     "namespaced rules cannot apply to non-resource URLs");
-    else if (!rule["apiGroups"].empty() || !rule["resources"].empty() ||
-             !rule["resourceNames"].empty())
-      errors.invalid(child(here, "nonResourceURLs"), rule["nonResourceURLs"],
-                     "rules cannot apply to both regular resources and non-resource URLs");
+      invalid_field(errors, path, rule, "nonResourceURLs",
+                    "namespaced rules cannot apply to non-resource URLs");
+    else if (!rule.api_groups().empty() || !rule.resources().empty() ||
+             !rule.resource_names().empty())
+      invalid_field(errors, path, rule, "nonResourceURLs",
+                    "rules cannot apply to both regular resources and non-resource URLs");
     return;
   }
-  if (rule["apiGroups"].empty())
-    errors.required(child(here, "apiGroups"), "resource rules must supply at least one api group");
-  if (rule["resources"].empty())
-    errors.required(child(here, "resources"), "resource rules must supply at least one resource");
+  if (rule.api_groups().empty())
+    errors.required(child(path, "apiGroups"), "resource rules must supply at least one api group");
+  if (rule.resources().empty())
+    errors.required(child(path, "resources"), "resource rules must supply at least one resource");
 }
 
+template <class Role>
 void check_role(const Subject& s) {
-  std::size_t index = 0;
-  for (const Value& rule : s.doc["rules"].items())
-    check_policy_rule(s.errors, at("rules", index++), rule, s.resource.namespaced);
+  for (const auto& [here, rule] : elements("rules", Role(s.doc).rules()))
+    check_policy_rule(s.errors, here, rule, s.resource.namespaced);
 }
 
-void check_subject(FieldErrors& errors, const Path& here, const Value& subject, bool namespaced) {
-  const Value& name = subject["name"];
-  const Value& group = subject["apiGroup"];
-  if (name.as_string().empty()) errors.required(child(here, "name"));
-  const std::string& kind = subject["kind"].as_string();
-  if (kind == "ServiceAccount") {
-    if (!name.as_string().empty())
-      check_text(errors, child(here, "name"), name, dns1123_subdomain_errors);
-    if (!group.as_string().empty()) errors.not_supported(child(here, "apiGroup"), group, {""});
-    if (!namespaced && subject["namespace"].as_string().empty())
-      errors.required(child(here, "namespace"));
-  } else if (kind == "User" || kind == "Group") {
-    if (group.as_string() != kRbac)
-      errors.not_supported(child(here, "apiGroup"), group, {std::string(kRbac)});
+void check_subject(FieldErrors& errors, const Path& path, rbacv1::Subject subject,
+                   bool namespaced) {
+  if (subject.name().empty()) errors.required(child(path, "name"));
+  if (subject.kind() == "ServiceAccount") {
+    if (!subject.name().empty())
+      check_text(errors, child(path, "name"), subject.name(), dns1123_subdomain_errors);
+    if (!subject.api_group().empty())
+      errors.not_supported(child(path, "apiGroup"), subject.api_group(), {""});
+    if (!namespaced && subject.namespace_().empty()) errors.required(child(path, "namespace"));
+  } else if (subject.kind() == "User" || subject.kind() == "Group") {
+    if (subject.api_group() != kRbac)
+      errors.not_supported(child(path, "apiGroup"), subject.api_group(), {std::string(kRbac)});
   } else {
-    errors.not_supported(child(here, "kind"), subject["kind"], {"ServiceAccount", "User", "Group"});
+    errors.not_supported(child(path, "kind"), subject.kind(), {"ServiceAccount", "User", "Group"});
   }
 }
 
+template <class Binding>
 void check_role_binding(const Subject& s) {
-  const Value& ref = s.doc["roleRef"];
-  if (ref["apiGroup"].as_string() != kRbac)
-    s.errors.not_supported("roleRef.apiGroup", ref["apiGroup"], {std::string(kRbac)});
-  const std::string& kind = ref["kind"].as_string();
-  if (kind != "ClusterRole" && (kind != "Role" || !s.resource.namespaced)) {
+  const Binding binding(s.doc);
+  const rbacv1::RoleRef ref = binding.role_ref();
+  if (ref.api_group() != kRbac)
+    s.errors.not_supported("roleRef.apiGroup", ref.api_group(), {std::string(kRbac)});
+  if (ref.kind() != "ClusterRole" && (ref.kind() != "Role" || !s.resource.namespaced)) {
     std::vector<std::string> allowed = {"ClusterRole"};
     if (s.resource.namespaced) allowed.insert(allowed.begin(), "Role");
-    s.errors.not_supported("roleRef.kind", ref["kind"], std::move(allowed));
+    s.errors.not_supported("roleRef.kind", ref.kind(), std::move(allowed));
   }
-  check_required_text(s.errors, "roleRef.name", ref["name"], path_segment_errors);
-  std::size_t index = 0;
-  for (const Value& subject : s.doc["subjects"].items())
-    check_subject(s.errors, at("subjects", index++), subject, s.resource.namespaced);
-  if (s.old && ref != s.before()["roleRef"])
-    s.errors.invalid("roleRef", ref, "cannot change roleRef");
+  check_required_text(s.errors, "roleRef.name", ref.name(), path_segment_errors);
+  for (const auto& [here, subject] : elements("subjects", binding.subjects()))
+    check_subject(s.errors, here, subject, s.resource.namespaced);
+  if (s.old && ref != Binding(*s.old).role_ref())
+    s.errors.invalid("roleRef", ref.json(), "cannot change roleRef");
 }
 
 // --- policy ---
@@ -200,7 +194,7 @@ void check_budget_amount(FieldErrors& errors, const Path& path, const Value& v) 
   if (v.is_null()) return;
   if (v.is_string()) {
     ErrorMessages bad = percent_errors(v.as_string());
-    add_error(errors, path, v, bad);
+    add_errors(errors, path, v, bad);
     if (bad.empty() && std::strtoll(v.as_string().c_str(), nullptr, 10) > 100)
       errors.invalid(path, v, "must not be greater than 100%");
   } else if (v.as_int() < 0) {
@@ -209,23 +203,23 @@ void check_budget_amount(FieldErrors& errors, const Path& path, const Value& v) 
 }
 
 void check_disruption_budget(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  if (!spec["minAvailable"].is_null() && !spec["maxUnavailable"].is_null())
-    s.errors.invalid("spec", spec, "minAvailable and maxUnavailable cannot be both set");
-  check_budget_amount(s.errors, "spec.minAvailable", spec["minAvailable"]);
-  check_budget_amount(s.errors, "spec.maxUnavailable", spec["maxUnavailable"]);
+  const auto spec = policyv1::PodDisruptionBudget(s.doc).spec();
+  if (spec.has_min_available() && spec.has_max_unavailable())
+    s.errors.invalid("spec", spec.json(), "minAvailable and maxUnavailable cannot be both set");
+  check_budget_amount(s.errors, "spec.minAvailable", spec.min_available());
+  check_budget_amount(s.errors, "spec.maxUnavailable", spec.max_unavailable());
 }
 
 void check_runtime_class(const Subject& s) {
-  const Value& scheduling = s.doc["scheduling"];
-  validate_labels(s.errors, "scheduling.nodeSelector", scheduling["nodeSelector"]);
-  validate_tolerations(s.errors, "scheduling.tolerations", scheduling["tolerations"]);
+  const nodev1::Scheduling scheduling = nodev1::RuntimeClass(s.doc).scheduling();
+  validate_labels(s.errors, "scheduling.nodeSelector", scheduling.node_selector());
+  validate_tolerations(s.errors, "scheduling.tolerations", scheduling.tolerations());
   std::set<std::string> seen;
-  for (std::size_t i = 0; i < scheduling["tolerations"].size(); ++i) {
-    Value toleration = scheduling["tolerations"][i];
-    toleration.erase("tolerationSeconds");
-    if (!seen.insert(to_json(toleration)).second)
-      s.errors.duplicate(at("scheduling.tolerations", i), toleration);
+  for (std::size_t i = 0; i < scheduling.tolerations().size(); ++i) {
+    Document toleration(scheduling.tolerations()[i]);
+    toleration.edit().clear_toleration_seconds();
+    if (!seen.insert(to_json(toleration.json())).second)
+      s.errors.duplicate(at("scheduling.tolerations", i), toleration.json());
   }
 }
 
@@ -236,10 +230,10 @@ constexpr KindRule kClusterRules[] = {
     {"io.k8s.api.core.v1.Namespace", check_namespace_status, true},
     {"io.k8s.api.coordination.v1.Lease", check_lease},
     {"io.k8s.api.scheduling.v1.PriorityClass", check_priority_class},
-    {"io.k8s.api.rbac.v1.Role", check_role},
-    {"io.k8s.api.rbac.v1.ClusterRole", check_role},
-    {"io.k8s.api.rbac.v1.RoleBinding", check_role_binding},
-    {"io.k8s.api.rbac.v1.ClusterRoleBinding", check_role_binding},
+    {"io.k8s.api.rbac.v1.Role", check_role<rbacv1::Role>},
+    {"io.k8s.api.rbac.v1.ClusterRole", check_role<rbacv1::ClusterRole>},
+    {"io.k8s.api.rbac.v1.RoleBinding", check_role_binding<rbacv1::RoleBinding>},
+    {"io.k8s.api.rbac.v1.ClusterRoleBinding", check_role_binding<rbacv1::ClusterRoleBinding>},
     {"io.k8s.api.policy.v1.PodDisruptionBudget", check_disruption_budget},
     {"io.k8s.api.node.v1.RuntimeClass", check_runtime_class},
 };

@@ -7,6 +7,7 @@
 namespace skiff::api {
 namespace {
 
+constexpr const char* kImmutableData = "field is immutable when `immutable` is set";
 constexpr std::size_t kMaxData = 1U << 20U;  // bytes of all values of a ConfigMap or Secret
 
 std::size_t decoded_size(std::string_view base64) {
@@ -14,79 +15,80 @@ std::size_t decoded_size(std::string_view base64) {
   return bytes ? bytes->size() : 0;
 }
 
-void check_immutable_data(const Subject& s, std::initializer_list<const char*> fields) {
-  if (!s.before()["immutable"].as_bool()) return;
-  constexpr const char* kSet = "field is immutable when `immutable` is set";
-  if (!s.doc["immutable"].as_bool()) s.errors.forbidden("immutable", kSet);
-  for (const char* f : fields) {
-    const Value& now = s.doc[f];
-    const Value& before = s.before()[f];
-    if (now != before && !(now.empty() && before.empty())) s.errors.forbidden(f, kSet);
-  }
+bool entries_differ(MapView<std::string> now, MapView<std::string> before) {
+  return now != before && !(now.empty() && before.empty());
 }
 
 void check_config_map(const Subject& s) {
+  const corev1::ConfigMap map(s.doc), old(s.before());
+  const auto binary_data = map.binary_data();
   std::size_t size = 0;
-  for (const Member& m : s.doc["data"].members()) {
-    add_error(s.errors, key("data", m.name), m.name, config_key_errors(m.name));
-    if (s.doc["binaryData"].has(m.name))
-      s.errors.invalid(key("data", m.name), m.name, "duplicate of key present in binaryData");
-    size += m.value.as_string().size();
+  for (const auto [name, value] : map.data()) {
+    check_text(s.errors, key("data", name), name, config_key_errors);
+    if (binary_data.contains(name))
+      s.errors.invalid(key("data", name), name, "duplicate of key present in binaryData");
+    size += value.size();
   }
-  for (const Member& m : s.doc["binaryData"].members()) {
-    add_error(s.errors, key("binaryData", m.name), m.name, config_key_errors(m.name));
-    size += decoded_size(m.value.as_string());
+  for (const auto [name, value] : binary_data) {
+    check_text(s.errors, key("binaryData", name), name, config_key_errors);
+    size += decoded_size(value);
   }
   if (size > kMaxData) s.errors.too_long("[]", kMaxData);
-  check_immutable_data(s, {"data", "binaryData"});
+  if (!old.immutable()) return;
+  forbid_fields(s.errors, "", kImmutableData,
+                {{"immutable", !map.immutable()},
+                 {"data", entries_differ(map.data(), old.data())},
+                 {"binaryData", entries_differ(binary_data, old.binary_data())}});
 }
 
-void require_key(const Subject& s, const char* name) {
-  if (!s.doc["data"].has(name)) s.errors.required(key("data", name));
+void require_key(FieldErrors& errors, corev1::Secret secret, std::string_view name) {
+  if (!secret.data().contains(name)) errors.required(key("data", name));
 }
 
-void require_json_object(const Subject& s, const char* name) {
-  require_key(s, name);
-  if (!s.doc["data"].has(name)) return;
-  const auto text = base64_decode(s.doc["data"][name].as_string());
+void require_json_object(FieldErrors& errors, corev1::Secret secret, std::string_view name) {
+  if (!secret.data().contains(name)) return errors.required(key("data", name));
+  const auto text = base64_decode(secret.data()[name]);
   const auto parsed = parse_json(text ? *text : std::string());
   if (!parsed || !(parsed->is_object() || parsed->is_null()))
-    s.errors.invalid(key("data", name), "<secret contents redacted>", "must be a JSON object");
+    errors.invalid(key("data", name), "<secret contents redacted>", "must be a JSON object");
 }
 
-void check_secret_type(const Subject& s) {
-  const std::string& type = s.doc["type"].as_string();
-  const Value& data = s.doc["data"];
+void check_secret_type(FieldErrors& errors, corev1::Secret secret) {
+  const std::string& type = secret.type();
+  const auto data = secret.data();
   if (type == "kubernetes.io/service-account-token") {
     constexpr const char* kName = "kubernetes.io/service-account.name";
-    if (s.doc["metadata"]["annotations"][kName].as_string().empty())
-      s.errors.required(key("metadata.annotations", kName));
+    if (secret.annotations()[kName].empty()) errors.required(key("metadata.annotations", kName));
   } else if (type == "kubernetes.io/dockercfg") {
-    require_json_object(s, ".dockercfg");
+    require_json_object(errors, secret, ".dockercfg");
   } else if (type == "kubernetes.io/dockerconfigjson") {
-    require_json_object(s, ".dockerconfigjson");
+    require_json_object(errors, secret, ".dockerconfigjson");
   } else if (type == "kubernetes.io/basic-auth") {
-    if (!data.has("username") && !data.has("password")) {
-      s.errors.required("data[username]");
-      s.errors.required("data[password]");
+    if (!data.contains("username") && !data.contains("password")) {
+      errors.required("data[username]");
+      errors.required("data[password]");
     }
   } else if (type == "kubernetes.io/ssh-auth") {
-    if (data["ssh-privatekey"].as_string().empty()) s.errors.required("data[ssh-privatekey]");
+    if (data["ssh-privatekey"].empty()) errors.required("data[ssh-privatekey]");
   } else if (type == "kubernetes.io/tls") {
-    require_key(s, "tls.crt");
-    require_key(s, "tls.key");
+    require_key(errors, secret, "tls.crt");
+    require_key(errors, secret, "tls.key");
   }
 }
 
 void check_secret(const Subject& s) {
+  const corev1::Secret secret(s.doc), old(s.before());
   std::size_t size = 0;
-  for (const Member& m : s.doc["data"].members()) {
-    add_error(s.errors, key("data", m.name), m.name, config_key_errors(m.name));
-    size += decoded_size(m.value.as_string());
+  for (const auto [name, value] : secret.data()) {
+    check_text(s.errors, key("data", name), name, config_key_errors);
+    size += decoded_size(value);
   }
   if (size > kMaxData) s.errors.too_long("data", kMaxData);
-  check_secret_type(s);
-  check_immutable_data(s, {"data"});
+  check_secret_type(s.errors, secret);
+  if (!old.immutable()) return;
+  forbid_fields(
+      s.errors, "", kImmutableData,
+      {{"immutable", !secret.immutable()}, {"data", entries_differ(secret.data(), old.data())}});
 }
 
 // --- limits and quotas ---
@@ -137,74 +139,70 @@ void check_limit_ratios(FieldErrors& errors, const Path& here, corev1::LimitRang
   }
 }
 
-void check_limit_item(FieldErrors& errors, const Path& here, const Value& item) {
-  const std::string& type = item["type"].as_string();
-  if (type == "Pod") {
-    for (const char* field : {"default", "defaultRequest"})
-      if (!item[field].empty())
-        errors.forbidden(child(here, field), "may not be specified when `type` is 'Pod'");
-  }
+void check_limit_item(FieldErrors& errors, const Path& path, corev1::LimitRangeItem item) {
+  if (item.type() == "Pod")
+    forbid_fields(errors, path, "may not be specified when `type` is 'Pod'",
+                  {{"default", !item.default_().empty()},
+                   {"defaultRequest", !item.default_request().empty()}});
   // min <= defaultRequest <= default <= max, where given.
-  struct Pair {
-    const char* low;
-    const char* high;
+  struct Bound {
+    std::string_view field;
+    MapView<Value> amounts;
   };
-  static constexpr Pair kOrder[] = {{"min", "max"},
-                                    {"min", "defaultRequest"},
-                                    {"min", "default"},
-                                    {"defaultRequest", "default"},
-                                    {"defaultRequest", "max"},
-                                    {"default", "max"}};
-  for (const Pair& p : kOrder) {
-    for (const Member& m : item[p.low].members()) {
-      const Value* high = item[p.high].find(m.name);
-      if (!high) continue;
-      auto a = Quantity::parse(m.value.as_string());
-      auto b = Quantity::parse(high->as_string());
-      if (!a || !b || *a <= *b) continue;
-      std::string what = p.low == std::string_view("defaultRequest") ? "default request" : p.low;
-      errors.invalid(key(child(here, p.low), m.name), m.value,
-                     what + " value " + m.value.as_string() + " is greater than " + p.high +
-                         " value " + high->as_string());
+  const Bound min{"min", item.min()}, request{"defaultRequest", item.default_request()},
+      limit{"default", item.default_()}, max{"max", item.max()};
+  for (const auto& [low, high] :
+       {std::pair(min, max), std::pair(min, request), std::pair(min, limit),
+        std::pair(request, limit), std::pair(request, max), std::pair(limit, max)}) {
+    for (const auto [name, amount] : low.amounts) {
+      if (!high.amounts.contains(name)) continue;
+      const std::string& high_text = high.amounts[name].as_string();
+      const auto low_value = Quantity::parse(amount.as_string());
+      const auto high_value = Quantity::parse(high_text);
+      if (!low_value || !high_value || *low_value <= *high_value) continue;
+      const std::string label(low.field == request.field ? "default request" : low.field);
+      errors.invalid(key(child(path, low.field), name), amount,
+                     label + " value " + amount.as_string() + " is greater than " +
+                         std::string(high.field) + " value " + high_text);
     }
   }
-  check_limit_ratios(errors, here, corev1::LimitRangeItem(item));
-  if (type == "PersistentVolumeClaim" && !item["min"].has("storage") && !item["max"].has("storage"))
-    errors.required(child(here, "limits"), "a minimum or maximum for storage is required");
+  check_limit_ratios(errors, path, item);
+  if (item.type() == "PersistentVolumeClaim" && !item.min().contains("storage") &&
+      !item.max().contains("storage"))
+    errors.required(child(path, "limits"), "a minimum or maximum for storage is required");
 }
 
 void check_limit_range(const Subject& s) {
-  std::vector<std::string> seen;
-  std::size_t index = 0;
-  for (const Value& item : s.doc["spec"]["limits"].items()) {
-    Path here = at("spec.limits", index++);
-    const std::string& type = item["type"].as_string();
-    for (const std::string& t : seen)
-      if (t == type) s.errors.duplicate(child(here, "type"), item["type"]);
+  std::vector<std::string_view> seen;
+  for (const auto& [here, item] :
+       elements("spec.limits", corev1::LimitRange(s.doc).spec().limits())) {
+    const std::string& type = item.type();
+    for (const std::string_view earlier : seen)
+      if (earlier == type) s.errors.duplicate(child(here, "type"), type);
     seen.push_back(type);
     if (type.find('/') == std::string::npos)
       check_one_of(s.errors, child(here, "type"), type,
                    {"Container", "PersistentVolumeClaim", "Pod"});
     else
       check_text(s.errors, child(here, "type"), type, label_key_errors);
-    for (const Member& amounts : item.members()) {
-      for (const Member& m : amounts.value.members()) {
-        const Path path = key(child(here, amounts.name), m.name);
+    // Every field but the type is a ResourceList.
+    for (const Member& list : item.json().members()) {
+      for (const auto [name, amount] : MapView<Value>(list.value)) {
+        const Path path = key(child(here, list.name), name);
         if (type == "Container" || type == "Pod")
-          validate_resource_name(s.errors, path, m.name);
-        else if (!label_key_errors(m.name).empty() ||
-                 (m.name != "storage" && !is_quota_resource(m.name)))
-          s.errors.invalid(path, m.name, "must be a standard resource type or fully qualified");
+          validate_resource_name(s.errors, path, name);
+        else if (!label_key_errors(name).empty() || (name != "storage" && !is_quota_resource(name)))
+          s.errors.invalid(path, name, "must be a standard resource type or fully qualified");
       }
     }
     check_limit_item(s.errors, here, item);
   }
 }
 
-void validate_quota_amounts(FieldErrors& errors, const Path& path, const Value& amounts) {
+void validate_quota_amounts(FieldErrors& errors, const Path& path, MapView<Value> amounts) {
   for (const Member& m : amounts.members()) {
     const Path here = key(path, m.name);
-    add_error(errors, here, m.name, label_key_errors(m.name));
+    add_errors(errors, here, m.name, label_key_errors(m.name));
     if (!is_quota_resource(m.name))
       errors.invalid(here, m.name, "must be a standard resource for quota");
     validate_resource_amount(errors, here, m.name, m.value);
@@ -221,7 +219,7 @@ bool scope_counts(std::string_view scope, std::string_view name) {
 }
 
 void validate_quota_scopes(FieldErrors& errors, const Path& path,
-                           const std::set<std::string_view>& scopes, const Value& hard) {
+                           const std::set<std::string_view>& scopes, MapView<Value> hard) {
   for (const Member& m : hard.members()) {
     const auto counts = [&](std::string_view scope) { return scope_counts(scope, m.name); };
     if (!std::ranges::all_of(scopes, counts))
@@ -240,21 +238,21 @@ std::set<std::string_view> scopes_of(corev1::ResourceQuotaSpec spec) {
 
 void check_quota(const Subject& s) {
   const corev1::ResourceQuotaSpec spec = corev1::ResourceQuota(s.doc).spec();
-  validate_quota_amounts(s.errors, "spec.hard", spec.hard().json());
+  validate_quota_amounts(s.errors, "spec.hard", spec.hard());
   if (s.errors.full()) return;  // such as by many unknown scopes
   std::set<std::string_view> selected;
   for (const auto requirement : spec.scope_selector().match_expressions())
     selected.insert(requirement.scope_name().str());
-  validate_quota_scopes(s.errors, "spec.scopes", scopes_of(spec), spec.hard().json());
-  validate_quota_scopes(s.errors, "spec.scopeSelector.matchExpressions", selected,
-                        spec.hard().json());
+  validate_quota_scopes(s.errors, "spec.scopes", scopes_of(spec), spec.hard());
+  validate_quota_scopes(s.errors, "spec.scopeSelector.matchExpressions", selected, spec.hard());
   if (s.old && scopes_of(spec) != scopes_of(corev1::ResourceQuota(*s.old).spec()))
     s.errors.invalid("spec.scopes", spec.scopes().json(), std::string(kImmutable));
 }
 
 void check_quota_status(const Subject& s) {
-  for (const char* list : {"hard", "used"})
-    validate_quota_amounts(s.errors, child("status", list), s.doc["status"][list]);
+  const corev1::ResourceQuotaStatus status = corev1::ResourceQuota(s.doc).status();
+  validate_quota_amounts(s.errors, "status.hard", status.hard());
+  validate_quota_amounts(s.errors, "status.used", status.used());
 }
 
 constexpr KindRule kConfigRules[] = {

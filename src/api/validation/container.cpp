@@ -10,208 +10,203 @@ namespace skiff::api {
 namespace {
 
 struct ContainerContext {
-  const Value& spec;
+  corev1::PodSpec pod;
   bool ephemeral = false;
 };
 
-void validate_ports(FieldErrors& errors, const Path& path, const Value& ports) {
+bool uses_host_users(corev1::PodSpec pod) { return !pod.has_host_users() || pod.host_users(); }
+
+void validate_ports(FieldErrors& errors, const Path& path, corev1::Container container) {
   std::set<std::string_view> names;
-  std::size_t index = 0;
-  for (const Value& p : ports.items()) {
-    Path here = at(path, index++);
-    if (const std::string& name = p["name"].as_string(); !name.empty()) {
-      add_error(errors, child(here, "name"), p["name"], port_name_errors(name));
-      if (!names.insert(name).second) errors.duplicate(child(here, "name"), p["name"]);
+  for (const auto& [here, port] : elements(path, "ports", container.ports())) {
+    if (const std::string& name = port.name(); !name.empty()) {
+      check_text(errors, child(here, "name"), name, port_name_errors);
+      if (!names.insert(name).second) errors.duplicate(child(here, "name"), name);
     }
-    if (p["containerPort"].as_int() == 0)
+    if (port.container_port() == 0)
       errors.required(child(here, "containerPort"));
     else
-      add_error(errors, child(here, "containerPort"), p["containerPort"],
-                port_number_errors(p["containerPort"].as_int()));
-    if (p["hostPort"].as_int() != 0)
-      add_error(errors, child(here, "hostPort"), p["hostPort"],
-                port_number_errors(p["hostPort"].as_int()));
+      check_port_number(errors, child(here, "containerPort"), port.container_port());
+    if (port.host_port() != 0) check_port_number(errors, child(here, "hostPort"), port.host_port());
   }
 }
 
-const Value* named(const Value& list, const std::string& name) {
+template <class T>
+T find_by_name(ListView<T> list, const std::string& name) {
   TimeLimit::check();  // validation goes on after it has found the list too long
-  for (const Value& v : list.items())
-    if (v["name"].as_string() == name) return &v;
-  return nullptr;
+  return list.find_if([&](T item) { return item.name() == name; });
 }
 
-void validate_mount(FieldErrors& errors, const Path& here, const Value& m, const Value& container,
-                    const ContainerContext& context) {
-  const std::string& name = m["name"].as_string();
-  if (!name.empty() && !named(context.spec["volumes"], name))
-    errors.not_found(child(here, "name"), m["name"]);
-  const Value& sub = m["subPath"];
-  const Value& expression = m["subPathExpr"];
-  if (context.ephemeral) {
-    for (const char* field : {"subPath", "subPathExpr"})
-      if (!m[field].as_string().empty())
-        errors.forbidden(child(here, field), "cannot be set for an Ephemeral Container");
-  }
-  check_relative_path(errors, child(here, "subPath"), sub);
-  if (!expression.as_string().empty()) {
-    if (!sub.as_string().empty())
-      errors.invalid(child(here, "subPathExpr"), expression,
+void validate_mount(FieldErrors& errors, const Path& path, corev1::VolumeMount mount,
+                    corev1::Container container, const ContainerContext& context) {
+  using Propagation = corev1::MountPropagationMode;
+  if (!mount.name().empty() && !find_by_name(context.pod.volumes(), mount.name()).is_set())
+    errors.not_found(child(path, "name"), mount.name());
+  if (context.ephemeral && !mount.sub_path().empty())
+    errors.forbidden(child(path, "subPath"), "cannot be set for an Ephemeral Container");
+  if (context.ephemeral && !mount.sub_path_expr().empty())
+    errors.forbidden(child(path, "subPathExpr"), "cannot be set for an Ephemeral Container");
+  check_relative_path(errors, child(path, "subPath"), mount.sub_path());
+  if (!mount.sub_path_expr().empty()) {
+    if (!mount.sub_path().empty())
+      errors.invalid(child(path, "subPathExpr"), mount.sub_path_expr(),
                      "subPathExpr and subPath are mutually exclusive");
-    check_relative_path(errors, child(here, "subPathExpr"), expression);
+    check_relative_path(errors, child(path, "subPathExpr"), mount.sub_path_expr());
   }
-  if (m["recursiveReadOnly"].as_string_or("Disabled") != "Disabled" && !m["readOnly"].as_bool())
-    errors.forbidden(child(here, "recursiveReadOnly"),
+  const Propagation propagation = mount.mount_propagation();
+  const bool recursive = !mount.recursive_read_only().empty() &&
+                         mount.recursive_read_only() != corev1::RecursiveReadOnlyMode::kDisabled;
+  if (recursive && !mount.read_only())
+    errors.forbidden(child(path, "recursiveReadOnly"),
                      "may only be specified when readOnly is true");
-  if (m["recursiveReadOnly"].as_string_or("Disabled") != "Disabled" &&
-      m["mountPropagation"].as_string_or("None") != "None")
-    errors.forbidden(child(here, "recursiveReadOnly"),
+  if (recursive && !propagation.empty() && propagation != Propagation::kNone)
+    errors.forbidden(child(path, "recursiveReadOnly"),
                      "may only be specified when mountPropagation is None or not specified");
-  if (m["mountPropagation"].as_string() == "Bidirectional" &&
-      !container["securityContext"]["privileged"].as_bool())
-    errors.forbidden(child(here, "mountPropagation"),
+  if (propagation == Propagation::kBidirectional && !container.security_context().privileged())
+    errors.forbidden(child(path, "mountPropagation"),
                      "Bidirectional mount propagation is available only to privileged containers");
 }
 
-void validate_mounts(FieldErrors& errors, const Path& path, const Value& container,
+void validate_mounts(FieldErrors& errors, const Path& path, corev1::Container container,
                      const ContainerContext& context) {
   std::set<std::string_view> device_names, device_paths;
-  for (const Value& d : container["volumeDevices"].items()) {
-    device_names.insert(d["name"].as_string());
-    device_paths.insert(d["devicePath"].as_string());
+  for (const corev1::VolumeDevice device : container.volume_devices()) {
+    device_names.insert(device.name());
+    device_paths.insert(device.device_path());
   }
-  std::set<std::string_view> paths;
-  std::size_t index = 0;
-  for (const Value& m : container["volumeMounts"].items()) {
-    Path here = at(child(path, "volumeMounts"), index++);
-    const std::string& mount = m["mountPath"].as_string();
-    if (!mount.empty() && !paths.insert(mount).second)
-      errors.invalid(child(here, "mountPath"), m["mountPath"], "must be unique");
-    if (const std::string& name = m["name"].as_string();
-        !name.empty() && device_names.contains(name))
-      errors.invalid(child(here, "name"), m["name"], "must not already exist in volumeDevices");
-    if (device_paths.contains(mount))
-      errors.invalid(child(here, "mountPath"), m["mountPath"],
+  std::set<std::string_view> mount_paths;
+  for (const auto& [here, mount] : elements(path, "volumeMounts", container.volume_mounts())) {
+    const std::string& mount_path = mount.mount_path();
+    if (!mount_path.empty() && !mount_paths.insert(mount_path).second)
+      errors.invalid(child(here, "mountPath"), mount_path, "must be unique");
+    if (!mount.name().empty() && device_names.contains(mount.name()))
+      errors.invalid(child(here, "name"), mount.name(), "must not already exist in volumeDevices");
+    if (device_paths.contains(mount_path))
+      errors.invalid(child(here, "mountPath"), mount_path,
                      "must not already exist as a path in volumeDevices");
-    validate_mount(errors, here, m, container, context);
+    validate_mount(errors, here, mount, container, context);
   }
-  if (container["volumeDevices"].empty()) return;
-  for (const char* by : {"name", "devicePath"})
-    check_unique(errors, child(path, "volumeDevices"), container["volumeDevices"], by);
-  if (!context.spec["hostUsers"].as_bool(true))
-    errors.forbidden(child(path, "volumeDevices"), "when `hostUsers` is false");
-  index = 0;
-  for (const Value& d : container["volumeDevices"].items()) {
-    Path here = at(child(path, "volumeDevices"), index++);
-    check_no_parent(errors, child(here, "devicePath"), d["devicePath"]);
-    const std::string& name = d["name"].as_string();
-    const Value* volume = named(context.spec["volumes"], name);
-    if (name.empty()) continue;
-    if (!volume)
-      errors.not_found(child(here, "name"), d["name"]);
-    else if (!volume->has("persistentVolumeClaim") && !volume->has("ephemeral"))
-      errors.invalid(child(here, "name"), d["name"],
+}
+
+void validate_volume_devices(FieldErrors& errors, const Path& path, corev1::Container container,
+                             corev1::PodSpec pod) {
+  const auto devices = container.volume_devices();
+  if (devices.empty()) return;
+  const Path list = child(path, "volumeDevices");
+  check_unique(errors, list, devices, "name", &corev1::VolumeDevice::name);
+  check_unique(errors, list, devices, "devicePath", &corev1::VolumeDevice::device_path);
+  if (!uses_host_users(pod)) errors.forbidden(list, "when `hostUsers` is false");
+  for (const auto& [here, device] : elements(list, devices)) {
+    check_no_backsteps(errors, child(here, "devicePath"), device.device_path());
+    const corev1::Volume volume = find_by_name(pod.volumes(), device.name());
+    if (device.name().empty()) continue;
+    if (!volume.is_set())
+      errors.not_found(child(here, "name"), device.name());
+    else if (!volume.has_persistent_volume_claim() && !volume.has_ephemeral())
+      errors.invalid(child(here, "name"), device.name(),
                      "can only use volume source type of PersistentVolumeClaim or Ephemeral for "
                      "block mode");
   }
 }
 
-void validate_port_value(FieldErrors& errors, const Path& path, const Value& port) {
-  add_error(
-      errors, path, port,
-      port.is_string() ? port_name_errors(port.as_string()) : port_number_errors(port.as_int()));
+void validate_http_get(FieldErrors& errors, const Path& path, corev1::HTTPGetAction action) {
+  check_port_number_or_name(errors, child(path, "port"), action.port());
+  for (const auto& [here, header] : elements(path, "httpHeaders", action.http_headers()))
+    if (!header.name().empty())
+      check_text(errors, child(here, "name"), header.name(), http_header_errors);
 }
 
-// Exactly one of exec, httpGet, tcpSocket, grpc, sleep.
-void validate_handler(FieldErrors& errors, const Path& path, const Value& handler) {
+// `handler` is a Probe or a LifecycleHandler, which must have exactly one action.
+template <class Handler>
+void validate_handler(FieldErrors& errors, const Path& path, Handler handler) {
   std::size_t count = 0;
-  for (const char* name : {"exec", "httpGet", "tcpSocket", "grpc", "sleep"}) {
-    const Value& action = handler[name];
-    if (!action.is_object()) continue;
-    const Path here = child(path, name);
-    if (++count > 1) {
-      errors.forbidden(here, "may not specify more than 1 handler type");
-      continue;
-    }
-    std::string_view kind = name;
-    if (kind == "exec" && action["command"].empty()) errors.required(child(here, "command"));
-    if (kind == "httpGet" || kind == "tcpSocket")
-      validate_port_value(errors, child(here, "port"), action["port"]);
-    if (kind == "grpc")
-      add_error(errors, child(here, "port"), action["port"],
-                port_number_errors(action["port"].as_int()));
-    std::size_t index = 0;
-    for (const Value& header : action["httpHeaders"].items()) {
-      Path header_path = child(at(child(here, "httpHeaders"), index++), "name");
-      if (!header["name"].as_string().empty())
-        check_text(errors, header_path, header["name"], http_header_errors);
-    }
+  const auto is_first = [&](std::string_view field) {
+    if (++count > 1)
+      errors.forbidden(child(path, field), "may not specify more than 1 handler type");
+    return count == 1;
+  };
+  if (handler.has_exec() && is_first("exec") && handler.exec().command().empty())
+    errors.required(child(path, "exec.command"));
+  if (handler.has_http_get() && is_first("httpGet"))
+    validate_http_get(errors, child(path, "httpGet"), handler.http_get());
+  if (handler.has_tcp_socket() && is_first("tcpSocket"))
+    check_port_number_or_name(errors, child(path, "tcpSocket.port"), handler.tcp_socket().port());
+  if constexpr (std::same_as<Handler, corev1::Probe>) {
+    if (handler.has_grpc() && is_first("grpc"))
+      check_port_number(errors, child(path, "grpc.port"), handler.grpc().port());
+  } else {
+    if (handler.has_sleep()) is_first("sleep");
   }
   if (count == 0) errors.required(path, "must specify a handler type");
 }
 
-void validate_probe(FieldErrors& errors, const Path& path, const Value& container,
-                    std::string_view name) {
-  const Value& probe = container[name];
-  if (!probe.is_object()) return;
-  const Path here = child(path, name);
-  validate_handler(errors, here, probe);
-  const Value& grace = probe["terminationGracePeriodSeconds"];
-  const Path grace_path = child(here, "terminationGracePeriodSeconds");
-  if (name == "readinessProbe") {
-    if (!grace.is_null()) errors.invalid(grace_path, grace, "must not be set for readinessProbes");
-    return;
-  }
-  if (!grace.is_null() && grace.as_int() <= 0)
-    errors.invalid(grace_path, grace, "must be greater than 0");
-  if (probe["successThreshold"].as_int(1) != 1)
-    errors.invalid(child(here, "successThreshold"), probe["successThreshold"], "must be 1");
+void validate_readiness_probe(FieldErrors& errors, const Path& path, corev1::Probe probe) {
+  validate_handler(errors, path, probe);
+  if (probe.has_termination_grace_period_seconds())
+    invalid_field(errors, path, probe, "terminationGracePeriodSeconds",
+                  "must not be set for readinessProbes");
 }
 
-void validate_probes_and_hooks(FieldErrors& errors, const Path& path, const Value& c) {
-  for (const char* name : {"postStart", "preStop"})
-    if (c["lifecycle"][name].is_object())
-      validate_handler(errors, child(child(path, "lifecycle"), name), c["lifecycle"][name]);
-  for (const char* name : {"livenessProbe", "readinessProbe", "startupProbe"})
-    validate_probe(errors, path, c, name);
+// A liveness or startup probe.
+void validate_probe(FieldErrors& errors, const Path& path, corev1::Probe probe) {
+  validate_handler(errors, path, probe);
+  if (probe.has_termination_grace_period_seconds() && probe.termination_grace_period_seconds() <= 0)
+    invalid_field(errors, path, probe, "terminationGracePeriodSeconds", "must be greater than 0");
+  if (probe.success_threshold() != 0 && probe.success_threshold() != 1)
+    invalid_field(errors, path, probe, "successThreshold", "must be 1");
 }
 
-void validate_security(FieldErrors& errors, const Path& path, const Value& context) {
-  if (!context.is_object()) return;
-  const Value& escalation = context["allowPrivilegeEscalation"];
-  if (escalation.is_null() || escalation.as_bool()) return;
-  if (context["privileged"].as_bool())
-    errors.invalid(path, context,
+void validate_probes_and_hooks(FieldErrors& errors, const Path& path, corev1::Container container) {
+  const corev1::Lifecycle lifecycle = container.lifecycle();
+  if (lifecycle.has_post_start())
+    validate_handler(errors, child(path, "lifecycle.postStart"), lifecycle.post_start());
+  if (lifecycle.has_pre_stop())
+    validate_handler(errors, child(path, "lifecycle.preStop"), lifecycle.pre_stop());
+  if (container.has_liveness_probe())
+    validate_probe(errors, child(path, "livenessProbe"), container.liveness_probe());
+  if (container.has_readiness_probe())
+    validate_readiness_probe(errors, child(path, "readinessProbe"), container.readiness_probe());
+  if (container.has_startup_probe())
+    validate_probe(errors, child(path, "startupProbe"), container.startup_probe());
+}
+
+void validate_security(FieldErrors& errors, const Path& path, corev1::SecurityContext context) {
+  if (!context.has_allow_privilege_escalation() || context.allow_privilege_escalation()) return;
+  if (context.privileged())
+    errors.invalid(path, context.json(),
                    "cannot set `allowPrivilegeEscalation` to false and `privileged` to true");
-  for (const Value& capability : context["capabilities"]["add"].items())
-    if (capability.as_string() == "CAP_SYS_ADMIN")
-      errors.invalid(path, context,
+  for (const std::string& capability : context.capabilities().add())
+    if (capability == "CAP_SYS_ADMIN")
+      errors.invalid(path, context.json(),
                      "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` "
                      "CAP_SYS_ADMIN");
 }
 
 // Validates container fields that depend on pod-level fields.
-void validate_against_pod(FieldErrors& errors, const Path& path, const Value& c,
-                          const Value& spec) {
-  if (c["securityContext"]["procMount"].as_string() == "Unmasked" &&
-      spec["hostUsers"].as_bool(true))
+void validate_against_pod(FieldErrors& errors, const Path& path, corev1::Container container,
+                          corev1::PodSpec pod) {
+  if (container.security_context().proc_mount() == corev1::ProcMountType::kUnmasked &&
+      uses_host_users(pod))
     errors.invalid(child(path, "securityContext.procMount"), "Unmasked",
                    "`hostUsers` must be false to use `Unmasked`");
-  const std::int64_t grace = spec["terminationGracePeriodSeconds"].as_int();
-  for (const Member& hook : c["lifecycle"].members()) {
-    const std::int64_t seconds = hook.value["sleep"]["seconds"].as_int();
-    if (hook.value.has("sleep") && (seconds < 0 || seconds > grace))
-      errors.invalid(child(child(path, "lifecycle"), hook.name) + ".sleep", seconds,
+  const std::int64_t grace = pod.termination_grace_period_seconds();
+  const auto check_sleep = [&](std::string_view field, corev1::SleepAction sleep) {
+    if (sleep.is_set() && (sleep.seconds() < 0 || sleep.seconds() > grace))
+      errors.invalid(child(path, field), sleep.seconds(),
                      "must be non-negative and less than terminationGracePeriodSeconds (" +
                          std::to_string(grace) + ")");
-  }
-  for (std::size_t i = 0; i < c["env"].size(); ++i) {
-    const Value& name = c["env"][i]["valueFrom"]["fileKeyRef"]["volumeName"];
-    if (name.is_null()) continue;
+  };
+  check_sleep("lifecycle.postStart.sleep", container.lifecycle().post_start().sleep());
+  check_sleep("lifecycle.preStop.sleep", container.lifecycle().pre_stop().sleep());
+  const auto env = container.env();
+  for (std::size_t i = 0; i < env.size(); ++i) {
+    if (!env[i].value_from().has_file_key_ref()) continue;
+    const std::string& name = env[i].value_from().file_key_ref().volume_name();
     const Path here = at(child(path, "env"), i) + ".valueFrom.fileKeyRef.volumeName";
-    const Value* volume = named(spec["volumes"], name.as_string());
-    if (!volume) errors.not_found(here, name);
-    if (volume && !volume->has("emptyDir"))
+    const corev1::Volume volume = find_by_name(pod.volumes(), name);
+    if (!volume.is_set())
+      errors.not_found(here, name);
+    else if (!volume.has_empty_dir())
       errors.invalid(here, name, "referenced volume must be of type emptyDir");
   }
 }
@@ -220,7 +215,8 @@ void validate_resize_policy(FieldErrors& errors, const Path& path, corev1::Conta
                             corev1::PodSpec pod) {
   if (container.resize_policy().empty()) return;
   const Path here = child(path, "resizePolicy");
-  check_unique(errors, here, container.resize_policy().json(), "resourceName");
+  check_unique(errors, here, container.resize_policy(), "resourceName",
+               &corev1::ContainerResizePolicy::resource_name);
   for (const corev1::ContainerResizePolicy policy : container.resize_policy()) {
     check_one_of(errors, here, policy.resource_name(), {"cpu", "memory"});
     if (pod.restart_policy() == corev1::RestartPolicy::kNever &&
@@ -238,109 +234,103 @@ void validate_restart_rules(FieldErrors& errors, const Path& path, corev1::Conta
     errors.required(child(path, "restartPolicy"),
                     "must specify restartPolicy when restart rules are used");
   const Path here = child(path, "restartPolicyRules");
-  check_max_items(errors, here, rules.json(), kMaxRules);
+  check_max_items(errors, here, rules, kMaxRules);
   for (std::size_t i = 0; i < rules.size(); ++i)
-    check_max_items(errors, child(at(here, i), "exitCodes.values"),
-                    rules[i].exit_codes().values().json(), kMaxExitCodes);
+    check_max_items(errors, child(at(here, i), "exitCodes.values"), rules[i].exit_codes().values(),
+                    kMaxExitCodes);
 }
 
-void validate_common(FieldErrors& errors, const Path& path, const Value& c,
-                     const ContainerContext& context) {
-  if (c["image"].as_string().empty()) errors.required(child(path, "image"));
-  validate_ports(errors, child(path, "ports"), c["ports"]);
-  validate_env(errors, path, c);
-  validate_against_pod(errors, path, c, context.spec);
-  validate_mounts(errors, path, c, context);
-  validate_resources(errors, child(path, "resources"), c["resources"]);
-  validate_security(errors, child(path, "securityContext"), c["securityContext"]);
-  validate_resize_policy(errors, path, corev1::Container(c), corev1::PodSpec(context.spec));
-  validate_restart_rules(errors, path, corev1::Container(c));
+// `names` are those of the pod's containers that have been validated so far.
+void validate_common(FieldErrors& errors, const Path& path, corev1::Container container,
+                     const ContainerContext& context, std::set<std::string_view>& names) {
+  if (container.image().empty()) errors.required(child(path, "image"));
+  validate_ports(errors, path, container);
+  validate_env(errors, path, container);
+  validate_against_pod(errors, path, container, context.pod);
+  validate_mounts(errors, path, container, context);
+  validate_volume_devices(errors, path, container, context.pod);
+  validate_resources(errors, child(path, "resources"), container.resources());
+  validate_security(errors, child(path, "securityContext"), container.security_context());
+  validate_resize_policy(errors, path, container, context.pod);
+  validate_restart_rules(errors, path, container);
+  if (!container.name().empty() && !names.insert(container.name()).second)
+    errors.duplicate(child(path, "name"), container.name());
 }
 
 // Init containers are checked one by one, because they do not run at the same time.
-void validate_host_ports(FieldErrors& errors, const Path& path, const Value& containers,
-                         bool together) {
-  std::set<std::string> taken;
-  std::size_t i = 0;
-  for (const Value& c : containers.items()) {
-    if (!together) taken.clear();
-    Path ports = child(at(path, i++), "ports");
-    std::size_t j = 0;
-    for (const Value& p : c["ports"].items()) {
-      Path here = at(ports, j++);
-      if (p["hostPort"].as_int() == 0) continue;
-      std::string use = p["protocol"].as_string() + "/" + p["hostIP"].as_string() + "/" +
-                        std::to_string(p["hostPort"].as_int());
-      if (!taken.insert(use).second) errors.duplicate(child(here, "hostPort"), use);
+void validate_host_ports(FieldErrors& errors, Elements<corev1::Container> containers,
+                         bool concurrent) {
+  std::set<std::string> used;
+  for (const auto& [path, container] : containers) {
+    if (!concurrent) used.clear();
+    for (const auto& [here, port] : elements(path, "ports", container.ports())) {
+      if (port.host_port() == 0) continue;
+      const std::string binding =
+          port.protocol().str() + "/" + port.host_ip() + "/" + std::to_string(port.host_port());
+      if (!used.insert(binding).second) errors.duplicate(child(here, "hostPort"), binding);
     }
   }
 }
 
-void validate_init_containers(FieldErrors& errors, const Path& path, const Value& spec,
-                              std::set<std::string_view>& names) {
-  std::size_t index = 0;
-  for (const Value& c : spec["initContainers"].items()) {
-    Path here = at(path, index++);
-    validate_common(errors, here, c, {spec});
-    const std::string& name = c["name"].as_string();
-    if (!name.empty() && !names.insert(name).second)
-      errors.duplicate(child(here, "name"), c["name"]);
-    if (is_sidecar(c)) {
-      validate_probes_and_hooks(errors, here, c);
-      continue;
-    }
-    for (const corev1::ContainerResizePolicy policy : corev1::Container(c).resize_policy())
-      if (policy.restart_policy() == corev1::ResourceResizeRestartPolicy::kRestartContainer)
-        errors.invalid(child(here, "resizePolicy"), policy.restart_policy().str(),
-                       "may not be set for init containers without restartPolicy=Always");
-    for (const char* field : {"lifecycle", "livenessProbe", "readinessProbe", "startupProbe"})
-      if (c[field].is_object())
-        errors.forbidden(child(here, field),
-                         "may not be set for init containers without restartPolicy=Always");
-  }
+// The additional rules for an init container that is not a sidecar.
+void validate_init_container(FieldErrors& errors, const Path& path, corev1::Container container) {
+  constexpr const char* kSidecarsOnly =
+      "may not be set for init containers without restartPolicy=Always";
+  for (const corev1::ContainerResizePolicy policy : container.resize_policy())
+    if (policy.restart_policy() == corev1::ResourceResizeRestartPolicy::kRestartContainer)
+      errors.invalid(child(path, "resizePolicy"), policy.restart_policy().str(), kSidecarsOnly);
+  forbid_fields(errors, path, kSidecarsOnly,
+                {{"lifecycle", container.has_lifecycle()},
+                 {"livenessProbe", container.has_liveness_probe()},
+                 {"readinessProbe", container.has_readiness_probe()},
+                 {"startupProbe", container.has_startup_probe()}});
 }
 
-void validate_ephemeral_containers(FieldErrors& errors, const Path& path, const Value& spec,
-                                   std::set<std::string_view>& names) {
-  std::size_t index = 0;
-  for (const Value& c : spec["ephemeralContainers"].items()) {
-    Path here = at(path, index++);
-    validate_common(errors, here, c, {spec, true});
-    const std::string& name = c["name"].as_string();
-    if (!name.empty() && !names.insert(name).second)
-      errors.duplicate(child(here, "name"), c["name"]);
-    const std::string& target = c["targetContainerName"].as_string();
-    if (!target.empty() && !named(spec["containers"], target) &&
-        !named(spec["initContainers"], target))
-      errors.not_found(child(here, "targetContainerName"), c["targetContainerName"]);
-    for (const char* field :
-         {"ports", "livenessProbe", "readinessProbe", "startupProbe", "lifecycle", "resources",
-          "resizePolicy", "restartPolicy", "restartPolicyRules"})
-      if (c[field].is_string() || !c[field].empty())
-        errors.forbidden(child(here, field), "cannot be set for an Ephemeral Container");
-  }
+// The additional rules for an ephemeral container.
+void validate_ephemeral_container(FieldErrors& errors, const Path& path,
+                                  corev1::EphemeralContainer container, corev1::PodSpec pod) {
+  const std::string& target = container.target_container_name();
+  if (!target.empty() && !find_by_name(pod.containers(), target).is_set() &&
+      !find_by_name(pod.init_containers(), target).is_set())
+    errors.not_found(child(path, "targetContainerName"), target);
+  const auto has_fields = [](View part) { return !part.json().empty(); };
+  forbid_fields(errors, path, "cannot be set for an Ephemeral Container",
+                {{"ports", !container.ports().empty()},
+                 {"livenessProbe", has_fields(container.liveness_probe())},
+                 {"readinessProbe", has_fields(container.readiness_probe())},
+                 {"startupProbe", has_fields(container.startup_probe())},
+                 {"lifecycle", has_fields(container.lifecycle())},
+                 {"resources", has_fields(container.resources())},
+                 {"resizePolicy", !container.resize_policy().empty()},
+                 {"restartPolicy", container.has_restart_policy()},
+                 {"restartPolicyRules", !container.restart_policy_rules().empty()}});
 }
 
 }  // namespace
 
-void validate_containers(FieldErrors& errors, const Path& path, const Value& spec,
-                         const PodContext&) {
-  const Path containers = child(path, "containers");
-  if (spec["containers"].empty()) errors.required(containers);
+void validate_containers(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
+  if (spec.containers().empty()) errors.required(child(path, "containers"));
+  const auto containers = elements(path, "containers", spec.containers());
+  const auto init_containers = elements(path, "initContainers", spec.init_containers());
   std::set<std::string_view> names;
-  std::size_t index = 0;
-  for (const Value& c : spec["containers"].items()) {
-    Path here = at(containers, index++);
-    validate_common(errors, here, c, {spec});
-    const std::string& name = c["name"].as_string();
-    if (!name.empty() && !names.insert(name).second)
-      errors.duplicate(child(here, "name"), c["name"]);
-    validate_probes_and_hooks(errors, here, c);
+  for (const auto& [here, container] : containers) {
+    validate_common(errors, here, container, {spec}, names);
+    validate_probes_and_hooks(errors, here, container);
   }
-  validate_host_ports(errors, containers, spec["containers"], true);
-  validate_host_ports(errors, child(path, "initContainers"), spec["initContainers"], false);
-  validate_init_containers(errors, child(path, "initContainers"), spec, names);
-  validate_ephemeral_containers(errors, child(path, "ephemeralContainers"), spec, names);
+  validate_host_ports(errors, containers, true);
+  validate_host_ports(errors, init_containers, false);
+  for (const auto& [here, container] : init_containers) {
+    validate_common(errors, here, container, {spec}, names);
+    if (is_sidecar(container))
+      validate_probes_and_hooks(errors, here, container);
+    else
+      validate_init_container(errors, here, container);
+  }
+  for (const auto& [here, container] :
+       elements(path, "ephemeralContainers", spec.ephemeral_containers())) {
+    validate_common(errors, here, corev1::Container(container.json()), {spec, true}, names);
+    validate_ephemeral_container(errors, here, container, spec);
+  }
 }
 
 }  // namespace skiff::api

@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "skiff/api/device_selector.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::api::devices {
 namespace {
@@ -19,22 +20,22 @@ constexpr const char* kRequestRef =
     "must be the name of a request in the claim or the name of a request and a subrequest "
     "separated by '/'";
 
-void check_selectors(FieldErrors& errors, const Path& path, const Value& selectors) {
+void check_selectors(FieldErrors& errors, const Path& path,
+                     ListView<resourcev1::DeviceSelector> selectors) {
   if (!check_max_items(errors, path, selectors, kMaxRequests)) return;
-  std::size_t index = 0;
-  for (const Value& selector : selectors.items()) {
-    const Path here = child(at(path, index++), "cel");
-    if (!selector["cel"].is_object()) {
+  for (const auto& [selector_path, selector] : elements(path, selectors)) {
+    const Path here = child(selector_path, "cel");
+    if (!selector.has_cel()) {
       errors.required(here);
       continue;
     }
-    const Value& expression = selector["cel"]["expression"];
-    if (expression.as_string().empty()) continue;  // reported by schema validation
-    if (expression.as_string().size() > kMaxExpressionLength) {
+    const std::string& expression = selector.cel().expression();
+    if (expression.empty()) continue;  // reported by schema validation
+    if (expression.size() > kMaxExpressionLength) {
       errors.too_long(child(here, "expression"), kMaxExpressionLength);
       continue;
     }
-    const auto checked = DeviceSelector::check(expression.as_string());
+    const auto checked = DeviceSelector::check(expression);
     if (checked) continue;
     if (checked.error().code == Code::forbidden) {
       errors.forbidden(child(here, "expression"), checked.error().message);
@@ -44,100 +45,93 @@ void check_selectors(FieldErrors& errors, const Path& path, const Value& selecto
   }
 }
 
-void check_toleration(FieldErrors& errors, const Path& path, const Value& toleration) {
-  const Value& key = toleration["key"];
-  if (!key.as_string().empty()) {
-    add_error(errors, child(path, "key"), key, label_key_errors(key.as_string()));
-  }
-  const Value& value = toleration["value"];
-  if (toleration["operator"].as_string() == "Exists") {
-    if (!value.as_string().empty()) {
-      errors.invalid(child(path, "value"), value, "must be empty for operator `Exists`");
-    }
-  } else {
-    add_error(errors, child(path, "value"), value, label_value_errors(value.as_string()));
+void check_toleration(FieldErrors& errors, const Path& path,
+                      resourcev1::DeviceToleration toleration) {
+  if (!toleration.key().empty())
+    check_text(errors, child(path, "key"), toleration.key(), label_key_errors);
+  if (toleration.operator_() != resourcev1::DeviceTolerationOperator::kExists) {
+    check_text(errors, child(path, "value"), toleration.value(), label_value_errors);
+  } else if (!toleration.value().empty()) {
+    errors.invalid(child(path, "value"), toleration.value(), "must be empty for operator `Exists`");
   }
 }
 
 // Validates the fields shared by `exactly` and the `firstAvailable` entries.
-void check_request_spec(FieldErrors& errors, const Path& path, const Value& request) {
-  const Value& device_class = request["deviceClassName"];
-  if (!device_class.as_string().empty()) {
-    check_text(errors, child(path, "deviceClassName"), device_class, dns1123_subdomain_errors);
+template <class Request>
+void check_request_spec(FieldErrors& errors, const Path& path, Request request) {
+  using Mode = resourcev1::DeviceAllocationMode;
+  if (!request.device_class_name().empty()) {
+    check_text(errors, child(path, "deviceClassName"), request.device_class_name(),
+               dns1123_subdomain_errors);
   }
-  check_selectors(errors, child(path, "selectors"), request["selectors"]);
-  const Value& count = request["count"];
-  const std::string& mode = request["allocationMode"].as_string();
-  if (mode == "All" && count.as_int() != 0) {
-    errors.invalid(child(path, "count"), count,
+  check_selectors(errors, child(path, "selectors"), request.selectors());
+  if (request.allocation_mode() == Mode::kAll && request.count() != 0) {
+    errors.invalid(child(path, "count"), request.count(),
                    "must not be specified when allocationMode is 'All'");
   }
-  if (mode == "ExactCount" && count.as_int() <= 0) {
-    errors.invalid(child(path, "count"), Value(count.as_int()), std::string(kPositive));
+  if (request.allocation_mode() == Mode::kExactCount && request.count() <= 0) {
+    errors.invalid(child(path, "count"), request.count(), std::string(kPositive));
   }
-  const Path tolerations = child(path, "tolerations");
-  if (!check_max_items(errors, tolerations, request["tolerations"], kMaxTolerations)) return;
-  std::size_t index = 0;
-  for (const Value& t : request["tolerations"].items()) {
-    check_toleration(errors, at(tolerations, index++), t);
-  }
+  const Path list = child(path, "tolerations");
+  if (!check_max_items(errors, list, request.tolerations(), kMaxTolerations)) return;
+  for (const auto& [here, toleration] : elements(list, request.tolerations()))
+    check_toleration(errors, here, toleration);
 }
 
-void check_request(FieldErrors& errors, const Path& path, const Value& request) {
-  if (!name_of(request).empty()) {
-    check_text(errors, child(path, "name"), request["name"], dns1123_label_errors);
+void check_request(FieldErrors& errors, const Path& path, resourcev1::DeviceRequest request) {
+  if (!request.name().empty())
+    check_text(errors, child(path, "name"), request.name(), dns1123_label_errors);
+  const auto subrequests = request.first_available();
+  constexpr const char* kExactlyOne = "exactly one of `exactly` or `firstAvailable` is required";
+  if (!request.has_exactly() && subrequests.empty()) return errors.required(path, kExactlyOne);
+  if (request.has_exactly() && !subrequests.empty()) {
+    return errors.invalid(path, Value(),
+                          std::string(kExactlyOne) + ", but multiple fields are set");
   }
-  const bool exact = request["exactly"].is_object();
-  const Value& alternatives = request["firstAvailable"];
-  constexpr const char* kOne = "exactly one of `exactly` or `firstAvailable` is required";
-  if (!exact && alternatives.empty()) return errors.required(path, kOne);
-  if (exact && !alternatives.empty()) {
-    return errors.invalid(path, Value(), std::string(kOne) + ", but multiple fields are set");
-  }
-  if (exact) return check_request_spec(errors, child(path, "exactly"), request["exactly"]);
-  validate_unique(errors, child(path, "firstAvailable"), alternatives, kMaxSubrequests, name_of,
-                  [&](const Path& here, const Value& alternative) {
-                    if (!name_of(alternative).empty()) {
-                      check_text(errors, child(here, "name"), alternative["name"],
-                                 dns1123_label_errors);
-                    }
-                    check_request_spec(errors, here, alternative);
-                  });
+  if (request.has_exactly())
+    return check_request_spec(errors, child(path, "exactly"), request.exactly());
+  const auto check_subrequest = [&](const Path& here, resourcev1::DeviceSubRequest subrequest) {
+    if (!subrequest.name().empty())
+      check_text(errors, child(here, "name"), subrequest.name(), dns1123_label_errors);
+    check_request_spec(errors, here, subrequest);
+  };
+  validate_unique(errors, child(path, "firstAvailable"), subrequests, kMaxSubrequests,
+                  &resourcev1::DeviceSubRequest::name, check_subrequest);
 }
 
-// "gpu" and, of alternatives, "gpu/large".
-std::set<std::string> request_names(const Value& devices) {
+// "gpu" and, for subrequests, "gpu/large".
+std::set<std::string> request_names(resourcev1::DeviceClaim devices) {
   std::set<std::string> out;
-  for (const Value& request : devices["requests"].items()) {
-    out.insert(name_of(request));
-    for (const Value& alternative : request["firstAvailable"].items()) {
-      out.insert(name_of(request) + "/" + name_of(alternative));
-    }
+  for (const resourcev1::DeviceRequest request : devices.requests()) {
+    out.insert(request.name());
+    for (const auto subrequest : request.first_available())
+      out.insert(request.name() + "/" + subrequest.name());
   }
   return out;
 }
 
-void check_request_refs(FieldErrors& errors, const Path& path, const Value& refs,
+void check_request_refs(FieldErrors& errors, const Path& path, ListView<std::string> refs,
                         const std::set<std::string>& known) {
-  validate_unique(errors, path, refs, kMaxRequests, itself,
-                  [&](const Path& here, const Value& ref) {
-                    if (!known.contains(ref.as_string())) errors.invalid(here, ref, kRequestRef);
+  validate_unique(errors, path, refs, kMaxRequests, std::identity(),
+                  [&](const Path& here, const std::string& ref) {
+                    if (!known.contains(ref)) errors.invalid(here, ref, kRequestRef);
                   });
 }
 
-void check_constraint(FieldErrors& errors, const Path& path, const Value& constraint,
-                      const std::set<std::string>& known) {
-  check_request_refs(errors, child(path, "requests"), constraint["requests"], known);
-  const bool same = constraint["matchAttribute"].is_string();
-  if (!same && !constraint["distinctAttribute"].is_string()) {
+void check_constraint(FieldErrors& errors, const Path& path,
+                      resourcev1::DeviceConstraint constraint, const std::set<std::string>& known) {
+  check_request_refs(errors, child(path, "requests"), constraint.requests(), known);
+  const bool is_match = constraint.has_match_attribute();
+  if (!is_match && !constraint.has_distinct_attribute()) {
     return errors.required(
         path, "exactly one of \"matchAttribute\" or \"distinctAttribute\" is required");
   }
-  const char* field = same ? "matchAttribute" : "distinctAttribute";
-  const Value& name = constraint[field];
-  check_qualified_name(errors, child(path, field), name.as_string());
-  if (name.as_string().find('/') == std::string::npos) {
-    errors.invalid(child(path, field), name,
+  const Path here = child(path, is_match ? "matchAttribute" : "distinctAttribute");
+  const std::string& name =
+      is_match ? constraint.match_attribute() : constraint.distinct_attribute();
+  check_qualified_name(errors, here, name);
+  if (name.find('/') == std::string::npos) {
+    errors.invalid(here, name,
                    "a fully qualified name must be a domain and a name separated by a slash");
   }
 }
@@ -151,150 +145,137 @@ void check_json_object(FieldErrors& errors, const Path& path, const Value& docum
   }
 }
 
-void check_opaque(FieldErrors& errors, const Path& path, const Value& setting) {
+// `path` is that of the configuration that has `opaque`.
+void check_opaque(FieldErrors& errors, const Path& path,
+                  resourcev1::OpaqueDeviceConfiguration opaque) {
   const Path here = child(path, "opaque");
-  if (!setting["opaque"].is_object()) return errors.required(here);
-  check_driver(errors, child(here, "driver"), setting["opaque"]["driver"]);
-  check_json_object(errors, child(here, "parameters"), setting["opaque"]["parameters"]);
+  if (!opaque.is_set()) return errors.required(here);
+  check_driver(errors, child(here, "driver"), opaque.driver());
+  check_json_object(errors, child(here, "parameters"), opaque.parameters());
 }
 
-void check_claim_spec(FieldErrors& errors, const Path& path, const Value& spec) {
-  const Value& devices = spec["devices"];
-  const Path here = child(path, "devices");
+// The `config` list of a claim or of an allocation.
+template <class Config>
+void check_configs(FieldErrors& errors, const Path& path, ListView<Config> configs,
+                   std::size_t limit, const std::set<std::string>& known) {
+  if (!check_max_items(errors, path, configs, limit)) return;
+  for (const auto& [here, config] : elements(path, configs)) {
+    check_request_refs(errors, child(here, "requests"), config.requests(), known);
+    check_opaque(errors, here, config.opaque());
+  }
+}
+
+void check_claim_spec(FieldErrors& errors, const Path& path, resourcev1::ResourceClaimSpec spec) {
+  const resourcev1::DeviceClaim devices = spec.devices();
   const std::set<std::string> known = request_names(devices);
-  validate_unique(errors, child(here, "requests"), devices["requests"], kMaxRequests, name_of,
-                  [&](const Path& p, const Value& request) { check_request(errors, p, request); });
-  const Path constraints = child(here, "constraints");
-  std::size_t index = 0;
-  if (check_max_items(errors, constraints, devices["constraints"], kMaxRequests)) {
-    for (const Value& c : devices["constraints"].items()) {
-      check_constraint(errors, at(constraints, index++), c, known);
-    }
+  validate_unique(errors, child(path, "devices.requests"), devices.requests(), kMaxRequests,
+                  &resourcev1::DeviceRequest::name,
+                  [&](const Path& here, auto request) { check_request(errors, here, request); });
+  const Path constraints = child(path, "devices.constraints");
+  if (check_max_items(errors, constraints, devices.constraints(), kMaxRequests)) {
+    for (const auto& [here, constraint] : elements(constraints, devices.constraints()))
+      check_constraint(errors, here, constraint, known);
   }
-  const Path settings = child(here, "config");
-  if (!check_max_items(errors, settings, devices["config"], kMaxRequests)) return;
-  index = 0;
-  for (const Value& setting : devices["config"].items()) {
-    const Path p = at(settings, index++);
-    check_request_refs(errors, child(p, "requests"), setting["requests"], known);
-    check_opaque(errors, p, setting);
-  }
+  check_configs(errors, child(path, "devices.config"), devices.config(), kMaxRequests, known);
 }
 
 void check_resource_claim(const Subject& s) {
   // The spec is immutable, so validating it on update could only report unfixable errors.
-  if (!s.old) check_claim_spec(s.errors, "spec", s.doc["spec"]);
+  if (!s.old) check_claim_spec(s.errors, "spec", resourcev1::ResourceClaim(s.doc).spec());
 }
 
 void check_resource_claim_template(const Subject& s) {
   if (s.old) return;
-  validate_claim_template_metadata(s.errors, "spec.metadata", s.doc["spec"]["metadata"]);
-  check_claim_spec(s.errors, "spec.spec", s.doc["spec"]["spec"]);
+  const auto spec = resourcev1::ResourceClaimTemplate(s.doc).spec();
+  validate_claim_template_metadata(s.errors, "spec.metadata", spec.metadata());
+  check_claim_spec(s.errors, "spec.spec", spec.spec());
 }
 
-std::string device_key(const Value& device) {
-  return device["driver"].as_string() + "/" + device["pool"].as_string() + "/" +
-         device["device"].as_string() + "/" + device["shareID"].as_string();
+// `device` is a DeviceRequestAllocationResult or an AllocatedDeviceStatus.
+template <class Device>
+std::string device_key(Device device) {
+  return device.driver() + "/" + device.pool() + "/" + device.device() + "/" + device.share_id();
 }
 
-void check_allocation(const Subject& s) {
-  const Path path = "status.allocation";
-  const Value& allocation = s.doc["status"]["allocation"];
-  const std::set<std::string> known = request_names(s.doc["spec"]["devices"]);
-  const Value& devices = allocation["devices"];
-  const Path results = child(path, "devices.results");
-  if (!check_max_items(s.errors, results, devices["results"], kMaxRequests)) return;
-  std::size_t index = 0;
-  for (const Value& result : devices["results"].items()) {
-    const Path here = at(results, index++);
-    if (!known.contains(result["request"].as_string())) {
-      s.errors.invalid(child(here, "request"), result["request"], kRequestRef);
-    }
-    check_driver(s.errors, child(here, "driver"), result["driver"]);
-    check_pool_name(s.errors, child(here, "pool"), result["pool"]);
-    check_required_text(s.errors, child(here, "device"), result["device"], dns1123_label_errors);
-    check_binding_conditions(s.errors, here, result);
+void check_allocation(FieldErrors& errors, resourcev1::ResourceClaim claim) {
+  const resourcev1::AllocationResult allocation = claim.status().allocation();
+  const std::set<std::string> known = request_names(claim.spec().devices());
+  const resourcev1::DeviceAllocationResult devices = allocation.devices();
+  const Path results = "status.allocation.devices.results";
+  if (!check_max_items(errors, results, devices.results(), kMaxRequests)) return;
+  for (const auto& [here, result] : elements(results, devices.results())) {
+    if (!known.contains(result.request()))
+      errors.invalid(child(here, "request"), result.request(), kRequestRef);
+    check_driver(errors, child(here, "driver"), result.driver());
+    check_pool_name(errors, child(here, "pool"), result.pool());
+    check_required_text(errors, child(here, "device"), result.device(), dns1123_label_errors);
+    check_binding_conditions(errors, here, result.binding_conditions(),
+                             result.binding_failure_conditions());
   }
-  const Path settings = child(path, "devices.config");
-  if (check_max_items(s.errors, settings, devices["config"], 2 * kMaxRequests)) {
-    index = 0;
-    for (const Value& setting : devices["config"].items()) {
-      const Path here = at(settings, index++);
-      check_request_refs(s.errors, child(here, "requests"), setting["requests"], known);
-      check_opaque(s.errors, here, setting);
-    }
-  }
-  if (allocation["nodeSelector"].is_object()) {
-    validate_node_selector(s.errors, child(path, "nodeSelector"), allocation["nodeSelector"]);
+  check_configs(errors, "status.allocation.devices.config", devices.config(), 2 * kMaxRequests,
+                known);
+  if (allocation.has_node_selector()) {
+    validate_node_selector(errors, "status.allocation.nodeSelector", allocation.node_selector());
   }
 }
 
-void check_reserved_for(const Subject& s) {
+void check_reserved_for(FieldErrors& errors, resourcev1::ResourceClaim claim,
+                        resourcev1::ResourceClaim old) {
+  using Consumer = resourcev1::ResourceClaimConsumerReference;
   const Path path = "status.reservedFor";
-  const Value& users = s.doc["status"]["reservedFor"];
-  validate_unique(
-      s.errors, path, users, kMaxReservedFor,
-      [](const Value& user) { return user["uid"].as_string(); }, [](const Path&, const Value&) {});
-  if (users.empty()) return;
-  if (!s.doc["status"]["allocation"].is_object()) {
-    return s.errors.forbidden(path, "may not be specified when `allocated` is not set");
+  const auto consumers = claim.status().reserved_for();
+  validate_unique(errors, path, consumers, kMaxReservedFor, &Consumer::uid,
+                  [](const Path&, Consumer) {});
+  if (consumers.empty()) return;
+  if (!claim.status().has_allocation()) {
+    return errors.forbidden(path, "may not be specified when `allocated` is not set");
   }
-  if (s.doc["metadata"]["deletionTimestamp"].is_null()) return;
-  const auto before = s.before()["status"]["reservedFor"].items();
-  const bool more = std::ranges::any_of(users.items(), [&](const Value& user) {
-    return std::ranges::find(before, user) == before.end();
-  });
-  if (more) {
-    s.errors.forbidden(path,
-                       "new entries may not be added while `deallocationRequested` or "
-                       "`deletionTimestamp` are set");
+  if (!claim.deleting()) return;
+  const auto before = old.status().reserved_for();
+  if (std::ranges::any_of(consumers, [&](Consumer c) { return !before.contains(c); })) {
+    errors.forbidden(path,
+                     "new entries may not be added while `deallocationRequested` or "
+                     "`deletionTimestamp` are set");
   }
 }
 
 void check_claim_status(const Subject& s) {
-  check_reserved_for(s);
-  const Value& status = s.doc["status"];
+  const resourcev1::ResourceClaim claim(s.doc), old(s.before());
+  check_reserved_for(s.errors, claim, old);
+  const resourcev1::AllocationResult allocation = claim.status().allocation();
   std::set<std::string> allocated;
-  for (const Value& result : status["allocation"]["devices"]["results"].items()) {
-    allocated.insert(device_key(result));
-  }
-  validate_unique(s.errors, "status.devices", status["devices"], SIZE_MAX, device_key,
-                  [&](const Path& here, const Value& device) {
-                    if (!allocated.contains(device_key(device))) {
-                      s.errors.invalid(here, Value(device_key(device)),
-                                       "must be an allocated device in the claim");
-                    }
-                    if (!device["data"].is_null()) {
-                      check_json_object(s.errors, child(here, "data"), device["data"]);
-                    }
-                  });
-  const Value& before = s.before()["status"]["allocation"];
-  if (before.is_object() && status["allocation"].is_object()) {
-    check_immutable(s.errors, "status.allocation", status["allocation"], before);
-  } else if (status["allocation"].is_object()) {
-    check_allocation(s);
+  for (const auto result : allocation.devices().results()) allocated.insert(device_key(result));
+  const auto check_device_status = [&](const Path& here, resourcev1::AllocatedDeviceStatus device) {
+    if (!allocated.contains(device_key(device))) {
+      s.errors.invalid(here, device_key(device), "must be an allocated device in the claim");
+    }
+    if (device.has_data()) check_json_object(s.errors, child(here, "data"), device.data());
+  };
+  validate_unique(s.errors, "status.devices", claim.status().devices(), SIZE_MAX,
+                  device_key<resourcev1::AllocatedDeviceStatus>, check_device_status);
+  if (!allocation.is_set()) return;
+  if (old.status().has_allocation()) {
+    check_immutable(s.errors, "status.allocation", allocation.json(),
+                    old.status().allocation().json());
+  } else {
+    check_allocation(s.errors, claim);
   }
 }
 
 void check_device_class(const Subject& s) {
-  const Value& spec = s.doc["spec"];
+  const resourcev1::DeviceClassSpec spec = resourcev1::DeviceClass(s.doc).spec();
   // Unchanged selectors are not validated again.
-  if (!s.old || s.before()["spec"]["selectors"] != spec["selectors"]) {
-    check_selectors(s.errors, "spec.selectors", spec["selectors"]);
+  if (!s.old || resourcev1::DeviceClass(*s.old).spec().selectors() != spec.selectors()) {
+    check_selectors(s.errors, "spec.selectors", spec.selectors());
   }
-  std::size_t index = 0;
-  if (check_max_items(s.errors, "spec.config", spec["config"], kMaxRequests)) {
-    for (const Value& setting : spec["config"].items()) {
-      check_opaque(s.errors, at("spec.config", index++), setting);
-    }
+  if (check_max_items(s.errors, "spec.config", spec.config(), kMaxRequests)) {
+    for (const auto& [here, config] : elements("spec.config", spec.config()))
+      check_opaque(s.errors, here, config.opaque());
   }
-  const Value& name = spec["extendedResourceName"];
-  if (!name.is_string()) return;
-  const std::string_view text = name.as_string();
-  const bool extended = text.find('/') != std::string_view::npos &&
-                        text.find("kubernetes.io/") == std::string_view::npos &&
-                        !text.starts_with("requests.") &&
-                        label_key_errors("requests." + std::string(text)).empty();
+  if (!spec.has_extended_resource_name()) return;
+  const std::string& name = spec.extended_resource_name();
+  const bool extended = !is_native_resource(name) && !name.starts_with("requests.") &&
+                        label_key_errors("requests." + name).empty();
   if (!extended) {
     s.errors.invalid("spec.extendedResourceName", name, "must be a valid extended resource name");
   }
@@ -308,25 +289,22 @@ constexpr KindRule kDevicesRules[] = {
 };
 
 // A container may be given a claim as a whole, or single requests of it, each once.
-void check_container_claims(FieldErrors& errors, const Path& path, const Value& claims,
+void check_container_claims(FieldErrors& errors, Elements<corev1::ResourceClaim> claims,
                             const std::set<std::string>& known) {
   std::set<std::string> seen;
-  std::size_t index = 0;
-  for (const Value& claim : claims.items()) {
-    const Path here = at(path, index++);
-    const std::string name = name_of(claim);
+  for (const auto& [here, claim] : claims) {
+    const std::string& name = claim.name();
     if (name.empty()) continue;  // reported by schema validation
-    const std::string& request = claim["request"].as_string();
-    if (!request.empty()) {
-      check_text(errors, child(here, "request"), claim["request"], dns1123_label_errors);
-    }
-    const std::string whole = request.empty() ? name : name + "/" + request;
-    const auto part = seen.lower_bound(name + "/");
-    const bool in_parts = request.empty() && part != seen.end() && part->starts_with(name + "/");
+    const std::string& request = claim.request();
+    if (!request.empty()) check_text(errors, child(here, "request"), request, dns1123_label_errors);
+    const std::string reference = request.empty() ? name : name + "/" + request;
+    const auto next = seen.lower_bound(name + "/");
+    const bool overlaps_request =
+        request.empty() && next != seen.end() && next->starts_with(name + "/");
     if (seen.contains(name)) {
       errors.duplicate(here, name);
-    } else if (in_parts || !seen.insert(whole).second) {
-      errors.duplicate(here, whole);
+    } else if (overlaps_request || !seen.insert(reference).second) {
+      errors.duplicate(here, reference);
     }
     if (!known.contains(name)) errors.not_found(here, name);
   }
@@ -334,62 +312,57 @@ void check_container_claims(FieldErrors& errors, const Path& path, const Value& 
 
 }  // namespace
 
-void validate_pod_claims(FieldErrors& errors, const Path& path, const Value& spec) {
+void validate_pod_claims(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
   std::set<std::string> names;
-  std::size_t index = 0;
-  for (const Value& claim : spec["resourceClaims"].items()) {
-    const Path here = at(child(path, "resourceClaims"), index++);
-    const std::string name = name_of(claim);
-    if (!name.empty()) {
-      check_text(errors, child(here, "name"), claim["name"], dns1123_label_errors);
-      if (!names.insert(name).second) errors.duplicate(child(here, "name"), name);
+  for (const auto& [here, claim] : elements(path, "resourceClaims", spec.resource_claims())) {
+    if (!claim.name().empty()) {
+      check_text(errors, child(here, "name"), claim.name(), dns1123_label_errors);
+      if (!names.insert(claim.name()).second) errors.duplicate(child(here, "name"), claim.name());
     }
-    const bool created = claim["resourceClaimName"].is_string();
-    const bool from_template = claim["resourceClaimTemplateName"].is_string();
-    if (created && from_template) {
-      errors.invalid(here, claim,
+    const bool has_claim = claim.has_resource_claim_name();
+    const bool has_template = claim.has_resource_claim_template_name();
+    if (has_claim && has_template) {
+      errors.invalid(here, claim.json(),
                      "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be "
                      "specified");
     }
-    if (!created && !from_template) {
-      errors.invalid(here, claim,
+    if (!has_claim && !has_template) {
+      errors.invalid(here, claim.json(),
                      "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`");
     }
-    for (const char* field : {"resourceClaimName", "resourceClaimTemplateName"}) {
-      if (claim[field].is_string()) {
-        check_text(errors, child(here, field), claim[field], dns1123_subdomain_errors);
-      }
+    if (has_claim) {
+      check_text(errors, child(here, "resourceClaimName"), claim.resource_claim_name(),
+                 dns1123_subdomain_errors);
+    }
+    if (has_template) {
+      check_text(errors, child(here, "resourceClaimTemplateName"),
+                 claim.resource_claim_template_name(), dns1123_subdomain_errors);
     }
   }
-  for (const char* list : {"initContainers", "containers"}) {
-    index = 0;
-    for (const Value& container : spec[list].items()) {
-      const Path here = at(child(path, list), index++);
-      check_container_claims(errors, child(here, "resources.claims"),
-                             container["resources"]["claims"], names);
+  for (const auto& containers : {elements(path, "initContainers", spec.init_containers()),
+                                 elements(path, "containers", spec.containers())}) {
+    for (const auto& [here, container] : containers) {
+      check_container_claims(
+          errors, elements(here, "resources.claims", container.resources().claims()), names);
     }
   }
 }
 
-void check_driver(FieldErrors& errors, const Path& path, const Value& name) {
-  std::string lower = name.as_string();
-  if (lower.empty()) return errors.required(path);
-  if (lower.size() > kMaxDriverLength) errors.too_long(path, kMaxDriverLength);
-  std::ranges::transform(lower, lower.begin(), [](char c) {
-    return c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
-  });
-  add_error(errors, path, name, dns1123_subdomain_errors(lower));
+void check_driver(FieldErrors& errors, const Path& path, std::string_view name) {
+  if (name.empty()) return errors.required(path);
+  check_max_bytes(errors, path, name, kMaxDriverLength);
+  add_errors(errors, path, name, dns1123_subdomain_errors(lower(name)));
 }
 
-void check_pool_name(FieldErrors& errors, const Path& path, const Value& name) {
+void check_pool_name(FieldErrors& errors, const Path& path, std::string_view name) {
   constexpr std::size_t kMaxLength = 253;
-  std::string_view rest = name.as_string();
+  std::string_view rest = name;
   if (rest.empty()) return errors.required(path);
   if (rest.size() > kMaxLength) errors.too_long(path, kMaxLength);
   for (;;) {
     const auto slash = rest.find('/');
     const std::string_view part = rest.substr(0, slash);
-    add_error(errors, path, Value(part), dns1123_subdomain_errors(part));
+    check_text(errors, path, part, dns1123_subdomain_errors);
     if (slash == std::string_view::npos) return;
     rest.remove_prefix(slash + 1);
   }
@@ -399,7 +372,7 @@ void check_qualified_name(FieldErrors& errors, const Path& path, std::string_vie
   constexpr std::size_t kMaxLength = 32;
   const auto slash = name.find('/');
   if (slash != std::string_view::npos) {
-    const Value domain(name.substr(0, slash));
+    const std::string_view domain = name.substr(0, slash);
     if (slash == 0) {
       errors.invalid(path, Value(""), "the domain must not be empty");
     } else {
@@ -422,31 +395,30 @@ void check_qualified_name(FieldErrors& errors, const Path& path, std::string_vie
                  "'MyName', regex used for validation is '[A-Za-z_][A-Za-z0-9_]*')");
 }
 
-void check_binding_conditions(FieldErrors& errors, const Path& path, const Value& device) {
-  const Value& wanted = device["bindingConditions"];
-  const Value& failures = device["bindingFailureConditions"];
-  const Path at_wanted = child(path, "bindingConditions");
-  const Path at_failures = child(path, "bindingFailureConditions");
-  const auto check_type = [&](const Path& here, const Value& type) {
-    add_error(errors, here, type, label_key_errors(type.as_string()));
+void check_binding_conditions(FieldErrors& errors, const Path& path,
+                              ListView<std::string> conditions,
+                              ListView<std::string> failure_conditions) {
+  const Path conditions_path = child(path, "bindingConditions");
+  const Path failures_path = child(path, "bindingFailureConditions");
+  const auto check_type = [&](const Path& here, const std::string& type) {
+    check_text(errors, here, type, label_key_errors);
   };
-  validate_unique(errors, at_wanted, wanted, kMaxConditions, itself, check_type);
-  validate_unique(errors, at_failures, failures, kMaxConditions, itself,
-                  [&](const Path& here, const Value& type) {
-                    check_type(here, type);
-                    const auto all = wanted.items();
-                    if (std::ranges::find(all, type) != all.end()) {
-                      errors.invalid(
-                          here, type,
-                          "bindingFailureConditions must not overlap with bindingConditions");
-                    }
-                  });
-  if (wanted.empty() && !failures.empty()) {
-    errors.invalid(at_wanted, wanted,
+  const auto check_failure_type = [&](const Path& here, const std::string& type) {
+    check_type(here, type);
+    if (conditions.contains(type)) {
+      errors.invalid(here, type,
+                     "bindingFailureConditions must not overlap with bindingConditions");
+    }
+  };
+  validate_unique(errors, conditions_path, conditions, kMaxConditions, std::identity(), check_type);
+  validate_unique(errors, failures_path, failure_conditions, kMaxConditions, std::identity(),
+                  check_failure_type);
+  if (conditions.empty() && !failure_conditions.empty()) {
+    errors.invalid(conditions_path, conditions.json(),
                    "bindingConditions are required to use bindingFailureConditions");
   }
-  if (failures.empty() && !wanted.empty()) {
-    errors.invalid(at_failures, failures,
+  if (failure_conditions.empty() && !conditions.empty()) {
+    errors.invalid(failures_path, failure_conditions.json(),
                    "bindingFailureConditions are required to use bindingConditions");
   }
 }

@@ -41,108 +41,103 @@ bool split_subscript(std::string_view path, std::string_view& map, std::string_v
 void validate_divisor(FieldErrors& errors, const Path& path, corev1::ResourceFieldSelector ref) {
   if (ref.divisor().as_string_or("0") == "0") return;
   if (ref.resource().ends_with(".cpu"))
-    return check_one_of(errors, path, ref.divisor(), {"1m", "1"});
-  check_one_of(errors, path, ref.divisor(),
+    return check_one_of(errors, path, ref.divisor().as_string(), {"1m", "1"});
+  check_one_of(errors, path, ref.divisor().as_string(),
                {"1", "1k", "1M", "1G", "1T", "1P", "1E", "1Ki", "1Mi", "1Gi", "1Ti", "1Pi", "1Ei"});
 }
 
-void validate_key_ref(FieldErrors& errors, const Path& path, const Value& ref) {
-  if (!ref["key"].as_string().empty())  // its absence the schema reports
-    add_error(errors, child(path, "key"), ref["key"], config_key_errors(ref["key"].as_string()));
+void validate_key_ref(FieldErrors& errors, const Path& path, const std::string& data_key) {
+  if (data_key.empty()) return;  // the schema requires it
+  check_text(errors, child(path, "key"), data_key, config_key_errors);
 }
 
-void validate_value_from(FieldErrors& errors, const Path& path, const Value& variable) {
-  const Value& from = variable["valueFrom"];
-  if (!from.is_object()) return;
+void validate_value_from(FieldErrors& errors, const Path& path, corev1::EnvVar variable) {
+  const corev1::EnvVarSource from = variable.value_from();
+  if (!from.is_set()) return;
   const Path here = child(path, "valueFrom");
-  std::size_t sources = 0;
-  for (const Member& m : from.members())
-    if (m.value.is_object()) ++sources;
+  const std::size_t sources = from.json().size();  // each of its fields is one
   if (sources == 0)
     errors.invalid(here, "",
                    "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or "
                    "`secretKeyRef`");
-  else if (!variable["value"].as_string().empty())
+  else if (!variable.value().empty())
     errors.invalid(here, "", "may not be specified when `value` is not empty");
   else if (sources > 1)
     errors.invalid(here, "", "may not have more than one field specified at a time");
-  if (const Value& r = from["fieldRef"]; r.is_object())
-    validate_field_ref(errors, child(here, "fieldRef"), r, false);
-  if (const Value& r = from["resourceFieldRef"]; r.is_object())
-    validate_resource_field_ref(errors, child(here, "resourceFieldRef"), r, false);
-  for (const char* name : {"configMapKeyRef", "secretKeyRef"})
-    if (from[name].is_object()) validate_key_ref(errors, child(here, name), from[name]);
+  if (from.has_field_ref())
+    validate_field_ref(errors, child(here, "fieldRef"), from.field_ref(), false);
+  if (from.has_resource_field_ref())
+    validate_resource_field_ref(errors, child(here, "resourceFieldRef"), from.resource_field_ref(),
+                                false);
+  if (from.has_config_map_key_ref())
+    validate_key_ref(errors, child(here, "configMapKeyRef"), from.config_map_key_ref().key());
+  if (from.has_secret_key_ref())
+    validate_key_ref(errors, child(here, "secretKeyRef"), from.secret_key_ref().key());
 }
 
 }  // namespace
 
-void validate_field_ref(FieldErrors& errors, const Path& path, const Value& ref, bool in_volume) {
-  const Value& field = ref["fieldPath"];
+void validate_field_ref(FieldErrors& errors, const Path& path, corev1::ObjectFieldSelector ref,
+                        bool in_volume) {
+  const std::string& field = ref.field_path();
   const Path here = child(path, "fieldPath");
-  if (field.as_string().empty()) return;  // the schema requires it
-  if (const std::string& version = ref["apiVersion"].as_string(); version != "v1")
-    return errors.invalid(here, field,
-                          "error converting fieldPath: unsupported pod version: " + version);
-  if (!in_volume && field.as_string() == "spec.host") return;  // the old name of spec.nodeName
+  if (field.empty()) return;  // the schema requires it
+  if (ref.api_version() != "v1")
+    return errors.invalid(
+        here, field, "error converting fieldPath: unsupported pod version: " + ref.api_version());
+  if (!in_volume && field == "spec.host") return;  // the old name of spec.nodeName
   std::string_view map, subscript;
-  if (split_subscript(field.as_string(), map, subscript)) {
+  if (split_subscript(field, map, subscript)) {
     if (map == "metadata.labels")
-      return add_error(errors, here, field, label_key_errors(subscript));
+      return add_errors(errors, here, field, label_key_errors(subscript));
     if (map == "metadata.annotations")
-      return add_error(errors, here, field, label_key_errors(lower(subscript)));
+      return add_errors(errors, here, field, label_key_errors(lower(subscript)));
     return errors.invalid(here, field,
                           "error converting fieldPath: field label does not support subscript");
   }
   std::vector<std::string> allowed;
   bool known = false;
   for (const FieldPath& p : kFieldPaths) {
-    bool here_allowed = in_volume ? p.volume : p.env;
-    if (p.name == field.as_string() && here_allowed) return;
-    known = known || p.name == field.as_string();
-    if (here_allowed) allowed.emplace_back(p.name);
+    const bool is_allowed = in_volume ? p.volume : p.env;
+    if (p.name == field && is_allowed) return;
+    known = known || p.name == field;
+    if (is_allowed) allowed.emplace_back(p.name);
   }
   if (known) return errors.not_supported(here, field, std::move(allowed));
-  errors.invalid(here, field,
-                 "error converting fieldPath: field label not supported: " + field.as_string());
+  errors.invalid(here, field, "error converting fieldPath: field label not supported: " + field);
 }
 
-void validate_resource_field_ref(FieldErrors& errors, const Path& path, const Value& ref,
-                                 bool in_volume) {
-  if (in_volume && ref["containerName"].as_string().empty())
-    errors.required(child(path, "containerName"));
-  const std::string& name = ref["resource"].as_string();
+void validate_resource_field_ref(FieldErrors& errors, const Path& path,
+                                 corev1::ResourceFieldSelector ref, bool in_volume) {
+  if (in_volume && ref.container_name().empty()) errors.required(child(path, "containerName"));
+  const std::string& name = ref.resource();
   if (name.empty()) return;
-  validate_divisor(errors, child(path, "divisor"), corev1::ResourceFieldSelector(ref));
+  validate_divisor(errors, child(path, "divisor"), ref);
   for (std::string_view known : kContainerResources)
     if (name == known) return;
   if (name.starts_with("limits.hugepages-") || name.starts_with("requests.hugepages-")) return;
-  errors.not_supported(child(path, "resource"), ref["resource"],
+  errors.not_supported(child(path, "resource"), name,
                        {kContainerResources.begin(), kContainerResources.end()});
 }
 
-void validate_env(FieldErrors& errors, const Path& path, const Value& container) {
-  std::size_t index = 0;
-  for (const Value& v : container["env"].items()) {
-    Path here = at(child(path, "env"), index++);
-    if (!v["name"].as_string().empty())
-      add_error(errors, child(here, "name"), v["name"], env_name_errors(v["name"].as_string()));
-    validate_value_from(errors, here, v);
+void validate_env(FieldErrors& errors, const Path& path, corev1::Container container) {
+  for (const auto& [here, variable] : elements(path, "env", container.env())) {
+    if (!variable.name().empty())
+      check_text(errors, child(here, "name"), variable.name(), env_name_errors);
+    validate_value_from(errors, here, variable);
   }
-  index = 0;
-  for (const Value& e : container["envFrom"].items()) {
-    Path here = at(child(path, "envFrom"), index++);
-    if (const Value& prefix = e["prefix"]; !prefix.as_string().empty())
-      add_error(errors, child(here, "prefix"), prefix, env_name_errors(prefix.as_string()));
-    std::size_t sources = 0;
-    for (const char* name : {"configMapRef", "secretRef"}) {
-      if (!e[name].is_object()) continue;
-      ++sources;
-      check_required_text(errors, child(child(here, name), "name"), e[name]["name"],
+  for (const auto& [here, source] : elements(path, "envFrom", container.env_from())) {
+    if (!source.prefix().empty())
+      check_text(errors, child(here, "prefix"), source.prefix(), env_name_errors);
+    if (source.has_config_map_ref())
+      check_required_text(errors, child(here, "configMapRef.name"), source.config_map_ref().name(),
                           dns1123_subdomain_errors);
-    }
-    if (sources == 0)
+    if (source.has_secret_ref())
+      check_required_text(errors, child(here, "secretRef.name"), source.secret_ref().name(),
+                          dns1123_subdomain_errors);
+    if (!source.has_config_map_ref() && !source.has_secret_ref())
       errors.invalid(here, "", "must specify one of: `configMapRef` or `secretRef`");
-    else if (sources > 1)
+    if (source.has_config_map_ref() && source.has_secret_ref())
       errors.invalid(here, "", "may not have more than one field specified at a time");
   }
 }

@@ -20,10 +20,13 @@ void check_core_event(const Subject& s) {
   if (!timed) return;
   check_required_text(s.errors, "reportingComponent", event.reporting_component(),
                       label_key_errors);
-  for (const char* field : {"reportingInstance", "action", "reason"}) {
-    if (s.doc[field].as_string().empty()) s.errors.required(field);
-    check_max_bytes(s.errors, field, s.doc[field].as_string(), kMaxWord);
-  }
+  const auto check_short_text = [&](const Path& path, const std::string& text) {
+    if (text.empty()) s.errors.required(path);
+    check_max_bytes(s.errors, path, text, kMaxWord);
+  };
+  check_short_text("reportingInstance", event.reporting_instance());
+  check_short_text("action", event.action());
+  check_short_text("reason", event.reason());
   check_max_bytes(s.errors, "message", event.message(), kMaxMessage);
 }
 

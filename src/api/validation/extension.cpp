@@ -3,161 +3,160 @@
 
 #include "crd/custom.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/api/views/apiextensions.hpp"
+#include "skiff/api/views/apiregistration.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {
 namespace {
 
-void validate_crd_columns(FieldErrors& errors, const Path& path, const Value& columns) {
+void validate_crd_columns(FieldErrors& errors,
+                          Elements<apiextensionsv1::CustomResourceColumnDefinition> columns) {
   static const std::vector<std::string> kTypes = {"boolean", "date", "integer", "number", "string"};
-  std::size_t index = 0;
-  for (const Value& c : columns.items()) {
-    const Path here = at(path, index++);
-    const std::string& type = c["type"].as_string();
-    if (!type.empty() && std::find(kTypes.begin(), kTypes.end(), type) == kTypes.end())
-      errors.invalid(child(here, "type"), type,
+  static const std::vector<std::string> kFormats = {"byte",  "date",  "date-time", "double",
+                                                    "float", "int32", "int64",     "password"};
+  for (const auto& [here, column] : columns) {
+    if (!column.type().empty() && std::ranges::count(kTypes, column.type()) == 0)
+      errors.invalid(child(here, "type"), column.type(),
                      "must be one of boolean,date,integer,number,string");
-    static const std::vector<std::string> kFormats = {"byte",  "date",  "date-time", "double",
-                                                      "float", "int32", "int64",     "password"};
-    const std::string& format = c["format"].as_string();
-    if (!format.empty() && std::ranges::count(kFormats, format) == 0)
-      errors.invalid(child(here, "format"), format, "must be one of " + join(kFormats, ","));
-    const std::string& json_path = c["jsonPath"].as_string();
-    if (!json_path.empty() && json_path.front() != '.')
-      errors.invalid(child(here, "JSONPath"), json_path,
+    if (!column.format().empty() && std::ranges::count(kFormats, column.format()) == 0)
+      errors.invalid(child(here, "format"), column.format(),
+                     "must be one of " + join(kFormats, ","));
+    if (!column.json_path().empty() && column.json_path().front() != '.')
+      errors.invalid(child(here, "JSONPath"), column.json_path(),
                      "must be a simple json path starting with .");
   }
 }
 
-void validate_crd_scale(FieldErrors& errors, const Path& path, const Value& scale) {
-  if (!scale.is_object()) return;
-  for (const auto& [field, below] :
-       {std::pair("specReplicasPath", ".spec."), std::pair("statusReplicasPath", ".status.")}) {
-    const std::string& json_path = scale[field].as_string();
-    if (!json_path.empty() && !json_path.starts_with(below))
-      errors.invalid(child(path, field), json_path,
-                     std::string("should be a json path under ") +
-                         std::string(below, std::string_view(below).size() - 1));
-  }
+void validate_crd_scale(FieldErrors& errors, const Path& path,
+                        apiextensionsv1::CustomResourceSubresourceScale scale) {
+  const auto check_under = [&](std::string_view field, const std::string& json_path,
+                               const std::string& parent) {
+    if (!json_path.empty() && !json_path.starts_with(parent + "."))
+      errors.invalid(child(path, field), json_path, "should be a json path under " + parent);
+  };
+  check_under("specReplicasPath", scale.spec_replicas_path(), ".spec");
+  check_under("statusReplicasPath", scale.status_replicas_path(), ".status");
 }
 
-void validate_selectable_fields(FieldErrors& errors, const Path& path, const Value& version) {
+void validate_selectable_fields(FieldErrors& errors, const Path& path,
+                                apiextensionsv1::CustomResourceDefinitionVersion version) {
   constexpr std::size_t kMaxSelectableFields = 8;
-  const Value& fields = version["selectableFields"];
-  if (fields.size() > kMaxSelectableFields)
-    errors.too_many(path, fields.size(), kMaxSelectableFields);
-  check_unique(errors, path, fields, "jsonPath");
+  const auto fields = version.selectable_fields();
+  check_max_items(errors, path, fields, kMaxSelectableFields);
+  check_unique(errors, path, fields, "jsonPath", &apiextensionsv1::SelectableField::json_path);
   for (std::size_t i = 0; i < fields.size(); ++i) {
-    std::string_view rest = fields[i]["jsonPath"].as_string();
+    std::string_view rest = fields[i].json_path();
     const Value* schema =
-        next_token(rest, '.').empty() ? &version["schema"]["openAPIV3Schema"] : nullptr;
+        next_token(rest, '.').empty() ? &version.schema().open_apiv3_schema().json() : nullptr;
     while (schema && !rest.empty())
       schema = custom::schema_of_member(*schema, next_token(rest, '.'));
-    const std::string type = schema ? (*schema)["type"].as_string() : "";
+    const std::string& type = view_or_null<apiextensionsv1::JSONSchemaProps>(schema).type();
     if (type != "string" && type != "boolean" && type != "integer")
-      errors.invalid(child(at(path, i), "jsonPath"), fields[i]["jsonPath"],
+      errors.invalid(child(at(path, i), "jsonPath"), fields[i].json_path(),
                      "must point to a field of type string, boolean or integer");
   }
 }
 
-void validate_conversion(FieldErrors& errors, const Value& conversion) {
-  const Value& webhook = conversion["webhook"];
+void validate_conversion(FieldErrors& errors,
+                         apiextensionsv1::CustomResourceConversion conversion) {
+  const apiextensionsv1::WebhookConversion webhook = conversion.webhook();
   const Path path = "spec.conversion.webhookClientConfig";
-  if (conversion["strategy"].as_string() != "Webhook") {
-    if (webhook.has("clientConfig"))
+  if (conversion.strategy() != apiextensionsv1::ConversionStrategyType::kWebhook) {
+    if (webhook.has_client_config())
       errors.forbidden(path, "should not be set when strategy is not set to Webhook");
     return;
   }
-  if (!webhook.has("clientConfig"))
+  if (!webhook.has_client_config())
     errors.required(path, "required when strategy is set to Webhook");
-  const Value& versions = webhook["conversionReviewVersions"];
-  if (!has_item(versions, "v1") && !has_item(versions, "v1beta1"))
-    errors.invalid("spec.conversion.conversionReviewVersions", versions,
+  const auto versions = webhook.conversion_review_versions();
+  if (!versions.contains("v1") && !versions.contains("v1beta1"))
+    errors.invalid("spec.conversion.conversionReviewVersions", versions.json(),
                    "must include at least one of v1, v1beta1");
 }
 
 // Objects that are stored in a version could not be read without it.
-void check_stored_versions(const Subject& s) {
-  const Value& stored = s.doc["status"]["storedVersions"];
+void check_stored_versions(FieldErrors& errors, apiextensionsv1::CustomResourceDefinition crd) {
+  const auto stored = crd.status().stored_versions();
   std::set<std::string_view> names;
-  for (const Value& v : s.doc["spec"]["versions"].items()) names.insert(v["name"].as_string());
+  for (const auto version : crd.spec().versions()) names.insert(version.name());
   for (std::size_t i = 0; i < stored.size(); ++i) {
-    if (!names.contains(stored[i].as_string()))
-      s.errors.invalid(at("status.storedVersions", i), stored[i],
-                       "missing from spec.versions; migrate all stored objects and remove the "
-                       "version from status.storedVersions first");
+    if (!names.contains(stored[i]))
+      errors.invalid(at("status.storedVersions", i), stored[i],
+                     "missing from spec.versions; migrate all stored objects and remove the "
+                     "version from status.storedVersions first");
   }
 }
 
-void validate_crd_versions(FieldErrors& errors, const Value& versions) {
+void validate_crd_versions(FieldErrors& errors,
+                           ListView<apiextensionsv1::CustomResourceDefinitionVersion> versions) {
   if (versions.empty()) return errors.required("spec.versions", "must have at least one version");
   constexpr std::size_t kMaxVersions = 100;
   if (!check_max_items(errors, "spec.versions", versions, kMaxVersions)) return;
-  if (!custom::has_affordable_patterns(versions)) {
+  if (!custom::has_affordable_patterns(versions.json())) {
     return errors.forbidden("spec.versions",
                             "the patterns of the schemas are too expensive to compile; use fewer "
                             "Unicode classes and counted repetitions");
   }
-  std::size_t stored = 0, index = 0;
+  std::size_t storage_versions = 0;
   std::set<std::string_view> names;
-  const auto all = versions.items();
-  const bool same = std::all_of(
-      all.begin(), all.end(), [&](const Value& v) { return v["schema"] == all.front()["schema"]; });
-  for (const Value& v : all) {
-    Path here = at("spec.versions", index++);
-    const Value& name = v["name"];
-    if (!name.as_string().empty())
-      check_text(errors, child(here, "name"), name, dns1035_label_errors);
-    if (!names.insert(name.as_string()).second)
-      errors.invalid("spec.versions", name, "must contain unique version names");
-    if (v["storage"].as_bool()) ++stored;
-    const Value& schema = v["schema"]["openAPIV3Schema"];
-    // If all versions share one schema, report its errors once, at the legacy path.
-    const Path at_schema =
-        same ? Path("spec.validation.openAPIV3Schema") : child(here, "schema.openAPIV3Schema");
-    if (!schema.is_object()) {
+  // If all versions share one schema, its errors are reported once, at the legacy path.
+  const bool shared_schema = std::ranges::all_of(
+      versions, [&](auto version) { return version.schema() == versions[0].schema(); });
+  for (std::size_t i = 0; i < versions.size(); ++i) {
+    const auto version = versions[i];
+    const Path here = at("spec.versions", i);
+    if (!version.name().empty())
+      check_text(errors, child(here, "name"), version.name(), dns1035_label_errors);
+    if (!names.insert(version.name()).second)
+      errors.invalid("spec.versions", version.name(), "must contain unique version names");
+    if (version.storage()) ++storage_versions;
+    const apiextensionsv1::JSONSchemaProps schema = version.schema().open_apiv3_schema();
+    if (!schema.is_set())
       errors.required(child(here, "schema.openAPIV3Schema"), "schemas are required");
-    } else if (!same || index == 1) {
-      validate_custom_schema(at_schema, schema, errors);
-    }
-    validate_crd_columns(errors, child(here, "additionalPrinterColumns"),
-                         v["additionalPrinterColumns"]);
-    validate_selectable_fields(errors, child(here, "selectableFields"), v);
-    if (v.has("deprecationWarning") && !v["deprecated"].as_bool())
-      errors.invalid(child(here, "deprecationWarning"), v["deprecationWarning"],
-                     "can only be set for deprecated versions");
-    validate_crd_scale(errors, child(here, "subresources.scale"), v["subresources"]["scale"]);
+    else if (!shared_schema)
+      validate_custom_schema(child(here, "schema.openAPIV3Schema"), schema.json(), errors);
+    else if (i == 0)
+      validate_custom_schema("spec.validation.openAPIV3Schema", schema.json(), errors);
+    validate_crd_columns(
+        errors, elements(here, "additionalPrinterColumns", version.additional_printer_columns()));
+    validate_selectable_fields(errors, child(here, "selectableFields"), version);
+    if (version.has_deprecation_warning() && !version.deprecated())
+      invalid_field(errors, here, version, "deprecationWarning",
+                    "can only be set for deprecated versions");
+    validate_crd_scale(errors, child(here, "subresources.scale"), version.subresources().scale());
   }
-  if (stored != 1)
-    errors.invalid("spec.versions", versions,
+  if (storage_versions != 1)
+    errors.invalid("spec.versions", versions.json(),
                    "must have exactly one version marked as storage version");
 }
 
-void validate_crd_names(FieldErrors& errors, const Path& path, const Value& names) {
-  for (const char* field : {"plural", "singular"})
-    if (!names[field].as_string().empty())
-      check_text(errors, child(path, field), names[field], dns1035_label_errors);
-  for (const char* field : {"kind", "listKind"}) {
-    const std::string& name = names[field].as_string();
-    if (!name.empty())
-      add_error(errors, child(path, field), names[field], dns1035_label_errors(lower(name)));
-  }
-  const Value& kind = names["kind"];
-  if (!kind.as_string().empty() && kind == names["listKind"])
-    errors.invalid(child(path, "listKind"), names["listKind"],
+void validate_crd_names(FieldErrors& errors, const Path& path,
+                        apiextensionsv1::CustomResourceDefinitionNames names) {
+  if (!names.plural().empty())
+    check_text(errors, child(path, "plural"), names.plural(), dns1035_label_errors);
+  if (!names.singular().empty())
+    check_text(errors, child(path, "singular"), names.singular(), dns1035_label_errors);
+  const auto check_kind = [&](std::string_view field, const std::string& kind) {
+    if (!kind.empty())
+      add_errors(errors, child(path, field), kind, dns1035_label_errors(lower(kind)));
+  };
+  check_kind("kind", names.kind());
+  check_kind("listKind", names.list_kind());
+  if (!names.kind().empty() && names.kind() == names.list_kind())
+    errors.invalid(child(path, "listKind"), names.list_kind(),
                    "kind and listKind may not be the same");
-  for (const char* list : {"shortNames", "categories"}) {
-    std::size_t index = 0;
-    for (const Value& name : names[list].items())
-      check_text(errors, at(child(path, list), index++), name, dns1035_label_errors);
-  }
+  for (const auto& [here, name] : elements(path, "shortNames", names.short_names()))
+    check_text(errors, here, name, dns1035_label_errors);
+  for (const auto& [here, name] : elements(path, "categories", names.categories()))
+    check_text(errors, here, name, dns1035_label_errors);
 }
 
 // Groups of the Kubernetes project need a reference to their API review (KEP-2337).
 void check_api_approval(const Subject& s) {
   constexpr std::string_view kApproved = "api-approved.kubernetes.io";
-  const std::string group = "." + s.doc["spec"]["group"].as_string();
+  const std::string group = "." + apiextensionsv1::CustomResourceDefinition(s.doc).spec().group();
   if (!group.ends_with(".k8s.io") && !group.ends_with(".kubernetes.io")) return;
   const std::string& approval = object_meta(s.doc).annotations()[kApproved];
   const Path path = key("metadata.annotations", kApproved);
@@ -168,76 +167,70 @@ void check_api_approval(const Subject& s) {
 }
 
 void check_crd(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  const Value& group = spec["group"];
-  if (!group.as_string().empty()) {
-    check_text(s.errors, "spec.group", group, dns1123_subdomain_errors);
-    if (group.as_string().find('.') == std::string::npos)
-      s.errors.invalid("spec.group", group, "should be a domain with at least one dot");
+  const apiextensionsv1::CustomResourceDefinition crd(s.doc), old(s.before());
+  const auto spec = crd.spec(), before = old.spec();
+  if (!spec.group().empty()) {
+    check_text(s.errors, "spec.group", spec.group(), dns1123_subdomain_errors);
+    if (spec.group().find('.') == std::string::npos)
+      s.errors.invalid("spec.group", spec.group(), "should be a domain with at least one dot");
   }
-  std::string wanted = spec["names"]["plural"].as_string() + "." + group.as_string();
-  if (s.doc["metadata"]["name"].as_string() != wanted)
-    s.errors.invalid("metadata.name", s.doc["metadata"]["name"],
-                     "must be spec.names.plural+\".\"+spec.group");
+  if (crd.name() != spec.names().plural() + "." + spec.group())
+    invalid_field(s.errors, "metadata", crd.metadata(), "name",
+                  "must be spec.names.plural+\".\"+spec.group");
   // Unchanged versions stay valid even if validation has become stricter.
-  const bool same = s.old && s.before()["spec"]["versions"] == spec["versions"];
-  if (!same) validate_crd_versions(s.errors, spec["versions"]);
-  validate_crd_names(s.errors, "spec.names", spec["names"]);
-  validate_conversion(s.errors, spec["conversion"]);
-  check_stored_versions(s);
+  if (!s.old || before.versions() != spec.versions())
+    validate_crd_versions(s.errors, spec.versions());
+  validate_crd_names(s.errors, "spec.names", spec.names());
+  validate_conversion(s.errors, spec.conversion());
+  check_stored_versions(s.errors, crd);
   check_api_approval(s);
-  if (spec["preserveUnknownFields"].as_bool())
+  if (spec.preserve_unknown_fields())
     s.errors.invalid("spec.preserveUnknownFields", true,
                      "must be false in order to use defaults in the schema");
   if (!s.old) return;
-  for (const char* field : {"group", "scope"})
-    check_immutable(s.errors, child("spec", field), spec[field], s.before()["spec"][field]);
-  for (const char* field : {"plural", "kind"})
-    check_immutable(s.errors, child("spec.names", field), spec["names"][field],
-                    s.before()["spec"]["names"][field]);
+  if (spec.group() != before.group()) invalid_field(s.errors, "spec", spec, "group", kImmutable);
+  if (spec.scope() != before.scope()) invalid_field(s.errors, "spec", spec, "scope", kImmutable);
+  if (spec.names().plural() != before.names().plural())
+    invalid_field(s.errors, "spec.names", spec.names(), "plural", kImmutable);
+  if (spec.names().kind() != before.names().kind())
+    invalid_field(s.errors, "spec.names", spec.names(), "kind", kImmutable);
 }
 
 void check_api_service(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  std::string wanted = spec["version"].as_string() + "." + spec["group"].as_string();
-  if (s.doc["metadata"]["name"].as_string() != wanted)
-    s.errors.invalid("metadata.name", s.doc["metadata"]["name"],
-                     "must be `spec.version+\".\"+spec.group`: \"" + wanted + "\"");
-  if (spec["version"].as_string().empty())
-    s.errors.required("spec.version");
-  else
-    check_text(s.errors, "spec.version", spec["version"], dns1035_label_errors);
-  std::int64_t group_priority = spec["groupPriorityMinimum"].as_int();
-  if (group_priority <= 0 || group_priority > 20000)
-    s.errors.invalid("spec.groupPriorityMinimum", spec["groupPriorityMinimum"],
+  const apiregistrationv1::APIService api_service(s.doc);
+  const apiregistrationv1::APIServiceSpec spec = api_service.spec();
+  const std::string expected_name = spec.version() + "." + spec.group();
+  if (api_service.name() != expected_name)
+    invalid_field(s.errors, "metadata", api_service.metadata(), "name",
+                  "must be `spec.version+\".\"+spec.group`: \"" + expected_name + "\"");
+  check_required_text(s.errors, "spec.version", spec.version(), dns1035_label_errors);
+  if (spec.group_priority_minimum() <= 0 || spec.group_priority_minimum() > 20000)
+    s.errors.invalid("spec.groupPriorityMinimum", spec.group_priority_minimum(),
                      "must be positive and less than 20000");
-  std::int64_t version_priority = spec["versionPriority"].as_int();
-  if (version_priority <= 0 || version_priority > 1000)
-    s.errors.invalid("spec.versionPriority", spec["versionPriority"],
+  if (spec.version_priority() <= 0 || spec.version_priority() > 1000)
+    s.errors.invalid("spec.versionPriority", spec.version_priority(),
                      "must be positive and less than 1000");
-  if (spec["group"].as_string().empty() && spec["version"].as_string() != "v1")
+  if (spec.group().empty() && spec.version() != "v1")
     s.errors.required("spec.group", "only v1 may have an empty group");
-  if (!spec["service"].is_object()) {
-    for (const char* field : {"caBundle", "insecureSkipTLSVerify"})
-      if (spec.has(field))
-        s.errors.forbidden(child("spec", field), "may not be set for a local APIService");
-    return;
-  }
-  for (const char* field : {"namespace", "name"})
-    if (spec["service"][field].as_string().empty()) s.errors.required(child("spec.service", field));
-  if (spec["insecureSkipTLSVerify"].as_bool() && !spec["caBundle"].as_string().empty())
+  if (!spec.has_service())
+    return forbid_fields(s.errors, "spec", "may not be set for a local APIService",
+                         {{"caBundle", !spec.ca_bundle().empty()},
+                          {"insecureSkipTLSVerify", spec.insecure_skip_tls_verify()}});
+  if (spec.service().namespace_().empty()) s.errors.required("spec.service.namespace");
+  if (spec.service().name().empty()) s.errors.required("spec.service.name");
+  if (spec.insecure_skip_tls_verify() && !spec.ca_bundle().empty())
     s.errors.invalid("spec.insecureSkipTLSVerify", true, "may not be true if caBundle is present");
 }
 
 void check_api_service_status(const Subject& s) {
-  const Value& conditions = s.doc["status"]["conditions"];
-  for (std::size_t i = 0; i < conditions.size(); ++i)
-    check_one_of(s.errors, child(at("status.conditions", i), "status"), conditions[i]["status"],
-                 {"True", "False", "Unknown"});
+  const auto conditions = apiregistrationv1::APIService(s.doc).status().conditions();
+  for (const auto& [here, condition] : elements("status.conditions", conditions))
+    check_one_of(s.errors, child(here, "status"), condition.status(), {"True", "False", "Unknown"});
 }
 
 void check_crd_status(const Subject& s) {
-  validate_crd_names(s.errors, "status.acceptedNames", s.doc["status"]["acceptedNames"]);
+  validate_crd_names(s.errors, "status.acceptedNames",
+                     apiextensionsv1::CustomResourceDefinition(s.doc).status().accepted_names());
 }
 
 constexpr KindRule kExtensionRules[] = {

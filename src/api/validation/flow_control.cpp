@@ -31,43 +31,48 @@ void check_priority_level(const Subject& s) {
     s.errors.forbidden("spec.exempt", "must be nil if the type is Limited");
 }
 
+template <class T>
 void check_flow_status(const Subject& s) {
-  check_unique(s.errors, "status.conditions", s.doc["status"]["conditions"], "type");
+  const auto conditions = T(s.doc).status().conditions();
+  check_unique(s.errors, "status.conditions", conditions, "type", &decltype(conditions[0])::type);
 }
 
-void check_flow_rule(FieldErrors& errors, const Path& path, const Value& part) {
-  const flowcontrolv1::PolicyRulesWithSubjects rule(part);
+void check_flow_rule(FieldErrors& errors, const Path& path,
+                     flowcontrolv1::PolicyRulesWithSubjects rule) {
   if (rule.subjects().empty()) errors.required(child(path, "subjects"));
   if (rule.resource_rules().empty() && rule.non_resource_rules().empty())
     errors.required(path, "at least one of resourceRules and nonResourceRules has to be non-empty");
 }
 
-void check_flow_subject(FieldErrors& errors, const Path& path, const Value& part) {
-  const flowcontrolv1::Subject subject(part);
-  for (const auto& [kind, field] : {std::pair("User", "user"), std::pair("Group", "group"),
-                                    std::pair("ServiceAccount", "serviceAccount")}) {
-    const bool chosen = subject.kind().str() == kind;
-    if (chosen && !part.has(field)) errors.required(child(path, field));
-    if (!chosen && part.has(field))
-      errors.forbidden(child(path, field), std::string("may only be set when kind is ") + kind);
-  }
+void check_flow_subject(FieldErrors& errors, const Path& path, flowcontrolv1::Subject subject) {
+  using SubjectKind = flowcontrolv1::SubjectKind;
+  const auto check_member = [&](SubjectKind::Constant kind, std::string_view field, bool is_set) {
+    if (subject.kind() == kind && !is_set) errors.required(child(path, field));
+    if (subject.kind() != kind && is_set)
+      errors.forbidden(child(path, field),
+                       "may only be set when kind is " + std::string(kind.text));
+  };
+  check_member(SubjectKind::kUser, "user", subject.has_user());
+  check_member(SubjectKind::kGroup, "group", subject.has_group());
+  check_member(SubjectKind::kServiceAccount, "serviceAccount", subject.has_service_account());
   if (const std::string& name = subject.service_account().name(); !name.empty() && name != "*")
     check_text(errors, child(path, "serviceAccount.name"), name, dns1123_subdomain_errors);
 }
 
-void check_flow_verbs(FieldErrors& errors, const Path& path, const Value& verbs) {
+void check_flow_verbs(FieldErrors& errors, const Path& path, ListView<std::string> verbs) {
   check_lone_wildcard(errors, path, verbs, "verbs");
-  for (const Value& verb : verbs.items())
+  for (const std::string& verb : verbs)
     check_one_of(errors, path, verb,
                  {"*", "create", "delete", "deletecollection", "get", "list", "patch", "proxy",
                   "update", "watch"});
 }
 
-void check_flow_resources(FieldErrors& errors, const Path& path, const Value& part) {
-  const flowcontrolv1::ResourcePolicyRule rule(part);
-  check_flow_verbs(errors, child(path, "verbs"), rule.verbs().json());
-  for (const char* list : {"apiGroups", "resources", "namespaces"})
-    check_lone_wildcard(errors, child(path, list), part[list], list);
+void check_flow_resources(FieldErrors& errors, const Path& path,
+                          flowcontrolv1::ResourcePolicyRule rule) {
+  check_flow_verbs(errors, child(path, "verbs"), rule.verbs());
+  check_lone_wildcard(errors, child(path, "apiGroups"), rule.api_groups(), "apiGroups");
+  check_lone_wildcard(errors, child(path, "resources"), rule.resources(), "resources");
+  check_lone_wildcard(errors, child(path, "namespaces"), rule.namespaces(), "namespaces");
   if (rule.namespaces().empty() && !rule.cluster_scope())
     errors.required(child(path, "namespaces"), "unless clusterScope is true");
   for (std::size_t i = 0; i < rule.namespaces().size(); ++i)
@@ -76,12 +81,12 @@ void check_flow_resources(FieldErrors& errors, const Path& path, const Value& pa
                  dns1123_label_errors);
 }
 
-void check_flow_urls(FieldErrors& errors, const Path& path, const Value& part) {
-  const flowcontrolv1::NonResourcePolicyRule rule(part);
-  check_flow_verbs(errors, child(path, "verbs"), rule.verbs().json());
+void check_flow_urls(FieldErrors& errors, const Path& path,
+                     flowcontrolv1::NonResourcePolicyRule rule) {
+  check_flow_verbs(errors, child(path, "verbs"), rule.verbs());
   const Path here = child(path, "nonResourceURLs");
   const auto urls = rule.non_resource_urls();
-  check_lone_wildcard(errors, here, urls.json(), "non-resource URLs");
+  check_lone_wildcard(errors, here, urls, "non-resource URLs");
   for (std::size_t i = 0; i < urls.size(); ++i) {
     std::string_view url = urls[i];
     if (url == "*") continue;
@@ -93,9 +98,9 @@ void check_flow_urls(FieldErrors& errors, const Path& path, const Value& part) {
   }
 }
 
-void check_limit_response(FieldErrors& errors, const Path& path, const Value& part) {
+void check_limit_response(FieldErrors& errors, const Path& path,
+                          flowcontrolv1::LimitResponse response) {
   constexpr double kMaxHashBits = 60;  // shuffle sharding draws a hand from one hash value
-  const flowcontrolv1::LimitResponse response(part);
   const Path here = child(path, "queuing");
   const bool queues = response.type() == flowcontrolv1::LimitResponseType::kQueue;
   if (queues && !response.has_queuing()) errors.required(here, "must be set when type is Queue");
@@ -112,17 +117,18 @@ void check_limit_response(FieldErrors& errors, const Path& path, const Value& pa
 
 constexpr KindRule kFlowControlRules[] = {
     {"io.k8s.api.flowcontrol.v1.FlowSchema", check_flow_schema},
-    {"io.k8s.api.flowcontrol.v1.FlowSchema", check_flow_status, true},
+    {"io.k8s.api.flowcontrol.v1.FlowSchema", check_flow_status<flowcontrolv1::FlowSchema>, true},
     {"io.k8s.api.flowcontrol.v1.PriorityLevelConfiguration", check_priority_level},
-    {"io.k8s.api.flowcontrol.v1.PriorityLevelConfiguration", check_flow_status, true},
+    {"io.k8s.api.flowcontrol.v1.PriorityLevelConfiguration",
+     check_flow_status<flowcontrolv1::PriorityLevelConfiguration>, true},
 };
 
 constexpr PartRule kFlowControlPartRules[] = {
-    {"io.k8s.api.flowcontrol.v1.PolicyRulesWithSubjects", check_flow_rule},
-    {"io.k8s.api.flowcontrol.v1.Subject", check_flow_subject},
-    {"io.k8s.api.flowcontrol.v1.ResourcePolicyRule", check_flow_resources},
-    {"io.k8s.api.flowcontrol.v1.NonResourcePolicyRule", check_flow_urls},
-    {"io.k8s.api.flowcontrol.v1.LimitResponse", check_limit_response},
+    {"io.k8s.api.flowcontrol.v1.PolicyRulesWithSubjects", with_view<check_flow_rule>},
+    {"io.k8s.api.flowcontrol.v1.Subject", with_view<check_flow_subject>},
+    {"io.k8s.api.flowcontrol.v1.ResourcePolicyRule", with_view<check_flow_resources>},
+    {"io.k8s.api.flowcontrol.v1.NonResourcePolicyRule", with_view<check_flow_urls>},
+    {"io.k8s.api.flowcontrol.v1.LimitResponse", with_view<check_limit_response>},
 };
 
 }  // namespace

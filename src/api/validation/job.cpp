@@ -6,10 +6,12 @@
 #include <optional>
 #include <set>
 
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/time_zone.hpp"
+#include "skiff/api/views/batch.hpp"
 
 namespace skiff::api {
 namespace {
@@ -23,99 +25,105 @@ constexpr std::size_t kMaxPodConditionPatterns = 20;
 constexpr std::size_t kMaxManagedByLength = 63;
 constexpr std::size_t kMaxSucceededIndexesLength = std::size_t{64} * 1024;
 
-void check_at_most(FieldErrors& errors, const Path& path, const Value& value, std::int64_t limit,
-                   const std::string& detail) {
-  if (value.as_int() > limit) errors.invalid(path, value, detail);
+bool is_indexed(batchv1::JobSpec spec) {
+  return spec.completion_mode() == batchv1::CompletionMode::kIndexed;
 }
 
-void check_high_completions(FieldErrors& errors, const Path& path, const Value& spec) {
-  const bool many = spec["completions"].as_int() > kMaxIndexedCount;
-  if (!many || spec["backoffLimitPerIndex"].is_null()) return;
-  const std::string when =
+// `value` is empty for an unset field, which counts as 0.
+void check_at_most(FieldErrors& errors, const Path& path, std::optional<std::int64_t> value,
+                   std::int64_t limit, const std::string& detail) {
+  if (value.value_or(0) > limit) errors.invalid(path, value ? Value(*value) : Value(), detail);
+}
+
+void check_high_completions(FieldErrors& errors, const Path& path, batchv1::JobSpec spec) {
+  if (spec.completions() <= kMaxIndexedCount || !spec.has_backoff_limit_per_index()) return;
+  const std::string detail =
       "must be less than or equal to 10000 when completions are above 100000 and used with backoff "
       "limit per index";
-  if (spec["maxFailedIndexes"].is_null())
+  if (!spec.has_max_failed_indexes())
     errors.required(child(path, "maxFailedIndexes"),
                     "must be specified when completions is above 100000");
-  for (const char* field : {"parallelism", "maxFailedIndexes"})
-    check_at_most(errors, child(path, field), spec[field], kMaxWithHighCompletions, when);
+  check_at_most(errors, child(path, "parallelism"), spec.parallelism(), kMaxWithHighCompletions,
+                detail);
+  check_at_most(errors, child(path, "maxFailedIndexes"), spec.max_failed_indexes(),
+                kMaxWithHighCompletions, detail);
 }
 
-void check_indexed(FieldErrors& errors, const Path& path, const Value& spec) {
-  const Value& completions = spec["completions"];
-  const Value& max_failed = spec["maxFailedIndexes"];
-  const Path max_failed_path = child(path, "maxFailedIndexes");
-  if (!max_failed.is_null() && spec["backoffLimitPerIndex"].is_null())
+void check_indexed(FieldErrors& errors, const Path& path, batchv1::JobSpec spec) {
+  if (spec.has_max_failed_indexes() && !spec.has_backoff_limit_per_index())
     errors.required(child(path, "backoffLimitPerIndex"), "when maxFailedIndexes is specified");
-  if (spec["completionMode"].as_string() != "Indexed") {
-    for (const char* field : {"backoffLimitPerIndex", "maxFailedIndexes", "successPolicy"})
-      if (!spec[field].is_null())
-        errors.invalid(child(path, field), spec[field], "requires indexed completion mode");
+  if (!is_indexed(spec)) {
+    constexpr std::string_view kDetail = "requires indexed completion mode";
+    if (spec.has_backoff_limit_per_index())
+      invalid_field(errors, path, spec, "backoffLimitPerIndex", kDetail);
+    if (spec.has_max_failed_indexes())
+      invalid_field(errors, path, spec, "maxFailedIndexes", kDetail);
+    if (spec.has_success_policy()) invalid_field(errors, path, spec, "successPolicy", kDetail);
     return;
   }
-  if (completions.is_null())
+  if (!spec.has_completions())
     errors.required(child(path, "completions"), "when completion mode is Indexed");
-  check_at_most(errors, child(path, "parallelism"), spec["parallelism"], kMaxIndexedCount,
+  check_at_most(errors, child(path, "parallelism"), spec.parallelism(), kMaxIndexedCount,
                 "must be less than or equal to 100000 when completion mode is Indexed");
-  if (!completions.is_null())
-    check_at_most(errors, max_failed_path, max_failed, completions.as_int(),
+  const auto max_failed = if_set(spec.has_max_failed_indexes(), spec.max_failed_indexes());
+  const Path max_failed_path = child(path, "maxFailedIndexes");
+  if (spec.has_completions())
+    check_at_most(errors, max_failed_path, max_failed, spec.completions(),
                   "must be less than or equal to completions");
   check_at_most(errors, max_failed_path, max_failed, kMaxIndexedCount,
                 "must be less than or equal to 100000");
   check_high_completions(errors, path, spec);
 }
 
-void check_exit_codes(FieldErrors& errors, const Path& path, const Value& rule, const Value& pod) {
-  const Value& name = rule["containerName"];
-  const auto named = [&](const char* list) {
-    const auto containers = pod[list].items();
-    return std::any_of(containers.begin(), containers.end(),
-                       [&](const Value& c) { return c["name"] == name; });
+void check_exit_codes(FieldErrors& errors, const Path& path,
+                      batchv1::PodFailurePolicyOnExitCodesRequirement requirement,
+                      corev1::PodSpec pod) {
+  const auto is_named = [&](corev1::Container c) {
+    return c.name() == requirement.container_name();
   };
-  if (!name.is_null() && !named("containers") && !named("initContainers"))
-    errors.invalid(child(path, "containerName"), name,
+  if (requirement.has_container_name() && std::ranges::none_of(pod.containers(), is_named) &&
+      std::ranges::none_of(pod.init_containers(), is_named))
+    errors.invalid(child(path, "containerName"), requirement.container_name(),
                    "must be one of the container or initContainer names in the pod template");
   const Path values_path = child(path, "values");
-  const auto values = rule["values"].items();
-  if (values.empty()) errors.invalid(values_path, rule["values"], "at least one value is required");
-  if (values.size() > kMaxExitCodes) errors.too_many(values_path, values.size(), kMaxExitCodes);
+  const auto values = requirement.values();
+  if (values.empty()) errors.invalid(values_path, values.json(), "at least one value is required");
+  check_max_items(errors, values_path, values, kMaxExitCodes);
   std::set<std::int64_t> seen;
   for (std::size_t i = 0; i < values.size(); ++i) {
-    if (rule["operator"].as_string() == "In" && values[i].as_int() == 0)
+    if (requirement.operator_() == batchv1::PodFailurePolicyOnExitCodesOperator::kIn &&
+        values[i] == 0)
       errors.invalid(at(values_path, i), values[i], "must not be 0 for the In operator");
-    if (!seen.insert(values[i].as_int()).second) errors.duplicate(at(values_path, i), values[i]);
+    if (!seen.insert(values[i]).second) errors.duplicate(at(values_path, i), values[i]);
   }
-  if (!std::is_sorted(values.begin(), values.end(),
-                      [](const Value& a, const Value& b) { return a.as_int() < b.as_int(); }))
-    errors.invalid(values_path, rule["values"], "must be ordered");
+  if (!std::ranges::is_sorted(values))
+    errors.invalid(values_path, values.json(), "must be ordered");
 }
 
-void check_failure_policy(FieldErrors& errors, const Path& path, const Value& spec) {
+void check_failure_policy(FieldErrors& errors, const Path& path, batchv1::JobSpec spec) {
   const Path rules_path = child(path, "rules");
-  const auto rules = spec["podFailurePolicy"]["rules"].items();
-  if (rules.size() > kMaxRules) errors.too_many(rules_path, rules.size(), kMaxRules);
-  for (std::size_t i = 0; i < rules.size(); ++i) {
-    const Value& rule = rules[i];
-    const Path here = at(rules_path, i);
-    if (rule["action"].as_string() == "FailIndex" && spec["backoffLimitPerIndex"].is_null())
-      errors.invalid(child(here, "action"), rule["action"],
+  const auto rules = spec.pod_failure_policy().rules();
+  check_max_items(errors, rules_path, rules, kMaxRules);
+  for (const auto& [here, rule] : elements(rules_path, rules)) {
+    if (rule.action() == batchv1::PodFailurePolicyAction::kFailIndex &&
+        !spec.has_backoff_limit_per_index())
+      errors.invalid(child(here, "action"), rule.action().str(),
                      "requires the backoffLimitPerIndex to be set");
-    const bool codes = rule["onExitCodes"].is_object();
-    const bool conditions = !rule["onPodConditions"].empty();
-    if (codes)
-      check_exit_codes(errors, child(here, "onExitCodes"), rule["onExitCodes"],
-                       spec["template"]["spec"]);
-    if (rule["onPodConditions"].size() > kMaxPodConditionPatterns)
-      errors.too_many(child(here, "onPodConditions"), rule["onPodConditions"].size(),
-                      kMaxPodConditionPatterns);
-    for (std::size_t j = 0; j < rule["onPodConditions"].size(); ++j)
-      check_one_of(errors, child(at(child(here, "onPodConditions"), j), "status"),
-                   rule["onPodConditions"][j]["status"], {"False", "True", "Unknown"});
-    if (codes && conditions)
-      errors.invalid(here, rule,
+    if (rule.has_on_exit_codes())
+      check_exit_codes(errors, child(here, "onExitCodes"), rule.on_exit_codes(),
+                       spec.template_().spec());
+    const auto patterns = rule.on_pod_conditions();
+    if (patterns.size() > kMaxPodConditionPatterns)
+      errors.too_many(child(here, "onPodConditions"), patterns.size(), kMaxPodConditionPatterns);
+    for (const auto& [pattern_path, pattern] : elements(here, "onPodConditions", patterns))
+      check_one_of(errors, child(pattern_path, "status"), pattern.status(),
+                   {"False", "True", "Unknown"});
+    if (rule.has_on_exit_codes() && !patterns.empty())
+      errors.invalid(here, rule.json(),
                      "specifying both OnExitCodes and OnPodConditions is not supported");
-    if (!codes && !conditions)
-      errors.invalid(here, rule, "specifying one of OnExitCodes and OnPodConditions is required");
+    if (!rule.has_on_exit_codes() && patterns.empty())
+      errors.invalid(here, rule.json(),
+                     "specifying one of OnExitCodes and OnPodConditions is required");
   }
 }
 
@@ -144,220 +152,210 @@ std::optional<std::int64_t> count_indexes(std::string_view text, std::int64_t co
   return sum;
 }
 
-void check_success_policy(FieldErrors& errors, const Path& path, const Value& spec) {
+void check_success_policy(FieldErrors& errors, const Path& path, batchv1::JobSpec spec) {
   const Path rules_path = child(path, "rules");
-  const auto rules = spec["successPolicy"]["rules"].items();
-  if (rules.size() > kMaxRules) errors.too_many(rules_path, rules.size(), kMaxRules);
-  const std::int64_t completions = spec["completions"].as_int();
-  for (std::size_t i = 0; i < rules.size(); ++i) {
-    const Path here = at(rules_path, i);
-    const Value& indexes = rules[i]["succeededIndexes"];
-    const Value& count = rules[i]["succeededCount"];
-    if (indexes.is_null() && count.is_null())
+  const auto rules = spec.success_policy().rules();
+  check_max_items(errors, rules_path, rules, kMaxRules);
+  const std::int64_t completions = spec.completions();
+  for (const auto& [here, rule] : elements(rules_path, rules)) {
+    if (!rule.has_succeeded_indexes() && !rule.has_succeeded_count())
       errors.required(here, "at least one of succeededCount or succeededIndexes must be specified");
-    std::int64_t named = completions;
-    if (!indexes.is_null()) {
+    std::int64_t index_count = completions;
+    if (rule.has_succeeded_indexes()) {
       const Path indexes_path = child(here, "succeededIndexes");
-      if (indexes.as_string().size() > kMaxSucceededIndexesLength)
-        errors.too_long(indexes_path, kMaxSucceededIndexesLength);
-      const auto total = count_indexes(indexes.as_string(), completions);
+      check_max_bytes(errors, indexes_path, rule.succeeded_indexes(), kMaxSucceededIndexesLength);
+      const auto total = count_indexes(rule.succeeded_indexes(), completions);
       if (!total)
-        errors.invalid(indexes_path, indexes,
+        errors.invalid(indexes_path, rule.succeeded_indexes(),
                        "error parsing succeededIndexes: not a list of indexes in order, each below "
                        "completions");
-      named = total.value_or(completions);
+      index_count = total.value_or(completions);
     }
-    if (count.as_int() < 0)
-      errors.invalid(child(here, "succeededCount"), count, std::string(kNotNegative));
+    const auto count = if_set(rule.has_succeeded_count(), rule.succeeded_count());
+    if (rule.succeeded_count() < 0)
+      invalid_field(errors, here, rule, "succeededCount", kNotNegative);
     check_at_most(errors, child(here, "succeededCount"), count, completions,
                   "must be less than or equal to " + std::to_string(completions) +
                       " (the number of specified completions)");
-    if (named < completions)
-      check_at_most(errors, child(here, "succeededCount"), count, named,
-                    "must be less than or equal to " + std::to_string(named) +
+    if (index_count < completions)
+      check_at_most(errors, child(here, "succeededCount"), count, index_count,
+                    "must be less than or equal to " + std::to_string(index_count) +
                         " (the number of indexes in the specified succeededIndexes field)");
   }
 }
 
-void check_job_spec(FieldErrors& errors, const Path& path, const Value& spec) {
+void check_job_spec(FieldErrors& errors, const Path& path, batchv1::JobSpec spec) {
   check_indexed(errors, path, spec);
-  const Path pods = child(path, "template");
-  validate_pod_template(errors, pods, spec["template"]);
-  const Path policy_path = child(child(pods, "spec"), "restartPolicy");
-  const Value& policy = spec["template"]["spec"]["restartPolicy"];
-  if (policy.as_string() == "Always")
+  validate_pod_template(errors, child(path, "template"), spec.template_());
+  const Path policy_path = child(path, "template.spec.restartPolicy");
+  const corev1::RestartPolicy policy = spec.template_().spec().restart_policy();
+  if (policy == corev1::RestartPolicy::kAlways)
     errors.required(policy_path, "valid values: \"OnFailure\", \"Never\"");
-  if (const Value& by = spec["managedBy"]; !by.is_null()) {
-    if (by.as_string().size() > kMaxManagedByLength)
-      errors.too_long(child(path, "managedBy"), kMaxManagedByLength);
-    check_required_text(errors, child(path, "managedBy"), by, domain_prefixed_path_errors);
+  if (spec.has_managed_by()) {
+    const Path here = child(path, "managedBy");
+    check_max_bytes(errors, here, spec.managed_by(), kMaxManagedByLength);
+    check_required_text(errors, here, spec.managed_by(), domain_prefixed_path_errors);
   }
-  if (spec["successPolicy"].is_object() && spec["completionMode"].as_string() == "Indexed")
+  if (spec.has_success_policy() && is_indexed(spec))
     check_success_policy(errors, child(path, "successPolicy"), spec);
-  if (!spec["podFailurePolicy"].is_object()) return;
+  if (!spec.has_pod_failure_policy()) return;
   check_failure_policy(errors, child(path, "podFailurePolicy"), spec);
-  if (policy.as_string() == "OnFailure")
-    errors.invalid(policy_path, policy,
+  if (policy == corev1::RestartPolicy::kOnFailure)
+    errors.invalid(policy_path, policy.str(),
                    "only \"Never\" is supported when podFailurePolicy is specified");
-  if (const Value& replaced = spec["podReplacementPolicy"];
-      !replaced.is_null() && replaced.as_string() != "Failed")
-    errors.not_supported(child(path, "podReplacementPolicy"), replaced, {"Failed"});
+  const auto replacement = spec.pod_replacement_policy();
+  if (replacement.is_set() && replacement != batchv1::PodReplacementPolicy::kFailed)
+    errors.not_supported(child(path, "podReplacementPolicy"), replacement.str(), {"Failed"});
 }
 
 // The last index makes the longest host name.
-void check_host_name(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  const std::int64_t completions = spec["completions"].as_int();
-  if (spec["completionMode"].as_string() != "Indexed" || completions <= 0) return;
-  const Value& name = s.doc["metadata"]["name"];
-  const std::string host = name.as_string() + "-" + std::to_string(completions - 1);
+void check_host_name(FieldErrors& errors, batchv1::Job job) {
+  const std::int64_t completions = job.spec().completions();
+  if (!is_indexed(job.spec()) || completions <= 0) return;
+  const std::string host = job.name() + "-" + std::to_string(completions - 1);
   if (!dns1123_label_errors(host).empty())
-    s.errors.invalid("metadata.name", name,
-                     "will not able to create pod with invalid DNS label: " + host);
+    invalid_field(errors, "metadata", job.metadata(), "name",
+                  "will not able to create pod with invalid DNS label: " + host);
 }
 
-void copy(Value& to, const Value& from, std::string_view field) {
-  if (const Value* v = from.find(field))
-    to.set(field, *v);
-  else
-    to.erase(field);
+void copy_resources(ListEditor<corev1::Container> to, ListView<corev1::Container> from) {
+  if (to.view().size() != from.size()) return;
+  const auto containers = to.items();
+  for (std::size_t i = 0; i < containers.size(); ++i)
+    if (containers[i].view().name() == from[i].name())
+      containers[i].set_resources(if_set(from[i].resources()));
 }
 
 // The scheduling directives and resources of a suspended Job are mutable.
-Value with_mutable_fields_of(Value before, const Value& now) {
-  Value& meta = before.member("metadata");
-  copy(meta, now["metadata"], "labels");
-  copy(meta, now["metadata"], "annotations");
-  Value& spec = before.member("spec");
-  for (const char* field : {"nodeSelector", "tolerations", "schedulingGates"})
-    copy(spec, now["spec"], field);
-  Value& affinity = spec.member("affinity");
-  copy(affinity, now["spec"]["affinity"], "nodeAffinity");
-  if (affinity.empty()) spec.erase("affinity");
-  for (const char* list : {"initContainers", "containers"}) {
-    const auto changed = now["spec"][list].items();
-    if (spec[list].size() != changed.size() || changed.empty()) continue;
-    std::size_t i = 0;
-    for (Value& container : spec.member(list).mutable_items()) {
-      if (container["name"] == changed[i]["name"]) copy(container, changed[i], "resources");
-      ++i;
-    }
-  }
-  return before;
+Document<corev1::PodTemplateSpec> with_mutable_fields_of(corev1::PodTemplateSpec before,
+                                                         corev1::PodTemplateSpec now) {
+  Document result(before);
+  result.edit()
+      .metadata()
+      .set_labels(if_set(now.labels()))
+      .set_annotations(if_set(now.annotations()));
+  const Editor<corev1::PodSpec> spec = result.edit().spec();
+  spec.set_node_selector(if_set(now.spec().node_selector()))
+      .set_tolerations(if_set(now.spec().tolerations()))
+      .set_scheduling_gates(if_set(now.spec().scheduling_gates()));
+  spec.affinity().set_node_affinity(if_set(now.spec().affinity().node_affinity()));
+  if (spec.view().affinity().json().empty()) spec.clear_affinity();
+  copy_resources(spec.init_containers(), now.spec().init_containers());
+  copy_resources(spec.containers(), now.spec().containers());
+  return result;
 }
 
-void check_job_update(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  const Value& before = s.before()["spec"];
+void check_job_update(FieldErrors& errors, batchv1::JobSpec spec, batchv1::Job old) {
+  const batchv1::JobSpec before = old.spec();
+  const auto completions = if_set(spec.has_completions(), spec.completions());
   const bool elastic =
-      spec["completionMode"].as_string() == "Indexed" && spec["completions"] == spec["parallelism"];
-  if (!elastic)
-    check_immutable(s.errors, "spec.completions", spec["completions"], before["completions"]);
-  const Value& status = s.before()["status"];
-  const bool waits = before["suspend"].as_bool() && status["active"].as_int() == 0 &&
-                     (has_true_condition(status, "Suspended") || status["startTime"].is_null());
-  check_immutable(
-      s.errors, "spec.template", spec["template"],
-      waits ? with_mutable_fields_of(before["template"], spec["template"]) : before["template"]);
+      is_indexed(spec) && completions == if_set(spec.has_parallelism(), spec.parallelism());
+  if (!elastic && completions != if_set(before.has_completions(), before.completions()))
+    invalid_field(errors, "spec", spec, "completions", kImmutable);
+  const batchv1::JobStatus status = old.status();
+  const bool suspended = before.suspend() && status.active() == 0 &&
+                         (has_true_condition(status, "Suspended") || !status.has_start_time());
+  const corev1::PodTemplateSpec pod = spec.template_();
+  if (suspended ? pod != *with_mutable_fields_of(before.template_(), pod)
+                : pod != before.template_())
+    invalid_field(errors, "spec", spec, "template", kImmutable);
 }
 
-void check_status_indexes(const Subject& s) {
-  const Value &spec = s.doc["spec"], &status = s.doc["status"];
-  if (status.has("completedIndexes") && spec["completionMode"].as_string() != "Indexed")
-    s.errors.invalid("status.completedIndexes", status["completedIndexes"],
-                     "may only be set for an Indexed Job");
-  if (status.has("failedIndexes") && !spec.has("backoffLimitPerIndex"))
-    s.errors.invalid("status.failedIndexes", status["failedIndexes"],
-                     "may only be set together with spec.backoffLimitPerIndex");
-  for (const char* field : {"completedIndexes", "failedIndexes"})
-    if (spec.has("completions") &&
-        !count_indexes(status[field].as_string(), spec["completions"].as_int()))
-      s.errors.invalid(child("status", field), status[field],
-                       "must be a list of indexes in order, each below completions");
+void check_status_indexes(FieldErrors& errors, batchv1::JobSpec spec, batchv1::JobStatus status) {
+  if (!status.completed_indexes().empty() && !is_indexed(spec))
+    errors.invalid("status.completedIndexes", status.completed_indexes(),
+                   "may only be set for an Indexed Job");
+  if (status.has_failed_indexes() && !spec.has_backoff_limit_per_index())
+    errors.invalid("status.failedIndexes", status.failed_indexes(),
+                   "may only be set together with spec.backoffLimitPerIndex");
+  if (!spec.has_completions()) return;
+  constexpr const char* kDetail = "must be a list of indexes in order, each below completions";
+  if (!count_indexes(status.completed_indexes(), spec.completions()))
+    errors.invalid("status.completedIndexes", status.completed_indexes(), kDetail);
+  if (!count_indexes(status.failed_indexes(), spec.completions()))
+    errors.invalid("status.failedIndexes", status.failed_indexes(), kDetail);
 }
 
-void check_schedule(FieldErrors& errors, const Path& path, const Value& schedule) {
-  const std::string& text = schedule.as_string();
-  if (text.empty()) return;
-  if (text.find("TZ") != std::string::npos)
+void check_schedule(FieldErrors& errors, const Path& path, const std::string& schedule) {
+  if (schedule.empty()) return;
+  if (schedule.find("TZ") != std::string::npos)
     return errors.invalid(path, schedule,
                           "cannot use TZ or CRON_TZ in schedule, use timeZone field instead");
-  if (auto parsed = Schedule::parse(text); !parsed)
+  if (auto parsed = Schedule::parse(schedule); !parsed)
     errors.invalid(path, schedule, parsed.error().message);
 }
 
 }  // namespace
 
 void check_job(const Subject& s) {
-  const Value& spec = s.doc["spec"];
+  const batchv1::Job job(s.doc);
+  const batchv1::JobSpec spec = job.spec();
   check_job_spec(s.errors, "spec", spec);
-  const Value& own = spec["selector"];
-  if (own.is_null() && spec["manualSelector"].as_bool()) s.errors.required("spec.selector");
-  if (!own["matchLabels"].empty() || !own["matchExpressions"].empty()) {
-    auto selector = LabelSelector::from(own);
-    const Value& labels = spec["template"]["metadata"]["labels"];
-    if (selector && !selector->matches(labels))
-      s.errors.invalid("spec.template.metadata.labels", labels.is_null() ? Value::object() : labels,
-                       "`selector` does not match template `labels`");
+  if (!spec.has_selector() && spec.manual_selector()) s.errors.required("spec.selector");
+  if (!spec.selector().match_labels().empty() || !spec.selector().match_expressions().empty()) {
+    const auto selector = LabelSelector::from(spec.selector().json());
+    if (selector && !selector->matches(spec.template_().labels().json()))
+      report_selector_mismatch(s.errors, spec.template_());
   }
   if (s.old)
-    check_job_update(s);
+    check_job_update(s.errors, spec, batchv1::Job(*s.old));
   else
-    check_host_name(s);
+    check_host_name(s.errors, job);
 }
 
 // The rest of the Job's state machine is in registry/strategy/job.cpp.
 void check_job_status(const Subject& s) {
-  const Value& status = s.doc["status"];
-  for (const char* field : {"active", "succeeded", "failed", "ready", "terminating"})
-    if (status[field].as_int() < 0)
-      s.errors.invalid(child("status", field), status[field], std::string(kNotNegative));
-  const Value conditions = Value();
+  const batchv1::Job job(s.doc);
+  const batchv1::JobStatus status = job.status();
+  for (const auto& [field, count] :
+       {std::pair("active", status.active()), std::pair("succeeded", status.succeeded()),
+        std::pair("failed", status.failed()), std::pair("ready", status.ready()),
+        std::pair("terminating", status.terminating())})
+    if (count < 0) s.errors.invalid(child("status", field), count, std::string(kNotNegative));
   if (has_true_condition(status, "Complete") && has_true_condition(status, "Failed"))
-    s.errors.invalid("status.conditions", conditions,
+    s.errors.invalid("status.conditions", Value(),
                      "cannot set Complete=True and Failed=true conditions");
-  if (status.has("completionTime") && !has_true_condition(status, "Complete"))
-    s.errors.invalid("status.completionTime", status["completionTime"],
+  if (status.has_completion_time() && !has_true_condition(status, "Complete"))
+    s.errors.invalid("status.completionTime", status.completion_time(),
                      "cannot set completionTime when there is no Complete=True condition");
-  check_status_indexes(s);
-  std::set<std::string_view> uncounted;
-  for (const Member& m : status["uncountedTerminatedPods"].members()) {
-    for (std::size_t i = 0; i < m.value.size(); ++i) {
-      const Path path = at(child("status.uncountedTerminatedPods", m.name), i);
-      if (m.value[i].as_string().empty()) s.errors.invalid(path, "", "must not be empty");
-      if (!uncounted.insert(m.value[i].as_string()).second) s.errors.duplicate(path, m.value[i]);
+  check_status_indexes(s.errors, job.spec(), status);
+  const auto uncounted = status.uncounted_terminated_pods();
+  std::set<std::string_view> seen;
+  for (const auto& [field, uids] :
+       {std::pair("succeeded", uncounted.succeeded()), std::pair("failed", uncounted.failed())}) {
+    for (const auto& [path, uid] : elements("status.uncountedTerminatedPods", field, uids)) {
+      if (uid.empty()) s.errors.invalid(path, "", "must not be empty");
+      if (!seen.insert(uid).second) s.errors.duplicate(path, uid);
     }
   }
   if (!s.old) return;
-  const Value& before = s.before()["status"];
+  const batchv1::JobStatus before = batchv1::Job(*s.old).status();
   for (const char* type : {"Failed", "Complete", "FailureTarget", "SuccessCriteriaMet"})
     if (has_true_condition(before, type) && !has_true_condition(status, type))
-      s.errors.invalid("status.conditions", conditions,
+      s.errors.invalid("status.conditions", Value(),
                        std::string("cannot disable the terminal ") + type + "=True condition");
 }
 
 void check_cron_job(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  check_schedule(s.errors, "spec.schedule", spec["schedule"]);
-  const Value& job = spec["jobTemplate"];
-  const Path path = "spec.jobTemplate";
-  check_job_spec(s.errors, path + ".spec", job["spec"]);
-  if (job["spec"].has("selector"))
-    s.errors.invalid(path + ".spec.selector", job["spec"]["selector"],
-                     "`selector` will be auto-generated");
-  if (job["spec"]["manualSelector"].as_bool())
-    s.errors.not_supported(path + ".spec.manualSelector", true, {"nil", "false"});
-  if (const Value& zone = spec["timeZone"]; !zone.is_null()) {
-    const std::string& name = zone.as_string();
-    if (name.empty())
-      s.errors.invalid("spec.timeZone", zone, "timeZone must be nil or non-empty string");
-    else if (name == "Local")
-      s.errors.invalid("spec.timeZone", zone,
-                       "timeZone must be an explicit time zone as defined "
-                       "in https://www.iana.org/time-zones");
-    else if (auto known = TimeZone::find(name); !known)
-      s.errors.invalid("spec.timeZone", zone, known.error().message);
-  }
+  const batchv1::CronJobSpec spec = batchv1::CronJob(s.doc).spec();
+  check_schedule(s.errors, "spec.schedule", spec.schedule());
+  const batchv1::JobSpec job = spec.job_template().spec();
+  const Path path = "spec.jobTemplate.spec";
+  check_job_spec(s.errors, path, job);
+  if (job.has_selector())
+    invalid_field(s.errors, path, job, "selector", "`selector` will be auto-generated");
+  if (job.manual_selector())
+    s.errors.not_supported(child(path, "manualSelector"), true, {"nil", "false"});
+  if (!spec.has_time_zone()) return;
+  const std::string& zone = spec.time_zone();
+  if (zone.empty())
+    s.errors.invalid("spec.timeZone", zone, "timeZone must be nil or non-empty string");
+  else if (zone == "Local")
+    s.errors.invalid("spec.timeZone", zone,
+                     "timeZone must be an explicit time zone as defined "
+                     "in https://www.iana.org/time-zones");
+  else if (auto known = TimeZone::find(zone); !known)
+    s.errors.invalid("spec.timeZone", zone, known.error().message);
 }
 
 }  // namespace skiff::api

@@ -44,13 +44,11 @@ ErrorMessages name_errors(const Resource& r, std::string_view name) {
 // Kinds that are answered, never stored: their metadata may be empty.
 bool is_stored(const Resource& r) { return r.allows(kGet) || r.allows(kList); }
 
-void validate_generate_name(const Resource& r, const Value& meta, bool update,
+void validate_generate_name(const Resource& r, const std::string& generate_name, bool update,
                             FieldErrors& errors) {
-  const Value& generate = meta["generateName"];
-  std::string prefix = generate.as_string();
-  if (prefix.empty()) return;
+  if (generate_name.empty()) return;
   if (r.is("networking.k8s.io", "ipaddresses") || r.is("apiregistration.k8s.io", "apiservices"))
-    return errors.invalid("metadata.generateName", generate,
+    return errors.invalid("metadata.generateName", generate_name,
                           "names of this kind are not generated");
   // On updates of these, upstream checks only that it could begin a path segment.
   constexpr std::string_view kLenient[] = {
@@ -58,52 +56,49 @@ void validate_generate_name(const Resource& r, const Value& meta, bool update,
       "horizontalpodautoscalers",  "cronjobs",   "leases",       "servicecidrs",   "resourceslices",
       "priorityclasses",           "csidrivers", "podtemplates", "resourcequotas", "services"};
   const bool lenient = update && (r.custom || std::ranges::count(kLenient, r.plural) > 0);
+  std::string prefix = generate_name;
   if (prefix.size() > 1 && prefix.back() == '-') prefix.back() = 'a';  // random text follows
   const bool only_path = lenient || name_rule(r) == NameRule::path_segment;
-  add_error(errors, "metadata.generateName", generate,
-            only_path ? path_segment_errors(prefix + "a") : name_errors(r, prefix));
+  add_errors(errors, "metadata.generateName", generate_name,
+             only_path ? path_segment_errors(prefix + "a") : name_errors(r, prefix));
 }
 
-void validate_name(const Resource& r, const Value& meta, FieldErrors& errors) {
-  const std::string& name = meta["name"].as_string();
+void validate_name(const Resource& r, const std::string& name, FieldErrors& errors) {
   if (name.empty()) return errors.required("metadata.name", "name or generateName is required");
-  add_error(errors, "metadata.name", meta["name"], name_errors(r, name));
+  add_errors(errors, "metadata.name", name, name_errors(r, name));
   if (r.is("batch", "cronjobs") && name.size() > kCronJobName)
-    errors.invalid("metadata.name", meta["name"], "must be no more than 52 characters");
+    errors.invalid("metadata.name", name, "must be no more than 52 characters");
 }
 
-void validate_namespace(const Resource& r, const Value& meta, FieldErrors& errors) {
-  const Value& ns = meta["namespace"];
-  if (!r.namespaced) {
-    if (!ns.as_string().empty()) errors.forbidden("metadata.namespace", "not allowed on this type");
-    return;
-  }
-  check_required_text(errors, "metadata.namespace", ns, dns1123_label_errors);
+void validate_namespace(const Resource& r, const std::string& ns, FieldErrors& errors) {
+  if (r.namespaced)
+    return check_required_text(errors, "metadata.namespace", ns, dns1123_label_errors);
+  if (!ns.empty()) errors.forbidden("metadata.namespace", "not allowed on this type");
 }
 
-void validate_owner(FieldErrors& errors, const Path& path, const Value& owner) {
-  const std::string& version = owner["apiVersion"].as_string();
+void validate_owner(FieldErrors& errors, const Path& path, metav1::OwnerReference owner) {
+  const std::string& version = owner.api_version();
   auto slash = version.find('/');
   const bool no_version =
       version.empty() || slash == version.size() - 1 || slash != version.rfind('/');
   if (no_version) errors.invalid(child(path, "apiVersion"), version, "version must not be empty");
-  for (const char* field : {"kind", "name", "uid"})
-    if (owner[field].as_string().empty())
-      errors.invalid(child(path, field), "", "must not be empty");
-  if (version == "v1" && owner["kind"].as_string() == "Event")
-    errors.invalid(path, owner, "/v1, Kind=Event is disallowed from being an owner");
+  if (owner.kind().empty()) errors.invalid(child(path, "kind"), "", "must not be empty");
+  if (owner.name().empty()) errors.invalid(child(path, "name"), "", "must not be empty");
+  if (owner.uid().empty()) errors.invalid(child(path, "uid"), "", "must not be empty");
+  if (version == "v1" && owner.kind() == "Event")
+    errors.invalid(path, owner.json(), "/v1, Kind=Event is disallowed from being an owner");
 }
 
-void validate_owners(FieldErrors& errors, const Value& owners) {
+void validate_owners(FieldErrors& errors, ListView<metav1::OwnerReference> owners) {
   if (owners.empty()) return;
   const Path path = "metadata.ownerReferences";
   std::string controller;
-  for (const Value& owner : owners.items()) {
+  for (const metav1::OwnerReference owner : owners) {
     validate_owner(errors, path, owner);
-    if (!owner["controller"].as_bool()) continue;
-    std::string name = owner["kind"].as_string() + "/" + owner["name"].as_string();
+    if (!owner.controller()) continue;
+    std::string name = owner.kind() + "/" + owner.name();
     if (!controller.empty()) {
-      errors.invalid(path, owners,
+      errors.invalid(path, owners.json(),
                      "Only one reference can have Controller set to true. Found \"true\" in "
                      "references for " +
                          controller + " and " + name);
@@ -125,37 +120,32 @@ bool needs_qualified_finalizers(const Resource& r) {
   return !r.custom && !r.is("", "events") && std::ranges::count(kLenientGroups, r.group) == 0;
 }
 
-void validate_finalizers(const Resource& r, const Value& meta, const Value* old,
-                         FieldErrors& errors) {
-  const Value& finalizers = meta["finalizers"];
+void validate_finalizers(const Resource& r, ListView<std::string> finalizers,
+                         metav1::ObjectMeta old, FieldErrors& errors) {
   if (finalizers.empty()) return;
-  const bool qualified = needs_qualified_finalizers(r);
+  const bool needs_domain = needs_qualified_finalizers(r);
   std::set<std::string_view> before;
-  for (const std::string& name : object_meta(old).finalizers()) before.insert(name);
+  for (const std::string& name : old.finalizers()) before.insert(name);
   const Path path = "metadata.finalizers";
-  bool orphan = false, foreground = false;
-  std::size_t index = 0;
-  for (const Value& f : finalizers.items()) {
-    const std::string& name = f.as_string();
-    add_error(errors, path, f, label_key_errors(name));
-    bool standard = name == "kubernetes" || name == "orphan" || name == "foregroundDeletion";
-    if (qualified && !standard && name.find('/') == std::string::npos)
-      errors.invalid(at(path, index), f,
+  for (std::size_t i = 0; i < finalizers.size(); ++i) {
+    const std::string& name = finalizers[i];
+    check_text(errors, path, name, label_key_errors);
+    const bool standard = name == "kubernetes" || name == "orphan" || name == "foregroundDeletion";
+    if (standard || name.find('/') != std::string::npos) continue;
+    if (needs_domain)
+      errors.invalid(at(path, i), name,
                      "name is neither a standard finalizer name nor is it fully qualified");
-    if (r.custom && !standard && name.find('/') == std::string::npos && !before.contains(name))
-      errors.warn(path + ": " + to_json(f) + ": prefer a finalizer name with a domain and a path");
-    ++index;
-    orphan = orphan || name == "orphan";
-    foreground = foreground || name == "foregroundDeletion";
+    if (r.custom && !before.contains(name))
+      errors.warn(path + ": " + to_json(name) +
+                  ": prefer a finalizer name with a domain and a path");
   }
-  if (orphan && foreground)
-    errors.invalid(path, finalizers, "finalizer orphan and foregroundDeletion cannot be both set");
-  if (!old || (*old)["metadata"]["deletionTimestamp"].is_null()) return;
+  if (finalizers.contains("orphan") && finalizers.contains("foregroundDeletion"))
+    errors.invalid(path, finalizers.json(),
+                   "finalizer orphan and foregroundDeletion cannot be both set");
+  if (!old.has_deletion_timestamp()) return;
   std::string added;
-  for (const Value& f : finalizers.items()) {
-    if (before.contains(f.as_string())) continue;
-    added += (added.empty() ? "" : ", ") + to_json(f);
-  }
+  for (const std::string& name : finalizers)
+    if (!before.contains(name)) added += (added.empty() ? "" : ", ") + to_json(name);
   if (!added.empty())
     errors.forbidden(path,
                      "no new finalizers can be added if the object is being deleted, found new "
@@ -163,64 +153,69 @@ void validate_finalizers(const Resource& r, const Value& meta, const Value* old,
                          added + "}");
 }
 
-void validate_managed_fields(const Value& entries, FieldErrors& errors) {
-  std::size_t index = 0;
-  for (const Value& e : entries.items()) {
-    Path path = at("metadata.managedFields", index++);
-    const std::string& operation = e["operation"].as_string();
-    if (operation != "Apply" && operation != "Update")
-      errors.invalid(child(path, "operation"), e["operation"], "must be `Apply` or `Update`");
-    if (const std::string& type = e["fieldsType"].as_string(); !type.empty() && type != "FieldsV1")
-      errors.invalid(child(path, "fieldsType"), e["fieldsType"], "must be `FieldsV1`");
-    if (e["manager"].as_string().size() > kManagerLimit)
+void validate_managed_fields(ListView<metav1::ManagedFieldsEntry> entries, FieldErrors& errors) {
+  for (const auto& [path, entry] : elements("metadata.managedFields", entries)) {
+    if (entry.operation() != "Apply" && entry.operation() != "Update")
+      invalid_field(errors, path, entry, "operation", "must be `Apply` or `Update`");
+    if (!entry.fields_type().empty() && entry.fields_type() != "FieldsV1")
+      invalid_field(errors, path, entry, "fieldsType", "must be `FieldsV1`");
+    if (entry.manager().size() > kManagerLimit)
       errors.too_long(child(path, "manager"), kManagerLimit);
   }
 }
 
-void validate_meta_update(const Value& meta, const Value& old, FieldErrors& errors) {
-  if (meta["generation"].as_int() < old["generation"].as_int() && meta.has("generation"))
-    errors.invalid("metadata.generation", meta["generation"], "must not be decremented");
-  for (const char* field : {"name", "namespace"})
-    check_immutable(errors, child("metadata", field), meta[field], old[field]);
+void validate_meta_update(metav1::ObjectMeta meta, metav1::ObjectMeta old, FieldErrors& errors) {
+  if (meta.generation() != 0 && meta.generation() < old.generation())
+    errors.invalid("metadata.generation", meta.generation(), "must not be decremented");
+  const auto report_change = [&](std::string_view field) {
+    invalid_field(errors, "metadata", meta, field, kImmutable);
+  };
+  if (meta.name() != old.name()) report_change("name");
+  if (meta.namespace_() != old.namespace_()) report_change("namespace");
   // The server keeps these whether or not a client repeats them.
-  for (const char* field :
-       {"uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds"})
-    if (meta.has(field)) check_immutable(errors, child("metadata", field), meta[field], old[field]);
+  if (!meta.uid().empty() && meta.uid() != old.uid()) report_change("uid");
+  if (!meta.creation_timestamp().empty() && meta.creation_timestamp() != old.creation_timestamp())
+    report_change("creationTimestamp");
+  if (meta.has_deletion_timestamp() && meta.deletion_timestamp() != old.deletion_timestamp())
+    report_change("deletionTimestamp");
+  if (meta.has_deletion_grace_period_seconds() &&
+      (!old.has_deletion_grace_period_seconds() ||
+       meta.deletion_grace_period_seconds() != old.deletion_grace_period_seconds()))
+    report_change("deletionGracePeriodSeconds");
 }
 
 }  // namespace
 
-void validate_labels(FieldErrors& errors, const Path& path, const Value& labels) {
-  for (const Member& m : labels.members()) {
-    add_error(errors, path, m.name, label_key_errors(m.name));
-    add_error(errors, path, m.value, label_value_errors(m.value.as_string()));
+void validate_labels(FieldErrors& errors, const Path& path, MapView<std::string> labels) {
+  for (const auto [name, value] : labels) {
+    check_text(errors, path, name, label_key_errors);
+    check_text(errors, path, value, label_value_errors);
   }
 }
 
-void validate_annotations(FieldErrors& errors, const Path& path, const Value& annotations) {
+void validate_annotations(FieldErrors& errors, const Path& path, MapView<std::string> annotations) {
   std::size_t size = 0;
-  for (const Member& m : annotations.members()) {
-    add_error(errors, path, m.name, label_key_errors(lower(m.name)));
-    size += m.name.size() + m.value.as_string().size();
+  for (const auto [name, value] : annotations) {
+    add_errors(errors, path, name, label_key_errors(lower(name)));
+    size += name.size() + value.size();
   }
   if (size > kAnnotationsLimit) errors.too_long(path, kAnnotationsLimit);
 }
 
 void validate_claim_template_metadata(FieldErrors& errors, const Path& path,
-                                      const Value& metadata) {
-  validate_labels(errors, child(path, "labels"), metadata["labels"]);
-  validate_annotations(errors, child(path, "annotations"), metadata["annotations"]);
-  for (const Member& m : metadata.members())
-    if (m.name != "labels" && m.name != "annotations")
+                                      metav1::ObjectMeta metadata) {
+  validate_labels(errors, child(path, "labels"), metadata.labels());
+  validate_annotations(errors, child(path, "annotations"), metadata.annotations());
+  for (const Member& m : metadata.json().members())
+    if (!is_field(m, metadata.labels()) && !is_field(m, metadata.annotations()))
       errors.forbidden(child(path, m.name), "cannot be set");
 }
 
-void validate_conditions(FieldErrors& errors, const Path& path, const Value& conditions) {
+void validate_conditions(FieldErrors& errors, const Path& path,
+                         ListView<metav1::Condition> conditions) {
   constexpr std::size_t kMaxReason = 1024, kMaxMessage = 32 * 1024;
-  check_unique(errors, path, conditions, "type");
-  for (std::size_t i = 0; i < conditions.size(); ++i) {
-    const metav1::Condition condition(conditions[i]);
-    const Path here = at(path, i);
+  check_unique(errors, path, conditions, "type", &metav1::Condition::type);
+  for (const auto& [here, condition] : elements(path, conditions)) {
     check_text(errors, child(here, "type"), condition.type(), label_key_errors);
     check_one_of(errors, child(here, "status"), condition.status(), {"False", "True", "Unknown"});
     if (condition.observed_generation() < 0)
@@ -240,24 +235,23 @@ void validate_conditions(FieldErrors& errors, const Path& path, const Value& con
 
 void validate_metadata(const Resource& resource, const Value& doc, const Value* old,
                        FieldErrors& errors) {
-  const Value& meta = doc["metadata"];
   if (!is_stored(resource)) return;
-  validate_generate_name(resource, meta, old != nullptr, errors);
+  const metav1::ObjectMeta meta = object_meta(doc);
+  validate_generate_name(resource, meta.generate_name(), old != nullptr, errors);
   if (old) {
-    validate_meta_update(meta, (*old)["metadata"], errors);
+    validate_meta_update(meta, object_meta(old), errors);
   } else {
-    validate_name(resource, meta, errors);
-    validate_namespace(resource, meta, errors);
+    validate_name(resource, meta.name(), errors);
+    validate_namespace(resource, meta.namespace_(), errors);
   }
-  if (meta["generation"].as_int() < 0)
-    errors.invalid("metadata.generation", meta["generation"], std::string(kNotNegative));
-  if (const Value& labels = meta["labels"]; !labels.empty())
-    validate_labels(errors, "metadata.labels", labels);
-  if (const Value& annotations = meta["annotations"]; !annotations.empty())
-    validate_annotations(errors, "metadata.annotations", annotations);
-  validate_owners(errors, meta["ownerReferences"]);
-  validate_finalizers(resource, meta, old, errors);
-  validate_managed_fields(meta["managedFields"], errors);
+  if (meta.generation() < 0)
+    errors.invalid("metadata.generation", meta.generation(), std::string(kNotNegative));
+  if (!meta.labels().empty()) validate_labels(errors, "metadata.labels", meta.labels());
+  if (!meta.annotations().empty())
+    validate_annotations(errors, "metadata.annotations", meta.annotations());
+  validate_owners(errors, meta.owner_references());
+  validate_finalizers(resource, meta.finalizers(), object_meta(old), errors);
+  validate_managed_fields(meta.managed_fields(), errors);
 }
 
 }  // namespace skiff::api

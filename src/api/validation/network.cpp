@@ -1,60 +1,60 @@
 // Validates the kinds of networking.k8s.io.
 #include <algorithm>
+
+#include "skiff/api/views/networking.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {
 namespace {
 
-void validate_backend(FieldErrors& errors, const Path& here, const Value& backend) {
-  const Value& service = backend["service"];
-  const Value& resource = backend["resource"];
-  if (service.is_object() && resource.is_object())
-    return errors.invalid(here, "", "cannot set both resource and service backends");
-  if (resource.is_object()) {
-    for (const char* field : {"kind", "name"})
-      check_text(errors, child(child(here, "resource"), field), resource[field],
-                 path_segment_errors);
-    if (resource.has("apiGroup"))
-      check_text(errors, child(here, "resource.apiGroup"), resource["apiGroup"],
+void validate_backend(FieldErrors& errors, const Path& path, networkingv1::IngressBackend backend) {
+  if (backend.has_service() && backend.has_resource())
+    return errors.invalid(path, "", "cannot set both resource and service backends");
+  if (const auto resource = backend.resource(); resource.is_set()) {
+    check_text(errors, child(path, "resource.kind"), resource.kind(), path_segment_errors);
+    check_text(errors, child(path, "resource.name"), resource.name(), path_segment_errors);
+    if (resource.has_api_group())
+      check_text(errors, child(path, "resource.apiGroup"), resource.api_group(),
                  dns1123_subdomain_errors);
     return;
   }
-  const Path path = child(here, "service");
-  if (!service.is_object()) return errors.required(here, "resource or service backend is required");
-  if (!service["name"].as_string().empty())
-    check_text(errors, child(path, "name"), service["name"], dns1123_label_errors);
-  const Value& port = service["port"];
-  const std::string& name = port["name"].as_string();
-  std::int64_t number = port["number"].as_int();
-  if (!name.empty() && number != 0)
-    errors.invalid(here, service, "cannot set both port name & port number");
-  else if (!name.empty())
-    add_error(errors, child(path, "port.name"), port["name"], port_name_errors(name));
-  else if (number == 0)
-    errors.required(here, "port name or number is required");
+  const networkingv1::IngressServiceBackend service = backend.service();
+  if (!service.is_set()) return errors.required(path, "resource or service backend is required");
+  if (!service.name().empty())
+    check_text(errors, child(path, "service.name"), service.name(), dns1123_label_errors);
+  const networkingv1::ServiceBackendPort port = service.port();
+  if (!port.name().empty() && port.number() != 0)
+    errors.invalid(path, service.json(), "cannot set both port name & port number");
+  else if (!port.name().empty())
+    check_text(errors, child(path, "service.port.name"), port.name(), port_name_errors);
+  else if (port.number() == 0)
+    errors.required(path, "port name or number is required");
   else
-    add_error(errors, child(path, "port.number"), port["number"], port_number_errors(number));
+    check_port_number(errors, child(path, "service.port.number"), port.number());
 }
 
-void validate_ingress_path(FieldErrors& errors, const Path& here, const Value& p) {
-  const std::string& type = p["pathType"].as_string();
-  const Value& path = p["path"];
-  const std::string& text = path.as_string();
-  if (type == "Exact" || type == "Prefix") {
+void validate_ingress_path(FieldErrors& errors, const Path& path,
+                           networkingv1::HTTPIngressPath entry) {
+  using networkingv1::PathType;
+  const PathType type = entry.path_type();
+  const std::string& text = entry.path();
+  const auto reject = [&](std::string_view detail) {
+    invalid_field(errors, path, entry, "path", detail);
+  };
+  if (type == PathType::kExact || type == PathType::kPrefix) {
     if (!text.starts_with('/')) {
-      errors.invalid(child(here, "path"), path, "must be an absolute path");
+      reject("must be an absolute path");
     } else {
       for (const char* bad : {"//", "/./", "/../", "%2f", "%2F"})
         if (text.find(bad) != std::string::npos)
-          errors.invalid(child(here, "path"), path, std::string("must not contain '") + bad + "'");
+          reject(std::string("must not contain '") + bad + "'");
       for (const char* bad : {"/..", "/."})
-        if (text.ends_with(bad))
-          errors.invalid(child(here, "path"), path, std::string("cannot end with '") + bad + "'");
+        if (text.ends_with(bad)) reject(std::string("cannot end with '") + bad + "'");
     }
-  } else if (type == "ImplementationSpecific" && !text.empty() && !text.starts_with('/')) {
-    errors.invalid(child(here, "path"), path, "must be an absolute path");
+  } else if (type == PathType::kImplementationSpecific && !text.empty() && !text.starts_with('/')) {
+    reject("must be an absolute path");
   }
-  validate_backend(errors, child(here, "backend"), p["backend"]);
+  validate_backend(errors, child(path, "backend"), entry.backend());
 }
 
 ErrorMessages host_pattern_errors(std::string_view text) {
@@ -62,151 +62,131 @@ ErrorMessages host_pattern_errors(std::string_view text) {
                                                   : wildcard_subdomain_errors(text);
 }
 
-void validate_host(FieldErrors& errors, const Path& path, const Value& host) {
-  const std::string& text = host.as_string();
-  if (text.empty()) return;
-  const bool wildcard = text.find('*') != std::string::npos;
+void validate_host(FieldErrors& errors, const Path& path, const std::string& host) {
+  if (host.empty()) return;
+  const bool wildcard = host.find('*') != std::string::npos;
   check_text(errors, path, host, wildcard ? wildcard_subdomain_errors : host_name_errors);
 }
 
 void check_ingress(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  if (spec["rules"].empty() && !spec["defaultBackend"].is_object())
-    s.errors.invalid("spec", spec, "either `defaultBackend` or `rules` must be specified");
-  if (spec["defaultBackend"].is_object())
-    validate_backend(s.errors, "spec.defaultBackend", spec["defaultBackend"]);
-  std::size_t i = 0, paths = 0;
-  for (const Value& rule : spec["rules"].items()) {
-    Path here = at("spec.rules", i++);
-    paths += rule["http"]["paths"].size();
-    validate_host(s.errors, child(here, "host"), rule["host"]);
-    std::size_t j = 0;
-    for (const Value& p : rule["http"]["paths"].items())
-      validate_ingress_path(s.errors, at(child(here, "http.paths"), j++), p);
+  const networkingv1::Ingress ingress(s.doc);
+  const networkingv1::IngressSpec spec = ingress.spec();
+  if (spec.rules().empty() && !spec.has_default_backend())
+    s.errors.invalid("spec", spec.json(), "either `defaultBackend` or `rules` must be specified");
+  if (spec.has_default_backend())
+    validate_backend(s.errors, "spec.defaultBackend", spec.default_backend());
+  std::size_t path_count = 0;
+  for (const auto& [here, rule] : elements("spec.rules", spec.rules())) {
+    path_count += rule.http().paths().size();
+    validate_host(s.errors, child(here, "host"), rule.host());
+    for (const auto& [path, entry] : elements(here, "http.paths", rule.http().paths()))
+      validate_ingress_path(s.errors, path, entry);
   }
   // Each path's route has a copy of it, on every node.
   constexpr const char* kRewriteTarget = "nginx.ingress.kubernetes.io/rewrite-target";
   constexpr std::size_t kMaxRewriteBytes = 4U << 20U;
-  if (paths * s.doc["metadata"]["annotations"][kRewriteTarget].as_string().size() >
-      kMaxRewriteBytes)
-    s.errors.too_long(key("metadata.annotations", kRewriteTarget), kMaxRewriteBytes / paths);
-  i = 0;
-  for (const Value& tls : spec["tls"].items()) {
-    Path here = at("spec.tls", i++);
-    std::size_t j = 0;
-    for (const Value& host : tls["hosts"].items())
-      check_text(s.errors, at(child(here, "hosts"), j++), host, host_pattern_errors);
-    if (!tls["secretName"].as_string().empty())
-      check_text(s.errors, child(here, "secretName"), tls["secretName"], dns1123_subdomain_errors);
+  const auto annotations = ingress.annotations();
+  if (path_count * annotations[kRewriteTarget].size() > kMaxRewriteBytes)
+    s.errors.too_long(key("metadata.annotations", kRewriteTarget), kMaxRewriteBytes / path_count);
+  for (const auto& [here, tls] : elements("spec.tls", spec.tls())) {
+    for (const auto& [path, host] : elements(here, "hosts", tls.hosts()))
+      check_text(s.errors, path, host, host_pattern_errors);
+    if (!tls.secret_name().empty())
+      check_text(s.errors, child(here, "secretName"), tls.secret_name(), dns1123_subdomain_errors);
   }
-  const Value& name = spec["ingressClassName"];
-  if (name.is_null()) return;
-  check_text(s.errors, "spec.ingressClassName", name, dns1123_subdomain_errors);
-  const Value& annotated = s.doc["metadata"]["annotations"]["kubernetes.io/ingress.class"];
-  if (!s.old && !annotated.is_null() && annotated != name)
-    s.errors.invalid("annotations.kubernetes.io/ingress.class", annotated,
+  if (!spec.has_ingress_class_name()) return;
+  check_text(s.errors, "spec.ingressClassName", spec.ingress_class_name(),
+             dns1123_subdomain_errors);
+  constexpr const char* kClass = "kubernetes.io/ingress.class";
+  if (!s.old && annotations.contains(kClass) && annotations[kClass] != spec.ingress_class_name())
+    s.errors.invalid("annotations.kubernetes.io/ingress.class", annotations[kClass],
                      "must match `ingressClassName` when both are specified");
 }
 
-void validate_ip_block(FieldErrors& errors, const Path& here, const Value& block) {
-  const std::string& cidr = block["cidr"].as_string();
-  if (cidr.empty()) return;  // the schema requires it
-  check_text(errors, child(here, "cidr"), block["cidr"], network_errors);
-  if (!cidr_errors(cidr).empty()) return;
-  std::size_t index = 0;
-  for (const Value& except : block["except"].items()) {
-    const Path path = at(child(here, "except"), index++);
-    check_text(errors, path, except, network_errors);
-    if (cidr_errors(except.as_string()).empty() && !is_strict_subnet(except.as_string(), cidr))
-      errors.invalid(path, except, "must be a strict subset of `cidr`");
+void validate_ip_block(FieldErrors& errors, const Path& path, networkingv1::IPBlock block) {
+  if (block.cidr().empty()) return;  // the schema requires it
+  check_text(errors, child(path, "cidr"), block.cidr(), network_errors);
+  if (!cidr_errors(block.cidr()).empty()) return;
+  for (const auto& [here, except] : elements(path, "except", block.except())) {
+    check_text(errors, here, except, network_errors);
+    if (cidr_errors(except).empty() && !is_strict_subnet(except, block.cidr()))
+      errors.invalid(here, except, "must be a strict subset of `cidr`");
   }
 }
 
-void validate_peers(FieldErrors& errors, const Path& path, const Value& peers) {
-  std::size_t index = 0;
-  for (const Value& peer : peers.items()) {
-    Path here = at(path, index++);
-    bool selects = peer["podSelector"].is_object() || peer["namespaceSelector"].is_object();
-    bool block = peer["ipBlock"].is_object();
-    if (block) validate_ip_block(errors, child(here, "ipBlock"), peer["ipBlock"]);
-    if (!selects && !block)
+void validate_peers(FieldErrors& errors, Elements<networkingv1::NetworkPolicyPeer> peers) {
+  for (const auto& [here, peer] : peers) {
+    const bool has_selector = peer.has_pod_selector() || peer.has_namespace_selector();
+    if (peer.has_ip_block()) validate_ip_block(errors, child(here, "ipBlock"), peer.ip_block());
+    if (!has_selector && !peer.has_ip_block())
       errors.required(here, "must specify a peer");
-    else if (selects && block)
+    else if (has_selector && peer.has_ip_block())
       errors.forbidden(here, "may not specify both ipBlock and another peer");
   }
 }
 
-void validate_policy_ports(FieldErrors& errors, const Path& path, const Value& ports) {
-  std::size_t index = 0;
-  for (const Value& p : ports.items()) {
-    Path here = at(path, index++);
-    const Value& port = p["port"];
-    const Value& end = p["endPort"];
-    if (port.is_int())
-      add_error(errors, child(here, "port"), port, port_number_errors(port.as_int()));
-    else if (port.is_string())
-      add_error(errors, child(here, "port"), port, port_name_errors(port.as_string()));
-    if (end.is_null()) continue;
-    if (port.is_null())
+void validate_policy_ports(FieldErrors& errors, Elements<networkingv1::NetworkPolicyPort> ports) {
+  for (const auto& [here, entry] : ports) {
+    const Value& port = entry.port();
+    if (entry.has_port()) check_port_number_or_name(errors, child(here, "port"), port);
+    if (!entry.has_end_port()) continue;
+    if (!entry.has_port())
       errors.required(child(here, "port"), "must be specified when `endPort` is specified");
     else if (port.is_string())
       errors.invalid(child(here, "port"), port, "must be an integer when `endPort` is specified");
-    else if (end.as_int() < port.as_int())
-      errors.invalid(child(here, "endPort"), end, "must be greater than or equal to `port`");
-    add_error(errors, child(here, "endPort"), end, port_number_errors(end.as_int()));
+    else if (entry.end_port() < port.as_int())
+      errors.invalid(child(here, "endPort"), entry.end_port(),
+                     "must be greater than or equal to `port`");
+    check_port_number(errors, child(here, "endPort"), entry.end_port());
   }
 }
 
 void check_network_policy(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  struct Direction {
-    const char* rules;
-    const char* peers;
-  };
-  for (Direction d : {Direction{"ingress", "from"}, Direction{"egress", "to"}}) {
-    std::size_t index = 0;
-    for (const Value& rule : spec[d.rules].items()) {
-      Path here = at(child("spec", d.rules), index++);
-      validate_policy_ports(s.errors, child(here, "ports"), rule["ports"]);
-      validate_peers(s.errors, child(here, d.peers), rule[d.peers]);
-    }
+  const networkingv1::NetworkPolicySpec spec = networkingv1::NetworkPolicy(s.doc).spec();
+  for (const auto& [here, rule] : elements("spec.ingress", spec.ingress())) {
+    validate_policy_ports(s.errors, elements(here, "ports", rule.ports()));
+    validate_peers(s.errors, elements(here, "from", rule.from()));
   }
-  if (spec["policyTypes"].size() > 2)
-    s.errors.invalid("spec.policyTypes", spec["policyTypes"],
+  for (const auto& [here, rule] : elements("spec.egress", spec.egress())) {
+    validate_policy_ports(s.errors, elements(here, "ports", rule.ports()));
+    validate_peers(s.errors, elements(here, "to", rule.to()));
+  }
+  if (spec.policy_types().size() > 2)
+    s.errors.invalid("spec.policyTypes", spec.policy_types().json(),
                      "may not specify more than two policyTypes");
 }
 
 void check_ingress_class(const Subject& s) {
-  const Value& controller = s.doc["spec"]["controller"];
-  constexpr std::size_t kMaxController = 250;
-  check_required_text(s.errors, "spec.controller", controller, domain_prefixed_path_errors);
-  check_max_bytes(s.errors, "spec.controller", controller.as_string(), kMaxController);
-  if (s.old)
-    check_immutable(s.errors, "spec.controller", controller, s.before()["spec"]["controller"]);
+  constexpr std::size_t kMaxControllerLength = 250;
+  const networkingv1::IngressClassSpec spec = networkingv1::IngressClass(s.doc).spec();
+  check_required_text(s.errors, "spec.controller", spec.controller(), domain_prefixed_path_errors);
+  check_max_bytes(s.errors, "spec.controller", spec.controller(), kMaxControllerLength);
+  if (s.old && spec.controller() != networkingv1::IngressClass(*s.old).spec().controller())
+    invalid_field(s.errors, "spec", spec, "controller", kImmutable);
 }
 
 void check_ip_address(const Subject& s) {
-  const Value& name = s.doc["metadata"]["name"];
-  check_text(s.errors, "metadata.name", name, ip_errors);
-  if (!s.doc["spec"]["parentRef"].is_object()) s.errors.required("spec.parentRef");
+  const networkingv1::IPAddress address(s.doc);
+  for (const std::string& message : ip_errors(address.name()))
+    invalid_field(s.errors, "metadata", address.metadata(), "name", message);
+  if (!address.spec().has_parent_ref()) s.errors.required("spec.parentRef");
 }
 
 void check_service_cidr(const Subject& s) {
-  const Value& cidrs = s.doc["spec"]["cidrs"];
+  const auto cidrs = networkingv1::ServiceCIDR(s.doc).spec().cidrs();
   if (cidrs.empty()) s.errors.required("spec.cidrs", "at least one CIDR required");
-  if (cidrs.size() > 2) s.errors.invalid("spec.cidrs", cidrs, "may only hold up to 2 values");
-  std::size_t index = 0;
-  for (const Value& cidr : cidrs.items())
-    check_text(s.errors, at("spec.cidrs", index++), cidr, network_errors);
-  const auto is_ipv6 = [&](std::size_t i) {
-    return cidrs[i].as_string().find(':') != std::string::npos;
-  };
+  if (cidrs.size() > 2)
+    s.errors.invalid("spec.cidrs", cidrs.json(), "may only hold up to 2 values");
+  for (const auto& [here, cidr] : elements("spec.cidrs", cidrs))
+    check_text(s.errors, here, cidr, network_errors);
+  const auto is_ipv6 = [&](std::size_t i) { return cidrs[i].find(':') != std::string::npos; };
   if (cidrs.size() == 2 && is_ipv6(0) == is_ipv6(1))
-    s.errors.invalid("spec.cidrs", cidrs, "may specify no more than one CIDR for each IP family");
+    s.errors.invalid("spec.cidrs", cidrs.json(),
+                     "may specify no more than one CIDR for each IP family");
   // A range of the other family may be added.
-  const auto before = s.before()["spec"]["cidrs"].items();
-  if (std::ranges::mismatch(before, cidrs.items()).in1 != before.end())
-    s.errors.invalid("spec.cidrs", cidrs, std::string(kImmutable));
+  const auto before = networkingv1::ServiceCIDR(s.before()).spec().cidrs();
+  if (std::ranges::mismatch(before, cidrs).in1 != before.end())
+    s.errors.invalid("spec.cidrs", cidrs.json(), std::string(kImmutable));
 }
 
 constexpr KindRule kNetworkRules[] = {

@@ -1,29 +1,37 @@
 // Cross-field validation of small structs that appear in several kinds.
 #include <set>
+#include "skiff/api/views/admissionregistration.hpp"
+#include "skiff/api/views/discovery.hpp"
+#include "skiff/api/views/networking.hpp"
+#include "skiff/api/views/node.hpp"
+#include "skiff/api/views/policy.hpp"
+#include "skiff/api/views/storage.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {
 namespace {
 
-void check_label_keys(FieldErrors& errors, const Path& path, const Value& term) {
-  for (const char* list : {"matchLabelKeys", "mismatchLabelKeys"}) {
-    if (!term[list].empty() && term["labelSelector"].is_null())
-      errors.forbidden(child(path, list), "must not be specified when labelSelector is not set");
-    for (std::size_t i = 0; i < term[list].size(); ++i)
-      check_text(errors, at(child(path, list), i), term[list][i], label_key_errors);
-  }
-  if (term["matchLabelKeys"].empty()) return;
+void check_label_key_list(FieldErrors& errors, const Path& path, std::string_view field,
+                          ListView<std::string> keys, metav1::LabelSelector selector) {
+  if (!keys.empty() && !selector.is_set())
+    errors.forbidden(child(path, field), "must not be specified when labelSelector is not set");
+  for (const auto& [here, name] : elements(path, field, keys))
+    check_text(errors, here, name, label_key_errors);
+}
+
+void check_label_keys(FieldErrors& errors, const Path& path, metav1::LabelSelector selector,
+                      ListView<std::string> match_keys, ListView<std::string> mismatch_keys) {
+  check_label_key_list(errors, path, "matchLabelKeys", match_keys, selector);
+  check_label_key_list(errors, path, "mismatchLabelKeys", mismatch_keys, selector);
+  if (match_keys.empty()) return;
   // Each key is added to the selector once, when the pod is created.
   std::multiset<std::string_view> selected;
-  const metav1::LabelSelector selector(term["labelSelector"]);
   for (const metav1::LabelSelectorRequirement requirement : selector.match_expressions())
     selected.insert(requirement.key());
   std::set<std::string_view> mismatched;
-  for (const Value& name : term["mismatchLabelKeys"].items()) mismatched.insert(name.as_string());
-  for (std::size_t i = 0; i < term["matchLabelKeys"].size(); ++i) {
-    const std::string& name = term["matchLabelKeys"][i].as_string();
-    const Path here = at(child(path, "matchLabelKeys"), i);
+  for (const std::string& name : mismatch_keys) mismatched.insert(name);
+  for (const auto& [here, name] : elements(path, "matchLabelKeys", match_keys)) {
     if (selected.count(name) + (selector.match_labels().contains(name) ? 1 : 0) > 1)
       errors.invalid(here, name, "exists in both matchLabelKeys and labelSelector");
     if (mismatched.contains(name))
@@ -31,148 +39,185 @@ void check_label_keys(FieldErrors& errors, const Path& path, const Value& term) 
   }
 }
 
-void check_key_selector(FieldErrors& errors, const Path& path, const Value& selector) {
-  check_text(errors, child(path, "name"), selector["name"].as_string(), dns1123_subdomain_errors);
+void check_affinity_term(FieldErrors& errors, const Path& path, corev1::PodAffinityTerm term) {
+  check_label_keys(errors, path, term.label_selector(), term.match_label_keys(),
+                   term.mismatch_label_keys());
 }
 
-void check_file_key(FieldErrors& errors, const Path& path, const Value& selector) {
-  check_relative_path(errors, child(path, "path"), selector["path"]);
-  if (!selector["key"].as_string().empty())
-    check_text(errors, child(path, "key"), selector["key"], env_name_errors);
+void check_spread_constraint(FieldErrors& errors, const Path& path,
+                             corev1::TopologySpreadConstraint constraint) {
+  check_label_keys(errors, path, constraint.label_selector(), constraint.match_label_keys(),
+                   absent<ListView<std::string>>());
 }
 
-void check_profile(FieldErrors& errors, const Path& path, const Value& profile,
-                   const std::string& what) {
+template <class Selector>
+void check_key_selector(FieldErrors& errors, const Path& path, Selector selector) {
+  check_text(errors, child(path, "name"), selector.name(), dns1123_subdomain_errors);
+}
+
+void check_file_key(FieldErrors& errors, const Path& path, corev1::FileKeySelector selector) {
+  check_relative_path(errors, child(path, "path"), selector.path());
+  if (!selector.key().empty())
+    check_text(errors, child(path, "key"), selector.key(), env_name_errors);
+}
+
+template <class Profile>
+void check_profile(FieldErrors& errors, const Path& path, Profile profile,
+                   const std::string& mechanism) {
   const Path here = child(path, "localhostProfile");
-  const Value& local = profile["localhostProfile"];
-  if (profile["type"].as_string() == "Localhost") {
-    if (local.as_string().empty())
-      errors.required(here, "must be set when " + what + " type is Localhost");
-  } else if (!local.is_null()) {
-    errors.invalid(here, local, "can only be set when " + what + " type is Localhost");
+  if (profile.type() == decltype(profile.type())::kLocalhost) {
+    if (profile.localhost_profile().empty())
+      errors.required(here, "must be set when " + mechanism + " type is Localhost");
+  } else if (profile.has_localhost_profile()) {
+    errors.invalid(here, profile.localhost_profile(),
+                   "can only be set when " + mechanism + " type is Localhost");
   }
 }
 
-void check_seccomp(FieldErrors& errors, const Path& path, const Value& profile) {
+void check_seccomp(FieldErrors& errors, const Path& path, corev1::SeccompProfile profile) {
   check_profile(errors, path, profile, "seccomp");
-  check_relative_path(errors, child(path, "localhostProfile"), profile["localhostProfile"]);
+  check_relative_path(errors, child(path, "localhostProfile"), profile.localhost_profile());
 }
 
-void check_apparmor(FieldErrors& errors, const Path& path, const Value& profile) {
+void check_apparmor(FieldErrors& errors, const Path& path, corev1::AppArmorProfile profile) {
   constexpr std::size_t kMaxName = 4095;
   check_profile(errors, path, profile, "AppArmor");
-  const std::string& name = profile["localhostProfile"].as_string();
+  const std::string& name = profile.localhost_profile();
   check_max_bytes(errors, child(path, "localhostProfile"), name, kMaxName);
   if (trim(name) != name)
     errors.invalid(child(path, "localhostProfile"), name, "must not be padded with whitespace");
 }
 
-void check_csi_source(FieldErrors& errors, const Path& path, const Value& source) {
-  for (const Member& m : source.members()) {
-    if (!m.name.ends_with("SecretRef") || m.name == "nodeStageSecretRef") continue;
-    const Path here = child(path, m.name);
-    check_required_text(errors, child(here, "name"), m.value["name"], dns1123_subdomain_errors);
-    if (source.has("volumeHandle"))  // a PersistentVolume, which is cluster-scoped
-      check_required_text(errors, child(here, "namespace"), m.value["namespace"],
-                          dns1123_label_errors);
+void check_persistent_csi_source(FieldErrors& errors, const Path& path,
+                                 corev1::CSIPersistentVolumeSource source) {
+  for (const auto& [field, secret] :
+       {std::pair("controllerPublishSecretRef", source.controller_publish_secret_ref()),
+        std::pair("nodePublishSecretRef", source.node_publish_secret_ref()),
+        std::pair("controllerExpandSecretRef", source.controller_expand_secret_ref()),
+        std::pair("nodeExpandSecretRef", source.node_expand_secret_ref())}) {
+    if (!secret.is_set()) continue;
+    const Path here = child(path, field);
+    check_required_text(errors, child(here, "name"), secret.name(), dns1123_subdomain_errors);
+    check_required_text(errors, child(here, "namespace"), secret.namespace_(),
+                        dns1123_label_errors);
   }
 }
 
-void check_scope(FieldErrors& errors, const Path& path, const Value& scope) {
-  const std::string &how = scope["operator"].as_string(), &name = scope["scopeName"].as_string();
-  if (name != "PriorityClass" && name != "VolumeAttributesClass")
-    check_one_of(errors, child(path, "operator"), how, {"Exists"});
+void check_csi_source(FieldErrors& errors, const Path& path, corev1::CSIVolumeSource source) {
+  if (!source.has_node_publish_secret_ref()) return;
+  check_required_text(errors, child(path, "nodePublishSecretRef.name"),
+                      source.node_publish_secret_ref().name(), dns1123_subdomain_errors);
+}
+
+void check_scope(FieldErrors& errors, const Path& path,
+                 corev1::ScopedResourceSelectorRequirement requirement) {
+  using Scope = corev1::ResourceQuotaScope;
+  const std::string& op = requirement.operator_();
+  if (requirement.scope_name() != Scope::kPriorityClass &&
+      requirement.scope_name() != Scope::kVolumeAttributesClass)
+    check_one_of(errors, child(path, "operator"), op, {"Exists"});
   else
-    check_one_of(errors, child(path, "operator"), how, {"In", "NotIn", "Exists", "DoesNotExist"});
-  const bool compares = how == "In" || how == "NotIn";
-  if (compares && scope["values"].empty())
+    check_one_of(errors, child(path, "operator"), op, {"In", "NotIn", "Exists", "DoesNotExist"});
+  const bool needs_values = op == "In" || op == "NotIn";
+  if (needs_values && requirement.values().empty())
     errors.required(child(path, "values"), "at least one value is required for In and NotIn");
-  if (!compares && !scope["values"].empty())
-    errors.invalid(child(path, "values"), scope["values"], "may only be set for In and NotIn");
+  if (!needs_values && !requirement.values().empty())
+    invalid_field(errors, path, requirement, "values", "may only be set for In and NotIn");
 }
 
-void check_topology_term(FieldErrors& errors, const Path& path, const Value& term) {
-  const Path here = child(path, "matchLabelExpressions");
-  const Value& expressions = term["matchLabelExpressions"];
-  check_unique(errors, here, expressions, "key");
-  for (std::size_t i = 0; i < expressions.size(); ++i)
-    check_unique(errors, child(at(here, i), "values"), expressions[i]["values"]);
+void check_topology_term(FieldErrors& errors, const Path& path, corev1::TopologySelectorTerm term) {
+  const Path list = child(path, "matchLabelExpressions");
+  const auto expressions = term.match_label_expressions();
+  check_unique(errors, list, expressions, "key", &corev1::TopologySelectorLabelRequirement::key);
+  for (const auto& [here, expression] : elements(list, expressions))
+    check_unique(errors, child(here, "values"), expression.values());
 }
 
-void check_conditions(FieldErrors& errors, const Path& path, const Value& status) {
-  validate_conditions(errors, child(path, "conditions"), status["conditions"]);
+template <class Status>
+void check_conditions(FieldErrors& errors, const Path& path, Status status) {
+  validate_conditions(errors, child(path, "conditions"), status.conditions());
 }
 
-void check_class_parameters(FieldErrors& errors, const Path& path, const Value& reference) {
+void check_class_parameters(FieldErrors& errors, const Path& path,
+                            networkingv1::IngressClassParametersReference reference) {
   const Path here = child(path, "namespace");
-  if (reference["scope"].as_string() == "Namespace")
-    check_required_text(errors, here, reference["namespace"], dns1123_label_errors);
-  else if (reference.has("namespace"))
+  if (reference.scope() == networkingv1::ParametersScope::kNamespace)
+    check_required_text(errors, here, reference.namespace_(), dns1123_label_errors);
+  else if (reference.has_namespace())
     errors.forbidden(here, "`parameters.scope` is set to 'Cluster'");
 }
 
-void check_hints(FieldErrors& errors, const Path& path, const Value& hints) {
+void check_hints(FieldErrors& errors, const Path& path, discoveryv1::EndpointHints hints) {
   constexpr std::size_t kMaxHints = 8;
-  for (const char* list : {"forZones", "forNodes"})
-    if (check_max_items(errors, child(path, list), hints[list], kMaxHints))
-      check_unique(errors, child(path, list), hints[list], "name");
+  const Path zones = child(path, "forZones"), nodes = child(path, "forNodes");
+  if (check_max_items(errors, zones, hints.for_zones(), kMaxHints))
+    check_unique(errors, zones, hints.for_zones(), "name", &discoveryv1::ForZone::name);
+  if (check_max_items(errors, nodes, hints.for_nodes(), kMaxHints))
+    check_unique(errors, nodes, hints.for_nodes(), "name", &discoveryv1::ForNode::name);
 }
 
-void check_overhead(FieldErrors& errors, const Path& path, const Value& overhead) {
-  validate_resources(errors, path, Value::object({{"limits", overhead["podFixed"]}}));
+void check_overhead(FieldErrors& errors, const Path& path, nodev1::Overhead overhead) {
+  validate_overhead(errors, path, overhead.pod_fixed());
 }
 
-void check_csi_driver_spec(FieldErrors& errors, const Path& path, const Value& spec) {
-  check_unique(errors, child(path, "tokenRequests"), spec["tokenRequests"], "audience");
-  if (spec.has("serviceAccountTokenInSecrets") && spec["tokenRequests"].empty())
-    errors.invalid(child(path, "serviceAccountTokenInSecrets"),
-                   spec["serviceAccountTokenInSecrets"],
-                   "may only be set together with tokenRequests");
+void check_csi_driver_spec(FieldErrors& errors, const Path& path, storagev1::CSIDriverSpec spec) {
+  check_unique(errors, child(path, "tokenRequests"), spec.token_requests(), "audience",
+               &storagev1::TokenRequest::audience);
+  if (spec.has_service_account_token_in_secrets() && spec.token_requests().empty())
+    invalid_field(errors, path, spec, "serviceAccountTokenInSecrets",
+                  "may only be set together with tokenRequests");
 }
 
-void check_attachment_source(FieldErrors& errors, const Path& path, const Value& source) {
-  if (source["persistentVolumeName"].as_string().empty() != source.has("inlineVolumeSpec"))
+void check_attachment_source(FieldErrors& errors, const Path& path,
+                             storagev1::VolumeAttachmentSource source) {
+  if (source.persistent_volume_name().empty() != source.has_inline_volume_spec())
     errors.required(path, "must specify exactly one of inlineVolumeSpec and persistentVolumeName");
-  const corev1::PersistentVolumeSpec volume(source["inlineVolumeSpec"]);
+  const corev1::PersistentVolumeSpec volume = source.inline_volume_spec();
   if (!volume.is_set()) return;
   const Path here = child(path, "inlineVolumeSpec");
   if (!volume.has_csi()) errors.required(child(here, "csi"));
   if (volume.access_modes().empty()) errors.required(child(here, "accessModes"));
+  const auto policy = volume.persistent_volume_reclaim_policy();
   for (const Member& m : volume.json().members()) {
-    const bool other_source = m.value.is_object() && m.name != "csi";
+    const bool other_source = m.value.is_object() && !is_field(m, volume.csi());
     const bool not_default =
-        (m.name == "persistentVolumeReclaimPolicy" && m.value.as_string() != "Retain") ||
-        (m.name == "volumeMode" && m.value.as_string() != "Filesystem");
-    if (other_source || not_default || m.name == "storageClassName")
+        (is_field(m, policy) && policy != corev1::PersistentVolumeReclaimPolicy::kRetain) ||
+        (is_field(m, volume.volume_mode()) &&
+         volume.volume_mode() != corev1::PersistentVolumeMode::kFilesystem);
+    if (other_source || not_default || is_field(m, volume.storage_class_name()))
       errors.forbidden(child(here, m.name), "may not be set for an inline volume");
   }
 }
 
-void check_volume_error(FieldErrors& errors, const Path& path, const Value& error) {
+void check_volume_error(FieldErrors& errors, const Path& path, storagev1::VolumeError error) {
   constexpr std::size_t kMaxMessage = 1024;
-  check_max_bytes(errors, child(path, "message"), error["message"].as_string(), kMaxMessage);
+  check_max_bytes(errors, child(path, "message"), error.message(), kMaxMessage);
 }
 
 constexpr PartRule kPartsRules[] = {
-    {"io.k8s.api.core.v1.PodAffinityTerm", check_label_keys},
-    {"io.k8s.api.core.v1.TopologySpreadConstraint", check_label_keys},
-    {"io.k8s.api.core.v1.ConfigMapKeySelector", check_key_selector},
-    {"io.k8s.api.core.v1.SecretKeySelector", check_key_selector},
-    {"io.k8s.api.core.v1.FileKeySelector", check_file_key},
-    {"io.k8s.api.core.v1.SeccompProfile", check_seccomp},
-    {"io.k8s.api.core.v1.AppArmorProfile", check_apparmor},
-    {"io.k8s.api.core.v1.CSIVolumeSource", check_csi_source},
-    {"io.k8s.api.core.v1.CSIPersistentVolumeSource", check_csi_source},
-    {"io.k8s.api.core.v1.ScopedResourceSelectorRequirement", check_scope},
-    {"io.k8s.api.core.v1.TopologySelectorTerm", check_topology_term},
-    {"io.k8s.api.policy.v1.PodDisruptionBudgetStatus", check_conditions},
-    {"io.k8s.api.admissionregistration.v1.ValidatingAdmissionPolicyStatus", check_conditions},
-    {"io.k8s.api.networking.v1.IngressClassParametersReference", check_class_parameters},
-    {"io.k8s.api.discovery.v1.EndpointHints", check_hints},
-    {"io.k8s.api.node.v1.Overhead", check_overhead},
-    {"io.k8s.api.storage.v1.CSIDriverSpec", check_csi_driver_spec},
-    {"io.k8s.api.storage.v1.VolumeAttachmentSource", check_attachment_source},
-    {"io.k8s.api.storage.v1.VolumeError", check_volume_error},
+    {"io.k8s.api.core.v1.PodAffinityTerm", with_view<check_affinity_term>},
+    {"io.k8s.api.core.v1.TopologySpreadConstraint", with_view<check_spread_constraint>},
+    {"io.k8s.api.core.v1.ConfigMapKeySelector",
+     with_view<check_key_selector<corev1::ConfigMapKeySelector>>},
+    {"io.k8s.api.core.v1.SecretKeySelector",
+     with_view<check_key_selector<corev1::SecretKeySelector>>},
+    {"io.k8s.api.core.v1.FileKeySelector", with_view<check_file_key>},
+    {"io.k8s.api.core.v1.SeccompProfile", with_view<check_seccomp>},
+    {"io.k8s.api.core.v1.AppArmorProfile", with_view<check_apparmor>},
+    {"io.k8s.api.core.v1.CSIVolumeSource", with_view<check_csi_source>},
+    {"io.k8s.api.core.v1.CSIPersistentVolumeSource", with_view<check_persistent_csi_source>},
+    {"io.k8s.api.core.v1.ScopedResourceSelectorRequirement", with_view<check_scope>},
+    {"io.k8s.api.core.v1.TopologySelectorTerm", with_view<check_topology_term>},
+    {"io.k8s.api.policy.v1.PodDisruptionBudgetStatus",
+     with_view<check_conditions<policyv1::PodDisruptionBudgetStatus>>},
+    {"io.k8s.api.admissionregistration.v1.ValidatingAdmissionPolicyStatus",
+     with_view<check_conditions<admissionregistrationv1::ValidatingAdmissionPolicyStatus>>},
+    {"io.k8s.api.networking.v1.IngressClassParametersReference", with_view<check_class_parameters>},
+    {"io.k8s.api.discovery.v1.EndpointHints", with_view<check_hints>},
+    {"io.k8s.api.node.v1.Overhead", with_view<check_overhead>},
+    {"io.k8s.api.storage.v1.CSIDriverSpec", with_view<check_csi_driver_spec>},
+    {"io.k8s.api.storage.v1.VolumeAttachmentSource", with_view<check_attachment_source>},
+    {"io.k8s.api.storage.v1.VolumeError", with_view<check_volume_error>},
 };
 
 }  // namespace

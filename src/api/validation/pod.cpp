@@ -2,7 +2,7 @@
 #include <algorithm>
 #include <set>
 
-#include <set>
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/base/text.hpp"
@@ -24,90 +24,71 @@ constexpr std::string_view kImmutableSpecMessage =
     "additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set "
     "to 1 if it was previously negative)";
 
-void validate_dns(FieldErrors& errors, const Path& path, const Value& spec) {
-  const Value& config = spec["dnsConfig"];
+void validate_dns(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
+  const corev1::PodDNSConfig config = spec.dns_config();
   const Path here = child(path, "dnsConfig");
-  if (spec["dnsPolicy"].as_string() == "None") {
-    if (!config.is_object())
+  if (spec.dns_policy() == corev1::DNSPolicy::kNone) {
+    if (!config.is_set())
       return errors.required(here, "must provide `dnsConfig` when `dnsPolicy` is None");
-    if (config["nameservers"].empty())
+    if (config.nameservers().empty())
       return errors.required(child(here, "nameservers"),
                              "must provide at least one DNS nameserver when `dnsPolicy` is None");
   }
-  const Path servers = child(here, "nameservers");
-  if (config["nameservers"].size() > kMaxNameservers)
-    errors.invalid(servers, config["nameservers"], "must not have more than 3 nameservers");
-  std::size_t index = 0;
-  for (const Value& ip : config["nameservers"].items())
-    check_text(errors, at(servers, index++), ip, ip_errors);
-  if (config["searches"].size() > kMaxSearches)
-    errors.invalid(child(here, "searches"), config["searches"],
-                   "must not have more than 32 search paths");
-  index = 0;
+  if (config.nameservers().size() > kMaxNameservers)
+    invalid_field(errors, here, config, "nameservers", "must not have more than 3 nameservers");
+  for (const auto& [ip_path, ip] : elements(here, "nameservers", config.nameservers()))
+    check_text(errors, ip_path, ip, ip_errors);
+  if (config.searches().size() > kMaxSearches)
+    invalid_field(errors, here, config, "searches", "must not have more than 32 search paths");
   std::size_t length = 0;  // with a space after each
-  for (const Value& search : config["searches"].items()) {
-    length += search.as_string().size() + 1;
+  for (const auto& [search_path, search] : elements(here, "searches", config.searches())) {
+    length += search.size() + 1;
     // They are written into resolv.conf. Underscores and a closing dot are allowed (KEP-4427).
-    std::string name = search.as_string();
+    std::string name = search;
     std::ranges::replace(name, '_', 'a');
     if (name.ends_with('.')) name.pop_back();
-    const Path place = at(child(here, "searches"), index++);
-    if (search.as_string() != ".") add_error(errors, place, search, dns1123_subdomain_errors(name));
+    if (search != ".") add_errors(errors, search_path, search, dns1123_subdomain_errors(name));
   }
   if (length > kMaxSearchBytes + 1) errors.too_long(child(here, "searches"), kMaxSearchBytes);
-  index = 0;
-  for (const Value& option : config["options"].items()) {
-    if (option["name"].as_string().empty())
-      errors.required(at(child(here, "options"), index), "must not be empty");
-    ++index;
+  for (std::size_t i = 0; i < config.options().size(); ++i)
+    if (config.options()[i].name().empty())
+      errors.required(at(child(here, "options"), i), "must not be empty");
+}
+
+void validate_host_aliases(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
+  for (const auto& [here, alias] : elements(path, "hostAliases", spec.host_aliases())) {
+    if (!alias.ip().empty()) check_text(errors, child(here, "ip"), alias.ip(), ip_errors);
+    for (const auto& [name_path, name] : elements(here, "hostnames", alias.hostnames()))
+      check_text(errors, name_path, name, dns1123_subdomain_errors);
   }
 }
 
-void validate_host_aliases(FieldErrors& errors, const Path& path, const Value& aliases) {
-  std::size_t index = 0;
-  for (const Value& alias : aliases.items()) {
-    Path here = at(path, index++);
-    if (!alias["ip"].as_string().empty())
-      check_text(errors, child(here, "ip"), alias["ip"], ip_errors);
-    std::size_t n = 0;
-    for (const Value& name : alias["hostnames"].items())
-      check_text(errors, at(child(here, "hostnames"), n++), name, dns1123_subdomain_errors);
-  }
-}
-
-void validate_gates(FieldErrors& errors, const Path& path, const Value& gates) {
+void validate_scheduling_gates(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
   std::set<std::string_view> seen;
-  std::size_t index = 0;
-  for (const Value& gate : gates.items()) {
-    Path here = at(path, index++);
-    const std::string& name = gate["name"].as_string();
-    add_error(errors, here, gate["name"], label_key_errors(name));
-    if (!seen.insert(name).second) errors.duplicate(here, gate["name"]);
+  for (const auto& [here, gate] : elements(path, "schedulingGates", spec.scheduling_gates())) {
+    check_text(errors, here, gate.name(), label_key_errors);
+    if (!seen.insert(gate.name()).second) errors.duplicate(here, gate.name());
   }
 }
 
-// With the host's network a container's port is the host's.
-void validate_host_network(FieldErrors& errors, const Path& path, const Value& spec,
-                           const PodContext& context) {
-  if (!spec["hostNetwork"].as_bool()) return;
-  std::size_t i = 0;
-  for (const Value& c : spec["containers"].items()) {
-    Path ports = child(at(child(path, "containers"), i++), "ports");
-    std::size_t j = 0;
-    for (const Value& p : c["ports"].items()) {
-      Path here = at(ports, j++);
-      std::int64_t host = p["hostPort"].as_int();
-      if ((context.is_pod || host != 0) && host != p["containerPort"].as_int())
-        errors.invalid(child(here, "hostPort"), Value(host),
+// With hostNetwork, a container port is a host port. A template may leave hostPort to defaulting.
+void validate_host_network(FieldErrors& errors, const Path& path, corev1::PodSpec spec,
+                           bool is_template) {
+  if (!spec.host_network()) return;
+  for (const auto& [container_path, container] : elements(path, "containers", spec.containers())) {
+    for (const auto& [here, port] : elements(container_path, "ports", container.ports()))
+      if ((!is_template || port.host_port() != 0) && port.host_port() != port.container_port())
+        errors.invalid(child(here, "hostPort"), port.host_port(),
                        "must match `containerPort` when `hostNetwork` is true");
-    }
   }
 }
 
-void validate_host_users(FieldErrors& errors, const Path& path, const Value& spec) {
-  if (spec["hostUsers"].as_bool(true)) return;
-  for (const char* field : {"hostNetwork", "hostPID", "hostIPC"})
-    if (spec[field].as_bool()) errors.forbidden(child(path, field), "when `hostUsers` is false");
+void validate_host_users(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
+  if (!spec.has_host_users() || spec.host_users()) return;
+  forbid_fields(errors, path, "when `hostUsers` is false",
+                {{"hostNetwork", spec.host_network()},
+                 {"hostPID", spec.host_pid()},
+                 {"hostIPC", spec.host_ipc()}});
 }
 
 // Parts of lower case letters, digits, '-' and '_', joined by dots or slashes (sysctl.d(5)).
@@ -138,107 +119,159 @@ void validate_shared_sysctl(FieldErrors& errors, const Path& path, std::string n
     errors.invalid(path, name, "may not be specified when 'hostIPC' is true");
 }
 
-void validate_pod_security(FieldErrors& errors, const Path& path, const Value& spec) {
-  const Value& context = spec["securityContext"];
+void validate_pod_security(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
+  const corev1::PodSecurityContext context = spec.security_context();
   const Path here = child(path, "securityContext");
-  if (spec["shareProcessNamespace"].as_bool() && spec["hostPID"].as_bool())
-    errors.invalid(child(path, "shareProcessNamespace"), spec["shareProcessNamespace"],
+  if (spec.share_process_namespace() && spec.host_pid())
+    errors.invalid(child(path, "shareProcessNamespace"), true,
                    "ShareProcessNamespace and HostPID cannot both be enabled");
-  if (context["seLinuxChangePolicy"].as_string() == "MountOption" &&
+  if (context.se_linux_change_policy() == corev1::PodSELinuxChangePolicy::kMountOption &&
       !feature_enabled("SELinuxMount"))
     errors.not_supported(child(here, "seLinuxChangePolicy"), "MountOption", {"Recursive"});
   std::set<std::string_view> names;
-  std::size_t index = 0;
-  for (const Value& sysctl : context["sysctls"].items()) {
-    Path name = child(at(child(here, "sysctls"), index++), "name");
-    const std::string& text = sysctl["name"].as_string();
-    if (!text.empty() && !names.insert(text).second) errors.duplicate(name, sysctl["name"]);
-    validate_shared_sysctl(errors, name, text, corev1::PodSpec(spec));
-    if (!text.empty() && !is_sysctl_name(text))
-      errors.invalid(name, sysctl["name"],
+  for (const auto& [sysctl_path, sysctl] : elements(here, "sysctls", context.sysctls())) {
+    const Path name_path = child(sysctl_path, "name");
+    const std::string& name = sysctl.name();
+    if (!name.empty() && !names.insert(name).second) errors.duplicate(name_path, name);
+    validate_shared_sysctl(errors, name_path, name, spec);
+    if (!name.empty() && !is_sysctl_name(name))
+      errors.invalid(name_path, name,
                      "must have at most 253 characters and match regex "
                      "^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$");
   }
 }
 
+// The scheduler and quotas use the pod-level resources, so the containers must fit within them.
+void validate_pod_resources(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
+  const corev1::ResourceRequirements resources = spec.resources();
+  validate_resources(errors, path, resources);
+  if (resources.claims().is_set())
+    errors.forbidden(child(path, "claims"), "may only be set for containers");
+  for (const auto& [field, list] :
+       {std::pair("limits", resources.limits()), std::pair("requests", resources.requests())}) {
+    for (const auto [name, amount] : list)
+      if (name != "cpu" && name != "memory" && !name.starts_with("hugepages-"))
+        errors.not_supported(key(child(path, field), name), name, {"cpu", "hugepages-", "memory"});
+  }
+  ResourceList aggregate = container_requests(spec.json());
+  for (const auto& [name, requested] : amounts_of(resources.requests().json())) {
+    if (requested < aggregate[name]) {
+      errors.invalid(child(path, "requests[" + name + "]"), resources.requests()[name],
+                     "must be greater than or equal to aggregate container requests of " +
+                         aggregate[name].to_string());
+    }
+  }
+  const ResourceList limits = amounts_of(resources.limits().json());
+  for (std::size_t i = 0; i < spec.containers().size(); ++i) {
+    for (const auto& [name, limit] : amounts_of(spec.containers()[i].resources().limits().json())) {
+      const auto maximum = limits.find(name);
+      if (maximum == limits.end() || !(maximum->second < limit)) continue;
+      errors.invalid(child(path, "containers[" + std::to_string(i) + "][" + name + "].limits"),
+                     limit.to_string(),
+                     "must be less than or equal to pod limits of " + maximum->second.to_string());
+    }
+  }
+}
+
+void validate_pod_spec(FieldErrors& errors, const Path& path, corev1::PodSpec spec,
+                       bool is_template) {
+  if (spec.has_hostname_override() && (spec.set_hostname_as_fqdn() || spec.host_network()))
+    errors.forbidden(child(path, "hostnameOverride"),
+                     "may not be specified together with setHostnameAsFQDN or hostNetwork");
+  if (spec.hostname_override().size() > kMaxHostnameOverride)
+    errors.too_long(child(path, "hostnameOverride"), kMaxHostnameOverride);
+  if (!spec.overhead().empty()) validate_overhead(errors, child(path, "overhead"), spec.overhead());
+  validate_pod_os(errors, path, spec);
+  validate_volumes(errors, child(path, "volumes"), spec.volumes());
+  validate_containers(errors, path, spec);
+  validate_labels(errors, child(path, "nodeSelector"), spec.node_selector());
+  devices::validate_pod_claims(errors, path, spec);
+  validate_host_network(errors, path, spec, is_template);
+  validate_host_users(errors, path, spec);
+  validate_pod_security(errors, path, spec);
+  validate_affinity(errors, child(path, "affinity"), spec.affinity());
+  validate_dns(errors, path, spec);
+  validate_scheduling_gates(errors, path, spec);
+  validate_topology_spread(errors, child(path, "topologySpreadConstraints"),
+                           spec.topology_spread_constraints());
+  validate_tolerations(errors, child(path, "tolerations"), spec.tolerations());
+  validate_host_aliases(errors, path, spec);
+  if (spec.has_resources()) validate_pod_resources(errors, child(path, "resources"), spec);
+}
+
 // --- updates ---
 
-bool only_adds_tolerations(const Value& now, const Value& before) {
+bool only_adds_tolerations(ListView<corev1::Toleration> now, ListView<corev1::Toleration> before) {
   if (now == before) return true;
-  const auto identity = [](const Value& t) {
-    return std::array<std::string_view, 4>{t["key"].as_string(), t["operator"].as_string(),
-                                           t["value"].as_string(), t["effect"].as_string()};
+  const auto identity = [](corev1::Toleration t) {
+    return std::array<std::string_view, 4>{t.key(), t.operator_().str(), t.value(),
+                                           t.effect().str()};
   };
   std::set<std::array<std::string_view, 4>> kept;
-  for (const Value& t : now.items()) kept.insert(identity(t));
-  return std::ranges::all_of(before.items(),
-                             [&](const Value& old) { return kept.contains(identity(old)); });
+  for (const corev1::Toleration toleration : now) kept.insert(identity(toleration));
+  return std::ranges::all_of(before,
+                             [&](corev1::Toleration old) { return kept.contains(identity(old)); });
 }
 
-void check_deadline(FieldErrors& errors, const Value& now, const Value& before) {
+void check_deadline(FieldErrors& errors, corev1::PodSpec now, corev1::PodSpec before) {
+  if (!before.has_active_deadline_seconds()) return;
   const Path path = "spec.activeDeadlineSeconds";
-  const Value& a = now["activeDeadlineSeconds"];
-  const Value& b = before["activeDeadlineSeconds"];
-  if (b.is_null()) return;
-  if (a.is_null())
-    return errors.invalid(path, a, "must not update from a positive integer to nil value");
-  if (a.as_int() > b.as_int())
-    errors.invalid(path, a, "must be less than or equal to previous value");
+  if (!now.has_active_deadline_seconds())
+    return errors.invalid(path, Value(), "must not update from a positive integer to nil value");
+  if (now.active_deadline_seconds() > before.active_deadline_seconds())
+    errors.invalid(path, now.active_deadline_seconds(),
+                   "must be less than or equal to previous value");
 }
 
-void copy_field(Value& to, const Value& from, std::string_view name) {
-  if (const Value* v = from.find(name))
-    to.set(name, *v);
-  else
-    to.erase(name);
-}
-
-void copy_images(Value& to, const Value& from, const char* list) {
-  Value* containers = to.find(list);
-  if (!containers) return;
+void restore_images(ListEditor<corev1::Container> containers, ListView<corev1::Container> before) {
   std::size_t index = 0;
-  for (Value& c : containers->mutable_items()) copy_field(c, from[list][index++], "image");
+  for (const Editor<corev1::Container> container : containers.items())
+    container.set_image(omit_empty<std::string_view>(before[index++].image()));
 }
 
-bool removes_gates_only(FieldErrors& errors, const Value& now, const Value& before) {
-  std::set<std::string> old_gates;
-  for (const Value& gate : before["schedulingGates"].items()) old_gates.insert(to_json(gate));
+// Reports each added scheduling gate, and returns whether there were none.
+bool check_no_new_gates(FieldErrors& errors, corev1::PodSpec now, corev1::PodSpec before) {
+  std::set<std::string_view> old_gates;
+  for (const corev1::PodSchedulingGate gate : before.scheduling_gates())
+    old_gates.insert(gate.name());
   bool ok = true;
-  for (const Value& gate : now["schedulingGates"].items()) {
-    if (old_gates.contains(to_json(gate))) continue;
-    errors.forbidden("spec.schedulingGates",
-                     "only deletion is allowed, but found new scheduling gate '" +
-                         gate["name"].as_string() + "'");
+  for (const corev1::PodSchedulingGate gate : now.scheduling_gates()) {
+    if (old_gates.contains(gate.name())) continue;
+    errors.forbidden(
+        "spec.schedulingGates",
+        "only deletion is allowed, but found new scheduling gate '" + gate.name() + "'");
     ok = false;
   }
   return ok;
 }
 
-// While gates hold a pod back, where it may run can still be narrowed.
-void allow_gated_changes(Value& munged, const Value& now, const Value& before) {
-  if (before["schedulingGates"].empty()) return;
-  bool narrows = true;
-  for (const Member& m : before["nodeSelector"].members())
-    narrows = narrows && now["nodeSelector"][m.name] == m.value;
-  if (narrows) copy_field(munged, before, "nodeSelector");
-  const auto terms = [](const Value& spec) {
-    return spec["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
-               ["nodeSelectorTerms"]
-                   .items();
+// The node selector and node affinity of a pod with scheduling gates may be tightened (KEP-3838).
+void allow_gated_changes(Editor<corev1::PodSpec> munged, corev1::PodSpec now,
+                         corev1::PodSpec before) {
+  if (before.scheduling_gates().empty()) return;
+  bool keeps_labels = true;
+  for (const auto [label, value] : before.node_selector())
+    keeps_labels =
+        keeps_labels && now.node_selector().contains(label) && now.node_selector()[label] == value;
+  if (keeps_labels) munged.set_node_selector(if_set(before.node_selector()));
+  const auto terms = [](corev1::Affinity of) {
+    return of.node_affinity()
+        .required_during_scheduling_ignored_during_execution()
+        .node_selector_terms();
   };
-  const auto only_adds = [](const Value& old, const Value& term) {
-    return std::ranges::all_of(old.members(), [&](const Member& m) {
-      return std::ranges::mismatch(m.value.items(), term[m.name].items()).in1 ==
-             m.value.items().end();
-    });
+  const auto is_prefix = [](auto old, auto list) {
+    return std::ranges::mismatch(old, list).in1 == old.end();
   };
-  const auto keeps = [&](const char* part) {
-    return now["affinity"][part] == before["affinity"][part];
+  const auto only_adds = [&](corev1::NodeSelectorTerm old, corev1::NodeSelectorTerm term) {
+    return is_prefix(old.match_expressions(), term.match_expressions()) &&
+           is_prefix(old.match_fields(), term.match_fields());
   };
+  const corev1::Affinity affinity = now.affinity(), old = before.affinity();
   const bool stricter =
-      terms(before).empty() || std::ranges::equal(terms(before), terms(now), only_adds);
-  if (stricter && keeps("podAffinity") && keeps("podAntiAffinity"))
-    copy_field(munged, before, "affinity");
+      terms(old).empty() || std::ranges::equal(terms(old), terms(affinity), only_adds);
+  if (stricter && affinity.pod_affinity() == old.pod_affinity() &&
+      affinity.pod_anti_affinity() == old.pod_anti_affinity())
+    munged.set_affinity(if_set(old));
 }
 
 std::string changed_fields(const Value& now, const Value& before) {
@@ -251,102 +284,120 @@ std::string changed_fields(const Value& now, const Value& before) {
   return out;
 }
 
-void check_pod_update(const Subject& s) {
-  const Value& now = s.doc["spec"];
-  const Value& before = s.before()["spec"];
-  for (const char* list : {"containers", "initContainers"})
-    if (now[list].size() != before[list].size())
-      return s.errors.forbidden(child("spec", list),
-                                "pod updates may not add or remove containers");
-  check_deadline(s.errors, now, before);
-  bool gates_ok = removes_gates_only(s.errors, now, before);
-  if (!only_adds_tolerations(now["tolerations"], before["tolerations"]))
-    s.errors.forbidden("spec.tolerations",
-                       "existing toleration can not be modified except its tolerationSeconds");
+void check_pod_update(FieldErrors& errors, corev1::PodSpec now, corev1::PodSpec before) {
+  constexpr const char* kFixedCount = "pod updates may not add or remove containers";
+  if (now.containers().size() != before.containers().size())
+    return errors.forbidden("spec.containers", kFixedCount);
+  if (now.init_containers().size() != before.init_containers().size())
+    return errors.forbidden("spec.initContainers", kFixedCount);
+  check_deadline(errors, now, before);
+  const bool gates_ok = check_no_new_gates(errors, now, before);
+  if (!only_adds_tolerations(now.tolerations(), before.tolerations()))
+    errors.forbidden("spec.tolerations",
+                     "existing toleration can not be modified except its tolerationSeconds");
   // Reset the mutable fields; the result must equal the old spec.
-  Value munged = now;
-  for (const char* list : {"containers", "initContainers"}) copy_images(munged, before, list);
-  copy_field(munged, before, "activeDeadlineSeconds");
-  copy_field(munged, before, "tolerations");
-  if (gates_ok) copy_field(munged, before, "schedulingGates");
-  allow_gated_changes(munged, now, before);
-  if (before["terminationGracePeriodSeconds"].as_int() < 0 &&
-      now["terminationGracePeriodSeconds"].as_int() == 1)
-    copy_field(munged, before, "terminationGracePeriodSeconds");
-  if (munged != before)
-    s.errors.forbidden("spec", std::string(kImmutableSpecMessage) + changed_fields(munged, before));
+  Document munged(now);
+  const Editor<corev1::PodSpec> spec = munged.edit();
+  restore_images(spec.containers(), before.containers());
+  restore_images(spec.init_containers(), before.init_containers());
+  spec.set_active_deadline_seconds(
+      if_set(before.has_active_deadline_seconds(), before.active_deadline_seconds()));
+  spec.set_tolerations(if_set(before.tolerations()));
+  if (gates_ok) spec.set_scheduling_gates(if_set(before.scheduling_gates()));
+  allow_gated_changes(spec, now, before);
+  if (before.termination_grace_period_seconds() < 0 && now.termination_grace_period_seconds() == 1)
+    spec.set_termination_grace_period_seconds(before.termination_grace_period_seconds());
+  if (*munged != before)
+    errors.forbidden(
+        "spec", std::string(kImmutableSpecMessage) + changed_fields(munged.json(), before.json()));
 }
 
-void check_ephemeral_update(const Subject& s) {
+void check_ephemeral_update(FieldErrors& errors, corev1::PodSpec now, corev1::PodSpec before) {
   const Path path = "spec.ephemeralContainers";
-  for (const Value& old : s.before()["spec"]["ephemeralContainers"].items()) {
-    const Value* kept = nullptr;
-    for (const Value& c : s.doc["spec"]["ephemeralContainers"].items())
-      if (c["name"] == old["name"]) kept = &c;
-    const std::string& name = old["name"].as_string();
-    if (!kept)
-      s.errors.forbidden(path,
-                         "existing ephemeral containers \"" + name + "\" may not be removed\n");
-    else if (*kept != old)
-      s.errors.forbidden(path,
-                         "existing ephemeral containers \"" + name + "\" may not be changed\n");
+  for (const corev1::EphemeralContainer old : before.ephemeral_containers()) {
+    auto kept = absent<corev1::EphemeralContainer>();
+    for (const corev1::EphemeralContainer container : now.ephemeral_containers())
+      if (container.name() == old.name()) kept = container;
+    if (!kept.is_set())
+      errors.forbidden(path,
+                       "existing ephemeral containers \"" + old.name() + "\" may not be removed\n");
+    else if (kept != old)
+      errors.forbidden(path,
+                       "existing ephemeral containers \"" + old.name() + "\" may not be changed\n");
   }
 }
 
 // A resize may neither add, remove, rename nor reorder containers.
-bool same_containers(FieldErrors& errors, const Value& now, const Value& before, const char* list) {
-  const Path path = child("spec", list);
-  const std::string what = list;
-  if (now[list].size() != before[list].size()) {
-    errors.forbidden(path, what + " may not be added or removed on resize");
+bool check_same_containers(FieldErrors& errors, const std::string& field,
+                           ListView<corev1::Container> now, ListView<corev1::Container> before) {
+  const Path path = child("spec", field);
+  if (now.size() != before.size()) {
+    errors.forbidden(path, field + " may not be added or removed on resize");
     return false;
   }
   bool same = true;
-  for (std::size_t i = 0; i < now[list].size(); ++i) {
-    if (now[list][i]["name"] == before[list][i]["name"]) continue;
+  for (std::size_t i = 0; i < now.size(); ++i) {
+    if (now[i].name() == before[i].name()) continue;
     errors.forbidden(child(at(path, i), "name"),
-                     what + " may not be renamed or reordered on resize");
+                     field + " may not be renamed or reordered on resize");
     same = false;
   }
   return same;
 }
 
-// Reports removed resources, then resets cpu and memory to their old values.
-void check_resized(FieldErrors& errors, const Path& path, Value& holder, const Value& before) {
-  for (const char* kind : {"requests", "limits"}) {
-    const Value& old = before["resources"][kind];
-    for (const Member& m : old.members()) {
-      if (holder["resources"][kind].has(m.name)) continue;
-      errors.forbidden(child(child(path, "resources"), kind),
-                       std::string("resource ") + kind + " cannot be removed");
-      break;
-    }
-    if (!holder["resources"][kind].is_object()) continue;
-    Value& list = holder.member("resources").member(kind);
-    for (const char* name : {"cpu", "memory"}) copy_field(list, old, name);
-    if (list.empty() && !old.is_object()) holder.member("resources").erase(kind);
+// `field` is "requests" or "limits" of the container or pod spec at `path`.
+void check_none_removed(FieldErrors& errors, const Path& path, const std::string& field,
+                        MapView<Value> now, MapView<Value> before) {
+  for (const auto [name, amount] : before) {
+    if (now.contains(name)) continue;
+    return errors.forbidden(child(child(path, "resources"), field),
+                            "resource " + field + " cannot be removed");
   }
-  if (holder["resources"].empty()) copy_field(holder, before, "resources");
 }
 
-void check_resize(const Subject& s) {
-  Value munged = s.doc["spec"];
-  const Value& before = s.before()["spec"];
-  const bool same = same_containers(s.errors, munged, before, "containers");
-  if (!same_containers(s.errors, munged, before, "initContainers") || !same) return;
-  for (const char* list : {"containers", "initContainers"}) {
-    Value* containers = munged.find(list);
-    if (!containers) continue;
-    std::size_t index = 0;
-    for (Value& c : containers->mutable_items()) {
-      check_resized(s.errors, at(child("spec", list), index), c, before[list][index]);
-      ++index;
-    }
+void restore_cpu_and_memory(MapEditor<Value> list, MapView<Value> before) {
+  if (!list.view().is_set()) return;
+  // Erasing the last entry removes the list, so it comes after all insertions.
+  for (const char* name : {"cpu", "memory"})
+    if (before.contains(name)) list.set(name, before[name]);
+  for (const char* name : {"cpu", "memory"})
+    if (!before.contains(name)) list.erase(name);
+}
+
+// Checks the resources of a Container or a PodSpec, then undoes the permitted changes in `munged`.
+template <class T>
+void check_resized(FieldErrors& errors, const Path& path, Editor<T> munged, T before) {
+  const corev1::ResourceRequirements now = munged.view().resources(), old = before.resources();
+  check_none_removed(errors, path, "requests", now.requests(), old.requests());
+  check_none_removed(errors, path, "limits", now.limits(), old.limits());
+  if (now.is_set()) {
+    restore_cpu_and_memory(munged.resources().requests(), old.requests());
+    restore_cpu_and_memory(munged.resources().limits(), old.limits());
   }
-  check_resized(s.errors, "spec", munged, before);
-  if (munged != before)
-    s.errors.forbidden(
-        "spec", "only cpu and memory resources are mutable" + changed_fields(munged, before));
+  if (munged.view().resources().json().empty()) munged.set_resources(if_set(old));
+}
+
+void check_resize(FieldErrors& errors, corev1::PodSpec now, corev1::PodSpec before) {
+  const bool same =
+      check_same_containers(errors, "containers", now.containers(), before.containers());
+  if (!check_same_containers(errors, "initContainers", now.init_containers(),
+                             before.init_containers()) ||
+      !same)
+    return;
+  Document munged(now);
+  const auto check_containers = [&](const Path& path, ListEditor<corev1::Container> list,
+                                    ListView<corev1::Container> old) {
+    const auto containers = list.items();
+    for (std::size_t i = 0; i < containers.size(); ++i)
+      check_resized(errors, at(path, i), containers[i], old[i]);
+  };
+  check_containers("spec.containers", munged.edit().containers(), before.containers());
+  check_containers("spec.initContainers", munged.edit().init_containers(),
+                   before.init_containers());
+  check_resized(errors, "spec", munged.edit(), before);
+  if (*munged != before)
+    errors.forbidden("spec", "only cpu and memory resources are mutable" +
+                                 changed_fields(munged.json(), before.json()));
 }
 
 // What a template may still leave to admission or to the pod's name.
@@ -380,36 +431,38 @@ void check_pod_only(FieldErrors& errors, corev1::Pod pod) {
 }
 
 void check_pod(const Subject& s) {
-  const corev1::Pod pod(s.doc);
-  validate_pod_spec(s.errors, "spec", s.doc["spec"], {true, s.old == nullptr});
+  const corev1::Pod pod(s.doc), old(s.before());
+  const corev1::PodSpec spec = pod.spec();
+  validate_pod_spec(s.errors, "spec", spec, false);
   validate_pod_annotations(s.errors, "metadata.annotations", corev1::PodTemplateSpec(s.doc));
   check_pod_only(s.errors, pod);
   if (!s.old) {
     validate_profiles_match(s.errors, "spec", corev1::PodTemplateSpec(s.doc));
-    if (!s.doc["spec"]["ephemeralContainers"].empty())
+    if (!spec.ephemeral_containers().empty())
       s.errors.forbidden("spec.ephemeralContainers", "cannot be set on create");
-    if (!s.doc["spec"]["schedulingGates"].empty() && !s.doc["spec"]["nodeName"].as_string().empty())
+    if (!spec.scheduling_gates().empty() && !spec.node_name().empty())
       s.errors.forbidden("spec.nodeName",
                          "cannot be set until all schedulingGates have been cleared");
     return;
   }
-  validate_pod_annotation_update(s.errors, pod, corev1::Pod(*s.old));
+  validate_pod_annotation_update(s.errors, pod, old);
   if (!s.subresource.empty() && pod.metadata().annotations().contains(pod_annotations::kMirror))
     return s.errors.forbidden("spec", "a static pod can only be changed on its node");
-  if (s.subresource == "ephemeralcontainers") return check_ephemeral_update(s);
-  if (s.subresource == "resize") return check_resize(s);
-  check_pod_update(s);
+  if (s.subresource == "ephemeralcontainers")
+    return check_ephemeral_update(s.errors, spec, old.spec());
+  if (s.subresource == "resize") return check_resize(s.errors, spec, old.spec());
+  check_pod_update(s.errors, spec, old.spec());
 }
 
 void check_pod_template(const Subject& s) {
-  validate_pod_template(s.errors, "template", s.doc["template"]);
+  validate_pod_template(s.errors, "template", corev1::PodTemplate(s.doc).template_());
 }
 
 void check_binding(const Subject& s) {
-  const Value& target = s.doc["target"];
-  if (const std::string& kind = target["kind"].as_string(); !kind.empty() && kind != "Node")
-    s.errors.not_supported("target.kind", target["kind"], {"Node", "<empty>"});
-  if (target["name"].as_string().empty()) s.errors.required("target.name");
+  const corev1::ObjectReference target = corev1::Binding(s.doc).target();
+  if (!target.kind().empty() && target.kind() != "Node")
+    s.errors.not_supported("target.kind", target.kind(), {"Node", "<empty>"});
+  if (target.name().empty()) s.errors.required("target.name");
 }
 
 constexpr KindRule kPodRules[] = {
@@ -418,80 +471,16 @@ constexpr KindRule kPodRules[] = {
     {"io.k8s.api.core.v1.Binding", check_binding},
 };
 
-// The scheduler and quotas use the pod-level resources, so the containers must fit within them.
-void validate_pod_resources(FieldErrors& errors, const Path& path, const Value& spec) {
-  const Value& own = spec["resources"];
-  validate_resources(errors, path, own);
-  if (own.has("claims")) errors.forbidden(child(path, "claims"), "may only be set for containers");
-  for (const char* list : {"limits", "requests"}) {
-    for (const Member& m : own[list].members())
-      if (m.name != "cpu" && m.name != "memory" && !m.name.starts_with("hugepages-"))
-        errors.not_supported(key(child(path, list), m.name), m.name,
-                             {"cpu", "hugepages-", "memory"});
-  }
-  ResourceList together = container_requests(spec);
-  for (const auto& [name, requested] : amounts_of(own["requests"])) {
-    if (requested < together[name]) {
-      errors.invalid(child(path, "requests[" + name + "]"), own["requests"][name],
-                     "must be greater than or equal to aggregate container requests of " +
-                         together[name].to_string());
-    }
-  }
-  const ResourceList limits = amounts_of(own["limits"]);
-  std::size_t index = 0;
-  for (const Value& c : spec["containers"].items()) {
-    for (const auto& [name, limit] : amounts_of(c["resources"]["limits"])) {
-      const auto maximum = limits.find(name);
-      if (maximum == limits.end() || !(maximum->second < limit)) continue;
-      errors.invalid(child(path, "containers[" + std::to_string(index) + "][" + name + "].limits"),
-                     limit.to_string(),
-                     "must be less than or equal to pod limits of " + maximum->second.to_string());
-    }
-    ++index;
-  }
-}
-
 }  // namespace
 
-void validate_pod_spec(FieldErrors& errors, const Path& path, const Value& spec,
-                       const PodContext& context) {
-  if (spec.has("hostnameOverride") &&
-      (spec["setHostnameAsFQDN"].as_bool() || spec["hostNetwork"].as_bool()))
-    errors.forbidden(child(path, "hostnameOverride"),
-                     "may not be specified together with setHostnameAsFQDN or hostNetwork");
-  if (spec["hostnameOverride"].as_string().size() > kMaxHostnameOverride)
-    errors.too_long(child(path, "hostnameOverride"), kMaxHostnameOverride);
-  if (!spec["overhead"].empty())
-    validate_resources(errors, child(path, "overhead"),
-                       Value::object({{"limits", spec["overhead"]}}));
-  validate_pod_os(errors, path, corev1::PodSpec(spec));
-  validate_volumes(errors, child(path, "volumes"), spec["volumes"]);
-  validate_containers(errors, path, spec, context);
-  validate_labels(errors, child(path, "nodeSelector"), spec["nodeSelector"]);
-  devices::validate_pod_claims(errors, path, spec);
-  validate_host_network(errors, path, spec, context);
-  validate_host_users(errors, path, spec);
-  validate_pod_security(errors, path, spec);
-  validate_affinity(errors, child(path, "affinity"), spec["affinity"]);
-  validate_dns(errors, path, spec);
-  validate_gates(errors, child(path, "schedulingGates"), spec["schedulingGates"]);
-  validate_topology_spread(errors, child(path, "topologySpreadConstraints"),
-                           spec["topologySpreadConstraints"]);
-  validate_tolerations(errors, child(path, "tolerations"), spec["tolerations"]);
-  validate_host_aliases(errors, child(path, "hostAliases"), spec["hostAliases"]);
-  if (spec["resources"].is_object()) validate_pod_resources(errors, child(path, "resources"), spec);
-}
-
-void validate_pod_template(FieldErrors& errors, const Path& path, const Value& pod_template) {
-  const Value& meta = pod_template["metadata"];
-  validate_labels(errors, child(path, "labels"), meta["labels"]);
-  validate_annotations(errors, child(path, "annotations"), meta["annotations"]);
-  const corev1::PodTemplateSpec view(pod_template);
-  validate_pod_annotations(errors, child(path, "annotations"), view);
-  validate_profiles_match(errors, child(path, "spec"), view);
-  const Value& spec = pod_template["spec"];
-  validate_pod_spec(errors, child(path, "spec"), spec, {false, true});
-  if (!spec["ephemeralContainers"].empty())
+void validate_pod_template(FieldErrors& errors, const Path& path,
+                           corev1::PodTemplateSpec pod_template) {
+  validate_labels(errors, child(path, "labels"), pod_template.labels());
+  validate_annotations(errors, child(path, "annotations"), pod_template.annotations());
+  validate_pod_annotations(errors, child(path, "annotations"), pod_template);
+  validate_profiles_match(errors, child(path, "spec"), pod_template);
+  validate_pod_spec(errors, child(path, "spec"), pod_template.spec(), true);
+  if (!pod_template.spec().ephemeral_containers().empty())
     errors.forbidden(child(path, "spec.ephemeralContainers"),
                      "ephemeral containers not allowed in pod template");
 }

@@ -30,14 +30,14 @@ void check_seccomp_annotation(FieldErrors& errors, const Path& path, const std::
 // `profile` is a SeccompProfile or an AppArmorProfile.
 template <class Profile>
 void check_profile_matches(FieldErrors& errors, const Path& path, Profile profile,
-                           const Value& annotation) {
-  if (!profile.is_set() || annotation.is_null()) return;
+                           MapView<std::string> annotations, std::string_view annotation) {
+  if (!profile.is_set() || !annotations.contains(annotation)) return;
   const std::string& type = profile.type().str();
   const std::string wanted = type == "Unconfined" ? "unconfined"
                              : type == "Localhost"
                                  ? std::string(kLocalProfile) + profile.localhost_profile()
                                  : "runtime/default";
-  const std::string& given = annotation.as_string();
+  const std::string& given = annotations[annotation];
   if (given != wanted && !(given == "docker/default" && type == "RuntimeDefault"))
     errors.forbidden(path, "must name the same profile as the annotation");
 }
@@ -86,20 +86,20 @@ void validate_pod_annotation_update(FieldErrors& errors, corev1::Pod pod, corev1
 
 void validate_profiles_match(FieldErrors& errors, const Path& path, corev1::PodTemplateSpec pod) {
   using namespace pod_annotations;
-  const Value& annotations = pod.metadata().annotations().json();
+  const auto annotations = pod.metadata().annotations();
   if (annotations.empty()) return;
   const corev1::PodSecurityContext of_pod = pod.spec().security_context();
   check_profile_matches(errors, child(path, "securityContext.seccompProfile"),
-                        of_pod.seccomp_profile(), annotations[kSeccomp]);
+                        of_pod.seccomp_profile(), annotations, kSeccomp);
   for_each_container(path, pod.spec(), [&](const Path& here, corev1::Container container) {
     const corev1::SecurityContext own = container.security_context();
     check_profile_matches(errors, child(here, "securityContext.seccompProfile"),
-                          own.seccomp_profile(),
-                          annotations[std::string(kContainerSeccomp) + container.name()]);
+                          own.seccomp_profile(), annotations,
+                          std::string(kContainerSeccomp) + container.name());
     check_profile_matches(
         errors, child(here, "securityContext.appArmorProfile"),
         own.has_app_armor_profile() ? own.app_armor_profile() : of_pod.app_armor_profile(),
-        annotations[std::string(kContainerAppArmor) + container.name()]);
+        annotations, std::string(kContainerAppArmor) + container.name());
   });
 }
 

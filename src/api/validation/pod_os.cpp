@@ -5,37 +5,50 @@
 namespace skiff::api {
 namespace {
 
-void forbid_fields(FieldErrors& errors, const Path& path, const Value& holder,
-                   std::initializer_list<std::string_view> fields, const std::string& os) {
-  for (const std::string_view field : fields)
-    if (holder.has(field))
-      errors.forbidden(child(path, field), "cannot be set for a " + os + " pod");
-}
-
 void validate_linux_pod(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
-  forbid_fields(errors, child(path, "securityContext"), spec.security_context().json(),
-                {"windowsOptions"}, "linux");
+  constexpr const char* kDetail = "cannot be set for a linux pod";
+  if (spec.security_context().has_windows_options())
+    errors.forbidden(child(path, "securityContext.windowsOptions"), kDetail);
   for_each_container(path, spec, [&](const Path& here, corev1::Container container) {
-    forbid_fields(errors, child(here, "securityContext"), container.security_context().json(),
-                  {"windowsOptions"}, "linux");
+    if (container.security_context().has_windows_options())
+      errors.forbidden(child(here, "securityContext.windowsOptions"), kDetail);
   });
 }
 
 void validate_windows_pod(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
-  forbid_fields(errors, path, spec.json(),
-                {"hostUsers", "hostPID", "hostIPC", "shareProcessNamespace", "resources"},
-                "windows");
-  forbid_fields(errors, child(path, "securityContext"), spec.security_context().json(),
-                {"appArmorProfile", "seLinuxOptions", "seLinuxChangePolicy", "seccompProfile",
-                 "fsGroup", "fsGroupChangePolicy", "sysctls", "runAsUser", "runAsGroup",
-                 "supplementalGroups", "supplementalGroupsPolicy"},
-                "windows");
+  constexpr const char* kDetail = "cannot be set for a windows pod";
+  forbid_fields(errors, path, kDetail,
+                {{"hostUsers", spec.has_host_users()},
+                 {"hostPID", spec.host_pid()},
+                 {"hostIPC", spec.host_ipc()},
+                 {"shareProcessNamespace", spec.has_share_process_namespace()},
+                 {"resources", spec.has_resources()}});
+  const corev1::PodSecurityContext pod = spec.security_context();
+  forbid_fields(errors, child(path, "securityContext"), kDetail,
+                {{"appArmorProfile", pod.has_app_armor_profile()},
+                 {"seLinuxOptions", pod.has_se_linux_options()},
+                 {"seLinuxChangePolicy", pod.has_se_linux_change_policy()},
+                 {"seccompProfile", pod.has_seccomp_profile()},
+                 {"fsGroup", pod.has_fs_group()},
+                 {"fsGroupChangePolicy", pod.has_fs_group_change_policy()},
+                 {"sysctls", pod.sysctls().is_set()},
+                 {"runAsUser", pod.has_run_as_user()},
+                 {"runAsGroup", pod.has_run_as_group()},
+                 {"supplementalGroups", pod.supplemental_groups().is_set()},
+                 {"supplementalGroupsPolicy", pod.has_supplemental_groups_policy()}});
   for_each_container(path, spec, [&](const Path& here, corev1::Container container) {
-    forbid_fields(errors, child(here, "securityContext"), container.security_context().json(),
-                  {"appArmorProfile", "seLinuxOptions", "seccompProfile", "capabilities",
-                   "readOnlyRootFilesystem", "privileged", "allowPrivilegeEscalation", "procMount",
-                   "runAsUser", "runAsGroup"},
-                  "windows");
+    const corev1::SecurityContext context = container.security_context();
+    forbid_fields(errors, child(here, "securityContext"), kDetail,
+                  {{"appArmorProfile", context.has_app_armor_profile()},
+                   {"seLinuxOptions", context.has_se_linux_options()},
+                   {"seccompProfile", context.has_seccomp_profile()},
+                   {"capabilities", context.has_capabilities()},
+                   {"readOnlyRootFilesystem", context.has_read_only_root_filesystem()},
+                   {"privileged", context.has_privileged()},
+                   {"allowPrivilegeEscalation", context.has_allow_privilege_escalation()},
+                   {"procMount", context.has_proc_mount()},
+                   {"runAsUser", context.has_run_as_user()},
+                   {"runAsGroup", context.has_run_as_group()}});
   });
 }
 
@@ -68,9 +81,9 @@ bool is_windows_user_name(const std::string& name) {
          name.find_first_not_of(". ", user) != std::string::npos;
 }
 
-void check_windows_options(FieldErrors& errors, const Path& path, const Value& part) {
+void check_windows_options(FieldErrors& errors, const Path& path,
+                           corev1::WindowsSecurityContextOptions options) {
   constexpr std::size_t kMaxCredentialSpec = 64 * 1024;
-  const corev1::WindowsSecurityContextOptions options(part);
   const Path credentials = child(path, "gmsaCredentialSpec");
   if (options.has_gmsa_credential_spec() && options.gmsa_credential_spec().empty())
     errors.invalid(credentials, "", "must not be empty");
@@ -81,7 +94,7 @@ void check_windows_options(FieldErrors& errors, const Path& path, const Value& p
 }
 
 constexpr PartRule kPodOsRules[] = {
-    {"io.k8s.api.core.v1.WindowsSecurityContextOptions", check_windows_options},
+    {"io.k8s.api.core.v1.WindowsSecurityContextOptions", with_view<check_windows_options>},
 };
 
 }  // namespace

@@ -56,7 +56,7 @@ void check_claim_statuses(FieldErrors& errors, corev1::Pod pod) {
   const auto statuses = pod.status().resource_claim_statuses();
   if (statuses.empty()) return;
   const Path path = "status.resourceClaimStatuses";
-  check_unique(errors, path, statuses.json(), "name");
+  check_unique(errors, path, statuses, "name", &corev1::PodResourceClaimStatus::name);
   std::set<std::string_view> claims;
   for (const corev1::PodResourceClaim claim : pod.spec().resource_claims())
     claims.insert(claim.name());
@@ -100,22 +100,24 @@ void check_device_health(FieldErrors& errors, std::string_view list,
   }
 }
 
+// `IP` is PodIP or HostIP.
+template <class IP>
+void check_ip_families(FieldErrors& errors, const Path& path, ListView<IP> ips, ListView<IP> old) {
+  std::set<AddressFamily> families;
+  for (const IP address : ips) families.insert(address_family(address.ip()));
+  if (families.size() < ips.size() && ips != old)
+    errors.invalid(path, ips.json(), "may specify no more than one IP for each IP family");
+}
+
 void check_pod_status(const Subject& s) {
   if (!s.old) return;
-  if (s.doc["spec"]["nodeName"] != s.before()["spec"]["nodeName"])
-    s.errors.forbidden("status.nodeName", "may not be changed directly");
-  const Value& status = s.doc["status"];
-  check_immutable(s.errors, "status.qosClass", status["qosClass"],
-                  s.before()["status"]["qosClass"]);
-  for (const char* list : {"podIPs", "hostIPs"}) {
-    std::set<AddressFamily> families;
-    for (const Value& one : status[list].items())
-      families.insert(address_family(one["ip"].as_string()));
-    if (families.size() < status[list].size() && status[list] != s.before()["status"][list])
-      s.errors.invalid(child("status", list), status[list],
-                       "may specify no more than one IP for each IP family");
-  }
   const corev1::Pod pod(s.doc), old(*s.old);
+  if (pod.spec().node_name() != old.spec().node_name())
+    s.errors.forbidden("status.nodeName", "may not be changed directly");
+  if (pod.status().qos_class() != old.status().qos_class())
+    invalid_field(s.errors, "status", pod.status(), "qosClass", kImmutable);
+  check_ip_families(s.errors, "status.podIPs", pod.status().pod_ips(), old.status().pod_ips());
+  check_ip_families(s.errors, "status.hostIPs", pod.status().host_ips(), old.status().host_ips());
   validate_pod_annotation_update(s.errors, pod, old);
   validate_pod_annotations(s.errors, "metadata.annotations", corev1::PodTemplateSpec(s.doc));
   check_placement_status(s.errors, pod.status(), old);

@@ -43,20 +43,28 @@ constexpr Deprecation kRemovedVolumes[] = {
     {"gitRepo", "v1.33"},
 };
 
-// `text` gets `path`, the index and the name.
-void warn_duplicates(FieldErrors& errors, const Path& path, const Value& list, const char* by,
-                     std::string_view text) {
+// Calls `warn(index)` for each element that has the same `key_of` as an earlier one.
+template <class T, class Warn>
+void for_each_duplicate(ListView<T> list, const std::string& (T::*key_of)() const,
+                        const Warn& warn) {
   if (list.size() < 2) return;
   std::set<std::string_view> seen;
-  for (std::size_t i = 0; i < list.size(); ++i) {
-    const std::string& name = list[i][by].as_string();
-    if (seen.insert(name).second) continue;
+  for (std::size_t i = 0; i < list.size(); ++i)
+    if (!seen.insert((list[i].*key_of)()).second) warn(i);
+}
+
+// A variable that refers to its previous value does not hide it.
+void warn_about_hidden_variables(FieldErrors& errors, const Path& path,
+                                 ListView<corev1::EnvVar> env) {
+  for_each_duplicate(env, &corev1::EnvVar::name, [&](std::size_t i) {
     // Unlike std::string::find, memmem takes linear time.
-    const std::string& value = list[i]["value"].as_string();
-    const std::string reference = "$(" + name + ")";
-    if (::memmem(value.data(), value.size(), reference.data(), reference.size()) == nullptr)
-      errors.warn(fmt::format(fmt::runtime(text), path, i, name));
-  }
+    const std::string& value = env[i].value();
+    const std::string reference = "$(" + env[i].name() + ")";
+    if (::memmem(value.data(), value.size(), reference.data(), reference.size()) != nullptr) return;
+    errors.warn(fmt::format(R"({}.env[{}]: hides previous definition of "{}", )"
+                            R"(which may be dropped when using apply)",
+                            path, i, env[i].name()));
+  });
 }
 
 void warn_about_node_term(FieldErrors& errors, const Path& path, corev1::NodeSelectorTerm term) {
@@ -65,40 +73,50 @@ void warn_about_node_term(FieldErrors& errors, const Path& path, corev1::NodeSel
                           term.match_expressions()[i].key());
 }
 
-void warn_about_null_selector(FieldErrors& errors, const Path& path, const Value& holder) {
-  if (!holder.has("labelSelector"))
+// `term` is a PodAffinityTerm or a TopologySpreadConstraint.
+template <class Term>
+void warn_about_null_selector(FieldErrors& errors, const Path& path, Term term) {
+  if (!term.has_label_selector())
     errors.warn(path + ".labelSelector: a null labelSelector results in matching no pod");
 }
 
+// `affinity` is a PodAffinity or a PodAntiAffinity.
+template <class Affinity>
+void warn_about_pod_affinity(FieldErrors& errors, const Path& path, Affinity affinity) {
+  const auto required = affinity.required_during_scheduling_ignored_during_execution();
+  for (const auto& [here, term] : elements(path, kRequiredTerms, required))
+    warn_about_null_selector(errors, here, term);
+  const auto preferred = affinity.preferred_during_scheduling_ignored_during_execution();
+  for (const auto& [here, term] : elements(path, kPreferredTerms, preferred))
+    warn_about_null_selector(errors, child(here, "podAffinityTerm"), term.pod_affinity_term());
+}
+
+void warn_about_node_affinity(FieldErrors& errors, const Path& path,
+                              corev1::NodeAffinity affinity) {
+  warn_about_node_terms(errors, child(path, kRequiredTerms),
+                        affinity.required_during_scheduling_ignored_during_execution());
+  const auto preferred = affinity.preferred_during_scheduling_ignored_during_execution();
+  for (const auto& [here, term] : elements(path, kPreferredTerms, preferred))
+    warn_about_node_term(errors, child(here, "preference"), term.preference());
+}
+
 void warn_about_placement(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
-  for (const Member& m : spec.node_selector().members())
-    warn_about_node_label(errors, key(child(path, "nodeSelector"), m.name), m.name);
-  const auto constraints = spec.topology_spread_constraints();
-  for (std::size_t i = 0; i < constraints.size(); ++i) {
-    const Path here = at(child(path, "topologySpreadConstraints"), i);
-    warn_about_node_label(errors, child(here, "topologyKey"), constraints[i].topology_key());
-    warn_about_null_selector(errors, here, constraints[i].json());
+  for (const auto [label, value] : spec.node_selector())
+    warn_about_node_label(errors, key(child(path, "nodeSelector"), label), label);
+  for (const auto& [here, constraint] :
+       elements(path, "topologySpreadConstraints", spec.topology_spread_constraints())) {
+    warn_about_node_label(errors, child(here, "topologyKey"), constraint.topology_key());
+    warn_about_null_selector(errors, here, constraint);
   }
-  constexpr std::string_view kRequired = "requiredDuringSchedulingIgnoredDuringExecution";
-  constexpr std::string_view kPreferred = "preferredDuringSchedulingIgnoredDuringExecution";
-  for (const Member& m : spec.affinity().json().members()) {
-    const Path here = child(child(path, "affinity"), m.name);
-    const bool of_nodes = m.name == "nodeAffinity";
-    const Value &required = m.value[kRequired], &preferred = m.value[kPreferred];
-    if (of_nodes)
-      warn_about_node_terms(errors, child(here, kRequired), corev1::NodeSelector(required));
-    for (std::size_t i = 0; i < required.items().size(); ++i)
-      warn_about_null_selector(errors, at(child(here, kRequired), i), required[i]);
-    for (std::size_t i = 0; i < preferred.size(); ++i) {
-      const Path term = at(child(here, kPreferred), i);
-      if (of_nodes)
-        warn_about_node_term(errors, child(term, "preference"),
-                             corev1::PreferredSchedulingTerm(preferred[i]).preference());
-      else
-        warn_about_null_selector(errors, child(term, "podAffinityTerm"),
-                                 preferred[i]["podAffinityTerm"]);
-    }
-  }
+  const corev1::Affinity affinity = spec.affinity();
+  if (affinity.has_node_affinity())
+    warn_about_node_affinity(errors, child(path, "affinity.nodeAffinity"),
+                             affinity.node_affinity());
+  if (affinity.has_pod_affinity())
+    warn_about_pod_affinity(errors, child(path, "affinity.podAffinity"), affinity.pod_affinity());
+  if (affinity.has_pod_anti_affinity())
+    warn_about_pod_affinity(errors, child(path, "affinity.podAntiAffinity"),
+                            affinity.pod_anti_affinity());
 }
 
 void warn_about_annotations(FieldErrors& errors, const Path& path, corev1::PodTemplateSpec pod) {
@@ -130,14 +148,17 @@ void warn_about_annotations(FieldErrors& errors, const Path& path, corev1::PodTe
 // One file may not be another, or be in it.
 void warn_about_overlaps(FieldErrors& errors, corev1::Volume volume) {
   std::multiset<std::string> files;
-  const auto add = [&](const Value& source) {
-    for (const Value& item : source["items"].items()) files.insert(item["path"].as_string() + "/");
+  // `sources` is a Volume or a VolumeProjection.
+  const auto add_files = [&](auto sources) {
+    for (const auto item : sources.config_map().items()) files.insert(item.path() + "/");
+    for (const auto item : sources.secret().items()) files.insert(item.path() + "/");
+    for (const auto item : sources.downward_api().items()) files.insert(item.path() + "/");
   };
-  for (const char* source : {"configMap", "secret", "downwardAPI"}) add(volume.json()[source]);
+  add_files(volume);
   for (const corev1::VolumeProjection source : volume.projected().sources()) {
     if (source.json().empty())
       errors.warn(fmt::format(R"(volume "{}" (Projected) has an empty source)", volume.name()));
-    for (const Member& m : source.json().members()) add(m.value);
+    add_files(source);
     if (source.has_service_account_token())
       files.insert(source.service_account_token().path() + "/");
   }
@@ -197,22 +218,23 @@ void warn_about_node_terms(FieldErrors& errors, const Path& path, corev1::NodeSe
                          selector.node_selector_terms()[i]);
 }
 
-void warn_about_volume_source(FieldErrors& errors, const Path& path, const Value& holder) {
+void warn_about_volume_source(FieldErrors& errors, const Path& path, View volume) {
   for (const auto& [source, release] : kRemovedVolumes)
-    if (holder.has(source))
+    if (volume.json().has(source))
       errors.warn(
           fmt::format("{}: deprecated, and non-functional since {}", child(path, source), release));
 }
 
 // "100m" of memory is a tenth of a byte.
-void warn_about_fractions(FieldErrors& errors, const Path& path, const Value& resources) {
-  for (const Member& list : resources.members()) {
+void warn_about_fractional_bytes(FieldErrors& errors, const Path& path, MapView<Value> limits,
+                                 MapView<Value> requests) {
+  for (const auto& [field, list] : {std::pair("limits", limits), std::pair("requests", requests)}) {
     for (const char* name : {"memory", "ephemeral-storage", "storage"}) {
-      const std::string& text = list.value[name].as_string();
+      const std::string& text = list[name].as_string();
       if (!text.ends_with('m')) continue;  // as quantities are written after decoding
       errors.warn(fmt::format(
           R"({}.resources.{}[{}]: fractional byte value "{}" is invalid, must be an integer)", path,
-          std::string_view(list.name), name, text));
+          field, name, text));
     }
   }
 }
@@ -222,25 +244,30 @@ void warn_about_pod(FieldErrors& errors, const Path& path, corev1::PodTemplateSp
   const Path here = child(path, "spec");
   warn_about_placement(errors, here, spec);
   warn_about_annotations(errors, path, pod);
-  for (std::size_t i = 0; i < spec.volumes().size(); ++i) {
-    warn_about_volume_source(errors, at(child(here, "volumes"), i), spec.volumes()[i].json());
-    warn_about_overlaps(errors, spec.volumes()[i]);
+  for (const auto& [volume_path, volume] : elements(here, "volumes", spec.volumes())) {
+    warn_about_volume_source(errors, volume_path, volume);
+    warn_about_overlaps(errors, volume);
   }
-  warn_duplicates(errors, here, spec.host_aliases().json(), "ip",
-                  R"({}.hostAliases[{}].ip: duplicate ip "{}")");
-  warn_duplicates(errors, here, spec.image_pull_secrets().json(), "name",
-                  R"({}.imagePullSecrets[{}].name: duplicate name "{}")");
-  for (std::size_t i = 0; i < spec.image_pull_secrets().size(); ++i)
-    if (spec.image_pull_secrets()[i].name().empty())
+  const auto aliases = spec.host_aliases();
+  for_each_duplicate(aliases, &corev1::HostAlias::ip, [&](std::size_t i) {
+    errors.warn(
+        fmt::format(R"({}.hostAliases[{}].ip: duplicate ip "{}")", here, i, aliases[i].ip()));
+  });
+  const auto secrets = spec.image_pull_secrets();
+  for_each_duplicate(secrets, &corev1::LocalObjectReference::name, [&](std::size_t i) {
+    errors.warn(fmt::format(R"({}.imagePullSecrets[{}].name: duplicate name "{}")", here, i,
+                            secrets[i].name()));
+  });
+  for (std::size_t i = 0; i < secrets.size(); ++i)
+    if (secrets[i].name().empty())
       errors.warn(at(child(here, "imagePullSecrets"), i) + R"(.name: invalid empty name "")");
   PortWarnings ports(errors);
-  for_each_container(here, spec, [&](const Path& at_container, corev1::Container container) {
-    warn_about_fractions(errors, at_container, container.resources().json());
-    warn_duplicates(errors, at_container, container.env().json(), "name",
-                    R"({}.env[{}]: hides previous definition of "{}", )"
-                    R"(which may be dropped when using apply)");
-    for (std::size_t i = 0; i < container.ports().size(); ++i)
-      ports.add(at(child(at_container, "ports"), i), container.ports()[i]);
+  for_each_container(here, spec, [&](const Path& container_path, corev1::Container container) {
+    const corev1::ResourceRequirements resources = container.resources();
+    warn_about_fractional_bytes(errors, container_path, resources.limits(), resources.requests());
+    warn_about_hidden_variables(errors, container_path, container.env());
+    for (const auto& [port_path, port] : elements(container_path, "ports", container.ports()))
+      ports.add(port_path, port);
   });
   if (spec.termination_grace_period_seconds() < 0)
     errors.warn(here + ".terminationGracePeriodSeconds: a negative value is treated as 1");

@@ -22,18 +22,24 @@ void validate_amount(FieldErrors& errors, const Path& path, std::string_view nam
   errors.invalid(path, amount, "must be a whole multiple of the page size");
 }
 
-void validate_list(FieldErrors& errors, const Path& path, const Value& list) {
-  for (const Member& m : list.members()) {
-    Path here = key(path, m.name);
-    validate_resource_name(errors, here, m.name);
-    validate_amount(errors, here, m.name, m.value);
+void validate_limits(FieldErrors& errors, const Path& path, MapView<Value> limits) {
+  for (const auto [name, amount] : limits) {
+    const Path here = key(path, name);
+    validate_resource_name(errors, here, name);
+    validate_amount(errors, here, name, amount);
   }
 }
 
-bool has_hugepages(const Value& list) {
-  for (const Member& m : list.members())
-    if (m.name.starts_with("hugepages-")) return true;
-  return false;
+// Huge pages can only be requested together with cpu or memory.
+void validate_huge_pages(FieldErrors& errors, const Path& path,
+                         std::initializer_list<MapView<Value>> lists) {
+  bool has_huge_pages = false;
+  for (const MapView<Value> list : lists) {
+    if (list.contains("cpu") || list.contains("memory")) return;
+    for (const auto [name, amount] : list)
+      has_huge_pages = has_huge_pages || name.starts_with("hugepages-");
+  }
+  if (has_huge_pages) errors.forbidden(path, "HugePages require cpu or memory");
 }
 
 }  // namespace
@@ -75,7 +81,7 @@ void validate_resource_name(FieldErrors& errors, const Path& path, std::string_v
   static constexpr std::array<std::string_view, 4> kStandard = {"cpu", "memory",
                                                                 "ephemeral-storage", "storage"};
   ErrorMessages bad = label_key_errors(name);
-  add_error(errors, path, name, bad);
+  add_errors(errors, path, name, bad);
   if (!is_native_resource(name) && name.starts_with("requests."))
     errors.invalid(path, name, "an extended resource name must not start with 'requests.'");
   if (!bad.empty() || name.find('/') != std::string_view::npos || name.starts_with("hugepages-"))
@@ -87,36 +93,37 @@ void validate_resource_name(FieldErrors& errors, const Path& path, std::string_v
                                    : "must be a standard resource type or fully qualified");
 }
 
-void validate_resources(FieldErrors& errors, const Path& path, const Value& resources) {
-  const Value& limits = resources["limits"];
-  const Value& requests = resources["requests"];
-  validate_list(errors, child(path, "limits"), limits);
+void validate_overhead(FieldErrors& errors, const Path& path, MapView<Value> overhead) {
+  validate_limits(errors, child(path, "limits"), overhead);
+  validate_huge_pages(errors, path, {overhead});
+}
+
+void validate_resources(FieldErrors& errors, const Path& path,
+                        corev1::ResourceRequirements resources) {
+  const MapView<Value> limits = resources.limits();
+  validate_limits(errors, child(path, "limits"), limits);
   const Path requests_path = child(path, "requests");
-  for (const Member& m : requests.members()) {
-    Path here = key(requests_path, m.name);
-    validate_resource_name(errors, here, m.name);
-    validate_amount(errors, here, m.name, m.value);
-    const Value* limit = limits.find(m.name);
-    bool overcommit = allows_overcommit(m.name);
-    if (!limit) {
+  for (const auto [name, amount] : resources.requests()) {
+    const Path here = key(requests_path, name);
+    validate_resource_name(errors, here, name);
+    validate_amount(errors, here, name, amount);
+    const bool overcommit = allows_overcommit(name);
+    if (!limits.contains(name)) {
       if (!overcommit)
         errors.required(child(path, "limits"),
                         "Limit must be set for non overcommitable resources");
       continue;
     }
-    auto requested = Quantity::parse(m.value.as_string());
-    auto maximum = Quantity::parse(limit->as_string());
-    if (!requested || !maximum) continue;
-    std::string of = std::string(m.name) + " limit of " + maximum->to_string();
-    if (!overcommit && *requested != *maximum)
-      errors.invalid(requests_path, m.value, "must be equal to " + of);
-    else if (overcommit && *requested > *maximum)
-      errors.invalid(requests_path, m.value, "must be less than or equal to " + of);
+    const auto request = Quantity::parse(amount.as_string());
+    const auto limit = Quantity::parse(limits[name].as_string());
+    if (!request || !limit) continue;
+    const std::string limit_text = std::string(name) + " limit of " + limit->to_string();
+    if (!overcommit && *request != *limit)
+      errors.invalid(requests_path, amount, "must be equal to " + limit_text);
+    else if (overcommit && *request > *limit)
+      errors.invalid(requests_path, amount, "must be less than or equal to " + limit_text);
   }
-  bool huge = has_hugepages(limits) || has_hugepages(requests);
-  bool plain =
-      limits.has("cpu") || limits.has("memory") || requests.has("cpu") || requests.has("memory");
-  if (huge && !plain) errors.forbidden(path, "HugePages require cpu or memory");
+  validate_huge_pages(errors, path, {limits, resources.requests()});
 }
 
 }  // namespace skiff::api

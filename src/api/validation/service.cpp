@@ -2,6 +2,8 @@
 #include <algorithm>
 #include <set>
 
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/views/discovery.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
 
@@ -13,164 +15,146 @@ constexpr std::size_t kMaxEndpoints = 1000;
 constexpr std::size_t kMaxEndpointPorts = 20000;
 constexpr std::size_t kMaxEndpointAddresses = 100;
 
-bool is_headless(const Value& spec) { return spec["clusterIP"].as_string() == "None"; }
+using corev1::ServiceType;
 
-void validate_target_port(FieldErrors& errors, const Path& path, const Value& target) {
-  add_error(errors, path, target,
-            target.is_string() ? port_name_errors(target.as_string())
-                               : port_number_errors(target.as_int()));
-}
+bool is_headless(corev1::ServiceSpec spec) { return spec.cluster_ip() == "None"; }
 
-void validate_service_port(FieldErrors& errors, const Path& here, const Value& p, bool many,
-                           std::set<std::string_view>& names) {
-  const Value& name = p["name"];
-  if (many && name.as_string().empty()) {
-    errors.required(child(here, "name"));
-  } else if (!name.as_string().empty()) {
-    check_text(errors, child(here, "name"), name, dns1123_label_errors);
-    if (!names.insert(name.as_string()).second) errors.duplicate(child(here, "name"), name);
+void validate_service_port(FieldErrors& errors, const Path& path, corev1::ServicePort port,
+                           bool name_required, std::set<std::string_view>& names) {
+  if (name_required && port.name().empty()) {
+    errors.required(child(path, "name"));
+  } else if (!port.name().empty()) {
+    check_text(errors, child(path, "name"), port.name(), dns1123_label_errors);
+    if (!names.insert(port.name()).second) errors.duplicate(child(path, "name"), port.name());
   }
-  add_error(errors, child(here, "port"), p["port"], port_number_errors(p["port"].as_int()));
-  validate_target_port(errors, child(here, "targetPort"), p["targetPort"]);
-  if (const Value& protocol = p["appProtocol"]; !protocol.is_null())
-    add_error(errors, child(here, "appProtocol"), protocol, label_key_errors(protocol.as_string()));
+  check_port_number(errors, child(path, "port"), port.port());
+  check_port_number_or_name(errors, child(path, "targetPort"), port.target_port());
+  if (port.has_app_protocol())
+    check_text(errors, child(path, "appProtocol"), port.app_protocol(), label_key_errors);
 }
 
-void validate_service_ports(FieldErrors& errors, const Value& spec) {
-  const std::string& type = spec["type"].as_string();
-  const Value& ports = spec["ports"];
-  if (ports.empty() && !is_headless(spec) && type != "ExternalName") errors.required("spec.ports");
+void validate_service_ports(FieldErrors& errors, corev1::ServiceSpec spec) {
+  const auto ports = spec.ports();
+  if (ports.empty() && !is_headless(spec) && spec.type() != ServiceType::kExternalName)
+    errors.required("spec.ports");
   std::set<std::string_view> names;
   std::set<std::string> used, node_ports;
-  std::size_t index = 0;
-  for (const Value& p : ports.items()) {
-    Path here = at("spec.ports", index++);
-    validate_service_port(errors, here, p, ports.size() > 1, names);
-    std::int64_t node_port = p["nodePort"].as_int();
-    const std::string& protocol = p["protocol"].as_string();
-    if (type == "ClusterIP" && node_port != 0)
+  for (const auto& [here, port] : elements("spec.ports", ports)) {
+    validate_service_port(errors, here, port, ports.size() > 1, names);
+    const std::string& protocol = port.protocol().str();
+    if (spec.type() == ServiceType::kClusterIP && port.node_port() != 0)
       errors.forbidden(child(here, "nodePort"), "may not be used when `type` is 'ClusterIP'");
-    if (!used.insert(protocol + "/" + std::to_string(p["port"].as_int())).second)
-      errors.duplicate(here, Value::object({{"port", p["port"]}, {"protocol", protocol}}));
-    if (node_port == 0) continue;
-    if (!node_ports.insert(protocol + "/" + std::to_string(node_port)).second)
-      errors.duplicate(child(here, "nodePort"), p["nodePort"]);
+    if (!used.insert(protocol + "/" + std::to_string(port.port())).second) {
+      Document<corev1::ServicePort> identity;
+      identity.edit().set_port(port.port()).set_protocol(port.protocol());
+      errors.duplicate(here, identity.json());
+    }
+    if (port.node_port() == 0) continue;
+    if (!node_ports.insert(protocol + "/" + std::to_string(port.node_port())).second)
+      errors.duplicate(child(here, "nodePort"), port.node_port());
   }
 }
 
-void validate_cluster_ip_families(FieldErrors& errors, const Value& ips, const Value& families) {
+void validate_cluster_ip_families(FieldErrors& errors, ListView<std::string> ips,
+                                  ListView<std::string> families) {
   std::vector<AddressFamily> seen;
-  for (const Value& ip : ips.items()) {
-    const AddressFamily family = address_family(ip.as_string());
-    if (family == AddressFamily::none) return;  // "None", or refused already
+  for (const std::string& ip : ips) {
+    const AddressFamily family = address_family(ip);
+    if (family == AddressFamily::none) return;  // "None", or already reported
     const std::size_t index = seen.size();
     const bool v6 = family == AddressFamily::v6;
-    if (index < families.size() && (families[index].as_string() == "IPv6") != v6) {
+    if (index < families.size() && (families[index] == "IPv6") != v6) {
       errors.invalid(at("spec.clusterIPs", index), ip,
                      std::string("expected an ") + (v6 ? "IPv4" : "IPv6") +
                          " value as indicated by `ipFamilies[" + std::to_string(index) + "]`");
     }
     seen.push_back(family);
   }
-  if (seen.size() == 2 && seen[0] == seen[1]) {
-    errors.invalid("spec.clusterIPs", ips, "may specify no more than one IP for each IP family");
-  }
+  if (seen.size() == 2 && seen[0] == seen[1])
+    errors.invalid("spec.clusterIPs", ips.json(),
+                   "may specify no more than one IP for each IP family");
 }
 
-void validate_cluster_ips(FieldErrors& errors, const Value& spec) {
-  const Value& ips = spec["clusterIPs"];
-  const std::string& type = spec["type"].as_string();
-  const std::string& first = spec["clusterIP"].as_string();
-  if (type == "ExternalName") {
-    if (!ips.empty() || !first.empty())
-      errors.forbidden("spec.clusterIPs", "may not be set for ExternalName services");
-    for (const char* field : {"ipFamilies", "ipFamilyPolicy"})
-      if (spec.has(field))
-        errors.forbidden(child("spec", field), "may not be set for ExternalName services");
-    return;
-  }
-  if (is_headless(spec) && (type == "NodePort" || type == "LoadBalancer"))
+void validate_cluster_ips(FieldErrors& errors, corev1::ServiceSpec spec) {
+  const auto ips = spec.cluster_ips();
+  const ServiceType type = spec.type();
+  const std::string& primary = spec.cluster_ip();
+  if (type == ServiceType::kExternalName)
+    return forbid_fields(errors, "spec", "may not be set for ExternalName services",
+                         {{"clusterIPs", !ips.empty() || !primary.empty()},
+                          {"ipFamilies", spec.ip_families().is_set()},
+                          {"ipFamilyPolicy", spec.has_ip_family_policy()}});
+  if (is_headless(spec) && (type == ServiceType::kNodePort || type == ServiceType::kLoadBalancer))
     errors.invalid("spec.clusterIPs[0]", "None",
-                   "may not be set to 'None' for " + type + " services");
-  if (!first.empty() && first != "None" && ips.empty())
-    check_text(errors, "spec.clusterIP", spec["clusterIP"], ip_errors);
-  if (!ips.empty() && ips.items().front().as_string() != first)
-    errors.invalid("spec.clusterIPs", ips, "first value must match `clusterIP`");
-  if (ips.size() > 2) errors.invalid("spec.clusterIPs", ips, "may only hold up to 2 values");
-  std::size_t index = 0;
-  for (const Value& ip : ips.items()) {
-    Path here = at("spec.clusterIPs", index++);
-    if (ip.as_string() == "None") {
-      if (ips.size() > 1) errors.invalid(here, ips, "'None' must be the first and only value");
-      continue;
-    }
-    check_text(errors, here, ip, ip_errors);
+                   "may not be set to 'None' for " + type.str() + " services");
+  if (!primary.empty() && primary != "None" && ips.empty())
+    check_text(errors, "spec.clusterIP", primary, ip_errors);
+  if (!ips.empty() && ips[0] != primary)
+    errors.invalid("spec.clusterIPs", ips.json(), "first value must match `clusterIP`");
+  if (ips.size() > 2) errors.invalid("spec.clusterIPs", ips.json(), "may only hold up to 2 values");
+  for (const auto& [here, ip] : elements("spec.clusterIPs", ips)) {
+    if (ip != "None")
+      check_text(errors, here, ip, ip_errors);
+    else if (ips.size() > 1)
+      errors.invalid(here, ips.json(), "'None' must be the first and only value");
   }
-  validate_cluster_ip_families(errors, ips, spec["ipFamilies"]);
+  validate_cluster_ip_families(errors, ips, spec.ip_families());
 }
 
-void validate_service_affinity(FieldErrors& errors, const Value& spec) {
-  const Value& config = spec["sessionAffinityConfig"];
+void validate_service_affinity(FieldErrors& errors, corev1::ServiceSpec spec) {
   const Path here = "spec.sessionAffinityConfig";
-  const std::string& affinity = spec["sessionAffinity"].as_string();
-  if (affinity == "None" && config.is_object())
+  if (spec.session_affinity() == corev1::ServiceAffinity::kNone &&
+      spec.has_session_affinity_config())
     errors.forbidden(here, "must not be set when session affinity is None");
-  if (affinity != "ClientIP") return;
-  const Value& seconds = config["clientIP"]["timeoutSeconds"];
+  if (spec.session_affinity() != corev1::ServiceAffinity::kClientIP) return;
+  const corev1::ClientIPConfig config = spec.session_affinity_config().client_ip();
   const Path path = here + ".clientIP.timeoutSeconds";
-  if (seconds.is_null())
+  if (!config.has_timeout_seconds())
     errors.required(path, "when session affinity type is ClientIP");
-  else if (seconds.as_int() <= 0 || seconds.as_int() > kMaxAffinitySeconds)
-    errors.invalid(path, seconds, "must be greater than 0 and less than 86400");
+  else if (config.timeout_seconds() <= 0 || config.timeout_seconds() > kMaxAffinitySeconds)
+    errors.invalid(path, config.timeout_seconds(), "must be greater than 0 and less than 86400");
 }
 
-void validate_external_name(FieldErrors& errors, const Value& spec) {
-  if (spec["type"].as_string() != "ExternalName") return;
-  std::string name = spec["externalName"].as_string();
-  if (name.ends_with('.')) name.pop_back();
-  if (name.empty()) return errors.required("spec.externalName");
-  add_error(errors, "spec.externalName", name, dns1123_subdomain_errors(name));
+void validate_external_name(FieldErrors& errors, corev1::ServiceSpec spec) {
+  if (spec.type() != ServiceType::kExternalName) return;
+  std::string_view name = spec.external_name();
+  if (name.ends_with('.')) name.remove_suffix(1);
+  check_required_text(errors, "spec.externalName", name, dns1123_subdomain_errors);
 }
 
-void validate_traffic(FieldErrors& errors, const Value& spec) {
-  const std::string& type = spec["type"].as_string();
-  bool balanced = type == "LoadBalancer";
-  bool external =
-      balanced || type == "NodePort" || (type == "ClusterIP" && !spec["externalIPs"].empty());
-  const Value& policy = spec["externalTrafficPolicy"];
-  if (!policy.as_string().empty() && !external)
-    errors.invalid("spec.externalTrafficPolicy", policy,
+void validate_traffic(FieldErrors& errors, corev1::ServiceSpec spec) {
+  const bool is_load_balancer = spec.type() == ServiceType::kLoadBalancer;
+  const bool external = is_load_balancer || spec.type() == ServiceType::kNodePort ||
+                        (spec.type() == ServiceType::kClusterIP && !spec.external_ips().empty());
+  const auto policy = spec.external_traffic_policy();
+  if (!policy.empty() && !external)
+    errors.invalid("spec.externalTrafficPolicy", policy.str(),
                    "may only be set for externally-accessible services");
-  const Value& health = spec["healthCheckNodePort"];
-  bool needs_health = balanced && policy.as_string() == "Local";
-  if (health.as_int() != 0 && !needs_health)
-    errors.invalid("spec.healthCheckNodePort", health,
+  const bool needs_health_check =
+      is_load_balancer && policy == corev1::ServiceExternalTrafficPolicy::kLocal;
+  if (spec.health_check_node_port() != 0 && !needs_health_check)
+    errors.invalid("spec.healthCheckNodePort", spec.health_check_node_port(),
                    "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is "
                    "'Local'");
-  if (balanced) return;
-  for (const char* field :
-       {"loadBalancerSourceRanges", "allocateLoadBalancerNodePorts", "loadBalancerClass"}) {
-    const Value& v = spec[field];
-    if (v.is_null() || (v.is_array() && v.empty())) continue;
-    errors.forbidden(child("spec", field), "may only be used when `type` is 'LoadBalancer'");
-  }
+  if (is_load_balancer) return;
+  forbid_fields(errors, "spec", "may only be used when `type` is 'LoadBalancer'",
+                {{"loadBalancerSourceRanges", !spec.load_balancer_source_ranges().empty()},
+                 {"allocateLoadBalancerNodePorts", spec.has_allocate_load_balancer_node_ports()},
+                 {"loadBalancerClass", spec.has_load_balancer_class()}});
 }
 
-void validate_addresses(FieldErrors& errors, const Value& spec) {
-  std::size_t index = 0;
-  for (const Value& ip : spec["externalIPs"].items())
-    check_text(errors, at("spec.externalIPs", index++), ip, endpoint_ip_errors);
-  index = 0;
-  for (const Value& range : spec["loadBalancerSourceRanges"].items())
-    check_text(errors, at("spec.loadBalancerSourceRanges", index++), trim(range.as_string()),
-               network_errors);
-  index = 0;
-  for (const Value& family : spec["ipFamilies"].items()) {
-    if (family.as_string() != "IPv4" && family.as_string() != "IPv6")
-      errors.not_supported(at("spec.ipFamilies", index), family, {"IPv4", "IPv6"});
-    if (index > 0 && family == spec["ipFamilies"][index - 1])
-      errors.duplicate(at("spec.ipFamilies", index), family);
-    ++index;
+void validate_addresses(FieldErrors& errors, corev1::ServiceSpec spec) {
+  for (const auto& [here, ip] : elements("spec.externalIPs", spec.external_ips()))
+    check_text(errors, here, ip, endpoint_ip_errors);
+  for (const auto& [here, range] :
+       elements("spec.loadBalancerSourceRanges", spec.load_balancer_source_ranges()))
+    check_text(errors, here, trim(range), network_errors);
+  const auto families = spec.ip_families();
+  for (std::size_t i = 0; i < families.size(); ++i) {
+    if (families[i] != "IPv4" && families[i] != "IPv6")
+      errors.not_supported(at("spec.ipFamilies", i), families[i], {"IPv4", "IPv6"});
+    if (i > 0 && families[i] == families[i - 1])
+      errors.duplicate(at("spec.ipFamilies", i), families[i]);
   }
 }
 
@@ -192,45 +176,44 @@ void validate_service_annotations(FieldErrors& errors, corev1::Service service) 
     check_text(errors, path, trim(next_token(rest, ',')), network_errors);
 }
 
-void check_service_update(FieldErrors& errors, const Value& now, const Value& before) {
-  if (now.has("healthCheckNodePort") && before.has("healthCheckNodePort") &&
-      now["healthCheckNodePort"] != before["healthCheckNodePort"])
+void check_service_update(FieldErrors& errors, corev1::ServiceSpec now,
+                          corev1::ServiceSpec before) {
+  if (now.health_check_node_port() != 0 && before.health_check_node_port() != 0 &&
+      now.health_check_node_port() != before.health_check_node_port())
     errors.forbidden("spec.healthCheckNodePort", std::string(kImmutable));
-  if (now["type"].as_string() == "ExternalName" || before["type"].as_string() == "ExternalName")
+  if (now.type() == ServiceType::kExternalName || before.type() == ServiceType::kExternalName)
     return;
-  const std::string& ip = before["clusterIP"].as_string();
-  if (ip.empty()) return;
-  if (now["clusterIP"].as_string().empty())
+  if (before.cluster_ip().empty()) return;
+  if (now.cluster_ip().empty())
     return errors.required("spec.clusterIPs[0]", "primary clusterIP can not be unset");
-  if (now["clusterIP"] != before["clusterIP"])
-    errors.invalid("spec.clusterIPs[0]", now["clusterIPs"], "may not change once set");
+  const auto ips = now.cluster_ips(), old_ips = before.cluster_ips();
+  if (now.cluster_ip() != before.cluster_ip())
+    errors.invalid("spec.clusterIPs[0]", ips.json(), "may not change once set");
   if (is_headless(now)) return;
-  constexpr std::size_t kSecond = 1;
-  const Value& second = before["clusterIPs"][kSecond];
-  if (now["clusterIPs"].size() > 1 && !second.is_null() && now["clusterIPs"][kSecond] != second)
-    errors.invalid("spec.clusterIPs[1]", now["clusterIPs"], "may not change once set");
-  const Value& family = before["ipFamilies"][std::size_t{0}];
-  if (!family.is_null() && now["ipFamilies"][std::size_t{0}] != family)
-    errors.invalid("spec.ipFamilies[0]", now["ipFamilies"], "may not change once set");
+  if (ips.size() > 1 && old_ips.size() > 1 && ips[1] != old_ips[1])
+    errors.invalid("spec.clusterIPs[1]", ips.json(), "may not change once set");
+  const auto families = now.ip_families(), old_families = before.ip_families();
+  if (!old_families.empty() && (families.empty() || families[0] != old_families[0]))
+    errors.invalid("spec.ipFamilies[0]", families.json(), "may not change once set");
 }
 
 void check_service(const Subject& s) {
-  const Value& spec = s.doc["spec"];
+  const corev1::Service service(s.doc);
+  const corev1::ServiceSpec spec = service.spec(), before = corev1::Service(s.before()).spec();
   validate_service_ports(s.errors, spec);
   validate_cluster_ips(s.errors, spec);
-  validate_labels(s.errors, "spec.selector", spec["selector"]);
+  validate_labels(s.errors, "spec.selector", spec.selector());
   validate_service_affinity(s.errors, spec);
   validate_external_name(s.errors, spec);
   validate_traffic(s.errors, spec);
   validate_addresses(s.errors, spec);
-  validate_service_annotations(s.errors, corev1::Service(s.doc));
-  if (s.old) check_service_update(s.errors, spec, s.before()["spec"]);
-  const Value& before = s.before()["spec"];
-  const bool balanced =
-      spec["type"].as_string() == "LoadBalancer" && spec["type"] == before["type"];
-  if (balanced && spec["loadBalancerClass"] != before["loadBalancerClass"])
-    s.errors.invalid("spec.loadBalancerClass", spec["loadBalancerClass"],
-                     "may not change once set");
+  validate_service_annotations(s.errors, service);
+  if (s.old) check_service_update(s.errors, spec, before);
+  if (spec.type() != ServiceType::kLoadBalancer || before.type() != ServiceType::kLoadBalancer)
+    return;
+  if (spec.has_load_balancer_class() != before.has_load_balancer_class() ||
+      spec.load_balancer_class() != before.load_balancer_class())
+    invalid_field(s.errors, "spec", spec, "loadBalancerClass", "may not change once set");
 }
 
 void check_service_status(const Subject& s) {
@@ -252,92 +235,80 @@ void check_service_status(const Subject& s) {
 
 // --- endpoints ---
 
-void validate_endpoint_port(FieldErrors& errors, const Path& here, const Value& p,
+void validate_endpoint_port(FieldErrors& errors, const Path& path, corev1::EndpointPort port,
                             bool name_required) {
-  const Value& name = p["name"];
-  if (name_required && name.as_string().empty())
-    errors.required(child(here, "name"));
-  else if (!name.as_string().empty())
-    check_text(errors, child(here, "name"), name, dns1123_label_errors);
-  add_error(errors, child(here, "port"), p["port"], port_number_errors(p["port"].as_int()));
-  if (const Value& protocol = p["appProtocol"]; !protocol.is_null())
-    add_error(errors, child(here, "appProtocol"), protocol, label_key_errors(protocol.as_string()));
+  if (name_required && port.name().empty())
+    errors.required(child(path, "name"));
+  else if (!port.name().empty())
+    check_text(errors, child(path, "name"), port.name(), dns1123_label_errors);
+  check_port_number(errors, child(path, "port"), port.port());
+  if (port.has_app_protocol())
+    check_text(errors, child(path, "appProtocol"), port.app_protocol(), label_key_errors);
 }
 
-void check_endpoints(const Subject& s) {
-  std::size_t i = 0;
-  for (const Value& subset : s.doc["subsets"].items()) {
-    Path here = at("subsets", i++);
-    if (subset["addresses"].empty() && subset["notReadyAddresses"].empty())
-      s.errors.required(here, "must specify `addresses` or `notReadyAddresses`");
-    for (const char* list : {"addresses", "notReadyAddresses"}) {
-      std::size_t j = 0;
-      for (const Value& address : subset[list].items()) {
-        Path path = at(child(here, list), j++);
-        check_text(s.errors, child(path, "ip"), address["ip"], endpoint_ip_errors);
-        if (!address["hostname"].as_string().empty())
-          check_text(s.errors, child(path, "hostname"), address["hostname"], dns1123_label_errors);
-      }
-    }
-    std::size_t j = 0;
-    for (const Value& p : subset["ports"].items())
-      validate_endpoint_port(s.errors, at(child(here, "ports"), j++), p,
-                             subset["ports"].size() > 1);
+void validate_endpoint_addresses(FieldErrors& errors, Elements<corev1::EndpointAddress> addresses) {
+  for (const auto& [path, address] : addresses) {
+    check_text(errors, child(path, "ip"), address.ip(), endpoint_ip_errors);
+    if (!address.hostname().empty())
+      check_text(errors, child(path, "hostname"), address.hostname(), dns1123_label_errors);
   }
 }
 
-void validate_slice_address(FieldErrors& errors, const Path& path, const Value& address,
-                            const std::string& type) {
-  if (type == "FQDN") {
-    std::string_view name = address.as_string();
+void check_endpoints(const Subject& s) {
+  for (const auto& [here, subset] : elements("subsets", corev1::Endpoints(s.doc).subsets())) {
+    if (subset.addresses().empty() && subset.not_ready_addresses().empty())
+      s.errors.required(here, "must specify `addresses` or `notReadyAddresses`");
+    validate_endpoint_addresses(s.errors, elements(here, "addresses", subset.addresses()));
+    validate_endpoint_addresses(s.errors,
+                                elements(here, "notReadyAddresses", subset.not_ready_addresses()));
+    for (const auto& [path, port] : elements(here, "ports", subset.ports()))
+      validate_endpoint_port(s.errors, path, port, subset.ports().size() > 1);
+  }
+}
+
+void validate_slice_address(FieldErrors& errors, const Path& path, const std::string& address,
+                            discoveryv1::AddressType type) {
+  if (type == discoveryv1::AddressType::kFQDN) {
+    std::string_view name = address;
     if (name.ends_with('.')) name.remove_suffix(1);
-    add_error(errors, path, address, dns1123_subdomain_errors(name));
+    add_errors(errors, path, address, dns1123_subdomain_errors(name));
     if (name.find('.') == std::string_view::npos)
       errors.invalid(path, address, "should be a domain with at least two segments");
     return;
   }
-  AddressFamily family = address_family(address.as_string());
-  if (type == "IPv4" && family != AddressFamily::v4)
+  const AddressFamily family = address_family(address);
+  if (type == discoveryv1::AddressType::kIPv4 && family != AddressFamily::v4)
     errors.invalid(path, address, "must be an IPv4 address");
-  else if (type == "IPv6" && family != AddressFamily::v6)
+  else if (type == discoveryv1::AddressType::kIPv6 && family != AddressFamily::v6)
     errors.invalid(path, address, "must be an IPv6 address");
   else if (family != AddressFamily::none)
     check_text(errors, path, address, endpoint_ip_errors);
 }
 
-void validate_slice_endpoint(FieldErrors& errors, const Path& here, const Value& e,
-                             const std::string& type) {
-  const Value& addresses = e["addresses"];
-  const Path path = child(here, "addresses");
-  if (addresses.empty()) errors.required(path, "must contain at least 1 address");
-  if (addresses.size() > kMaxEndpointAddresses)
-    errors.too_many(path, addresses.size(), kMaxEndpointAddresses);
-  std::size_t index = 0;
-  for (const Value& a : addresses.items())
-    validate_slice_address(errors, at(path, index++), a, type);
-  if (const Value& host = e["hostname"]; !host.is_null())
-    check_text(errors, child(here, "hostname"), host, dns1123_label_errors);
-  if (const Value& node = e["nodeName"]; !node.is_null())
-    check_text(errors, child(here, "nodeName"), node, dns1123_subdomain_errors);
+void validate_slice_endpoint(FieldErrors& errors, const Path& path, discoveryv1::Endpoint endpoint,
+                             discoveryv1::AddressType type) {
+  const Path list = child(path, "addresses");
+  if (endpoint.addresses().empty()) errors.required(list, "must contain at least 1 address");
+  check_max_items(errors, list, endpoint.addresses(), kMaxEndpointAddresses);
+  for (const auto& [here, address] : elements(list, endpoint.addresses()))
+    validate_slice_address(errors, here, address, type);
+  if (endpoint.has_hostname())
+    check_text(errors, child(path, "hostname"), endpoint.hostname(), dns1123_label_errors);
+  if (endpoint.has_node_name())
+    check_text(errors, child(path, "nodeName"), endpoint.node_name(), dns1123_subdomain_errors);
 }
 
 void check_endpoint_slice(const Subject& s) {
-  const std::string& type = s.doc["addressType"].as_string();
-  if (s.doc["endpoints"].size() > kMaxEndpoints)
-    s.errors.too_many("endpoints", s.doc["endpoints"].size(), kMaxEndpoints);
-  std::size_t index = 0;
-  for (const Value& e : s.doc["endpoints"].items())
-    validate_slice_endpoint(s.errors, at("endpoints", index++), e, type);
-  const Value& ports = s.doc["ports"];
-  if (ports.size() > kMaxEndpointPorts) s.errors.too_many("ports", ports.size(), kMaxEndpointPorts);
+  const discoveryv1::EndpointSlice slice(s.doc);
+  check_max_items(s.errors, "endpoints", slice.endpoints(), kMaxEndpoints);
+  for (const auto& [here, endpoint] : elements("endpoints", slice.endpoints()))
+    validate_slice_endpoint(s.errors, here, endpoint, slice.address_type());
+  check_max_items(s.errors, "ports", slice.ports(), kMaxEndpointPorts);
   std::set<std::string_view> names;
-  index = 0;
-  for (const Value& p : ports.items()) {
-    Path here = at("ports", index++);
-    const Value& name = p["name"];
-    if (!name.as_string().empty())
-      check_text(s.errors, child(here, "name"), name, dns1123_label_errors);
-    if (!names.insert(name.as_string()).second) s.errors.duplicate(child(here, "name"), name);
+  for (const auto& [here, port] : elements("ports", slice.ports())) {
+    if (!port.name().empty())
+      check_text(s.errors, child(here, "name"), port.name(), dns1123_label_errors);
+    if (!names.insert(port.name()).second) s.errors.duplicate(child(here, "name"), port.name());
   }
 }
 

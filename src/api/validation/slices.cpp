@@ -30,67 +30,64 @@ Quantity quantity(const Value& text) {
   return parsed ? *parsed : Quantity();
 }
 
-void check_attribute(FieldErrors& errors, const Path& path, const Value& attribute) {
-  std::size_t values = 0;
-  for (const char* field : {"int", "bool", "string", "version"}) {
-    values += attribute.has(field) ? 1 : 0;
-  }
-  if (values != 1) errors.invalid(path, attribute, "exactly one value must be specified");
-  for (const char* field : {"string", "version"}) {
-    const std::string& text = attribute[field].as_string();
-    if (text.size() > kMaxValueLength) errors.too_long(child(path, field), kMaxValueLength);
-  }
+void check_attribute(FieldErrors& errors, const Path& path, resourcev1::DeviceAttribute attribute) {
+  const bool is_set[] = {attribute.has_int(), attribute.has_bool(), attribute.has_string(),
+                         attribute.has_version()};
+  if (std::ranges::count(is_set, true) != 1)
+    errors.invalid(path, attribute.json(), "exactly one value must be specified");
+  if (attribute.string().size() > kMaxValueLength)
+    errors.too_long(child(path, "string"), kMaxValueLength);
+  if (attribute.version().size() > kMaxValueLength)
+    errors.too_long(child(path, "version"), kMaxValueLength);
   static const re2::RE2 pattern(kVersion);
-  const Value& version = attribute["version"];
-  if (version.is_string() && !re2::RE2::PartialMatch(version.as_string(), pattern)) {
-    errors.invalid(child(path, "version"), version,
+  if (attribute.has_version() && !re2::RE2::PartialMatch(attribute.version(), pattern)) {
+    errors.invalid(child(path, "version"), attribute.version(),
                    "must be a string compatible with semver.org spec 2.0.0");
   }
 }
 
-void check_valid_values(FieldErrors& errors, const Path& path, const Value& capacity) {
-  const Value& policy = capacity["requestPolicy"];
-  const Quantity preset = quantity(policy["default"]);
+void check_valid_values(FieldErrors& errors, const Path& path,
+                        resourcev1::DeviceCapacity capacity) {
+  const resourcev1::CapacityRequestPolicy policy = capacity.request_policy();
+  if (!check_max_items(errors, path, policy.valid_values(), kMaxValidValues)) return;
+  const Quantity default_amount = quantity(policy.default_());
   bool has_default = false;
-  Quantity before;
-  std::size_t index = 0;
-  if (!check_max_items(errors, path, policy["validValues"], kMaxValidValues)) return;
-  for (const Value& value : policy["validValues"].items()) {
-    const Path here = at(path, index++);
+  std::optional<Quantity> previous;
+  for (const auto& [here, value] : elements(path, policy.valid_values())) {
     const Quantity amount = quantity(value);
-    if (index > 1 && amount < before) {
+    if (previous && amount < *previous)
       errors.invalid(here, value, "values must be sorted in ascending order");
-    }
-    if (index > 1 && amount == before) errors.duplicate(here, value);
-    if (amount > quantity(capacity["value"])) {
+    if (previous && amount == *previous) errors.duplicate(here, value);
+    if (amount > quantity(capacity.value())) {
       errors.invalid(here, value,
-                     "option is larger than capacity value: " + capacity["value"].as_string());
+                     "option is larger than capacity value: " + capacity.value().as_string());
     }
-    has_default = has_default || amount == preset;
-    before = amount;
+    has_default = has_default || amount == default_amount;
+    previous = amount;
   }
   if (!has_default) {
-    errors.invalid(path, policy["default"],
+    errors.invalid(path, policy.default_(),
                    "default value is not valid according to the requestPolicy");
   }
 }
 
-void check_steps(FieldErrors& errors, const Path& path, const Value& range, const Value& value) {
-  const std::int64_t step = quantity(range["step"]).value();
-  const std::int64_t beyond = quantity(value).value() - quantity(range["min"]).value();
-  if (step <= 0) return errors.invalid(path, range["step"], std::string(kPositive));
+void check_steps(FieldErrors& errors, const Path& path,
+                 resourcev1::CapacityRequestPolicyRange range, const Value& value) {
+  const std::int64_t step = quantity(range.step()).value();
+  const std::int64_t beyond = quantity(value).value() - quantity(range.min()).value();
+  if (step <= 0) return errors.invalid(path, range.step(), std::string(kPositive));
   if (beyond % step == 0) return;
   errors.invalid(path, value,
-                 "value is not a multiple of a given step (" + range["step"].as_string() +
-                     ") from (" + range["min"].as_string() + ")");
+                 "value is not a multiple of a given step (" + range.step().as_string() +
+                     ") from (" + range.min().as_string() + ")");
 }
 
-void check_valid_range(FieldErrors& errors, const Path& path, const Value& capacity) {
-  const Value& range = capacity["requestPolicy"]["validRange"];
-  const Value& preset = capacity["requestPolicy"]["default"];
-  const Value& all = capacity["value"];
-  const Value& minimum = range["min"];
-  const Value& maximum = range["max"];
+void check_valid_range(FieldErrors& errors, const Path& path, resourcev1::DeviceCapacity capacity) {
+  const auto range = capacity.request_policy().valid_range();
+  const Value& preset = capacity.request_policy().default_();
+  const Value& all = capacity.value();
+  const Value& minimum = range.min();
+  const Value& maximum = range.max();
   if (minimum.is_null()) {
     return errors.required(child(path, "min"), "required when validRange is defined");
   }
@@ -110,80 +107,75 @@ void check_valid_range(FieldErrors& errors, const Path& path, const Value& capac
     if (quantity(preset) > quantity(maximum))
       refuse("max", preset, "default is more than max", maximum);
   }
-  if (!range["step"].is_string()) return;
-  const Quantity one = quantity(minimum) + quantity(range["step"]);
+  if (!range.has_step()) return;
+  const Quantity one = quantity(minimum) + quantity(range.step());
   if (one > quantity(all)) {
-    refuse("step", range["step"], "one step " + one.to_string() + " is larger than capacity value",
+    refuse("step", range.step(), "one step " + one.to_string() + " is larger than capacity value",
            all);
   }
   check_steps(errors, child(path, "step"), range, preset);
   if (maximum.is_string()) check_steps(errors, child(path, "step"), range, maximum);
 }
 
-void check_capacity(FieldErrors& errors, const Path& path, const Value& capacity, bool shared) {
-  const Value& policy = capacity["requestPolicy"];
+void check_capacity(FieldErrors& errors, const Path& path, resourcev1::DeviceCapacity capacity,
+                    bool shared) {
+  const resourcev1::CapacityRequestPolicy policy = capacity.request_policy();
+  if (!policy.is_set()) return;
   const Path here = child(path, "requestPolicy");
-  if (!policy.is_object()) return;
   if (!shared) return errors.forbidden(here, "allowMultipleAllocations must be true");
-  const bool values = !policy["validValues"].empty();
-  const bool range = policy["validRange"].is_object();
-  if (values && range) {
+  const bool has_values = !policy.valid_values().empty();
+  if (has_values && policy.has_valid_range()) {
     return errors.forbidden(here,
                             "exactly one policy can be specified, cannot specify \"validValues\" "
                             "and \"validRange\" at the same time");
   }
-  if (!values && !range) return;
-  const std::string field = values ? "validValues" : "validRange";
-  if (policy["default"].is_null()) {
+  if (!has_values && !policy.has_valid_range()) return;
+  const std::string field = has_values ? "validValues" : "validRange";
+  if (!policy.has_default()) {
     return errors.required(child(here, "default"), "required when " + field + " is defined");
   }
-  (values ? check_valid_values : check_valid_range)(errors, child(here, field), capacity);
+  (has_values ? check_valid_values : check_valid_range)(errors, child(here, field), capacity);
 }
 
-void check_taints(FieldErrors& errors, const Path& path, const Value& taints) {
+void check_taints(FieldErrors& errors, const Path& path, ListView<resourcev1::DeviceTaint> taints) {
   if (!check_max_items(errors, path, taints, kMaxTaints)) return;
-  std::size_t index = 0;
-  for (const Value& taint : taints.items()) {
-    const Path here = at(path, index++);
-    if (!taint["key"].as_string().empty()) {
-      add_error(errors, child(here, "key"), taint["key"],
-                label_key_errors(taint["key"].as_string()));
-    }
-    add_error(errors, child(here, "value"), taint["value"],
-              label_value_errors(taint["value"].as_string()));
+  for (const auto& [here, taint] : elements(path, taints)) {
+    if (!taint.key().empty()) check_text(errors, child(here, "key"), taint.key(), label_key_errors);
+    check_text(errors, child(here, "value"), taint.value(), label_value_errors);
   }
 }
 
-// Returns the node selection fields that are set on a slice or device.
-std::vector<std::string> check_node_selection(FieldErrors& errors, const Path& path,
-                                              const Value& holder) {
+// Returns the node selection fields that are set on `owner`, a ResourceSliceSpec or a Device.
+template <class T>
+std::vector<std::string> check_node_selection(FieldErrors& errors, const Path& path, T owner) {
   std::vector<std::string> out;
-  const Value& node = holder["nodeName"];
-  if (node.is_string()) {
-    if (node.as_string().empty()) {
-      errors.invalid(child(path, "nodeName"), node,
-                     "must be either unset or set to a non-empty string");
-    } else {
-      out.emplace_back("`nodeName`");
-      check_text(errors, child(path, "nodeName"), node, dns1123_subdomain_errors);
-    }
+  if (!owner.node_name().empty()) {
+    out.emplace_back("`nodeName`");
+    check_text(errors, child(path, "nodeName"), owner.node_name(), dns1123_subdomain_errors);
+  } else if (owner.has_node_name()) {
+    errors.invalid(child(path, "nodeName"), "",
+                   "must be either unset or set to a non-empty string");
   }
-  const Value& selector = holder["nodeSelector"];
-  if (selector.is_object()) {
+  if (const corev1::NodeSelector selector = owner.node_selector(); selector.is_set()) {
     out.emplace_back("`nodeSelector`");
     validate_node_selector(errors, child(path, "nodeSelector"), selector);
-    if (selector["nodeSelectorTerms"].size() != 1) {
-      errors.invalid(child(path, "nodeSelector.nodeSelectorTerms"), selector["nodeSelectorTerms"],
+    if (selector.node_selector_terms().size() != 1) {
+      errors.invalid(child(path, "nodeSelector.nodeSelectorTerms"),
+                     selector.node_selector_terms().json(),
                      "must have exactly one node selector term");
     }
   }
-  for (const char* field : {"allNodes", "perDeviceNodeSelection"}) {
-    if (!holder[field].is_bool()) continue;
-    if (holder[field].as_bool()) {
+  const auto check_flag = [&](std::string_view field, bool value) {
+    if (value) {
       out.push_back("`" + std::string(field) + "`");
     } else {
-      errors.invalid(child(path, field), holder[field], "must be either unset or set to true");
+      errors.invalid(child(path, field), false, "must be either unset or set to true");
     }
+  };
+  if (owner.has_all_nodes()) check_flag("allNodes", owner.all_nodes());
+  if constexpr (std::same_as<T, resourcev1::ResourceSliceSpec>) {
+    if (owner.has_per_device_node_selection())
+      check_flag("perDeviceNodeSelection", owner.per_device_node_selection());
   }
   return out;
 }
@@ -198,46 +190,45 @@ void check_exactly_one(FieldErrors& errors, const Path& path,
   errors.invalid(path, Value("{" + all + "}"), rule + ", but multiple fields are set");
 }
 
-void check_counters(FieldErrors& errors, const Path& path, const Value& counters) {
+void check_counters(FieldErrors& errors, const Path& path, MapView<resourcev1::Counter> counters) {
   if (!check_max_items(errors, path, counters, kMaxCounters)) return;
-  for (const Member& m : counters.members()) {
-    add_error(errors, path, Value(m.name), dns1123_label_errors(m.name));
-  }
+  for (const auto [name, counter] : counters) check_text(errors, path, name, dns1123_label_errors);
 }
 
-void check_device(FieldErrors& errors, const Path& path, const Value& device, bool each_by_itself) {
-  if (!name_of(device).empty()) {
-    check_text(errors, child(path, "name"), device["name"], dns1123_label_errors);
-  }
-  const std::size_t entries = device["attributes"].size() + device["capacity"].size();
+void check_device(FieldErrors& errors, const Path& path, resourcev1::Device device,
+                  bool per_device_node_selection) {
+  using Consumption = resourcev1::DeviceCounterConsumption;
+  if (!device.name().empty())
+    check_text(errors, child(path, "name"), device.name(), dns1123_label_errors);
+  const std::size_t entries = device.attributes().size() + device.capacity().size();
   if (entries > kMaxEntries) {
     errors.invalid(path, Value(entries),
                    "the total number of attributes and capacities must not exceed " +
                        std::to_string(kMaxEntries));
   }
-  for (const Member& m : device["attributes"].members()) {
-    check_qualified_name(errors, child(path, "attributes"), m.name);
-    check_attribute(errors, key(child(path, "attributes"), m.name), m.value);
+  for (const auto [name, attribute] : device.attributes()) {
+    check_qualified_name(errors, child(path, "attributes"), name);
+    check_attribute(errors, key(child(path, "attributes"), name), attribute);
   }
-  for (const Member& m : device["capacity"].members()) {
-    check_qualified_name(errors, child(path, "capacity"), m.name);
-    check_capacity(errors, key(child(path, "capacity"), m.name), m.value,
-                   device["allowMultipleAllocations"].as_bool());
+  for (const auto [name, capacity] : device.capacity()) {
+    check_qualified_name(errors, child(path, "capacity"), name);
+    check_capacity(errors, key(child(path, "capacity"), name), capacity,
+                   device.allow_multiple_allocations());
   }
-  check_taints(errors, child(path, "taints"), device["taints"]);
-  validate_unique(
-      errors, child(path, "consumesCounters"), device["consumesCounters"], kMaxCounterConsumptions,
-      [](const Value& consumed) { return consumed["counterSet"].as_string(); },
-      [&](const Path& here, const Value& consumed) {
-        check_counters(errors, child(here, "counters"), consumed["counters"]);
-      });
-  check_binding_conditions(errors, path, device);
-  const auto reach = check_node_selection(errors, path, device);
-  if (each_by_itself) {
-    check_exactly_one(errors, path, reach,
+  check_taints(errors, child(path, "taints"), device.taints());
+  validate_unique(errors, child(path, "consumesCounters"), device.consumes_counters(),
+                  kMaxCounterConsumptions, &Consumption::counter_set,
+                  [&](const Path& here, Consumption consumption) {
+                    check_counters(errors, child(here, "counters"), consumption.counters());
+                  });
+  check_binding_conditions(errors, path, device.binding_conditions(),
+                           device.binding_failure_conditions());
+  const auto selection_fields = check_node_selection(errors, path, device);
+  if (per_device_node_selection) {
+    check_exactly_one(errors, path, selection_fields,
                       "exactly one of `nodeName`, `nodeSelector`, or `allNodes` is required when "
                       "`perDeviceNodeSelection` is set to true in the ResourceSlice spec");
-  } else if (!reach.empty()) {
+  } else if (!selection_fields.empty()) {
     errors.invalid(path, Value(),
                    "`nodeName`, `nodeSelector` and `allNodes` can only be set if "
                    "`perDeviceNodeSelection` is set to true in the ResourceSlice spec");
@@ -245,47 +236,47 @@ void check_device(FieldErrors& errors, const Path& path, const Value& device, bo
 }
 
 void check_pool(const Subject& s) {
-  const Value& pool = s.doc["spec"]["pool"];
-  check_pool_name(s.errors, "spec.pool.name", pool["name"]);
-  if (pool["resourceSliceCount"].as_int() <= 0) {
-    s.errors.invalid("spec.pool.resourceSliceCount", Value(pool["resourceSliceCount"].as_int()),
+  const resourcev1::ResourcePool pool = resourcev1::ResourceSlice(s.doc).spec().pool();
+  check_pool_name(s.errors, "spec.pool.name", pool.name());
+  if (pool.resource_slice_count() <= 0) {
+    s.errors.invalid("spec.pool.resourceSliceCount", pool.resource_slice_count(),
                      std::string(kPositive));
   }
-  if (pool["generation"].as_int() < 0) {
-    s.errors.invalid("spec.pool.generation", pool["generation"],
+  if (pool.generation() < 0) {
+    s.errors.invalid("spec.pool.generation", pool.generation(),
                      "must be greater than or equal to zero");
   }
-  if (s.old) {
-    check_immutable(s.errors, "spec.pool.name", pool["name"], s.before()["spec"]["pool"]["name"]);
+  if (s.old && pool.name() != resourcev1::ResourceSlice(*s.old).spec().pool().name()) {
+    s.errors.invalid("spec.pool.name", pool.name(), std::string(kImmutable));
   }
 }
 
 void check_slice(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  check_driver(s.errors, "spec.driver", spec["driver"]);
+  const resourcev1::ResourceSliceSpec spec = resourcev1::ResourceSlice(s.doc).spec();
+  check_driver(s.errors, "spec.driver", spec.driver());
   check_pool(s);
   check_exactly_one(
       s.errors, "spec", check_node_selection(s.errors, "spec", spec),
       "exactly one of `nodeName`, `nodeSelector`, `allNodes`, `perDeviceNodeSelection` is "
       "required");
-  if (!spec["sharedCounters"].empty() && !spec["devices"].empty()) {
+  if (!spec.shared_counters().empty() && !spec.devices().empty()) {
     s.errors.invalid("spec", Value(""), "only one of `sharedCounters` or `devices` is allowed");
   }
-  const bool complex = std::ranges::any_of(spec["devices"].items(), [](const Value& device) {
-    return !device["taints"].empty() || !device["consumesCounters"].empty();
+  const bool complex = std::ranges::any_of(spec.devices(), [](resourcev1::Device device) {
+    return !device.taints().empty() || !device.consumes_counters().empty();
   });
-  validate_unique(s.errors, "spec.devices", spec["devices"],
-                  complex ? kMaxComplexDevices : kMaxDevices, name_of,
-                  [&](const Path& here, const Value& device) {
-                    check_device(s.errors, here, device, spec["perDeviceNodeSelection"].as_bool());
+  validate_unique(s.errors, "spec.devices", spec.devices(),
+                  complex ? kMaxComplexDevices : kMaxDevices, &resourcev1::Device::name,
+                  [&](const Path& here, resourcev1::Device device) {
+                    check_device(s.errors, here, device, spec.per_device_node_selection());
                   });
-  validate_unique(s.errors, "spec.sharedCounters", spec["sharedCounters"], kMaxCounterSets, name_of,
-                  [&](const Path& here, const Value& set) {
-                    if (!name_of(set).empty()) {
-                      check_text(s.errors, child(here, "name"), set["name"], dns1123_label_errors);
-                    }
-                    check_counters(s.errors, child(here, "counters"), set["counters"]);
-                  });
+  const auto check_counter_set = [&](const Path& here, resourcev1::CounterSet set) {
+    if (!set.name().empty())
+      check_text(s.errors, child(here, "name"), set.name(), dns1123_label_errors);
+    check_counters(s.errors, child(here, "counters"), set.counters());
+  };
+  validate_unique(s.errors, "spec.sharedCounters", spec.shared_counters(), kMaxCounterSets,
+                  &resourcev1::CounterSet::name, check_counter_set);
 }
 
 constexpr KindRule kSlicesRules[] = {{"io.k8s.api.resource.v1.ResourceSlice", check_slice}};

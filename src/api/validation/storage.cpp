@@ -1,10 +1,12 @@
 // Validates PersistentVolumeClaims, PersistentVolumes and StorageClasses.
-#include "skiff/api/views/storage.hpp"
 #include <algorithm>
 #include <map>
 #include <set>
+
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/builtins.hpp"
 #include "skiff/api/quantity.hpp"
+#include "skiff/api/views/storage.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
 
@@ -13,13 +15,12 @@ namespace {
 
 constexpr std::string_view kBetaClass = "volume.beta.kubernetes.io/storage-class";
 
-void validate_access_modes(FieldErrors& errors, const Path& path, const Value& modes) {
+void validate_access_modes(FieldErrors& errors, const Path& path,
+                           ListView<corev1::PersistentVolumeAccessMode> modes) {
+  using Mode = corev1::PersistentVolumeAccessMode;
   if (modes.empty()) return errors.required(path, "at least 1 access mode is required");
-  bool exclusive = false;
-  for (const Value& mode : modes.items())
-    exclusive = exclusive || mode.as_string() == "ReadWriteOncePod";
-  const auto is_other = [](const Value& mode) { return mode.as_string() != "ReadWriteOncePod"; };
-  if (exclusive && std::ranges::any_of(modes.items(), is_other))
+  const auto is_other = [](Mode mode) { return mode != Mode::kReadWriteOncePod; };
+  if (modes.contains(Mode::kReadWriteOncePod) && std::ranges::any_of(modes, is_other))
     errors.forbidden(path, "may not use ReadWriteOncePod with other access modes");
 }
 
@@ -28,58 +29,66 @@ void validate_positive(FieldErrors& errors, const Path& path, const Value& quant
   if (q && *q <= Quantity()) errors.invalid(path, quantity, std::string(kPositive));
 }
 
+// The class may be set once, or moved from the beta annotation to the field. Reports other changes
+// of the annotation, and returns whether the field may change.
+bool check_claim_class_update(FieldErrors& errors, corev1::PersistentVolumeClaim claim,
+                              corev1::PersistentVolumeClaim old) {
+  const bool had_field = old.spec().has_storage_class_name();
+  const bool had_annotation = old.annotations().contains(kBetaClass);
+  const bool has_annotation = claim.annotations().contains(kBetaClass);
+  const std::string& old_class = old.annotations()[kBetaClass];
+  const bool moved = !had_field && had_annotation && claim.spec().has_storage_class_name() &&
+                     claim.spec().storage_class_name() == old_class;
+  if (claim.annotations()[kBetaClass] != old_class && !(moved && !has_annotation))
+    errors.invalid(key("metadata.annotations", kBetaClass), claim.annotations().json()[kBetaClass],
+                   std::string(kImmutable));
+  return moved || (!had_field && !had_annotation);
+}
+
 // A claim may grow, and may be bound; nothing else of it changes.
-void check_claim_update(const Subject& s) {
-  Value munged = s.doc["spec"];
-  const Value& before = s.before()["spec"];
-  auto restore_field = [&](Value& to, const Value& from, std::string_view name) {
-    if (const Value* v = from.find(name))
-      to.set(name, *v);
-    else
-      to.erase(name);
+void check_claim_update(FieldErrors& errors, corev1::PersistentVolumeClaim claim,
+                        corev1::PersistentVolumeClaim old) {
+  const corev1::PersistentVolumeClaimSpec now = claim.spec(), before = old.spec();
+  // Reset the mutable fields; the result must equal the old spec.
+  Document munged(now);
+  if (before.volume_name().empty()) munged.edit().clear_volume_name();
+  if (check_claim_class_update(errors, claim, old)) munged.edit().clear_storage_class_name();
+  const auto attributes_class = [](corev1::PersistentVolumeClaimSpec spec) {
+    return if_set<std::string_view>(spec.has_volume_attributes_class_name(),
+                                    spec.volume_attributes_class_name());
   };
-  if (before["volumeName"].as_string().empty()) restore_field(munged, before, "volumeName");
-  // The class may be set once, or moved from the old annotation to the field.
-  const Value& annotated = s.before()["metadata"]["annotations"][kBetaClass];
-  const Value& still_annotated = s.doc["metadata"]["annotations"][kBetaClass];
-  const bool moved = before["storageClassName"].is_null() && !annotated.is_null() &&
-                     munged["storageClassName"] == annotated;
-  if (still_annotated.as_string() != annotated.as_string() && !(moved && still_annotated.is_null()))
-    s.errors.invalid(key("metadata.annotations", kBetaClass), still_annotated,
-                     std::string(kImmutable));
-  if (moved || (before["storageClassName"].is_null() && annotated.is_null()))
-    restore_field(munged, before, "storageClassName");
-  if (munged["volumeAttributesClassName"] != before["volumeAttributesClassName"] &&
-      munged["volumeAttributesClassName"].as_string().empty() &&
-      s.before()["status"].has("currentVolumeAttributesClassName"))
-    s.errors.forbidden("spec.volumeAttributesClassName", "may not be unset once it is in effect");
-  auto now = Quantity::parse(s.doc["spec"]["resources"]["requests"]["storage"].as_string());
-  auto was = Quantity::parse(before["resources"]["requests"]["storage"].as_string());
-  bool bound = s.before()["status"]["phase"].as_string() == "Bound";
-  if (bound) restore_field(munged, before, "volumeAttributesClassName");
-  if (bound && now && was) {
+  if (attributes_class(now) != attributes_class(before) &&
+      now.volume_attributes_class_name().empty() &&
+      old.status().has_current_volume_attributes_class_name())
+    errors.forbidden("spec.volumeAttributesClassName", "may not be unset once it is in effect");
+  const Value& old_storage = before.resources().requests()["storage"];
+  const auto request = Quantity::parse(now.resources().requests()["storage"].as_string());
+  const auto old_request = Quantity::parse(old_storage.as_string());
+  const bool bound = old.status().phase() == "Bound";
+  if (bound) munged.edit().set_volume_attributes_class_name(attributes_class(before));
+  if (bound && request && old_request) {
     // After a failed expansion, the request may be lowered while it exceeds the capacity
     // (KEP-1790).
-    auto has = Quantity::parse(s.before()["status"]["capacity"]["storage"].as_string());
-    if (*now < *was && (!has || *now <= *has))
-      s.errors.forbidden("spec.resources.requests.storage",
-                         "field can not be less than status.capacity");
-    if (Value* requests = munged.member("resources").find("requests"))
-      requests->set("storage", before["resources"]["requests"]["storage"]);
+    const auto capacity = Quantity::parse(old.status().capacity()["storage"].as_string());
+    if (*request < *old_request && (!capacity || *request <= *capacity))
+      errors.forbidden("spec.resources.requests.storage",
+                       "field can not be less than status.capacity");
+    munged.edit().resources().requests().set("storage", old_storage);
   }
-  if (munged != before)
-    s.errors.forbidden("spec",
-                       "spec is immutable after creation except resources.requests and "
-                       "volumeAttributesClassName for bound claims");
+  if (*munged != before)
+    errors.forbidden("spec",
+                     "spec is immutable after creation except resources.requests and "
+                     "volumeAttributesClassName for bound claims");
 }
 
 void check_claim(const Subject& s) {
-  validate_claim_spec(s.errors, "spec", s.doc["spec"]);
-  if (s.old) check_claim_update(s);
+  const corev1::PersistentVolumeClaim claim(s.doc);
+  validate_claim_spec(s.errors, "spec", claim.spec());
+  if (s.old) check_claim_update(s.errors, claim, corev1::PersistentVolumeClaim(*s.old));
 }
 
 void check_claim_resource(FieldErrors& errors, const Path& path, std::string_view name) {
-  add_error(errors, path, name, label_key_errors(name));
+  add_errors(errors, path, name, label_key_errors(name));
   if (is_native_resource(name) && name != "storage") errors.not_supported(path, name, {"storage"});
 }
 
@@ -94,77 +103,95 @@ void check_volume_claim_status(const Subject& s) {
   for (const Member& m : status.allocated_resource_statuses().members()) {
     const Path path = "status.allocatedResourceStatuses";
     check_claim_resource(s.errors, path, m.name);
-    check_one_of(s.errors, path, m.value,
+    check_one_of(s.errors, path, m.value.as_string(),
                  {"ControllerResizeInProgress", "ControllerResizeInfeasible",
                   "NodeResizeInProgress", "NodeResizeInfeasible", "NodeResizePending"});
   }
 }
 
 // The one part of a volume's source that may be given later.
-Value without_expand_secret(Value source) {
-  source.erase("controllerExpandSecretRef");
-  return source;
+Document<corev1::CSIPersistentVolumeSource> without_expand_secret(
+    corev1::CSIPersistentVolumeSource csi) {
+  Document copy(csi);
+  if (csi.is_set()) copy.edit().clear_controller_expand_secret_ref();
+  return copy;
+}
+
+// Returns the number of sources.
+std::size_t check_volume_sources(FieldErrors& errors, corev1::PersistentVolumeSpec spec,
+                                 corev1::PersistentVolume old) {
+  std::size_t count = 0;
+  for (const Member& m : spec.json().members()) {
+    if (!m.value.is_object() || is_field(m, spec.capacity()) || is_field(m, spec.claim_ref()) ||
+        is_field(m, spec.node_affinity()))
+      continue;
+    const bool changed =
+        old.is_set() && (is_field(m, spec.csi()) ? without_expand_secret(spec.csi()) !=
+                                                       without_expand_secret(old.spec().csi())
+                                                 : m.value != old.spec().json()[m.name]);
+    if (changed)
+      errors.forbidden("spec.persistentvolumesource",
+                       "spec.persistentvolumesource is immutable after creation");
+    if (++count > 1)
+      errors.forbidden(child("spec", m.name), "may not specify more than 1 volume type");
+  }
+  return count;
 }
 
 void check_volume(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  validate_access_modes(s.errors, "spec.accessModes", spec["accessModes"]);
-  if (spec["capacity"].empty()) {
+  const corev1::PersistentVolume old(s.before());
+  const corev1::PersistentVolumeSpec spec = corev1::PersistentVolume(s.doc).spec();
+  validate_access_modes(s.errors, "spec.accessModes", spec.access_modes());
+  if (spec.capacity().empty())
     s.errors.required("spec.capacity");
-  } else if (!spec["capacity"].has("storage") || spec["capacity"].size() > 1) {
-    s.errors.not_supported("spec.capacity", spec["capacity"], {"storage"});
-  }
-  for (const Member& m : spec["capacity"].members())
-    validate_positive(s.errors, key("spec.capacity", m.name), m.value);
-  std::size_t sources = 0;
-  for (const Member& m : spec.members()) {
-    bool source = m.value.is_object() && m.name != "capacity" && m.name != "claimRef" &&
-                  m.name != "nodeAffinity";
-    if (source && s.old &&
-        without_expand_secret(m.value) != without_expand_secret(s.before()["spec"][m.name]))
-      s.errors.forbidden("spec.persistentvolumesource",
-                         "spec.persistentvolumesource is immutable after creation");
-    if (source && ++sources > 1)
-      s.errors.forbidden(child("spec", m.name), "may not specify more than 1 volume type");
-  }
-  if (const Value& before = s.before()["spec"]["nodeAffinity"]; !before.is_null())
-    check_immutable(s.errors, "nodeAffinity", spec["nodeAffinity"], before);
+  else if (!spec.capacity().contains("storage") || spec.capacity().size() > 1)
+    s.errors.not_supported("spec.capacity", spec.capacity().json(), {"storage"});
+  for (const auto [name, amount] : spec.capacity())
+    validate_positive(s.errors, key("spec.capacity", name), amount);
+  const std::size_t sources = check_volume_sources(s.errors, spec, old);
+  const corev1::VolumeNodeAffinity affinity = spec.node_affinity();
+  if (old.spec().has_node_affinity())
+    check_immutable(s.errors, "nodeAffinity", affinity.json(), old.spec().node_affinity().json());
   if (sources == 0) s.errors.required("spec", "must specify a volume type");
-  if (spec["local"].is_object() && !spec["nodeAffinity"].is_object())
+  if (spec.has_local() && !affinity.is_set())
     s.errors.required("spec.nodeAffinity", "Local volume requires node affinity");
-  if (spec["nodeAffinity"]["required"].is_object())
-    validate_node_selector(s.errors, "spec.nodeAffinity.required",
-                           spec["nodeAffinity"]["required"]);
-  const std::string& directory = spec["hostPath"]["path"].as_string();
+  if (affinity.has_required())
+    validate_node_selector(s.errors, "spec.nodeAffinity.required", affinity.required());
+  const std::string& directory = spec.host_path().path();
   if (directory.starts_with('/') && directory.find_first_not_of("/.") == std::string::npos &&
-      spec["persistentVolumeReclaimPolicy"].as_string() == "Recycle")
+      spec.persistent_volume_reclaim_policy() == corev1::PersistentVolumeReclaimPolicy::kRecycle)
     s.errors.forbidden("spec.persistentVolumeReclaimPolicy",
                        "may not be 'Recycle' for the host's root directory");
-  if (spec.has("volumeAttributesClassName") && !spec.has("csi"))
+  if (spec.has_volume_attributes_class_name() && !spec.has_csi())
     s.errors.required("spec.csi", "when volumeAttributesClassName is set");
-  if (!spec.has("volumeAttributesClassName") && s.before()["spec"].has("volumeAttributesClassName"))
+  if (!spec.has_volume_attributes_class_name() && old.spec().has_volume_attributes_class_name())
     s.errors.forbidden("spec.volumeAttributesClassName", "may not be unset");
 }
 
-// The driver and the parameters of a StorageClass or a VolumeAttributesClass.
-void validate_class(const Subject& s, const char* driver) {
-  constexpr std::size_t kMaxParameters = 512, kMaxParameterBytes = 256 * 1024;
-  if (const Value& name = s.doc[driver]; !name.as_string().empty())
-    add_error(s.errors, driver, name, label_key_errors(lower(name.as_string())));
-  check_max_items(s.errors, "parameters", s.doc["parameters"], kMaxParameters);
-  std::size_t size = 0;
-  for (const Member& m : s.doc["parameters"].members()) {
-    if (m.name.empty()) s.errors.invalid("parameters", m.name, "field can not be empty.");
-    size += m.name.size() + m.value.as_string().size();
-  }
-  if (size > kMaxParameterBytes) s.errors.too_long("parameters", kMaxParameterBytes);
+void report_forbidden_update(FieldErrors& errors, const Path& field) {
+  errors.forbidden(field, "updates to " + field + " are forbidden.");
 }
 
-void validate_allowed_topologies(FieldErrors& errors, const Value& terms) {
+// The driver and the parameters of a StorageClass or a VolumeAttributesClass.
+void validate_class(FieldErrors& errors, const Path& driver_path, const std::string& driver,
+                    MapView<std::string> parameters) {
+  constexpr std::size_t kMaxParameters = 512, kMaxParameterBytes = 256 * 1024;
+  if (!driver.empty()) add_errors(errors, driver_path, driver, label_key_errors(lower(driver)));
+  check_max_items(errors, "parameters", parameters, kMaxParameters);
+  std::size_t size = 0;
+  for (const auto [name, value] : parameters) {
+    if (name.empty()) errors.invalid("parameters", name, "field can not be empty.");
+    size += name.size() + value.size();
+  }
+  if (size > kMaxParameterBytes) errors.too_long("parameters", kMaxParameterBytes);
+}
+
+void validate_allowed_topologies(FieldErrors& errors,
+                                 ListView<corev1::TopologySelectorTerm> terms) {
   std::set<std::set<std::pair<std::string_view, std::string_view>>> seen;
   for (std::size_t i = 0; i < terms.size(); ++i) {
     std::set<std::pair<std::string_view, std::string_view>> labels;
-    for (const auto requirement : corev1::TopologySelectorTerm(terms[i]).match_label_expressions())
+    for (const auto requirement : terms[i].match_label_expressions())
       for (const std::string& value : requirement.values())
         labels.emplace(requirement.key(), value);
     // As upstream, a term without expressions counts as a duplicate.
@@ -174,31 +201,32 @@ void validate_allowed_topologies(FieldErrors& errors, const Value& terms) {
 }
 
 void check_storage_class(const Subject& s) {
-  if (s.doc["reclaimPolicy"].as_string() == "Recycle")
+  const storagev1::StorageClass now(s.doc), old(s.before());
+  if (now.reclaim_policy() == corev1::PersistentVolumeReclaimPolicy::kRecycle)
     s.errors.not_supported("reclaimPolicy", "Recycle", {"Delete", "Retain"});
-  validate_class(s, "provisioner");
-  validate_allowed_topologies(s.errors, s.doc["allowedTopologies"]);
+  validate_class(s.errors, "provisioner", now.provisioner(), now.parameters());
+  validate_allowed_topologies(s.errors, now.allowed_topologies());
   if (!s.old || replaces_local_path_class(s.before(), s.doc)) return;
-  for (const char* field : {"parameters", "provisioner", "reclaimPolicy"}) {
-    const Value& now = s.doc[field];
-    const Value& before = s.before()[field];
-    if (now != before && !(now.size() == 0 && before.size() == 0 && !now.is_string()))
-      s.errors.forbidden(field, std::string("updates to ") + field + " are forbidden.");
-  }
+  if (now.parameters() != old.parameters() &&
+      !(now.parameters().empty() && old.parameters().empty()))
+    report_forbidden_update(s.errors, "parameters");
+  if (now.provisioner() != old.provisioner()) report_forbidden_update(s.errors, "provisioner");
+  if (now.has_reclaim_policy() && now.reclaim_policy() != old.reclaim_policy())
+    report_forbidden_update(s.errors, "reclaimPolicy");
 }
 
 void check_attributes_class(const Subject& s) {
-  validate_class(s, "driverName");
+  const storagev1::VolumeAttributesClass now(s.doc), old(s.before());
+  validate_class(s.errors, "driverName", now.driver_name(), now.parameters());
   if (!s.old) return;
-  for (const char* field : {"driverName", "parameters"})
-    if (s.doc[field] != s.before()[field])
-      s.errors.forbidden(field, std::string("updates to ") + field + " are forbidden.");
+  if (now.driver_name() != old.driver_name()) report_forbidden_update(s.errors, "driverName");
+  if (now.parameters() != old.parameters()) report_forbidden_update(s.errors, "parameters");
 }
 
 void check_csi_node(const Subject& s) {
   constexpr std::size_t kMaxNodeId = 256;
   const auto drivers = storagev1::CSINode(s.doc).spec().drivers();
-  check_unique(s.errors, "spec.drivers", drivers.json(), "name");
+  check_unique(s.errors, "spec.drivers", drivers, "name", &storagev1::CSINodeDriver::name);
   std::map<std::string_view, storagev1::CSINodeDriver> before;
   for (const auto driver : storagev1::CSINode(s.before()).spec().drivers())
     before.emplace(driver.name(), driver);
@@ -206,14 +234,13 @@ void check_csi_node(const Subject& s) {
     const storagev1::CSINodeDriver driver = drivers[i];
     const Path here = at("spec.drivers", i);
     check_max_bytes(s.errors, child(here, "nodeID"), driver.node_id(), kMaxNodeId);
-    const Value& keys = driver.topology_keys().json();
+    const auto keys = driver.topology_keys();
     check_unique(s.errors, child(here, "topologyKeys"), keys);
     for (std::size_t j = 0; j < keys.size(); ++j)
       check_text(s.errors, at(child(here, "topologyKeys"), j), keys[j], label_key_errors);
     const auto old = before.find(driver.name());
-    if (old != before.end() &&
-        (old->second.node_id() != driver.node_id() ||
-         !std::ranges::equal(old->second.topology_keys().json().items(), keys.items())))
+    if (old != before.end() && (old->second.node_id() != driver.node_id() ||
+                                !std::ranges::equal(old->second.topology_keys(), keys)))
       s.errors.invalid(here, driver.json(), "only allocatable may change");
   }
 }
@@ -222,6 +249,16 @@ void check_storage_capacity(const Subject& s) {
   const storagev1::CSIStorageCapacity capacity(s.doc);
   if (capacity.has_capacity())
     validate_quantity_not_negative(s.errors, "capacity", capacity.capacity());
+}
+
+// `source` is a TypedLocalObjectReference or a TypedObjectReference.
+template <class Reference>
+void validate_data_source(FieldErrors& errors, const Path& path, Reference source) {
+  if (!source.api_group().empty())
+    check_text(errors, child(path, "apiGroup"), source.api_group(), dns1123_subdomain_errors);
+  else if (source.kind() != "PersistentVolumeClaim")
+    errors.invalid(path, source.kind(),
+                   "must be 'PersistentVolumeClaim' when referencing the default apiGroup");
 }
 
 constexpr KindRule kStorageRules[] = {
@@ -236,30 +273,27 @@ constexpr KindRule kStorageRules[] = {
 
 }  // namespace
 
-void validate_claim_spec(FieldErrors& errors, const Path& path, const Value& spec) {
-  validate_access_modes(errors, child(path, "accessModes"), spec["accessModes"]);
-  for (const char* field : {"dataSource", "dataSourceRef"}) {
-    const Value& source = spec[field];
-    if (source.is_object() && source["apiGroup"].as_string().empty() &&
-        source["kind"].as_string() != "PersistentVolumeClaim")
-      errors.invalid(child(path, field), source["kind"],
-                     "must be 'PersistentVolumeClaim' when referencing the default apiGroup");
-    if (const Value& group = source["apiGroup"]; !group.as_string().empty())
-      check_text(errors, child(child(path, field), "apiGroup"), group, dns1123_subdomain_errors);
-  }
-  for (const char* part : {"apiGroup", "kind", "name"})
-    if (spec.has("dataSource") && spec.has("dataSourceRef") &&
-        spec["dataSource"][part].as_string() != spec["dataSourceRef"][part].as_string())
-      errors.invalid(path, child(path, "dataSource"), "must match dataSourceRef");
+void validate_claim_spec(FieldErrors& errors, const Path& path,
+                         corev1::PersistentVolumeClaimSpec spec) {
+  validate_access_modes(errors, child(path, "accessModes"), spec.access_modes());
+  const auto source = spec.data_source();
+  const auto ref = spec.data_source_ref();
+  if (source.is_set()) validate_data_source(errors, child(path, "dataSource"), source);
+  if (ref.is_set()) validate_data_source(errors, child(path, "dataSourceRef"), ref);
+  if (source.is_set() && ref.is_set() &&
+      (source.api_group() != ref.api_group() || source.kind() != ref.kind() ||
+       source.name() != ref.name()))
+    errors.invalid(path, child(path, "dataSource"), "must match dataSourceRef");
   const Path storage = child(path, "resources") + "[storage]";
-  const Value& amount = spec["resources"]["requests"]["storage"];
+  const Value& amount = spec.resources().requests()["storage"];
   if (amount.is_null())
     errors.required(storage);
   else
     validate_positive(errors, storage, amount);
-  for (const char* field : {"storageClassName", "volumeAttributesClassName"})
-    if (!spec[field].as_string().empty())
-      check_text(errors, child(path, field), spec[field], dns1123_subdomain_errors);
+  if (const std::string& name = spec.storage_class_name(); !name.empty())
+    check_text(errors, child(path, "storageClassName"), name, dns1123_subdomain_errors);
+  if (const std::string& name = spec.volume_attributes_class_name(); !name.empty())
+    check_text(errors, child(path, "volumeAttributesClassName"), name, dns1123_subdomain_errors);
 }
 
 std::span<const KindRule> storage_rules() { return kStorageRules; }

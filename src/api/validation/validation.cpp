@@ -83,8 +83,9 @@ class Walk {
 
   void object(const Type& type, const Value& v, const Value* old, const PathFrame* up) {
     if (up && type.name == kLabelSelector) {
-      limit_items(type, "matchExpressions", v.find("matchExpressions"), old, up);
-      return validate_label_selector(errors_, up->text(), v);
+      const metav1::LabelSelector selector(v);
+      limit_items(type, "matchExpressions", &selector.match_expressions().json(), old, up);
+      return validate_label_selector(errors_, up->text(), selector);
     }
     if (type.name == kObjectMeta) return;  // validated separately
     if (const PartRule* rule = rule_of(type)) rule->check(errors_, up->text(), v);
@@ -172,7 +173,7 @@ class Walk {
       const std::string& text = v.as_string();
       if (!f.enums.empty()) enumeration(f, text, v, place);
       if (!f.format.empty() && (!text.empty() || f.has_pointer))
-        add_error(errors_, place.text(), v, format_errors(f.format, text));
+        add_errors(errors_, place.text(), v, format_errors(f.format, text));
     } else if (kind == Kind::int32 || kind == Kind::int64) {
       range(f, v, place);
     }
@@ -190,7 +191,7 @@ class Walk {
     std::int64_t n = v.as_int();
     if (f.format == "port") {
       if (!port_number_errors(n).empty())
-        add_error(errors_, place.text(), v, port_number_errors(n));
+        add_errors(errors_, place.text(), v, port_number_errors(n));
       return;
     }
     if (n >= f.minimum && n <= f.maximum) return;
@@ -291,43 +292,42 @@ void validate_update(const Subject& s) {
 
 }  // namespace
 
-void add_error(FieldErrors& errors, const Path& path, const Value& value,
-               const ErrorMessages& error_messages) {
-  for (const std::string& c : error_messages) errors.invalid(path, value, c);
+void invalid_field(FieldErrors& errors, const Path& path, View parent, std::string_view field,
+                   std::string_view detail) {
+  errors.invalid(child(path, field), parent.json()[field], std::string(detail));
 }
 
-void check_required_text(FieldErrors& errors, const Path& path, const Value& value,
-                         ErrorMessages (*format)(std::string_view)) {
-  if (value.as_string().empty()) return errors.required(path);
-  check_text(errors, path, value, format);
+void forbid_fields(FieldErrors& errors, const Path& path, std::string_view detail,
+                   std::initializer_list<FieldCondition> fields) {
+  for (const auto& [field, forbidden] : fields)
+    if (forbidden) errors.forbidden(child(path, field), std::string(detail));
+}
+
+void check_required_text(FieldErrors& errors, const Path& path, std::string_view text,
+                         FormatCheck format) {
+  if (text.empty()) return errors.required(path);
+  check_text(errors, path, text, format);
 }
 
 void check_immutable(FieldErrors& errors, const Path& path, const Value& now, const Value& before) {
   if (now != before) errors.invalid(path, now, std::string(kImmutable));
 }
 
-void check_unique(FieldErrors& errors, const Path& path, const Value& list, std::string_view by) {
-  std::set<std::string_view> seen;
-  for (std::size_t i = 0; i < list.size(); ++i) {
-    const Value& name = by.empty() ? list[i] : list[i][by];
-    if (!seen.insert(name.as_string()).second)
-      errors.duplicate(by.empty() ? at(path, i) : child(at(path, i), by), name);
-  }
+void check_port_number_or_name(FieldErrors& errors, const Path& path, const Value& port) {
+  add_errors(
+      errors, path, port,
+      port.is_string() ? port_name_errors(port.as_string()) : port_number_errors(port.as_int()));
 }
 
-void check_one_of(FieldErrors& errors, const Path& path, const Value& value,
+void check_one_of(FieldErrors& errors, const Path& path, std::string_view text,
                   std::vector<std::string> allowed) {
-  if (std::ranges::count(allowed, value.as_string()) == 0)
-    errors.not_supported(path, value.as_string(), std::move(allowed));
+  if (std::ranges::count(allowed, text) == 0) errors.not_supported(path, text, std::move(allowed));
 }
 
-bool has_item(const Value& list, std::string_view text) {
-  return std::ranges::any_of(list.items(), [&](const Value& v) { return v.as_string() == text; });
-}
-
-bool check_max_items(FieldErrors& errors, const Path& path, const Value& list, std::size_t limit) {
-  if (list.size() > limit) errors.too_many(path, list.size(), limit);
-  return list.size() <= limit;
+bool check_max_items(FieldErrors& errors, const Path& path, View collection, std::size_t limit) {
+  const std::size_t size = collection.json().size();
+  if (size > limit) errors.too_many(path, size, limit);
+  return size <= limit;
 }
 
 void check_max_bytes(FieldErrors& errors, const Path& path, std::string_view text,
@@ -335,20 +335,22 @@ void check_max_bytes(FieldErrors& errors, const Path& path, std::string_view tex
   if (text.size() > limit) errors.too_long(path, limit);
 }
 
-void check_lone_wildcard(FieldErrors& errors, const Path& path, const Value& list,
+void check_lone_wildcard(FieldErrors& errors, const Path& path, View list,
                          std::string_view others) {
-  if (list.size() > 1 && has_item(list, "*"))
-    errors.invalid(path, list, "if '*' is present, must not specify other " + std::string(others));
+  const ListView<std::string> items(list.json());
+  if (items.size() > 1 && items.contains("*"))
+    errors.invalid(path, list.json(),
+                   "if '*' is present, must not specify other " + std::string(others));
 }
 
-void check_no_parent(FieldErrors& errors, const Path& path, const Value& value) {
-  for (std::string_view rest = value.as_string(); !rest.empty();)
-    if (next_token(rest, '/') == "..") return errors.invalid(path, value, "must not contain '..'");
+void check_no_backsteps(FieldErrors& errors, const Path& path, std::string_view file) {
+  for (std::string_view rest = file; !rest.empty();)
+    if (next_token(rest, '/') == "..") return errors.invalid(path, file, "must not contain '..'");
 }
 
-void check_relative_path(FieldErrors& errors, const Path& path, const Value& value) {
-  if (value.as_string().starts_with('/')) errors.invalid(path, value, "must be a relative path");
-  check_no_parent(errors, path, value);
+void check_relative_path(FieldErrors& errors, const Path& path, std::string_view file) {
+  if (file.starts_with('/')) errors.invalid(path, file, "must be a relative path");
+  check_no_backsteps(errors, path, file);
 }
 
 void validate(const Resource& resource, const Value& doc, const Value* old,

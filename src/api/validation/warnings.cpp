@@ -1,6 +1,9 @@
 // API warnings (KEP-1693) for input that is valid but probably a mistake. kubectl prints them.
 #include <fmt/format.h>
 
+#include "skiff/api/views/apps.hpp"
+#include "skiff/api/views/batch.hpp"
+#include "skiff/api/views/networking.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
 
@@ -12,17 +15,15 @@ void of_pod(const Subject& s) {
 }
 
 void of_pod_template(const Subject& s) {
-  if (s.doc["template"] != s.before()["template"])
-    warn_about_pod(s.errors, "template", corev1::PodTemplate(s.doc).template_());
+  const corev1::PodTemplateSpec pod = corev1::PodTemplate(s.doc).template_();
+  if (pod != corev1::PodTemplate(s.before()).template_()) warn_about_pod(s.errors, "template", pod);
 }
 
+template <class Workload>
 void of_workload(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  if (spec == s.before()["spec"]) return;
-  if (spec.has("jobTemplate"))
-    return warn_about_pod(s.errors, "spec.jobTemplate.spec.template",
-                          corev1::PodTemplateSpec(spec["jobTemplate"]["spec"]["template"]));
-  warn_about_pod(s.errors, "spec.template", corev1::PodTemplateSpec(spec["template"]));
+  const auto spec = Workload(s.doc).spec();
+  if (spec != Workload(s.before()).spec())
+    warn_about_pod(s.errors, "spec.template", spec.template_());
 }
 
 void warn_about_annotation(const Subject& s, std::string_view name, std::string_view instead) {
@@ -31,9 +32,17 @@ void warn_about_annotation(const Subject& s, std::string_view name, std::string_
       fmt::format(R"(metadata.annotations[{}]: deprecated; use "{}" instead)", name, instead));
 }
 
+void of_cron_job(const Subject& s) {
+  const batchv1::CronJobSpec spec = batchv1::CronJob(s.doc).spec();
+  if (spec == batchv1::CronJob(s.before()).spec()) return;
+  warn_about_pod(s.errors, "spec.jobTemplate.spec.template",
+                 spec.job_template().spec().template_());
+}
+
 void of_claim(const Subject& s) {
   warn_about_annotation(s, "volume.beta.kubernetes.io/storage-class", "storageClassName");
-  warn_about_fractions(s.errors, "spec", s.doc["spec"]["resources"]);
+  const auto resources = corev1::PersistentVolumeClaim(s.doc).spec().resources();
+  warn_about_fractional_bytes(s.errors, "spec", resources.limits(), resources.requests());
 }
 
 void of_volume(const Subject& s) {
@@ -43,7 +52,7 @@ void of_volume(const Subject& s) {
   if (spec.persistent_volume_reclaim_policy() == corev1::PersistentVolumeReclaimPolicy::kRecycle)
     s.errors.warn("spec.persistentVolumeReclaimPolicy: Recycle is deprecated; use a StorageClass");
   warn_about_node_terms(s.errors, "spec.nodeAffinity.required", spec.node_affinity().required());
-  warn_about_volume_source(s.errors, "spec", spec.json());
+  warn_about_volume_source(s.errors, "spec", spec);
 }
 
 void of_node(const Subject& s) {
@@ -63,27 +72,32 @@ void of_secret(const Subject& s) {
 }
 
 void of_service(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  if (spec.has("externalName") && spec["type"].as_string() != "ExternalName")
+  const corev1::ServiceSpec spec = corev1::Service(s.doc).spec();
+  const bool is_external_name = spec.type() == corev1::ServiceType::kExternalName;
+  const bool headless = spec.cluster_ip() == "None";
+  const bool has_external_ips = spec.external_ips().is_set();
+  if (!spec.external_name().empty() && !is_external_name)
     s.errors.warn(R"(spec.externalName is ignored when spec.type is not "ExternalName")");
   warn_about_annotation(s, "service.kubernetes.io/topology-aware-hints",
                         "service.kubernetes.io/topology-mode");
-  if (spec["trafficDistribution"].as_string() == "PreferClose")
+  if (spec.traffic_distribution() == corev1::TrafficDistribution::kPreferClose)
     s.errors.warn(R"(spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone")");
-  if (spec.has("externalIPs") && spec["type"].as_string() == "ExternalName")
+  if (has_external_ips && is_external_name)
     s.errors.warn(R"(spec.externalIPs is ignored when spec.type is "ExternalName")");
-  else if (spec.has("externalIPs") && spec["clusterIP"].as_string() != "None")
+  else if (has_external_ips && !headless)
     s.errors.warn("spec.externalIPs is deprecated since v1.36");
-  if (spec["clusterIP"].as_string() != "None") return;
-  for (const char* field : {"loadBalancerIP", "externalIPs"})
-    if (spec.has(field)) s.errors.warn(child("spec", field) + " is ignored for headless services");
-  if (spec["sessionAffinity"].as_string() == "ClientIP")
+  if (!headless) return;
+  if (!spec.load_balancer_ip().empty())
+    s.errors.warn("spec.loadBalancerIP is ignored for headless services");
+  if (has_external_ips) s.errors.warn("spec.externalIPs is ignored for headless services");
+  if (spec.session_affinity() == corev1::ServiceAffinity::kClientIP)
     s.errors.warn("spec.SessionAffinity is ignored for headless services");
 }
 
 void of_ingress(const Subject& s) {
-  if (s.old || s.doc["spec"].has("ingressClassName") ||
-      !s.doc["metadata"]["annotations"].has("kubernetes.io/ingress.class"))
+  const networkingv1::Ingress ingress(s.doc);
+  if (s.old || ingress.spec().has_ingress_class_name() ||
+      !ingress.annotations().contains("kubernetes.io/ingress.class"))
     return;
   s.errors.warn(R"(annotation "kubernetes.io/ingress.class" is deprecated, )"
                 R"(please use 'spec.ingressClassName' instead)");
@@ -95,13 +109,13 @@ constexpr KindRule kWarningsRules[] = {
     {"io.k8s.api.core.v1.PersistentVolume", of_volume},
     {"io.k8s.api.core.v1.Node", of_node},
     {"io.k8s.api.core.v1.Secret", of_secret},
-    {"io.k8s.api.core.v1.ReplicationController", of_workload},
-    {"io.k8s.api.apps.v1.Deployment", of_workload},
-    {"io.k8s.api.apps.v1.ReplicaSet", of_workload},
-    {"io.k8s.api.apps.v1.StatefulSet", of_workload},
-    {"io.k8s.api.apps.v1.DaemonSet", of_workload},
-    {"io.k8s.api.batch.v1.Job", of_workload},
-    {"io.k8s.api.batch.v1.CronJob", of_workload},
+    {"io.k8s.api.core.v1.ReplicationController", of_workload<corev1::ReplicationController>},
+    {"io.k8s.api.apps.v1.Deployment", of_workload<appsv1::Deployment>},
+    {"io.k8s.api.apps.v1.ReplicaSet", of_workload<appsv1::ReplicaSet>},
+    {"io.k8s.api.apps.v1.StatefulSet", of_workload<appsv1::StatefulSet>},
+    {"io.k8s.api.apps.v1.DaemonSet", of_workload<appsv1::DaemonSet>},
+    {"io.k8s.api.batch.v1.Job", of_workload<batchv1::Job>},
+    {"io.k8s.api.batch.v1.CronJob", of_cron_job},
     {"io.k8s.api.core.v1.PersistentVolumeClaim", of_claim},
     {"io.k8s.api.core.v1.Service", of_service},
     {"io.k8s.api.networking.v1.Ingress", of_ingress},

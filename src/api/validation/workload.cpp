@@ -2,23 +2,23 @@
 #include <algorithm>
 #include <optional>
 
+#include "skiff/api/editors/apps.hpp"
 #include "skiff/api/selector.hpp"
 #include "validation/job.hpp"
 
 namespace skiff::api {
 namespace {
 
-// A template that its selector would not find could never be managed.
-void check_template(FieldErrors& errors, const Value& spec, std::string_view kind) {
-  const Value& selector = spec["selector"];
-  const Value& labels = spec["template"]["metadata"]["labels"];
-  if (selector.is_object() && selector["matchLabels"].empty() &&
-      selector["matchExpressions"].empty())
-    errors.invalid("spec.selector", selector, "empty selector is invalid for " + std::string(kind));
-  auto parsed = LabelSelector::from(selector);
-  if (parsed && !parsed->empty() && !parsed->matches(labels))
-    errors.invalid("spec.template.metadata.labels", labels.is_null() ? Value::object() : labels,
-                   "`selector` does not match template `labels`");
+// A controller could never manage pods that its selector does not match.
+template <class Spec>
+void check_workload_selector(FieldErrors& errors, Spec spec, std::string_view kind) {
+  const metav1::LabelSelector selector = spec.selector();
+  if (selector.is_set() && selector.match_labels().empty() && selector.match_expressions().empty())
+    errors.invalid("spec.selector", selector.json(),
+                   "empty selector is invalid for " + std::string(kind));
+  auto parsed = LabelSelector::from(selector.json());
+  if (parsed && !parsed->empty() && !parsed->matches(spec.template_().labels().json()))
+    report_selector_mismatch(errors, spec.template_());
 }
 
 struct Amount {
@@ -30,7 +30,7 @@ struct Amount {
 std::optional<Amount> check_amount(FieldErrors& errors, const Path& path, const Value& v) {
   if (v.is_string()) {
     ErrorMessages bad = percent_errors(v.as_string());
-    add_error(errors, path, v, bad);
+    add_errors(errors, path, v, bad);
     if (!bad.empty()) return std::nullopt;
     return Amount{std::strtoll(v.as_string().c_str(), nullptr, 10), true};
   }
@@ -47,23 +47,23 @@ void check_at_most_100_percent(FieldErrors& errors, const Path& path, const Valu
     errors.invalid(path, v, "must not be greater than 100%");
 }
 
-void check_rolling(FieldErrors& errors, const Path& path, const Value& rolling) {
+void check_rolling(FieldErrors& errors, const Path& path, appsv1::RollingUpdateDeployment rolling) {
   const Path unavailable_path = child(path, "maxUnavailable");
-  auto unavailable = check_amount(errors, unavailable_path, rolling["maxUnavailable"]);
-  auto surge = check_amount(errors, child(path, "maxSurge"), rolling["maxSurge"]);
+  auto unavailable = check_amount(errors, unavailable_path, rolling.max_unavailable());
+  auto surge = check_amount(errors, child(path, "maxSurge"), rolling.max_surge());
   if (unavailable && surge && unavailable->value == 0 && surge->value == 0)
-    errors.invalid(unavailable_path, rolling["maxUnavailable"],
+    errors.invalid(unavailable_path, rolling.max_unavailable(),
                    "may not be 0 when `maxSurge` is 0");
-  check_at_most_100_percent(errors, unavailable_path, rolling["maxUnavailable"], unavailable);
+  check_at_most_100_percent(errors, unavailable_path, rolling.max_unavailable(), unavailable);
 }
 
 // Pods of controllers that keep them running.
-void check_long_running_template(FieldErrors& errors, const Value& pod_template,
+void check_long_running_template(FieldErrors& errors, corev1::PodTemplateSpec pod_template,
                                  std::string_view kind) {
   validate_pod_template(errors, "spec.template", pod_template);
-  const corev1::PodSpec spec = corev1::PodTemplateSpec(pod_template).spec();
+  const corev1::PodSpec spec = pod_template.spec();
   if (!spec.restart_policy().empty())  // the schema requires it
-    check_one_of(errors, "spec.template.spec.restartPolicy", spec.restart_policy().json(),
+    check_one_of(errors, "spec.template.spec.restartPolicy", spec.restart_policy().str(),
                  {"Always"});
   if (spec.has_active_deadline_seconds())
     errors.forbidden("spec.template.spec.activeDeadlineSeconds",
@@ -71,178 +71,178 @@ void check_long_running_template(FieldErrors& errors, const Value& pod_template,
 }
 
 void check_deployment(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  check_template(s.errors, spec, "deployment");
-  check_long_running_template(s.errors, spec["template"], "ReplicaSet");
-  const Value& strategy = spec["strategy"];
-  if (strategy["type"].as_string() == "Recreate" && strategy["rollingUpdate"].is_object())
+  using StrategyType = appsv1::DeploymentStrategyType;
+  const appsv1::DeploymentSpec spec = appsv1::Deployment(s.doc).spec();
+  check_workload_selector(s.errors, spec, "deployment");
+  check_long_running_template(s.errors, spec.template_(), "ReplicaSet");
+  const appsv1::DeploymentStrategy strategy = spec.strategy();
+  if (strategy.type() == StrategyType::kRecreate && strategy.has_rolling_update())
     s.errors.forbidden("spec.strategy.rollingUpdate",
                        "may not be specified when strategy `type` is 'Recreate'");
-  if (strategy["type"].as_string() == "RollingUpdate" && strategy["rollingUpdate"].is_object())
-    check_rolling(s.errors, "spec.strategy.rollingUpdate", strategy["rollingUpdate"]);
-  const Value& deadline = spec["progressDeadlineSeconds"];
-  if (!deadline.is_null() && deadline.as_int() <= spec["minReadySeconds"].as_int())
-    s.errors.invalid("spec.progressDeadlineSeconds", deadline,
+  if (strategy.type() == StrategyType::kRollingUpdate && strategy.has_rolling_update())
+    check_rolling(s.errors, "spec.strategy.rollingUpdate", strategy.rolling_update());
+  if (spec.has_progress_deadline_seconds() &&
+      spec.progress_deadline_seconds() <= spec.min_ready_seconds())
+    s.errors.invalid("spec.progressDeadlineSeconds", spec.progress_deadline_seconds(),
                      "must be greater than minReadySeconds");
 }
 
 // The count is part of the names of revisions, so a lower one would repeat a collision.
+template <class Workload>
 void check_collision_count(const Subject& s) {
-  const Value &now = s.doc["status"]["collisionCount"],
-              &before = s.before()["status"]["collisionCount"];
-  if (!before.is_null() && (now.is_null() || now.as_int() < before.as_int()))
-    s.errors.invalid("status.collisionCount", now.as_int(), "cannot be decremented");
+  const auto now = Workload(s.doc).status(), before = Workload(s.before()).status();
+  if (before.has_collision_count() &&
+      (!now.has_collision_count() || now.collision_count() < before.collision_count()))
+    s.errors.invalid("status.collisionCount", now.collision_count(), "cannot be decremented");
+}
+
+// `counts` are the fields of `status` that count a subset of its replicas, with their values.
+template <class Status>
+void check_replica_counts(FieldErrors& errors, Status status,
+                          std::initializer_list<std::pair<std::string_view, std::int64_t>> counts,
+                          std::string_view more_available_than_ready) {
+  for (const auto& [field, count] : counts)
+    if (count > status.replicas())
+      invalid_field(errors, "status", status, field, "cannot be greater than status.replicas");
+  if (status.available_replicas() > status.ready_replicas())
+    invalid_field(errors, "status", status, "availableReplicas", more_available_than_ready);
 }
 
 void check_deployment_status(const Subject& s) {
-  const Value& status = s.doc["status"];
-  for (const char* field : {"updatedReplicas", "readyReplicas", "availableReplicas"})
-    if (status[field].as_int() > status["replicas"].as_int())
-      s.errors.invalid(child("status", field), status[field],
-                       "cannot be greater than status.replicas");
-  if (status["availableReplicas"].as_int() > status["readyReplicas"].as_int())
-    s.errors.invalid("status.availableReplicas", status["availableReplicas"],
-                     "cannot be greater than readyReplicas");
+  const appsv1::DeploymentStatus status = appsv1::Deployment(s.doc).status();
+  check_replica_counts(s.errors, status,
+                       {{"updatedReplicas", status.updated_replicas()},
+                        {"readyReplicas", status.ready_replicas()},
+                        {"availableReplicas", status.available_replicas()}},
+                       "cannot be greater than readyReplicas");
 }
 
+// `Set` is ReplicaSet or ReplicationController.
+template <class Set>
 void check_replica_set_status(const Subject& s) {
-  const Value& status = s.doc["status"];
-  for (const char* field : {"fullyLabeledReplicas", "readyReplicas", "availableReplicas"})
-    if (status[field].as_int() > status["replicas"].as_int())
-      s.errors.invalid(child("status", field), status[field],
-                       "cannot be greater than status.replicas");
-  if (status["availableReplicas"].as_int() > status["readyReplicas"].as_int())
-    s.errors.invalid("status.availableReplicas", status["availableReplicas"],
-                     "cannot be greater than readyReplicas");
+  const auto status = Set(s.doc).status();
+  check_replica_counts(s.errors, status,
+                       {{"fullyLabeledReplicas", status.fully_labeled_replicas()},
+                        {"readyReplicas", status.ready_replicas()},
+                        {"availableReplicas", status.available_replicas()}},
+                       "cannot be greater than readyReplicas");
 }
 
 void check_replica_set(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  check_template(s.errors, spec, "deployment");
-  check_long_running_template(s.errors, spec["template"], "ReplicaSet");
+  const appsv1::ReplicaSetSpec spec = appsv1::ReplicaSet(s.doc).spec();
+  check_workload_selector(s.errors, spec, "deployment");
+  check_long_running_template(s.errors, spec.template_(), "ReplicaSet");
 }
 
 void check_replication_controller(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  const Value& labels = spec["template"]["metadata"]["labels"];
-  if (spec["selector"].empty()) s.errors.required("spec.selector");
-  if (!spec["template"].is_object()) return;
-  if (!LabelSelector::from_map(spec["selector"]).matches(labels))
-    s.errors.invalid("spec.template.metadata.labels", labels.is_null() ? Value::object() : labels,
-                     "`selector` does not match template `labels`");
-  check_long_running_template(s.errors, spec["template"], "ReplicationController");
+  const auto spec = corev1::ReplicationController(s.doc).spec();
+  if (spec.selector().empty()) s.errors.required("spec.selector");
+  if (!spec.has_template()) return;
+  if (!LabelSelector::from_map(spec.selector().json()).matches(spec.template_().labels().json()))
+    report_selector_mismatch(s.errors, spec.template_());
+  check_long_running_template(s.errors, spec.template_(), "ReplicationController");
 }
 
 void check_daemon_set(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  check_template(s.errors, spec, "daemonset");
-  check_long_running_template(s.errors, spec["template"], "DaemonSet");
-  const Value& strategy = spec["updateStrategy"];
-  if (strategy["type"].as_string() != "RollingUpdate") return;
-  const Value& rolling = strategy["rollingUpdate"];
+  const appsv1::DaemonSetSpec spec = appsv1::DaemonSet(s.doc).spec();
+  check_workload_selector(s.errors, spec, "daemonset");
+  check_long_running_template(s.errors, spec.template_(), "DaemonSet");
+  if (spec.update_strategy().type() != appsv1::DaemonSetUpdateStrategyType::kRollingUpdate) return;
+  const auto rolling = spec.update_strategy().rolling_update();
   const Path path = "spec.updateStrategy.rollingUpdate";
-  if (!rolling.is_object()) return s.errors.required(path);
-  auto unavailable = check_amount(s.errors, path + ".maxUnavailable", rolling["maxUnavailable"]);
-  auto surge = check_amount(s.errors, path + ".maxSurge", rolling["maxSurge"]);
+  if (!rolling.is_set()) return s.errors.required(path);
+  auto unavailable = check_amount(s.errors, path + ".maxUnavailable", rolling.max_unavailable());
+  auto surge = check_amount(s.errors, path + ".maxSurge", rolling.max_surge());
   if (!unavailable || !surge) return;
   if (unavailable->value != 0 && surge->value != 0)
-    s.errors.invalid(path + ".maxSurge", rolling["maxSurge"],
+    s.errors.invalid(path + ".maxSurge", rolling.max_surge(),
                      "may not be set when maxUnavailable is non-zero");
   else if (unavailable->value == 0 && surge->value == 0)
     s.errors.required(path + ".maxUnavailable", "cannot be 0 when maxSurge is 0");
-  check_at_most_100_percent(s.errors, path + ".maxUnavailable", rolling["maxUnavailable"],
+  check_at_most_100_percent(s.errors, path + ".maxUnavailable", rolling.max_unavailable(),
                             unavailable);
-  check_at_most_100_percent(s.errors, path + ".maxSurge", rolling["maxSurge"], surge);
+  check_at_most_100_percent(s.errors, path + ".maxSurge", rolling.max_surge(), surge);
 }
 
-void check_stateful_set_update(const Subject& s) {
-  static constexpr std::string_view kMutable[] = {"replicas",
-                                                  "ordinals",
-                                                  "template",
-                                                  "updateStrategy",
-                                                  "minReadySeconds",
-                                                  "persistentVolumeClaimRetentionPolicy",
-                                                  "revisionHistoryLimit"};
-  Value munged = s.doc["spec"];
-  const Value& before = s.before()["spec"];
-  for (std::string_view field : kMutable) {
-    if (const Value* v = before.find(field))
-      munged.set(field, *v);
-    else
-      munged.erase(field);
-  }
-  if (munged != before)
-    s.errors.forbidden("spec",
-                       "updates to statefulset spec for fields other than 'replicas', 'ordinals', "
-                       "'template', 'updateStrategy', 'revisionHistoryLimit', "
-                       "'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are "
-                       "forbidden");
+void check_stateful_set_update(FieldErrors& errors, appsv1::StatefulSetSpec now,
+                               appsv1::StatefulSetSpec before) {
+  // Reset the mutable fields; the result must equal the old spec.
+  Document munged(now);
+  munged.edit()
+      .set_replicas(if_set(before.has_replicas(), before.replicas()))
+      .set_ordinals(if_set(before.ordinals()))
+      .set_template(if_set(before.template_()))
+      .set_update_strategy(if_set(before.update_strategy()))
+      .set_min_ready_seconds(omit_empty(before.min_ready_seconds()))
+      .set_persistent_volume_claim_retention_policy(
+          if_set(before.persistent_volume_claim_retention_policy()))
+      .set_revision_history_limit(
+          if_set(before.has_revision_history_limit(), before.revision_history_limit()));
+  if (*munged != before)
+    errors.forbidden("spec",
+                     "updates to statefulset spec for fields other than 'replicas', 'ordinals', "
+                     "'template', 'updateStrategy', 'revisionHistoryLimit', "
+                     "'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are "
+                     "forbidden");
 }
 
 // The pods' template as pods will have it: each claim template is a volume, in place of one of the
 // same name, and the controller chooses host name and subdomain.
-Value with_claim_volumes(const Value& spec) {
-  Value pod_template = spec["template"];
-  Value& pod = pod_template.member("spec");
-  pod.erase("hostname");
-  pod.erase("subdomain");
-  const Value& claims = spec["volumeClaimTemplates"];
-  if (claims.empty()) return pod_template;
-  auto& volumes = pod.member("volumes").mutable_items();
-  for (const Value& claim : claims.items()) {
-    const Value& name = claim["metadata"]["name"];
-    std::erase_if(volumes, [&](const Value& v) { return v["name"] == name; });
-    Value source = Value::object({{"claimName", name}});
-    volumes.push_back(
-        Value::object({{"name", name}, {"persistentVolumeClaim", std::move(source)}}));
+Document<corev1::PodTemplateSpec> with_claim_volumes(appsv1::StatefulSetSpec spec) {
+  Document pod_template(spec.template_());
+  const Editor<corev1::PodSpec> pod = pod_template.edit().spec();
+  pod.clear_hostname();
+  pod.clear_subdomain();
+  for (const corev1::PersistentVolumeClaim claim : spec.volume_claim_templates()) {
+    const std::string& name = claim.name();
+    if (!name.empty()) pod.volumes().erase_if([&](corev1::Volume v) { return v.name() == name; });
+    pod.volumes().add().set_name(name).persistent_volume_claim().set_claim_name(name);
   }
   return pod_template;
 }
 
 void check_stateful_set(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  const Value& policy = spec["podManagementPolicy"];
-  if (policy.as_string() != "OrderedReady" && policy.as_string() != "Parallel")
-    s.errors.invalid("spec.podManagementPolicy", policy, "must be 'OrderedReady' or 'Parallel'");
-  const Value& strategy = spec["updateStrategy"];
-  const std::string& type = strategy["type"].as_string();
-  if (type == "OnDelete" && strategy["rollingUpdate"].is_object())
-    s.errors.invalid("spec.updateStrategy.rollingUpdate", strategy["rollingUpdate"],
+  const appsv1::StatefulSetSpec spec = appsv1::StatefulSet(s.doc).spec();
+  if (spec.pod_management_policy() != "OrderedReady" && spec.pod_management_policy() != "Parallel")
+    invalid_field(s.errors, "spec", spec, "podManagementPolicy",
+                  "must be 'OrderedReady' or 'Parallel'");
+  const appsv1::StatefulSetUpdateStrategy strategy = spec.update_strategy();
+  if (strategy.type() == "OnDelete" && strategy.has_rolling_update())
+    s.errors.invalid("spec.updateStrategy.rollingUpdate", strategy.rolling_update().json(),
                      "only allowed for updateStrategy 'RollingUpdate'");
-  if (type != "OnDelete" && type != "RollingUpdate")
-    s.errors.invalid("spec.updateStrategy", strategy, "must be 'RollingUpdate' or 'OnDelete'");
-  if (const Value& limit = strategy["rollingUpdate"]["maxUnavailable"]; !limit.is_null()) {
+  if (strategy.type() != "OnDelete" && strategy.type() != "RollingUpdate")
+    s.errors.invalid("spec.updateStrategy", strategy.json(),
+                     "must be 'RollingUpdate' or 'OnDelete'");
+  if (const Value& limit = strategy.rolling_update().max_unavailable(); !limit.is_null()) {
     const Path path = "spec.updateStrategy.rollingUpdate.maxUnavailable";
     auto amount = check_amount(s.errors, path, limit);
     if (amount && amount->value == 0) s.errors.invalid(path, limit, "cannot be 0");
     check_at_most_100_percent(s.errors, path, limit, amount);
   }
-  check_template(s.errors, spec, "statefulset");
-  check_long_running_template(s.errors, with_claim_volumes(spec), "StatefulSet");
-  std::size_t index = 0;
-  for (const Value& claim : spec["volumeClaimTemplates"].items())
-    validate_claim_spec(s.errors, child(at("spec.volumeClaimTemplates", index++), "spec"),
-                        claim["spec"]);
-  if (const Value& name = spec["serviceName"]; !name.as_string().empty() && !s.old)
-    check_text(s.errors, "spec.serviceName", name, dns1123_label_errors);
-  if (s.old) check_stateful_set_update(s);
+  check_workload_selector(s.errors, spec, "statefulset");
+  check_long_running_template(s.errors, *with_claim_volumes(spec), "StatefulSet");
+  for (const auto& [here, claim] :
+       elements("spec.volumeClaimTemplates", spec.volume_claim_templates()))
+    validate_claim_spec(s.errors, child(here, "spec"), claim.spec());
+  if (!spec.service_name().empty() && !s.old)
+    check_text(s.errors, "spec.serviceName", spec.service_name(), dns1123_label_errors);
+  if (s.old) check_stateful_set_update(s.errors, spec, appsv1::StatefulSet(*s.old).spec());
 }
 
 void check_stateful_set_status(const Subject& s) {
-  const Value& status = s.doc["status"];
-  for (const char* field :
-       {"readyReplicas", "currentReplicas", "updatedReplicas", "availableReplicas"})
-    if (status[field].as_int() > status["replicas"].as_int())
-      s.errors.invalid(child("status", field), status[field],
-                       "cannot be greater than status.replicas");
-  if (status["availableReplicas"].as_int() > status["readyReplicas"].as_int())
-    s.errors.invalid("status.availableReplicas", status["availableReplicas"],
-                     "cannot be greater than status.readyReplicas");
+  const appsv1::StatefulSetStatus status = appsv1::StatefulSet(s.doc).status();
+  check_replica_counts(s.errors, status,
+                       {{"readyReplicas", status.ready_replicas()},
+                        {"currentReplicas", status.current_replicas()},
+                        {"updatedReplicas", status.updated_replicas()},
+                        {"availableReplicas", status.available_replicas()}},
+                       "cannot be greater than status.readyReplicas");
 }
 
 void check_controller_revision(const Subject& s) {
-  const Value& data = s.doc["data"];
-  if (s.old) return check_immutable(s.errors, "data", data, s.before()["data"]);
+  const Value& data = appsv1::ControllerRevision(s.doc).data();
+  if (s.old)
+    return check_immutable(s.errors, "data", data, appsv1::ControllerRevision(*s.old).data());
   if (data.is_null())
     s.errors.required("data", "data is mandatory");
   else if (!data.is_object())
@@ -253,15 +253,16 @@ constexpr KindRule kWorkloadRules[] = {
     {"io.k8s.api.apps.v1.Deployment", check_deployment},
     {"io.k8s.api.apps.v1.Deployment", check_deployment_status, true},
     {"io.k8s.api.apps.v1.ReplicaSet", check_replica_set},
-    {"io.k8s.api.apps.v1.ReplicaSet", check_replica_set_status, true},
+    {"io.k8s.api.apps.v1.ReplicaSet", check_replica_set_status<appsv1::ReplicaSet>, true},
     {"io.k8s.api.core.v1.ReplicationController", check_replication_controller},
-    {"io.k8s.api.core.v1.ReplicationController", check_replica_set_status, true},
+    {"io.k8s.api.core.v1.ReplicationController",
+     check_replica_set_status<corev1::ReplicationController>, true},
     {"io.k8s.api.apps.v1.DaemonSet", check_daemon_set},
     {"io.k8s.api.apps.v1.StatefulSet", check_stateful_set},
     {"io.k8s.api.apps.v1.StatefulSet", check_stateful_set_status, true},
-    {"io.k8s.api.apps.v1.Deployment", check_collision_count, true},
-    {"io.k8s.api.apps.v1.DaemonSet", check_collision_count, true},
-    {"io.k8s.api.apps.v1.StatefulSet", check_collision_count, true},
+    {"io.k8s.api.apps.v1.Deployment", check_collision_count<appsv1::Deployment>, true},
+    {"io.k8s.api.apps.v1.DaemonSet", check_collision_count<appsv1::DaemonSet>, true},
+    {"io.k8s.api.apps.v1.StatefulSet", check_collision_count<appsv1::StatefulSet>, true},
     {"io.k8s.api.apps.v1.ControllerRevision", check_controller_revision},
     {"io.k8s.api.batch.v1.Job", check_job},
     {"io.k8s.api.batch.v1.Job", check_job_status, true},
@@ -269,6 +270,12 @@ constexpr KindRule kWorkloadRules[] = {
 };
 
 }  // namespace
+
+void report_selector_mismatch(FieldErrors& errors, corev1::PodTemplateSpec pod_template) {
+  const auto labels = pod_template.labels();
+  errors.invalid("spec.template.metadata.labels", labels.is_set() ? labels.json() : Value::object(),
+                 "`selector` does not match template `labels`");
+}
 
 std::span<const KindRule> workload_rules() { return kWorkloadRules; }
 
