@@ -61,6 +61,7 @@ NAMES = {
 
 # Code in which a misspelled field could allow a request (docs/decisions/0024-typed-views.md).
 TYPED_ONLY = (
+    "api/defaults/",
     "api/helpers/",
     "api/validation/",
     "src/proxy/",

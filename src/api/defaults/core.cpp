@@ -3,102 +3,102 @@
 #include <map>
 
 #include "defaults/defaults.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::api {
 namespace {
 
-void default_service_port(const Type& type, Value& port) {
-  const Value& target = port["targetPort"];
-  bool unset = target.is_string() ? target.as_string().empty() : target.as_int() == 0;
-  if (unset) set_field(type, port, "targetPort", port["port"]);
+void default_service_port(const Type& type, Value& value) {
+  const corev1::ServicePort port(value);
+  const Value& target = port.target_port();
+  const bool unset = target.is_string() ? target.as_string().empty() : target.as_int() == 0;
+  if (unset) set_field(type, value, "targetPort", port.port());
 }
 
-void default_service_spec(const Type& type, Value& spec) {
-  const std::string service_type = spec["type"].as_string();
-  const std::string affinity = spec["sessionAffinity"].as_string();
-  if (affinity == "None") spec.erase("sessionAffinityConfig");
-  if (affinity == "ClientIP" &&
-      spec["sessionAffinityConfig"]["clientIP"]["timeoutSeconds"].is_null())
-    set_field(type, spec, "sessionAffinityConfig",
-              Value::object({{"clientIP", Value::object({{"timeoutSeconds", 10800}})}}));
-  bool balanced = service_type == "LoadBalancer";
-  bool external = balanced || service_type == "NodePort" ||
-                  (service_type == "ClusterIP" && !spec["externalIPs"].empty());
-  if (external) default_field(type, spec, "externalTrafficPolicy", "Cluster");
-  if (balanced || service_type == "NodePort" || service_type == "ClusterIP")
-    default_field(type, spec, "internalTrafficPolicy", "Cluster");
-  if (service_type == "ExternalName") spec.erase("internalTrafficPolicy");
-  if (balanced) default_field(type, spec, "allocateLoadBalancerNodePorts", true);
+void default_service_spec(const Type& type, Value& value) {
+  using corev1::ServiceType;
+  constexpr std::int64_t kAffinitySeconds = 10800;
+  const corev1::ServiceSpec spec(value);
+  if (spec.session_affinity() == corev1::ServiceAffinity::kNone)
+    edit<corev1::ServiceSpec>(value).clear_session_affinity_config();
+  if (spec.session_affinity() == corev1::ServiceAffinity::kClientIP &&
+      !spec.session_affinity_config().client_ip().has_timeout_seconds()) {
+    Document<corev1::SessionAffinityConfig> config;
+    config.edit().client_ip().set_timeout_seconds(kAffinitySeconds);
+    set_field(type, value, "sessionAffinityConfig", std::move(config).release());
+  }
+  const bool is_load_balancer = spec.type() == ServiceType::kLoadBalancer;
+  const bool has_node_ports = is_load_balancer || spec.type() == ServiceType::kNodePort;
+  const bool is_cluster_ip = spec.type() == ServiceType::kClusterIP;
+  if (has_node_ports || (is_cluster_ip && !spec.external_ips().empty()))
+    default_field(type, value, "externalTrafficPolicy", "Cluster");
+  if (has_node_ports || is_cluster_ip)
+    default_field(type, value, "internalTrafficPolicy", "Cluster");
+  if (spec.type() == ServiceType::kExternalName)
+    edit<corev1::ServiceSpec>(value).clear_internal_traffic_policy();
+  if (is_load_balancer) default_field(type, value, "allocateLoadBalancerNodePorts", true);
 }
 
-void default_service(const Type&, Value& service) {
-  if (service["spec"]["type"].as_string() != "LoadBalancer") return;
-  Value* status = service.find("status");
-  Value* balancer = status ? status->find("loadBalancer") : nullptr;
-  Value* ingress = balancer ? balancer->find("ingress") : nullptr;
-  if (!ingress) return;
+void default_service(const Type&, Value& value) {
+  const corev1::Service service(value);
+  if (service.spec().type() != corev1::ServiceType::kLoadBalancer) return;
+  if (service.status().load_balancer().ingress().empty()) return;
   const Type* type = find_type("io.k8s.api.core.v1.LoadBalancerIngress");
-  for (Value& i : ingress->mutable_items())
-    if (!i["ip"].as_string().empty()) default_field(*type, i, "ipMode", "VIP");
+  for (const auto ingress : edit<corev1::Service>(value).status().load_balancer().ingress().items())
+    if (!ingress.view().ip().empty()) default_field(*type, ingress.json(), "ipMode", "VIP");
 }
 
-void default_replication_controller(const Type& type, Value& rc) {
-  const Value labels = rc["spec"]["template"]["metadata"]["labels"];
+void default_replication_controller(const Type& type, Value& value) {
+  const Editor<corev1::ReplicationController> controller(value);
+  const Value labels = controller.view().spec().template_().labels().json();
   if (labels.empty()) return;
-  const Type& spec_type = *type.field("spec")->type;
-  const Type& meta_type = *type.field("metadata")->type;
-  if (Value* spec = rc.find("spec"); spec) default_field(spec_type, *spec, "selector", labels);
-  if (Value* meta = rc.find("metadata"); meta) default_field(meta_type, *meta, "labels", labels);
+  default_field(*type.field("spec")->type, controller.spec().json(), "selector", labels);
+  if (controller.view().metadata().is_set())
+    default_field(*type.field("metadata")->type, controller.metadata().json(), "labels", labels);
 }
 
-// Copies the entries of item[from] that are missing in item[list].
-void fill_amounts(const Type& type, Value& item, const char* list, const char* from) {
-  if (item[from].empty()) return;
-  Value merged = item[list];
-  for (const Member& m : item[from].members())
-    if (!merged.has(m.name)) merged.set(m.name, m.value);
-  auto& members = merged.mutable_members();
-  std::sort(members.begin(), members.end(),
-            [](const Member& a, const Member& b) { return a.name < b.name; });
-  set_field(type, item, list, std::move(merged));
-}
-
-void default_limit_range_item(const Type& type, Value& item) {
-  if (item["type"].as_string() != "Container") return;
-  fill_amounts(type, item, "default", "max");
-  fill_amounts(type, item, "defaultRequest", "default");
-  fill_amounts(type, item, "defaultRequest", "min");
+void default_limit_range_item(const Type& type, Value& value) {
+  const corev1::LimitRangeItem item(value);
+  if (item.type() != "Container") return;
+  const auto fill = [&](std::string_view field, MapView<Value> amounts, MapView<Value> defaults) {
+    if (!defaults.empty()) set_field(type, value, field, with_default_entries(amounts, defaults));
+  };
+  fill("default", item.default_(), item.max());
+  fill("defaultRequest", item.default_request(), item.default_());
+  fill("defaultRequest", item.default_request(), item.min());
 }
 
 void default_node_status(const Type& type, Value& status) {
-  if (!status["capacity"].empty()) default_field(type, status, "allocatable", status["capacity"]);
+  const auto capacity = corev1::NodeStatus(status).capacity();
+  if (!capacity.empty()) default_field(type, status, "allocatable", capacity.json());
 }
 
-void default_namespace(const Type& type, Value& ns) {
-  Value* meta = ns.find("metadata");
-  if (!meta || (*meta)["name"].as_string().empty()) return;
+void default_namespace(const Type& type, Value& value) {
   constexpr std::string_view kLabel = "kubernetes.io/metadata.name";
-  if ((*meta)["labels"][kLabel].as_string() == (*meta)["name"].as_string()) return;
-  Value labels = (*meta)["labels"];
-  labels.set(kLabel, (*meta)["name"]);
+  const corev1::Namespace ns(value);
+  if (ns.name().empty() || ns.labels()[kLabel] == ns.name()) return;
+  Value labels = ns.labels().json();
+  labels.set(kLabel, ns.name());
   auto& members = labels.mutable_members();
   std::sort(members.begin(), members.end(),
             [](const Member& a, const Member& b) { return a.name < b.name; });
-  set_field(*type.field("metadata")->type, *meta, "labels", std::move(labels));
+  set_field(*type.field("metadata")->type, edit<corev1::Namespace>(value).metadata().json(),
+            "labels", std::move(labels));
 }
 
 // This comes before field tracking, so the writer of stringData owns the keys in data.
-void merge_string_data(const Type& type, Value& secret) {
-  if (!secret.has("stringData")) return;
+void merge_string_data(const Type& type, Value& value) {
+  const corev1::Secret secret(value);
+  if (!secret.string_data().is_set()) return;
   std::map<std::string, Value, std::less<>> merged;
-  for (const Member& m : secret["data"].members()) merged[std::string(m.name)] = m.value;
-  for (const Member& m : secret["stringData"].members())
-    merged[std::string(m.name)] = base64_encode(m.value.as_string());
-  secret.erase("stringData");
+  for (const auto [name, encoded] : secret.data()) merged[std::string(name)] = encoded;
+  for (const auto [name, text] : secret.string_data())
+    merged[std::string(name)] = base64_encode(text);
+  edit<corev1::Secret>(value).clear_string_data();
   std::vector<Member> members;
-  for (auto& [name, value] : merged) members.push_back({name, std::move(value)});
-  if (!members.empty()) set_field(type, secret, "data", Value::object(std::move(members)));
+  for (auto& [name, encoded] : merged) members.push_back({name, std::move(encoded)});
+  if (!members.empty()) set_field(type, value, "data", Value::object(std::move(members)));
 }
 
 constexpr TypeDefault kCoreDefaults[] = {

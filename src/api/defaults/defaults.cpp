@@ -1,6 +1,6 @@
 #include "defaults/defaults.hpp"
 
-#include <array>
+#include <algorithm>
 #include <unordered_map>
 
 #include "crd/custom.hpp"
@@ -73,7 +73,7 @@ void walk(const Type& type, Value& object) {
   }
 }
 
-bool absent(const Field& f, const Value* v) {
+bool is_unset(const Field& f, const Value* v) {
   if (!v || v->is_null()) return true;
   if (f.has_pointer) return false;
   // A plain string or number that is empty counts as absent in Go.
@@ -101,10 +101,20 @@ Value& set_field(const Type& type, Value& object, std::string_view name, Value v
 
 void default_field(const Type& type, Value& object, std::string_view name, Value v) {
   const Field* f = type.field(name);
-  if (!f || !absent(*f, object.find(name))) return;
+  if (!f || !is_unset(*f, object.find(name))) return;
   if (v.is_null()) v = default_of(*f);
-  if (absent(*f, &v)) return;  // nothing is what it already has
+  if (is_unset(*f, &v)) return;  // there is no default
   set_field(type, object, name, std::move(v));
+}
+
+Value with_default_entries(MapView<Value> entries, MapView<Value> defaults) {
+  Value merged = entries.json();
+  for (const auto [name, value] : defaults)
+    if (!merged.has(name)) merged.set(name, value);
+  auto& members = merged.mutable_members();
+  std::sort(members.begin(), members.end(),
+            [](const Member& a, const Member& b) { return a.name < b.name; });
+  return merged;
 }
 
 void apply_defaults(const Resource& resource, Value& doc) {

@@ -3,15 +3,18 @@
 
 #include <span>
 
+#include "skiff/api/editor.hpp"
 #include "skiff/api/schema.hpp"
-#include "skiff/api/value.hpp"
 
 namespace skiff::api {
 
-// Sets a field at its position in the encoding order of `type`, and returns the stored value.
+// Sets a field at its position in the encoding order of `type`, and returns the stored value. An
+// editor's setter would append it instead.
 Value& set_field(const Type& type, Value& object, std::string_view name, Value v);
 // Sets the field only if it is absent.
 void default_field(const Type& type, Value& object, std::string_view name, Value v);
+// A copy of the map `entries`, sorted by key, with the entries of `defaults` that it lacks.
+Value with_default_entries(MapView<Value> entries, MapView<Value> defaults);
 
 // Applies defaults that the schema cannot express. Runs after the object's schema defaults and
 // before those of nested objects.

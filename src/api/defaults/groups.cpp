@@ -3,6 +3,14 @@
 #include <climits>
 
 #include "defaults/defaults.hpp"
+#include "skiff/api/editors/apiextensions.hpp"
+#include "skiff/api/editors/apps.hpp"
+#include "skiff/api/editors/autoscaling_v2.hpp"
+#include "skiff/api/editors/batch.hpp"
+#include "skiff/api/views/flowcontrol.hpp"
+#include "skiff/api/views/networking.hpp"
+#include "skiff/api/views/rbac.hpp"
+#include "skiff/api/views/resource.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::api {
@@ -11,135 +19,148 @@ namespace {
 constexpr std::string_view kRollingUpdate = "RollingUpdate";
 
 // Defaults `rollingUpdate` if the strategy is RollingUpdate.
-void default_rolling(const Type& type, Value& strategy, Value max_unavailable, Value max_surge) {
-  if (strategy["type"].as_string() != kRollingUpdate) return;
-  default_field(type, strategy, "rollingUpdate", Value::object());
-  const Type& rolling = *type.field("rollingUpdate")->type;
-  Value& update = *strategy.find("rollingUpdate");
-  default_field(rolling, update, "maxUnavailable", std::move(max_unavailable));
-  default_field(rolling, update, "maxSurge", std::move(max_surge));
+template <class Strategy>
+void default_rolling_update(const Type& type, Editor<Strategy> strategy, Value max_unavailable,
+                            Value max_surge) {
+  if (strategy.view().type().str() != kRollingUpdate) return;
+  default_field(type, strategy.json(), "rollingUpdate", Value::object());
+  const Type& update_type = *type.field("rollingUpdate")->type;
+  Value& update = strategy.rolling_update().json();
+  default_field(update_type, update, "maxUnavailable", std::move(max_unavailable));
+  default_field(update_type, update, "maxSurge", std::move(max_surge));
 }
 
 void default_deployment_strategy(const Type& type, Value& strategy) {
-  default_rolling(type, strategy, "25%", "25%");
+  default_rolling_update(type, edit<appsv1::DeploymentStrategy>(strategy), "25%", "25%");
 }
 
 void default_daemon_set_strategy(const Type& type, Value& strategy) {
-  default_rolling(type, strategy, 1, 0);
+  default_rolling_update(type, edit<appsv1::DaemonSetUpdateStrategy>(strategy), 1, 0);
 }
 
-void default_stateful_set_strategy(const Type& type, Value& strategy) {
-  if (strategy["type"].as_string().empty()) {
-    set_field(type, strategy, "type", kRollingUpdate);
-    default_field(type, strategy, "rollingUpdate", Value::object());
+void default_stateful_set_strategy(const Type& type, Value& value) {
+  const appsv1::StatefulSetUpdateStrategy strategy(value);
+  if (strategy.type().empty()) {
+    set_field(type, value, "type", kRollingUpdate);
+    default_field(type, value, "rollingUpdate", Value::object());
   }
-  Value* update = strategy.find("rollingUpdate");
-  if (strategy["type"].as_string() != kRollingUpdate || !update) return;
-  const Type& rolling = *type.field("rollingUpdate")->type;
-  default_field(rolling, *update, "partition", 0);
+  if (strategy.type() != kRollingUpdate || !strategy.has_rolling_update()) return;
+  Value& update = edit<appsv1::StatefulSetUpdateStrategy>(value).rolling_update().json();
+  default_field(*type.field("rollingUpdate")->type, update, "partition", 0);
 }
 
 // Upstream's conversion discards the type of a claim template on input and always writes it.
 void default_stateful_set_spec(const Type& type, Value& spec) {
-  Value* claims = spec.find("volumeClaimTemplates");
-  if (!claims) return;
   const Type& claim_type = *type.field("volumeClaimTemplates")->type;
-  for (Value& claim : claims->mutable_items()) {
-    set_field(claim_type, claim, "kind", "PersistentVolumeClaim");
-    set_field(claim_type, claim, "apiVersion", "v1");
+  for (const auto claim : edit<appsv1::StatefulSetSpec>(spec).volume_claim_templates().items()) {
+    set_field(claim_type, claim.json(), "kind", "PersistentVolumeClaim");
+    set_field(claim_type, claim.json(), "apiVersion", "v1");
   }
 }
 
 // Applies only to Jobs, not to a CronJob's job template.
-void default_job(const Type& type, Value& job) {
-  Value* spec = job.find("spec");
-  if (!spec) return;
-  const Type& t = *type.field("spec")->type;
-  if ((*spec)["completions"].is_null() && (*spec)["parallelism"].is_null())
-    set_field(t, *spec, "completions", 1);
-  default_field(t, *spec, "parallelism", 1);
-  bool per_index = !(*spec)["backoffLimitPerIndex"].is_null();
-  default_field(t, *spec, "backoffLimit", per_index ? INT_MAX : 6);
-  default_field(t, *spec, "completionMode", "NonIndexed");
-  default_field(t, *spec, "suspend", false);
-  bool policy = !(*spec)["podFailurePolicy"].is_null();
-  default_field(t, *spec, "podReplacementPolicy", policy ? "Failed" : "TerminatingOrFailed");
-  default_field(t, *spec, "manualSelector", false);
-  const Value labels = (*spec)["template"]["metadata"]["labels"];
-  Value* meta = job.find("metadata");
-  if (meta && !labels.empty())
-    default_field(*type.field("metadata")->type, *meta, "labels", labels);
+void default_job(const Type& type, Value& value) {
+  const Editor<batchv1::Job> job(value);
+  const batchv1::JobSpec spec = job.view().spec();
+  if (!spec.is_set()) return;
+  const auto default_in_spec = [&](std::string_view field, Value fallback) {
+    default_field(*type.field("spec")->type, job.spec().json(), field, std::move(fallback));
+  };
+  if (!spec.has_parallelism()) default_in_spec("completions", 1);
+  default_in_spec("parallelism", 1);
+  default_in_spec("backoffLimit", spec.has_backoff_limit_per_index() ? INT_MAX : 6);
+  default_in_spec("completionMode", "NonIndexed");
+  default_in_spec("suspend", false);
+  default_in_spec("podReplacementPolicy",
+                  spec.has_pod_failure_policy() ? "Failed" : "TerminatingOrFailed");
+  default_in_spec("manualSelector", false);
+  const auto labels = spec.template_().labels();
+  if (job.view().metadata().is_set() && !labels.empty())
+    default_field(*type.field("metadata")->type, job.metadata().json(), "labels", labels.json());
 }
 
-Value scaling_policy(const char* type, int value) {
-  return Value::object({{"type", type}, {"value", value}, {"periodSeconds", 15}});
+Value scaling_policy(autoscalingv2::HPAScalingPolicyType::Constant type, int value) {
+  Document<autoscalingv2::HPAScalingPolicy> policy;
+  policy.edit().set_type(type).set_value(value).set_period_seconds(15);
+  return std::move(policy).release();
 }
 
-void default_scaling_rules(const Type& type, Value& behavior, const char* direction, bool up) {
+void default_scaling_rules(const Type& type, Value& behavior, bool up) {
+  using PolicyType = autoscalingv2::HPAScalingPolicyType;
+  const std::string_view direction = up ? "scaleUp" : "scaleDown";
   default_field(type, behavior, direction, Value::object());
   const Type& rules_type = *type.field(direction)->type;
-  Value& rules = *behavior.find(direction);
+  const Editor<autoscalingv2::HorizontalPodAutoscalerBehavior> editor(behavior);
+  Value& rules = (up ? editor.scale_up() : editor.scale_down()).json();
   if (up) default_field(rules_type, rules, "stabilizationWindowSeconds", 0);
   default_field(rules_type, rules, "selectPolicy", "Max");
   Value policies = Value::array();
-  if (up) policies.push_back(scaling_policy("Pods", 4));
-  policies.push_back(scaling_policy("Percent", 100));
+  if (up) policies.push_back(scaling_policy(PolicyType::kPods, 4));
+  policies.push_back(scaling_policy(PolicyType::kPercent, 100));
   default_field(rules_type, rules, "policies", std::move(policies));
 }
 
 void default_scaling_behavior(const Type& type, Value& behavior) {
-  default_scaling_rules(type, behavior, "scaleUp", true);
-  default_scaling_rules(type, behavior, "scaleDown", false);
+  default_scaling_rules(type, behavior, true);
+  default_scaling_rules(type, behavior, false);
 }
 
 void default_autoscaler_spec(const Type& type, Value& spec) {
-  Value target = Value::object({{"type", "Utilization"}, {"averageUtilization", 80}});
-  Value resource = Value::object({{"name", "cpu"}, {"target", std::move(target)}});
-  Value metric = Value::object({{"type", "Resource"}, {"resource", std::move(resource)}});
-  default_field(type, spec, "metrics", Value::array({std::move(metric)}));
+  if (!autoscalingv2::HorizontalPodAutoscalerSpec(spec).metrics().empty()) return;
+  Document<autoscalingv2::MetricSpec> metric;
+  const auto resource =
+      metric.edit().set_type(autoscalingv2::MetricSourceType::kResource).resource();
+  resource.set_name("cpu")
+      .target()
+      .set_type(autoscalingv2::MetricTargetType::kUtilization)
+      .set_average_utilization(80);
+  set_field(type, spec, "metrics", Value::array({std::move(metric).release()}));
 }
 
 void default_network_policy_spec(const Type& type, Value& spec) {
   Value types = Value::array({"Ingress"});
-  if (!spec["egress"].empty()) types.push_back("Egress");
+  if (!networkingv1::NetworkPolicySpec(spec).egress().empty()) types.push_back("Egress");
   default_field(type, spec, "policyTypes", std::move(types));
 }
 
 void default_subject(const Type& type, Value& subject) {
-  const std::string& kind = subject["kind"].as_string();
+  const std::string& kind = rbacv1::Subject(subject).kind();
   if (kind == "User" || kind == "Group")
     default_field(type, subject, "apiGroup", "rbac.authorization.k8s.io");
 }
 
-void default_crd_spec(const Type& type, Value& spec) {
-  Value* names = spec.find("names");
-  if (!names) return;
-  const Type& t = *type.field("names")->type;
-  const std::string kind = (*names)["kind"].as_string();
+void default_crd_spec(const Type& type, Value& value) {
+  const Editor<apiextensionsv1::CustomResourceDefinitionSpec> spec(value);
+  const std::string kind = spec.view().names().kind();
   if (kind.empty()) return;
-  default_field(t, *names, "listKind", kind + "List");
-  default_field(t, *names, "singular", lower(kind));
+  const Type& names_type = *type.field("names")->type;
+  default_field(names_type, spec.names().json(), "listKind", kind + "List");
+  default_field(names_type, spec.names().json(), "singular", lower(kind));
 }
 
-void default_crd(const Type& type, Value& crd) {
+void default_crd(const Type& type, Value& value) {
+  const Editor<apiextensionsv1::CustomResourceDefinition> crd(value);
   Value stored = Value::array();
-  for (const Value& version : crd["spec"]["versions"].items())
-    if (version["storage"].as_bool()) stored.push_back(version["name"]);
-  Value* status = crd.find("status");
-  if (status && !stored.empty())
-    default_field(*type.field("status")->type, *status, "storedVersions", std::move(stored));
+  for (const auto version : crd.view().spec().versions())
+    if (version.storage()) stored.push_back(version.name());
+  if (crd.view().status().is_set() && !stored.empty())
+    default_field(*type.field("status")->type, crd.status().json(), "storedVersions",
+                  std::move(stored));
 }
 
 void default_priority_level_spec(const Type& type, Value& spec) {
-  if (spec["type"].as_string() == "Exempt") default_field(type, spec, "exempt", Value::object());
+  if (flowcontrolv1::PriorityLevelConfigurationSpec(spec).type() ==
+      flowcontrolv1::PriorityLevelEnablement::kExempt)
+    default_field(type, spec, "exempt", Value::object());
 }
 
+template <class Request>
 void default_device_request(const Type& type, Value& request) {
-  if (request["allocationMode"].as_string() == "ExactCount")
+  if (Request(request).allocation_mode() == resourcev1::DeviceAllocationMode::kExactCount)
     default_field(type, request, "count", 1);
 }
 
-constexpr TypeDefault kGroupsDefaults[] = {
+constexpr TypeDefault kGroupDefaults[] = {
     {"io.k8s.api.apps.v1.DeploymentStrategy", default_deployment_strategy},
     {"io.k8s.api.apps.v1.DaemonSetUpdateStrategy", default_daemon_set_strategy},
     {"io.k8s.api.apps.v1.StatefulSetUpdateStrategy", default_stateful_set_strategy},
@@ -154,12 +175,14 @@ constexpr TypeDefault kGroupsDefaults[] = {
     {"io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.CustomResourceDefinitionSpec",
      default_crd_spec},
     {"io.k8s.api.flowcontrol.v1.PriorityLevelConfigurationSpec", default_priority_level_spec},
-    {"io.k8s.api.resource.v1.ExactDeviceRequest", default_device_request},
-    {"io.k8s.api.resource.v1.DeviceSubRequest", default_device_request},
+    {"io.k8s.api.resource.v1.ExactDeviceRequest",
+     default_device_request<resourcev1::ExactDeviceRequest>},
+    {"io.k8s.api.resource.v1.DeviceSubRequest",
+     default_device_request<resourcev1::DeviceSubRequest>},
 };
 
 }  // namespace
 
-std::span<const TypeDefault> group_defaults() { return kGroupsDefaults; }
+std::span<const TypeDefault> group_defaults() { return kGroupDefaults; }
 
 }  // namespace skiff::api

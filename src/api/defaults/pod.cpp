@@ -3,6 +3,7 @@
 
 #include "defaults/defaults.hpp"
 #include "formats/openapi.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
 
@@ -38,8 +39,9 @@ std::string_view pull_policy(std::string_view image) {
                                                                                : "IfNotPresent";
 }
 
-void default_container(const Type& type, Value& c) {
-  default_field(type, c, "imagePullPolicy", pull_policy(c["image"].as_string()));
+void default_container(const Type& type, Value& container) {
+  default_field(type, container, "imagePullPolicy",
+                pull_policy(corev1::Container(container).image()));
 }
 
 void default_volume(const Type& type, Value& v) {
@@ -48,76 +50,70 @@ void default_volume(const Type& type, Value& v) {
   set_field(type, v, "emptyDir", Value::object());
 }
 
-void default_image_volume(const Type& type, Value& v) {
-  default_field(type, v, "pullPolicy", pull_policy(v["reference"].as_string()));
+void default_image_volume(const Type& type, Value& source) {
+  default_field(type, source, "pullPolicy",
+                pull_policy(corev1::ImageVolumeSource(source).reference()));
 }
 
 // serviceAccount and serviceAccountName are aliases.
-void default_pod_spec(const Type& type, Value& spec) {
-  default_field(type, spec, "serviceAccountName", spec["serviceAccount"]);
-  if (spec["serviceAccountName"].is_string())
-    set_field(type, spec, "serviceAccount", spec["serviceAccountName"]);
+void default_pod_spec(const Type& type, Value& value) {
+  const corev1::PodSpec spec(value);
+  if (spec.service_account_name().empty() && !spec.service_account().empty())
+    set_field(type, value, "serviceAccountName", spec.service_account());
+  if (!spec.service_account_name().empty())
+    set_field(type, value, "serviceAccount", spec.service_account_name());
 }
 
-// Requests that are not given are the limits: in pods alone, not in templates.
-void requests_from_limits(Value& resources, const Type& type) {
-  if (resources["limits"].empty()) return;
-  Value requests = resources["requests"];
-  for (const Member& limit : resources["limits"].members())
-    if (!requests.has(limit.name)) requests.set(limit.name, limit.value);
-  auto& members = requests.mutable_members();
-  std::sort(members.begin(), members.end(),
-            [](const Member& a, const Member& b) { return a.name < b.name; });
-  set_field(type, resources, "requests", std::move(requests));
+// Missing requests default to the limits. This applies to pods, not to templates.
+void default_requests(const Type& type, Editor<corev1::Container> container) {
+  const corev1::ResourceRequirements resources = container.view().resources();
+  if (resources.limits().empty()) return;
+  set_field(type, container.resources().json(), "requests",
+            with_default_entries(resources.requests(), resources.limits()));
 }
 
-void host_ports(const Type& port_type, Value& container) {
-  Value* ports = container.find("ports");
-  if (!ports) return;
-  for (Value& port : ports->mutable_items())
-    default_field(port_type, port, "hostPort", port["containerPort"]);
+void default_host_ports(const Type& port_type, Editor<corev1::Container> container) {
+  for (const Editor<corev1::ContainerPort> port : container.ports().items())
+    default_field(port_type, port.json(), "hostPort", port.view().container_port());
 }
 
-bool pod_level(std::string_view resource) {
+bool is_pod_level_resource(std::string_view resource) {
   return resource == "cpu" || resource == "memory" || resource.starts_with("hugepages-");
 }
 
 // KEP-2837: requests of the whole pod come from its containers, else from its limits.
-void default_pod_requests(const Type& type, Value& spec) {
-  Value* resources = spec.find("resources");
-  if (!resources || (*resources)["limits"].empty()) return;
+void default_pod_requests(const Type& type, Editor<corev1::PodSpec> spec) {
+  const corev1::ResourceRequirements resources = spec.view().resources();
+  if (resources.limits().empty()) return;
   std::map<std::string, Value, std::less<>> requests;
-  for (const Member& m : (*resources)["requests"].members())
-    requests[std::string(m.name)] = m.value;
-  for (const auto& [name, q] : container_requests(spec))
-    if (name == "cpu" || name == "memory") requests.emplace(name, q.to_string());
-  for (const Member& m : (*resources)["limits"].members())
-    if (pod_level(m.name)) requests.emplace(std::string(m.name), m.value);
+  for (const auto [name, amount] : resources.requests()) requests[std::string(name)] = amount;
+  for (const auto& [name, amount] : container_requests(spec.json()))
+    if (name == "cpu" || name == "memory") requests.emplace(name, amount.to_string());
+  for (const auto [name, amount] : resources.limits())
+    if (is_pod_level_resource(name)) requests.emplace(std::string(name), amount);
   if (requests.empty()) return;
   Value list = Value::object();
-  for (auto& [name, v] : requests) list.set(name, std::move(v));
-  set_field(type, *resources, "requests", std::move(list));
+  for (auto& [name, amount] : requests) list.set(name, std::move(amount));
+  set_field(type, spec.resources().json(), "requests", std::move(list));
 }
 
 void default_pod(const Type& type, Value& pod) {
-  Value* spec = pod.find("spec");
-  if (!spec) return;
+  if (!corev1::Pod(pod).spec().is_set()) return;
+  const Editor<corev1::PodSpec> spec = edit<corev1::Pod>(pod).spec();
   const Type& spec_type = *type.field("spec")->type;
   const Type& container_type = *spec_type.field("containers")->type;
   const Type& resources_type = *container_type.field("resources")->type;
   const Type& port_type = *container_type.field("ports")->type;
-  for (const char* list : {"containers", "initContainers"}) {
-    Value* containers = spec->find(list);
-    if (!containers) continue;
-    for (Value& c : containers->mutable_items()) {
-      if (Value* resources = c.find("resources")) requests_from_limits(*resources, resources_type);
-      if ((*spec)["hostNetwork"].as_bool()) host_ports(port_type, c);
+  for (const auto& list : {spec.containers(), spec.init_containers()}) {
+    for (const Editor<corev1::Container> container : list.items()) {
+      default_requests(resources_type, container);
+      if (spec.view().host_network()) default_host_ports(port_type, container);
     }
   }
-  default_pod_requests(resources_type, *spec);
-  if ((*spec)["terminationGracePeriodSeconds"].as_int() < 0)
-    spec->set("terminationGracePeriodSeconds", 1);
-  default_field(spec_type, *spec, "enableServiceLinks", true);
+  default_pod_requests(resources_type, spec);
+  if (spec.view().termination_grace_period_seconds() < 0)
+    spec.set_termination_grace_period_seconds(1);
+  default_field(spec_type, spec.json(), "enableServiceLinks", true);
 }
 
 constexpr TypeDefault kPodDefaults[] = {
