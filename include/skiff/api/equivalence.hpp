@@ -15,9 +15,10 @@ enum class Equivalence : std::uint8_t {
   semantic,
 };
 
-// Rewrites each part of `doc` that is equivalent to the same part of `model` as `model` has it, so
-// that == sees only real changes. Both are decoded documents of `type`; list items are paired by
-// position. Custom resources are left as they are. Returns whether `doc` changed.
-bool align_equivalent(const Type& type, Value& doc, const Value& model, Equivalence equivalence);
+// Rewrites each part of `doc` that is equivalent to the same part of `reference` as `reference` has
+// it, so that == sees only real changes. Both are decoded documents of `type`; list items are
+// paired by position. Custom resources are left as they are. Returns whether `doc` changed.
+bool align_equivalent(const Type& type, Value& doc, const Value& reference,
+                      Equivalence equivalence);
 
 }  // namespace skiff::api

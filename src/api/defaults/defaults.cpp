@@ -44,21 +44,21 @@ void round_amounts(Value& list) {
   }
 }
 
-void walk(const Type& type, Value& object);
+void default_object(const Type& type, Value& object);
 
-void walk_field(const Field& f, Value& v) {
-  if (f.kind == Kind::object && v.is_object()) return walk(*f.type, v);
+void default_nested_objects(const Field& f, Value& v) {
+  if (f.kind == Kind::object && v.is_object()) return default_object(*f.type, v);
   if (f.element_kind != Kind::object || !f.type) return;
   if (f.kind == Kind::list && v.is_array()) {
     for (Value& item : v.mutable_items())
-      if (item.is_object()) walk(*f.type, item);
+      if (item.is_object()) default_object(*f.type, item);
   } else if (f.kind == Kind::map && v.is_object()) {
     for (Member& m : v.mutable_members())
-      if (m.value.is_object()) walk(*f.type, m.value);
+      if (m.value.is_object()) default_object(*f.type, m.value);
   }
 }
 
-void walk(const Type& type, Value& object) {
+void default_object(const Type& type, Value& object) {
   for (const Field& f : type.fields)
     if (!f.default_json.empty()) default_field(type, object, f.name, Value());
   const auto& hooks = tables().hooks;
@@ -69,7 +69,7 @@ void walk(const Type& type, Value& object) {
     if (f->kind == Kind::map && f->element_kind == Kind::quantity && m.value.is_object() &&
         type.name.starts_with("io.k8s.api.core."))
       round_amounts(m.value);
-    walk_field(*f, m.value);
+    default_nested_objects(*f, m.value);
   }
 }
 
@@ -119,7 +119,7 @@ Value with_default_entries(MapView<Value> entries, MapView<Value> defaults) {
 
 void apply_defaults(const Resource& resource, Value& doc) {
   if (resource.type->schema) return custom::apply_defaults(*resource.type->schema, doc);
-  if (doc.is_object()) walk(*resource.type, doc);
+  if (doc.is_object()) default_object(*resource.type, doc);
 }
 
 }  // namespace skiff::api

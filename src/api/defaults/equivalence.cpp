@@ -19,11 +19,11 @@ struct Aligner {
   Equivalence equivalence;
   bool changed = false;
 
-  void object(const Type& type, Value& doc, const Value& model) {
-    if (!doc.is_object() || !model.is_object()) return;
+  void object(const Type& type, Value& doc, const Value& reference) {
+    if (!doc.is_object() || !reference.is_object()) return;
     for (const Field& f : type.fields) {
       Value* ours = doc.find(f.name);
-      const Value* theirs = model.find(f.name);
+      const Value* theirs = reference.find(f.name);
       if (!ours && !theirs) continue;
       const bool lost =
           (!ours || is_lost_in_protobuf(f, *ours)) && (!theirs || is_lost_in_protobuf(f, *theirs));
@@ -39,16 +39,16 @@ struct Aligner {
     }
   }
 
-  void value(const Field& f, Kind kind, Value& v, const Value& model) {
-    if (kind == Kind::object && f.type) return object(*f.type, v, model);
-    if (kind == Kind::quantity) return quantity(v, model);
+  void value(const Field& f, Kind kind, Value& v, const Value& reference) {
+    if (kind == Kind::object && f.type) return object(*f.type, v, reference);
+    if (kind == Kind::quantity) return quantity(v, reference);
     if (f.element_kind != Kind::object && f.element_kind != Kind::quantity) return;
-    if (kind == Kind::list && v.is_array() && v != model) {
+    if (kind == Kind::list && v.is_array() && v != reference) {
       std::size_t index = 0;
-      for (Value& item : v.mutable_items()) value(f, f.element_kind, item, model[index++]);
+      for (Value& item : v.mutable_items()) value(f, f.element_kind, item, reference[index++]);
     } else if (kind == Kind::map && v.is_object()) {
       std::map<std::string_view, const Value*> by_key;  // Value::find is linear
-      for (const Member& m : model.members()) by_key.emplace(m.name, &m.value);
+      for (const Member& m : reference.members()) by_key.emplace(m.name, &m.value);
       for (Member& m : v.mutable_members()) {
         const auto other = by_key.find(m.name);
         if (other != by_key.end()) value(f, f.element_kind, m.value, *other->second);
@@ -56,22 +56,23 @@ struct Aligner {
     }
   }
 
-  void quantity(Value& v, const Value& model) {
-    if (equivalence != Equivalence::semantic || v == model) return;
+  void quantity(Value& v, const Value& reference) {
+    if (equivalence != Equivalence::semantic || v == reference) return;
     const auto ours = Quantity::parse(v.as_string());
-    const auto theirs = Quantity::parse(model.as_string());
+    const auto theirs = Quantity::parse(reference.as_string());
     if (!ours || !theirs || *ours != *theirs) return;
-    v = model;
+    v = reference;
     changed = true;
   }
 };
 
 }  // namespace
 
-bool align_equivalent(const Type& type, Value& doc, const Value& model, Equivalence equivalence) {
+bool align_equivalent(const Type& type, Value& doc, const Value& reference,
+                      Equivalence equivalence) {
   if (type.schema) return false;
   Aligner aligner{equivalence};
-  aligner.object(type, doc, model);
+  aligner.object(type, doc, reference);
   return aligner.changed;
 }
 

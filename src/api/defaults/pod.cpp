@@ -26,7 +26,7 @@ bool is_repository(std::string_view name) {
 }
 
 // Always for `latest` (also when no tag is given and nothing pins the image), else IfNotPresent.
-std::string_view pull_policy(std::string_view image) {
+std::string_view default_pull_policy(std::string_view image) {
   if (image.empty()) return "IfNotPresent";
   bool pinned = image.find('@') != std::string_view::npos;
   std::string_view name = image.substr(0, image.find('@'));
@@ -41,7 +41,7 @@ std::string_view pull_policy(std::string_view image) {
 
 void default_container(const Type& type, Value& container) {
   default_field(type, container, "imagePullPolicy",
-                pull_policy(corev1::Container(container).image()));
+                default_pull_policy(corev1::Container(container).image()));
 }
 
 void default_volume(const Type& type, Value& v) {
@@ -52,7 +52,7 @@ void default_volume(const Type& type, Value& v) {
 
 void default_image_volume(const Type& type, Value& source) {
   default_field(type, source, "pullPolicy",
-                pull_policy(corev1::ImageVolumeSource(source).reference()));
+                default_pull_policy(corev1::ImageVolumeSource(source).reference()));
 }
 
 // serviceAccount and serviceAccountName are aliases.

@@ -39,19 +39,18 @@ void validate_webhook_client(FieldErrors& errors, const Path& path, Config confi
 // A list must not name what one of its wildcards already covers.
 void check_rule_resources(FieldErrors& errors, const Path& path, ListView<std::string> resources) {
   std::set<std::string> earlier;
-  bool ends_with_plain = false;  // as upstream, only the last resource without a slash counts
+  bool last_is_named = false;  // as upstream, only the last resource without a slash counts
   for (std::size_t i = 0; i < resources.size(); ++i) {
     const std::string& name = resources[i];
     const std::size_t slash = name.find('/');
     if (slash == std::string::npos)
-      ends_with_plain = name != "*";
+      last_is_named = name != "*";
     else if (earlier.contains(name.substr(0, slash) + "/*") ||
              earlier.contains("*" + name.substr(slash)))
       errors.invalid(at(path, i), name, "is covered by an earlier wildcard");
     earlier.insert(name);
   }
-  if ((earlier.contains("*/*") && resources.size() > 1) ||
-      (earlier.contains("*") && ends_with_plain))
+  if ((earlier.contains("*/*") && resources.size() > 1) || (earlier.contains("*") && last_is_named))
     errors.invalid(path, resources.json(), "must not specify resources that a wildcard covers");
 }
 
@@ -78,23 +77,24 @@ using ResultKind = cel::Type::Kind;
 
 // Object types are unknown until request time, so only definite type mismatches are rejected.
 void check_result_type(FieldErrors& errors, const Path& path, const std::string& expression,
-                       const std::set<std::string>& variables, ResultKind wanted) {
+                       const std::set<std::string>& variables, ResultKind expected) {
   cel::Variables untyped;
   for (const std::string& name : variables) untyped.emplace(name, cel::plain_type(ResultKind::dyn));
   const auto checked = cel::check(expression, untyped);
-  const ResultKind got = checked ? checked->type->kind : ResultKind::dyn;
-  if (got != ResultKind::dyn && got != ResultKind::null && got != wanted)
+  const ResultKind actual = checked ? checked->type->kind : ResultKind::dyn;
+  if (actual != ResultKind::dyn && actual != ResultKind::null && actual != expected)
     errors.invalid(path, expression,
-                   "must evaluate to " + cel::plain_type(wanted)->text() + " but got " +
+                   "must evaluate to " + cel::plain_type(expected)->text() + " but got " +
                        checked->type->text());
 }
 
 void check_expression(FieldErrors& errors, const Path& path, const std::string& expression,
-                      const std::set<std::string>& variables, ResultKind wanted = ResultKind::dyn) {
+                      const std::set<std::string>& variables,
+                      ResultKind expected = ResultKind::dyn) {
   if (expression.find_first_not_of(" \t\r\n") == std::string::npos) return errors.required(path);
   if (const auto program = cel::Program::compile(expression, variables); !program)
     errors.invalid(path, expression, "compilation failed: " + program.error().message);
-  if (wanted != ResultKind::dyn) check_result_type(errors, path, expression, variables, wanted);
+  if (expected != ResultKind::dyn) check_result_type(errors, path, expression, variables, expected);
 }
 
 void check_match_conditions(FieldErrors& errors, const Path& path,
@@ -151,8 +151,9 @@ class PolicyExpressions {
     types_.insert_or_assign("variables", declared_);
   }
 
-  void check(const Path& path, const std::string& text, ResultKind wanted = ResultKind::dyn) const {
-    check_expression(errors_, path, text, names_, wanted);
+  void check(const Path& path, const std::string& text,
+             ResultKind expected = ResultKind::dyn) const {
+    check_expression(errors_, path, text, names_, expected);
     const auto checked = cel::check(text, types_);
     if (!checked && checked.error().reason == cel::kUndefinedField)
       errors_.invalid(path, text, "compilation failed: " + checked.error().message);
@@ -295,7 +296,7 @@ constexpr KindRule kAdmissionRules[] = {
     {"io.k8s.api.admissionregistration.v1.MutatingAdmissionPolicyBinding", check_mutating_binding},
 };
 
-constexpr PartRule kPartRules[] = {
+constexpr StructRule kAdmissionStructRules[] = {
     {"io.k8s.api.admissionregistration.v1.WebhookClientConfig",
      with_view<validate_webhook_client<admissionregistrationv1::WebhookClientConfig>>},
     {"io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.WebhookClientConfig",
@@ -313,6 +314,6 @@ constexpr PartRule kPartRules[] = {
 }  // namespace
 
 std::span<const KindRule> admission_rules() { return kAdmissionRules; }
-std::span<const PartRule> admission_part_rules() { return kPartRules; }
+std::span<const StructRule> admission_struct_rules() { return kAdmissionStructRules; }
 
 }  // namespace skiff::api

@@ -22,10 +22,10 @@ void check_target_version(FieldErrors& errors, const Path& path,
 void check_autoscaler(const Subject& s) {
   const auto spec = autoscalingv2::HorizontalPodAutoscaler(s.doc).spec();
   // Scaling up from zero requires a metric that does not depend on pods.
-  bool from_zero = false;
+  bool can_scale_from_zero = false;
   for (const autoscalingv2::MetricSpec metric : spec.metrics())
-    from_zero = from_zero || metric.has_object() || metric.has_external();
-  const std::int64_t minimum = from_zero && feature_enabled("HPAScaleToZero") ? 0 : 1;
+    can_scale_from_zero = can_scale_from_zero || metric.has_object() || metric.has_external();
+  const std::int64_t minimum = can_scale_from_zero && feature_enabled("HPAScaleToZero") ? 0 : 1;
   if (spec.has_min_replicas() && spec.min_replicas() < minimum)
     s.errors.invalid("spec.minReplicas", spec.min_replicas(),
                      "must be greater than or equal to " + std::to_string(minimum));
@@ -42,10 +42,10 @@ void check_autoscaler(const Subject& s) {
 // `source` is the member of the MetricSpec that holds the target.
 void check_metric_target(FieldErrors& errors, const Path& path, autoscalingv2::MetricTarget target,
                          std::string_view source) {
-  const bool of_resource = source == "resource" || source == "containerResource";
-  const std::string other = of_resource ? "averageUtilization" : "value";
-  const bool has_other =
-      of_resource ? target.has_average_utilization() : source != "pods" && target.has_value();
+  const bool is_resource_metric = source == "resource" || source == "containerResource";
+  const std::string other = is_resource_metric ? "averageUtilization" : "value";
+  const bool has_other = is_resource_metric ? target.has_average_utilization()
+                                            : source != "pods" && target.has_value();
   if (!target.has_average_value() && !has_other)
     errors.required(child(path, "averageValue"), source == "pods" ? "" : "or " + other);
   if (target.has_average_value() && has_other && source != "object")
@@ -105,7 +105,7 @@ constexpr KindRule kAutoscalingRules[] = {
     {"io.k8s.api.autoscaling.v2.HorizontalPodAutoscaler", check_autoscaler},
 };
 
-constexpr PartRule kAutoscalingPartRules[] = {
+constexpr StructRule kAutoscalingStructRules[] = {
     {"io.k8s.api.autoscaling.v2.MetricSpec", with_view<check_metric>},
     {"io.k8s.api.autoscaling.v2.HPAScalingRules", with_view<check_scaling_rules>},
 };
@@ -113,6 +113,6 @@ constexpr PartRule kAutoscalingPartRules[] = {
 }  // namespace
 
 std::span<const KindRule> autoscaling_rules() { return kAutoscalingRules; }
-std::span<const PartRule> autoscaling_part_rules() { return kAutoscalingPartRules; }
+std::span<const StructRule> autoscaling_struct_rules() { return kAutoscalingStructRules; }
 
 }  // namespace skiff::api

@@ -18,7 +18,7 @@ namespace skiff::api {
 namespace {
 
 constexpr std::int64_t kMaxUserPriority = 1'000'000'000;
-constexpr std::string_view kRbac = "rbac.authorization.k8s.io";
+constexpr std::string_view kRbacGroup = "rbac.authorization.k8s.io";
 
 void validate_taints(FieldErrors& errors, const Path& path, ListView<corev1::Taint> taints) {
   std::set<std::string> seen;
@@ -163,8 +163,8 @@ void check_subject(FieldErrors& errors, const Path& path, rbacv1::Subject subjec
       errors.not_supported(child(path, "apiGroup"), subject.api_group(), {""});
     if (!namespaced && subject.namespace_().empty()) errors.required(child(path, "namespace"));
   } else if (subject.kind() == "User" || subject.kind() == "Group") {
-    if (subject.api_group() != kRbac)
-      errors.not_supported(child(path, "apiGroup"), subject.api_group(), {std::string(kRbac)});
+    if (subject.api_group() != kRbacGroup)
+      errors.not_supported(child(path, "apiGroup"), subject.api_group(), {std::string(kRbacGroup)});
   } else {
     errors.not_supported(child(path, "kind"), subject.kind(), {"ServiceAccount", "User", "Group"});
   }
@@ -174,8 +174,8 @@ template <class Binding>
 void check_role_binding(const Subject& s) {
   const Binding binding(s.doc);
   const rbacv1::RoleRef ref = binding.role_ref();
-  if (ref.api_group() != kRbac)
-    s.errors.not_supported("roleRef.apiGroup", ref.api_group(), {std::string(kRbac)});
+  if (ref.api_group() != kRbacGroup)
+    s.errors.not_supported("roleRef.apiGroup", ref.api_group(), {std::string(kRbacGroup)});
   if (ref.kind() != "ClusterRole" && (ref.kind() != "Role" || !s.resource.namespaced)) {
     std::vector<std::string> allowed = {"ClusterRole"};
     if (s.resource.namespaced) allowed.insert(allowed.begin(), "Role");
@@ -190,12 +190,12 @@ void check_role_binding(const Subject& s) {
 
 // --- policy ---
 
-void check_budget_amount(FieldErrors& errors, const Path& path, const Value& v) {
+void check_budget_value(FieldErrors& errors, const Path& path, const Value& v) {
   if (v.is_null()) return;
   if (v.is_string()) {
-    ErrorMessages bad = percent_errors(v.as_string());
-    add_errors(errors, path, v, bad);
-    if (bad.empty() && std::strtoll(v.as_string().c_str(), nullptr, 10) > 100)
+    ErrorMessages messages = percent_errors(v.as_string());
+    add_errors(errors, path, v, messages);
+    if (messages.empty() && std::strtoll(v.as_string().c_str(), nullptr, 10) > 100)
       errors.invalid(path, v, "must not be greater than 100%");
   } else if (v.as_int() < 0) {
     errors.invalid(path, v, std::string(kNotNegative));
@@ -206,8 +206,8 @@ void check_disruption_budget(const Subject& s) {
   const auto spec = policyv1::PodDisruptionBudget(s.doc).spec();
   if (spec.has_min_available() && spec.has_max_unavailable())
     s.errors.invalid("spec", spec.json(), "minAvailable and maxUnavailable cannot be both set");
-  check_budget_amount(s.errors, "spec.minAvailable", spec.min_available());
-  check_budget_amount(s.errors, "spec.maxUnavailable", spec.max_unavailable());
+  check_budget_value(s.errors, "spec.minAvailable", spec.min_available());
+  check_budget_value(s.errors, "spec.maxUnavailable", spec.max_unavailable());
 }
 
 void check_runtime_class(const Subject& s) {

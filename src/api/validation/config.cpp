@@ -8,7 +8,7 @@ namespace skiff::api {
 namespace {
 
 constexpr const char* kImmutableData = "field is immutable when `immutable` is set";
-constexpr std::size_t kMaxData = 1U << 20U;  // bytes of all values of a ConfigMap or Secret
+constexpr std::size_t kMaxDataBytes = 1U << 20U;  // bytes of all values of a ConfigMap or Secret
 
 std::size_t decoded_size(std::string_view base64) {
   const auto bytes = base64_decode(base64);
@@ -33,7 +33,7 @@ void check_config_map(const Subject& s) {
     check_text(s.errors, key("binaryData", name), name, config_key_errors);
     size += decoded_size(value);
   }
-  if (size > kMaxData) s.errors.too_long("[]", kMaxData);
+  if (size > kMaxDataBytes) s.errors.too_long("[]", kMaxDataBytes);
   if (!old.immutable()) return;
   forbid_fields(s.errors, "", kImmutableData,
                 {{"immutable", !map.immutable()},
@@ -83,7 +83,7 @@ void check_secret(const Subject& s) {
     check_text(s.errors, key("data", name), name, config_key_errors);
     size += decoded_size(value);
   }
-  if (size > kMaxData) s.errors.too_long("data", kMaxData);
+  if (size > kMaxDataBytes) s.errors.too_long("data", kMaxDataBytes);
   check_secret_type(s.errors, secret);
   if (!old.immutable()) return;
   forbid_fields(
@@ -95,27 +95,27 @@ void check_secret(const Subject& s) {
 
 // A misspelt name would limit nothing, silently.
 bool is_quota_resource(std::string_view name) {
-  static constexpr std::string_view kPlain[] = {"cpu",
-                                                "memory",
-                                                "ephemeral-storage",
-                                                "requests.cpu",
-                                                "requests.memory",
-                                                "requests.storage",
-                                                "requests.ephemeral-storage",
-                                                "limits.cpu",
-                                                "limits.memory",
-                                                "limits.ephemeral-storage",
-                                                "pods",
-                                                "resourcequotas",
-                                                "services",
-                                                "replicationcontrollers",
-                                                "secrets",
-                                                "persistentvolumeclaims",
-                                                "configmaps",
-                                                "services.nodeports",
-                                                "services.loadbalancers"};
+  static constexpr std::string_view kStandard[] = {"cpu",
+                                                   "memory",
+                                                   "ephemeral-storage",
+                                                   "requests.cpu",
+                                                   "requests.memory",
+                                                   "requests.storage",
+                                                   "requests.ephemeral-storage",
+                                                   "limits.cpu",
+                                                   "limits.memory",
+                                                   "limits.ephemeral-storage",
+                                                   "pods",
+                                                   "resourcequotas",
+                                                   "services",
+                                                   "replicationcontrollers",
+                                                   "secrets",
+                                                   "persistentvolumeclaims",
+                                                   "configmaps",
+                                                   "services.nodeports",
+                                                   "services.loadbalancers"};
   return name.find('/') != std::string_view::npos || name.starts_with("hugepages-") ||
-         name.starts_with("requests.hugepages-") || std::ranges::count(kPlain, name) > 0;
+         name.starts_with("requests.hugepages-") || std::ranges::count(kStandard, name) > 0;
 }
 
 void check_limit_ratios(FieldErrors& errors, const Path& here, corev1::LimitRangeItem item) {
@@ -210,7 +210,7 @@ void validate_quota_amounts(FieldErrors& errors, const Path& path, MapView<Value
 }
 
 // Whether a quota with this scope can count the resource.
-bool scope_counts(std::string_view scope, std::string_view name) {
+bool scope_allows_resource(std::string_view scope, std::string_view name) {
   if (name.find('/') != std::string_view::npos) return true;
   if (scope == "VolumeAttributesClass")
     return name == "persistentvolumeclaims" || name == "requests.storage";
@@ -221,8 +221,10 @@ bool scope_counts(std::string_view scope, std::string_view name) {
 void validate_quota_scopes(FieldErrors& errors, const Path& path,
                            const std::set<std::string_view>& scopes, MapView<Value> hard) {
   for (const Member& m : hard.members()) {
-    const auto counts = [&](std::string_view scope) { return scope_counts(scope, m.name); };
-    if (!std::ranges::all_of(scopes, counts))
+    const auto allows = [&](std::string_view scope) {
+      return scope_allows_resource(scope, m.name);
+    };
+    if (!std::ranges::all_of(scopes, allows))
       errors.invalid(path, m.name, "unsupported scope applied to resource");
   }
   for (const std::string scope : {"BestEffort", "Terminating"})

@@ -281,7 +281,7 @@ void check_device_class(const Subject& s) {
   }
 }
 
-constexpr KindRule kDevicesRules[] = {
+constexpr KindRule kClaimRules[] = {
     {"io.k8s.api.resource.v1.DeviceClass", check_device_class},
     {"io.k8s.api.resource.v1.ResourceClaim", check_resource_claim},
     {"io.k8s.api.resource.v1.ResourceClaim", check_claim_status, true},
@@ -382,13 +382,13 @@ void check_qualified_name(FieldErrors& errors, const Path& path, std::string_vie
     if (name.empty()) return errors.invalid(path, Value(""), "the name must not be empty");
   }
   if (name.size() > kMaxLength) errors.too_long(path, kMaxLength);
-  const auto letter = [](char c) {
+  const auto is_letter = [](char c) {
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || c == '_';
   };
-  const bool good = !name.empty() && letter(name.front()) && std::ranges::all_of(name, [&](char c) {
-    return letter(c) || (c >= '0' && c <= '9');
-  });
-  if (good) return;
+  const bool valid =
+      !name.empty() && is_letter(name.front()) &&
+      std::ranges::all_of(name, [&](char c) { return is_letter(c) || (c >= '0' && c <= '9'); });
+  if (valid) return;
   errors.invalid(path, Value(name),
                  "a valid C identifier must start with alphabetic character or '_', followed by a "
                  "string of alphanumeric characters or '_' (e.g. 'my_name',  or 'MY_NAME',  or "
@@ -423,6 +423,6 @@ void check_binding_conditions(FieldErrors& errors, const Path& path,
   }
 }
 
-std::span<const KindRule> claim_rules() { return kDevicesRules; }
+std::span<const KindRule> claim_rules() { return kClaimRules; }
 
 }  // namespace skiff::api::devices

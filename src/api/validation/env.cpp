@@ -7,23 +7,24 @@
 namespace skiff::api {
 namespace {
 
-struct FieldPath {
+struct DownwardApiField {
   std::string_view name;
   bool env = false;
   bool volume = false;
 };
 // Downward API field paths. Subscripted metadata maps are valid in both variables and volumes.
-constexpr std::array<FieldPath, 11> kFieldPaths = {{{"metadata.annotations", false, true},
-                                                    {"metadata.labels", false, true},
-                                                    {"metadata.name", true, true},
-                                                    {"metadata.namespace", true, true},
-                                                    {"metadata.uid", true, true},
-                                                    {"spec.nodeName", true, false},
-                                                    {"spec.serviceAccountName", true, false},
-                                                    {"status.hostIP", true, false},
-                                                    {"status.hostIPs", true, false},
-                                                    {"status.podIP", true, false},
-                                                    {"status.podIPs", true, false}}};
+constexpr std::array<DownwardApiField, 11> kDownwardApiFields = {
+    {{"metadata.annotations", false, true},
+     {"metadata.labels", false, true},
+     {"metadata.name", true, true},
+     {"metadata.namespace", true, true},
+     {"metadata.uid", true, true},
+     {"spec.nodeName", true, false},
+     {"spec.serviceAccountName", true, false},
+     {"status.hostIP", true, false},
+     {"status.hostIPs", true, false},
+     {"status.podIP", true, false},
+     {"status.podIPs", true, false}}};
 
 constexpr std::array<std::string_view, 6> kContainerResources = {
     "limits.cpu",   "limits.ephemeral-storage",   "limits.memory",
@@ -97,7 +98,7 @@ void validate_field_ref(FieldErrors& errors, const Path& path, corev1::ObjectFie
   }
   std::vector<std::string> allowed;
   bool known = false;
-  for (const FieldPath& p : kFieldPaths) {
+  for (const DownwardApiField& p : kDownwardApiFields) {
     const bool is_allowed = in_volume ? p.volume : p.env;
     if (p.name == field && is_allowed) return;
     known = known || p.name == field;

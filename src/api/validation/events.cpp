@@ -7,22 +7,25 @@ namespace skiff::api {
 namespace {
 
 void check_core_event(const Subject& s) {
-  constexpr std::size_t kMaxWord = 128, kMaxMessage = 1024;
+  constexpr std::size_t kMaxShortText = 128, kMaxMessage = 1024;
   const corev1::Event event(s.doc);
-  const std::string& about = event.involved_object().namespace_();
-  const std::string& own = event.metadata().namespace_();
-  const bool timed = !event.event_time().empty();
+  const std::string& object_namespace = event.involved_object().namespace_();
+  const std::string& event_namespace = event.metadata().namespace_();
+  const bool has_event_time = !event.event_time().empty();
   // Events about objects without a namespace are kept in `default`.
-  const bool fits = about.empty()
-                        ? own.empty() || own == "default" || (timed && own == "kube-system")
-                        : timed || own == about;
-  if (!fits) s.errors.invalid("involvedObject.namespace", about, "does not match event.namespace");
-  if (!timed) return;
+  const bool namespaces_match = object_namespace.empty()
+                                    ? event_namespace.empty() || event_namespace == "default" ||
+                                          (has_event_time && event_namespace == "kube-system")
+                                    : has_event_time || event_namespace == object_namespace;
+  if (!namespaces_match)
+    s.errors.invalid("involvedObject.namespace", object_namespace,
+                     "does not match event.namespace");
+  if (!has_event_time) return;
   check_required_text(s.errors, "reportingComponent", event.reporting_component(),
                       label_key_errors);
   const auto check_short_text = [&](const Path& path, const std::string& text) {
     if (text.empty()) s.errors.required(path);
-    check_max_bytes(s.errors, path, text, kMaxWord);
+    check_max_bytes(s.errors, path, text, kMaxShortText);
   };
   check_short_text("reportingInstance", event.reporting_instance());
   check_short_text("action", event.action());

@@ -5,8 +5,9 @@ namespace skiff::api {
 namespace {
 
 // `Invalid value: "x": detail`, the way upstream prints a value: strings quoted, the rest as JSON.
-std::string body(std::string_view what, const Value* value, std::string_view detail) {
-  std::string out(what);
+std::string format_message(std::string_view error_type, const Value* value,
+                           std::string_view detail) {
+  std::string out(error_type);
   if (value) {
     out += ": ";
     if (value->is_null()) {
@@ -33,12 +34,12 @@ void FieldErrors::add(std::string_view reason, std::string field, std::string me
 }
 
 void FieldErrors::required(std::string field, std::string detail) {
-  add("FieldValueRequired", std::move(field), body("Required value", nullptr, detail));
+  add("FieldValueRequired", std::move(field), format_message("Required value", nullptr, detail));
 }
 
 void FieldErrors::invalid(std::string field, const Value& value, std::string detail) {
   if (full()) return;
-  add("FieldValueInvalid", std::move(field), body("Invalid value", &value, detail));
+  add("FieldValueInvalid", std::move(field), format_message("Invalid value", &value, detail));
 }
 
 void FieldErrors::not_supported(std::string field, const Value& value,
@@ -49,37 +50,39 @@ void FieldErrors::not_supported(std::string field, const Value& value,
     detail += detail.empty() ? "supported values: " : ", ";
     append_json(detail, Value(a));
   }
-  add("FieldValueNotSupported", std::move(field), body("Unsupported value", &value, detail));
+  add("FieldValueNotSupported", std::move(field),
+      format_message("Unsupported value", &value, detail));
 }
 
 void FieldErrors::duplicate(std::string field, const Value& value) {
   if (full()) return;
-  add("FieldValueDuplicate", std::move(field), body("Duplicate value", &value, ""));
+  add("FieldValueDuplicate", std::move(field), format_message("Duplicate value", &value, ""));
 }
 
 void FieldErrors::forbidden(std::string field, std::string detail) {
-  add("FieldValueForbidden", std::move(field), body("Forbidden", nullptr, detail));
+  add("FieldValueForbidden", std::move(field), format_message("Forbidden", nullptr, detail));
 }
 
 void FieldErrors::too_long(std::string field, std::size_t max) {
   add("FieldValueTooLong", std::move(field),
-      body("Too long", nullptr, "may not be more than " + std::to_string(max) + " bytes"));
+      format_message("Too long", nullptr,
+                     "may not be more than " + std::to_string(max) + " bytes"));
 }
 
 void FieldErrors::too_many(std::string field, std::size_t actual, std::size_t max) {
   Value count(actual);
   add("FieldValueTooMany", std::move(field),
-      body("Too many", &count, "must have at most " + std::to_string(max) + " items"));
+      format_message("Too many", &count, "must have at most " + std::to_string(max) + " items"));
 }
 
 void FieldErrors::not_found(std::string field, const Value& value) {
   if (full()) return;
-  add("FieldValueNotFound", std::move(field), body("Not found", &value, ""));
+  add("FieldValueNotFound", std::move(field), format_message("Not found", &value, ""));
 }
 
 void FieldErrors::type_invalid(std::string field, const Value& value, std::string detail) {
   if (full()) return;
-  add("FieldValueTypeInvalid", std::move(field), body("Invalid value", &value, detail));
+  add("FieldValueTypeInvalid", std::move(field), format_message("Invalid value", &value, detail));
 }
 
 Error FieldErrors::to_error(std::string_view group, std::string_view kind,

@@ -102,17 +102,18 @@ void check_limit_response(FieldErrors& errors, const Path& path,
                           flowcontrolv1::LimitResponse response) {
   constexpr double kMaxHashBits = 60;  // shuffle sharding draws a hand from one hash value
   const Path here = child(path, "queuing");
-  const bool queues = response.type() == flowcontrolv1::LimitResponseType::kQueue;
-  if (queues && !response.has_queuing()) errors.required(here, "must be set when type is Queue");
-  if (!queues && response.has_queuing())
+  const bool is_queue = response.type() == flowcontrolv1::LimitResponseType::kQueue;
+  if (is_queue && !response.has_queuing()) errors.required(here, "must be set when type is Queue");
+  if (!is_queue && response.has_queuing())
     errors.forbidden(here, "may only be set when type is Queue");
-  const std::int64_t hand = response.queuing().hand_size(), count = response.queuing().queues();
-  if (hand > count)
-    errors.invalid(child(here, "handSize"), hand,
+  const std::int64_t hand_size = response.queuing().hand_size(),
+                     count = response.queuing().queues();
+  if (hand_size > count)
+    errors.invalid(child(here, "handSize"), hand_size,
                    "should not be greater than queues (" + std::to_string(count) + ")");
   else if (count > 0 &&
-           std::log2(static_cast<double>(count)) * static_cast<double>(hand) > kMaxHashBits)
-    errors.invalid(child(here, "handSize"), hand, "is too large for this number of queues");
+           std::log2(static_cast<double>(count)) * static_cast<double>(hand_size) > kMaxHashBits)
+    errors.invalid(child(here, "handSize"), hand_size, "is too large for this number of queues");
 }
 
 constexpr KindRule kFlowControlRules[] = {
@@ -123,7 +124,7 @@ constexpr KindRule kFlowControlRules[] = {
      check_flow_status<flowcontrolv1::PriorityLevelConfiguration>, true},
 };
 
-constexpr PartRule kFlowControlPartRules[] = {
+constexpr StructRule kFlowControlStructRules[] = {
     {"io.k8s.api.flowcontrol.v1.PolicyRulesWithSubjects", with_view<check_flow_rule>},
     {"io.k8s.api.flowcontrol.v1.Subject", with_view<check_flow_subject>},
     {"io.k8s.api.flowcontrol.v1.ResourcePolicyRule", with_view<check_flow_resources>},
@@ -134,6 +135,6 @@ constexpr PartRule kFlowControlPartRules[] = {
 }  // namespace
 
 std::span<const KindRule> flow_control_rules() { return kFlowControlRules; }
-std::span<const PartRule> flow_control_part_rules() { return kFlowControlPartRules; }
+std::span<const StructRule> flow_control_struct_rules() { return kFlowControlStructRules; }
 
 }  // namespace skiff::api

@@ -17,7 +17,7 @@ namespace skiff::api {
 namespace {
 
 constexpr std::int64_t kMaxIndexedCount = 100'000;
-// Of an indexed job with more indexes than that and a back-off limit for each.
+// Limits parallelism and maxFailedIndexes of a larger Job that has backoffLimitPerIndex.
 constexpr std::int64_t kMaxWithHighCompletions = 10'000;
 constexpr std::size_t kMaxRules = 20;
 constexpr std::size_t kMaxExitCodes = 255;
@@ -127,8 +127,8 @@ void check_failure_policy(FieldErrors& errors, const Path& path, batchv1::JobSpe
   }
 }
 
-// How many indexes `text` ("0,2-4") names; complains when it is no such list, in order and below
-// `completions`.
+// Counts the indexes in `text` ("0,2-4"). Returns nullopt unless they are in increasing order and
+// below `completions`.
 std::optional<std::int64_t> count_indexes(std::string_view text, std::int64_t completions) {
   std::int64_t sum = 0;
   std::int64_t last = -1;
@@ -138,16 +138,16 @@ std::optional<std::int64_t> count_indexes(std::string_view text, std::int64_t co
     const char* end = part.data() + part.size();
     std::int64_t first = 0;
     auto [rest, error] = std::from_chars(part.data(), end, first);
-    std::int64_t to = first;
+    std::int64_t end_index = first;
     if (error == std::errc{} && rest != end && *rest == '-') {
-      auto [rest_of_range, range_error] = std::from_chars(rest + 1, end, to);
-      if (range_error != std::errc{} || to <= first) return std::nullopt;
+      auto [rest_of_range, range_error] = std::from_chars(rest + 1, end, end_index);
+      if (range_error != std::errc{} || end_index <= first) return std::nullopt;
       rest = rest_of_range;
     }
-    if (error != std::errc{} || rest != end || first <= last || to >= completions)
+    if (error != std::errc{} || rest != end || first <= last || end_index >= completions)
       return std::nullopt;
-    sum += to - first + 1;
-    last = to;
+    sum += end_index - first + 1;
+    last = end_index;
   }
   return sum;
 }

@@ -9,9 +9,9 @@
 namespace skiff::api {
 namespace {
 
-constexpr std::size_t kAnnotationsLimit = 256U << 10U;
-constexpr std::size_t kManagerLimit = 128;
-constexpr std::size_t kCronJobName = 52;  // jobs add eleven characters
+constexpr std::size_t kMaxAnnotationsBytes = 256U << 10U;
+constexpr std::size_t kMaxManagerLength = 128;
+constexpr std::size_t kMaxCronJobNameLength = 52;  // jobs add eleven characters
 
 enum class NameRule : std::uint8_t { subdomain, label, path_segment };
 
@@ -41,7 +41,7 @@ ErrorMessages name_errors(const Resource& r, std::string_view name) {
   return dns1123_subdomain_errors(name);
 }
 
-// Kinds that are answered, never stored: their metadata may be empty.
+// False for kinds such as TokenReview, which are never stored and may have empty metadata.
 bool is_stored(const Resource& r) { return r.allows(kGet) || r.allows(kList); }
 
 void validate_generate_name(const Resource& r, const std::string& generate_name, bool update,
@@ -66,7 +66,7 @@ void validate_generate_name(const Resource& r, const std::string& generate_name,
 void validate_name(const Resource& r, const std::string& name, FieldErrors& errors) {
   if (name.empty()) return errors.required("metadata.name", "name or generateName is required");
   add_errors(errors, "metadata.name", name, name_errors(r, name));
-  if (r.is("batch", "cronjobs") && name.size() > kCronJobName)
+  if (r.is("batch", "cronjobs") && name.size() > kMaxCronJobNameLength)
     errors.invalid("metadata.name", name, "must be no more than 52 characters");
 }
 
@@ -159,8 +159,8 @@ void validate_managed_fields(ListView<metav1::ManagedFieldsEntry> entries, Field
       invalid_field(errors, path, entry, "operation", "must be `Apply` or `Update`");
     if (!entry.fields_type().empty() && entry.fields_type() != "FieldsV1")
       invalid_field(errors, path, entry, "fieldsType", "must be `FieldsV1`");
-    if (entry.manager().size() > kManagerLimit)
-      errors.too_long(child(path, "manager"), kManagerLimit);
+    if (entry.manager().size() > kMaxManagerLength)
+      errors.too_long(child(path, "manager"), kMaxManagerLength);
   }
 }
 
@@ -199,7 +199,7 @@ void validate_annotations(FieldErrors& errors, const Path& path, MapView<std::st
     add_errors(errors, path, name, label_key_errors(lower(name)));
     size += name.size() + value.size();
   }
-  if (size > kAnnotationsLimit) errors.too_long(path, kAnnotationsLimit);
+  if (size > kMaxAnnotationsBytes) errors.too_long(path, kMaxAnnotationsBytes);
 }
 
 void validate_claim_template_metadata(FieldErrors& errors, const Path& path,

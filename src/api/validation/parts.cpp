@@ -194,7 +194,7 @@ void check_volume_error(FieldErrors& errors, const Path& path, storagev1::Volume
   check_max_bytes(errors, child(path, "message"), error.message(), kMaxMessage);
 }
 
-constexpr PartRule kPartsRules[] = {
+constexpr StructRule kStructRules[] = {
     {"io.k8s.api.core.v1.PodAffinityTerm", with_view<check_affinity_term>},
     {"io.k8s.api.core.v1.TopologySpreadConstraint", with_view<check_spread_constraint>},
     {"io.k8s.api.core.v1.ConfigMapKeySelector",
@@ -222,6 +222,6 @@ constexpr PartRule kPartsRules[] = {
 
 }  // namespace
 
-std::span<const PartRule> part_rules() { return kPartsRules; }
+std::span<const StructRule> struct_rules() { return kStructRules; }
 
 }  // namespace skiff::api

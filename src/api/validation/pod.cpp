@@ -91,20 +91,23 @@ void validate_host_users(FieldErrors& errors, const Path& path, corev1::PodSpec 
                  {"hostIPC", spec.host_ipc()}});
 }
 
-// Parts of lower case letters, digits, '-' and '_', joined by dots or slashes (sysctl.d(5)).
+// Segments of lower case letters, digits, '-' and '_', joined by dots or slashes (sysctl.d(5)).
 bool is_sysctl_name(std::string_view text) {
-  constexpr std::size_t kMax = 253;
-  const auto plain = [](char c) { return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9'); };
-  bool begins = true;  // a part; its first and last character are plain
+  constexpr std::size_t kMaxLength = 253;
+  const auto is_alphanumeric = [](char c) {
+    return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9');
+  };
+  bool at_segment_start = true;  // a segment starts and ends with a letter or digit
   char last = '.';
   for (const char c : text) {
-    const bool joint = c == '.' || c == '/';
-    if (joint && (begins || !plain(last))) return false;
-    if (!joint && !plain(c) && (begins || (c != '-' && c != '_'))) return false;
-    begins = joint;
+    const bool is_separator = c == '.' || c == '/';
+    if (is_separator && (at_segment_start || !is_alphanumeric(last))) return false;
+    if (!is_separator && !is_alphanumeric(c) && (at_segment_start || (c != '-' && c != '_')))
+      return false;
+    at_segment_start = is_separator;
     last = c;
   }
-  return text.size() <= kMax && plain(last);
+  return text.size() <= kMaxLength && is_alphanumeric(last);
 }
 
 // A pod may not change the kernel parameters of a namespace that it shares with the host.
@@ -246,14 +249,14 @@ bool check_no_new_gates(FieldErrors& errors, corev1::PodSpec now, corev1::PodSpe
 }
 
 // The node selector and node affinity of a pod with scheduling gates may be tightened (KEP-3838).
-void allow_gated_changes(Editor<corev1::PodSpec> munged, corev1::PodSpec now,
+void allow_gated_changes(Editor<corev1::PodSpec> restored, corev1::PodSpec now,
                          corev1::PodSpec before) {
   if (before.scheduling_gates().empty()) return;
   bool keeps_labels = true;
   for (const auto [label, value] : before.node_selector())
     keeps_labels =
         keeps_labels && now.node_selector().contains(label) && now.node_selector()[label] == value;
-  if (keeps_labels) munged.set_node_selector(if_set(before.node_selector()));
+  if (keeps_labels) restored.set_node_selector(if_set(before.node_selector()));
   const auto terms = [](corev1::Affinity of) {
     return of.node_affinity()
         .required_during_scheduling_ignored_during_execution()
@@ -271,16 +274,16 @@ void allow_gated_changes(Editor<corev1::PodSpec> munged, corev1::PodSpec now,
       terms(old).empty() || std::ranges::equal(terms(old), terms(affinity), only_adds);
   if (stricter && affinity.pod_affinity() == old.pod_affinity() &&
       affinity.pod_anti_affinity() == old.pod_anti_affinity())
-    munged.set_affinity(if_set(old));
+    restored.set_affinity(if_set(old));
 }
 
 std::string changed_fields(const Value& now, const Value& before) {
   std::string out;
-  auto note = [&](std::string_view name) { out += "\n  spec." + std::string(name); };
+  auto add_field = [&](std::string_view name) { out += "\n  spec." + std::string(name); };
   for (const Member& m : now.members())
-    if (before[m.name] != m.value) note(m.name);
+    if (before[m.name] != m.value) add_field(m.name);
   for (const Member& m : before.members())
-    if (!now.has(m.name)) note(m.name);
+    if (!now.has(m.name)) add_field(m.name);
   return out;
 }
 
@@ -296,8 +299,8 @@ void check_pod_update(FieldErrors& errors, corev1::PodSpec now, corev1::PodSpec 
     errors.forbidden("spec.tolerations",
                      "existing toleration can not be modified except its tolerationSeconds");
   // Reset the mutable fields; the result must equal the old spec.
-  Document munged(now);
-  const Editor<corev1::PodSpec> spec = munged.edit();
+  Document restored(now);
+  const Editor<corev1::PodSpec> spec = restored.edit();
   restore_images(spec.containers(), before.containers());
   restore_images(spec.init_containers(), before.init_containers());
   spec.set_active_deadline_seconds(
@@ -307,9 +310,9 @@ void check_pod_update(FieldErrors& errors, corev1::PodSpec now, corev1::PodSpec 
   allow_gated_changes(spec, now, before);
   if (before.termination_grace_period_seconds() < 0 && now.termination_grace_period_seconds() == 1)
     spec.set_termination_grace_period_seconds(before.termination_grace_period_seconds());
-  if (*munged != before)
-    errors.forbidden(
-        "spec", std::string(kImmutableSpecMessage) + changed_fields(munged.json(), before.json()));
+  if (*restored != before)
+    errors.forbidden("spec", std::string(kImmutableSpecMessage) +
+                                 changed_fields(restored.json(), before.json()));
 }
 
 void check_ephemeral_update(FieldErrors& errors, corev1::PodSpec now, corev1::PodSpec before) {
@@ -364,17 +367,18 @@ void restore_cpu_and_memory(MapEditor<Value> list, MapView<Value> before) {
     if (!before.contains(name)) list.erase(name);
 }
 
-// Checks the resources of a Container or a PodSpec, then undoes the permitted changes in `munged`.
+// Checks the resources of a Container or a PodSpec, then undoes the permitted changes in
+// `restored`.
 template <class T>
-void check_resized(FieldErrors& errors, const Path& path, Editor<T> munged, T before) {
-  const corev1::ResourceRequirements now = munged.view().resources(), old = before.resources();
+void check_resized(FieldErrors& errors, const Path& path, Editor<T> restored, T before) {
+  const corev1::ResourceRequirements now = restored.view().resources(), old = before.resources();
   check_none_removed(errors, path, "requests", now.requests(), old.requests());
   check_none_removed(errors, path, "limits", now.limits(), old.limits());
   if (now.is_set()) {
-    restore_cpu_and_memory(munged.resources().requests(), old.requests());
-    restore_cpu_and_memory(munged.resources().limits(), old.limits());
+    restore_cpu_and_memory(restored.resources().requests(), old.requests());
+    restore_cpu_and_memory(restored.resources().limits(), old.limits());
   }
-  if (munged.view().resources().json().empty()) munged.set_resources(if_set(old));
+  if (restored.view().resources().json().empty()) restored.set_resources(if_set(old));
 }
 
 void check_resize(FieldErrors& errors, corev1::PodSpec now, corev1::PodSpec before) {
@@ -384,23 +388,23 @@ void check_resize(FieldErrors& errors, corev1::PodSpec now, corev1::PodSpec befo
                              before.init_containers()) ||
       !same)
     return;
-  Document munged(now);
+  Document restored(now);
   const auto check_containers = [&](const Path& path, ListEditor<corev1::Container> list,
                                     ListView<corev1::Container> old) {
     const auto containers = list.items();
     for (std::size_t i = 0; i < containers.size(); ++i)
       check_resized(errors, at(path, i), containers[i], old[i]);
   };
-  check_containers("spec.containers", munged.edit().containers(), before.containers());
-  check_containers("spec.initContainers", munged.edit().init_containers(),
+  check_containers("spec.containers", restored.edit().containers(), before.containers());
+  check_containers("spec.initContainers", restored.edit().init_containers(),
                    before.init_containers());
-  check_resized(errors, "spec", munged.edit(), before);
-  if (*munged != before)
+  check_resized(errors, "spec", restored.edit(), before);
+  if (*restored != before)
     errors.forbidden("spec", "only cpu and memory resources are mutable" +
-                                 changed_fields(munged.json(), before.json()));
+                                 changed_fields(restored.json(), before.json()));
 }
 
-// What a template may still leave to admission or to the pod's name.
+// Rules that do not apply to templates, because they depend on admission or on the pod's name.
 void check_pod_only(FieldErrors& errors, corev1::Pod pod) {
   const corev1::PodSpec spec = pod.spec();
   for_each_container("spec", spec, [&](const Path& path, corev1::Container container) {

@@ -33,12 +33,12 @@ void check_profile_matches(FieldErrors& errors, const Path& path, Profile profil
                            MapView<std::string> annotations, std::string_view annotation) {
   if (!profile.is_set() || !annotations.contains(annotation)) return;
   const std::string& type = profile.type().str();
-  const std::string wanted = type == "Unconfined" ? "unconfined"
-                             : type == "Localhost"
-                                 ? std::string(kLocalProfile) + profile.localhost_profile()
-                                 : "runtime/default";
-  const std::string& given = annotations[annotation];
-  if (given != wanted && !(given == "docker/default" && type == "RuntimeDefault"))
+  const std::string expected = type == "Unconfined" ? "unconfined"
+                               : type == "Localhost"
+                                   ? std::string(kLocalProfile) + profile.localhost_profile()
+                                   : "runtime/default";
+  const std::string& actual = annotations[annotation];
+  if (actual != expected && !(actual == "docker/default" && type == "RuntimeDefault"))
     errors.forbidden(path, "must name the same profile as the annotation");
 }
 
@@ -69,16 +69,17 @@ void validate_pod_annotations(FieldErrors& errors, const Path& path, corev1::Pod
 }
 
 void validate_pod_annotation_update(FieldErrors& errors, corev1::Pod pod, corev1::Pod old) {
-  const auto fixed = [](corev1::Pod of) {
+  const auto immutable_annotations = [](corev1::Pod owner) {
     std::set<std::pair<std::string_view, std::string_view>> out;
-    for (const Member& m : of.metadata().annotations().members())
+    for (const Member& m : owner.metadata().annotations().members())
       if (m.name == pod_annotations::kMirror ||
           m.name.starts_with(pod_annotations::kContainerAppArmor))
         out.emplace(m.name, m.value.as_string());
     return out;
   };
   std::vector<std::pair<std::string_view, std::string_view>> changed;
-  std::ranges::set_symmetric_difference(fixed(pod), fixed(old), std::back_inserter(changed));
+  std::ranges::set_symmetric_difference(immutable_annotations(pod), immutable_annotations(old),
+                                        std::back_inserter(changed));
   for (const auto& annotation : changed)
     errors.forbidden(key("metadata.annotations", annotation.first),
                      "may not be added, changed or removed");
@@ -88,18 +89,18 @@ void validate_profiles_match(FieldErrors& errors, const Path& path, corev1::PodT
   using namespace pod_annotations;
   const auto annotations = pod.metadata().annotations();
   if (annotations.empty()) return;
-  const corev1::PodSecurityContext of_pod = pod.spec().security_context();
+  const corev1::PodSecurityContext pod_context = pod.spec().security_context();
   check_profile_matches(errors, child(path, "securityContext.seccompProfile"),
-                        of_pod.seccomp_profile(), annotations, kSeccomp);
+                        pod_context.seccomp_profile(), annotations, kSeccomp);
   for_each_container(path, pod.spec(), [&](const Path& here, corev1::Container container) {
-    const corev1::SecurityContext own = container.security_context();
+    const corev1::SecurityContext context = container.security_context();
     check_profile_matches(errors, child(here, "securityContext.seccompProfile"),
-                          own.seccomp_profile(), annotations,
+                          context.seccomp_profile(), annotations,
                           std::string(kContainerSeccomp) + container.name());
-    check_profile_matches(
-        errors, child(here, "securityContext.appArmorProfile"),
-        own.has_app_armor_profile() ? own.app_armor_profile() : of_pod.app_armor_profile(),
-        annotations, std::string(kContainerAppArmor) + container.name());
+    check_profile_matches(errors, child(here, "securityContext.appArmorProfile"),
+                          context.has_app_armor_profile() ? context.app_armor_profile()
+                                                          : pod_context.app_armor_profile(),
+                          annotations, std::string(kContainerAppArmor) + container.name());
   });
 }
 

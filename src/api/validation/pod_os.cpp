@@ -53,21 +53,22 @@ void validate_windows_pod(FieldErrors& errors, const Path& path, corev1::PodSpec
 }
 
 void validate_host_process(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
-  const auto of_pod = spec.security_context().windows_options();
-  bool some = false, all = true;
+  const auto pod_options = spec.security_context().windows_options();
+  bool any = false, all = true;
   for (const auto list : container_lists(spec)) {
     for (const corev1::Container container : list) {
-      const auto own = container.security_context().windows_options();
-      const bool host_process = (own.has_host_process() ? own : of_pod).host_process();
-      if (of_pod.has_host_process() && host_process != of_pod.host_process())
+      const auto options = container.security_context().windows_options();
+      const bool host_process = (options.has_host_process() ? options : pod_options).host_process();
+      if (pod_options.has_host_process() && host_process != pod_options.host_process())
         errors.invalid(child(path, "securityContext.windowsOptions.hostProcess"),
-                       of_pod.host_process(), "must equal that of container " + container.name());
-      some = some || host_process;
+                       pod_options.host_process(),
+                       "must equal that of container " + container.name());
+      any = any || host_process;
       all = all && host_process;
     }
   }
-  if (some && !all) errors.invalid(path, "", "either all or no containers must be hostProcess");
-  if (some && !spec.host_network())
+  if (any && !all) errors.invalid(path, "", "either all or no containers must be hostProcess");
+  if (any && !spec.host_network())
     errors.invalid(child(path, "hostNetwork"), false, "must be true for hostProcess containers");
 }
 
@@ -93,7 +94,7 @@ void check_windows_options(FieldErrors& errors, const Path& path,
                    "must be a Windows user name, optionally after a domain and a backslash");
 }
 
-constexpr PartRule kPodOsRules[] = {
+constexpr StructRule kPodOsRules[] = {
     {"io.k8s.api.core.v1.WindowsSecurityContextOptions", with_view<check_windows_options>},
 };
 
@@ -105,6 +106,6 @@ void validate_pod_os(FieldErrors& errors, const Path& path, corev1::PodSpec spec
   if (spec.os().name() == corev1::OSName::kWindows) validate_windows_pod(errors, path, spec);
 }
 
-std::span<const PartRule> pod_os_part_rules() { return kPodOsRules; }
+std::span<const StructRule> pod_os_struct_rules() { return kPodOsRules; }
 
 }  // namespace skiff::api

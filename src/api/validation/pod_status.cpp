@@ -8,7 +8,7 @@ namespace skiff::api {
 namespace {
 
 // Whether a container that ended may run again: by the pod's policy, its own, or a restart rule
-// (KEP-5307). Rules are the kubelet's to read; here it is enough that there are some.
+// (KEP-5307). The kubelet evaluates the rules; here it is enough that there are any.
 bool may_restart(corev1::PodSpec spec, std::string_view name, std::int64_t exit_code) {
   using Action = corev1::ContainerRestartRuleAction;
   std::string_view policy = spec.restart_policy().str();
@@ -37,8 +37,8 @@ void check_stay_terminated(FieldErrors& errors, std::string_view path,
   }
   for (std::size_t i = 0; i < now.size(); ++i) {
     if (now[i].state().has_terminated()) continue;
-    const auto ended = exit_codes.extract(now[i].name());
-    if (ended && !(spec && may_restart(*spec, ended.key(), ended.mapped())))
+    const auto terminated = exit_codes.extract(now[i].name());
+    if (terminated && !(spec && may_restart(*spec, terminated.key(), terminated.mapped())))
       errors.forbidden(child(at(Path(path), i), "state"),
                        "may not be transitioned to non-terminated state");
   }

@@ -145,7 +145,7 @@ void warn_about_annotations(FieldErrors& errors, const Path& path, corev1::PodTe
   }
 }
 
-// One file may not be another, or be in it.
+// Warns if a file's path equals another's or is below it.
 void warn_about_overlaps(FieldErrors& errors, corev1::Volume volume) {
   std::multiset<std::string> files;
   // `sources` is a Volume or a VolumeProjection.

@@ -80,11 +80,12 @@ void validate_resource_amount(FieldErrors& errors, const Path& path, std::string
 void validate_resource_name(FieldErrors& errors, const Path& path, std::string_view name) {
   static constexpr std::array<std::string_view, 4> kStandard = {"cpu", "memory",
                                                                 "ephemeral-storage", "storage"};
-  ErrorMessages bad = label_key_errors(name);
-  add_errors(errors, path, name, bad);
+  ErrorMessages messages = label_key_errors(name);
+  add_errors(errors, path, name, messages);
   if (!is_native_resource(name) && name.starts_with("requests."))
     errors.invalid(path, name, "an extended resource name must not start with 'requests.'");
-  if (!bad.empty() || name.find('/') != std::string_view::npos || name.starts_with("hugepages-"))
+  if (!messages.empty() || name.find('/') != std::string_view::npos ||
+      name.starts_with("hugepages-"))
     return;
   for (std::string_view s : kStandard)
     if (s == name && name != "storage") return;

@@ -16,7 +16,7 @@ constexpr std::size_t kMaxValueLength = 64;
 constexpr std::size_t kMaxTaints = 16;
 constexpr std::size_t kMaxCounterSets = 8;
 constexpr std::size_t kMaxCounters = 32;            // per counter set
-constexpr std::size_t kMaxCounterConsumptions = 2;  // sets that a device counts on
+constexpr std::size_t kMaxCounterConsumptions = 2;  // counter sets that one device consumes from
 constexpr std::size_t kMaxValidValues = 10;
 
 // semver.org 2.0.0
@@ -74,9 +74,9 @@ void check_valid_values(FieldErrors& errors, const Path& path,
 void check_steps(FieldErrors& errors, const Path& path,
                  resourcev1::CapacityRequestPolicyRange range, const Value& value) {
   const std::int64_t step = quantity(range.step()).value();
-  const std::int64_t beyond = quantity(value).value() - quantity(range.min()).value();
+  const std::int64_t offset = quantity(value).value() - quantity(range.min()).value();
   if (step <= 0) return errors.invalid(path, range.step(), std::string(kPositive));
-  if (beyond % step == 0) return;
+  if (offset % step == 0) return;
   errors.invalid(path, value,
                  "value is not a multiple of a given step (" + range.step().as_string() +
                      ") from (" + range.min().as_string() + ")");
@@ -84,36 +84,36 @@ void check_steps(FieldErrors& errors, const Path& path,
 
 void check_valid_range(FieldErrors& errors, const Path& path, resourcev1::DeviceCapacity capacity) {
   const auto range = capacity.request_policy().valid_range();
-  const Value& preset = capacity.request_policy().default_();
-  const Value& all = capacity.value();
+  const Value& default_value = capacity.request_policy().default_();
+  const Value& total = capacity.value();
   const Value& minimum = range.min();
   const Value& maximum = range.max();
   if (minimum.is_null()) {
     return errors.required(child(path, "min"), "required when validRange is defined");
   }
-  const auto refuse = [&](const char* field, const Value& value, const std::string& reason,
+  const auto reject = [&](const char* field, const Value& value, const std::string& reason,
                           const Value& limit) {
     errors.invalid(child(path, field), value, reason + ": " + limit.as_string());
   };
-  if (quantity(minimum) > quantity(all))
-    refuse("min", minimum, "min is larger than capacity value", all);
-  if (quantity(preset) < quantity(minimum))
-    refuse("min", preset, "default is less than min", minimum);
+  if (quantity(minimum) > quantity(total))
+    reject("min", minimum, "min is larger than capacity value", total);
+  if (quantity(default_value) < quantity(minimum))
+    reject("min", default_value, "default is less than min", minimum);
   if (maximum.is_string()) {
     if (quantity(minimum) > quantity(maximum))
-      refuse("max", minimum, "min is larger than max", maximum);
-    if (quantity(maximum) > quantity(all))
-      refuse("max", maximum, "max is larger than capacity value", all);
-    if (quantity(preset) > quantity(maximum))
-      refuse("max", preset, "default is more than max", maximum);
+      reject("max", minimum, "min is larger than max", maximum);
+    if (quantity(maximum) > quantity(total))
+      reject("max", maximum, "max is larger than capacity value", total);
+    if (quantity(default_value) > quantity(maximum))
+      reject("max", default_value, "default is more than max", maximum);
   }
   if (!range.has_step()) return;
-  const Quantity one = quantity(minimum) + quantity(range.step());
-  if (one > quantity(all)) {
-    refuse("step", range.step(), "one step " + one.to_string() + " is larger than capacity value",
-           all);
+  const Quantity first_step = quantity(minimum) + quantity(range.step());
+  if (first_step > quantity(total)) {
+    reject("step", range.step(),
+           "one step " + first_step.to_string() + " is larger than capacity value", total);
   }
-  check_steps(errors, child(path, "step"), range, preset);
+  check_steps(errors, child(path, "step"), range, default_value);
   if (maximum.is_string()) check_steps(errors, child(path, "step"), range, maximum);
 }
 
@@ -180,7 +180,7 @@ std::vector<std::string> check_node_selection(FieldErrors& errors, const Path& p
   return out;
 }
 
-// Exactly one has to be there.
+// Reports an error unless `fields`, the fields that are set, has exactly one element.
 void check_exactly_one(FieldErrors& errors, const Path& path,
                        const std::vector<std::string>& fields, const std::string& rule) {
   if (fields.empty()) return errors.required(path, rule);
@@ -279,10 +279,10 @@ void check_slice(const Subject& s) {
                   &resourcev1::CounterSet::name, check_counter_set);
 }
 
-constexpr KindRule kSlicesRules[] = {{"io.k8s.api.resource.v1.ResourceSlice", check_slice}};
+constexpr KindRule kSliceRules[] = {{"io.k8s.api.resource.v1.ResourceSlice", check_slice}};
 
 }  // namespace
 
-std::span<const KindRule> slice_rules() { return kSlicesRules; }
+std::span<const KindRule> slice_rules() { return kSliceRules; }
 
 }  // namespace skiff::api::devices

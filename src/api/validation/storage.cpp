@@ -13,7 +13,7 @@
 namespace skiff::api {
 namespace {
 
-constexpr std::string_view kBetaClass = "volume.beta.kubernetes.io/storage-class";
+constexpr std::string_view kBetaClassAnnotation = "volume.beta.kubernetes.io/storage-class";
 
 void validate_access_modes(FieldErrors& errors, const Path& path,
                            ListView<corev1::PersistentVolumeAccessMode> modes) {
@@ -34,14 +34,14 @@ void validate_positive(FieldErrors& errors, const Path& path, const Value& quant
 bool check_claim_class_update(FieldErrors& errors, corev1::PersistentVolumeClaim claim,
                               corev1::PersistentVolumeClaim old) {
   const bool had_field = old.spec().has_storage_class_name();
-  const bool had_annotation = old.annotations().contains(kBetaClass);
-  const bool has_annotation = claim.annotations().contains(kBetaClass);
-  const std::string& old_class = old.annotations()[kBetaClass];
+  const bool had_annotation = old.annotations().contains(kBetaClassAnnotation);
+  const bool has_annotation = claim.annotations().contains(kBetaClassAnnotation);
+  const std::string& old_class = old.annotations()[kBetaClassAnnotation];
   const bool moved = !had_field && had_annotation && claim.spec().has_storage_class_name() &&
                      claim.spec().storage_class_name() == old_class;
-  if (claim.annotations()[kBetaClass] != old_class && !(moved && !has_annotation))
-    errors.invalid(key("metadata.annotations", kBetaClass), claim.annotations().json()[kBetaClass],
-                   std::string(kImmutable));
+  if (claim.annotations()[kBetaClassAnnotation] != old_class && !(moved && !has_annotation))
+    errors.invalid(key("metadata.annotations", kBetaClassAnnotation),
+                   claim.annotations().json()[kBetaClassAnnotation], std::string(kImmutable));
   return moved || (!had_field && !had_annotation);
 }
 
@@ -50,9 +50,9 @@ void check_claim_update(FieldErrors& errors, corev1::PersistentVolumeClaim claim
                         corev1::PersistentVolumeClaim old) {
   const corev1::PersistentVolumeClaimSpec now = claim.spec(), before = old.spec();
   // Reset the mutable fields; the result must equal the old spec.
-  Document munged(now);
-  if (before.volume_name().empty()) munged.edit().clear_volume_name();
-  if (check_claim_class_update(errors, claim, old)) munged.edit().clear_storage_class_name();
+  Document restored(now);
+  if (before.volume_name().empty()) restored.edit().clear_volume_name();
+  if (check_claim_class_update(errors, claim, old)) restored.edit().clear_storage_class_name();
   const auto attributes_class = [](corev1::PersistentVolumeClaimSpec spec) {
     return if_set<std::string_view>(spec.has_volume_attributes_class_name(),
                                     spec.volume_attributes_class_name());
@@ -65,7 +65,7 @@ void check_claim_update(FieldErrors& errors, corev1::PersistentVolumeClaim claim
   const auto request = Quantity::parse(now.resources().requests()["storage"].as_string());
   const auto old_request = Quantity::parse(old_storage.as_string());
   const bool bound = old.status().phase() == "Bound";
-  if (bound) munged.edit().set_volume_attributes_class_name(attributes_class(before));
+  if (bound) restored.edit().set_volume_attributes_class_name(attributes_class(before));
   if (bound && request && old_request) {
     // After a failed expansion, the request may be lowered while it exceeds the capacity
     // (KEP-1790).
@@ -73,9 +73,9 @@ void check_claim_update(FieldErrors& errors, corev1::PersistentVolumeClaim claim
     if (*request < *old_request && (!capacity || *request <= *capacity))
       errors.forbidden("spec.resources.requests.storage",
                        "field can not be less than status.capacity");
-    munged.edit().resources().requests().set("storage", old_storage);
+    restored.edit().resources().requests().set("storage", old_storage);
   }
-  if (*munged != before)
+  if (*restored != before)
     errors.forbidden("spec",
                      "spec is immutable after creation except resources.requests and "
                      "volumeAttributesClassName for bound claims");

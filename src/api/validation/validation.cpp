@@ -19,24 +19,25 @@ constexpr std::string_view kLabelSelector = "io.k8s.apimachinery.pkg.apis.meta.v
 
 // The current field path, formatted only on error.
 struct PathFrame {
-  const PathFrame* up = nullptr;
+  const PathFrame* parent = nullptr;
   std::string_view name;
   std::size_t index = 0;  // when name is empty
   bool is_key = false;    // name is a map key
 
   Path text() const {
-    Path prefix = up ? up->text() : Path();
+    Path prefix = parent ? parent->text() : Path();
     if (is_key) return key(prefix, name);
     return name.empty() ? at(prefix, index) : child(prefix, name);
   }
 };
 
-const PartRule* rule_of(const Type& type) {
+const StructRule* find_struct_rule(const Type& type) {
   static const auto rules = [] {
-    std::unordered_map<const Type*, const PartRule*> map;
-    for (auto list : {part_rules(), admission_part_rules(), autoscaling_part_rules(),
-                      flow_control_part_rules(), pod_os_part_rules(), volume_source_part_rules()})
-      for (const PartRule& r : list) map.emplace(find_type(r.type), &r);
+    std::unordered_map<const Type*, const StructRule*> map;
+    for (auto list :
+         {struct_rules(), admission_struct_rules(), autoscaling_struct_rules(),
+          flow_control_struct_rules(), pod_os_struct_rules(), volume_source_struct_rules()})
+      for (const StructRule& r : list) map.emplace(find_type(r.type), &r);
     SKIFF_ASSERT(!map.contains(nullptr),
                  "a validation rule refers to a type that is not in the schema");
     return map;
@@ -77,65 +78,65 @@ bool has_costly_items(const Type& type, std::string_view field) {
   });
 }
 
-class Walk {
+class SchemaValidator {
  public:
-  explicit Walk(FieldErrors& errors) : errors_(errors) {}
+  explicit SchemaValidator(FieldErrors& errors) : errors_(errors) {}
 
-  void object(const Type& type, const Value& v, const Value* old, const PathFrame* up) {
-    if (up && type.name == kLabelSelector) {
+  void object(const Type& type, const Value& v, const Value* old, const PathFrame* parent) {
+    if (parent && type.name == kLabelSelector) {
       const metav1::LabelSelector selector(v);
-      limit_items(type, "matchExpressions", &selector.match_expressions().json(), old, up);
-      return validate_label_selector(errors_, up->text(), selector);
+      limit_items(type, "matchExpressions", &selector.match_expressions().json(), old, parent);
+      return validate_label_selector(errors_, parent->text(), selector);
     }
     if (type.name == kObjectMeta) return;  // validated separately
-    if (const PartRule* rule = rule_of(type)) rule->check(errors_, up->text(), v);
+    if (const StructRule* rule = find_struct_rule(type)) rule->check(errors_, parent->text(), v);
     if (type.name == "io.k8s.api.apps.v1.StatefulSetSpec") in_stateful_set_ = true;
     for (const Field& f : type.fields) {
       if (in_stateful_set_ && (f.name == "hostname" || f.name == "subdomain")) continue;
       const Value* now = v.find(f.name);
       if (f.unchecked || (!now && !f.required && !old)) continue;
-      limit_items(type, f.name, now, old, up);
-      field(f, now, old ? old->find(f.name) : nullptr, old != nullptr, up);
+      limit_items(type, f.name, now, old, parent);
+      field(f, now, old ? old->find(f.name) : nullptr, old != nullptr, parent);
     }
   }
 
   void field(const Field& f, const Value* now, const Value* before, bool update,
-             const PathFrame* up) {
-    PathFrame place{up, f.name, 0, false};
-    if (f.required && missing(f, now)) {
-      errors_.required(place.text());
+             const PathFrame* parent) {
+    PathFrame frame{parent, f.name, 0, false};
+    if (f.required && is_missing(f, now)) {
+      errors_.required(frame.text());
       return;
     }
     static const Value kNull;
     if (update && f.immutable && !in_job_template_ && !same(f, now, before))
-      errors_.invalid(place.text(), now ? *now : kNull, std::string(kImmutable));
+      errors_.invalid(frame.text(), now ? *now : kNull, std::string(kImmutable));
     if (!now) return;
     switch (f.kind) {
       case Kind::object:
-        if (f.name != "jobTemplate") return object(*f.type, *now, before, &place);
+        if (f.name != "jobTemplate") return object(*f.type, *now, before, &frame);
         in_job_template_ = true;
-        object(*f.type, *now, before, &place);
+        object(*f.type, *now, before, &frame);
         in_job_template_ = false;
         return;
       case Kind::list:
-        return list(f, *now, place);
+        return list(f, *now, frame);
       case Kind::map:
-        return map(f, *now, place);
+        return map(f, *now, frame);
       default:
-        return scalar(f, f.kind, *now, place);
+        return scalar(f, f.kind, *now, frame);
     }
   }
 
  private:
   // `old`: the previous version of the object that has the field.
   void limit_items(const Type& type, std::string_view name, const Value* list, const Value* old,
-                   const PathFrame* up) {
+                   const PathFrame* parent) {
     if (!list || list->size() <= kMaxCostlyItems || !has_costly_items(type, name)) return;
     if (old && list->size() <= (*old)[name].size()) return;
-    errors_.too_many(PathFrame{up, name, 0, false}.text(), list->size(), kMaxCostlyItems);
+    errors_.too_many(PathFrame{parent, name, 0, false}.text(), list->size(), kMaxCostlyItems);
   }
 
-  static bool missing(const Field& f, const Value* v) {
+  static bool is_missing(const Field& f, const Value* v) {
     if (!v || v->is_null()) return true;
     bool empty_text = (f.kind == Kind::string || f.kind == Kind::bytes) && v->as_string().empty();
     return empty_text || ((f.kind == Kind::list || f.kind == Kind::map) && v->empty());
@@ -143,15 +144,15 @@ class Walk {
 
   static bool same(const Field& f, const Value* a, const Value* b) {
     if (f.has_pointer && f.kind == Kind::object) return a && b ? *a == *b : a == b;
-    bool no_a = !a || a->is_null() || ((a->is_object() || a->is_array()) && a->empty());
-    bool no_b = !b || b->is_null() || ((b->is_object() || b->is_array()) && b->empty());
-    return no_a || no_b ? no_a == no_b : *a == *b;
+    bool a_is_empty = !a || a->is_null() || ((a->is_object() || a->is_array()) && a->empty());
+    bool b_is_empty = !b || b->is_null() || ((b->is_object() || b->is_array()) && b->empty());
+    return a_is_empty || b_is_empty ? a_is_empty == b_is_empty : *a == *b;
   }
 
-  void list(const Field& f, const Value& v, const PathFrame& place) {
+  void list(const Field& f, const Value& v, const PathFrame& frame) {
     std::size_t index = 0;
     for (const Value& item : v.items()) {
-      PathFrame here{&place, {}, index++, false};
+      PathFrame here{&frame, {}, index++, false};
       if (f.element_kind == Kind::object) {
         object(*f.type, item, nullptr, &here);
       } else {
@@ -160,51 +161,51 @@ class Walk {
     }
   }
 
-  void map(const Field& f, const Value& v, const PathFrame& place) {
+  void map(const Field& f, const Value& v, const PathFrame& frame) {
     if (f.element_kind != Kind::object) return;
     for (const Member& m : v.members()) {
-      PathFrame here{&place, m.name, 0, true};
+      PathFrame here{&frame, m.name, 0, true};
       object(*f.type, m.value, nullptr, &here);
     }
   }
 
-  void scalar(const Field& f, Kind kind, const Value& v, const PathFrame& place) {
+  void scalar(const Field& f, Kind kind, const Value& v, const PathFrame& frame) {
     if (kind == Kind::string) {
       const std::string& text = v.as_string();
-      if (!f.enums.empty()) enumeration(f, text, v, place);
+      if (!f.enums.empty()) enumeration(f, text, v, frame);
       if (!f.format.empty() && (!text.empty() || f.has_pointer))
-        add_errors(errors_, place.text(), v, format_errors(f.format, text));
+        add_errors(errors_, frame.text(), v, format_errors(f.format, text));
     } else if (kind == Kind::int32 || kind == Kind::int64) {
-      range(f, v, place);
+      range(f, v, frame);
     }
   }
 
   void enumeration(const Field& f, const std::string& text, const Value& v,
-                   const PathFrame& place) {
-    // Empty is absent, which `required` has looked at.
+                   const PathFrame& frame) {
+    // An empty string counts as absent, which the `required` check covers.
     if (text.empty() && !f.has_pointer && f.kind != Kind::list) return;
     if (std::find(f.enums.begin(), f.enums.end(), text) != f.enums.end()) return;
-    errors_.not_supported(place.text(), v, {f.enums.begin(), f.enums.end()});
+    errors_.not_supported(frame.text(), v, {f.enums.begin(), f.enums.end()});
   }
 
-  void range(const Field& f, const Value& v, const PathFrame& place) {
+  void range(const Field& f, const Value& v, const PathFrame& frame) {
     std::int64_t n = v.as_int();
     if (f.format == "port") {
       if (!port_number_errors(n).empty())
-        add_errors(errors_, place.text(), v, port_number_errors(n));
+        add_errors(errors_, frame.text(), v, port_number_errors(n));
       return;
     }
     if (n >= f.minimum && n <= f.maximum) return;
     if (f.maximum != INT64_MAX)
-      return errors_.invalid(place.text(), v, range_text(f.minimum, f.maximum));
+      return errors_.invalid(frame.text(), v, range_text(f.minimum, f.maximum));
     if (f.minimum > 1)
-      return errors_.invalid(place.text(), v,
+      return errors_.invalid(frame.text(), v,
                              "must be greater than or equal to " + std::to_string(f.minimum));
-    errors_.invalid(place.text(), v, std::string(f.minimum == 0 ? kNotNegative : kPositive));
+    errors_.invalid(frame.text(), v, std::string(f.minimum == 0 ? kNotNegative : kPositive));
   }
 
   FieldErrors& errors_;
-  bool in_job_template_ = false;  // what is immutable in a Job may change in a CronJob
+  bool in_job_template_ = false;  // a Job's immutable fields may change in a CronJob
   bool in_stateful_set_ = false;  // its controller overwrites the pod's hostname and subdomain
 };
 
@@ -227,15 +228,15 @@ bool writes_status(std::string_view subresource) {
 }
 
 // Validates the object, except for fields written through a subresource.
-void walk_object(const Subject& s) {
-  Walk walk(s.errors);
-  const bool own_status = s.resource.subresource("status") != nullptr;
+void validate_against_schema(const Subject& s) {
+  SchemaValidator validator(s.errors);
+  const bool has_status_subresource = s.resource.subresource("status") != nullptr;
   bool status_only = writes_status(s.subresource);
   for (const Field& f : s.resource.type->fields) {
     bool is_status = f.name == "status";
-    if (status_only ? !is_status : is_status && own_status) continue;
+    if (status_only ? !is_status : is_status && has_status_subresource) continue;
     if (f.kind == Kind::object && f.type->name == kObjectMeta) continue;
-    walk.field(f, s.doc.find(f.name), s.before().find(f.name), s.old != nullptr, nullptr);
+    validator.field(f, s.doc.find(f.name), s.before().find(f.name), s.old != nullptr, nullptr);
   }
 }
 
@@ -257,24 +258,25 @@ void validate_custom(const Subject& s) {
   custom::validate_list_types(schema, s.doc, s.old, s.errors);
   validate_replicas(s, s.resource.custom->spec_replicas);
   validate_replicas(s, s.resource.custom->status_replicas);
-  // Rules take for granted that fields are there, of their type and no longer than they may be.
-  const bool sound = !s.errors.full() && std::ranges::all_of(s.errors.causes(), [](const Cause& c) {
-    return c.reason == "FieldValueInvalid" || c.reason == "FieldValueDuplicate";
-  });
+  // CEL rules assume that fields are present, of the right type and within their size limits.
+  const bool well_formed =
+      !s.errors.full() && std::ranges::all_of(s.errors.causes(), [](const Cause& c) {
+        return c.reason == "FieldValueInvalid" || c.reason == "FieldValueDuplicate";
+      });
   std::uint64_t budget = custom::kObjectBudget;
-  if (sound) custom::validate_rules(schema, s.doc, s.old, s.errors, budget);
+  if (well_formed) custom::validate_rules(schema, s.doc, s.old, s.errors, budget);
 }
 
 void validate_built_in(const Subject& s) {
   validate_metadata(s.resource, s.doc, s.old, s.errors);
-  walk_object(s);
+  validate_against_schema(s);
   auto [first, last] = kind_rules().equal_range(s.resource.type);
   for (auto rule = first; rule != last; ++rule)
-    if (rule->second->of_status == writes_status(s.subresource)) rule->second->check(s);
+    if (rule->second->for_status == writes_status(s.subresource)) rule->second->check(s);
 }
 
 // An object that was stored under older rules must stay writable, or its finalizers could never be
-// removed. So an update is not blamed for errors that the stored object has as well.
+// removed. So an update is not rejected for errors that the stored object has as well.
 void validate_update(const Subject& s) {
   FieldErrors found, existing;
   validate_built_in({s.resource, s.doc, s.old, s.subresource, found});

@@ -225,7 +225,7 @@ struct Subject {
 struct KindRule {
   std::string_view type;  // OpenAPI definition name
   void (*check)(const Subject&);
-  bool of_status = false;  // runs for the status subresource, else for the object itself
+  bool for_status = false;  // runs for the status subresource, else for the object itself
 };
 std::span<const KindRule> pod_rules();
 std::span<const KindRule> pod_status_rules();
@@ -244,24 +244,24 @@ std::span<const KindRule> certificate_rules();
 std::span<const KindRule> warning_rules();  // these only warn
 
 // A rule for a struct type, wherever it appears. `path` is the path of the value.
-struct PartRule {
+struct StructRule {
   std::string_view type;  // OpenAPI definition name
   void (*check)(FieldErrors& errors, const Path& path, const Value& value);
 };
 
 template <class T>
 T viewed_type(void (*)(FieldErrors&, const Path&, T));
-// Adapts a function whose last parameter is a view to PartRule::check.
+// Adapts a function whose last parameter is a view to StructRule::check.
 template <auto kCheck>
 void with_view(FieldErrors& errors, const Path& path, const Value& value) {
   kCheck(errors, path, decltype(viewed_type(kCheck))(value));
 }
 
-std::span<const PartRule> part_rules();
-std::span<const PartRule> admission_part_rules();
-std::span<const PartRule> autoscaling_part_rules();
-std::span<const PartRule> flow_control_part_rules();
-std::span<const PartRule> pod_os_part_rules();
-std::span<const PartRule> volume_source_part_rules();
+std::span<const StructRule> struct_rules();
+std::span<const StructRule> admission_struct_rules();
+std::span<const StructRule> autoscaling_struct_rules();
+std::span<const StructRule> flow_control_struct_rules();
+std::span<const StructRule> pod_os_struct_rules();
+std::span<const StructRule> volume_source_struct_rules();
 
 }  // namespace skiff::api

@@ -109,7 +109,7 @@ void check_quobyte(FieldErrors& errors, const Path& path, corev1::QuobyteVolumeS
                    "must be a comma-separated list of host:port pairs");
 }
 
-constexpr PartRule kVolumeSourceRules[] = {
+constexpr StructRule kVolumeSourceRules[] = {
     {"io.k8s.api.core.v1.HostPathVolumeSource",
      with_view<check_host_directory<corev1::HostPathVolumeSource>>},
     {"io.k8s.api.core.v1.LocalVolumeSource",
@@ -138,6 +138,6 @@ constexpr PartRule kVolumeSourceRules[] = {
 
 }  // namespace
 
-std::span<const PartRule> volume_source_part_rules() { return kVolumeSourceRules; }
+std::span<const StructRule> volume_source_struct_rules() { return kVolumeSourceRules; }
 
 }  // namespace skiff::api

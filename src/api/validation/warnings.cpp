@@ -10,42 +10,42 @@
 namespace skiff::api {
 namespace {
 
-void of_pod(const Subject& s) {
+void warn_for_pod(const Subject& s) {
   if (!s.old) warn_about_pod(s.errors, "", corev1::PodTemplateSpec(s.doc));
 }
 
-void of_pod_template(const Subject& s) {
+void warn_for_pod_template(const Subject& s) {
   const corev1::PodTemplateSpec pod = corev1::PodTemplate(s.doc).template_();
   if (pod != corev1::PodTemplate(s.before()).template_()) warn_about_pod(s.errors, "template", pod);
 }
 
 template <class Workload>
-void of_workload(const Subject& s) {
+void warn_for_workload(const Subject& s) {
   const auto spec = Workload(s.doc).spec();
   if (spec != Workload(s.before()).spec())
     warn_about_pod(s.errors, "spec.template", spec.template_());
 }
 
-void warn_about_annotation(const Subject& s, std::string_view name, std::string_view instead) {
+void warn_about_annotation(const Subject& s, std::string_view name, std::string_view replacement) {
   if (!object_meta(s.doc).annotations().contains(name)) return;
   s.errors.warn(
-      fmt::format(R"(metadata.annotations[{}]: deprecated; use "{}" instead)", name, instead));
+      fmt::format(R"(metadata.annotations[{}]: deprecated; use "{}" instead)", name, replacement));
 }
 
-void of_cron_job(const Subject& s) {
+void warn_for_cron_job(const Subject& s) {
   const batchv1::CronJobSpec spec = batchv1::CronJob(s.doc).spec();
   if (spec == batchv1::CronJob(s.before()).spec()) return;
   warn_about_pod(s.errors, "spec.jobTemplate.spec.template",
                  spec.job_template().spec().template_());
 }
 
-void of_claim(const Subject& s) {
+void warn_for_claim(const Subject& s) {
   warn_about_annotation(s, "volume.beta.kubernetes.io/storage-class", "storageClassName");
   const auto resources = corev1::PersistentVolumeClaim(s.doc).spec().resources();
   warn_about_fractional_bytes(s.errors, "spec", resources.limits(), resources.requests());
 }
 
-void of_volume(const Subject& s) {
+void warn_for_volume(const Subject& s) {
   const corev1::PersistentVolumeSpec spec = corev1::PersistentVolume(s.doc).spec();
   warn_about_annotation(s, "volume.beta.kubernetes.io/storage-class", "storageClassName");
   warn_about_annotation(s, "volume.beta.kubernetes.io/mount-options", "mountOptions");
@@ -55,12 +55,12 @@ void of_volume(const Subject& s) {
   warn_about_volume_source(s.errors, "spec", spec);
 }
 
-void of_node(const Subject& s) {
+void warn_for_node(const Subject& s) {
   if (!corev1::Node(s.doc).spec().external_id().empty())
     s.errors.warn("spec.externalID: deprecated and unused");
 }
 
-void of_secret(const Subject& s) {
+void warn_for_secret(const Subject& s) {
   const corev1::Secret secret(s.doc);
   if (secret.type() != "kubernetes.io/tls") return;
   for (const auto& [name, block] :
@@ -71,7 +71,7 @@ void of_secret(const Subject& s) {
   }
 }
 
-void of_service(const Subject& s) {
+void warn_for_service(const Subject& s) {
   const corev1::ServiceSpec spec = corev1::Service(s.doc).spec();
   const bool is_external_name = spec.type() == corev1::ServiceType::kExternalName;
   const bool headless = spec.cluster_ip() == "None";
@@ -94,7 +94,7 @@ void of_service(const Subject& s) {
     s.errors.warn("spec.SessionAffinity is ignored for headless services");
 }
 
-void of_ingress(const Subject& s) {
+void warn_for_ingress(const Subject& s) {
   const networkingv1::Ingress ingress(s.doc);
   if (s.old || ingress.spec().has_ingress_class_name() ||
       !ingress.annotations().contains("kubernetes.io/ingress.class"))
@@ -103,26 +103,26 @@ void of_ingress(const Subject& s) {
                 R"(please use 'spec.ingressClassName' instead)");
 }
 
-constexpr KindRule kWarningsRules[] = {
-    {"io.k8s.api.core.v1.Pod", of_pod},
-    {"io.k8s.api.core.v1.PodTemplate", of_pod_template},
-    {"io.k8s.api.core.v1.PersistentVolume", of_volume},
-    {"io.k8s.api.core.v1.Node", of_node},
-    {"io.k8s.api.core.v1.Secret", of_secret},
-    {"io.k8s.api.core.v1.ReplicationController", of_workload<corev1::ReplicationController>},
-    {"io.k8s.api.apps.v1.Deployment", of_workload<appsv1::Deployment>},
-    {"io.k8s.api.apps.v1.ReplicaSet", of_workload<appsv1::ReplicaSet>},
-    {"io.k8s.api.apps.v1.StatefulSet", of_workload<appsv1::StatefulSet>},
-    {"io.k8s.api.apps.v1.DaemonSet", of_workload<appsv1::DaemonSet>},
-    {"io.k8s.api.batch.v1.Job", of_workload<batchv1::Job>},
-    {"io.k8s.api.batch.v1.CronJob", of_cron_job},
-    {"io.k8s.api.core.v1.PersistentVolumeClaim", of_claim},
-    {"io.k8s.api.core.v1.Service", of_service},
-    {"io.k8s.api.networking.v1.Ingress", of_ingress},
+constexpr KindRule kWarningRules[] = {
+    {"io.k8s.api.core.v1.Pod", warn_for_pod},
+    {"io.k8s.api.core.v1.PodTemplate", warn_for_pod_template},
+    {"io.k8s.api.core.v1.PersistentVolume", warn_for_volume},
+    {"io.k8s.api.core.v1.Node", warn_for_node},
+    {"io.k8s.api.core.v1.Secret", warn_for_secret},
+    {"io.k8s.api.core.v1.ReplicationController", warn_for_workload<corev1::ReplicationController>},
+    {"io.k8s.api.apps.v1.Deployment", warn_for_workload<appsv1::Deployment>},
+    {"io.k8s.api.apps.v1.ReplicaSet", warn_for_workload<appsv1::ReplicaSet>},
+    {"io.k8s.api.apps.v1.StatefulSet", warn_for_workload<appsv1::StatefulSet>},
+    {"io.k8s.api.apps.v1.DaemonSet", warn_for_workload<appsv1::DaemonSet>},
+    {"io.k8s.api.batch.v1.Job", warn_for_workload<batchv1::Job>},
+    {"io.k8s.api.batch.v1.CronJob", warn_for_cron_job},
+    {"io.k8s.api.core.v1.PersistentVolumeClaim", warn_for_claim},
+    {"io.k8s.api.core.v1.Service", warn_for_service},
+    {"io.k8s.api.networking.v1.Ingress", warn_for_ingress},
 };
 
 }  // namespace
 
-std::span<const KindRule> warning_rules() { return kWarningsRules; }
+std::span<const KindRule> warning_rules() { return kWarningRules; }
 
 }  // namespace skiff::api

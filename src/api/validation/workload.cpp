@@ -21,43 +21,45 @@ void check_workload_selector(FieldErrors& errors, Spec spec, std::string_view ki
     report_selector_mismatch(errors, spec.template_());
 }
 
-struct Amount {
+struct IntOrPercent {
   std::int64_t value = 0;
   bool percent = false;
 };
 
-// An int-or-percent that is not negative; complains otherwise.
-std::optional<Amount> check_amount(FieldErrors& errors, const Path& path, const Value& v) {
+// Parses a non-negative integer or percentage, or reports an error.
+std::optional<IntOrPercent> check_int_or_percent(FieldErrors& errors, const Path& path,
+                                                 const Value& v) {
   if (v.is_string()) {
-    ErrorMessages bad = percent_errors(v.as_string());
-    add_errors(errors, path, v, bad);
-    if (!bad.empty()) return std::nullopt;
-    return Amount{std::strtoll(v.as_string().c_str(), nullptr, 10), true};
+    ErrorMessages messages = percent_errors(v.as_string());
+    add_errors(errors, path, v, messages);
+    if (!messages.empty()) return std::nullopt;
+    return IntOrPercent{std::strtoll(v.as_string().c_str(), nullptr, 10), true};
   }
   if (v.as_int() < 0) {
     errors.invalid(path, v, std::string(kNotNegative));
     return std::nullopt;
   }
-  return Amount{v.as_int(), false};
+  return IntOrPercent{v.as_int(), false};
 }
 
 void check_at_most_100_percent(FieldErrors& errors, const Path& path, const Value& v,
-                               const std::optional<Amount>& amount) {
+                               const std::optional<IntOrPercent>& amount) {
   if (amount && amount->percent && amount->value > 100)
     errors.invalid(path, v, "must not be greater than 100%");
 }
 
-void check_rolling(FieldErrors& errors, const Path& path, appsv1::RollingUpdateDeployment rolling) {
+void check_rolling_update(FieldErrors& errors, const Path& path,
+                          appsv1::RollingUpdateDeployment rolling) {
   const Path unavailable_path = child(path, "maxUnavailable");
-  auto unavailable = check_amount(errors, unavailable_path, rolling.max_unavailable());
-  auto surge = check_amount(errors, child(path, "maxSurge"), rolling.max_surge());
+  auto unavailable = check_int_or_percent(errors, unavailable_path, rolling.max_unavailable());
+  auto surge = check_int_or_percent(errors, child(path, "maxSurge"), rolling.max_surge());
   if (unavailable && surge && unavailable->value == 0 && surge->value == 0)
     errors.invalid(unavailable_path, rolling.max_unavailable(),
                    "may not be 0 when `maxSurge` is 0");
   check_at_most_100_percent(errors, unavailable_path, rolling.max_unavailable(), unavailable);
 }
 
-// Pods of controllers that keep them running.
+// The pod template of a controller that keeps its pods running.
 void check_long_running_template(FieldErrors& errors, corev1::PodTemplateSpec pod_template,
                                  std::string_view kind) {
   validate_pod_template(errors, "spec.template", pod_template);
@@ -80,7 +82,7 @@ void check_deployment(const Subject& s) {
     s.errors.forbidden("spec.strategy.rollingUpdate",
                        "may not be specified when strategy `type` is 'Recreate'");
   if (strategy.type() == StrategyType::kRollingUpdate && strategy.has_rolling_update())
-    check_rolling(s.errors, "spec.strategy.rollingUpdate", strategy.rolling_update());
+    check_rolling_update(s.errors, "spec.strategy.rollingUpdate", strategy.rolling_update());
   if (spec.has_progress_deadline_seconds() &&
       spec.progress_deadline_seconds() <= spec.min_ready_seconds())
     s.errors.invalid("spec.progressDeadlineSeconds", spec.progress_deadline_seconds(),
@@ -151,8 +153,9 @@ void check_daemon_set(const Subject& s) {
   const auto rolling = spec.update_strategy().rolling_update();
   const Path path = "spec.updateStrategy.rollingUpdate";
   if (!rolling.is_set()) return s.errors.required(path);
-  auto unavailable = check_amount(s.errors, path + ".maxUnavailable", rolling.max_unavailable());
-  auto surge = check_amount(s.errors, path + ".maxSurge", rolling.max_surge());
+  auto unavailable =
+      check_int_or_percent(s.errors, path + ".maxUnavailable", rolling.max_unavailable());
+  auto surge = check_int_or_percent(s.errors, path + ".maxSurge", rolling.max_surge());
   if (!unavailable || !surge) return;
   if (unavailable->value != 0 && surge->value != 0)
     s.errors.invalid(path + ".maxSurge", rolling.max_surge(),
@@ -167,8 +170,8 @@ void check_daemon_set(const Subject& s) {
 void check_stateful_set_update(FieldErrors& errors, appsv1::StatefulSetSpec now,
                                appsv1::StatefulSetSpec before) {
   // Reset the mutable fields; the result must equal the old spec.
-  Document munged(now);
-  munged.edit()
+  Document restored(now);
+  restored.edit()
       .set_replicas(if_set(before.has_replicas(), before.replicas()))
       .set_ordinals(if_set(before.ordinals()))
       .set_template(if_set(before.template_()))
@@ -178,7 +181,7 @@ void check_stateful_set_update(FieldErrors& errors, appsv1::StatefulSetSpec now,
           if_set(before.persistent_volume_claim_retention_policy()))
       .set_revision_history_limit(
           if_set(before.has_revision_history_limit(), before.revision_history_limit()));
-  if (*munged != before)
+  if (*restored != before)
     errors.forbidden("spec",
                      "updates to statefulset spec for fields other than 'replicas', 'ordinals', "
                      "'template', 'updateStrategy', 'revisionHistoryLimit', "
@@ -186,8 +189,8 @@ void check_stateful_set_update(FieldErrors& errors, appsv1::StatefulSetSpec now,
                      "forbidden");
 }
 
-// The pods' template as pods will have it: each claim template is a volume, in place of one of the
-// same name, and the controller chooses host name and subdomain.
+// The effective pod template: each claim template becomes a volume, which replaces one of the same
+// name, and the controller sets hostname and subdomain.
 Document<corev1::PodTemplateSpec> with_claim_volumes(appsv1::StatefulSetSpec spec) {
   Document pod_template(spec.template_());
   const Editor<corev1::PodSpec> pod = pod_template.edit().spec();
@@ -215,7 +218,7 @@ void check_stateful_set(const Subject& s) {
                      "must be 'RollingUpdate' or 'OnDelete'");
   if (const Value& limit = strategy.rolling_update().max_unavailable(); !limit.is_null()) {
     const Path path = "spec.updateStrategy.rollingUpdate.maxUnavailable";
-    auto amount = check_amount(s.errors, path, limit);
+    auto amount = check_int_or_percent(s.errors, path, limit);
     if (amount && amount->value == 0) s.errors.invalid(path, limit, "cannot be 0");
     check_at_most_100_percent(s.errors, path, limit, amount);
   }
