@@ -7,9 +7,17 @@
 namespace skiff::api {
 
 // `@.type == "Ready"`: a path from the element, compared with a literal or with another path.
-// Without an operator the path has to lead somewhere.
+// Without an operator, the path must match a value.
 struct JsonPath::Filter {
-  enum class Operator : std::uint8_t { exists, equal, different, less, greater, at_most, at_least };
+  enum class Operator : std::uint8_t {
+    exists,
+    equal,
+    not_equal,
+    less,
+    greater,
+    less_equal,
+    greater_equal
+  };
   JsonPath left;
   Operator op = Operator::exists;
   Value literal;
@@ -17,7 +25,7 @@ struct JsonPath::Filter {
 
   static bool compare(Operator op, const Value& a, const Value& b) {
     if (op == Operator::equal) return a == b;
-    if (op == Operator::different) return !(a == b);
+    if (op == Operator::not_equal) return !(a == b);
     double order = 0;
     if (a.is_number() && b.is_number()) {
       order = a.as_double() - b.as_double();
@@ -31,14 +39,14 @@ struct JsonPath::Filter {
         return order < 0;
       case Operator::greater:
         return order > 0;
-      case Operator::at_most:
+      case Operator::less_equal:
         return order <= 0;
       default:
         return order >= 0;
     }
   }
 
-  bool holds(const Value& element, Budget& budget) const {
+  bool matches(const Value& element, Budget& budget) const {
     const std::vector<const Value*> found = left.find(element, budget);
     if (op == Operator::exists || found.empty()) return !found.empty();
     if (!budget.spend(found.front()->footprint())) return false;
@@ -54,7 +62,7 @@ class JsonPathParser {
 
   Result<JsonPath> parse() {
     SKIFF_CHECK(steps());
-    if (at_ != text_.size()) return bad("unexpected character");
+    if (at_ != text_.size()) return syntax_error("unexpected character");
     return std::move(path_);
   }
 
@@ -64,14 +72,14 @@ class JsonPathParser {
   static constexpr std::size_t kMaxSteps = 64;
   static constexpr int kMaxDepth = 8;
 
-  Error bad(std::string_view reason) const {
+  Error syntax_error(std::string_view reason) const {
     return Error{Code::bad_request, "invalid JSONPath \"" + std::string(text_) + "\": " +
                                         std::string(reason) + " at " + std::to_string(at_)};
   }
   char peek(std::size_t ahead = 0) const {
     return at_ + ahead < text_.size() ? text_[at_ + ahead] : '\0';
   }
-  bool take(std::string_view what) {
+  bool accept(std::string_view what) {
     if (text_.substr(at_, what.size()) != what) return false;
     at_ += what.size();
     return true;
@@ -81,15 +89,15 @@ class JsonPathParser {
   }
 
   Result<void> add(Step step) {
-    if (path_.steps_.size() == kMaxSteps) return bad("too many steps");
+    if (path_.steps_.size() == kMaxSteps) return syntax_error("too many steps");
     path_.steps_.push_back(std::move(step));
     return {};
   }
 
-  // Ends at the end of the text, and in a filter at what can follow a path there.
+  // Stops at the end of the text or, in a filter, at the first token after the path.
   Result<void> steps() {
     while (at_ < text_.size()) {
-      if (take("..")) {
+      if (accept("..")) {
         SKIFF_CHECK(add({.type = Step::Type::descend}));
         if (peek() != '[') SKIFF_CHECK(member());
       } else if (peek() == '.') {
@@ -109,7 +117,7 @@ class JsonPathParser {
   }
 
   Result<void> member() {
-    if (take("*")) return add({.type = Step::Type::all});
+    if (accept("*")) return add({.type = Step::Type::all});
     std::string name;
     while (at_ < text_.size()) {
       const char c = peek();
@@ -124,7 +132,7 @@ class JsonPathParser {
       name += c;
       ++at_;
     }
-    if (name.empty()) return bad("a name is missing");
+    if (name.empty()) return syntax_error("a name is missing");
     Step step;
     step.name = std::move(name);
     return add(std::move(step));
@@ -137,7 +145,7 @@ class JsonPathParser {
       if (peek() == '\\' && at_ + 1 < text_.size()) ++at_;
       out += text_[at_++];
     }
-    if (at_ == text_.size()) return bad("unterminated string");
+    if (at_ == text_.size()) return syntax_error("unterminated string");
     ++at_;
     return out;
   }
@@ -154,9 +162,9 @@ class JsonPathParser {
   Result<void> brackets() {
     skip_spaces();
     Step step;
-    if (take("*")) {
+    if (accept("*")) {
       step.type = Step::Type::all;
-    } else if (take("?(")) {
+    } else if (accept("?(")) {
       SKIFF_TRY(step.filter, filter());
       step.type = Step::Type::filter;
     } else if (peek() == '\'' || peek() == '"') {
@@ -164,22 +172,22 @@ class JsonPathParser {
     } else {
       step.type = Step::Type::index;
       step.from = number();
-      if (take(":")) {
+      if (accept(":")) {
         step.type = Step::Type::slice;
         step.to = number();
-        if (take(":")) step.stride = number().value_or(1);
-        if (step.stride < 1) return bad("a step must be at least 1");
+        if (accept(":")) step.stride = number().value_or(1);
+        if (step.stride < 1) return syntax_error("a step must be at least 1");
       } else if (!step.from) {
-        return bad("expected an index, a name in quotes, * or a filter");
+        return syntax_error("expected an index, a name in quotes, * or a filter");
       }
     }
     skip_spaces();
-    if (!take("]")) return bad("expected ]");
+    if (!accept("]")) return syntax_error("expected ]");
     return add(std::move(step));
   }
 
   Result<JsonPath> inner_path() {
-    if (!take("@")) return bad("expected @");
+    if (!accept("@")) return syntax_error("expected @");
     JsonPathParser inner(text_, depth_ + 1);
     inner.at_ = at_;
     SKIFF_CHECK(inner.steps());
@@ -189,16 +197,16 @@ class JsonPathParser {
 
   Result<std::shared_ptr<const Filter>> filter() {
     using Operator = Filter::Operator;
-    if (depth_ == kMaxDepth) return bad("filters are nested too deeply");
+    if (depth_ == kMaxDepth) return syntax_error("filters are nested too deeply");
     auto out = std::make_shared<Filter>();
     skip_spaces();
     SKIFF_TRY(out->left, inner_path());
     skip_spaces();
     static constexpr std::pair<std::string_view, Operator> kOperators[] = {
-        {"==", Operator::equal},    {"!=", Operator::different}, {"<=", Operator::at_most},
-        {">=", Operator::at_least}, {"<", Operator::less},       {">", Operator::greater}};
+        {"==", Operator::equal},         {"!=", Operator::not_equal}, {"<=", Operator::less_equal},
+        {">=", Operator::greater_equal}, {"<", Operator::less},       {">", Operator::greater}};
     for (const auto& [text, op] : kOperators) {
-      if (!take(text)) continue;
+      if (!accept(text)) continue;
       out->op = op;
       break;
     }
@@ -207,7 +215,7 @@ class JsonPathParser {
       SKIFF_CHECK(operand(*out));
     }
     skip_spaces();
-    if (!take(")")) return bad("expected )");
+    if (!accept(")")) return syntax_error("expected )");
     return std::shared_ptr<const Filter>(std::move(out));
   }
 
@@ -222,7 +230,7 @@ class JsonPathParser {
     }
     const std::size_t end = std::min(text_.find_first_of(" )", at_), text_.size());
     auto parsed = parse_json(text_.substr(at_, end - at_));  // a number, true, false or null
-    if (!parsed) return bad("expected a value");
+    if (!parsed) return syntax_error("expected a value");
     out.literal = std::move(*parsed);
     at_ = end;
     return {};
@@ -249,17 +257,17 @@ void append_children(const Value& value, std::vector<const Value*>& out) {
   for (const Value& v : value.items()) out.push_back(&v);
 }
 
-void append_all_below(const Value& value, std::vector<const Value*>& out) {
+void append_descendants(const Value& value, std::vector<const Value*>& out) {
   out.push_back(&value);
   std::vector<const Value*> children;
   append_children(value, children);
-  for (const Value* c : children) append_all_below(*c, out);
+  for (const Value* c : children) append_descendants(*c, out);
 }
 
 }  // namespace
 
-void JsonPath::take(const Step& step, const Value& value, std::vector<const Value*>& out,
-                    Budget& budget) const {
+void JsonPath::apply_step(const Step& step, const Value& value, std::vector<const Value*>& out,
+                          Budget& budget) const {
   const auto items = value.items();
   const auto size = static_cast<std::int64_t>(items.size());
   const auto position = [&](std::int64_t i) { return i < 0 ? i + size : i; };
@@ -284,14 +292,14 @@ void JsonPath::take(const Step& step, const Value& value, std::vector<const Valu
       append_children(value, out);
       break;
     case Step::Type::descend:
-      append_all_below(value, out);
+      append_descendants(value, out);
       break;
     case Step::Type::filter: {
       std::vector<const Value*> elements;
       append_children(value, elements);
       for (const Value* e : elements) {
         if (!budget.spend(kVisitCost)) break;
-        if (step.filter->holds(*e, budget)) out.push_back(e);
+        if (step.filter->matches(*e, budget)) out.push_back(e);
       }
       break;
     }
@@ -309,7 +317,7 @@ std::vector<const Value*> JsonPath::find(const Value& root, Budget& budget) cons
     std::vector<const Value*> next;
     for (const Value* v : here) {
       const std::size_t before = next.size();
-      take(step, *v, next, budget);
+      apply_step(step, *v, next, budget);
       if (!budget.spend(kVisitCost * (1 + next.size() - before) + step.name.size())) return {};
     }
     here = std::move(next);

@@ -36,7 +36,7 @@ class MemberIndex {
       at = members_.size();
       members_.push_back({Name(name), Value()});
       erased_.push_back(false);
-      if (!places_.empty()) places_.emplace(members_.back().name, at);
+      if (!positions_.empty()) positions_.emplace(members_.back().name, at);
     } else if (erased_[at]) {
       erased_[at] = false;
       members_[at].value = Value();
@@ -62,17 +62,17 @@ class MemberIndex {
       return npos;
     }
     // Names own their characters and keep them when the vector grows.
-    if (places_.empty()) {
-      for (std::size_t i = 0; i < members_.size(); ++i) places_.emplace(members_[i].name, i);
+    if (positions_.empty()) {
+      for (std::size_t i = 0; i < members_.size(); ++i) positions_.emplace(members_[i].name, i);
     }
-    const auto found = places_.find(name);
-    return found == places_.end() ? npos : found->second;
+    const auto found = positions_.find(name);
+    return found == positions_.end() ? npos : found->second;
   }
 
   std::vector<Member>& members_;
   std::vector<bool> erased_;
   bool any_erased_ = false;
-  std::unordered_map<std::string_view, std::size_t> places_;
+  std::unordered_map<std::string_view, std::size_t> positions_;
 };
 
 }  // namespace skiff::api

@@ -25,14 +25,14 @@ struct Suffix {
 
 bool is_digit(char c) noexcept { return c >= '0' && c <= '9'; }
 
-Error wrong_format() {
+Error format_error() {
   return Error{Code::bad_request,
                "quantities must match the regular expression "
                "'^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"};
 }
 
 // Whether `s` looks like a suffix at all, so that the error can tell a wrong one from garbage.
-bool suffix_shaped(std::string_view s) noexcept {
+bool looks_like_suffix(std::string_view s) noexcept {
   std::size_t i = 0;
   while (i < s.size() && std::string_view("eEinumkKMGTP").find(s[i]) != std::string_view::npos) ++i;
   if (i < s.size() && (s[i] == '-' || s[i] == '+')) ++i;
@@ -101,7 +101,7 @@ std::optional<Wide> scaled(UWide digits, bool sticky, std::int64_t scale, int bi
   return static_cast<Wide>(whole);
 }
 
-// The first kMaxDigits significant digits of `num` followed by `denom`.
+// The first kMaxDigits significant digits of `integer_digits` followed by `fraction_digits`.
 struct Digits {
   UWide value = 0;
   std::int64_t dropped = 0;  // how many digits after them were not taken
@@ -165,8 +165,8 @@ std::string binary_text(Wide units) {
 // A quantity's text, taken apart.
 struct Parts {
   bool negative = false;
-  std::string_view num;    // digits before the point, without leading zeros
-  std::string_view denom;  // digits after the decimal point
+  std::string_view integer_digits;   // digits before the point, without leading zeros
+  std::string_view fraction_digits;  // digits after the decimal point
   Suffix suffix;
 };
 
@@ -183,17 +183,18 @@ Result<Parts> split(std::string_view text) {
     text.remove_prefix(n);
     return digits;
   };
-  parts.num = digits_of();
-  const bool whole = !parts.num.empty();
-  while (!parts.num.empty() && parts.num[0] == '0') parts.num.remove_prefix(1);
+  parts.integer_digits = digits_of();
+  const bool whole = !parts.integer_digits.empty();
+  while (!parts.integer_digits.empty() && parts.integer_digits[0] == '0')
+    parts.integer_digits.remove_prefix(1);
   if (!text.empty() && text[0] == '.') {
     text.remove_prefix(1);
-    parts.denom = digits_of();
+    parts.fraction_digits = digits_of();
   }
-  if (!whole && parts.denom.empty()) return wrong_format();
+  if (!whole && parts.fraction_digits.empty()) return format_error();
   const auto suffix = parse_suffix(text);
   if (!suffix) {
-    if (!suffix_shaped(text)) return wrong_format();
+    if (!looks_like_suffix(text)) return format_error();
     return Error{Code::bad_request, "unable to parse quantity's suffix"};
   }
   parts.suffix = *suffix;
@@ -203,18 +204,20 @@ Result<Parts> split(std::string_view text) {
 // Upstream writes some quantities back as they were read, although they are not canonical ("1E3",
 // "1.500", "007"): those it parses on its fast path and takes for canonical by their last digits.
 bool is_canonical_form(const Parts& p) {
-  const auto num = static_cast<std::int64_t>(std::max<std::size_t>(p.num.size(), 1));
-  const auto denom = static_cast<std::int64_t>(p.denom.size());
-  const std::string digits = std::string(p.num.empty() ? "0" : p.num) + std::string(p.denom);
+  const auto integer_digits =
+      static_cast<std::int64_t>(std::max<std::size_t>(p.integer_digits.size(), 1));
+  const auto fraction_digits = static_cast<std::int64_t>(p.fraction_digits.size());
+  const std::string digits = std::string(p.integer_digits.empty() ? "0" : p.integer_digits) +
+                             std::string(p.fraction_digits);
   if (p.suffix.format == Quantity::Format::binary_si) {
-    if (denom > 0 || 15 - num - p.suffix.binary * 3 / 10 - 1 < 0) return false;
+    if (fraction_digits > 0 || 15 - integer_digits - p.suffix.binary * 3 / 10 - 1 < 0) return false;
     std::uint64_t value = 0;
     std::from_chars(digits.data(), digits.data() + digits.size(), value);
     return (value & 7U) != 0;
   }
-  const std::int64_t scale = p.suffix.decimal - denom;
-  return num + denom <= 18 && scale >= -kNanoDigits && scale % 3 == 0 && digits[0] != '0' &&
-         !digits.ends_with("000");
+  const std::int64_t scale = p.suffix.decimal - fraction_digits;
+  return integer_digits + fraction_digits <= 18 && scale >= -kNanoDigits && scale % 3 == 0 &&
+         digits[0] != '0' && !digits.ends_with("000");
 }
 
 }  // namespace
@@ -222,9 +225,10 @@ bool is_canonical_form(const Parts& p) {
 Result<Quantity> Quantity::parse(std::string_view text) {
   SKIFF_TRY(const Parts parts, split(text));
   Digits digits;
-  digits.add(parts.num);
-  digits.add(parts.denom);
-  const std::int64_t scale = digits.dropped - static_cast<std::int64_t>(parts.denom.size()) +
+  digits.add(parts.integer_digits);
+  digits.add(parts.fraction_digits);
+  const std::int64_t scale = digits.dropped -
+                             static_cast<std::int64_t>(parts.fraction_digits.size()) +
                              parts.suffix.decimal + kNanoDigits;
   const auto nanos = scaled(digits.value, digits.sticky, scale, parts.suffix.binary);
   Quantity q;

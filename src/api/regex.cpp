@@ -103,12 +103,12 @@ class PatternCache {
   std::size_t bytes_ = 0;
 };
 
-auto& regex_verdicts() {
+auto& check_cache() {
   static thread_local PatternCache<RegexVerdict, 4U << 20U> cache;
   return cache;
 }
 
-RegexVerdict compile_for_verdict(std::string_view pattern, RegexUse use) {
+RegexVerdict compile_and_check(std::string_view pattern, RegexUse use) {
   const Regex regex(pattern, use);
   return {regex.get() != nullptr, regex.cost()};
 }
@@ -181,28 +181,28 @@ std::shared_ptr<const Regex> Regex::cached(std::string_view pattern, RegexUse us
   return cache.add(pattern, use, created, created->max_bytes_);
 }
 
-bool Regex::is_in(std::string_view text) const {
+bool Regex::partial_match(std::string_view text) const {
   return compiled_ && re2::RE2::PartialMatch({text.data(), text.size()}, *compiled_);
 }
 
 RegexVerdict check_regex(std::string_view pattern, RegexUse use) {
-  if (const auto* known = regex_verdicts().find(pattern, use)) return *known;
-  return regex_verdicts().add(pattern, use, compile_for_verdict(pattern, use), 0);
+  if (const auto* known = check_cache().find(pattern, use)) return *known;
+  return check_cache().add(pattern, use, compile_and_check(pattern, use), 0);
 }
 
 Task<RegexVerdict> check_regex_offloading(std::string pattern, RegexUse use) {
-  if (const auto* known = regex_verdicts().find(pattern, use)) co_return *known;
+  if (const auto* known = check_cache().find(pattern, use)) co_return *known;
   if (is_small_regex(pattern)) {
     co_await yield();
     co_return check_regex(pattern, use);
   }
-  RegexVerdict verdict{false, kMaxRegexCost};  // if the step reaches a limit
+  RegexVerdict result{false, kMaxRegexCost};  // if the step reaches a limit
   std::function<Result<void>()> step = [&] {
-    return offload([&] { verdict = compile_for_verdict(pattern, use); });
+    return offload([&] { result = compile_and_check(pattern, use); });
   };
   Task<Result<void>> running = run_offloading("skiff:patterns", std::move(step));
-  if (co_await std::move(running)) regex_verdicts().add(pattern, use, verdict, 0);
-  co_return verdict;
+  if (co_await std::move(running)) check_cache().add(pattern, use, result, 0);
+  co_return result;
 }
 
 }  // namespace skiff::api

@@ -6,7 +6,7 @@
 namespace skiff::api {
 namespace {
 
-// Splits at commas that no backslash stands before.
+// Splits at unescaped commas.
 std::vector<std::string_view> split_terms(std::string_view text) {
   std::vector<std::string_view> terms;
   std::size_t start = 0;

@@ -19,8 +19,8 @@ std::optional<std::int64_t> to_int(std::string_view s) noexcept {
   return parse_integer(s);
 }
 
-// One problem as it is, several in brackets: as upstream joins them.
-Result<void> reject(const std::vector<std::string>& problems) {
+// Joins errors as upstream does: several are put in brackets.
+Result<void> aggregate(const std::vector<std::string>& problems) {
   if (problems.empty()) return {};
   return bad_request(problems.size() == 1 ? problems[0] : "[" + join(problems, ", ") + "]");
 }
@@ -139,8 +139,8 @@ class Parser {
     const Item key = take();
     if (!is_value(key.token))
       return bad_request("found " + quoted(key.text) + ", expected: identifier");
-    const auto wrong = label_key_errors(key.text);
-    if (!wrong.empty()) return bad_request(invalid("<nil>", key.text, join(wrong, "; ")));
+    const auto key_errors = label_key_errors(key.text);
+    if (!key_errors.empty()) return bad_request(invalid("<nil>", key.text, join(key_errors, "; ")));
     r.key = key.text;
     if (negated || next_.token == Token::end || next_.token == Token::comma) {
       r.op = negated ? Operator::not_exists : Operator::exists;
@@ -189,7 +189,7 @@ class Parser {
     return {};
   }
 
-  // `(a, b)`; an empty place stands for "".
+  // `(a, b)`; an empty element stands for "".
   Result<void> value_set(std::vector<std::string>& values) {
     const Item open = take();
     if (open.token != Token::open)
@@ -239,33 +239,34 @@ Result<Operator> operator_of(std::string_view name) {
 Result<void> LabelSelector::check(const Requirement& r) {
   constexpr std::size_t kMaxProblems = 16;
   std::vector<std::string> problems;
-  const auto wrong_key = label_key_errors(r.key);
-  if (!wrong_key.empty()) problems.push_back(invalid("key", r.key, join(wrong_key, "; ")));
-  const auto wrong_values = [&](std::string_view reason) {
+  const auto key_errors = label_key_errors(r.key);
+  if (!key_errors.empty()) problems.push_back(invalid("key", r.key, join(key_errors, "; ")));
+  const auto report_values = [&](std::string_view reason) {
     Value values = Value::array();
     for (const std::string& v : r.values) values.push_back(v);
     problems.push_back(invalid("values", values, reason));
   };
-  const auto place = [](std::size_t i) { return "values[" + std::to_string(i) + "]"; };
+  const auto value_path = [](std::size_t i) { return "values[" + std::to_string(i) + "]"; };
   switch (r.op) {
     case Operator::in:
     case Operator::not_in:
       if (r.values.empty()) {
-        wrong_values("for 'in', 'notin' operators, values set can't be empty");
+        report_values("for 'in', 'notin' operators, values set can't be empty");
       }
       break;
     case Operator::exists:
     case Operator::not_exists:
-      if (!r.values.empty()) wrong_values("values set must be empty for exists and does not exist");
+      if (!r.values.empty())
+        report_values("values set must be empty for exists and does not exist");
       break;
     case Operator::greater:
     case Operator::less:
       if (r.values.size() != 1) {
-        wrong_values("for 'Gt', 'Lt' operators, exactly one value is required");
+        report_values("for 'Gt', 'Lt' operators, exactly one value is required");
       }
       for (std::size_t i = 0; i < r.values.size() && problems.size() < kMaxProblems; ++i) {
         if (to_int(r.values[i])) continue;
-        problems.push_back(invalid(place(i), r.values[i],
+        problems.push_back(invalid(value_path(i), r.values[i],
                                    "for 'Gt', 'Lt' operators, the value must be an integer"));
       }
       break;
@@ -273,9 +274,9 @@ Result<void> LabelSelector::check(const Requirement& r) {
   for (std::size_t i = 0; i < r.values.size() && problems.size() < kMaxProblems; ++i) {
     const auto errors = label_value_errors(r.values[i]);
     if (errors.empty()) continue;
-    problems.push_back(invalid(place(i) + "[" + r.key + "]", r.values[i], join(errors, "; ")));
+    problems.push_back(invalid(value_path(i) + "[" + r.key + "]", r.values[i], join(errors, "; ")));
   }
-  return reject(problems);
+  return aggregate(problems);
 }
 
 Result<LabelSelector> LabelSelector::parse(std::string_view text) {
@@ -296,7 +297,7 @@ Result<Requirement> LabelSelector::requirement(const Value& expression) {
 Result<LabelSelector> LabelSelector::from(const Value& selector) {
   LabelSelector out;
   if (selector.is_null()) {
-    out.nothing_ = true;
+    out.selects_nothing_ = true;
     return out;
   }
   if (!selector.is_object()) return bad_request("a label selector must be an object");
@@ -351,7 +352,7 @@ bool LabelSelector::matches(const Requirement& r, const Value& labels) {
 }
 
 bool LabelSelector::matches(const Value& labels) const {
-  if (nothing_) return false;
+  if (selects_nothing_) return false;
   return std::all_of(requirements_.begin(), requirements_.end(),
                      [&](const Requirement& r) { return matches(r, labels); });
 }

@@ -121,7 +121,7 @@ struct Value::Members {
   friend Value add_owner(const Value& object) { return share(object); }
 
   // Gives up the caller's ownership if there is another owner. Otherwise the caller must delete it.
-  bool leave_to_others() noexcept {
+  bool release_if_shared() noexcept {
     if (other_owners.load(std::memory_order_acquire) == 0) return false;
     if (other_owners.fetch_sub(1, std::memory_order_acq_rel) != 0) return true;
     other_owners.store(0, std::memory_order_relaxed);  // the last other owner left meanwhile
@@ -205,7 +205,7 @@ void Value::release(unsigned level) noexcept {
   if (type == Type::string) {
     AllocationLimit::refund(own_bytes(*data_.string));
     delete data_.string;
-  } else if (type == Type::array || (type == Type::object && !data_.object->leave_to_others())) {
+  } else if (type == Type::array || (type == Type::object && !data_.object->release_if_shared())) {
     if (level == kReleaseDepth) {
       type_ = type;
       release_deep();
@@ -237,7 +237,7 @@ void Value::release_deep() noexcept {
       for (Value& child : *v.data_.array) {
         if (child.type_ > Type::string) pending.push_back(std::move(child));
       }
-    } else if (v.type_ == Type::object && v.data_.object->leave_to_others()) {
+    } else if (v.type_ == Type::object && v.data_.object->release_if_shared()) {
       v.type_ = Type::null;
     } else if (v.type_ == Type::object) {
       for (Member& m : v.data_.object->list) {

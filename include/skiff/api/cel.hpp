@@ -22,7 +22,7 @@ namespace skiff::api::cel {
 
 struct Node;
 struct Variable;
-struct KnownVariables;
+struct VariableCache;
 
 // The attributes of an authorization check made through the `authorizer` variable.
 struct AccessRequest {
@@ -49,7 +49,7 @@ struct Bindings {
   const Value* schema = nullptr;
   // The fields of `variables`. Each is evaluated lazily and may refer to earlier ones.
   std::span<const Variable> variables;
-  mutable std::shared_ptr<KnownVariables> known;  // cached values; reset when a document changes
+  mutable std::shared_ptr<VariableCache> cache;  // cached values; reset when a document changes
   Authorizer authorizer;  // implements `authorizer`; if empty, the variable is undefined
   // The request's resource, for `authorizer.requestResource`.
   AccessRequest request;
@@ -90,7 +90,7 @@ class Program {
 };
 
 // Returns the result of a messageExpression, or "" unless it is a single line of at most 5 KB.
-std::string as_message(const Result<Value>& reported);
+std::string as_message(const Result<Value>& result);
 
 struct Variable {
   std::string name;

@@ -3,7 +3,7 @@
 //
 //   const TypePtr self = cel::type_of_schema(schema, true);
 //   const auto checked = cel::check("self.replicas > 1", {{"self", self}, {"oldSelf", self}});
-//   checked->type->kind == Type::Kind::boolean;  checked->most <= 10'000'000;
+//   checked->type->kind == Type::Kind::boolean;  checked->max_cost <= 10'000'000;
 #pragma once
 
 #include <cstdint>
@@ -46,8 +46,8 @@ struct Type {
 
   // For types derived from a schema: a value's maximum number of characters or elements, and its
   // minimum JSON size in bytes.
-  bool measured = false;
-  std::uint64_t most = 0;
+  bool has_size_bounds = false;
+  std::uint64_t max_size = 0;
   std::uint64_t min_bytes = 0;
 
   std::string text() const;  // "list(string)"
@@ -65,8 +65,8 @@ TypePtr optional_type(TypePtr inner);
 using Variables = std::map<std::string, TypePtr, std::less<>>;
 
 struct Checked {
-  TypePtr type;            // result type
-  std::uint64_t most = 0;  // worst-case cost, in budget units
+  TypePtr type;                // result type
+  std::uint64_t max_cost = 0;  // worst-case cost, in budget units
 };
 // The reason of a check() that fails because an object type lacks a selected field.
 inline constexpr ErrorReason kUndefinedField{"CelUndefinedField"};

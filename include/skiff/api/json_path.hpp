@@ -41,8 +41,8 @@ class JsonPath {
     std::int64_t stride = 1;
     std::shared_ptr<const Filter> filter;
   };
-  void take(const Step& step, const Value& value, std::vector<const Value*>& out,
-            Budget& budget) const;
+  void apply_step(const Step& step, const Value& value, std::vector<const Value*>& out,
+                  Budget& budget) const;
 
   std::vector<Step> steps_;
 };

@@ -67,16 +67,16 @@ class QuotaTally {
  private:
   struct TerminatingPod {
     WallTime stuck_from;
-    ResourceList taken;
+    ResourceList usage;
   };
   // Returns the usage of `object` under this quota; empty if the scopes exclude it.
-  ResourceList share(const GroupResource& kind, const Value& object) const;
-  bool apply(const ResourceList& less, const ResourceList& more);
+  ResourceList usage_of(const GroupResource& kind, const Value& object) const;
+  bool apply(const ResourceList& removed, const ResourceList& added);
 
   Value spec_;
   std::set<GroupResource> kinds_;
   ResourceList used_;
-  std::map<std::string, TerminatingPod> leaving_;  // by UID: pods that are being deleted
+  std::map<std::string, TerminatingPod> terminating_;  // by UID: pods that are being deleted
 };
 
 }  // namespace skiff::api

@@ -54,7 +54,7 @@ class Regex {
   // The most steps that searching `text` can take. A step takes up to 10 ns.
   std::size_t match_steps(std::string_view text) const noexcept { return text.size() * width_; }
   // Whether the pattern is valid and matches a part of `text`.
-  bool is_in(std::string_view text) const;
+  bool partial_match(std::string_view text) const;
 
  private:
   std::unique_ptr<const re2::RE2> compiled_;
@@ -68,7 +68,7 @@ struct RegexVerdict {
   bool valid = false;
   std::size_t cost = 0;
 };
-// For patterns that another process matches. A bounded cache of this thread keeps the verdict.
+// For patterns that another process matches. A bounded cache of this thread keeps the result.
 RegexVerdict check_regex(std::string_view pattern, RegexUse use);
 // The same for the event loop, whose cache it fills. It suspends for a new pattern, and compiles
 // that on a worker thread unless it is small.

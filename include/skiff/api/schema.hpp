@@ -69,7 +69,7 @@ struct Field {
   std::string_view default_json;  // default value as JSON; empty: none
   std::int64_t minimum = INT64_MIN;
   std::int64_t maximum = INT64_MAX;
-  std::string_view description;  // one sentence of our own; may be empty
+  std::string_view description;  // may be empty
 };
 
 struct Type {
@@ -131,8 +131,8 @@ struct Resource {
   const CompiledCrd* custom = nullptr;  // CRD data; null for built-in kinds
   const Subresource* subresource(std::string_view name) const noexcept;
   // Compares the group too, because a CRD may define "pods" in its own group.
-  bool is(std::string_view of_group, std::string_view called) const noexcept {
-    return plural == called && group == of_group;
+  bool is(std::string_view api_group, std::string_view resource_plural) const noexcept {
+    return plural == resource_plural && group == api_group;
   }
   bool allows(Verb verb) const noexcept { return (verbs & verb) != 0; }
 };

@@ -36,15 +36,15 @@ class LabelSelector {
 
   bool matches(const Value& labels) const;  // an object of strings, or null
   static bool matches(const Requirement& r, const Value& labels);
-  bool empty() const noexcept { return requirements_.empty() && !nothing_; }
-  bool selects_nothing() const noexcept { return nothing_; }
+  bool empty() const noexcept { return requirements_.empty() && !selects_nothing_; }
+  bool selects_nothing() const noexcept { return selects_nothing_; }
   std::span<const Requirement> requirements() const noexcept { return requirements_; }
   std::string to_string() const;  // round-trips through parse()
   void add(Requirement r) { requirements_.push_back(std::move(r)); }
 
  private:
   std::vector<Requirement> requirements_;
-  bool nothing_ = false;
+  bool selects_nothing_ = false;
 };
 
 // `metadata.name=x,spec.nodeName!=y`; `\\`, `\,` and `\=` stand for themselves in values.

@@ -52,12 +52,12 @@ class TimeZone {
   class Reader;
 
   Result<void> parse_footer(std::string_view text);
-  Offset later(Second when) const;
+  Offset offset_by_rule(Second when) const;
 
   std::vector<Transition> transitions_;
-  std::chrono::seconds first_{};     // before all transitions
-  std::chrono::seconds standard_{};  // standard time after the last transition
-  std::optional<DstRule> summer_;
+  std::chrono::seconds initial_offset_{};   // before all transitions
+  std::chrono::seconds standard_offset_{};  // standard time after the last transition
+  std::optional<DstRule> dst_;
 };
 
 }  // namespace skiff::api

@@ -12,7 +12,7 @@ namespace skiff::api {
 namespace {
 
 constexpr std::string_view kLastApplied = "kubectl.kubernetes.io/last-applied-configuration";
-constexpr std::size_t kMaxAnnotations = 256U << 10U;  // bytes, as validation has it
+constexpr std::size_t kMaxAnnotationsBytes = 256U << 10U;  // the same limit as in validation
 
 // Identity and system metadata fields have no manager.
 const FieldSet& unowned_fields() {
@@ -45,11 +45,11 @@ class Changes {
 
   // Null when the kind is not served in that version any more.
   const Difference* in(std::string_view api_version) {
-    for (const VersionedObject& s : seen_) {
+    for (const VersionDifference& s : seen_) {
       if (s.api_version == api_version) return s.difference ? &*s.difference : nullptr;
     }
-    VersionedObject& s =
-        seen_.emplace_back(VersionedObject{std::string(api_version), std::nullopt});
+    VersionDifference& s =
+        seen_.emplace_back(VersionDifference{std::string(api_version), std::nullopt});
     if (api_version == write_.api_version) {
       s.difference = compare(live_, now_, Shape::of(*write_.type));
     } else if (const Type* type = write_.versions ? write_.versions->type(api_version) : nullptr) {
@@ -65,14 +65,14 @@ class Changes {
   // Moves out the added and modified fields. Must be the last call for that version.
   FieldSet take(std::string_view api_version) {
     in(api_version);
-    const auto seen = std::find_if(seen_.begin(), seen_.end(), [&](const VersionedObject& s) {
+    const auto seen = std::find_if(seen_.begin(), seen_.end(), [&](const VersionDifference& s) {
       return s.api_version == api_version;
     });
     return std::move(seen->difference->changed);
   }
 
  private:
-  struct VersionedObject {
+  struct VersionDifference {
     std::string api_version;
     std::optional<Difference> difference;
   };
@@ -80,20 +80,20 @@ class Changes {
   const Value& live_;
   const Value& now_;
   FieldSet ignored_;
-  std::vector<VersionedObject> seen_;
+  std::vector<VersionDifference> seen_;
 };
 
-Manager writer(const FieldWrite& write, bool applies) {
+Manager manager_of(const FieldWrite& write, bool is_apply) {
   Manager out;
   out.name = write.manager.empty() ? "unknown" : std::string(write.manager);
-  out.applies = applies;
+  out.is_apply = is_apply;
   out.api_version = write.api_version;
   out.subresource = write.subresource;
   return out;
 }
 
 // An update makes the writer the sole owner of the fields it changed.
-void take_ownership(Manager who, std::string_view now, Changes& changes, Managers& managers) {
+void take_ownership(Manager manager, std::string_view now, Changes& changes, Managers& managers) {
   std::size_t kept = 0;
   for (std::size_t i = 0; i < managers.size(); ++i) {
     const Difference* difference = changes.in(managers[i].api_version);
@@ -105,15 +105,15 @@ void take_ownership(Manager who, std::string_view now, Changes& changes, Manager
     ++kept;
   }
   managers.resize(kept);
-  who.fields = changes.take(who.api_version);
-  who.fields.subtract(unowned_fields());
-  if (who.fields.empty()) return;
-  who.time = now;
-  if (Manager* same = find_manager(managers, who)) {
-    same->fields.add(std::move(who.fields));
-    same->time = std::move(who.time);
+  manager.fields = changes.take(manager.api_version);
+  manager.fields.subtract(unowned_fields());
+  if (manager.fields.empty()) return;
+  manager.time = now;
+  if (Manager* same = find_manager(managers, manager)) {
+    same->fields.add(std::move(manager.fields));
+    same->time = std::move(manager.time);
   } else {
-    managers.push_back(std::move(who));
+    managers.push_back(std::move(manager));
   }
   cap_updaters(managers);
 }
@@ -140,17 +140,17 @@ std::optional<std::string> track_fields(const FieldWrite& write, const Value* li
   std::optional<Managers> managers = managers_given(write, given);
   // An object whose managedFields was cleared is not tracked until the next apply.
   if (!managers && live && managed_fields.empty()) return std::nullopt;
-  const bool keeps = managers && write.keep_given;
-  if (managers && managers->empty() && (live || keeps)) return std::string();
-  if (keeps) return write_managers(std::move(*managers));
-  const Value nothing = Value::object();
-  Changes changes(write, live ? *live : nothing, doc);
+  const bool keep_client_list = managers && write.keep_given;
+  if (managers && managers->empty() && (live || keep_client_list)) return std::string();
+  if (keep_client_list) return write_managers(std::move(*managers));
+  const Value empty_object = Value::object();
+  Changes changes(write, live ? *live : empty_object, doc);
   if (!managers) {
     if (live && changes.in(write.api_version)->empty()) return std::nullopt;
     Result<Managers> before = read_managers(managed_fields);
     managers = before ? std::move(*before) : Managers();
   }
-  take_ownership(writer(write, false), write.now, changes, *managers);
+  take_ownership(manager_of(write, false), write.now, changes, *managers);
   return write_managers(std::move(*managers));
 }
 
@@ -162,7 +162,8 @@ class Applier {
   Applier(const FieldWrite& write, const Value& live, const Value& config, Managers managers)
       : write_(write), live_(live), config_(config), managers_(std::move(managers)) {
     for (Manager& m : managers_) {
-      if (const Type* type = type_in(m.api_version)) fit(m.fields, Shape::of(*type));
+      if (const Type* type = type_in(m.api_version))
+        reconcile_with_schema(m.fields, Shape::of(*type));
     }
   }
 
@@ -172,26 +173,26 @@ class Applier {
     const Shape shape = Shape::of(*write_.type);
     document_ = live_;
     merge(document_, config_, shape);
-    Manager who = writer(write_, true);
-    who.fields = fields_of(config_, shape);
-    who.fields.subtract_trees(FieldSet::of(write_.ignored));
-    who.fields.subtract(unowned_fields());
+    Manager manager = manager_of(write_, true);
+    manager.fields = fields_of(config_, shape);
+    manager.fields.subtract_trees(FieldSet::of(write_.ignored));
+    manager.fields.subtract(unowned_fields());
     std::optional<Manager> last;
-    if (Manager* before = find_manager(managers_, who)) {
+    if (Manager* before = find_manager(managers_, manager)) {
       last = std::move(*before);
-      who.time = last->time;
-      *before = who;
+      manager.time = last->time;
+      *before = manager;
     } else {
-      managers_.push_back(who);
+      managers_.push_back(manager);
     }
     if (last) prune(*last);
-    Managers conflicts = settle(who);
+    Managers conflicts = update_other_managers(manager);
     if (!conflicts.empty() && !force) return conflicts;
     for (const Manager& c : conflicts) find_manager(managers_, c)->fields.subtract(c.fields);
     std::erase_if(managers_, [](const Manager& m) { return m.fields.empty(); });
     // As upstream, a no-op apply does not update the timestamp.
-    Manager* mine = find_manager(managers_, who);
-    if (mine && document_ != live_) mine->time = write_.now;
+    Manager* applier = find_manager(managers_, manager);
+    if (applier && document_ != live_) applier->time = write_.now;
     return {};
   }
 
@@ -201,18 +202,19 @@ class Applier {
  private:
   // Removes deleted fields from all managers, drops managers of removed versions, and returns the
   // conflicts: changed fields that other managers own.
-  Managers settle(const Manager& who) {
+  Managers update_other_managers(const Manager& manager) {
     Changes changes(write_, live_, document_);
     Managers conflicts;
-    std::erase_if(managers_,
-                  [&](const Manager& m) { return !m.same_as(who) && !changes.in(m.api_version); });
+    std::erase_if(managers_, [&](const Manager& m) {
+      return !m.same_as(manager) && !changes.in(m.api_version);
+    });
     for (Manager& m : managers_) {
-      if (m.same_as(who)) continue;
+      if (m.same_as(manager)) continue;
       const Difference* difference = changes.in(m.api_version);
       m.fields.subtract(difference->removed);
-      Manager disputed = m;
-      disputed.fields.intersect(difference->changed);
-      if (!disputed.fields.empty()) conflicts.push_back(std::move(disputed));
+      Manager conflict = m;
+      conflict.fields.intersect(difference->changed);
+      if (!conflict.fields.empty()) conflicts.push_back(std::move(conflict));
     }
     return conflicts;
   }
@@ -227,16 +229,16 @@ class Applier {
 
   // Removes the fields that this manager applied last time and that are now unowned.
   void prune(const Manager& last) {
-    const Manager& who = *find_manager(managers_, last);
-    if (last.api_version == who.api_version && who.fields.contains(last.fields)) return;
+    const Manager& manager = *find_manager(managers_, last);
+    if (last.api_version == manager.api_version && manager.fields.contains(last.fields)) return;
     const Type* type = type_in(last.api_version);
     if (!type) return;
     const Shape shape = Shape::of(*type);
     const Value merged = in_version(document_, write_.api_version, last.api_version);
-    FieldSet was = last.fields;
-    add_parents(was, shape);
+    FieldSet previous_fields = last.fields;
+    add_parents(previous_fields, shape);
     Value pruned = merged;
-    remove(pruned, was, shape);
+    remove(pruned, previous_fields, shape);
     std::string_view version = last.api_version;
     for (const std::string_view v : versions_of_managers(last.api_version)) {
       pruned = add_back_owned_items(in_version(merged, last.api_version, v),
@@ -245,10 +247,10 @@ class Applier {
     }
     pruned = in_version(pruned, version, last.api_version);
     // Restore fields that were removed with their parent although this manager never owned them.
-    FieldSet gone = missing(merged, pruned, {}, shape);
-    gone.intersect(was);
+    FieldSet to_remove = missing(merged, pruned, {}, shape);
+    to_remove.intersect(previous_fields);
     pruned = merged;
-    remove(pruned, gone, shape);
+    remove(pruned, to_remove, shape);
     document_ = in_version(pruned, last.api_version, write_.api_version);
   }
 
@@ -282,8 +284,8 @@ class Applier {
     for (const Manager& m : managers_) {
       if (m.api_version == api_version) owned.add(m.fields);
     }
-    const FieldSet gone = missing(merged, pruned, std::move(owned), shape);
-    remove(merged, gone, shape);
+    const FieldSet to_remove = missing(merged, pruned, std::move(owned), shape);
+    remove(merged, to_remove, shape);
     return merged;
   }
 
@@ -305,10 +307,10 @@ Error conflict_error(Managers conflicts) {
   for (const Manager& m : conflicts) {
     count += m.fields.path_count();
     if (bytes.exceeded()) continue;
-    const std::string who = format_manager(m);
-    list += (list.empty() ? "conflicts with " : "\nconflicts with ") + who + ":";
+    const std::string manager = format_manager(m);
+    list += (list.empty() ? "conflicts with " : "\nconflicts with ") + manager + ":";
     for (const std::string& path : m.fields.paths(bytes)) {
-      details->causes.push_back({"FieldManagerConflict", "conflict with " + who, path});
+      details->causes.push_back({"FieldManagerConflict", "conflict with " + manager, path});
       list += "\n- " + path;
     }
   }
@@ -385,17 +387,17 @@ void refresh_last_applied(const Value& config, Value& doc) {
   annotations->set(kLastApplied, to_json(applied) + "\n");
   std::size_t size = 0;
   for (const Member& m : annotations->members()) size += m.name.size() + m.value.as_string().size();
-  if (size > kMaxAnnotations) annotations->erase(kLastApplied);
+  if (size > kMaxAnnotationsBytes) annotations->erase(kLastApplied);
 }
 
 // Returns the initial managers for the first apply to an object without managedFields.
 Managers managers_of_untracked(const FieldWrite& write, const Value& live) {
   Managers managers;
-  const Value nothing = Value::object();
+  const Value empty_object = Value::object();
   FieldWrite before = write;
   before.manager = "before-first-apply";
-  Changes changes(before, nothing, live);
-  take_ownership(writer(before, false), write.now, changes, managers);
+  Changes changes(before, empty_object, live);
+  take_ownership(manager_of(before, false), write.now, changes, managers);
   return managers;
 }
 
@@ -405,8 +407,8 @@ Result<Applied> apply_configuration(const FieldWrite& write, const Value* live,
                                     std::string_view managed_fields, const Value& config,
                                     bool force) {
   SKIFF_CHECK(check_configuration(write, config));
-  const Value nothing = Value::object();
-  const Value& before = live ? *live : nothing;
+  const Value empty_object = Value::object();
+  const Value& before = live ? *live : empty_object;
   auto managers = read_managers(managed_fields);
   if (!managers) return annotate(managers.error(), "failed to decode managed fields");
   if (managers->empty()) *managers = managers_of_untracked(write, before);

@@ -14,7 +14,7 @@ const Value kZero = 0;
 const Value kFalse = false;
 
 // Returns the zero value that Go serializes for an omitted field, or null if there is none.
-const Value* implied(const Field& f) {
+const Value* zero_value(const Field& f) {
   if (f.has_pointer) return f.always ? &kNull : nullptr;
   if (f.kind == Kind::object) return &kEmptyObject;
   if (f.kind == Kind::quantity) return &kZeroQuantity;
@@ -37,7 +37,7 @@ const Value* implied(const Field& f) {
   }
 }
 
-// Walks along a struct's members beside its fields: documents mostly come in the schema's order.
+// Reads a struct's members in field order, which is fast because most documents are in that order.
 class StructReader {
  public:
   StructReader(const Value* v, const Type& type) : object_(v && v->is_object() ? v : nullptr) {
@@ -54,7 +54,7 @@ class StructReader {
     if (!object_) return nullptr;
     if (at_ < members_.size() && members_[at_].name == f.name) return &members_[at_++].value;
     const Value* found = in_order_ ? nullptr : object_->find(f.name);
-    return found ? found : implied(f);
+    return found ? found : zero_value(f);
   }
 
  private:
@@ -79,78 +79,78 @@ std::vector<const Member*> sorted_members(const Value* v) {
 bool is_absent_or_empty(const Value* v) { return !v || v->size() == 0; }
 
 // The difference at one path: the node itself may be changed or removed, and so may its children.
-struct Mark {
+struct NodeDifference {
   bool changed = false;
   bool removed = false;
-  Difference below;
+  Difference children;
 };
 
-Mark differ(const Value* before, const Value* after, const Shape& shape);
+NodeDifference diff(const Value* before, const Value* after, const Shape& shape);
 
 // Merges the result for the child at `step` into its parent's difference.
-void record_child(Difference& out, Name step, Mark mark) {
-  const bool removed = mark.removed || !mark.below.removed.empty();
-  if (removed) out.removed.append(step, mark.removed, std::move(mark.below.removed));
-  if (mark.changed || !mark.below.changed.empty()) {
-    out.changed.append(std::move(step), mark.changed, std::move(mark.below.changed));
+void record_child(Difference& out, Name step, NodeDifference node) {
+  const bool removed = node.removed || !node.children.removed.empty();
+  if (removed) out.removed.append(step, node.removed, std::move(node.children.removed));
+  if (node.changed || !node.children.changed.empty()) {
+    out.changed.append(std::move(step), node.changed, std::move(node.children.changed));
   }
 }
 
-void record_field(Difference& out, std::string_view name, Mark mark) {
-  if (!mark.changed && !mark.removed && mark.below.empty()) return;
-  record_child(out, field_step(name), std::move(mark));
+void record_field(Difference& out, std::string_view name, NodeDifference node) {
+  if (!node.changed && !node.removed && node.children.empty()) return;
+  record_child(out, field_step(name), std::move(node));
 }
 
-void differ_in_fields(const Value* before, const Value* after, const Type& type, Difference& out) {
-  StructReader was(before, type);
-  StructReader is(after, type);
+void diff_fields(const Value* before, const Value* after, const Type& type, Difference& out) {
+  StructReader old_side(before, type);
+  StructReader new_side(after, type);
   for (const Field& f : type.fields) {
-    const Value* b = was.next(f);
-    const Value* a = is.next(f);
-    if (b != a) record_field(out, f.name, differ(b, a, Shape::of(f)));
+    const Value* b = old_side.next(f);
+    const Value* a = new_side.next(f);
+    if (b != a) record_field(out, f.name, diff(b, a, Shape::of(f)));
   }
 }
 
-void differ_in_members(const Value* before, const Value* after, const Shape& shape,
-                       Difference& out) {
-  const auto was = sorted_members(before);
-  const auto is = sorted_members(after);
-  for (std::size_t b = 0, a = 0; b < was.size() || a < is.size();) {
+void diff_members(const Value* before, const Value* after, const Shape& shape, Difference& out) {
+  const auto old_side = sorted_members(before);
+  const auto new_side = sorted_members(after);
+  for (std::size_t b = 0, a = 0; b < old_side.size() || a < new_side.size();) {
     int order = 0;
-    if (b == was.size()) {
+    if (b == old_side.size()) {
       order = 1;
-    } else if (a == is.size()) {
+    } else if (a == new_side.size()) {
       order = -1;
     } else {
-      order = std::string_view(was[b]->name).compare(is[a]->name);
+      order = std::string_view(old_side[b]->name).compare(new_side[a]->name);
     }
-    const std::string_view name = order <= 0 ? was[b]->name : is[a]->name;
-    const Value* old = order <= 0 ? &was[b++]->value : nullptr;
-    const Value* now = order >= 0 ? &is[a++]->value : nullptr;
-    record_field(out, name, differ(old, now, shape.member(name)));
+    const std::string_view name = order <= 0 ? old_side[b]->name : new_side[a]->name;
+    const Value* old = order <= 0 ? &old_side[b++]->value : nullptr;
+    const Value* now = order >= 0 ? &new_side[a++]->value : nullptr;
+    record_field(out, name, diff(old, now, shape.member(name)));
   }
 }
 
 // Live objects may contain items with duplicate keys, which are treated as one.
-Mark differ_in_item(std::span<const Item> before, std::span<const Item> after, const Shape& shape) {
-  const Value* was = before.empty() ? nullptr : before.front().value;
-  const Value* is = after.empty() ? nullptr : after.front().value;
-  if (before.size() <= 1 && after.size() <= 1) return differ(was, is, shape);
-  Mark mark;
+NodeDifference diff_item(std::span<const Item> before, std::span<const Item> after,
+                         const Shape& shape) {
+  const Value* old_side = before.empty() ? nullptr : before.front().value;
+  const Value* new_side = after.empty() ? nullptr : after.front().value;
+  if (before.size() <= 1 && after.size() <= 1) return diff(old_side, new_side, shape);
+  NodeDifference node;
   if (before.size() > 1 && after.size() > 1) {
-    mark.changed = !std::equal(before.begin(), before.end(), after.begin(), after.end(),
+    node.changed = !std::equal(before.begin(), before.end(), after.begin(), after.end(),
                                [](const Item& b, const Item& a) { return *b.value == *a.value; });
   } else if (before.size() > 1) {
-    if (is) mark = differ(nullptr, is, shape);
-    mark.removed = true;
+    if (new_side) node = diff(nullptr, new_side, shape);
+    node.removed = true;
   } else {
-    if (was) mark = differ(was, nullptr, shape);
-    mark.changed = true;
+    if (old_side) node = diff(old_side, nullptr, shape);
+    node.changed = true;
   }
-  return mark;
+  return node;
 }
 
-void differ_in_items(const Value* before, const Value* after, const Shape& shape, Difference& out) {
+void diff_items(const Value* before, const Value* after, const Shape& shape, Difference& out) {
   const auto sorted = [&](const Value* v) {
     std::vector<Item> items = v ? items_of(shape, *v) : std::vector<Item>();
     std::stable_sort(items.begin(), items.end(), [](const Item& a, const Item& b) {
@@ -158,14 +158,14 @@ void differ_in_items(const Value* before, const Value* after, const Shape& shape
     });
     return items;
   };
-  const std::vector<Item> was = sorted(before);
-  const std::vector<Item> is = sorted(after);
+  const std::vector<Item> old_side = sorted(before);
+  const std::vector<Item> new_side = sorted(after);
   const auto run = [](std::span<const Item> items, std::string_view step) {
     std::size_t n = 0;
     while (n < items.size() && items[n].step == step) ++n;
     return items.first(n);
   };
-  for (std::span<const Item> b = was, a = is; !b.empty() || !a.empty();) {
+  for (std::span<const Item> b = old_side, a = new_side; !b.empty() || !a.empty();) {
     const bool old = a.empty() || (!b.empty() && std::string_view(b.front().step) <=
                                                      std::string_view(a.front().step));
     const Name step = old ? b.front().step : a.front().step;
@@ -173,42 +173,42 @@ void differ_in_items(const Value* before, const Value* after, const Shape& shape
     const auto to = run(a, step);
     b = b.subspan(from.size());
     a = a.subspan(to.size());
-    Mark mark = differ_in_item(from, to, shape.item());
-    record_child(out, step, std::move(mark));
+    NodeDifference node = diff_item(from, to, shape.item());
+    record_child(out, step, std::move(node));
   }
 }
 
-Mark differ(const Value* before, const Value* after, const Shape& shape) {
-  Mark mark;
-  if (before && after && *before == *after) return mark;
+NodeDifference diff(const Value* before, const Value* after, const Shape& shape) {
+  NodeDifference node;
+  if (before && after && *before == *after) return node;
   const auto may_be_object = [](const Value* v) { return !v || v->is_null() || v->is_object(); };
   const bool mixed = shape.kind == Kind::any && !(may_be_object(before) && may_be_object(after));
   // Two empty containers are compared as leaves, because `{}` differs from null.
-  if (!shape.has_parts() || mixed || (is_absent_or_empty(before) && is_absent_or_empty(after))) {
-    mark.changed = after != nullptr;
-    mark.removed = after == nullptr;
-    if (!mixed || !shape.has_parts()) return mark;
+  if (!shape.is_granular() || mixed || (is_absent_or_empty(before) && is_absent_or_empty(after))) {
+    node.changed = after != nullptr;
+    node.removed = after == nullptr;
+    if (!mixed || !shape.is_granular()) return node;
   }
-  Difference& below = mark.below;
+  Difference& children = node.children;
   if (shape.kind == Kind::object && !shape.schema) {
-    differ_in_fields(before, after, *shape.type, below);
+    diff_fields(before, after, *shape.type, children);
   } else if (shape.kind == Kind::list) {
-    differ_in_items(before, after, shape, below);
+    diff_items(before, after, shape, children);
   } else {
-    differ_in_members(before, after, shape, below);
+    diff_members(before, after, shape, children);
   }
-  below.changed.sort();
-  below.removed.sort();
-  mark.changed = mark.changed || !before;
-  mark.removed = mark.removed || !after;
-  return mark;
+  children.changed.sort();
+  children.removed.sort();
+  node.changed = node.changed || !before;
+  node.removed = node.removed || !after;
+  return node;
 }
 
 }  // namespace
 
 Difference compare(const Value& before, const Value& after, const Shape& shape) {
-  Mark mark = differ(&before, &after, shape);
-  return std::move(mark.below);
+  NodeDifference node = diff(&before, &after, shape);
+  return std::move(node.children);
 }
 
 }  // namespace skiff::api

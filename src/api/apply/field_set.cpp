@@ -30,7 +30,7 @@ double number_at(std::string_view text, std::size_t at) {
   return out;
 }
 
-// Orders the JSON in steps as upstream orders what it stands for: numbers by value, a shorter
+// Orders the JSON of path elements as upstream orders the values: numbers by value, a shorter
 // string or list of keys first. `a` and `b` are compact JSON and differ.
 int compare_json(std::string_view a, std::string_view b) {
   const std::size_t shared = std::min(a.size(), b.size());
@@ -114,10 +114,10 @@ Result<Name> canonical_step(std::string_view step) {
 }  // namespace
 
 Name field_step(std::string_view name) {
-  char usual[128] = "f:";
-  if (name.size() > sizeof usual - 2) return Name("f:" + std::string(name));
-  name.copy(usual + 2, name.size());
-  return Name(std::string_view(usual, name.size() + 2));
+  char buffer[128] = "f:";
+  if (name.size() > sizeof buffer - 2) return Name("f:" + std::string(name));
+  name.copy(buffer + 2, name.size());
+  return Name(std::string_view(buffer, name.size() + 2));
 }
 
 std::string format_step(std::string_view step) {
@@ -153,9 +153,9 @@ Result<FieldSet> FieldSet::read(const Value& fields_v1, bool canonical) {
       SKIFF_TRY(step, canonical_step(m.name));
       if (step.empty()) continue;
     }
-    SKIFF_TRY(FieldSet below, read(m.value, canonical));
-    const bool member = m.value.has(".") || below.empty();
-    out.append(std::move(step), member, std::move(below));
+    SKIFF_TRY(FieldSet children, read(m.value, canonical));
+    const bool member = m.value.has(".") || children.empty();
+    out.append(std::move(step), member, std::move(children));
   }
   out.sort();
   return out;
@@ -167,12 +167,12 @@ void FieldSet::append_json(std::string& out) const {
     if (out.back() != '{') out += ',';
     append_text(out, n.step);
     out += ':';
-    if (n.below.empty()) {
+    if (n.children.empty()) {
       out += "{}";
       continue;
     }
     const std::size_t begin = out.size();
-    n.below.append_json(out);
+    n.children.append_json(out);
     if (n.member) out.insert(begin + 1, "\".\":{},");
   }
   out += '}';
@@ -188,20 +188,20 @@ FieldSet FieldSet::of(std::span<const std::string_view> dotted) {
   FieldSet out;
   for (const std::string_view path : dotted) {
     const std::size_t dot = path.find('.');
-    FieldSet below;
+    FieldSet children;
     if (dot != std::string_view::npos) {
       const std::string_view rest = path.substr(dot + 1);
-      below = of({&rest, 1});
+      children = of({&rest, 1});
     }
-    out.append(field_step(path.substr(0, dot)), dot == std::string_view::npos, std::move(below));
+    out.append(field_step(path.substr(0, dot)), dot == std::string_view::npos, std::move(children));
   }
   out.sort();
   return out;
 }
 
-void FieldSet::append(Name step, bool member, FieldSet below) {
+void FieldSet::append(Name step, bool member, FieldSet children) {
   if (nodes_.empty()) nodes_.reserve(kTypicalNodes);
-  nodes_.push_back({std::move(step), member, std::move(below)});
+  nodes_.push_back({std::move(step), member, std::move(children)});
 }
 
 void FieldSet::sort() {
@@ -212,7 +212,7 @@ void FieldSet::sort() {
   for (std::size_t i = 0; i < nodes_.size(); ++i) {
     if (kept > 0 && nodes_[kept - 1].step == nodes_[i].step) {
       nodes_[kept - 1].member |= nodes_[i].member;
-      nodes_[kept - 1].below.add(std::move(nodes_[i].below));
+      nodes_[kept - 1].children.add(std::move(nodes_[i].children));
       continue;
     }
     if (kept != i) nodes_[kept] = std::move(nodes_[i]);
@@ -231,14 +231,14 @@ const FieldSet::Node* FieldSet::find(std::string_view step) const noexcept {
 bool FieldSet::contains(const FieldSet& other) const noexcept {
   return std::all_of(other.nodes_.begin(), other.nodes_.end(), [this](const Node& theirs) {
     const Node* mine = find(theirs.step);
-    return mine && (mine->member || !theirs.member) && mine->below.contains(theirs.below);
+    return mine && (mine->member || !theirs.member) && mine->children.contains(theirs.children);
   });
 }
 
 bool FieldSet::operator==(const FieldSet& other) const noexcept {
   return std::equal(nodes_.begin(), nodes_.end(), other.nodes_.begin(), other.nodes_.end(),
                     [](const Node& a, const Node& b) {
-                      return a.member == b.member && a.step == b.step && a.below == b.below;
+                      return a.member == b.member && a.step == b.step && a.children == b.children;
                     });
 }
 
@@ -264,8 +264,8 @@ void FieldSet::subtract(const FieldSet& other) {
     const Node* theirs = other.find(mine.step);
     if (!theirs) return true;
     mine.member = mine.member && !theirs->member;
-    mine.below.subtract(theirs->below);
-    return mine.member || !mine.below.empty();
+    mine.children.subtract(theirs->children);
+    return mine.member || !mine.children.empty();
   });
 }
 
@@ -274,8 +274,8 @@ void FieldSet::intersect(const FieldSet& other) {
     const Node* theirs = other.find(mine.step);
     if (!theirs) return false;
     mine.member = mine.member && theirs->member;
-    mine.below.intersect(theirs->below);
-    return mine.member || !mine.below.empty();
+    mine.children.intersect(theirs->children);
+    return mine.member || !mine.children.empty();
   });
 }
 
@@ -285,8 +285,8 @@ void FieldSet::subtract_trees(const FieldSet& other) {
     const Node* theirs = other.find(mine.step);
     if (!theirs) return true;
     if (theirs->member) return false;
-    mine.below.subtract_trees(theirs->below);
-    return mine.member || !mine.below.empty();
+    mine.children.subtract_trees(theirs->children);
+    return mine.member || !mine.children.empty();
   });
 }
 
@@ -298,7 +298,7 @@ std::vector<std::string> FieldSet::paths(Budget& bytes) const {
 
 std::size_t FieldSet::path_count() const noexcept {
   std::size_t count = 0;
-  for (const Node& n : nodes_) count += (n.member ? 1 : 0) + n.below.path_count();
+  for (const Node& n : nodes_) count += (n.member ? 1 : 0) + n.children.path_count();
   return count;
 }
 
@@ -310,7 +310,7 @@ void FieldSet::list_paths(const std::string& prefix, std::vector<std::string>& o
   }
   for (const Node& n : nodes_) {
     if (bytes.exceeded()) return;
-    if (!n.below.empty()) n.below.list_paths(prefix + format_step(n.step), out, bytes);
+    if (!n.children.empty()) n.children.list_paths(prefix + format_step(n.step), out, bytes);
   }
 }
 

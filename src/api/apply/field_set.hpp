@@ -46,7 +46,7 @@ class FieldSet {
   std::size_t path_count() const noexcept;
 
   // To build a set, append in any order, then sort once. Duplicate path elements are merged.
-  void append(Name step, bool member, FieldSet below);
+  void append(Name step, bool member, FieldSet children);
   void sort();
 
  private:
@@ -57,7 +57,7 @@ class FieldSet {
 struct FieldSet::Node {
   Name step;
   bool member = false;
-  FieldSet below;
+  FieldSet children;
 };
 
 inline bool FieldSet::empty() const noexcept { return nodes_.empty(); }

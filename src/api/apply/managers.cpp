@@ -9,7 +9,7 @@ namespace skiff::api {
 namespace {
 
 constexpr std::size_t kMaxUpdaters = 10;
-constexpr std::string_view kOldUpdates = "ancient-changes";
+constexpr std::string_view kAncientChanges = "ancient-changes";
 
 Result<Manager> read_manager(const Value& entry, std::size_t index, bool canonical) {
   const std::string& operation = entry["operation"].as_string();
@@ -18,7 +18,7 @@ Result<Manager> read_manager(const Value& entry, std::size_t index, bool canonic
   }
   Manager out;
   out.name = entry["manager"].as_string();
-  out.applies = operation == "Apply";
+  out.is_apply = operation == "Apply";
   out.api_version = entry["apiVersion"].as_string();
   out.time = entry["time"].as_string();
   out.subresource = entry["subresource"].as_string();
@@ -59,8 +59,8 @@ Result<Managers> read_managers(std::string_view json) {
 std::string write_managers(Managers managers) {
   if (managers.empty()) return {};
   std::stable_sort(managers.begin(), managers.end(), [](const Manager& a, const Manager& b) {
-    return std::tie(b.applies, a.time, a.name, a.api_version, a.subresource) <
-           std::tie(a.applies, b.time, b.name, b.api_version, b.subresource);
+    return std::tie(b.is_apply, a.time, a.name, a.api_version, a.subresource) <
+           std::tie(a.is_apply, b.time, b.name, b.api_version, b.subresource);
   });
   std::string out = "[";
   const auto add = [&out](std::string_view name, std::string_view value) {
@@ -74,7 +74,7 @@ std::string write_managers(Managers managers) {
     if (out.size() > 1) out += ',';
     out += '{';
     add("manager", m.name);
-    add("operation", m.applies ? "Apply" : "Update");
+    add("operation", m.is_apply ? "Apply" : "Update");
     add("apiVersion", m.api_version);
     add("time", m.time);
     add("fieldsType", "FieldsV1");
@@ -87,22 +87,22 @@ std::string write_managers(Managers managers) {
   return out;
 }
 
-Manager* find_manager(Managers& managers, const Manager& like) {
+Manager* find_manager(Managers& managers, const Manager& identity) {
   TimeLimit::check();
   const auto found = std::find_if(managers.begin(), managers.end(),
-                                  [&](const Manager& m) { return m.same_as(like); });
+                                  [&](const Manager& m) { return m.same_as(identity); });
   return found == managers.end() ? nullptr : &*found;
 }
 
 void cap_updaters(Managers& managers) {
   std::vector<std::size_t> updaters;
   for (std::size_t i = 0; i < managers.size(); ++i) {
-    if (!managers[i].applies) updaters.push_back(i);
+    if (!managers[i].is_apply) updaters.push_back(i);
   }
   if (updaters.size() <= kMaxUpdaters) return;
   const auto age = [&](std::size_t i) {
     const Manager& m = managers[i];
-    return std::make_tuple(m.name != kOldUpdates, std::string_view(m.time),
+    return std::make_tuple(m.name != kAncientChanges, std::string_view(m.time),
                            std::string_view(m.name));
   };
   std::sort(updaters.begin(), updaters.end(),
@@ -110,7 +110,7 @@ void cap_updaters(Managers& managers) {
   std::size_t left = updaters.size();
   // Merge entries into the oldest one of their API version until the limit is met.
   std::vector<Manager*> oldest;
-  std::vector<bool> gone(managers.size());
+  std::vector<bool> to_remove(managers.size());
   for (const std::size_t i : updaters) {
     if (left <= kMaxUpdaters) break;
     Manager& m = managers[i];
@@ -122,15 +122,15 @@ void cap_updaters(Managers& managers) {
       continue;
     }
     Manager& bucket = **first;
-    bucket.name = kOldUpdates;
+    bucket.name = kAncientChanges;
     bucket.subresource.clear();
     bucket.time = m.time;
     bucket.fields.add(std::move(m.fields));
-    gone[i] = true;
+    to_remove[i] = true;
     --left;
   }
   std::size_t at = 0;
-  std::erase_if(managers, [&](const Manager&) { return gone[at++]; });
+  std::erase_if(managers, [&](const Manager&) { return to_remove[at++]; });
 }
 
 std::string format_manager(const Manager& manager) {
@@ -138,7 +138,7 @@ std::string format_manager(const Manager& manager) {
   if (!manager.subresource.empty()) {
     out += " with subresource " + to_json(Value(manager.subresource));
   }
-  if (!manager.applies) out += " using " + manager.api_version;
+  if (!manager.is_apply) out += " using " + manager.api_version;
   return out;
 }
 

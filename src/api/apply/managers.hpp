@@ -11,7 +11,7 @@ namespace skiff::api {
 
 struct Manager {
   std::string name;
-  bool applies = false;     // Apply, else Update
+  bool is_apply = false;    // Apply, else Update
   std::string api_version;  // in which `fields` are written
   std::string time;         // RFC 3339; may be ""
   std::string subresource;
@@ -19,8 +19,8 @@ struct Manager {
 
   // Updates in two API versions count as two managers; applies do not.
   bool same_as(const Manager& other) const noexcept {
-    return name == other.name && applies == other.applies && subresource == other.subresource &&
-           (applies || api_version == other.api_version);
+    return name == other.name && is_apply == other.is_apply && subresource == other.subresource &&
+           (is_apply || api_version == other.api_version);
   }
 };
 using Managers = std::vector<Manager>;

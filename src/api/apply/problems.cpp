@@ -9,17 +9,17 @@ namespace {
 
 // The current field path, formatted only on error.
 struct PathFrame {
-  const PathFrame* up;
+  const PathFrame* parent;
   std::string_view step;
 };
 
-std::string path_to(const PathFrame* place) {
-  return place ? path_to(place->up) + format_step(place->step) : "";
+std::string path_to(const PathFrame* frame) {
+  return frame ? path_to(frame->parent) + format_step(frame->step) : "";
 }
 
 class Checker {
  public:
-  void check(const Value& v, const Shape& shape, const PathFrame* place) {
+  void check(const Value& v, const Shape& shape, const PathFrame* frame) {
     if (v.is_null()) return;
     switch (shape.kind) {
       case Kind::any:
@@ -27,33 +27,33 @@ class Checker {
       case Kind::object:
       case Kind::map:
         if (!v.is_object())
-          return add_error(place, "expected map, got &{" + go_text(v, false) + "}");
-        return check_members(v, shape, place);
+          return add_error(frame, "expected map, got &{" + go_text(v, false) + "}");
+        return check_members(v, shape, frame);
       case Kind::list:
         if (!v.is_array())
-          return add_error(place, "expected list, got &{" + go_text(v, false) + "}");
-        return check_items(v, shape, place);
+          return add_error(frame, "expected list, got &{" + go_text(v, false) + "}");
+        return check_items(v, shape, frame);
       case Kind::boolean:
-        if (!v.is_bool()) add_error(place, "expected boolean, got &{" + go_text(v, false) + "}");
+        if (!v.is_bool()) add_error(frame, "expected boolean, got &{" + go_text(v, false) + "}");
         return;
       case Kind::int32:
       case Kind::int64:
       case Kind::number:
         if (!v.is_number()) {
-          add_error(place, "expected numeric (int or float), got " + std::string(go_type(v)));
+          add_error(frame, "expected numeric (int or float), got " + std::string(go_type(v)));
         }
         return;
       case Kind::string:
       case Kind::bytes:
       case Kind::duration:
         if (!v.is_string()) {
-          add_error(place, "expected string, got &value.valueUnstructured{Value:" +
+          add_error(frame, "expected string, got &value.valueUnstructured{Value:" +
                                go_text(v, true) + "}");
         }
         return;
       default:  // quantities, times: strings or numbers, read later
         if (v.is_object() || v.is_array()) {
-          add_error(place, "expected any scalar, got &{" + go_text(v, false) + "}");
+          add_error(frame, "expected any scalar, got &{" + go_text(v, false) + "}");
         }
     }
   }
@@ -61,18 +61,18 @@ class Checker {
   std::vector<std::string> take() { return std::move(problems_); }
 
  private:
-  void add_error(const PathFrame* place, std::string_view what) {
+  void add_error(const PathFrame* frame, std::string_view what) {
     constexpr std::size_t kMaxProblems = 256, kMaxBytes = 1U << 20U;
     if (problems_.size() == kMaxProblems || bytes_ > kMaxBytes) return;
-    const std::string path = path_to(place);
+    const std::string path = path_to(frame);
     bytes_ += path.size() + what.size();
     problems_.push_back((path.empty() ? "" : path + ": ") + std::string(what));
   }
 
-  void check_members(const Value& v, const Shape& shape, const PathFrame* place) {
+  void check_members(const Value& v, const Shape& shape, const PathFrame* frame) {
     for (const Member& m : v.members()) {
       const Name step = field_step(m.name);
-      const PathFrame here{place, step};
+      const PathFrame here{frame, step};
       if (!shape.allows(m.name)) {
         add_error(&here, "field not declared in schema");
       } else {
@@ -81,23 +81,23 @@ class Checker {
     }
   }
 
-  void check_items(const Value& v, const Shape& shape, const PathFrame* place) {
+  void check_items(const Value& v, const Shape& shape, const PathFrame* frame) {
     const std::vector<std::string_view> keys = shape.keys();
     std::set<std::string, std::less<>> seen;
     std::size_t index = 0;
     for (const Value& item : v.items()) {
       Name step = "i:" + std::to_string(index);
-      if (!shape.whole) {
+      if (!shape.atomic) {
         Result<Name> own = item_step(shape, keys, item);
         if (!own) {
-          return add_error(place, "element " + std::to_string(index) + ": " + own.error().message);
+          return add_error(frame, "element " + std::to_string(index) + ": " + own.error().message);
         }
         if (!seen.emplace(*own).second) {
-          add_error(place, "duplicate entries for key " + format_step(*own));
+          add_error(frame, "duplicate entries for key " + format_step(*own));
         }
         step = std::move(*own);
       }
-      const PathFrame here{place, step};
+      const PathFrame here{frame, step};
       check(item, shape.item(), &here);
       ++index;
     }

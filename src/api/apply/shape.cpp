@@ -43,28 +43,28 @@ Kind kind_of_schema(const Value& schema) {
   return format.empty() || format == "byte" ? Kind::string : Kind::time;
 }
 
-bool keeps_unknown(const Value& schema) {
+bool preserves_unknown_fields(const Value& schema) {
   return schema["x-kubernetes-preserve-unknown-fields"].as_bool();
 }
 
 }  // namespace
 
 Shape Shape::of(const Field& f) {
-  const bool whole = f.atomic || (f.kind == Kind::object && f.type->atomic && !f.granular) ||
-                     (f.kind == Kind::list && f.list_type == ListType::atomic);
-  return {f.kind, whole, &f, f.type, nullptr};
+  const bool atomic = f.atomic || (f.kind == Kind::object && f.type->atomic && !f.granular) ||
+                      (f.kind == Kind::list && f.list_type == ListType::atomic);
+  return {f.kind, atomic, &f, f.type, nullptr};
 }
 
 Shape Shape::of(const Value& schema) {
   const Kind kind = kind_of_schema(schema);
   const std::string_view list = schema["x-kubernetes-list-type"].as_string();
-  const bool whole = kind == Kind::list ? list != "map" && list != "set"
-                                        : schema["x-kubernetes-map-type"].as_string() == "atomic";
-  // An embedded object has a kind, an apiVersion and metadata, whether its schema says so or not.
+  const bool atomic = kind == Kind::list ? list != "map" && list != "set"
+                                         : schema["x-kubernetes-map-type"].as_string() == "atomic";
+  // An embedded object has a kind, an apiVersion and metadata, even if its schema omits them.
   static const Type* header =
       find_type("io.k8s.apimachinery.pkg.apis.meta.v1.PartialObjectMetadata");
   const bool embedded = schema["x-kubernetes-embedded-resource"].as_bool();
-  return {kind, whole, nullptr, embedded ? header : nullptr, &schema};
+  return {kind, atomic, nullptr, embedded ? header : nullptr, &schema};
 }
 
 Shape Shape::item() const {
@@ -76,8 +76,8 @@ Shape Shape::item() const {
   if (!field) return {};
   // Lists in maps are atomic.
   const Kind inner = field->element_kind;
-  const bool atomic = inner == Kind::list || (inner == Kind::object && type->atomic);
-  return {inner, atomic, nullptr, type, nullptr};
+  const bool is_atomic = inner == Kind::list || (inner == Kind::object && type->atomic);
+  return {inner, is_atomic, nullptr, type, nullptr};
 }
 
 Shape Shape::member(std::string_view name) const {
@@ -88,17 +88,17 @@ Shape Shape::member(std::string_view name) const {
   return property ? of(*property) : item();
 }
 
-bool Shape::names(std::string_view name) const {
+bool Shape::is_struct_field(std::string_view name) const {
   if (kind != Kind::object) return false;
   if (type && type->field(name)) return true;
   return schema && (*schema)["properties"].has(name);
 }
 
 bool Shape::allows(std::string_view name) const {
-  if (kind != Kind::object || names(name)) return true;
+  if (kind != Kind::object || is_struct_field(name)) return true;
   if (!schema) return false;
   const Value& others = (*schema)["additionalProperties"];
-  if (keeps_unknown(*schema) || others.is_object() || others.as_bool()) return true;
+  if (preserves_unknown_fields(*schema) || others.is_object() || others.as_bool()) return true;
   // An object without declared properties is free-form.
   return others.is_null() && (*schema)["properties"].empty();
 }

@@ -16,7 +16,7 @@ namespace skiff::api {
 struct Shape {
   // `object`: a struct, or an object in a CRD schema. `any`: as in JSON.
   Kind kind = Kind::any;
-  bool whole = false;             // atomic
+  bool atomic = false;            // owned and replaced as a whole
   const Field* field = nullptr;   // the field that holds this list or map
   const Type* type = nullptr;     // of a struct, or of the structs in a list or map
   const Value* schema = nullptr;  // set for custom resources
@@ -33,11 +33,11 @@ struct Shape {
   // changed.
   Shape member(std::string_view name) const;
   // Returns true if `name` is a struct field rather than a map key.
-  bool names(std::string_view name) const;
+  bool is_struct_field(std::string_view name) const;
   // Returns true if the schema allows a member `name`.
   bool allows(std::string_view name) const;
-  bool has_parts() const noexcept {
-    return !whole &&
+  bool is_granular() const noexcept {
+    return !atomic &&
            (kind == Kind::object || kind == Kind::map || kind == Kind::list || kind == Kind::any);
   }
 

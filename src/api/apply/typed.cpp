@@ -7,9 +7,9 @@
 namespace skiff::api {
 namespace {
 
-bool collect(const Value& v, const Shape& shape, FieldSet& below);
+bool collect(const Value& v, const Shape& shape, FieldSet& children);
 
-void collect_items(const Value& v, const Shape& shape, FieldSet& below) {
+void collect_items(const Value& v, const Shape& shape, FieldSet& children) {
   std::vector<Item> items = items_of(shape, v);
   std::stable_sort(items.begin(), items.end(), [](const Item& a, const Item& b) {
     return std::string_view(a.step) < std::string_view(b.step);
@@ -20,17 +20,17 @@ void collect_items(const Value& v, const Shape& shape, FieldSet& below) {
     // Items with duplicate keys are owned atomically.
     FieldSet parts;
     if (next == i + 1) collect(*items[i].value, shape.item(), parts);
-    below.append(std::move(items[i].step), true, std::move(parts));
+    children.append(std::move(items[i].step), true, std::move(parts));
     i = next;
   }
 }
 
 // Collects the fields of `v`. Returns true if `v` is a leaf.
-bool collect(const Value& v, const Shape& shape, FieldSet& below) {
-  if (v.is_null() || !shape.has_parts()) return true;
+bool collect(const Value& v, const Shape& shape, FieldSet& children) {
+  if (v.is_null() || !shape.is_granular()) return true;
   if (shape.kind == Kind::list) {
-    collect_items(v, shape, below);
-    below.sort();
+    collect_items(v, shape, children);
+    children.sort();
     return false;
   }
   if (v.empty() || !v.is_object()) return true;
@@ -38,10 +38,10 @@ bool collect(const Value& v, const Shape& shape, FieldSet& below) {
     FieldSet parts;
     const bool leaf = collect(m.value, shape.member(m.name), parts);
     // Map keys exist only when set explicitly; struct fields always exist.
-    const bool member = leaf || !shape.names(m.name);
-    if (member || !parts.empty()) below.append(field_step(m.name), member, std::move(parts));
+    const bool member = leaf || !shape.is_struct_field(m.name);
+    if (member || !parts.empty()) children.append(field_step(m.name), member, std::move(parts));
   }
-  below.sort();
+  children.sort();
   return false;
 }
 
@@ -58,7 +58,7 @@ class ItemIndex {
     const auto at = lower(wanted);
     return at != order_.end() && step(*at) == wanted ? *at : npos;
   }
-  bool is_double(std::string_view wanted) const {
+  bool is_duplicate(std::string_view wanted) const {
     const auto at = lower(wanted);
     return order_.end() - at > 1 && step(*(at + 1)) == wanted;
   }
@@ -93,14 +93,15 @@ class ListMerger {
     std::size_t l = 0;
     std::size_t c = 0;
     while (l < live_.size() || c < config_.size()) {
-      const std::size_t twin =
+      const std::size_t match_index =
           l < live_.size() ? config_index_.find(live_[l].step) : ItemIndex::npos;
-      if (l < live_.size() && twin == ItemIndex::npos) {
+      if (l < live_.size() && match_index == ItemIndex::npos) {
         out_.push_back(*live_[l++].value);
-      } else if (l < live_.size() && c < config_.size() && twin != c && is_later(twin)) {
+      } else if (l < live_.size() && c < config_.size() && match_index != c &&
+                 is_later(match_index)) {
         ++l;  // merged later, in the configuration's order
       } else if (c < config_.size()) {
-        if (l < live_.size() && (twin == c || taken_[twin])) ++l;
+        if (l < live_.size() && (match_index == c || taken_[match_index])) ++l;
         take(c++);
       } else {
         ++l;
@@ -111,15 +112,15 @@ class ListMerger {
 
  private:
   // Returns true if another item common to both lists must come first.
-  bool is_later(std::size_t twin) const {
-    return next_shared_ < shared_.size() && shared_[next_shared_] != twin;
+  bool is_later(std::size_t match_index) const {
+    return next_shared_ < shared_.size() && shared_[next_shared_] != match_index;
   }
   void take(std::size_t c) {
     const std::string_view step = config_[c].step;
-    const std::size_t twin = live_index_.find(step);
+    const std::size_t match_index = live_index_.find(step);
     Value item = *config_[c].value;
-    if (twin != ItemIndex::npos && !live_index_.is_double(step)) {
-      item = *live_[twin].value;
+    if (match_index != ItemIndex::npos && !live_index_.is_duplicate(step)) {
+      item = *live_[match_index].value;
       merge(item, *config_[c].value, shape_.item());
     }
     out_.push_back(std::move(item));
@@ -148,7 +149,7 @@ FieldSet fields_of(const Value& v, const Shape& shape) {
 
 void merge(Value& live, const Value& config, const Shape& shape) {
   const bool two_objects = live.is_object() && (config.is_object() || config.is_null());
-  if (!shape.has_parts() || live.empty() || (shape.kind == Kind::any && !two_objects)) {
+  if (!shape.is_granular() || live.empty() || (shape.kind == Kind::any && !two_objects)) {
     live = config;
     return;
   }
@@ -167,15 +168,15 @@ void merge(Value& live, const Value& config, const Shape& shape) {
   }
 }
 
-void remove(Value& v, const FieldSet& places, const Shape& shape) {
-  if (places.empty() || !shape.has_parts()) return;
+void remove(Value& v, const FieldSet& paths, const Shape& shape) {
+  if (paths.empty() || !shape.is_granular()) return;
   std::size_t kept = 0;
   // True when the part at `step` stays.
   const auto stays = [&](std::string_view step, Value& part, const Shape& inner) {
-    const FieldSet::Node* found = places.find(step);
+    const FieldSet::Node* found = paths.find(step);
     if (!found) return true;
     if (found->member) return false;
-    remove(part, found->below, inner);
+    remove(part, found->children, inner);
     return true;
   };
   if (v.is_object()) {
@@ -210,24 +211,24 @@ Shape shape_at(const Shape& shape, std::string_view step) {
 void add_parents(FieldSet& set, const Shape& shape) {
   FieldSet out;
   for (const FieldSet::Node& n : set.nodes()) {
-    const bool named = n.step[0] == 'f' && shape.names(n.step.substr(2));
-    FieldSet below = n.below;
-    if (!below.empty()) add_parents(below, shape_at(shape, n.step));
-    out.append(n.step, n.member || named, std::move(below));
+    const bool named = n.step[0] == 'f' && shape.is_struct_field(n.step.substr(2));
+    FieldSet children = n.children;
+    if (!children.empty()) add_parents(children, shape_at(shape, n.step));
+    out.append(n.step, n.member || named, std::move(children));
   }
   set = std::move(out);
 }
 
-void fit(FieldSet& set, const Shape& shape) {
+void reconcile_with_schema(FieldSet& set, const Shape& shape) {
   FieldSet out;
   for (const FieldSet::Node& n : set.nodes()) {
     const Shape inner = shape_at(shape, n.step);
-    FieldSet below;
-    if (!inner.whole) {
-      below = n.below;
-      if (!below.empty()) fit(below, inner);
+    FieldSet children;
+    if (!inner.atomic) {
+      children = n.children;
+      if (!children.empty()) reconcile_with_schema(children, inner);
     }
-    out.append(n.step, n.member || inner.whole, std::move(below));
+    out.append(n.step, n.member || inner.atomic, std::move(children));
   }
   set = std::move(out);
 }

@@ -27,14 +27,14 @@ Difference compare(const Value& before, const Value& after, const Shape& shape);
 void merge(Value& live, const Value& config, const Shape& shape);
 
 // Removes paths from `v`. Objects and lists that become empty are kept.
-void remove(Value& v, const FieldSet& places, const Shape& shape);
+void remove(Value& v, const FieldSet& paths, const Shape& shape);
 
 // Adds each member's parent fields (`.spec` for `.spec.replicas`), whose existence is implied.
 void add_parents(FieldSet& set, const Shape& shape);
 
 // Reconciles a set with a schema in which a field has become atomic: an owner of a part now owns
 // the whole.
-void fit(FieldSet& set, const Shape& shape);
+void reconcile_with_schema(FieldSet& set, const Shape& shape);
 
 // Returns an applied configuration's schema violations in upstream's wording: `.spec.foo: field not
 // declared in schema`.

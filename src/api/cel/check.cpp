@@ -11,9 +11,9 @@ namespace {
 
 using Kind = Type::Kind;
 
-constexpr std::uint64_t kList = 10;  // construction cost
-constexpr std::uint64_t kMap = 30;
-constexpr std::uint64_t kStructure = 40;
+constexpr std::uint64_t kListCost = 10;  // construction cost
+constexpr std::uint64_t kMapCost = 30;
+constexpr std::uint64_t kStructCost = 40;
 
 std::string display_name(std::string_view function) {
   if (function == "in") return "@in";
@@ -47,15 +47,15 @@ class Checker {
     const auto device = variables.find("device");
     if (device == variables.end()) return;
     root_ = device->second;
-    names_reach_values_ = true;
+    select_has_value_size_ = true;
   }
 
-  Result<Part> run(const Node& n) {
+  Result<ExprInfo> run(const Node& n) {
     TimeLimit::check();
-    SKIFF_TRY(Part out, part(n));
+    SKIFF_TRY(ExprInfo out, check_node(n));
     constexpr std::size_t kMaxTypeParts = 140;  // a schema nests at most 64 maps
     if (Budget parts(kMaxTypeParts); !fits_in(*out.type, parts)) {
-      return bad(n, "the type of the expression is too complex");
+      return type_error(n, "the type of the expression is too complex");
     }
     if (!out.size) out.size = size_at(out.path);
     if (!out.size && is_scalar(*out.type)) out.size = Range::exactly(1);
@@ -68,7 +68,7 @@ class Checker {
   }
 
  private:
-  Result<Part> part(const Node& n) {
+  Result<ExprInfo> check_node(const Node& n) {
     using T = Node::Type;
     switch (n.type) {
       case T::literal:
@@ -91,14 +91,14 @@ class Checker {
       case T::logical_and:
       case T::logical_or:
         return logic(n);
-      case T::choice:
-        return choice(n);
+      case T::conditional:
+        return conditional(n);
       case T::macro:
         return macro(n);
       case T::bind:
         return bind(n);
     }
-    return bad(n, "unknown expression type");
+    return type_error(n, "unknown expression type");
   }
 
   // Returns the schema's size bounds at `path`. The first step names a variable, but the lookup
@@ -108,55 +108,57 @@ class Checker {
     const Type* here = root_.get();
     for (std::size_t i = 1; i < path.size(); ++i) {
       const std::string& step = path[i];
-      const bool holds = here->kind == Kind::list || here->kind == Kind::map;
+      const bool is_container = here->kind == Kind::list || here->kind == Kind::map;
       if (step == "@items" || step == "@values") {
-        if (!holds) return std::nullopt;
+        if (!is_container) return std::nullopt;
         here = here->inner.back().get();
       } else if (step == "@keys") {
         if (here->kind != Kind::map) return std::nullopt;
         here = here->inner.front().get();
       } else {
         const auto field = here->fields.find(step);
-        const bool value = names_reach_values_ && here->kind == Kind::map;
+        const bool value = select_has_value_size_ && here->kind == Kind::map;
         if (field == here->fields.end() && !value) return std::nullopt;
         here = value ? here->inner.back().get() : field->second.get();
       }
     }
-    return Range{0, here->most};
+    return Range{0, here->max_size};
   }
 
-  static std::vector<std::string> below(std::vector<std::string> path, std::string step) {
+  static std::vector<std::string> child_path(std::vector<std::string> path, std::string step) {
     path.push_back(std::move(step));
     return path;
   }
 
-  Error bad(const Node& n, std::string_view reason) const { return error_at(text_, n.at, reason); }
-  static Part make_type(TypePtr type, Range cost) {
-    Part out;
+  Error type_error(const Node& n, std::string_view reason) const {
+    return error_at(text_, n.at, reason);
+  }
+  static ExprInfo make_type(TypePtr type, Range cost) {
+    ExprInfo out;
     out.type = std::move(type);
     out.cost = cost;
     return out;
   }
-  static Part make_type(Kind kind, Range cost) { return make_type(plain_type(kind), cost); }
+  static ExprInfo make_type(Kind kind, Range cost) { return make_type(plain_type(kind), cost); }
 
-  Result<Part> literal(const Node& n) const {
-    Part out = make_type(kind_of(n.literal), {});
+  Result<ExprInfo> literal(const Node& n) const {
+    ExprInfo out = make_type(kind_of(n.literal), {});
     const bool sized = n.literal.is<std::string>() || n.literal.is<Bytes>();
     out.size = Range::exactly(sized ? size_of(n.literal) : 1);
     if (const auto* i = n.literal.get<std::int64_t>()) out.number = *i;
     return out;
   }
 
-  Result<Part> name(const Node& n) const {
+  Result<ExprInfo> name(const Node& n) const {
     for (std::size_t i = locals_.size(); i-- > 0;) {
       if (locals_[i].first != n.text) continue;
-      Part out = locals_[i].second;
+      ExprInfo out = locals_[i].second;
       out.cost = Range::exactly(1);
       return out;
     }
     const auto variable = variables_.find(n.text);
     const bool known = variable != variables_.end();
-    Part out = make_type(known ? variable->second : plain_type(Kind::type), Range::exactly(1));
+    ExprInfo out = make_type(known ? variable->second : plain_type(Kind::type), Range::exactly(1));
     out.path.push_back(n.text);
     return out;
   }
@@ -178,45 +180,45 @@ class Checker {
         }
         const auto at = from->fields.find(n.text);
         if (at == from->fields.end()) {
-          Error error = bad(n, "undefined field '" + n.text + "'");
+          Error error = type_error(n, "undefined field '" + n.text + "'");
           error.reason = kUndefinedField;
           return error;
         }
         return at->second;
       }
       default:
-        return bad(n, "type '" + from->text() + "' does not support field selection");
+        return type_error(n, "type '" + from->text() + "' does not support field selection");
     }
   }
 
-  Result<Part> select(const Node& n) {
-    SKIFF_TRY(const Part from, run(*n.children[0]));
+  Result<ExprInfo> select(const Node& n) {
+    SKIFF_TRY(const ExprInfo from, run(*n.children[0]));
     SKIFF_TRY(TypePtr type, field(n, from.type));
     if (n.type == Node::Type::has) return make_type(Kind::boolean, from.cost);
     if (n.optional) {
       if (from.type->kind != Kind::optional) type = optional_type(std::move(type));
       return make_type(std::move(type), from.cost + Range::exactly(1));
     }
-    const bool pays = from.type->kind == Kind::map || from.type->kind == Kind::object;
-    Part out = make_type(std::move(type), from.cost + Range::exactly(pays ? 1 : 0));
-    out.path = below(from.path, n.text);
+    const bool has_select_cost = from.type->kind == Kind::map || from.type->kind == Kind::object;
+    ExprInfo out = make_type(std::move(type), from.cost + Range::exactly(has_select_cost ? 1 : 0));
+    out.path = child_path(from.path, n.text);
     return out;
   }
 
-  Result<Part> apply(const Node& n, std::string_view function, bool method,
-                     std::vector<Part> arguments) const {
+  Result<ExprInfo> apply(const Node& n, std::string_view function, bool method,
+                         std::vector<ExprInfo> arguments) const {
     SKIFF_TRY(TypePtr type, result_of(n, function, method, arguments));
-    const Call call = cost_of_call(function, method, arguments);
+    const CallEstimate call = cost_of_call(function, method, arguments);
     Range cost = call.cost;
-    for (const Part& a : arguments) cost = cost + a.cost;
-    Part out = make_type(std::move(type), cost);
+    for (const ExprInfo& a : arguments) cost = cost + a.cost;
+    ExprInfo out = make_type(std::move(type), cost);
     out.size = call.size;
     return out;
   }
 
   // The result type is unknown if several overloads with different results match.
   Result<TypePtr> result_of(const Node& n, std::string_view function, bool method,
-                            const std::vector<Part>& arguments) const {
+                            const std::vector<ExprInfo>& arguments) const {
     TypePtr result;
     bool any = false;
     for (const Signature& s : signatures_of(function)) {
@@ -243,38 +245,39 @@ class Checker {
         arguments.size() == 1 && !method && (function == "-" || function == "!")
             ? std::string(function) + "_"
             : display_name(function);
-    return bad(n, "found no matching overload for '" + operation + "' applied to '" + given + ")'");
+    return type_error(
+        n, "found no matching overload for '" + operation + "' applied to '" + given + ")'");
   }
 
-  Result<Part> index(const Node& n) {
-    SKIFF_TRY(Part from, run(*n.children[0]));
-    SKIFF_TRY(Part key, run(*n.children[1]));
+  Result<ExprInfo> index(const Node& n) {
+    SKIFF_TRY(ExprInfo from, run(*n.children[0]));
+    SKIFF_TRY(ExprInfo key, run(*n.children[1]));
     const bool optional = n.optional || from.type->kind == Kind::optional;
     if (from.type->kind == Kind::optional) from.type = from.type->inner.front();
     const std::optional<Range> element = from.element;
-    const std::vector<std::string> place =
-        below(from.path, from.type->kind == Kind::list ? "@items" : "@values");
-    std::vector<Part> arguments;
+    const std::vector<std::string> element_path =
+        child_path(from.path, from.type->kind == Kind::list ? "@items" : "@values");
+    std::vector<ExprInfo> arguments;
     arguments.push_back(std::move(from));
     arguments.push_back(std::move(key));
-    SKIFF_TRY(Part out, apply(n, "[]", false, std::move(arguments)));
+    SKIFF_TRY(ExprInfo out, apply(n, "[]", false, std::move(arguments)));
     if (optional) {
       out.type = optional_type(std::move(out.type));
       return out;
     }
     out.size = element;
-    out.path = place;
+    out.path = element_path;
     return out;
   }
 
-  Result<Part> call(const Node& n) {
-    std::vector<Part> arguments;
+  Result<ExprInfo> call(const Node& n) {
+    std::vector<ExprInfo> arguments;
     for (const NodePtr& child : n.children) {
-      SKIFF_TRY(Part part, run(*child));
-      arguments.push_back(std::move(part));
+      SKIFF_TRY(ExprInfo argument, run(*child));
+      arguments.push_back(std::move(argument));
     }
     if (n.text == "dyn" && arguments.size() == 1) {
-      Part out = arguments.front();
+      ExprInfo out = arguments.front();
       out.path.clear();
       out.type = plain_type(Kind::dyn);
       out.cost = out.cost + Range::exactly(1);
@@ -284,95 +287,95 @@ class Checker {
   }
 
   // The one type of all elements; they must not differ.
-  Result<void> join(const Node& n, const TypePtr& next, TypePtr& all) const {
+  Result<void> unify(const Node& n, const TypePtr& next, TypePtr& all) const {
     if (!all || all->kind == Kind::dyn) {
       all = next;
       return {};
     }
     Parameters none;
     if (accepts(all, next, none)) return {};
-    return bad(n, "expected type '" + all->text() + "' but found '" + next->text() + "'");
+    return type_error(n, "expected type '" + all->text() + "' but found '" + next->text() + "'");
   }
 
-  Result<Part> list(const Node& n) {
-    Part out = make_type(Kind::list, Range::exactly(kList));
+  Result<ExprInfo> list(const Node& n) {
+    ExprInfo out = make_type(Kind::list, Range::exactly(kListCost));
     TypePtr elements;
     std::optional<Range> size;
     for (std::size_t i = 0; i < n.children.size(); ++i) {
-      SKIFF_TRY(const Part item, run(*n.children[i]));
-      const bool optional = n.flags[i] && item.type->kind == Kind::optional;
-      SKIFF_CHECK(join(*n.children[i], optional ? item.type->inner.front() : item.type, elements));
+      SKIFF_TRY(const ExprInfo item, run(*n.children[i]));
+      const bool optional = n.optional_elements[i] && item.type->kind == Kind::optional;
+      SKIFF_CHECK(unify(*n.children[i], optional ? item.type->inner.front() : item.type, elements));
       out.cost = out.cost + item.cost;
-      size = size ? *size | item.measure() : item.measure();
+      size = size ? *size | item.size_or_unknown() : item.size_or_unknown();
     }
     out.size = Range::exactly(n.children.size());
     out.element = size.value_or(Range());
-    out.type = holding(Kind::list, {elements ? elements : plain_type(Kind::dyn)});
+    out.type = container_type(Kind::list, {elements ? elements : plain_type(Kind::dyn)});
     return out;
   }
 
-  Result<Part> map(const Node& n) {
-    Part out = make_type(Kind::map, Range::exactly(kMap));
+  Result<ExprInfo> map(const Node& n) {
+    ExprInfo out = make_type(Kind::map, Range::exactly(kMapCost));
     TypePtr keys;
     TypePtr values;
     std::optional<Range> size;
     for (std::size_t i = 0; i < n.children.size(); i += 2) {
-      SKIFF_TRY(const Part key, run(*n.children[i]));
-      SKIFF_TRY(const Part value, run(*n.children[i + 1]));
-      const bool optional = n.flags[i / 2] && value.type->kind == Kind::optional;
-      SKIFF_CHECK(join(*n.children[i], key.type, keys));
+      SKIFF_TRY(const ExprInfo key, run(*n.children[i]));
+      SKIFF_TRY(const ExprInfo value, run(*n.children[i + 1]));
+      const bool optional = n.optional_elements[i / 2] && value.type->kind == Kind::optional;
+      SKIFF_CHECK(unify(*n.children[i], key.type, keys));
       SKIFF_CHECK(
-          join(*n.children[i + 1], optional ? value.type->inner.front() : value.type, values));
+          unify(*n.children[i + 1], optional ? value.type->inner.front() : value.type, values));
       out.cost = out.cost + key.cost + value.cost;
-      size = size ? *size | value.measure() : value.measure();
+      size = size ? *size | value.size_or_unknown() : value.size_or_unknown();
     }
     out.size = Range::exactly(n.children.size() / 2);
     out.element = size.value_or(Range());
-    out.type = holding(
+    out.type = container_type(
         Kind::map, {keys ? keys : plain_type(Kind::dyn), values ? values : plain_type(Kind::dyn)});
     return out;
   }
 
-  static TypePtr holding(Kind kind, std::vector<TypePtr> inner) {
+  static TypePtr container_type(Kind kind, std::vector<TypePtr> inner) {
     auto out = std::make_shared<Type>();
     out->kind = kind;
     out->inner = std::move(inner);
     return out;
   }
 
-  // Apply configurations and patches: what they may have is checked when they are applied.
-  Result<Part> structure(const Node& n) {
-    Part out = make_type(Kind::dyn, Range::exactly(kStructure));
+  // Apply configurations and patches: their fields are checked when they are applied.
+  Result<ExprInfo> structure(const Node& n) {
+    ExprInfo out = make_type(Kind::dyn, Range::exactly(kStructCost));
     for (std::size_t i = 1; i < n.children.size(); i += 2) {
-      SKIFF_TRY(const Part value, run(*n.children[i]));
+      SKIFF_TRY(const ExprInfo value, run(*n.children[i]));
       out.cost = out.cost + value.cost;
     }
     return out;
   }
 
-  Result<Part> logic(const Node& n) {
-    SKIFF_TRY(const Part left, run(*n.children[0]));
-    SKIFF_TRY(const Part right, run(*n.children[1]));
+  Result<ExprInfo> logic(const Node& n) {
+    SKIFF_TRY(const ExprInfo left, run(*n.children[0]));
+    SKIFF_TRY(const ExprInfo right, run(*n.children[1]));
     const char* operation = n.type == Node::Type::logical_and ? "&&" : "||";
     SKIFF_TRY(TypePtr type, result_of(n, operation, false, {left, right}));
-    const Range cost{left.cost.least, Range::sum(left.cost.most, right.cost.most)};
+    const Range cost{left.cost.min, Range::sum(left.cost.max, right.cost.max)};
     return make_type(std::move(type), cost);
   }
 
-  Result<Part> choice(const Node& n) {
-    SKIFF_TRY(const Part condition, run(*n.children[0]));
-    SKIFF_TRY(const Part yes, run(*n.children[1]));
-    SKIFF_TRY(const Part no, run(*n.children[2]));
-    SKIFF_TRY(TypePtr type, result_of(n, "?:", false, {condition, yes, no}));
-    Part out = make_type(std::move(type), condition.cost + (yes.cost | no.cost));
-    out.size = yes.measure() | no.measure();
-    if (yes.element && no.element) out.element = *yes.element | *no.element;
+  Result<ExprInfo> conditional(const Node& n) {
+    SKIFF_TRY(const ExprInfo condition, run(*n.children[0]));
+    SKIFF_TRY(const ExprInfo if_true, run(*n.children[1]));
+    SKIFF_TRY(const ExprInfo if_false, run(*n.children[2]));
+    SKIFF_TRY(TypePtr type, result_of(n, "?:", false, {condition, if_true, if_false}));
+    ExprInfo out = make_type(std::move(type), condition.cost + (if_true.cost | if_false.cost));
+    out.size = if_true.size_or_unknown() | if_false.size_or_unknown();
+    if (if_true.element && if_false.element) out.element = *if_true.element | *if_false.element;
     return out;
   }
 
-  Result<Part> bind(const Node& n) {
-    SKIFF_TRY(Part value, run(*n.children[0]));
-    const Range before = value.cost + Range::exactly(kList);
+  Result<ExprInfo> bind(const Node& n) {
+    SKIFF_TRY(ExprInfo value, run(*n.children[0]));
+    const Range before = value.cost + Range::exactly(kListCost);
     locals_.emplace_back(n.names[0], std::move(value));
     auto body = run(*n.children[1]);
     locals_.pop_back();
@@ -381,18 +384,19 @@ class Checker {
     return body;
   }
 
-  Result<Part> macro(const Node& n) {
-    SKIFF_TRY(Part range, run(*n.children[0]));
+  Result<ExprInfo> macro(const Node& n) {
+    SKIFF_TRY(ExprInfo range, run(*n.children[0]));
     if (n.text == "optMap" || n.text == "optFlatMap") return optional_macro(n, std::move(range));
     const Kind kind = range.type->kind;
     if (kind != Kind::list && kind != Kind::map && kind != Kind::dyn) {
-      return bad(*n.children[0], "expression of type '" + range.type->text() +
-                                     "' cannot be range of a comprehension (must be list, map, or "
-                                     "dynamic)");
+      return type_error(*n.children[0],
+                        "expression of type '" + range.type->text() +
+                            "' cannot be range of a comprehension (must be list, map, or "
+                            "dynamic)");
     }
     const std::size_t before = locals_.size();
     push_variables(n, range);
-    std::vector<Part> bodies;
+    std::vector<ExprInfo> bodies;
     for (std::size_t i = 1; i < n.children.size(); ++i) {
       auto body = run(*n.children[i]);
       if (!body) return body;
@@ -400,37 +404,37 @@ class Checker {
     }
     locals_.resize(before);
     const bool condition_first = n.text == "filter" || bodies.size() == 2;
-    const bool request = n.text == "all" || n.text.starts_with("exists");
-    if (request || condition_first) {
-      const Kind response = bodies.front().type->kind;
-      if (response != Kind::boolean && response != Kind::dyn) {
+    const bool is_quantifier = n.text == "all" || n.text.starts_with("exists");
+    if (is_quantifier || condition_first) {
+      const Kind body_kind = bodies.front().type->kind;
+      if (body_kind != Kind::boolean && body_kind != Kind::dyn) {
         const char* operation = n.text == "all" ? "_&&_" : n.text == "exists" ? "_||_" : "_?_:_";
-        return bad(*n.children[1], std::string("found no matching overload for '") + operation +
-                                       "' applied to '(bool, " + bodies.front().type->text() +
-                                       ")'");
+        return type_error(*n.children[1], std::string("found no matching overload for '") +
+                                              operation + "' applied to '(bool, " +
+                                              bodies.front().type->text() + ")'");
       }
     }
-    Part out = comprehension(n, range, bodies);
+    ExprInfo out = comprehension(n, range, bodies);
     return n.text == "sortBy" ? sorted_by(n, range, std::move(out)) : out;
   }
 
   // x.sortBy(e, key) stands for cel.bind(l, x, l.@sortByAssociatedKeys(l.map(e, key)))
-  Result<Part> sorted_by(const Node& n, const Part& range, Part keys) {
+  Result<ExprInfo> sorted_by(const Node& n, const ExprInfo& range, ExprInfo keys) {
     const Kind kind = keys.type->inner.front()->kind;
     const bool ordered = is_scalar(*keys.type->inner.front()) || kind == Kind::string ||
                          kind == Kind::bytes || kind == Kind::dyn;
     if (range.type->kind == Kind::map || !ordered) {
-      return bad(n, "found no matching overload for '@sortByAssociatedKeys' applied to '" +
-                        range.type->text() + ".(" + keys.type->text() + ")'");
+      return type_error(n, "found no matching overload for '@sortByAssociatedKeys' applied to '" +
+                               range.type->text() + ".(" + keys.type->text() + ")'");
     }
-    const Part sorted[] = {keys};
-    Part out = range;
+    const ExprInfo sorted[] = {keys};
+    ExprInfo out = range;
     out.path.clear();
-    out.cost = keys.cost + Range::exactly(kList) + cost_of_call("sort", true, sorted).cost;
+    out.cost = keys.cost + Range::exactly(kListCost) + cost_of_call("sort", true, sorted).cost;
     return out;
   }
 
-  void push_variables(const Node& n, const Part& range) {
+  void push_variables(const Node& n, const ExprInfo& range) {
     const Type& type = *range.type;
     const TypePtr any = plain_type(Kind::dyn);
     const bool is_list = type.kind == Kind::list;
@@ -439,12 +443,12 @@ class Checker {
                          : type.inner.empty() ? any
                                               : type.inner.front();
     // Element sizes come from the schema; a computed size is only the fallback.
-    Part value = make_type(values, {});
-    value.path = below(range.path, is_list ? "@items" : "@values");
+    ExprInfo value = make_type(values, {});
+    value.path = child_path(range.path, is_list ? "@items" : "@values");
     value.size = size_at(value.path);
     if (!value.size && !is_scalar(*values)) value.size = range.element;
-    Part key = make_type(keys, {});
-    key.path = below(range.path, is_list ? "@indices" : "@keys");
+    ExprInfo key = make_type(keys, {});
+    key.path = child_path(range.path, is_list ? "@indices" : "@keys");
     if (n.names.size() == 2) {
       locals_.emplace_back(n.names[0], key);
       locals_.emplace_back(n.names[1], value);
@@ -454,40 +458,43 @@ class Checker {
   }
 
   // A macro expands to a loop with an initializer, a step and a result.
-  Part comprehension(const Node& n, const Part& range, const std::vector<Part>& bodies) {
-    const Range turns = range.measure();
+  ExprInfo comprehension(const Node& n, const ExprInfo& range,
+                         const std::vector<ExprInfo>& bodies) {
+    const Range iterations = range.size_or_unknown();
     const Range body = bodies.back().cost;
-    const auto over = [&](std::uint64_t begin, const Range& turn, std::uint64_t end) {
-      return range.cost + Range::exactly(begin) + turns * turn + Range::exactly(end);
+    const auto loop_cost = [&](std::uint64_t begin, const Range& step_cost, std::uint64_t end) {
+      return range.cost + Range::exactly(begin) + iterations * step_cost + Range::exactly(end);
     };
     if (n.text == "all" || n.text == "exists") {
-      const Range turn{n.text == "all" ? 3U : 4U, Range::sum(n.text == "all" ? 3 : 4, body.most)};
-      return make_type(Kind::boolean, over(0, turn, 1));
+      const Range step_cost{n.text == "all" ? 3U : 4U,
+                            Range::sum(n.text == "all" ? 3 : 4, body.max)};
+      return make_type(Kind::boolean, loop_cost(0, step_cost, 1));
     }
     if (n.text.starts_with("exists")) {
-      return make_type(Kind::boolean, over(0, body + Range{1, 2}, 2));
+      return make_type(Kind::boolean, loop_cost(0, body + Range{1, 2}, 2));
     }
     const bool to_map = n.text.starts_with("transformMap");
-    Range turn = to_map ? body + Range::exactly(n.text == "transformMap" ? 3 : 2)
-                        : body + Range::exactly(2 + kList);
-    if (n.text == "filter") turn = body + Range{1, 3 + kList};
-    if (bodies.size() == 2) turn = bodies.front().cost + (turn | Range::exactly(1));
-    Part out = make_type(to_map ? Kind::map : Kind::list, over(to_map ? kMap : kList, turn, 1));
-    out.size = turns;
+    Range step_cost = to_map ? body + Range::exactly(n.text == "transformMap" ? 3 : 2)
+                             : body + Range::exactly(2 + kListCost);
+    if (n.text == "filter") step_cost = body + Range{1, 3 + kListCost};
+    if (bodies.size() == 2) step_cost = bodies.front().cost + (step_cost | Range::exactly(1));
+    ExprInfo out = make_type(to_map ? Kind::map : Kind::list,
+                             loop_cost(to_map ? kMapCost : kListCost, step_cost, 1));
+    out.size = iterations;
     const TypePtr any = plain_type(Kind::dyn);
     const Type& from = *range.type;
     if (n.text == "filter") {
-      out.type = holding(Kind::list, {from.inner.empty() ? any : from.inner.front()});
+      out.type = container_type(Kind::list, {from.inner.empty() ? any : from.inner.front()});
       out.element = range.element;
     } else if (!to_map) {
-      out.type = holding(Kind::list, {bodies.back().type});
-      out.element = bodies.back().measure();
+      out.type = container_type(Kind::list, {bodies.back().type});
+      out.element = bodies.back().size_or_unknown();
     } else if (n.text == "transformMap") {
       const TypePtr keys = from.kind == Kind::list ? plain_type(Kind::integer)
                            : from.inner.empty()    ? any
                                                    : from.inner.front();
-      out.type = holding(Kind::map, {keys, bodies.back().type});
-      out.element = bodies.back().measure();
+      out.type = container_type(Kind::map, {keys, bodies.back().type});
+      out.element = bodies.back().size_or_unknown();
     } else {
       out.type = bodies.back().type;
     }
@@ -495,20 +502,20 @@ class Checker {
   }
 
   // x.optMap(v, f): x.hasValue() ? optional.of(cel.bind(v, x.value(), f)) : optional.none()
-  Result<Part> optional_macro(const Node& n, Part range) {
+  Result<ExprInfo> optional_macro(const Node& n, ExprInfo range) {
     const Kind kind = range.type->kind;
     if (kind != Kind::optional && kind != Kind::dyn) {
-      return bad(n, "found no matching overload for 'hasValue' applied to '" + range.type->text() +
-                        ".()'");
+      return type_error(n, "found no matching overload for 'hasValue' applied to '" +
+                               range.type->text() + ".()'");
     }
-    Part value;
+    ExprInfo value;
     value.type = kind == Kind::optional ? range.type->inner.front() : plain_type(Kind::dyn);
     locals_.emplace_back(n.names[0], value);
     auto body = run(*n.children[1]);
     locals_.pop_back();
     if (!body) return body;
-    const Range found = range.cost + Range::exactly(2 + kList) + body->cost;
-    Part out;
+    const Range found = range.cost + Range::exactly(2 + kListCost) + body->cost;
+    ExprInfo out;
     out.cost = range.cost + Range::exactly(1) + (found | Range::exactly(1));
     out.type = n.text == "optFlatMap" ? body->type : optional_type(body->type);
     return out;
@@ -516,9 +523,9 @@ class Checker {
 
   std::string_view text_;
   const Variables& variables_;
-  TypePtr root_;                     // of `self`, or of `device`
-  bool names_reach_values_ = false;  // map.name has the size of the map's values
-  std::vector<std::pair<std::string, Part>> locals_;
+  TypePtr root_;                        // of `self`, or of `device`
+  bool select_has_value_size_ = false;  // map.name has the size of the map's values
+  std::vector<std::pair<std::string, ExprInfo>> locals_;
 };
 
 }  // namespace
@@ -528,8 +535,8 @@ Result<Checked> check(std::string_view text, const Variables& variables) {
   for (const auto& [name, type] : variables) names.insert(name);
   std::set<std::string, std::less<>> used;
   SKIFF_TRY(const NodePtr root, parse(text, names, used));
-  SKIFF_TRY(Part whole, Checker(text, variables).run(*root));
-  return Checked{std::move(whole.type), whole.cost.most};
+  SKIFF_TRY(ExprInfo result, Checker(text, variables).run(*root));
+  return Checked{std::move(result.type), result.cost.max};
 }
 
 }  // namespace skiff::api::cel

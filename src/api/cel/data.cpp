@@ -13,8 +13,8 @@ namespace skiff::api::cel {
 namespace {
 
 struct Escape {
-  std::string_view written;
-  std::string_view meant;
+  std::string_view escaped_form;
+  std::string_view original;
 };
 constexpr Escape kEscapes[] = {
     {"__underscores__", "__"}, {"__dot__", "."}, {"__dash__", "-"}, {"__slash__", "/"}};
@@ -34,13 +34,13 @@ std::string unescape(const std::string& name) {
   std::string out;
   for (std::size_t i = 0; i < name.size();) {
     const auto* e = std::find_if(std::begin(kEscapes), std::end(kEscapes), [&](const Escape& x) {
-      return std::string_view(name).substr(i).starts_with(x.written);
+      return std::string_view(name).substr(i).starts_with(x.escaped_form);
     });
     if (e == std::end(kEscapes)) {
       out += name[i++];
     } else {
-      out += e->meant;
-      i += e->written.size();
+      out += e->original;
+      i += e->escaped_form.size();
     }
   }
   return out;
@@ -91,7 +91,7 @@ std::shared_ptr<const Data> share(Data d) { return std::make_shared<const Data>(
 
 Data by_format(const std::string& text, const std::string& format) {
   if (format == "duration") {
-    if (const auto span = parse_cel_duration(text)) return Data(*span);
+    if (const auto duration = parse_cel_duration(text)) return Data(*duration);
   } else if (format == "date-time" || format == "date") {
     if (const auto time = parse_time(format == "date" ? text + "T00:00:00Z" : text))
       return Data(Timestamp{*time});
@@ -107,8 +107,8 @@ const Value* member_schema(const Json& object, std::string_view name) {
   return property != nullptr ? property : object.schema->find("additionalProperties");
 }
 
-// The schema of a list whose order means nothing; else null.
-const Value* unordered(const Data& list) {
+// The schema of a set or map list, whose order is irrelevant; else null.
+const Value* unordered_schema(const Data& list) {
   const Value* schema = list.is<Json>() ? list.get<Json>()->schema : list.get<List>()->schema;
   if (schema == nullptr) return nullptr;
   const std::string& type = (*schema)["x-kubernetes-list-type"].as_string();
@@ -117,19 +117,19 @@ const Value* unordered(const Data& list) {
 
 // Returns the key that identifies a list element.
 std::string identity(const Value& schema, const Data& item) {
-  const Value whole = to_json_value(item);
+  const Value json = to_json_value(item);
   std::string out;
   for (const Value& key : schema["x-kubernetes-list-map-keys"].items()) {
     charge_visit();
-    out += to_json(whole[key.as_string()]) + ',';
+    out += to_json(json[key.as_string()]) + ',';
   }
-  return out.empty() ? to_json(whole) : out;
+  return out.empty() ? to_json(json) : out;
 }
 
 bool equal_lists(const Data& a, const Data& b) {
   if (size_of(a) != size_of(b)) return false;
   const std::vector<Data> x = items_of(a), y = items_of(b);
-  const Value* schema = unordered(a);
+  const Value* schema = unordered_schema(a);
   if (schema == nullptr) return std::ranges::equal(x, y, equal);
   std::map<std::string, const Data*> others;
   for (const Data& item : y) others.emplace(identity(*schema, item), &item);
@@ -260,14 +260,14 @@ Data item_of(const Data& list, std::size_t index) {
   return from_json((*j.value)[index], j.schema ? j.schema->find("items") : nullptr);
 }
 
-Data joined(const Data& a, const Data& b) {
-  const Value* schema = unordered(a);
+Data concatenate(const Data& a, const Data& b) {
+  const Value* schema = unordered_schema(a);
   std::vector<Data> out;
-  std::map<std::string, std::size_t> places;
+  std::map<std::string, std::size_t> positions;
   for (const Data* list : {&a, &b}) {
     for (Data& item : items_of(*list)) {
       std::size_t at = out.size();
-      if (schema) at = places.try_emplace(identity(*schema, item), at).first->second;
+      if (schema) at = positions.try_emplace(identity(*schema, item), at).first->second;
       if (at == out.size()) out.emplace_back();
       out[at] = std::move(item);
     }
@@ -336,11 +336,11 @@ std::optional<std::string> escaped(std::string_view field) {
   std::string out;
   for (std::size_t i = 0; i < field.size();) {
     const auto* e = std::find_if(std::begin(kEscapes), std::end(kEscapes), [&](const Escape& x) {
-      return field.substr(i).starts_with(x.meant);
+      return field.substr(i).starts_with(x.original);
     });
     if (e != std::end(kEscapes)) {
-      out += e->written;
-      i += e->meant.size();
+      out += e->escaped_form;
+      i += e->original.size();
       continue;
     }
     const char c = field[i++];
@@ -471,8 +471,8 @@ std::optional<DurationValue> parse_cel_duration(std::string_view text) {
   return DurationValue{std::chrono::nanoseconds(static_cast<std::int64_t>(sign * total))};
 }
 
-std::string format_cel_duration(DurationValue span) {
-  const std::int64_t nanos = span.value.count();
+std::string format_cel_duration(DurationValue duration) {
+  const std::int64_t nanos = duration.value.count();
   std::string out = std::to_string(nanos / 1'000'000'000);
   if (std::int64_t rest = std::abs(nanos % 1'000'000'000); rest != 0) {
     if (nanos < 0 && nanos > -1'000'000'000) out = "-0";

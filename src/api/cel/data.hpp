@@ -46,7 +46,7 @@ struct List {
 struct Entry;
 struct Map {
   std::shared_ptr<const std::vector<Entry>> entries;
-  std::shared_ptr<const Data> otherwise = nullptr;  // value for missing keys; may be null
+  std::shared_ptr<const Data> default_value = nullptr;  // value for missing keys; may be null
   int depth = 1;
 };
 struct Optional {
@@ -123,13 +123,13 @@ Data make_optional(Data value);
 Data make_opaque(Opaque item);
 const Opaque* opaque_of(const Data& data, Opaque::Kind kind);
 
-// Lists and maps of either sort.
+// For lists and maps, whether computed or part of a document.
 bool is_list(const Data& data);
 bool is_map(const Data& data);
 std::vector<Data> items_of(const Data& list);
 Data item_of(const Data& list, std::size_t index);  // below size_of()
 // `a + b`. If `a` is a set or map list, an element of `b` replaces the matching element.
-Data joined(const Data& a, const Data& b);
+Data concatenate(const Data& a, const Data& b);
 std::vector<Entry> entries_of(const Data& map);
 Entry entry_of(const Data& map, std::size_t index);  // below size_of()
 std::size_t size_of(const Data& data);

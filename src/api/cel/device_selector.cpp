@@ -12,41 +12,43 @@ namespace {
 using cel::Data;
 using cel::Type;
 using cel::TypePtr;
-using Is = Type::Kind;
+using TypeKind = Type::Kind;
 
 constexpr const char* kVariable = "device";
 // Limits of the API: characters of names and values, entries of a device.
-constexpr std::uint64_t kDomain = 63;
+constexpr std::uint64_t kMaxDomainLength = 63;
 constexpr std::uint64_t kMaxNameLength = 32;
-constexpr std::uint64_t kText = 64;
-constexpr std::uint64_t kEntries = 32;
+constexpr std::uint64_t kMaxValueLength = 64;
+constexpr std::uint64_t kMaxEntries = 32;
 constexpr std::uint64_t kMaxCost = 1'000'000;
 
-TypePtr sized(Is kind, std::uint64_t most, std::vector<TypePtr> inner = {}) {
+TypePtr sized(TypeKind kind, std::uint64_t max_size, std::vector<TypePtr> inner = {}) {
   auto out = std::make_shared<Type>();
   out->kind = kind;
-  out->measured = true;
-  out->most = most;
+  out->has_size_bounds = true;
+  out->max_size = max_size;
   out->inner = std::move(inner);
   return out;
 }
 
 TypePtr by_domain(const TypePtr& value) {
-  TypePtr named = sized(Is::map, kEntries, {sized(Is::string, kMaxNameLength), value});
-  return sized(Is::map, kEntries, {sized(Is::string, kDomain), std::move(named)});
+  TypePtr named =
+      sized(TypeKind::map, kMaxEntries, {sized(TypeKind::string, kMaxNameLength), value});
+  return sized(TypeKind::map, kMaxEntries,
+               {sized(TypeKind::string, kMaxDomainLength), std::move(named)});
 }
 
 const cel::Variables& variables() {
   static const cel::Variables all = [] {
     auto quantity = std::make_shared<Type>();
-    quantity->kind = Is::object;
+    quantity->kind = TypeKind::object;
     quantity->name = "kubernetes.Quantity";
     auto device = std::make_shared<Type>();
-    device->kind = Is::object;
+    device->kind = TypeKind::object;
     device->name = "kubernetes.DRADevice";
-    device->fields = {{"driver", sized(Is::string, kDomain)},
-                      {"allowMultipleAllocations", sized(Is::boolean, 1)},
-                      {"attributes", by_domain(sized(Is::dyn, kText))},
+    device->fields = {{"driver", sized(TypeKind::string, kMaxDomainLength)},
+                      {"allowMultipleAllocations", sized(TypeKind::boolean, 1)},
+                      {"attributes", by_domain(sized(TypeKind::dyn, kMaxValueLength))},
                       {"capacity", by_domain(std::move(quantity))}};
     return cel::Variables{{kVariable, std::move(device)}};
   }();
@@ -66,17 +68,17 @@ Data attribute_value(const Value& attribute) {
   return {};
 }
 
-// Names without a domain belong to the driver. A domain that is not there is an empty one, so that
-// expressions may ask whether it has a name.
+// Names without a domain belong to the driver. An unknown domain reads as an empty map, so that
+// expressions can test it for a name.
 template <class F>
-Data grouped(const std::string& driver, const Value& entries, F&& value_of) {
+Data group_by_domain(const std::string& driver, const Value& entries, F&& value_of) {
   std::map<std::string, std::vector<cel::Entry>> domains;
   for (const Member& m : entries.members()) {
     const std::string name(m.name);
     const auto slash = name.find('/');
-    const bool own = slash == std::string::npos;
-    domains[own ? driver : name.substr(0, slash)].push_back(
-        {Data(own ? name : name.substr(slash + 1)), value_of(m.value)});
+    const bool unqualified = slash == std::string::npos;
+    domains[unqualified ? driver : name.substr(0, slash)].push_back(
+        {Data(unqualified ? name : name.substr(slash + 1)), value_of(m.value)});
   }
   std::vector<cel::Entry> out;
   for (auto& [domain, named] : domains) {
@@ -94,12 +96,13 @@ Result<void> DeviceSelector::check(std::string_view expression) {
   if (!checked) {
     return Error{Code::bad_request, "compilation failed: " + checked.error().message};
   }
-  const Is kind = checked->type->kind;
-  if (kind != Is::boolean && kind != Is::dyn) {
+  const TypeKind kind = checked->type->kind;
+  if (kind != TypeKind::boolean && kind != TypeKind::dyn) {
     return Error{Code::bad_request,
                  "must evaluate to bool or the unknown type, not " + checked->type->text()};
   }
-  if (checked->most > kMaxCost) return Error{Code::forbidden, "too complex, exceeds cost limit"};
+  if (checked->max_cost > kMaxCost)
+    return Error{Code::forbidden, "too complex, exceeds cost limit"};
   return {};
 }
 
@@ -119,13 +122,14 @@ Result<bool> DeviceSelector::matches(const std::string& driver, const Value& dev
   Data value = cel::make_map(
       {{Data(std::string("driver")), Data(driver)},
        {Data(std::string("allowMultipleAllocations")), Data(shared)},
-       {Data(std::string("attributes")), grouped(driver, device["attributes"], attribute_value)},
-       {Data(std::string("capacity")), grouped(driver, device["capacity"], amount)}});
+       {Data(std::string("attributes")),
+        group_by_domain(driver, device["attributes"], attribute_value)},
+       {Data(std::string("capacity")), group_by_domain(driver, device["capacity"], amount)}});
   std::uint64_t budget = kMaxCost;
   Result<Data> evaluated = cel::evaluate_with(*root_, kVariable, std::move(value), budget);
   if (cost != nullptr) *cost += kMaxCost - budget;
   SKIFF_TRY(const Data result, std::move(evaluated));
-  if (const bool* yes = result.get<bool>()) return *yes;
+  if (const bool* matched = result.get<bool>()) return *matched;
   return Error{Code::bad_request,
                "CEL result of type " + cel::type_name(result) + " could not be converted to bool"};
 }

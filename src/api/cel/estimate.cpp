@@ -17,14 +17,14 @@ Range traversal(const Range& size) { return size.times(kTraversal); }
 enum class Cost : std::uint8_t {
   nominal,         // 1
   access,          // an authorizer check
-  text,            // once through the first argument
+  text,            // one traversal of the first argument
   text_kept,       // the result has the same length
-  text_twice,      // through it and through the result
-  elements,        // once through a list, with the strings in it
+  text_twice,      // one traversal of it and one of the result
+  elements,        // one traversal of a list and its strings
   comparison,      // linear in the shorter operand
   pattern,         // a regular expression over a text
-  part,            // a text in another one
-  argument_text,   // once through the second argument
+  part,            // a substring search
+  argument_text,   // one traversal of the second argument
   argument_items,  // each element of the second argument
   sum,             // of texts and lists
   replace,
@@ -95,100 +95,101 @@ const std::unordered_map<std::string_view, Cost>& costs() {
   return all;
 }
 
-Call elements(const Part& range) {
+CallEstimate elements(const ExprInfo& range) {
   const Type& type = *range.type;
-  if (type.kind != Kind::list) return {traversal(range.measure()), {}};
+  if (type.kind != Kind::list) return {traversal(range.size_or_unknown()), {}};
   const Kind inner = type.inner.empty() ? Kind::dyn : type.inner.front()->kind;
   Range each = Range::exactly(1);
   if (inner == Kind::string || inner == Kind::bytes) each = each + traversal(range.item);
-  return {range.measure() * each, {}};
+  return {range.size_or_unknown() * each, {}};
 }
 
-// Numbers and the like are ordered at once; texts, lists and objects as far as the shorter goes.
-Call comparison(std::string_view function, const Part& a, const Part& b) {
+// Scalars compare in constant time; strings, lists and objects up to the shorter length.
+CallEstimate comparison(std::string_view function, const ExprInfo& a, const ExprInfo& b) {
   const bool text = a.type->kind == Kind::string || a.type->kind == Kind::bytes;
   const bool equality = function == "==" || function == "!=";
   const bool item = a.type->kind == Kind::object && a.type->fields.empty();
   if ((!equality && !text) || item) return {Range::exactly(1), {}};
-  const std::uint64_t shorter = std::min(a.measure().most, b.measure().most);
+  const std::uint64_t shorter = std::min(a.size_or_unknown().max, b.size_or_unknown().max);
   return {traversal({shorter > 0 ? 1U : 0U, shorter}), {}};
 }
 
-Call estimate_sum(const Part& a, const Part& b) {
+CallEstimate estimate_sum(const ExprInfo& a, const ExprInfo& b) {
   const Kind kind = a.type->kind;
-  const Range size = a.measure() + b.measure();
+  const Range size = a.size_or_unknown() + b.size_or_unknown();
   if (kind == Kind::list) return {Range::exactly(1), size};
   if (kind == Kind::string || kind == Kind::bytes) return {traversal(size), size};
   return {Range::exactly(1), {}};
 }
 
-// As many short pieces as fit are replaced by the longest text.
-Call estimate_replace(std::span<const Part> a) {
-  const Range text = a[0].measure();
-  const Range from = a[1].measure();
-  const Range to = a[2].measure();
+// Worst case: the shortest pattern matches everywhere and is replaced by the longest string.
+CallEstimate estimate_replace(std::span<const ExprInfo> a) {
+  const Range text = a[0].size_or_unknown();
+  const Range from = a[1].size_or_unknown();
+  const Range to = a[2].size_or_unknown();
   Range count;
   Range kept;
-  if (from.least == 0) {
-    count.most = Range::sum(text.most, 1);
-    kept.most = text.most;
-  } else if (to.most <= from.least) {
-    kept.most = text.most;
+  if (from.min == 0) {
+    count.max = Range::sum(text.max, 1);
+    kept.max = text.max;
+  } else if (to.max <= from.min) {
+    kept.max = text.max;
   } else {
-    count.most = text.most / from.least + (text.most % from.least != 0 ? 1 : 0);
+    count.max = text.max / from.min + (text.max % from.min != 0 ? 1 : 0);
   }
-  if (from.most == 0) {
-    count.least = Range::sum(text.least, 1);
-    kept.least = text.least;
-  } else if (from.most <= to.least) {
-    kept.least = text.least;
+  if (from.max == 0) {
+    count.min = Range::sum(text.min, 1);
+    kept.min = text.min;
+  } else if (from.max <= to.min) {
+    kept.min = text.min;
   } else {
-    count.least = text.least / from.most + (text.least % from.most != 0 ? 1 : 0);
+    count.min = text.min / from.max + (text.min % from.max != 0 ? 1 : 0);
   }
   return {text.times(2 * kTraversal), count * to + kept};
 }
 
-Call estimate_join(std::span<const Part> a) {
-  const Range items = a[0].measure();
+CallEstimate estimate_join(std::span<const ExprInfo> a) {
+  const Range items = a[0].size_or_unknown();
   Range size = items * a[0].item;
   if (a.size() > 1) {
-    const Range gaps{items.least == 0 ? 0 : items.least - 1, items.most == 0 ? 0 : items.most - 1};
-    size = size + a[1].measure() * gaps;
+    const Range gaps{items.min == 0 ? 0 : items.min - 1, items.max == 0 ? 0 : items.max - 1};
+    size = size + a[1].size_or_unknown() * gaps;
   }
   return {traversal(size), size};
 }
 
-Call new_list(const Range& size, double each) {
+CallEstimate new_list(const Range& size, double each) {
   constexpr std::uint64_t kCall = 11;  // the call, and an empty list
   return {size.times(each) + Range::exactly(kCall), size};
 }
 
-// Returns a literal argument's value, or the worst case `otherwise`.
-std::uint64_t number_or(std::span<const Part> a, std::size_t index, std::uint64_t otherwise) {
-  if (index >= a.size() || !a[index].number) return otherwise;
+// Returns a literal argument's value, or the worst case `default_value`.
+std::uint64_t number_or(std::span<const ExprInfo> a, std::size_t index,
+                        std::uint64_t default_value) {
+  if (index >= a.size() || !a[index].number) return default_value;
   return static_cast<std::uint64_t>(std::max<std::int64_t>(*a[index].number, 0));
 }
 
-Call list_part(std::string_view function, std::span<const Part> a) {
-  const Range size = a[0].measure();
+CallEstimate list_part(std::string_view function, std::span<const ExprInfo> a) {
+  const Range size = a[0].size_or_unknown();
   if (function != "slice") return new_list(size, 1);
   const std::uint64_t begin = number_or(a, 1, 0);
-  const std::uint64_t end = number_or(a, 2, size.most);
+  const std::uint64_t end = number_or(a, 2, size.max);
   return new_list(Range::exactly(end - std::min(begin, end)), 1);
 }
 
-Call list_pairs(const Part& list) {
-  const Range size = list.measure();
+CallEstimate list_pairs(const ExprInfo& list) {
+  const Range size = list.size_or_unknown();
   const Kind inner = list.type->inner.empty() ? Kind::dyn : list.type->inner.front()->kind;
   const bool text = inner == Kind::string || inner == Kind::bytes;
   return new_list(size * size, text ? 2 + kTraversal : 2);
 }
 
-Call addresses(std::string_view function, const Part& other) {
+CallEstimate addresses(std::string_view function, const ExprInfo& other) {
   const Range bytes{4, 16};
   Range cost = (bytes + bytes).times(kTraversal);
   if (function == "containsCIDR") cost = cost + bytes.times(kTraversal) + Range::exactly(1);
-  if (other.type->kind == Kind::string) cost = cost + traversal(other.measure());
+  if (other.type->kind == Kind::string) cost = cost + traversal(other.size_or_unknown());
   return {cost, {}};
 }
 
@@ -210,10 +211,10 @@ bool is_scalar(const Type& t) {
   }
 }
 
-Call cost_of_call(std::string_view function, bool method, std::span<const Part> a) {
+CallEstimate cost_of_call(std::string_view function, bool method, std::span<const ExprInfo> a) {
   const auto known = costs().find(function);
   if (known == costs().end() || a.empty()) return {Range::exactly(1), {}};
-  const Range first = a[0].measure();
+  const Range first = a[0].size_or_unknown();
   const Kind kind = a[0].type->kind;
   switch (known->second) {
     case Cost::nominal:
@@ -221,7 +222,7 @@ Call cost_of_call(std::string_view function, bool method, std::span<const Part> 
     case Cost::access:
       return {Range::exactly(kAccessCheck), {}};
     case Cost::text:
-      if (method && function == "ip") break;  // a prefix has its address at hand
+      if (method && function == "ip") break;  // a CIDR holds its address
       return {traversal(first), {}};
     case Cost::text_kept: {
       const bool conversion = function == "string" || function == "bytes";
@@ -230,7 +231,7 @@ Call cost_of_call(std::string_view function, bool method, std::span<const Part> 
         break;
       }
       if (function == "bytes") return {traversal(first), first * Range{1, 4}};
-      if (function == "string") return {traversal(first), Range{first.least / 4, first.most}};
+      if (function == "string") return {traversal(first), Range{first.min / 4, first.max}};
       return {traversal(first), first};
     }
     case Cost::text_twice:
@@ -242,29 +243,29 @@ Call cost_of_call(std::string_view function, bool method, std::span<const Part> 
     case Cost::pattern: {
       const Range text = (first + Range::exactly(1)).times(kTraversal);
       const bool finds = function != "matches";
-      return {text * a[1].measure().times(kPattern),
-              finds ? std::optional<Range>({0, first.most}) : std::nullopt};
+      return {text * a[1].size_or_unknown().times(kPattern),
+              finds ? std::optional<Range>({0, first.max}) : std::nullopt};
     }
     case Cost::part:
-      return {traversal(first) * traversal(a[1].measure()), {}};
+      return {traversal(first) * traversal(a[1].size_or_unknown()), {}};
     case Cost::argument_text:
-      return {traversal(a[1].measure()), {}};
+      return {traversal(a[1].size_or_unknown()), {}};
     case Cost::argument_items:
       if (a[1].type->kind != Kind::list) break;
-      return {a[1].measure(), {}};
+      return {a[1].size_or_unknown(), {}};
     case Cost::sum:
       return estimate_sum(a[0], a[1]);
     case Cost::replace:
       return estimate_replace(a);
     case Cost::split: {
-      const std::uint64_t most =
-          a.size() > 2 && a[2].number ? static_cast<std::uint64_t>(*a[2].number) : first.most;
-      return {first.times(2 * kTraversal), Range{0, most}};
+      const std::uint64_t max_parts =
+          a.size() > 2 && a[2].number ? static_cast<std::uint64_t>(*a[2].number) : first.max;
+      return {first.times(2 * kTraversal), Range{0, max_parts}};
     }
     case Cost::join:
       return estimate_join(a);
     case Cost::format:
-      return {traversal(a[1].measure()).times(kMaxFormatLength * kPattern), {}};
+      return {traversal(a[1].size_or_unknown()).times(kMaxFormatLength * kPattern), {}};
     case Cost::list_part:
       if (kind == Kind::string) break;
       return list_part(function, a);

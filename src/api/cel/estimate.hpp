@@ -19,8 +19,8 @@ namespace skiff::api::cel {
 
 // A minimum and maximum. Arithmetic saturates.
 struct Range {
-  std::uint64_t least = 0;
-  std::uint64_t most = 0;
+  std::uint64_t min = 0;
+  std::uint64_t max = 0;
 
   static constexpr std::uint64_t kUnbounded = std::numeric_limits<std::uint64_t>::max();
   static Range exactly(std::uint64_t n) { return {n, n}; }
@@ -32,21 +32,19 @@ struct Range {
   static std::uint64_t product(std::uint64_t a, std::uint64_t b) {
     return b != 0 && a > kUnbounded / b ? kUnbounded : a * b;
   }
-  static std::uint64_t share(std::uint64_t a, double factor) {
+  static std::uint64_t scale(std::uint64_t a, double factor) {
     const double out = std::ceil(static_cast<double>(a) * factor);
     return out >= 18446744073709551615.0 ? kUnbounded : static_cast<std::uint64_t>(out);
   }
-  Range operator+(const Range& o) const { return {sum(least, o.least), sum(most, o.most)}; }
-  Range operator*(const Range& o) const { return {product(least, o.least), product(most, o.most)}; }
-  Range times(double factor) const { return {share(least, factor), share(most, factor)}; }
+  Range operator+(const Range& o) const { return {sum(min, o.min), sum(max, o.max)}; }
+  Range operator*(const Range& o) const { return {product(min, o.min), product(max, o.max)}; }
+  Range times(double factor) const { return {scale(min, factor), scale(max, factor)}; }
   // The union of both ranges.
-  Range operator|(const Range& o) const {
-    return {std::min(least, o.least), std::max(most, o.most)};
-  }
+  Range operator|(const Range& o) const { return {std::min(min, o.min), std::max(max, o.max)}; }
 };
 
 // Static information about a subexpression.
-struct Part {
+struct ExprInfo {
   TypePtr type;
   Range cost;
   // Its path in the documents ("self", "spec", "@items"); empty for computed values.
@@ -56,17 +54,18 @@ struct Part {
   Range item = Range::unknown();       // element size of a list in the documents
   std::optional<std::int64_t> number;  // of a literal
 
-  Range measure() const { return size.value_or(Range::unknown()); }
+  Range size_or_unknown() const { return size.value_or(Range::unknown()); }
 };
 
 // Numbers, times and the like, whose size is one.
 bool is_scalar(const Type& type);
 
-struct Call {
+struct CallEstimate {
   Range cost;  // without the arguments
   std::optional<Range> size;
 };
 // For a method, the receiver is the first argument.
-Call cost_of_call(std::string_view function, bool method, std::span<const Part> arguments);
+CallEstimate cost_of_call(std::string_view function, bool method,
+                          std::span<const ExprInfo> arguments);
 
 }  // namespace skiff::api::cel

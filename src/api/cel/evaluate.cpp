@@ -8,13 +8,13 @@
 
 namespace skiff::api::cel {
 
-struct KnownVariables {
+struct VariableCache {
   std::map<std::size_t, Result<Data>> by_index;
 };
 
 namespace {
 
-constexpr std::size_t kMaxText = 16 * 1024;
+constexpr std::size_t kMaxExpressionBytes = 16 * 1024;
 
 // Lists and maps share their elements, so a few steps can build a value of exponential size. Such
 // values are charged for their expanded size before anything traverses them.
@@ -40,19 +40,19 @@ void add_expanded_size(const Data& d, std::size_t& bytes) {
   }
 }
 
-bool charge_traversal(Scope& scope, const Data& d) {
-  if (const auto* o = d.get<Optional>()) return !o->value || charge_traversal(scope, *o->value);
+bool charge_traversal(EvalContext& context, const Data& d) {
+  if (const auto* o = d.get<Optional>()) return !o->value || charge_traversal(context, *o->value);
   if (!d.is<List>() && !d.is<Map>()) return true;
   std::size_t bytes = 0;
   add_expanded_size(d, bytes);
   WorkMeter::charge(bytes / 4);
-  return scope.charge_cost(bytes > kMaxValueBytes ? scope.budget + 1
-                                                  : bytes / kTraversedBytesPerCost);
+  return context.charge_cost(bytes > kMaxValueBytes ? context.budget + 1
+                                                    : bytes / kTraversedBytesPerCost);
 }
 
 class Evaluator {
  public:
-  Evaluator(const Bindings& bindings, std::uint64_t& budget) : scope_{bindings, budget} {}
+  Evaluator(const Bindings& bindings, std::uint64_t& budget) : context_{bindings, budget} {}
 
   void define(std::string name, Data value) {
     locals_.emplace_back(std::move(name), std::move(value));
@@ -61,20 +61,21 @@ class Evaluator {
   // For a result that may be compared or serialized.
   Result<Data> run_traversed(const Node& n) {
     Result<Data> result = run(n);
-    if (result && !charge_traversal(scope_, *result)) return cost_limit_error();
+    if (result && !charge_traversal(context_, *result)) return cost_limit_error();
     return result;
   }
 
   // For a result that is kept in a list or map, which holds its own copy of a string.
   Result<Data> run_stored(const Node& n) {
     Result<Data> result = run(n);
-    if (result && !scope_.charge_cost(text_bytes(*result) / kNodeBytes)) return cost_limit_error();
+    if (result && !context_.charge_cost(text_bytes(*result) / kNodeBytes))
+      return cost_limit_error();
     return result;
   }
 
   // Each step copies the text that it returns.
   Result<Data> run(const Node& n) {
-    if (!scope_.charge_cost(1)) return cost_limit_error();
+    if (!context_.charge_cost(1)) return cost_limit_error();
     Result<Data> result = step(n);
     WorkMeter::charge(n.text.size() +
                       (result ? text_bytes(*result) : result.error().message.size()));
@@ -106,11 +107,11 @@ class Evaluator {
         return logic(n, false);
       case Type::logical_or:
         return logic(n, true);
-      case Type::choice: {
+      case Type::conditional: {
         SKIFF_TRY(const Data condition, run(*n.children[0]));
-        const bool* yes = condition.get<bool>();
-        if (!yes) return no_overload();
-        return run(*n.children[*yes ? 1 : 2]);
+        const bool* outcome = condition.get<bool>();
+        if (!outcome) return no_overload();
+        return run(*n.children[*outcome ? 1 : 2]);
       }
       case Type::macro:
         return macro(n);
@@ -128,21 +129,21 @@ class Evaluator {
   static std::shared_ptr<const Data> or_default(std::shared_ptr<const Data> found,
                                                 const Data& map) {
     const auto* m = map.get<Map>();
-    return found || !m ? found : m->otherwise;
+    return found || !m ? found : m->default_value;
   }
 
   Result<Data> name(const std::string& text) {
     for (std::size_t i = locals_.size(); i-- > 0;) {
       if (locals_[i].first == text) return locals_[i].second;
     }
-    const auto document = scope_.bindings.documents.find(text);
-    if (document != scope_.bindings.documents.end()) {
+    const auto document = context_.bindings.documents.find(text);
+    if (document != context_.bindings.documents.end()) {
       const Value* value = document->second;
-      if (!scope_.bindings.optional.contains(text))
-        return value ? from_json(*value, scope_.bindings.schema) : Data();
-      return value ? make_optional(from_json(*value, scope_.bindings.schema)) : Data(Optional{});
+      if (!context_.bindings.optional.contains(text))
+        return value ? from_json(*value, context_.bindings.schema) : Data();
+      return value ? make_optional(from_json(*value, context_.bindings.schema)) : Data(Optional{});
     }
-    if (text == "authorizer" && scope_.bindings.authorizer) {
+    if (text == "authorizer" && context_.bindings.authorizer) {
       return make_opaque({Opaque::Kind::authorizer, "", {}});
     }
     return Data(TypeName{text});
@@ -154,26 +155,27 @@ class Evaluator {
   }
 
   Result<Data> variable(const std::string& name) {
-    constexpr std::size_t kDeepest = 64;  // variables that wait for each other: bounds the stack
-    const Bindings& bindings = scope_.bindings;
+    constexpr std::size_t kMaxDepth = 64;  // variables that wait for each other: bounds the stack
+    const Bindings& bindings = context_.bindings;
     WorkMeter::charge(visible_.size() * sizeof(Variable) / 8);
     const auto at = std::ranges::find(visible_, name, &Variable::name);
-    if (at == visible_.end()) return failed("no such key: " + name);
+    if (at == visible_.end()) return evaluation_error("no such key: " + name);
     const auto index = static_cast<std::size_t>(at - visible_.begin());
-    if (!bindings.known) bindings.known = std::make_shared<KnownVariables>();
-    auto& known = bindings.known->by_index;
-    if (const auto found = known.find(index); found != known.end()) return found->second;
-    if (depth_ == kDeepest) return failed("more than 64 variables depend on one another");
-    Evaluator inner(bindings, scope_.budget);
+    if (!bindings.cache) bindings.cache = std::make_shared<VariableCache>();
+    auto& cached = bindings.cache->by_index;
+    if (const auto found = cached.find(index); found != cached.end()) return found->second;
+    if (depth_ == kMaxDepth)
+      return evaluation_error("more than 64 variables depend on one another");
+    Evaluator inner(bindings, context_.budget);
     inner.visible_ = visible_.first(index);
     inner.depth_ = depth_ + 1;
     Result<Data> value = inner.run(at->program.root());
     if (!value)
       value = annotate(value.error(), "composited variable \"" + name + "\" fails to evaluate");
-    return known.emplace(index, std::move(value)).first->second;
+    return cached.emplace(index, std::move(value)).first->second;
   }
 
-  // An optional passes through: its inside is selected from, and the result is optional again.
+  // Selecting from an optional selects from its value, and yields an optional.
   Result<Data> select(const Node& n) {
     if (is_variables_ref(*n.children[0])) {
       SKIFF_TRY(Data value, variable(n.text));
@@ -186,7 +188,7 @@ class Evaluator {
       from = Data(*o->value);
     }
     if (opaque_of(from, Opaque::Kind::authorizer) && n.text == "requestResource") {
-      const AccessRequest& r = scope_.bindings.request;
+      const AccessRequest& r = context_.bindings.request;
       return make_opaque({Opaque::Kind::authorizer,
                           "",
                           {{"group", r.group},
@@ -198,7 +200,7 @@ class Evaluator {
     if (!is_map(from) && !from.is_null()) return no_overload();
     const auto found = or_default(lookup_field(from, n.text), from);
     if (optional) return found ? make_optional(*found) : Data(Optional{});
-    if (!found) return failed("no such key: " + n.text);
+    if (!found) return evaluation_error("no such key: " + n.text);
     return *found;
   }
 
@@ -238,8 +240,8 @@ class Evaluator {
     }
     if (optional) return found ? make_optional(*found) : Data(Optional{});
     if (found) return *found;
-    return failed((is_map(from) ? "no such key: " : "index out of bounds: ") +
-                  to_json(to_json_value(key)));
+    return evaluation_error((is_map(from) ? "no such key: " : "index out of bounds: ") +
+                            to_json(to_json_value(key)));
   }
 
   Result<Data> call(const Node& n) {
@@ -255,14 +257,14 @@ class Evaluator {
     const std::size_t count = arguments.size() - (n.method ? 1 : 0);
     const Function function = find_function(n.text, n.method, count);
     if (!function) return no_overload();
-    return function(scope_, arguments);
+    return function(context_, arguments);
   }
 
   Result<Data> list(const Node& n) {
     std::vector<Data> out;
     for (std::size_t i = 0; i < n.children.size(); ++i) {
       SKIFF_TRY(Data item, run_stored(*n.children[i]));
-      if (n.flags[i]) {
+      if (n.optional_elements[i]) {
         const auto* o = item.get<Optional>();
         if (!o) return no_overload();
         if (o->value) out.push_back(*o->value);
@@ -278,7 +280,7 @@ class Evaluator {
     for (std::size_t i = 0; i < n.children.size(); i += 2) {
       SKIFF_TRY(Data key, run_traversed(*n.children[i]));
       SKIFF_TRY(Data value, run_stored(*n.children[i + 1]));
-      if (n.flags[i / 2]) {
+      if (n.optional_elements[i / 2]) {
         const auto* o = value.get<Optional>();
         if (!o) return no_overload();
         if (!o->value) continue;
@@ -286,7 +288,7 @@ class Evaluator {
       }
       for (const Entry& e : out) {
         if (equal(e.key, key)) {
-          return failed("Failed with repeated key: " + to_json(to_json_value(key)));
+          return evaluation_error("Failed with repeated key: " + to_json(to_json_value(key)));
         }
       }
       out.push_back({std::move(key), std::move(value)});
@@ -312,18 +314,18 @@ class Evaluator {
   // Calls `each` with the body's value for every element until it returns false.
   template <class F>
   Result<void> for_each(const Node& n, const Data& range, F&& each) {
-    const bool two = n.names.size() == 2;
+    const bool has_two_variables = n.names.size() == 2;
     for (std::size_t i = 0; i < size_of(range); ++i) {
       const Entry e = is_map(range) ? entry_of(range, i)
                                     : Entry{Data(static_cast<std::int64_t>(i)), item_of(range, i)};
       const std::size_t before = locals_.size();
-      if (two) locals_.emplace_back(n.names[0], e.key);
+      if (has_two_variables) locals_.emplace_back(n.names[0], e.key);
       // Alone, a variable is an element of a list or a key of a map.
-      locals_.emplace_back(n.names.back(), two || is_list(range) ? e.value : e.key);
-      const auto on = each(e);
+      locals_.emplace_back(n.names.back(), has_two_variables || is_list(range) ? e.value : e.key);
+      const auto proceed = each(e);
       locals_.resize(before);
-      if (!on) return on.error();
-      if (!*on) break;
+      if (!proceed) return proceed.error();
+      if (!*proceed) break;
     }
     return {};
   }
@@ -367,8 +369,8 @@ class Evaluator {
     std::vector<Entry> entries;
     SKIFF_CHECK(for_each(n, range, [&](const Entry& e) -> Result<bool> {
       if (has_condition || filter) {
-        SKIFF_TRY(const bool wanted, evaluate_bool(*n.children[1]));
-        if (!wanted) return true;
+        SKIFF_TRY(const bool keep, evaluate_bool(*n.children[1]));
+        if (!keep) return true;
       }
       if (filter) {
         items.push_back(is_list(range) ? e.value : e.key);
@@ -376,7 +378,7 @@ class Evaluator {
       }
       SKIFF_TRY(Data value, run_stored(*n.children.back()));
       if (n.text == "transformMapEntry") {
-        for (Entry& created : entries_of(value)) entries.push_back(std::move(created));
+        for (Entry& entry : entries_of(value)) entries.push_back(std::move(entry));
       } else if (to_map) {
         entries.push_back({e.key, std::move(value)});
       } else {
@@ -390,7 +392,7 @@ class Evaluator {
   Result<Data> sort_by(const Node& n, const Data& range) {
     if (!is_list(range)) return no_overload();
     std::vector<Data> items = items_of(range);
-    if (!charge_pairs(scope_, items)) return cost_limit_error();
+    if (!charge_pairs(context_, items)) return cost_limit_error();
     std::vector<Data> keys;
     SKIFF_CHECK(for_each(n, range, [&](const Entry&) -> Result<bool> {
       SKIFF_TRY(keys.emplace_back(), run_stored(*n.children[1]));
@@ -414,12 +416,12 @@ class Evaluator {
     }
     if (n.text == "sortBy") return sort_by(n, range);
     if (!is_list(range) && !is_map(range)) return no_overload();
-    const bool request = n.text == "all" || n.text.starts_with("exists");
-    return request ? quantifier(n, range) : transform(n, range);
+    const bool is_quantifier = n.text == "all" || n.text.starts_with("exists");
+    return is_quantifier ? quantifier(n, range) : transform(n, range);
   }
 
-  Scope scope_;
-  std::span<const Variable> visible_ = scope_.bindings.variables;
+  EvalContext context_;
+  std::span<const Variable> visible_ = context_.bindings.variables;
   std::size_t depth_ = 0;
   std::vector<std::pair<std::string, Data>> locals_;
 };
@@ -442,17 +444,18 @@ std::invoke_result_t<F> metered(std::uint64_t& budget, F evaluate) {
 
 Function find_function(std::string_view name, bool method, std::size_t arguments) {
   static const auto table = [] {
-    std::unordered_multimap<std::string_view, const FunctionRow*> out;
+    std::unordered_multimap<std::string_view, const FunctionEntry*> out;
     for (const auto rows : {operator_functions(), text_functions(), list_functions(),
                             net_functions(), access_functions()}) {
-      for (const FunctionRow& r : rows) out.emplace(r.name, &r);
+      for (const FunctionEntry& r : rows) out.emplace(r.name, &r);
     }
     return out;
   }();
   const auto [first, last] = table.equal_range(name);
   for (auto at = first; at != last; ++at) {
-    const FunctionRow& r = *at->second;
-    if (r.method == method && arguments >= r.least && arguments <= r.most) return r.function;
+    const FunctionEntry& r = *at->second;
+    if (r.method == method && arguments >= r.min_arguments && arguments <= r.max_arguments)
+      return r.function;
   }
   return nullptr;
 }
@@ -462,7 +465,8 @@ bool is_function(std::string_view name, bool method, std::size_t arguments) {
 }
 
 Result<Program> Program::compile(std::string_view text, const std::set<std::string>& variables) {
-  if (text.size() > kMaxText) return failed("the expression is longer than 16 KB");
+  if (text.size() > kMaxExpressionBytes)
+    return evaluation_error("the expression is longer than 16 KB");
   Program out;
   out.text_ = text;
   SKIFF_TRY(out.root_, parse(text, variables, out.used_));
@@ -470,13 +474,13 @@ Result<Program> Program::compile(std::string_view text, const std::set<std::stri
 }
 
 Result<Value> Program::evaluate(const Bindings& bindings, std::uint64_t& budget) const {
-  std::uint64_t share = std::min(budget, kExpressionBudget);
-  budget -= share;
-  Result<Value> result = metered(share, [&]() -> Result<Value> {
-    SKIFF_TRY(const Data data, Evaluator(bindings, share).run_traversed(*root_));
+  std::uint64_t limit = std::min(budget, kExpressionBudget);
+  budget -= limit;
+  Result<Value> result = metered(limit, [&]() -> Result<Value> {
+    SKIFF_TRY(const Data data, Evaluator(bindings, limit).run_traversed(*root_));
     return to_json_value(data);
   });
-  budget += share;
+  budget += limit;
   return result;
 }
 
@@ -488,9 +492,9 @@ Result<Data> evaluate_with(const Node& root, const std::string& name, Data value
   return metered(budget, [&] { return evaluator.run(root); });
 }
 
-std::string as_message(const Result<Value>& reported) {
+std::string as_message(const Result<Value>& result) {
   constexpr std::size_t kMaxMessageBytes = 5 * 1024;
-  const std::string_view text = reported ? trim(reported->as_string()) : "";
+  const std::string_view text = result ? trim(result->as_string()) : "";
   return text.size() > kMaxMessageBytes || text.find('\n') != std::string_view::npos
              ? ""
              : std::string(text);

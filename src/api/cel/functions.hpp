@@ -12,7 +12,7 @@
 namespace skiff::api::cel {
 
 // The evaluation context passed to functions.
-struct Scope {
+struct EvalContext {
   const Bindings& bindings;
   std::uint64_t& budget;
 
@@ -31,22 +31,22 @@ struct Scope {
 };
 
 // For a method, the receiver is the first argument.
-using Function = Result<Data> (*)(Scope& scope, std::span<const Data> arguments);
+using Function = Result<Data> (*)(EvalContext& context, std::span<const Data> arguments);
 
-struct FunctionRow {
+struct FunctionEntry {
   std::string_view name;
   bool method;
-  std::size_t least;  // arguments, the receiver not counted
-  std::size_t most;
+  std::size_t min_arguments;  // arguments, the receiver not counted
+  std::size_t max_arguments;
   Function function;
 };
 
 // By file. A name may have several rows with different numbers of arguments.
-std::span<const FunctionRow> operator_functions();  // operators.cpp
-std::span<const FunctionRow> text_functions();      // functions_text.cpp
-std::span<const FunctionRow> list_functions();      // functions_list.cpp
-std::span<const FunctionRow> net_functions();       // functions_net.cpp
-std::span<const FunctionRow> access_functions();    // functions_access.cpp
+std::span<const FunctionEntry> operator_functions();  // operators.cpp
+std::span<const FunctionEntry> text_functions();      // functions_text.cpp
+std::span<const FunctionEntry> list_functions();      // functions_list.cpp
+std::span<const FunctionEntry> net_functions();       // functions_net.cpp
+std::span<const FunctionEntry> access_functions();    // functions_access.cpp
 
 // Evaluates an AST with one variable that is not a document.
 Result<Data> evaluate_with(const Node& root, const std::string& name, Data value,
@@ -61,9 +61,9 @@ inline Error cost_limit_error() {
   return {Code::too_large, "operation cancelled: actual cost limit exceeded"};
 }
 // Charges the cost of sorting or pairwise comparison. Returns false if it exceeds the budget.
-bool charge_pairs(Scope& scope, const std::vector<Data>& items);
+bool charge_pairs(EvalContext& context, const std::vector<Data>& items);
 // The items in the order of their keys. Keys must be of one type that has an order.
 Result<std::vector<Data>> sorted_by(std::vector<Data> items, const std::vector<Data>& keys);
-inline Error failed(std::string reason) { return {Code::bad_request, std::move(reason)}; }
+inline Error evaluation_error(std::string reason) { return {Code::bad_request, std::move(reason)}; }
 
 }  // namespace skiff::api::cel

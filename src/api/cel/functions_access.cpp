@@ -9,11 +9,11 @@ using Arguments = std::span<const Data>;
 
 // Returns the authorizer check with one more attribute set.
 template <const char* part>
-Result<Data> with(Scope&, Arguments a) {
-  const Opaque* requested = opaque_of(a[0], Opaque::Kind::authorizer);
+Result<Data> with(EvalContext&, Arguments a) {
+  const Opaque* authorizer = opaque_of(a[0], Opaque::Kind::authorizer);
   const auto* text = a[1].get<std::string>();
-  if (!requested || !text) return no_overload();
-  Opaque next = *requested;
+  if (!authorizer || !text) return no_overload();
+  Opaque next = *authorizer;
   next.parts[part] = *text;
   return make_opaque(std::move(next));
 }
@@ -27,26 +27,26 @@ constexpr char kPath[] = "path";
 constexpr char kFields[] = "fieldSelector";
 constexpr char kLabels[] = "labelSelector";
 
-Result<Data> service_account(Scope&, Arguments a) {
-  const Opaque* requested = opaque_of(a[0], Opaque::Kind::authorizer);
+Result<Data> service_account(EvalContext&, Arguments a) {
+  const Opaque* authorizer = opaque_of(a[0], Opaque::Kind::authorizer);
   const auto* ns = a[1].get<std::string>();
   const auto* name = a[2].get<std::string>();
-  if (!requested || !ns || !name) return no_overload();
-  Opaque next = *requested;
+  if (!authorizer || !ns || !name) return no_overload();
+  Opaque next = *authorizer;
   next.parts["user"] = "system:serviceaccount:" + *ns + ":" + *name;
   return make_opaque(std::move(next));
 }
 
-Result<Data> check_access(Scope& scope, Arguments a) {
-  const Opaque* requested = opaque_of(a[0], Opaque::Kind::authorizer);
+Result<Data> check_access(EvalContext& context, Arguments a) {
+  const Opaque* authorizer = opaque_of(a[0], Opaque::Kind::authorizer);
   const auto* verb = a[1].get<std::string>();
-  if (!requested || !verb || !scope.bindings.authorizer) return no_overload();
+  if (!authorizer || !verb || !context.bindings.authorizer) return no_overload();
   // Upstream charges a cost of 350,000 per authorizer check.
-  constexpr std::size_t kQuestion = 350'000;
-  if (!scope.deduct(kQuestion)) return cost_limit_error();
+  constexpr std::size_t kCheckCost = 350'000;
+  if (!context.deduct(kCheckCost)) return cost_limit_error();
   const auto part = [&](const char* name) {
-    const auto at = requested->parts.find(name);
-    return at == requested->parts.end() ? std::string() : at->second;
+    const auto at = authorizer->parts.find(name);
+    return at == authorizer->parts.end() ? std::string() : at->second;
   };
   AccessRequest request;
   request.verb = *verb;
@@ -59,27 +59,27 @@ Result<Data> check_access(Scope& scope, Arguments a) {
   request.field_selector = part(kFields);
   request.label_selector = part(kLabels);
   request.user = part("user");
-  const bool allowed = scope.bindings.authorizer(request);
+  const bool allowed = context.bindings.authorizer(request);
   return make_opaque({Opaque::Kind::decision, allowed ? "allowed" : "denied", {}});
 }
 
-Result<Data> allowed(Scope&, Arguments a) {
+Result<Data> allowed(EvalContext&, Arguments a) {
   const Opaque* decision = opaque_of(a[0], Opaque::Kind::decision);
   if (!decision) return no_overload();
   return Data(decision->text == "allowed");
 }
 
-Result<Data> empty_reason(Scope&, Arguments a) {
+Result<Data> empty_reason(EvalContext&, Arguments a) {
   if (!opaque_of(a[0], Opaque::Kind::decision)) return no_overload();
   return Data(std::string());
 }
 
-Result<Data> errored(Scope&, Arguments a) {
+Result<Data> errored(EvalContext&, Arguments a) {
   if (!opaque_of(a[0], Opaque::Kind::decision)) return no_overload();
   return Data(false);
 }
 
-constexpr FunctionRow kAccessTable[] = {
+constexpr FunctionEntry kAccessTable[] = {
     {"group", true, 1, 1, with<kGroup>},
     {"resource", true, 1, 1, with<kResource>},
     {"subresource", true, 1, 1, with<kSubresource>},
@@ -98,6 +98,6 @@ constexpr FunctionRow kAccessTable[] = {
 
 }  // namespace
 
-std::span<const FunctionRow> access_functions() { return kAccessTable; }
+std::span<const FunctionEntry> access_functions() { return kAccessTable; }
 
 }  // namespace skiff::api::cel

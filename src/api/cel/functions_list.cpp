@@ -5,17 +5,17 @@
 
 namespace skiff::api::cel {
 
-Result<Data> text_index_of(Scope& scope, std::span<const Data> arguments, bool last);
+Result<Data> text_index_of(EvalContext& context, std::span<const Data> arguments, bool last);
 
 namespace {
 
 using Arguments = std::span<const Data>;
 
 template <bool last>
-Result<Data> list_index_of(Scope& scope, Arguments a) {
-  if (!is_list(a[0])) return text_index_of(scope, a, last);
+Result<Data> list_index_of(EvalContext& context, Arguments a) {
+  if (!is_list(a[0])) return text_index_of(context, a, last);
   const std::vector<Data> items = items_of(a[0]);
-  scope.charge_cost(items.size());
+  context.charge_cost(items.size());
   std::int64_t found = -1;
   for (std::size_t i = 0; i < items.size() && (last || found < 0); ++i) {
     if (equal(items[i], a[1])) found = static_cast<std::int64_t>(i);
@@ -23,10 +23,10 @@ Result<Data> list_index_of(Scope& scope, Arguments a) {
   return Data(found);
 }
 
-Result<Data> is_sorted(Scope& scope, Arguments a) {
+Result<Data> is_sorted(EvalContext& context, Arguments a) {
   if (!is_list(a[0])) return no_overload();
   const std::vector<Data> items = items_of(a[0]);
-  scope.charge_cost(items.size());
+  context.charge_cost(items.size());
   for (std::size_t i = 1; i < items.size(); ++i) {
     const auto order = compare(items[i - 1], items[i]);
     if (!order) return no_overload();
@@ -35,30 +35,30 @@ Result<Data> is_sorted(Scope& scope, Arguments a) {
   return Data(true);
 }
 
-Result<Data> sum(Scope& scope, Arguments a) {
+Result<Data> sum(EvalContext& context, Arguments a) {
   if (!is_list(a[0])) return no_overload();
   const Function plus = find_function("+", false, 2);
   std::optional<Data> total;
   for (const Data& d : items_of(a[0])) {
-    if (!scope.charge_cost(1)) break;
+    if (!context.charge_cost(1)) break;
     if (!total) {
       total = d;
       continue;
     }
     const Data pair[] = {*total, d};
-    SKIFF_TRY(total, plus(scope, std::span<const Data>(pair)));
+    SKIFF_TRY(total, plus(context, std::span<const Data>(pair)));
   }
   return total ? *total : Data(std::int64_t{0});
 }
 
 // Accepts a list or multiple arguments.
 template <bool greatest>
-Result<Data> min_or_max(Scope& scope, Arguments a) {
+Result<Data> min_or_max(EvalContext& context, Arguments a) {
   std::vector<Data> items =
       a.size() == 1 && is_list(a[0]) ? items_of(a[0]) : std::vector<Data>(a.begin(), a.end());
   if (items.empty())
-    return failed(greatest ? "max called on empty list" : "min called on empty list");
-  scope.charge_cost(items.size());
+    return evaluation_error(greatest ? "max called on empty list" : "min called on empty list");
+  context.charge_cost(items.size());
   Data best = items.front();
   for (const Data& d : items) {
     const auto order = compare(d, best);
@@ -68,10 +68,10 @@ Result<Data> min_or_max(Scope& scope, Arguments a) {
   return best;
 }
 
-Result<Data> distinct(Scope& scope, Arguments a) {
+Result<Data> distinct(EvalContext& context, Arguments a) {
   if (!is_list(a[0])) return no_overload();
   const std::vector<Data> items = items_of(a[0]);
-  if (!charge_pairs(scope, items)) return cost_limit_error();
+  if (!charge_pairs(context, items)) return cost_limit_error();
   std::vector<Data> out;
   for (const Data& d : items) {
     const bool known =
@@ -82,38 +82,39 @@ Result<Data> distinct(Scope& scope, Arguments a) {
 }
 
 // Documents are no deeper than their limits allow.
-bool flatten_into(Scope& scope, std::vector<Data>& out, const Data& list, std::int64_t depth) {
+bool flatten_into(EvalContext& context, std::vector<Data>& out, const Data& list,
+                  std::int64_t depth) {
   for (Data& d : items_of(list)) {
-    if (!scope.charge_cost(1)) return false;
+    if (!context.charge_cost(1)) return false;
     if (depth == 0 || !is_list(d)) {
       out.push_back(std::move(d));
-    } else if (!flatten_into(scope, out, d, depth - 1)) {
+    } else if (!flatten_into(context, out, d, depth - 1)) {
       return false;
     }
   }
   return true;
 }
 
-Result<Data> flatten(Scope& scope, Arguments a) {
+Result<Data> flatten(EvalContext& context, Arguments a) {
   const std::int64_t* depth = a.size() > 1 ? a[1].get<std::int64_t>() : nullptr;
   if (!is_list(a[0]) || (a.size() > 1 && !depth)) return no_overload();
-  if (depth && *depth < 0) return failed("level must be non-negative");
+  if (depth && *depth < 0) return evaluation_error("level must be non-negative");
   std::vector<Data> out;
-  if (!flatten_into(scope, out, a[0], depth ? *depth : 1)) return cost_limit_error();
+  if (!flatten_into(context, out, a[0], depth ? *depth : 1)) return cost_limit_error();
   return make_list(std::move(out));
 }
 
-Result<Data> range(Scope& scope, Arguments a) {
+Result<Data> range(EvalContext& context, Arguments a) {
   const auto* end = a[0].get<std::int64_t>();
   if (!end) return no_overload();
-  if (*end > 0 && !scope.charge_cost(static_cast<std::size_t>(*end))) return cost_limit_error();
+  if (*end > 0 && !context.charge_cost(static_cast<std::size_t>(*end))) return cost_limit_error();
   std::vector<Data> out;
   for (std::int64_t i = 0; i < *end; ++i) out.emplace_back(i);
   return make_list(std::move(out));
 }
 
 template <bool last>
-Result<Data> first_or_last(Scope&, Arguments a) {
+Result<Data> first_or_last(EvalContext&, Arguments a) {
   if (!is_list(a[0])) return no_overload();
   std::vector<Data> items = items_of(a[0]);
   if (items.empty()) return Data(Optional{});
@@ -121,74 +122,74 @@ Result<Data> first_or_last(Scope&, Arguments a) {
 }
 
 // Returns the present values of a list of optionals.
-Result<Data> unwrap(Scope& scope, Arguments a) {
+Result<Data> unwrap(EvalContext& context, Arguments a) {
   if (!is_list(a[0])) return no_overload();
   std::vector<Data> out;
   for (const Data& d : items_of(a[0])) {
     const auto* o = d.get<Optional>();
     if (!o) return no_overload();
-    if (!scope.charge_cost(1)) return cost_limit_error();
+    if (!context.charge_cost(1)) return cost_limit_error();
     if (o->value) out.push_back(*o->value);
   }
   return make_list(std::move(out));
 }
 
-Result<Data> slice(Scope&, Arguments a) {
+Result<Data> slice(EvalContext&, Arguments a) {
   const auto* from = a[1].get<std::int64_t>();
   const auto* to = a[2].get<std::int64_t>();
   if (!is_list(a[0]) || !from || !to) return no_overload();
   const std::vector<Data> items = items_of(a[0]);
   if (*from < 0 || *to < *from || *to > static_cast<std::int64_t>(items.size())) {
-    return failed("cannot slice(" + std::to_string(*from) + ", " + std::to_string(*to) +
-                  "), list is length " + std::to_string(items.size()));
+    return evaluation_error("cannot slice(" + std::to_string(*from) + ", " + std::to_string(*to) +
+                            "), list is length " + std::to_string(items.size()));
   }
   return make_list({items.begin() + *from, items.begin() + *to});
 }
 
-Result<Data> sort(Scope& scope, Arguments a) {
+Result<Data> sort(EvalContext& context, Arguments a) {
   if (!is_list(a[0])) return no_overload();
   std::vector<Data> items = items_of(a[0]);
-  if (!charge_pairs(scope, items)) return cost_limit_error();
+  if (!charge_pairs(context, items)) return cost_limit_error();
   SKIFF_TRY(std::vector<Data> sorted, sorted_by(items, items));
   return make_list(std::move(sorted));
 }
 
 // Whether everything in `part` is in `whole`.
-Result<bool> contains_all(Scope& scope, const Data& whole, const Data& part) {
+Result<bool> contains_all(EvalContext& context, const Data& whole, const Data& part) {
   if (!is_list(whole) || !is_list(part)) return no_overload();
   const std::vector<Data> items = items_of(whole);
   const std::vector<Data> wanted = items_of(part);
-  if (!scope.charge_cost(items.size() * wanted.size())) return cost_limit_error();
+  if (!context.charge_cost(items.size() * wanted.size())) return cost_limit_error();
   return std::all_of(wanted.begin(), wanted.end(), [&](const Data& w) {
     return std::any_of(items.begin(), items.end(), [&](const Data& d) { return equal(d, w); });
   });
 }
 
-Result<Data> sets_contains(Scope& scope, Arguments a) {
-  SKIFF_TRY(const bool all, contains_all(scope, a[0], a[1]));
+Result<Data> sets_contains(EvalContext& context, Arguments a) {
+  SKIFF_TRY(const bool all, contains_all(context, a[0], a[1]));
   return Data(all);
 }
 
-Result<Data> sets_equivalent(Scope& scope, Arguments a) {
-  SKIFF_TRY(const bool there, contains_all(scope, a[0], a[1]));
-  SKIFF_TRY(const bool back, contains_all(scope, a[1], a[0]));
-  return Data(there && back);
+Result<Data> sets_equivalent(EvalContext& context, Arguments a) {
+  SKIFF_TRY(const bool forward, contains_all(context, a[0], a[1]));
+  SKIFF_TRY(const bool backward, contains_all(context, a[1], a[0]));
+  return Data(forward && backward);
 }
 
-Result<Data> sets_intersects(Scope& scope, Arguments a) {
+Result<Data> sets_intersects(EvalContext& context, Arguments a) {
   if (!is_list(a[0]) || !is_list(a[1])) return no_overload();
   const std::vector<Data> x = items_of(a[0]);
   const std::vector<Data> y = items_of(a[1]);
-  if (!scope.charge_cost(x.size() * y.size())) return cost_limit_error();
+  if (!context.charge_cost(x.size() * y.size())) return cost_limit_error();
   return Data(std::any_of(x.begin(), x.end(), [&](const Data& d) {
     return std::any_of(y.begin(), y.end(), [&](const Data& e) { return equal(d, e); });
   }));
 }
 
-Result<Data> optional_of(Scope&, Arguments a) { return make_optional(a[0]); }
-Result<Data> optional_none(Scope&, Arguments) { return Data(Optional{}); }
+Result<Data> optional_of(EvalContext&, Arguments a) { return make_optional(a[0]); }
+Result<Data> optional_none(EvalContext&, Arguments) { return Data(Optional{}); }
 
-Result<Data> optional_of_non_zero(Scope&, Arguments a) {
+Result<Data> optional_of_non_zero(EvalContext&, Arguments a) {
   const Value v = to_json_value(a[0]);
   const bool zero =
       v.is_null() || (v.is_bool() && !v.as_bool()) || (v.is_number() && v.as_double() == 0) ||
@@ -196,48 +197,48 @@ Result<Data> optional_of_non_zero(Scope&, Arguments a) {
   return zero ? Data(Optional{}) : make_optional(a[0]);
 }
 
-Result<Data> has_value(Scope&, Arguments a) {
+Result<Data> has_value(EvalContext&, Arguments a) {
   const auto* o = a[0].get<Optional>();
   if (!o) return no_overload();
   return Data(o->value != nullptr);
 }
 
-Result<Data> value(Scope&, Arguments a) {
+Result<Data> value(EvalContext&, Arguments a) {
   const auto* o = a[0].get<Optional>();
   if (!o) return no_overload();
-  if (!o->value) return failed("optional.none() dereference");
+  if (!o->value) return evaluation_error("optional.none() dereference");
   return *o->value;
 }
 
-Result<Data> or_value(Scope&, Arguments a) {
+Result<Data> or_value(EvalContext&, Arguments a) {
   const auto* o = a[0].get<Optional>();
   if (!o) return no_overload();
   return o->value ? *o->value : a[1];
 }
 
-Result<Data> or_(Scope&, Arguments a) {
+Result<Data> or_(EvalContext&, Arguments a) {
   const auto* o = a[0].get<Optional>();
   if (!o || !a[1].is<Optional>()) return no_overload();
   return o->value ? a[0] : a[1];
 }
 
 template <double (*f)(double)>
-Result<Data> rounded(Scope&, Arguments a) {
+Result<Data> rounded(EvalContext&, Arguments a) {
   const auto* d = a[0].get<double>();
   if (!d) return no_overload();
   return Data(f(*d));
 }
 
-Result<Data> absolute(Scope&, Arguments a) {
+Result<Data> absolute(EvalContext&, Arguments a) {
   if (const auto* i = a[0].get<std::int64_t>()) {
-    if (*i == INT64_MIN) return failed("integer overflow");
+    if (*i == INT64_MIN) return evaluation_error("integer overflow");
     return Data(*i < 0 ? -*i : *i);
   }
   if (const auto* d = a[0].get<double>()) return Data(std::fabs(*d));
   return no_overload();
 }
 
-constexpr FunctionRow kListTable[] = {
+constexpr FunctionEntry kListTable[] = {
     {"indexOf", true, 1, 2, list_index_of<false>},
     {"lastIndexOf", true, 1, 2, list_index_of<true>},
     {"isSorted", true, 0, 0, is_sorted},
@@ -274,9 +275,9 @@ constexpr FunctionRow kListTable[] = {
 
 }  // namespace
 
-bool charge_pairs(Scope& scope, const std::vector<Data>& items) {
+bool charge_pairs(EvalContext& context, const std::vector<Data>& items) {
   constexpr std::size_t kCall = 11;  // the call, and the list that is made
-  return scope.charge_cost(kCall) && scope.charge_cost(2 * items.size() * items.size());
+  return context.charge_cost(kCall) && context.charge_cost(2 * items.size() * items.size());
 }
 
 Result<std::vector<Data>> sorted_by(std::vector<Data> items, const std::vector<Data>& keys) {
@@ -284,9 +285,9 @@ Result<std::vector<Data>> sorted_by(std::vector<Data> items, const std::vector<D
   for (std::size_t i = 0; i < order.size(); ++i) order[i] = i;
   for (const Data& key : keys) {
     if (key.v.index() != keys.front().v.index()) {
-      return failed("list elements must have the same type");
+      return evaluation_error("list elements must have the same type");
     }
-    if (!compare(key, keys.front())) return failed("list elements must be comparable");
+    if (!compare(key, keys.front())) return evaluation_error("list elements must be comparable");
   }
   std::stable_sort(order.begin(), order.end(),
                    [&](std::size_t x, std::size_t y) { return *compare(keys[x], keys[y]) < 0; });
@@ -296,6 +297,6 @@ Result<std::vector<Data>> sorted_by(std::vector<Data> items, const std::vector<D
   return out;
 }
 
-std::span<const FunctionRow> list_functions() { return kListTable; }
+std::span<const FunctionEntry> list_functions() { return kListTable; }
 
 }  // namespace skiff::api::cel

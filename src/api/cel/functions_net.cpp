@@ -24,42 +24,42 @@ Data quantity_of(const Quantity& q) {
   return make_opaque({Opaque::Kind::quantity, q.to_string(), {}});
 }
 
-Result<Data> quantity(Scope&, Arguments a) {
+Result<Data> quantity(EvalContext&, Arguments a) {
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
   SKIFF_TRY(const Quantity q, Quantity::parse(*s));
   return quantity_of(q);
 }
 
-Result<Data> is_quantity(Scope&, Arguments a) {
+Result<Data> is_quantity(EvalContext&, Arguments a) {
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
   return Data(Quantity::parse(*s).has_value());
 }
 
-Result<Data> sign(Scope&, Arguments a) {
+Result<Data> sign(EvalContext&, Arguments a) {
   SKIFF_TRY(const Quantity q, amount(a[0]));
   return Data(std::int64_t{q.zero() ? 0 : q.negative() ? -1 : 1});
 }
 
-Result<Data> is_integer(Scope&, Arguments a) {
+Result<Data> is_integer(EvalContext&, Arguments a) {
   SKIFF_TRY(const Quantity q, amount(a[0]));
   return Data(Quantity::of(q.value()) == q);
 }
 
-Result<Data> as_integer(Scope&, Arguments a) {
+Result<Data> as_integer(EvalContext&, Arguments a) {
   SKIFF_TRY(const Quantity q, amount(a[0]));
-  if (!(Quantity::of(q.value()) == q)) return failed("cannot convert value to integer");
+  if (!(Quantity::of(q.value()) == q)) return evaluation_error("cannot convert value to integer");
   return Data(q.value());
 }
 
-Result<Data> as_float(Scope&, Arguments a) {
+Result<Data> as_float(EvalContext&, Arguments a) {
   SKIFF_TRY(const Quantity q, amount(a[0]));
   return Data(q.as_double());
 }
 
 template <bool minus>
-Result<Data> quantity_sum(Scope&, Arguments a) {
+Result<Data> quantity_sum(EvalContext&, Arguments a) {
   SKIFF_TRY(const Quantity x, amount(a[0]));
   if (const auto* i = a[1].get<std::int64_t>()) {
     return quantity_of(minus ? x - Quantity::of(*i) : x + Quantity::of(*i));
@@ -72,7 +72,7 @@ Result<Data> quantity_sum(Scope&, Arguments a) {
 
 struct Version {
   std::int64_t numbers[3] = {0, 0, 0};
-  std::vector<std::string> stage;  // "rc.1" as its parts; empty: a release
+  std::vector<std::string> prerelease;  // "rc.1" as its parts; empty: a release
 };
 
 std::optional<Version> parse_version(std::string_view text) {
@@ -93,14 +93,14 @@ std::optional<Version> parse_version(std::string_view text) {
   }
   if (!core.empty()) return std::nullopt;
   if (dash == std::string_view::npos) return out;
-  std::string_view stage = text.substr(dash + 1);
+  std::string_view prerelease = text.substr(dash + 1);
   for (;;) {
-    const auto dot = stage.find('.');
-    const std::string_view part = stage.substr(0, dot);
+    const auto dot = prerelease.find('.');
+    const std::string_view part = prerelease.substr(0, dot);
     if (part.empty()) return std::nullopt;
-    out.stage.emplace_back(part);
+    out.prerelease.emplace_back(part);
     if (dot == std::string_view::npos) return out;
-    stage.remove_prefix(dot + 1);
+    prerelease.remove_prefix(dot + 1);
   }
 }
 
@@ -120,7 +120,7 @@ int compare_versions(const Version& a, const Version& b) {
   for (int i = 0; i < 3; ++i) {
     if (a.numbers[i] != b.numbers[i]) return a.numbers[i] < b.numbers[i] ? -1 : 1;
   }
-  return compare_prereleases(a.stage, b.stage);
+  return compare_prereleases(a.prerelease, b.prerelease);
 }
 
 // Normalizes a version: "v1.02" becomes 1.2.0.
@@ -148,19 +148,19 @@ Result<std::string> version_text(Arguments a) {
   return normalize && *normalize ? normalized(*s) : *s;
 }
 
-Result<Data> semver(Scope&, Arguments a) {
+Result<Data> semver(EvalContext&, Arguments a) {
   SKIFF_TRY(std::string text, version_text(a));
-  if (!parse_version(text)) return failed("invalid semantic version \"" + text + "\"");
+  if (!parse_version(text)) return evaluation_error("invalid semantic version \"" + text + "\"");
   return make_opaque({Opaque::Kind::semver, std::move(text), {}});
 }
 
-Result<Data> is_semver(Scope&, Arguments a) {
+Result<Data> is_semver(EvalContext&, Arguments a) {
   SKIFF_TRY(const std::string text, version_text(a));
   return Data(parse_version(text).has_value());
 }
 
 template <int index>
-Result<Data> version_number(Scope&, Arguments a) {
+Result<Data> version_number(EvalContext&, Arguments a) {
   const Opaque* t = opaque_of(a[0], Opaque::Kind::semver);
   if (!t) return no_overload();
   return Data(parse_version(t->text)->numbers[index]);
@@ -175,15 +175,15 @@ Result<int> order_of(const Data& a, const Data& b) {
   SKIFF_TRY(const Quantity q, amount(b));
   return p < q ? -1 : q < p ? 1 : 0;
 }
-Result<Data> compare_to(Scope&, Arguments a) {
+Result<Data> compare_to(EvalContext&, Arguments a) {
   SKIFF_TRY(const int order, order_of(a[0], a[1]));
   return Data(std::int64_t{order});
 }
-Result<Data> quantity_is_less(Scope&, Arguments a) {
+Result<Data> quantity_is_less(EvalContext&, Arguments a) {
   SKIFF_TRY(const int order, order_of(a[0], a[1]));
   return Data(order < 0);
 }
-Result<Data> quantity_is_greater(Scope&, Arguments a) {
+Result<Data> quantity_is_greater(EvalContext&, Arguments a) {
   SKIFF_TRY(const int order, order_of(a[0], a[1]));
   return Data(order > 0);
 }
@@ -216,7 +216,7 @@ std::string address_text(const Address& a) {
   return text;
 }
 
-std::optional<std::pair<Address, int>> parse_range(const std::string& text) {
+std::optional<std::pair<Address, int>> parse_cidr(const std::string& text) {
   const auto slash = text.find('/');
   if (slash == std::string::npos) return std::nullopt;
   const auto address = parse_address(text.substr(0, slash));
@@ -238,7 +238,7 @@ bool covers(const std::pair<Address, int>& range, const Address& a) {
   return true;
 }
 
-Result<Data> ip(Scope&, Arguments a) {
+Result<Data> ip(EvalContext&, Arguments a) {
   if (const Opaque* range = opaque_of(a[0], Opaque::Kind::cidr)) {
     return make_opaque({Opaque::Kind::ip, range->text.substr(0, range->text.find('/')), {}});
   }
@@ -246,26 +246,26 @@ Result<Data> ip(Scope&, Arguments a) {
   if (!s) return no_overload();
   const auto address = parse_address(*s);
   if (!address)
-    return failed("IP Address \"" + *s + "\" parse error during conversion from string");
+    return evaluation_error("IP Address \"" + *s + "\" parse error during conversion from string");
   return make_opaque({Opaque::Kind::ip, address_text(*address), {}});
 }
 
-Result<Data> is_ip(Scope&, Arguments a) {
+Result<Data> is_ip(EvalContext&, Arguments a) {
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
   return Data(parse_address(*s).has_value());
 }
 
-Result<Data> is_canonical(Scope&, Arguments a) {
+Result<Data> is_canonical(EvalContext&, Arguments a) {
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
   const auto address = parse_address(*s);
   if (!address)
-    return failed("IP Address \"" + *s + "\" parse error during conversion from string");
+    return evaluation_error("IP Address \"" + *s + "\" parse error during conversion from string");
   return Data(address_text(*address) == *s);
 }
 
-Result<Data> family(Scope&, Arguments a) {
+Result<Data> family(EvalContext&, Arguments a) {
   const Opaque* t = opaque_of(a[0], Opaque::Kind::ip);
   if (!t) return no_overload();
   return Data(std::int64_t{parse_address(t->text)->size == 4 ? 4 : 6});
@@ -280,7 +280,7 @@ enum class AddressScope : std::uint8_t {
 };
 
 AddressScope address_scope(const Address& a) {
-  const auto in = [&](const char* range) { return covers(*parse_range(range), a); };
+  const auto in = [&](const char* range) { return covers(*parse_cidr(range), a); };
   if (in("0.0.0.0/32") || in("::/128")) return AddressScope::unspecified;
   if (in("127.0.0.0/8") || in("::1/128")) return AddressScope::loopback;
   if (in("224.0.0.0/24") || in("ff02::/16")) return AddressScope::link_multicast;
@@ -288,30 +288,30 @@ AddressScope address_scope(const Address& a) {
   return AddressScope::global;
 }
 
-template <AddressScope reach>
-Result<Data> has_scope(Scope&, Arguments a) {
+template <AddressScope expected>
+Result<Data> has_scope(EvalContext&, Arguments a) {
   const Opaque* t = opaque_of(a[0], Opaque::Kind::ip);
   if (!t) return no_overload();
   const Address address = *parse_address(t->text);
   const bool multicast =
       address.size == 4 ? (address.bytes[0] & 0xf0U) == 0xe0 : address.bytes[0] == 0xff;
-  if (reach == AddressScope::global && (multicast || t->text == "255.255.255.255"))
+  if (expected == AddressScope::global && (multicast || t->text == "255.255.255.255"))
     return Data(false);
-  return Data(address_scope(address) == reach);
+  return Data(address_scope(address) == expected);
 }
 
-Result<Data> cidr(Scope&, Arguments a) {
+Result<Data> cidr(EvalContext&, Arguments a) {
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
-  if (!parse_range(*s))
-    return failed("network address parse error during conversion from string: " + *s);
+  if (!parse_cidr(*s))
+    return evaluation_error("network address parse error during conversion from string: " + *s);
   return make_opaque({Opaque::Kind::cidr, *s, {}});
 }
 
-Result<Data> is_cidr(Scope&, Arguments a) {
+Result<Data> is_cidr(EvalContext&, Arguments a) {
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
-  return Data(parse_range(*s).has_value());
+  return Data(parse_cidr(*s).has_value());
 }
 
 std::string text_or(const Data& d, Opaque::Kind kind) {
@@ -320,31 +320,31 @@ std::string text_or(const Data& d, Opaque::Kind kind) {
   return t ? t->text : std::string();
 }
 
-Result<Data> contains_ip(Scope&, Arguments a) {
+Result<Data> contains_ip(EvalContext&, Arguments a) {
   const Opaque* range = opaque_of(a[0], Opaque::Kind::cidr);
   const auto address = parse_address(text_or(a[1], Opaque::Kind::ip));
   if (!range || !address) return no_overload();
-  return Data(covers(*parse_range(range->text), *address));
+  return Data(covers(*parse_cidr(range->text), *address));
 }
 
-Result<Data> contains_cidr(Scope&, Arguments a) {
+Result<Data> contains_cidr(EvalContext&, Arguments a) {
   const Opaque* range = opaque_of(a[0], Opaque::Kind::cidr);
-  const auto inner = parse_range(text_or(a[1], Opaque::Kind::cidr));
+  const auto inner = parse_cidr(text_or(a[1], Opaque::Kind::cidr));
   if (!range || !inner) return no_overload();
-  const auto outer = *parse_range(range->text);
+  const auto outer = *parse_cidr(range->text);
   return Data(outer.second <= inner->second && covers(outer, inner->first));
 }
 
-Result<Data> prefix_length(Scope&, Arguments a) {
+Result<Data> prefix_length(EvalContext&, Arguments a) {
   const Opaque* range = opaque_of(a[0], Opaque::Kind::cidr);
   if (!range) return no_overload();
-  return Data(std::int64_t{parse_range(range->text)->second});
+  return Data(std::int64_t{parse_cidr(range->text)->second});
 }
 
-Result<Data> masked(Scope&, Arguments a) {
+Result<Data> masked(EvalContext&, Arguments a) {
   const Opaque* range = opaque_of(a[0], Opaque::Kind::cidr);
   if (!range) return no_overload();
-  auto [address, length] = *parse_range(range->text);
+  auto [address, length] = *parse_cidr(range->text);
   for (int bit = length; bit < address.size * 8; ++bit) {
     address.bytes[bit / 8] &=
         static_cast<unsigned char>(~(0x80U >> static_cast<unsigned>(bit % 8)));
@@ -375,28 +375,28 @@ std::optional<Opaque> parse_url(const std::string& text) {
     if (port != std::string_view::npos) out.parts["port"] = host.substr(port + 1);
   }
   rest = rest.substr(0, rest.find('#'));
-  const auto request = rest.find('?');
-  out.parts["path"] = rest.substr(0, request);
-  if (request != std::string_view::npos) out.parts["query"] = rest.substr(request + 1);
+  const auto question_mark = rest.find('?');
+  out.parts["path"] = rest.substr(0, question_mark);
+  if (question_mark != std::string_view::npos) out.parts["query"] = rest.substr(question_mark + 1);
   return out;
 }
 
-Result<Data> url(Scope&, Arguments a) {
+Result<Data> url(EvalContext&, Arguments a) {
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
   auto parsed = parse_url(*s);
-  if (!parsed) return failed("URL parse error during conversion from string: " + *s);
+  if (!parsed) return evaluation_error("URL parse error during conversion from string: " + *s);
   return make_opaque(std::move(*parsed));
 }
 
-Result<Data> is_url(Scope&, Arguments a) {
+Result<Data> is_url(EvalContext&, Arguments a) {
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
   return Data(parse_url(*s).has_value());
 }
 
 template <const char* part>
-Result<Data> url_part(Scope&, Arguments a) {
+Result<Data> url_part(EvalContext&, Arguments a) {
   const Opaque* t = opaque_of(a[0], Opaque::Kind::url);
   if (!t) return no_overload();
   const auto at = t->parts.find(part);
@@ -409,7 +409,7 @@ constexpr char kPort[] = "port";
 constexpr char kUrlPath[] = "path";
 
 // Returns a map of lists, because a name may be repeated.
-Result<Data> url_query(Scope&, Arguments a) {
+Result<Data> url_query(EvalContext&, Arguments a) {
   const Opaque* t = opaque_of(a[0], Opaque::Kind::url);
   if (!t) return no_overload();
   const auto at = t->parts.find("query");
@@ -430,7 +430,7 @@ Result<Data> url_query(Scope&, Arguments a) {
   return make_map(std::move(entries));
 }
 
-constexpr FunctionRow kNetTable[] = {
+constexpr FunctionEntry kNetTable[] = {
     {"quantity", false, 1, 1, quantity},
     {"isQuantity", false, 1, 1, is_quantity},
     {"sign", true, 0, 0, sign},
@@ -475,6 +475,6 @@ constexpr FunctionRow kNetTable[] = {
 
 }  // namespace
 
-std::span<const FunctionRow> net_functions() { return kNetTable; }
+std::span<const FunctionEntry> net_functions() { return kNetTable; }
 
 }  // namespace skiff::api::cel

@@ -15,7 +15,7 @@ using Arguments = std::span<const Data>;
 using Text = const std::string*;
 
 // Returns the byte offset of each character, followed by the text's size.
-std::vector<std::size_t> characters(std::string_view text) {
+std::vector<std::size_t> character_offsets(std::string_view text) {
   std::vector<std::size_t> out;
   for (std::size_t i = 0; i < text.size(); ++i) {
     if ((text[i] & 0xc0) != 0x80) out.push_back(i);
@@ -24,7 +24,7 @@ std::vector<std::size_t> characters(std::string_view text) {
   return out;
 }
 
-std::int64_t character_at(std::string_view text, std::size_t byte) {
+std::int64_t character_index(std::string_view text, std::size_t byte) {
   return std::count_if(text.begin(), text.begin() + static_cast<std::ptrdiff_t>(byte),
                        [](char c) { return (c & 0xc0) != 0x80; });
 }
@@ -38,54 +38,55 @@ void charge_search(const std::string& text, const std::string& part) {
 constexpr std::size_t kPieceWork = 2 * WorkMeter::kPerCostUnit;
 
 template <bool (*test)(const std::string&, const std::string&)>
-Result<Data> text_test(Scope& scope, Arguments a) {
+Result<Data> text_test(EvalContext& context, Arguments a) {
   const Text s = a[0].get<std::string>();
   const Text t = a[1].get<std::string>();
   if (!s || !t) return no_overload();
-  if (!scope.charge_cost(s->size() / 10)) return cost_limit_error();
+  if (!context.charge_cost(s->size() / 10)) return cost_limit_error();
   return Data(test(*s, *t));
 }
-bool has_part(const std::string& s, const std::string& t) {
+bool contains_substring(const std::string& s, const std::string& t) {
   charge_search(s, t);
   return s.find(t) != std::string::npos;
 }
-bool begins(const std::string& s, const std::string& t) { return s.starts_with(t); }
-bool ends(const std::string& s, const std::string& t) { return s.ends_with(t); }
+bool starts_with(const std::string& s, const std::string& t) { return s.starts_with(t); }
+bool ends_with(const std::string& s, const std::string& t) { return s.ends_with(t); }
 
 // Compiles the pattern in a[1], and charges for one search in the string a[0].
-Result<std::shared_ptr<const Regex>> regex_for(Scope& scope, Arguments a) {
+Result<std::shared_ptr<const Regex>> regex_for(EvalContext& context, Arguments a) {
   const Text s = a[0].get<std::string>();
   const Text pattern = a[1].get<std::string>();
   if (!s || !pattern) return no_overload();
-  if (!scope.charge_cost(s->size() * pattern->size() / 40)) return cost_limit_error();
+  if (!context.charge_cost(s->size() * pattern->size() / 40)) return cost_limit_error();
   if (!is_small_regex(*pattern)) LoopAllowance::charge(SIZE_MAX);
   // Only the rules of CRDs have a schema, and only they always run on worker threads.
-  const RegexUse use = scope.bindings.schema != nullptr ? RegexUse::schema : RegexUse::expression;
+  const RegexUse use = context.bindings.schema != nullptr ? RegexUse::schema : RegexUse::expression;
   std::size_t compiling = 0;
   auto regex = Regex::cached(*pattern, use, &compiling);
   // The valid patterns of an ordinary expression must fit, or the result would depend on what the
   // cache holds. Worker threads can allow more, because they have a time limit.
   const std::size_t max_charge = kExpressionBudget / 10 * (use == RegexUse::schema ? 1 : 4);
   WorkMeter::charge(std::min(compiling, max_charge) * WorkMeter::kPerCostUnit);
-  if (regex->get() == nullptr) return failed(regex->error());
+  if (regex->get() == nullptr) return evaluation_error(regex->error());
   WorkMeter::charge(regex->match_steps(*s));
   return regex;
 }
 
-Result<Data> matches(Scope& scope, Arguments a) {
-  SKIFF_TRY(const auto regex, regex_for(scope, a));
-  return Data(regex->is_in(*a[0].get<std::string>()));
+Result<Data> matches(EvalContext& context, Arguments a) {
+  SKIFF_TRY(const auto regex, regex_for(context, a));
+  return Data(regex->partial_match(*a[0].get<std::string>()));
 }
 
-// Whether a search may read far beyond the match that it settles for, as for `a*b|a`. It cannot if
+// Whether a search may read far beyond the match that it returns, as for `a*b|a`. It cannot if
 // the pattern has a fixed length, or only repeats its last part.
 bool may_read_ahead(std::string_view pattern) {
   const std::size_t at = pattern.find_first_of("|?*+{");
   return at != std::string_view::npos && at + 1 < pattern.size();
 }
 
-Result<Data> find_all(Scope& scope, Arguments a, std::size_t limit, std::vector<Data>& out) {
-  SKIFF_TRY(const auto regex, regex_for(scope, a));
+Result<Data> find_all(EvalContext& context, Arguments a, std::size_t limit,
+                      std::vector<Data>& out) {
+  SKIFF_TRY(const auto regex, regex_for(context, a));
   const std::string& text = *a[0].get<std::string>();
   const std::string& pattern = *a[1].get<std::string>();
   const bool reads_ahead = may_read_ahead(pattern);
@@ -102,13 +103,13 @@ Result<Data> find_all(Scope& scope, Arguments a, std::size_t limit, std::vector<
   return Data();
 }
 
-Result<Data> regex_find(Scope& scope, Arguments a) {
+Result<Data> regex_find(EvalContext& context, Arguments a) {
   std::vector<Data> found;
-  SKIFF_CHECK(find_all(scope, a, 1, found));
+  SKIFF_CHECK(find_all(context, a, 1, found));
   return found.empty() ? Data(std::string()) : found.front();
 }
 
-Result<Data> regex_find_all(Scope& scope, Arguments a) {
+Result<Data> regex_find_all(EvalContext& context, Arguments a) {
   std::size_t maximum = SIZE_MAX;
   if (a.size() == 3) {
     const auto* limit = a[2].get<std::int64_t>();
@@ -116,49 +117,49 @@ Result<Data> regex_find_all(Scope& scope, Arguments a) {
     if (*limit >= 0) maximum = static_cast<std::size_t>(*limit);
   }
   std::vector<Data> found;
-  SKIFF_CHECK(find_all(scope, a, maximum, found));
+  SKIFF_CHECK(find_all(context, a, maximum, found));
   return make_list(std::move(found));
 }
 
-Result<Data> char_at(Scope&, Arguments a) {
+Result<Data> char_at(EvalContext&, Arguments a) {
   const Text s = a[0].get<std::string>();
   const auto* i = a[1].get<std::int64_t>();
   if (!s || !i) return no_overload();
-  const auto at = characters(*s);
+  const auto at = character_offsets(*s);
   if (*i < 0 || static_cast<std::size_t>(*i) >= at.size()) {
-    return failed("index out of range: " + std::to_string(*i));
+    return evaluation_error("index out of range: " + std::to_string(*i));
   }
   const auto n = static_cast<std::size_t>(*i);
   return Data(n + 1 < at.size() ? s->substr(at[n], at[n + 1] - at[n]) : std::string());
 }
 
 template <bool last>
-Result<Data> index_of(Scope&, Arguments a) {
+Result<Data> index_of(EvalContext&, Arguments a) {
   const Text s = a[0].get<std::string>();
   const Text t = a[1].get<std::string>();
   if (!s || !t) return no_overload();
   std::size_t from = last ? std::string::npos : 0;
   if (a.size() == 3) {
     const auto* i = a[2].get<std::int64_t>();
-    const auto at = characters(*s);
+    const auto at = character_offsets(*s);
     if (!i || *i < 0 || static_cast<std::size_t>(*i) >= at.size()) {
-      return failed("index out of range");
+      return evaluation_error("index out of range");
     }
     from = at[static_cast<std::size_t>(*i)];
   }
   charge_search(*s, *t);
   const std::size_t found = last ? s->rfind(*t, from) : s->find(*t, from);
-  return Data(found == std::string::npos ? std::int64_t{-1} : character_at(*s, found));
+  return Data(found == std::string::npos ? std::int64_t{-1} : character_index(*s, found));
 }
 
 template <std::string (*change)(std::string_view)>
-Result<Data> ascii_case(Scope&, Arguments a) {
+Result<Data> ascii_case(EvalContext&, Arguments a) {
   const Text s = a[0].get<std::string>();
   if (!s) return no_overload();
   return Data(change(*s));
 }
 
-Result<Data> trim(Scope&, Arguments a) {
+Result<Data> trim(EvalContext&, Arguments a) {
   const Text s = a[0].get<std::string>();
   if (!s) return no_overload();
   constexpr std::string_view kSpace = " \t\n\v\f\r";
@@ -167,7 +168,7 @@ Result<Data> trim(Scope&, Arguments a) {
   return Data(s->substr(begin, s->find_last_not_of(kSpace) - begin + 1));
 }
 
-Result<Data> replace(Scope& scope, Arguments a) {
+Result<Data> replace(EvalContext& context, Arguments a) {
   const Text s = a[0].get<std::string>();
   const Text from = a[1].get<std::string>();
   const Text to = a[2].get<std::string>();
@@ -186,13 +187,13 @@ Result<Data> replace(Scope& scope, Arguments a) {
     if (found == std::string::npos) break;
     out.append(*s, at, found - at).append(*to);
     at = found + from->size();
-    if (!scope.charge_cost(1 + to->size() / 10)) return cost_limit_error();
+    if (!context.charge_cost(1 + to->size() / 10)) return cost_limit_error();
     if (left > 0) --left;
   }
   return Data(out.append(*s, at));
 }
 
-Result<Data> split_string(Scope& scope, Arguments a) {
+Result<Data> split_string(EvalContext& context, Arguments a) {
   const Text s = a[0].get<std::string>();
   const Text by = a[1].get<std::string>();
   if (!s || !by) return no_overload();
@@ -204,7 +205,7 @@ Result<Data> split_string(Scope& scope, Arguments a) {
   }
   std::vector<Data> out;
   if (limit == 0) return make_list({});
-  if (!scope.charge_cost(s->size() / 10)) return cost_limit_error();
+  if (!context.charge_cost(s->size() / 10)) return cost_limit_error();
   charge_search(*s, *by);
   std::size_t at = 0;
   while (limit < 0 || static_cast<std::int64_t>(out.size()) + 1 < limit) {
@@ -219,45 +220,47 @@ Result<Data> split_string(Scope& scope, Arguments a) {
   return make_list(std::move(out));
 }
 
-Result<Data> join(Scope& scope, Arguments a) {
+Result<Data> join(EvalContext& context, Arguments a) {
   if (!is_list(a[0])) return no_overload();
-  std::string between;
+  std::string separator;
   if (a.size() == 2) {
     const Text s = a[1].get<std::string>();
     if (!s) return no_overload();
-    between = *s;
+    separator = *s;
   }
   std::string out;
   bool first = true;
   for (const Data& d : items_of(a[0])) {
     const Text s = d.get<std::string>();
     if (!s) return no_overload();
-    if (!first) out += between;
+    if (!first) out += separator;
     first = false;
     out += *s;
-    if (!scope.charge_cost(1 + (between.size() + s->size()) / 10)) return cost_limit_error();
+    if (!context.charge_cost(1 + (separator.size() + s->size()) / 10)) return cost_limit_error();
   }
   return Data(std::move(out));
 }
 
-Result<Data> substring(Scope&, Arguments a) {
+Result<Data> substring(EvalContext&, Arguments a) {
   const Text s = a[0].get<std::string>();
   const auto* from = a[1].get<std::int64_t>();
   if (!s || !from) return no_overload();
-  const auto at = characters(*s);
+  const auto at = character_offsets(*s);
   auto to = static_cast<std::int64_t>(at.size()) - 1;
   if (a.size() == 3) {
     const auto* end = a[2].get<std::int64_t>();
     if (!end) return no_overload();
-    if (*end < 0 || *end > to) return failed("index out of range: " + std::to_string(*end));
+    if (*end < 0 || *end > to)
+      return evaluation_error("index out of range: " + std::to_string(*end));
     to = *end;
   }
-  if (*from < 0 || *from > to) return failed("index out of range: " + std::to_string(*from));
+  if (*from < 0 || *from > to)
+    return evaluation_error("index out of range: " + std::to_string(*from));
   const std::size_t begin = at[static_cast<std::size_t>(*from)];
   return Data(s->substr(begin, at[static_cast<std::size_t>(to)] - begin));
 }
 
-Result<Data> reverse(Scope&, Arguments a) {
+Result<Data> reverse(EvalContext&, Arguments a) {
   if (is_list(a[0])) {
     std::vector<Data> items = items_of(a[0]);
     std::reverse(items.begin(), items.end());
@@ -265,14 +268,14 @@ Result<Data> reverse(Scope&, Arguments a) {
   }
   const Text s = a[0].get<std::string>();
   if (!s) return no_overload();
-  const auto at = characters(*s);
+  const auto at = character_offsets(*s);
   std::string out;
   for (std::size_t i = at.size() - 1; i-- > 0;) out.append(*s, at[i], at[i + 1] - at[i]);
   return Data(std::move(out));
 }
 
 // "%s has %d of %.2f".format([...])
-Result<Data> format(Scope& scope, Arguments a) {
+Result<Data> format(EvalContext& context, Arguments a) {
   const Text s = a[0].get<std::string>();
   if (!s || !is_list(a[1])) return no_overload();
   const std::vector<Data> values = items_of(a[1]);
@@ -283,19 +286,19 @@ Result<Data> format(Scope& scope, Arguments a) {
       out += (*s)[i];
       continue;
     }
-    if (++i == s->size()) return failed("unexpected end of string");
+    if (++i == s->size()) return evaluation_error("unexpected end of string");
     if ((*s)[i] == '%') {
       out += '%';
       continue;
     }
     int precision = 6;
     if ((*s)[i] == '.') {
-      for (precision = 0, ++i; i < s->size() && (*s)[i] >= '0' && (*s)[i] <= '9'; ++i) {
+      for (precision = 0, ++i; i < s->size() && (*s)[i] >= '0' && (*s)[i] <= '9'; ++i)
         precision = std::min(precision * 10 + ((*s)[i] - '0'), 100);
-      }
-      if (i == s->size()) return failed("unexpected end of string");
+      if (i == s->size()) return evaluation_error("unexpected end of string");
     }
-    if (next == values.size()) return failed("index " + std::to_string(next) + " out of range");
+    if (next == values.size())
+      return evaluation_error("index " + std::to_string(next) + " out of range");
     const Value v = to_json_value(values[next++]);
     char buffer[512];
     switch ((*s)[i]) {
@@ -303,12 +306,13 @@ Result<Data> format(Scope& scope, Arguments a) {
         out += v.is_string() ? v.as_string() : to_json(v);
         break;
       case 'd':
-        if (!v.is_int()) return failed("decimal clause can only be used on integers");
+        if (!v.is_int()) return evaluation_error("decimal clause can only be used on integers");
         out += std::to_string(v.as_int());
         break;
       case 'f':
       case 'e':
-        if (!v.is_number()) return failed("fixed-point clause can only be used on doubles");
+        if (!v.is_number())
+          return evaluation_error("fixed-point clause can only be used on doubles");
         std::snprintf(buffer, sizeof buffer, (*s)[i] == 'f' ? "%.*f" : "%.*e", precision,
                       v.as_double());
         out += buffer;
@@ -316,7 +320,8 @@ Result<Data> format(Scope& scope, Arguments a) {
       case 'x':
       case 'X':
       case 'o':
-        if (!v.is_int()) return failed("this formatting clause can only be used on integers");
+        if (!v.is_int())
+          return evaluation_error("this formatting clause can only be used on integers");
         std::snprintf(buffer, sizeof buffer,
                       (*s)[i] == 'x'   ? "%llx"
                       : (*s)[i] == 'X' ? "%llX"
@@ -334,15 +339,16 @@ Result<Data> format(Scope& scope, Arguments a) {
         break;
       }
       default:
-        return failed("unrecognized formatting clause \"" + std::string(1, (*s)[i]) + "\"");
+        return evaluation_error("unrecognized formatting clause \"" + std::string(1, (*s)[i]) +
+                                "\"");
     }
-    if (!scope.charge_cost(1 + out.size() / 100)) return cost_limit_error();
+    if (!context.charge_cost(1 + out.size() / 100)) return cost_limit_error();
   }
   return Data(std::move(out));
 }
 
 // A key as a step of a JSON pointer (RFC 6901).
-Result<Data> escape_key(Scope&, Arguments a) {
+Result<Data> escape_key(EvalContext&, Arguments a) {
   const Text s = a[0].get<std::string>();
   if (!s) return no_overload();
   std::string out;
@@ -398,11 +404,11 @@ constexpr NamedFormat kFormats[] = {
 };
 
 template <std::size_t index>
-Result<Data> named_format(Scope&, Arguments) {
+Result<Data> named_format(EvalContext&, Arguments) {
   return make_opaque({Opaque::Kind::format, std::string(kFormats[index].name), {}});
 }
 
-Result<Data> format_named(Scope&, Arguments a) {
+Result<Data> format_named(EvalContext&, Arguments a) {
   const Text s = a[0].get<std::string>();
   if (!s) return no_overload();
   for (const NamedFormat& f : kFormats) {
@@ -412,7 +418,7 @@ Result<Data> format_named(Scope&, Arguments a) {
 }
 
 // Returns the validation errors, or an empty optional if the string is valid.
-Result<Data> validate(Scope&, Arguments a) {
+Result<Data> validate(EvalContext&, Arguments a) {
   const Opaque* format = opaque_of(a[0], Opaque::Kind::format);
   const Text s = a[1].get<std::string>();
   if (!format || !s) return no_overload();
@@ -421,19 +427,19 @@ Result<Data> validate(Scope&, Arguments a) {
     std::string text = *s;
     // A generateName prefix may end with a dash.
     if (f.name.ends_with("Prefix") && text.ends_with('-')) text.back() = 'a';
-    const ErrorMessages wrong = f.check(text);
-    if (wrong.empty()) return Data(Optional{});
-    std::vector<Data> list(wrong.begin(), wrong.end());
+    const ErrorMessages messages = f.check(text);
+    if (messages.empty()) return Data(Optional{});
+    std::vector<Data> list(messages.begin(), messages.end());
     return make_optional(make_list(std::move(list)));
   }
   return no_overload();
 }
 
 // Formats a string as a CEL literal.
-Result<Data> quote(Scope& scope, Arguments a) {
+Result<Data> quote(EvalContext& context, Arguments a) {
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
-  scope.charge_cost(s->size() / 10);
+  context.charge_cost(s->size() / 10);
   constexpr std::string_view kPlain = "\a\b\f\n\r\t\v\\\"";
   constexpr std::string_view kEscaped = "abfnrtv\\\"";
   std::string out = "\"";
@@ -445,10 +451,10 @@ Result<Data> quote(Scope& scope, Arguments a) {
   return Data(out + '"');
 }
 
-constexpr FunctionRow kTextTable[] = {
-    {"contains", true, 1, 1, text_test<has_part>},
-    {"startsWith", true, 1, 1, text_test<begins>},
-    {"endsWith", true, 1, 1, text_test<ends>},
+constexpr FunctionEntry kTextTable[] = {
+    {"contains", true, 1, 1, text_test<contains_substring>},
+    {"startsWith", true, 1, 1, text_test<starts_with>},
+    {"endsWith", true, 1, 1, text_test<ends_with>},
     {"matches", true, 1, 1, matches},
     {"matches", false, 2, 2, matches},
     {"find", true, 1, 1, regex_find},
@@ -484,11 +490,11 @@ constexpr FunctionRow kTextTable[] = {
 
 }  // namespace
 
-std::span<const FunctionRow> text_functions() { return kTextTable; }
+std::span<const FunctionEntry> text_functions() { return kTextTable; }
 
 // `indexOf` and `lastIndexOf` are methods of lists, too.
-Result<Data> text_index_of(Scope& scope, Arguments a, bool last) {
-  return last ? index_of<true>(scope, a) : index_of<false>(scope, a);
+Result<Data> text_index_of(EvalContext& context, Arguments a, bool last) {
+  return last ? index_of<true>(context, a) : index_of<false>(context, a);
 }
 
 }  // namespace skiff::api::cel

@@ -54,7 +54,7 @@ class Lexer {
   char peek(std::size_t ahead = 0) const {
     return at_ + ahead < text_.size() ? text_[at_ + ahead] : '\0';
   }
-  Error bad(std::string_view reason) const {
+  Error syntax_error(std::string_view reason) const {
     return error_at(text_, at_, "Syntax error: " + std::string(reason));
   }
 
@@ -94,13 +94,14 @@ class Lexer {
       at_ += s.size();
       return {};
     }
-    return bad("token recognition error at: '" + std::string(1, peek()) + "'");
+    return syntax_error("token recognition error at: '" + std::string(1, peek()) + "'");
   }
 
-  // Names that are no identifiers, in backquotes: object.metadata.labels.`app.kubernetes.io/name`.
+  // Field names that are not identifiers, in backquotes:
+  // object.metadata.labels.`app.kubernetes.io/name`.
   Result<void> quoted_name(Token& t) {
     const auto end = text_.find('`', at_ + 1);
-    if (end == std::string_view::npos) return bad("unterminated field name");
+    if (end == std::string_view::npos) return syntax_error("unterminated field name");
     t.type = Token::Type::name;
     t.text = text_.substr(at_ + 1, end - at_ - 1);
     at_ = end + 1;
@@ -129,19 +130,20 @@ class Lexer {
     const char* last = text_.data() + at_;
     if (fraction) {
       double d = 0;
-      if (std::from_chars(first, last, d).ec != std::errc()) return bad("invalid double literal");
+      if (std::from_chars(first, last, d).ec != std::errc())
+        return syntax_error("invalid double literal");
       t.literal = Data(d);
       return {};
     }
     std::uint64_t n = 0;
     if (std::from_chars(first, last, n, hex ? 16 : 10).ec != std::errc()) {
-      return bad("invalid int literal");
+      return syntax_error("invalid int literal");
     }
     if (peek() == 'u' || peek() == 'U') {
       ++at_;
       t.literal = Data(Unsigned{n});
     } else if (n > static_cast<std::uint64_t>(INT64_MAX) + 1) {
-      return bad("invalid int literal");
+      return syntax_error("invalid int literal");
     } else {
       t.literal = Data(static_cast<std::int64_t>(n));  // -9223372036854775808 is negated later
     }
@@ -172,7 +174,7 @@ class Lexer {
     std::string out;
     while (!text_.substr(at_).starts_with(quote)) {
       if (at_ == text_.size() || (quote.size() == 1 && peek() == '\n')) {
-        return bad("unterminated string");
+        return syntax_error("unterminated string");
       }
       if (peek() == '\\' && !raw) {
         SKIFF_CHECK(escape(out, bytes));
@@ -190,10 +192,10 @@ class Lexer {
     ++at_;
     const char c = peek();
     ++at_;
-    static constexpr std::string_view kPlain = "abfnrtv\\'\"`?";
-    static constexpr std::string_view kMeant = "\a\b\f\n\r\t\v\\'\"`?";
-    if (const auto i = kPlain.find(c); i != std::string_view::npos && c != '\0') {
-      out += kMeant[i];
+    static constexpr std::string_view kEscapeLetters = "abfnrtv\\'\"`?";
+    static constexpr std::string_view kUnescaped = "\a\b\f\n\r\t\v\\'\"`?";
+    if (const auto i = kEscapeLetters.find(c); i != std::string_view::npos && c != '\0') {
+      out += kUnescaped[i];
       return {};
     }
     std::size_t digits = 0;
@@ -206,18 +208,18 @@ class Lexer {
       base = 8;
       --at_;
     }
-    if (digits == 0) return bad("invalid escape sequence");
+    if (digits == 0) return syntax_error("invalid escape sequence");
     std::uint32_t value = 0;
     for (std::size_t i = 0; i < digits; ++i) {
       const int d = hex_digit(peek());
-      if (d < 0 || static_cast<unsigned>(d) >= base) return bad("invalid escape sequence");
+      if (d < 0 || static_cast<unsigned>(d) >= base) return syntax_error("invalid escape sequence");
       value = value * base + static_cast<unsigned>(d);
       ++at_;
     }
     if (bytes && digits < 4) {
       out += static_cast<char>(value);
     } else if (value > 0x10ffff || (value >= 0xd800 && value < 0xe000)) {
-      return bad("invalid code point");
+      return syntax_error("invalid code point");
     } else {
       append_utf8(out, value);
     }
@@ -236,14 +238,14 @@ Error error_at(std::string_view text, std::size_t at, std::string_view message) 
   const std::size_t begin = at == 0 ? 0 : text.rfind('\n', at - 1) + 1;
   const auto line =
       1 + std::count(text.begin(), text.begin() + static_cast<std::ptrdiff_t>(begin), '\n');
-  const std::string_view shown = text.substr(begin, text.find('\n', begin) - begin);
+  const std::string_view source_line = text.substr(begin, text.find('\n', begin) - begin);
   const std::size_t column = at - begin;
   return Error{Code::bad_request, "ERROR: <input>:" + std::to_string(line) + ":" +
                                       std::to_string(column + 1) + ": " + std::string(message) +
-                                      "\n | " + std::string(shown) + "\n | " +
+                                      "\n | " + std::string(source_line) + "\n | " +
                                       std::string(column, '.') + "^"};
 }
 
-Result<std::vector<Token>> split(std::string_view text) { return Lexer(text).run(); }
+Result<std::vector<Token>> tokenize(std::string_view text) { return Lexer(text).run(); }
 
 }  // namespace skiff::api::cel

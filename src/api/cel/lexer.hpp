@@ -24,6 +24,6 @@ struct Token {
 //    | ........^
 Error error_at(std::string_view text, std::size_t at, std::string_view message);
 
-Result<std::vector<Token>> split(std::string_view text);
+Result<std::vector<Token>> tokenize(std::string_view text);
 
 }  // namespace skiff::api::cel

@@ -11,13 +11,13 @@ namespace {
 
 using Arguments = std::span<const Data>;
 
-Error overflow() { return failed("integer overflow"); }
+Error overflow() { return evaluation_error("integer overflow"); }
 
-Result<Data> equals(Scope&, Arguments a) { return Data(equal(a[0], a[1])); }
-Result<Data> differs(Scope&, Arguments a) { return Data(!equal(a[0], a[1])); }
+Result<Data> equals(EvalContext&, Arguments a) { return Data(equal(a[0], a[1])); }
+Result<Data> differs(EvalContext&, Arguments a) { return Data(!equal(a[0], a[1])); }
 
 template <bool (*test)(int)>
-Result<Data> ordered(Scope&, Arguments a) {
+Result<Data> ordered(EvalContext&, Arguments a) {
   const auto order = compare(a[0], a[1]);
   if (!order) return no_overload();
   return Data(test(*order));
@@ -27,16 +27,16 @@ bool is_at_most(int order) { return order <= 0; }
 bool is_greater(int order) { return order > 0; }
 bool is_at_least(int order) { return order >= 0; }
 
-Result<Data> in(Scope& scope, Arguments a) {
+Result<Data> in(EvalContext& context, Arguments a) {
   if (is_map(a[1])) return Data(lookup(a[1], a[0]) != nullptr);
   if (!is_list(a[1])) return no_overload();
   const std::vector<Data> items = items_of(a[1]);
-  scope.charge_cost(items.size());
+  context.charge_cost(items.size());
   return Data(
       std::any_of(items.begin(), items.end(), [&](const Data& d) { return equal(d, a[0]); }));
 }
 
-Result<Data> not_(Scope&, Arguments a) {
+Result<Data> not_(EvalContext&, Arguments a) {
   const bool* b = a[0].get<bool>();
   if (!b) return no_overload();
   return Data(!*b);
@@ -52,7 +52,7 @@ Result<Data> arithmetic(Arguments a, Checked checked, Plain plain) {
   }
   if (const auto* x = a[0].get<Unsigned>(), *y = a[1].get<Unsigned>(); x && y) {
     std::uint64_t out = 0;
-    if (checked(x->value, y->value, &out)) return failed("unsigned integer overflow");
+    if (checked(x->value, y->value, &out)) return evaluation_error("unsigned integer overflow");
     return Data(Unsigned{out});
   }
   if (const auto* x = a[0].get<double>(), *y = a[1].get<double>(); x && y) {
@@ -61,18 +61,18 @@ Result<Data> arithmetic(Arguments a, Checked checked, Plain plain) {
   return no_overload();
 }
 
-Result<Data> add(Scope& scope, Arguments a) {
+Result<Data> add(EvalContext& context, Arguments a) {
   if (const auto* x = a[0].get<std::string>(), *y = a[1].get<std::string>(); x && y) {
-    if (!scope.charge_cost((x->size() + y->size()) / 10)) return cost_limit_error();
+    if (!context.charge_cost((x->size() + y->size()) / 10)) return cost_limit_error();
     return Data(*x + *y);
   }
   if (const auto* x = a[0].get<Bytes>(), *y = a[1].get<Bytes>(); x && y) {
-    if (!scope.charge_cost((x->value.size() + y->value.size()) / 10)) return cost_limit_error();
+    if (!context.charge_cost((x->value.size() + y->value.size()) / 10)) return cost_limit_error();
     return Data(Bytes{x->value + y->value});
   }
   if (is_list(a[0]) && is_list(a[1])) {
-    if (!scope.charge_cost(size_of(a[0]) + size_of(a[1]))) return cost_limit_error();
-    return joined(a[0], a[1]);
+    if (!context.charge_cost(size_of(a[0]) + size_of(a[1]))) return cost_limit_error();
+    return concatenate(a[0], a[1]);
   }
   const auto *s = a[0].get<DurationValue>(), *t = a[1].get<DurationValue>();
   const auto *m = a[0].get<Timestamp>(), *n = a[1].get<Timestamp>();
@@ -86,7 +86,7 @@ Result<Data> add(Scope& scope, Arguments a) {
       [](double x, double y) { return x + y; });
 }
 
-Result<Data> subtract(Scope&, Arguments a) {
+Result<Data> subtract(EvalContext&, Arguments a) {
   const auto *s = a[0].get<DurationValue>(), *t = a[1].get<DurationValue>();
   const auto *m = a[0].get<Timestamp>(), *n = a[1].get<Timestamp>();
   if (s && t) return Data(DurationValue{s->value - t->value});
@@ -98,7 +98,7 @@ Result<Data> subtract(Scope&, Arguments a) {
       [](double x, double y) { return x - y; });
 }
 
-Result<Data> negate(Scope&, Arguments a) {
+Result<Data> negate(EvalContext&, Arguments a) {
   if (const auto* i = a[0].get<std::int64_t>()) {
     // The literal 9223372036854775808 is there only to be negated.
     return Data(*i == std::numeric_limits<std::int64_t>::min() ? *i : -*i);
@@ -108,21 +108,21 @@ Result<Data> negate(Scope&, Arguments a) {
   return no_overload();
 }
 
-Result<Data> multiply(Scope&, Arguments a) {
+Result<Data> multiply(EvalContext&, Arguments a) {
   return arithmetic(
       a, [](auto x, auto y, auto* out) { return __builtin_mul_overflow(x, y, out); },
       [](double x, double y) { return x * y; });
 }
 
 template <bool remainder>
-Result<Data> divide(Scope&, Arguments a) {
+Result<Data> divide(EvalContext&, Arguments a) {
   if (const auto* x = a[0].get<std::int64_t>(), *y = a[1].get<std::int64_t>(); x && y) {
-    if (*y == 0) return failed(remainder ? "modulus by zero" : "division by zero");
+    if (*y == 0) return evaluation_error(remainder ? "modulus by zero" : "division by zero");
     if (*x == std::numeric_limits<std::int64_t>::min() && *y == -1) return overflow();
     return Data(remainder ? *x % *y : *x / *y);
   }
   if (const auto* x = a[0].get<Unsigned>(), *y = a[1].get<Unsigned>(); x && y) {
-    if (y->value == 0) return failed(remainder ? "modulus by zero" : "division by zero");
+    if (y->value == 0) return evaluation_error(remainder ? "modulus by zero" : "division by zero");
     return Data(Unsigned{remainder ? x->value % y->value : x->value / y->value});
   }
   const auto *x = a[0].get<double>(), *y = a[1].get<double>();
@@ -130,14 +130,14 @@ Result<Data> divide(Scope&, Arguments a) {
   return Data(*x / *y);
 }
 
-Result<Data> size(Scope&, Arguments a) {
+Result<Data> size(EvalContext&, Arguments a) {
   const bool sized = is_list(a[0]) || is_map(a[0]) || a[0].is<std::string>() || a[0].is<Bytes>();
   if (!sized) return no_overload();
   return Data(static_cast<std::int64_t>(size_of(a[0])));
 }
 
-Result<Data> type(Scope&, Arguments a) { return Data(TypeName{type_name(a[0])}); }
-Result<Data> same(Scope&, Arguments a) { return a[0]; }
+Result<Data> type(EvalContext&, Arguments a) { return Data(TypeName{type_name(a[0])}); }
+Result<Data> identity_function(EvalContext&, Arguments a) { return a[0]; }
 
 template <class T>
 std::optional<T> parse_number(const std::string& text) {
@@ -147,7 +147,7 @@ std::optional<T> parse_number(const std::string& text) {
   return out;
 }
 
-Result<Data> to_int(Scope&, Arguments a) {
+Result<Data> to_int(EvalContext&, Arguments a) {
   if (a[0].is<std::int64_t>()) return a[0];
   if (const auto* u = a[0].get<Unsigned>()) {
     if (u->value > INT64_MAX) return overflow();
@@ -159,7 +159,7 @@ Result<Data> to_int(Scope&, Arguments a) {
   }
   if (const auto* s = a[0].get<std::string>()) {
     if (const auto n = parse_number<std::int64_t>(*s)) return Data(*n);
-    return failed("strconv.ParseInt: parsing \"" + *s + "\": invalid syntax");
+    return evaluation_error("strconv.ParseInt: parsing \"" + *s + "\": invalid syntax");
   }
   if (const auto* m = a[0].get<Timestamp>()) {
     return Data(static_cast<std::int64_t>(
@@ -168,36 +168,37 @@ Result<Data> to_int(Scope&, Arguments a) {
   return no_overload();
 }
 
-Result<Data> to_uint(Scope&, Arguments a) {
+Result<Data> to_uint(EvalContext&, Arguments a) {
   if (a[0].is<Unsigned>()) return a[0];
   if (const auto* i = a[0].get<std::int64_t>()) {
-    if (*i < 0) return failed("unsigned integer overflow");
+    if (*i < 0) return evaluation_error("unsigned integer overflow");
     return Data(Unsigned{static_cast<std::uint64_t>(*i)});
   }
   if (const auto* d = a[0].get<double>()) {
-    if (!(*d >= 0 && *d < 1.8e19)) return failed("unsigned integer overflow");
+    if (!(*d >= 0 && *d < 1.8e19)) return evaluation_error("unsigned integer overflow");
     return Data(Unsigned{static_cast<std::uint64_t>(*d)});
   }
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
   if (const auto n = parse_number<std::uint64_t>(*s)) return Data(Unsigned{*n});
-  return failed("strconv.ParseUint: parsing \"" + *s + "\": invalid syntax");
+  return evaluation_error("strconv.ParseUint: parsing \"" + *s + "\": invalid syntax");
 }
 
-Result<Data> to_double(Scope&, Arguments a) {
+Result<Data> to_double(EvalContext&, Arguments a) {
   if (a[0].is<double>()) return a[0];
   if (const auto* i = a[0].get<std::int64_t>()) return Data(static_cast<double>(*i));
   if (const auto* u = a[0].get<Unsigned>()) return Data(static_cast<double>(u->value));
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
   if (const auto n = parse_number<double>(*s)) return Data(*n);
-  return failed("strconv.ParseFloat: parsing \"" + *s + "\": invalid syntax");
+  return evaluation_error("strconv.ParseFloat: parsing \"" + *s + "\": invalid syntax");
 }
 
-Result<Data> to_string(Scope&, Arguments a) {
+Result<Data> to_string(EvalContext&, Arguments a) {
   if (a[0].is<std::string>()) return a[0];
   if (const auto* b = a[0].get<Bytes>()) {
-    if (!is_utf8(b->value)) return failed("invalid UTF-8 in bytes, cannot convert to string");
+    if (!is_utf8(b->value))
+      return evaluation_error("invalid UTF-8 in bytes, cannot convert to string");
     return Data(b->value);
   }
   if (is_list(a[0]) || is_map(a[0]) || a[0].is_null()) return no_overload();
@@ -205,14 +206,14 @@ Result<Data> to_string(Scope&, Arguments a) {
   return Data(v.is_string() ? v.as_string() : to_json(v));
 }
 
-Result<Data> to_bytes(Scope&, Arguments a) {
+Result<Data> to_bytes(EvalContext&, Arguments a) {
   if (a[0].is<Bytes>()) return a[0];
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
   return Data(Bytes{*s});
 }
 
-Result<Data> to_bool(Scope&, Arguments a) {
+Result<Data> to_bool(EvalContext&, Arguments a) {
   if (a[0].is<bool>()) return a[0];
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
@@ -220,18 +221,18 @@ Result<Data> to_bool(Scope&, Arguments a) {
   static constexpr std::string_view kFalse[] = {"0", "f", "F", "false", "FALSE", "False"};
   if (std::find(std::begin(kTrue), std::end(kTrue), *s) != std::end(kTrue)) return Data(true);
   if (std::find(std::begin(kFalse), std::end(kFalse), *s) != std::end(kFalse)) return Data(false);
-  return failed("strconv.ParseBool: parsing \"" + *s + "\": invalid syntax");
+  return evaluation_error("strconv.ParseBool: parsing \"" + *s + "\": invalid syntax");
 }
 
-Result<Data> to_duration(Scope&, Arguments a) {
+Result<Data> to_duration(EvalContext&, Arguments a) {
   if (a[0].is<DurationValue>()) return a[0];
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
-  if (const auto span = parse_cel_duration(*s)) return Data(*span);
-  return failed("time: invalid duration \"" + *s + "\"");
+  if (const auto duration_value = parse_cel_duration(*s)) return Data(*duration_value);
+  return evaluation_error("time: invalid duration \"" + *s + "\"");
 }
 
-Result<Data> to_timestamp(Scope&, Arguments a) {
+Result<Data> to_timestamp(EvalContext&, Arguments a) {
   if (a[0].is<Timestamp>()) return a[0];
   if (const auto* i = a[0].get<std::int64_t>()) {
     return Data(Timestamp{WallTime(std::chrono::seconds(*i))});
@@ -239,7 +240,7 @@ Result<Data> to_timestamp(Scope&, Arguments a) {
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
   if (const auto at = parse_time(*s)) return Data(Timestamp{*at});
-  return failed("parsing time \"" + *s + "\": invalid timestamp");
+  return evaluation_error("parsing time \"" + *s + "\": invalid timestamp");
 }
 
 enum class TimeField : std::uint8_t {
@@ -276,10 +277,10 @@ std::optional<std::chrono::seconds> offset_in(const std::string& zone, WallTime 
 
 // Returns a timestamp's component (in UTC or a time zone), or a duration's total in that unit.
 template <TimeField part>
-Result<Data> time_part(Scope&, Arguments a) {
+Result<Data> time_part(EvalContext&, Arguments a) {
   using namespace std::chrono;
-  if (const auto* span = a[0].get<DurationValue>()) {
-    const auto n = span->value;
+  if (const auto* duration_value = a[0].get<DurationValue>()) {
+    const auto n = duration_value->value;
     if (part == TimeField::hours) return Data(std::int64_t{duration_cast<hours>(n).count()});
     if (part == TimeField::minutes) return Data(std::int64_t{duration_cast<minutes>(n).count()});
     if (part == TimeField::seconds) return Data(std::int64_t{duration_cast<seconds>(n).count()});
@@ -287,14 +288,14 @@ Result<Data> time_part(Scope&, Arguments a) {
       return Data(std::int64_t{duration_cast<milliseconds>(n).count() % 1000});
     return no_overload();
   }
-  const auto* moment = a[0].get<Timestamp>();
-  if (!moment) return no_overload();
-  auto t = moment->value;
+  const auto* timestamp = a[0].get<Timestamp>();
+  if (!timestamp) return no_overload();
+  auto t = timestamp->value;
   if (a.size() == 2) {
     const auto* zone = a[1].get<std::string>();
     if (!zone) return no_overload();
     const auto offset = offset_in(*zone, t);
-    if (!offset) return failed("unknown time zone " + *zone);
+    if (!offset) return evaluation_error("unknown time zone " + *zone);
     t += *offset;
   }
   const auto day = floor<days>(t);
@@ -326,7 +327,7 @@ Result<Data> time_part(Scope&, Arguments a) {
   return no_overload();
 }
 
-constexpr FunctionRow kOperatorsTable[] = {
+constexpr FunctionEntry kOperatorsTable[] = {
     {"==", false, 2, 2, equals},
     {"!=", false, 2, 2, differs},
     {"<", false, 2, 2, ordered<is_less>},
@@ -344,7 +345,7 @@ constexpr FunctionRow kOperatorsTable[] = {
     {"size", false, 1, 1, size},
     {"size", true, 0, 0, size},
     {"type", false, 1, 1, type},
-    {"dyn", false, 1, 1, same},
+    {"dyn", false, 1, 1, identity_function},
     {"int", false, 1, 1, to_int},
     {"uint", false, 1, 1, to_uint},
     {"double", false, 1, 1, to_double},
@@ -367,6 +368,6 @@ constexpr FunctionRow kOperatorsTable[] = {
 
 }  // namespace
 
-std::span<const FunctionRow> operator_functions() { return kOperatorsTable; }
+std::span<const FunctionEntry> operator_functions() { return kOperatorsTable; }
 
 }  // namespace skiff::api::cel

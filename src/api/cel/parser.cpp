@@ -47,7 +47,7 @@ class Parser {
 
   Result<NodePtr> run() {
     SKIFF_TRY(NodePtr root, expression());
-    if (here().type != Token::Type::end) return unexpected();
+    if (current().type != Token::Type::end) return unexpected();
     return root;
   }
 
@@ -66,23 +66,23 @@ class Parser {
     int& depth_;
   };
 
-  const Token& here() const { return tokens_[at_]; }
+  const Token& current() const { return tokens_[at_]; }
   bool is(std::string_view symbol) const {
-    return here().type == Token::Type::symbol && here().text == symbol;
+    return current().type == Token::Type::symbol && current().text == symbol;
   }
-  bool take(std::string_view symbol) {
+  bool accept(std::string_view symbol) {
     if (!is(symbol)) return false;
     ++at_;
     return true;
   }
-  Error bad(std::size_t at, std::string_view reason) const { return error_at(text_, at, reason); }
+  Error error(std::size_t at, std::string_view reason) const { return error_at(text_, at, reason); }
   Error unexpected() const {
-    const std::string what = here().type == Token::Type::end ? "<EOF>" : here().text;
-    return bad(here().at, "Syntax error: unexpected '" + what + "'");
+    const std::string what = current().type == Token::Type::end ? "<EOF>" : current().text;
+    return error(current().at, "Syntax error: unexpected '" + what + "'");
   }
   Result<void> expect(std::string_view symbol) {
-    if (take(symbol)) return {};
-    return bad(here().at, "Syntax error: expected '" + std::string(symbol) + "'");
+    if (accept(symbol)) return {};
+    return error(current().at, "Syntax error: expected '" + std::string(symbol) + "'");
   }
 
   static std::shared_ptr<Node> make(Type type, std::size_t at, std::vector<NodePtr> children = {}) {
@@ -94,7 +94,7 @@ class Parser {
   }
   Result<void> check_height(const Node& node) const {
     if (node.height <= kMaxHeight) return {};
-    return bad(node.at, "max recursion depth exceeded");
+    return error(node.at, "max recursion depth exceeded");
   }
   static void add_child(Node& node, NodePtr child) {
     node.height = std::max(node.height, child->height + 1);
@@ -108,14 +108,15 @@ class Parser {
 
   Result<NodePtr> expression() {
     const Level level(depth_);
-    if (depth_ > kMaxDepth) return bad(here().at, "expression recursion limit exceeded: 64");
+    if (depth_ > kMaxDepth) return error(current().at, "expression recursion limit exceeded: 64");
     SKIFF_TRY(NodePtr condition, logical_or());
-    const std::size_t at = here().at;
-    if (!take("?")) return condition;
-    SKIFF_TRY(NodePtr yes, logical_or());
+    const std::size_t at = current().at;
+    if (!accept("?")) return condition;
+    SKIFF_TRY(NodePtr if_true, logical_or());
     SKIFF_CHECK(expect(":"));
-    SKIFF_TRY(NodePtr no, expression());
-    return NodePtr(make(Type::choice, at, {std::move(condition), std::move(yes), std::move(no)}));
+    SKIFF_TRY(NodePtr if_false, expression());
+    return NodePtr(make(Type::conditional, at,
+                        {std::move(condition), std::move(if_true), std::move(if_false)}));
   }
 
   Result<NodePtr> logical_or() { return logic("||", Type::logical_or); }
@@ -128,8 +129,8 @@ class Parser {
       SKIFF_TRY(NodePtr operand,
                 type == Type::logical_or ? logic("&&", Type::logical_and) : binary(0));
       operands.push_back(std::move(operand));
-      positions.push_back(here().at);
-    } while (take(symbol));
+      positions.push_back(current().at);
+    } while (accept(symbol));
     return balanced(type, operands, positions);
   }
 
@@ -142,7 +143,7 @@ class Parser {
                  balanced(type, operands.subspan(left), positions.subspan(left))});
   }
 
-  // The operators of a level of precedence, the loosest first.
+  // The operators of a level of precedence, the lowest first.
   static std::span<const std::string_view> operators(std::size_t level) {
     static constexpr std::string_view kRelations[] = {"==", "!=", "<=", ">=", "<", ">", "in"};
     static constexpr std::string_view kSums[] = {"+", "-"};
@@ -157,11 +158,11 @@ class Parser {
     SKIFF_TRY(NodePtr left, binary(level + 1));
     for (;;) {
       SKIFF_CHECK(check_height(*left));
-      const Token& t = here();
+      const Token& t = current();
       const auto ops = operators(level);
-      const bool fits = (t.type == Token::Type::symbol || t.text == "in") &&
-                        std::find(ops.begin(), ops.end(), t.text) != ops.end();
-      if (!fits) return left;
+      const bool is_operator = (t.type == Token::Type::symbol || t.text == "in") &&
+                               std::find(ops.begin(), ops.end(), t.text) != ops.end();
+      if (!is_operator) return left;
       const std::string name = t.text;
       const std::size_t at = t.at;
       ++at_;
@@ -172,13 +173,13 @@ class Parser {
 
   Result<NodePtr> unary() {
     const Level level(depth_);
-    if (depth_ > kMaxDepth) return bad(here().at, "expression recursion limit exceeded: 64");
-    const std::size_t at = here().at;
-    if (take("!")) {
+    if (depth_ > kMaxDepth) return error(current().at, "expression recursion limit exceeded: 64");
+    const std::size_t at = current().at;
+    if (accept("!")) {
       SKIFF_TRY(NodePtr inner, unary());
       return operation("!", at, {std::move(inner)});
     }
-    if (take("-")) {
+    if (accept("-")) {
       SKIFF_TRY(NodePtr inner, unary());
       return operation("-", at, {std::move(inner)});
     }
@@ -189,11 +190,11 @@ class Parser {
     SKIFF_TRY(NodePtr left, primary());
     for (;;) {
       SKIFF_CHECK(check_height(*left));
-      const std::size_t at = here().at;
-      if (take(".")) {
-        const bool optional = take("?");
-        if (here().type != Token::Type::name) return unexpected();
-        const std::string name = here().text;
+      const std::size_t at = current().at;
+      if (accept(".")) {
+        const bool optional = accept("?");
+        if (current().type != Token::Type::name) return unexpected();
+        const std::string name = current().text;
         ++at_;
         if (!optional && is("(")) {
           SKIFF_TRY(left, method(std::move(left), name, at));
@@ -203,8 +204,8 @@ class Parser {
         node->text = name;
         node->optional = optional;
         left = std::move(node);
-      } else if (take("[")) {
-        const bool optional = take("?");
+      } else if (accept("[")) {
+        const bool optional = accept("?");
         SKIFF_TRY(NodePtr index, expression());
         SKIFF_CHECK(expect("]"));
         auto node = make(Type::index, at, {std::move(left), std::move(index)});
@@ -240,7 +241,7 @@ class Parser {
     }
     SKIFF_TRY(std::vector<NodePtr> arguments, list(")"));
     if (is_library(library) && !is_bound(library)) return call(library + "." + name, at, arguments);
-    if (!is_function(name, true, arguments.size())) return no_function(name, at);
+    if (!is_function(name, true, arguments.size())) return undeclared_reference(name, at);
     arguments.insert(arguments.begin(), std::move(receiver));
     auto node = make(Type::call, at, std::move(arguments));
     node->text = name;
@@ -248,18 +249,18 @@ class Parser {
     return NodePtr(std::move(node));
   }
 
-  Error no_function(const std::string& name, std::size_t at) const {
-    return bad(at, "undeclared reference to '" + name + "' (in container '')");
+  Error undeclared_reference(const std::string& name, std::size_t at) const {
+    return error(at, "undeclared reference to '" + name + "' (in container '')");
   }
 
   Result<NodePtr> call(const std::string& name, std::size_t at, std::vector<NodePtr> arguments) {
-    if (!is_function(name, false, arguments.size())) return no_function(name, at);
+    if (!is_function(name, false, arguments.size())) return undeclared_reference(name, at);
     return operation(name, at, std::move(arguments));
   }
 
   Result<NodePtr> bind(std::size_t at) {
-    if (here().type != Token::Type::name) return unexpected();
-    const std::string name = here().text;
+    if (current().type != Token::Type::name) return unexpected();
+    const std::string name = current().text;
     ++at_;
     SKIFF_CHECK(expect(","));
     SKIFF_TRY(NodePtr value, expression());
@@ -292,7 +293,7 @@ class Parser {
     const bool any = std::any_of(std::begin(kMacros), std::end(kMacros),
                                  [&](const MacroShape& m) { return m.name == name; });
     if (!any || names.empty()) return NodePtr();
-    // `x.map(a, b, c)` may have one variable and two bodies, or two and one: what is known decides.
+    // `x.map(a, b, c)` may have one variable and two bodies, or two and one: kMacros decides.
     const std::size_t arguments = count_arguments();
     while (!names.empty() && !known(names.size(), arguments - names.size())) names.pop_back();
     if (names.empty()) return NodePtr();
@@ -301,7 +302,7 @@ class Parser {
     auto bodies = list(")");
     bound_.resize(bound_.size() - names.size());
     if (!bodies) return bodies.error();
-    if (bodies->size() != arguments - names.size()) return bad(at, "unexpected trailing comma");
+    if (bodies->size() != arguments - names.size()) return error(at, "unexpected trailing comma");
     bodies->insert(bodies->begin(), range);
     auto node = make(Type::macro, at, std::move(*bodies));
     node->text = name;
@@ -325,13 +326,13 @@ class Parser {
     return count;
   }
 
-  // Expressions up to `end`, which is taken.
+  // Parses expressions up to and including `end`.
   Result<std::vector<NodePtr>> list(std::string_view end) {
     std::vector<NodePtr> out;
-    while (!take(end)) {
+    while (!accept(end)) {
       if (!out.empty()) {
         SKIFF_CHECK(expect(","));
-        if (take(end)) return out;
+        if (accept(end)) return out;
       }
       SKIFF_TRY(NodePtr item, expression());
       out.push_back(std::move(item));
@@ -344,7 +345,7 @@ class Parser {
   }
 
   Result<NodePtr> name() {
-    const Token t = here();
+    const Token t = current();
     ++at_;
     if (t.text == "true" || t.text == "false" || t.text == "null") {
       auto node = make(Type::literal, t.at);
@@ -357,12 +358,12 @@ class Parser {
       SKIFF_TRY(std::vector<NodePtr> arguments, list(")"));
       return call(t.text, t.at, std::move(arguments));
     }
-    if (std::size_t after = structure_end(); after != 0) return structure(t, after);
+    if (std::size_t after = structure_brace(); after != 0) return structure(t, after);
     if (!is_bound(t.text)) {
       if (variables_.contains(t.text)) {
         used_.insert(t.text);
       } else if (!is_library(t.text) && !is_type(t.text)) {
-        return no_function(t.text, t.at);
+        return undeclared_reference(t.text, t.at);
       }
     }
     auto node = make(Type::name, t.at);
@@ -376,8 +377,8 @@ class Parser {
     return std::find(std::begin(kTypes), std::end(kTypes), name) != std::end(kTypes);
   }
 
-  // Name{...} or a.b.Name{...}: where the brace stands; 0: this is no structure.
-  std::size_t structure_end() const {
+  // Name{...} or a.b.Name{...}: returns the index of the brace, or 0 if no struct literal follows.
+  std::size_t structure_brace() const {
     std::size_t i = at_;
     while (tokens_[i].type == Token::Type::symbol && tokens_[i].text == "." &&
            tokens_[i + 1].type == Token::Type::name) {
@@ -388,19 +389,19 @@ class Parser {
 
   Result<NodePtr> structure(const Token& first, std::size_t brace) {
     std::string type = first.text;
-    for (; at_ < brace; ++at_) type += here().text;
+    for (; at_ < brace; ++at_) type += current().text;
     ++at_;
     auto node = make(Type::structure, first.at);
     node->text = std::move(type);
-    while (!take("}")) {
+    while (!accept("}")) {
       if (!node->children.empty()) {
         SKIFF_CHECK(expect(","));
-        if (take("}")) break;
+        if (accept("}")) break;
       }
-      node->flags.push_back(take("?"));
-      if (here().type != Token::Type::name) return unexpected();
-      auto key = make(Type::literal, here().at);
-      key->literal = Data(here().text);
+      node->optional_elements.push_back(accept("?"));
+      if (current().type != Token::Type::name) return unexpected();
+      auto key = make(Type::literal, current().at);
+      key->literal = Data(current().text);
       ++at_;
       SKIFF_CHECK(expect(":"));
       SKIFF_TRY(NodePtr value, expression());
@@ -413,14 +414,14 @@ class Parser {
   Result<NodePtr> has(std::size_t at) {
     SKIFF_TRY(NodePtr field, expression());
     SKIFF_CHECK(expect(")"));
-    if (field->type != Type::select) return bad(at, "invalid argument to has() macro");
+    if (field->type != Type::select) return error(at, "invalid argument to has() macro");
     auto node = make(Type::has, at, field->children);
     node->text = field->text;
     return NodePtr(std::move(node));
   }
 
   Result<NodePtr> primary() {
-    const Token& t = here();
+    const Token& t = current();
     if (t.type == Token::Type::literal) {
       auto node = make(Type::literal, t.at);
       node->literal = t.literal;
@@ -429,28 +430,28 @@ class Parser {
     }
     if (t.type == Token::Type::name) return name();
     const std::size_t at = t.at;
-    if (take(".")) {  // .name: from the root of all names
-      if (here().type != Token::Type::name) return unexpected();
+    if (accept(".")) {  // .name: resolved in the root scope
+      if (current().type != Token::Type::name) return unexpected();
       return name();
     }
-    if (take("(")) {
+    if (accept("(")) {
       SKIFF_TRY(NodePtr inner, expression());
       SKIFF_CHECK(expect(")"));
       return inner;
     }
-    if (take("[")) return list_literal(at);
-    if (take("{")) return map_literal(at);
+    if (accept("[")) return list_literal(at);
+    if (accept("{")) return map_literal(at);
     return unexpected();
   }
 
   Result<NodePtr> list_literal(std::size_t at) {
     auto node = make(Type::list, at);
-    while (!take("]")) {
+    while (!accept("]")) {
       if (!node->children.empty()) {
         SKIFF_CHECK(expect(","));
-        if (take("]")) break;
+        if (accept("]")) break;
       }
-      node->flags.push_back(take("?"));
+      node->optional_elements.push_back(accept("?"));
       SKIFF_TRY(NodePtr item, expression());
       add_child(*node, std::move(item));
     }
@@ -459,12 +460,12 @@ class Parser {
 
   Result<NodePtr> map_literal(std::size_t at) {
     auto node = make(Type::map, at);
-    while (!take("}")) {
+    while (!accept("}")) {
       if (!node->children.empty()) {
         SKIFF_CHECK(expect(","));
-        if (take("}")) break;
+        if (accept("}")) break;
       }
-      node->flags.push_back(take("?"));
+      node->optional_elements.push_back(accept("?"));
       SKIFF_TRY(NodePtr key, expression());
       SKIFF_CHECK(expect(":"));
       SKIFF_TRY(NodePtr value, expression());
@@ -480,14 +481,14 @@ class Parser {
   std::set<std::string, std::less<>>& used_;
   std::size_t at_ = 0;
   int depth_ = 0;
-  std::vector<std::string> bound_;  // by macros around this place
+  std::vector<std::string> bound_;  // variables of the enclosing macros
 };
 
 }  // namespace
 
 Result<NodePtr> parse(std::string_view text, const std::set<std::string>& variables,
                       std::set<std::string, std::less<>>& used) {
-  SKIFF_TRY(std::vector<Token> tokens, split(text));
+  SKIFF_TRY(std::vector<Token> tokens, tokenize(text));
   tokens.push_back(tokens.back());  // looking one ahead is always safe
   return Parser(text, std::move(tokens), variables, used).run();
 }

@@ -249,9 +249,9 @@ class Reader {
     auto out = std::make_shared<Type>();
     out->kind = known->kind;
     out->name = known->name;
-    const bool holds =
+    const bool has_parameters =
         out->kind == Kind::list || out->kind == Kind::map || out->kind == Kind::optional;
-    if (!holds) return out;
+    if (!has_parameters) return out;
     take('(');
     while (!rest_.starts_with(')')) {
       out->inner.push_back(type());
@@ -270,7 +270,7 @@ class Reader {
   std::string_view each_;
 };
 
-// Words with a space between, of which "map(A, B)" is one.
+// Splits at spaces outside parentheses, so that "map(A, B)" stays whole.
 std::vector<std::string_view> words(std::string_view text) {
   std::vector<std::string_view> out;
   std::size_t begin = 0;
@@ -318,29 +318,29 @@ std::span<const Signature> signatures_of(std::string_view function) {
   return at->second;
 }
 
-bool accepts(const TypePtr& wanted, const TypePtr& given, Parameters& parameters) {
-  if (wanted->kind == Kind::parameter) {
-    const auto bound = parameters.find(wanted->name);
+bool accepts(const TypePtr& expected, const TypePtr& actual, Parameters& parameters) {
+  if (expected->kind == Kind::parameter) {
+    const auto bound = parameters.find(expected->name);
     if (bound == parameters.end() || bound->second->kind == Kind::dyn) {
-      parameters.insert_or_assign(wanted->name, given);
+      parameters.insert_or_assign(expected->name, actual);
       return true;
     }
     const TypePtr known = bound->second;
-    return accepts(known, given, parameters);
+    return accepts(known, actual, parameters);
   }
-  if (wanted->kind == Kind::dyn || given->kind == Kind::dyn) return true;
+  if (expected->kind == Kind::dyn || actual->kind == Kind::dyn) return true;
   // Nullable types may be compared with null.
   const auto nullable = [](const Type& t) {
     return t.kind == Kind::object || t.kind == Kind::duration || t.kind == Kind::timestamp ||
            t.kind == Kind::null || t.kind == Kind::optional;
   };
-  if (given->kind == Kind::null) return nullable(*wanted);
-  if (wanted->kind == Kind::null) return nullable(*given);
-  if (wanted->kind != given->kind) return false;
-  if (wanted->kind == Kind::object) return wanted->name == given->name;
-  const std::size_t count = std::min(wanted->inner.size(), given->inner.size());
+  if (actual->kind == Kind::null) return nullable(*expected);
+  if (expected->kind == Kind::null) return nullable(*actual);
+  if (expected->kind != actual->kind) return false;
+  if (expected->kind == Kind::object) return expected->name == actual->name;
+  const std::size_t count = std::min(expected->inner.size(), actual->inner.size());
   for (std::size_t i = 0; i < count; ++i) {
-    if (!accepts(wanted->inner[i], given->inner[i], parameters)) return false;
+    if (!accepts(expected->inner[i], actual->inner[i], parameters)) return false;
   }
   return true;
 }

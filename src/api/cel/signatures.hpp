@@ -22,8 +22,8 @@ std::span<const Signature> signatures_of(std::string_view function);
 
 // The bindings of type parameters in one call.
 using Parameters = std::map<std::string, TypePtr, std::less<>>;
-// Returns true if `given` is assignable to `wanted`, binding type parameters.
-bool accepts(const TypePtr& wanted, const TypePtr& given, Parameters& parameters);
+// Returns true if `actual` is assignable to `expected`, binding type parameters.
+bool accepts(const TypePtr& expected, const TypePtr& actual, Parameters& parameters);
 // Substitutes the type parameters in `type`. Unbound ones become dyn.
 TypePtr resolved(const TypePtr& type, const Parameters& parameters);
 

@@ -20,12 +20,12 @@ struct Node {
     has,          // has(children[0].text)
     index,        // children[0][children[1]]
     call,         // text(children...): functions, operators and, with a receiver, methods
-    list,         // children; `flags` marks optional elements
-    map,          // children: key, value, key, value...; `flags` marks optional entries
+    list,         // children; `optional_elements` marks optional elements
+    map,          // children: key, value, key, value...; `optional_elements` marks optional entries
     structure,    // text{...}: like map, the keys are field names
     logical_and,  // &&
     logical_or,   // ||
-    choice,       // children[0] ? children[1] : children[2]
+    conditional,  // children[0] ? children[1] : children[2]
     macro,        // text: "all", "map"...; children[0] is the range, then the bodies; `names` the
                   // variables
     bind,         // cel.bind(names[0], children[0], children[1])
@@ -35,7 +35,7 @@ struct Node {
   Data literal;
   std::vector<std::shared_ptr<const Node>> children;
   std::vector<std::string> names;
-  std::vector<bool> flags;
+  std::vector<bool> optional_elements;
   bool method = false;    // call: children[0] is the receiver
   bool optional = false;  // select and index: `.?` and `[?`
   std::size_t at = 0;     // offset in the source text

@@ -14,15 +14,15 @@ namespace {
 using Kind = Type::Kind;
 
 // The request size limit bounds values that have no explicit maximum.
-constexpr std::uint64_t kRequest = 3 * 1024 * 1024;
-constexpr std::uint64_t kTime = 32;  // the longest durations and dates with time, quoted
-constexpr std::uint64_t kDate = 12;
+constexpr std::uint64_t kMaxRequestBytes = 3 * 1024 * 1024;
+constexpr std::uint64_t kMaxTimeBytes = 32;  // the longest durations and dates with time, quoted
+constexpr std::uint64_t kDateBytes = 12;
 
-std::shared_ptr<Type> measured(Kind kind, std::uint64_t most, std::uint64_t min_bytes) {
+std::shared_ptr<Type> bounded_type(Kind kind, std::uint64_t max_size, std::uint64_t min_bytes) {
   auto out = std::make_shared<Type>();
   out->kind = kind;
-  out->measured = true;
-  out->most = most;
+  out->has_size_bounds = true;
+  out->max_size = max_size;
   out->min_bytes = min_bytes;
   return out;
 }
@@ -36,16 +36,17 @@ std::optional<std::uint64_t> limit(const Value& schema, std::string_view name) {
 TypePtr string_type(const Value& schema) {
   const std::string& format = schema["format"].as_string();
   const auto length = limit(schema, "maxLength");
-  if (format == "byte") return measured(Kind::bytes, length.value_or(kRequest - 2), 2);
-  if (format == "duration") return measured(Kind::duration, kTime, 3);
-  if (format == "date") return measured(Kind::timestamp, kDate, kDate);
-  if (format == "date-time") return measured(Kind::timestamp, kTime, 21);
-  if (length) return measured(Kind::string, *length * 4, 2);  // a character has up to four bytes
+  if (format == "byte") return bounded_type(Kind::bytes, length.value_or(kMaxRequestBytes - 2), 2);
+  if (format == "duration") return bounded_type(Kind::duration, kMaxTimeBytes, 3);
+  if (format == "date") return bounded_type(Kind::timestamp, kDateBytes, kDateBytes);
+  if (format == "date-time") return bounded_type(Kind::timestamp, kMaxTimeBytes, 21);
+  if (length)
+    return bounded_type(Kind::string, *length * 4, 2);  // a character has up to four bytes
   std::uint64_t longest = 0;
   for (const Value& v : schema["enum"].items()) {
     longest = std::max<std::uint64_t>(longest, v.as_string().size());
   }
-  return measured(Kind::string, schema["enum"].empty() ? kRequest - 2 : longest, 2);
+  return bounded_type(Kind::string, schema["enum"].empty() ? kMaxRequestBytes - 2 : longest, 2);
 }
 
 TypePtr list_type(const Value& schema) {
@@ -53,7 +54,8 @@ TypePtr list_type(const Value& schema) {
       type_of_schema(schema["items"], schema["items"]["x-kubernetes-embedded-resource"].as_bool());
   if (!items) return nullptr;
   const auto maximum = limit(schema, "maxItems");
-  auto out = measured(Kind::list, maximum.value_or((kRequest - 2) / (items->min_bytes + 1)), 2);
+  auto out = bounded_type(Kind::list,
+                          maximum.value_or((kMaxRequestBytes - 2) / (items->min_bytes + 1)), 2);
   out->inner.push_back(std::move(items));
   return out;
 }
@@ -63,35 +65,37 @@ TypePtr map_type(const Value& schema) {
   TypePtr type = type_of_schema(values, values["x-kubernetes-embedded-resource"].as_bool());
   if (!type) return nullptr;
   const auto maximum = limit(schema, "maxProperties");
-  auto out = measured(Kind::map, maximum.value_or((kRequest - 2) / (type->min_bytes + 6)), 2);
-  out->inner = {measured(Kind::string, 0, 0), std::move(type)};
+  auto out =
+      bounded_type(Kind::map, maximum.value_or((kMaxRequestBytes - 2) / (type->min_bytes + 6)), 2);
+  out->inner = {bounded_type(Kind::string, 0, 0), std::move(type)};
   return out;
 }
 
 // kind, apiVersion and the name are accessible regardless of the schema.
-void add_header(Type& object) {
-  const TypePtr text = measured(Kind::string, kRequest - 2, 2);
+void add_type_and_object_meta(Type& object) {
+  const TypePtr text = bounded_type(Kind::string, kMaxRequestBytes - 2, 2);
   object.fields.emplace("kind", text);
   object.fields.emplace("apiVersion", text);
-  auto metadata = measured(Kind::object, 0, 2);
+  auto metadata = bounded_type(Kind::object, 0, 2);
   metadata->name = "object";
   metadata->fields = {{"name", text}, {"generateName", text}};
   object.fields.insert_or_assign("metadata", std::move(metadata));
 }
 
 TypePtr object_type(const Value& schema, bool root) {
-  auto out = measured(Kind::object, 0, 2);
+  auto out = bounded_type(Kind::object, 0, 2);
   out->name = "object";
   std::set<std::string_view> required;
   for (const Value& name : schema["required"].items()) required.insert(name.as_string());
   for (const Member& m : schema["properties"].members()) {
     TypePtr type = type_of_schema(m.value, m.value["x-kubernetes-embedded-resource"].as_bool());
     if (!type) continue;
-    const bool always = required.contains(m.name);
-    if (always && !m.value.has("default")) out->min_bytes += m.name.size() + type->min_bytes + 4;
+    const bool is_required = required.contains(m.name);
+    if (is_required && !m.value.has("default"))
+      out->min_bytes += m.name.size() + type->min_bytes + 4;
     if (auto name = escaped(m.name)) out->fields.emplace(std::move(*name), std::move(type));
   }
-  if (root) add_header(*out);
+  if (root) add_type_and_object_meta(*out);
   return out;
 }
 
@@ -168,11 +172,11 @@ TypePtr struct_type(const api::Type& type) {
   for (const Field& f : type.fields) {
     TypePtr field;
     if (f.kind == api::Kind::list || f.kind == api::Kind::map) {
-      auto many = std::make_shared<Type>();
-      many->kind = f.kind == api::Kind::list ? Kind::list : Kind::map;
-      if (many->kind == Kind::map) many->inner.push_back(plain_type(Kind::string));
-      many->inner.push_back(element_type(f, f.element_kind));
-      field = std::move(many);
+      auto container = std::make_shared<Type>();
+      container->kind = f.kind == api::Kind::list ? Kind::list : Kind::map;
+      if (container->kind == Kind::map) container->inner.push_back(plain_type(Kind::string));
+      container->inner.push_back(element_type(f, f.element_kind));
+      field = std::move(container);
     } else {
       field = element_type(f, f.kind);
     }
@@ -216,14 +220,14 @@ TypePtr optional_type(TypePtr inner) {
 TypePtr type_of_schema(const Value& schema, bool root) {
   if (schema["x-kubernetes-int-or-string"].as_bool()) {
     const auto length = limit(schema, "maxLength");
-    return measured(Kind::dyn, length ? *length * 4 : kRequest - 2, 1);
+    return bounded_type(Kind::dyn, length ? *length * 4 : kMaxRequestBytes - 2, 1);
   }
   const std::string& type = schema["type"].as_string();
   if (type == "array") return list_type(schema);
   if (type == "string") return string_type(schema);
-  if (type == "boolean") return measured(Kind::boolean, 0, 4);
-  if (type == "number") return measured(Kind::number, 0, 1);
-  if (type == "integer") return measured(Kind::integer, 0, 1);
+  if (type == "boolean") return bounded_type(Kind::boolean, 0, 4);
+  if (type == "number") return bounded_type(Kind::number, 0, 1);
+  if (type == "integer") return bounded_type(Kind::integer, 0, 1);
   if (type != "object" && !root) return nullptr;
   if (schema["additionalProperties"].is_object()) return map_type(schema);
   return object_type(schema, root);

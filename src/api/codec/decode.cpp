@@ -19,31 +19,31 @@ constexpr std::size_t kTypicalFields = 64;  // larger structs (custom resources)
 
 // The current field path, formatted only on error.
 struct PathFrame {
-  const PathFrame* up = nullptr;
+  const PathFrame* parent = nullptr;
   std::string_view name;     // field or map key
   std::size_t index = 0;     // array element when name is empty
   const Type* in = nullptr;  // the struct `name` is a field of
 };
 
 // `spec.containers[0].image`
-void append_path(const PathFrame* place, std::string& out) {
-  if (!place || (!place->up && place->name.empty())) return;
-  append_path(place->up, out);
-  if (place->name.empty()) {
-    out += '[' + std::to_string(place->index) + ']';
+void append_path(const PathFrame* frame, std::string& out) {
+  if (!frame || (!frame->parent && frame->name.empty())) return;
+  append_path(frame->parent, out);
+  if (frame->name.empty()) {
+    out += '[' + std::to_string(frame->index) + ']';
   } else {
     if (!out.empty()) out += '.';
-    out += place->name;
+    out += frame->name;
   }
 }
 
 // `spec.containers.image`: fields alone, as Go names them.
-void append_go_path(const PathFrame* place, std::string& out) {
-  if (!place) return;
-  append_go_path(place->up, out);
-  if (place->in) {
+void append_go_path(const PathFrame* frame, std::string& out) {
+  if (!frame) return;
+  append_go_path(frame->parent, out);
+  if (frame->in) {
     out += '.';
-    out += place->name;
+    out += frame->name;
   }
 }
 
@@ -111,7 +111,7 @@ bool is_empty(Kind kind, const Value& v) {
 Value zero(Kind kind, const Type* type);
 
 // Returns Go's encoding of an unset field, or null if Go omits it.
-Value absent(const Field& f) {
+Value zero_of_field(const Field& f) {
   if (f.has_pointer) return {};
   if (f.kind == Kind::object || f.kind == Kind::quantity || f.kind == Kind::int_or_string ||
       f.always)
@@ -135,7 +135,7 @@ Value zero(Kind kind, const Type* type) {
     case Kind::object: {
       Value out = Value::object();
       for (const Field& f : type->fields)
-        if (Value v = absent(f); !v.is_null())
+        if (Value v = zero_of_field(f); !v.is_null())
           out.mutable_members().push_back({f.name, std::move(v)});
       return out;
     }
@@ -161,25 +161,25 @@ std::string cannot_convert(const Value& v, Kind wanted, const std::string& go) {
 
 class Decoder {
  public:
-  // `converts`: documents are converted, not read (decode_patched()).
-  Decoder(std::vector<std::string>* unknown, bool converts)
-      : unknown_(unknown), converts_(converts) {}
+  // `from_patch`: errors are worded for a patched document (decode_patched()).
+  Decoder(std::vector<std::string>* unknown, bool from_patch)
+      : unknown_(unknown), from_patch_(from_patch) {}
 
   Result<void> value(Kind kind, const Field* field, const Type* type, Value& v,
-                     const PathFrame* place) {
+                     const PathFrame* frame) {
     switch (kind) {
       case Kind::string:
       case Kind::duration:
-        return v.is_string() ? Result<void>{} : mismatch(v, kind, field, type, place);
+        return v.is_string() ? Result<void>{} : mismatch(v, kind, field, type, frame);
       case Kind::boolean:
-        return v.is_bool() ? Result<void>{} : mismatch(v, kind, field, type, place);
+        return v.is_bool() ? Result<void>{} : mismatch(v, kind, field, type, frame);
       case Kind::int32:
       case Kind::int64:
-        return integer(kind, field, v, place);
+        return integer(kind, field, v, frame);
       case Kind::number:
-        return v.is_number() ? Result<void>{} : mismatch(v, kind, field, type, place);
+        return v.is_number() ? Result<void>{} : mismatch(v, kind, field, type, frame);
       case Kind::bytes:
-        return bytes(field, v, place);
+        return bytes(field, v, frame);
       case Kind::quantity:
         return canonical_quantity(v);
       case Kind::int_or_string:
@@ -188,13 +188,13 @@ class Decoder {
       case Kind::micro_time:
         return canonical_time(v, kind == Kind::micro_time);
       case Kind::object:
-        return v.is_object() ? object(*type, v, place) : mismatch(v, kind, field, type, place);
+        return v.is_object() ? object(*type, v, frame) : mismatch(v, kind, field, type, frame);
       case Kind::list:
-        return list(field, v, place);
+        return list(field, v, frame);
       case Kind::map:
-        return map(*field, v, place);
+        return map(*field, v, frame);
       case Kind::any:
-        return any(type, v, place);
+        return any(type, v, frame);
     }
     return {};
   }
@@ -203,22 +203,22 @@ class Decoder {
   // Decoding and defaulting turn the three bytes of `{},` into hundreds.
   Budget list_objects_{100'000};
 
-  Result<void> object(const Type& type, Value& v, const PathFrame* place) {
+  Result<void> object(const Type& type, Value& v, const PathFrame* frame) {
     auto& members = v.mutable_members();
-    std::array<Member*, kTypicalFields> usual{};
-    std::vector<Member*> many(type.fields.size() > kTypicalFields ? type.fields.size() : 0);
-    std::span<Member*> slots = many.empty() ? std::span(usual) : std::span(many);
+    std::array<Member*, kTypicalFields> inline_slots{};
+    std::vector<Member*> heap_slots(type.fields.size() > kTypicalFields ? type.fields.size() : 0);
+    std::span<Member*> slots = heap_slots.empty() ? std::span(inline_slots) : std::span(heap_slots);
     std::size_t expected = 0;  // documents mostly come in the schema's order
     for (Member& m : members) {
       std::size_t at = index_of(type, m.name, expected);
       if (at == type.fields.size()) {
-        report(m.name, place);
+        report(m.name, frame);
         continue;
       }
       expected = at + 1;
       if (m.value.is_null()) continue;
       const Field& f = type.fields[at];
-      PathFrame here{place, f.name, 0, &type};
+      PathFrame here{frame, f.name, 0, &type};
       SKIFF_CHECK(value(f.kind, &f, f.type, m.value, &here));
       if (!f.has_pointer && !f.always && is_empty(f.kind, m.value)) continue;
       slots[at] = &m;
@@ -228,8 +228,8 @@ class Decoder {
     for (std::size_t i = 0; i < type.fields.size(); ++i) {
       if (slots[i]) {
         ordered.push_back(std::move(*slots[i]));
-      } else if (Value filler = absent(type.fields[i]); !filler.is_null()) {
-        ordered.push_back({type.fields[i].name, std::move(filler)});
+      } else if (Value zero_value = zero_of_field(type.fields[i]); !zero_value.is_null()) {
+        ordered.push_back({type.fields[i].name, std::move(zero_value)});
       }
     }
     members = std::move(ordered);
@@ -245,17 +245,17 @@ class Decoder {
     return n;
   }
 
-  Result<void> list(const Field* field, Value& v, const PathFrame* place) {
+  Result<void> list(const Field* field, Value& v, const PathFrame* frame) {
     // Without a field: the lists in maps, which hold strings.
     Kind element = field && field->kind == Kind::list ? field->element_kind : Kind::string;
     const Type* type = field ? field->type : nullptr;
-    if (!v.is_array()) return mismatch(v, Kind::list, field, type, place);
+    if (!v.is_array()) return mismatch(v, Kind::list, field, type, frame);
     if (element == Kind::object && !list_objects_.spend(v.size())) {
       return Error{Code::too_large, "the document's lists contain more than 100000 objects"};
     }
     std::size_t index = 0;
     for (Value& item : v.mutable_items()) {
-      PathFrame here{place, {}, index++, nullptr};
+      PathFrame here{frame, {}, index++, nullptr};
       if (item.is_null()) {
         if (element != Kind::any) item = zero(element, type);
         continue;
@@ -265,8 +265,8 @@ class Decoder {
     return {};
   }
 
-  Result<void> map(const Field& f, Value& v, const PathFrame* place) {
-    if (!v.is_object()) return mismatch(v, Kind::map, &f, f.type, place);
+  Result<void> map(const Field& f, Value& v, const PathFrame* frame) {
+    if (!v.is_object()) return mismatch(v, Kind::map, &f, f.type, frame);
     auto& members = v.mutable_members();
     for (Member& m : members) {
       if (m.value.is_null()) {
@@ -278,7 +278,7 @@ class Decoder {
           m.value = zero(f.element_kind, f.type);
         continue;
       }
-      PathFrame here{place, m.name, 0, nullptr};
+      PathFrame here{frame, m.name, 0, nullptr};
       if (f.element_kind == Kind::list) {
         SKIFF_CHECK(list(nullptr, m.value, &here));
       } else {
@@ -292,27 +292,27 @@ class Decoder {
 
   // An element's own type is what messages name, not the list's.
   Result<void> element(Kind kind, const Field*, const Type* type, Value& v,
-                       const PathFrame* place) {
-    return value(kind, nullptr, type, v, place);
+                       const PathFrame* frame) {
+    return value(kind, nullptr, type, v, frame);
   }
 
   // Decodes union types, such as JSONSchemaPropsOrArray.
-  Result<void> any(const Type* type, Value& v, const PathFrame* place) {
+  Result<void> any(const Type* type, Value& v, const PathFrame* frame) {
     if (!type) return {};
-    if (v.is_object()) return object(*type, v, place);
+    if (v.is_object()) return object(*type, v, frame);
     if (!v.is_array()) return {};
     std::size_t index = 0;
     for (Value& item : v.mutable_items()) {
-      PathFrame here{place, {}, index++, nullptr};
+      PathFrame here{frame, {}, index++, nullptr};
       if (item.is_object()) SKIFF_CHECK(object(*type, item, &here));
     }
     return {};
   }
 
-  Result<void> integer(Kind kind, const Field* field, const Value& v, const PathFrame* place) {
+  Result<void> integer(Kind kind, const Field* field, const Value& v, const PathFrame* frame) {
     bool fits =
         v.is_int() && (kind == Kind::int64 || (v.as_int() >= INT32_MIN && v.as_int() <= INT32_MAX));
-    return fits ? Result<void>{} : mismatch(v, kind, field, nullptr, place);
+    return fits ? Result<void>{} : mismatch(v, kind, field, nullptr, frame);
   }
 
   Result<void> int_or_string(const Value& v) {
@@ -322,42 +322,42 @@ class Decoder {
                                         " into Go value of type int32"};
   }
 
-  Result<void> bytes(const Field* field, Value& v, const PathFrame* place) {
-    if (!v.is_string()) return mismatch(v, Kind::bytes, field, nullptr, place);
+  Result<void> bytes(const Field* field, Value& v, const PathFrame* frame) {
+    if (!v.is_string()) return mismatch(v, Kind::bytes, field, nullptr, frame);
     SKIFF_TRY(const std::string decoded, base64_decode(v.as_string()));
-    // Go takes line breaks and non-zero padding bits in, but never writes any.
+    // Go accepts line breaks and non-zero padding bits, but never writes any.
     if (v.as_string().find_first_of("\r\n=") != std::string::npos) v = base64_encode(decoded);
     return {};
   }
 
   Error mismatch(const Value& v, Kind kind, const Field* field, const Type* type,
-                 const PathFrame* place) {
+                 const PathFrame* frame) {
     bool wants_number = kind == Kind::int32 || kind == Kind::int64;
     std::string go = field && field->kind == kind ? go_kind(*field) : go_kind(kind, type);
-    if (converts_) return {Code::bad_request, cannot_convert(v, kind, go)};
+    if (from_patch_) return {Code::bad_request, cannot_convert(v, kind, go)};
     std::string message = "json: cannot unmarshal " + json_type_name(v, wants_number) + " into Go ";
-    const PathFrame* inner = place;
-    while (inner && !inner->in) inner = inner->up;
+    const PathFrame* inner = frame;
+    while (inner && !inner->in) inner = inner->parent;
     if (inner) {
       auto name = inner->in->name;
       message += "struct field " + std::string(name.substr(name.rfind('.') + 1));
-      append_go_path(place, message);
+      append_go_path(frame, message);
     } else {
       message += "value";
     }
     return Error{Code::bad_request, message + " of type " + go};
   }
 
-  void report(std::string_view name, const PathFrame* place) {
-    if (!takes_report(unknown_)) return;
-    PathFrame here{place, name, 0, nullptr};
+  void report(std::string_view name, const PathFrame* frame) {
+    if (!can_add_report(unknown_)) return;
+    PathFrame here{frame, name, 0, nullptr};
     std::string path;
     append_path(&here, path);
     unknown_->push_back("unknown field \"" + path + "\"");
   }
 
   std::vector<std::string>* unknown_;
-  bool converts_;
+  bool from_patch_;
 };
 
 }  // namespace

@@ -30,8 +30,8 @@ struct Utf8 : rapidjson::UTF8<> {
     // Half a surrogate pair has no encoding: U+FFFD, as in Go.
     UTF8::Encode(out, codepoint >= 0xD800 && codepoint < 0xE000 ? 0xFFFD : codepoint);
   }
-  // Takes all up to a quote, a backslash or a control character, as which the zeros after the text
-  // count. False where the text is not UTF-8. Both streams are the same one.
+  // Consumes everything up to a quote, a backslash or a control character, which includes the zero
+  // padding. False where the text is not UTF-8. Both streams are the same one.
   static bool Validate(Stream& text, Stream& /*out*/) {
     char* start = text.src_;
     const char* end = skip_plain(start);
@@ -154,13 +154,13 @@ bool Builder::Key(const char* text, unsigned size, bool) {
   return true;
 }
 
-// The last children, from `start` on, as a container's own.
+// Moves out the elements from `start` on, which are the children of one container.
 template <class T>
 std::vector<T> take_from(std::vector<T>& all, std::size_t start) {
   const auto first = all.begin() + static_cast<std::ptrdiff_t>(start);
-  std::vector<T> own(std::make_move_iterator(first), std::make_move_iterator(all.end()));
+  std::vector<T> children(std::make_move_iterator(first), std::make_move_iterator(all.end()));
   all.erase(first, all.end());
-  return own;
+  return children;
 }
 
 bool Builder::close() {
@@ -185,18 +185,18 @@ void Builder::drop_duplicates(std::size_t start) {
     const int c = members_[a].name.compare(members_[b].name);
     return c != 0 ? c < 0 : a < b;
   });
-  std::vector<std::size_t> dead;
+  std::vector<std::size_t> overridden;
   for (std::size_t i = 0; i + 1 < order.size(); ++i) {
     if (members_[order[i]].name != members_[order[i + 1]].name) continue;
-    dead.push_back(order[i]);
+    overridden.push_back(order[i]);
     if (duplicates_ != nullptr) report_duplicate(members_[order[i]].name, frames_.size());
   }
-  if (dead.empty()) return;
-  std::sort(dead.begin(), dead.end());
-  std::size_t write = dead.front();
-  auto next = dead.begin();
+  if (overridden.empty()) return;
+  std::sort(overridden.begin(), overridden.end());
+  std::size_t write = overridden.front();
+  auto next = overridden.begin();
   for (std::size_t read = write; read < members_.size(); ++read) {
-    if (next != dead.end() && *next == read) {
+    if (next != overridden.end() && *next == read) {
       ++next;
     } else {
       members_[write++] = std::move(members_[read]);
@@ -207,7 +207,7 @@ void Builder::drop_duplicates(std::size_t start) {
 
 // `parents`: how many of the open frames lie around the object that holds `name`.
 void Builder::report_duplicate(std::string_view name, std::size_t parents) {
-  if (!takes_report(duplicates_)) return;
+  if (!can_add_report(duplicates_)) return;
   std::string path;
   for (std::size_t i = 0; i < parents; ++i) {
     const Frame& f = frames_[i];
@@ -282,11 +282,11 @@ std::string unexpected_in(std::string_view rest, std::string_view context) {
 
 // Describes an invalid value. RapidJSON uses one error code for all cases.
 std::string invalid_value(std::string_view before, std::string_view rest) {
-  const std::string_view begun = before.substr(before.find_last_not_of("aeflnrstu") + 1);
+  const std::string_view partial_literal = before.substr(before.find_last_not_of("aeflnrstu") + 1);
   for (const std::string_view word : {"true", "false", "null"}) {
-    if (begun.empty() || !word.starts_with(begun)) continue;
-    return unexpected_in(
-        rest, "in literal " + std::string(word) + " (expecting '" + word[begun.size()] + "')");
+    if (partial_literal.empty() || !word.starts_with(partial_literal)) continue;
+    return unexpected_in(rest, "in literal " + std::string(word) + " (expecting '" +
+                                   word[partial_literal.size()] + "')");
   }
   if (before.ends_with('-')) return unexpected_in(rest, "in numeric literal");
   return unexpected(rest, "looking for beginning of value");
@@ -326,8 +326,7 @@ std::string explain(rapidjson::ParseErrorCode code, std::string_view text, std::
   }
 }
 
-// Why the builder or RapidJSON would not take a well-formed `token`, to which the text's rest
-// belongs.
+// The error for a well-formed token that was rejected. `token` extends to the end of the text.
 std::string rejected_token_message(std::string_view token) {
   if (token[0] == '{' || token[0] == '[') return "exceeded max depth";
   double ignored = 0;
@@ -338,11 +337,11 @@ std::string rejected_token_message(std::string_view token) {
 }
 
 Error error_of(const rapidjson::ParseResult& result, std::string_view text, std::size_t here) {
-  const bool rejection = result.Code() == rapidjson::kParseErrorTermination ||
-                         result.Code() == rapidjson::kParseErrorNumberTooBig;
-  const std::size_t at = rejection ? result.Offset() : here;
-  const std::string message = rejection ? rejected_token_message(text.substr(at))
-                                        : explain(result.Code(), text, result.Offset(), here);
+  const bool well_formed = result.Code() == rapidjson::kParseErrorTermination ||
+                           result.Code() == rapidjson::kParseErrorNumberTooBig;
+  const std::size_t at = well_formed ? result.Offset() : here;
+  const std::string message = well_formed ? rejected_token_message(text.substr(at))
+                                          : explain(result.Code(), text, result.Offset(), here);
   return Error{Code::bad_request, message + " (offset " + std::to_string(at) + ")"};
 }
 
@@ -353,12 +352,12 @@ Result<Value> read(std::string_view text, std::size_t max_depth,
                               rapidjson::kParseNumbersAsStringsFlag;
   // RapidJSON needs a NUL terminator and decodes strings in place, so it gets a copy. The copy is
   // on the stack, because one large allocation slows down the document's many small ones.
-  char usual[kTypicalBytes];  // NOLINT: filled before it is read
-  std::string large;
-  char* copy = usual;
+  char stack_buffer[kTypicalBytes];  // NOLINT: filled before it is read
+  std::string heap_buffer;
+  char* copy = stack_buffer;
   if (text.size() + kLookahead > kTypicalBytes) {
-    large.resize(text.size() + kLookahead);
-    copy = large.data();
+    heap_buffer.resize(text.size() + kLookahead);
+    copy = heap_buffer.data();
   }
   std::fill_n(std::copy(text.begin(), text.end(), copy), kLookahead, '\0');
   Stream stream(copy);

@@ -18,7 +18,7 @@ inline int plain_bytes_in_word(const char* p) noexcept {
   std::memcpy(&w, p, 8);
   const std::uint64_t quote = w ^ (kOnes * '"');
   const std::uint64_t slash = w ^ (kOnes * '\\');
-  // Exact up to the first match, which is all that is asked.
+  // Exact up to the first match, which is all that is needed.
   const std::uint64_t hit =
       (((w - kOnes * 0x20) & ~w) | w | ((quote - kOnes) & ~quote) | ((slash - kOnes) & ~slash)) &
       kHigh;

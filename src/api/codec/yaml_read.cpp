@@ -33,7 +33,7 @@ std::size_t expansion_cost(const Value& v) {
   return sum;
 }
 
-std::string only_utf8(std::string text) {
+std::string replace_invalid_utf8(std::string text) {
   std::string out;
   const char* p = text.data();
   const char* end = p + text.size();
@@ -86,7 +86,7 @@ class Reader {
   Result<void> take_key(const yaml_event_t& event, const YamlScalar& node);
   Result<void> take_merge(const yaml_event_t& event, Value v);
   void set_member(Frame& frame, Value v);
-  Result<void> remember(const yaml_event_t& event, const std::string& anchor, const Value& v);
+  Result<void> define_anchor(const yaml_event_t& event, const std::string& anchor, const Value& v);
   static void merge_in(Frame& frame);
 
   yaml_parser_t parser_{};
@@ -210,7 +210,7 @@ Result<YamlScalar> Reader::resolve(const yaml_event_t& event) const {
   if (kind == "binary") {
     auto bytes = base64_decode(text);
     if (!bytes) return error(event, "!!binary value contains invalid base64 data");
-    return YamlScalar{YamlTag::string, only_utf8(std::move(*bytes))};
+    return YamlScalar{YamlTag::string, replace_invalid_utf8(std::move(*bytes))};
   }
   if (kind != "bool" && kind != "int" && kind != "float" && kind != "null" && kind != "timestamp") {
     return YamlScalar{YamlTag::string, text};
@@ -274,8 +274,8 @@ Result<void> Reader::alias(const yaml_event_t& event) {
   return complete(event, {}, {tag, std::move(v)});
 }
 
-Result<void> Reader::remember(const yaml_event_t& event, const std::string& anchor,
-                              const Value& v) {
+Result<void> Reader::define_anchor(const yaml_event_t& event, const std::string& anchor,
+                                   const Value& v) {
   copied_ += expansion_cost(v);
   if (copied_ > kMaxCopied) return error(event, "document contains excessive aliasing");
   anchors_[anchor] = v;
@@ -284,7 +284,7 @@ Result<void> Reader::remember(const yaml_event_t& event, const std::string& anch
 
 // A node has ended: it is a key, a value or an element of the container around it, or the document.
 Result<void> Reader::complete(const yaml_event_t& event, std::string anchor, YamlScalar node) {
-  if (!anchor.empty()) SKIFF_CHECK(remember(event, anchor, node.value));
+  if (!anchor.empty()) SKIFF_CHECK(define_anchor(event, anchor, node.value));
   if (frames_.empty()) {
     root_ = std::move(node.value);
     return {};
@@ -329,7 +329,7 @@ void Reader::set_member(Frame& frame, Value v) {
     return;
   }
   *existing = std::move(v);
-  if (takes_report(duplicates_)) {
+  if (can_add_report(duplicates_)) {
     duplicates_->push_back("line " + std::to_string(frame.key_line) + ": key " +
                            to_json(Value(frame.key)) + " already set in map");
   }
@@ -339,16 +339,16 @@ void Reader::set_member(Frame& frame, Value v) {
 Result<void> Reader::take_merge(const yaml_event_t& event, Value v) {
   Frame& frame = frames_.back();
   frame.merging = false;
-  const auto wrong = [&] {
+  const auto merge_error = [&] {
     return error(event, "map merge requires map or sequence of maps as the value");
   };
   if (v.is_object()) {
     frame.merges.push_back(std::move(v));
     return {};
   }
-  if (!v.is_array()) return wrong();
+  if (!v.is_array()) return merge_error();
   for (Value& item : v.mutable_items()) {
-    if (!item.is_object()) return wrong();
+    if (!item.is_object()) return merge_error();
     frame.merges.push_back(std::move(item));
   }
   return {};

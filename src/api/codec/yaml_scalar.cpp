@@ -121,7 +121,7 @@ std::optional<Value> to_number(std::string_view s) noexcept {
     if (e == std::string_view::npos || s[e + 1] != '-') return std::nullopt;
     v = 0;
   }
-  // The way through JSON, where 1.0 is written 1, makes it an integer.
+  // Upstream converts through JSON, where 1.0 is written as 1 and becomes an integer.
   if (v == std::trunc(v) && std::fabs(v) < 0x1p63) return Value(static_cast<std::int64_t>(v));
   return Value(v);
 }

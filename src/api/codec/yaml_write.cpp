@@ -80,7 +80,7 @@ std::string float_text(double v) {
 }
 
 // NEL, LS and PS: line breaks to YAML 1.1, which only escapes carry through safely.
-bool has_wide_break(std::string_view s) noexcept {
+bool has_unicode_line_break(std::string_view s) noexcept {
   for (const std::string_view wide : {"\xC2\x85", "\xE2\x80\xA8", "\xE2\x80\xA9"}) {
     if (s.find(wide) != std::string_view::npos) return true;
   }
@@ -185,10 +185,10 @@ class Emitter {
     const YamlTag tag = resolve_yaml(s).tag;
     const bool plain = tag == YamlTag::string && !is_base60(s);
     const bool lines = s.find('\n') != std::string_view::npos;
-    scalar(s, has_wide_break(s) ? YAML_DOUBLE_QUOTED_SCALAR_STYLE
-              : lines           ? YAML_LITERAL_SCALAR_STYLE
-              : plain           ? YAML_PLAIN_SCALAR_STYLE
-                                : YAML_DOUBLE_QUOTED_SCALAR_STYLE);
+    scalar(s, has_unicode_line_break(s) ? YAML_DOUBLE_QUOTED_SCALAR_STYLE
+              : lines                   ? YAML_LITERAL_SCALAR_STYLE
+              : plain                   ? YAML_PLAIN_SCALAR_STYLE
+                                        : YAML_DOUBLE_QUOTED_SCALAR_STYLE);
   }
 
   void plain(std::string_view s) { scalar(s, YAML_PLAIN_SCALAR_STYLE); }

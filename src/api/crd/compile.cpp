@@ -10,7 +10,7 @@ namespace {
 
 constexpr std::uint16_t kAllVerbs =
     kGet | kList | kWatch | kCreate | kUpdate | kPatch | kDelete | kDeleteCollection;
-constexpr std::uint16_t kPartVerbs = kGet | kUpdate | kPatch;
+constexpr std::uint16_t kSubresourceVerbs = kGet | kUpdate | kPatch;
 constexpr std::string_view kSchema = "openAPIV3Schema";
 
 // Owns the data that a CRD's resources point to. Deques keep the addresses stable.
@@ -90,7 +90,7 @@ const Value& any_schema() {
   return kAnything;
 }
 
-std::span<const Field> header_fields() {
+std::span<const Field> type_and_object_meta_fields() {
   static const Field fields[] = {
       {.name = "apiVersion", .kind = Kind::string},
       {.name = "kind", .kind = Kind::string},
@@ -136,17 +136,18 @@ std::span<const Column> columns_of(Definition& d, const Value& version) {
 std::span<const Subresource> subresources_of(Definition& d, const Value& version,
                                              std::string_view kind) {
   std::vector<Subresource>& out = d.subresources.emplace_back();
-  const Value& requested = version["subresources"];
-  if (requested.has("status")) {
-    out.push_back({.name = "status", .kind = kind, .type = &d.types.back(), .verbs = kPartVerbs});
+  const Value& declared = version["subresources"];
+  if (declared.has("status")) {
+    out.push_back(
+        {.name = "status", .kind = kind, .type = &d.types.back(), .verbs = kSubresourceVerbs});
   }
-  if (requested.has("scale")) {
+  if (declared.has("scale")) {
     out.push_back({.name = "scale",
                    .group = "autoscaling",
                    .version = "v1",
                    .kind = "Scale",
                    .type = find_type("io.k8s.api.autoscaling.v1.Scale"),
-                   .verbs = kPartVerbs});
+                   .verbs = kSubresourceVerbs});
   }
   return out;
 }
@@ -191,7 +192,7 @@ void add_version(Definition& d, const Value& version) {
 
   Type& type = d.types.emplace_back();
   type.name = d.keep(definition_name(group, version["name"].as_string(), kind));
-  type.fields = header_fields();
+  type.fields = type_and_object_meta_fields();
   type.schema = schema ? schema : &any_schema();
   add_kind(d, version);
 

@@ -12,7 +12,7 @@
 namespace skiff::api::custom {
 
 // Schema extension flags.
-inline bool keeps_unknown(const Value& schema) {
+inline bool preserves_unknown_fields(const Value& schema) {
   return schema["x-kubernetes-preserve-unknown-fields"].as_bool();
 }
 inline bool is_embedded(const Value& schema) {
@@ -32,9 +32,9 @@ Result<void> decode(const Value& schema, Value& doc, std::vector<std::string>* u
 void apply_defaults(const Value& schema, Value& doc);
 
 // Finds the element of `old` with the keys of `item`; null where the list has no keys.
-class Counterparts {
+class OldItemIndex {
  public:
-  Counterparts(const Value& list_schema, const Value* old);  // both must outlive this object
+  OldItemIndex(const Value& list_schema, const Value* old);  // both must outlive this object
   const Value* find(const Value& item) const;
 
  private:

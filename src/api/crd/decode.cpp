@@ -10,7 +10,7 @@ namespace {
 
 constexpr std::string_view kUnknown = "unknown field \"";
 
-bool is_header(std::string_view member) {
+bool is_type_or_object_meta(std::string_view member) {
   return member == "apiVersion" || member == "kind" || member == "metadata";
 }
 
@@ -32,7 +32,7 @@ class Pruner {
     std::size_t index = 0;
     for (Value& item : value.mutable_items()) {
       path_ += '[' + std::to_string(index++) + ']';
-      if (items || !schema || !keeps_unknown(*schema)) {
+      if (items || !schema || !preserves_unknown_fields(*schema)) {
         SKIFF_CHECK(prune(item, items, false));
       }
       path_.resize(length);
@@ -43,18 +43,18 @@ class Pruner {
  private:
   Result<void> object(Value& value, const Value* schema, bool root) {
     const bool resource = root || (schema && is_embedded(*schema));
-    const bool keeps = schema && keeps_unknown(*schema);
+    const bool preserves = schema && preserves_unknown_fields(*schema);
     const std::size_t length = path_.size();
     MemberIndex members(value);  // erases in one pass when it is destroyed
     for (Member& m : value.mutable_members()) {
       const std::string_view name = m.name;
       if (!path_.empty()) path_ += '.';
       path_ += name;
-      if (resource && is_header(name)) {
-        SKIFF_CHECK(header(name, m.value));
-      } else if (const Value* known = schema ? schema_of_member(*schema, name) : nullptr) {
-        SKIFF_CHECK(prune(m.value, known, false));
-      } else if (!keeps) {
+      if (resource && is_type_or_object_meta(name)) {
+        SKIFF_CHECK(decode_meta_field(name, m.value));
+      } else if (const Value* member_schema = schema ? schema_of_member(*schema, name) : nullptr) {
+        SKIFF_CHECK(prune(m.value, member_schema, false));
+      } else if (!preserves) {
         report(path_);
         members.erase(name);
       }
@@ -63,7 +63,7 @@ class Pruner {
     return {};
   }
 
-  Result<void> header(std::string_view name, Value& value) {
+  Result<void> decode_meta_field(std::string_view name, Value& value) {
     if (value.is_null()) return {};
     if (name != "metadata") {
       if (value.is_string()) return {};
@@ -79,7 +79,7 @@ class Pruner {
   }
 
   void report(const std::string& path) {
-    if (takes_report(unknown_)) {
+    if (can_add_report(unknown_)) {
       unknown_->push_back(std::string(kUnknown) + path + '"');
     }
   }
@@ -90,14 +90,15 @@ class Pruner {
 
 bool may_be_null(const Value& schema) { return schema["nullable"].as_bool(); }
 
-// Nulls where none may be, unless a default will take their place.
+// Removes nulls from non-nullable fields, unless a default will replace them.
 void drop_nulls(Value& value, const Value* schema) {
   if (value.is_object()) {
     std::vector<Member>& members = value.mutable_members();
     std::erase_if(members, [&](Member& m) {
-      const Value* known = schema ? schema_of_member(*schema, m.name) : nullptr;
-      if (m.value.is_null()) return known && !may_be_null(*known) && !known->has("default");
-      drop_nulls(m.value, known);
+      const Value* member_schema = schema ? schema_of_member(*schema, m.name) : nullptr;
+      if (m.value.is_null())
+        return member_schema && !may_be_null(*member_schema) && !member_schema->has("default");
+      drop_nulls(m.value, member_schema);
       return false;
     });
   } else if (value.is_array()) {
@@ -106,7 +107,7 @@ void drop_nulls(Value& value, const Value* schema) {
   }
 }
 
-bool wants_default(const Value* value, const Value& schema) {
+bool needs_default(const Value* value, const Value& schema) {
   return schema.has("default") && (!value || (value->is_null() && !may_be_null(schema)));
 }
 
@@ -116,7 +117,7 @@ const Value* schema_of_member(const Value& schema, std::string_view name) {
   if (const Value* property = schema["properties"].find(name)) return property;
   const Value* additional = schema.find("additionalProperties");
   if (!additional || additional->is_object()) return additional;
-  // `additionalProperties: true`: anything, of which nothing inside is known to be wrong.
+  // `additionalProperties: true`: any value, from which nothing is pruned.
   static const Value anything = Value::object({{"x-kubernetes-preserve-unknown-fields", true}});
   return additional->as_bool() ? &anything : nullptr;
 }
@@ -133,21 +134,21 @@ void apply_defaults(const Value& schema, Value& value) {
     // Allocates nothing, but many objects times many properties must be bounded too.
     AllocationLimit::charge(schema["properties"].size());
     for (const Member& property : schema["properties"].members()) {
-      if (wants_default(value.find(property.name), property.value)) {
+      if (needs_default(value.find(property.name), property.value)) {
         value.set(property.name, property.value["default"]);
       }
     }
     for (Member& m : value.mutable_members()) {
-      const Value* known = schema_of_member(schema, m.name);
-      if (!known) continue;
-      if (wants_default(&m.value, *known)) m.value = (*known)["default"];
-      apply_defaults(*known, m.value);
+      const Value* member_schema = schema_of_member(schema, m.name);
+      if (!member_schema) continue;
+      if (needs_default(&m.value, *member_schema)) m.value = (*member_schema)["default"];
+      apply_defaults(*member_schema, m.value);
     }
   } else if (value.is_array()) {
     const Value* items = schema.find("items");
     if (!items) return;
     for (Value& item : value.mutable_items()) {
-      if (wants_default(&item, *items)) item = (*items)["default"];
+      if (needs_default(&item, *items)) item = (*items)["default"];
       apply_defaults(*items, item);
     }
   }

@@ -15,7 +15,7 @@ using cel::TypePtr;
 
 constexpr std::uint64_t kRuleLimit = 10'000'000;     // total cost of one rule
 constexpr std::uint64_t kSchemaLimit = 100'000'000;  // total cost of all rules
-constexpr std::uint64_t kRequest = 3 * 1024 * 1024;
+constexpr std::uint64_t kMaxRequestBytes = 3 * 1024 * 1024;
 
 std::uint64_t product(std::uint64_t a, std::uint64_t b) {
   return b != 0 && a > UINT64_MAX / b ? UINT64_MAX : a * b;
@@ -34,43 +34,45 @@ std::string cost_exceeded_error(std::string_view what, std::uint64_t cost, std::
          "arrays, maps, and strings are declared)";
 }
 
-class Walk {
+class RuleChecker {
  public:
-  explicit Walk(FieldErrors& errors) : errors_(errors) {}
+  explicit RuleChecker(FieldErrors& errors) : errors_(errors) {}
 
   // A schema position: its maximum cardinality (nullopt: unbounded) and the first ancestor whose
   // old and new values cannot be correlated.
   struct WalkFrame {
-    std::optional<std::uint64_t> times = 1;
-    Path unmatched;
+    std::optional<std::uint64_t> cardinality = 1;
+    Path uncorrelatable_path;
     bool root = false;
   };
 
-  void walk(const Path& path, const Value& schema, const WalkFrame& place) {
-    if (!schema["x-kubernetes-validations"].empty()) rules(path, schema, place);
+  void walk(const Path& path, const Value& schema, const WalkFrame& frame) {
+    if (!schema["x-kubernetes-validations"].empty()) rules(path, schema, frame);
     const std::string& map_type = schema["x-kubernetes-map-type"].as_string();
     for (const Member& m : schema["properties"].members()) {
-      WalkFrame below = place;
-      below.root = is_embedded(m.value);
-      if (map_type == "atomic" && below.unmatched.empty()) below.unmatched = path;
-      walk(key(child(path, "properties"), m.name), m.value, below);
+      WalkFrame inner = frame;
+      inner.root = is_embedded(m.value);
+      if (map_type == "atomic" && inner.uncorrelatable_path.empty())
+        inner.uncorrelatable_path = path;
+      walk(key(child(path, "properties"), m.name), m.value, inner);
     }
     if (const Value& values = schema["additionalProperties"]; values.is_object()) {
-      WalkFrame below = many(place, schema["maxProperties"]);
-      below.root = is_embedded(values);
-      if (map_type == "atomic" && below.unmatched.empty()) below.unmatched = path;
-      walk(child(path, "additionalProperties"), values, below);
+      WalkFrame inner = element_frame(frame, schema["maxProperties"]);
+      inner.root = is_embedded(values);
+      if (map_type == "atomic" && inner.uncorrelatable_path.empty())
+        inner.uncorrelatable_path = path;
+      walk(child(path, "additionalProperties"), values, inner);
     }
     if (const Value& items = schema["items"]; items.is_object()) {
-      WalkFrame below = many(place, schema["maxItems"]);
-      below.root = is_embedded(items);
-      const bool matched = schema["x-kubernetes-list-type"].as_string() == "map";
-      if (!matched && below.unmatched.empty()) below.unmatched = path;
-      walk(child(path, "items"), items, below);
+      WalkFrame inner = element_frame(frame, schema["maxItems"]);
+      inner.root = is_embedded(items);
+      const bool correlatable = schema["x-kubernetes-list-type"].as_string() == "map";
+      if (!correlatable && inner.uncorrelatable_path.empty()) inner.uncorrelatable_path = path;
+      walk(child(path, "items"), items, inner);
     }
   }
 
-  void total(const Path& path) {
+  void check_total_cost(const Path& path) {
     if (total_ <= kSchemaLimit) return;
     std::stable_sort(expensive_.begin(), expensive_.end(),
                      [](const auto& a, const auto& b) { return a.second > b.second; });
@@ -87,13 +89,13 @@ class Walk {
   }
 
  private:
-  static WalkFrame many(const WalkFrame& place, const Value& limit) {
-    WalkFrame out = place;
+  static WalkFrame element_frame(const WalkFrame& frame, const Value& limit) {
+    WalkFrame out = frame;
     if (limit.is_null()) {
-      out.times.reset();
-    } else if (out.times) {
-      out.times = product(*out.times,
-                          static_cast<std::uint64_t>(std::max<std::int64_t>(limit.as_int(), 0)));
+      out.cardinality.reset();
+    } else if (out.cardinality) {
+      out.cardinality = product(
+          *out.cardinality, static_cast<std::uint64_t>(std::max<std::int64_t>(limit.as_int(), 0)));
     }
     return out;
   }
@@ -103,8 +105,8 @@ class Walk {
     if (cost >= kSchemaLimit / 100) expensive_.emplace_back(path, cost);
   }
 
-  void rules(const Path& path, const Value& schema, const WalkFrame& place) {
-    const TypePtr self = cel::type_of_schema(schema, place.root);
+  void rules(const Path& path, const Value& schema, const WalkFrame& frame) {
+    const TypePtr self = cel::type_of_schema(schema, frame.root);
     if (!self) return;  // rules on untyped values cannot be checked
     std::size_t index = 0;
     for (const Value& rule : schema["x-kubernetes-validations"].items()) {
@@ -112,15 +114,16 @@ class Walk {
       const bool optional = rule["optionalOldSelf"].as_bool();
       cel::Variables variables{{"self", self}};
       variables.emplace("oldSelf", optional ? cel::optional_type(self) : self);
-      const std::uint64_t times = place.times.value_or(kRequest / (self->min_bytes + 1));
-      condition(child(here, "rule"), rule, variables, times);
+      const std::uint64_t cardinality =
+          frame.cardinality.value_or(kMaxRequestBytes / (self->min_bytes + 1));
+      check_rule(child(here, "rule"), rule, variables, cardinality);
       message(child(here, "messageExpression"), rule, variables);
-      old_value(here, rule, place);
+      check_old_self(here, rule, frame);
     }
   }
 
-  void condition(const Path& path, const Value& rule, const cel::Variables& variables,
-                 std::uint64_t times) {
+  void check_rule(const Path& path, const Value& rule, const cel::Variables& variables,
+                  std::uint64_t cardinality) {
     const auto checked = cel::check(rule["rule"].as_string(), variables);
     if (!checked) {
       return errors_.invalid(path, rule, "compilation failed: " + checked.error().message);
@@ -128,7 +131,7 @@ class Walk {
     if (checked->type->kind != Type::Kind::boolean) {
       return errors_.invalid(path, rule, "cel expression must evaluate to a bool");
     }
-    const std::uint64_t cost = product(checked->most, times);
+    const std::uint64_t cost = product(checked->max_cost, cardinality);
     if (cost > kRuleLimit) {
       errors_.forbidden(path, cost_exceeded_error("estimated rule cost", cost, kRuleLimit));
     }
@@ -146,22 +149,22 @@ class Walk {
     if (checked->type->kind != Type::Kind::string) {
       return errors_.invalid(path, rule, "messageExpression must evaluate to a string");
     }
-    if (checked->most > kRuleLimit) {
-      errors_.forbidden(
-          path, cost_exceeded_error("estimated messageExpression cost", checked->most, kRuleLimit));
+    if (checked->max_cost > kRuleLimit) {
+      errors_.forbidden(path, cost_exceeded_error("estimated messageExpression cost",
+                                                  checked->max_cost, kRuleLimit));
     }
-    observe(path, checked->most);
+    observe(path, checked->max_cost);
   }
 
-  void old_value(const Path& path, const Value& rule, const WalkFrame& place) {
+  void check_old_self(const Path& path, const Value& rule, const WalkFrame& frame) {
     const std::string& text = rule["rule"].as_string();
     const auto program = cel::Program::compile(text, {"self", "oldSelf"});
     if (!program) return;
     if (program->uses("oldSelf")) {
-      if (place.unmatched.empty()) return;
+      if (frame.uncorrelatable_path.empty()) return;
       errors_.invalid(child(path, "rule"), text,
                       "oldSelf cannot be used on the uncorrelatable portion of the schema within " +
-                          place.unmatched);
+                          frame.uncorrelatable_path);
     } else if (!rule["optionalOldSelf"].is_null()) {
       errors_.invalid(child(path, "optionalOldSelf"), rule["optionalOldSelf"],
                       "may not be set if oldSelf is not used in rule");
@@ -176,11 +179,11 @@ class Walk {
 }  // namespace
 
 void check_rule_types(const std::string& path, const Value& schema, FieldErrors& errors) {
-  Walk walk(errors);
-  Walk::WalkFrame root;
+  RuleChecker checker(errors);
+  RuleChecker::WalkFrame root;
   root.root = true;
-  walk.walk(path, schema, root);
-  walk.total(path);
+  checker.walk(path, schema, root);
+  checker.check_total_cost(path);
 }
 
 }  // namespace skiff::api::custom

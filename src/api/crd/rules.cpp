@@ -20,7 +20,7 @@ const std::set<std::string>& variables() {
   return names;
 }
 
-// Rules are compiled once for each thread and used again and again.
+// Returns the program from a per-thread cache.
 const Result<Program>& compiled(const std::string& text) {
   static thread_local std::unordered_map<std::string, Result<Program>> known;
   if (const auto at = known.find(text); at != known.end()) return at->second;
@@ -49,7 +49,7 @@ class RuleWalk {
     TimeLimit::check();
     if (old && old->is_null()) old = nullptr;
     for (const Value& rule : schema["x-kubernetes-validations"].items()) {
-      if (!over_) check(rule, {schema, value, old, path, unchanged});
+      if (!budget_exceeded_) check(rule, {schema, value, old, path, unchanged});
     }
     for (const Member& m : value.members()) {
       const Value* known = schema_of_member(schema, m.name);
@@ -62,9 +62,9 @@ class RuleWalk {
     if (const Value* items = schema.find("items")) {
       unchanged = unchanged || (old && *old == value);
       std::size_t index = 0;
-      const Counterparts counterparts(schema, old);
+      const OldItemIndex old_items(schema, old);
       for (const Value& item : value.items()) {
-        walk(*items, item, counterparts.find(item), path + "[" + std::to_string(index++) + "]",
+        walk(*items, item, old_items.find(item), path + "[" + std::to_string(index++) + "]",
              unchanged);
       }
     }
@@ -75,16 +75,16 @@ class RuleWalk {
     const Value& schema;
     const Value& value;
     const Value* old;
-    const std::string& path;  // with a dot before it
+    const std::string& path;  // with a leading dot
     bool unchanged;
   };
 
   void check(const Value& rule, const WalkFrame& at) {
     const Result<Program>& program = compiled(rule["rule"].as_string());
-    const auto broken = [&](std::string reason) {
-      errors_.invalid(shown(at.path), type_of(at.schema), std::move(reason));
+    const auto report_error = [&](std::string reason) {
+      errors_.invalid(field_path(at.path), type_of(at.schema), std::move(reason));
     };
-    if (!program) return broken("rule compile error: " + program.error().message);
+    if (!program) return report_error("rule compile error: " + program.error().message);
     // Transition rules skip new values unless optionalOldSelf is set.
     const bool transition = program->uses("oldSelf"), optional = rule["optionalOldSelf"].as_bool();
     if (transition && !at.old && !optional) return;
@@ -93,9 +93,9 @@ class RuleWalk {
     bindings.documents["self"] = &at.value;
     bindings.documents["oldSelf"] = at.old;
     if (optional) bindings.optional.insert("oldSelf");
-    const auto verdict = program->evaluate(bindings, budget_);
-    if (!verdict) return broken(evaluation_error(rule, verdict.error()));
-    if (verdict->as_bool()) return;
+    const auto result = program->evaluate(bindings, budget_);
+    if (!result) return report_error(evaluation_error(rule, result.error()));
+    if (result->as_bool()) return;
     Cause cause = cause_of(rule, at, message_of(rule, bindings));
     // Ratcheting (KEP-4008): an unchanged value may violate a newer rule.
     if (!transition && (at.unchanged || is_unchanged(at.schema, at.value, at.old))) {
@@ -107,11 +107,11 @@ class RuleWalk {
   std::string evaluation_error(const Value& rule, const Error& error) {
     const std::string name(trim(rule[rule.has("message") ? "message" : "rule"].as_string()));
     const std::string quoted = "'" + error.message + "': ";
-    over_ = error.code == Code::too_large;
-    if (over_ && budget_ == 0)
+    budget_exceeded_ = error.code == Code::too_large;
+    if (budget_exceeded_ && budget_ == 0)
       return "validation failed due to running out of cost budget, no further validation rules "
              "will be run";
-    if (over_)
+    if (budget_exceeded_)
       return quoted +
              "no further validation rules will be run due to call cost exceeds limit for rule: " +
              name;
@@ -127,22 +127,22 @@ class RuleWalk {
     const std::string& expression = rule["messageExpression"].as_string();
     if (!expression.empty()) {
       const Result<Program>& program = compiled(expression);
-      std::string reported = program ? cel::as_message(program->evaluate(bindings, budget_)) : "";
-      if (!reported.empty()) return reported;
+      std::string text = program ? cel::as_message(program->evaluate(bindings, budget_)) : "";
+      if (!text.empty()) return text;
     }
     const std::string message(trim(rule["message"].as_string()));
     return message.empty() ? "failed rule: " + std::string(trim(rule["rule"].as_string()))
                            : message;
   }
 
-  static std::string shown(const std::string& path) {
+  static std::string field_path(const std::string& path) {
     if (path.empty()) return "<nil>";
     return path.substr(path.starts_with('.') ? 1 : 0);
   }
 
   static Cause cause_of(const Value& rule, const WalkFrame& at, const std::string& reason) {
     Cause out{std::string(rule["reason"].as_string_or("FieldValueInvalid")), "",
-              shown(at.path + rule["fieldPath"].as_string())};
+              field_path(at.path + rule["fieldPath"].as_string())};
     const std::string value =
         at.value.is_object() || at.value.is_array() ? "" : ": " + to_json(at.value);
     out.message = "Invalid value" + value + ": " + reason;
@@ -154,7 +154,7 @@ class RuleWalk {
 
   FieldErrors& errors_;
   std::uint64_t& budget_;
-  bool over_ = false;  // the budget is used up
+  bool budget_exceeded_ = false;
 };
 
 }  // namespace

@@ -8,15 +8,14 @@
 
 namespace skiff::api::custom {
 
-// Ten expressions at their limit, as upstream has it for one object.
+// Upstream's cost limit for one object: ten expressions at their limit.
 constexpr std::uint64_t kObjectBudget = 10 * cel::kExpressionBudget;
 
 // Validates the rule definitions themselves.
 void check_rules(const std::string& path, const Value& rules, FieldErrors& errors);
 
 // Evaluates the rules in `schema` on `doc`, and subtracts their cost from `budget`. Transition
-// rules
-// (`oldSelf`) apply only where an old value exists.
+// rules (`oldSelf`) apply only where an old value exists.
 void validate_rules(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors,
                     std::uint64_t& budget);
 

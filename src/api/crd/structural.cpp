@@ -17,7 +17,7 @@ namespace {
 
 using custom::is_embedded;
 using custom::is_int_or_string;
-using custom::keeps_unknown;
+using custom::preserves_unknown_fields;
 
 constexpr int kMaxDepth = 64;
 
@@ -41,11 +41,11 @@ class Checker {
     if (depth > kMaxDepth) return errors_.forbidden(path, "must not be nested more than 64 deep");
     TimeLimit::check();
     type(path, schema, level);
-    features(path, schema);
+    unsupported_features(path, schema);
     list_type(path, schema);
     map_type(path, schema);
-    if (level == Level::root || is_embedded(schema)) header(path, schema, level);
-    alternatives(path, schema, schema, path, depth);
+    if (level == Level::root || is_embedded(schema)) meta_fields(path, schema, level);
+    logical_junctors(path, schema, schema, path, depth);
     custom::check_rules(child(path, "x-kubernetes-validations"), schema["x-kubernetes-validations"],
                         errors_);
     if (schema.has("default")) default_value(path, schema);
@@ -81,7 +81,7 @@ class Checker {
     if (is_embedded(schema) && type != "object") {
       const char* reason = "must be object if x-kubernetes-embedded-resource is true";
       type.empty() ? errors_.required(here, reason) : errors_.invalid(here, type, reason);
-    } else if (type.empty() && !is_int_or_string(schema) && !keeps_unknown(schema)) {
+    } else if (type.empty() && !is_int_or_string(schema) && !preserves_unknown_fields(schema)) {
       errors_.required(here, level == Level::root   ? "must not be empty at the root"
                              : level == Level::item ? "must not be empty for specified array items"
                                                     : "must not be empty for specified object "
@@ -103,7 +103,7 @@ class Checker {
   }
 
   // Rejects JSON Schema features that Kubernetes does not support.
-  void features(const Path& path, const Value& schema) {
+  void unsupported_features(const Path& path, const Value& schema) {
     for (const std::string_view name : {"id", "additionalItems", "patternProperties", "definitions",
                                         "dependencies", "$ref", "$schema"}) {
       if (schema.has(name))
@@ -117,14 +117,14 @@ class Checker {
                         "uniqueItems cannot be set to true since the runtime complexity becomes "
                         "quadratic");
     }
-    const Value& keeps = schema["x-kubernetes-preserve-unknown-fields"];
-    const Path keeps_path = child(path, "x-kubernetes-preserve-unknown-fields");
-    if (keeps.is_bool() && !keeps.as_bool()) {
-      errors_.invalid(keeps_path, keeps, "must be true or undefined");
+    const Value& preserves = schema["x-kubernetes-preserve-unknown-fields"];
+    const Path preserves_path = child(path, "x-kubernetes-preserve-unknown-fields");
+    if (preserves.is_bool() && !preserves.as_bool()) {
+      errors_.invalid(preserves_path, preserves, "must be true or undefined");
     }
     if (is_int_or_string(schema)) {
       constexpr const char* kMessage = "must be false if x-kubernetes-int-or-string is true";
-      if (keeps_unknown(schema)) errors_.invalid(keeps_path, true, kMessage);
+      if (preserves_unknown_fields(schema)) errors_.invalid(preserves_path, true, kMessage);
       if (is_embedded(schema)) {
         errors_.invalid(child(path, "x-kubernetes-embedded-resource"), true, kMessage);
       }
@@ -231,7 +231,7 @@ class Checker {
 
   // kind, apiVersion and metadata are the same for every resource; a schema can barely constrain
   // them.
-  void header(const Path& path, const Value& schema, Level level) {
+  void meta_fields(const Path& path, const Value& schema, Level level) {
     const Value& properties = schema["properties"];
     const Path here = child(path, "properties");
     for (const std::string_view name : {"kind", "apiVersion"}) {
@@ -246,7 +246,7 @@ class Checker {
         errors_.forbidden(child(path, "additionalProperties"),
                           "must not be used if x-kubernetes-embedded-resource is set");
       }
-      if (!keeps_unknown(schema) && properties.empty()) {
+      if (!preserves_unknown_fields(schema) && properties.empty()) {
         errors_.required(here,
                          "must not be empty if x-kubernetes-embedded-resource is true without "
                          "x-kubernetes-preserve-unknown-fields");
@@ -259,14 +259,15 @@ class Checker {
                       "must be object");
     }
     if (level != Level::root) return;
-    bool plain = true;
+    bool only_names = true;
     for (const Member& m : metadata->members()) {
-      plain = plain && (m.name == "type" || m.name == "description" || m.name == "properties");
+      only_names =
+          only_names && (m.name == "type" || m.name == "description" || m.name == "properties");
     }
     for (const Member& m : (*metadata)["properties"].members()) {
-      plain = plain && (m.name == "name" || m.name == "generateName");
+      only_names = only_names && (m.name == "name" || m.name == "generateName");
     }
-    if (!plain) {
+    if (!only_names) {
       errors_.forbidden(key(here, "metadata"),
                         "must not specify anything other than name and generateName, but metadata "
                         "is implicitly specified");
@@ -281,24 +282,24 @@ class Checker {
   }
 
   // Schemas in allOf, anyOf, oneOf and not may only constrain fields that `structure` defines.
-  void alternatives(const Path& path, const Value& schema, const Value& structure,
-                    const Path& structure_path, int depth) {
+  void logical_junctors(const Path& path, const Value& schema, const Value& structure,
+                        const Path& structure_path, int depth) {
     if (depth > kMaxDepth) return errors_.forbidden(path, "must not be nested more than 64 deep");
     for (const std::string_view list : {"allOf", "anyOf", "oneOf"}) {
       const Value& all = schema[list];
       if (list == "anyOf" && is_int_or_string_choice(all)) continue;
       std::size_t index = 0;
       for (const Value& s : all.items()) {
-        rule_schema(at(child(path, list), index++), s, structure, structure_path, depth + 1);
+        value_validation(at(child(path, list), index++), s, structure, structure_path, depth + 1);
       }
     }
     if (const Value& other = schema["not"]; other.is_object()) {
-      rule_schema(child(path, "not"), other, structure, structure_path, depth + 1);
+      value_validation(child(path, "not"), other, structure, structure_path, depth + 1);
     }
   }
 
-  void rule_schema(const Path& path, const Value& schema, const Value& structure,
-                   const Path& structure_path, int depth) {
+  void value_validation(const Path& path, const Value& schema, const Value& structure,
+                        const Path& structure_path, int depth) {
     TimeLimit::check();
     for (const auto& [name, reason] :
          {std::pair("type", "must be empty to be structural"),
@@ -318,36 +319,36 @@ class Checker {
         errors_.forbidden(child(path, name), "must be false to be structural");
       }
     }
-    features(path, schema);
-    alternatives(path, schema, structure, structure_path, depth);
+    unsupported_features(path, schema);
+    logical_junctors(path, schema, structure, structure_path, depth);
     if (const Value& items = schema["items"]; items.is_object()) {
-      counterpart(child(path, "items"), items, structure.find("items"),
-                  child(structure_path, "items"), depth);
+      nested_value_validation(child(path, "items"), items, structure.find("items"),
+                              child(structure_path, "items"), depth);
     }
     for (const Member& m : schema["properties"].members()) {
       const Path here = key(child(path, "properties"), m.name);
       if (m.name == "metadata") {
         errors_.forbidden(here, "must not be specified in a nested context");
       }
-      counterpart(here, m.value, structure["properties"].find(m.name),
-                  key(child(structure_path, "properties"), m.name), depth);
+      nested_value_validation(here, m.value, structure["properties"].find(m.name),
+                              key(child(structure_path, "properties"), m.name), depth);
     }
   }
 
-  void counterpart(const Path& path, const Value& schema, const Value* structure,
-                   const Path& structure_path, int depth) {
+  void nested_value_validation(const Path& path, const Value& schema, const Value* structure,
+                               const Path& structure_path, int depth) {
     if (!structure) return errors_.required(structure_path, "because it is defined in " + path);
-    rule_schema(path, schema, *structure, structure_path, depth + 1);
+    value_validation(path, schema, *structure, structure_path, depth + 1);
   }
 
   void default_value(const Path& path, const Value& schema) {
     const Value& value = schema["default"];
     const Path here = child(path, "default");
     Value pruned = Value::object({{"v", value}});
-    // The value as a member, since the root of a document has a header of its own.
-    Value holder = Value::object({{"properties", Value::object({{"v", schema}})}});
+    // Wrapped in an object, because kind, apiVersion and metadata are special at the root.
+    Value wrapper = Value::object({{"properties", Value::object({{"v", schema}})}});
     std::vector<std::string> unknown;
-    (void)custom::decode(holder, pruned, &unknown);
+    (void)custom::decode(wrapper, pruned, &unknown);
     // The server defines the metadata fields, regardless of the schema.
     std::erase_if(unknown,
                   [](const std::string& u) { return u.find(".metadata.") != std::string::npos; });

@@ -20,31 +20,31 @@ struct SchemaViolation {
   std::string detail;
   std::vector<std::string> allowed;
   std::size_t size = 0;
-  std::size_t most = 0;
+  std::size_t limit = 0;
 };
 
 struct ValidationResult {
-  std::vector<SchemaViolation> problems;
+  std::vector<SchemaViolation> violations;
   int checks = 0;  // checks performed; selects the closest alternative to report
 
-  std::size_t bytes = 0;  // of the texts in `problems`
+  std::size_t bytes = 0;  // of the texts in `violations`
 
-  bool good() const { return problems.empty(); }
-  bool full() const { return problems.size() >= FieldErrors::kMaxEntries || bytes > 1U << 20U; }
-  void add(SchemaViolation problem) {
+  bool valid() const { return violations.empty(); }
+  bool full() const { return violations.size() >= FieldErrors::kMaxEntries || bytes > 1U << 20U; }
+  void add(SchemaViolation violation) {
     TimeLimit::check();
     if (full()) return;
-    bytes += problem.path.size() + problem.detail.size();
-    for (const std::string& text : problem.allowed) bytes += sizeof text + text.size();
-    problems.push_back(std::move(problem));
+    bytes += violation.path.size() + violation.detail.size();
+    for (const std::string& text : violation.allowed) bytes += sizeof text + text.size();
+    violations.push_back(std::move(violation));
   }
   void merge(ValidationResult other) {
     checks += other.checks;
-    for (SchemaViolation& problem : other.problems) add(std::move(problem));
+    for (SchemaViolation& violation : other.violations) add(std::move(violation));
   }
 };
 
-// Problems of alternatives belong to no field of their own; upstream's path prints as this.
+// Errors of allOf, anyOf, oneOf and not have no field path; upstream prints this instead.
 constexpr std::string_view kNoPath = "<nil>";
 
 std::string_view json_type(const Value& v) {
@@ -75,7 +75,7 @@ bool is_whole(const Value& v) {
   return v.is_int() || (v.is_number() && std::nearbyint(v.as_double()) == v.as_double());
 }
 
-std::size_t characters(const std::string& text) {
+std::size_t character_count(const std::string& text) {
   return static_cast<std::size_t>(
       std::count_if(text.begin(), text.end(), [](char c) { return (c & 0xc0) != 0x80; }));
 }
@@ -87,7 +87,7 @@ class Validator {
     TimeLimit::check();
     ValidationResult out;
     if (is_unchanged(schema, value, old)) return out;
-    if (!type_fits(schema, value, path, out) || value.is_null()) {
+    if (!check_type(schema, value, path, out) || value.is_null()) {
       if (value.is_null()) enumeration(schema, value, path, out);
       return out;
     }
@@ -102,7 +102,7 @@ class Validator {
 
   // The path of a string that was not matched against its pattern. Unlike other errors, this one
   // also counts inside `not` and `anyOf`.
-  std::optional<std::string> unmatched;
+  std::optional<std::string> too_long_for_pattern;
 
  private:
   static void add_error(ValidationResult& out, const std::string& path, const Value& value,
@@ -110,31 +110,31 @@ class Validator {
     out.add({SchemaViolation::Type::other, path, value, path + " in body " + reason, {}, 0, 0});
   }
 
-  static bool type_fits(const Value& schema, const Value& value, const std::string& path,
-                        ValidationResult& out) {
+  static bool check_type(const Value& schema, const Value& value, const std::string& path,
+                         ValidationResult& out) {
     ++out.checks;
-    const std::string& wanted = schema["type"].as_string();
-    const bool either = is_int_or_string(schema);
-    if (wanted.empty() && !either) return true;
-    const std::string_view have = json_type(value);
+    const std::string& expected = schema["type"].as_string();
+    const bool int_or_string = is_int_or_string(schema);
+    if (expected.empty() && !int_or_string) return true;
+    const std::string_view actual = json_type(value);
     bool fits = false;
     if (value.is_null()) {
       fits = schema["nullable"].as_bool();
-    } else if (either) {
+    } else if (int_or_string) {
       fits = value.is_string() || is_whole(value);
-    } else if (wanted == "integer") {
+    } else if (expected == "integer") {
       fits = is_whole(value);
-    } else if (wanted == "number") {
+    } else if (expected == "number") {
       fits = value.is_number();
     } else {
-      fits = wanted == have;
+      fits = expected == actual;
     }
     if (fits) return true;
-    const std::string name = either ? "integer,string" : wanted;
+    const std::string name = int_or_string ? "integer,string" : expected;
     out.add({SchemaViolation::Type::type,
              path,
-             have,
-             path + " in body must be of type " + name + ": \"" + std::string(have) + "\"",
+             actual,
+             path + " in body must be of type " + name + ": \"" + std::string(actual) + "\"",
              {},
              0,
              0});
@@ -143,7 +143,7 @@ class Validator {
 
   void alternatives(const Value& schema, const Value& value, const Value* old,
                     const std::string& path, ValidationResult& out) {
-    const auto say = [&](const std::string& reason) {
+    const auto report = [&](const std::string& reason) {
       out.add({SchemaViolation::Type::other,
                std::string(kNoPath),
                "",
@@ -154,53 +154,53 @@ class Validator {
     };
     if (const auto any = schema["anyOf"].items(); !any.empty()) {
       ValidationResult best;
-      if (count(any, value, old, path, true, best) == 0) {
-        say("must validate at least one schema (anyOf)");
+      if (count_valid(any, value, old, path, true, best) == 0) {
+        report("must validate at least one schema (anyOf)");
         out.merge(std::move(best));
       }
     }
     if (const auto one = schema["oneOf"].items(); !one.empty()) {
       ValidationResult best;
-      const std::size_t fitting = count(one, value, old, path, false, best);
-      if (fitting != 1) {
-        say("must validate one and only one schema (oneOf). " +
-            (fitting == 0 ? "Found none valid"
-                          : "Found " + std::to_string(fitting) + " valid alternatives"));
-        if (fitting == 0) out.merge(std::move(best));
+      const std::size_t valid_count = count_valid(one, value, old, path, false, best);
+      if (valid_count != 1) {
+        report("must validate one and only one schema (oneOf). " +
+               (valid_count == 0 ? "Found none valid"
+                                 : "Found " + std::to_string(valid_count) + " valid alternatives"));
+        if (valid_count == 0) out.merge(std::move(best));
       }
     }
     if (const auto all = schema["allOf"].items(); !all.empty()) {
-      std::size_t fitting = 0;
+      std::size_t valid_count = 0;
       for (const Value& s : all) {
-        ValidationResult verdict = check(s, value, old, path);
-        if (verdict.good()) ++fitting;
-        out.merge(std::move(verdict));
+        ValidationResult result = check(s, value, old, path);
+        if (result.valid()) ++valid_count;
+        out.merge(std::move(result));
       }
-      if (fitting != all.size()) {
-        say(std::string("must validate all the schemas (allOf)") +
-            (fitting == 0 ? ". None validated" : ""));
+      if (valid_count != all.size()) {
+        report(std::string("must validate all the schemas (allOf)") +
+               (valid_count == 0 ? ". None validated" : ""));
       }
     }
     if (const Value* other = schema.find("not"); other && other->is_object()) {
-      if (check(*other, value, old, path).good()) say("must not validate the schema (not)");
+      if (check(*other, value, old, path).valid()) report("must not validate the schema (not)");
     }
     ++out.checks;
   }
 
   // Counts the matching schemas. `best` receives the errors of the closest match.
-  std::size_t count(std::span<const Value> schemas, const Value& value, const Value* old,
-                    const std::string& path, bool one_will_do, ValidationResult& best) {
-    std::size_t fitting = 0;
+  std::size_t count_valid(std::span<const Value> schemas, const Value& value, const Value* old,
+                          const std::string& path, bool stop_at_first, ValidationResult& best) {
+    std::size_t valid_count = 0;
     for (const Value& s : schemas) {
-      ValidationResult verdict = check(s, value, old, path);
-      if (verdict.good()) {
-        ++fitting;
-        if (one_will_do) break;
-      } else if (best.good() || verdict.checks > best.checks) {
-        best = std::move(verdict);
+      ValidationResult result = check(s, value, old, path);
+      if (result.valid()) {
+        ++valid_count;
+        if (stop_at_first) break;
+      } else if (best.valid() || result.checks > best.checks) {
+        best = std::move(result);
       }
     }
-    return fitting;
+    return valid_count;
   }
 
   void string(const Value& schema, const Value& value, const std::string& path,
@@ -209,12 +209,12 @@ class Validator {
     const std::string& text = value.as_string();
     if (const Value& maximum = schema["maxLength"]; maximum.is_int()) {
       const auto limit = static_cast<std::size_t>(std::max<std::int64_t>(maximum.as_int(), 0));
-      if (characters(text) > limit) {
+      if (character_count(text) > limit) {
         out.add({SchemaViolation::Type::too_long, path, value, "", {}, 0, limit});
       }
     }
     if (const Value& minimum = schema["minLength"]; minimum.is_int()) {
-      if (static_cast<std::int64_t>(characters(text)) < minimum.as_int()) {
+      if (static_cast<std::int64_t>(character_count(text)) < minimum.as_int()) {
         add_error(out, path, value,
                   "should be at least " + std::to_string(minimum.as_int()) + " chars long");
       }
@@ -223,8 +223,8 @@ class Validator {
       constexpr std::size_t kMaxSteps = 1'000'000'000;  // a match cannot be interrupted
       const auto regex = Regex::cached(pattern, RegexUse::schema);
       if (regex->match_steps(text) > kMaxSteps) {
-        unmatched = path;
-      } else if (!regex->is_in(text)) {
+        too_long_for_pattern = path;
+      } else if (!regex->partial_match(text)) {
         add_error(out, path, value, "should match '" + pattern + "'");
       }
     }
@@ -316,11 +316,11 @@ class Validator {
              ValidationResult& out) {
     if (const Value* items = schema.find("items"); items && items->is_object()) {
       std::size_t index = 0;
-      const Counterparts counterparts(schema, old);
+      const OldItemIndex old_items(schema, old);
       for (const Value& item : value.items()) {
         if (out.full()) break;
         const std::string here = path + "[" + std::to_string(index++) + "]";
-        out.merge(check(*items, item, counterparts.find(item), here));
+        out.merge(check(*items, item, old_items.find(item), here));
       }
     }
     size(schema, "Items", value.size(), path, out);
@@ -362,9 +362,9 @@ void report(SchemaViolation p, FieldErrors& errors) {
     case SchemaViolation::Type::enumeration:
       return errors.not_supported(std::move(p.path), p.value, std::move(p.allowed));
     case SchemaViolation::Type::too_long:
-      return errors.too_long(std::move(p.path), p.most);
+      return errors.too_long(std::move(p.path), p.limit);
     case SchemaViolation::Type::too_many:
-      return errors.too_many(std::move(p.path), p.size, p.most);
+      return errors.too_many(std::move(p.path), p.size, p.limit);
     case SchemaViolation::Type::type:
       return errors.type_invalid(std::move(p.path), p.value, std::move(p.detail));
     case SchemaViolation::Type::other:
@@ -372,7 +372,7 @@ void report(SchemaViolation p, FieldErrors& errors) {
   }
 }
 
-// The elements that appear a second time, each once.
+// Reports the second occurrence of each repeated key.
 void report_duplicates(const std::string& path, const std::vector<Value>& keys,
                        FieldErrors& errors) {
   std::map<std::string, int> seen;
@@ -421,20 +421,20 @@ void list_types(const Value& schema, const Value& value, const std::string& path
 
 }  // namespace
 
-Counterparts::Counterparts(const Value& schema, const Value* old) {
+OldItemIndex::OldItemIndex(const Value& schema, const Value* old) {
   if (!old || schema["x-kubernetes-list-type"].as_string() != "map") return;
   keys_ = schema["x-kubernetes-list-map-keys"].items();
   for (const Value& item : old->items()) old_items_.try_emplace(key_of(item), &item);
 }
 
-std::string Counterparts::key_of(const Value& item) const {
+std::string OldItemIndex::key_of(const Value& item) const {
   TimeLimit::check();
   std::string out;
   for (const Value& key : keys_) out += to_json(item[key.as_string()]) + ',';
   return out;
 }
 
-const Value* Counterparts::find(const Value& item) const {
+const Value* OldItemIndex::find(const Value& item) const {
   const auto it = old_items_.find(key_of(item));
   return it == old_items_.end() ? nullptr : it->second;
 }
@@ -442,21 +442,22 @@ const Value* Counterparts::find(const Value& item) const {
 bool is_unchanged(const Value& schema, const Value& value, const Value* old) {
   if (!old || old->size() != value.size()) return false;
   if (*old == value) return true;
-  const Counterparts counterparts(schema, old);
+  const OldItemIndex old_items(schema, old);
   return value.is_array() && !value.empty() &&
          std::ranges::all_of(value.items(), [&](const Value& item) {
-           const Value* before = counterparts.find(item);
+           const Value* before = old_items.find(item);
            return before && *before == item;
          });
 }
 
 void validate(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors) {
   Validator validator;
-  ValidationResult verdict = validator.check(schema, doc, old, "");
-  if (validator.unmatched) {
-    errors.forbidden(*validator.unmatched, "is too long to be matched against its pattern");
+  ValidationResult result = validator.check(schema, doc, old, "");
+  if (validator.too_long_for_pattern) {
+    errors.forbidden(*validator.too_long_for_pattern,
+                     "is too long to be matched against its pattern");
   }
-  for (SchemaViolation& p : verdict.problems) report(std::move(p), errors);
+  for (SchemaViolation& p : result.violations) report(std::move(p), errors);
 }
 
 void validate_list_types(const Value& schema, const Value& doc, const Value* old,

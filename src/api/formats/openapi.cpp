@@ -95,7 +95,7 @@ bool is_credit_card(std::string_view text) {
 }  // namespace
 
 bool matches_regex(const std::string& pattern, std::string_view text) {
-  return Regex::cached(pattern, RegexUse::schema)->is_in(text);
+  return Regex::cached(pattern, RegexUse::schema)->partial_match(text);
 }
 
 bool is_known_openapi_format(std::string_view format) {

@@ -13,7 +13,7 @@
 namespace skiff::api {
 namespace {
 
-constexpr int kYearsAhead = 8;  // 29 February may be so far away
+constexpr int kMaxYearsAhead = 8;  // the longest gap between leap days
 
 struct Bounds {
   unsigned min;
@@ -160,7 +160,7 @@ bool Schedule::day_matches(const CivilMinute& m) const {
 }
 
 std::optional<CivilMinute> Schedule::next(CivilMinute m) const {
-  const int last_year = m.year + kYearsAhead;
+  const int last_year = m.year + kMaxYearsAhead;
   while (m.year <= last_year) {
     if (((months_ >> m.month) & 1U) == 0 || !day_of(m).ok()) {
       go_to_next_month(m);

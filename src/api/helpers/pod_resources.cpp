@@ -11,9 +11,9 @@ namespace {
 // Sums the requests or the limits of a pod's containers.
 class ContainerSum {
  public:
-  enum class Of : std::uint8_t { requests, limits };
-  ContainerSum(Of of, corev1::PodStatus status, const ResourceOptions& options)
-      : of_(of),
+  enum class List : std::uint8_t { requests, limits };
+  ContainerSum(List list, corev1::PodStatus status, const ResourceOptions& options)
+      : list_(list),
         status_(status),
         options_(options),
         infeasible_(
@@ -46,7 +46,7 @@ class ContainerSum {
 
  private:
   ResourceList read(corev1::ResourceRequirements resources) const {
-    return amounts_of((of_ == Of::requests ? resources.requests() : resources.limits()).json());
+    return amounts_of((list_ == List::requests ? resources.requests() : resources.limits()).json());
   }
 
   ResourceList with_defaults(ResourceList amounts) const {
@@ -63,22 +63,22 @@ class ContainerSum {
     for (const auto status : statuses) {
       if (status.name() != container.name() || !status.has_resources()) continue;
       ResourceList actual = read(status.resources());
-      if (of_ == Of::requests) raise(actual, amounts_of(status.allocated_resources().json()));
+      if (list_ == List::requests) raise(actual, amounts_of(status.allocated_resources().json()));
       if (!infeasible_) raise(actual, desired);
       return actual;
     }
     return desired;
   }
 
-  Of of_;
+  List list_;
   corev1::PodStatus status_;
   const ResourceOptions& options_;
   bool infeasible_;
 };
 
-// Amounts given for the pod as a whole go before the sum of its containers.
-void apply_pod_level(ResourceList& total, const Value& given) {
-  for (const auto& [name, quantity] : amounts_of(given)) {
+// Pod-level resources take precedence over the sum of the containers.
+void apply_pod_level(ResourceList& total, const Value& pod_level) {
+  for (const auto& [name, quantity] : amounts_of(pod_level)) {
     if (name == "cpu" || name == "memory" || name.starts_with("hugepages-")) total[name] = quantity;
   }
 }
@@ -108,22 +108,22 @@ ResourceList amounts_of(const Value& list) {
 
 void add(ResourceList& to, const ResourceList& more) {
   for (const auto& [name, quantity] : more) {
-    const auto [at, fresh] = to.emplace(name, quantity);
-    if (!fresh) at->second += quantity;
+    const auto [at, inserted] = to.emplace(name, quantity);
+    if (!inserted) at->second += quantity;
   }
 }
 
 void raise(ResourceList& to, const ResourceList& other) {
   for (const auto& [name, quantity] : other) {
-    const auto [at, fresh] = to.emplace(name, quantity);
-    if (!fresh && at->second < quantity) at->second = quantity;
+    const auto [at, inserted] = to.emplace(name, quantity);
+    if (!inserted && at->second < quantity) at->second = quantity;
   }
 }
 
 ResourceList pod_requests(const Value& pod, const ResourceOptions& options) {
   const corev1::Pod view(pod);
   ResourceList total =
-      ContainerSum(ContainerSum::Of::requests, view.status(), options).total(view.spec());
+      ContainerSum(ContainerSum::List::requests, view.status(), options).total(view.spec());
   apply_pod_level(total, view.spec().resources().requests().json());
   add(total, amounts_of(view.spec().overhead().json()));
   return total;
@@ -132,7 +132,7 @@ ResourceList pod_requests(const Value& pod, const ResourceOptions& options) {
 ResourceList pod_limits(const Value& pod, const ResourceOptions& options) {
   const corev1::Pod view(pod);
   ResourceList total =
-      ContainerSum(ContainerSum::Of::limits, view.status(), options).total(view.spec());
+      ContainerSum(ContainerSum::List::limits, view.status(), options).total(view.spec());
   apply_pod_level(total, view.spec().resources().limits().json());
   // Overhead is added only to resources that have a limit.
   for (const auto& [name, quantity] : amounts_of(view.spec().overhead().json())) {
@@ -144,7 +144,7 @@ ResourceList pod_limits(const Value& pod, const ResourceOptions& options) {
 
 ResourceList container_requests(const Value& spec) {
   const Value no_status;
-  return ContainerSum(ContainerSum::Of::requests, corev1::PodStatus(no_status), {})
+  return ContainerSum(ContainerSum::List::requests, corev1::PodStatus(no_status), {})
       .total(corev1::PodSpec(spec));
 }
 

@@ -15,7 +15,7 @@ using corev1::Container;
 using corev1::PodSpec;
 using metav1::ObjectMeta;
 using Names = std::vector<std::string>;
-using Found = std::vector<Violation>;
+using Violations = std::vector<Violation>;
 
 std::string quoted(const auto& names) {
   std::string out;
@@ -53,7 +53,7 @@ void each_container(PodSpec spec, F&& visit) {
   for (const auto container : spec.ephemeral_containers()) visit(Container(container.json()));
 }
 
-// `bad(x, values)` says whether a container is at fault, and adds the values that are.
+// `bad(x, values)` returns whether a container violates the check, and adds the offending values.
 template <class F>
 Violators containers_where(PodSpec spec, F&& bad) {
   Violators out;
@@ -63,7 +63,7 @@ Violators containers_where(PodSpec spec, F&& bad) {
   return out;
 }
 
-// The same of every securityContext, the pod's included.
+// The same for every securityContext, the pod's included.
 template <class F>
 Violators contexts_where(PodSpec spec, F&& bad) {
   Violators out = containers_where(spec, [&](Container container, auto& values) {
@@ -78,8 +78,8 @@ bool on_windows(PodSpec spec) { return spec.os().name() == corev1::OSName::kWind
 
 // -- Baseline -------------------------------------------------------------------------------------
 
-void app_armor(ObjectMeta metadata, PodSpec spec, Found& found) {
-  Violators who = contexts_where(spec, [](auto context, auto& values) {
+void app_armor(ObjectMeta metadata, PodSpec spec, Violations& found) {
+  Violators violators = contexts_where(spec, [](auto context, auto& values) {
     const auto profile = context.app_armor_profile();
     using Type = corev1::AppArmorProfileType;
     const Type type = profile.type();
@@ -88,7 +88,7 @@ void app_armor(ObjectMeta metadata, PodSpec spec, Found& found) {
     values.insert(type.str());
     return true;
   });
-  Names values(who.values.begin(), who.values.end());
+  Names values(violators.values.begin(), violators.values.end());
   std::set<std::string> annotations;
   for (const Member& m : metadata.annotations().members()) {
     const std::string& value = m.value.as_string();
@@ -97,8 +97,8 @@ void app_armor(ObjectMeta metadata, PodSpec spec, Found& found) {
       annotations.insert(std::string(m.name) + "=\"" + value + '"');
     }
   }
-  if (!who.any() && annotations.empty()) return;
-  std::string names = who.any() ? who.names() : "";
+  if (!violators.any() && annotations.empty()) return;
+  std::string names = violators.any() ? violators.names() : "";
   if (!annotations.empty()) {
     names += (names.empty() ? "" : " and ") + plural("annotation", annotations.size());
     values.insert(values.end(), annotations.begin(), annotations.end());
@@ -107,11 +107,11 @@ void app_armor(ObjectMeta metadata, PodSpec spec, Found& found) {
                    names + " must not set AppArmor profile type to " + quoted(values)});
 }
 
-void added_capabilities(ObjectMeta, PodSpec spec, Found& found) {
+void added_capabilities(ObjectMeta, PodSpec spec, Violations& found) {
   static const std::set<std::string> allowed{
       "AUDIT_WRITE", "CHOWN",  "DAC_OVERRIDE", "FOWNER", "FSETID",           "KILL",      "MKNOD",
       "SETFCAP",     "SETGID", "SETPCAP",      "SETUID", "NET_BIND_SERVICE", "SYS_CHROOT"};
-  const Violators who = containers_where(spec, [](Container container, auto& values) {
+  const Violators violators = containers_where(spec, [](Container container, auto& values) {
     bool bad = false;
     for (const std::string& c : container.security_context().capabilities().add()) {
       if (allowed.contains(c)) continue;
@@ -120,13 +120,13 @@ void added_capabilities(ObjectMeta, PodSpec spec, Found& found) {
     }
     return bad;
   });
-  if (!who.any()) return;
-  found.push_back({"non-default capabilities", who.names() + " must not include " +
-                                                   quoted(who.values) +
+  if (!violators.any()) return;
+  found.push_back({"non-default capabilities", violators.names() + " must not include " +
+                                                   quoted(violators.values) +
                                                    " in securityContext.capabilities.add"});
 }
 
-void host_namespaces(ObjectMeta, PodSpec spec, Found& found) {
+void host_namespaces(ObjectMeta, PodSpec spec, Violations& found) {
   std::string shared;
   const std::pair<const char*, bool> fields[] = {{"hostNetwork", spec.host_network()},
                                                  {"hostPID", spec.host_pid()},
@@ -138,7 +138,7 @@ void host_namespaces(ObjectMeta, PodSpec spec, Found& found) {
   if (!shared.empty()) found.push_back({"host namespaces", shared});
 }
 
-void host_paths(ObjectMeta, PodSpec spec, Found& found) {
+void host_paths(ObjectMeta, PodSpec spec, Violations& found) {
   Names names;
   for (const auto v : spec.volumes()) {
     if (v.has_host_path()) names.push_back(v.name());
@@ -147,8 +147,8 @@ void host_paths(ObjectMeta, PodSpec spec, Found& found) {
   found.push_back({"hostPath volumes", plural("volume", names.size()) + ' ' + quoted(names)});
 }
 
-void host_ports(ObjectMeta, PodSpec spec, Found& found) {
-  const Violators who = containers_where(spec, [](Container container, auto& values) {
+void host_ports(ObjectMeta, PodSpec spec, Violations& found) {
+  const Violators violators = containers_where(spec, [](Container container, auto& values) {
     bool bad = false;
     for (const auto port : container.ports()) {
       if (port.host_port() == 0) continue;
@@ -157,15 +157,16 @@ void host_ports(ObjectMeta, PodSpec spec, Found& found) {
     }
     return bad;
   });
-  if (!who.any()) return;
+  if (!violators.any()) return;
   std::string ports;
-  for (const std::string& p : who.values) ports += (ports.empty() ? "" : ", ") + p;
-  found.push_back({"hostPort", who.names() + (who.containers.size() == 1 ? " uses " : " use ") +
-                                   plural("hostPort", who.values.size()) + ' ' + ports});
+  for (const std::string& p : violators.values) ports += (ports.empty() ? "" : ", ") + p;
+  found.push_back({"hostPort", violators.names() +
+                                   (violators.containers.size() == 1 ? " uses " : " use ") +
+                                   plural("hostPort", violators.values.size()) + ' ' + ports});
 }
 
-void probed_hosts(ObjectMeta, PodSpec spec, Found& found) {
-  Violators who = containers_where(spec, [](Container container, auto& values) {
+void probed_hosts(ObjectMeta, PodSpec spec, Violations& found) {
+  Violators violators = containers_where(spec, [](Container container, auto& values) {
     bool bad = false;
     const auto check = [&](auto handler) {
       for (const std::string& host : {handler.http_get().host(), handler.tcp_socket().host()}) {
@@ -181,37 +182,38 @@ void probed_hosts(ObjectMeta, PodSpec spec, Found& found) {
     check(container.lifecycle().pre_stop());
     return bad;
   });
-  if (!who.any()) return;
-  std::sort(who.containers.begin(), who.containers.end());
-  found.push_back(
-      {"probe or lifecycle host", who.names() + (who.containers.size() == 1 ? " uses " : " use ") +
-                                      plural("probe or lifecycle host", who.values.size()) + ' ' +
-                                      quoted(who.values)});
+  if (!violators.any()) return;
+  std::sort(violators.containers.begin(), violators.containers.end());
+  found.push_back({"probe or lifecycle host",
+                   violators.names() + (violators.containers.size() == 1 ? " uses " : " use ") +
+                       plural("probe or lifecycle host", violators.values.size()) + ' ' +
+                       quoted(violators.values)});
 }
 
-void privileged(ObjectMeta, PodSpec spec, Found& found) {
-  const Violators who = containers_where(
+void privileged(ObjectMeta, PodSpec spec, Violations& found) {
+  const Violators violators = containers_where(
       spec, [](Container container, auto&) { return container.security_context().privileged(); });
-  if (!who.any()) return;
-  found.push_back({"privileged", who.names() + " must not set securityContext.privileged=true"});
+  if (!violators.any()) return;
+  found.push_back(
+      {"privileged", violators.names() + " must not set securityContext.privileged=true"});
 }
 
-void proc_mount(ObjectMeta, PodSpec spec, Found& found) {
-  const Violators who = containers_where(spec, [](Container container, auto& values) {
+void proc_mount(ObjectMeta, PodSpec spec, Violations& found) {
+  const Violators violators = containers_where(spec, [](Container container, auto& values) {
     const auto type = container.security_context().proc_mount();
     if (!type.is_set() || type == corev1::ProcMountType::kDefault) return false;
     values.insert(type.str());
     return true;
   });
-  if (!who.any()) return;
-  found.push_back({"procMount", who.names() + " must not set securityContext.procMount to " +
-                                    quoted(who.values)});
+  if (!violators.any()) return;
+  found.push_back({"procMount", violators.names() + " must not set securityContext.procMount to " +
+                                    quoted(violators.values)});
 }
 
-void se_linux(PodSpec spec, bool engine_allowed, Found& found) {
+void se_linux(PodSpec spec, bool engine_allowed, Violations& found) {
   bool user = false;
   bool role = false;
-  const Violators who = contexts_where(spec, [&](auto context, auto& values) {
+  const Violators violators = contexts_where(spec, [&](auto context, auto& values) {
     const auto options = context.se_linux_options();
     const std::string& type = options.type();
     const bool allowed = type.empty() || type == "container_t" || type == "container_init_t" ||
@@ -224,18 +226,19 @@ void se_linux(PodSpec spec, bool engine_allowed, Found& found) {
     role = role || sets_role;
     return !allowed || sets_user || sets_role;
   });
-  if (!who.any()) return;
+  if (!violators.any()) return;
   std::string what;
   const auto add = [&](const std::string& part) { what += (what.empty() ? "" : "; ") + part; };
-  if (!who.values.empty()) add(plural("type", who.values.size()) + ' ' + quoted(who.values));
+  if (!violators.values.empty())
+    add(plural("type", violators.values.size()) + ' ' + quoted(violators.values));
   if (user) add("user may not be set");
   if (role) add("role may not be set");
-  found.push_back(
-      {"seLinuxOptions", who.names() + " set forbidden securityContext.seLinuxOptions: " + what});
+  found.push_back({"seLinuxOptions",
+                   violators.names() + " set forbidden securityContext.seLinuxOptions: " + what});
 }
 
-void se_linux_1_0(ObjectMeta, PodSpec spec, Found& found) { se_linux(spec, false, found); }
-void se_linux_1_31(ObjectMeta, PodSpec spec, Found& found) { se_linux(spec, true, found); }
+void se_linux_1_0(ObjectMeta, PodSpec spec, Violations& found) { se_linux(spec, false, found); }
+void se_linux_1_31(ObjectMeta, PodSpec spec, Violations& found) { se_linux(spec, true, found); }
 
 constexpr auto bad_seccomp = [](auto context, std::set<std::string>& values) {
   const auto profile = context.seccomp_profile();
@@ -246,7 +249,7 @@ constexpr auto bad_seccomp = [](auto context, std::set<std::string>& values) {
   return true;
 };
 
-void seccomp_annotations(ObjectMeta metadata, PodSpec spec, Found& found) {
+void seccomp_annotations(ObjectMeta metadata, PodSpec spec, Violations& found) {
   std::set<std::string> bad;
   const auto visit = [&](const std::string& name) {
     const Value& value = metadata.annotations().json()[name];
@@ -267,15 +270,15 @@ void seccomp_annotations(ObjectMeta metadata, PodSpec spec, Found& found) {
   found.push_back({"seccompProfile", "forbidden " + plural("annotation", bad.size()) + ' ' + list});
 }
 
-void seccomp(ObjectMeta, PodSpec spec, Found& found) {
-  const Violators who = contexts_where(spec, bad_seccomp);
-  if (!who.any()) return;
-  found.push_back(
-      {"seccompProfile",
-       who.names() + " must not set securityContext.seccompProfile.type to " + quoted(who.values)});
+void seccomp(ObjectMeta, PodSpec spec, Violations& found) {
+  const Violators violators = contexts_where(spec, bad_seccomp);
+  if (!violators.any()) return;
+  found.push_back({"seccompProfile", violators.names() +
+                                         " must not set securityContext.seccompProfile.type to " +
+                                         quoted(violators.values)});
 }
 
-// The version of Kubernetes 1.x that first thought the setting safe.
+// The version of Kubernetes 1.x from which the sysctl counts as safe.
 struct SafeSysctl {
   std::string_view name;
   int since;
@@ -293,7 +296,7 @@ constexpr std::array<SafeSysctl, 12> kSafeSysctls{{{"kernel.shm_rmid_forced", 0}
                                                    {"net.ipv4.tcp_rmem", 32},
                                                    {"net.ipv4.tcp_wmem", 32}}};
 
-void sysctls(PodSpec spec, int minor, Found& found) {
+void sysctls(PodSpec spec, int minor, Violations& found) {
   std::string bad;
   for (const auto sysctl : spec.security_context().sysctls()) {
     const std::string& name = sysctl.name();
@@ -302,33 +305,34 @@ void sysctls(PodSpec spec, int minor, Found& found) {
   if (!bad.empty()) found.push_back({"forbidden sysctls", bad});
 }
 
-void sysctls_1_0(ObjectMeta, PodSpec spec, Found& found) { sysctls(spec, 0, found); }
-void sysctls_1_27(ObjectMeta, PodSpec spec, Found& found) { sysctls(spec, 27, found); }
-void sysctls_1_29(ObjectMeta, PodSpec spec, Found& found) { sysctls(spec, 29, found); }
-void sysctls_1_32(ObjectMeta, PodSpec spec, Found& found) { sysctls(spec, 32, found); }
+void sysctls_1_0(ObjectMeta, PodSpec spec, Violations& found) { sysctls(spec, 0, found); }
+void sysctls_1_27(ObjectMeta, PodSpec spec, Violations& found) { sysctls(spec, 27, found); }
+void sysctls_1_29(ObjectMeta, PodSpec spec, Violations& found) { sysctls(spec, 29, found); }
+void sysctls_1_32(ObjectMeta, PodSpec spec, Violations& found) { sysctls(spec, 32, found); }
 
-void host_process(ObjectMeta, PodSpec spec, Found& found) {
-  const Violators who = contexts_where(
+void host_process(ObjectMeta, PodSpec spec, Violations& found) {
+  const Violators violators = contexts_where(
       spec, [](auto context, auto&) { return context.windows_options().host_process(); });
-  if (!who.any()) return;
-  found.push_back({"hostProcess",
-                   who.names() + " must not set securityContext.windowsOptions.hostProcess=true"});
+  if (!violators.any()) return;
+  found.push_back(
+      {"hostProcess",
+       violators.names() + " must not set securityContext.windowsOptions.hostProcess=true"});
 }
 
 // -- Restricted -----------------------------------------------------------------------------------
 
-void escalation(ObjectMeta, PodSpec spec, Found& found) {
-  const Violators who = containers_where(spec, [](Container container, auto&) {
+void escalation(ObjectMeta, PodSpec spec, Violations& found) {
+  const Violators violators = containers_where(spec, [](Container container, auto&) {
     const auto context = container.security_context();
     return !context.has_allow_privilege_escalation() || context.allow_privilege_escalation();
   });
-  if (!who.any()) return;
+  if (!violators.any()) return;
   found.push_back({"allowPrivilegeEscalation != false",
-                   who.names() + " must set securityContext.allowPrivilegeEscalation=false"});
+                   violators.names() + " must set securityContext.allowPrivilegeEscalation=false"});
 }
 
-void dropped_capabilities(ObjectMeta, PodSpec spec, Found& found) {
-  const Violators keep = containers_where(spec, [](Container container, auto&) {
+void dropped_capabilities(ObjectMeta, PodSpec spec, Violations& found) {
+  const Violators not_dropping = containers_where(spec, [](Container container, auto&) {
     return !container.security_context().capabilities().drop().contains("ALL");
   });
   const Violators add = containers_where(spec, [](Container container, auto& values) {
@@ -340,9 +344,10 @@ void dropped_capabilities(ObjectMeta, PodSpec spec, Found& found) {
     }
     return bad;
   });
-  if (!keep.any() && !add.any()) return;
+  if (!not_dropping.any() && !add.any()) return;
   std::string what;
-  if (keep.any()) what = keep.names() + " must set securityContext.capabilities.drop=[\"ALL\"]";
+  if (not_dropping.any())
+    what = not_dropping.names() + " must set securityContext.capabilities.drop=[\"ALL\"]";
   if (add.any()) {
     what += (what.empty() ? "" : "; ") + add.names() + " must not include " + quoted(add.values) +
             " in securityContext.capabilities.add";
@@ -350,7 +355,7 @@ void dropped_capabilities(ObjectMeta, PodSpec spec, Found& found) {
   found.push_back({"unrestricted capabilities", what});
 }
 
-void volume_types(ObjectMeta, PodSpec spec, Found& found) {
+void volume_types(ObjectMeta, PodSpec spec, Violations& found) {
   constexpr std::array<std::string_view, 9> allowed{
       "configMap", "csi",   "downwardAPI",           "emptyDir",
       "ephemeral", "image", "persistentVolumeClaim", "projected",
@@ -373,55 +378,56 @@ void volume_types(ObjectMeta, PodSpec spec, Found& found) {
                                                   ' ' + quoted(types)});
 }
 
-void non_root(ObjectMeta, PodSpec spec, Found& found) {
-  const bool of_pod = spec.security_context().run_as_non_root();
-  const Violators refuses = contexts_where(spec, [](auto context, auto&) {
+void non_root(ObjectMeta, PodSpec spec, Violations& found) {
+  const bool pod_is_non_root = spec.security_context().run_as_non_root();
+  const Violators explicitly_root = contexts_where(spec, [](auto context, auto&) {
     return context.has_run_as_non_root() && !context.run_as_non_root();
   });
-  if (refuses.any()) {
+  if (explicitly_root.any()) {
     found.push_back({"runAsNonRoot != true",
-                     refuses.names() + " must not set securityContext.runAsNonRoot=false"});
+                     explicitly_root.names() + " must not set securityContext.runAsNonRoot=false"});
     return;
   }
-  const Violators silent = containers_where(spec, [&](Container container, auto&) {
-    return !of_pod && !container.security_context().has_run_as_non_root();
+  const Violators unset = containers_where(spec, [&](Container container, auto&) {
+    return !pod_is_non_root && !container.security_context().has_run_as_non_root();
   });
-  if (!silent.any()) return;
+  if (!unset.any()) return;
   found.push_back({"runAsNonRoot != true",
-                   "pod or " + silent.names() + " must set securityContext.runAsNonRoot=true"});
+                   "pod or " + unset.names() + " must set securityContext.runAsNonRoot=true"});
 }
 
-void run_as_user(ObjectMeta, PodSpec spec, Found& found) {
-  const Violators who = contexts_where(spec, [](auto context, auto&) {
+void run_as_user(ObjectMeta, PodSpec spec, Violations& found) {
+  const Violators violators = contexts_where(spec, [](auto context, auto&) {
     return context.has_run_as_user() && context.run_as_user() == 0;
   });
-  if (who.any()) found.push_back({"runAsUser=0", who.names() + " must not set runAsUser=0"});
+  if (violators.any())
+    found.push_back({"runAsUser=0", violators.names() + " must not set runAsUser=0"});
 }
 
-void seccomp_required(ObjectMeta metadata, PodSpec spec, Found& found) {
+void seccomp_required(ObjectMeta metadata, PodSpec spec, Violations& found) {
   const std::size_t before = found.size();
   seccomp(metadata, spec, found);
   if (found.size() != before || spec.security_context().has_seccomp_profile()) return;
-  const Violators silent = containers_where(spec, [](Container container, auto&) {
+  const Violators unset = containers_where(spec, [](Container container, auto&) {
     return !container.security_context().has_seccomp_profile();
   });
-  if (!silent.any()) return;
+  if (!unset.any()) return;
   found.push_back({"seccompProfile",
-                   "pod or " + silent.names() +
+                   "pod or " + unset.names() +
                        " must set securityContext.seccompProfile.type to \"RuntimeDefault\" or "
                        "\"Localhost\""});
 }
 
-using Check = void (*)(ObjectMeta metadata, PodSpec spec, Found& found);
+using Check = void (*)(ObjectMeta metadata, PodSpec spec, Violations& found);
 
 // Windows pods are exempt from these checks since v1.25.
 template <Check check>
-void on_linux(ObjectMeta metadata, PodSpec spec, Found& found) {
+void on_linux(ObjectMeta metadata, PodSpec spec, Violations& found) {
   if (!on_windows(spec)) check(metadata, spec, found);
 }
 
 template <Check check>
-void outside_user_namespaces(ObjectMeta metadata, PodSpec spec, Found& found) {
+void outside_user_namespaces(ObjectMeta metadata, PodSpec spec, Violations& found) {
   if (!in_user_namespace(spec)) check(metadata, spec, found);
 }
 
@@ -431,7 +437,7 @@ struct Rule {
   int until;
   Check check;
   // A baseline rule from this version on is covered by a stricter one at level restricted.
-  int covered = kLatest + 1;
+  int superseded_since = kLatest + 1;
 };
 
 constexpr Level kBaseline = Level::baseline;
@@ -478,7 +484,7 @@ void add_error(FieldErrors* errors, const std::string& label, const Value& value
   if (errors) errors->invalid("metadata.labels[" + label + ']', value, std::string(reason));
 }
 
-// Whether the label is there and can be read.
+// Returns whether the label is present and valid.
 bool read_level(const Value& labels, std::string_view mode, Level& level, FieldErrors* errors) {
   const std::string label = std::string(kLabels) + std::string(mode);
   const Value& value = labels[label];
@@ -508,11 +514,11 @@ void read_version(const Value& labels, std::string_view mode, int& minor, FieldE
     return;
   }
   int number = 0;
-  const bool shaped =
+  const bool well_formed =
       text.starts_with("v1.") && text.size() > 3 && (text.size() == 4 || text[3] != '0');
   const auto [end, error] =
-      shaped ? std::from_chars(text.data() + 3, text.data() + text.size(), number)
-             : std::from_chars_result{text.data(), std::errc::invalid_argument};
+      well_formed ? std::from_chars(text.data() + 3, text.data() + text.size(), number)
+                  : std::from_chars_result{text.data(), std::errc::invalid_argument};
   if (error == std::errc() && end == text.data() + text.size() && number >= 0 && number < kLatest) {
     minor = number;
   } else {
@@ -535,12 +541,12 @@ std::string to_string(const Policy& policy) {
 }
 
 std::vector<Violation> violations(const Policy& policy, const Value& metadata, const Value& spec) {
-  Found found;
+  Violations found;
   for (const Rule& rule : kRules) {
     if (rule.level > policy.level || policy.minor < rule.since || policy.minor > rule.until) {
       continue;
     }
-    if (policy.level == Level::restricted && policy.minor >= rule.covered) continue;
+    if (policy.level == Level::restricted && policy.minor >= rule.superseded_since) continue;
     rule.check(ObjectMeta(metadata), PodSpec(spec), found);
   }
   return found;
@@ -565,12 +571,12 @@ Policies policies_of(const Value& labels, FieldErrors* errors, const Policies& d
   read_version(labels, "audit", out.audit.minor, errors);
   read_level(labels, "warn", out.warn.level, errors);
   read_version(labels, "warn", out.warn.minor, errors);
-  const auto reported = [&](std::string_view name) {
+  const auto has_label = [&](std::string_view name) {
     return labels.has(std::string(kLabels) + std::string(name));
   };
-  if (enforces && !reported("warn") && out.enforce.level > out.warn.level) {
+  if (enforces && !has_label("warn") && out.enforce.level > out.warn.level) {
     out.warn.level = out.enforce.level;
-    if (!reported("warn-version")) out.warn.minor = out.enforce.minor;
+    if (!has_label("warn-version")) out.warn.minor = out.enforce.minor;
   }
   return out;
 }

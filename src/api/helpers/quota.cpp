@@ -16,7 +16,7 @@ namespace {
 constexpr std::string_view kCount = "count/";
 constexpr std::string_view kRequests = "requests.";
 constexpr std::string_view kLimits = "limits.";
-constexpr std::string_view kOfClass = ".storageclass.storage.k8s.io/";
+constexpr std::string_view kStorageClassInfix = ".storageclass.storage.k8s.io/";
 constexpr std::string_view kDevices = ".deviceclass.resource.k8s.io/devices";
 // The maximum devices per request. Allocation mode "All" is charged this amount.
 constexpr std::int64_t kMaxDevices = 32;
@@ -26,7 +26,7 @@ const Quantity kOne = Quantity::of(1);
 bool is_pods(const GroupResource& kind) { return kind.group.empty() && kind.resource == "pods"; }
 
 // Resources with a legacy quota name that predates the count/ prefix.
-bool has_plain_name(std::string_view plural) {
+bool has_legacy_quota_name(std::string_view plural) {
   for (const std::string_view name : {"configmaps", "persistentvolumeclaims", "pods", "secrets",
                                       "replicationcontrollers", "resourcequotas", "services"}) {
     if (plural == name) return true;
@@ -45,8 +45,8 @@ bool is_compute(std::string_view name) {
          name.starts_with("hugepages-");
 }
 
-// Limits and requests are limited apart; a bare "cpu" is a request. Devices and other resources
-// of nodes are only known as requests.
+// Requests and limits have separate quotas; a bare "cpu" means requests. Extended resources have a
+// quota only for requests.
 void add_pod(const Value& pod, ResourceList& out) {
   const std::string& phase = corev1::Pod(pod).status().phase();
   if (is_terminal_phase(phase)) return;
@@ -63,21 +63,21 @@ void add_pod(const Value& pod, ResourceList& out) {
 void add_service(corev1::Service service, ResourceList& out) {
   const auto spec = service.spec();
   const auto type = spec.type();
-  const bool balanced = type == corev1::ServiceType::kLoadBalancer;
+  const bool is_load_balancer = type == corev1::ServiceType::kLoadBalancer;
   auto ports = static_cast<std::int64_t>(spec.ports().size());
-  if (type != corev1::ServiceType::kNodePort && !balanced) ports = 0;
-  if (balanced && spec.has_allocate_load_balancer_node_ports() &&
+  if (type != corev1::ServiceType::kNodePort && !is_load_balancer) ports = 0;
+  if (is_load_balancer && spec.has_allocate_load_balancer_node_ports() &&
       !spec.allocate_load_balancer_node_ports()) {
     ports = std::ranges::count_if(spec.ports(), [](auto port) { return port.node_port() != 0; });
   }
   out["services.nodeports"] = Quantity::of(ports);
-  out["services.loadbalancers"] = Quantity::of(balanced ? 1 : 0);
+  out["services.loadbalancers"] = Quantity::of(is_load_balancer ? 1 : 0);
 }
 
 void add_claim(corev1::PersistentVolumeClaim claim, ResourceList& out) {
-  const std::string chosen = storage_class_of(claim.json());
-  const std::string of_class = chosen + std::string(kOfClass);
-  if (!chosen.empty()) out[of_class + "persistentvolumeclaims"] = kOne;
+  const std::string storage_class = storage_class_of(claim.json());
+  const std::string class_prefix = storage_class + std::string(kStorageClassInfix);
+  if (!storage_class.empty()) out[class_prefix + "persistentvolumeclaims"] = kOne;
   ResourceList storage = amounts_of(claim.spec().resources().requests().json());
   // Include storage allocated by a partially failed expansion.
   raise(storage, amounts_of(claim.status().allocated_resources().json()));
@@ -85,7 +85,7 @@ void add_claim(corev1::PersistentVolumeClaim claim, ResourceList& out) {
   if (at == storage.end()) return;
   const Quantity bytes = Quantity::of(at->second.value(), at->second.format());
   out["requests.storage"] = bytes;
-  if (!chosen.empty()) out[of_class + "requests.storage"] = bytes;
+  if (!storage_class.empty()) out[class_prefix + "requests.storage"] = bytes;
 }
 
 void add_devices(resourcev1::ResourceClaim claim, ResourceList& out) {
@@ -97,10 +97,10 @@ void add_devices(resourcev1::ResourceClaim claim, ResourceList& out) {
   };
   for (const auto request : claim.spec().devices().requests()) {
     if (request.has_exactly()) add(out, requested(request.exactly()));
-    // One of them will be chosen: the dearest of each class counts.
-    ResourceList dearest;
-    for (const auto choice : request.first_available()) raise(dearest, requested(choice));
-    add(out, dearest);
+    // Any one subrequest may be chosen, so the largest of each class counts.
+    ResourceList largest;
+    for (const auto subrequest : request.first_available()) raise(largest, requested(subrequest));
+    add(out, largest);
   }
 }
 
@@ -154,11 +154,11 @@ bool in_scope(const GroupResource& kind, const Value& object, const Value& scope
   }
   if (!is_pods(kind)) return false;
   const corev1::Pod pod(object);
-  const bool ends =
+  const bool has_deadline =
       pod.spec().has_active_deadline_seconds() && pod.spec().active_deadline_seconds() >= 0;
   const bool best_effort = pod.status().qos_class() == "BestEffort";
-  if (name == Scope::kTerminating) return ends;
-  if (name == Scope::kNotTerminating) return !ends;
+  if (name == Scope::kTerminating) return has_deadline;
+  if (name == Scope::kNotTerminating) return !has_deadline;
   if (name == Scope::kBestEffort) return best_effort;
   if (name == Scope::kNotBestEffort) return !best_effort;
   if (name == Scope::kCrossNamespacePodAffinity) return crosses_namespaces(object);
@@ -190,11 +190,12 @@ std::optional<GroupResource> quota_kind(std::string_view resource) {
                          std::string(resource.substr(0, dot))};
   }
   if (resource.ends_with(kDevices)) return GroupResource{"resource.k8s.io", "resourceclaims"};
-  if (resource == "requests.storage" || resource.find(kOfClass) != std::string_view::npos) {
+  if (resource == "requests.storage" ||
+      resource.find(kStorageClassInfix) != std::string_view::npos) {
     return GroupResource{"", "persistentvolumeclaims"};
   }
   if (resource.starts_with("services.")) return GroupResource{"", "services"};
-  if (has_plain_name(resource)) return GroupResource{"", std::string(resource)};
+  if (has_legacy_quota_name(resource)) return GroupResource{"", std::string(resource)};
   if (is_compute(resource) || resource.starts_with(kRequests)) return GroupResource{"", "pods"};
   if (resource.starts_with(kLimits) && is_compute(resource.substr(kLimits.size()))) {
     return GroupResource{"", "pods"};
@@ -211,7 +212,7 @@ ResourceList quota_usage(const GroupResource& kind, const Value& object) {
     add_pod(object, out);
     return out;
   }
-  if (has_plain_name(kind.resource)) out[kind.resource] = kOne;
+  if (has_legacy_quota_name(kind.resource)) out[kind.resource] = kOne;
   if (kind.resource == "services") add_service(corev1::Service(object), out);
   if (kind.resource == "persistentvolumeclaims")
     add_claim(corev1::PersistentVolumeClaim(object), out);
@@ -267,70 +268,72 @@ QuotaTally::QuotaTally(Value spec) : spec_(std::move(spec)) {
   }
 }
 
-ResourceList QuotaTally::share(const GroupResource& kind, const Value& object) const {
+ResourceList QuotaTally::usage_of(const GroupResource& kind, const Value& object) const {
   if (!kinds_.contains(kind) || !in_all_scopes(kind, object, corev1::ResourceQuotaSpec(spec_)))
     return {};
-  ResourceList taken = quota_usage(kind, object);
-  std::erase_if(taken, [&](const auto& entry) { return !used_.contains(entry.first); });
-  return taken;
+  ResourceList usage = quota_usage(kind, object);
+  std::erase_if(usage, [&](const auto& entry) { return !used_.contains(entry.first); });
+  return usage;
 }
 
-bool QuotaTally::apply(const ResourceList& less, const ResourceList& more) {
-  if (less == more) return false;
-  for (const auto& [name, quantity] : less) used_[name] -= quantity;
-  for (const auto& [name, quantity] : more) used_[name] += quantity;
+bool QuotaTally::apply(const ResourceList& removed, const ResourceList& added) {
+  if (removed == added) return false;
+  for (const auto& [name, quantity] : removed) used_[name] -= quantity;
+  for (const auto& [name, quantity] : added) used_[name] += quantity;
   return true;
 }
 
 bool QuotaTally::change(const GroupResource& kind, const Value* before, const Value* after) {
   if (!kinds_.contains(kind)) return false;
-  ResourceList less;
-  ResourceList more;
+  ResourceList removed;
+  ResourceList added;
   if (before != nullptr) {
     // A terminating pod's usage may already have been released.
-    const auto at = is_pods(kind) ? leaving_.find(object_meta(*before).uid()) : leaving_.end();
-    if (at == leaving_.end()) {
-      less = share(kind, *before);
+    const auto at =
+        is_pods(kind) ? terminating_.find(object_meta(*before).uid()) : terminating_.end();
+    if (at == terminating_.end()) {
+      removed = usage_of(kind, *before);
     } else {
-      less = std::move(at->second.taken);
-      leaving_.erase(at);
+      removed = std::move(at->second.usage);
+      terminating_.erase(at);
     }
   }
   if (after != nullptr) {
-    more = share(kind, *after);
+    added = usage_of(kind, *after);
     const auto metadata = object_meta(*after);
     const auto grace = metadata.deletion_grace_period_seconds();
     const auto deleted = parse_clamped_time(metadata.deletion_timestamp());
-    if (is_pods(kind) && deleted && metadata.has_deletion_grace_period_seconds() && !more.empty()) {
+    if (is_pods(kind) && deleted && metadata.has_deletion_grace_period_seconds() &&
+        !added.empty()) {
       const WallTime stuck = *deleted + clamped_seconds(grace);
-      leaving_[metadata.uid()] = {stuck, more};
+      terminating_[metadata.uid()] = {stuck, added};
     }
   }
-  return apply(less, more);
+  return apply(removed, added);
 }
 
 ResourceList QuotaTally::increase(const GroupResource& kind, const Value* before,
                                   const Value* after) const {
   if (after == nullptr) return {};
-  ResourceList more = share(kind, *after);
-  if (before != nullptr && !more.empty()) {
-    for (const auto& [name, quantity] : share(kind, *before)) {
-      if (const auto at = more.find(name); at != more.end()) at->second -= quantity;
+  ResourceList added = usage_of(kind, *after);
+  if (before != nullptr && !added.empty()) {
+    for (const auto& [name, quantity] : usage_of(kind, *before)) {
+      if (const auto at = added.find(name); at != added.end()) at->second -= quantity;
     }
   }
-  std::erase_if(more, [](const auto& entry) { return !(entry.second > Quantity()); });
-  return more;
+  std::erase_if(added, [](const auto& entry) { return !(entry.second > Quantity()); });
+  return added;
 }
 
 bool QuotaTally::forget_stuck(WallTime now) {
   bool changed = false;
-  for (auto& [uid, pod] : leaving_) {
+  for (auto& [uid, pod] : terminating_) {
     if (pod.stuck_from >= now) continue;
     // The object still exists, so it still counts toward object quotas.
-    ResourceList rest = pod.taken;
+    ResourceList rest = pod.usage;
     std::erase_if(rest, [](const auto& entry) { return !entry.first.starts_with(kCount); });
-    changed = apply(pod.taken, rest) || changed;
-    pod.taken = std::move(rest);
+    changed = apply(pod.usage, rest) || changed;
+    pod.usage = std::move(rest);
     pod.stuck_from = WallTime::max();
   }
   return changed;
@@ -338,15 +341,15 @@ bool QuotaTally::forget_stuck(WallTime now) {
 
 std::optional<WallTime> QuotaTally::next_stuck() const {
   WallTime first = WallTime::max();
-  for (const auto& [uid, pod] : leaving_) first = std::min(first, pod.stuck_from);
+  for (const auto& [uid, pod] : terminating_) first = std::min(first, pod.stuck_from);
   if (first == WallTime::max()) return std::nullopt;
   return first;
 }
 
 std::string QuotaTally::missing_constraints(const Value& pod) const {
   const auto spec = corev1::Pod(pod).spec();
-  const auto together = spec.resources();
-  if (!together.requests().empty() || !together.limits().empty()) return "";
+  const auto pod_level = spec.resources();
+  if (!pod_level.requests().empty() || !pod_level.limits().empty()) return "";
   if (!in_all_scopes({"", "pods"}, pod, corev1::ResourceQuotaSpec(spec_))) return "";
   std::string out;
   for (const auto& [name, quantity] : used_) {
@@ -355,18 +358,18 @@ std::string QuotaTally::missing_constraints(const Value& pod) const {
     if (limit) what.remove_prefix(kLimits.size());
     if (what.starts_with(kRequests)) what.remove_prefix(kRequests.size());
     if (what != "cpu" && what != "memory") continue;
-    std::set<std::string> silent;
+    std::set<std::string> missing;
     for (const auto list : {spec.containers(), spec.init_containers()}) {
       for (const auto c : list) {
         if (!(limit ? c.resources().limits() : c.resources().requests()).contains(what)) {
-          silent.insert(c.name());
+          missing.insert(c.name());
         }
       }
     }
-    if (silent.empty()) continue;
+    if (missing.empty()) continue;
     out += (out.empty() ? "" : "; ") + name + " for: ";
     bool first = true;
-    for (const std::string& container : silent) {
+    for (const std::string& container : missing) {
       if (!std::exchange(first, false)) out += ',';
       out += container;
     }

@@ -11,7 +11,7 @@ namespace {
 
 using std::chrono::seconds;
 
-constexpr std::size_t kHeader = 44;
+constexpr std::size_t kHeaderBytes = 44;
 constexpr std::uint64_t kMaxEntries = 100'000;
 
 Error corrupt_error(const char* what) {
@@ -32,16 +32,16 @@ struct Header {
   std::uint64_t leaps;
   std::uint64_t transitions;
   std::uint64_t types;
-  std::uint64_t letters;
+  std::uint64_t abbreviation_bytes;
 
   std::uint64_t size(std::uint64_t time) const {
-    return transitions * (time + 1) + types * 6 + letters + leaps * (time + 4) + is_standard +
-           is_utc;
+    return transitions * (time + 1) + types * 6 + abbreviation_bytes + leaps * (time + 4) +
+           is_standard + is_utc;
   }
 };
 
 Result<Header> read_header(std::string_view text) {
-  if (text.size() < kHeader || !text.starts_with("TZif")) return corrupt_error("no header");
+  if (text.size() < kHeaderBytes || !text.starts_with("TZif")) return corrupt_error("no header");
   const auto count = [&](std::size_t i) {
     return static_cast<std::uint64_t>(big_endian(text.substr(20 + 4 * i, 4))) & 0xffffffffU;
   };
@@ -149,21 +149,21 @@ Result<TimeZone> TimeZone::parse(std::string_view text) {
   std::size_t time = 4;
   if (text[4] != '\0') {
     // Version 2 and later: the same again with 64 bits, and rules for the future.
-    const std::size_t skipped = kHeader + h.size(4);
+    const std::size_t skipped = kHeaderBytes + h.size(4);
     if (text.size() < skipped) return corrupt_error("truncated");
     text.remove_prefix(skipped);
     SKIFF_TRY(h, read_header(text));
     time = 8;
   }
-  if (text.size() < kHeader + h.size(time)) return corrupt_error("truncated");
-  const std::string_view times = text.substr(kHeader);
+  if (text.size() < kHeaderBytes + h.size(time)) return corrupt_error("truncated");
+  const std::string_view times = text.substr(kHeaderBytes);
   const std::string_view kinds = times.substr(h.transitions * time);
   const std::string_view types = kinds.substr(h.transitions);
   const auto offset = [&](std::size_t type) {
     return seconds(big_endian(types.substr(type * 6, 4)));
   };
   TimeZone zone;
-  zone.first_ = offset(0);
+  zone.initial_offset_ = offset(0);
   for (std::size_t i = 0; i < h.transitions; ++i) {
     const auto type = static_cast<std::uint8_t>(kinds[i]);
     const Second at{seconds(big_endian(times.substr(i * time, time)))};
@@ -171,9 +171,10 @@ Result<TimeZone> TimeZone::parse(std::string_view text) {
     if (i > 0 && at <= zone.transitions_.back().at) return corrupt_error("times out of order");
     zone.transitions_.push_back({at, offset(type)});
   }
-  zone.standard_ = h.transitions == 0 ? zone.first_ : zone.transitions_.back().offset;
+  zone.standard_offset_ =
+      h.transitions == 0 ? zone.initial_offset_ : zone.transitions_.back().offset;
   if (time == 4) return zone;
-  std::string_view footer = text.substr(kHeader + h.size(time));
+  std::string_view footer = text.substr(kHeaderBytes + h.size(time));
   if (!footer.starts_with('\n') || footer.find('\n', 1) == std::string_view::npos) {
     return corrupt_error("no footer");
   }
@@ -182,27 +183,27 @@ Result<TimeZone> TimeZone::parse(std::string_view text) {
   return zone;
 }
 
-// West of Greenwich is positive there.
+// In a POSIX TZ string, offsets west of Greenwich are positive.
 Result<void> TimeZone::parse_footer(std::string_view text) {
   Reader reader(text);
   const auto west = reader.name() ? reader.time() : std::nullopt;
   if (!west) return corrupt_error("a footer without an offset");
-  standard_ = -*west;
+  standard_offset_ = -*west;
   if (reader.done()) return {};
-  DstRule summer;
-  summer.offset = standard_ + 1h;
+  DstRule dst;
+  dst.offset = standard_offset_ + 1h;
   if (!reader.name()) return corrupt_error("a footer without a name for summer time");
   if (!reader.take(',')) {
     const auto offset = reader.time();
     if (!offset || !reader.take(',')) return corrupt_error("a footer without rules");
-    summer.offset = -*offset;
+    dst.offset = -*offset;
   }
   const auto begins = reader.rule();
   const auto ends = begins && reader.take(',') ? reader.rule() : std::nullopt;
   if (!ends || !reader.done()) return corrupt_error("a footer without rules");
-  summer.begins = *begins;
-  summer.ends = *ends;
-  summer_ = summer;
+  dst.begins = *begins;
+  dst.ends = *ends;
+  dst_ = dst;
   return {};
 }
 
@@ -217,23 +218,24 @@ Result<TimeZone> TimeZone::find(std::string_view name) {
 
 TimeZone::Offset TimeZone::at(Second when) const {
   const auto next = std::ranges::upper_bound(transitions_, when, {}, &Transition::at);
-  if (next == transitions_.end()) return later(when);
-  return {next == transitions_.begin() ? first_ : std::prev(next)->offset, next->at};
+  if (next == transitions_.end()) return offset_by_rule(when);
+  return {next == transitions_.begin() ? initial_offset_ : std::prev(next)->offset, next->at};
 }
 
-TimeZone::Offset TimeZone::later(Second when) const {
-  if (!summer_) return {standard_, Second::max()};
+TimeZone::Offset TimeZone::offset_by_rule(Second when) const {
+  if (!dst_) return {standard_offset_, Second::max()};
   const auto day = std::chrono::floor<std::chrono::days>(when);
   const int year = static_cast<int>(std::chrono::year_month_day(day).year());
-  // The changes of the years around, in order; the first one after `when` ends the present offset.
+  // The transitions of the adjacent years, in order; the first one after `when` ends the present
+  // offset.
   std::vector<Transition> changes;
   for (int y = year - 1; y <= year + 1; ++y) {
-    changes.push_back({summer_->begins.in(y)-standard_, summer_->offset});
-    changes.push_back({summer_->ends.in(y)-summer_->offset, standard_});
+    changes.push_back({dst_->begins.in(y)-standard_offset_, dst_->offset});
+    changes.push_back({dst_->ends.in(y)-dst_->offset, standard_offset_});
   }
   std::ranges::sort(changes, {}, &Transition::at);
   const auto next = std::ranges::upper_bound(changes, when, {}, &Transition::at);
-  const seconds offset = next == changes.begin() ? standard_ : std::prev(next)->offset;
+  const seconds offset = next == changes.begin() ? standard_offset_ : std::prev(next)->offset;
   return {offset, next == changes.end() ? Second::max() : next->at};
 }
 

@@ -9,25 +9,27 @@
 namespace skiff::api {
 namespace {
 
-constexpr const char* kOldClass = "volume.beta.kubernetes.io/storage-class";
+constexpr const char* kBetaStorageClassAnnotation = "volume.beta.kubernetes.io/storage-class";
 
-bool has_modes(corev1::PersistentVolumeSpec volume, corev1::PersistentVolumeClaimSpec claim) {
+bool has_access_modes(corev1::PersistentVolumeSpec volume,
+                      corev1::PersistentVolumeClaimSpec claim) {
   return std::ranges::all_of(claim.access_modes(), [&](auto mode) {
     return volume.access_modes().contains(corev1::PersistentVolumeAccessMode::Constant{mode.str()});
   });
 }
 
-bool selected(const Value& labels, const Value& selector) {
+bool matches_selector(const Value& labels, const Value& selector) {
   if (selector.is_null()) return true;
-  const auto wanted = LabelSelector::from(selector);
-  return wanted && wanted->matches(labels);
+  const auto parsed = LabelSelector::from(selector);
+  return parsed && parsed->matches(labels);
 }
 
 }  // namespace
 
 std::string storage_class_of(const Value& object) {
   const auto annotations = object_meta(object).annotations();
-  if (annotations.contains(kOldClass)) return annotations[kOldClass];
+  if (annotations.contains(kBetaStorageClassAnnotation))
+    return annotations[kBetaStorageClassAnnotation];
   // A PersistentVolume has the field at the same path.
   return corev1::PersistentVolumeClaim(object).spec().storage_class_name();
 }
@@ -38,14 +40,16 @@ Quantity storage_size(const Value& resources) {
 }
 
 bool volume_matches_claim(const Value& volume, const Value& claim) {
-  const auto has = corev1::PersistentVolume(volume).spec();
-  const auto wants = corev1::PersistentVolumeClaim(claim).spec();
+  const auto volume_spec = corev1::PersistentVolume(volume).spec();
+  const auto claim_spec = corev1::PersistentVolumeClaim(claim).spec();
   const auto mode = [](auto spec) { return spec.volume_mode().json().as_string_or("Filesystem"); };
-  return storage_class_of(volume) == storage_class_of(claim) && mode(has) == mode(wants) &&
-         has.volume_attributes_class_name() == wants.volume_attributes_class_name() &&
-         has_modes(has, wants) &&
-         selected(object_meta(volume).labels().json(), wants.selector().json()) &&
-         storage_size(has.capacity().json()) >= storage_size(wants.resources().requests().json());
+  return storage_class_of(volume) == storage_class_of(claim) &&
+         mode(volume_spec) == mode(claim_spec) &&
+         volume_spec.volume_attributes_class_name() == claim_spec.volume_attributes_class_name() &&
+         has_access_modes(volume_spec, claim_spec) &&
+         matches_selector(object_meta(volume).labels().json(), claim_spec.selector().json()) &&
+         storage_size(volume_spec.capacity().json()) >=
+             storage_size(claim_spec.resources().requests().json());
 }
 
 }  // namespace skiff::api

@@ -163,13 +163,13 @@ Result<Value> diff_objects(const Value& original, const Value& modified, const T
       patch.set(m.name, m.value);
     }
   }
-  bool lacks = false;
+  bool has_removed_keys = false;
   for (const Member& m : original.members()) {
     if (modified.has(m.name)) continue;
-    lacks = lacks || !m.value.is_null();
+    has_removed_keys = has_removed_keys || !m.value.is_null();
     if (options.deletions) patch.set(m.name, Value());
   }
-  if (options.retain_keys && !present.empty() && (!patch.empty() || lacks)) {
+  if (options.retain_keys && !present.empty() && (!patch.empty() || has_removed_keys)) {
     Value keys = Value::array();
     for (const std::string_view name : present) keys.push_back(name);
     patch.set(kRetainKeys, std::move(keys));

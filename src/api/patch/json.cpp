@@ -1,5 +1,4 @@
-// JSON patch, RFC 6902, with JSON pointers, RFC 6901. Errors follow the wording that API clients
-// know from upstream's server.
+// JSON patch, RFC 6902, with JSON pointers, RFC 6901. Errors use upstream's wording.
 #include <optional>
 
 #include "skiff/api/patch.hpp"
@@ -39,14 +38,14 @@ class JsonPatch {
  private:
   static Result<Pointer> parse_pointer(std::string_view text);
   static Result<Pointer> pointer_of(const Value& operation, std::string_view member,
-                                    std::string_view kind);
+                                    std::string_view op);
   static std::optional<std::size_t> index_of(std::string_view token) noexcept;
   Value* find(std::span<const std::string> tokens) noexcept;
   // The array or object that holds the target; null when there is none.
-  Value* holder(const Pointer& path) noexcept;
+  Value* parent_of(const Pointer& path) noexcept;
 
-  Result<void> add(const Pointer& path, Value value, std::string_view kind);
-  Result<Value> remove(const Pointer& path, std::string_view kind);
+  Result<void> add(const Pointer& path, Value value, std::string_view op);
+  Result<Value> remove(const Pointer& path, std::string_view op);
   Result<void> replace(const Pointer& path, const Value& value);
   Result<void> test(const Pointer& path, const Value& value);
   Result<void> move(const Pointer& from, const Pointer& path);
@@ -57,30 +56,31 @@ class JsonPatch {
   Budget cost_{kMaxPatchCost};
 };
 
-Error missing(std::string_view kind, std::string_view what, const Pointer& path) {
-  return invalid(std::string(kind) + " operation does not apply: doc is missing " +
+Error missing(std::string_view op, std::string_view what, const Pointer& path) {
+  return invalid(std::string(op) + " operation does not apply: doc is missing " +
                  std::string(what) + ": " + path.text + ": missing value");
 }
 
-Error bad_index(std::string_view kind, const Pointer& path) {
-  return invalid("error in " + std::string(kind) + " for path: '" + path.text +
+Error bad_index(std::string_view op, const Pointer& path) {
+  return invalid("error in " + std::string(op) + " for path: '" + path.text +
                  "': Unable to access invalid index: " + path.tokens.back() +
                  ": invalid index referenced");
 }
 
 Result<Pointer> JsonPatch::parse_pointer(std::string_view text) {
   Pointer pointer{std::string(text), {}};
-  const auto wrong = [&] {
+  const auto invalid_pointer = [&] {
     return bad_request("invalid JSON pointer \"" + pointer.text +
                        "\": it must be empty or begin with '/', and '~' must be written '~0'");
   };
-  if (!text.empty() && text[0] != '/') return wrong();
+  if (!text.empty() && text[0] != '/') return invalid_pointer();
   for (std::size_t i = 0; i < text.size(); ++i) {
     const char c = text[i];
     if (c == '/') {
       pointer.tokens.emplace_back();
     } else if (c == '~') {
-      if (i + 1 == text.size() || (text[i + 1] != '0' && text[i + 1] != '1')) return wrong();
+      if (i + 1 == text.size() || (text[i + 1] != '0' && text[i + 1] != '1'))
+        return invalid_pointer();
       pointer.tokens.back() += text[++i] == '0' ? '~' : '/';
     } else {
       pointer.tokens.back() += c;
@@ -90,10 +90,10 @@ Result<Pointer> JsonPatch::parse_pointer(std::string_view text) {
 }
 
 Result<Pointer> JsonPatch::pointer_of(const Value& operation, std::string_view member,
-                                      std::string_view kind) {
+                                      std::string_view op) {
   const Value* pointer = operation.find(member);
   if (pointer == nullptr || !pointer->is_string()) {
-    return bad_request("a JSON patch operation \"" + std::string(kind) + "\" needs a string \"" +
+    return bad_request("a JSON patch operation \"" + std::string(op) + "\" needs a string \"" +
                        std::string(member) + "\"");
   }
   return parse_pointer(pointer->as_string());
@@ -120,22 +120,22 @@ Value* JsonPatch::find(std::span<const std::string> tokens) noexcept {
   return at;
 }
 
-Value* JsonPatch::holder(const Pointer& path) noexcept {
+Value* JsonPatch::parent_of(const Pointer& path) noexcept {
   if (path.tokens.empty()) return nullptr;
   Value* parent = find(path.parent());
   return parent != nullptr && (parent->is_object() || parent->is_array()) ? parent : nullptr;
 }
 
-Result<void> JsonPatch::add(const Pointer& path, Value value, std::string_view kind) {
+Result<void> JsonPatch::add(const Pointer& path, Value value, std::string_view op) {
   if (path.tokens.size() + value.depth() > kMaxDepth) {
-    return invalid(std::string(kind) + " operation does not apply: exceeded max depth");
+    return invalid(std::string(op) + " operation does not apply: exceeded max depth");
   }
   if (path.tokens.empty()) {
     doc_ = std::move(value);
     return {};
   }
-  Value* parent = holder(path);
-  if (parent == nullptr) return missing(kind, kind == "add" ? "path" : "destination path", path);
+  Value* parent = parent_of(path);
+  if (parent == nullptr) return missing(op, op == "add" ? "path" : "destination path", path);
   const std::string& last = path.tokens.back();
   if (parent->is_object()) {
     parent->set(last, std::move(value));
@@ -143,20 +143,20 @@ Result<void> JsonPatch::add(const Pointer& path, Value value, std::string_view k
   }
   auto& items = parent->mutable_items();
   const auto index = last == "-" ? std::optional(items.size()) : index_of(last);
-  if (!index || *index > items.size()) return bad_index(kind, path);
+  if (!index || *index > items.size()) return bad_index(op, path);
   cost_.spend((items.size() - *index) * kShiftCost);
   items.insert(items.begin() + static_cast<std::ptrdiff_t>(*index), std::move(value));
   return {};
 }
 
-Result<Value> JsonPatch::remove(const Pointer& path, std::string_view kind) {
-  Value* parent = holder(path);
-  if (parent == nullptr) return missing(kind, kind == "move" ? "from path" : "path", path);
+Result<Value> JsonPatch::remove(const Pointer& path, std::string_view op) {
+  Value* parent = parent_of(path);
+  if (parent == nullptr) return missing(op, op == "move" ? "from path" : "path", path);
   const std::string& last = path.tokens.back();
   if (parent->is_object()) {
     Value* target = parent->find(last);
     if (target == nullptr) {
-      return invalid("error in " + std::string(kind) + " for path: '" + path.text +
+      return invalid("error in " + std::string(op) + " for path: '" + path.text +
                      "': Unable to remove nonexistent key: " + last + ": missing value");
     }
     Value removed = std::move(*target);
@@ -166,7 +166,7 @@ Result<Value> JsonPatch::remove(const Pointer& path, std::string_view kind) {
   }
   auto& items = parent->mutable_items();
   const auto index = index_of(last);
-  if (!index || *index >= items.size()) return bad_index(kind, path);
+  if (!index || *index >= items.size()) return bad_index(op, path);
   const auto at = items.begin() + static_cast<std::ptrdiff_t>(*index);
   Value removed = std::move(*at);
   cost_.spend((items.size() - *index) * kShiftCost);
@@ -174,8 +174,8 @@ Result<Value> JsonPatch::remove(const Pointer& path, std::string_view kind) {
   return removed;
 }
 
-// Where RFC 6902 wants the target to exist, upstream's server also takes the absent member of an
-// object, and clients have come to rely on it.
+// RFC 6902 requires the target to exist, but upstream also accepts an absent object member, and
+// clients rely on that.
 Result<void> JsonPatch::replace(const Pointer& path, const Value& value) {
   if (path.tokens.size() + value.depth() > kMaxDepth) {
     return invalid("replace operation does not apply: exceeded max depth");
@@ -184,7 +184,7 @@ Result<void> JsonPatch::replace(const Pointer& path, const Value& value) {
     doc_ = value;
     return {};
   }
-  Value* parent = holder(path);
+  Value* parent = parent_of(path);
   if (parent == nullptr) return missing("replace", "path", path);
   if (parent->is_object()) {
     parent->set(path.tokens.back(), value);
@@ -196,11 +196,11 @@ Result<void> JsonPatch::replace(const Pointer& path, const Value& value) {
   return {};
 }
 
-// An absent member equals null, as upstream has it.
+// An absent member equals null, as in upstream.
 Result<void> JsonPatch::test(const Pointer& path, const Value& value) {
   const Value* target = &doc_;
   if (!path.tokens.empty()) {
-    const Value* parent = holder(path);
+    const Value* parent = parent_of(path);
     if (parent == nullptr) return missing("test", "path", path);
     target = find(path.tokens);
     if (target == nullptr && parent->is_array()) return bad_index("test", path);
@@ -233,25 +233,25 @@ Result<void> JsonPatch::copy(const Pointer& from, const Pointer& path) {
 }
 
 Result<void> JsonPatch::apply(const Value& operation) {
-  const std::string& kind = operation["op"].as_string();
-  SKIFF_TRY(const Pointer path, pointer_of(operation, "path", kind));
-  if (kind == "remove") {
-    SKIFF_CHECK(remove(path, kind));
+  const std::string& op = operation["op"].as_string();
+  SKIFF_TRY(const Pointer path, pointer_of(operation, "path", op));
+  if (op == "remove") {
+    SKIFF_CHECK(remove(path, op));
     return {};
   }
-  if (kind == "move" || kind == "copy") {
-    SKIFF_TRY(const Pointer from, pointer_of(operation, "from", kind));
-    return kind == "move" ? move(from, path) : copy(from, path);
+  if (op == "move" || op == "copy") {
+    SKIFF_TRY(const Pointer from, pointer_of(operation, "from", op));
+    return op == "move" ? move(from, path) : copy(from, path);
   }
-  if (kind != "add" && kind != "replace" && kind != "test") {
-    return bad_request("Unexpected kind: " + (kind.empty() ? "unknown" : kind));
+  if (op != "add" && op != "replace" && op != "test") {
+    return bad_request("Unexpected kind: " + (op.empty() ? "unknown" : op));
   }
   const Value* value = operation.find("value");
   if (value == nullptr) {
-    return bad_request("a JSON patch operation \"" + kind + "\" needs a \"value\"");
+    return bad_request("a JSON patch operation \"" + op + "\" needs a \"value\"");
   }
-  if (kind == "add") return add(path, *value, kind);
-  return kind == "replace" ? replace(path, *value) : test(path, *value);
+  if (op == "add") return add(path, *value, op);
+  return op == "replace" ? replace(path, *value) : test(path, *value);
 }
 
 }  // namespace

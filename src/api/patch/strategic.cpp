@@ -27,7 +27,7 @@ Result<std::string> target_of(std::string_view member, std::string_view prefix) 
 
 class Merger {
  public:
-  explicit Merger(bool on_server) : on_server_(on_server) {}
+  explicit Merger(bool to_object) : to_object_(to_object) {}
 
   Result<Value> object(Value original, Value patch, const Type* type);
 
@@ -41,13 +41,13 @@ class Merger {
   Result<void> all_members(Value& original, Value& patch, const Type* type);
   Result<void> member(MemberIndex& original, const Type* type, std::string_view name, Value patch,
                       bool deletes);
-  void take(MemberIndex& original, std::string_view name, Value patch) const;
+  void copy_member(MemberIndex& original, std::string_view name, Value patch) const;
 
   Result<Value> list(Value original, Value patch, const Strategy& strategy, bool deletes);
-  Result<void> special_elements(List& original, List& patch, std::string_view merge_key) const;
+  Result<void> apply_list_directives(List& original, List& patch, std::string_view merge_key) const;
   Result<void> merge_maps(List& original, List patch, const Strategy& strategy);
 
-  bool on_server_;
+  bool to_object_;
   Budget repeated_{2U << 20U};  // bytes of elements that are merged into more than once
 };
 
@@ -107,10 +107,10 @@ Result<Value> arrange(std::vector<Value> merged, const Order& wanted, const Orde
   out.reserve(merged.size());
   auto other = others.begin();
   for (Value& v : named) {
-    const std::size_t place = live.index(v);
-    while (other != others.end() && place != Order::npos) {
+    const std::size_t position = live.index(v);
+    while (other != others.end() && position != Order::npos) {
       const std::size_t at = live.index(*other);
-      if (at == Order::npos || at >= place) break;
+      if (at == Order::npos || at >= position) break;
       out.push_back(std::move(*other++));
     }
     out.push_back(std::move(v));
@@ -172,7 +172,7 @@ Result<void> Merger::all_members(Value& original, Value& patch, const Type* type
   // Deletions first: an element that the patch both deletes and adds stays.
   for (Member& m : patch.mutable_members()) {
     if (!has_prefix(m.name, kDeleteFrom)) continue;
-    if (!on_server_) {
+    if (!to_object_) {
       members.member(m.name) = std::move(m.value);
       continue;
     }
@@ -192,7 +192,7 @@ Result<void> Merger::retain_keys(Value& original, Value& patch) const {
   if (found == nullptr) return {};
   const Value keys = *found;
   patch.erase(kRetainKeys);
-  if (!on_server_) {
+  if (!to_object_) {
     const Value* other = original.find(kRetainKeys);
     if (other != nullptr && *other != keys) {
       return bad_request(to_json(*other) + " and " + to_json(keys) +
@@ -227,7 +227,7 @@ Result<void> Merger::ordered_lists(Value& original, Value& patch, const Type* ty
   std::erase_if(patch.mutable_members(),
                 [](const Member& m) { return has_prefix(m.name, kSetOrder); });
   for (Member& m : orders) {
-    if (!on_server_) {
+    if (!to_object_) {
       const Value* other = original.find(m.name);
       if (other != nullptr && *other != m.value) {
         return bad_request("invalid patch format of setElementOrder list");
@@ -266,14 +266,14 @@ Result<void> Merger::ordered_list(Value& original, Value& patch, const Type* typ
   SKIFF_TRY(Value arranged,
             arrange(std::move(merged.mutable_items()), Order(order.items(), strategy.merge_key),
                     before, strategy.merge_key));
-  if (on_server_) strip(arranged, true);
+  if (to_object_) strip(arranged, true);
   original.set(name, std::move(arranged));
   return {};
 }
 
 // Copies a patch member that has no counterpart in the original.
-void Merger::take(MemberIndex& original, std::string_view name, Value patch) const {
-  if (on_server_ && !strip(patch, true)) {
+void Merger::copy_member(MemberIndex& original, std::string_view name, Value patch) const {
+  if (to_object_ && !strip(patch, true)) {
     original.erase(name);
   } else {
     original.member(name) = std::move(patch);
@@ -284,20 +284,20 @@ Result<void> Merger::member(MemberIndex& original, const Type* type, std::string
                             Value patch, bool deletes) {
   if (patch.is_null()) {
     original.erase(name);
-    if (!on_server_) original.member(name);
+    if (!to_object_) original.member(name);
     return {};
   }
   Value* live = original.find(name);
   const bool mergeable =
       live != nullptr && live->type() == patch.type() && (patch.is_array() || patch.is_object());
   if (!mergeable) {
-    if (!deletes) take(original, name, std::move(patch));
+    if (!deletes) copy_member(original, name, std::move(patch));
     return {};
   }
   SKIFF_TRY(const Strategy strategy, strategy_of(type, name));
   if (patch.is_object()) {
     if (strategy.replace && !patch.has(kPatch)) {
-      take(original, name, std::move(patch));
+      copy_member(original, name, std::move(patch));
       return {};
     }
     SKIFF_TRY(*live, object(std::move(*live), std::move(patch), strategy.type));
@@ -310,7 +310,7 @@ Result<void> Merger::member(MemberIndex& original, const Type* type, std::string
 Result<Value> Merger::list(Value original, Value patch, const Strategy& strategy, bool deletes) {
   if (!strategy.merge) {
     if (deletes) return original;
-    if (on_server_) strip(patch, false);
+    if (to_object_) strip(patch, false);
     return patch;
   }
   SKIFF_TRY(const Elements kind, elements_of(original.items(), patch.items()));
@@ -319,7 +319,7 @@ Result<Value> Merger::list(Value original, Value patch, const Strategy& strategy
   List elements = std::move(patch.mutable_items());
   if (kind == Elements::scalars) {
     const Order wanted(elements, "");
-    if (deletes && on_server_) {
+    if (deletes && to_object_) {
       std::erase_if(merged, [&](const Value& v) { return wanted.contains(v); });
       return Value::array(std::move(merged));
     }
@@ -331,7 +331,7 @@ Result<Value> Merger::list(Value original, Value patch, const Strategy& strategy
   }
   const std::string_view key = strategy.merge_key;
   if (key.empty()) return invalid("cannot merge lists without merge key");
-  SKIFF_CHECK(special_elements(merged, elements, key));
+  SKIFF_CHECK(apply_list_directives(merged, elements, key));
   const Order wanted(elements, key);
   const Order live(merged, key);
   SKIFF_CHECK(merge_maps(merged, std::move(elements), strategy));
@@ -340,8 +340,8 @@ Result<Value> Merger::list(Value original, Value patch, const Strategy& strategy
 
 // Elements with a $patch: `delete` removes the one of the same key, `replace` says that the rest
 // of the patch is the new list.
-Result<void> Merger::special_elements(List& original, List& patch,
-                                      std::string_view merge_key) const {
+Result<void> Merger::apply_list_directives(List& original, List& patch,
+                                           std::string_view merge_key) const {
   bool replace = false;
   std::set<std::string> deleted;
   for (const Value& element : patch) {
@@ -363,7 +363,7 @@ Result<void> Merger::special_elements(List& original, List& patch,
   if (replace) {
     original = std::move(patch);
     patch.clear();
-    if (on_server_) {
+    if (to_object_) {
       for (Value& v : original) strip(v, false);
     }
   } else if (!deleted.empty()) {
@@ -374,20 +374,20 @@ Result<void> Merger::special_elements(List& original, List& patch,
 }
 
 Result<void> Merger::merge_maps(List& original, List patch, const Strategy& strategy) {
-  std::unordered_map<std::string, std::size_t> places;
+  std::unordered_map<std::string, std::size_t> positions;
   for (std::size_t i = 0; i < original.size(); ++i) {
     if (original[i].has(strategy.merge_key)) {
-      places.emplace(identity(original[i], strategy.merge_key), i);
+      positions.emplace(identity(original[i], strategy.merge_key), i);
     }
   }
   std::set<std::size_t> merged;
   for (Value& element : patch) {
     if (!element.has(strategy.merge_key)) return missing_merge_key(element, strategy.merge_key);
     const auto [found, added] =
-        places.emplace(identity(element, strategy.merge_key), original.size());
+        positions.emplace(identity(element, strategy.merge_key), original.size());
     if (added) {
       original.push_back(std::move(element));
-      if (on_server_) strip(original.back(), true);
+      if (to_object_) strip(original.back(), true);
       continue;
     }
     Value& live = original[found->second];
@@ -402,8 +402,8 @@ Result<void> Merger::merge_maps(List& original, List patch, const Strategy& stra
 
 }  // namespace
 
-Result<Value> merge_object(Value original, Value patch, const Type* type, bool on_server) {
-  return Merger(on_server).object(std::move(original), std::move(patch), type);
+Result<Value> merge_object(Value original, Value patch, const Type* type, bool to_object) {
+  return Merger(to_object).object(std::move(original), std::move(patch), type);
 }
 
 }  // namespace strategic

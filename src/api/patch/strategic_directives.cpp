@@ -48,40 +48,40 @@ Error missing_merge_key(const Value& element, std::string_view merge_key) {
 }
 
 Order::Order(std::span<const Value> list, std::string_view merge_key) : merge_key_(merge_key) {
-  for (std::size_t i = 0; i < list.size(); ++i) places_.emplace(identity(list[i], merge_key), i);
+  for (std::size_t i = 0; i < list.size(); ++i) positions_.emplace(identity(list[i], merge_key), i);
 }
 
 Order::Order(std::vector<std::string> identities, std::string_view merge_key)
     : merge_key_(merge_key) {
   for (std::size_t i = 0; i < identities.size(); ++i) {
-    places_.emplace(std::move(identities[i]), i);
+    positions_.emplace(std::move(identities[i]), i);
   }
 }
 
 std::size_t Order::index(const Value& element) const {
-  const auto found = places_.find(identity(element, merge_key_));
-  return found == places_.end() ? npos : found->second;
+  const auto found = positions_.find(identity(element, merge_key_));
+  return found == positions_.end() ? npos : found->second;
 }
 
 bool is_delete(const Value& element) { return element[kPatch].as_string() == "delete"; }
 
 void sort_by(std::vector<Value>& list, const Order& order) {
-  struct Place {
+  struct Entry {
     bool deleted;
     std::size_t at;
     Value value;
   };
-  std::vector<Place> places;
-  places.reserve(list.size());
+  std::vector<Entry> entries;
+  entries.reserve(list.size());
   for (Value& v : list) {
     const std::size_t at = order.index(v);
-    places.push_back({is_delete(v), at, std::move(v)});
+    entries.push_back({is_delete(v), at, std::move(v)});
   }
-  std::stable_sort(places.begin(), places.end(), [](const Place& a, const Place& b) {
+  std::stable_sort(entries.begin(), entries.end(), [](const Entry& a, const Entry& b) {
     if (a.deleted != b.deleted) return b.deleted;
     return !a.deleted && a.at < b.at;
   });
-  for (std::size_t i = 0; i < list.size(); ++i) list[i] = std::move(places[i].value);
+  for (std::size_t i = 0; i < list.size(); ++i) list[i] = std::move(entries[i].value);
 }
 
 }  // namespace skiff::api::strategic

@@ -52,7 +52,7 @@ class Order {
 
  private:
   std::string_view merge_key_;
-  std::unordered_map<std::string, std::size_t> places_;
+  std::unordered_map<std::string, std::size_t> positions_;
 };
 
 // Sorts `list` by `order`; elements to be deleted ($patch: delete) go last.
@@ -60,8 +60,8 @@ void sort_by(std::vector<Value>& list, const Order& order);
 
 bool is_delete(const Value& element);
 
-// Applies `patch` to `original`. `on_server` false merges two patches into one: directives and
+// Applies `patch` to `original`. Unless `to_object`, `original` is a patch too: directives and
 // unmatched nulls are kept.
-Result<Value> merge_object(Value original, Value patch, const Type* type, bool on_server);
+Result<Value> merge_object(Value original, Value patch, const Type* type, bool to_object);
 
 }  // namespace skiff::api::strategic

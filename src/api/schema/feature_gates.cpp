@@ -211,13 +211,13 @@ class DisabledFields {
       SKIFF_ENSURE(type && type->field(row.field), "a gated field is not in the schema");
       if (!row.gate.empty() && feature_enabled(row.gate)) continue;
       rows_.emplace(type->field(row.field), &row);
-      leads_[type].insert(type->field(row.field));
+      paths_[type].insert(type->field(row.field));
     }
     for (bool grew = true; grew;) {
       grew = false;
       for (const Type* type : types()) {
         for (const Field& field : type->fields)
-          if (leads_.contains(field.type) && leads_[type].insert(&field).second) grew = true;
+          if (paths_.contains(field.type) && paths_[type].insert(&field).second) grew = true;
       }
     }
   }
@@ -230,9 +230,9 @@ class DisabledFields {
   // Calls `found(field, holder)` for each disabled field that is set in `object` or below it.
   template <class Object, class Found>
   void visit(const Type& type, Object& object, const Found& found) const {
-    const auto leads = leads_.find(&type);
-    if (leads == leads_.end()) return;
-    for (const Field* field : leads->second) {
+    const auto paths = paths_.find(&type);
+    if (paths == paths_.end()) return;
+    for (const Field* field : paths->second) {
       Object* value = object.find(field->name);
       if (!value || value->is_null()) continue;
       if (find(*field)) {
@@ -253,7 +253,7 @@ class DisabledFields {
  private:
   std::map<const Field*, const GatedField*> rows_;
   // The fields of each type that are disabled or contain a disabled field.
-  std::map<const Type*, std::set<const Field*>> leads_;
+  std::map<const Type*, std::set<const Field*>> paths_;
 };
 
 const DisabledFields& disabled_fields() {
@@ -287,17 +287,17 @@ bool is_disabled(const Field& field) { return disabled_fields().find(field) != n
 
 std::vector<std::string> drop_disabled_fields(const Type& type, Value& doc, const Value* old) {
   const DisabledFields& disabled = disabled_fields();
-  std::set<const Field*> unwanted;
+  std::set<const Field*> to_drop;
   disabled.visit(type, std::as_const(doc),
-                 [&](const Field& field, const Value&) { unwanted.insert(&field); });
-  if (old && !unwanted.empty())
-    disabled.visit(type, *old, [&](const Field& field, const Value&) { unwanted.erase(&field); });
-  if (unwanted.empty()) return {};
-  disabled.visit(type, doc, [&](const Field& field, Value& holder) {
-    if (unwanted.contains(&field)) holder.erase(field.name);
+                 [&](const Field& field, const Value&) { to_drop.insert(&field); });
+  if (old && !to_drop.empty())
+    disabled.visit(type, *old, [&](const Field& field, const Value&) { to_drop.erase(&field); });
+  if (to_drop.empty()) return {};
+  disabled.visit(type, doc, [&](const Field& field, Value& parent) {
+    if (to_drop.contains(&field)) parent.erase(field.name);
   });
   std::vector<std::string> warnings;
-  for (const Field* field : unwanted) warnings.push_back(dropped_warning(*disabled.find(*field)));
+  for (const Field* field : to_drop) warnings.push_back(dropped_warning(*disabled.find(*field)));
   return warnings;
 }
 

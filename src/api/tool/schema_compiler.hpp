@@ -77,7 +77,7 @@ struct ResourceDef {
 };
 
 struct Package {
-  std::string nick;
+  std::string name;
   std::string definition_prefix;
   std::string group;  // "core" for the group without a name
   std::string version;

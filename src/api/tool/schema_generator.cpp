@@ -120,8 +120,8 @@ class Generator {
   // A span over strings of the pool; equal lists share their place.
   std::string string_span(const std::vector<std::string>& list) {
     if (list.empty()) return "{}";
-    auto [it, fresh] = spans_.emplace(list, strings_.size());
-    if (fresh) strings_.insert(strings_.end(), list.begin(), list.end());
+    auto [it, inserted] = spans_.emplace(list, strings_.size());
+    if (inserted) strings_.insert(strings_.end(), list.begin(), list.end());
     return slice("kStrings", it->second, list.size());
   }
 

@@ -101,8 +101,8 @@ class Parser {
       if (name == "group") p.group = value;
       if (name == "version") p.version = value;
     }
-    package_ = p.nick;
-    if (!schema_.packages.emplace(p.nick, p).second) fail(where_, "package twice: " + p.nick);
+    package_ = p.name;
+    if (!schema_.packages.emplace(p.name, p).second) fail(where_, "package twice: " + p.name);
   }
 
   void enumeration(const std::vector<std::string>& w) {

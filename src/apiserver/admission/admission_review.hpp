@@ -67,7 +67,7 @@ class RequestExpressions {
   // Also clears their cached values.
   void set_variables(std::span<const api::cel::Variable> variables) {
     bindings_.variables = variables;
-    bindings_.known.reset();
+    bindings_.cache.reset();
   }
   // Errors name the expression. Suspends to call an authorization webhook, after much work, and
   // while an expensive expression runs on a worker thread.

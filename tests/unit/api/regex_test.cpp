@@ -29,17 +29,17 @@ TEST_CASE("patterns that RE2 compiles in quadratic time are invalid") {
         "[" + repeated_pattern("[:", 15'000) + "a]"}) {
     CHECK(Regex(pattern, RegexUse::schema).error().find("too large") != std::string::npos);
   }
-  CHECK(Regex(R"(^[\pL\pN]{1,256}$)", RegexUse::schema).is_in("Größe"));
+  CHECK(Regex(R"(^[\pL\pN]{1,256}$)", RegexUse::schema).partial_match("Größe"));
   CHECK_FALSE(check_regex(R"(^[\pL\pN]{1,256}$)", RegexUse::route).valid);
 }
 
 TEST_CASE("a cached pattern costs nothing, and its use selects the syntax") {
   std::size_t first = 0, second = 0;
-  CHECK(Regex::cached("^cached.$", RegexUse::route, &first)->is_in("cached\n"));
-  CHECK_FALSE(Regex::cached("^cached.$", RegexUse::route, &second)->is_in("cached\xff"));
+  CHECK(Regex::cached("^cached.$", RegexUse::route, &first)->partial_match("cached\n"));
+  CHECK_FALSE(Regex::cached("^cached.$", RegexUse::route, &second)->partial_match("cached\xff"));
   CHECK((first > 0 && second == 0));
-  CHECK(Regex::cached("^cached.$", RegexUse::byte_route)->is_in("cached\xff"));
-  CHECK_FALSE(Regex::cached("^cached.$", RegexUse::schema)->is_in("cached\n"));
+  CHECK(Regex::cached("^cached.$", RegexUse::byte_route)->partial_match("cached\xff"));
+  CHECK_FALSE(Regex::cached("^cached.$", RegexUse::schema)->partial_match("cached\n"));
 }
 
 }  // namespace

@@ -23,7 +23,8 @@ class Patterns {
     return {};
   }
   bool match(std::string_view text) const {
-    return std::ranges::any_of(all_, [&](const api::Regex& regex) { return regex.is_in(text); });
+    return std::ranges::any_of(all_,
+                               [&](const api::Regex& regex) { return regex.partial_match(text); });
   }
 
  private:

@@ -103,9 +103,9 @@ struct World {
 
 const Shape kShape = Shape::of(kRoot);
 
-FieldSet owned(const Managers& managers, std::string_view name, bool applies) {
+FieldSet owned(const Managers& managers, std::string_view name, bool is_apply) {
   for (const Manager& m : managers) {
-    if (m.name == name && m.applies == applies) return m.fields;
+    if (m.name == name && m.is_apply == is_apply) return m.fields;
   }
   return {};
 }
@@ -141,7 +141,7 @@ void apply(World& world, std::string_view manager, const Value& config, bool for
   // removed with their list item once no manager owns the item.)
   const Difference difference = compare(old, world.live, kShape);
   for (const Manager& m : before) {
-    if (m.name == manager || !m.applies) continue;
+    if (m.name == manager || !m.is_apply) continue;
     FieldSet lost = m.fields;
     if (force) lost.subtract(fields_of(config, kShape));
     FieldSet touched = difference.changed;

@@ -30,7 +30,7 @@ std::string outcome(std::string_view text) {
   const TypePtr self = type_of_schema(parse_yaml(kSchema).value(), false);
   const auto checked = cel::check(text, {{"self", self}, {"oldSelf", optional_type(self)}});
   if (!checked) return checked.error().message;
-  return checked->type->text() + " " + std::to_string(checked->most);
+  return checked->type->text() + " " + std::to_string(checked->max_cost);
 }
 
 struct Case {
@@ -139,7 +139,7 @@ TEST_CASE("CEL rule costs match upstream") {
       schema.replace(at, 3, limit);
     }
     const TypePtr self = type_of_schema(parse_yaml(schema).value(), false);
-    return cel::check(rule, {{"self", self}, {"oldSelf", self}}).value().most;
+    return cel::check(rule, {{"self", self}, {"oldSelf", self}}).value().max_cost;
   };
   for (const Row& row : rows) {
     INFO(row.schema << " " << row.rule);
