@@ -1,6 +1,6 @@
 #include "defaults/defaults.hpp"
 
-#include <array>
+#include <algorithm>
 #include <unordered_map>
 
 #include "crd/custom.hpp"
@@ -44,21 +44,21 @@ void round_amounts(Value& list) {
   }
 }
 
-void walk(const Type& type, Value& object);
+void default_object(const Type& type, Value& object);
 
-void walk_field(const Field& f, Value& v) {
-  if (f.kind == Kind::object && v.is_object()) return walk(*f.type, v);
+void default_nested_objects(const Field& f, Value& v) {
+  if (f.kind == Kind::object && v.is_object()) return default_object(*f.type, v);
   if (f.element_kind != Kind::object || !f.type) return;
   if (f.kind == Kind::list && v.is_array()) {
     for (Value& item : v.mutable_items())
-      if (item.is_object()) walk(*f.type, item);
+      if (item.is_object()) default_object(*f.type, item);
   } else if (f.kind == Kind::map && v.is_object()) {
     for (Member& m : v.mutable_members())
-      if (m.value.is_object()) walk(*f.type, m.value);
+      if (m.value.is_object()) default_object(*f.type, m.value);
   }
 }
 
-void walk(const Type& type, Value& object) {
+void default_object(const Type& type, Value& object) {
   for (const Field& f : type.fields)
     if (!f.default_json.empty()) default_field(type, object, f.name, Value());
   const auto& hooks = tables().hooks;
@@ -69,11 +69,11 @@ void walk(const Type& type, Value& object) {
     if (f->kind == Kind::map && f->element_kind == Kind::quantity && m.value.is_object() &&
         type.name.starts_with("io.k8s.api.core."))
       round_amounts(m.value);
-    walk_field(*f, m.value);
+    default_nested_objects(*f, m.value);
   }
 }
 
-bool absent(const Field& f, const Value* v) {
+bool is_unset(const Field& f, const Value* v) {
   if (!v || v->is_null()) return true;
   if (f.has_pointer) return false;
   // A plain string or number that is empty counts as absent in Go.
@@ -101,15 +101,25 @@ Value& set_field(const Type& type, Value& object, std::string_view name, Value v
 
 void default_field(const Type& type, Value& object, std::string_view name, Value v) {
   const Field* f = type.field(name);
-  if (!f || !absent(*f, object.find(name))) return;
+  if (!f || !is_unset(*f, object.find(name))) return;
   if (v.is_null()) v = default_of(*f);
-  if (absent(*f, &v)) return;  // nothing is what it already has
+  if (is_unset(*f, &v)) return;  // there is no default
   set_field(type, object, name, std::move(v));
+}
+
+Value with_default_entries(MapView<Value> entries, MapView<Value> defaults) {
+  Value merged = entries.json();
+  for (const auto [name, value] : defaults)
+    if (!merged.has(name)) merged.set(name, value);
+  auto& members = merged.mutable_members();
+  std::sort(members.begin(), members.end(),
+            [](const Member& a, const Member& b) { return a.name < b.name; });
+  return merged;
 }
 
 void apply_defaults(const Resource& resource, Value& doc) {
   if (resource.type->schema) return custom::apply_defaults(*resource.type->schema, doc);
-  if (doc.is_object()) walk(*resource.type, doc);
+  if (doc.is_object()) default_object(*resource.type, doc);
 }
 
 }  // namespace skiff::api
