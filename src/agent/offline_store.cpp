@@ -49,7 +49,7 @@ std::string OfflineStore::encode(const CachedResponse& response) const {
 
 Result<CachedResponsePtr> OfflineStore::read_file(const std::string& path) const {
   SKIFF_TRY(const std::string encrypted, files::read(path, 2 * kMaxResponseBytes));
-  SKIFF_TRY(const std::string text, encryptor_->open(kEncryptionContext, encrypted));
+  SKIFF_TRY(const std::string text, encryptor_->decrypt(kEncryptionContext, encrypted));
   const api::ParseLimits limits{.max_bytes = kMaxResponseBytes, .max_depth = 1000};
   SKIFF_TRY(api::Value in, api::parse_json(text, limits));
   auto out = std::make_shared<CachedResponse>();

@@ -27,10 +27,10 @@ Envelope Codec::envelope(const store::Op& op) const {
   return e;
 }
 
-Result<std::string> Codec::open(std::string_view key, const Envelope& e) const {
+Result<std::string> Codec::decrypt(std::string_view key, const Envelope& e) const {
   if (!e.encrypted) return e.value;
   if (!encryptor_) return Error{Code::invalid, "it is encrypted, and no key is configured"};
-  SKIFF_TRY(std::string value, encryptor_->open(key, e.value));
+  SKIFF_TRY(std::string value, encryptor_->decrypt(key, e.value));
   if (e.slot != store::kNoSlot && e.slot > value.size()) {
     return Error{Code::invalid, "it is corrupt"};
   }
@@ -49,7 +49,7 @@ store::Author Codec::author(const std::string& name) {
 
 Result<store::Record> Codec::make(std::string key, Envelope e, Revision created,
                                   Revision modified) {
-  auto value = open(key, e);
+  auto value = decrypt(key, e);
   if (!value) return annotate(value.error(), "\"" + key + "\" in etcd");
   auto item = std::make_shared<store::Item>();
   item->key = std::move(key);

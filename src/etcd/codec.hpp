@@ -58,7 +58,7 @@ class Codec {
   // Decodes the tombstone at `newest`.
   Result<store::Record> erased(const KeyValue& newest);
   // Returns an envelope's decrypted value.
-  Result<std::string> open(std::string_view key, const Envelope& envelope) const;
+  Result<std::string> decrypt(std::string_view key, const Envelope& envelope) const;
 
   const Keys keys;
 

@@ -29,7 +29,7 @@ EtcdLog::EtcdLog(Env env, EtcdOptions options)
       tasks_(env.executor) {}
 
 store::LeaderRole EtcdLog::leader_role() const {
-  return online_ && !closed_ ? store::LeaderRole::elsewhere : store::LeaderRole::none;
+  return online_ && !closed_ ? store::LeaderRole::follower : store::LeaderRole::none;
 }
 
 Error EtcdLog::offline_error() const {

@@ -179,7 +179,7 @@ Result<void> EtcdLog::take_over(Envelope& tombstone, const Op& op, const KeyStat
   if (!known.envelope) return {};
   if (op.attributes.empty()) tombstone.attributes = known.envelope->attributes;
   if (!op.value.empty()) return {};
-  SKIFF_TRY(std::string value, codec_.open(op.key, *known.envelope));
+  SKIFF_TRY(std::string value, codec_.decrypt(op.key, *known.envelope));
   Op last;
   last.type = Op::Type::erase;
   last.key = op.key;

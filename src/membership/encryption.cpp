@@ -50,8 +50,8 @@ std::string KeyEncryptor::encrypt(std::string_view key, std::string_view value) 
   return keys()->encrypt(random_, key, value);
 }
 
-Result<std::string> KeyEncryptor::open(std::string_view key, std::string_view encrypted) const {
-  return keys()->open(key, encrypted);
+Result<std::string> KeyEncryptor::decrypt(std::string_view key, std::string_view encrypted) const {
+  return keys()->decrypt(key, encrypted);
 }
 
 void KeyEncryptor::set_keys(pki::EncryptionKeys keys) {

@@ -28,14 +28,15 @@ class SingleServer final : public ClusterMembership {
 
  private:
   api::Value status() const {
-    api::Value server = api::Value::object({{"name", options_.node_name},
-                                            {"address", options_.own_url()},
-                                            {"role", "alone"},
-                                            {"self", true},
-                                            {"healthy", !registry_->store().failing().has_value()},
-                                            {"lag", 0},
-                                            {"version", process::kubernetes_version()}});
-    if (const auto error = registry_->store().failing()) server.set("error", error->message);
+    api::Value server =
+        api::Value::object({{"name", options_.node_name},
+                            {"address", options_.own_url()},
+                            {"role", "alone"},
+                            {"self", true},
+                            {"healthy", !registry_->store().append_error().has_value()},
+                            {"lag", 0},
+                            {"version", process::kubernetes_version()}});
+    if (const auto error = registry_->store().append_error()) server.set("error", error->message);
     api::Value out = api::Value::object();
     out.set("quorum", true);
     out.set("servers", api::Value::array({std::move(server)}));

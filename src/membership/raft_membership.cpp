@@ -366,10 +366,10 @@ std::vector<std::string> RaftMembership::members_in_contact(Duration leading_for
 Task<void> RaftMembership::reconcile_endpoints() {
   store::Store& store = registry_->store();
   for (;;) {
-    while (store.leader_role() != store::LeaderRole::here) co_await store.leader_changed();
+    while (store.leader_role() != store::LeaderRole::leader) co_await store.leader_changed();
     const TimePoint elected = env_.clock->now();
     ApiServerEndpoints endpoints(*registry_, *peers_, options_.own_url());
-    while (store.leader_role() == store::LeaderRole::here) {
+    while (store.leader_role() == store::LeaderRole::leader) {
       std::vector<std::string> members = members_in_contact(env_.clock->now() - elected);
       const registry::LeadershipPtr term = std::make_shared<LeadershipTerm>(store, nullptr);
       const Result<void> synced = co_await endpoints.sync(std::move(members), term);

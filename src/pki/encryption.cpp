@@ -199,7 +199,8 @@ std::string EncryptionKeys::encrypt(Random& random, std::string_view name,
   return out;
 }
 
-Result<std::string> EncryptionKeys::open(std::string_view name, std::string_view encrypted) const {
+Result<std::string> EncryptionKeys::decrypt(std::string_view name,
+                                            std::string_view encrypted) const {
   const auto wanted = encrypted_with(encrypted);
   if (!wanted) {
     return Error{Code::invalid, "the encrypted value of " + std::string(name) +

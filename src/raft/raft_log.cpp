@@ -244,7 +244,7 @@ Error RaftLogImpl::write_rejection() const {
   if (is_stuck()) return unavailable("nothing was written: " + own_failure());
   if (leading())
     return {Code::unavailable, "this server is still becoming the leader; nothing was written"};
-  if (leader_role() == LeaderRole::elsewhere) {
+  if (leader_role() == LeaderRole::follower) {
     return {Code::unavailable, "another server is the leader; nothing was written"};
   }
   return {Code::unavailable,
@@ -266,7 +266,7 @@ Result<Index> RaftLogImpl::submit_records(std::span<const Record> records, Recor
 }
 
 Task<Result<void>> RaftLogImpl::append(Records records) {
-  if (leader_role() != LeaderRole::here) co_return write_rejection();
+  if (leader_role() != LeaderRole::leader) co_return write_rejection();
   if (appends_.bytes() > options_.max_pending_bytes) {
     co_return Error{Code::too_many_requests, "the Raft replication queue is full"};
   }
@@ -308,11 +308,11 @@ LeaderRole RaftLogImpl::leader_role() const {
   if (leading()) {
     const bool ready = applied_ >= term_first_ && !appends_.failing() && core_.transferee() == 0 &&
                        disk_.failure().empty();
-    return ready ? LeaderRole::here : LeaderRole::none;
+    return ready ? LeaderRole::leader : LeaderRole::none;
   }
   // A copy that cannot advance must not keep requests and watches waiting.
   const bool advances = disk_.failure().empty() && !is_stuck();
-  return advances && hears_leader() ? LeaderRole::elsewhere : LeaderRole::none;
+  return advances && hears_leader() ? LeaderRole::follower : LeaderRole::none;
 }
 
 bool RaftLogImpl::hears_leader() const {

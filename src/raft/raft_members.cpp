@@ -52,14 +52,14 @@ Servers RaftLogImpl::with_current_addresses() const {
 void RaftLogImpl::check_addresses() {
   constexpr Duration kInterval = 1s;
   const TimePoint now = env_.clock->now();
-  if (now < next_address_check_ || changing_ || leader_role() != LeaderRole::here) return;
+  if (now < next_address_check_ || changing_ || leader_role() != LeaderRole::leader) return;
   next_address_check_ = now + kInterval;
   if (with_current_addresses() != core_.servers())
     tasks_.spawn("raft addresses", update_addresses());
 }
 
 Task<void> RaftLogImpl::update_addresses() {
-  if (leader_role() != LeaderRole::here) co_return;
+  if (leader_role() != LeaderRole::leader) co_return;
   Server none;
   const Result<void> updated = co_await change_as_leader(Verb::readdress, std::move(none));
   if (updated) {
@@ -86,13 +86,13 @@ Task<Result<void>> RaftLogImpl::remove(Id id) {
 }
 
 Task<Result<void>> RaftLogImpl::change(Verb verb, Server server) {
-  if (leader_role() == LeaderRole::here && verb == Verb::remove && server.id == options_.id &&
+  if (leader_role() == LeaderRole::leader && verb == Verb::remove && server.id == options_.id &&
       core_.voters() > 1) {
     SKIFF_CO_CHECK(co_await check_removal(server.id));
     // Let the next leader perform the change.
     SKIFF_CO_CHECK(co_await transfer_and_wait(0));
   }
-  if (leader_role() == LeaderRole::here)
+  if (leader_role() == LeaderRole::leader)
     co_return co_await change_as_leader(verb, std::move(server));
   std::string payload;
   put_number(payload, static_cast<std::uint64_t>(verb));

@@ -24,7 +24,7 @@ Error unknown(std::string_view reason) {
 // The error message states if the request was never sent.
 Task<Result<OpResults>> RaftLogImpl::request_leader(FrameType type, std::string payload) {
   const auto to = find(core_.leader());
-  if (leader_role() != LeaderRole::elsewhere || !to) co_return write_rejection();
+  if (leader_role() != LeaderRole::follower || !to) co_return write_rejection();
   if (requests_.size() >= options_.max_requests) {
     co_return Error{Code::too_many_requests,
                     "request not sent: the queue to the Raft leader is full"};
@@ -53,8 +53,8 @@ Task<Result<OpResults>> RaftLogImpl::forward_part(std::vector<Op> ops) {
 
 Task<OpResults> RaftLogImpl::forward(std::vector<Op> ops) {
   OpResults out;
-  if (leader_role() == LeaderRole::here && listener_ != nullptr)
-    co_return co_await listener_->decide(std::move(ops));
+  if (leader_role() == LeaderRole::leader && listener_ != nullptr)
+    co_return co_await listener_->commit_forwarded(std::move(ops));
   for (std::size_t at = 0; at < ops.size();) {
     std::vector<Op> some;
     std::size_t bytes = 0;
@@ -95,7 +95,7 @@ void RaftLogImpl::respond(FrameType type, Id to, std::uint64_t request, const Op
 
 Task<bool> RaftLogImpl::wait_until_writable() {
   while (is_catching_up()) co_await change_signal_.wait();
-  co_return leader_role() == LeaderRole::here;
+  co_return leader_role() == LeaderRole::leader;
 }
 
 void RaftLogImpl::receive_request(FrameHeader header, std::string_view payload) {
@@ -103,7 +103,7 @@ void RaftLogImpl::receive_request(FrameHeader header, std::string_view payload) 
   const std::uint64_t number = in.fixed(8);
   if (!in.ok() || !seen_.first_time(header.from, number)) return;
   const bool busy = responses_in_progress_ >= options_.max_requests;
-  const bool elsewhere = leader_role() != LeaderRole::here && !is_catching_up();
+  const bool elsewhere = leader_role() != LeaderRole::leader && !is_catching_up();
   const Error reason =
       busy ? Error{Code::too_many_requests, "the leader is busy; the request was not applied"}
            : write_rejection();
@@ -144,7 +144,7 @@ Task<void> RaftLogImpl::handle_forward(FrameHeader header, std::uint64_t request
   OpResults results;
   const std::size_t count = ops.size();
   if (listener_ != nullptr && co_await wait_until_writable()) {
-    results = co_await listener_->decide(std::move(ops));
+    results = co_await listener_->commit_forwarded(std::move(ops));
   } else {
     results.assign(count, write_rejection());
   }
@@ -166,7 +166,7 @@ Task<void> RaftLogImpl::handle_read(FrameHeader header, std::uint64_t request) {
 // or visible before the request. The response waits until it is applied.
 
 Task<Result<Revision>> RaftLogImpl::barrier() {
-  if (leader_role() == LeaderRole::here) co_return co_await confirm_leadership();
+  if (leader_role() == LeaderRole::leader) co_return co_await confirm_leadership();
   const auto response = co_await request_leader(FrameType::read, {});
   if (leader_role() == LeaderRole::none) {
     const std::string failure = own_failure();
@@ -179,7 +179,7 @@ Task<Result<Revision>> RaftLogImpl::barrier() {
 }
 
 Task<Result<Revision>> RaftLogImpl::confirm_leadership() {
-  if (leader_role() != LeaderRole::here) co_return write_rejection();
+  if (leader_role() != LeaderRole::leader) co_return write_rejection();
   // Other servers may already expose committed entries. Here, a multi-entry append becomes visible
   // atomically.
   const Index committed = core_.committed();

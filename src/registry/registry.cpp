@@ -87,11 +87,11 @@ Task<void> write_bootstrap_later(Core* core) {
 // A new leader takes over the expiry of Events that other servers wrote.
 Task<void> adopt_peer_events(Core* core) {
   for (;;) {
-    while (core->store.leader_role() != store::LeaderRole::here) {
+    while (core->store.leader_role() != store::LeaderRole::leader) {
       co_await core->store.leader_changed();
     }
     adopt_events(*core);
-    while (core->store.leader_role() == store::LeaderRole::here) {
+    while (core->store.leader_role() == store::LeaderRole::leader) {
       co_await core->store.leader_changed();
     }
   }

@@ -85,7 +85,7 @@ Task<void> Leader::await_leadership() {
   constexpr Duration kRetry = 30s;
   store::Store& store = registry_.store();
   if (!election_) {
-    while (store.leader_role() != store::LeaderRole::here) co_await store.leader_changed();
+    while (store.leader_role() != store::LeaderRole::leader) co_await store.leader_changed();
     co_return;
   }
   for (;;) {
@@ -103,7 +103,7 @@ Task<void> Leader::await_leadership_loss() {
     co_return;
   }
   store::Store& store = registry_.store();
-  while (store.leader_role() == store::LeaderRole::here) co_await store.leader_changed();
+  while (store.leader_role() == store::LeaderRole::leader) co_await store.leader_changed();
 }
 
 namespace {

@@ -5,8 +5,8 @@
 
 namespace skiff::store {
 
-std::uint64_t checksum(std::string_view bytes, std::uint64_t before) noexcept {
-  return XXH3_64bits_withSeed(bytes.data(), bytes.size(), before);
+std::uint64_t checksum(std::string_view bytes, std::uint64_t seed) noexcept {
+  return XXH3_64bits_withSeed(bytes.data(), bytes.size(), seed);
 }
 
 }  // namespace skiff::store

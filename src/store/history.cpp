@@ -33,7 +33,7 @@ std::size_t History::first_after(Revision revision) const {
   return static_cast<std::size_t>(it - changes_.begin());
 }
 
-std::size_t History::maker(const Item& item) const {
+std::size_t History::change_index_of(const Item& item) const {
   const std::size_t i = first_after(item.modified - 1);
   return i < changes_.size() && changes_[i].revision() == item.modified ? i : changes_.size();
 }
@@ -41,17 +41,17 @@ std::size_t History::maker(const Item& item) const {
 ItemPtr History::version_at(const Slot& newest, Revision at) const {
   Slot slot = newest;
   while (slot.item && slot.item->modified > at) {
-    const std::size_t i = maker(*slot.item);
+    const std::size_t i = change_index_of(*slot.item);
     SKIFF_ASSERT(i < changes_.size(), "a version within the window has no change");
     slot = changes_[i].replaced;
   }
   return slot.erased ? nullptr : slot.item;
 }
 
-void History::put_before(const Slot& newest, Slot older) {
+void History::prepend_version(const Slot& newest, Slot older) {
   const Slot* slot = &newest;
   while (slot->item) {
-    const std::size_t i = maker(*slot->item);
+    const std::size_t i = change_index_of(*slot->item);
     if (i == changes_.size()) return;
     Change& change = changes_[i];
     slot = &change.replaced;

@@ -32,8 +32,8 @@ struct Change {
   }
 };
 
-// A key's version chain costs nothing of its own: a version leads to the change that made it, and
-// that change to the version before.
+// Version chains need no storage of their own: a version's revision locates the change that created
+// it, and that change holds the previous version.
 class History {
  public:
   void push(Change change);
@@ -46,15 +46,15 @@ class History {
   bool empty() const noexcept { return changes_.empty(); }
   std::size_t size() const noexcept { return changes_.size(); }
   const Change& operator[](std::size_t i) const { return changes_[i]; }
-  // Number of the first change with a greater revision; size() when there is none.
+  // The index of the first change with a greater revision; size() if there is none.
   std::size_t first_after(Revision revision) const;
 
   // The version that the key of `newest` had at revision `at`; null when it had none.
   ItemPtr version_at(const Slot& newest, Revision at) const;
-  // Puts `older` before all versions of the key of `newest`, unless something is known there.
-  void put_before(const Slot& newest, Slot older);
+  // Makes `older` the oldest version of the key of `newest`, unless its chain leaves the window.
+  void prepend_version(const Slot& newest, Slot older);
 
-  // Memory that is held for the past only.
+  // Memory used by superseded versions.
   std::size_t bytes() const noexcept { return bytes_; }
   static std::size_t cost(const Change& change);
   static std::size_t size_of(const Item& item) {
@@ -62,8 +62,8 @@ class History {
   }
 
  private:
-  // The change that made that version.
-  std::size_t maker(const Item& item) const;
+  // The index of the change that created `item`; size() if it is not in the window.
+  std::size_t change_index_of(const Item& item) const;
 
   std::deque<Change> changes_;
   std::size_t bytes_ = 0;

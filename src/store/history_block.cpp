@@ -11,7 +11,7 @@ namespace {
 
 constexpr std::size_t kChecksumBytes = 8;
 
-// Small differences, of either sign, in few bytes.
+// Zigzag encoding, which keeps small differences of either sign short.
 void put_signed(std::string& out, std::int64_t n) {
   put_varint(out, (static_cast<std::uint64_t>(n) << 1U) ^ static_cast<std::uint64_t>(n >> 63));
 }
@@ -53,8 +53,9 @@ std::uint64_t checksum_of(const RawRecord& record) {
   return sum;
 }
 
-void BlockWriter::add(const RawRecord& record, std::int64_t ended, std::int64_t until) {
-  const std::size_t at = rows_.size();
+void BlockWriter::add(const RawRecord& record, std::int64_t position,
+                      std::int64_t superseded_time) {
+  const std::size_t offset = rows_.size();
   put_signed(rows_, record.revision - record.previous);
   put_signed(rows_, record.revision - record.created);
   put_varint(rows_, record.flags);
@@ -66,44 +67,44 @@ void BlockWriter::add(const RawRecord& record, std::int64_t ended, std::int64_t 
   put_text(rows_, record.attributes);
   put_text(rows_, record.value);
 
-  const auto differs =
+  const auto mismatch =
       std::mismatch(key_.begin(), key_.end(), record.key.begin(), record.key.end());
-  const auto shared = static_cast<std::size_t>(differs.first - key_.begin());
-  put_varint(directory_, shared);
-  put_text(directory_, record.key.substr(shared));
+  const auto prefix_length = static_cast<std::size_t>(mismatch.first - key_.begin());
+  put_varint(directory_, prefix_length);
+  put_text(directory_, record.key.substr(prefix_length));
   put_signed(directory_, record.revision - revision_);
-  put_varint(directory_, static_cast<std::uint64_t>(ended - ended_));
-  put_varint(directory_, rows_.size() - at);
+  put_varint(directory_, static_cast<std::uint64_t>(position - position_));
+  put_varint(directory_, rows_.size() - offset);
   key_ = record.key;
   revision_ = record.revision;
-  ended_ = ended;
-  until_ = std::max(until_, until);
+  position_ = position;
+  superseded_time_ = std::max(superseded_time_, superseded_time);
 }
 
 bool BlockDirectory::next() {
   if (rest_.empty()) return false;
-  std::size_t shared = 0;
-  std::string_view rest_of_key;
+  std::size_t prefix_length = 0;
+  std::string_view key_suffix;
   std::int64_t revision = 0;
-  std::uint64_t ended = 0;
-  entry_.at += entry_.size;
-  damaged_ = !get_size(rest_, shared) || !get_text(rest_, rest_of_key) ||
-             !get_signed(rest_, revision) || !get_varint(rest_, ended) ||
-             !get_size(rest_, entry_.size) || shared > entry_.key.size();
+  std::uint64_t position = 0;
+  entry_.offset += entry_.size;
+  damaged_ = !get_size(rest_, prefix_length) || !get_text(rest_, key_suffix) ||
+             !get_signed(rest_, revision) || !get_varint(rest_, position) ||
+             !get_size(rest_, entry_.size) || prefix_length > entry_.key.size();
   if (damaged_) {
     rest_ = {};
     return false;
   }
-  entry_.key.resize(shared);
-  entry_.key += rest_of_key;
+  entry_.key.resize(prefix_length);
+  entry_.key += key_suffix;
   entry_.revision = add(entry_.revision, revision);
-  entry_.ended = add(entry_.ended, static_cast<std::int64_t>(ended));
+  entry_.position = add(entry_.position, static_cast<std::int64_t>(position));
   return true;
 }
 
 bool read_block_row(std::string_view rows, const BlockEntry& entry, RawRecord& out) {
-  if (entry.at > rows.size() || entry.size > rows.size() - entry.at) return false;
-  std::string_view in = rows.substr(entry.at, entry.size);
+  if (entry.offset > rows.size() || entry.size > rows.size() - entry.offset) return false;
+  std::string_view in = rows.substr(entry.offset, entry.size);
   std::int64_t previous = 0;
   std::int64_t created = 0;
   std::uint64_t flags = 0;

@@ -29,12 +29,13 @@ std::uint64_t checksum_of(const RawRecord& record);
 
 class BlockWriter {
  public:
-  // `ended` must not be lower than the one before; the bytes are copied.
-  void add(const RawRecord& record, std::int64_t ended, std::int64_t until);
+  // `position` (see BlockEntry) must not decrease. `superseded_time` is in Unix microseconds. The
+  // last position and the latest time become the columns `ended` and `until`. Copies the bytes.
+  void add(const RawRecord& record, std::int64_t position, std::int64_t superseded_time);
 
   bool empty() const noexcept { return rows_.empty(); }
-  std::int64_t ended() const noexcept { return ended_; }  // of the last record
-  std::int64_t until() const noexcept { return until_; }  // the latest
+  std::int64_t position() const noexcept { return position_; }                // of the last record
+  std::int64_t superseded_time() const noexcept { return superseded_time_; }  // the latest
   std::size_t bytes() const noexcept { return directory_.size() + rows_.size(); }
   const std::string& directory() const noexcept { return directory_; }
   const std::string& rows() const noexcept { return rows_; }
@@ -44,16 +45,16 @@ class BlockWriter {
   std::string rows_;
   std::string key_;  // of the last record
   Revision revision_ = 0;
-  std::int64_t ended_ = 0;
-  std::int64_t until_ = 0;
+  std::int64_t position_ = 0;
+  std::int64_t superseded_time_ = 0;
 };
 
 // The searchable fields of one record of a block.
 struct BlockEntry {
   std::string key;
   Revision revision = 0;
-  std::int64_t ended = 0;  // twice the revision that superseded it; plus one for an erase itself
-  std::size_t at = 0;      // in the rows
+  std::int64_t position = 0;  // twice the superseding revision, plus one for a tombstone
+  std::size_t offset = 0;     // in the rows
   std::size_t size = 0;
 };
 
@@ -61,7 +62,7 @@ struct BlockEntry {
 class BlockDirectory {
  public:
   explicit BlockDirectory(std::string_view directory) : rest_(directory) {}
-  // False at the end, and where the bytes make no sense: then damaged() is true.
+  // Returns false at the end, and on corrupt input, which also sets damaged().
   bool next();
   const BlockEntry& entry() const noexcept { return entry_; }
   bool damaged() const noexcept { return damaged_; }

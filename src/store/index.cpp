@@ -40,36 +40,36 @@ Slot Index::replace(Slot slot) {
     leaves_.back().slots.reserve(8);
   }
   const std::string_view key = slot.item->key;
-  const std::size_t number = leaf_of(key);
-  Leaf* leaf = &leaves_[number];
+  const std::size_t leaf_index = leaf_of(key);
+  Leaf* leaf = &leaves_[leaf_index];
   auto it = std::lower_bound(leaf->slots.begin(), leaf->slots.end(), key, slot_less);
   if (it != leaf->slots.end() && it->item->key == key) {
-    const auto change =
+    const auto live_delta =
         static_cast<std::size_t>(!slot.erased) - static_cast<std::size_t>(!it->erased);
-    leaf->live += change;
-    live_ += change;
+    leaf->live += live_delta;
+    live_ += live_delta;
     std::swap(*it, slot);
     leaf->first = leaf->slots.front().item->key;
     return slot;
   }
   if (leaf->slots.size() >= kCapacity) {
-    split(number, it == leaf->slots.end());
+    split(leaf_index, it == leaf->slots.end());
     return replace(std::move(slot));
   }
-  const std::size_t change = slot.erased ? 0 : 1;
-  leaf->live += change;
-  live_ += change;
+  const std::size_t live_delta = slot.erased ? 0 : 1;
+  leaf->live += live_delta;
+  live_ += live_delta;
   leaf->slots.insert(it, std::move(slot));
   leaf->first = leaf->slots.front().item->key;
   return {};
 }
 
-void Index::split(std::size_t number, bool at_end) {
-  // Keys that arrive in order would leave every leaf half empty, so an insertion at the end takes
-  // little along.
+void Index::split(std::size_t leaf_index, bool at_end) {
+  // Keys that arrive in order would leave every leaf half empty, so an insertion at the end moves
+  // only a few slots to the new leaf.
   Leaf upper;
   upper.slots.reserve(kCapacity);
-  Leaf& lower = leaves_[number];
+  Leaf& lower = leaves_[leaf_index];
   const auto keep = static_cast<std::ptrdiff_t>(at_end ? kCapacity - 4 : kCapacity / 2);
   upper.slots.assign(std::make_move_iterator(lower.slots.begin() + keep),
                      std::make_move_iterator(lower.slots.end()));
@@ -78,7 +78,7 @@ void Index::split(std::size_t number, bool at_end) {
                                                       [](const Slot& s) { return !s.erased; }));
   lower.live -= upper.live;
   upper.first = upper.slots.front().item->key;
-  leaves_.insert(leaves_.begin() + static_cast<std::ptrdiff_t>(number) + 1, std::move(upper));
+  leaves_.insert(leaves_.begin() + static_cast<std::ptrdiff_t>(leaf_index) + 1, std::move(upper));
 }
 
 void Index::remove(std::string_view key) {
@@ -87,16 +87,16 @@ void Index::remove(std::string_view key) {
   Leaf& leaf = leaves_[at.leaf];
   const auto it = leaf.slots.begin() + static_cast<std::ptrdiff_t>(at.slot);
   if (it->item->key != key) return;
-  const std::size_t change = it->erased ? 0 : 1;
-  leaf.live -= change;
-  live_ -= change;
+  const std::size_t live_delta = it->erased ? 0 : 1;
+  leaf.live -= live_delta;
+  live_ -= live_delta;
   leaf.slots.erase(it);
-  shrink(at.leaf);
+  merge_if_sparse(at.leaf);
 }
 
 // Keeps leaves at least a quarter full if an adjacent leaf has space.
-void Index::shrink(std::size_t number) {
-  const auto at = leaves_.begin() + static_cast<std::ptrdiff_t>(number);
+void Index::merge_if_sparse(std::size_t leaf_index) {
+  const auto at = leaves_.begin() + static_cast<std::ptrdiff_t>(leaf_index);
   if (at->slots.empty()) {
     leaves_.erase(at);
     return;

@@ -18,7 +18,7 @@ struct Slot {
 
 // A sorted array cut into leaves. Two levels are enough: with a million keys the upper one is some
 // thousand entries, and moving them at a split costs less than the pointers of a deeper tree. Keys
-// are not stored apart: they stand in the items. Ranges walk contiguous slots.
+// are not stored separately: they are read from the items. Ranges walk contiguous slots.
 class Index {
  public:
   struct Position {
@@ -26,7 +26,7 @@ class Index {
     std::size_t slot = 0;
   };
 
-  // Null when the key was never there or is forgotten. Valid until the next change.
+  // Null when the key never existed or was compacted. Valid until the next change.
   const Slot* find(std::string_view key) const;
   // Stores `slot` under its item's key and returns the previous slot (with a null item if none).
   Slot replace(Slot slot);
@@ -46,7 +46,7 @@ class Index {
       const auto& slots = leaves_[from.leaf].slots;
       const std::size_t last = from.leaf == to.leaf ? to.slot : slots.size();
       for (; from.slot < last; ++from.slot) {
-        if (from.slot + kAhead < last) prefetch(slots[from.slot + kAhead]);
+        if (from.slot + kPrefetchDistance < last) prefetch(slots[from.slot + kPrefetchDistance]);
         if (!visit(slots[from.slot])) return;
       }
     }
@@ -54,7 +54,7 @@ class Index {
 
  private:
   static constexpr std::size_t kCapacity = 256;
-  static constexpr std::size_t kAhead = 8;
+  static constexpr std::size_t kPrefetchDistance = 8;
 
   struct Leaf {
     std::string_view first;  // the key of slots[0]
@@ -62,14 +62,14 @@ class Index {
     std::size_t live = 0;
   };
 
-  // Sharing an item writes its reference count, which stands just before it: asking for those cache
-  // lines early is most of the speed of a large range.
+  // Copying an ItemPtr writes the reference count, which precedes the item in memory. Prefetching
+  // it accounts for most of the speed of a large range read.
   static void prefetch(const Slot& slot) {
     __builtin_prefetch(reinterpret_cast<const char*>(slot.item.get()) - 8, 1);
   }
   std::size_t leaf_of(std::string_view key) const;
   void split(std::size_t leaf, bool at_end);
-  void shrink(std::size_t leaf);
+  void merge_if_sparse(std::size_t leaf);
 
   std::vector<Leaf> leaves_;
   std::size_t live_ = 0;

@@ -27,9 +27,10 @@ class MemoryLog final : public Log {
   Revision newest_ = 0;
 };
 
-class Pages final : public StateReader {
+class PagedStateReader final : public StateReader {
  public:
-  Pages(Log& log, Range range, Revision at) : log_(log), rest_(std::move(range)), at_(at) {}
+  PagedStateReader(Log& log, Range range, Revision at)
+      : log_(log), rest_(std::move(range)), at_(at) {}
 
   Task<Result<std::vector<Record>>> next(std::size_t limit) override {
     if (done_) co_return std::vector<Record>();
@@ -53,15 +54,15 @@ class Pages final : public StateReader {
 // Default implementation, for logs that can look up a key at any revision directly.
 
 std::unique_ptr<StateReader> Log::read_state(Range range, Revision at) {
-  return std::make_unique<Pages>(*this, std::move(range), at);
+  return std::make_unique<PagedStateReader>(*this, std::move(range), at);
 }
 
 Task<Result<std::vector<Record>>> Log::superseded_by(std::vector<Record> records) {
   std::vector<Record> out;
   for (const Record& record : records) {
     if (record.previous == 0) continue;
-    Range alone = Range::key(record.item->key);
-    auto before = co_await state(std::move(alone), record.item->modified - 1, 1);
+    Range single_key = Range::key(record.item->key);
+    auto before = co_await state(std::move(single_key), record.item->modified - 1, 1);
     if (!before) co_return before.error();
     if (!before->empty()) out.push_back(std::move(before->front()));
   }

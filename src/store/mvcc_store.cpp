@@ -8,9 +8,9 @@ namespace {
 
 Error closed_error() { return {Code::unavailable, "the store is closed"}; }
 
-// `value` with `revision` written in at `slot`, in a string no larger than it must be: it will be
-// kept.
-std::string splice(std::string value, std::uint32_t slot, Revision revision) {
+// Inserts `revision` into `value` at `slot`. The result is long-lived, so it has little spare
+// capacity.
+std::string insert_revision(std::string value, std::uint32_t slot, Revision revision) {
   char digits[24];
   std::string_view text;
   if (slot != kNoSlot) {
@@ -54,7 +54,7 @@ MvccStore::MvccStore(Env env, std::unique_ptr<Log> log, StoreOptions options)
       metrics_(env.metrics != nullptr ? *env.metrics : own_metrics_),
       dispatcher_(std::make_shared<WatchDispatcher>(env.executor, history_)),
       leader_signal_(env.executor),
-      settled_signal_(env.executor),
+      accept_signal_(env.executor),
       tasks_(env.executor) {}
 
 MvccStore::~MvccStore() {
@@ -66,7 +66,7 @@ Task<Result<void>> MvccStore::replay() {
   const int generation = generation_;
   // A snapshot installed during replay makes the remaining records obsolete.
   auto each = [this, generation](Record record) {
-    if (generation_ == generation) place(std::move(record));
+    if (generation_ == generation) load_record(std::move(record));
   };
   const auto recovered = co_await log_->replay(std::move(each));
   if (!recovered) co_return recovered.error();
@@ -75,16 +75,16 @@ Task<Result<void>> MvccStore::replay() {
     last_assigned_ = std::max(last_assigned_, revision_);
     resumable_ = recovered->resumable;
     window_ = recovered->revision;
-    loadable_ = window_;
+    backfill_from_ = window_;
   }
   opened_ = true;
-  release_held();
+  publish_deferred();
   record_time();
   update_metrics();
   co_return Result<void>();
 }
 
-void MvccStore::place(Record record) {
+void MvccStore::load_record(Record record) {
   const Slot* known = index_.find(record.item->key);
   if (known != nullptr && known->item->modified > record.item->modified) return;
   if (known != nullptr) live_bytes_ -= History::size_of(*known->item);
@@ -96,20 +96,20 @@ void MvccStore::place(Record record) {
   index_.replace(Slot{std::move(record.item), false});
 }
 
-Error MvccStore::too_old(Revision at, Revision oldest) const {
+Error MvccStore::too_old_error(Revision at, Revision oldest) const {
   return {Code::expired, "revision " + std::to_string(at) +
                              " is too old: the oldest retained revision is " +
                              std::to_string(oldest)};
 }
 
-Error MvccStore::in_future(Revision at) const {
+Error MvccStore::future_revision_error(Revision at) const {
   return {Code::bad_request, "revision " + std::to_string(at) +
                                  " is in the future: the newest is " + std::to_string(revision_)};
 }
 
 Result<void> MvccStore::check_readable(Revision at) const {
-  if (at > revision_) return in_future(at);
-  if (at != 0 && at < window_) return too_old(at, window_);
+  if (at > revision_) return future_revision_error(at);
+  if (at != 0 && at < window_) return too_old_error(at, window_);
   return {};
 }
 
@@ -132,15 +132,15 @@ Result<Page> MvccStore::range(const Range& range, std::size_t limit, Revision at
   const std::size_t live = newest || limit == 0 ? index_.count_live(from, to) : limit;
   page.items.reserve(limit == 0 ? live : std::min(limit, live));
   index_.scan(from, to, [&](const Slot& slot) {
-    const bool plain = slot.item->modified <= page.revision;
+    const bool is_current = slot.item->modified <= page.revision;
     ItemPtr old;
-    if (!plain) old = history_.version_at(slot, page.revision);
-    if (plain ? slot.erased : !old) return true;
+    if (!is_current) old = history_.version_at(slot, page.revision);
+    if (is_current ? slot.erased : !old) return true;
     if (limit != 0 && page.items.size() == limit) {
       page.more = true;
       return false;
     }
-    if (plain) {
+    if (is_current) {
       page.items.push_back(slot.item);
     } else {
       page.items.push_back(std::move(old));
@@ -159,7 +159,7 @@ const Slot* MvccStore::newest(std::string_view key) const {
   return index_.find(key);
 }
 
-bool MvccStore::holds(const Guard& guard) const {
+bool MvccStore::guard_holds(const Guard& guard) const {
   if (guard.modified == 0) {
     const Result<Page> page = range(guard.range, 1, 0);
     return page && page->items.empty();
@@ -181,8 +181,8 @@ Result<const Slot*> MvccStore::check(const Op& op) const {
   }
   const Slot* slot = newest(op.key);
   const bool exists = slot != nullptr && !slot->erased;
-  const bool wanted = op.expect ? *op.expect != 0 : op.type == Op::Type::erase;
-  if (!exists && wanted) return Error{Code::not_found, quoted() + " not found"};
+  const bool must_exist = op.expect ? *op.expect != 0 : op.type == Op::Type::erase;
+  if (!exists && must_exist) return Error{Code::not_found, quoted() + " not found"};
   if (op.expect && exists) {
     if (*op.expect == 0) return Error{Code::already_exists, quoted() + " already exists"};
     if (*op.expect != slot->item->modified) {
@@ -195,7 +195,7 @@ Result<const Slot*> MvccStore::check(const Op& op) const {
     return Error{Code::not_found, quoted() + " not found"};  // expect 0: nothing there to erase
   }
   for (const Guard& guard : op.guards) {
-    if (holds(guard)) continue;
+    if (guard_holds(guard)) continue;
     return Error{Code::conflict,
                  quoted() + " depends on \"" + guard.range.begin + "\", which has changed"};
   }
@@ -213,7 +213,7 @@ Result<ItemPtr> MvccStore::accept(Op&& op, Batch& batch) {
   if (erase && op.value.empty()) {
     item->value = before->value;
   } else {
-    item->value = splice(std::move(op.value), op.revision_slot, item->modified);
+    item->value = insert_revision(std::move(op.value), op.revision_slot, item->modified);
   }
   if (erase && op.attributes.empty()) {
     item->attributes = before->attributes;
@@ -236,8 +236,8 @@ Result<ItemPtr> MvccStore::accept(Op&& op, Batch& batch) {
 
 // Not a coroutine itself: every write passes here, and a frame is an allocation.
 Task<std::vector<Result<ItemPtr>>> MvccStore::commit(std::vector<Op> ops) {
-  if (log_->leader_role() == LeaderRole::elsewhere && !closed_) return forward(std::move(ops));
-  return decide(std::move(ops));
+  if (log_->leader_role() == LeaderRole::follower && !closed_) return forward(std::move(ops));
+  return commit_locally(std::move(ops));
 }
 
 std::optional<Error> MvccStore::write_rejection() const {
@@ -247,9 +247,9 @@ std::optional<Error> MvccStore::write_rejection() const {
                  "the disk cannot keep up with the writes; try again later"};
   }
   switch (log_->leader_role()) {
-    case LeaderRole::here:
+    case LeaderRole::leader:
       return std::nullopt;
-    case LeaderRole::elsewhere:
+    case LeaderRole::follower:
       return Error{Code::unavailable, "another server has become the leader: nothing was written"};
     case LeaderRole::none:
       break;
@@ -259,44 +259,48 @@ std::optional<Error> MvccStore::write_rejection() const {
                "datastore) cannot be reached"};
 }
 
-Task<std::vector<Result<ItemPtr>>> MvccStore::decide(std::vector<Op> ops) {
+Task<std::vector<Result<ItemPtr>>> MvccStore::commit_locally(std::vector<Op> ops) {
   std::vector<Result<ItemPtr>> results;
   results.reserve(ops.size());
   std::optional<Error> rejection = write_rejection();
-  while (!rejection && !settled()) {
-    co_await settled_signal_.wait();
+  while (!rejection && !can_accept_writes()) {
+    co_await accept_signal_.wait();
     rejection = write_rejection();
   }
   if (rejection) {
     results.assign(ops.size(), *rejection);
     co_return results;
   }
-  if (!gathering_) gathering_ = std::make_shared<Batch>(env_.executor);
-  std::shared_ptr<Batch> batch = gathering_;
-  const std::size_t had = batch->records->size();
-  const std::size_t had_bytes = batch->bytes;
-  Revision refused_by = 0;  // newest version on its way that an Op was refused for
+  if (!next_batch_) next_batch_ = std::make_shared<Batch>(env_.executor);
+  std::shared_ptr<Batch> batch = next_batch_;
+  const std::size_t records_before = batch->records->size();
+  const std::size_t bytes_before = batch->bytes;
+  Revision conflicting_revision = 0;  // the newest pending version that caused a rejection
   for (Op& op : ops) {
     results.push_back(accept(std::move(op), *batch));
     if (results.back()) continue;
     // A refused Op is not moved from. NOLINTNEXTLINE(bugprone-use-after-move)
     const auto it = pending_.find(op.key);
-    if (it != pending_.end()) refused_by = std::max(refused_by, it->second.item->modified);
+    if (it != pending_.end())
+      conflicting_revision = std::max(conflicting_revision, it->second.item->modified);
   }
-  waiting_bytes_ += batch->bytes - had_bytes;
-  if (batch->records->size() == had) {
+  waiting_bytes_ += batch->bytes - bytes_before;
+  if (batch->records->size() == records_before) {
     // A rejection must not expose an uncommitted write, and the caller will reread immediately, so
     // wait for the conflicting write.
-    if (refused_by == 0) co_return co_await confirm(std::move(ops), std::move(results));
-    if (in_flight_ && refused_by <= in_flight_->records->back().item->modified) batch = in_flight_;
+    if (conflicting_revision == 0)
+      co_return co_await confirm_rejections(std::move(ops), std::move(results));
+    if (in_flight_ && conflicting_revision <= in_flight_->records->back().item->modified)
+      batch = in_flight_;
   } else if (!writing_) {
     writing_ = true;
     tasks_.spawn("store writer", write_batches());
   }
   while (!batch->done) co_await batch->finished.wait();
   if (batch->error) {
-    for (auto& v : results) {
-      if (v || refused_by != 0 || log_->leader_role() != LeaderRole::here) v = *batch->error;
+    for (auto& result : results) {
+      if (result || conflicting_revision != 0 || log_->leader_role() != LeaderRole::leader)
+        result = *batch->error;
     }
   }
   co_return results;
@@ -304,32 +308,32 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::decide(std::vector<Op> ops) {
 
 // All operations were rejected against local state, which is stale if another server has become the
 // leader. Report the rejections only after confirming that the state is current.
-Task<std::vector<Result<ItemPtr>>> MvccStore::confirm(std::vector<Op> ops,
-                                                      std::vector<Result<ItemPtr>> results) {
+Task<std::vector<Result<ItemPtr>>> MvccStore::confirm_rejections(
+    std::vector<Op> ops, std::vector<Result<ItemPtr>> results) {
   const Revision known = last_assigned_;
-  const auto reached = co_await log_->barrier();
-  if (reached && *reached <= known) co_return results;
-  if (reached) co_return co_await commit(std::move(ops));
-  results.assign(ops.size(), reached.error());
+  const auto barrier_revision = co_await log_->barrier();
+  if (barrier_revision && *barrier_revision <= known) co_return results;
+  if (barrier_revision) co_return co_await commit(std::move(ops));
+  results.assign(ops.size(), barrier_revision.error());
   co_return results;
 }
 
 Task<void> MvccStore::write_batches() {
   co_await yield();  // batch the writers of this loop iteration
-  while (gathering_ && !gathering_->records->empty()) {
-    const std::shared_ptr<Batch> batch = std::exchange(gathering_, nullptr);
+  while (next_batch_ && !next_batch_->records->empty()) {
+    const std::shared_ptr<Batch> batch = std::exchange(next_batch_, nullptr);
     in_flight_ = batch;
     metrics_.appends.add();
     const auto outcome = co_await log_->append(batch->records);
     in_flight_.reset();
     if (outcome) {
-      failing_.reset();
-      publish(*batch->records);  // even when it was given up here: now it is known
+      append_error_.reset();
+      publish(*batch->records);  // even if it was abandoned: the outcome is now known
       if (!batch->done) finish(*batch, std::nullopt);
     } else if (!batch->done) {
       fail(*batch, outcome.error());
     }
-    release_held();
+    publish_deferred();
     trim_when_due();
   }
   writing_ = false;
@@ -337,17 +341,17 @@ Task<void> MvccStore::write_batches() {
 
 void MvccStore::fail(Batch& batch, const Error& error) {
   const Error client_error{Code::unavailable, error.message, error.details};
-  if (!failing_) {
+  if (!append_error_) {
     log::error("store",
                "failed to write to the datastore; reads continue and the next write retries",
                {{"error", client_error.message}});
   }
-  failing_ = client_error;
+  append_error_ = client_error;
   metrics_.failures.add();
   pending_.clear();
   finish(batch, client_error);
   // The next batch was validated against state that is now rolled back.
-  if (const auto later = std::exchange(gathering_, nullptr)) finish(*later, client_error);
+  if (const auto later = std::exchange(next_batch_, nullptr)) finish(*later, client_error);
 }
 
 void MvccStore::finish(Batch& batch, std::optional<Error> error) {
@@ -370,7 +374,7 @@ void MvccStore::publish(const std::vector<Record>& records) {
   if (published == 0) return;
   revision_ = records.back().item->modified;
   last_assigned_ = std::max(last_assigned_, revision_);
-  dispatcher_->settle(revision_);
+  dispatcher_->end_batch(revision_);
   wake_readers();
   metrics_.commits.add(static_cast<double>(published));
   update_metrics();
@@ -411,16 +415,16 @@ Result<std::unique_ptr<Watch>> MvccStore::watch(WatchOptions options) {
   const Revision oldest = std::max(window_, resumable_);
   bool wait = false;
   if (options.after != 0 && options.after < oldest) {
-    if (!can_load(options.after)) {
+    if (!can_backfill(options.after)) {
       return Error{Code::expired, "revision " + std::to_string(options.after) +
                                       " is too old to watch from: the oldest is " +
                                       std::to_string(oldest)};
     }
     wait = true;
-    load_to_ = std::min(load_to_ == 0 ? options.after : load_to_, options.after);
-    if (!loading_) {
-      loading_ = true;
-      tasks_.spawn("store history", load_history());
+    backfill_to_ = std::min(backfill_to_ == 0 ? options.after : backfill_to_, options.after);
+    if (!backfilling_) {
+      backfilling_ = true;
+      tasks_.spawn("store history", backfill_window());
     }
   }
   options.max_pending = std::max<std::size_t>(options.max_pending, 1);
@@ -432,7 +436,7 @@ Task<Result<void>> MvccStore::close() {
   closed_ = true;
   wake_readers();
   leader_signal_.notify_all();
-  settled_signal_.notify_all();
+  accept_signal_.notify_all();
   co_await tasks_.join();
   dispatcher_->close(closed_error());
   update_metrics();

@@ -33,14 +33,14 @@ struct StoreMetrics {
   metrics::Gauge& history_bytes;
 };
 
-// Life of an Op: accept() checks it against `pending_` and the index, gives it a revision and puts
-// it into the gathering batch; the writer hands one batch after the other to the log; publish()
-// moves it into index and history and tells the watches. Until then only accept() sees it, so
-// forgetting `pending_` undoes whatever the log could not keep. What other servers decide comes by
-// deliver() and goes straight to publish().
+// The write path: accept() checks an Op against `pending_` and the index, assigns its revision and
+// adds it to the next batch. write_batches() appends one batch at a time to the log. publish()
+// applies it to the index and the history, and notifies the watches. Until then only accept() sees
+// the Op, so clearing `pending_` rolls back a failed append. Records committed by other servers
+// arrive through deliver(), which publishes them directly.
 //
-// mvcc_store.cpp has reads and writes, mvcc_store_shared.cpp what several servers need, and
-// mvcc_store_history.cpp what is about the past: the window, the log's history, compaction.
+// mvcc_store.cpp has reads and writes, mvcc_store_shared.cpp the support for shared logs, and
+// mvcc_store_history.cpp the window, historical reads and compaction.
 class MvccStore final : public Store {
  public:
   MvccStore(Env env, std::unique_ptr<Log> log, StoreOptions options);
@@ -61,7 +61,7 @@ class MvccStore final : public Store {
   Result<ItemPtr> get(std::string_view key, Revision at) const override;
   Result<Page> range(const Range& range, std::size_t limit, Revision at) const override;
   Task<std::vector<Result<ItemPtr>>> commit(std::vector<Op> ops) override;
-  std::optional<Error> failing() const override { return failing_; }
+  std::optional<Error> append_error() const override { return append_error_; }
   Result<std::unique_ptr<Watch>> watch(WatchOptions options) override;
   Task<Result<void>> compact(Revision revision) override;
   Task<Result<void>> close() override;
@@ -76,7 +76,7 @@ class MvccStore final : public Store {
     void replace(Recovered at, std::vector<Record> state) override {
       store_.replace(at, std::move(state));
     }
-    Task<std::vector<Result<Revision>>> decide(std::vector<Op> ops) override {
+    Task<std::vector<Result<Revision>>> commit_forwarded(std::vector<Op> ops) override {
       return store_.commit_forwarded(std::move(ops));
     }
     void leader_changed() override { store_.on_leader_changed(); }
@@ -96,33 +96,33 @@ class MvccStore final : public Store {
     Signal finished;
   };
 
-  Error too_old(Revision at, Revision oldest) const;
-  Error in_future(Revision at) const;
+  Error too_old_error(Revision at, Revision oldest) const;
+  Error future_revision_error(Revision at) const;
   Result<void> check_readable(Revision at) const;
 
   const Slot* newest(std::string_view key) const;
-  bool holds(const Guard& guard) const;
+  bool guard_holds(const Guard& guard) const;
   Result<const Slot*> check(const Op& op) const;
   Result<ItemPtr> accept(Op&& op, Batch& batch);
-  Task<std::vector<Result<ItemPtr>>> decide(std::vector<Op> ops);
-  Task<std::vector<Result<ItemPtr>>> confirm(std::vector<Op> ops,
-                                             std::vector<Result<ItemPtr>> results);
+  Task<std::vector<Result<ItemPtr>>> commit_locally(std::vector<Op> ops);
+  Task<std::vector<Result<ItemPtr>>> confirm_rejections(std::vector<Op> ops,
+                                                        std::vector<Result<ItemPtr>> results);
   std::optional<Error> write_rejection() const;
   Task<void> write_batches();
   void publish(const std::vector<Record>& records);
   void apply(const Record& record);
-  void place(Record record);  // inserts a current version without history
+  void load_record(Record record);  // inserts a current version without history
   void fail(Batch& batch, const Error& error);
   void finish(Batch& batch, std::optional<Error> error);
   void update_metrics();
 
   // Shared log support.
   void deliver(Records records);
-  void release_held();
+  void publish_deferred();
   void replace(Recovered at, std::vector<Record> state);
   void on_leader_changed();
   void abandon_pending();
-  bool settled() const { return held_.empty() && !(in_flight_ && in_flight_->done); }
+  bool can_accept_writes() const { return deferred_.empty() && !(in_flight_ && in_flight_->done); }
   Task<std::vector<Result<Revision>>> commit_forwarded(std::vector<Op> ops);
   Task<std::vector<Result<ItemPtr>>> forward(std::vector<Op> ops);
   Task<Result<void>> wait_visible(Revision revision);
@@ -130,22 +130,22 @@ class MvccStore final : public Store {
   void wake_readers();
 
   // History.
-  std::size_t window_bound() const;
+  std::size_t max_window_bytes() const;
   void record_time();
   void trim_when_due();
-  Task<void> trim_by_policy(Revision old_enough);
+  Task<void> trim_by_policy(Revision expired_revision);
   Task<void> trim(Revision revision);
   void drop_front();
-  bool can_load(Revision after) const;
-  Task<void> load_history();
-  Task<bool> load_back_to(Revision target);
-  Task<bool> read_past(Revision target, Revision from, std::vector<Record>* out);
+  bool can_backfill(Revision after) const;
+  Task<void> backfill_window();
+  Task<bool> backfill_to(Revision target);
+  Task<bool> read_log_history(Revision target, Revision from, std::vector<Record>* out);
   Task<bool> link_history(std::vector<Record> records, std::vector<Change>* out);
   // Records what each key's first record replaced. Keys in `seen` are skipped.
   using Replaced = std::unordered_map<std::string_view, ItemPtr>;
   Task<Result<void>> find_replaced(std::span<const Record> records,
                                    std::unordered_set<std::string_view>* seen, Replaced* out);
-  void install(Change change);
+  void prepend_change(Change change);
   void scan_window(const Range& range, Revision& cursor, Revision until, std::size_t limit,
                    std::vector<Record>& out) const;
 
@@ -164,13 +164,13 @@ class MvccStore final : public Store {
   Revision resumable_ = 0;      // no watch may resume from before it
   Revision last_assigned_ = 1;  // to an accepted Op; at least `revision_`
   std::size_t live_bytes_ = 0;
-  std::optional<Error> failing_;
+  std::optional<Error> append_error_;
   std::uint64_t reported_events_ = 0;
   std::uint64_t reported_expired_ = 0;
 
   // The newest accepted version of each key with Ops in flight. The keys point into the items.
   std::unordered_map<std::string_view, Slot> pending_;
-  std::shared_ptr<Batch> gathering_;
+  std::shared_ptr<Batch> next_batch_;
   std::shared_ptr<Batch> in_flight_;  // if already done, it was abandoned before the log responded
   std::size_t waiting_bytes_ = 0;
   bool writing_ = false;
@@ -178,17 +178,17 @@ class MvccStore final : public Store {
   bool opened_ = false;
   bool closed_ = false;
 
-  std::deque<Records> held_;  // delivered while an older append's outcome is unknown
+  std::deque<Records> deferred_;  // delivered while an older append's outcome is unknown
   std::map<Revision, std::shared_ptr<Signal>> revision_waiters_;  // waiters by revision
   Signal leader_signal_;
-  Signal settled_signal_;
+  Signal accept_signal_;
   int generation_ = 0;  // counts replaced states
 
-  Revision loadable_ = 0;  // the window as it was at the start, while it may grow back from there
-  Revision load_to_ = 0;   // how far back watches wait for it
-  bool loading_ = false;
+  Revision backfill_from_ = 0;  // the oldest revision loaded from the log; see can_backfill()
+  Revision backfill_to_ = 0;    // the oldest revision that a watch waits for
+  bool backfilling_ = false;
 
-  std::deque<std::pair<TimePoint, Revision>> times_;  // which revision was newest when
+  std::deque<std::pair<TimePoint, Revision>> revision_times_;  // which revision was newest when
   TaskGroup tasks_;
 };
 

@@ -7,12 +7,12 @@
 namespace skiff::store {
 namespace {
 
-// Changes forgotten, scanned or put back in one turn of the loop: well under a millisecond.
-constexpr std::size_t kSlice = 1024;
+// Changes dropped, scanned or prepended in one loop iteration: well under a millisecond.
+constexpr std::size_t kChangesPerIteration = 1024;
 
 // Records per loop iteration, and per log request. The log scans all history for each page.
-constexpr std::size_t kPage = 512;
-constexpr std::size_t kHistoryPage = 8192;
+constexpr std::size_t kRecordsPerIteration = 512;
+constexpr std::size_t kRecordsPerLogRead = 8192;
 
 }  // namespace
 
@@ -20,9 +20,9 @@ constexpr std::size_t kHistoryPage = 8192;
 
 Task<Result<ItemPtr>> MvccStore::get_at(std::string key, Revision at) {
   if (at == 0 || at >= window_) co_return get(key, at);
-  if (at < compacted()) co_return too_old(at, compacted());
-  Range alone = Range::key(key);
-  const auto records = co_await log_->state(std::move(alone), at, 1);
+  if (at < compacted()) co_return too_old_error(at, compacted());
+  Range single_key = Range::key(key);
+  const auto records = co_await log_->state(std::move(single_key), at, 1);
   if (!records) co_return records.error();
   if (records->empty()) co_return Error{Code::not_found, "\"" + key + "\" not found"};
   co_return records->front().item;
@@ -30,7 +30,7 @@ Task<Result<ItemPtr>> MvccStore::get_at(std::string key, Revision at) {
 
 Task<Result<Page>> MvccStore::range_at(Range range, std::size_t limit, Revision at) {
   if (at == 0 || at >= window_) co_return this->range(range, limit, at);
-  if (at < compacted()) co_return too_old(at, compacted());
+  if (at < compacted()) co_return too_old_error(at, compacted());
   auto records = co_await log_->state(std::move(range), at, limit == 0 ? 0 : limit + 1);
   if (!records) co_return records.error();
   Page page;
@@ -46,7 +46,7 @@ Task<Result<Page>> MvccStore::range_at(Range range, std::size_t limit, Revision 
 // next step checks again.
 Task<Result<std::vector<Record>>> MvccStore::history(Range range, Revision after, Revision until,
                                                      std::size_t limit) {
-  if (after < compacted()) co_return too_old(after, compacted());
+  if (after < compacted()) co_return too_old_error(after, compacted());
   if (until == 0 || until > revision_) until = revision_;
   std::vector<Record> out;
   Revision cursor = after;
@@ -71,7 +71,7 @@ Task<Result<std::vector<Record>>> MvccStore::history(Range range, Revision after
 void MvccStore::scan_window(const Range& range, Revision& cursor, Revision until, std::size_t limit,
                             std::vector<Record>& out) const {
   std::size_t i = history_.first_after(cursor);
-  for (std::size_t n = 0; n < kSlice && i < history_.size(); ++n, ++i) {
+  for (std::size_t n = 0; n < kChangesPerIteration && i < history_.size(); ++n, ++i) {
     const Change& change = history_[i];
     if (change.revision() > until || (limit != 0 && out.size() == limit)) {
       cursor = until;
@@ -83,58 +83,58 @@ void MvccStore::scan_window(const Range& range, Revision& cursor, Revision until
   if (i == history_.size()) cursor = until;
 }
 
-// --- Growing the window back after a restart.
+// --- Backfilling the window after a restart.
 
-// Only from where replay left off: what a running store has dropped holds volatile records, which
-// the log does not have one by one.
-bool MvccStore::can_load(Revision after) const {
-  return window_ != 0 && window_ <= loadable_ && after >= std::max(resumable_, log_->compacted()) &&
-         !closed_;
+// A window that was trimmed cannot be backfilled, because the log lacks the intermediate versions
+// of volatile keys.
+bool MvccStore::can_backfill(Revision after) const {
+  return window_ != 0 && window_ <= backfill_from_ &&
+         after >= std::max(resumable_, log_->compacted()) && !closed_;
 }
 
-Task<void> MvccStore::load_history() {
+Task<void> MvccStore::backfill_window() {
   co_await yield();
-  bool good = true;
-  while (good && !closed_ && load_to_ != 0 && load_to_ < window_) {
-    const Revision target = load_to_;
-    good = co_await load_back_to(target);
-    if (load_to_ == target) load_to_ = 0;
+  bool ok = true;
+  while (ok && !closed_ && backfill_to_ != 0 && backfill_to_ < window_) {
+    const Revision target = backfill_to_;
+    ok = co_await backfill_to(target);
+    if (backfill_to_ == target) backfill_to_ = 0;
   }
-  load_to_ = 0;
-  loading_ = false;
+  backfill_to_ = 0;
+  backfilling_ = false;
   if (!closed_) dispatcher_->history_loaded(window_);
   update_metrics();
 }
 
-Task<bool> MvccStore::load_back_to(Revision target) {
+Task<bool> MvccStore::backfill_to(Revision target) {
   const Revision from = window_;
   const int generation = generation_;
   std::vector<Record> records;
-  if (!co_await read_past(target, from, &records)) co_return false;
+  if (!co_await read_log_history(target, from, &records)) co_return false;
   std::vector<Change> changes;
   if (!co_await link_history(std::move(records), &changes)) co_return false;
   // Load from newest to oldest, so that the window is always contiguous.
   Revision expected = from;
   while (generation_ == generation && window_ == expected && !closed_) {
-    for (std::size_t n = 0; n < kSlice && !changes.empty(); ++n) {
-      install(std::move(changes.back()));
+    for (std::size_t n = 0; n < kChangesPerIteration && !changes.empty(); ++n) {
+      prepend_change(std::move(changes.back()));
       changes.pop_back();
     }
     window_ = expected = changes.empty() ? target : changes.back().revision();
-    loadable_ = window_;
+    backfill_from_ = window_;
     if (changes.empty()) co_return true;
     co_await yield();
   }
   co_return false;
 }
 
-Task<bool> MvccStore::read_past(Revision target, Revision from, std::vector<Record>* out) {
-  const std::size_t bound = window_bound();
+Task<bool> MvccStore::read_log_history(Revision target, Revision from, std::vector<Record>* out) {
+  const std::size_t bound = max_window_bytes();
   std::size_t bytes = history_.bytes();
   Revision cursor = target;
   while (cursor < from) {
     Range everything;
-    const std::size_t limit = log_read_limit(kHistoryPage);
+    const std::size_t limit = log_read_limit(kRecordsPerLogRead);
     auto page = co_await log_->history(std::move(everything), cursor, from, limit);
     if (!page) {
       log::warn("store", "failed to read history for a watch", {{"error", page.error()}});
@@ -173,9 +173,10 @@ Task<bool> MvccStore::link_history(std::vector<Record> records, std::vector<Chan
   Replaced before;
   {
     std::unordered_set<std::string_view> seen;
-    for (std::size_t from = 0; from < records.size(); from += kPage) {
-      const auto some = std::span(records).subspan(from, std::min(kPage, records.size() - from));
-      const auto found = co_await find_replaced(some, &seen, &before);
+    for (std::size_t from = 0; from < records.size(); from += kRecordsPerIteration) {
+      const auto chunk =
+          std::span(records).subspan(from, std::min(kRecordsPerIteration, records.size() - from));
+      const auto found = co_await find_replaced(chunk, &seen, &before);
       if (!found) {
         log::warn("store", "failed to read history for a watch", {{"error", found.error()}});
       }
@@ -208,29 +209,29 @@ Task<bool> MvccStore::link_history(std::vector<Record> records, std::vector<Chan
     if (known != last.end()) last.erase(known);  // its node holds a view of the older item's key
     last.emplace(change.item->key, Slot{change.item, change.erase});
     out->push_back(std::move(change));
-    if (out->size() % kPage == 0) co_await yield();
+    if (out->size() % kRecordsPerIteration == 0) co_await yield();
   }
   co_return true;
 }
 
-void MvccStore::install(Change change) {
+void MvccStore::prepend_change(Change change) {
   if (change.erase) {
     // Replay omits deleted keys, so add a slot for reads at older revisions.
     const Slot* slot = index_.find(change.item->key);
     if (slot == nullptr) {
       index_.replace(Slot{change.item, true});
     } else {
-      history_.put_before(*slot, Slot{change.item, true});
+      history_.prepend_version(*slot, Slot{change.item, true});
     }
   }
   history_.push_front(std::move(change));
 }
 
-// --- Forgetting.
+// --- Compaction.
 
 Task<Result<void>> MvccStore::compact(Revision revision) {
   if (closed_) co_return Error{Code::unavailable, "the store is closed"};
-  if (revision > revision_) co_return in_future(revision);
+  if (revision > revision_) co_return future_revision_error(revision);
   if (revision > window_) co_await trim(revision);
   update_metrics();
   if (closed_) co_return Error{Code::unavailable, "the store is closed"};
@@ -242,7 +243,7 @@ Task<void> MvccStore::trim(Revision revision) {
   window_ = std::max(window_, revision);
   while (!closed_ && generation_ == generation && !history_.empty() &&
          history_.front().revision() <= revision) {
-    for (std::size_t i = 0; i < kSlice && !history_.empty(); ++i) {
+    for (std::size_t i = 0; i < kChangesPerIteration && !history_.empty(); ++i) {
       if (history_.front().revision() > revision) break;
       drop_front();
     }
@@ -261,45 +262,45 @@ void MvccStore::drop_front() {
 }
 
 // The history window's memory limit. It grows with the store, because large stores change faster.
-std::size_t MvccStore::window_bound() const {
+std::size_t MvccStore::max_window_bytes() const {
   return options_.history_bytes == 0 ? 0 : std::max(options_.history_bytes, live_bytes_ / 4);
 }
 
 void MvccStore::record_time() {
   if (options_.history <= Duration::zero()) return;
   const TimePoint now = env_.clock->now();
-  if (times_.empty() || now - times_.back().first >= options_.history / 8) {
-    times_.emplace_back(now, revision_);
+  if (revision_times_.empty() || now - revision_times_.back().first >= options_.history / 8) {
+    revision_times_.emplace_back(now, revision_);
   }
 }
 
 void MvccStore::trim_when_due() {
   if (trimming_ || closed_) return;
   record_time();
-  Revision old_enough = 0;
+  Revision expired_revision = 0;
   if (options_.history > Duration::zero()) {
     const TimePoint limit = env_.clock->now() - options_.history;
-    while (!times_.empty() && times_.front().first <= limit) {
-      old_enough = times_.front().second;
-      times_.pop_front();
+    while (!revision_times_.empty() && revision_times_.front().first <= limit) {
+      expired_revision = revision_times_.front().second;
+      revision_times_.pop_front();
     }
   }
-  const bool too_big = window_bound() != 0 && history_.bytes() > window_bound();
-  if (old_enough <= window_ && !too_big) return;
+  const bool too_big = max_window_bytes() != 0 && history_.bytes() > max_window_bytes();
+  if (expired_revision <= window_ && !too_big) return;
   trimming_ = true;
-  tasks_.spawn("store window", trim_by_policy(old_enough));
+  tasks_.spawn("store window", trim_by_policy(expired_revision));
 }
 
-Task<void> MvccStore::trim_by_policy(Revision old_enough) {
-  // Some more than necessary when it is about memory, so as not to be back at the next commit.
-  const std::size_t bound = window_bound();
+Task<void> MvccStore::trim_by_policy(Revision expired_revision) {
+  // Trim well below the size limit, so that the next commit does not exceed it again.
+  const std::size_t bound = max_window_bytes();
   const bool too_big = bound != 0 && history_.bytes() > bound;
-  const std::size_t goal = bound / 4 * 3;
-  if (old_enough > window_) co_await trim(old_enough);
-  while (!closed_ && too_big && !history_.empty() && history_.bytes() > goal) {
-    std::size_t excess = history_.bytes() - goal;
+  const std::size_t target_bytes = bound / 4 * 3;
+  if (expired_revision > window_) co_await trim(expired_revision);
+  while (!closed_ && too_big && !history_.empty() && history_.bytes() > target_bytes) {
+    std::size_t excess = history_.bytes() - target_bytes;
     std::size_t i = 0;
-    for (; i + 1 < kSlice && i + 1 < history_.size(); ++i) {
+    for (; i + 1 < kChangesPerIteration && i + 1 < history_.size(); ++i) {
       const std::size_t cost = History::cost(history_[i]);
       if (cost >= excess) break;
       excess -= cost;

@@ -17,32 +17,32 @@ bool depends_on_state(const Error& error) {
 }  // namespace
 
 void MvccStore::deliver(Records records) {
-  // An append of this store that has not resolved yet may hold older records, and replay() older
-  // ones still. The append's own records settle it.
+  // Defer the records while older ones may still arrive, from replay() or from a pending append. A
+  // delivery of that append's own records is not deferred.
   const bool after_append =
       in_flight_ && records->front().item->modified > in_flight_->records->back().item->modified;
-  if (!opened_ || after_append || !held_.empty()) {
-    held_.push_back(std::move(records));
+  if (!opened_ || after_append || !deferred_.empty()) {
+    deferred_.push_back(std::move(records));
     return;
   }
   publish(*records);
   trim_when_due();
 }
 
-void MvccStore::release_held() {
+void MvccStore::publish_deferred() {
   if (!opened_) return;
-  while (!held_.empty()) {
-    const Records records = std::move(held_.front());
-    held_.pop_front();
+  while (!deferred_.empty()) {
+    const Records records = std::move(deferred_.front());
+    deferred_.pop_front();
     publish(*records);
   }
-  settled_signal_.notify_all();
+  accept_signal_.notify_all();
 }
 
 // In-flight writes were checked against a state that another leader now continues from.
 void MvccStore::abandon_pending() {
   pending_.clear();
-  if (const auto batch = std::exchange(gathering_, nullptr)) {
+  if (const auto batch = std::exchange(next_batch_, nullptr)) {
     finish(*batch, Error{Code::unavailable,
                          "this server is no longer the leader: nothing was written, try again"});
   }
@@ -54,8 +54,8 @@ void MvccStore::abandon_pending() {
 }
 
 void MvccStore::on_leader_changed() {
-  if (log_->leader_role() != LeaderRole::here) abandon_pending();
-  settled_signal_.notify_all();
+  if (log_->leader_role() != LeaderRole::leader) abandon_pending();
+  accept_signal_.notify_all();
   leader_signal_.notify_all();
   // Wake revision waiters, which cannot make progress without a connection.
   for (const auto& [revision, signal] : revision_waiters_) signal->notify_all();
@@ -78,25 +78,26 @@ void MvccStore::replace(Recovered at, std::vector<Record> state) {
   history_ = History();
   index_ = Index();
   live_bytes_ = 0;
-  times_.clear();
-  for (Record& record : state) place(std::move(record));
+  revision_times_.clear();
+  for (Record& record : state) load_record(std::move(record));
   revision_ = std::max<Revision>(at.revision, 1);
   last_assigned_ = std::max(last_assigned_, revision_);
   resumable_ = at.resumable;
   window_ = revision_;
-  loadable_ = window_;
+  backfill_from_ = window_;
   record_time();
-  dispatcher_->settle(revision_);
+  dispatcher_->end_batch(revision_);
   wake_readers();
   update_metrics();
 }
 
 Task<std::vector<Result<Revision>>> MvccStore::commit_forwarded(std::vector<Op> ops) {
-  const auto results = co_await decide(std::move(ops));
+  const auto results = co_await commit_locally(std::move(ops));
   std::vector<Result<Revision>> out;
   out.reserve(results.size());
-  for (const auto& v : results) {
-    out.push_back(v ? Result<Revision>((*v)->modified) : Result<Revision>(v.error()));
+  for (const auto& result : results) {
+    out.push_back(result ? Result<Revision>((*result)->modified)
+                         : Result<Revision>(result.error()));
   }
   co_return out;
 }
@@ -117,34 +118,35 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::forward(std::vector<Op> ops) {
     bytes += op.key.size() + op.value.size();
   }
   waiting_bytes_ += bytes;
-  const ScopeExit answered([this, bytes] { waiting_bytes_ -= bytes; });
+  const ScopeExit release_bytes([this, bytes] { waiting_bytes_ -= bytes; });
   const auto results = co_await log_->forward(std::move(ops));
   SKIFF_ASSERT(results.size() == count,
                "the number of results differs from the number of forwarded operations");
   Revision needed = 0;
-  bool refused = false;
-  for (const auto& v : results) {
-    if (v) needed = std::max(needed, *v);
-    if (!v && depends_on_state(v.error())) refused = true;
+  bool rejected = false;
+  for (const auto& result : results) {
+    if (result) needed = std::max(needed, *result);
+    if (!result && depends_on_state(result.error())) rejected = true;
   }
-  std::optional<Error> behind;  // set if this server lags behind the state that caused a rejection
-  if (refused) {
+  std::optional<Error>
+      lag_error;  // set if this server lags behind the state that caused a rejection
+  if (rejected) {
     const auto newest = co_await log_->barrier();
     if (newest) needed = std::max(needed, *newest);
-    if (!newest) behind = newest.error();
+    if (!newest) lag_error = newest.error();
   }
-  const auto shown = co_await wait_visible(needed);
-  if (!shown) behind = shown.error();
+  const auto visible = co_await wait_visible(needed);
+  if (!visible) lag_error = visible.error();
   for (std::size_t i = 0; i < count; ++i) {
-    const auto& v = results[i];
-    if (v && shown) {
-      out.push_back(co_await find_version(std::move(keys[i]), *v));
-    } else if (v || (behind && depends_on_state(v.error()))) {
-      out.push_back(
-          annotate(*behind, v ? "written, but not yet replicated to this server"
-                              : "rejected at a revision not yet replicated to this server"));
+    const auto& result = results[i];
+    if (result && visible) {
+      out.push_back(co_await find_version(std::move(keys[i]), *result));
+    } else if (result || (lag_error && depends_on_state(result.error()))) {
+      out.push_back(annotate(*lag_error,
+                             result ? "written, but not yet replicated to this server"
+                                    : "rejected at a revision not yet replicated to this server"));
     } else {
-      out.push_back(v.error());
+      out.push_back(result.error());
     }
   }
   co_return out;
@@ -157,8 +159,8 @@ Task<Result<ItemPtr>> MvccStore::find_version(std::string key, Revision revision
   const Slot* slot = index_.find(key);
   if (slot != nullptr && slot->item->modified == revision) co_return slot->item;
   // The version is not in the window: it arrived in a snapshot or was already trimmed.
-  Range alone = Range::key(key);
-  const auto records = co_await log_->history(std::move(alone), revision - 1, revision, 1);
+  Range single_key = Range::key(key);
+  const auto records = co_await log_->history(std::move(single_key), revision - 1, revision, 1);
   if (records && !records->empty()) co_return records->front().item;
   co_return Error{Code::unavailable,
                   "written at revision " + std::to_string(revision) +
@@ -166,9 +168,9 @@ Task<Result<ItemPtr>> MvccStore::find_version(std::string key, Revision revision
 }
 
 Task<Result<Revision>> MvccStore::barrier() {
-  const auto reached = co_await log_->barrier();
-  if (!reached) co_return reached.error();
-  SKIFF_CO_CHECK(co_await wait_visible(*reached));
+  const auto barrier_revision = co_await log_->barrier();
+  if (!barrier_revision) co_return barrier_revision.error();
+  SKIFF_CO_CHECK(co_await wait_visible(*barrier_revision));
   co_return revision_;
 }
 
@@ -180,8 +182,8 @@ Task<Result<void>> MvccStore::wait_visible(Revision revision) {
     }
     std::shared_ptr<Signal>& signal = revision_waiters_[revision];
     if (!signal) signal = std::make_shared<Signal>(env_.executor);
-    const std::shared_ptr<Signal> mine = signal;
-    co_await mine->wait();
+    const std::shared_ptr<Signal> waiter = signal;
+    co_await waiter->wait();
   }
   co_return Result<void>();
 }

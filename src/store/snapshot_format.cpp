@@ -28,21 +28,21 @@ std::uint64_t get_number(std::string_view in) {
 }
 
 std::uint64_t block_checksum(std::uint32_t type, std::uint64_t index, std::string_view body) {
-  const std::uint64_t place = index << 8 | type;
-  return checksum(body, place);
+  const std::uint64_t seed = index << 8 | type;
+  return checksum(body, seed);
 }
 
 std::string encode_block(BlockType type, std::uint64_t index, std::string_view body) {
   const auto number = static_cast<std::uint32_t>(type);
   std::string out;
-  out.reserve(kSnapshotBlockHead + body.size());
+  out.reserve(kBlockHeaderBytes + body.size());
   put_number(out, number, 4);
   put_number(out, body.size(), 4);
   put_number(out, block_checksum(number, index, body), 8);
   return out.append(body);
 }
 
-BlockHead decode_block_head(std::string_view bytes) {
+BlockHeader decode_block_header(std::string_view bytes) {
   return {static_cast<std::uint32_t>(get_number(bytes.substr(0, 4))),
           static_cast<std::uint32_t>(get_number(bytes.substr(4, 4))),
           get_number(bytes.substr(8, 8))};
@@ -66,10 +66,10 @@ Result<Record> get_record(std::string_view& in, const Encryptor* encryptor) {
   std::string_view key;
   std::string_view attributes;
   std::string_view value;
-  const bool whole = take_number(in, 1, flags) && take_number(in, 8, created) &&
-                     take_number(in, 8, modified) && get_text(in, key) &&
-                     get_text(in, attributes) && get_text(in, value);
-  if (!whole || flags > kIsEncrypted) return bad;
+  const bool complete = take_number(in, 1, flags) && take_number(in, 8, created) &&
+                        take_number(in, 8, modified) && get_text(in, key) &&
+                        get_text(in, attributes) && get_text(in, value);
+  if (!complete || flags > kIsEncrypted) return bad;
   auto item = std::make_shared<Item>();
   item->key = key;
   item->created = static_cast<Revision>(created);
@@ -82,9 +82,9 @@ Result<Record> get_record(std::string_view& in, const Encryptor* encryptor) {
         Code::invalid,
         "encrypted values and no key was given; provide the key that was in use when it was taken"};
   } else {
-    auto opened = encryptor->open(key, value);
-    if (!opened) return annotate(opened.error(), item->key);
-    item->value = std::move(*opened);
+    auto plaintext = encryptor->decrypt(key, value);
+    if (!plaintext) return annotate(plaintext.error(), item->key);
+    item->value = std::move(*plaintext);
   }
   Record record;
   record.item = std::move(item);

@@ -11,13 +11,13 @@ namespace skiff::store {
 
 inline constexpr std::string_view kSnapshotMagic = "skiffsnp";
 inline constexpr std::uint32_t kSnapshotFormat = 2;
-inline constexpr std::size_t kSnapshotHead = 12;           // magic and format
-inline constexpr std::size_t kSnapshotBlockHead = 16;      // type, length, checksum
-inline constexpr std::size_t kSnapshotBlock = 64U << 20U;  // no block is larger
+inline constexpr std::size_t kSnapshotHeaderBytes = 12;    // magic and format
+inline constexpr std::size_t kBlockHeaderBytes = 16;       // type, length, checksum
+inline constexpr std::size_t kMaxBlockBytes = 64U << 20U;  // no block is larger
 
-enum class BlockType : std::uint32_t { about = 1, records = 2, end = 3 };
+enum class BlockType : std::uint32_t { metadata = 1, records = 2, trailer = 3 };
 
-struct BlockHead {
+struct BlockHeader {
   std::uint32_t type = 0;
   std::uint32_t length = 0;
   std::uint64_t checksum = 0;
@@ -28,11 +28,11 @@ std::uint64_t get_number(std::string_view in);  // all of it, little-endian
 
 // `body` as block number `index`.
 std::string encode_block(BlockType type, std::uint64_t index, std::string_view body);
-BlockHead decode_block_head(std::string_view bytes);
+BlockHeader decode_block_header(std::string_view bytes);
 std::uint64_t block_checksum(std::uint32_t type, std::uint64_t index, std::string_view body);
 
 void put_record(std::string& out, const Item& item, const Encryptor* encryptor);
-// Fails with a sentence about the record; `in` moves on.
+// Advances `in`. An error's message completes "the snapshot has".
 Result<Record> get_record(std::string_view& in, const Encryptor* encryptor);
 
 std::string encode_metadata(const SnapshotInfo& info);

@@ -13,20 +13,20 @@ class Reader {
  public:
   explicit Reader(const std::string& path) : in_(path, std::ios::binary) { info_.path = path; }
 
-  // Reads to the end; `each` may be null. Only without it records are not opened.
+  // Reads to the end. If `each` is null, records are checked but not decrypted.
   Result<SnapshotInfo> run(const Encryptor* encryptor, const std::function<void(Record)>& each) {
-    SKIFF_CHECK(head());
+    SKIFF_CHECK(read_header());
     for (std::uint64_t index = 0;; ++index) {
-      const std::uint64_t at = info_.bytes;
-      SKIFF_TRY(const BlockHead block, next_block(index));
+      const std::uint64_t offset = info_.bytes;
+      SKIFF_TRY(const BlockHeader block, next_block(index));
       const auto type = static_cast<BlockType>(block.type);
-      if ((index == 0) != (type == BlockType::about)) return corrupt_error("block out of order");
-      if (type == BlockType::about) {
+      if ((index == 0) != (type == BlockType::metadata)) return corrupt_error("block out of order");
+      if (type == BlockType::metadata) {
         if (!decode_metadata(body_, info_)) return corrupt_error("invalid first block");
       } else if (type == BlockType::records) {
-        SKIFF_CHECK(records(encryptor, each));
-      } else if (type == BlockType::end) {
-        SKIFF_CHECK(end(at));
+        SKIFF_CHECK(read_records(encryptor, each));
+      } else if (type == BlockType::trailer) {
+        SKIFF_CHECK(check_trailer(offset));
         return info_;
       } else {
         return corrupt_error("block of unknown type");
@@ -35,16 +35,16 @@ class Reader {
   }
 
  private:
-  Error about(std::string_view what) const {
+  Error snapshot_error(std::string_view what) const {
     return {Code::invalid, "the snapshot " + info_.path + " " + std::string(what)};
   }
   Error corrupt_error(std::string_view what) const {
-    return about("was altered or is corrupt (" + std::string(what) + " near byte " +
-                 std::to_string(info_.bytes) + "): use another one");
+    return snapshot_error("was altered or is corrupt (" + std::string(what) + " near byte " +
+                          std::to_string(info_.bytes) + "): use another one");
   }
-  Error cut() const {
-    return about("is truncated after " + std::to_string(info_.bytes) +
-                 " bytes: copy it again, or use another one");
+  Error truncated_error() const {
+    return snapshot_error("is truncated after " + std::to_string(info_.bytes) +
+                          " bytes: copy it again, or use another one");
   }
 
   bool read(std::string& to, std::size_t size) {
@@ -54,39 +54,40 @@ class Reader {
     return static_cast<std::size_t>(in_.gcount()) == size;
   }
 
-  Result<void> head() {
+  Result<void> read_header() {
     if (!in_.is_open()) return errno_error(errno, "failed to read the snapshot " + info_.path);
     std::string bytes;
-    const bool whole = read(bytes, kSnapshotHead);
+    const bool complete = read(bytes, kSnapshotHeaderBytes);
     const std::string_view begin = std::string_view(bytes).substr(0, info_.bytes);
     if (begin.substr(0, kSnapshotMagic.size()) != kSnapshotMagic.substr(0, begin.size()) ||
         begin.empty()) {
       return Error{Code::invalid, info_.path + " is not a skiff snapshot"};
     }
-    if (!whole) return cut();
+    if (!complete) return truncated_error();
     const std::uint64_t format = get_number(begin.substr(kSnapshotMagic.size()));
     info_.format = static_cast<int>(format);
     if (format > kSnapshotFormat) {
-      return about("was written by a newer skiff (format " + std::to_string(format) +
-                   "; this one reads up to " + std::to_string(kSnapshotFormat) +
-                   "): use that version");
+      return snapshot_error("was written by a newer skiff (format " + std::to_string(format) +
+                            "; this one reads up to " + std::to_string(kSnapshotFormat) +
+                            "): use that version");
     }
     if (format == 0) return corrupt_error("format 0");
     if (format < kSnapshotFormat) return obsolete_format(info_.path);
     return {};
   }
 
-  Result<BlockHead> next_block(std::uint64_t index) {
+  Result<BlockHeader> next_block(std::uint64_t index) {
     std::string bytes;
-    if (!read(bytes, kSnapshotBlockHead)) return cut();
-    const BlockHead block = decode_block_head(bytes);
-    if (block.length > kSnapshotBlock) return corrupt_error("oversized block");
+    if (!read(bytes, kBlockHeaderBytes)) return truncated_error();
+    const BlockHeader block = decode_block_header(bytes);
+    if (block.length > kMaxBlockBytes) return corrupt_error("oversized block");
     // Read in chunks, so that a corrupt length cannot cause a huge allocation.
     body_.clear();
     while (body_.size() < block.length) {
-      std::string piece;
-      if (!read(piece, std::min<std::size_t>(block.length - body_.size(), 1U << 20U))) return cut();
-      body_ += piece;
+      std::string chunk;
+      if (!read(chunk, std::min<std::size_t>(block.length - body_.size(), 1U << 20U)))
+        return truncated_error();
+      body_ += chunk;
     }
     if (block_checksum(block.type, index, body_) != block.checksum) {
       return corrupt_error("a block that does not match its checksum");
@@ -94,7 +95,7 @@ class Reader {
     return block;
   }
 
-  Result<void> records(const Encryptor* encryptor, const std::function<void(Record)>& each) {
+  Result<void> read_records(const Encryptor* encryptor, const std::function<void(Record)>& each) {
     std::string_view rest = body_;
     const KeepEncrypted keep;
     while (!rest.empty()) {
@@ -111,11 +112,11 @@ class Reader {
     return {};
   }
 
-  Result<void> end(std::uint64_t at) {
-    const bool right = body_.size() == 16 &&
-                       get_number(std::string_view(body_).substr(0, 8)) == info_.keys &&
-                       get_number(std::string_view(body_).substr(8, 8)) == at;
-    if (!right) return corrupt_error("totals do not match");
+  Result<void> check_trailer(std::uint64_t offset) {
+    const bool matches = body_.size() == 16 &&
+                         get_number(std::string_view(body_).substr(0, 8)) == info_.keys &&
+                         get_number(std::string_view(body_).substr(8, 8)) == offset;
+    if (!matches) return corrupt_error("totals do not match");
     return in_.peek() == std::ifstream::traits_type::eof()
                ? Result<void>()
                : Result<void>(corrupt_error("trailing data"));
@@ -127,7 +128,7 @@ class Reader {
     std::string encrypt(std::string_view, std::string_view value) const override {
       return std::string(value);
     }
-    Result<std::string> open(std::string_view, std::string_view encrypted) const override {
+    Result<std::string> decrypt(std::string_view, std::string_view encrypted) const override {
       return std::string(encrypted);
     }
   };

@@ -14,11 +14,11 @@ Result<SnapshotInfo> write_snapshot(SnapshotInfo info, const std::vector<ItemPtr
                                     const Encryptor* encryptor) {
   files::AtomicFile file(info.path);
   SKIFF_CHECK(file.open());
-  std::string head(kSnapshotMagic);
-  put_number(head, kSnapshotFormat, 4);
-  SKIFF_CHECK(file.write(head));
+  std::string header(kSnapshotMagic);
+  put_number(header, kSnapshotFormat, 4);
+  SKIFF_CHECK(file.write(header));
   std::uint64_t index = 0;
-  SKIFF_CHECK(file.write(encode_block(BlockType::about, index++, encode_metadata(info))));
+  SKIFF_CHECK(file.write(encode_block(BlockType::metadata, index++, encode_metadata(info))));
   std::string body;
   for (const ItemPtr& item : items) {
     put_record(body, *item, encryptor);
@@ -30,7 +30,7 @@ Result<SnapshotInfo> write_snapshot(SnapshotInfo info, const std::vector<ItemPtr
   std::string end;
   put_number(end, items.size(), 8);
   put_number(end, file.size(), 8);
-  SKIFF_CHECK(file.write(encode_block(BlockType::end, index, end)));
+  SKIFF_CHECK(file.write(encode_block(BlockType::trailer, index, end)));
   SKIFF_CHECK(file.sync());
   SKIFF_CHECK(file.commit());
   info.keys = items.size();

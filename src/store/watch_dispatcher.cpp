@@ -11,13 +11,14 @@ namespace {
 constexpr std::size_t kCatchUpStep = 4096;
 
 // Whether a reader that has left events unread keeps too many old versions from being freed.
-bool holds_too_much(const Watcher& watcher) {
+bool exceeds_memory_limit(const Watcher& watcher) {
   constexpr std::size_t kAlwaysAllowed = 1U << 20U;
   return watcher.pending_bytes > kAlwaysAllowed &&
          (watcher.pending_bytes > MemoryMonitor::limit() / 32 || MemoryMonitor::is_low());
 }
 
-bool has(const Attributes& attributes, const std::pair<std::string, std::string>& wanted) {
+bool has_attribute(const Attributes& attributes,
+                   const std::pair<std::string, std::string>& wanted) {
   return std::find(attributes.begin(), attributes.end(), wanted) != attributes.end();
 }
 
@@ -28,15 +29,15 @@ bool is_single_key(const Range& range) {
 
 class WatchHandle final : public Watch {
  public:
-  WatchHandle(std::shared_ptr<WatchDispatcher> hub, std::unique_ptr<Watcher> watcher)
-      : dispatcher_(std::move(hub)), watcher_(std::move(watcher)) {}
+  WatchHandle(std::shared_ptr<WatchDispatcher> dispatcher, std::unique_ptr<Watcher> watcher)
+      : dispatcher_(std::move(dispatcher)), watcher_(std::move(watcher)) {}
   ~WatchHandle() override { dispatcher_->remove(*watcher_); }
 
   Task<Result<std::vector<Event>>> next() override {
     for (;;) {
       auto events = dispatcher_->take(*watcher_);
       if (!events || !events->empty()) co_return events;
-      if (watcher_->place == Watcher::Registration::lagging && !watcher_->waiting) {
+      if (watcher_->registration == Watcher::Registration::lagging && !watcher_->awaits_backfill) {
         co_await yield();
       } else {
         co_await watcher_->wake.wait();
@@ -53,7 +54,7 @@ class WatchHandle final : public Watch {
 
 }  // namespace
 
-RangeTable::Segments::iterator RangeTable::edge(const std::string& at) {
+RangeTable::Segments::iterator RangeTable::add_boundary(const std::string& at) {
   auto it = segments_.lower_bound(at);
   if (it == segments_.end() || it->first != at) {
     // Cutting a segment: the upper part is covered by the same ranges.
@@ -61,13 +62,13 @@ RangeTable::Segments::iterator RangeTable::edge(const std::string& at) {
     if (it != segments_.begin()) upper.groups = std::prev(it)->second.groups;
     it = segments_.emplace_hint(it, at, std::move(upper));
   }
-  ++it->second.edges;
+  ++it->second.boundaries;
   return it;
 }
 
-void RangeTable::drop_edge(const std::string& at) {
+void RangeTable::remove_boundary(const std::string& at) {
   const auto it = segments_.find(at);
-  if (--it->second.edges == 0) segments_.erase(it);
+  if (--it->second.boundaries == 0) segments_.erase(it);
 }
 
 WatchGroup& RangeTable::join(const Range& range) {
@@ -76,8 +77,8 @@ WatchGroup& RangeTable::join(const Range& range) {
   group = std::make_unique<WatchGroup>();
   group->begin = range.begin;
   group->end = range.end;
-  const auto last = range.end.empty() ? segments_.end() : edge(range.end);
-  for (auto it = edge(range.begin); it != last && it != segments_.end(); ++it) {
+  const auto last = range.end.empty() ? segments_.end() : add_boundary(range.end);
+  for (auto it = add_boundary(range.begin); it != last && it != segments_.end(); ++it) {
     it->second.groups.push_back(group.get());
   }
   return *group;
@@ -88,27 +89,27 @@ void RangeTable::leave(WatchGroup& group) {
   for (auto it = segments_.find(group.begin); it != last; ++it) {
     std::erase(it->second.groups, &group);
   }
-  drop_edge(group.begin);
-  if (!group.end.empty()) drop_edge(group.end);
+  remove_boundary(group.begin);
+  if (!group.end.empty()) remove_boundary(group.end);
   groups_.erase({group.begin, group.end});
 }
 
 std::unique_ptr<Watch> WatchDispatcher::add(WatchOptions options, Revision now, bool wait) {
-  now_ = now;
+  revision_ = now;
   if (options.after == 0) options.after = now;
   auto watcher = std::make_unique<Watcher>(std::move(options), executor_);
   watcher->cursor = watcher->options.after;
   ++watchers_;
   join(*watcher, lagging_, Watcher::Registration::lagging);
-  watcher->waiting = wait;
+  watcher->awaits_backfill = wait;
   if (!wait) catch_up(*watcher);
   return std::make_unique<WatchHandle>(shared_from_this(), std::move(watcher));
 }
 
 void WatchDispatcher::history_loaded(Revision start) {
   for (Watcher* watcher : lagging_.members) {
-    if (!watcher->waiting) continue;
-    watcher->waiting = false;
+    if (!watcher->awaits_backfill) continue;
+    watcher->awaits_backfill = false;
     if (watcher->cursor < start) {
       ++expired_;
       fail(*watcher,
@@ -117,10 +118,10 @@ void WatchDispatcher::history_loaded(Revision start) {
     }
     watcher->wake.notify_all();
   }
-  settle(now_);
+  end_batch(revision_);
 }
 
-void WatchDispatcher::enter(Watcher& watcher) {
+void WatchDispatcher::register_watcher(Watcher& watcher) {
   leave(watcher);
   const WatchOptions& options = watcher.options;
   if (options.attribute) {
@@ -132,8 +133,9 @@ void WatchDispatcher::enter(Watcher& watcher) {
   }
 }
 
-void WatchDispatcher::join(Watcher& watcher, WatchGroup& group, Watcher::Registration place) {
-  watcher.place = place;
+void WatchDispatcher::join(Watcher& watcher, WatchGroup& group,
+                           Watcher::Registration registration) {
+  watcher.registration = registration;
   watcher.group = &group;
   watcher.position = group.members.size();
   group.members.push_back(&watcher);
@@ -146,7 +148,7 @@ void WatchDispatcher::leave(Watcher& watcher) {
   group->members[watcher.position] = group->members.back();
   group->members.pop_back();
   if (group->members.empty()) {
-    switch (watcher.place) {
+    switch (watcher.registration) {
       case Watcher::Registration::key:
         by_key_.erase(watcher.options.range.begin);
         break;
@@ -162,7 +164,7 @@ void WatchDispatcher::leave(Watcher& watcher) {
     }
   }
   watcher.group = nullptr;
-  watcher.place = Watcher::Registration::none;
+  watcher.registration = Watcher::Registration::none;
 }
 
 void WatchDispatcher::remove(Watcher& watcher) {
@@ -173,20 +175,21 @@ void WatchDispatcher::remove(Watcher& watcher) {
 bool WatchDispatcher::matches(const Watcher& watcher, const Change& change) {
   if (!watcher.options.range.contains(change.item->key)) return false;
   if (!watcher.options.attribute) return true;
-  if (has(change.item->attributes, *watcher.options.attribute)) return true;
+  if (has_attribute(change.item->attributes, *watcher.options.attribute)) return true;
   const ItemPtr* previous = change.previous();
-  return previous != nullptr && has((*previous)->attributes, *watcher.options.attribute);
+  return previous != nullptr && has_attribute((*previous)->attributes, *watcher.options.attribute);
 }
 
 void WatchDispatcher::offer(Watcher& watcher, const Change& change) {
   const Revision revision = change.revision();
-  if (watcher.over || revision <= watcher.options.after || revision == watcher.offered) return;
-  watcher.offered = revision;
-  if (!watcher.touched) {
-    watcher.touched = true;
-    touched_.push_back(&watcher);
+  if (watcher.end_error || revision <= watcher.options.after || revision == watcher.last_offered)
+    return;
+  watcher.last_offered = revision;
+  if (!watcher.needs_wakeup) {
+    watcher.needs_wakeup = true;
+    to_wake_.push_back(&watcher);
     // Checked once per batch, because no reader can run in the middle of one.
-    if (holds_too_much(watcher)) {
+    if (exceeds_memory_limit(watcher)) {
       ++expired_;
       return fail(watcher, {Code::expired,
                             "the watch's unread events exceed its memory limit: list again and "
@@ -209,13 +212,13 @@ void WatchDispatcher::offer(Watcher& watcher, const Change& change) {
 
 void WatchDispatcher::fail(Watcher& watcher, Error error) {
   finish(watcher, std::move(error));
-  failed_.push_back(&watcher);  // its group is being walked: it leaves in settle()
+  failed_.push_back(&watcher);  // its group is being walked: it leaves in end_batch()
 }
 
 // Undelivered events are dropped, so the reported progress must not advance past them.
 void WatchDispatcher::finish(Watcher& watcher, Error error) {
   watcher.cursor = progress(watcher);
-  watcher.over = std::move(error);
+  watcher.end_error = std::move(error);
   watcher.pending = std::vector<Event>();
 }
 
@@ -247,25 +250,25 @@ void WatchDispatcher::publish(const Change& change) {
   }
 }
 
-void WatchDispatcher::settle(Revision now) {
-  now_ = now;
+void WatchDispatcher::end_batch(Revision now) {
+  revision_ = now;
   for (Watcher* watcher : failed_) leave(*watcher);
   failed_.clear();
-  for (Watcher* watcher : touched_) {
-    watcher->touched = false;
+  for (Watcher* watcher : to_wake_) {
+    watcher->needs_wakeup = false;
     watcher->wake.notify_all();
   }
-  touched_.clear();
+  to_wake_.clear();
 }
 
 void WatchDispatcher::before_drop(const Change& change) {
   if (lagging_.members.empty()) return;
   for (Watcher* watcher : lagging_.members) {
-    if (watcher->waiting || watcher->cursor >= change.revision()) continue;
+    if (watcher->awaits_backfill || watcher->cursor >= change.revision()) continue;
     watcher->cursor = change.revision();
     if (matches(*watcher, change)) offer(*watcher, change);
   }
-  settle(now_);
+  end_batch(revision_);
 }
 
 void WatchDispatcher::catch_up(Watcher& watcher) {
@@ -278,13 +281,13 @@ void WatchDispatcher::catch_up(Watcher& watcher) {
     ++events_;
     watcher.pending.push_back(change.event());
   }
-  if (i == history_->size()) enter(watcher);
+  if (i == history_->size()) register_watcher(watcher);
 }
 
 Result<std::vector<Event>> WatchDispatcher::take(Watcher& watcher) {
-  if (watcher.over) return *watcher.over;
-  if (watcher.pending.empty() && watcher.place == Watcher::Registration::lagging &&
-      !watcher.waiting) {
+  if (watcher.end_error) return *watcher.end_error;
+  if (watcher.pending.empty() && watcher.registration == Watcher::Registration::lagging &&
+      !watcher.awaits_backfill) {
     catch_up(watcher);
   }
   watcher.pending_bytes = 0;
@@ -292,8 +295,8 @@ Result<std::vector<Event>> WatchDispatcher::take(Watcher& watcher) {
 }
 
 Revision WatchDispatcher::progress(const Watcher& watcher) const {
-  const bool behind = watcher.over || watcher.place == Watcher::Registration::lagging;
-  Revision reached = behind ? watcher.cursor : now_;
+  const bool behind = watcher.end_error || watcher.registration == Watcher::Registration::lagging;
+  Revision reached = behind ? watcher.cursor : revision_;
   if (!watcher.pending.empty()) reached = watcher.pending.front().revision() - 1;
   return std::max(reached, watcher.options.after);
 }

@@ -32,15 +32,15 @@ struct Watcher {
   WatchOptions options;
   std::vector<Event> pending;
   std::size_t pending_bytes = 0;  // of the replaced versions that `pending` keeps alive
-  std::optional<Error> over;
+  std::optional<Error> end_error;
   Signal wake;
-  Registration place = Registration::none;
+  Registration registration = Registration::none;
   WatchGroup* group = nullptr;
-  std::size_t position = 0;  // in the group's members
-  Revision cursor = 0;       // lagging: changes up to here were offered; over: it got up to here
-  Revision offered = 0;      // last change offered: one may be found by several attributes
-  bool touched = false;      // to be woken at the end of this batch
-  bool waiting = false;      // lagging, and what it must read first is not in the history yet
+  std::size_t position = 0;   // in the group's members
+  Revision cursor = 0;        // lagging: changes up to here were offered; ended: its final progress
+  Revision last_offered = 0;  // last change offered: one may be found by several attributes
+  bool needs_wakeup = false;  // to be woken at the end of this batch
+  bool awaits_backfill = false;  // lagging, and its start is not in the history yet
 };
 
 // Covers the key space with segments, each knowing which ranges contain it. Looking up a key costs
@@ -65,11 +65,11 @@ class RangeTable {
  private:
   struct Segment {
     std::vector<WatchGroup*> groups;
-    std::size_t edges = 0;  // how many ranges begin or end here
+    std::size_t boundaries = 0;  // how many ranges begin or end here
   };
   using Segments = std::map<std::string, Segment, std::less<>>;
-  Segments::iterator edge(const std::string& at);
-  void drop_edge(const std::string& at);
+  Segments::iterator add_boundary(const std::string& at);
+  void remove_boundary(const std::string& at);
 
   Segments segments_;  // by their first key
   std::map<std::pair<std::string, std::string>, std::unique_ptr<WatchGroup>> groups_;
@@ -91,7 +91,7 @@ class WatchDispatcher : public std::enable_shared_from_this<WatchDispatcher> {
 
   void publish(const Change& change);
   // Call after publishing a batch up to `now`. Wakes the watches that have events.
-  void settle(Revision now);
+  void end_batch(Revision now);
   // The history is about to forget `change`: lagging watches get it first.
   void before_drop(const Change& change);
   // Ends every watch with `error`, because the history that they read was replaced.
@@ -121,13 +121,13 @@ class WatchDispatcher : public std::enable_shared_from_this<WatchDispatcher> {
   void fail(Watcher& watcher, Error error);
   void finish(Watcher& watcher, Error error);
   void catch_up(Watcher& watcher);
-  void enter(Watcher& watcher);  // registers it according to its options
-  void join(Watcher& watcher, WatchGroup& group, Watcher::Registration place);
+  void register_watcher(Watcher& watcher);  // registers it according to its options
+  void join(Watcher& watcher, WatchGroup& group, Watcher::Registration registration);
   void leave(Watcher& watcher);
 
   Executor executor_;
   const History* history_;
-  Revision now_ = 0;
+  Revision revision_ = 0;
   std::size_t watchers_ = 0;
   std::uint64_t events_ = 0;
   std::uint64_t expired_ = 0;
@@ -135,7 +135,7 @@ class WatchDispatcher : public std::enable_shared_from_this<WatchDispatcher> {
   std::unordered_map<std::string, WatchGroup> by_key_;
   std::unordered_map<std::pair<std::string, std::string>, WatchGroup, AttributeHash> by_attribute_;
   WatchGroup lagging_;
-  std::vector<Watcher*> touched_;
+  std::vector<Watcher*> to_wake_;
   std::vector<Watcher*> failed_;
 };
 

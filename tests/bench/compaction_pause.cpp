@@ -256,8 +256,8 @@ void compaction_pause(const std::string& directory, int revisions) {
   options.path = directory + "/compact";
   options.history = Duration::zero();
   options.history_bytes = 0;
-  auto disk = std::make_shared<Disk>();
-  disk->below = TimedVfs::kName;
+  auto disk = std::make_shared<DiskState>();
+  disk->base_vfs = TimedVfs::kName;
   auto log = std::move(*open_sqlite_log_on(loop.env(), options, disk));
   (void)loop.run(log->replay([](Record) {}));
   Revision next = fill(loop, *log, revisions);

@@ -230,7 +230,7 @@ void join_under_load(Member* members, std::size_t writers, Put put) {
   }
   Member& first = members[0];
   for (std::size_t i = 1; i < 3; ++i) run_alone(members[i]);
-  while (first.log->leader_role() != store::LeaderRole::here) first.loop.io.run_one();
+  while (first.log->leader_role() != store::LeaderRole::leader) first.loop.io.run_one();
   for (std::size_t i = 1; i < 3; ++i) {
     raft::Server server;
     server.id = i + 1;

@@ -24,7 +24,7 @@ std::string good_envelope(std::uint64_t seed) {
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const std::string_view text(reinterpret_cast<const char*>(data), size);
-  const auto opened = ring().open("name", text);
+  const auto opened = ring().decrypt("name", text);
   SKIFF_ASSERT(!opened || *opened == "some value", "nothing opens that was not sealed");
   SKIFF_ASSERT(opened || !opened.error().message.empty(), "an error says what is wrong");
   SKIFF_ASSERT(!opened || encrypted_with(text), "what opens names its key");
@@ -34,7 +34,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   }
   SeededRandom random(size);
   const std::string encrypted = ring().encrypt(random, text, text);
-  const auto back = ring().open(text, encrypted);
+  const auto back = ring().decrypt(text, encrypted);
   SKIFF_ASSERT(back && *back == text, "what is sealed opens again");
   return 0;
 }

@@ -40,7 +40,7 @@ std::string snapshot(int keys) {
   info.revision = 100;
   std::string out(kSnapshotMagic);
   put_number(out, kSnapshotFormat, 4);
-  out += encode_block(BlockType::about, 0, encode_metadata(info));
+  out += encode_block(BlockType::metadata, 0, encode_metadata(info));
   std::string body;
   for (int i = 0; i < keys; ++i) {
     Item item;
@@ -55,7 +55,7 @@ std::string snapshot(int keys) {
   std::string end;
   put_number(end, static_cast<std::uint64_t>(keys), 8);
   put_number(end, out.size(), 8);
-  return out + encode_block(BlockType::end, index, end);
+  return out + encode_block(BlockType::trailer, index, end);
 }
 
 }  // namespace

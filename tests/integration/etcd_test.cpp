@@ -15,7 +15,7 @@ TEST_CASE("two servers see each other's writes") {
   auto body = [&]() -> Task<void> {
     co_await lab.begin(a);
     co_await lab.begin(b);
-    CHECK(a.log->leader_role() == store::LeaderRole::elsewhere);
+    CHECK(a.log->leader_role() == store::LeaderRole::follower);
     store::Op first = put("/core/pods/x/a", R"({"v":""})", 0);
     first.revision_slot = 6;
     first.attributes = {{"spec.nodeName", "n1"}};
@@ -131,7 +131,7 @@ TEST_CASE("a watch resumes without gaps or duplicates after etcd restarts") {
       const auto r12 = co_await a.log->barrier();
       CHECK(r12.error().code == Code::unavailable);
       lab.etcd.start();
-      while (a.log->leader_role() != store::LeaderRole::elsewhere) co_await a.mirror.changed.wait();
+      while (a.log->leader_role() != store::LeaderRole::follower) co_await a.mirror.changed.wait();
     }
     const auto newest = co_await b.log->barrier();
     if (newest) co_await b.mirror.reach(*newest);

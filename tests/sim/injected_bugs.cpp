@@ -118,10 +118,10 @@ class TwoLeaders final : public Wrapper {
   using Wrapper::Wrapper;
   store::LeaderRole leader_role() const override {
     const store::LeaderRole real = log_->leader_role();
-    return real == store::LeaderRole::none ? store::LeaderRole::here : real;
+    return real == store::LeaderRole::none ? store::LeaderRole::leader : real;
   }
   Task<Result<void>> append(Records records) override {
-    if (log_->leader_role() == store::LeaderRole::here) co_return co_await log_->append(records);
+    if (log_->leader_role() == store::LeaderRole::leader) co_return co_await log_->append(records);
     co_return Result<void>();
   }
 };
@@ -142,8 +142,8 @@ class SnapshotHole final : public Wrapper {
       if (!state.empty()) state.erase(state.begin());
       user->replace(at, std::move(state));
     }
-    Task<std::vector<Result<Revision>>> decide(std::vector<Op> ops) override {
-      return user->decide(std::move(ops));
+    Task<std::vector<Result<Revision>>> commit_forwarded(std::vector<Op> ops) override {
+      return user->commit_forwarded(std::move(ops));
     }
     void leader_changed() override { user->leader_changed(); }
     LogListener* user = nullptr;

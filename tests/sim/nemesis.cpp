@@ -64,7 +64,7 @@ void Nemesis::later(Duration d, std::function<void()> f) {
 
 Node* Nemesis::leader() {
   for (const auto& node : nodes_) {
-    if (node->store() != nullptr && node->store()->leader_role() == store::LeaderRole::here) {
+    if (node->store() != nullptr && node->store()->leader_role() == store::LeaderRole::leader) {
       return node.get();
     }
   }

@@ -13,7 +13,7 @@ struct Node::Api {
 
 Task<void> Node::start_api(ProcessPtr p) {
   // A joining server waits for the cluster's state. One that restarts needs no quorum.
-  while (p->store->revision() <= 1 && p->store->leader_role() != store::LeaderRole::here) {
+  while (p->store->revision() <= 1 && p->store->leader_role() != store::LeaderRole::leader) {
     co_await clock.sleep_for(100ms);
   }
   p->api = std::make_shared<Api>();

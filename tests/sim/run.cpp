@@ -120,7 +120,7 @@ Task<void> Run::admin() {
     Node* first = nullptr;
     for (const auto& node : nodes_) {
       const bool decides =
-          node->store() != nullptr && node->store()->leader_role() == store::LeaderRole::here;
+          node->store() != nullptr && node->store()->leader_role() == store::LeaderRole::leader;
       if (decides && node->raft() != nullptr) first = node.get();
     }
     if (first == nullptr || tending_) continue;

@@ -53,7 +53,7 @@ class Mirror final : public store::LogListener {
     ++replaced;
     changed.notify_all();
   }
-  Task<std::vector<Result<store::Revision>>> decide(std::vector<store::Op>) override {
+  Task<std::vector<Result<store::Revision>>> commit_forwarded(std::vector<store::Op>) override {
     REQUIRE(false);
     co_return std::vector<Result<store::Revision>>();
   }

@@ -37,7 +37,7 @@ struct EtcdOptions {
 
 // Opens a shared log, without connecting yet. Fails with bad_request on invalid options. replay()
 // connects first and reports failure in a one-line message for the user. leader_role() is
-// `elsewhere` while etcd is reachable and `nobody` otherwise.
+// `follower` while etcd is reachable and `none` otherwise.
 //
 // Every Op, volatile or not, becomes one etcd transaction, and Item::modified is etcd's revision.
 // Ops forwarded together may be reordered unless they have the same key. A write is retried only if
@@ -55,7 +55,8 @@ struct Candidate {
 };
 
 // Leader election among servers that share an etcd, to choose which runs the controllers and the
-// scheduler; no server's `LeaderRole` is `here`. The leader holds a key attached to an etcd lease.
+// scheduler; no server's `LeaderRole` is `leader`. The leader holds a key attached to an etcd
+// lease.
 class Election {
  public:
   virtual ~Election() = default;

@@ -30,7 +30,7 @@ class KeyEncryptor final : public store::Encryptor {
 
   bool covers(std::string_view key) const override;
   std::string encrypt(std::string_view key, std::string_view value) const override;
-  Result<std::string> open(std::string_view key, std::string_view encrypted) const override;
+  Result<std::string> decrypt(std::string_view key, std::string_view encrypted) const override;
 
   std::shared_ptr<const pki::EncryptionKeys> keys() const { return keys_.load(); }
   void set_keys(pki::EncryptionKeys keys);

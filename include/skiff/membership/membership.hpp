@@ -37,7 +37,7 @@ class LeadershipTerm final : public registry::Leadership {
 
   bool is_held() const override {
     if (ended_) return false;
-    return election_ ? election_->is_leader() : store_.leader_role() == store::LeaderRole::here;
+    return election_ ? election_->is_leader() : store_.leader_role() == store::LeaderRole::leader;
   }
   store::Revision election_term() const override { return token_; }
   void end() noexcept { ended_ = true; }

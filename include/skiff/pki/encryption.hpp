@@ -55,7 +55,7 @@ class EncryptionKeys {
   std::string encrypt(Random& random, std::string_view name, std::string_view value) const;
   // Decrypts a value. Fails with invalid if the envelope is malformed, modified or bound to another
   // name, and with not_found, naming the key ID, if the key is missing.
-  Result<std::string> open(std::string_view name, std::string_view encrypted) const;
+  Result<std::string> decrypt(std::string_view name, std::string_view encrypted) const;
 
  private:
   struct Impl;

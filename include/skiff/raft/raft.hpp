@@ -222,9 +222,9 @@ struct RaftStatus {
   std::vector<PeerStatus> servers;
 };
 
-// Extends the store::Log contract: call append() only while leader_role() is `here`; forward() and
-// barrier() work on any server. Call attach() before replay(). close() transfers leadership first.
-// Use only on the event loop.
+// Extends the store::Log contract: call append() only while leader_role() is `leader`; forward()
+// and barrier() work on any server. Call attach() before replay(). close() transfers leadership
+// first. Use only on the event loop.
 //
 // If the inner log is damaged or older than the entries, replay() fails unless another voter
 // exists. Otherwise it yields an empty state, which must not be served, until a repair calls

@@ -6,8 +6,8 @@
 
 namespace skiff::store {
 
-// Thread-safe. `before` is a seed that binds the bytes to their context: the checksum of the
+// Thread-safe. `seed` binds the bytes to their context: the checksum of the
 // preceding data, or their position.
-std::uint64_t checksum(std::string_view bytes, std::uint64_t before = 0) noexcept;
+std::uint64_t checksum(std::string_view bytes, std::uint64_t seed = 0) noexcept;
 
 }  // namespace skiff::store

@@ -30,9 +30,9 @@ using Records = std::shared_ptr<const std::vector<Record>>;
 
 // Where Ops are checked and given their revisions.
 enum class LeaderRole : std::uint8_t {
-  here,       // by the local store
-  elsewhere,  // by the leader or an external datastore, through forward()
-  none,       // no quorum or no connection: writes and barriers fail immediately
+  leader,    // by the local store
+  follower,  // by the leader or an external datastore, through forward()
+  none,      // no quorum or no connection: writes and barriers fail immediately
 };
 
 // A log's position after replay, or after its state was replaced.
@@ -53,8 +53,8 @@ class LogListener {
   // Replaces the whole state with a snapshot from another server. Watches end with Code::expired.
   virtual void replace(Recovered at, std::vector<Record> state) = 0;
   // Commits Ops forwarded by another server. Like commit(), but returns only revisions.
-  virtual Task<std::vector<Result<Revision>>> decide(std::vector<Op> ops) = 0;
-  // Called when leader_role() may have changed. When it becomes LeaderRole::here, all earlier
+  virtual Task<std::vector<Result<Revision>>> commit_forwarded(std::vector<Op> ops) = 0;
+  // Called when leader_role() may have changed. When it becomes LeaderRole::leader, all earlier
   // records have been delivered.
   virtual void leader_changed() = 0;
 };
@@ -117,11 +117,11 @@ class Log {
   // Flushes buffered records and closes the log. No call may follow.
   virtual Task<Result<void>> close() = 0;
 
-  // --- Shared logs only. A single-server log is always LeaderRole::here and never forwards or
+  // --- Shared logs only. A single-server log is always LeaderRole::leader and never forwards or
   // delivers.
 
-  virtual void attach(LogListener& /*user*/) {}  // before replay; the user outlives the log
-  virtual LeaderRole leader_role() const { return LeaderRole::here; }
+  virtual void attach(LogListener& /*listener*/) {}  // before replay; the listener outlives the log
+  virtual LeaderRole leader_role() const { return LeaderRole::leader; }
   // Sends Ops, in order, to the leader or external datastore and returns a result for each. The
   // records arrive through deliver(), possibly later. With unavailable, the outcome is unknown
   // unless the message says that nothing was sent.
@@ -148,7 +148,7 @@ class Encryptor {
   virtual bool covers(std::string_view key) const = 0;
   virtual std::string encrypt(std::string_view key, std::string_view value) const = 0;
   // Decrypts a value. Fails with a user-facing message if no known key can.
-  virtual Result<std::string> open(std::string_view key, std::string_view encrypted) const = 0;
+  virtual Result<std::string> decrypt(std::string_view key, std::string_view encrypted) const = 0;
 };
 
 struct SqliteOptions {

@@ -110,7 +110,7 @@ class Store {
   // makes a following read linearizable. Returns immediately on a single server. Fails with
   // unavailable without quorum.
   virtual Task<Result<Revision>> barrier() = 0;
-  // Gets, or waits for a change of, where Ops are validated. Always LeaderRole::here on a single
+  // Gets, or waits for a change of, where Ops are validated. Always LeaderRole::leader on a single
   // server.
   virtual LeaderRole leader_role() const = 0;
   virtual Task<void> leader_changed() = 0;
@@ -130,7 +130,7 @@ class Store {
   virtual Task<std::vector<Result<ItemPtr>>> commit(std::vector<Op> ops) = 0;
 
   // Returns the last append's error, if it failed. For readiness checks.
-  virtual std::optional<Error> failing() const = 0;
+  virtual std::optional<Error> append_error() const = 0;
 
   // Starts a watch, which first replays past events after `after`. Fails with expired if `after` is
   // older than window(). After a restart, the window is reloaded from the log on demand, up to

@@ -7,7 +7,7 @@
 namespace skiff::apiserver {
 
 Task<Result<void>> check_consistent_read(Clock* clock, store::Store* store) {
-  if (const auto failing = store->failing()) co_return *failing;
+  if (const auto failing = store->append_error()) co_return *failing;
   auto reading = with_timeout(*clock, kReadyCheckTimeout, "consistent read", store->barrier());
   SKIFF_CO_CHECK(co_await std::move(reading));
   co_return Result<void>();
@@ -30,7 +30,7 @@ std::vector<std::pair<std::string, Result<void>>> HealthHandler::run_checks(
   const bool live = kind == "livez";
   std::vector<std::pair<std::string, Result<void>>> results;
   results.emplace_back("ping", Result<void>());
-  const auto failing = store_.failing();
+  const auto failing = store_.append_error();
   // A restart does not help a server that has lost contact with the others.
   const Result<void> read = live ? Result<void>() : last_read_;
   results.emplace_back("store", failing ? Result<void>(*failing) : read);

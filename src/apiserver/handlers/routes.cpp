@@ -41,8 +41,8 @@ class ServedCall final : public RouteCall {
 };
 
 std::string_view leader_name(store::LeaderRole role) {
-  if (role == store::LeaderRole::here) return "here";
-  return role == store::LeaderRole::elsewhere ? "elsewhere" : "nobody";
+  if (role == store::LeaderRole::leader) return "here";
+  return role == store::LeaderRole::follower ? "elsewhere" : "nobody";
 }
 
 Task<Result<void>> serve_store_status(registry::Registry* registry, std::string version,
@@ -54,7 +54,7 @@ Task<Result<void>> serve_store_status(registry::Registry* registry, std::string 
   doc.set("compacted", s.compacted());
   doc.set("window", s.window());
   doc.set("leader", leader_name(s.leader_role()));
-  if (const auto error = s.failing()) doc.set("failing", error->message);
+  if (const auto error = s.append_error()) doc.set("failing", error->message);
   doc.set("serviceCIDR", o.service_cidr);
   doc.set("nodePorts", std::to_string(o.node_port_min) + "-" + std::to_string(o.node_port_max));
   doc.set("version", version);

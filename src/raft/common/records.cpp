@@ -74,7 +74,7 @@ Result<Record> get_record(WireReader& in, const store::Encryptor* encryptor) {
     if (encryptor == nullptr) {
       return Error{Code::internal, item->key + " is encrypted, and there is no key to read it"};
     }
-    SKIFF_TRY(item->value, encryptor->open(item->key, value));
+    SKIFF_TRY(item->value, encryptor->decrypt(item->key, value));
   } else {
     item->value = value;
   }

@@ -32,7 +32,7 @@ int WalIndex::map(int region, int size, bool extend, void volatile** out) {
   return SQLITE_OK;
 }
 
-int WalIndex::lock(Held& held, int from, int n, int flags) {
+int WalIndex::lock(HeldLocks& held, int from, int n, int flags) {
   const std::uint32_t mask = ((1U << n) - 1U) << from;
   if ((flags & SQLITE_SHM_UNLOCK) != 0) {
     for (int i = from; i < from + n; ++i) {
@@ -66,24 +66,24 @@ int WalIndex::lock(Held& held, int from, int n, int flags) {
 
 namespace {
 
-constexpr int kLogHeader = 32;
+constexpr int kWalHeader = 32;
 constexpr int kFrameHeader = 24;
 constexpr int kFramePage = 4096;
-constexpr int kGathered = 16 * (kFrameHeader + kFramePage);
+constexpr int kWalBufferBytes = 16 * (kFrameHeader + kFramePage);
 
 // SQLite allocates it; the file of the VFS below follows right behind.
 struct MeteredFile {
   sqlite3_file base;
-  Disk* disk;
+  DiskState* disk;
   WalIndex* index;
-  WalIndex::Held held;
+  WalIndex::HeldLocks held;
   bool* owned;  // set: this connection holds the database's lock
   bool is_wal;
   bool locked;
-  int gathered_bytes;         // that a write-ahead log has yet to get,
-  sqlite3_int64 gathered_at;  // from here on
-  char* gathered;             // kGathered of them; null until they are needed
-  sqlite3_int64 size;         // of a write-ahead log
+  int buffered_bytes;           // not yet written to the WAL
+  sqlite3_int64 buffer_offset;  // where they belong in the file
+  char* buffer;                 // kWalBufferBytes long; allocated on first use
+  sqlite3_int64 size;           // of a write-ahead log
   sqlite3_file* real() { return reinterpret_cast<sqlite3_file*>(this + 1); }
 };
 
@@ -95,89 +95,91 @@ const sqlite3_io_methods& io(sqlite3_file* file) { return *real(file)->pMethods;
 // the new length. A growing WAL is therefore padded with zeros, by a quarter of its size, for the
 // next appends. SQLite ignores the zeros, since a frame without the WAL's salt is invalid
 // (https://www.sqlite.org/walformat.html).
-void grow(sqlite3_file* f, sqlite3_int64 end) {
+void preallocate(sqlite3_file* f, sqlite3_int64 end) {
   constexpr int kMax = 256 << 10;
   static char kZeros[kMax];  // non-const, so that it is placed in .bss
   MeteredFile* file = metered(f);
   if (end <= file->size) return;
   file->size = end;
-  const auto more = static_cast<int>(std::clamp<sqlite3_int64>(end / 4, 4096, kMax));
-  if (io(f).xWrite(real(f), kZeros, more, end) != SQLITE_OK) return;  // preallocation is optional
-  file->size = end + more;
-  file->disk->bytes_written += static_cast<std::uint64_t>(more);
-  if (file->disk->bytes_counter != nullptr) file->disk->bytes_counter->add(more);
+  const auto padding = static_cast<int>(std::clamp<sqlite3_int64>(end / 4, 4096, kMax));
+  if (io(f).xWrite(real(f), kZeros, padding, end) != SQLITE_OK)
+    return;  // preallocation is optional
+  file->size = end + padding;
+  file->disk->bytes_written += static_cast<std::uint64_t>(padding);
+  if (file->disk->bytes_counter != nullptr) file->disk->bytes_counter->add(padding);
 }
 
 // Coalesces WAL writes: SQLite writes each frame in two pieces. A frame is never visible before it
 // is written, because the transaction is synced first or, without sync, each complete frame is
 // written immediately. The same applies to the sector padding that follows a sync.
-int write_gathered(sqlite3_file* f) {
+int flush_wal_buffer(sqlite3_file* f) {
   MeteredFile* file = metered(f);
-  if (file->gathered_bytes == 0) return SQLITE_OK;
-  const int n = std::exchange(file->gathered_bytes, 0);
-  const int code = io(f).xWrite(real(f), file->gathered, n, file->gathered_at);
-  if (code == SQLITE_OK) grow(f, file->gathered_at + n);
+  if (file->buffered_bytes == 0) return SQLITE_OK;
+  const int n = std::exchange(file->buffered_bytes, 0);
+  const int code = io(f).xWrite(real(f), file->buffer, n, file->buffer_offset);
+  if (code == SQLITE_OK) preallocate(f, file->buffer_offset + n);
   return code;
 }
-int write_wal(sqlite3_file* f, const void* from, int n, sqlite3_int64 at) {
+int write_wal(sqlite3_file* f, const void* from, int n, sqlite3_int64 offset) {
   MeteredFile* file = metered(f);
-  const bool goes_on = at == file->gathered_at + file->gathered_bytes;
-  if (!goes_on || file->gathered_bytes + n > kGathered) {
-    if (const int code = write_gathered(f); code != SQLITE_OK) return code;
+  const bool contiguous = offset == file->buffer_offset + file->buffered_bytes;
+  if (!contiguous || file->buffered_bytes + n > kWalBufferBytes) {
+    if (const int code = flush_wal_buffer(f); code != SQLITE_OK) return code;
   }
-  if (file->gathered == nullptr) file->gathered = new (std::nothrow) char[kGathered];
-  if (file->gathered == nullptr) return SQLITE_NOMEM;
-  SKIFF_ASSERT(n <= kGathered, "a WAL frame exceeds the write buffer");
-  if (file->gathered_bytes == 0) file->gathered_at = at;
-  std::memcpy(file->gathered + file->gathered_bytes, from, static_cast<std::size_t>(n));
-  file->gathered_bytes += n;
-  const bool begins_frame = (at - kLogHeader) % (kFrameHeader + kFramePage) == 0;
-  if ((n == kFrameHeader && begins_frame) || file->disk->gathers) return SQLITE_OK;
-  return write_gathered(f);
+  if (file->buffer == nullptr) file->buffer = new (std::nothrow) char[kWalBufferBytes];
+  if (file->buffer == nullptr) return SQLITE_NOMEM;
+  SKIFF_ASSERT(n <= kWalBufferBytes, "a WAL frame exceeds the write buffer");
+  if (file->buffered_bytes == 0) file->buffer_offset = offset;
+  std::memcpy(file->buffer + file->buffered_bytes, from, static_cast<std::size_t>(n));
+  file->buffered_bytes += n;
+  const bool begins_frame = (offset - kWalHeader) % (kFrameHeader + kFramePage) == 0;
+  if ((n == kFrameHeader && begins_frame) || file->disk->buffer_until_sync) return SQLITE_OK;
+  return flush_wal_buffer(f);
 }
 
 int on_close(sqlite3_file* f) {
-  write_gathered(f);  // uncommitted data, so a failure is harmless
-  delete[] metered(f)->gathered;
+  flush_wal_buffer(f);  // uncommitted data, so a failure is harmless
+  delete[] metered(f)->buffer;
   if (bool* owned = metered(f)->owned; owned != nullptr) *owned = false;
   return io(f).xClose(real(f));
 }
-int on_read(sqlite3_file* f, void* to, int n, sqlite3_int64 at) {
-  if (const int code = write_gathered(f); code != SQLITE_OK) return code;
-  return io(f).xRead(real(f), to, n, at);
+int on_read(sqlite3_file* f, void* to, int n, sqlite3_int64 offset) {
+  if (const int code = flush_wal_buffer(f); code != SQLITE_OK) return code;
+  return io(f).xRead(real(f), to, n, offset);
 }
-int on_write(sqlite3_file* f, const void* from, int n, sqlite3_int64 at) {
-  Disk& disk = *metered(f)->disk;
+int on_write(sqlite3_file* f, const void* from, int n, sqlite3_int64 offset) {
+  DiskState& disk = *metered(f)->disk;
   if (const int code = disk.fail_writes; code != SQLITE_OK) return code;
   disk.bytes_written += static_cast<std::uint64_t>(n);
-  if (metered(f)->is_wal) disk.unsynced += static_cast<std::uint64_t>(n);
+  if (metered(f)->is_wal) disk.unsynced_bytes += static_cast<std::uint64_t>(n);
   if (disk.bytes_counter != nullptr) disk.bytes_counter->add(n);
-  if (!metered(f)->is_wal) return io(f).xWrite(real(f), from, n, at);
-  return write_wal(f, from, n, at);
+  if (!metered(f)->is_wal) return io(f).xWrite(real(f), from, n, offset);
+  return write_wal(f, from, n, offset);
 }
 int on_truncate(sqlite3_file* f, sqlite3_int64 size) {
-  if (const int code = write_gathered(f); code != SQLITE_OK) return code;
+  if (const int code = flush_wal_buffer(f); code != SQLITE_OK) return code;
   metered(f)->size = size;
   return io(f).xTruncate(real(f), size);
 }
 int on_sync(sqlite3_file* f, int flags) {
-  Disk& disk = *metered(f)->disk;
+  DiskState& disk = *metered(f)->disk;
   if (const int code = disk.fail_syncs; code != SQLITE_OK) {
-    disk.suspect = true;
+    disk.sync_failed = true;
     return code;
   }
   ++disk.syncs;
   if (disk.sync_counter != nullptr) disk.sync_counter->add();
-  const std::uint64_t before = metered(f)->is_wal ? disk.unsynced.load() : 0;
-  if (const int code = write_gathered(f); code != SQLITE_OK) return code;
+  const std::uint64_t before = metered(f)->is_wal ? disk.unsynced_bytes.load() : 0;
+  if (const int code = flush_wal_buffer(f); code != SQLITE_OK) return code;
   const int code = io(f).xSync(real(f), flags);
-  if (code != SQLITE_OK) disk.suspect = true;
-  if (code == SQLITE_OK && before != 0) disk.unsynced -= std::min(before, disk.unsynced.load());
-  if (metered(f)->gathered != nullptr) disk.gathers = false;
+  if (code != SQLITE_OK) disk.sync_failed = true;
+  if (code == SQLITE_OK && before != 0)
+    disk.unsynced_bytes -= std::min(before, disk.unsynced_bytes.load());
+  if (metered(f)->buffer != nullptr) disk.buffer_until_sync = false;
   return code;
 }
 int on_size(sqlite3_file* f, sqlite3_int64* size) {
-  if (const int code = write_gathered(f); code != SQLITE_OK) return code;
+  if (const int code = flush_wal_buffer(f); code != SQLITE_OK) return code;
   return io(f).xFileSize(real(f), size);
 }
 
@@ -236,10 +238,10 @@ constexpr sqlite3_io_methods kMethods = {
 
 }  // namespace
 
-MeteredVfs::MeteredVfs(std::shared_ptr<Disk> disk)
+MeteredVfs::MeteredVfs(std::shared_ptr<DiskState> disk)
     : disk_(std::move(disk)),
       name_("skiff-" + std::to_string(reinterpret_cast<std::uintptr_t>(this))),
-      real_(sqlite3_vfs_find(disk_->below.empty() ? nullptr : disk_->below.c_str())) {
+      real_(sqlite3_vfs_find(disk_->base_vfs.empty() ? nullptr : disk_->base_vfs.c_str())) {
   SKIFF_ASSERT(real_ != nullptr, "SQLite has no such VFS");
   vfs_ = *real_;
   vfs_.pNext = nullptr;
@@ -249,20 +251,20 @@ MeteredVfs::MeteredVfs(std::shared_ptr<Disk> disk)
   // These look at the VFS they are called with; the others do not care.
   vfs_.xOpen = open;
   vfs_.xDelete = [](sqlite3_vfs* v, const char* path, int sync) {
-    return below(v)->xDelete(below(v), path, sync);
+    return underlying(v)->xDelete(underlying(v), path, sync);
   };
   vfs_.xAccess = [](sqlite3_vfs* v, const char* path, int flags, int* out) {
-    return below(v)->xAccess(below(v), path, flags, out);
+    return underlying(v)->xAccess(underlying(v), path, flags, out);
   };
   vfs_.xFullPathname = [](sqlite3_vfs* v, const char* path, int size, char* out) {
-    return below(v)->xFullPathname(below(v), path, size, out);
+    return underlying(v)->xFullPathname(underlying(v), path, size, out);
   };
   SKIFF_ASSERT(sqlite3_vfs_register(&vfs_, 0) == SQLITE_OK, "SQLite refused the VFS");
 }
 
 MeteredVfs::~MeteredVfs() { sqlite3_vfs_unregister(&vfs_); }
 
-sqlite3_vfs* MeteredVfs::below(sqlite3_vfs* vfs) {
+sqlite3_vfs* MeteredVfs::underlying(sqlite3_vfs* vfs) {
   return static_cast<MeteredVfs*>(vfs->pAppData)->real_;
 }
 
@@ -285,9 +287,9 @@ int MeteredVfs::open(sqlite3_vfs* vfs, const char* path, sqlite3_file* file, int
   // With methods set SQLite closes the file, also after a failure.
   f->base.pMethods = &kMethods;
   if (f->is_wal) f->real()->pMethods->xFileSize(f->real(), &f->size);
-  if (is_main && !self->owned_) {
-    self->owned_ = true;
-    f->owned = &self->owned_;
+  if (is_main && !self->has_owner_) {
+    self->has_owner_ = true;
+    f->owned = &self->has_owner_;
   }
   return code;
 }

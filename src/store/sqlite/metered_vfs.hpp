@@ -14,20 +14,22 @@
 namespace skiff::store {
 
 // One database's I/O counters and fault injection settings. Thread-safe.
-struct Disk {
+struct DiskState {
   std::atomic<std::uint64_t> bytes_written{0};
   std::atomic<std::uint64_t> syncs{0};
-  std::atomic<std::uint64_t> unsynced{0};  // bytes written to the write-ahead log since its sync
-  // The transaction that is being written to the log ends with a sync: its pages may wait for that.
-  std::atomic<bool> gathers{false};
-  std::atomic<bool> suspect{false};  // a sync has failed: what it should have written may be lost
+  std::atomic<std::uint64_t> unsynced_bytes{
+      0};  // bytes written to the write-ahead log since its sync
+  // The current transaction ends with a sync, so its WAL frames may be buffered until then.
+  std::atomic<bool> buffer_until_sync{false};
+  std::atomic<bool> sync_failed{
+      false};  // a sync has failed: what it should have written may be lost
   // SQLite result codes that writes and syncs fail with; SQLITE_OK: they work.
   std::atomic<int> fail_writes{SQLITE_OK};
   std::atomic<int> fail_syncs{SQLITE_OK};
   std::atomic<int> fail_locks{SQLITE_OK};
   metrics::Counter* bytes_counter = nullptr;
   metrics::Counter* sync_counter = nullptr;
-  std::string below;  // the VFS that does the work; "": SQLite's default
+  std::string base_vfs;  // the VFS that does the work; "": SQLite's default
 };
 
 // What SQLite keeps in a -shm file for processes that share a database
@@ -35,7 +37,7 @@ struct Disk {
 class WalIndex {
  public:
   static constexpr int kLocks = SQLITE_SHM_NLOCK;
-  struct Held {  // by one connection
+  struct HeldLocks {  // by one connection
     std::uint32_t shared = 0;
     std::uint32_t exclusive = 0;
   };
@@ -45,7 +47,7 @@ class WalIndex {
   ~WalIndex();
 
   int map(int region, int size, bool extend, void volatile** out);
-  int lock(Held& held, int from, int n, int flags);
+  int lock(HeldLocks& held, int from, int n, int flags);
 
  private:
   static constexpr std::size_t kRegions = 4096;  // each for 4096 pages of log
@@ -59,25 +61,25 @@ class WalIndex {
 // of its own. Must outlive them.
 class MeteredVfs {
  public:
-  explicit MeteredVfs(std::shared_ptr<Disk> disk);
+  explicit MeteredVfs(std::shared_ptr<DiskState> disk);
   MeteredVfs(const MeteredVfs&) = delete;
   MeteredVfs& operator=(const MeteredVfs&) = delete;
   ~MeteredVfs();
 
-  Disk& disk() noexcept { return *disk_; }
+  DiskState& disk() noexcept { return *disk_; }
   const char* name() const noexcept { return name_.c_str(); }
   sqlite3_vfs* handle() noexcept { return &vfs_; }
   // Whether there is such a file, by the VFS below.
   bool exists(const std::string& path) const;
 
  private:
-  static sqlite3_vfs* below(sqlite3_vfs* vfs);
+  static sqlite3_vfs* underlying(sqlite3_vfs* vfs);
   static int open(sqlite3_vfs* vfs, const char* path, sqlite3_file* file, int flags,
                   int* out_flags);
 
-  std::shared_ptr<Disk> disk_;
+  std::shared_ptr<DiskState> disk_;
   WalIndex index_;
-  bool owned_ = false;  // a main database is open
+  bool has_owner_ = false;  // a main database is open
   std::string name_;
   sqlite3_vfs* real_;
   sqlite3_vfs vfs_;

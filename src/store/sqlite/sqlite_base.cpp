@@ -9,7 +9,7 @@
 namespace skiff::store {
 namespace {
 
-constexpr std::size_t kAuthors = 1024;
+constexpr std::size_t kMaxAuthors = 1024;
 
 }  // namespace
 
@@ -19,7 +19,7 @@ std::string directory_of(const std::string& path) {
   return slash == 0 ? "/" : path.substr(0, slash);
 }
 
-std::string mark_path(const std::string& path) { return path + "-mark"; }
+std::string durable_revision_path(const std::string& path) { return path + "-mark"; }
 
 Result<void> Connection::open() {
   constexpr int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX;
@@ -36,15 +36,15 @@ std::int64_t Connection::query_int(const char* sql, int& code) {
   code = statement.prepare(db_, sql);
   if (code != SQLITE_OK) return 0;
   code = statement.step();
-  const std::int64_t response = code == SQLITE_ROW ? statement.integer(0) : 0;
+  const std::int64_t value = code == SQLITE_ROW ? statement.integer(0) : 0;
   if (code == SQLITE_ROW || code == SQLITE_DONE) code = SQLITE_OK;
-  return response;
+  return value;
 }
 
-Result<Connection::Merged> Connection::checkpoint() {
-  Merged m;
-  const int code =
-      sqlite3_wal_checkpoint_v2(db_, nullptr, SQLITE_CHECKPOINT_PASSIVE, &m.pages, &m.merged);
+Result<Connection::CheckpointResult> Connection::checkpoint() {
+  CheckpointResult m;
+  const int code = sqlite3_wal_checkpoint_v2(db_, nullptr, SQLITE_CHECKPOINT_PASSIVE, &m.wal_pages,
+                                             &m.checkpointed_pages);
   if (code != SQLITE_OK) return error(code, "write");
   return m;
 }
@@ -63,12 +63,13 @@ Error Connection::damaged(std::string_view reason) const {
       "the database " + path() + " is corrupt (" + std::string(reason) + "); restore a snapshot");
 }
 
-Error Connection::error(int code, std::string_view doing) const {
-  const std::string what = std::string(doing) + " " + path();
-  const int number = db_ != nullptr ? sqlite3_system_errno(db_) : 0;
-  const std::string cause = number != 0 ? std::strerror(number) : sqlite3_errstr(code);
-  const bool full = (code & 0xff) == SQLITE_FULL ||
-                    ((code & 0xff) == SQLITE_IOERR && (number == ENOSPC || number == EDQUOT));
+Error Connection::error(int code, std::string_view operation) const {
+  const std::string what = std::string(operation) + " " + path();
+  const int system_errno = db_ != nullptr ? sqlite3_system_errno(db_) : 0;
+  const std::string cause = system_errno != 0 ? std::strerror(system_errno) : sqlite3_errstr(code);
+  const bool full =
+      (code & 0xff) == SQLITE_FULL ||
+      ((code & 0xff) == SQLITE_IOERR && (system_errno == ENOSPC || system_errno == EDQUOT));
   if (full) {
     return {Code::unavailable,
             "failed to " + what + ": the disk is full; writes resume when space is available"};
@@ -102,7 +103,7 @@ Author Connection::author_of(std::string_view name) {
   if (name.empty()) return nullptr;
   std::string key(name);
   if (const auto it = authors_.find(key); it != authors_.end()) return it->second;
-  if (authors_.size() >= kAuthors) authors_.clear();
+  if (authors_.size() >= kMaxAuthors) authors_.clear();
   auto author = std::make_shared<const std::string>(key);
   authors_.emplace(std::move(key), author);
   return author;
@@ -130,12 +131,12 @@ Result<Record> Connection::decode(const RawRecord& raw) {
   item->created = raw.created;
   item->key = raw.key;
   item->value = raw.value;
-  const bool whole = decode_attributes(raw.attributes, item->attributes);
+  const bool decoded = decode_attributes(raw.attributes, item->attributes);
   record.previous = raw.previous;
   record.erase = (raw.flags & kErase) != 0;
   record.is_volatile = (raw.flags & kVolatile) != 0;
   record.time = WallTime{std::chrono::microseconds(raw.time)};
-  if (!whole || checksum_of(raw) != raw.checksum) {
+  if (!decoded || checksum_of(raw) != raw.checksum) {
     const char* hint = (raw.flags & kXxh3) == 0 ? ", or has an unsupported pre-release format" : "";
     return damaged("record " + std::to_string(item->modified) + " does not match its checksum" +
                    hint);
@@ -148,13 +149,13 @@ Result<Record> Connection::decode(const RawRecord& raw) {
           "values in " + path() +
               " are encrypted and no key was given; provide the key that was used to write them"};
     }
-    auto opened = options_->encryptor->open(item->key, item->value);
-    if (!opened) {
-      Error error = annotate(opened.error(), "failed to decrypt " + item->key + " in " + path());
+    auto plaintext = options_->encryptor->decrypt(item->key, item->value);
+    if (!plaintext) {
+      Error error = annotate(plaintext.error(), "failed to decrypt " + item->key + " in " + path());
       error.reason = kDamagedDatabase;  // it may be another cluster's
       return error;
     }
-    item->value = std::move(*opened);
+    item->value = std::move(*plaintext);
   }
   record.item = std::move(item);
   return record;

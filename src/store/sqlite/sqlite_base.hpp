@@ -22,7 +22,7 @@ constexpr std::int64_t kPageSize = 4096;
 // Bits of a row's `flags`.
 constexpr unsigned kErase = 1;
 constexpr unsigned kVolatile = 2;
-constexpr unsigned kEncrypted = 4;  // the value is the Sealer's
+constexpr unsigned kEncrypted = 4;  // by SqliteOptions::encryptor
 constexpr unsigned kXxh3 = 16;      // always set
 
 // The columns of a record in `records`, in the order that raw_record() reads them.
@@ -30,11 +30,11 @@ constexpr unsigned kXxh3 = 16;      // always set
   "revision, previous, created, flags, checksum, key, attributes, value, time, author"
 
 // The single row of the `mark` table.
-struct Mark {
-  Revision compacted = 0;  // history() and state() read from here on
-  Revision ceiling = 0;    // after a crash, numbering goes on no lower than here
-  bool clean = true;       // nothing acknowledged is missing
-  Revision moved = 0;      // what was superseded up to here is in `history`
+struct Metadata {
+  Revision compacted = 0;          // history() and state() read from here on
+  Revision reserved_revision = 0;  // column `ceiling`: never reused after a crash
+  bool clean = true;               // nothing acknowledged is missing
+  Revision archived_revision = 0;  // column `moved`: `records` is compacted up to here
   std::int64_t history_bytes = 0;
   bool open = false;  // in use, or not closed: a write-ahead log must be there
 };
@@ -45,7 +45,7 @@ class Connection {
       : options_(std::move(options)), vfs_(std::move(vfs)) {}
   Connection(const Connection&) = delete;
   Connection& operator=(const Connection&) = delete;
-  // Closes without merging the write-ahead log: the file looks as after a crash.
+  // Closes without checkpointing the write-ahead log: the file looks as after a crash.
   ~Connection() { sqlite3_close(db_); }
 
   const std::string& path() const noexcept { return options_->path; }
@@ -53,20 +53,21 @@ class Connection {
   Result<void> open();
   int exec(const char* sql) { return sqlite3_exec(db_, sql, nullptr, nullptr, nullptr); }
   std::int64_t query_int(const char* sql, int& code);
-  struct Merged {
-    int pages = 0;  // of the write-ahead log
-    int merged = 0;
+  struct CheckpointResult {
+    int wal_pages = 0;
+    int checkpointed_pages = 0;
   };
   // Checkpoints the WAL as far as possible without blocking.
-  Result<Merged> checkpoint();
+  Result<CheckpointResult> checkpoint();
   // Waits until the write-ahead log is on disk.
   Result<void> sync_wal();
 
-  Error error(int code, std::string_view doing) const;
+  Error error(int code, std::string_view operation) const;
   Error damaged(std::string_view reason) const;
   // Verifies the checksum and decrypts the record.
   Result<Record> decode(const RawRecord& raw);
-  // The record that `row` stands on; columns begin at `first`. Valid until its next step or reset.
+  // The record in the current row of `row`; columns begin at `first`. Valid until its next step or
+  // reset.
   static RawRecord raw_record(const Statement& row, int first = 0);
 
  protected:
@@ -80,6 +81,6 @@ class Connection {
 };
 
 std::string directory_of(const std::string& path);
-std::string mark_path(const std::string& path);  // see DurableMark
+std::string durable_revision_path(const std::string& path);  // see DurableRevisionFile
 
 }  // namespace skiff::store

@@ -28,13 +28,14 @@ Result<void> SqliteFile::load_digest() {
   if (code == SQLITE_ROW) {
     digest_.stored = {stored.integer(0), stored.integer(1),
                       static_cast<std::uint64_t>(stored.integer(2))};
-    if (stored.integer(3) != mark_.moved) return damaged("its revision marker is wrong");
+    if (stored.integer(3) != metadata_.archived_revision)
+      return damaged("its revision marker is wrong");
   } else if (code != SQLITE_OK && code != SQLITE_DONE) {
     return error(code, "read");
   }
   digest_.due = code != SQLITE_ROW;
   digest_.current = digest_.stored;
-  digest_.moved = mark_.moved;
+  digest_.archived_revision = metadata_.archived_revision;
   Statement newer;
   code = newer.prepare(db_, "SELECT revision, previous, flags FROM records WHERE revision>?1");
   if (code != SQLITE_OK) return error(code, "read");
@@ -67,9 +68,10 @@ int SqliteFile::delete_row(Revision revision) {
 int SqliteFile::write_digest() {
   if (!digest_.due && digest_.uncovered < kDigestInterval) return SQLITE_OK;
   const RowDigest& now = digest_.current;
-  const std::string sql = fmt::format("{}INSERT OR REPLACE INTO digest VALUES(1, {}, {}, {}, {})",
-                                      digest_.has_table ? "" : kDigestSchema, now.until, now.rows,
-                                      static_cast<std::int64_t>(now.hash), digest_.moved);
+  const std::string sql =
+      fmt::format("{}INSERT OR REPLACE INTO digest VALUES(1, {}, {}, {}, {})",
+                  digest_.has_table ? "" : kDigestSchema, now.until, now.rows,
+                  static_cast<std::int64_t>(now.hash), digest_.archived_revision);
   digest_.stored = now;
   digest_.uncovered = 0;
   digest_.due = false;

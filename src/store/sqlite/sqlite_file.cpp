@@ -8,22 +8,22 @@
 namespace skiff::store {
 namespace {
 
-// Revisions that volatile records may take before the mark must be written again; after a crash as
-// many numbers may be skipped.
-constexpr Revision kReserve = 10'000;
+// Revisions that volatile records may take before the metadata must be written again; after a crash
+// as many numbers may be skipped.
+constexpr Revision kReservedRevisions = 10'000;
 // Volatile records written along with one append.
 constexpr std::size_t kFlushBatch = 500;
 
 }  // namespace
 
 Result<void> SqliteFile::transaction(const std::function<int()>& body) {
-  vfs_->disk().gathers = waiting_;
+  vfs_->disk().buffer_until_sync = synchronous_;
   const DigestState before = digest_;
   int code = begin_.run();
   if (code == SQLITE_OK) code = body();
   if (code == SQLITE_OK) code = write_digest();
   if (code == SQLITE_OK) code = commit_.run();
-  vfs_->disk().gathers = false;
+  vfs_->disk().buffer_until_sync = false;
   if (code == SQLITE_OK) return {};
   digest_ = before;
   Error failure = error(code, "write");
@@ -31,52 +31,55 @@ Result<void> SqliteFile::transaction(const std::function<int()>& body) {
   return failure;
 }
 
-const SqliteFile::Held* SqliteFile::find_held(const HeldChanges& changes,
-                                              std::string_view key) const {
+const SqliteFile::BufferedRecord* SqliteFile::find_buffered(const BufferChanges& changes,
+                                                            std::string_view key) const {
   if (const auto it = changes.find(key); it != changes.end()) {
     return it->second ? &*it->second : nullptr;
   }
-  const auto it = held_.find(key);
-  return it == held_.end() ? nullptr : &it->second;
+  const auto it = buffered_.find(key);
+  return it == buffered_.end() ? nullptr : &it->second;
 }
 
-// A record that supersedes a held one takes its place in the key's chain on disk.
-void SqliteFile::plan(const Record& record, HeldChanges& changes, std::vector<Row>& rows) const {
+// A record that supersedes a buffered one takes its place in the key's chain on disk.
+void SqliteFile::plan_write(const Record& record, BufferChanges& changes,
+                            std::vector<Row>& rows) const {
   const std::string_view key = record.item->key;
-  const Held* held = held_.empty() && changes.empty() ? nullptr : find_held(changes, key);
-  const Revision on_disk = held != nullptr ? held->on_disk : record.previous;
+  const BufferedRecord* buffered =
+      buffered_.empty() && changes.empty() ? nullptr : find_buffered(changes, key);
+  const Revision on_disk = buffered != nullptr ? buffered->on_disk : record.previous;
   if (!record.is_volatile) {
     rows.push_back({&record, on_disk});
-    if (held != nullptr) changes[key] = std::nullopt;
+    if (buffered != nullptr) changes[key] = std::nullopt;
     return;
   }
   if (record.erase && on_disk == 0) {
     changes[key] = std::nullopt;  // created and deleted between two flushes
     return;
   }
-  changes[key] = Held{record, on_disk, held != nullptr};
+  changes[key] = BufferedRecord{record, on_disk, buffered != nullptr};
 }
 
 void SqliteFile::queue_flush() {
-  flush_.clear();
-  for (auto& [key, held] : held_) {
-    if (held.on_disk == 0 || !held.touched) flush_.push_back(held.record.item);
-    held.touched = false;
+  flush_queue_.clear();
+  for (auto& [key, buffered] : buffered_) {
+    if (buffered.on_disk == 0 || !buffered.renewed) flush_queue_.push_back(buffered.record.item);
+    buffered.renewed = false;
   }
 }
 
 std::vector<ItemPtr> SqliteFile::take_flush(std::size_t limit) {
-  const std::size_t n = std::min(limit, flush_.size());
-  const auto from = flush_.end() - static_cast<std::ptrdiff_t>(n);
-  std::vector<ItemPtr> taken(std::make_move_iterator(from), std::make_move_iterator(flush_.end()));
-  flush_.erase(from, flush_.end());
+  const std::size_t n = std::min(limit, flush_queue_.size());
+  const auto from = flush_queue_.end() - static_cast<std::ptrdiff_t>(n);
+  std::vector<ItemPtr> taken(std::make_move_iterator(from),
+                             std::make_move_iterator(flush_queue_.end()));
+  flush_queue_.erase(from, flush_queue_.end());
   return taken;
 }
 
-void SqliteFile::apply(HeldChanges changes) {
-  for (auto& [key, held] : changes) {
-    held_.erase(key);  // its node holds a view of the older item's key
-    if (held) held_.emplace(held->record.item->key, std::move(*held));
+void SqliteFile::apply(BufferChanges changes) {
+  for (auto& [key, buffered] : changes) {
+    buffered_.erase(key);  // its node holds a view of the older item's key
+    if (buffered) buffered_.emplace(buffered->record.item->key, std::move(*buffered));
   }
 }
 
@@ -115,120 +118,126 @@ int SqliteFile::insert(const Record& record, Revision previous) {
   return insert_.run();
 }
 
-int SqliteFile::write_mark(const Mark& mark) {
-  write_mark_.bind(1, mark.compacted).bind(2, mark.ceiling).bind(3, mark.clean ? 1 : 0);
-  write_mark_.bind(4, mark.moved).bind(5, mark.history_bytes).bind(6, mark.open ? 1 : 0);
-  digest_.moved = mark.moved;
+int SqliteFile::write_metadata(const Metadata& metadata) {
+  write_metadata_.bind(1, metadata.compacted)
+      .bind(2, metadata.reserved_revision)
+      .bind(3, metadata.clean ? 1 : 0);
+  write_metadata_.bind(4, metadata.archived_revision)
+      .bind(5, metadata.history_bytes)
+      .bind(6, metadata.open ? 1 : 0);
+  digest_.archived_revision = metadata.archived_revision;
   digest_.due = true;
-  return write_mark_.run();
+  return write_metadata_.run();
 }
 
 // Takes the place of the key's version on disk at once: volatile keys keep no history there. What
 // that version superseded may still await compaction, so the new record inherits the link to it.
-int SqliteFile::write_held(const Held& held) {
+int SqliteFile::write_buffered(const BufferedRecord& buffered) {
   Revision inherited = 0;
-  if (held.on_disk != 0) {
-    previous_of_.bind(1, held.on_disk);
+  if (buffered.on_disk != 0) {
+    previous_of_.bind(1, buffered.on_disk);
     if (previous_of_.step() == SQLITE_ROW) inherited = previous_of_.integer(0);
     previous_of_.reset();
-    if (const int code = delete_row(held.on_disk); code != SQLITE_OK) return code;
+    if (const int code = delete_row(buffered.on_disk); code != SQLITE_OK) return code;
   }
   // A tombstone is needed only to replace the record that marks the end of the log, or while an
   // older version of the key remains.
-  if (held.record.erase && held.on_disk <= mark_.moved) return SQLITE_OK;
-  return insert(held.record, inherited);
+  if (buffered.record.erase && buffered.on_disk <= metadata_.archived_revision) return SQLITE_OK;
+  return insert(buffered.record, inherited);
 }
 
 int SqliteFile::write_all(const std::vector<Row>& rows, const std::vector<ItemPtr>& flush,
-                          HeldChanges& changes) {
+                          BufferChanges& changes) {
   for (const Row& row : rows) {
     if (const int code = insert(*row.record, row.previous); code != SQLITE_OK) return code;
   }
   for (const ItemPtr& item : flush) {
-    const Held* held = find_held(changes, item->key);
-    if (held == nullptr) continue;  // superseded on disk, or created and deleted
-    if (const int code = write_held(*held); code != SQLITE_OK) return code;
+    const BufferedRecord* buffered = find_buffered(changes, item->key);
+    if (buffered == nullptr) continue;  // superseded on disk, or created and deleted
+    if (const int code = write_buffered(*buffered); code != SQLITE_OK) return code;
     changes[item->key] = std::nullopt;
   }
   return SQLITE_OK;
 }
 
 Result<void> SqliteFile::append(const std::vector<Record>& records, bool flush) {
-  HeldChanges changes;
+  BufferChanges changes;
   std::vector<Row> rows;
   rows.reserve(records.size());
   Revision newest_volatile = 0;
   for (const Record& record : records) {
-    plan(record, changes, rows);
+    plan_write(record, changes, rows);
     if (record.is_volatile) newest_volatile = record.item->modified;
   }
   if (flush) queue_flush();
   const std::vector<ItemPtr> due = take_flush(kFlushBatch);
   // Volatile records leave no trace of their revision, but no other may get it after a crash.
-  const bool reserve = newest_volatile != 0 && (mark_.clean || newest_volatile > mark_.ceiling);
-  last_rows_ = rows.size() + due.size();
+  const bool reserve =
+      newest_volatile != 0 && (metadata_.clean || newest_volatile > metadata_.reserved_revision);
+  last_append_rows_ = rows.size() + due.size();
   if (!rows.empty() || !due.empty() || reserve) {
-    Result<void> written = begin_use();
-    Mark mark = mark_;
+    Result<void> written = mark_open();
+    Metadata metadata = metadata_;
     if (reserve) {
-      mark.ceiling = newest_volatile + kReserve;
-      mark.clean = false;
+      metadata.reserved_revision = newest_volatile + kReservedRevisions;
+      metadata.clean = false;
     }
     if (written) {
       written = transaction([&] {
         const int code = write_all(rows, due, changes);
-        return code == SQLITE_OK && reserve ? write_mark(mark) : code;
+        return code == SQLITE_OK && reserve ? write_metadata(metadata) : code;
       });
     }
     if (!written) {
-      flush_.insert(flush_.end(), due.begin(), due.end());
+      flush_queue_.insert(flush_queue_.end(), due.begin(), due.end());
       return written.error();
     }
-    mark_ = mark;
-    if (full() && !rows.empty()) durable_.write(rows.back().record->item->modified);
+    metadata_ = metadata;
+    if (syncs_every_commit() && !rows.empty())
+      durable_revision_.write(rows.back().record->item->modified);
   }
-  last_ = records.back().item->modified;
+  last_revision_ = records.back().item->modified;
   apply(std::move(changes));
   return {};
 }
 
 // Marks the main file as in use, so that a copy without its WAL can be detected.
-Result<void> SqliteFile::begin_use() {
-  set_waiting(full());
-  SKIFF_CHECK(make_sure());
-  if (mark_.open) return {};
-  Mark mark = mark_;
-  mark.open = true;
-  SKIFF_CHECK(transaction([&] { return write_mark(mark); }));
+Result<void> SqliteFile::mark_open() {
+  set_synchronous(syncs_every_commit());
+  SKIFF_CHECK(recover_from_failed_sync());
+  if (metadata_.open) return {};
+  Metadata metadata = metadata_;
+  metadata.open = true;
+  SKIFF_CHECK(transaction([&] { return write_metadata(metadata); }));
   SKIFF_CHECK(checkpoint());
-  mark_ = mark;
+  metadata_ = metadata;
   return {};
 }
 
 // After a failed sync, the kernel may drop the dirty pages and report success next time
 // (https://lwn.net/Articles/752063/). Checkpoint the WAL first, which writes the data again.
-Result<void> SqliteFile::make_sure() {
-  if (!vfs_->disk().suspect) return {};
-  SKIFF_TRY(const Merged m, checkpoint());
-  if (m.merged < m.pages) {
+Result<void> SqliteFile::recover_from_failed_sync() {
+  if (!vfs_->disk().sync_failed) return {};
+  SKIFF_TRY(const CheckpointResult m, checkpoint());
+  if (m.checkpointed_pages < m.wal_pages) {
     return Error{Code::unavailable,
                  "failed to write " + path() + ": recovering from a disk error; try again"};
   }
-  vfs_->disk().suspect = false;
+  vfs_->disk().sync_failed = false;
   return {};
 }
 
-void SqliteFile::set_waiting(bool wait) {
-  if (waiting_ == wait) return;
+void SqliteFile::set_synchronous(bool wait) {
+  if (synchronous_ == wait) return;
   exec(wait ? "PRAGMA synchronous=FULL" : "PRAGMA synchronous=NORMAL");
-  waiting_ = wait;
+  synchronous_ = wait;
 }
 
 Result<void> SqliteFile::flush_all() {
-  flush_.clear();
-  for (const auto& [key, held] : held_) flush_.push_back(held.record.item);
-  while (!flush_.empty()) {
-    HeldChanges changes;
+  flush_queue_.clear();
+  for (const auto& [key, buffered] : buffered_) flush_queue_.push_back(buffered.record.item);
+  while (!flush_queue_.empty()) {
+    BufferChanges changes;
     const std::vector<ItemPtr> due = take_flush(kFlushBatch);
     SKIFF_CHECK(transaction([&] { return write_all({}, due, changes); }));
     apply(std::move(changes));
@@ -237,36 +246,37 @@ Result<void> SqliteFile::flush_all() {
 }
 
 Result<void> SqliteFile::sync() {
-  if (held_.empty() && !mark_.open) return {};
-  SKIFF_CHECK(begin_use());
+  if (buffered_.empty() && !metadata_.open) return {};
+  SKIFF_CHECK(mark_open());
   SKIFF_CHECK(flush_all());
   return sync_wal();
 }
 
 Result<void> SqliteFile::close() {
-  if (mark_.open) {
-    set_waiting(full());
-    SKIFF_CHECK(make_sure());
+  if (metadata_.open) {
+    set_synchronous(syncs_every_commit());
+    SKIFF_CHECK(recover_from_failed_sync());
     SKIFF_CHECK(flush_all());
-    Mark mark = mark_;
-    mark.open = false;
-    mark.clean = true;
-    mark.ceiling = last_;
-    SKIFF_CHECK(transaction([&] { return write_mark(mark); }));
-    mark_ = mark;
+    Metadata metadata = metadata_;
+    metadata.open = false;
+    metadata.clean = true;
+    metadata.reserved_revision = last_revision_;
+    SKIFF_CHECK(transaction([&] { return write_metadata(metadata); }));
+    metadata_ = metadata;
   }
   // Delete the WAL only if it is fully checkpointed, which can fail on a full disk.
-  const auto merged = checkpoint();
-  if (merged && merged->merged == merged->pages) {
+  const auto checkpointed = checkpoint();
+  if (checkpointed && checkpointed->checkpointed_pages == checkpointed->wal_pages) {
     sqlite3_db_config(db_, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 0, nullptr);
   }
   return {};
 }
 
-Result<Connection::Merged> SqliteFile::checkpoint() {
-  auto merged = Connection::checkpoint();
-  if (merged && merged->merged == merged->pages) wal_pages_ = vacuumed_ = 0;
-  return merged;
+Result<Connection::CheckpointResult> SqliteFile::checkpoint() {
+  auto checkpointed = Connection::checkpoint();
+  if (checkpointed && checkpointed->checkpointed_pages == checkpointed->wal_pages)
+    wal_pages_ = vacuumed_pages_ = 0;
+  return checkpointed;
 }
 
 std::int64_t SqliteFile::size_in_bytes() {

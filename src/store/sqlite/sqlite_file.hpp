@@ -18,15 +18,15 @@ namespace skiff::store {
 
 // PATH-mark: the newest revision that was known to be on disk, written after every durable append
 // and never waited for. A write-ahead log that recovers less than this has lost something.
-class DurableMark {
+class DurableRevisionFile {
  public:
-  DurableMark(std::shared_ptr<MeteredVfs> vfs, std::string path);
-  DurableMark(const DurableMark&) = delete;
-  DurableMark& operator=(const DurableMark&) = delete;
-  ~DurableMark();
+  DurableRevisionFile(std::shared_ptr<MeteredVfs> vfs, std::string path);
+  DurableRevisionFile(const DurableRevisionFile&) = delete;
+  DurableRevisionFile& operator=(const DurableRevisionFile&) = delete;
+  ~DurableRevisionFile();
 
   std::optional<Revision> read();
-  void write(Revision revision);  // failure costs nothing but the notice
+  void write(Revision revision);  // best effort
   void remove();
 
  private:
@@ -40,7 +40,8 @@ class DurableMark {
 
 class SqliteFile final : private Connection {
  public:
-  static Result<std::unique_ptr<SqliteFile>> open(SqliteOptions options, std::shared_ptr<Disk> disk,
+  static Result<std::unique_ptr<SqliteFile>> open(SqliteOptions options,
+                                                  std::shared_ptr<DiskState> disk,
                                                   WriteMeter* meter = nullptr);
   ~SqliteFile();
 
@@ -58,25 +59,27 @@ class SqliteFile final : private Connection {
   Result<void> replace(const Log::Recovered& at, const std::vector<Record>& state);
 
   // history() and state() need not read before `target` any more.
-  void forget(Revision target) noexcept { target_ = std::max(target_, target); }
-  Revision compacted() const noexcept { return std::max(mark_.compacted, target_); }
+  void set_compaction_target(Revision target) noexcept {
+    compaction_target_ = std::max(compaction_target_, target);
+  }
+  Revision compacted() const noexcept { return std::max(metadata_.compacted, compaction_target_); }
   // Pins `revision` for a reader: retention keeps it until the history reaches four times the
   // limit. 0 releases the pin.
-  void hold(Revision revision) noexcept { held_at_ = revision; }
-  // Superseded versions should be moved or dropped: there are enough to be worth the writing.
-  bool step_due(WallTime now) const noexcept;
-  // One bounded step of that, on disk with the next append.
-  // Remaining work: free space; move or drop versions.
-  enum class Left { nothing, space, versions };
-  Result<Left> step(WallTime now);
+  void pin(Revision revision) noexcept { pinned_revision_ = revision; }
+  // Returns true if there are enough superseded versions to archive or drop.
+  bool compaction_due(WallTime now) const noexcept;
+  // The compaction work that remains: releasing free pages, or archiving and dropping versions.
+  enum class RemainingWork { nothing, space, versions };
+  // Runs one bounded step, which becomes durable with the next append.
+  Result<RemainingWork> compact_step(WallTime now);
 
   int wal_pages() const noexcept { return wal_pages_; }
   // Returns true if the file ends with so much free space that truncating it in a checkpoint will
   // be slow.
-  bool cut_due() const noexcept;
-  Result<Merged> checkpoint();
+  bool truncation_due() const noexcept;
+  Result<CheckpointResult> checkpoint();
   // Call when the reader has checkpointed the whole WAL.
-  void all_merged() noexcept { wal_pages_ = vacuumed_ = 0; }
+  void checkpoint_completed() noexcept { wal_pages_ = vacuumed_pages_ = 0; }
 
   // Writes buffered records and closes. The destructor does not, and leaves the same state as a
   // crash.
@@ -86,19 +89,20 @@ class SqliteFile final : private Connection {
 
  private:
   // A volatile record that is not on disk.
-  struct Held {
+  struct BufferedRecord {
     Record record;
     Revision on_disk = 0;  // the key's version on disk; 0: none
-    bool touched = false;  // superseded another one since the last flush
+    bool renewed = false;  // superseded another one since the last flush
   };
-  // A transaction's changes to `held_`, applied when it commits. An empty value removes the key.
-  using HeldChanges = std::unordered_map<std::string_view, std::optional<Held>>;
+  // A transaction's changes to `buffered_`, applied when it commits. An empty value removes the
+  // key.
+  using BufferChanges = std::unordered_map<std::string_view, std::optional<BufferedRecord>>;
   struct Row {
     const Record* record;
     Revision previous;
   };
   // A record in the tail of `records`, which may supersede another.
-  struct Tail {
+  struct TailRow {
     Revision revision;
     Revision previous;
     std::int64_t time;
@@ -106,11 +110,11 @@ class SqliteFile final : private Connection {
   };
   // Rolled back with a failed transaction.
   struct DigestState {
-    RowDigest current;          // of all rows
-    RowDigest stored;           // as it is on disk
-    Revision moved = 0;         // Mark::moved, which the table repeats
-    std::size_t uncovered = 0;  // rows and pages appended after `stored`
-    bool due = false;           // `stored` is no longer true
+    RowDigest current;               // of all rows
+    RowDigest stored;                // as it is on disk
+    Revision archived_revision = 0;  // Mark::moved, which the table repeats
+    std::size_t uncovered = 0;       // rows and pages appended after `stored`
+    bool due = false;                // `stored` is no longer true
     bool has_table = false;
   };
 
@@ -119,9 +123,9 @@ class SqliteFile final : private Connection {
   Result<void> connect();
   Result<void> check_format(std::int64_t& format);
   Result<void> create();
-  Result<void> run_script(const std::string& sql, std::string_view doing);
+  Result<void> run_script(const std::string& sql, std::string_view operation);
   Result<void> prepare();
-  Result<void> load_mark();
+  Result<void> load_metadata();
   Result<void> check_nothing_lost(Revision newest);
 
   Result<void> load_digest();
@@ -129,60 +133,61 @@ class SqliteFile final : private Connection {
   int delete_row(Revision revision);
   int write_digest();
 
-  const Held* find_held(const HeldChanges& changes, std::string_view key) const;
-  void plan(const Record& record, HeldChanges& changes, std::vector<Row>& rows) const;
+  const BufferedRecord* find_buffered(const BufferChanges& changes, std::string_view key) const;
+  void plan_write(const Record& record, BufferChanges& changes, std::vector<Row>& rows) const;
   void queue_flush();
   std::vector<ItemPtr> take_flush(std::size_t limit);
-  void apply(HeldChanges changes);
+  void apply(BufferChanges changes);
   Result<void> flush_all();
-  Result<void> begin_use();
-  Result<void> make_sure();
-  void set_waiting(bool wait);
+  Result<void> mark_open();
+  Result<void> recover_from_failed_sync();
+  void set_synchronous(bool wait);
 
   int insert(const Record& record, Revision previous);
-  int write_held(const Held& held);
-  int write_mark(const Mark& mark);
+  int write_buffered(const BufferedRecord& buffered);
+  int write_metadata(const Metadata& metadata);
   int write_all(const std::vector<Row>& rows, const std::vector<ItemPtr>& flush,
-                HeldChanges& changes);
+                BufferChanges& changes);
   Result<void> transaction(const std::function<int()>& body);
 
-  int read_tail(std::int64_t limit, std::vector<Tail>& tail);
-  int move(const Tail& tail, Revision compacted, WallTime now, BlockWriter& block);
-  int retire(Revision revision, std::int64_t ended, std::int64_t until, Revision compacted,
-             BlockWriter& block);
+  int read_tail(std::int64_t limit, std::vector<TailRow>& tail);
+  int archive_superseded(const TailRow& tail, Revision compacted, WallTime now, BlockWriter& block);
+  int archive_row(Revision revision, std::int64_t position, std::int64_t superseded_time,
+                  Revision compacted, BlockWriter& block);
   int insert_block(const BlockWriter& block);
-  int trim(Mark& mark, WallTime now, bool& more);
-  bool too_old(WallTime until, WallTime now) const noexcept;
-  bool held(std::int64_t ended, std::int64_t history_bytes) const noexcept;
-  int vacuum(Left& left);
-  std::int64_t lookups();  // of pages by this connection, wherever they were
+  int trim(Metadata& metadata, WallTime now, bool& more);
+  bool past_retention(WallTime superseded_time, WallTime now) const noexcept;
+  bool is_pinned(std::int64_t position, std::int64_t history_bytes) const noexcept;
+  int vacuum(RemainingWork& remaining);
+  std::int64_t page_lookups();  // of pages by this connection, wherever they were
 
-  bool full() const noexcept { return options_->durability == Durability::full; }
+  bool syncs_every_commit() const noexcept { return options_->durability == Durability::full; }
 
-  Statement begin_, commit_, insert_, delete_, previous_of_, write_mark_;
+  Statement begin_, commit_, insert_, delete_, previous_of_, write_metadata_;
   Statement tail_, superseded_, insert_block_, trim_blocks_, trim_, page_count_, free_pages_;
 
-  DurableMark durable_;
+  DurableRevisionFile durable_revision_;
   WriteMeter* meter_;  // may be null
   Log::Recovered recovered_;
   DigestState digest_;
-  Revision last_ = 0;               // newest revision seen
-  Mark mark_;                       // as it is on disk
-  Revision target_ = 0;             // of forget()
-  Revision held_at_ = 0;            // of hold()
-  bool waiting_ = true;             // a commit waits for the disk
-  bool stepping_ = false;           // a round of steps is under way
-  bool trimming_ = false;           // history is over its bound and not yet well below
-  std::optional<WallTime> oldest_;  // when the last version in the oldest block was superseded
-  std::unordered_map<std::string_view, Held> held_;  // by the item's key
-  std::vector<ItemPtr> flush_;                       // keys due to be written, if still held
-  std::size_t tail_rows_ = 0;                        // appended since the last round
-  bool tail_supersedes_ = true;                      // or may, anything
+  Revision last_revision_ = 0;  // newest revision seen
+  Metadata metadata_;           // as it is on disk
+  Revision compaction_target_ = 0;
+  Revision pinned_revision_ = 0;  // 0: none
+  bool synchronous_ = true;       // a commit waits for the disk
+  bool compacting_ = false;       // a round of steps is under way
+  bool trimming_ = false;         // history is over its bound and not yet well below
+  std::optional<WallTime>
+      oldest_block_time_;  // when the last version in the oldest block was superseded
+  std::unordered_map<std::string_view, BufferedRecord> buffered_;  // by the item's key
+  std::vector<ItemPtr> flush_queue_;  // keys due to be written, if still buffered
+  std::size_t tail_rows_ = 0;         // appended since the last round
+  bool tail_supersedes_ = true;       // the tail may supersede some row
   std::size_t tail_bytes_ = 0;
-  std::size_t last_rows_ = 0;  // of the last append
+  std::size_t last_append_rows_ = 0;  // of the last append
   int wal_pages_ = 0;
-  int vacuum_pages_ = 0;  // given back by a step
-  int vacuumed_ = 0;      // free pages at the end of the file since it was cut
+  int vacuum_pages_ = 0;    // released per step
+  int vacuumed_pages_ = 0;  // free pages at the end of the file since it was truncated
 };
 
 }  // namespace skiff::store

@@ -12,32 +12,32 @@
 namespace skiff::store {
 namespace {
 
-constexpr int kWalPages = 400;        // merged from here on
-constexpr int kWalBehind = 4000;      // steps wait for merging
-constexpr int kMaxWalPages = 16'000;  // appends wait for it
-constexpr int kLastPages = 64;        // few enough to be merged while appends wait
-constexpr int kPasses = 4;            // checkpoint passes concurrent with writers
+constexpr int kCheckpointPages = 400;        // WAL size at which a checkpoint starts
+constexpr int kPauseCompactionPages = 4000;  // compaction waits for the checkpoint
+constexpr int kMaxWalPages = 16'000;         // appends wait for it
+constexpr int kFinalPassPages = 64;          // few enough to be checkpointed while appends wait
+constexpr int kMaxPasses = 4;                // checkpoint passes concurrent with writers
 // Maintenance bytes left for the next append's sync.
-constexpr std::uint64_t kUnsynced = 256U << 10U;
+constexpr std::uint64_t kMaxUnsyncedBytes = 256U << 10U;
 // The pause between background steps that free disk space. It leaves the CPUs mostly to other work
 // and lets one truncation finish before the next.
-constexpr Duration kRest = 500us;
-constexpr std::size_t kSlice = 500;  // records per lookup
+constexpr Duration kVacuumPause = 500us;
+constexpr std::size_t kRecordsPerLookup = 500;  // records per lookup
 
-// Writing happens on one thread, in the order it was asked for; reading, and merging the
-// write-ahead log, on another beside it. Members are used on the writer's thread unless marked.
+// Writes run in order on the writer thread. Reads and checkpoints run concurrently on the reader
+// thread. Members belong to the writer thread unless marked otherwise.
 class SqliteLog final : public Log {
  public:
-  SqliteLog(Env env, SqliteOptions options, std::shared_ptr<Disk> disk)
+  SqliteLog(Env env, SqliteOptions options, std::shared_ptr<DiskState> disk)
       : env_(env),
-        interval_(options.volatile_interval),
+        volatile_interval_(options.volatile_interval),
         tracked_keys_(options.tracked_keys),
         disk_(std::move(disk)),
         last_flush_(env.clock->now()) {}
   ~SqliteLog() override {
     stopping_ = true;
-    thread_.join();
-    side_.join();
+    writer_thread_.join();
+    reader_thread_.join();
   }
 
   Result<void> open(SqliteOptions options) {
@@ -63,7 +63,7 @@ class SqliteLog final : public Log {
   }
 
   Task<Result<Recovered>> replay(std::function<void(Record)> each) override {
-    // The next records are read and checked while these find their place in memory.
+    // The next batch is read and verified while the store loads this one.
     using Batch = Result<std::vector<Record>>;
     Channel<Batch> batches(env_.executor, 2);
     TaskGroup reading(env_.executor);
@@ -81,7 +81,7 @@ class SqliteLog final : public Log {
 
   Task<Result<void>> append(Records records) override {
     const TimePoint now = env_.clock->now();
-    const bool flush = now - last_flush_ >= interval_;
+    const bool flush = now - last_flush_ >= volatile_interval_;
     if (flush) last_flush_ = now;
     auto job = [this, records = std::move(records), flush, wall = env_.clock->wall()] {
       now_ = wall;
@@ -90,7 +90,7 @@ class SqliteLog final : public Log {
       if (outcome) run_maintenance();
       return outcome;
     };
-    co_return co_await thread_.run(std::move(job));
+    co_return co_await writer_thread_.run(std::move(job));
   }
 
   Task<Result<std::vector<Record>>> history(Range range, Revision after, Revision until,
@@ -99,29 +99,29 @@ class SqliteLog final : public Log {
     search->range = std::move(range);
     search->after = after;
     search->until = until;
-    if (limit != 0) search->most = limit;
+    if (limit != 0) search->max_results = limit;
     std::vector<Record> all;
-    if (after < compacted_) co_return expired(after);
+    if (after < compacted_) co_return expired_error(after);
     SKIFF_CO_CHECK(co_await run_search(search));
-    search->keep(limit);
+    search->truncate(limit);
     SKIFF_CO_CHECK(co_await fetch(search, 0, &all));
-    if (after < compacted_) co_return expired(after);
+    if (after < compacted_) co_return expired_error(after);
     co_return all;
   }
   Task<Result<std::vector<Record>>> state(Range range, Revision at, std::size_t limit) override {
-    Pages pages(*this, std::move(range), at, limit == 0 ? SIZE_MAX : tracked_keys_);
+    PagedStateReader pages(*this, std::move(range), at, limit == 0 ? SIZE_MAX : tracked_keys_);
     co_return co_await pages.next(limit);
   }
   std::unique_ptr<StateReader> read_state(Range range, Revision at) override {
-    return std::make_unique<Pages>(*this, std::move(range), at, tracked_keys_);
+    return std::make_unique<PagedStateReader>(*this, std::move(range), at, tracked_keys_);
   }
   Task<Result<std::vector<Record>>> superseded_by(std::vector<Record> records) override {
     std::vector<Record> all;
-    for (std::size_t from = 0; from < records.size(); from += kSlice) {
-      const std::span<const Record> some =
-          std::span(records).subspan(from, std::min(kSlice, records.size() - from));
-      auto job = [this, some] { return reader_->superseded_by(some); };
-      auto found = co_await side_.run(std::move(job));
+    for (std::size_t from = 0; from < records.size(); from += kRecordsPerLookup) {
+      const std::span<const Record> chunk =
+          std::span(records).subspan(from, std::min(kRecordsPerLookup, records.size() - from));
+      auto job = [this, chunk] { return reader_->superseded_by(chunk); };
+      auto found = co_await reader_thread_.run(std::move(job));
       if (!found) co_return found.error();
       std::move(found->begin(), found->end(), std::back_inserter(all));
     }
@@ -137,41 +137,41 @@ class SqliteLog final : public Log {
       if (outcome) run_maintenance();
       return outcome;
     };
-    co_return co_await thread_.run(std::move(job));
+    co_return co_await writer_thread_.run(std::move(job));
   }
 
   Task<Result<void>> sync() override {
     auto job = [this] { return file_->sync(); };
-    co_return co_await thread_.run(std::move(job));
+    co_return co_await writer_thread_.run(std::move(job));
   }
 
   Task<Result<void>> compact(Revision revision) override {
     auto begin = [this, revision, wall = env_.clock->wall()] {
       now_ = wall;
-      file_->forget(revision);
+      file_->set_compaction_target(revision);
       compacted_ = file_->compacted();
-      ++compacting_;
+      ++compact_calls_;
     };
-    co_await thread_.run(std::move(begin));
+    co_await writer_thread_.run(std::move(begin));
     // Background steps pause meanwhile, so that an append waits for at most one step.
     const ScopeExit resume_maintenance([this] {
-      thread_.post([this] {
-        --compacting_;
+      writer_thread_.post([this] {
+        --compact_calls_;
         run_maintenance();
       });
     });
     for (bool more = true; more;) {
       auto job = [this]() -> Result<bool> {
-        if (!file_->step_due(now_)) return false;
-        SKIFF_TRY(const auto left, step());
-        return left == SqliteFile::Left::versions;
+        if (!file_->compaction_due(now_)) return false;
+        SKIFF_TRY(const auto remaining, step());
+        return remaining == SqliteFile::RemainingWork::versions;
       };
-      const auto done = co_await thread_.run(std::move(job));
+      const auto done = co_await writer_thread_.run(std::move(job));
       if (!done) co_return done.error();
       more = *done;
-      if (more && disk_->unsynced > kUnsynced) {
+      if (more && disk_->unsynced_bytes > kMaxUnsyncedBytes) {
         auto sync = [this] { return reader_->sync_wal(); };
-        SKIFF_CO_CHECK(co_await side_.run(std::move(sync)));
+        SKIFF_CO_CHECK(co_await reader_thread_.run(std::move(sync)));
       }
     }
     co_return Result<void>();
@@ -179,29 +179,29 @@ class SqliteLog final : public Log {
 
   Task<Result<void>> close() override {
     stopping_ = true;
-    auto let_go = [this] { reader_.reset(); };
-    co_await side_.run(std::move(let_go));
+    auto close_reader = [this] { reader_.reset(); };
+    co_await reader_thread_.run(std::move(close_reader));
     auto job = [this] {
       auto outcome = file_->close();
       file_.reset();
       return outcome;
     };
-    co_return co_await thread_.run(std::move(job));
+    co_return co_await writer_thread_.run(std::move(job));
   }
 
  private:
   Task<void> read_ahead(Channel<Result<std::vector<Record>>>* out) {
     for (bool more = true; more;) {
       auto job = [this] { return reader_->read(); };
-      auto records = co_await side_.run(std::move(job));
+      auto records = co_await reader_thread_.run(std::move(job));
       more = records && !records->empty();
       if (more || !records) co_await out->push(std::move(records));
     }
     out->close();
   }
 
-  Error expired(Revision wanted) const {
-    return {Code::expired, "revision " + std::to_string(wanted) +
+  Error expired_error(Revision revision) const {
+    return {Code::expired, "revision " + std::to_string(revision) +
                                " is too old: the oldest retained revision is " +
                                std::to_string(compacted_.load())};
   }
@@ -211,7 +211,7 @@ class SqliteLog final : public Log {
   Task<Result<void>> run_search(SearchPtr search) {
     for (;;) {
       auto job = [this, search] { return reader_->search(*search); };
-      const auto done = co_await side_.run(std::move(job));
+      const auto done = co_await reader_thread_.run(std::move(job));
       if (!done) co_return done.error();
       if (*done) co_return Result<void>();
     }
@@ -222,52 +222,52 @@ class SqliteLog final : public Log {
       const std::size_t maximum = limit == 0 ? SIZE_MAX : limit - out->size();
       if (maximum == 0) break;
       auto job = [this, search, maximum] { return reader_->fetch(*search, maximum); };
-      auto some = co_await side_.run(std::move(job));
-      if (!some) co_return some.error();
-      std::move(some->begin(), some->end(), std::back_inserter(*out));
+      auto chunk = co_await reader_thread_.run(std::move(job));
+      if (!chunk) co_return chunk.error();
+      std::move(chunk->begin(), chunk->end(), std::back_inserter(*out));
     }
     co_return Result<void>();
   }
 
-  // Part of the range after part, each looked for once.
-  class Pages final : public StateReader {
+  // Searches one subrange at a time, and serves pages from its results.
+  class PagedStateReader final : public StateReader {
    public:
-    Pages(SqliteLog& log, Range range, Revision at, std::size_t limit)
+    PagedStateReader(SqliteLog& log, Range range, Revision at, std::size_t limit)
         : log_(log),
           rest_(std::move(range)),
           at_(at),
-          most_(limit),
-          place_(log.readers_.insert(at)) {
-      log_.hold();
+          max_results_(limit),
+          registration_(log.reader_revisions_.insert(at)) {
+      log_.pin();
     }
-    ~Pages() override {
-      log_.readers_.erase(place_);
-      log_.hold();
+    ~PagedStateReader() override {
+      log_.reader_revisions_.erase(registration_);
+      log_.pin();
     }
-    Pages(const Pages&) = delete;
-    Pages& operator=(const Pages&) = delete;
+    PagedStateReader(const PagedStateReader&) = delete;
+    PagedStateReader& operator=(const PagedStateReader&) = delete;
 
     Task<Result<std::vector<Record>>> next(std::size_t limit) override {
       std::vector<Record> all;
-      if (at_ < log_.compacted_) co_return log_.expired(at_);
+      if (at_ < log_.compacted_) co_return log_.expired_error(at_);
       while (!done_ && (limit == 0 || all.size() < limit)) {
-        if (!part_) {
-          part_ = std::make_shared<SqliteReader::Search>();
-          part_->range = rest_;
-          part_->until = at_;
-          part_->state = true;
-          part_->most = most_;
-          SKIFF_CO_CHECK(co_await log_.run_search(part_));
-          part_->keep(0);
+        if (!search_) {
+          search_ = std::make_shared<SqliteReader::Search>();
+          search_->range = rest_;
+          search_->until = at_;
+          search_->state = true;
+          search_->max_results = max_results_;
+          SKIFF_CO_CHECK(co_await log_.run_search(search_));
+          search_->truncate(0);
         }
-        SKIFF_CO_CHECK(co_await log_.fetch(part_, limit, &all));
-        if (!part_->newest.empty()) continue;
-        done_ = part_->range.end == rest_.end;
-        rest_.begin = part_->range.end;
-        part_.reset();
+        SKIFF_CO_CHECK(co_await log_.fetch(search_, limit, &all));
+        if (!search_->newest.empty()) continue;
+        done_ = search_->range.end == rest_.end;
+        rest_.begin = search_->range.end;
+        search_.reset();
       }
       // Records compacted during the read may be missing.
-      if (at_ < log_.compacted_) co_return log_.expired(at_);
+      if (at_ < log_.compacted_) co_return log_.expired_error(at_);
       co_return all;
     }
 
@@ -275,143 +275,144 @@ class SqliteLog final : public Log {
     SqliteLog& log_;
     Range rest_;
     Revision at_;
-    std::size_t most_;
-    std::multiset<Revision>::iterator place_;
-    SearchPtr part_;
+    std::size_t max_results_;
+    std::multiset<Revision>::iterator registration_;
+    SearchPtr search_;
     bool done_ = false;
   };
 
-  void hold() {
-    const Revision oldest = readers_.empty() ? 0 : *readers_.begin();
-    thread_.post([this, oldest] {
-      if (file_) file_->hold(oldest);
+  void pin() {
+    const Revision oldest = reader_revisions_.empty() ? 0 : *reader_revisions_.begin();
+    writer_thread_.post([this, oldest] {
+      if (file_) file_->pin(oldest);
     });
   }
 
   void run_maintenance() {
     if (!file_ || stopping_) return;
-    merge_when_due();
-    if (!step_posted_ && compacting_ == 0 && file_->step_due(now_)) post_step();
+    checkpoint_when_due();
+    if (!step_posted_ && compact_calls_ == 0 && file_->compaction_due(now_)) post_step();
   }
 
   void post_step() {
     step_posted_ = true;
-    thread_.post([this] { step_on(); });
+    writer_thread_.post([this] { background_step(); });
   }
-  Result<SqliteFile::Left> step() {
+  Result<SqliteFile::RemainingWork> step() {
     // Steps keep a CPU busy, and an event loop that was just notified of its append may be queued
     // on it.
     std::this_thread::yield();
-    auto left = file_->step(now_);
+    auto remaining = file_->compact_step(now_);
     compacted_ = file_->compacted();
-    merge_when_due();
-    return left;
+    checkpoint_when_due();
+    return remaining;
   }
-  void step_on() {
+  void background_step() {
     step_posted_ = false;
-    if (!file_ || stopping_ || compacting_ > 0) return;
-    const auto left = step();
-    if (!left) {
-      report_error("failed to archive superseded versions; retrying", left.error());
+    if (!file_ || stopping_ || compact_calls_ > 0) return;
+    const auto remaining = step();
+    if (!remaining) {
+      report_error("failed to archive superseded versions; retrying", remaining.error());
       return;  // until the next append
     }
-    const bool behind = merging_ && file_->wal_pages() > kWalBehind;
-    if (*left == SqliteFile::Left::nothing || behind) return;
-    const bool syncs = disk_->unsynced > kUnsynced;
-    const bool rests = *left == SqliteFile::Left::space;
-    if (!syncs && !rests) return post_step();
+    const bool wal_too_long = checkpointing_ && file_->wal_pages() > kPauseCompactionPages;
+    if (*remaining == SqliteFile::RemainingWork::nothing || wal_too_long) return;
+    const bool syncs = disk_->unsynced_bytes > kMaxUnsyncedBytes;
+    const bool pauses = *remaining == SqliteFile::RemainingWork::space;
+    if (!syncs && !pauses) return post_step();
     step_posted_ = true;
-    auto go_on = [this, syncs] {
+    auto resume = [this, syncs] {
       // Sync now, so that the next append does not have to flush maintenance writes.
       if (syncs && reader_) (void)reader_->sync_wal();  // a failure shows at the next append
-      thread_.post([this] { step_on(); });
+      writer_thread_.post([this] { background_step(); });
     };
-    side_.post_after(rests ? kRest : Duration::zero(), std::move(go_on));
+    reader_thread_.post_after(pauses ? kVacuumPause : Duration::zero(), std::move(resume));
   }
 
-  void merge_when_due() {
-    if (file_->wal_pages() < kWalPages && !file_->cut_due()) return;
+  void checkpoint_when_due() {
+    if (file_->wal_pages() < kCheckpointPages && !file_->truncation_due()) return;
     if (file_->wal_pages() >= kMaxWalPages) {
-      finish_merging();
-    } else if (!merging_) {
+      finish_checkpoint();
+    } else if (!checkpointing_) {
       passes_ = 0;
-      merge_in_background();
+      start_background_checkpoint();
     }
   }
-  void merge_in_background() {
-    merging_ = true;
-    merges_in_background(true);
+  void start_background_checkpoint() {
+    checkpointing_ = true;
+    set_reader_checkpointing(true);
     ++passes_;
-    side_.post([this] {
-      if (!reader_) return merges_in_background(false);
-      auto merged = reader_->checkpoint();
-      merges_in_background(false);
-      thread_.post([this, merged = std::move(merged)] { merged_in_background(merged); });
+    reader_thread_.post([this] {
+      if (!reader_) return set_reader_checkpointing(false);
+      auto result = reader_->checkpoint();
+      set_reader_checkpointing(false);
+      writer_thread_.post([this, result = std::move(result)] { on_background_checkpoint(result); });
     });
   }
-  void merges_in_background(bool now) {
-    aside_ = now;
-    aside_.notify_all();
+  void set_reader_checkpointing(bool value) {
+    reader_checkpointing_ = value;
+    reader_checkpointing_.notify_all();
   }
-  void merged_in_background(const Result<Connection::Merged>& merged) {
-    merging_ = false;
+  void on_background_checkpoint(const Result<Connection::CheckpointResult>& result) {
+    checkpointing_ = false;
     if (!file_ || stopping_) return;
-    if (!merged) return report_error(kNotMerged, merged.error());
+    if (!result) return report_error(kCheckpointFailed, result.error());
     // The WAL restarts only when fully checkpointed, and writers may have appended more.
-    const int left = file_->wal_pages() - merged->merged;
-    if (left > kLastPages && passes_ < kPasses) return merge_in_background();
-    if (left > 0) {
-      finish_merging();
+    const int remaining = file_->wal_pages() - result->checkpointed_pages;
+    if (remaining > kFinalPassPages && passes_ < kMaxPasses) return start_background_checkpoint();
+    if (remaining > 0) {
+      finish_checkpoint();
     } else {
-      file_->all_merged();
+      file_->checkpoint_completed();
     }
-    complained_ = false;
+    error_logged_ = false;
     update_size_metric();
     run_maintenance();
   }
-  void finish_merging() {
-    aside_.wait(true);  // SQLite merges one at a time
-    const auto merged = file_->checkpoint();
-    if (!merged) report_error(kNotMerged, merged.error());
+  void finish_checkpoint() {
+    reader_checkpointing_.wait(true);  // SQLite runs one checkpoint at a time
+    const auto result = file_->checkpoint();
+    if (!result) report_error(kCheckpointFailed, result.error());
   }
 
-  // Once, until something works again.
+  // Logs only the first error since the last successful checkpoint.
   void report_error(const char* what, const Error& error) {
-    if (!std::exchange(complained_, true)) log::warn("store", what, {{"error", error}});
+    if (!std::exchange(error_logged_, true)) log::warn("store", what, {{"error", error}});
   }
   void update_size_metric() {
     if (size_ != nullptr) size_->set(static_cast<double>(file_->size_in_bytes()));
   }
 
-  static constexpr const char* kNotMerged = "failed to checkpoint the write-ahead log; retrying";
+  static constexpr const char* kCheckpointFailed =
+      "failed to checkpoint the write-ahead log; retrying";
 
   Env env_;
-  Duration interval_;
+  Duration volatile_interval_;
   std::size_t tracked_keys_;
-  std::shared_ptr<Disk> disk_;
-  TimePoint last_flush_;             // the loop's
-  std::multiset<Revision> readers_;  // the loop's: states that are being read
+  std::shared_ptr<DiskState> disk_;
+  TimePoint last_flush_;                      // the loop's
+  std::multiset<Revision> reader_revisions_;  // the loop's: states that are being read
   std::unique_ptr<WriteMeter> meter_;
   std::unique_ptr<SqliteFile> file_;
-  std::unique_ptr<SqliteReader> reader_;  // the other thread's
+  std::unique_ptr<SqliteReader> reader_;  // the reader thread's
   metrics::Gauge* size_ = nullptr;
   WallTime now_{};  // time of the last append
   bool step_posted_ = false;
-  int compacting_ = 0;  // calls of compact() that take the steps
-  bool merging_ = false;
-  bool complained_ = false;
+  int compact_calls_ = 0;  // calls of compact() that take the steps
+  bool checkpointing_ = false;
+  bool error_logged_ = false;
   int passes_ = 0;
-  std::atomic<Revision> compacted_{0};  // any thread's
-  std::atomic<bool> stopping_{false};   // any thread's
-  std::atomic<bool> aside_{false};      // any thread's: the other thread merges, or is about to
-  BlockingPool side_{1};
-  BlockingPool thread_{1};
+  std::atomic<Revision> compacted_{0};             // any thread's
+  std::atomic<bool> stopping_{false};              // any thread's
+  std::atomic<bool> reader_checkpointing_{false};  // any thread's: running or queued
+  BlockingPool reader_thread_{1};
+  BlockingPool writer_thread_{1};
 };
 
 }  // namespace
 
 Result<std::unique_ptr<Log>> open_sqlite_log_on(Env env, SqliteOptions options,
-                                                std::shared_ptr<Disk> disk) {
+                                                std::shared_ptr<DiskState> disk) {
   if (const auto network = network_filesystem_of(options.path); !network.empty()) {
     log::warn("store",
               "the database is on a network filesystem: locking may be unreliable, and a lost "
@@ -424,7 +425,7 @@ Result<std::unique_ptr<Log>> open_sqlite_log_on(Env env, SqliteOptions options,
 }
 
 Result<std::unique_ptr<Log>> open_sqlite_log(Env env, SqliteOptions options) {
-  return open_sqlite_log_on(env, std::move(options), std::make_shared<Disk>());
+  return open_sqlite_log_on(env, std::move(options), std::make_shared<DiskState>());
 }
 
 }  // namespace skiff::store

@@ -9,6 +9,6 @@
 namespace skiff::store {
 
 Result<std::unique_ptr<Log>> open_sqlite_log_on(Env env, SqliteOptions options,
-                                                std::shared_ptr<Disk> disk);
+                                                std::shared_ptr<DiskState> disk);
 
 }  // namespace skiff::store

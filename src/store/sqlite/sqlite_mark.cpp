@@ -20,16 +20,16 @@ std::string without_checksum(Revision revision) {
 
 }  // namespace
 
-DurableMark::DurableMark(std::shared_ptr<MeteredVfs> vfs, std::string path)
+DurableRevisionFile::DurableRevisionFile(std::shared_ptr<MeteredVfs> vfs, std::string path)
     : vfs_(std::move(vfs)), path_(std::move(path)) {
   path_ += std::string(2, '\0');  // SQLite's file names end with two zeros
 }
 
-DurableMark::~DurableMark() {
+DurableRevisionFile::~DurableRevisionFile() {
   if (file_ != nullptr) file_->pMethods->xClose(file_);
 }
 
-bool DurableMark::open() {
+bool DurableRevisionFile::open() {
   if (file_ != nullptr || failed_) return file_ != nullptr;
   sqlite3_vfs* vfs = vfs_->handle();
   memory_ = std::make_unique<char[]>(static_cast<std::size_t>(vfs->szOsFile));
@@ -45,27 +45,27 @@ bool DurableMark::open() {
   return file_ != nullptr;
 }
 
-std::optional<Revision> DurableMark::read() {
+std::optional<Revision> DurableRevisionFile::read() {
   if (!vfs_->exists(path_.c_str()) || !open()) return std::nullopt;
   std::array<char, kSize> bytes{};
   if (file_->pMethods->xRead(file_, bytes.data(), kSize, 0) != SQLITE_OK) return std::nullopt;
-  const std::string_view whole(bytes.data(), kSize);
-  const auto revision = static_cast<Revision>(get_number(whole.substr(8, 8)));
-  const std::string right = without_checksum(revision);
-  if (!whole.starts_with(right)) return std::nullopt;
-  const std::uint64_t sum = get_number(whole.substr(16));
-  if (sum != checksum(right, kSize)) return std::nullopt;  // torn
+  const std::string_view contents(bytes.data(), kSize);
+  const auto revision = static_cast<Revision>(get_number(contents.substr(8, 8)));
+  const std::string expected = without_checksum(revision);
+  if (!contents.starts_with(expected)) return std::nullopt;
+  const std::uint64_t sum = get_number(contents.substr(16));
+  if (sum != checksum(expected, kSize)) return std::nullopt;  // torn
   return revision;
 }
 
-void DurableMark::write(Revision revision) {
+void DurableRevisionFile::write(Revision revision) {
   if (!open()) return;
   std::string bytes = without_checksum(revision);
   put_number(bytes, checksum(bytes, kSize), 8);
   file_->pMethods->xWrite(file_, bytes.data(), static_cast<int>(bytes.size()), 0);
 }
 
-void DurableMark::remove() {
+void DurableRevisionFile::remove() {
   if (file_ != nullptr) file_->pMethods->xClose(std::exchange(file_, nullptr));
   vfs_->handle()->xDelete(vfs_->handle(), path_.c_str(), 0);
 }

@@ -50,25 +50,27 @@ std::string_view network_filesystem_of(const std::string& path) {
 
 SqliteFile::SqliteFile(std::shared_ptr<const SqliteOptions> options,
                        std::shared_ptr<MeteredVfs> vfs, WriteMeter* meter)
-    : Connection(std::move(options), vfs), durable_(vfs, mark_path(path())), meter_(meter) {}
+    : Connection(std::move(options), vfs),
+      durable_revision_(vfs, durable_revision_path(path())),
+      meter_(meter) {}
 
 SqliteFile::~SqliteFile() {
   for (Statement* s :
-       {&begin_, &commit_, &insert_, &delete_, &previous_of_, &write_mark_, &tail_, &superseded_,
-        &insert_block_, &trim_blocks_, &trim_, &page_count_, &free_pages_}) {
+       {&begin_, &commit_, &insert_, &delete_, &previous_of_, &write_metadata_, &tail_,
+        &superseded_, &insert_block_, &trim_blocks_, &trim_, &page_count_, &free_pages_}) {
     s->finalize();
   }
 }
 
 Result<std::unique_ptr<SqliteFile>> SqliteFile::open(SqliteOptions options,
-                                                     std::shared_ptr<Disk> disk,
+                                                     std::shared_ptr<DiskState> disk,
                                                      WriteMeter* meter) {
   auto vfs = std::make_shared<MeteredVfs>(std::move(disk));
   auto shared = std::make_shared<const SqliteOptions>(std::move(options));
   auto file = std::unique_ptr<SqliteFile>(new SqliteFile(std::move(shared), std::move(vfs), meter));
   SKIFF_CHECK(file->connect());
   SKIFF_CHECK(file->prepare());
-  SKIFF_CHECK(file->load_mark());
+  SKIFF_CHECK(file->load_metadata());
   SKIFF_CHECK(file->load_digest());
   return file;
 }
@@ -76,7 +78,7 @@ Result<std::unique_ptr<SqliteFile>> SqliteFile::open(SqliteOptions options,
 Result<std::unique_ptr<SqliteReader>> SqliteFile::reader() {
   auto reader = std::make_unique<SqliteReader>(options_, vfs_);
   SKIFF_CHECK(reader->open());
-  SKIFF_CHECK(reader->begin_replay(mark_.moved, digest_.stored));
+  SKIFF_CHECK(reader->begin_replay(metadata_.archived_revision, digest_.stored));
   return reader;
 }
 
@@ -154,16 +156,16 @@ Result<void> SqliteFile::check_format(std::int64_t& format) {
   return {};
 }
 
-Result<void> SqliteFile::run_script(const std::string& sql, std::string_view doing) {
+Result<void> SqliteFile::run_script(const std::string& sql, std::string_view operation) {
   const int code = exec(("BEGIN IMMEDIATE;" + sql + "COMMIT").c_str());
   if (code == SQLITE_OK) return {};
-  const Error failure = error(code, doing);
+  const Error failure = error(code, operation);
   if (sqlite3_get_autocommit(db_) == 0) exec("ROLLBACK");
   return failure;
 }
 
 Result<void> SqliteFile::create() {
-  durable_.remove();  // left by a previous database
+  durable_revision_.remove();  // left by a previous database
   SKIFF_CHECK(run_script(
       std::string("CREATE TABLE records(revision INTEGER PRIMARY KEY, previous INTEGER NOT NULL,"
                   " created INTEGER NOT NULL, flags INTEGER NOT NULL, checksum INTEGER NOT NULL,"
@@ -189,7 +191,7 @@ Result<void> SqliteFile::prepare() {
        "INSERT INTO records(" SKIFF_COLUMNS ") VALUES(?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)"},
       {&delete_, "DELETE FROM records WHERE revision=?1 RETURNING previous, flags"},
       {&previous_of_, "SELECT previous FROM records WHERE revision=?1"},
-      {&write_mark_,
+      {&write_metadata_,
        "UPDATE mark SET compacted=?1, ceiling=?2, clean=?3, moved=?4, history_bytes=?5, open=?6"
        " WHERE id=1"},
       {&tail_,
@@ -212,46 +214,47 @@ Result<void> SqliteFile::prepare() {
   return {};
 }
 
-Result<void> SqliteFile::load_mark() {
+Result<void> SqliteFile::load_metadata() {
   int code = SQLITE_OK;
-  Statement mark;
-  code = mark.prepare(
+  Statement metadata;
+  code = metadata.prepare(
       db_, "SELECT compacted, ceiling, clean, moved, history_bytes, open FROM mark WHERE id=1");
-  if (code == SQLITE_OK) code = mark.step();
+  if (code == SQLITE_OK) code = metadata.step();
   if (code == SQLITE_DONE) return damaged("its revision marker is missing");
   if (code != SQLITE_ROW) return error(code, "read");
-  mark_.compacted = mark.integer(0);
-  mark_.ceiling = mark.integer(1);
-  mark_.clean = mark.integer(2) != 0;
-  mark_.moved = mark.integer(3);
-  mark_.history_bytes = mark.integer(4);
-  mark_.open = mark.integer(5) != 0;
-  mark.reset();
+  metadata_.compacted = metadata.integer(0);
+  metadata_.reserved_revision = metadata.integer(1);
+  metadata_.clean = metadata.integer(2) != 0;
+  metadata_.archived_revision = metadata.integer(3);
+  metadata_.history_bytes = metadata.integer(4);
+  metadata_.open = metadata.integer(5) != 0;
+  metadata.reset();
   Revision newest = query_int("SELECT max(revision) FROM records", code);
   if (code != SQLITE_OK) return error(code, "read");
-  newest = std::max({newest, mark_.compacted, mark_.moved});
+  newest = std::max({newest, metadata_.compacted, metadata_.archived_revision});
   SKIFF_CHECK(check_nothing_lost(newest));
-  last_ = std::max(newest, mark_.ceiling);
-  recovered_ = {last_, mark_.compacted, mark_.clean ? 0 : last_};
+  last_revision_ = std::max(newest, metadata_.reserved_revision);
+  recovered_ = {last_revision_, metadata_.compacted, metadata_.clean ? 0 : last_revision_};
   const std::string tail =
-      "SELECT count(*) FROM records WHERE revision>" + std::to_string(mark_.moved);
+      "SELECT count(*) FROM records WHERE revision>" + std::to_string(metadata_.archived_revision);
   tail_rows_ = static_cast<std::size_t>(query_int(tail.c_str(), code));
   const std::int64_t oldest = query_int("SELECT until FROM history ORDER BY ended LIMIT 1", code);
   if (code != SQLITE_OK) return error(code, "read");
-  if (oldest != 0) oldest_ = WallTime{std::chrono::microseconds(oldest)};
+  if (oldest != 0) oldest_block_time_ = WallTime{std::chrono::microseconds(oldest)};
   return {};
 }
 
 Result<void> SqliteFile::check_nothing_lost(Revision newest) {
-  const auto durable = durable_.read();
-  if (!full()) durable_.remove();  // relaxed durability may lose acknowledged writes
+  const auto durable = durable_revision_.read();
+  if (!syncs_every_commit())
+    durable_revision_.remove();  // relaxed durability may lose acknowledged writes
   if (!durable || *durable <= newest) return {};
   return make_error(Code::internal, kDamagedDatabase,
                     path() + " ends at revision " + std::to_string(newest) + ", but " +
                         std::to_string(*durable) + " was already on disk: " + path() +
                         "-wal is corrupt, missing or mismatched; restore both files, or "
                         "restore a snapshot (to continue without those writes: rm " +
-                        mark_path(path()) + ")");
+                        durable_revision_path(path()) + ")");
 }
 
 }  // namespace skiff::store

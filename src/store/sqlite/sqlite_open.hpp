@@ -7,7 +7,7 @@
 
 namespace skiff::store {
 
-// Blocks of superseded versions (history_block.hpp); `checksum` is over the directory, from
+// Blocks of superseded versions (history_block.hpp); `checksum` is over the directory, seeded with
 // `ended`.
 inline constexpr const char* kHistoryTable =
     "CREATE TABLE history(ended INTEGER PRIMARY KEY, until INTEGER NOT NULL,"

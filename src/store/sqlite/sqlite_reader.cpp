@@ -21,7 +21,7 @@ Result<void> SqliteReader::open() {
       "PRAGMA trusted_schema=OFF; PRAGMA synchronous=FULL");
   const std::pair<Statement*, const char*> statements[] = {
       {&read_, "SELECT " SKIFF_COLUMNS " FROM records WHERE revision>?1 ORDER BY revision"},
-      {&one_, "SELECT " SKIFF_COLUMNS " FROM records WHERE revision=?1"},
+      {&by_revision_, "SELECT " SKIFF_COLUMNS " FROM records WHERE revision=?1"},
       {&records_,
        "SELECT revision, flags, key FROM records WHERE revision>?1 AND revision<=?2"
        " ORDER BY revision LIMIT ?3"},
@@ -35,16 +35,16 @@ Result<void> SqliteReader::open() {
   return code == SQLITE_OK ? Result<void>() : error(code, "read");
 }
 
-Result<void> SqliteReader::begin_replay(Revision moved, const RowDigest& expected) {
+Result<void> SqliteReader::begin_replay(Revision archived_revision, const RowDigest& expected) {
   expected_ = expected;
   found_ = RowDigest();
   superseded_.clear();
-  passed_ = 0;
-  read_to_ = 0;
+  next_superseded_ = 0;
+  replayed_revision_ = 0;
   Statement tail;
   int code = tail.prepare(db_, "SELECT previous FROM records WHERE revision>?1 AND previous>0");
   if (code != SQLITE_OK) return error(code, "read");
-  tail.bind(1, moved);
+  tail.bind(1, archived_revision);
   while ((code = tail.step()) == SQLITE_ROW) superseded_.push_back(tail.integer(0));
   if (code != SQLITE_DONE) return error(code, "read");
   std::sort(superseded_.begin(), superseded_.end());
@@ -54,13 +54,17 @@ Result<void> SqliteReader::begin_replay(Revision moved, const RowDigest& expecte
 Result<std::vector<Record>> SqliteReader::read() {
   std::vector<Record> records;
   std::size_t bytes = 0;
-  read_.bind(1, read_to_);
+  read_.bind(1, replayed_revision_);
   int code = SQLITE_ROW;
   while (bytes < kReadBytes && records.size() < kReadRows && (code = read_.step()) == SQLITE_ROW) {
-    read_to_ = read_.integer(0);
-    if (read_to_ <= expected_.until) found_.add({read_to_, read_.integer(1), read_.integer(3)});
-    while (passed_ < superseded_.size() && superseded_[passed_] < read_to_) ++passed_;
-    const bool superseded = passed_ < superseded_.size() && superseded_[passed_] == read_to_;
+    replayed_revision_ = read_.integer(0);
+    if (replayed_revision_ <= expected_.until)
+      found_.add({replayed_revision_, read_.integer(1), read_.integer(3)});
+    while (next_superseded_ < superseded_.size() &&
+           superseded_[next_superseded_] < replayed_revision_)
+      ++next_superseded_;
+    const bool superseded = next_superseded_ < superseded_.size() &&
+                            superseded_[next_superseded_] == replayed_revision_;
     if (superseded || (static_cast<unsigned>(read_.integer(3)) & kErase) != 0) continue;
     auto record = decode(raw_record(read_));
     if (!record) {
@@ -85,56 +89,57 @@ Result<std::vector<Record>> SqliteReader::read() {
 // Search `records` before `history`, so that a row that moves concurrently is seen at least once.
 Result<bool> SqliteReader::search(Search& search) {
   auto done = search.records_done ? search_history(search) : search_records(search);
-  search.bound();
+  search.enforce_max_results();
   return done;
 }
 
 Result<bool> SqliteReader::search_records(Search& search) {
-  if (search.at == 0 && !search.state) search.at = search.after;
-  records_.bind(1, search.at).bind(2, search.until).bind(3, kSearchRows);
+  if (search.records_cursor == 0 && !search.state) search.records_cursor = search.after;
+  records_.bind(1, search.records_cursor).bind(2, search.until).bind(3, kSearchRows);
   std::int64_t seen = 0;
   int code = SQLITE_ROW;
   for (; (code = records_.step()) == SQLITE_ROW; ++seen) {
-    search.at = records_.integer(0);
+    search.records_cursor = records_.integer(0);
     const std::string_view key = records_.bytes(2);
     if (!search.range.contains(key)) continue;
     if (search.state) {
       const bool erase = (static_cast<unsigned>(records_.integer(1)) & kErase) != 0;
-      search.newest[std::string(key)].revision = erase ? -search.at : search.at;
+      search.newest[std::string(key)].revision =
+          erase ? -search.records_cursor : search.records_cursor;
     } else {
-      search.found[search.at].first = key;
+      search.found[search.records_cursor].first = key;
     }
   }
   records_.reset();
   if (code != SQLITE_DONE) return error(code, "read");
   if (seen < kSearchRows) {
     search.records_done = true;
-    search.ended = 2 * (search.state ? search.until : search.after);
+    search.position = 2 * (search.state ? search.until : search.after);
   }
   return false;
 }
 
-void SqliteReader::consider(Search& search, const BlockEntry& entry, std::int64_t block) {
+void SqliteReader::add_if_matching(Search& search, const BlockEntry& entry, std::int64_t block) {
   if (entry.revision > search.until || !search.range.contains(entry.key)) return;
-  const Search::RowLocation place{entry.revision, block, entry.at, entry.size};
+  const Search::RowLocation location{entry.revision, block, entry.offset, entry.size};
   if (!search.state) {
-    if (entry.revision > search.after) search.found[entry.revision] = {entry.key, place};
-  } else if (search.until < entry.ended / 2) {
+    if (entry.revision > search.after) search.found[entry.revision] = {entry.key, location};
+  } else if (search.until < entry.position / 2) {
     Search::RowLocation& newest = search.newest[entry.key];
-    if (entry.revision >= std::abs(newest.revision)) newest = place;
+    if (entry.revision >= std::abs(newest.revision)) newest = location;
   }
 }
 
-Result<SqliteReader::Block> SqliteReader::next_block(std::int64_t ended) {
+Result<SqliteReader::Block> SqliteReader::next_block(std::int64_t position) {
   blocks_.reset();
-  const int code = blocks_.bind(1, ended).step();
+  const int code = blocks_.bind(1, position).step();
   Block block;
   if (code == SQLITE_ROW) {
-    block.ended = blocks_.integer(0);
+    block.position = blocks_.integer(0);
     block.directory = blocks_.bytes(2);
-    const auto place = static_cast<std::uint64_t>(block.ended);
+    const auto location = static_cast<std::uint64_t>(block.position);
     const auto sum = static_cast<std::uint64_t>(blocks_.integer(1));
-    if (sum != checksum(block.directory, place)) {
+    if (sum != checksum(block.directory, location)) {
       return damaged("the directory of a block does not match its checksum");
     }
   } else if (code != SQLITE_DONE) {
@@ -146,36 +151,36 @@ Result<SqliteReader::Block> SqliteReader::next_block(std::int64_t ended) {
 // Scans all later blocks. The cost depends on their directories, not on their values.
 Result<bool> SqliteReader::search_history(Search& search) {
   std::int64_t seen = 0;
-  Result<Block> block = next_block(search.ended);
-  for (; block && block->ended != 0; block = next_block(search.ended)) {
+  Result<Block> block = next_block(search.position);
+  for (; block && block->position != 0; block = next_block(search.position)) {
     BlockDirectory directory(block->directory);
-    for (; directory.next(); ++seen) consider(search, directory.entry(), block->ended);
+    for (; directory.next(); ++seen) add_if_matching(search, directory.entry(), block->position);
     if (directory.damaged()) block = damaged("the directory of a block cannot be read");
     if (!block) break;
-    search.ended = block->ended;
+    search.position = block->position;
     if (seen >= kSearchRows) break;
   }
   blocks_.reset();
   if (!block) return block.error();
-  return block->ended == 0;
+  return block->position == 0;
 }
 
 // Keys absent at that revision also count, because the keys after them are unknown.
-void SqliteReader::Search::bound() {
-  const auto some = static_cast<std::ptrdiff_t>(most);
-  if (newest.size() / 2 >= most) {
-    const auto cut = std::next(newest.begin(), some);
+void SqliteReader::Search::enforce_max_results() {
+  const auto count = static_cast<std::ptrdiff_t>(max_results);
+  if (newest.size() / 2 >= max_results) {
+    const auto cut = std::next(newest.begin(), count);
     range.end = cut->first;
     newest.erase(cut, newest.end());
   }
-  if (found.size() / 2 >= most) {
-    const auto cut = std::next(found.begin(), some);
+  if (found.size() / 2 >= max_results) {
+    const auto cut = std::next(found.begin(), count);
     until = cut->first - 1;
     found.erase(cut, found.end());
   }
 }
 
-void SqliteReader::Search::keep(std::size_t limit) {
+void SqliteReader::Search::truncate(std::size_t limit) {
   std::erase_if(newest, [](const auto& entry) { return entry.second.revision <= 0; });
   if (limit == 0) return;
   if (newest.size() > limit) {
@@ -187,86 +192,86 @@ void SqliteReader::Search::keep(std::size_t limit) {
 }
 
 std::vector<SqliteReader::FetchRequest> SqliteReader::take(Search& search, std::size_t limit) {
-  std::vector<FetchRequest> wanted;
+  std::vector<FetchRequest> requests;
   limit = std::min(limit, kFetchRows);
-  for (auto it = search.newest.begin(); it != search.newest.end() && wanted.size() < limit;) {
-    wanted.push_back({it->first, it->second, std::nullopt});
+  for (auto it = search.newest.begin(); it != search.newest.end() && requests.size() < limit;) {
+    requests.push_back({it->first, it->second, std::nullopt});
     it = search.newest.erase(it);
   }
-  for (auto it = search.found.begin(); it != search.found.end() && wanted.size() < limit;) {
+  for (auto it = search.found.begin(); it != search.found.end() && requests.size() < limit;) {
     it->second.second.revision = it->first;
-    wanted.push_back({std::move(it->second.first), it->second.second, std::nullopt});
+    requests.push_back({std::move(it->second.first), it->second.second, std::nullopt});
     it = search.found.erase(it);
   }
-  return wanted;
+  return requests;
 }
 
-Result<void> SqliteReader::fetch_live(FetchRequest& wanted) {
-  const int code = one_.bind(1, wanted.place.revision).step();
+Result<void> SqliteReader::fetch_live(FetchRequest& request) {
+  const int code = by_revision_.bind(1, request.location.revision).step();
   Result<void> outcome;
   if (code == SQLITE_ROW) {
-    auto record = decode(raw_record(one_));
+    auto record = decode(raw_record(by_revision_));
     if (record) {
-      wanted.record = std::move(*record);
+      request.record = std::move(*record);
     } else {
       outcome = record.error();
     }
   } else if (code != SQLITE_DONE) {
     outcome = error(code, "read");
   }
-  one_.reset();
+  by_revision_.reset();
   return outcome;
 }
 
 // Finds rows that moved from `records` to `history` during the search.
-Result<void> SqliteReader::find_moved(std::int64_t ended, std::vector<FetchRequest>& all) {
+Result<void> SqliteReader::find_archived(std::int64_t position, std::vector<FetchRequest>& all) {
   std::map<Revision, Search::RowLocation*> missing;
   for (FetchRequest& w : all) {
-    if (w.place.block == 0 && !w.record) missing[w.place.revision] = &w.place;
+    if (w.location.block == 0 && !w.record) missing[w.location.revision] = &w.location;
   }
   while (!missing.empty()) {
-    const auto block = next_block(ended);
+    const auto block = next_block(position);
     if (!block) return block.error();
-    if (block->ended == 0) break;
+    if (block->position == 0) break;
     BlockDirectory directory(block->directory);
     while (directory.next()) {
       const BlockEntry& entry = directory.entry();
       const auto it = missing.find(entry.revision);
       if (it == missing.end()) continue;
-      *it->second = {entry.revision, block->ended, entry.at, entry.size};
+      *it->second = {entry.revision, block->position, entry.offset, entry.size};
       missing.erase(it);
     }
-    ended = block->ended;
+    position = block->position;
   }
   blocks_.reset();
   return {};
 }
 
 Result<void> SqliteReader::fetch_blocks(std::vector<FetchRequest>& all) {
-  std::vector<FetchRequest*> placed;
+  std::vector<FetchRequest*> archived;
   for (FetchRequest& w : all) {
-    if (w.place.block != 0) placed.push_back(&w);
+    if (w.location.block != 0) archived.push_back(&w);
   }
-  const auto by_place = [](const FetchRequest* w) {
-    return std::pair(w->place.block, w->place.at);
+  const auto by_location = [](const FetchRequest* w) {
+    return std::pair(w->location.block, w->location.offset);
   };
-  std::sort(placed.begin(), placed.end(), [&](const FetchRequest* a, const FetchRequest* b) {
-    return by_place(a) < by_place(b);
+  std::sort(archived.begin(), archived.end(), [&](const FetchRequest* a, const FetchRequest* b) {
+    return by_location(a) < by_location(b);
   });
   std::int64_t block = 0;
   int code = SQLITE_DONE;
   Result<void> outcome;
-  for (FetchRequest* w : placed) {
-    if (w->place.block != block) {
+  for (FetchRequest* w : archived) {
+    if (w->location.block != block) {
       rows_.reset();
-      block = w->place.block;
+      block = w->location.block;
       code = rows_.bind(1, block).step();
       if (code != SQLITE_ROW && code != SQLITE_DONE) outcome = error(code, "read");
     }
     if (!outcome) break;
     if (code == SQLITE_DONE) continue;  // trimmed meanwhile, which the log notices
     RawRecord raw;
-    const BlockEntry entry{w->key, w->place.revision, 0, w->place.at, w->place.size};
+    const BlockEntry entry{w->key, w->location.revision, 0, w->location.offset, w->location.size};
     auto record = read_block_row(rows_.bytes(0), entry, raw)
                       ? decode(raw)
                       : Result<Record>(damaged("a block of superseded versions cannot be read"));
@@ -281,30 +286,30 @@ Result<void> SqliteReader::fetch_blocks(std::vector<FetchRequest>& all) {
 }
 
 Result<std::vector<Record>> SqliteReader::fetch(Search& search, std::size_t limit) {
-  return fetch_all(take(search, limit), search.ended);
+  return fetch_all(take(search, limit), search.position);
 }
 
 // A superseded version is archived together with the record that superseded it.
 Result<std::vector<Record>> SqliteReader::superseded_by(std::span<const Record> records) {
-  std::vector<FetchRequest> wanted;
-  std::int64_t ended = 0;
+  std::vector<FetchRequest> requests;
+  std::int64_t position = 0;
   for (const Record& record : records) {
     if (record.previous == 0) continue;
-    if (wanted.empty()) ended = 2 * record.item->modified - 1;
-    wanted.push_back({record.item->key, {record.previous, 0, 0, 0}, std::nullopt});
+    if (requests.empty()) position = 2 * record.item->modified - 1;
+    requests.push_back({record.item->key, {record.previous, 0, 0, 0}, std::nullopt});
   }
-  return fetch_all(std::move(wanted), ended);
+  return fetch_all(std::move(requests), position);
 }
 
-Result<std::vector<Record>> SqliteReader::fetch_all(std::vector<FetchRequest> wanted,
-                                                    std::int64_t ended) {
-  for (FetchRequest& w : wanted) {
-    if (w.place.block == 0) SKIFF_CHECK(fetch_live(w));
+Result<std::vector<Record>> SqliteReader::fetch_all(std::vector<FetchRequest> requests,
+                                                    std::int64_t position) {
+  for (FetchRequest& w : requests) {
+    if (w.location.block == 0) SKIFF_CHECK(fetch_live(w));
   }
-  SKIFF_CHECK(find_moved(ended, wanted));
-  SKIFF_CHECK(fetch_blocks(wanted));
+  SKIFF_CHECK(find_archived(position, requests));
+  SKIFF_CHECK(fetch_blocks(requests));
   std::vector<Record> records;
-  for (FetchRequest& w : wanted) {
+  for (FetchRequest& w : requests) {
     // A missing record was either compacted, which the log detects, or volatile and overwritten.
     if (w.record) records.push_back(std::move(*w.record));
   }

@@ -23,9 +23,9 @@ class SqliteReader final : private Connection {
   Result<void> open();
 
   // Looks at what the tail of `records` supersedes; before the first read().
-  Result<void> begin_replay(Revision moved, const RowDigest& expected);
-  // Some of the newest versions of keys that exist, in order of revision; none: that was all.
-  // Fails instead of ending if the rows do not match the digest.
+  Result<void> begin_replay(Revision archived_revision, const RowDigest& expected);
+  // Returns the next batch of current versions in revision order, or an empty one at the end. Fails
+  // instead of ending if the rows do not match the digest.
   Result<std::vector<Record>> read();
 
   // A long read, done in slices so that checkpoints can run between them.
@@ -36,27 +36,27 @@ class SqliteReader final : private Connection {
     bool state = false;  // versions at `until`, else records in (after, until]
     // At most twice this many results are collected. Beyond that, `range` (state) or `until` is
     // narrowed.
-    std::size_t most = SIZE_MAX;
+    std::size_t max_results = SIZE_MAX;
 
     // Where a version was seen: `block` of `history`, or 0 for `records`.
     struct RowLocation {
       Revision revision = 0;  // 0: there is none, or it is an erase
       std::int64_t block = 0;
-      std::size_t at = 0;
+      std::size_t offset = 0;
       std::size_t size = 0;
     };
     std::map<std::string, RowLocation> newest;                      // state: by key
     std::map<Revision, std::pair<std::string, RowLocation>> found;  // history
-    Revision at = 0;                                                // `records` is read up to here
-    std::int64_t ended = 0;  // `history` is read up to here: by when it was superseded
+    Revision records_cursor = 0;                                    // `records` is read up to here
+    std::int64_t position = 0;  // `history` is read up to here; see BlockEntry
     bool records_done = false;
 
-    void bound();                  // to `most`
-    void keep(std::size_t limit);  // only the first of what was found; 0: all of it
+    void enforce_max_results();
+    void truncate(std::size_t limit);  // only the first of what was found; 0: all of it
   };
   // False when there is more to look at.
   Result<bool> search(Search& search);
-  // The next rows of what was found, removed from it: at most `most`, and at most some hundred.
+  // The next rows of what was found, removed from it: at most `limit`, and at most a few hundred.
   Result<std::vector<Record>> fetch(Search& search, std::size_t limit = SIZE_MAX);
   // The versions that these superseded; they come in order of revision.
   Result<std::vector<Record>> superseded_by(std::span<const Record> records);
@@ -64,31 +64,32 @@ class SqliteReader final : private Connection {
  private:
   Result<bool> search_records(Search& search);
   Result<bool> search_history(Search& search);
-  // A version to be fetched, and what became of it.
+  // A version to fetch, and the result.
   struct FetchRequest {
     std::string key;
-    Search::RowLocation place;
+    Search::RowLocation location;
     std::optional<Record> record;
   };
-  static void consider(Search& search, const BlockEntry& entry, std::int64_t block);
+  static void add_if_matching(Search& search, const BlockEntry& entry, std::int64_t block);
   static std::vector<FetchRequest> take(Search& search, std::size_t limit);
-  // From where they are seen; `ended`: what has moved since is in blocks behind that.
-  Result<std::vector<Record>> fetch_all(std::vector<FetchRequest> wanted, std::int64_t ended);
-  Result<void> fetch_live(FetchRequest& wanted);
-  Result<void> find_moved(std::int64_t ended, std::vector<FetchRequest>& all);
+  // Reads each version from its location. Those archived since the search are in blocks after
+  // `position`.
+  Result<std::vector<Record>> fetch_all(std::vector<FetchRequest> requests, std::int64_t position);
+  Result<void> fetch_live(FetchRequest& request);
+  Result<void> find_archived(std::int64_t position, std::vector<FetchRequest>& all);
   Result<void> fetch_blocks(std::vector<FetchRequest>& all);
-  // The next block that ended after `ended`; its directory is good until the next call. Block 0:
-  // there is none.
+  // Returns the first block after `position`, or one with position 0 if there is none. Its
+  // directory is valid until the next call.
   struct Block {
-    std::int64_t ended = 0;
+    std::int64_t position = 0;
     std::string_view directory;
   };
-  Result<Block> next_block(std::int64_t ended);
+  Result<Block> next_block(std::int64_t position);
 
-  Statement read_, one_, records_, blocks_, rows_;
+  Statement read_, by_revision_, records_, blocks_, rows_;
   std::vector<Revision> superseded_;  // ascending
-  std::size_t passed_ = 0;            // of those
-  Revision read_to_ = 0;
+  std::size_t next_superseded_ = 0;   // of those
+  Revision replayed_revision_ = 0;
   RowDigest expected_, found_;
 };
 

@@ -4,13 +4,13 @@
 namespace skiff::store {
 
 Result<void> SqliteFile::replace(const Log::Recovered& at, const std::vector<Record>& state) {
-  SKIFF_CHECK(begin_use());
-  Mark mark = mark_;
-  mark.compacted = at.revision;  // a snapshot has no history
-  mark.ceiling = at.revision;
-  mark.clean = false;  // watches from before end here
-  mark.moved = at.revision;
-  mark.history_bytes = 0;
+  SKIFF_CHECK(mark_open());
+  Metadata metadata = metadata_;
+  metadata.compacted = at.revision;  // a snapshot has no history
+  metadata.reserved_revision = at.revision;
+  metadata.clean = false;  // watches from before end here
+  metadata.archived_revision = at.revision;
+  metadata.history_bytes = 0;
   const auto body = [&] {
     if (const int code = exec("DELETE FROM records; DELETE FROM history"); code != SQLITE_OK) {
       return code;
@@ -20,17 +20,17 @@ Result<void> SqliteFile::replace(const Log::Recovered& at, const std::vector<Rec
       if (record.erase) continue;
       if (const int code = insert(record, 0); code != SQLITE_OK) return code;
     }
-    return write_mark(mark);
+    return write_metadata(metadata);
   };
-  durable_.remove();  // the new state may end before what was on disk until now
+  durable_revision_.remove();  // the new state may end before what was on disk until now
   SKIFF_CHECK(transaction(body));
-  if (full()) durable_.write(at.revision);
-  mark_ = mark;
-  last_ = at.revision;
-  target_ = 0;
-  oldest_.reset();
-  held_.clear();
-  flush_.clear();
+  if (syncs_every_commit()) durable_revision_.write(at.revision);
+  metadata_ = metadata;
+  last_revision_ = at.revision;
+  compaction_target_ = 0;
+  oldest_block_time_.reset();
+  buffered_.clear();
+  flush_queue_.clear();
   tail_rows_ = 0;
   tail_bytes_ = 0;
   return sync_wal();

@@ -7,7 +7,7 @@
 
 namespace skiff::store {
 
-std::string_view WriteMeter::name_of(std::string_view key) {
+std::string_view WriteMeter::resource_of(std::string_view key) {
   if (key.starts_with('/')) key.remove_prefix(1);
   const std::size_t first = key.find('/');
   if (first == std::string_view::npos) return key;
@@ -21,10 +21,10 @@ metrics::Counter& WriteMeter::counter(std::string name) {
 }
 
 void WriteMeter::count(std::string_view key, std::size_t bytes) {
-  const std::string_view name = name_of(key);
+  const std::string_view name = resource_of(key);
   auto it = counters_.find(name);
   if (it == counters_.end()) {
-    const bool known = counters_.size() < kNames && name.size() <= 128;
+    const bool known = counters_.size() < kMaxNames && name.size() <= 128;
     metrics::Counter& c = counter(known ? std::string(name) : "other");
     if (!known) {
       c.add(static_cast<double>(bytes));

@@ -11,13 +11,13 @@ namespace skiff::store {
 
 class WriteMeter {
  public:
-  static constexpr std::size_t kNames = 64;  // more are counted as "other"
+  static constexpr std::size_t kMaxNames = 64;  // more are counted as "other"
 
   explicit WriteMeter(metrics::Registry& registry) : registry_(registry) {}
   // On the writer's thread.
   void count(std::string_view key, std::size_t bytes);
   // "/core/pods/ns/name" is of "core/pods".
-  static std::string_view name_of(std::string_view key);
+  static std::string_view resource_of(std::string_view key);
 
  private:
   metrics::Counter& counter(std::string name);

@@ -12,7 +12,7 @@ struct NoEncryption final : store::Encryptor {
   std::string encrypt(std::string_view, std::string_view value) const override {
     return std::string(value);
   }
-  Result<std::string> open(std::string_view, std::string_view value) const override {
+  Result<std::string> decrypt(std::string_view, std::string_view value) const override {
     return std::string(value);
   }
 };

@@ -29,7 +29,7 @@ class Reverser final : public store::Encryptor {
   std::string encrypt(std::string_view, std::string_view value) const override {
     return {value.rbegin(), value.rend()};
   }
-  Result<std::string> open(std::string_view, std::string_view encrypted) const override {
+  Result<std::string> decrypt(std::string_view, std::string_view encrypted) const override {
     return std::string(encrypted.rbegin(), encrypted.rend());
   }
 };

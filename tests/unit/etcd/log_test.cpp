@@ -162,7 +162,7 @@ TEST_CASE("transient etcd errors are retried and permanent ones are not") {
     CHECK(full.error().message.find("not known") == std::string::npos);
     CHECK(bench.etcd.asked["/v3/kv/txn"] == before + 1);
     CHECK(metrics.gauge("skiff_etcd_full", "").value() == 1);
-    CHECK(a.log->leader_role() == store::LeaderRole::elsewhere);
+    CHECK(a.log->leader_role() == store::LeaderRole::follower);
     const auto again = co_await a.write(put("/x/b", "v", 0));
     CHECK(again.has_value());
     CHECK(metrics.gauge("skiff_etcd_full", "").value() == 0);
@@ -257,7 +257,7 @@ TEST_CASE("broken watches resume, and compacted state is reloaded") {
     while (b.mirror.replaced == 0) co_await b.mirror.changed.wait();
     CHECK(b.mirror.items.contains("/x/missed"));
     CHECK(b.mirror.items.size() == 13);
-    while (b.log->leader_role() != store::LeaderRole::elsewhere) co_await b.mirror.changed.wait();
+    while (b.log->leader_role() != store::LeaderRole::follower) co_await b.mirror.changed.wait();
     const auto done = co_await b.write(put("/x/after", "v", 0));
     REQUIRE(done.has_value());
     co_await b.mirror.reach(*done);

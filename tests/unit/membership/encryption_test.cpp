@@ -69,7 +69,7 @@ TEST_CASE("encryption keys are generated once and are private") {
   CHECK_FALSE((*first)->encryptor()->covers("/core/configmaps/a/b"));
   const auto again = Encryption::open(loop.env, options);
   REQUIRE(ok(again));
-  CHECK((*again)->encryptor()->open("/core/secrets/a/b", encrypted).value() == "value");
+  CHECK((*again)->encryptor()->decrypt("/core/secrets/a/b", encrypted).value() == "value");
   CHECK((*again)->own_keys() == (*first)->own_keys());
 }
 

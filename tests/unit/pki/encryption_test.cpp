@@ -26,11 +26,11 @@ TEST_CASE("an encrypted value decrypts only under its own storage key") {
     const std::string encrypted = ring.encrypt(random, "/core/secrets/a/b", value);
     CHECK(encrypted.size() == value.size() + kEncryptionOverhead);
     CHECK(encrypted_with(encrypted) == ring.ids().front());
-    const auto opened = ring.open("/core/secrets/a/b", encrypted);
+    const auto opened = ring.decrypt("/core/secrets/a/b", encrypted);
     REQUIRE(ok(opened));
     CHECK(*opened == value);
     for (const char* other : {"/core/secrets/a/c", "/core/secrets/a/", ""}) {
-      const auto moved = ring.open(other, encrypted);
+      const auto moved = ring.decrypt(other, encrypted);
       REQUIRE_FALSE(moved.has_value());
       CHECK(moved.error().code == Code::invalid);
     }
@@ -56,11 +56,11 @@ TEST_CASE("every bit flip and truncation is detected") {
   for (std::size_t i = 0; i < encrypted.size() * 8; ++i) {
     std::string altered = encrypted;
     altered[i / 8] = static_cast<char>(altered[i / 8] ^ (1 << (i % 8)));
-    CHECK_FALSE(ring.open("k", altered).has_value());
+    CHECK_FALSE(ring.decrypt("k", altered).has_value());
   }
   for (std::size_t n = 0; n < encrypted.size(); ++n)
-    CHECK_FALSE(ring.open("k", encrypted.substr(0, n)).has_value());
-  CHECK_FALSE(ring.open("k", encrypted + "x").has_value());
+    CHECK_FALSE(ring.decrypt("k", encrypted.substr(0, n)).has_value());
+  CHECK_FALSE(ring.decrypt("k", encrypted + "x").has_value());
 }
 
 TEST_CASE("a new key encrypts, older keys decrypt, and a missing key is named") {
@@ -70,13 +70,13 @@ TEST_CASE("a new key encrypts, older keys decrypt, and a missing key is named") 
   const EncryptionKeys both = old.with_new_key(random);
   CHECK(both.size() == 2);
   CHECK(both.ids()[1] == old.ids()[0]);
-  CHECK(ok(both.open("k", before)));
+  CHECK(ok(both.decrypt("k", before)));
   const std::string after = both.encrypt(random, "k", "value");
   CHECK(encrypted_with(after) == both.ids()[0]);
   const EncryptionKeys only_new = both.keep(1);
   CHECK(only_new.ids() == std::vector<std::string>{both.ids()[0]});
-  CHECK(ok(only_new.open("k", after)));
-  const auto lost = only_new.open("k", before);
+  CHECK(ok(only_new.decrypt("k", after)));
+  const auto lost = only_new.decrypt("k", before);
   REQUIRE_FALSE(lost.has_value());
   CHECK(lost.error().code == Code::not_found);
   CHECK(lost.error().message.find(old.ids()[0]) != std::string::npos);

@@ -33,8 +33,8 @@ struct Chaos {
     std::vector<Op> ops;
     ops.push_back(std::move(op));
     OpResults verdicts;
-    if (user->log->leader_role() == store::LeaderRole::here) {
-      verdicts = co_await user->decide(std::move(ops));
+    if (user->log->leader_role() == store::LeaderRole::leader) {
+      verdicts = co_await user->commit_forwarded(std::move(ops));
     } else {
       verdicts = co_await user->log->forward(std::move(ops));
     }

@@ -221,7 +221,7 @@ class FakeUser final : public store::LogListener {
     static const char* const kNames[] = {"here", "elsewhere", "nobody"};
     leaders.emplace_back(kNames[static_cast<int>(log->leader_role())]);
   }
-  Task<std::vector<Result<Revision>>> decide(std::vector<Op> ops) override {
+  Task<std::vector<Result<Revision>>> commit_forwarded(std::vector<Op> ops) override {
     std::vector<Record> records;
     given = std::max(given, revision);
     for (Op& op : ops) {
@@ -375,7 +375,7 @@ struct Cluster {
   // 0: none that is ready.
   Id leader() const {
     for (const auto& [id, node] : nodes) {
-      if (node.log && node.log->leader_role() == store::LeaderRole::here) return id;
+      if (node.log && node.log->leader_role() == store::LeaderRole::leader) return id;
     }
     return 0;
   }
@@ -393,8 +393,8 @@ struct Cluster {
     op.is_volatile = is_volatile;
     std::vector<Op> ops;
     ops.push_back(std::move(op));
-    auto verdicts = node.log->leader_role() == store::LeaderRole::here
-                        ? wait(node.user->decide(std::move(ops)))
+    auto verdicts = node.log->leader_role() == store::LeaderRole::leader
+                        ? wait(node.user->commit_forwarded(std::move(ops)))
                         : wait(node.log->forward(std::move(ops)));
     REQUIRE(verdicts.size() == 1);
     return verdicts.front();

@@ -188,13 +188,13 @@ TEST_CASE("frames over TLS: unknown peers and garbage are rejected", "[raft][htt
   CHECK(post("skiff:servers", path + "/other", "x") == 404);
   const std::string frame("\x01\x04\0\0\0abcd", 9);
   CHECK(post("skiff:servers", path, frame) == 204);  // the frame is garbage, the post is not
-  CHECK(f.real.until([&] { return first.log->leader_role() == store::LeaderRole::here; }));
+  CHECK(f.real.until([&] { return first.log->leader_role() == store::LeaderRole::leader; }));
 }
 
 TEST_CASE("three servers over TLS, with large values", "[raft][http]") {
   Fixture f;
   Peer& first = f.start(1, Start::bootstrap);
-  REQUIRE(f.real.until([&] { return first.log->leader_role() == store::LeaderRole::here; }));
+  REQUIRE(f.real.until([&] { return first.log->leader_role() == store::LeaderRole::leader; }));
   for (Id id = 2; id <= 3; ++id) {
     Peer& next = f.start(id, Start::join);
     Server server;
@@ -224,7 +224,7 @@ TEST_CASE("three servers over TLS, with large values", "[raft][http]") {
 TEST_CASE("three stores over SQLite, TLS and files", "[raft][http][stores]") {
   Fixture f;
   Peer& first = f.start(1, Start::bootstrap, true);
-  REQUIRE(f.real.until([&] { return first.raft->leader_role() == store::LeaderRole::here; }));
+  REQUIRE(f.real.until([&] { return first.raft->leader_role() == store::LeaderRole::leader; }));
   const auto put = [&](std::size_t at, std::string key, std::string value) {
     store::Op op;
     op.key = std::move(key);

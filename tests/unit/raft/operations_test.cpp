@@ -14,7 +14,7 @@ Task<void> write_continuously(Cluster* c, Id at) {
     std::vector<Op> ops(1);
     ops[0].key = "load";
     c->wires.group.spawn("write", [](FakeUser* user, std::vector<Op> o) -> Task<void> {
-      co_await user->decide(std::move(o));
+      co_await user->commit_forwarded(std::move(o));
     }(c->nodes[at].user.get(), std::move(ops)));
     co_await c->loop.clock.sleep_for(50ms);
   }

@@ -93,7 +93,7 @@ TEST_CASE("an abandoned append is delivered if it was committed", "[raft]") {
     op.value = "found";
     std::vector<Op> ops;
     ops.push_back(std::move(op));
-    const auto verdicts = co_await cl.nodes[1].user->decide(std::move(ops));
+    const auto verdicts = co_await cl.nodes[1].user->commit_forwarded(std::move(ops));
     f = !verdicts.front() && verdicts.front().error().code == Code::unavailable;
   };
   group.spawn("write", write(c, failed));
@@ -112,7 +112,7 @@ TEST_CASE("a partitioned leader does not serve reads", "[raft]") {
   REQUIRE(c.put(1, "a", "old").has_value());
   c.wires.isolate(1, c.ids());
   // It believes to lead for a while: reads wait for a majority all the same.
-  REQUIRE(c.nodes[1].log->leader_role() == store::LeaderRole::here);
+  REQUIRE(c.nodes[1].log->leader_role() == store::LeaderRole::leader);
   CHECK_FALSE(c.wait(c.nodes[1].log->barrier()).has_value());
   c.loop.run(3s);
   const Id now = c.wait_leader();
@@ -369,7 +369,7 @@ TEST_CASE("entries delayed by a full disk are written before new ones", "[raft]"
   auto write = [](FakeUser* user, std::string key) -> Task<void> {
     std::vector<Op> ops(1);
     ops[0].key = std::move(key);
-    (void)co_await user->decide(std::move(ops));
+    (void)co_await user->commit_forwarded(std::move(ops));
   };
   // The second is not in the write that fails: it reaches the disk after that one has been
   // repeated.
@@ -413,7 +413,7 @@ TEST_CASE("the server with the longest log is elected despite an old term", "[ra
   auto write = [](FakeUser* user) -> Task<void> {
     std::vector<Op> ops(1);
     ops[0].key = "a";
-    (void)co_await user->decide(std::move(ops));
+    (void)co_await user->commit_forwarded(std::move(ops));
   };
   group.spawn("write", write(c.nodes[1].user.get()));
   c.loop.run(10ms);
@@ -459,7 +459,7 @@ TEST_CASE("reads are linearizable across servers", "[raft]") {
     std::vector<Op> ops(2);
     ops[0].key = "a";
     ops[1].key = "b";
-    (void)co_await user->decide(std::move(ops));
+    (void)co_await user->commit_forwarded(std::move(ops));
   };
   // Two entries: the others write the first, and have no disk space for the second.
   group.spawn("write", write(c.nodes[1].user.get()));

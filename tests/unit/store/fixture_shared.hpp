@@ -113,15 +113,15 @@ class SharedLog final : public Log {
   void announce() { user_->leader_changed(); }  // call after changing the role
   LeaderRole leader_role() const override {
     if (cut || state_->leader == 0) return LeaderRole::none;
-    return state_->leader == number_ ? LeaderRole::here : LeaderRole::elsewhere;
+    return state_->leader == number_ ? LeaderRole::leader : LeaderRole::follower;
   }
   Task<std::vector<Result<Revision>>> forward(std::vector<Op> ops) override {
     const auto leader = state_->servers.find(state_->leader);
-    if (leader_role() != LeaderRole::elsewhere || leader == state_->servers.end()) {
+    if (leader_role() != LeaderRole::follower || leader == state_->servers.end()) {
       const Result<Revision> rejection = Error{Code::unavailable, "nothing was sent: no leader"};
       co_return std::vector<Result<Revision>>(ops.size(), rejection);
     }
-    co_return co_await leader->second->user_->decide(std::move(ops));
+    co_return co_await leader->second->user_->commit_forwarded(std::move(ops));
   }
   Task<Result<Revision>> barrier() override {
     ++state_->barriers;

@@ -70,11 +70,11 @@ TEST_CASE("a full file system rejects writes with a clear error and loses nothin
       REQUIRE(kept < 5000);
     }
     CHECK(has(rejection, "the disk is full; writes resume"));
-    CHECK(machine.store->failing().has_value());
+    CHECK(machine.store->append_error().has_value());
     CHECK(machine.store->get("/0").has_value());
     disk.select_victims();
     REQUIRE(machine.commit(put("/after", std::to_string(round))).has_value());
-    CHECK_FALSE(machine.store->failing().has_value());
+    CHECK_FALSE(machine.store->append_error().has_value());
   }
   disk.fill(0);
   const bool closed = GENERATE(false, true);

@@ -11,12 +11,12 @@ namespace {
 struct Made {
   RawRecord raw;
   std::string key, attributes, value, author;
-  std::int64_t ended = 0;
+  std::int64_t position = 0;
 };
 
 std::vector<Made> make(SeededRandom& random, int n) {
   std::vector<Made> all(static_cast<std::size_t>(n));
-  std::int64_t ended = 0;
+  std::int64_t position = 0;
   for (Made& m : all) {
     m.key = "core/pods/default/web-" + std::to_string(random.below(40));
     m.attributes = std::string(random.below(20), 'a');
@@ -28,7 +28,7 @@ std::vector<Made> make(SeededRandom& random, int n) {
     m.raw.flags = static_cast<unsigned>(random.below(16));
     m.raw.checksum = random.next();
     m.raw.time = static_cast<std::int64_t>(random.next() >> 2U);
-    m.ended = ended += static_cast<std::int64_t>(random.below(9));
+    m.position = position += static_cast<std::int64_t>(random.below(9));
     m.raw.key = m.key;
     m.raw.attributes = m.attributes;
     m.raw.value = m.value;
@@ -45,16 +45,16 @@ TEST_CASE("history blocks round-trip") {
     const auto all = make(random, n);
     BlockWriter block;
     CHECK(block.empty());
-    for (const Made& m : all) block.add(m.raw, m.ended, 1000 - m.ended);
-    CHECK(block.ended() == all.back().ended);
-    CHECK(block.until() == std::max<std::int64_t>(0, 1000 - all.front().ended));
+    for (const Made& m : all) block.add(m.raw, m.position, 1000 - m.position);
+    CHECK(block.position() == all.back().position);
+    CHECK(block.superseded_time() == std::max<std::int64_t>(0, 1000 - all.front().position));
     CHECK(block.bytes() == block.directory().size() + block.rows().size());
     BlockDirectory directory(block.directory());
     for (const Made& m : all) {
       REQUIRE(directory.next());
       CHECK(directory.entry().key == m.key);
       CHECK(directory.entry().revision == m.raw.revision);
-      CHECK(directory.entry().ended == m.ended);
+      CHECK(directory.entry().position == m.position);
       RawRecord raw;
       REQUIRE(read_block_row(block.rows(), directory.entry(), raw));
       CHECK(raw.key == m.key);
@@ -77,7 +77,7 @@ TEST_CASE("a truncated block directory is rejected or lists fewer rows") {
   SeededRandom random(4);
   const auto all = make(random, 5);
   BlockWriter block;
-  for (const Made& m : all) block.add(m.raw, m.ended, 0);
+  for (const Made& m : all) block.add(m.raw, m.position, 0);
   for (std::size_t n = 1; n < block.directory().size(); ++n) {
     BlockDirectory directory(std::string_view(block.directory()).substr(0, n));
     std::size_t entries = 0;
@@ -100,7 +100,7 @@ TEST_CASE("out-of-range, truncated and oversized rows are rejected") {
   entry.size += 2;
   CHECK(!read_block_row(block.rows(), entry, raw));
   CHECK(!read_block_row(block.rows() + "x", entry, raw));
-  entry.at = block.rows().size() + 1;
+  entry.offset = block.rows().size() + 1;
   entry.size = 0;
   CHECK(!read_block_row(block.rows(), entry, raw));
 }

@@ -39,7 +39,7 @@ class Machine {
   ~Machine() { crash(); }
 
   Result<void> start() {
-    disk = std::make_shared<Disk>();
+    disk = std::make_shared<DiskState>();
     SKIFF_TRY(auto opened, open_sqlite_log_on(loop.env(), options, disk));
     log = opened.get();
     SKIFF_TRY(store, loop.run(Store::open(loop.env(), std::move(opened), store_options)));
@@ -52,7 +52,7 @@ class Machine {
   void crash() { store.reset(); }
   Result<ItemPtr> commit(Op op) { return loop.run(store->commit(ops(std::move(op))))[0]; }
   std::vector<Record> rows() const {
-    auto file = SqliteFile::open(options, std::make_shared<Disk>()).value();
+    auto file = SqliteFile::open(options, std::make_shared<DiskState>()).value();
     auto reader = file->reader().value();
     std::vector<Record> all;
     for (;;) {
@@ -65,7 +65,7 @@ class Machine {
   Loop loop;
   SqliteOptions options;
   StoreOptions store_options;
-  std::shared_ptr<Disk> disk;
+  std::shared_ptr<DiskState> disk;
   Log* log = nullptr;  // the store's
   std::unique_ptr<Store> store;
 };
@@ -96,7 +96,7 @@ class ToyEncryptor final : public Encryptor {
     for (const char c : value) out += static_cast<char>(c ^ secret_);
     return out;
   }
-  Result<std::string> open(std::string_view, std::string_view encrypted) const override {
+  Result<std::string> decrypt(std::string_view, std::string_view encrypted) const override {
     if (encrypted.empty() || encrypted[0] != secret_) {
       return Error{Code::not_found, "no key opens it"};
     }

@@ -28,8 +28,8 @@ class Workload {
 
   // False when opening failed.
   bool start() {
-    auto disk = std::make_shared<Disk>();
-    disk->below = vfs_.name();
+    auto disk = std::make_shared<DiskState>();
+    disk->base_vfs = vfs_.name();
     auto opened = SqliteFile::open(options_, disk);
     if (!opened) {
       error_ = opened.error().message;
@@ -50,7 +50,7 @@ class Workload {
     for (int i = 0; i < steps && vfs_.powered(); ++i) {
       const std::uint64_t what = random_.below(10);
       if (what < 6) append();
-      if (what == 6) (void)file_->step(WallTime{});
+      if (what == 6) (void)file_->compact_step(WallTime{});
       if (what == 7) (void)reader_->checkpoint();
       if (what == 8) (void)file_->checkpoint();
       if (what == 9 && random_.below(4) == 0) (void)file_->sync();

@@ -202,9 +202,9 @@ class Script {
   }
   std::string leader_role() {
     switch (store().leader_role()) {
-      case LeaderRole::here:
+      case LeaderRole::leader:
         return "here\n";
-      case LeaderRole::elsewhere:
+      case LeaderRole::follower:
         return "elsewhere\n";
       case LeaderRole::none:
         break;
@@ -357,7 +357,7 @@ class Script {
   }
 
   std::string status() {
-    const auto failing = store().failing();
+    const auto failing = store().append_error();
     return "revision " + std::to_string(store().revision()) + ", compacted " +
            std::to_string(store().compacted()) +
            (store().window() != store().compacted() ? ", window " + std::to_string(store().window())

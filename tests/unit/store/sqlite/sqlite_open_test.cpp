@@ -133,7 +133,7 @@ TEST_CASE("network filesystems are known by name") {
 TEST_CASE("a file system without locks is rejected with a clear error") {
   Directory directory;
   Machine machine(directory.file());
-  auto disk = std::make_shared<Disk>();
+  auto disk = std::make_shared<DiskState>();
   disk->fail_locks = SQLITE_IOERR_LOCK;
   const auto opened = SqliteFile::open(machine.options, disk);
   REQUIRE_FALSE(opened.has_value());

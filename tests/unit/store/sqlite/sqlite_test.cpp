@@ -182,9 +182,9 @@ void random_volatile_run(std::uint64_t seed) {
     machine.stop();
   }
   // Compacting to the end leaves one row a key.
-  auto file = SqliteFile::open(machine.options, std::make_shared<Disk>()).value();
-  file->forget(file->recovered().revision);
-  while (file->step(WallTime{}).value() != SqliteFile::Left::nothing) {
+  auto file = SqliteFile::open(machine.options, std::make_shared<DiskState>()).value();
+  file->set_compaction_target(file->recovered().revision);
+  while (file->compact_step(WallTime{}).value() != SqliteFile::RemainingWork::nothing) {
   }
   file.reset();
   CHECK(machine.rows().size() == model.size());
@@ -216,10 +216,10 @@ TEST_CASE("writes fail clearly on a full disk and resume when space is freed") {
     CHECK(machine.store->get("/a").has_value());
     CHECK(machine.store->get("/b").error().code == Code::not_found);
   }
-  CHECK(machine.store->failing());
+  CHECK(machine.store->append_error());
   machine.disk->fail_syncs = machine.disk->fail_writes = SQLITE_OK;
   REQUIRE(machine.commit(put("/c", "1")).has_value());
-  CHECK_FALSE(machine.store->failing());
+  CHECK_FALSE(machine.store->append_error());
   machine.crash();
   REQUIRE(machine.start().has_value());
   CHECK(machine.store->get("/a").has_value());
