@@ -190,16 +190,17 @@ Result<std::unique_ptr<store::Log>> RaftMembership::open_log(
   o.encryptor = std::move(encryptor);
   const bool had_database = !process::NodeRecord::read(options_.data_dir).datastore.empty();
   if (const Result<void> present = process::check_not_lost(sqlite.path); had_database && !present) {
-    o.inner_damage = make_error(Code::invalid, store::kDamagedDatabase, present.error().message);
+    o.inner_open_error =
+        make_error(Code::invalid, store::kDamagedDatabase, present.error().message);
   } else if (auto opened = store::open_sqlite_log(env_, sqlite)) {
     o.inner = std::move(*opened);
   } else if (opened.error().reason == store::kDamagedDatabase) {
-    o.inner_damage = opened.error();
+    o.inner_open_error = opened.error();
   } else {
     return opened.error();
   }
   if (!o.inner) o.inner = store::make_memory_log();
-  o.set_inner_aside = [this, sqlite]() -> Result<std::unique_ptr<store::Log>> {
+  o.recreate_inner = [this, sqlite]() -> Result<std::unique_ptr<store::Log>> {
     SKIFF_TRY(const std::string directory, process::set_database_aside(options_.data_dir));
     log::warn("app", "moved the damaged database away", {{"directory", directory}});
     return store::open_sqlite_log(env_, sqlite);

@@ -32,7 +32,8 @@ std::optional<Digest> verified_digest(const Comparison& comparison, Id leader) {
 
 }  // namespace
 
-Integrity judge(const Comparison& comparison, Id member, Id leader, const std::set<Id>& voters) {
+Integrity evaluate_integrity(const Comparison& comparison, Id member, Id leader,
+                             const std::set<Id>& voters) {
   const std::optional<Digest>& own = comparison.reports.at(member).digest;
   if (!own) return Integrity::damaged;
   if (const auto majority = majority_digest(comparison, voters)) {

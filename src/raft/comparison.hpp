@@ -29,6 +29,7 @@ struct Comparison {
 // 3. If some voter's digest differs from its own, it is disputed.
 // 4. If it votes and the comparison is complete, it is verified: no other copy is available.
 // 5. It is unverified.
-Integrity judge(const Comparison& comparison, Id member, Id leader, const std::set<Id>& voters);
+Integrity evaluate_integrity(const Comparison& comparison, Id member, Id leader,
+                             const std::set<Id>& voters);
 
 }  // namespace skiff::raft

@@ -24,7 +24,7 @@ unsigned milliseconds(Duration d) {
 
 }  // namespace
 
-skiff_entry raw(const Entry& entry) {
+skiff_entry to_engine_entry(const Entry& entry) {
   skiff_entry out{};
   out.term = entry.term;
   out.kind = static_cast<std::uint8_t>(entry.kind);
@@ -36,13 +36,15 @@ skiff_entry raw(const Entry& entry) {
 // The core's time is never 0.
 Core::Core(const Clock& clock) : clock_(clock), base_(clock.now() - std::chrono::seconds(1)) {}
 
-Result<void> Core::start(const Self& self, const HardState& state, const SnapshotMark& snapshot,
-                         const EntryWindow& entries, skiff_update& update) {
-  engine_.reset(skiff_engine_new(self.id, self.address.c_str(), self.seed,
-                                 milliseconds(self.election_timeout),
-                                 milliseconds(self.heartbeat)));
+Result<void> Core::start(const Config& config, const HardState& state,
+                         const SnapshotMetadata& snapshot, const EntryWindow& entries,
+                         skiff_update& update) {
+  engine_.reset(skiff_engine_new(config.id, config.address.c_str(), config.seed,
+                                 milliseconds(config.election_timeout),
+                                 milliseconds(config.heartbeat)));
   std::vector<skiff_entry> all;
-  for (Index i = entries.first(); i <= entries.last(); ++i) all.push_back(raw(entries.at(i)));
+  for (Index i = entries.first(); i <= entries.last(); ++i)
+    all.push_back(to_engine_entry(entries.at(i)));
   skiff_start start{};
   start.term = state.term;
   start.vote = state.vote;
@@ -60,8 +62,8 @@ Result<void> Core::start(const Self& self, const HardState& state, const Snapsho
 }
 
 int Core::submit(const Entry& entry, skiff_update& update) {
-  const skiff_entry given = raw(entry);
-  return skiff_engine_submit(engine_.get(), now(), &given, &update);
+  const skiff_entry engine_entry = to_engine_entry(entry);
+  return skiff_engine_submit(engine_.get(), now(), &engine_entry, &update);
 }
 
 std::uint64_t Core::now() const {

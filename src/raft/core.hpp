@@ -13,7 +13,7 @@ namespace skiff::raft {
 
 class Core {
  public:
-  struct Self {
+  struct Config {
     Id id = 0;
     std::string address;
     unsigned seed = 0;  // of election timeouts
@@ -23,7 +23,7 @@ class Core {
   explicit Core(const Clock& clock);
 
   // Starts from the persisted state. Calling it again discards all previous state.
-  Result<void> start(const Self& self, const HardState& state, const SnapshotMark& snapshot,
+  Result<void> start(const Config& config, const HardState& state, const SnapshotMetadata& snapshot,
                      const EntryWindow& entries, skiff_update& update);
   bool started() const { return engine_ != nullptr; }
 
@@ -76,7 +76,7 @@ class Core {
   Index last() const { return skiff_engine_last(engine_.get()); }
   Index stored() const { return skiff_engine_stored(engine_.get()); }
   Index snapshot_index() const { return skiff_engine_snapshot_index(engine_.get()); }
-  Index matched(Id server) const { return skiff_engine_matched(engine_.get(), server); }
+  Index match_index(Id server) const { return skiff_engine_matched(engine_.get(), server); }
   int catch_up_state(Id server) const { return skiff_engine_catch_up_state(engine_.get(), server); }
 
   // --- Membership: the current and the last committed configuration.
@@ -100,7 +100,7 @@ class Core {
   std::unique_ptr<skiff_engine, Delete> engine_;
 };
 
-// As the core reads an entry: it points into `entry`.
-skiff_entry raw(const Entry& entry);
+// The result points into `entry`.
+skiff_entry to_engine_entry(const Entry& entry);
 
 }  // namespace skiff::raft

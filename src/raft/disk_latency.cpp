@@ -16,7 +16,7 @@ void DiskLatency::write_ended() {
   began_.reset();
 }
 
-Duration DiskLatency::own() const { return std::max(pending(), std::ranges::max(recent_)); }
+Duration DiskLatency::local() const { return std::max(pending(), std::ranges::max(recent_)); }
 
 void DiskLatency::report(Id server, Duration latency) {
   const TimePoint now = clock_.now();
@@ -31,7 +31,7 @@ Duration DiskLatency::of(Id server) const {
 }
 
 Duration DiskLatency::election_timeout(Duration base) const {
-  Duration slowest = std::min(own(), kStalled);
+  Duration slowest = std::min(local(), kStalled);
   for (const auto& entry : reports_) slowest = std::max(slowest, of(entry.first));
   return (kWritesPerElection * slowest / base + 1) * base;
 }

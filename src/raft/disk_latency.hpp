@@ -23,8 +23,8 @@ class DiskLatency {
   bool stalled() const { return pending() > kStalled; }
 
   // The longest of this server's recent writes, including the one in progress.
-  Duration own() const;
-  // Records own() of another server.
+  Duration local() const;
+  // Records local() of another server.
   void report(Id server, Duration latency);
   // Zero if that server has not reported recently, or has stalled.
   Duration of(Id server) const;

@@ -7,7 +7,7 @@ namespace {
 
 constexpr std::uint32_t kMagic = 0x72666b73;  // "skfr"
 constexpr std::uint8_t kVersion = 2;
-constexpr std::size_t kFixed = 4 + 1 + 1 + 8;  // magic, version, type, checksum
+constexpr std::size_t kFixedHeaderBytes = 4 + 1 + 1 + 8;  // magic, version, type, checksum
 // A core message's flags hold the sender's disk latency above their first three bits.
 constexpr unsigned kLatencyShift = 3;
 constexpr std::uint64_t kMaxLatencyMs = 3'600'000;
@@ -18,7 +18,7 @@ constexpr std::uint64_t kComparesState = 1U << 16U;
 
 std::string make_frame(const FrameHeader& header, std::string_view payload) {
   std::string out;
-  out.reserve(kFixed + 40 + header.address.size() + payload.size());
+  out.reserve(kFixedHeaderBytes + 40 + header.address.size() + payload.size());
   put_fixed32(out, kMagic);
   out.push_back(static_cast<char>(kVersion));
   out.push_back(static_cast<char>(header.type));
@@ -28,14 +28,14 @@ std::string make_frame(const FrameHeader& header, std::string_view payload) {
   put_fixed64(out, header.to);
   put_bytes(out, header.address);
   out.append(payload);
-  const std::uint64_t sum = store::checksum(std::string_view(out).substr(kFixed),
+  const std::uint64_t sum = store::checksum(std::string_view(out).substr(kFixedHeaderBytes),
                                             static_cast<std::uint64_t>(header.type));
   for (std::size_t i = 0; i < 8; ++i) out[6 + i] = static_cast<char>(sum >> (8 * i));
   return out;
 }
 
 Result<Frame> parse_frame(std::string_view bytes) {
-  if (bytes.size() < kFixed || get_fixed(bytes.data(), 4) != kMagic) {
+  if (bytes.size() < kFixedHeaderBytes || get_fixed(bytes.data(), 4) != kMagic) {
     return bad_request("not a skiff Raft frame");
   }
   const auto version = static_cast<unsigned char>(bytes[4]);
@@ -45,13 +45,13 @@ Result<Frame> parse_frame(std::string_view bytes) {
                        ", but this server supports version " + std::to_string(kVersion) +
                        "; run the same skiff version on all servers");
   }
-  if (get_fixed(bytes.data() + 6, 8) != store::checksum(bytes.substr(kFixed), type)) {
+  if (get_fixed(bytes.data() + 6, 8) != store::checksum(bytes.substr(kFixedHeaderBytes), type)) {
     return bad_request("a frame is corrupt");
   }
   if (type < 1 || type > static_cast<unsigned>(FrameType::verdict)) {
     return bad_request("a frame is of an unknown type");
   }
-  WireReader in(bytes.substr(kFixed));
+  WireReader in(bytes.substr(kFixedHeaderBytes));
   Frame frame;
   frame.header.type = static_cast<FrameType>(type);
   frame.header.cluster = in.fixed(8);
@@ -113,8 +113,9 @@ Result<CoreMessage> decode_core(std::string_view payload) {
   m.commit = in.number();
   m.rejected = in.number();
   const std::size_t n = in.count();
-  constexpr std::uint64_t kMax = 1ULL << 62U;  // sums of these do not wrap
-  if (m.term > kMax || m.index > kMax || m.commit > kMax || m.rejected > kMax) in.fail();
+  constexpr std::uint64_t kMaxIndex = 1ULL << 62U;  // sums of these do not wrap
+  if (m.term > kMaxIndex || m.index > kMaxIndex || m.commit > kMaxIndex || m.rejected > kMaxIndex)
+    in.fail();
   for (std::size_t i = 0; i < n && in.ok(); ++i) {
     Entry entry;
     entry.term = in.number();
@@ -159,52 +160,53 @@ StateReport get_report(WireReader& in) {
   return report;
 }
 
-std::string encode_part(const SnapshotPart& part) {
+std::string encode_chunk(const SnapshotChunk& chunk) {
   std::string out;
-  out.reserve(128 + part.records.size());
-  put_fixed64(out, part.transfer);
-  put_number(out, part.seq);
-  put_number(out, (part.last ? 1U : 0U) | (part.repair ? 2U : 0U));
-  put_number(out, part.term);
-  if (part.seq == 0) {
-    put_number(out, part.mark.index);
-    put_number(out, part.mark.term);
-    put_number(out, part.mark.servers_index);
-    put_bytes(out, part.mark.servers);
-    put_signed(out, part.at.revision);
-    put_signed(out, part.at.compacted);
-    put_signed(out, part.at.resumable);
+  out.reserve(128 + chunk.records.size());
+  put_fixed64(out, chunk.transfer);
+  put_number(out, chunk.seq);
+  put_number(out, (chunk.last ? 1U : 0U) | (chunk.repair ? 2U : 0U));
+  put_number(out, chunk.term);
+  if (chunk.seq == 0) {
+    put_number(out, chunk.metadata.index);
+    put_number(out, chunk.metadata.term);
+    put_number(out, chunk.metadata.servers_index);
+    put_bytes(out, chunk.metadata.servers);
+    put_signed(out, chunk.at.revision);
+    put_signed(out, chunk.at.compacted);
+    put_signed(out, chunk.at.resumable);
   }
-  out.append(part.records);
+  out.append(chunk.records);
   return out;
 }
 
-Result<SnapshotPart> decode_part(std::string_view payload) {
+Result<SnapshotChunk> decode_chunk(std::string_view payload) {
   WireReader in(payload);
-  SnapshotPart part;
-  part.transfer = in.fixed(8);
-  part.seq = in.number();
+  SnapshotChunk chunk;
+  chunk.transfer = in.fixed(8);
+  chunk.seq = in.number();
   const std::uint64_t flags = in.number();
-  part.last = (flags & 1U) != 0;
-  part.repair = (flags & 2U) != 0;
-  part.term = in.number();
-  if (part.seq == 0) {
-    part.mark.index = in.number();
-    part.mark.term = in.number();
-    part.mark.servers_index = in.number();
-    part.mark.servers = in.bytes();
-    part.at.revision = in.signed_number();
-    part.at.compacted = in.signed_number();
-    part.at.resumable = in.signed_number();
-    if (in.ok()) SKIFF_CHECK(decode_servers(part.mark.servers));
-    if (part.mark.index == 0 || part.mark.term == 0 || part.mark.index > (1ULL << 62U) ||
-        part.mark.servers_index > part.mark.index || part.mark.term > part.term) {
+  chunk.last = (flags & 1U) != 0;
+  chunk.repair = (flags & 2U) != 0;
+  chunk.term = in.number();
+  if (chunk.seq == 0) {
+    chunk.metadata.index = in.number();
+    chunk.metadata.term = in.number();
+    chunk.metadata.servers_index = in.number();
+    chunk.metadata.servers = in.bytes();
+    chunk.at.revision = in.signed_number();
+    chunk.at.compacted = in.signed_number();
+    chunk.at.resumable = in.signed_number();
+    if (in.ok()) SKIFF_CHECK(decode_servers(chunk.metadata.servers));
+    if (chunk.metadata.index == 0 || chunk.metadata.term == 0 ||
+        chunk.metadata.index > (1ULL << 62U) ||
+        chunk.metadata.servers_index > chunk.metadata.index || chunk.metadata.term > chunk.term) {
       in.fail();
     }
   }
-  if (!in.ok() || part.term == 0) return bad_request("a snapshot chunk is corrupt");
-  part.records = in.rest();
-  return part;
+  if (!in.ok() || chunk.term == 0) return bad_request("a snapshot chunk is corrupt");
+  chunk.records = in.rest();
+  return chunk;
 }
 
 }  // namespace skiff::raft

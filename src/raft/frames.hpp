@@ -15,10 +15,10 @@ enum class FrameType : std::uint8_t {
   revision = 5,       // request, result
   confirm = 6,        // term, round: asks to confirm leadership
   confirmed = 7,      // term, round: no newer leader is known
-  change = 8,         // request, verb, server
+  change = 8,         // request, change type, server
   changed = 9,        // request, outcome
   snapshot = 10,      // one snapshot chunk
-  snapshot_ack = 11,  // transfer, parts received in order
+  snapshot_ack = 11,  // transfer, chunks received in order
   not_a_member = 12,  // the recipient is not a member
   commit = 13,  // a core message without entries that announces the commit index; not answered
   comparison_wanted = 14,  // nonce: asks the leader to compare the servers' state
@@ -57,18 +57,18 @@ Result<CoreMessage> decode_core(std::string_view payload);
 std::string encode_report(Index index, const StateReport& report);
 StateReport get_report(WireReader& in);  // after the index
 
-// Parts carry the header in the first of them (seq 0).
-struct SnapshotPart {
+// Only the first chunk (seq 0) carries `metadata` and `at`.
+struct SnapshotChunk {
   std::uint64_t transfer = 0;
   std::uint64_t seq = 0;
   bool last = false;
   bool repair = false;  // replaces a damaged state, but no entries
   Term term = 0;        // of the leader
-  SnapshotMark mark;
+  SnapshotMetadata metadata;
   store::Recovered at;
   std::string_view records;  // encoded; may be empty
 };
-std::string encode_part(const SnapshotPart& part);
-Result<SnapshotPart> decode_part(std::string_view payload);
+std::string encode_chunk(const SnapshotChunk& chunk);
+Result<SnapshotChunk> decode_chunk(std::string_view payload);
 
 }  // namespace skiff::raft

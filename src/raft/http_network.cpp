@@ -25,14 +25,14 @@ std::string encode_frames(const std::vector<std::string>& frames) {
   return out;
 }
 
-std::string encode_piece(const Piece& piece) {
+std::string encode_fragment(const Fragment& fragment) {
   std::string out;
-  out.reserve(piece.bytes.size() + 17);
-  out.push_back(kPostPiece);
-  put_fixed64(out, piece.id);
-  put_fixed32(out, piece.number);
-  put_fixed32(out, piece.count);
-  out += piece.bytes;
+  out.reserve(fragment.bytes.size() + 17);
+  out.push_back(kPostFragment);
+  put_fixed64(out, fragment.id);
+  put_fixed32(out, fragment.number);
+  put_fixed32(out, fragment.count);
+  out += fragment.bytes;
   return out;
 }
 
@@ -41,16 +41,17 @@ Result<Post> decode_post(std::string_view body) {
   Post out;
   if (body.empty()) return bad;
   WireReader in(body.substr(1));
-  if (body.front() == kPostPiece) {
-    Piece piece;
-    piece.id = in.fixed(8);
-    piece.number = static_cast<std::uint32_t>(in.fixed(4));
-    piece.count = static_cast<std::uint32_t>(in.fixed(4));
-    piece.bytes = in.rest();
-    if (!in.ok() || piece.count < 2 || piece.number >= piece.count || piece.bytes.empty()) {
+  if (body.front() == kPostFragment) {
+    Fragment fragment;
+    fragment.id = in.fixed(8);
+    fragment.number = static_cast<std::uint32_t>(in.fixed(4));
+    fragment.count = static_cast<std::uint32_t>(in.fixed(4));
+    fragment.bytes = in.rest();
+    if (!in.ok() || fragment.count < 2 || fragment.number >= fragment.count ||
+        fragment.bytes.empty()) {
       return bad;
     }
-    out.piece = piece;
+    out.fragment = fragment;
     return out;
   }
   if (body.front() != kPostFrames) return bad;
@@ -67,25 +68,27 @@ Result<Post> decode_post(std::string_view body) {
   return out;
 }
 
-Result<std::optional<std::string>> Assembly::add(const std::string& from, const Piece& piece,
-                                                 std::size_t max_bytes) {
-  if (piece.number == 0) {
+Result<std::optional<std::string>> Reassembler::add(const std::string& from,
+                                                    const Fragment& fragment,
+                                                    std::size_t max_bytes) {
+  if (fragment.number == 0) {
     if (partial_.size() >= 16) partial_.clear();
-    partial_[from] = Partial{piece.id, 0, piece.count, {}};
+    partial_[from] = Partial{fragment.id, 0, fragment.count, {}};
   }
   const auto it = partial_.find(from);
   if (it == partial_.end()) return std::optional<std::string>();
   Partial& partial = it->second;
-  // One was lost on the way: so is the frame.
-  if (partial.id != piece.id || partial.count != piece.count || partial.next != piece.number) {
+  // A fragment was lost, so drop the frame.
+  if (partial.id != fragment.id || partial.count != fragment.count ||
+      partial.next != fragment.number) {
     partial_.erase(it);
     return std::optional<std::string>();
   }
-  if (partial.bytes.size() + piece.bytes.size() > max_bytes) {
+  if (partial.bytes.size() + fragment.bytes.size() > max_bytes) {
     partial_.erase(it);
     return Error{Code::too_large, "a frame exceeds the size limit"};
   }
-  partial.bytes += piece.bytes;
+  partial.bytes += fragment.bytes;
   if (++partial.next < partial.count) return std::optional<std::string>();
   std::string whole = std::move(partial.bytes);
   partial_.erase(it);
@@ -96,7 +99,7 @@ Result<std::optional<std::string>> Assembly::add(const std::string& from, const 
 
 namespace {
 
-constexpr Duration kPause = std::chrono::milliseconds(100);  // after a failure
+constexpr Duration kRetryDelay = std::chrono::milliseconds(100);  // after a failure
 
 http::ClientOptions client_options(const HttpNetworkOptions& options) {
   http::ClientOptions out;
@@ -152,22 +155,23 @@ class Impl final : public HttpNetwork, public http::Handler {
   }
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override {
-    const Error refused = take(request);
-    if (refused.message.empty()) {
+    const Result<void> received = receive_post(request);
+    if (received) {
       http::Response done;
       done.status = 204;
       exchange.respond(std::move(done));
       co_return;
     }
+    const Error& error = received.error();
     const std::string peer =
         request.connection ? request.connection->peer_address : std::string("unknown");
-    throttled_log_(peer, "rejected Raft request", refused);
-    const int status = refused.code == Code::not_found            ? 404
-                       : refused.code == Code::forbidden          ? 403
-                       : refused.code == Code::method_not_allowed ? 405
-                       : refused.code == Code::too_large          ? 413
-                                                                  : 400;
-    exchange.respond(http::Response::text(status, refused.message + "\n"));
+    throttled_log_(peer, "rejected Raft request", error);
+    const int status = error.code == Code::not_found            ? 404
+                       : error.code == Code::forbidden          ? 403
+                       : error.code == Code::method_not_allowed ? 405
+                       : error.code == Code::too_large          ? 413
+                                                                : 400;
+    exchange.respond(http::Response::text(status, error.message + "\n"));
   }
 
  private:
@@ -184,7 +188,7 @@ class Impl final : public HttpNetwork, public http::Handler {
       Result<void> outcome;
       if (peer->queue.front().size() > options_.max_post_bytes) {
         std::string frame = take_front(*peer);
-        outcome = co_await send_pieces(peer, std::move(frame));
+        outcome = co_await send_fragments(peer, std::move(frame));
       } else {
         std::vector<std::string> frames;
         std::size_t bytes = 0;
@@ -200,7 +204,7 @@ class Impl final : public HttpNetwork, public http::Handler {
       // The queued frames will be stale by the time the peer is reachable.
       peer->queue.clear();
       peer->bytes = 0;
-      co_await env_.clock->sleep_for(kPause);
+      co_await env_.clock->sleep_for(kRetryDelay);
     }
     peer->sending = false;
   }
@@ -212,14 +216,14 @@ class Impl final : public HttpNetwork, public http::Handler {
     return frame;
   }
 
-  Task<Result<void>> send_pieces(std::shared_ptr<Peer> peer, std::string frame) {
-    Piece piece;
-    piece.id = env_.random->next();
+  Task<Result<void>> send_fragments(std::shared_ptr<Peer> peer, std::string frame) {
+    Fragment fragment;
+    fragment.id = env_.random->next();
     const std::size_t limit = options_.max_post_bytes;
-    piece.count = static_cast<std::uint32_t>((frame.size() + limit - 1) / limit);
-    for (; piece.number < piece.count; ++piece.number) {
-      piece.bytes = std::string_view(frame).substr(piece.number * limit, limit);
-      SKIFF_CO_CHECK(co_await post(peer, encode_piece(piece)));
+    fragment.count = static_cast<std::uint32_t>((frame.size() + limit - 1) / limit);
+    for (; fragment.number < fragment.count; ++fragment.number) {
+      fragment.bytes = std::string_view(frame).substr(fragment.number * limit, limit);
+      SKIFF_CO_CHECK(co_await post(peer, encode_fragment(fragment)));
     }
     co_return Result<void>();
   }
@@ -241,39 +245,39 @@ class Impl final : public HttpNetwork, public http::Handler {
                     "the peer returned " + std::to_string(response->status) + ": " + reported};
   }
 
-  // An empty message: all is well.
-  Error take(const http::Request& request) {
-    if (request.path != kRaftPath) return {Code::not_found, "path not found"};
+  Result<void> receive_post(const http::Request& request) {
+    if (request.path != kRaftPath) return Error{Code::not_found, "path not found"};
     const auto& certificate = request.connection ? request.connection->client_certificate
                                                  : std::optional<http::ClientCertificate>();
     if (!certificate) {
       const std::string reason =
           request.connection ? request.connection->client_certificate_error : std::string();
-      return {Code::forbidden, "a server's client certificate is required" +
-                                   (reason.empty() ? std::string() : ": " + reason)};
+      return Error{Code::forbidden, "a server's client certificate is required" +
+                                        (reason.empty() ? std::string() : ": " + reason)};
     }
     const auto& groups = certificate->organizations;
     if (std::find(groups.begin(), groups.end(), options_.organization) == groups.end()) {
-      return {Code::forbidden, "the certificate of " + certificate->common_name +
-                                   " is not a server certificate of this cluster"};
+      return Error{Code::forbidden, "the certificate of " + certificate->common_name +
+                                        " is not a server certificate of this cluster"};
     }
     if (certificate->not_after < env_.clock->wall()) {
-      return {Code::forbidden, "the certificate of " + certificate->common_name + " has expired"};
+      return Error{Code::forbidden,
+                   "the certificate of " + certificate->common_name + " has expired"};
     }
     if (request.method != http::Method::post)
-      return {Code::method_not_allowed, "only POST is allowed"};
+      return Error{Code::method_not_allowed, "only POST is allowed"};
     const auto decoded = decode_post(request.body);
     if (!decoded) return decoded.error();
     for (const std::string_view frame : decoded->frames) {
       if (receiver_) receiver_(std::string(frame));
     }
-    if (decoded->piece) {
+    if (decoded->fragment) {
       auto whole =
-          assembly_.add(certificate->common_name, *decoded->piece, options_.max_frame_bytes);
+          reassembler_.add(certificate->common_name, *decoded->fragment, options_.max_frame_bytes);
       if (!whole) return whole.error();
       if (*whole && receiver_) receiver_(std::move(**whole));
     }
-    return {Code::internal, ""};
+    return {};
   }
 
   Env env_;
@@ -281,7 +285,7 @@ class Impl final : public HttpNetwork, public http::Handler {
   http::Client client_;
   Receiver receiver_;
   std::map<Id, std::shared_ptr<Peer>> peers_;
-  Assembly assembly_;
+  Reassembler reassembler_;
   ThrottledLog throttled_log_;
   bool stopped_ = false;
   TaskGroup tasks_;

@@ -41,7 +41,7 @@ void LocalAppends::succeed(Span span) {
   erase(it);
 }
 
-void LocalAppends::applied_without(Index last) {
+void LocalAppends::erase_abandoned(Index last) {
   const auto it = appends_.find(last);
   if (it == appends_.end()) return;
   SKIFF_ASSERT(it->second.abandoned, "an append was applied without notifying its waiter");

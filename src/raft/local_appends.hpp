@@ -35,7 +35,7 @@ class LocalAppends {
     Index last_;
   };
 
-  // `changed` is called when something may be applied or decided that had to wait.
+  // `changed` is called when something that had to wait may be applied or accepted.
   LocalAppends(Executor executor, std::function<void()> changed)
       : executor_(executor), changed_(std::move(changed)), resumed_signal_(executor) {}
 
@@ -52,7 +52,7 @@ class LocalAppends {
   // Marks the append as applied. Its waiter publishes it.
   void succeed(Span span);
   // The waiter was cancelled, so the last entry is applied like another server's.
-  void applied_without(Index last);
+  void erase_abandoned(Index last);
   // Fails the appends that do not end before `from`.
   void fail(Index from, const Error& reason);
 

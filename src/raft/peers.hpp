@@ -10,21 +10,21 @@
 namespace skiff::raft {
 
 struct Peer {
-  std::optional<TimePoint> contact;  // when it was last heard
-  int snapshots = 0;                 // sent since it last had everything
-  int lost = 0;                      // consecutive responses that contradict what it acknowledged
+  std::optional<TimePoint> last_contact;  // when it was last heard
+  int snapshots = 0;                      // sent since it last had everything
+  int lost_entry_reports = 0;  // consecutive responses that contradict what it acknowledged
   std::string failure;
   std::optional<TimePoint> notified_non_member;  // when it was told that it is not a member
   bool compares_state = true;                    // false for an earlier build
   Integrity integrity = Integrity::verified;     // unless it has reported otherwise to this leader
-  std::uint64_t judged_nonce = 0;                // of the state to which `integrity` applies
+  std::uint64_t compared_nonce = 0;              // of the state to which `integrity` applies
   Index announced_commit = 0;  // the highest commit index that this leader has sent it
 };
 
 class Peers {
  public:
   void record_contact(Id from, const std::string& address, TimePoint now) {
-    peers_[from].contact = now;
+    peers_[from].last_contact = now;
     if (!is_address(address)) return;
     // Servers that still exist repeat their address with their next message.
     if (addresses_.size() >= kMaxAddresses && !addresses_.contains(from)) addresses_.clear();
@@ -38,7 +38,7 @@ class Peers {
   }
   bool contacted_within(Id id, TimePoint now, Duration d) const {
     const Peer* peer = find(id);
-    return peer != nullptr && peer->contact && now - *peer->contact < d;
+    return peer != nullptr && peer->last_contact && now - *peer->last_contact < d;
   }
   // Discards stale peer state on becoming leader.
   void begin_leadership() { peers_.clear(); }

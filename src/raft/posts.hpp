@@ -1,4 +1,5 @@
-// The body of a POST between servers: whole frames, or a piece of one that is larger than a POST.
+// The body of a POST between servers: whole frames, or a fragment of one that is larger than a
+// POST.
 #pragma once
 
 #include <map>
@@ -11,9 +12,9 @@
 namespace skiff::raft {
 
 inline constexpr char kPostFrames = 1;
-inline constexpr char kPostPiece = 2;
+inline constexpr char kPostFragment = 2;
 
-struct Piece {
+struct Fragment {
   std::uint64_t id = 0;
   std::uint32_t number = 0;
   std::uint32_t count = 0;
@@ -21,18 +22,18 @@ struct Piece {
 };
 struct Post {
   std::vector<std::string_view> frames;  // within the body
-  std::optional<Piece> piece;
+  std::optional<Fragment> fragment;
 };
 
 std::string encode_frames(const std::vector<std::string>& frames);
-std::string encode_piece(const Piece& piece);
+std::string encode_fragment(const Fragment& fragment);
 Result<Post> decode_post(std::string_view body);
 
 // Reassembles frames. Each sender's fragments arrive in order, one frame at a time.
-class Assembly {
+class Reassembler {
  public:
-  // The whole frame with its last piece. too_large: more than `max_bytes`.
-  Result<std::optional<std::string>> add(const std::string& from, const Piece& piece,
+  // Returns the frame once its last fragment arrives. Fails with too_large beyond `max_bytes`.
+  Result<std::optional<std::string>> add(const std::string& from, const Fragment& fragment,
                                          std::size_t max_bytes);
 
  private:

@@ -9,20 +9,20 @@ using store::Record;
 
 namespace {
 
-constexpr Duration kRetryInner = std::chrono::seconds(2);
+constexpr Duration kInnerRetryDelay = std::chrono::seconds(2);
 constexpr int kEntriesPerIteration = 64;
 
 }  // namespace
 
 Task<void> RaftLogImpl::apply_loop() {
-  int turn = 0;
+  int applied_count = 0;
   co_await yield();  // do not notify the store before replay() returns
   for (;;) {
     const bool applied = co_await apply_one();
     if (applied) {
       send_due_reports();
       start_flush();
-      if (++turn % kEntriesPerIteration == 0) co_await yield();
+      if (++applied_count % kEntriesPerIteration == 0) co_await yield();
       continue;
     }
     after_event();
@@ -36,7 +36,8 @@ Task<void> RaftLogImpl::apply_loop() {
 Task<bool> RaftLogImpl::apply_one() {
   const Index committed = core_.committed();
   const Index index = applied_ + 1;
-  if (transfers_.installing() || !broken_.empty() || damaged() || inner_.full()) co_return false;
+  if (transfers_.installing() || !fatal_error_.empty() || damaged() || inner_.full())
+    co_return false;
   if (committed < index || entries_.last() < index) co_return false;
   switch (entries_.at(index).kind) {
     case Entry::Kind::servers:
@@ -49,16 +50,17 @@ Task<bool> RaftLogImpl::apply_one() {
     default:
       break;
   }
-  if (const auto own = appends_.waiting_for(index)) {
-    if (committed < own->last) co_return false;  // all of an append or none of it
-    apply_own(*own);
+  if (const auto local = appends_.waiting_for(index)) {
+    if (committed < local->last) co_return false;  // all of an append or none of it
+    apply_local_append(*local);
     co_return true;
   }
   const auto outcome = co_await apply_records(index);
   if (!outcome) {
-    broken_ = "entry " + std::to_string(index) + " of the Raft log: " + outcome.error().message;
+    fatal_error_ =
+        "entry " + std::to_string(index) + " of the Raft log: " + outcome.error().message;
     log::error("raft", "failed to apply Raft entry; replication to this server has stopped",
-               {{"error", broken_}});
+               {{"error", fatal_error_}});
     status_signal_.notify_all();
     co_return false;
   }
@@ -74,7 +76,7 @@ void RaftLogImpl::apply_servers(Index index) {
 }
 
 // The store already has the records it appended, and publishes them once they are committed.
-void RaftLogImpl::apply_own(LocalAppends::Span span) {
+void RaftLogImpl::apply_local_append(LocalAppends::Span span) {
   SKIFF_ASSERT(span.first == applied_ + 1, "the append was already partially applied");
   for (Index i = span.first; i <= span.last; ++i) {
     const store::Records records = entries_.take_records(i);
@@ -94,17 +96,17 @@ Task<Result<void>> RaftLogImpl::apply_records(Index index) {
   // The store publishes its own records when append() resumes: they come first.
   co_await appends_.wait_for_waiters();
   if (transfers_.installing() || damaged() || applied_ + 1 != index) co_return Result<void>();
-  std::vector<Record> fresh;
+  std::vector<Record> unapplied;
   for (Record& record : *decoded) {
-    if (record.item->modified > applied_revision_) fresh.push_back(std::move(record));
+    if (record.item->modified > applied_revision_) unapplied.push_back(std::move(record));
   }
-  appends_.applied_without(index);
+  appends_.erase_abandoned(index);
   applied_ = index;
-  if (!fresh.empty()) {
-    applied_revision_ = fresh.back().item->modified;
-    inner_.add(fresh);
-    for (const Record& record : fresh) digest_.apply(record);
-    auto records = std::make_shared<const std::vector<Record>>(std::move(fresh));
+  if (!unapplied.empty()) {
+    applied_revision_ = unapplied.back().item->modified;
+    inner_.add(unapplied);
+    for (const Record& record : unapplied) digest_.apply(record);
+    auto records = std::make_shared<const std::vector<Record>>(std::move(unapplied));
     if (listener_ != nullptr) listener_->deliver(std::move(records));
   }
   entries_.take_records(index);
@@ -112,7 +114,7 @@ Task<Result<void>> RaftLogImpl::apply_records(Index index) {
   co_return Result<void>();
 }
 
-// Beside the applying: the database may take its time.
+// Flushes concurrently with applying, because the database may be slow.
 void RaftLogImpl::start_flush() {
   if (flushing_ || transfers_.installing() || damaged() || !inner_.due()) return;
   flushing_ = true;
@@ -125,7 +127,7 @@ Task<void> RaftLogImpl::flush_when_due() {
     if (flushed) continue;
     check_for_damage(flushed.error());
     // Wait for disk space. The entries are retained meanwhile.
-    co_await env_.clock->sleep_for(kRetryInner);
+    co_await env_.clock->sleep_for(kInnerRetryDelay);
   }
   flushing_ = false;
   apply_signal_.notify_all();
@@ -134,10 +136,10 @@ Task<void> RaftLogImpl::flush_when_due() {
 // Compacts when the log is too large, or when lagging followers have caught up or failed.
 void RaftLogImpl::compact_when_due() {
   if (compacting_ || closed_ || damaged()) return;
-  const bool much = entries_.bytes() > 2 * options_.keep_bytes + retained_for_lagging_;
+  const bool over_limit = entries_.bytes() > 2 * options_.retain_bytes + retained_for_lagging_;
   const bool idle = retained_for_lagging_ == 0 || applied_ <= core_.snapshot_index() ||
                     min_match_index() < applied_;
-  if (!much && idle) return;
+  if (!over_limit && idle) return;
   compacting_ = true;
   tasks_.spawn("raft entries", compact_entries());
 }
@@ -149,49 +151,50 @@ Index RaftLogImpl::min_match_index() const {
   for (const Server& s : core_.servers()) {
     if (s.id == options_.id || !recently_active(s.id)) continue;
     const auto out = transfers_.to(s.id);
-    const Index has = out ? out->index() : core_.matched(s.id);
-    minimum = std::min(minimum, has);  // the core needs this entry's term to continue
+    const Index match_index = out ? out->index() : core_.match_index(s.id);
+    minimum = std::min(minimum, match_index);  // the core needs this entry's term to continue
   }
   return minimum;
 }
 
 // Returns how many entries up to `index` to retain.
 unsigned RaftLogImpl::trailing_entries(Index index) {
-  const Index known = min_match_index();
-  const int again = peers_.repeated_snapshots(
-      [this](Id id) { return transfers_.to(id) || core_.matched(id) < applied_; });
+  const Index min_match = min_match_index();
+  const int repeats = peers_.repeated_snapshots(
+      [this](Id id) { return transfers_.to(id) || core_.match_index(id) < applied_; });
   // Prefer a snapshot when a follower lags by more than its size. The limit grows with each repeat,
   // so that the follower eventually catches up.
   const std::size_t limit = std::max(options_.lagging_retain_bytes, transfers_.size())
-                            << static_cast<unsigned>(std::min(again, 3));
-  const auto trail = entries_.trail(index, known, options_.keep_bytes, limit);
-  retained_for_lagging_ = trail.bytes > options_.keep_bytes ? trail.bytes - options_.keep_bytes : 0;
-  return trail.entries;
+                            << static_cast<unsigned>(std::min(repeats, 3));
+  const auto retained = entries_.retained(index, min_match, options_.retain_bytes, limit);
+  retained_for_lagging_ =
+      retained.bytes > options_.retain_bytes ? retained.bytes - options_.retain_bytes : 0;
+  return retained.entries;
 }
 
 // Once the inner log has them on disk, entries are only of use to servers that are behind.
 Task<void> RaftLogImpl::compact_entries() {
-  SnapshotMark mark;
-  mark.index = std::min<Index>(applied_, core_.stored());
-  mark.servers = encode_servers(core_.committed_servers());
-  mark.servers_index = core_.servers_index();
-  mark.revision = applied_revision_;
+  SnapshotMetadata metadata;
+  metadata.index = std::min<Index>(applied_, core_.stored());
+  metadata.servers = encode_servers(core_.committed_servers());
+  metadata.servers_index = core_.servers_index();
+  metadata.revision = applied_revision_;
   const std::uint64_t state = nonce_;
   const Result<void> synced = co_await sync();
-  mark.term = entries_.term_of(mark.index);
+  metadata.term = entries_.term_of(metadata.index);
   const bool possible = synced && !transfers_.installing() && state == nonce_ &&
-                        mark.index > core_.snapshot_index() && mark.servers_index <= mark.index &&
-                        mark.term != 0;
+                        metadata.index > core_.snapshot_index() &&
+                        metadata.servers_index <= metadata.index && metadata.term != 0;
   if (possible) {
-    const unsigned trailing = trailing_entries(mark.index);
+    const unsigned trailing = trailing_entries(metadata.index);
     skiff_update update;
-    if (core_.snapshot(mark.index, trailing, update) == 0) {
+    if (core_.snapshot(metadata.index, trailing, update) == 0) {
       process_update(update);
       entries_.discard_before(core_.first());
-      disk_.put_snapshot(std::move(mark), entries_.first());
+      disk_.put_snapshot(std::move(metadata), entries_.first());
     }
   } else if (!synced) {
-    co_await env_.clock->sleep_for(kRetryInner);
+    co_await env_.clock->sleep_for(kInnerRetryDelay);
   }
   compacting_ = false;
 }

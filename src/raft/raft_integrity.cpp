@@ -70,7 +70,7 @@ void RaftLogImpl::adopt_snapshot(IncomingSnapshot& snapshot) {
   applied_revision_ = snapshot.at().revision;
   digest_ = StateDigest();
   for (const store::Record& record : snapshot.records()) digest_.apply(record);
-  state_loaded(snapshot.mark().index);
+  state_loaded(snapshot.metadata().index);
   if (integrity_ != Integrity::verified) set_integrity(Integrity::unverified, "");
   transfers_.end_install();
   if (listener_ != nullptr) listener_->replace(snapshot.at(), snapshot.take_records());
@@ -81,9 +81,9 @@ void RaftLogImpl::adopt_snapshot(IncomingSnapshot& snapshot) {
 // Entries that the snapshot already contains are skipped by their revisions when they are applied.
 Task<void> RaftLogImpl::repair(std::shared_ptr<IncomingSnapshot> snapshot) {
   co_await replace_inner(snapshot);
-  SnapshotMark mark = disk_.snapshot();
-  mark.revision = snapshot->at().revision;
-  if (mark.index != 0) disk_.put_snapshot(std::move(mark), entries_.first());
+  SnapshotMetadata metadata = disk_.snapshot();
+  metadata.revision = snapshot->at().revision;
+  if (metadata.index != 0) disk_.put_snapshot(std::move(metadata), entries_.first());
   adopt_snapshot(*snapshot);
   log::info("raft", "repaired the database", {{"revision", applied_revision_}});
   after_event();
@@ -91,8 +91,8 @@ Task<void> RaftLogImpl::repair(std::shared_ptr<IncomingSnapshot> snapshot) {
 
 // A database that is in doubt is kept, and is not touched before its replacement has arrived.
 Task<void> RaftLogImpl::replace_inner(std::shared_ptr<IncomingSnapshot> snapshot) {
-  if (!integrity_problem_.empty() && options_.set_inner_aside) {
-    co_await inner_.reopen(&options_.set_inner_aside);
+  if (!integrity_problem_.empty() && options_.recreate_inner) {
+    co_await inner_.reopen(&options_.recreate_inner);
   }
   co_await inner_.replace(snapshot->at(), store::Records(snapshot, &snapshot->records()));
 }
@@ -151,7 +151,7 @@ void RaftLogImpl::send_report(Index index) {
   send_to_leader(FrameType::report, encode_report(index, report));
 }
 
-void RaftLogImpl::accept_verdict(Integrity verdict, Index index) {
+void RaftLogImpl::apply_comparison_result(Integrity verdict, Index index) {
   if (damaged() || transfers_.installing()) return;
   if (verdict == Integrity::verified) {
     set_integrity(verdict, "");
@@ -170,7 +170,7 @@ void RaftLogImpl::receive_comparison(FrameType type, Id from, std::string_view p
     comparison_wanted_ = true;
     Peer& peer = peers_[from];
     // The request may have crossed the verdict.
-    if (peer.integrity == Integrity::verified && in.fixed(8) != peer.judged_nonce) {
+    if (peer.integrity == Integrity::verified && in.fixed(8) != peer.compared_nonce) {
       peer.integrity = Integrity::unverified;
     }
     return;
@@ -189,7 +189,7 @@ void RaftLogImpl::receive_comparison(FrameType type, Id from, std::string_view p
   const std::uint64_t nonce = in.fixed(8);
   const std::uint64_t verdict = in.number();
   if (in.done() && nonce == nonce_ && verdict <= static_cast<std::uint64_t>(Integrity::damaged)) {
-    accept_verdict(static_cast<Integrity>(verdict), index);
+    apply_comparison_result(static_cast<Integrity>(verdict), index);
   }
 }
 
@@ -248,7 +248,7 @@ void RaftLogImpl::receive_report(Id from, Index index, const StateReport& report
       voters, [&](Id id) { return comparison.reports.contains(id) || is_down(id); });
   Id successor = 0;
   for (const auto& [id, reported] : comparison.reports) {
-    const Integrity verdict = judge(comparison, id, options_.id, voters);
+    const Integrity verdict = evaluate_integrity(comparison, id, options_.id, voters);
     // A damaged leader cannot send the snapshot that a lagging server needs before it can report,
     // so it also yields to a server that is not verified.
     const bool better = verdict == Integrity::verified ||
@@ -258,7 +258,7 @@ void RaftLogImpl::receive_report(Id from, Index index, const StateReport& report
     if (!first && std::exchange(announced->second, verdict) == verdict) continue;
     if (id != options_.id) {
       peers_[id].integrity = verdict;
-      peers_[id].judged_nonce = reported.nonce;
+      peers_[id].compared_nonce = reported.nonce;
       change_signal_.notify_all();
     }
     std::string message;

@@ -87,8 +87,8 @@ Task<Result<Entries::Loaded>> RaftLogImpl::prepare() {
   }
   Entries::Batch batch;
   // Without a usable database, neither a reset nor a new cluster may change the entries.
-  if (options_.inner_damage && (options_.start == Start::reset || is_empty_state(loaded))) {
-    co_return *options_.inner_damage;
+  if (options_.inner_open_error && (options_.start == Start::reset || is_empty_state(loaded))) {
+    co_return *options_.inner_open_error;
   }
   if (options_.start == Start::reset) {
     SKIFF_CO_CHECK(make_reset(loaded, batch));
@@ -100,13 +100,13 @@ Task<Result<Entries::Loaded>> RaftLogImpl::prepare() {
     state.term = 1;
     state.cluster = random_id(*env_.random);
     state.self = options_.id;
-    SnapshotMark mark;
-    mark.index = kFirstSnapshot;
-    mark.term = 1;
-    mark.servers = encode_servers({self});
-    mark.servers_index = kFirstSnapshot;
+    SnapshotMetadata metadata;
+    metadata.index = kFirstSnapshot;
+    metadata.term = 1;
+    metadata.servers = encode_servers({self});
+    metadata.servers_index = kFirstSnapshot;
     batch.state = state;
-    batch.snapshot = mark;
+    batch.snapshot = metadata;
     batch.restart = true;
     batch.committed = kFirstSnapshot;
   } else {
@@ -122,7 +122,7 @@ Task<Result<Entries::Loaded>> RaftLogImpl::prepare() {
 // Replays the inner log, overlaid with committed entries that it does not contain yet.
 Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay_inner(
     const std::function<void(Record)>& each) {
-  if (options_.inner_damage) co_return *options_.inner_damage;
+  if (options_.inner_open_error) co_return *options_.inner_open_error;
   std::map<std::string, Record> newer;
   std::vector<Record> tail;
   for (Index i = entries_.first(); i <= applied_; ++i) {
@@ -146,8 +146,8 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay_inner(
   if (!recovered) co_return recovered.error();
   // Revisions have gaps, so the first retained record alone does not show that any are missing.
   const Revision expected = disk_.snapshot().revision;
-  const bool bridged = !tail.empty() && tail.front().item->modified <= recovered->revision + 1;
-  if (recovered->revision < expected && !bridged) {
+  const bool contiguous = !tail.empty() && tail.front().item->modified <= recovered->revision + 1;
+  if (recovered->revision < expected && !contiguous) {
     co_return make_error(Code::invalid, store::kDamagedDatabase,
                          "the database is older than the Raft log: it ends at revision " +
                              std::to_string(recovered->revision) + ", but had reached " +
@@ -179,16 +179,16 @@ Result<bool> RaftLogImpl::has_other_voters() const {
 }
 
 Result<void> RaftLogImpl::start_core() {
-  Core::Self self;
-  self.id = options_.id;
-  self.address = options_.address;
-  self.seed = static_cast<unsigned>(env_.random->next());
-  self.election_timeout = options_.election_timeout;
-  self.heartbeat = options_.heartbeat;
+  Core::Config config;
+  config.id = options_.id;
+  config.address = options_.address;
+  config.seed = static_cast<unsigned>(env_.random->next());
+  config.election_timeout = options_.election_timeout;
+  config.heartbeat = options_.heartbeat;
   skiff_update update;
-  SKIFF_CHECK(core_.start(self, disk_.state(), disk_.snapshot(), entries_, update));
+  SKIFF_CHECK(core_.start(config, disk_.state(), disk_.snapshot(), entries_, update));
   process_update(update);
-  // The core does not know how far we have got.
+  // The core does not persist its commit index, so report the committed configurations again.
   for (Index i = std::max(entries_.first(), disk_.snapshot().index + 1); i <= applied_; ++i) {
     const Entry entry = entries_.at(i);
     if (entry.kind != Entry::Kind::servers) continue;
@@ -218,9 +218,9 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay(std::function<void(Reco
   if (entries_.empty() && loaded.snapshot.index != 0 && loaded.snapshot.revision == 0 &&
       recovered->revision != 0) {
     SKIFF_CO_CHECK(co_await sync());
-    SnapshotMark mark = loaded.snapshot;
-    mark.revision = recovered->revision;
-    disk_.put_snapshot(std::move(mark), entries_.first());
+    SnapshotMetadata metadata = loaded.snapshot;
+    metadata.revision = recovered->revision;
+    disk_.put_snapshot(std::move(metadata), entries_.first());
   }
   SKIFF_CO_CHECK(start_core());
   members_changed();
@@ -238,10 +238,10 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay(std::function<void(Reco
 
 Error RaftLogImpl::write_rejection() const {
   if (closing_) return {Code::unavailable, "the server is stopping; nothing was written"};
-  if (!broken_.empty()) return {Code::unavailable, broken_};
+  if (!fatal_error_.empty()) return {Code::unavailable, fatal_error_};
   if (!integrity_problem_.empty()) return unavailable("nothing was written: " + integrity_problem_);
   if (!disk_.failure().empty()) return {Code::unavailable, disk_.failure()};
-  if (is_stuck()) return unavailable("nothing was written: " + own_failure());
+  if (is_stuck()) return unavailable("nothing was written: " + local_failure());
   if (leading())
     return {Code::unavailable, "this server is still becoming the leader; nothing was written"};
   if (leader_role() == LeaderRole::follower) {
@@ -251,7 +251,7 @@ Error RaftLogImpl::write_rejection() const {
           "no quorum: a majority of the servers cannot be reached; nothing was written"};
 }
 
-Result<Index> RaftLogImpl::submit_records(std::span<const Record> records, Records whole) {
+Result<Index> RaftLogImpl::submit_records(std::span<const Record> records, Records decoded) {
   Entry entry;
   entry.term = core_.term();
   entry.data =
@@ -260,7 +260,7 @@ Result<Index> RaftLogImpl::submit_records(std::span<const Record> records, Recor
   if (core_.submit(entry, update) != 0) return write_rejection();
   const Index index = update.first;
   process_update(update, {&entry, 1}, index);
-  entries_.keep_records(index, std::move(whole));
+  entries_.cache_records(index, std::move(decoded));
   appends_.submit(records.back().item->modified);
   return index;
 }
@@ -285,12 +285,12 @@ Task<Result<void>> RaftLogImpl::append(Records records) {
       ++end;
     }
     // A part of a batch is kept as records of its own.
-    Records whole = records;
+    Records decoded = records;
     if (at != 0 || end != all.size()) {
-      whole = std::make_shared<const std::vector<Record>>(all.begin() + static_cast<long>(at),
-                                                          all.begin() + static_cast<long>(end));
+      decoded = std::make_shared<const std::vector<Record>>(all.begin() + static_cast<long>(at),
+                                                            all.begin() + static_cast<long>(end));
     }
-    const auto index = submit_records(all.subspan(at, end - at), std::move(whole));
+    const auto index = submit_records(all.subspan(at, end - at), std::move(decoded));
     if (!index) co_return index.error();
     if (span.first == 0) span.first = *index;
     span.last = *index;
@@ -303,19 +303,19 @@ Task<Result<void>> RaftLogImpl::append(Records records) {
 }
 
 LeaderRole RaftLogImpl::leader_role() const {
-  if (!started_ || closing_ || !broken_.empty() || removed_) return LeaderRole::none;
+  if (!started_ || closing_ || !fatal_error_.empty() || removed_) return LeaderRole::none;
   if (integrity_ != Integrity::verified) return LeaderRole::none;
   if (leading()) {
-    const bool ready = applied_ >= term_first_ && !appends_.failing() && core_.transferee() == 0 &&
-                       disk_.failure().empty();
+    const bool ready = applied_ >= term_start_index_ && !appends_.failing() &&
+                       core_.transferee() == 0 && disk_.failure().empty();
     return ready ? LeaderRole::leader : LeaderRole::none;
   }
   // A copy that cannot advance must not keep requests and watches waiting.
   const bool advances = disk_.failure().empty() && !is_stuck();
-  return advances && hears_leader() ? LeaderRole::follower : LeaderRole::none;
+  return advances && has_leader_contact() ? LeaderRole::follower : LeaderRole::none;
 }
 
-bool RaftLogImpl::hears_leader() const {
+bool RaftLogImpl::has_leader_contact() const {
   const Id leader = core_.leader();
   if (leader == 0 || leader == options_.id || !leader_contact_) return false;
   // A server outside the configuration would otherwise never forget a dead leader.
@@ -323,7 +323,8 @@ bool RaftLogImpl::hears_leader() const {
 }
 
 bool RaftLogImpl::is_stuck() const {
-  return !broken_.empty() || latency_.stalled() || (inner_.full() && !inner_.failure().empty());
+  return !fatal_error_.empty() || latency_.stalled() ||
+         (inner_.full() && !inner_.failure().empty());
 }
 
 // --- Reads delegated to the inner log.

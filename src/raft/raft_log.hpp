@@ -68,7 +68,7 @@ class RaftLogImpl final : public RaftLog {
   Task<void> status_changed() override { co_await status_signal_.wait(); }
 
  private:
-  enum class Verb : std::uint8_t { add = 1, promote = 2, remove = 3, readdress = 4 };
+  enum class ChangeType : std::uint8_t { add = 1, promote = 2, remove = 3, update_address = 4 };
 
   // raft_log.cpp
   Task<Result<Entries::Loaded>> prepare();
@@ -77,15 +77,16 @@ class RaftLogImpl final : public RaftLog {
   Task<Result<InnerLog::Handle>> flushed_inner();
   Result<void> make_reset(Entries::Loaded& loaded, Entries::Batch& batch);
   Result<void> start_core();
-  Result<Index> submit_records(std::span<const store::Record> records, store::Records whole);
+  Result<Index> submit_records(std::span<const store::Record> records, store::Records decoded);
   Error write_rejection() const;
-  bool hears_leader() const;  // another server leads, and has sent a message recently
-  bool is_stuck() const;      // a local failure keeps this server from applying entries
+  bool has_leader_contact() const;  // another server leads, and has sent a message recently
+  bool is_stuck() const;            // a local failure keeps this server from applying entries
 
   // raft_steps.cpp
-  void process_update(skiff_update& update, std::span<const Entry> given = {},
-                      Index given_first = 0);
-  void process_entries(const skiff_update& update, std::span<const Entry> given, Index given_first);
+  void process_update(skiff_update& update, std::span<const Entry> input_entries = {},
+                      Index input_first = 0);
+  void process_entries(const skiff_update& update, std::span<const Entry> input_entries,
+                       Index input_first);
   void truncate(Index from);
   void persist_state(const HardState& state);
   void send_core(const skiff_message& message);
@@ -99,13 +100,13 @@ class RaftLogImpl final : public RaftLog {
   Task<void> sleep_then_tick(TimePoint when);
   void tick();
   void adapt_election_timeout();
-  void resign_if_stuck();
+  void transfer_leadership_if_stuck();
   Task<void> write_loop();
   void write_failed(const Error& error);
-  void written(const DiskQueue::Write& write);
+  void on_written(const DiskQueue::Write& write);
   void receive(std::string bytes);
   void receive_frame(const FrameHeader& header, std::string_view payload);
-  bool accept(const FrameHeader& header);
+  bool accept_frame(const FrameHeader& header);
   void receive_core(const FrameHeader& header, std::string_view payload);
   void receive_non_member(const FrameHeader& header, std::string_view payload);
   std::optional<Server> find(Id id) const;
@@ -114,7 +115,7 @@ class RaftLogImpl final : public RaftLog {
   // raft_apply.cpp
   Task<void> apply_loop();
   Task<bool> apply_one();
-  void apply_own(LocalAppends::Span span);
+  void apply_local_append(LocalAppends::Span span);
   void apply_servers(Index index);
   Task<Result<void>> apply_records(Index index);
   void start_flush();
@@ -126,27 +127,28 @@ class RaftLogImpl final : public RaftLog {
 
   // raft_requests.cpp
   Task<Result<OpResults>> request_leader(FrameType type, std::string payload);
-  Task<Result<OpResults>> forward_part(std::vector<store::Op> ops);
+  Task<Result<OpResults>> forward_batch(std::vector<store::Op> ops);
   Task<Result<store::Revision>> confirm_leadership();
   void next_round();
   void receive_request(FrameHeader header, std::string_view payload);
   Task<void> handle_forward(FrameHeader header, std::uint64_t request, std::vector<store::Op> ops);
   Task<void> handle_read(FrameHeader header, std::uint64_t request);
-  Task<void> handle_change(FrameHeader header, std::uint64_t request, Verb verb, Server server);
+  Task<void> handle_change(FrameHeader header, std::uint64_t request, ChangeType change_type,
+                           Server server);
   void receive_response(std::string_view payload);
   void receive_confirm(const FrameHeader& header, std::string_view payload);
   void receive_confirmed(const FrameHeader& header, std::string_view payload);
   // Returns true if this server is leader but has yet to apply all earlier entries or be verified.
   bool is_catching_up() const {
     if (!leading() || closing_ || !integrity_problem_.empty()) return false;
-    return applied_ < term_first_ || integrity_ == Integrity::unverified;
+    return applied_ < term_start_index_ || integrity_ == Integrity::unverified;
   }
   Task<bool> wait_until_writable();
   void respond(FrameType type, Id to, std::uint64_t request, const OpResults& results);
 
   // raft_members.cpp
-  Task<Result<void>> change(Verb verb, Server server);
-  Task<Result<void>> change_as_leader(Verb verb, Server server);
+  Task<Result<void>> change(ChangeType change_type, Server server);
+  Task<Result<void>> change_as_leader(ChangeType change_type, Server server);
   Task<Result<void>> add_as_leader(Server server);
   Task<Result<void>> promote_as_leader(Id id);
   Task<Result<void>> remove_as_leader(Id id);
@@ -160,23 +162,24 @@ class RaftLogImpl final : public RaftLog {
   Servers with_current_addresses() const;
   void members_changed();
   Task<Result<void>> reset_now();
-  std::string own_failure() const;
+  std::string local_failure() const;
   PeerStatus peer_status(const Server& server) const;
 
   // raft_snapshots.cpp
   void start_snapshot(Id to, Index wanted);
-  Task<void> send_snapshot(Id to, Transfers::Outgoing out);
+  Task<void> send_snapshot(Id to, Transfers::Outgoing outgoing);
   bool recently_active(Id id) const;
   bool is_down(Id id) const;  // on the leader
-  Task<Result<void>> send_state(Id to, Transfers::Outgoing out, bool repair);
+  Task<Result<void>> send_state(Id to, Transfers::Outgoing outgoing, bool repair);
   Result<void> check_state_read(const Digest& read, const Digest& expected);
-  Task<Result<void>> send_part(Id to, Transfers::Outgoing out, SnapshotPart part);
-  Task<Result<void>> wait_acked(Id to, Transfers::Outgoing out, std::size_t at_most);
-  Task<Result<void>> wait_installed(Id to, Transfers::Outgoing out, std::string last);
-  void receive_part(const FrameHeader& header, std::string_view payload);
+  Task<Result<void>> send_chunk(Id to, Transfers::Outgoing outgoing, SnapshotChunk chunk);
+  Task<Result<void>> wait_acked(Id to, Transfers::Outgoing outgoing,
+                                std::size_t max_unacknowledged);
+  Task<Result<void>> wait_installed(Id to, Transfers::Outgoing outgoing, std::string last);
+  void receive_chunk(const FrameHeader& header, std::string_view payload);
   void receive_ack(const FrameHeader& header, std::string_view payload);
   void offer_snapshot(const FrameHeader& header);
-  void acknowledge(Id to, const SnapshotPart& part, std::uint64_t received);
+  void acknowledge(Id to, const SnapshotChunk& chunk, std::uint64_t received);
   Task<void> install(std::shared_ptr<IncomingSnapshot> snapshot);
 
   // raft_integrity.cpp
@@ -193,7 +196,7 @@ class RaftLogImpl final : public RaftLog {
   void report_when_applied(Index index);
   void send_due_reports();
   void send_report(Index index);
-  void accept_verdict(Integrity verdict, Index index);
+  void apply_comparison_result(Integrity verdict, Index index);
   void receive_comparison(FrameType type, Id from, std::string_view payload);
   void send_to_member(FrameType type, Id to, std::string_view payload);
   void compare_when_due();
@@ -204,8 +207,8 @@ class RaftLogImpl final : public RaftLog {
   Env env_;
   RaftOptions options_;
   store::LogListener* listener_ = nullptr;
-  Signal apply_signal_;   // something may be applied now
-  Signal change_signal_;  // anything of the core may have changed
+  Signal apply_signal_;   // an entry may be ready to apply
+  Signal change_signal_;  // the core's state may have changed
   Signal status_signal_;
 
   ThrottledLog throttled_log_;
@@ -228,7 +231,7 @@ class RaftLogImpl final : public RaftLog {
   store::Revision applied_revision_ = 0;
   bool flushing_ = false;
   bool compacting_ = false;
-  std::size_t retained_for_lagging_ = 0;  // bytes of entries over `keep_bytes`
+  std::size_t retained_for_lagging_ = 0;  // bytes of entries over `retain_bytes`
 
   // Integrity of the applied state.
   StateDigest digest_;
@@ -236,7 +239,7 @@ class RaftLogImpl final : public RaftLog {
   std::string integrity_problem_;  // set if disputed or damaged
   std::uint64_t nonce_ = 0;        // see StateReport
   Index loaded_index_ = 0;         // of the last snapshot installed
-  int wrong_reads_ = 0;  // consecutive reads of the inner log that did not match the digest
+  int digest_mismatches_ = 0;  // consecutive reads of the inner log that did not match the digest
   std::set<Index> requested_reports_;
   TimePoint next_comparison_request_{};
   std::map<Index, Comparison> comparisons_;  // of this leadership
@@ -246,14 +249,14 @@ class RaftLogImpl final : public RaftLog {
   // Leadership.
   bool was_leading_ = false;
   TimePoint elected_{};
-  Index term_first_ = 0;  // once this is applied, all earlier terms' commits are too
+  Index term_start_index_ = 0;  // once this is applied, all earlier terms' commits are too
   std::optional<TimePoint> leader_contact_;
   std::string foreign_server_;  // see RaftStatus
   TimePoint foreign_until_{};
   bool removed_ = false;
   bool changing_ = false;  // a membership change is in progress
   TimePoint next_address_check_{};
-  TimePoint next_resignation_{};
+  TimePoint next_transfer_attempt_{};
   struct PublishedState {  // last published by after_event()
     Id leader = 0;
     Term term = 0;
@@ -264,8 +267,8 @@ class RaftLogImpl final : public RaftLog {
   bool started_ = false;
   bool closing_ = false;
   bool closed_ = false;
-  std::string broken_;  // the permanent failure, if any
-  std::optional<TimePoint> armed_;
+  std::string fatal_error_;  // the permanent failure, if any
+  std::optional<TimePoint> timer_deadline_;
   TaskGroup tasks_;
 };
 

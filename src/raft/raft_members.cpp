@@ -21,7 +21,7 @@ Server* find_in(Servers& servers, Id id) {
   return it == servers.end() ? nullptr : &*it;
 }
 
-std::string named(Id id) { return "server " + std::to_string(id); }
+std::string server_name(Id id) { return "server " + std::to_string(id); }
 
 }  // namespace
 
@@ -61,7 +61,8 @@ void RaftLogImpl::check_addresses() {
 Task<void> RaftLogImpl::update_addresses() {
   if (leader_role() != LeaderRole::leader) co_return;
   Server none;
-  const Result<void> updated = co_await change_as_leader(Verb::readdress, std::move(none));
+  const Result<void> updated =
+      co_await change_as_leader(ChangeType::update_address, std::move(none));
   if (updated) {
     log::info("raft", "updated the address of a server that has moved");
   } else {
@@ -71,50 +72,53 @@ Task<void> RaftLogImpl::update_addresses() {
 
 // --- Changes. One at a time, and each is committed before the next begins.
 
-Task<Result<void>> RaftLogImpl::add(Server server) { return change(Verb::add, std::move(server)); }
+Task<Result<void>> RaftLogImpl::add(Server server) {
+  return change(ChangeType::add, std::move(server));
+}
 
 Task<Result<void>> RaftLogImpl::promote(Id id) {
   Server server;
   server.id = id;
-  return change(Verb::promote, std::move(server));
+  return change(ChangeType::promote, std::move(server));
 }
 
 Task<Result<void>> RaftLogImpl::remove(Id id) {
   Server server;
   server.id = id;
-  return change(Verb::remove, std::move(server));
+  return change(ChangeType::remove, std::move(server));
 }
 
-Task<Result<void>> RaftLogImpl::change(Verb verb, Server server) {
-  if (leader_role() == LeaderRole::leader && verb == Verb::remove && server.id == options_.id &&
-      core_.voters() > 1) {
+Task<Result<void>> RaftLogImpl::change(ChangeType change_type, Server server) {
+  if (leader_role() == LeaderRole::leader && change_type == ChangeType::remove &&
+      server.id == options_.id && core_.voters() > 1) {
     SKIFF_CO_CHECK(co_await check_removal(server.id));
     // Let the next leader perform the change.
     SKIFF_CO_CHECK(co_await transfer_and_wait(0));
   }
   if (leader_role() == LeaderRole::leader)
-    co_return co_await change_as_leader(verb, std::move(server));
+    co_return co_await change_as_leader(change_type, std::move(server));
   std::string payload;
-  put_number(payload, static_cast<std::uint64_t>(verb));
+  put_number(payload, static_cast<std::uint64_t>(change_type));
   put_number(payload, server.id);
   put_bytes(payload, server.address);
   const auto response = co_await request_leader(FrameType::change, std::move(payload));
-  if (removed_ && verb == Verb::remove && server.id == options_.id) co_return Result<void>();
+  if (removed_ && change_type == ChangeType::remove && server.id == options_.id)
+    co_return Result<void>();
   if (!response) co_return response.error();
   if (response->size() != 1) co_return Error{Code::unavailable, "the leader's response is corrupt"};
   if (!response->front()) co_return response->front().error();
   co_return Result<void>();
 }
 
-Task<void> RaftLogImpl::handle_change(FrameHeader header, std::uint64_t request, Verb verb,
-                                      Server server) {
+Task<void> RaftLogImpl::handle_change(FrameHeader header, std::uint64_t request,
+                                      ChangeType change_type, Server server) {
   ++responses_in_progress_;
   Result<void> outcome = write_rejection();
   if (co_await wait_until_writable()) {
-    if (verb == Verb::remove && server.id == options_.id) {
-      outcome = co_await change(verb, server);
+    if (change_type == ChangeType::remove && server.id == options_.id) {
+      outcome = co_await change(change_type, server);
     } else {
-      outcome = co_await change_as_leader(verb, server);
+      outcome = co_await change_as_leader(change_type, server);
     }
   }
   --responses_in_progress_;
@@ -127,19 +131,19 @@ Task<void> RaftLogImpl::handle_change(FrameHeader header, std::uint64_t request,
   respond(FrameType::changed, header.from, request, results);
 }
 
-Task<Result<void>> RaftLogImpl::change_as_leader(Verb verb, Server server) {
+Task<Result<void>> RaftLogImpl::change_as_leader(ChangeType change_type, Server server) {
   if (changing_) co_return Error{Code::conflict, "another membership change is in progress"};
   changing_ = true;
-  const ScopeExit ended([this] { changing_ = false; });
+  const ScopeExit end_change([this] { changing_ = false; });
   if (core_.change_pending()) {
     co_return Error{Code::conflict, "another membership change is in progress"};
   }
-  switch (verb) {
-    case Verb::add:
+  switch (change_type) {
+    case ChangeType::add:
       co_return co_await add_as_leader(std::move(server));
-    case Verb::promote:
+    case ChangeType::promote:
       co_return co_await promote_as_leader(server.id);
-    case Verb::readdress:
+    case ChangeType::update_address:
       co_return co_await submit_servers(with_current_addresses());
     default:
       co_return co_await remove_as_leader(server.id);
@@ -154,8 +158,8 @@ Task<Result<void>> RaftLogImpl::add_as_leader(Server server) {
   for (const Server& s : all) {
     if (s.id == server.id && s.address == server.address) co_return Result<void>();
     if (s.id == server.id || s.address == server.address) {
-      co_return Error{Code::already_exists,
-                      named(s.id) + " at " + s.address + " is already a member; remove it first"};
+      co_return Error{Code::already_exists, server_name(s.id) + " at " + s.address +
+                                                " is already a member; remove it first"};
     }
   }
   if (all.size() >= 16) co_return Error{Code::invalid, "a cluster has at most 16 servers"};
@@ -169,15 +173,15 @@ Task<Result<void>> RaftLogImpl::add_as_leader(Server server) {
 Task<Result<void>> RaftLogImpl::promote_as_leader(Id id) {
   Servers all = core_.servers();
   const Server* found = find_in(all, id);
-  if (found == nullptr) co_return Error{Code::not_found, named(id) + " is not a member"};
+  if (found == nullptr) co_return Error{Code::not_found, server_name(id) + " is not a member"};
   if (found->role == Role::voter) co_return Result<void>();
   SKIFF_CO_CHECK(co_await catch_up(id));
-  auto verifying = with_timeout(*env_.clock, options_.request_timeout, "verifying " + named(id),
-                                wait_until_verified(id));
+  auto verifying = with_timeout(*env_.clock, options_.request_timeout,
+                                "verifying " + server_name(id), wait_until_verified(id));
   SKIFF_CO_CHECK(co_await std::move(verifying));
   all = core_.servers();
   Server* server = find_in(all, id);
-  if (server == nullptr) co_return Error{Code::not_found, named(id) + " is not a member"};
+  if (server == nullptr) co_return Error{Code::not_found, server_name(id) + " is not a member"};
   server->role = Role::voter;
   SKIFF_CO_CHECK(co_await check_majority(all));
   co_return co_await submit_servers(std::move(all));
@@ -185,7 +189,7 @@ Task<Result<void>> RaftLogImpl::promote_as_leader(Id id) {
 
 // Waits until the server has nearly caught up with the leader (dissertation, 4.2.1).
 Task<Result<void>> RaftLogImpl::catch_up(Id id) {
-  if (core_.matched(id) == core_.last()) co_return Result<void>();
+  if (core_.match_index(id) == core_.last()) co_return Result<void>();
   skiff_update update;
   if (core_.catch_up(id, update) != 0) {
     co_return Error{Code::conflict, "another membership change is in progress"};
@@ -197,14 +201,15 @@ Task<Result<void>> RaftLogImpl::catch_up(Id id) {
       const int state = log->core_.catch_up_state(server);
       if (state == 3) co_return Result<void>();
       if (state != 1) {
-        co_return Error{Code::unavailable, named(server) + " has not caught up with the leader"};
+        co_return Error{Code::unavailable,
+                        server_name(server) + " has not caught up with the leader"};
       }
       co_await log->change_signal_.wait();
     }
   };
   auto waiting = wait(this, id);
   co_return co_await with_timeout(*env_.clock, 6 * options_.request_timeout,
-                                  named(id) + " catching up", std::move(waiting));
+                                  server_name(id) + " catching up", std::move(waiting));
 }
 
 Task<Result<void>> RaftLogImpl::remove_as_leader(Id id) {
@@ -219,13 +224,13 @@ Task<Result<void>> RaftLogImpl::remove_as_leader(Id id) {
   if (server->role == Role::voter) SKIFF_CO_CHECK(co_await check_removal(id));
   log::info("raft", "removing server", {{"server", id}, {"address", server->address}});
   // Raft does not notify the removed server.
-  const Server gone = *server;
+  const Server removed = *server;
   std::erase_if(all, [&](const Server& s) { return s.id == id; });
   const auto outcome = co_await submit_servers(std::move(all));
   if (outcome) {
     std::string notice;
     put_number(notice, core_.term());
-    send_frame_to(FrameType::not_a_member, gone, notice);
+    send_frame_to(FrameType::not_a_member, removed, notice);
   }
   co_return outcome;
 }
@@ -255,7 +260,7 @@ Task<Result<void>> RaftLogImpl::check_majority(Servers voters) {
     while (leading() && core_.term() == entry.term) {
       missing.clear();
       for (const Server& s : voters) {
-        const Index stored = s.id == options_.id ? core_.stored() : core_.matched(s.id);
+        const Index stored = s.id == options_.id ? core_.stored() : core_.match_index(s.id);
         if (stored < index) missing.push_back(s.address);
       }
       if (2 * missing.size() < voters.size()) co_return Result<void>();
@@ -352,7 +357,7 @@ Task<Result<void>> RaftLogImpl::transfer_and_wait(Id to) {
 
 Task<Result<void>> RaftLogImpl::force_new_cluster() {
   if (!started_ || closing_ || damaged()) co_return write_rejection();
-  if (leading() || hears_leader()) {
+  if (leading() || has_leader_contact()) {
     co_return Error{Code::conflict,
                     "the cluster still has a leader; remove the other servers instead"};
   }
@@ -371,15 +376,15 @@ Task<Result<void>> RaftLogImpl::force_new_cluster() {
 }
 
 Task<Result<void>> RaftLogImpl::reset_now() {
-  Entries::Loaded have;
-  have.state = disk_.state();
-  have.snapshot = disk_.snapshot();
-  have.first = entries_.first();
+  Entries::Loaded current;
+  current.state = disk_.state();
+  current.snapshot = disk_.snapshot();
+  current.first = entries_.first();
   for (Index i = entries_.first(); i <= entries_.last(); ++i) {
-    have.entries.push_back(entries_.at(i));
+    current.entries.push_back(entries_.at(i));
   }
   Entries::Batch batch;
-  SKIFF_CO_CHECK(make_reset(have, batch));
+  SKIFF_CO_CHECK(make_reset(current, batch));
   persist_state(*batch.state);
   co_await disk_.wait_written(disk_.put_entries(batch.first, batch.entries));
   entries_.add(batch.first, batch.entries.front());
@@ -390,8 +395,8 @@ Task<Result<void>> RaftLogImpl::reset_now() {
 
 // --- Status.
 
-std::string RaftLogImpl::own_failure() const {
-  if (!broken_.empty()) return broken_;
+std::string RaftLogImpl::local_failure() const {
+  if (!fatal_error_.empty()) return fatal_error_;
   if (!disk_.failure().empty()) return disk_.failure();
   if (latency_.stalled()) return "the disk does not complete writes of the Raft log";
   return inner_.failure().empty() ? integrity_problem_ : inner_.failure();
@@ -404,14 +409,15 @@ PeerStatus RaftLogImpl::peer_status(const Server& server) const {
   out.leader = server.id == core_.leader();
   if (out.self) {
     out.matched = core_.stored();
-    out.failure = own_failure();
+    out.failure = local_failure();
     out.healthy = out.failure.empty() && !removed_;
     return out;
   }
   const Peer* peer = peers_.find(server.id);
-  if (peer != nullptr && peer->contact) out.last_contact = env_.clock->now() - *peer->contact;
+  if (peer != nullptr && peer->last_contact)
+    out.last_contact = env_.clock->now() - *peer->last_contact;
   if (leading()) {
-    out.matched = core_.matched(server.id);
+    out.matched = core_.match_index(server.id);
     const Index last = core_.last();
     out.lag = last > out.matched ? last - out.matched : 0;
     out.receiving_snapshot = transfers_.to(server.id) != nullptr;
@@ -458,10 +464,10 @@ RaftStatus RaftLogImpl::status() const {
   out.revision = applied_revision_;
   out.entry_bytes = entries_.bytes();
   const bool serves = leader_role() != LeaderRole::none;
-  out.quorum = serves || (!removed_ && !closing_ && hears_leader());
+  out.quorum = serves || (!removed_ && !closing_ && has_leader_contact());
   out.integrity = integrity_;
   if (env_.clock->now() < foreign_until_) out.foreign_server = foreign_server_;
-  out.failure = own_failure();
+  out.failure = local_failure();
   if (out.failure.empty() && removed_) out.failure = "this server was removed from the cluster";
   if (out.failure.empty() && !serves && out.state != "joining") {
     const bool comparing = integrity_ == Integrity::unverified && out.leader != 0;

@@ -12,14 +12,14 @@ namespace {
 
 constexpr std::size_t kForwardBytes = 4U << 20U;
 
-Error unknown(std::string_view reason) {
+Error unknown_outcome(std::string_view reason) {
   return {Code::unavailable,
           std::string(reason) + "; it is not known whether the request was applied"};
 }
 
 }  // namespace
 
-// --- Asking.
+// --- Outgoing requests.
 
 // The error message states if the request was never sent.
 Task<Result<OpResults>> RaftLogImpl::request_leader(FrameType type, std::string payload) {
@@ -38,16 +38,17 @@ Task<Result<OpResults>> RaftLogImpl::request_leader(FrameType type, std::string 
   const auto outcome = co_await with_timeout(*env_.clock, options_.request_timeout,
                                              "request to the leader", std::move(waiting));
   if (outcome) co_return request.take_results();
-  if (outcome.error().code == Code::timeout) co_return unknown("the leader does not respond");
+  if (outcome.error().code == Code::timeout)
+    co_return unknown_outcome("the leader does not respond");
   co_return outcome.error();
 }
 
-Task<Result<OpResults>> RaftLogImpl::forward_part(std::vector<Op> ops) {
+Task<Result<OpResults>> RaftLogImpl::forward_batch(std::vector<Op> ops) {
   std::string payload;
   put_ops(payload, ops);
   auto response = co_await request_leader(FrameType::forward, std::move(payload));
   if (response && response->size() != ops.size())
-    co_return unknown("the leader's response is corrupt");
+    co_return unknown_outcome("the leader's response is corrupt");
   co_return response;
 }
 
@@ -56,14 +57,14 @@ Task<OpResults> RaftLogImpl::forward(std::vector<Op> ops) {
   if (leader_role() == LeaderRole::leader && listener_ != nullptr)
     co_return co_await listener_->commit_forwarded(std::move(ops));
   for (std::size_t at = 0; at < ops.size();) {
-    std::vector<Op> some;
+    std::vector<Op> batch;
     std::size_t bytes = 0;
-    while (at < ops.size() && (some.empty() || bytes < kForwardBytes)) {
+    while (at < ops.size() && (batch.empty() || bytes < kForwardBytes)) {
       bytes += ops[at].value.size() + ops[at].key.size() + 128;
-      some.push_back(std::move(ops[at++]));
+      batch.push_back(std::move(ops[at++]));
     }
-    const std::size_t count = some.size();
-    auto response = co_await forward_part(std::move(some));
+    const std::size_t count = batch.size();
+    auto response = co_await forward_batch(std::move(batch));
     if (!response) {
       out.insert(out.end(), count, response.error());
       continue;
@@ -80,7 +81,7 @@ void RaftLogImpl::receive_response(std::string_view payload) {
   if (get_results(in, results) && in.done()) {
     requests_.respond(number, std::move(results));
   } else {
-    requests_.respond(number, unknown("the leader's response is corrupt"));
+    requests_.respond(number, unknown_outcome("the leader's response is corrupt"));
   }
 }
 
@@ -101,9 +102,9 @@ Task<bool> RaftLogImpl::wait_until_writable() {
 void RaftLogImpl::receive_request(FrameHeader header, std::string_view payload) {
   WireReader in(payload);
   const std::uint64_t number = in.fixed(8);
-  if (!in.ok() || !seen_.first_time(header.from, number)) return;
+  if (!in.ok() || !seen_.insert(header.from, number)) return;
   const bool busy = responses_in_progress_ >= options_.max_requests;
-  const bool elsewhere = leader_role() != LeaderRole::leader && !is_catching_up();
+  const bool not_leader = leader_role() != LeaderRole::leader && !is_catching_up();
   const Error reason =
       busy ? Error{Code::too_many_requests, "the leader is busy; the request was not applied"}
            : write_rejection();
@@ -111,7 +112,7 @@ void RaftLogImpl::receive_request(FrameHeader header, std::string_view payload) 
     auto ops = get_ops(in);
     if (!ops) {
       throttled_log_(header.address, "invalid message from Raft peer", ops.error());
-    } else if (busy || elsewhere) {
+    } else if (busy || not_leader) {
       respond(FrameType::results, header.from, number, OpResults(ops->size(), reason));
     } else {
       tasks_.spawn("raft forwarded", handle_forward(header, number, std::move(*ops)));
@@ -119,7 +120,7 @@ void RaftLogImpl::receive_request(FrameHeader header, std::string_view payload) 
     return;
   }
   if (header.type == FrameType::read) {
-    if (busy || elsewhere) {
+    if (busy || not_leader) {
       respond(FrameType::revision, header.from, number, OpResults(1, reason));
     } else {
       tasks_.spawn("raft read", handle_read(header, number));
@@ -127,14 +128,15 @@ void RaftLogImpl::receive_request(FrameHeader header, std::string_view payload) 
     return;
   }
   Server server;
-  const std::uint64_t verb = in.number();
+  const std::uint64_t change_type = in.number();
   server.id = in.number();
   server.address = in.bytes();
-  if (!in.done() || verb < 1 || verb > 3) return;
-  if (busy || elsewhere) {
+  if (!in.done() || change_type < 1 || change_type > 3) return;
+  if (busy || not_leader) {
     respond(FrameType::changed, header.from, number, OpResults(1, reason));
   } else {
-    tasks_.spawn("raft change", handle_change(header, number, static_cast<Verb>(verb), server));
+    tasks_.spawn("raft change",
+                 handle_change(header, number, static_cast<ChangeType>(change_type), server));
   }
 }
 
@@ -169,7 +171,7 @@ Task<Result<Revision>> RaftLogImpl::barrier() {
   if (leader_role() == LeaderRole::leader) co_return co_await confirm_leadership();
   const auto response = co_await request_leader(FrameType::read, {});
   if (leader_role() == LeaderRole::none) {
-    const std::string failure = own_failure();
+    const std::string failure = local_failure();
     co_return unavailable(failure.empty() ? "a majority of the servers cannot be reached"
                                           : failure);
   }
@@ -210,11 +212,11 @@ Task<Result<Revision>> RaftLogImpl::confirm_leadership() {
 void RaftLogImpl::next_round() {
   if (!leading()) return;
   const Servers all = core_.servers();
-  std::set<Id> own;
+  std::set<Id> confirmed_by;
   for (const Server& server : all) {
-    if (server.id == options_.id && server.role == Role::voter) own.insert(server.id);
+    if (server.id == options_.id && server.role == Role::voter) confirmed_by.insert(server.id);
   }
-  if (!rounds_.begin(env_.clock->now(), std::move(own))) return;
+  if (!rounds_.begin(env_.clock->now(), std::move(confirmed_by))) return;
   std::string body;
   put_number(body, core_.term());
   put_number(body, rounds_.number());

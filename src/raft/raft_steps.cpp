@@ -10,25 +10,25 @@ namespace {
 
 // Total entry bytes per message. A larger entry is sent alone.
 constexpr std::size_t kMessageBytes = 512U << 10U;
-constexpr Duration kRetryDisk = std::chrono::seconds(1);
-constexpr Duration kForeignServerMemory = std::chrono::seconds(10);
-constexpr int kLostReports = 2;
-constexpr Duration kResignationRetry = std::chrono::seconds(5);
+constexpr Duration kDiskRetryDelay = std::chrono::seconds(1);
+constexpr Duration kForeignServerTtl = std::chrono::seconds(10);
+constexpr int kMaxLostEntryReports = 2;
+constexpr Duration kTransferRetry = std::chrono::seconds(5);
 
 }  // namespace
 
-// --- Processing the output of a Raft step. `given` holds its input entries, starting at index
-// `given_first`.
+// --- Processing the output of a Raft step. `input_entries` holds its input entries, starting at
+// index `input_first`.
 
-void RaftLogImpl::process_update(skiff_update& update, std::span<const Entry> given,
-                                 Index given_first) {
+void RaftLogImpl::process_update(skiff_update& update, std::span<const Entry> input_entries,
+                                 Index input_first) {
   if (update.hard_state) {
     HardState state = disk_.state();
     state.term = core_.term();
     state.vote = core_.vote();
     persist_state(state);
   }
-  if (update.n_entries > 0) process_entries(update, given, given_first);
+  if (update.n_entries > 0) process_entries(update, input_entries, input_first);
   if (update.snapshot) {
     // The core has forgotten its entries already.
     SKIFF_ASSERT(transfers_.installing(), "Raft requested a snapshot that was not received");
@@ -52,8 +52,8 @@ void RaftLogImpl::truncate(Index from) {
                        "the leader changed; it is not known whether this write will be committed"});
 }
 
-void RaftLogImpl::process_entries(const skiff_update& update, std::span<const Entry> given,
-                                  Index given_first) {
+void RaftLogImpl::process_entries(const skiff_update& update, std::span<const Entry> input_entries,
+                                  Index input_first) {
   truncate(update.first);
   std::vector<Entry> entries;
   for (std::uint32_t i = 0; i < update.n_entries; ++i) {
@@ -64,7 +64,7 @@ void RaftLogImpl::process_entries(const skiff_update& update, std::span<const En
       entry.kind = Entry::Kind::barrier;
       entry.data = std::make_shared<const std::string>();
     } else {
-      entry = given[update.first + i - given_first];
+      entry = input_entries[update.first + i - input_first];
     }
     entries_.add(update.first + i, entry);
     entries.push_back(std::move(entry));
@@ -87,7 +87,7 @@ void RaftLogImpl::send_core(const skiff_message& message) {
     send_append(message, *to);
     return;
   }
-  send_frame_to(FrameType::core, *to, encode_core(message, {}, latency_.own()));
+  send_frame_to(FrameType::core, *to, encode_core(message, {}, latency_.local()));
 }
 
 // The core would announce a commit only with the next entry or heartbeat, and forwarded writes and
@@ -95,7 +95,7 @@ void RaftLogImpl::send_core(const skiff_message& message) {
 void RaftLogImpl::announce_commit() {
   if (!leading()) return;
   for (auto& [id, peer] : peers_.all()) {
-    const Index index = std::min(core_.committed(), core_.matched(id));
+    const Index index = std::min(core_.committed(), core_.match_index(id));
     if (index <= peer.announced_commit || !peer.compares_state || !entries_.has(index)) continue;
     peer.announced_commit = index;
     skiff_message message{};
@@ -103,7 +103,7 @@ void RaftLogImpl::announce_commit() {
     message.term = core_.term();
     message.index = message.commit = index;
     message.log_term = entries_.term_of(index);
-    send_frame(FrameType::commit, id, encode_core(message, {}, latency_.own()));
+    send_frame(FrameType::commit, id, encode_core(message, {}, latency_.local()));
   }
 }
 
@@ -113,7 +113,7 @@ void RaftLogImpl::send_append(const skiff_message& message, const Server& to) {
   std::vector<Entry> entries;
   std::size_t bytes = 0;
   const auto send = [&] {
-    send_frame_to(FrameType::core, to, encode_core(part, entries, latency_.own()));
+    send_frame_to(FrameType::core, to, encode_core(part, entries, latency_.local()));
     part.index += entries.size();
     part.log_term = entries.back().term;
     entries.clear();
@@ -145,17 +145,17 @@ void RaftLogImpl::send_frame_to(FrameType type, const Server& to, std::string_vi
 }
 
 void RaftLogImpl::state_changed() {
-  const bool leads = leading();
-  if (leads && !was_leading_) {
+  const bool is_leader = leading();
+  if (is_leader && !was_leading_) {
     elected_ = env_.clock->now();
-    term_first_ = entries_.last();
+    term_start_index_ = entries_.last();
     removed_ = false;  // the removal entry was never committed
     appends_.begin_leadership();
     peers_.begin_leadership();
     comparisons_.clear();
     last_comparison_.reset();
-    log::info("raft", "became Raft leader", {{"term", core_.term()}, {"index", term_first_}});
-  } else if (!leads && was_leading_) {
+    log::info("raft", "became Raft leader", {{"term", core_.term()}, {"index", term_start_index_}});
+  } else if (!is_leader && was_leading_) {
     log::warn("raft", "lost Raft leadership", {{"term", core_.term()}});
     const Error lost{Code::unavailable,
                      "this server is no longer the leader; it is not known whether this write will "
@@ -167,7 +167,7 @@ void RaftLogImpl::state_changed() {
       out->wake();
     }
   }
-  was_leading_ = leads;
+  was_leading_ = is_leader;
   apply_signal_.notify_all();
 }
 
@@ -201,14 +201,14 @@ void RaftLogImpl::arm_timer() {
   // A single-server cluster needs no heartbeats or election timeout.
   if (leading() && core_.size() == 1) return;
   const TimePoint when = core_.next_timeout();
-  if (armed_ && *armed_ <= when) return;
-  armed_ = when;
+  if (timer_deadline_ && *timer_deadline_ <= when) return;
+  timer_deadline_ = when;
   tasks_.spawn("raft timer", sleep_then_tick(when));
 }
 
 Task<void> RaftLogImpl::sleep_then_tick(TimePoint when) {
   co_await env_.clock->sleep_until(when);
-  if (armed_ && *armed_ == when) armed_.reset();
+  if (timer_deadline_ && *timer_deadline_ == when) timer_deadline_.reset();
   tick();
 }
 
@@ -220,13 +220,13 @@ void RaftLogImpl::adapt_election_timeout() {
 
 // A leader that cannot apply entries blocks the whole cluster, and its heartbeats prevent an
 // election.
-void RaftLogImpl::resign_if_stuck() {
+void RaftLogImpl::transfer_leadership_if_stuck() {
   if (!is_stuck()) return;
   const TimePoint now = env_.clock->now();
-  if (!leading() || core_.voters() == 1 || now < next_resignation_) return;
-  next_resignation_ = now + kResignationRetry;
+  if (!leading() || core_.voters() == 1 || now < next_transfer_attempt_) return;
+  next_transfer_attempt_ = now + kTransferRetry;
   log::warn("raft", "transferring leadership because of a local failure",
-            {{"error", own_failure()}});
+            {{"error", local_failure()}});
   skiff_update update;
   if (core_.transfer(0, update) == 0) process_update(update);
 }
@@ -246,7 +246,7 @@ void RaftLogImpl::tick() {
   // A message was lost, so start a new round.
   if (rounds_.abandon_if_expired(env_.clock->now(), options_.heartbeat)) next_round();
   if (retained_for_lagging_ > 0) compact_when_due();
-  resign_if_stuck();
+  transfer_leadership_if_stuck();
   after_event();
 }
 
@@ -264,14 +264,14 @@ Task<void> RaftLogImpl::write_loop() {
       latency_.write_ended();
       if (outcome) break;
       write_failed(outcome.error());
-      co_await env_.clock->sleep_for(kRetryDisk);
+      co_await env_.clock->sleep_for(kDiskRetryDelay);
     }
     if (!disk_.failure().empty()) {
       log::info("raft", "Raft log writes recovered");
       disk_.recovered();
       status_signal_.notify_all();
     }
-    written(write);
+    on_written(write);
   }
 }
 
@@ -279,7 +279,7 @@ void RaftLogImpl::write_failed(const Error& error) {
   if (disk_.failed(error)) log::error("raft", "failed to write the Raft log", {{"error", error}});
   appends_.fail(0, {Code::unavailable, error.message});
   // These entries may still be committed, so accept no writes until their outcome is known.
-  if (leading()) term_first_ = entries_.last();
+  if (leading()) term_start_index_ = entries_.last();
   if (leading() && core_.voters() > 1) {
     skiff_update update;
     if (core_.transfer(0, update) == 0) process_update(update);
@@ -288,38 +288,39 @@ void RaftLogImpl::write_failed(const Error& error) {
   status_signal_.notify_all();
 }
 
-void RaftLogImpl::written(const DiskQueue::Write& write) {
+void RaftLogImpl::on_written(const DiskQueue::Write& write) {
   outbox_.written(write.number);
   disk_.written(write.number);
   const std::vector<Entry>& entries = write.batch.entries;
   // Some entries may have been replaced; the remaining ones form a prefix.
-  std::size_t left = entries.size();
-  while (left > 0 && entries_.term_of(write.batch.first + left - 1) != entries[left - 1].term) {
-    --left;
+  std::size_t matching = entries.size();
+  while (matching > 0 &&
+         entries_.term_of(write.batch.first + matching - 1) != entries[matching - 1].term) {
+    --matching;
   }
-  if (left > 0) {
+  if (matching > 0) {
     skiff_update update;
-    if (core_.persisted(write.batch.first + left - 1, update) == 0) process_update(update);
+    if (core_.persisted(write.batch.first + matching - 1, update) == 0) process_update(update);
   }
   after_event();
 }
 
 // --- Incoming frames.
 
-bool RaftLogImpl::accept(const FrameHeader& header) {
-  const std::string who = "server " + std::to_string(header.from) + " at " + header.address;
+bool RaftLogImpl::accept_frame(const FrameHeader& header) {
+  const std::string sender = "server " + std::to_string(header.from) + " at " + header.address;
   const std::uint64_t cluster = disk_.state().cluster;
   if (cluster != 0 && header.cluster != 0 && header.cluster != cluster) {
     foreign_server_ = header.address;
-    foreign_until_ = env_.clock->now() + kForeignServerMemory;
+    foreign_until_ = env_.clock->now() + kForeignServerTtl;
   }
   if (header.from == options_.id) {
-    throttled_log_(who, "another server has this server's identity",
+    throttled_log_(sender, "another server has this server's identity",
                    {Code::conflict, "empty its data directory and rejoin it"});
     return false;
   }
   if (header.to != options_.id) {
-    throttled_log_(who, "received a message addressed to another server",
+    throttled_log_(sender, "received a message addressed to another server",
                    {Code::bad_request, "is one address used by two servers?"});
     return false;
   }
@@ -333,7 +334,7 @@ bool RaftLogImpl::accept(const FrameHeader& header) {
       log::info("raft", "joining cluster", {{"leader", header.address}});
     } else {
       throttled_log_(
-          who, "received a message from a different cluster",
+          sender, "received a message from a different cluster",
           {Code::forbidden,
            "the peer's cluster was reset or is a different one; empty the data directory "
            "of the wrong server and rejoin it"});
@@ -350,7 +351,7 @@ void RaftLogImpl::receive(std::string bytes) {
     throttled_log_("frame", "received an invalid Raft frame", frame.error());
     return;
   }
-  if (!accept(frame->header)) return;
+  if (!accept_frame(frame->header)) return;
   peers_.record_contact(frame->header.from, frame->header.address, env_.clock->now());
   receive_frame(frame->header, frame->payload);
   after_event();
@@ -374,7 +375,7 @@ void RaftLogImpl::receive_frame(const FrameHeader& header, std::string_view payl
     case FrameType::confirmed:
       return receive_confirmed(header, payload);
     case FrameType::snapshot:
-      return receive_part(header, payload);
+      return receive_chunk(header, payload);
     case FrameType::snapshot_ack:
       return receive_ack(header, payload);
     case FrameType::not_a_member:
@@ -410,13 +411,13 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
   m.peer = header.from;
   m.address = header.address.c_str();
   std::vector<skiff_entry> entries;
-  for (const Entry& entry : message->entries) entries.push_back(raw(entry));
+  for (const Entry& entry : message->entries) entries.push_back(to_engine_entry(entry));
   m.n_entries = static_cast<std::uint32_t>(entries.size());
   m.entries = entries.data();
   skiff_update update;
   const int rv = core_.receive(m, update);
   // A single such result may just be old.
-  if (rv == SKIFF_LOST && ++peer.lost >= kLostReports) {
+  if (rv == SKIFF_LOST && ++peer.lost_entry_reports >= kMaxLostEntryReports) {
     peer.failure =
         "it lost entries that it had acknowledged: remove it, empty its data directory and rejoin "
         "it";
@@ -427,7 +428,7 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
                    {Code::internal, skiff_engine_error(rv)});
   }
   if (rv == 0 && m.type == SKIFF_APPEND_RESULT && m.rejected == 0) {
-    peer.lost = 0;
+    peer.lost_entry_reports = 0;
     peer.failure.clear();
   }
   if (header.type == FrameType::commit) update.n_messages = 0;

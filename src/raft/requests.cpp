@@ -25,11 +25,11 @@ void Requests::fail_all(const Error& reason) {
   for (auto& [number, request] : open_) request->waiter->finish(reason);
 }
 
-bool SeenRequests::first_time(Id from, std::uint64_t number) {
+bool SeenRequests::insert(Id from, std::uint64_t number) {
   const Key key(from, number);
   if (!seen_.insert(key).second) return false;
   order_.push_back(key);
-  if (order_.size() > kRemembered) {
+  if (order_.size() > kCapacity) {
     seen_.erase(order_.front());
     order_.pop_front();
   }

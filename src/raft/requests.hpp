@@ -56,9 +56,9 @@ class Requests {
 // Deduplicates peer requests by sender and number.
 class SeenRequests {
  public:
-  static constexpr std::size_t kRemembered = 8192;
+  static constexpr std::size_t kCapacity = 8192;
 
-  bool first_time(Id from, std::uint64_t number);
+  bool insert(Id from, std::uint64_t number);
 
  private:
   using Key = std::pair<Id, std::uint64_t>;

@@ -16,42 +16,42 @@ void OutgoingSnapshot::add(std::string payload) {
   ++sent_;
 }
 
-void OutgoingSnapshot::acknowledge(std::uint64_t transfer, std::uint64_t parts) {
-  if (transfer != transfer_ || parts > sent_) return;
+void OutgoingSnapshot::acknowledge(std::uint64_t transfer, std::uint64_t chunks) {
+  if (transfer != transfer_ || chunks > sent_) return;
   ++ack_count_;
-  if (parts <= acknowledged_) return;
-  for (; acknowledged_ < parts; ++acknowledged_) unacknowledged_.pop_front();
+  if (chunks <= acknowledged_) return;
+  for (; acknowledged_ < chunks; ++acknowledged_) unacknowledged_.pop_front();
   SKIFF_ASSERT(unacknowledged_.size() == sent_ - acknowledged_, "parts of a snapshot are missing");
   wake();
 }
 
-Task<Result<void>> OutgoingSnapshot::wait_beyond(std::uint64_t parts) {
-  while (acknowledged_ <= parts && !stopped_) co_await changed_.wait();
+Task<Result<void>> OutgoingSnapshot::wait_beyond(std::uint64_t chunks) {
+  while (acknowledged_ <= chunks && !stopped_) co_await changed_.wait();
   co_return Result<void>();
 }
 
 // --- From the leader.
 
-IncomingSnapshot::IncomingSnapshot(Id from, const SnapshotPart& first)
+IncomingSnapshot::IncomingSnapshot(Id from, const SnapshotChunk& first)
     : from_(from),
       transfer_(first.transfer),
       term_(first.term),
       repair_(first.repair),
-      mark_(first.mark),
+      metadata_(first.metadata),
       at_(first.at) {
-  SKIFF_ASSERT(first.seq == 0 && mark_.index != 0, "a snapshot must begin with its metadata");
+  SKIFF_ASSERT(first.seq == 0 && metadata_.index != 0, "a snapshot must begin with its metadata");
 }
 
-void IncomingSnapshot::add(const SnapshotPart& part, std::vector<store::Record> records) {
-  SKIFF_ASSERT(part.transfer == transfer_ && part.seq == received_ && !complete_,
+void IncomingSnapshot::add(const SnapshotChunk& chunk, std::vector<store::Record> records) {
+  SKIFF_ASSERT(chunk.transfer == transfer_ && chunk.seq == received_ && !complete_,
                "a snapshot chunk is out of sequence");
   records_.insert(records_.end(), std::make_move_iterator(records.begin()),
                   std::make_move_iterator(records.end()));
   ++received_;
-  complete_ = part.last;
+  complete_ = chunk.last;
 }
 
-// --- All of them.
+// --- All transfers.
 
 Transfers::Outgoing Transfers::to(Id server) const {
   const auto it = outgoing_.find(server);
@@ -63,7 +63,7 @@ Transfers::Outgoing Transfers::begin(Id server, Index index) {
   // One of an earlier leadership may not have ended yet.
   const bool begins = !transfer || transfer->stopped();
   if (begins) transfer = std::make_shared<OutgoingSnapshot>(executor_);
-  transfer->want(index);
+  transfer->set_min_index(index);
   return begins ? transfer : nullptr;
 }
 
@@ -75,7 +75,7 @@ void Transfers::end(Id server, const Outgoing& transfer) {
 void Transfers::begin_install(std::uint64_t transfer) {
   SKIFF_ASSERT(!installing_, "a snapshot installation is already in progress");
   installing_ = true;
-  last_ = transfer;
+  installing_transfer_ = transfer;
 }
 
 void Transfers::end_install() {

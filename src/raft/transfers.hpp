@@ -10,27 +10,27 @@
 
 namespace skiff::raft {
 
-// To one server. Parts are kept until it has acknowledged them, in order.
+// To one server. Chunks are kept until it has acknowledged them, in order.
 class OutgoingSnapshot {
  public:
   explicit OutgoingSnapshot(Executor executor) : changed_(std::move(executor)) {}
 
-  // From the first part, under a new number. `index`: of the state that is sent.
+  // Restarts from the first chunk under a new transfer ID. `index` is the snapshot's last index.
   void begin(std::uint64_t transfer, Index index);
   std::uint64_t transfer() const { return transfer_; }
   Index index() const { return index_; }
   // The minimum snapshot index that the core needs; 0 for a repair.
-  Index wanted() const { return wanted_; }
-  void want(Index index) { wanted_ = index; }
+  Index min_index() const { return min_index_; }
+  void set_min_index(Index index) { min_index_ = index; }
 
   void add(std::string payload);
   const std::deque<std::string>& unacknowledged() const { return unacknowledged_; }
-  std::uint64_t acknowledged() const { return acknowledged_; }  // parts
+  std::uint64_t acknowledged() const { return acknowledged_; }  // chunks
   // The number of responses, including those without progress.
   std::uint64_t ack_count() const { return ack_count_; }
-  void acknowledge(std::uint64_t transfer, std::uint64_t parts);
-  // Until more than `parts` are acknowledged, or it is stopped.
-  Task<Result<void>> wait_beyond(std::uint64_t parts);
+  void acknowledge(std::uint64_t transfer, std::uint64_t chunks);
+  // Until more than `chunks` are acknowledged, or it is stopped.
+  Task<Result<void>> wait_beyond(std::uint64_t chunks);
 
   // Aborts the transfer.
   void stop() { stopped_ = true; }
@@ -40,7 +40,7 @@ class OutgoingSnapshot {
  private:
   std::uint64_t transfer_ = 0;
   Index index_ = 0;
-  Index wanted_ = 0;
+  Index min_index_ = 0;
   std::uint64_t acknowledged_ = 0;
   std::uint64_t sent_ = 0;
   std::uint64_t ack_count_ = 0;
@@ -52,18 +52,18 @@ class OutgoingSnapshot {
 // A partially received snapshot from the leader.
 class IncomingSnapshot {
  public:
-  // `first` is part 0, which describes the snapshot.
-  IncomingSnapshot(Id from, const SnapshotPart& first);
+  // `first` is chunk 0, which describes the snapshot.
+  IncomingSnapshot(Id from, const SnapshotChunk& first);
 
   bool is(Id from, std::uint64_t transfer) const { return from == from_ && transfer == transfer_; }
   std::uint64_t transfer() const { return transfer_; }
   Term term() const { return term_; }  // of the leader
   bool repair() const { return repair_; }
-  const SnapshotMark& mark() const { return mark_; }
+  const SnapshotMetadata& metadata() const { return metadata_; }
   const store::Recovered& at() const { return at_; }
 
-  std::uint64_t received() const { return received_; }  // parts, without a gap
-  void add(const SnapshotPart& part, std::vector<store::Record> records);
+  std::uint64_t received() const { return received_; }  // chunks, without a gap
+  void add(const SnapshotChunk& chunk, std::vector<store::Record> records);
   bool complete() const { return complete_; }
 
   const std::vector<store::Record>& records() const { return records_; }
@@ -74,7 +74,7 @@ class IncomingSnapshot {
   std::uint64_t transfer_ = 0;
   Term term_ = 0;
   bool repair_ = false;
-  SnapshotMark mark_;
+  SnapshotMetadata metadata_;
   store::Recovered at_;
   std::uint64_t received_ = 0;
   bool complete_ = false;
@@ -97,20 +97,22 @@ class Transfers {
   const std::map<Id, Outgoing>& outgoing() const { return outgoing_; }
   // Bytes of the newest state that was sent, or so far.
   std::size_t size() const { return size_; }
-  void sent(std::uint64_t part, std::size_t bytes) { size_ = part == 0 ? bytes : size_ + bytes; }
+  void sent(std::uint64_t chunk, std::size_t bytes) { size_ = chunk == 0 ? bytes : size_ + bytes; }
 
   // --- From the leader.
   IncomingSnapshot* incoming() const { return incoming_.get(); }
-  // Takes the place of one that had begun.
-  void receive(Id from, const SnapshotPart& first) {
+  // Replaces a partially received snapshot.
+  void receive(Id from, const SnapshotChunk& first) {
     incoming_ = std::make_shared<IncomingSnapshot>(from, first);
   }
   std::shared_ptr<IncomingSnapshot> take_incoming() { return std::exchange(incoming_, nullptr); }
 
-  // From when the core has accepted a snapshot until it is in place.
+  // From when the core has accepted a snapshot until it is installed.
   bool installing() const { return installing_; }
   // Returns true if this transfer is the one being installed.
-  bool installing(std::uint64_t transfer) const { return installing_ && transfer == last_; }
+  bool installing(std::uint64_t transfer) const {
+    return installing_ && transfer == installing_transfer_;
+  }
   void begin_install(std::uint64_t transfer);
   void end_install();
 
@@ -120,7 +122,7 @@ class Transfers {
   std::size_t size_ = 0;
   std::shared_ptr<IncomingSnapshot> incoming_;
   bool installing_ = false;
-  std::uint64_t last_ = 0;  // that was put in place, or is being
+  std::uint64_t installing_transfer_ = 0;  // valid while `installing_`
 };
 
 }  // namespace skiff::raft

@@ -19,9 +19,9 @@ void payloads(std::string_view bytes) {
     SKIFF_ASSERT(back.has_value(), "what was read can be written and read again");
     SKIFF_ASSERT(back->entries.size() == message->entries.size(), "with all entries");
   }
-  if (const auto part = decode_part(bytes)) {
-    const std::string again = encode_part(*part);
-    const auto back = decode_part(again);
+  if (const auto part = decode_chunk(bytes)) {
+    const std::string again = encode_chunk(*part);
+    const auto back = decode_chunk(again);
     SKIFF_ASSERT(back && back->records == part->records, "a part reads back the same");
   }
   if (const auto servers = decode_servers(bytes)) {

@@ -20,10 +20,10 @@ void apply(Entries::Loaded& to, const Entries::Batch& batch, std::size_t parts) 
       to.first = batch.snapshot->index + 1;
     }
   }
-  if (batch.keep_from > to.first) {
-    const auto n = std::min<std::size_t>(to.entries.size(), batch.keep_from - to.first);
+  if (batch.retain_from > to.first) {
+    const auto n = std::min<std::size_t>(to.entries.size(), batch.retain_from - to.first);
     to.entries.erase(to.entries.begin(), to.entries.begin() + static_cast<std::ptrdiff_t>(n));
-    to.first = batch.keep_from;
+    to.first = batch.retain_from;
   }
   if (--parts == 0) return;
   if (!batch.entries.empty()) {

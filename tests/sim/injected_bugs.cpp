@@ -196,7 +196,7 @@ class ForgetVote final : public EntriesWrapper {
   Task<Result<void>> write(Batch batch) override {
     if (!batch.state && late_) batch.state = late_;
     const bool only_state = batch.state && !batch.snapshot && batch.entries.empty() &&
-                            batch.keep_from == 0 && batch.state->cluster != 0 && late_;
+                            batch.retain_from == 0 && batch.state->cluster != 0 && late_;
     late_ = batch.state ? batch.state : late_;
     if (only_state) co_return Result<void>();
     co_return co_await entries_->write(std::move(batch));

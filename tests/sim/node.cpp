@@ -105,7 +105,7 @@ std::unique_ptr<store::Log> Node::make_log(const ProcessPtr& p, raft::Start star
   o.network = &p->port;
   p->entries = plant_in(tuning_.plant, make_disk_entries(disk, entries_file_, p->life), world_);
   o.entries = p->entries.get();
-  o.keep_bytes = tuning_.keep_bytes;
+  o.retain_bytes = tuning_.retain_bytes;
   o.lagging_retain_bytes = tuning_.lagging_retain_bytes;
   o.apply_bytes = tuning_.apply_bytes;
   o.apply_interval = tuning_.apply_interval;

@@ -49,7 +49,7 @@ struct Tuning {
   bool api = false;     // each runs an API server
   Plant plant = Plant::none;
   store::StoreOptions store;
-  std::size_t keep_bytes = 64U << 10U;
+  std::size_t retain_bytes = 64U << 10U;
   std::size_t lagging_retain_bytes = 64U << 10U;
   std::size_t apply_bytes = 16U << 10U;
   Duration apply_interval = 5s;

@@ -19,14 +19,14 @@ Tuning draw_tuning(World& world, const RunOptions& options) {
   t.plant = options.plant;
   t.store.history = dice.chance(0.5) ? dice.between(2s, 30s) : Duration(5min);
   t.store.history_bytes = dice.chance(0.5) ? (2U + dice.below(30)) << 10U : 16U << 20U;
-  t.keep_bytes = (1U + dice.below(64)) << 10U;
+  t.retain_bytes = (1U + dice.below(64)) << 10U;
   t.apply_bytes = (1U + dice.below(32)) << 10U;
   t.apply_interval = dice.between(200ms, 20s);
   t.max_entry_bytes = (1U + dice.below(16)) << 10U;
   t.chunk_bytes = 512U << dice.below(6);
   if (t.api) t.chunk_bytes *= 32;  // the state is larger, and a reordered chunk costs a second
   t.request_timeout = dice.between(1s, 10s);
-  t.lagging_retain_bytes = t.keep_bytes << dice.below(3);
+  t.lagging_retain_bytes = t.retain_bytes << dice.below(3);
   return t;
 }
 

@@ -76,7 +76,7 @@ struct HardState {
 };
 
 // The state up to `index` is in the inner log. index 0: there is none.
-struct SnapshotMark {
+struct SnapshotMetadata {
   Index index = 0;
   Term term = 0;
   std::string servers;  // encoded, as of `index`
@@ -89,7 +89,7 @@ class Entries {
  public:
   struct Loaded {
     HardState state;
-    SnapshotMark snapshot;
+    SnapshotMetadata snapshot;
     Index first = 1;  // index of the first of `entries`, or the next index if empty
     std::vector<Entry> entries;
     Index committed = 0;  // a lower bound on the commit index
@@ -97,9 +97,9 @@ class Entries {
   // One write. Parts are applied in this order.
   struct Batch {
     std::optional<HardState> state;
-    std::optional<SnapshotMark> snapshot;
-    bool restart = false;  // with `snapshot`: drop all entries and resume at snapshot->index + 1
-    Index keep_from = 0;   // entries before this are no longer needed; 0: as before
+    std::optional<SnapshotMetadata> snapshot;
+    bool restart = false;   // with `snapshot`: drop all entries and resume at snapshot->index + 1
+    Index retain_from = 0;  // entries before this are no longer needed; 0: as before
     Index first = 0;  // index of the first of `entries`; existing entries from here on are replaced
     std::vector<Entry> entries;
     Index committed = 0;  // commit index, recorded with the batch
@@ -156,10 +156,10 @@ struct RaftOptions {
   Entries* entries = nullptr;                         // outlives the log, which closes it
   std::shared_ptr<const store::Encryptor> encryptor;  // encrypts values in entries and in transit
   // Why the inner log could not be opened, if it is damaged. `inner` is then a placeholder.
-  std::optional<Error> inner_damage;
+  std::optional<Error> inner_open_error;
   // Called before a repair, after the inner log was destroyed. Moves its files away and opens an
   // empty one; called again if it fails. If not set, the inner log is overwritten.
-  std::function<Result<std::unique_ptr<store::Log>>()> set_inner_aside;
+  std::function<Result<std::unique_ptr<store::Log>>()> recreate_inner;
 
   // A follower starts an election after one to two timeouts without a leader's message. A leader
   // steps down after one timeout without contact to a majority. Failover takes two to four
@@ -176,7 +176,7 @@ struct RaftOptions {
   // get a snapshot. While a responsive follower is catching up or receiving a snapshot, the second
   // limit or the snapshot's size applies instead. That doubles with each further snapshot it needs
   // (2x, 4x, 8x), or it might never catch up with a busy cluster.
-  std::size_t keep_bytes = 8U << 20U;
+  std::size_t retain_bytes = 8U << 20U;
   std::size_t lagging_retain_bytes = 64U << 20U;
   // Records are buffered for the inner log until they reach this size or age. Meanwhile they are
   // durable in the Raft entries.

@@ -280,7 +280,7 @@ std::string_view name_of(Role role) noexcept {
 }
 
 Id random_id(Random& random) {
-  // Positive as a signed number too, and short enough to be read aloud: 53 bits survive JSON.
+  // Positive as a signed number too, and exact as a JSON number (53 bits).
   for (;;) {
     const Id id = random.next() >> 11U;
     if (id != 0) return id;

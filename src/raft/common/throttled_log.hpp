@@ -14,15 +14,15 @@ class ThrottledLog {
  public:
   explicit ThrottledLog(const Clock& clock) : clock_(clock) {}
 
-  // Messages with the same `about` (a server's address or a topic) share a rate limit.
-  void operator()(const std::string& about, std::string_view message, const Error& error) {
-    if (due(about)) log::warn("raft", message, {{"source", about}, {"error", error}});
+  // Messages with the same `source` (a server's address or a topic) share a rate limit.
+  void operator()(const std::string& source, std::string_view message, const Error& error) {
+    if (due(source)) log::warn("raft", message, {{"source", source}, {"error", error}});
   }
 
-  bool due(const std::string& about) {
+  bool due(const std::string& source) {
     const TimePoint now = clock_.now();
-    if (last_.size() > kMax) last_.clear();
-    const auto [it, fresh] = last_.try_emplace(about, now);
+    if (last_.size() > kMaxSources) last_.clear();
+    const auto [it, fresh] = last_.try_emplace(source, now);
     if (!fresh && now - it->second < kInterval) return false;
     it->second = now;
     return true;
@@ -30,7 +30,7 @@ class ThrottledLog {
 
  private:
   static constexpr Duration kInterval = std::chrono::seconds(10);
-  static constexpr std::size_t kMax = 256;  // names come from outside
+  static constexpr std::size_t kMaxSources = 256;  // names come from outside
 
   const Clock& clock_;
   std::map<std::string, TimePoint> last_;

@@ -6,9 +6,9 @@ namespace {
 
 constexpr char kBatchVersion = 1;
 constexpr std::uint64_t kState = 1;
-constexpr std::uint64_t kMark = 2;
+constexpr std::uint64_t kSnapshot = 2;
 constexpr std::uint64_t kRestart = 4;
-constexpr std::uint64_t kMarkRevision = 8;
+constexpr std::uint64_t kSnapshotRevision = 8;
 
 Error damaged() { return {Code::internal, "a Raft log record is corrupt"}; }
 
@@ -21,8 +21,8 @@ std::string encode_batch(const Entries::Batch& batch) {
   out.reserve(size);
   out.push_back(kBatchVersion);
   const bool has_revision = batch.snapshot && batch.snapshot->revision != 0;
-  put_number(out, (batch.state ? kState : 0U) | (batch.snapshot ? kMark : 0U) |
-                      (batch.restart ? kRestart : 0U) | (has_revision ? kMarkRevision : 0U));
+  put_number(out, (batch.state ? kState : 0U) | (batch.snapshot ? kSnapshot : 0U) |
+                      (batch.restart ? kRestart : 0U) | (has_revision ? kSnapshotRevision : 0U));
   if (batch.state) {
     put_number(out, batch.state->term);
     put_number(out, batch.state->vote);
@@ -36,7 +36,7 @@ std::string encode_batch(const Entries::Batch& batch) {
     put_bytes(out, batch.snapshot->servers);
     if (has_revision) put_signed(out, batch.snapshot->revision);
   }
-  put_number(out, batch.keep_from);
+  put_number(out, batch.retain_from);
   put_number(out, batch.committed);
   put_number(out, batch.first);
   put_number(out, batch.entries.size());
@@ -64,18 +64,18 @@ Result<Entries::Batch> decode_batch(std::string_view bytes) {
     state.self = in.number();
     out.state = state;
   }
-  if ((flags & kMark) != 0) {
-    SnapshotMark mark;
-    mark.index = in.number();
-    mark.term = in.number();
-    mark.servers_index = in.number();
-    mark.servers = in.bytes();
-    if ((flags & kMarkRevision) != 0) mark.revision = in.signed_number();
-    if (mark.index != 0) SKIFF_CHECK(decode_servers(mark.servers));
-    out.snapshot = std::move(mark);
+  if ((flags & kSnapshot) != 0) {
+    SnapshotMetadata metadata;
+    metadata.index = in.number();
+    metadata.term = in.number();
+    metadata.servers_index = in.number();
+    metadata.servers = in.bytes();
+    if ((flags & kSnapshotRevision) != 0) metadata.revision = in.signed_number();
+    if (metadata.index != 0) SKIFF_CHECK(decode_servers(metadata.servers));
+    out.snapshot = std::move(metadata);
   }
   out.restart = (flags & kRestart) != 0;
-  out.keep_from = in.number();
+  out.retain_from = in.number();
   out.committed = in.number();
   out.first = in.number();
   const std::size_t n = in.count();
@@ -113,9 +113,9 @@ bool apply_batch(Entries::Loaded& loaded, Entries::Batch batch) {
     }
     for (Entry& entry : batch.entries) loaded.entries.push_back(std::move(entry));
   }
-  if (batch.keep_from > loaded.first) {
+  if (batch.retain_from > loaded.first) {
     const Index end = loaded.first + loaded.entries.size();
-    const Index drop = std::min(batch.keep_from, end) - loaded.first;
+    const Index drop = std::min(batch.retain_from, end) - loaded.first;
     loaded.entries.erase(loaded.entries.begin(),
                          loaded.entries.begin() + static_cast<std::ptrdiff_t>(drop));
     loaded.first += drop;

@@ -3,11 +3,11 @@
 namespace skiff::raft {
 namespace {
 
-constexpr std::size_t kMaxWaiting = 4096;
+constexpr std::size_t kMaxHeldFrames = 4096;
 
 }  // namespace
 
-void DiskQueue::loaded(HardState state, SnapshotMark snapshot) {
+void DiskQueue::loaded(HardState state, SnapshotMetadata snapshot) {
   SKIFF_ASSERT(queued_count_ == 0, "a write was queued before the log was loaded");
   state_ = state;
   snapshot_ = std::move(snapshot);
@@ -15,7 +15,7 @@ void DiskQueue::loaded(HardState state, SnapshotMark snapshot) {
 
 Entries::Batch& DiskQueue::pending_batch() {
   ++queued_count_;
-  wanted_ = true;
+  has_pending_ = true;
   request_signal_.notify_all();
   return next_;
 }
@@ -42,21 +42,21 @@ std::uint64_t DiskQueue::put_entries(Index first, std::span<const Entry> entries
   return queued_count_;
 }
 
-std::uint64_t DiskQueue::put_snapshot(SnapshotMark mark, Index keep_from) {
-  SKIFF_ASSERT(mark.index >= snapshot_.index, "a snapshot older than the last one");
+std::uint64_t DiskQueue::put_snapshot(SnapshotMetadata metadata, Index retain_from) {
+  SKIFF_ASSERT(metadata.index >= snapshot_.index, "a snapshot older than the last one");
   Entries::Batch& batch = pending_batch();
-  snapshot_ = mark;
-  batch.snapshot = std::move(mark);
-  batch.keep_from = keep_from;
+  snapshot_ = metadata;
+  batch.snapshot = std::move(metadata);
+  batch.retain_from = retain_from;
   return queued_count_;
 }
 
-std::uint64_t DiskQueue::put_received_snapshot(SnapshotMark mark) {
+std::uint64_t DiskQueue::put_received_snapshot(SnapshotMetadata metadata) {
   Entries::Batch& batch = pending_batch();
-  snapshot_ = mark;
+  snapshot_ = metadata;
   batch.restart = true;
-  batch.committed = mark.index;
-  batch.snapshot = std::move(mark);
+  batch.committed = metadata.index;
+  batch.snapshot = std::move(metadata);
   return queued_count_;
 }
 
@@ -66,12 +66,12 @@ void DiskQueue::drop_entries() {
 }
 
 Task<DiskQueue::Write> DiskQueue::take() {
-  while (!wanted_) co_await request_signal_.wait();
+  while (!has_pending_) co_await request_signal_.wait();
   Write out;
   out.batch = std::move(next_);
   out.number = queued_count_;
   next_ = Entries::Batch{};
-  wanted_ = false;
+  has_pending_ = false;
   co_return out;
 }
 
@@ -97,13 +97,13 @@ Task<void> DiskQueue::wait_idle() {
 }
 
 void Outbox::hold_until(std::uint64_t write) {
-  SKIFF_ASSERT(write >= gate_, "messages must not be sent before their state is durable");
-  gate_ = write;
+  SKIFF_ASSERT(write >= required_write_, "messages must not be sent before their state is durable");
+  required_write_ = write;
 }
 
 void Outbox::send(const Server& to, std::string frame) {
-  if (frames_.size() >= kMaxWaiting) return;
-  frames_.push_back(Waiting{gate_, to, std::move(frame)});
+  if (frames_.size() >= kMaxHeldFrames) return;
+  frames_.push_back(HeldFrame{required_write_, to, std::move(frame)});
   flush();
 }
 
@@ -113,7 +113,7 @@ void Outbox::written(std::uint64_t write) {
 }
 
 void Outbox::flush() {
-  while (!frames_.empty() && frames_.front().gate <= written_) {
+  while (!frames_.empty() && frames_.front().required_write <= written_) {
     network_.send(frames_.front().to, std::move(frames_.front().frame));
     frames_.pop_front();
   }

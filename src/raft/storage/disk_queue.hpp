@@ -20,22 +20,23 @@ class DiskQueue {
   explicit DiskQueue(Executor executor) : request_signal_(executor), written_signal_(executor) {}
 
   // Records the state that was on disk at startup.
-  void loaded(HardState state, SnapshotMark snapshot);
+  void loaded(HardState state, SnapshotMetadata snapshot);
 
   // Includes pending writes.
   const HardState& state() const { return state_; }
-  const SnapshotMark& snapshot() const { return snapshot_; }
+  const SnapshotMetadata& snapshot() const { return snapshot_; }
 
   // --- Enqueueing. Each returns the number of its write.
 
   std::uint64_t put_state(const HardState& state);
   // They replace those from `first` on.
   std::uint64_t put_entries(Index first, std::span<const Entry> entries);
-  // The inner log has everything up to `mark` on disk: entries before `keep_from` are not needed.
-  std::uint64_t put_snapshot(SnapshotMark mark, Index keep_from);
-  // The same by a snapshot of another server, which takes the place of all entries.
-  std::uint64_t put_received_snapshot(SnapshotMark mark);
-  // Such a snapshot is coming: entries that were not taken yet need not be written.
+  // The inner log has everything up to `metadata` on disk: entries before `retain_from` are not
+  // needed.
+  std::uint64_t put_snapshot(SnapshotMetadata metadata, Index retain_from);
+  // Stores the metadata of a snapshot from the leader, which replaces all entries.
+  std::uint64_t put_received_snapshot(SnapshotMetadata metadata);
+  // Drops the queued entries, because a snapshot from the leader will replace them.
   void drop_entries();
 
   // --- Writing, by one task.
@@ -56,9 +57,9 @@ class DiskQueue {
   Entries::Batch& pending_batch();
 
   HardState state_;
-  SnapshotMark snapshot_;
+  SnapshotMetadata snapshot_;
   Entries::Batch next_;
-  bool wanted_ = false;  // `next_` holds something
+  bool has_pending_ = false;  // `next_` holds something
   std::uint64_t queued_count_ = 0;
   std::uint64_t written_ = 0;
   std::string failure_;
@@ -81,16 +82,16 @@ class Outbox {
   std::size_t waiting() const { return frames_.size(); }
 
  private:
-  struct Waiting {
-    std::uint64_t gate = 0;
+  struct HeldFrame {
+    std::uint64_t required_write = 0;
     Server to;
     std::string frame;
   };
   void flush();
 
   Network& network_;
-  std::deque<Waiting> frames_;
-  std::uint64_t gate_ = 0;
+  std::deque<HeldFrame> frames_;
+  std::uint64_t required_write_ = 0;
   std::uint64_t written_ = 0;
 };
 

@@ -39,7 +39,7 @@ void EntryWindow::discard_before(Index first) {
   }
 }
 
-void EntryWindow::keep_records(Index index, store::Records records) {
+void EntryWindow::cache_records(Index index, store::Records records) {
   SKIFF_ASSERT(at(index).kind == Entry::Kind::records, "this entry contains no records");
   entries_[index - first_].records = std::move(records);
 }
@@ -49,11 +49,11 @@ store::Records EntryWindow::take_records(Index index) {
   return std::move(entries_[index - first_].records);
 }
 
-EntryWindow::Trail EntryWindow::trail(Index index, Index known, std::size_t minimum,
-                                      std::size_t limit) const {
-  Trail out;
+EntryWindow::Retained EntryWindow::retained(Index index, Index min_match, std::size_t minimum,
+                                            std::size_t limit) const {
+  Retained out;
   for (Index i = index; i >= first_; --i, ++out.entries) {
-    if (out.bytes >= minimum && (i < known || out.bytes >= limit)) break;
+    if (out.bytes >= minimum && (i < min_match || out.bytes >= limit)) break;
     out.bytes += cost(at(i));
   }
   return out;

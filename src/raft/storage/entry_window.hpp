@@ -31,17 +31,17 @@ class EntryWindow {
 
   // Caches the local store's records for an entry, to avoid decoding on apply. Null for other
   // servers' entries, or once taken.
-  void keep_records(Index index, store::Records records);
+  void cache_records(Index index, store::Records records);
   store::Records take_records(Index index);
 
   // How many entries up to `index` to keep, and how much memory they take.
-  struct Trail {
+  struct Retained {
     unsigned entries = 0;
     std::size_t bytes = 0;
   };
   // Always retains the last `minimum` bytes, and up to `limit` while a follower needs them. Every
-  // server has the entries before `known`.
-  Trail trail(Index index, Index known, std::size_t minimum, std::size_t limit) const;
+  // server has the entries before `min_match`.
+  Retained retained(Index index, Index min_match, std::size_t minimum, std::size_t limit) const;
 
  private:
   struct Stored {

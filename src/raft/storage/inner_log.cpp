@@ -10,8 +10,8 @@ using store::Record;
 
 namespace {
 
-constexpr Duration kRetry = std::chrono::seconds(1);
-constexpr std::size_t kWaitingLimit = 8;  // in multiples of the batch size
+constexpr Duration kRetryDelay = std::chrono::seconds(1);
+constexpr std::size_t kMaxBufferedBatches = 8;  // in multiples of the batch size
 
 std::size_t cost(const Record& record) {
   return record.item->value.size() + record.item->key.size() + 128;
@@ -34,7 +34,7 @@ InnerBuffer::Taken InnerBuffer::take() {
   return out;
 }
 
-void InnerBuffer::put_back(Taken taken) {
+void InnerBuffer::requeue(Taken taken) {
   SKIFF_ASSERT(empty() || taken.records.empty() ||
                    taken.records.back().item->modified < records_.front().item->modified,
                "requeued records must precede newer ones");
@@ -77,11 +77,11 @@ std::vector<Record> without_superseded(std::vector<Record> all) {
 // --- The log.
 
 InnerLog::InnerLog(Env env, std::unique_ptr<store::Log> log, Options options,
-                   ThrottledLog& error_messages, std::function<void()> written)
+                   ThrottledLog& throttled_log, std::function<void()> written)
     : env_(env),
       log_(std::move(log)),
       options_(options),
-      throttled_log_(error_messages),
+      throttled_log_(throttled_log),
       written_(std::move(written)),
       flushed_at_(env.clock->now()),
       released_(env.executor),
@@ -108,7 +108,7 @@ bool InnerLog::due() const {
   return buffer_.bytes() > options_.bytes || env_.clock->now() - flushed_at_ >= options_.age;
 }
 
-bool InnerLog::full() const { return buffer_.bytes() > kWaitingLimit * options_.bytes; }
+bool InnerLog::full() const { return buffer_.bytes() > kMaxBufferedBatches * options_.bytes; }
 
 Task<Result<void>> InnerLog::flush() {
   if (buffer_.empty() && !mutex_.locked()) co_return Result<void>();
@@ -130,7 +130,7 @@ Task<void> InnerLog::write(WaiterPtr waiter) {
   if (outcome) {
     failure_.clear();
   } else {
-    buffer_.put_back(std::move(taken));
+    buffer_.requeue(std::move(taken));
     if (failure_.empty()) {
       log::warn("raft", "failed to write to the database; retaining Raft entries until it recovers",
                 {{"error", outcome.error()}});
@@ -159,7 +159,7 @@ Task<void> InnerLog::reopen(const std::function<Result<std::unique_ptr<store::Lo
     }
     failure_ = "failed to create a new database: " + opened.error().message;
     throttled_log_("repair", "failed to create a new database", opened.error());
-    co_await env_.clock->sleep_for(kRetry);
+    co_await env_.clock->sleep_for(kRetryDelay);
   }
 }
 
@@ -172,7 +172,7 @@ Task<void> InnerLog::replace(store::Recovered at, store::Records state) {
     if (outcome) break;
     failure_ = "failed to install snapshot: " + outcome.error().message;
     throttled_log_("snapshot", "failed to install snapshot", outcome.error());
-    co_await env_.clock->sleep_for(kRetry);
+    co_await env_.clock->sleep_for(kRetryDelay);
   }
   failure_.clear();
   buffer_.clear();

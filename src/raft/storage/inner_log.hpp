@@ -28,7 +28,7 @@ class InnerBuffer {
   std::size_t bytes() const { return bytes_; }
   Taken take();
   // Requeues records after a failed write, ahead of newer ones.
-  void put_back(Taken taken);
+  void requeue(Taken taken);
   void clear();
 
  private:
@@ -47,7 +47,7 @@ class InnerLog {
     Duration age{};         // of the oldest
   };
   // `written` is called after each write, which may have changed due() and full().
-  InnerLog(Env env, std::unique_ptr<store::Log> log, Options options, ThrottledLog& error_messages,
+  InnerLog(Env env, std::unique_ptr<store::Log> log, Options options, ThrottledLog& throttled_log,
            std::function<void()> written);
 
   // Keeps reopen() from destroying the log while it is held.

@@ -189,19 +189,20 @@ Result<bool> Segments::read_segment(Segment& segment, bool newest, std::size_t& 
     return bad;
   }
   std::size_t at = kFileHeader;
-  const std::size_t must = previous_end;
+  const std::size_t expected_end = previous_end;
   previous_end = header->previous_end;
-  while (must == 0 || at < must) {
+  while (expected_end == 0 || at < expected_end) {
     const auto payload = record_at(file, at, *header);
     if (!payload) break;
     SKIFF_TRY(auto batch, decode_batch(*payload));
     if (!batch.entries.empty()) {
-      segment.newest = std::max<Index>(segment.newest, batch.first + batch.entries.size() - 1);
+      segment.last_index =
+          std::max<Index>(segment.last_index, batch.first + batch.entries.size() - 1);
     }
     if (!apply_batch(loaded, std::move(batch))) return bad;
     at += kRecordHeader + padded(payload->size());
   }
-  if (must != 0 ? at != must : any_record_after(file, at, *header)) return bad;
+  if (expected_end != 0 ? at != expected_end : any_record_after(file, at, *header)) return bad;
   // The first record is incomplete, so nothing in this segment was acknowledged.
   if (newest && at == kFileHeader) return false;
   segment.end = at;
@@ -238,9 +239,9 @@ Result<Entries::Loaded> Segments::load() {
   }
   if (loaded.entries.empty()) loaded.first = loaded.snapshot.index + 1;
   state_ = loaded.state;
-  mark_ = loaded.snapshot;
+  metadata_ = loaded.snapshot;
   committed_ = loaded.committed;
-  keep_from_ = loaded.first;
+  retain_from_ = loaded.first;
   return loaded;
 }
 
@@ -248,11 +249,11 @@ Result<void> Segments::write(const Entries::Batch& batch) {
   const std::string payload = encode_batch(batch);
   const std::size_t size = kRecordHeader + padded(payload.size());
   const bool full = segments_.empty() || segments_.back().end + size > capacity_;
-  if (full || finished_) SKIFF_CHECK(begin_segment(size));
+  if (full || sync_failed_) SKIFF_CHECK(begin_segment(size));
   Segment& segment = segments_.back();
   SKIFF_CHECK(put(record(segment.seq, payload), segment.end));
   segment.end += size;
-  remember(batch);
+  record_written(batch);
   drop_old();
   return {};
 }
@@ -270,7 +271,7 @@ Result<void> Segments::put(std::string_view bytes, std::size_t at) {
   if (options_.durability == store::Durability::full) {
     if (::fdatasync(file_.get()) != 0) {
       // The kernel may have dropped the failed pages, so never write to this file again.
-      finished_ = true;
+      sync_failed_ = true;
       return disk_error(errno, name);
     }
     meter_.synced();
@@ -278,18 +279,19 @@ Result<void> Segments::put(std::string_view bytes, std::size_t at) {
   return {};
 }
 
-// A file of `bytes` zeros or old records, on disk as long as it is.
+// Returns a file of at least `bytes` bytes, filled with zeros or old records, whose size is
+// durable.
 Result<int> Segments::spare_file(std::size_t bytes) {
   const std::string spare = options_.directory + "/spare";
   const int fd = ::open(spare.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
   if (fd < 0) return disk_error(errno, spare);
   struct stat info {};
-  std::size_t have = ::fstat(fd, &info) == 0 ? static_cast<std::size_t>(info.st_size) : 0;
+  std::size_t size = ::fstat(fd, &info) == 0 ? static_cast<std::size_t>(info.st_size) : 0;
   const std::string zeros(256U << 10U, '\0');
-  const bool grown = have < bytes;
-  while (have < bytes) {
-    const std::size_t n = std::min(zeros.size(), bytes - have);
-    const ssize_t done = ::pwrite(fd, zeros.data(), n, static_cast<off_t>(have));
+  const bool grown = size < bytes;
+  while (size < bytes) {
+    const std::size_t n = std::min(zeros.size(), bytes - size);
+    const ssize_t done = ::pwrite(fd, zeros.data(), n, static_cast<off_t>(size));
     if (done <= 0) {
       const int number = done < 0 ? errno : EIO;
       ::close(fd);
@@ -297,23 +299,24 @@ Result<int> Segments::spare_file(std::size_t bytes) {
       return disk_error(number, spare);
     }
     meter_.wrote(static_cast<std::size_t>(done));
-    have += static_cast<std::size_t>(done);
+    size += static_cast<std::size_t>(done);
   }
   if (grown && options_.durability == store::Durability::full && ::fsync(fd) != 0) {
     const int number = errno;
     ::close(fd);
     return disk_error(number, spare);
   }
-  capacity_ = have;
+  capacity_ = size;
   return fd;
 }
 
-// The next file begins with everything that must be known, so that older ones can go.
+// Each segment starts with the hard state and the snapshot metadata, so that older ones can be
+// deleted.
 Result<void> Segments::begin_segment(std::size_t min_bytes) {
   Entries::Batch first;
   first.state = state_;
-  first.snapshot = mark_;
-  first.keep_from = keep_from_;
+  first.snapshot = metadata_;
+  first.retain_from = retain_from_;
   first.committed = committed_;
   const std::string payload = encode_batch(first);
   const std::size_t used = kFileHeader + kRecordHeader + padded(payload.size());
@@ -328,21 +331,21 @@ Result<void> Segments::begin_segment(std::size_t min_bytes) {
     return disk_error(number, path(seq));
   }
   UniqueFd old_file = std::move(file_);
-  const bool was_finished = finished_;
+  const bool had_failed = sync_failed_;
   const std::size_t previous_end = segments_.empty() ? 0 : segments_.back().end;
   Segment segment;
   segment.seq = seq;
   segment.end = used;
   segments_.push_back(segment);
   file_.reset(fd);
-  finished_ = false;
+  sync_failed_ = false;
   Result<void> outcome = put(encode_header({kFormat, seq, previous_end}) + record(seq, payload), 0);
   if (outcome) outcome = sync_directory();
   if (outcome) return {};
   ::unlink(path(seq).c_str());
   segments_.pop_back();
   file_ = std::move(old_file);
-  finished_ = was_finished;
+  sync_failed_ = had_failed;
   capacity_ = old_capacity;
   return outcome;
 }
@@ -358,24 +361,25 @@ Result<void> Segments::sync_directory() {
   return {};
 }
 
-void Segments::remember(const Entries::Batch& batch) {
+void Segments::record_written(const Entries::Batch& batch) {
   if (batch.state) state_ = *batch.state;
-  if (batch.snapshot) mark_ = *batch.snapshot;
+  if (batch.snapshot) metadata_ = *batch.snapshot;
   if (batch.restart) {
-    for (Segment& segment : segments_) segment.newest = 0;
-    keep_from_ = mark_.index + 1;
+    for (Segment& segment : segments_) segment.last_index = 0;
+    retain_from_ = metadata_.index + 1;
   }
-  keep_from_ = std::max(keep_from_, batch.keep_from);
+  retain_from_ = std::max(retain_from_, batch.retain_from);
   committed_ = std::max(committed_, batch.committed);
   if (!batch.entries.empty()) {
     Segment& segment = segments_.back();
-    segment.newest = std::max<Index>(segment.newest, batch.first + batch.entries.size() - 1);
+    segment.last_index =
+        std::max<Index>(segment.last_index, batch.first + batch.entries.size() - 1);
   }
 }
 
 // Oldest first, so that what remains has no gap. One is kept for the next file.
 void Segments::drop_old() {
-  while (segments_.size() > 1 && segments_.front().newest < keep_from_) {
+  while (segments_.size() > 1 && segments_.front().last_index < retain_from_) {
     const std::string old = path(segments_.front().seq);
     const std::string spare = options_.directory + "/spare";
     struct stat info {};

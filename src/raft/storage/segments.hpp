@@ -37,8 +37,8 @@ class Segments {
  private:
   struct Segment {
     std::uint64_t seq = 0;
-    Index newest = 0;     // highest index of an entry in it
-    std::size_t end = 0;  // where its records end
+    Index last_index = 0;  // highest index of an entry in it
+    std::size_t end = 0;   // where its records end
   };
   Segments(EntriesOptions options, Meter meter)
       : options_(std::move(options)), meter_(std::move(meter)) {}
@@ -51,7 +51,7 @@ class Segments {
   Result<int> spare_file(std::size_t bytes);
   Result<void> put(std::string_view bytes, std::size_t at);
   Result<void> sync_directory();
-  void remember(const Entries::Batch& batch);
+  void record_written(const Entries::Batch& batch);
   void drop_old();
 
   EntriesOptions options_;
@@ -59,11 +59,11 @@ class Segments {
   UniqueFd lock_;
   UniqueFd file_;  // of segments_.back()
   std::size_t capacity_ = 0;
-  bool finished_ = false;  // `file_` takes no more: a sync failed
+  bool sync_failed_ = false;  // `file_` must not be written again
   std::deque<Segment> segments_;
   HardState state_;
-  SnapshotMark mark_;
-  Index keep_from_ = 0;
+  SnapshotMetadata metadata_;
+  Index retain_from_ = 0;
   Index committed_ = 0;
 };
 

@@ -12,7 +12,7 @@ namespace {
 struct Chaos {
   explicit Chaos(std::uint64_t seed) : random{seed}, group(c.loop.io.get_executor()) {
     c.loop.random = SeededRandom{seed + 1000};
-    c.keep_bytes = 8'000;
+    c.retain_bytes = 8'000;
     c.apply_bytes = 2'000;
     c.chunk_bytes = 1'000;
     c.power_cuts = true;

@@ -268,7 +268,7 @@ struct Cluster {
   skiff::test::Loop loop;
   Wires wires{loop};
   std::map<Id, Node> nodes;
-  std::size_t keep_bytes = 8U << 20U;
+  std::size_t retain_bytes = 8U << 20U;
   std::size_t lagging_retain_bytes = 64U << 20U;
   std::size_t apply_bytes = 1U << 20U;
   std::size_t chunk_bytes = 512U << 10U;
@@ -308,7 +308,7 @@ struct Cluster {
     options.address = address(id);
     options.start = how;
     options.inner = std::make_unique<FakeInner>(node.disk);
-    options.set_inner_aside = [disk = node.disk]() -> Result<std::unique_ptr<store::Log>> {
+    options.recreate_inner = [disk = node.disk]() -> Result<std::unique_ptr<store::Log>> {
       ++disk->set_aside;
       disk->records.clear();
       disk->floor = {};
@@ -318,7 +318,7 @@ struct Cluster {
     };
     options.network = node.network.get();
     options.entries = node.entries.get();
-    options.keep_bytes = keep_bytes;
+    options.retain_bytes = retain_bytes;
     options.lagging_retain_bytes = lagging_retain_bytes;
     options.apply_bytes = apply_bytes;
     options.snapshot_chunk_bytes = chunk_bytes;

@@ -54,7 +54,7 @@ Entries::Batch begin() {
   state.self = 7;
   state.cluster = 9;
   batch.state = state;
-  SnapshotMark mark;
+  SnapshotMetadata mark;
   mark.index = 2;
   mark.term = 1;
   mark.servers = encode_servers({{7, "https://a:1", Role::voter}});
@@ -124,10 +124,10 @@ TEST_CASE("entries are read back across many segments", "[raft][entries]") {
     CHECK(*loaded->entries.back().data == "b");
     CHECK(dir.files().size() > 3);
     Entries::Batch forget;
-    SnapshotMark mark = loaded->snapshot;
+    SnapshotMetadata mark = loaded->snapshot;
     mark.index = 190;
     forget.snapshot = mark;
-    forget.keep_from = 180;
+    forget.retain_from = 180;
     REQUIRE(segments->write(forget).has_value());
     CHECK(dir.files().size() <= 2);
   }
@@ -266,26 +266,26 @@ TEST_CASE("records, members and frames round-trip, and corruption is detected", 
 }
 
 TEST_CASE("large frames are split", "[raft][codec]") {
-  Assembly assembly;
+  Reassembler reassembler;
   const std::string frame(1000, 'f');
-  Piece piece;
-  piece.id = 4;
-  piece.count = 4;
+  Fragment fragment;
+  fragment.id = 4;
+  fragment.count = 4;
   std::optional<std::string> whole;
-  for (piece.number = 0; piece.number < 4; ++piece.number) {
-    piece.bytes = std::string_view(frame).substr(piece.number * 250, 250);
-    const std::string body = encode_piece(piece);
+  for (fragment.number = 0; fragment.number < 4; ++fragment.number) {
+    fragment.bytes = std::string_view(frame).substr(fragment.number * 250, 250);
+    const std::string body = encode_fragment(fragment);
     const auto post = decode_post(body);
     REQUIRE(post.has_value());
-    auto added = assembly.add("a", *post->piece, 2000);
+    auto added = reassembler.add("a", *post->fragment, 2000);
     REQUIRE(added.has_value());
     whole = *added;
   }
   CHECK(whole.value_or("") == frame);
-  piece.number = 2;
-  CHECK_FALSE(assembly.add("a", piece, 2000)->has_value());
-  piece.number = 0;
-  CHECK_FALSE(assembly.add("a", piece, 100).has_value());
+  fragment.number = 2;
+  CHECK_FALSE(reassembler.add("a", fragment, 2000)->has_value());
+  fragment.number = 0;
+  CHECK_FALSE(reassembler.add("a", fragment, 100).has_value());
   CHECK_FALSE(decode_post("").has_value());
   CHECK_FALSE(decode_post("\x01\xff\xff\xff\xff").has_value());
   CHECK_FALSE(decode_post("\x03xxxx").has_value());

@@ -45,7 +45,7 @@ void damage(Disk& disk, Damage how) {
 // Its logs are compacted, so they cannot replace a database.
 struct Filled : Cluster {
   explicit Filled(Id count) {
-    keep_bytes = 2000;
+    retain_bytes = 2000;
     apply_bytes = 500;
     chunk_bytes = 1000;
     make(count);

@@ -135,7 +135,7 @@ TEST_CASE("a standby that has just failed does not become the second voter", "[r
 
 TEST_CASE("a database is repaired unless the log continues from it", "[raft]") {
   Cluster c;
-  c.keep_bytes = 2000;
+  c.retain_bytes = 2000;
   c.apply_bytes = 500;
   c.make(3);
   const auto write = [&](int count) {

@@ -52,7 +52,7 @@ store::Record record(store::Revision revision, std::string key, store::Revision 
   return out;
 }
 
-struct Parts {
+struct Components {
   skiff::test::Loop loop;
   Executor executor = loop.env.executor;
   skiff::test::Tasks tasks{loop};
@@ -70,7 +70,7 @@ struct Parts {
   }
 };
 
-struct Sent final : Network {
+struct RecordingNetwork final : Network {
   bool send(const Server&, std::string frame) override {
     frames.push_back(std::move(frame));
     return true;
@@ -84,8 +84,8 @@ struct Sent final : Network {
 
 TEST_CASE("in-memory entries have no gaps or decreasing terms") {
   EntryWindow window;
-  const std::vector<Entry> some{entry(1), entry(1), entry(3)};
-  window.reset(5, some);
+  const std::vector<Entry> entries{entry(1), entry(1), entry(3)};
+  window.reset(5, entries);
   CHECK(window.last() == 7);
   CHECK(window.bytes() == 600);
   CHECK(window.term_of(7) == 3);
@@ -109,14 +109,14 @@ TEST_CASE("in-memory entries have no gaps or decreasing terms") {
 TEST_CASE("entries are retained for lagging followers, within limits") {
   EntryWindow window;
   window.reset(1, std::vector<Entry>(10, entry(1)));  // 200 bytes each
-  CHECK(window.trail(10, 10, 300, 1000).entries == 2);
-  CHECK(window.trail(10, 7, 300, 1000).entries == 4);   // 7 to 10
-  CHECK(window.trail(10, 1, 300, 1000).entries == 5);   // as much as is allowed
-  CHECK(window.trail(10, 1, 300, 9000).entries == 10);  // all
-  CHECK(window.trail(4, 4, 300, 1000).bytes == 400);
+  CHECK(window.retained(10, 10, 300, 1000).entries == 2);
+  CHECK(window.retained(10, 7, 300, 1000).entries == 4);   // 7 to 10
+  CHECK(window.retained(10, 1, 300, 1000).entries == 5);   // as much as is allowed
+  CHECK(window.retained(10, 1, 300, 9000).entries == 10);  // all
+  CHECK(window.retained(4, 4, 300, 1000).bytes == 400);
 }
 
-TEST_CASE_METHOD(Parts, "what waits for the disk becomes one write") {
+TEST_CASE_METHOD(Components, "what waits for the disk becomes one write") {
   DiskQueue disk(executor);
   HardState state;
   state.term = 3;
@@ -159,7 +159,7 @@ TEST_CASE_METHOD(Parts, "what waits for the disk becomes one write") {
 }
 
 TEST_CASE("a message is not sent before the state that it reports is durable") {
-  Sent network;
+  RecordingNetwork network;
   Outbox outbox(network);
   const Server to{2, "https://b:1", Role::voter};
   outbox.send(to, "before");
@@ -175,7 +175,7 @@ TEST_CASE("a message is not sent before the state that it reports is durable") {
   CHECK(outbox.waiting() == 0);
 }
 
-TEST_CASE_METHOD(Parts, "nothing later is applied before an append has gone on") {
+TEST_CASE_METHOD(Components, "nothing later is applied before an append has gone on") {
   int changes = 0;
   LocalAppends appends(executor, [&] { ++changes; });
   appends.submit(5);
@@ -211,12 +211,12 @@ TEST_CASE_METHOD(Parts, "nothing later is applied before an append has gone on")
   tasks.group.cancel();
   loop.run();
   CHECK_FALSE(appends.waiting_for(5));
-  appends.applied_without(5);
+  appends.erase_abandoned(5);
   CHECK(appends.bytes() == 0);
   CHECK(changes > 0);
 }
 
-TEST_CASE_METHOD(Parts, "an answer reaches who asked, once") {
+TEST_CASE_METHOD(Components, "an answer reaches who asked, once") {
   Requests requests(executor, 41);
   {
     Requests::PendingRequest request = requests.open();
@@ -236,14 +236,14 @@ TEST_CASE_METHOD(Parts, "an answer reaches who asked, once") {
   CHECK(requests.size() == 0);
 
   SeenRequests seen;
-  CHECK(seen.first_time(1, 5));
-  CHECK(seen.first_time(2, 5));
-  CHECK_FALSE(seen.first_time(1, 5));
-  for (std::uint64_t i = 0; i < SeenRequests::kRemembered; ++i) seen.first_time(3, i);
-  CHECK(seen.first_time(1, 5));  // too old to be in the window
+  CHECK(seen.insert(1, 5));
+  CHECK(seen.insert(2, 5));
+  CHECK_FALSE(seen.insert(1, 5));
+  for (std::uint64_t i = 0; i < SeenRequests::kCapacity; ++i) seen.insert(3, i);
+  CHECK(seen.insert(1, 5));  // too old to be in the window
 }
 
-TEST_CASE_METHOD(Parts, "a read waits for a round that began after it") {
+TEST_CASE_METHOD(Components, "a read waits for a round that began after it") {
   LeadershipRounds rounds(executor);
   CHECK_FALSE(rounds.begin(loop.clock.now(), {1}));  // nobody waits
   const WaiterPtr early = rounds.wait_for_next();
@@ -278,18 +278,18 @@ TEST_CASE("the inner log receives the latest version of volatile records") {
   CHECK(written[2].previous == 0);
   // The disk was full: they come first when it is tried again.
   buffer.add(record(6, "/b"));
-  buffer.put_back(std::move(taken));
+  buffer.requeue(std::move(taken));
   CHECK(buffer.take().records.front().item->modified == 1);
 }
 
-TEST_CASE_METHOD(Parts, "parts of a snapshot are kept until they are acknowledged") {
+TEST_CASE_METHOD(Components, "parts of a snapshot are kept until they are acknowledged") {
   Transfers transfers(executor);
   const Transfers::Outgoing out = transfers.begin(2, 100);
   REQUIRE(out);
   CHECK_FALSE(transfers.begin(2, 120));  // the same goes on until 120 is in place
-  CHECK(out->wanted() == 120);
+  CHECK(out->min_index() == 120);
   out->begin(77, 130);
-  for (const char* part : {"a", "b", "c"}) out->add(part);
+  for (const char* chunk : {"a", "b", "c"}) out->add(chunk);
   out->acknowledge(76, 3);  // of an earlier try
   out->acknowledge(77, 4);  // never sent
   CHECK(out->unacknowledged().size() == 3);
@@ -304,24 +304,24 @@ TEST_CASE_METHOD(Parts, "parts of a snapshot are kept until they are acknowledge
   CHECK(transfers.to(2) == again);
 }
 
-TEST_CASE_METHOD(Parts, "a snapshot that comes has no hole, and is put in place alone") {
+TEST_CASE_METHOD(Components, "a snapshot that comes has no hole, and is put in place alone") {
   Transfers transfers(executor);
-  SnapshotPart part;
-  part.transfer = 5;
-  part.term = 2;
-  part.mark.index = 10;
-  transfers.receive(1, part);
+  SnapshotChunk chunk;
+  chunk.transfer = 5;
+  chunk.term = 2;
+  chunk.metadata.index = 10;
+  transfers.receive(1, chunk);
   IncomingSnapshot* in = transfers.incoming();
-  in->add(part, {record(1, "/a")});
-  part.seq = 2;
-  CHECK(asserts([&] { in->add(part, {}); }));
-  part.seq = 1;
-  part.last = true;
+  in->add(chunk, {record(1, "/a")});
+  chunk.seq = 2;
+  CHECK(asserts([&] { in->add(chunk, {}); }));
+  chunk.seq = 1;
+  chunk.last = true;
   CHECK_FALSE(in->complete());
-  in->add(part, {record(2, "/b")});
+  in->add(chunk, {record(2, "/b")});
   CHECK((in->complete() && in->records().size() == 2));
-  const auto whole = transfers.take_incoming();
-  CHECK((whole && transfers.incoming() == nullptr));
+  const auto snapshot = transfers.take_incoming();
+  CHECK((snapshot && transfers.incoming() == nullptr));
   transfers.begin_install(5);
   CHECK((transfers.installing(5) && !transfers.installing(4)));
   CHECK(asserts([&] { transfers.begin_install(6); }));
@@ -349,14 +349,15 @@ TEST_CASE("a leader of an older term is told the durable log position") {
   const Servers servers{{1, "https://a:1", Role::voter}, {2, "https://b:1", Role::voter}};
   HardState state;
   state.term = 5;
-  SnapshotMark mark;
-  mark.index = mark.servers_index = 7;
-  mark.term = 3;
-  mark.servers = encode_servers(servers);
+  SnapshotMetadata metadata;
+  metadata.index = metadata.servers_index = 7;
+  metadata.term = 3;
+  metadata.servers = encode_servers(servers);
   EntryWindow window;
   window.reset(8, std::vector<Entry>(2, entry(4)));
   skiff_update update;
-  REQUIRE(core.start({1, "https://a:1", 1, 450ms, 150ms}, state, mark, window, update).has_value());
+  REQUIRE(
+      core.start({1, "https://a:1", 1, 450ms, 150ms}, state, metadata, window, update).has_value());
   skiff_message stale{};
   stale.type = SKIFF_APPEND;
   stale.peer = 2;

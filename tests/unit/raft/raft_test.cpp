@@ -127,7 +127,7 @@ TEST_CASE("a partitioned leader does not serve reads", "[raft]") {
 
 // The third of three is away, and little is kept for it.
 void take_the_third_away(Cluster& c, std::size_t keep, std::size_t keep_behind) {
-  c.keep_bytes = keep;
+  c.retain_bytes = keep;
   c.lagging_retain_bytes = keep_behind;
   c.apply_bytes = 2'000;
   c.chunk_bytes = 4'000;
@@ -203,7 +203,7 @@ TEST_CASE("a server catches up under write load", "[raft]") {
 
 TEST_CASE("entries discarded before they were acknowledged leave no gap", "[raft]") {
   Cluster c;
-  c.keep_bytes = 2'000;
+  c.retain_bytes = 2'000;
   c.lagging_retain_bytes = 40'000;
   c.make(3);
   REQUIRE(write_one(c, 0).has_value());

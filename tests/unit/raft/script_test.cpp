@@ -48,8 +48,8 @@ class Script {
     return "";
   }
   std::string keep(const Words& w) {
-    c_.keep_bytes = id(w[1]);
-    c_.apply_bytes = c_.keep_bytes / 4;
+    c_.retain_bytes = id(w[1]);
+    c_.apply_bytes = c_.retain_bytes / 4;
     return "";
   }
   std::string time(const Words& w) {
