@@ -14,7 +14,7 @@ using ErrorCode = boost::beast::error_code;
 
 std::string_view std_view(string_view text) noexcept { return {text.data(), text.size()}; }
 
-// A refused message stops Beast with this code; the reason stands in `rejection`.
+// A refused message stops Beast with this code; the reason is in `rejection`.
 ErrorCode stop() { return beast::make_error_code(beast::error::bad_value); }
 
 // Bodies grow as they arrive: a length that is only announced must not cost memory.
@@ -48,8 +48,8 @@ Rejection rejection_of(const ErrorCode& ec) {
 
 class RequestMessage final : public beast::basic_parser<true> {
  public:
-  RequestMessage(const Limits& limits, const RequestParser::Streams& streams)
-      : limits_(limits), streams_(streams) {
+  RequestMessage(const Limits& limits, const RequestParser::ShouldStream& should_stream)
+      : limits_(limits), should_stream_(should_stream) {
     eager(true);
     header_limit(static_cast<std::uint32_t>(limits.header_bytes));
     body_limit(boost::none);  // known after the header
@@ -97,7 +97,7 @@ class RequestMessage final : public beast::basic_parser<true> {
       expects_continue = iequals(request.headers.get("Expect"), "100-continue");
     }
     const bool has_body = chunked() || content_length().value_or(0) > 0;
-    streamed = has_body && streams_ && streams_(request);
+    streamed = has_body && should_stream_ && should_stream_(request);
     if (streamed) return;
     if (content_length().value_or(0) > limits_.body_bytes) ec = beast::error::body_limit;
     body_limit(limits_.body_bytes);
@@ -141,7 +141,7 @@ class RequestMessage final : public beast::basic_parser<true> {
   void on_finish_impl(ErrorCode& /*ec*/) override {}
 
   const Limits& limits_;
-  const RequestParser::Streams& streams_;
+  const RequestParser::ShouldStream& should_stream_;
   bool header_complete_ = false;
 };
 
@@ -268,11 +268,11 @@ std::optional<Rejection> split_target(Request& request) {
 }
 
 struct RequestParser::Impl {
-  Impl(const Limits& l, Streams s) : limits(l), streams(std::move(s)) {
-    message.emplace(limits, streams);
+  Impl(const Limits& l, ShouldStream s) : limits(l), should_stream(std::move(s)) {
+    message.emplace(limits, should_stream);
   }
   Limits limits;
-  Streams streams;
+  ShouldStream should_stream;
   std::optional<RequestMessage> message;  // Beast's parsers serve one message each
 
   ParseStep fail(std::size_t consumed, Rejection rejection) {
@@ -281,8 +281,8 @@ struct RequestParser::Impl {
   }
 };
 
-RequestParser::RequestParser(const Limits& limits, Streams streams)
-    : impl_(std::make_unique<Impl>(limits, std::move(streams))) {}
+RequestParser::RequestParser(const Limits& limits, ShouldStream should_stream)
+    : impl_(std::make_unique<Impl>(limits, std::move(should_stream))) {}
 RequestParser::~RequestParser() = default;
 
 ParseStep RequestParser::feed(std::string_view input) {
@@ -318,13 +318,13 @@ bool RequestParser::body_started() const noexcept { return impl_->message->body_
 bool RequestParser::expects_continue() const noexcept { return impl_->message->expects_continue; }
 bool RequestParser::keep_alive() const noexcept { return impl_->message->keep_alive(); }
 bool RequestParser::complete() const noexcept { return impl_->message->is_done(); }
-bool RequestParser::streams() const noexcept { return impl_->message->streamed; }
+bool RequestParser::is_streamed() const noexcept { return impl_->message->streamed; }
 const Request& RequestParser::request() const noexcept { return impl_->message->request; }
 const Rejection& RequestParser::rejection() const noexcept { return impl_->message->rejection; }
 
 Request RequestParser::take() {
   Request request = std::move(impl_->message->request);
-  impl_->message.emplace(impl_->limits, impl_->streams);
+  impl_->message.emplace(impl_->limits, impl_->should_stream);
   return request;
 }
 
@@ -344,13 +344,13 @@ struct ResponseParser::Impl {
       : max_header_bytes(max_header), message(max_header, no_body) {}
   std::size_t max_header_bytes;
   std::size_t header_bytes = 0;
-  std::string problem;
+  std::string error_message;
   ResponseMessage message;
   IrregularHeader irregular;
 
   ParseStep put(std::string_view input);
   ParseStep fail_as_too_large() {
-    problem = "the response's header is too large";
+    error_message = "the response's header is too large";
     return {0, ParseStatus::failed};
   }
 };
@@ -365,14 +365,14 @@ ParseStep ResponseParser::Impl::put(std::string_view input) {
   ErrorCode ec;
   const std::size_t used = m.put(boost::asio::const_buffer(input.data(), input.size()), ec);
   if (ec && ec != beast::error::need_more) {
-    problem = "the response is not HTTP: " + ec.message();
+    error_message = "the response is not HTTP: " + ec.message();
     return {used, ParseStatus::failed};
   }
   if (!m.is_header_done()) {
     header_bytes += used;
     if (header_bytes + (input.size() - used) > max_header_bytes) return fail_as_too_large();
   } else if (ec && input.size() - used > kMaxChunkHeader) {
-    problem = "the response's chunked body is malformed";
+    error_message = "the response's chunked body is malformed";
     return {used, ParseStatus::failed};
   }
   return {used, m.is_done() ? ParseStatus::complete : ParseStatus::need_more};
@@ -390,7 +390,7 @@ ParseStep ResponseParser::feed(std::string_view input) {
   ParseStep step = impl_->put(IrregularHeader::repaired(input.substr(0, length)));
   step.consumed = 0;
   if (step.status == ParseStatus::need_more && !header_done()) {
-    impl_->problem = "the response is not HTTP";
+    impl_->error_message = "the response is not HTTP";
     step.status = ParseStatus::failed;
   }
   if (step.status == ParseStatus::need_more && length < input.size()) {
@@ -405,9 +405,9 @@ ParseStatus ResponseParser::finish() {
   if (m.is_done()) return ParseStatus::complete;
   if (m.got_some()) m.put_eof(ec);
   if (!m.got_some() || ec) {
-    impl_->problem = m.got_some() || impl_->irregular.found()
-                         ? "the server closed the connection in the middle of its response"
-                         : "the server closed the connection without a response";
+    impl_->error_message = m.got_some() || impl_->irregular.found()
+                               ? "the server closed the connection in the middle of its response"
+                               : "the server closed the connection without a response";
     return ParseStatus::failed;
   }
   return ParseStatus::complete;
@@ -418,6 +418,6 @@ bool ResponseParser::keep_alive() const noexcept { return impl_->message.keep_al
 int ResponseParser::status() const noexcept { return impl_->message.code; }
 const Headers& ResponseParser::headers() const noexcept { return impl_->message.headers; }
 std::string& ResponseParser::body() noexcept { return impl_->message.body; }
-const std::string& ResponseParser::problem() const noexcept { return impl_->problem; }
+const std::string& ResponseParser::error_message() const noexcept { return impl_->error_message; }
 
 }  // namespace skiff::http

@@ -27,9 +27,9 @@ std::optional<Rejection> split_target(Request& request);
 class RequestParser {
  public:
   // Called after a header that has a body. Returns true to stream the body, without a size limit.
-  using Streams = std::function<bool(const Request&)>;
+  using ShouldStream = std::function<bool(const Request&)>;
 
-  explicit RequestParser(const Limits& limits, Streams streams = nullptr);
+  explicit RequestParser(const Limits& limits, ShouldStream should_stream = nullptr);
   ~RequestParser();
 
   ParseStep feed(std::string_view input);
@@ -39,7 +39,7 @@ class RequestParser {
   bool expects_continue() const noexcept;
   bool keep_alive() const noexcept;  // as requested by the client
   bool complete() const noexcept;
-  bool streams() const noexcept;            // after the header
+  bool is_streamed() const noexcept;        // after the header
   const Request& request() const noexcept;  // as far as it has been parsed
   Request take();  // once complete; leaves the parser ready for the next request
   // For a streamed body: takes the request without its body, then the data received since the last
@@ -55,7 +55,7 @@ class RequestParser {
 
 class ResponseParser {
  public:
-  // `no_body`: the answer to HEAD.
+  // `no_body`: the response to HEAD.
   ResponseParser(std::size_t max_header_bytes, bool no_body);
   ~ResponseParser();
 
@@ -66,8 +66,8 @@ class ResponseParser {
   bool keep_alive() const noexcept;
   int status() const noexcept;
   const Headers& headers() const noexcept;
-  std::string& body() noexcept;                 // what has been parsed and not been taken away yet
-  const std::string& problem() const noexcept;  // once failed
+  std::string& body() noexcept;  // what has been parsed and not been taken away yet
+  const std::string& error_message() const noexcept;  // once failed
 
  private:
   struct Impl;

@@ -16,8 +16,8 @@ std::string resolve_location(const Url& from, std::string location) {
     if (location.starts_with('?')) location = path + location;
     if (!location.starts_with('/')) {
       const std::size_t query = std::min(location.find('?'), location.size());
-      const auto beside = std::filesystem::path(path).parent_path() / location.substr(0, query);
-      location = beside.lexically_normal().string() + location.substr(query);
+      const auto resolved = std::filesystem::path(path).parent_path() / location.substr(0, query);
+      location = resolved.lexically_normal().string() + location.substr(query);
     }
     location = scheme + "//" + from.authority() + location;
   }

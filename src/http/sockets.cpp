@@ -117,7 +117,7 @@ Result<Listener> listen_on(const std::string& address, std::uint16_t port,
   return Listener{fd, text_of(where).second};
 }
 
-Result<Listener> taken_over(int fd) {
+Result<Listener> adopt_listener(int fd) {
   const int flags = ::fcntl(fd, F_GETFL);
   if (flags < 0 || ::fcntl(fd, F_SETFL, flags | O_NONBLOCK) != 0) {
     return errno_error(errno, "failed to listen on the given socket");

@@ -20,7 +20,7 @@ Result<Listener> listen_on(const std::string& address, std::uint16_t port,
                            const std::string& port_flag);
 
 // Adopts a socket that is already listening.
-Result<Listener> taken_over(int fd);
+Result<Listener> adopt_listener(int fd);
 
 // The next waiting connection; -1 and errno when there is none or on an error.
 int accept_one(int listener) noexcept;

@@ -14,10 +14,10 @@
 namespace skiff::http {
 namespace {
 
-constexpr std::size_t kBatch = 128 * 1024;        // plain bytes encrypted before they are sent
-constexpr std::size_t kRecord = 16 * 1024;        // the most one TLS record holds
-constexpr std::size_t kCopyThreshold = 4 * 1024;  // shorter pieces are joined into a record
-constexpr std::size_t kMaxChunks = 64;            // per sendmsg call
+constexpr std::size_t kBatchBytes = 128 * 1024;     // plain bytes encrypted before they are sent
+constexpr std::size_t kMaxRecordBytes = 16 * 1024;  // the most one TLS record holds
+constexpr std::size_t kCopyThreshold = 4 * 1024;    // shorter pieces are joined into a record
+constexpr std::size_t kMaxChunks = 64;              // per sendmsg call
 
 // OpenSSL writes its records here; flush() sends them together.
 int sink_write(BIO* bio, const char* data, int size) {
@@ -61,10 +61,10 @@ Error handshake_error(SSL* ssl, int ssl_error) {
             http ? "the client sent plain HTTP to an HTTPS port" : "the peer does not use TLS"};
   }
   if (reason == SSL_R_CERTIFICATE_VERIFY_FAILED) {
-    const long verdict = SSL_get_verify_result(ssl);
+    const long verify_result = SSL_get_verify_result(ssl);
     ERR_clear_error();
     return {Code::unauthorized, std::string("the server's certificate is not trusted: ") +
-                                    X509_verify_cert_error_string(verdict)};
+                                    X509_verify_cert_error_string(verify_result)};
   }
   const Code kind = is_certificate_error(reason) ? Code::unauthorized : Code::unavailable;
   return {kind, "TLS handshake: " + tls_error_text()};
@@ -72,24 +72,24 @@ Error handshake_error(SSL* ssl, int ssl_error) {
 
 }  // namespace
 
-std::string_view Outgoing::whole(std::size_t index) const noexcept {
+std::string_view Outgoing::segment(std::size_t index) const noexcept {
   if (index == 0) return head;
-  if (index <= keep.size()) return keep[index - 1].bytes();
+  if (index <= body.size()) return body[index - 1].bytes();
   return tail;
 }
 
 std::string_view Outgoing::front() noexcept {
-  const std::size_t count = keep.size() + 2;
-  while (at_ < count && offset_ == whole(at_).size()) {
-    ++at_;
+  const std::size_t count = body.size() + 2;
+  while (index_ < count && offset_ == segment(index_).size()) {
+    ++index_;
     offset_ = 0;
   }
-  done_ = at_ == count;
-  return done_ ? std::string_view{} : whole(at_).substr(offset_);
+  done_ = index_ == count;
+  return done_ ? std::string_view{} : segment(index_).substr(offset_);
 }
 
-std::string_view Outgoing::piece(std::size_t ahead) const noexcept {
-  return whole(at_ + ahead).substr(ahead == 0 ? offset_ : 0);
+std::string_view Outgoing::segment_ahead(std::size_t ahead) const noexcept {
+  return segment(index_ + ahead).substr(ahead == 0 ? offset_ : 0);
 }
 
 void Outgoing::consume(std::size_t bytes) noexcept {
@@ -126,7 +126,7 @@ std::size_t Stream::memory() const noexcept {
   // Parsed certificates are much larger than their encoding, and are kept even when untrusted.
   constexpr std::size_t kTypicalHandshakeBytes = 4096, kCertificateExpansion = 16;
   std::size_t bytes = kSession + unsent_.capacity();
-  if (has_buffered()) bytes += kRecord;
+  if (has_buffered()) bytes += kMaxRecordBytes;
   if (SSL_is_init_finished(ssl_.get()) == 0) bytes += kHandshake;
   const OSSL_HANDSHAKE_STATE state = SSL_get_state(ssl_.get());
   if (state == TLS_ST_SR_CLNT_HELLO || state == TLS_ST_SR_CERT) bytes += kMaxMessage;
@@ -159,12 +159,12 @@ Task<Result<void>> Stream::handshake() {
     const int done = SSL_do_handshake(ssl_.get());
     const int error = done == 1 ? SSL_ERROR_NONE : SSL_get_error(ssl_.get(), done);
     handshake_bytes_ = BIO_number_read(SSL_get_rbio(ssl_.get()));
-    Error refused;
+    Error failure;
     if (error != SSL_ERROR_NONE && error != SSL_ERROR_WANT_READ) {
-      refused = handshake_error(ssl_.get(), error);
+      failure = handshake_error(ssl_.get(), error);
     }
     IoStatus flushed = flush();  // an alert, if nothing else
-    if (!refused.message.empty()) co_return refused;
+    if (!failure.message.empty()) co_return failure;
     while (flushed == IoStatus::would_block && interrupts == interrupts_) {
       co_await writable();
       flushed = flush();
@@ -187,23 +187,23 @@ IoResult Stream::read_plain(std::span<char> into) {
     if (n > 0) return {IoStatus::ok, static_cast<std::size_t>(n)};
     if (n == 0) return {IoStatus::closed, 0};
     if (errno == EINTR) continue;
-    const bool later = errno == EAGAIN || errno == EWOULDBLOCK;
-    return {later ? IoStatus::would_block : IoStatus::failed, 0};
+    const bool retry = errno == EAGAIN || errno == EWOULDBLOCK;
+    return {retry ? IoStatus::would_block : IoStatus::failed, 0};
   }
 }
 
-IoResult Stream::read_session(std::span<char> into) {
+IoResult Stream::read_tls(std::span<char> into) {
   ERR_clear_error();
   std::size_t bytes = 0;
   const int ok = SSL_read_ex(ssl_.get(), into.data(), into.size(), &bytes);
   const int error = ok == 1 ? SSL_ERROR_NONE : SSL_get_error(ssl_.get(), ok);
   const int reason = ERR_GET_REASON(ERR_peek_last_error());
-  const bool cut = reason == SSL_R_UNEXPECTED_EOF_WHILE_READING;
+  const bool truncated = reason == SSL_R_UNEXPECTED_EOF_WHILE_READING;
   if (!scratch_.cipher.empty()) flush();  // key updates and alerts; what does not fit goes later
   if (ok == 1) return {IoStatus::ok, bytes};
   if (error == SSL_ERROR_WANT_READ) return {IoStatus::would_block, 0};
   if (error == SSL_ERROR_ZERO_RETURN) return {IoStatus::closed, 0};
-  if (error == SSL_ERROR_SSL && cut) {
+  if (error == SSL_ERROR_SSL && truncated) {
     closed_cleanly_ = false;
     return {IoStatus::closed, 0};
   }
@@ -214,7 +214,7 @@ IoResult Stream::read_session(std::span<char> into) {
 
 IoResult Stream::read_now(std::span<char> into) {
   if (!is_open()) return {IoStatus::failed, 0};
-  return ssl_ ? read_session(into) : read_plain(into);
+  return ssl_ ? read_tls(into) : read_plain(into);
 }
 
 Task<IoResult> Stream::read_some(std::span<char> into) {
@@ -270,29 +270,29 @@ IoStatus Stream::flush() {
 
 bool Stream::encrypt(Outgoing& out) {
   std::size_t batch = 0;
-  while (batch < kBatch) {
+  while (batch < kBatchBytes) {
     std::string_view bytes = out.front();
     if (out.done()) break;
-    if (bytes.size() < kCopyThreshold && out.pieces_left() > 1) {
+    if (bytes.size() < kCopyThreshold && out.segments_left() > 1) {
       std::string& plain = scratch_.plain;
       plain.clear();
-      while (!out.done() && plain.size() < kRecord) {
-        const std::string_view piece = out.front().substr(0, kRecord - plain.size());
+      while (!out.done() && plain.size() < kMaxRecordBytes) {
+        const std::string_view piece = out.front().substr(0, kMaxRecordBytes - plain.size());
         plain += piece;
         out.consume(piece.size());
       }
       bytes = plain;
     } else {
-      bytes = bytes.substr(0, kRecord);
+      bytes = bytes.substr(0, kMaxRecordBytes);
       out.consume(bytes.size());  // pieces stay where they are while `out` lives
     }
     batch += bytes.size();
-    if (!encrypt_piece(bytes)) return false;
+    if (!encrypt_bytes(bytes)) return false;
   }
   return true;
 }
 
-bool Stream::encrypt_piece(std::string_view bytes) {
+bool Stream::encrypt_bytes(std::string_view bytes) {
   while (!bytes.empty()) {
     std::size_t taken = 0;
     ERR_clear_error();
@@ -322,9 +322,9 @@ IoStatus Stream::write_tls(Outgoing& out) {
 IoStatus Stream::write_plain(Outgoing& out) {
   for (out.front(); !out.done(); out.front()) {
     std::array<iovec, kMaxChunks> vector;  // NOLINT: filled below
-    const std::size_t count = std::min(out.pieces_left(), kMaxChunks);
+    const std::size_t count = std::min(out.segments_left(), kMaxChunks);
     for (std::size_t i = 0; i < count; ++i) {
-      const std::string_view piece = out.piece(i);
+      const std::string_view piece = out.segment_ahead(i);
       vector[i] = {const_cast<char*>(piece.data()), piece.size()};  // NOLINT: sendmsg only reads
     }
     msghdr message{};

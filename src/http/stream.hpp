@@ -39,22 +39,23 @@ struct IoResult {
   std::size_t bytes = 0;
 };
 
-// Pending output and the write position. `keep` owns the data.
+// Pending output and the write position. `body` owns the data.
 struct Outgoing {
   std::string head;
-  Buffers keep;
+  Buffers body;
   std::string tail;
 
   bool done() const noexcept { return done_; }
-  // The rest of the piece in turn; empty when done.
+  // The unsent rest of the current segment (the head, one body buffer, or the tail); empty when
+  // done.
   std::string_view front() noexcept;
-  std::string_view piece(std::size_t ahead) const noexcept;  // ahead = 0: as front()
-  std::size_t pieces_left() const noexcept { return keep.size() + 2 - at_; }
+  std::string_view segment_ahead(std::size_t ahead) const noexcept;  // ahead = 0: as front()
+  std::size_t segments_left() const noexcept { return body.size() + 2 - index_; }
   void consume(std::size_t bytes) noexcept;
 
  private:
-  std::string_view whole(std::size_t index) const noexcept;
-  std::size_t at_ = 0;
+  std::string_view segment(std::size_t index) const noexcept;
+  std::size_t index_ = 0;
   std::size_t offset_ = 0;
   bool done_ = false;
 };
@@ -108,15 +109,15 @@ class Stream {
  private:
   Task<void> wait(asio::posix::descriptor_base::wait_type what);
   IoResult read_plain(std::span<char> into);
-  IoResult read_session(std::span<char> into);
+  IoResult read_tls(std::span<char> into);
   IoStatus write_plain(Outgoing& out);
   IoStatus write_tls(Outgoing& out);
   // Encrypts at most one batch into scratch_.cipher.
   bool encrypt(Outgoing& out);
-  bool encrypt_piece(std::string_view bytes);
-  // Hands scratch_.cipher and what waited before it to the kernel.
+  bool encrypt_bytes(std::string_view bytes);
+  // Sends `unsent_`, then scratch_.cipher.
   IoStatus flush();
-  // Sends from the front of `bytes`; returns how much is gone, or -1.
+  // Sends from the front of `bytes`; returns how many bytes were sent, or -1.
   std::ptrdiff_t send(std::string_view bytes) noexcept;
 
   asio::posix::stream_descriptor socket_;

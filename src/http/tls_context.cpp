@@ -39,8 +39,8 @@ int failure_index() {
   return index;
 }
 
-// The server lets clients with a certificate it does not know in, as anonymous; the failure must
-// not be lost on the way.
+// The server admits clients with an untrusted certificate as anonymous, so the verification error
+// is recorded for describe().
 int remember_failure(int ok, X509_STORE_CTX* store) {
   if (ok == 0) {
     auto* ssl =
@@ -101,7 +101,7 @@ void set_common(SSL_CTX* context) {
   SSL_CTX_set_read_ahead(context, 1);
 }
 
-Result<void> use_identity(SSL_CTX* context, const TlsIdentity& identity, WallTime& known_past) {
+Result<void> use_identity(SSL_CTX* context, const TlsIdentity& identity, WallTime& not_before) {
   SKIFF_TRY(const std::vector<X509Ptr> chain, read_certificates(identity.certificate_pem));
   SKIFF_TRY(const PkeyPtr key, read_private_key(identity.key_pem));
   if (SSL_CTX_use_certificate(context, chain.front().get()) != 1) {
@@ -111,7 +111,7 @@ Result<void> use_identity(SSL_CTX* context, const TlsIdentity& identity, WallTim
   if (SSL_CTX_use_PrivateKey(context, key.get()) != 1 || SSL_CTX_check_private_key(context) != 1) {
     return tls_error(Code::invalid, "the TLS private key does not match its certificate");
   }
-  known_past = time_of(X509_get0_notBefore(chain.front().get()));
+  not_before = time_of(X509_get0_notBefore(chain.front().get()));
   return {};
 }
 
@@ -215,7 +215,7 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::for_server(const TlsServer
   SKIFF_ENSURE(context != nullptr, "failed to create a TLS context");
   std::shared_ptr<TlsContext> self(new TlsContext(context));
   set_common(context);
-  SKIFF_CHECK(use_identity(context, options.identity, self->known_past_));
+  SKIFF_CHECK(use_identity(context, options.identity, self->not_before_));
   // Resumption by tickets alone: the server keeps no state per client.
   SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
   SSL_CTX_set_num_tickets(context, 1);
@@ -241,7 +241,7 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::for_client(const TlsClient
   std::shared_ptr<TlsContext> self(new TlsContext(context));
   set_common(context);
   if (!options.identity.empty()) {
-    SKIFF_CHECK(use_identity(context, options.identity, self->known_past_));
+    SKIFF_CHECK(use_identity(context, options.identity, self->not_before_));
   }
   self->expected_name_ = options.server_name;
   self->verify_ = !options.insecure_skip_verify;
@@ -305,7 +305,8 @@ void TlsContext::describe(const ssl_st& ssl, WallTime now, ConnectionInfo& info)
       reinterpret_cast<std::uintptr_t>(SSL_get_ex_data(&ssl, failure_index())));  // NOLINT
   if (failure == X509_V_OK) failure = SSL_get_verify_result(&ssl);
   ClientCertificate certificate = client_certificate(peer);
-  // A resumed session carries the verdict of its first handshake, which time may have overtaken.
+  // A resumed session carries the verification result of its first handshake, but the certificate
+  // may have expired since.
   if (failure == X509_V_OK && certificate.not_after < check_time(now)) {
     failure = X509_V_ERR_CERT_HAS_EXPIRED;
   }

@@ -36,7 +36,7 @@ class TlsContext {
   // Makes a session ask for a client certificate if the options say so for `name`.
   void request_certificate(ssl_st* session, std::string_view name) const;
   // Switches a session to this context's certificate during its handshake.
-  void take_over(ssl_st* session) const;
+  void use_for_session(ssl_st* session) const;
 
   // Creates sessions that verify certificates at `now`, or at our own certificate's start if the
   // clock is earlier and therefore wrong.
@@ -53,7 +53,7 @@ class TlsContext {
 
  private:
   explicit TlsContext(ssl_ctx_st* context) : context_(context) {}
-  WallTime check_time(WallTime now) const { return now < known_past_ ? known_past_ : now; }
+  WallTime check_time(WallTime now) const { return now < not_before_ ? not_before_ : now; }
 
   struct CaNames;
   struct SessionCache;
@@ -66,7 +66,7 @@ class TlsContext {
   std::map<std::string, std::shared_ptr<const TlsContext>, std::less<>> by_name_;
   std::map<std::string, std::shared_ptr<const CaNames>, std::less<>> certificate_requests_;
   std::shared_ptr<SessionCache> sessions_;  // of a client
-  WallTime known_past_{};                   // our own certificate's start
+  WallTime not_before_{};                   // our own certificate's start
   std::string expected_name_;
   bool verify_ = true;
 };

@@ -40,7 +40,7 @@ static int choose_identity(SSL* ssl, int* /*alert*/, void* argument) {
   if (name == nullptr) return SSL_TLSEXT_ERR_NOACK;
   const auto* context = static_cast<const TlsContext*>(argument);
   const TlsContext* other = context->for_name(name);
-  if (other != nullptr) other->take_over(ssl);
+  if (other != nullptr) other->use_for_session(ssl);
   context->request_certificate(ssl, name);
   return SSL_TLSEXT_ERR_OK;
 }
@@ -83,7 +83,7 @@ Result<void> TlsContext::add_names(const TlsServerOptions& options) {
   return {};
 }
 
-void TlsContext::take_over(ssl_st* session) const { SSL_set_SSL_CTX(session, context_); }
+void TlsContext::use_for_session(ssl_st* session) const { SSL_set_SSL_CTX(session, context_); }
 
 const TlsContext* TlsContext::for_name(std::string_view name) const {
   return find_by_server_name(by_name_, name);

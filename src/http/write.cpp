@@ -162,9 +162,9 @@ bool should_compress(const Response& response) noexcept {
 Task<void> compress(BlockingPool* pool, Response* response) {
   Buffers body = std::move(response->body);
   auto work = [body = std::move(body)] { return gzip(body); };
-  std::string packed = co_await pool->run(std::move(work));
+  std::string compressed = co_await pool->run(std::move(work));
   response->body.clear();
-  response->body.emplace_back(std::move(packed));
+  response->body.emplace_back(std::move(compressed));
   response->headers.set("Content-Encoding", "gzip");
   response->headers.add("Vary", "Accept-Encoding");
 }

@@ -49,7 +49,7 @@ void parse_response(std::string_view text, bool no_body, std::size_t piece) {
     SKIFF_ASSERT(step.consumed <= shown - from, "a parser takes no more than it is shown");
     from += step.consumed;
     if (step.status == ParseStatus::failed) {
-      SKIFF_ASSERT(!parser.problem().empty(), "a broken answer is explained");
+      SKIFF_ASSERT(!parser.error_message().empty(), "a broken answer is explained");
       return;
     }
     if (step.status == ParseStatus::complete) return;

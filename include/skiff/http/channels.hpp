@@ -41,16 +41,16 @@ class Channels {
 
 // A WebSocket subprotocol, which defines how messages encode their channel.
 struct Subprotocol {
-  std::string_view protocol;  // as in Sec-WebSocket-Protocol
-  bool base64 = false;        // a digit and base64, in text messages; else a byte and the bytes
-  bool closes = false;        // the message 255, N ends channel N (v5.channel.k8s.io)
+  std::string_view protocol;    // as in Sec-WebSocket-Protocol
+  bool base64 = false;          // a digit and base64, in text messages; else a byte and the bytes
+  bool supports_close = false;  // the message [255, N] ends channel N (v5)
 };
 // Returns the first subprotocol offered by the client that is in `known`, or the first of `known`
 // if it offers none. Fails with Code::forbidden if none matches.
 Result<Subprotocol> choose_subprotocol(const Request& request, std::span<const Subprotocol> known);
 
 std::unique_ptr<Channels> message_channels(Env env, std::unique_ptr<WebSocket> socket,
-                                           Subprotocol form);
+                                           Subprotocol subprotocol);
 
 // The server's side of SPDY/3.1 (draft-mbelshe-httpbis-spdy-00 with the fields of 3.1), as far as
 // Kubernetes' clients use it: streams that the client opens, without flow control of their own.

@@ -59,7 +59,7 @@ class ResponseStream {
 struct ClientOptions {
   TlsClientOptions tls;
   Duration connect_timeout = 10s;      // name lookup, TCP and TLS together
-  Duration keep = 90s;                 // idle connection timeout
+  Duration idle_timeout = 90s;         // of pooled connections
   std::size_t max_idle_per_host = 32;  // idle connections only
   std::size_t max_header_bytes = 256 * 1024;
   std::string user_agent = "skiff";  // default User-Agent; "" sends none

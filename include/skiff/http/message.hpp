@@ -156,7 +156,7 @@ struct Response {
   // compressed.
   bool compressible = true;
   // For streamed responses: disables the write timeout, so the client may pause indefinitely.
-  bool patient = false;
+  bool no_write_timeout = false;
   // For streamed and HEAD responses: the body length, if known. A streamed body must match it
   // exactly.
   std::optional<std::size_t> length;

@@ -117,7 +117,7 @@ Task<Result<void>> PodLogHandler::serve(Context* c, http::Exchange* exchange) {
   }
   http::Response head = http::Response::make(200, "text/plain", {});
   head.compressible = false;
-  head.patient = true;
+  head.no_write_timeout = true;
   finish_response(*c, head);
   SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
   co_return co_await send_rest(&log, exchange);

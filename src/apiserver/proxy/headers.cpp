@@ -36,7 +36,7 @@ http::Response forwarded_response_headers(const http::ResponseStream& response) 
   http::Response out;
   out.status = response.status();
   out.compressible = false;
-  out.patient = true;
+  out.no_write_timeout = true;
   for (const http::Headers::Field& f : http::end_to_end_headers(response.headers())) {
     // The API server controls the CORS headers.
     const bool ours =

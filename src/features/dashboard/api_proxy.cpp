@@ -46,7 +46,7 @@ Task<Result<void>> proxy_plain(client::HttpClient* cluster, http::Request reques
   http::Response head;
   head.status = response->status();
   head.compressible = false;
-  head.patient = true;
+  head.no_write_timeout = true;
   copy(http::end_to_end_headers(response->headers()), head.headers,
        {"Content-Type", "Content-Encoding", "ETag", "Warning", "Retry-After", "Skiff-Stale"});
   // Prevent browsers from rendering responses from pods or aggregated servers as HTML.

@@ -15,7 +15,7 @@ namespace {
 // Internal header with the length of a streamed body. Its name is invalid on the wire.
 constexpr std::string_view kBodyFollows = ":body-follows";
 
-// May be sent again when a kept connection turns out to be dead (RFC 9110 section 9.2.2).
+// May be sent again when a pooled connection turns out to be dead (RFC 9110 section 9.2.2).
 bool idempotent(Method method) noexcept {
   return method != Method::post && method != Method::patch && method != Method::connect &&
          method != Method::other;
@@ -73,7 +73,7 @@ Task<void> connect_later(Pool* pool, std::span<const Endpoint> endpoints,
 Task<Connected> connect_any(Pool* pool, std::span<const Endpoint> endpoints) {
   const std::span<const Endpoint> rest = endpoints.subspan(1);
   const Result<int> fd = start_connect(endpoints.front());
-  Error problem = fd ? Error{Code::unavailable, ""} : fd.error();
+  Error error = fd ? Error{Code::unavailable, ""} : fd.error();
   std::optional<Connected> other;
   if (fd) {
     auto stream = std::make_unique<Stream>(pool->env.executor, *fd, pool->scratch);
@@ -82,10 +82,10 @@ Task<Connected> connect_any(Pool* pool, std::span<const Endpoint> endpoints) {
     if (rest.empty() || other) co_await stream->writable();
     const int number = connect_error(*fd);
     if (number == 0) co_return std::move(stream);
-    problem.message = errno_error(number, "failed to connect to " + endpoints.front().text).message;
-    problem.reason = ErrorReason::from_errno(number);
+    error.message = errno_error(number, "failed to connect to " + endpoints.front().text).message;
+    error.reason = ErrorReason::from_errno(number);
   }
-  if (rest.empty() || other) co_return problem;
+  if (rest.empty() || other) co_return error;
   co_return co_await connect_any(pool, rest);
 }
 
@@ -93,7 +93,7 @@ Task<Connected> connect_any(Pool* pool, std::span<const Endpoint> endpoints) {
 
 void Pool::use_tls(std::shared_ptr<const TlsContext> created) {
   tls = std::move(created);
-  kept.clear();
+  idle.clear();
   ++generation;
 }
 
@@ -107,9 +107,9 @@ Task<Result<void>> Pool::make_tls() {
 }
 
 std::unique_ptr<Stream> Pool::take(const std::string& origin) {
-  const auto it = kept.find(origin);
-  if (it == kept.end()) return nullptr;
-  const TimePoint oldest = env.clock->now() - options.keep;
+  const auto it = idle.find(origin);
+  if (it == idle.end()) return nullptr;
+  const TimePoint oldest = env.clock->now() - options.idle_timeout;
   std::unique_ptr<Stream> found;
   // The most recently used one is the least likely to have been closed.
   while (!found && !it->second.empty()) {
@@ -120,21 +120,22 @@ std::unique_ptr<Stream> Pool::take(const std::string& origin) {
   const auto first_fresh =
       std::ranges::find_if(it->second, [&](const IdleConnection& k) { return k.since >= oldest; });
   it->second.erase(it->second.begin(), first_fresh);
-  if (it->second.empty()) kept.erase(it);
+  if (it->second.empty()) idle.erase(it);
   return found;
 }
 
 void Pool::release_connection(const std::string& origin, std::unique_ptr<Stream> stream,
-                              std::uint64_t made_in) {
+                              std::uint64_t tls_generation) {
   const TimePoint now = env.clock->now();
   // take() never sees the connections of an origin that is not requested again.
-  if (now - last_sweep >= options.keep) {
+  if (now - last_sweep >= options.idle_timeout) {
     last_sweep = now;
-    std::erase_if(
-        kept, [&](const auto& entry) { return now - entry.second.back().since > options.keep; });
+    std::erase_if(idle, [&](const auto& entry) {
+      return now - entry.second.back().since > options.idle_timeout;
+    });
   }
-  if (made_in != generation || options.max_idle_per_host == 0) return;
-  std::vector<IdleConnection>& list = kept[origin];
+  if (tls_generation != generation || options.max_idle_per_host == 0) return;
+  std::vector<IdleConnection>& list = idle[origin];
   if (list.size() < options.max_idle_per_host) list.push_back({std::move(stream), now});
 }
 
@@ -178,9 +179,9 @@ Task<Result<std::unique_ptr<Stream>>> Pool::connect(Url url, std::optional<Proxy
   if (!session) co_return session.error();
   const bool resuming = offers_session(**session);
   (*stream)->set_tls(std::move(*session));
-  const Result<void> shaken = co_await (*stream)->handshake();
-  if (shaken) co_return stream;
-  if (!resuming) co_return shaken.error();
+  const Result<void> handshake = co_await (*stream)->handshake();
+  if (handshake) co_return stream;
+  if (!resuming) co_return handshake.error();
   // Some servers fail the handshake instead of ignoring a ticket that they cannot use.
   tls->forget_session(*(*stream)->tls());
   (*stream)->close();
@@ -200,7 +201,7 @@ Result<void> Client::set_tls(TlsClientOptions tls) {
   return {};
 }
 
-void Client::close_idle() noexcept { pool_->kept.clear(); }
+void Client::close_idle() noexcept { pool_->idle.clear(); }
 
 namespace {
 
@@ -218,7 +219,7 @@ void complete_headers(const ClientOptions& options, const Url& url, ClientReques
   request.headers = std::move(headers);
 }
 
-// A request in the form in which it is sent, and sent again if a kept connection is dead.
+// A request in the form in which it is sent, and sent again if a pooled connection is dead.
 struct Prepared {
   Url url;
   std::optional<ProxyServer> proxy;
@@ -318,12 +319,12 @@ Task<Result<ClientResponse>> perform_buffered(std::shared_ptr<Pool> pool, Prepar
 }
 
 template <class T>
-Task<Result<T>> within(Clock& clock, Duration timeout, Task<Result<T>> task) {
+Task<Result<T>> with_optional_timeout(Clock& clock, Duration timeout, Task<Result<T>> task) {
   if (timeout <= Duration::zero()) return task;
   return with_timeout(clock, timeout, "waiting", std::move(task));
 }
 
-Error failure_of(const ClientRequest& request, const Error& error) {
+Error annotate_with_request(const ClientRequest& request, const Error& error) {
   return annotate(error, std::string(name_of(request.method)) + " " + request.url);
 }
 
@@ -332,21 +333,21 @@ Error failure_of(const ClientRequest& request, const Error& error) {
 Task<Result<ClientResponse>> Client::request(ClientRequest request) {
   SKIFF_CO_TRY(Url url, Url::parse(request.url));
   Result<Prepared> prepared = prepare(pool_->options, std::move(url), request);
-  if (!prepared) co_return failure_of(request, prepared.error());
-  auto work = within(*pool_->env.clock, request.timeout,
-                     perform_buffered(pool_, &*prepared, request.max_body));
+  if (!prepared) co_return annotate_with_request(request, prepared.error());
+  auto work = with_optional_timeout(*pool_->env.clock, request.timeout,
+                                    perform_buffered(pool_, &*prepared, request.max_body));
   auto response = co_await std::move(work);
-  if (!response) co_return failure_of(request, response.error());
+  if (!response) co_return annotate_with_request(request, response.error());
   co_return response;
 }
 
 Task<Result<std::unique_ptr<ResponseStream>>> Client::stream(ClientRequest request) {
   SKIFF_CO_TRY(Url url, Url::parse(request.url));
   Result<Prepared> prepared = prepare(pool_->options, std::move(url), request);
-  if (!prepared) co_return failure_of(request, prepared.error());
-  auto work = within(*pool_->env.clock, request.timeout, perform(pool_, &*prepared));
+  if (!prepared) co_return annotate_with_request(request, prepared.error());
+  auto work = with_optional_timeout(*pool_->env.clock, request.timeout, perform(pool_, &*prepared));
   auto response = co_await std::move(work);
-  if (!response) co_return failure_of(request, response.error());
+  if (!response) co_return annotate_with_request(request, response.error());
   co_return std::unique_ptr<ResponseStream>(std::move(*response));
 }
 

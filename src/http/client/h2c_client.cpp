@@ -15,14 +15,14 @@
 namespace skiff::http {
 namespace {
 
-constexpr std::int32_t kAllWindows = 4 << 20;
-constexpr std::size_t kBatch = 128 * 1024;
+constexpr std::int32_t kConnectionWindow = 4 << 20;
+constexpr std::size_t kWriteBatchBytes = 128 * 1024;
 // Detects a failed host, so that new requests are not sent on a dead connection.
-constexpr unsigned kUnacknowledgedMs = 10'000;
+constexpr unsigned kTcpUserTimeoutMs = 10'000;
 
 // State shared by a request and its connection.
-struct Transfer {
-  explicit Transfer(const Executor& executor) : changed(executor) {}
+struct StreamState {
+  explicit StreamState(const Executor& executor) : changed(executor) {}
   Signal changed;
   std::string unsent;
   std::string unread;
@@ -30,7 +30,7 @@ struct Transfer {
   Headers headers;
   Headers trailers;
   std::size_t header_bytes = 0;
-  bool begun = false;     // the request's header has left
+  bool headers_sent = false;
   bool finished = false;  // `unsent` is the last of it
   bool responded = false;
   bool header_only = false;
@@ -38,20 +38,20 @@ struct Transfer {
   bool closed = false;
 };
 
-class Link {
+class H2cConnection {
  public:
-  Link(const Env& env, const ClientOptions& options, int fd, Scratch& scratch);
-  Link(const Link&) = delete;
-  Link& operator=(const Link&) = delete;
-  ~Link() { nghttp2_session_del(session_); }
+  H2cConnection(const Env& env, const ClientOptions& options, int fd, Scratch& scratch);
+  H2cConnection(const H2cConnection&) = delete;
+  H2cConnection& operator=(const H2cConnection&) = delete;
+  ~H2cConnection() { nghttp2_session_del(session_); }
 
   bool has_capacity() const {
     return stream_.is_open() && nghttp2_session_check_request_allowed(session_) != 0 &&
-           transfers_.size() < nghttp2_session_get_remote_settings(
-                                   session_, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
+           streams_.size() < nghttp2_session_get_remote_settings(
+                                 session_, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
   }
-  // Returns the stream ID. `transfer` must stay alive until forget().
-  std::int32_t submit(OutgoingFields fields, Transfer& transfer);
+  // Returns the stream ID. `state` must stay alive until cancel().
+  std::int32_t submit(OutgoingFields fields, StreamState& state);
   void resume(std::int32_t stream) {
     nghttp2_session_resume_data(session_, stream);
     pending_output_.notify_all();
@@ -60,8 +60,8 @@ class Link {
     nghttp2_session_consume_stream(session_, stream, bytes);
     pending_output_.notify_all();
   }
-  void forget(std::int32_t stream) {
-    if (transfers_.erase(stream) == 0) return;
+  void cancel(std::int32_t stream) {
+    if (streams_.erase(stream) == 0) return;
     nghttp2_submit_rst_stream(session_, NGHTTP2_FLAG_NONE, stream, NGHTTP2_CANCEL);
     pending_output_.notify_all();
   }
@@ -75,7 +75,7 @@ class Link {
   struct Callbacks;
   Task<void> read();
   Task<void> write();
-  Task<void> unused();
+  Task<void> close_when_idle();
 
   Env env_;
   const ClientOptions& options_;
@@ -83,13 +83,13 @@ class Link {
   Stream stream_;
   Signal pending_output_;
   nghttp2_session* session_ = nullptr;
-  std::map<std::int32_t, Transfer*> transfers_;
+  std::map<std::int32_t, StreamState*> streams_;
 };
 
 // The callbacks only record state. Waiters resume in a later loop iteration.
-struct Link::Callbacks {
-  static Transfer* touch(void* link, std::int32_t stream) {
-    const auto& all = static_cast<Link*>(link)->transfers_;
+struct H2cConnection::Callbacks {
+  static StreamState* notify_stream(void* connection, std::int32_t stream) {
+    const auto& all = static_cast<H2cConnection*>(connection)->streams_;
     const auto found = all.find(stream);
     if (found == all.end()) return nullptr;
     found->second->changed.notify_all();
@@ -98,12 +98,12 @@ struct Link::Callbacks {
 
   static int header(nghttp2_session*, const nghttp2_frame* frame, const std::uint8_t* name,
                     std::size_t name_size, const std::uint8_t* value, std::size_t value_size,
-                    std::uint8_t, void* link) {
+                    std::uint8_t, void* connection) {
     constexpr std::size_t kFieldCost = 32;
-    Transfer* t = touch(link, frame->hd.stream_id);
+    StreamState* t = notify_stream(connection, frame->hd.stream_id);
     if (t == nullptr) return 0;
     t->header_bytes += name_size + value_size + kFieldCost;
-    if (t->header_bytes > static_cast<Link*>(link)->options_.max_header_bytes) {
+    if (t->header_bytes > static_cast<H2cConnection*>(connection)->options_.max_header_bytes) {
       return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     }
     std::string key(name, name + name_size);
@@ -117,42 +117,43 @@ struct Link::Callbacks {
   }
 
   static int data(nghttp2_session* session, std::uint8_t, std::int32_t stream,
-                  const std::uint8_t* bytes, std::size_t size, void* link) {
+                  const std::uint8_t* bytes, std::size_t size, void* connection) {
     // One slow reader must not hold up the other streams.
     nghttp2_session_consume_connection(session, size);
-    if (Transfer* t = touch(link, stream))
+    if (StreamState* t = notify_stream(connection, stream))
       t->unread.append(reinterpret_cast<const char*>(bytes), size);
     return 0;
   }
 
-  static int received(nghttp2_session*, const nghttp2_frame* frame, void* link) {
+  static int received(nghttp2_session*, const nghttp2_frame* frame, void* connection) {
     if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA) return 0;
-    Transfer* t = touch(link, frame->hd.stream_id);
+    StreamState* t = notify_stream(connection, frame->hd.stream_id);
     if (t == nullptr || t->status < 200) return 0;
     t->complete = (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
     if (!std::exchange(t->responded, true)) t->header_only = t->complete;
     return 0;
   }
 
-  static int sent(nghttp2_session*, const nghttp2_frame* frame, void* link) {
+  static int sent(nghttp2_session*, const nghttp2_frame* frame, void* connection) {
     if (frame->hd.type != NGHTTP2_HEADERS) return 0;
-    if (Transfer* t = touch(link, frame->hd.stream_id)) t->begun = true;
+    if (StreamState* t = notify_stream(connection, frame->hd.stream_id)) t->headers_sent = true;
     return 0;
   }
 
-  static int closed(nghttp2_session*, std::int32_t stream, std::uint32_t, void* link) {
-    if (Transfer* t = touch(link, stream)) t->closed = true;
-    static_cast<Link*>(link)->transfers_.erase(stream);
+  static int closed(nghttp2_session*, std::int32_t stream, std::uint32_t, void* connection) {
+    if (StreamState* t = notify_stream(connection, stream)) t->closed = true;
+    static_cast<H2cConnection*>(connection)->streams_.erase(stream);
     return 0;
   }
 
-  static int not_sent(nghttp2_session* session, const nghttp2_frame* frame, int, void* link) {
-    return frame->hd.type == NGHTTP2_HEADERS ? closed(session, frame->hd.stream_id, 0, link) : 0;
+  static int not_sent(nghttp2_session* session, const nghttp2_frame* frame, int, void* connection) {
+    return frame->hd.type == NGHTTP2_HEADERS ? closed(session, frame->hd.stream_id, 0, connection)
+                                             : 0;
   }
 
   static ssize_t body(nghttp2_session*, std::int32_t stream, std::uint8_t* into, std::size_t size,
-                      std::uint32_t* flags, nghttp2_data_source*, void* link) {
-    Transfer* t = touch(link, stream);
+                      std::uint32_t* flags, nghttp2_data_source*, void* connection) {
+    StreamState* t = notify_stream(connection, stream);
     if (t == nullptr || (t->unsent.empty() && !t->finished)) return NGHTTP2_ERR_DEFERRED;
     size = t->unsent.copy(reinterpret_cast<char*>(into), size);
     t->unsent.erase(0, size);
@@ -161,13 +162,13 @@ struct Link::Callbacks {
   }
 };
 
-Link::Link(const Env& env, const ClientOptions& options, int fd, Scratch& scratch)
+H2cConnection::H2cConnection(const Env& env, const ClientOptions& options, int fd, Scratch& scratch)
     : env_(env),
       options_(options),
       scratch_(scratch),
       stream_(env.executor, fd, scratch),
       pending_output_(env.executor) {
-  ::setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &kUnacknowledgedMs, sizeof kUnacknowledgedMs);
+  ::setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &kTcpUserTimeoutMs, sizeof kTcpUserTimeoutMs);
   nghttp2_session_callbacks* c = nullptr;
   nghttp2_option* o = nullptr;
   SKIFF_ENSURE(nghttp2_session_callbacks_new(&c) == 0 && nghttp2_option_new(&o) == 0,
@@ -185,37 +186,37 @@ Link::Link(const Env& env, const ClientOptions& options, int fd, Scratch& scratc
   const nghttp2_settings_entry settings[] = {
       {NGHTTP2_SETTINGS_ENABLE_PUSH, 0}, {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, kH2cWindowBytes}};
   nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings, std::size(settings));
-  nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kAllWindows);
+  nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kConnectionWindow);
 }
 
-std::int32_t Link::submit(OutgoingFields fields, Transfer& transfer) {
+std::int32_t H2cConnection::submit(OutgoingFields fields, StreamState& state) {
   const auto& list = fields.list();
   const nghttp2_data_provider body{{}, Callbacks::body};
   const std::int32_t stream = nghttp2_submit_request(session_, nullptr, list.data(), list.size(),
-                                                     transfer.finished ? nullptr : &body, nullptr);
-  transfer.closed = stream < 0;
-  if (!transfer.closed) transfers_[stream] = &transfer;
+                                                     state.finished ? nullptr : &body, nullptr);
+  state.closed = stream < 0;
+  if (!state.closed) streams_[stream] = &state;
   pending_output_.notify_all();
   return stream;
 }
 
-Task<void> Link::run() {
+Task<void> H2cConnection::run() {
   const TimePoint limit = env_.clock->now() + options_.connect_timeout;
   co_await race(stream_.writable(), env_.clock->sleep_until(limit));
   if (env_.clock->now() >= limit || connect_error(stream_.native()) != 0) co_return;
   if (stream_.tls() != nullptr) {
-    const auto shaken = co_await race_for(stream_.handshake(), env_.clock->sleep_until(limit));
-    if (!shaken || !*shaken || !speaks_http2(*stream_.tls())) co_return;
+    const auto handshake = co_await race_for(stream_.handshake(), env_.clock->sleep_until(limit));
+    if (!handshake || !*handshake || !speaks_http2(*stream_.tls())) co_return;
   }
-  co_await race(race(read(), write()), unused());
+  co_await race(race(read(), write()), close_when_idle());
 }
 
-void Link::close() {
+void H2cConnection::close() {
   stream_.close();
-  while (!transfers_.empty()) Callbacks::closed(session_, transfers_.begin()->first, 0, this);
+  while (!streams_.empty()) Callbacks::closed(session_, streams_.begin()->first, 0, this);
 }
 
-Task<void> Link::read() {
+Task<void> H2cConnection::read() {
   while (nghttp2_session_want_read(session_) != 0) {
     const IoResult got = co_await stream_.read_some(scratch_.input);
     const auto* bytes = reinterpret_cast<const std::uint8_t*>(scratch_.input.data());
@@ -225,10 +226,10 @@ Task<void> Link::read() {
   }
 }
 
-Task<void> Link::write() {
+Task<void> H2cConnection::write() {
   for (;;) {
     Outgoing out;
-    for (ssize_t size = 1; size > 0 && out.head.size() < kBatch;) {
+    for (ssize_t size = 1; size > 0 && out.head.size() < kWriteBatchBytes;) {
       const std::uint8_t* frames = nullptr;
       size = nghttp2_session_mem_send(session_, &frames);
       if (size < 0) co_return;
@@ -248,49 +249,51 @@ Task<void> Link::write() {
   }
 }
 
-Task<void> Link::unused() {
+Task<void> H2cConnection::close_when_idle() {
   do {
-    co_await env_.clock->sleep_for(options_.keep);
-  } while (!transfers_.empty());
+    co_await env_.clock->sleep_for(options_.idle_timeout);
+  } while (!streams_.empty());
   close();  // at once: no request may choose it while the other tasks end
 }
 
 class Call final : public RequestStream {
  public:
-  Call(const Executor& executor, std::shared_ptr<Link> link, OutgoingFields fields, bool bodiless)
-      : link_(std::move(link)), transfer_(executor) {
-    transfer_.finished = bodiless;
-    stream_ = link_->submit(std::move(fields), transfer_);
+  Call(const Executor& executor, std::shared_ptr<H2cConnection> connection, OutgoingFields fields,
+       bool bodiless)
+      : connection_(std::move(connection)), stream_state_(executor) {
+    stream_state_.finished = bodiless;
+    stream_ = connection_->submit(std::move(fields), stream_state_);
   }
-  ~Call() override { link_->forget(stream_); }
+  ~Call() override { connection_->cancel(stream_); }
 
-  Task<Result<void>> begun() { return until(&transfer_.begun); }
-  Task<Result<void>> responded() override { return until(&transfer_.responded); }
+  Task<Result<void>> headers_sent() { return wait_until(&stream_state_.headers_sent); }
+  Task<Result<void>> responded() override { return wait_until(&stream_state_.responded); }
 
   Task<Result<void>> write(std::string part) override {
-    transfer_.unsent = std::move(part);
-    link_->resume(stream_);
-    while (!transfer_.unsent.empty() && !transfer_.closed) co_await transfer_.changed.wait();
-    co_return transfer_.unsent.empty() ? Result<void>() : broken();
+    stream_state_.unsent = std::move(part);
+    connection_->resume(stream_);
+    while (!stream_state_.unsent.empty() && !stream_state_.closed)
+      co_await stream_state_.changed.wait();
+    co_return stream_state_.unsent.empty() ? Result<void>() : stream_error();
   }
   Task<Result<void>> finish() override {
-    transfer_.finished = true;
+    stream_state_.finished = true;
     return write("");
   }
 
-  int status() const noexcept override { return transfer_.status; }
-  const Headers& headers() const noexcept override { return transfer_.headers; }
-  bool header_only() const noexcept override { return transfer_.header_only; }
-  Headers trailers() const override { return transfer_.trailers; }
+  int status() const noexcept override { return stream_state_.status; }
+  const Headers& headers() const noexcept override { return stream_state_.headers; }
+  bool header_only() const noexcept override { return stream_state_.header_only; }
+  Headers trailers() const override { return stream_state_.trailers; }
   std::unique_ptr<ByteStream> upgraded() override { return nullptr; }
 
   Task<Result<std::string>> read() override {
-    while (transfer_.unread.empty() && !transfer_.complete) {
-      if (transfer_.closed) co_return broken();
-      co_await transfer_.changed.wait();
+    while (stream_state_.unread.empty() && !stream_state_.complete) {
+      if (stream_state_.closed) co_return stream_error();
+      co_await stream_state_.changed.wait();
     }
-    link_->consume(stream_, transfer_.unread.size());
-    co_return std::exchange(transfer_.unread, std::string());
+    connection_->consume(stream_, stream_state_.unread.size());
+    co_return std::exchange(stream_state_.unread, std::string());
   }
   Task<Result<std::string>> read_all(std::size_t limit) override {
     std::string all;
@@ -303,16 +306,16 @@ class Call final : public RequestStream {
   }
 
  private:
-  static Error broken() {
+  static Error stream_error() {
     return {Code::unavailable, "the server has ended the stream, or cannot be reached"};
   }
-  Task<Result<void>> until(const bool* so) {
-    while (!*so && !transfer_.closed) co_await transfer_.changed.wait();
-    co_return *so ? Result<void>() : broken();
+  Task<Result<void>> wait_until(const bool* flag) {
+    while (!*flag && !stream_state_.closed) co_await stream_state_.changed.wait();
+    co_return *flag ? Result<void>() : stream_error();
   }
 
-  std::shared_ptr<Link> link_;
-  Transfer transfer_;
+  std::shared_ptr<H2cConnection> connection_;
+  StreamState stream_state_;
   std::int32_t stream_ = 0;
 };
 
@@ -339,11 +342,11 @@ struct H2cClient::State : std::enable_shared_from_this<State> {
   State(Env e, TaskGroup& g, ClientOptions o)
       : env(std::move(e)), group(g), options(std::move(o)) {}
 
-  using Links = std::multimap<std::string, std::shared_ptr<Link>>;  // by origin
+  using Connections = std::multimap<std::string, std::shared_ptr<H2cConnection>>;  // by origin
 
-  Result<std::shared_ptr<Link>> link_to(const Url& url) {
+  Result<std::shared_ptr<H2cConnection>> connection_to(const Url& url) {
     const std::string origin = (url.tls ? "https://" : "http://") + url.authority();
-    for (auto [at, end] = links.equal_range(origin); at != end; ++at) {
+    for (auto [at, end] = connections.equal_range(origin); at != end; ++at) {
       if (at->second->has_capacity()) return at->second;
     }
     if (!is_numeric(url.host))
@@ -351,10 +354,10 @@ struct H2cClient::State : std::enable_shared_from_this<State> {
     SKIFF_TRY(const auto endpoints, resolve(url.host, url.port));
     SKIFF_TRY(SslPtr session, tls_session(url));
     SKIFF_TRY(const int fd, start_connect(endpoints.front()));
-    auto link = std::make_shared<Link>(env, options, fd, scratch);
-    if (session) link->set_tls(std::move(session));
-    group.spawn("h2c connection", run(shared_from_this(), links.emplace(origin, link)));
-    return link;
+    auto connection = std::make_shared<H2cConnection>(env, options, fd, scratch);
+    if (session) connection->set_tls(std::move(session));
+    group.spawn("h2c connection", run(shared_from_this(), connections.emplace(origin, connection)));
+    return connection;
   }
 
   // Null for cleartext.
@@ -368,10 +371,10 @@ struct H2cClient::State : std::enable_shared_from_this<State> {
     return session;
   }
 
-  static Task<void> run(std::shared_ptr<State> self, Links::iterator at) {
+  static Task<void> run(std::shared_ptr<State> self, Connections::iterator at) {
     const ScopeExit end([&] {
       at->second->close();
-      self->links.erase(at);
+      self->connections.erase(at);
     });
     co_await at->second->run();
   }
@@ -381,7 +384,7 @@ struct H2cClient::State : std::enable_shared_from_this<State> {
   ClientOptions options;
   Scratch scratch = {};
   std::shared_ptr<const TlsContext> tls = nullptr;  // until the first https request
-  Links links = {};
+  Connections connections = {};
 };
 
 H2cClient::H2cClient(Env env, TaskGroup& group, ClientOptions options)
@@ -392,14 +395,14 @@ H2cClient::~H2cClient() = default;
 Task<Result<std::unique_ptr<RequestStream>>> H2cClient::begin(ClientRequest request,
                                                               std::optional<std::size_t> length) {
   SKIFF_CO_TRY(const Url url, Url::parse(request.url));
-  SKIFF_CO_TRY(auto link, state_->link_to(url));
-  auto call = std::make_unique<Call>(state_->env.executor, std::move(link),
+  SKIFF_CO_TRY(auto connection, state_->connection_to(url));
+  auto call = std::make_unique<Call>(state_->env.executor, std::move(connection),
                                      request_fields(url, request, length), length == 0U);
   // A server may allow no stream at all.
-  Task<Result<void>> waiting = call->begun();
-  const auto begun = co_await race_for(
+  Task<Result<void>> waiting = call->headers_sent();
+  const auto sent = co_await race_for(
       std::move(waiting), state_->env.clock->sleep_for(state_->options.connect_timeout));
-  if (!begun || !*begun)
+  if (!sent || !*sent)
     co_return Error{Code::unavailable, url.authority() + " did not accept the request"};
   if (request.sent != nullptr) *request.sent = true;
   co_return std::unique_ptr<RequestStream>(std::move(call));

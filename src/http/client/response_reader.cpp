@@ -6,25 +6,26 @@ namespace skiff::http {
 namespace {
 
 // The client's end of an upgraded connection.
-class ClientBytes final : public ByteStream {
+class UpgradedConnection final : public ByteStream {
  public:
-  ClientBytes(std::shared_ptr<Pool> pool, std::unique_ptr<Stream> stream, std::string ahead)
-      : pool_(std::move(pool)), stream_(std::move(stream)), ahead_(std::move(ahead)) {}
+  UpgradedConnection(std::shared_ptr<Pool> pool, std::unique_ptr<Stream> stream,
+                     std::string buffered)
+      : pool_(std::move(pool)), stream_(std::move(stream)), buffered_(std::move(buffered)) {}
 
   Task<Result<std::size_t>> read_some(std::span<char> into) override {
-    if (!ahead_.empty()) {
-      const std::size_t n = std::min(ahead_.size(), into.size());
-      std::copy_n(ahead_.begin(), n, into.begin());
-      ahead_.erase(0, n);
+    if (!buffered_.empty()) {
+      const std::size_t n = std::min(buffered_.size(), into.size());
+      std::copy_n(buffered_.begin(), n, into.begin());
+      buffered_.erase(0, n);
       co_return n;
     }
     const IoResult read = co_await stream_->read_some(into);
     if (read.status == IoStatus::ok || read.status == IoStatus::closed) co_return read.bytes;
-    co_return broken();
+    co_return connection_lost();
   }
 
   Task<Result<std::string>> read() override {
-    if (!ahead_.empty()) co_return std::exchange(ahead_, std::string());
+    if (!buffered_.empty()) co_return std::exchange(buffered_, std::string());
     const std::span<char> scratch = pool_->scratch.input;
     const auto bytes = co_await read_some(scratch);
     if (!bytes) co_return bytes.error();
@@ -33,11 +34,11 @@ class ClientBytes final : public ByteStream {
 
   Task<Result<void>> write(Buffers data) override {
     Outgoing out;
-    out.keep = std::move(data);
+    out.body = std::move(data);
     for (;;) {
       const IoStatus status = stream_->write_now(out);
       if (status == IoStatus::ok) co_return Result<void>{};
-      if (status != IoStatus::would_block) co_return broken();
+      if (status != IoStatus::would_block) co_return connection_lost();
       co_await stream_->writable();
     }
   }
@@ -49,11 +50,11 @@ class ClientBytes final : public ByteStream {
   }
 
  private:
-  static Error broken() { return {Code::unavailable, "the connection was lost"}; }
+  static Error connection_lost() { return {Code::unavailable, "the connection was lost"}; }
 
   std::shared_ptr<Pool> pool_;
   std::unique_ptr<Stream> stream_;
-  std::string ahead_;  // bytes read with the response header
+  std::string buffered_;  // bytes read with the response header
 };
 
 }  // namespace
@@ -92,7 +93,7 @@ Task<Result<void>> ResponseReader::write(std::string part) {
     out.head = chunk_head(part.size());
     out.tail = kChunkEnd;
   }
-  out.keep.emplace_back(std::move(part));
+  out.body.emplace_back(std::move(part));
   return send_part(std::move(out));
 }
 
@@ -105,10 +106,10 @@ Task<Result<void>> ResponseReader::finish() {
 }
 
 ParseStatus ResponseReader::feed_once(std::string_view bytes) {
-  const bool held = !input_.empty();
-  if (held) input_ += bytes;
-  const ParseStep step = parser_->feed(held ? std::string_view(input_) : bytes);
-  if (held) {
+  const bool buffered = !input_.empty();
+  if (buffered) input_ += bytes;
+  const ParseStep step = parser_->feed(buffered ? std::string_view(input_) : bytes);
+  if (buffered) {
     input_.erase(0, step.consumed);
   } else {
     input_ = bytes.substr(step.consumed);
@@ -155,8 +156,9 @@ Result<void> ResponseReader::parse(IoResult read) {
   const bool refused = stream_->certificate_refused();
   stream_->close();
   if (refused) return Error{Code::unauthorized, "the server requires a trusted client certificate"};
-  const std::string& problem = parser_->problem();
-  return Error{Code::unavailable, problem.empty() ? "the connection was lost" : problem};
+  const std::string& error_message = parser_->error_message();
+  return Error{Code::unavailable,
+               error_message.empty() ? "the connection was lost" : error_message};
 }
 
 Task<Result<void>> ResponseReader::exchange(Outgoing out) {
@@ -195,7 +197,7 @@ Task<Result<std::string>> ResponseReader::read_all(std::size_t limit) {
 std::unique_ptr<ByteStream> ResponseReader::upgraded() {
   SKIFF_ENSURE(complete_ && stream_ && status() == 101,
                "the connection can only be taken after an upgrade");
-  return std::make_unique<ClientBytes>(pool_, std::move(stream_), std::move(input_));
+  return std::make_unique<UpgradedConnection>(pool_, std::move(stream_), std::move(input_));
 }
 
 }  // namespace skiff::http

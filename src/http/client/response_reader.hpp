@@ -31,15 +31,15 @@ struct Pool {
   IsolatedCalls lookups{env};  // by host and port
   Scratch scratch;
   std::shared_ptr<const TlsContext> tls;                    // null until the first HTTPS request
-  std::map<std::string, std::vector<IdleConnection>> kept;  // by origin, the latest used last
+  std::map<std::string, std::vector<IdleConnection>> idle;  // by origin, the latest used last
   std::uint64_t generation = 0;                             // of the TLS settings
-  TimePoint last_sweep;                                     // of expired connections in `kept`
+  TimePoint last_sweep;                                     // of expired connections in `idle`
 
   void use_tls(std::shared_ptr<const TlsContext> created);
   Task<Result<void>> make_tls();
   std::unique_ptr<Stream> take(const std::string& origin);  // null: connect
   void release_connection(const std::string& origin, std::unique_ptr<Stream> stream,
-                          std::uint64_t made_in);
+                          std::uint64_t tls_generation);
   Task<Result<std::vector<Endpoint>>> look_up(Url url);
   Task<Result<std::unique_ptr<Stream>>> connect_tcp(Url url);
   Task<Result<std::unique_ptr<Stream>>> connect(Url url, std::optional<ProxyServer> proxy,
@@ -76,7 +76,7 @@ class ResponseReader final : public RequestStream {
 
   std::shared_ptr<Pool> pool_;
   std::string origin_;
-  std::unique_ptr<Stream> stream_;  // null once the answer is complete, unless it is an upgrade
+  std::unique_ptr<Stream> stream_;  // null once the response is complete, unless it is an upgrade
   std::unique_ptr<ResponseParser> parser_;
   std::string input_;  // read but not parsed
   std::uint64_t generation_;

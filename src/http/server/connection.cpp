@@ -39,7 +39,9 @@ Connection::~Connection() {
   if (core.open_connections != nullptr) core.open_connections->add(-1);
 }
 
-void Connection::begin(Version plain) { tasks.spawn("http connection", run(plain)); }
+void Connection::begin(Version plaintext_version) {
+  tasks.spawn("http connection", run(plaintext_version));
+}
 
 ClientIdentity identify_client(Handler& handler, const Request& header, bool authenticated) {
   const Authentication result =
@@ -118,7 +120,7 @@ void Connection::cancel() {
   tasks.cancel();
 }
 
-Task<void> Connection::run(Version plain) {
+Task<void> Connection::run(Version plaintext_version) {
   const ScopeExit close_connection([this] {
     disarm();
     stream.shutdown_write();
@@ -126,7 +128,7 @@ Task<void> Connection::run(Version plain) {
     core.ended.push_back(this);
     core.connection_closed.notify_all();
   });
-  Version version = plain;
+  Version version = plaintext_version;
   try {
     const bool opened = co_await open(&version);
     if (!opened) co_return;
@@ -142,22 +144,22 @@ Task<void> Connection::run(Version plain) {
 }
 
 Task<bool> Connection::open(Version* version) {
-  auto described = std::make_shared<ConnectionInfo>(addresses_of(stream.native()));
+  auto connection_info = std::make_shared<ConnectionInfo>(addresses_of(stream.native()));
   if (const auto tls = core.tls.load()) {
     stream.set_tls(tls->server_session(core.env.clock->wall()));
     arm(core.options.limits.handshake);
-    const Result<void> shaken = co_await stream.handshake();
+    const Result<void> handshake = co_await stream.handshake();
     disarm();
-    if (!shaken) {
-      if (shaken.error().code == Code::bad_request) stream.send_plain(kPlainOnTls);
+    if (!handshake) {
+      if (handshake.error().code == Code::bad_request) stream.send_plain(kPlainOnTls);
       log::debug("http", "TLS handshake failed",
-                 {{"peer", described->peer_address}, {"error", shaken.error()}});
+                 {{"peer", connection_info->peer_address}, {"error", handshake.error()}});
       co_return false;
     }
-    tls->describe(*stream.tls(), core.env.clock->wall(), *described);
-    if (described->client_certificate) {
+    tls->describe(*stream.tls(), core.env.clock->wall(), *connection_info);
+    if (connection_info->client_certificate) {
       memory.mark_authenticated();
-      memory.set_tenant(described->client_certificate->common_name);
+      memory.set_tenant(connection_info->client_certificate->common_name);
     }
     *version = speaks_http2(*stream.tls()) ? Version::http2 : Version::http1;
   } else if (core.options.h2c) {
@@ -170,7 +172,7 @@ Task<bool> Connection::open(Version* version) {
     disarm();
     if (std::string_view(first, sizeof first) == "PRI ") *version = Version::http2;
   }
-  info = std::move(described);
+  info = std::move(connection_info);
   co_return true;
 }
 

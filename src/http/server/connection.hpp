@@ -35,8 +35,8 @@ class Connection {
   Connection& operator=(const Connection&) = delete;
 
   // Starts serving; when done, the connection is added to core.ended. The version is negotiated by
-  // ALPN under TLS, and is `plain` otherwise.
-  void begin(Version plain = Version::http1);
+  // ALPN under TLS, and is `plaintext_version` otherwise.
+  void begin(Version plaintext_version = Version::http1);
   Task<void> join() { return tasks.join(); }
 
   void stop();
@@ -70,7 +70,7 @@ class Connection {
   Signal identified_or_evicted{core.env.executor};  // see RemoteHandler::identify()
 
  private:
-  Task<void> run(Version plain);
+  Task<void> run(Version plaintext_version);
   Task<bool> open(Version* version);
   std::function<void()> eviction_callback();
   void evict();

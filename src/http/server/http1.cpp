@@ -10,7 +10,7 @@ namespace {
 constexpr std::string_view kContinue = "HTTP/1.1 100 Continue\r\n\r\n";
 // Bytes that a client may pipeline during a streamed response. Beyond that, a disconnect is
 // detected only on write.
-constexpr std::size_t kPipelined = 16 * 1024;
+constexpr std::size_t kMaxPipelinedBytes = 16 * 1024;
 
 }  // namespace
 
@@ -23,11 +23,11 @@ void Http1::expire() {
 }
 
 void Http1::stop() {
-  const bool endless = form_ == Form::streamed || form_ == Form::upgraded;
-  const bool between = phase_ != Phase::reading && phase_ != Phase::handling;
+  const bool long_running = mode_ == ResponseMode::streamed || mode_ == ResponseMode::upgraded;
+  const bool idle_or_closing = phase_ != Phase::reading && phase_ != Phase::handling;
   // Closing an upgraded stream tells the handler's own tasks to stop.
-  if (form_ == Form::upgraded) stream_.close();
-  if (endless || between) cancel();
+  if (mode_ == ResponseMode::upgraded) stream_.close();
+  if (long_running || idle_or_closing) cancel();
 }
 
 Task<void> Http1::serve() {
@@ -42,10 +42,10 @@ Task<void> Http1::serve() {
 }
 
 ParseStatus Http1::feed(std::string_view bytes) {
-  const bool held = !input_.empty();
-  if (held) input_ += bytes;
-  const ParseStep step = parser_->feed(held ? std::string_view(input_) : bytes);
-  if (held) {
+  const bool has_input = !input_.empty();
+  if (has_input) input_ += bytes;
+  const ParseStep step = parser_->feed(has_input ? std::string_view(input_) : bytes);
+  if (has_input) {
     input_.erase(0, step.consumed);
     if (input_.empty()) release_buffer(input_);  // an idle connection holds no buffer
   } else {
@@ -77,7 +77,8 @@ void Http1::send_continue() {
   continue_sent_ = true;
   Outgoing out;
   out.head = kContinue;
-  stream_.write_now(out);  // the socket's buffer is empty at this point: it fits, or all is lost
+  stream_.write_now(out);  // the socket's buffer is empty at this point: a short write means that
+                           // the connection is broken
 }
 
 Http1::Next Http1::after_failed_read(IoStatus status, bool begun) {
@@ -95,11 +96,11 @@ Task<Http1::Next> Http1::next_request() {
   bool begun = !input_.empty();
   phase_ = begun ? Phase::reading : Phase::idle;
   if (!parser_) {
-    RequestParser::Streams streams;
+    RequestParser::ShouldStream should_stream;
     if (BodyHandler* reader = core_.body_handler) {
-      streams = [reader](const Request& header) { return reader->reads_body(header); };
+      should_stream = [reader](const Request& header) { return reader->reads_body(header); };
     }
-    parser_ = std::make_unique<RequestParser>(limits, std::move(streams));
+    parser_ = std::make_unique<RequestParser>(limits, std::move(should_stream));
   }
   std::string pipelined = std::move(input_);
   input_ = std::string();
@@ -117,7 +118,7 @@ Task<Http1::Next> Http1::next_request() {
       rejection_ = std::move(*rejection);
       co_return Next::reject;
     }
-    if (status == ParseStatus::complete || parser_->streams()) break;
+    if (status == ParseStatus::complete || parser_->is_streamed()) break;
     if (parser_->header_done()) {
       send_continue();
       connection_.arm(limits.body_stall);
@@ -136,14 +137,14 @@ Task<Http1::Next> Http1::next_request() {
   co_return Next::reject;
 }
 
-// No coroutine itself: an idle watch should not hold a second request in its frame.
+// Not a coroutine itself: an idle watch should not hold a second request in its frame.
 Task<void> Http1::start_handler() {
   phase_ = Phase::handling;
   ++exchange_;
-  form_ = Form::none;
+  mode_ = ResponseMode::none;
   keep_alive_ = parser_->keep_alive();
-  left_.reset();
-  chunked_ = aborted_ = patient_ = writing_ = expired_ = false;
+  remaining_.reset();
+  chunked_ = aborted_ = no_write_timeout_ = writing_ = expired_ = false;
   body_follows_ = !parser_->complete();
   Request request = body_follows_ ? parser_->take_header() : parser_->take();
   request.connection = connection_.info;
@@ -169,45 +170,45 @@ Task<bool> Http1::exchange() {
   const auto state = co_await asio::this_coro::cancellation_state;
   // Once cancelled, a task can await nothing more.
   const bool canceled = state.cancelled() != asio::cancellation_type::none;
-  bool go_on = false;
+  bool keep_open = false;
   if (canceled) {
     finish_canceled();
   } else {
-    go_on = co_await finish();
-    // Closing with unread data would reset the connection, and the client might miss the answer.
-    if (body_follows_ && !gone_) co_await connection_.linger();
+    keep_open = co_await finish();
+    // Closing with unread data would reset the connection, and the client might miss the response.
+    if (body_follows_ && !disconnected_) co_await connection_.linger();
   }
-  form_ = Form::none;
+  mode_ = ResponseMode::none;
   upgraded_.reset();
   ++exchange_;
-  co_return go_on;
+  co_return keep_open;
 }
 
 Task<bool> Http1::finish() {
-  if (form_ == Form::upgraded || gone_) co_return false;
-  if (form_ == Form::streamed) co_return co_await finish_stream();
-  if (form_ == Form::none || aborted_) {
+  if (mode_ == ResponseMode::upgraded || disconnected_) co_return false;
+  if (mode_ == ResponseMode::streamed) co_return co_await finish_stream();
+  if (mode_ == ResponseMode::none || aborted_) {
     keep_alive_ = keep_alive_ && !aborted_;
     response_ = core_.rejection({500, "the handler sent no response"});
-    form_ = Form::whole;
+    mode_ = ResponseMode::buffered;
   }
   co_return co_await finish_buffered();
 }
 
 // On shutdown or disconnect, sends only what can be written without blocking.
 void Http1::finish_canceled() {
-  if (gone_ || aborted_ || writing_) {
+  if (disconnected_ || aborted_ || writing_) {
     stream_.close();
     return;
   }
   Outgoing out;
-  if (form_ == Form::streamed && chunked_) out.head = kLastChunk;
-  if (form_ == Form::whole) out = buffered_response(std::move(response_));
+  if (mode_ == ResponseMode::streamed && chunked_) out.head = kLastChunk;
+  if (mode_ == ResponseMode::buffered) out = buffered_response(std::move(response_));
   stream_.write_now(out);
 }
 
 Task<bool> Http1::finish_stream() {
-  if (aborted_ || writing_ || left_.value_or(0) > 0) {
+  if (aborted_ || writing_ || remaining_.value_or(0) > 0) {
     // The missing last chunk, or the missing bytes, tell the client that this is not all.
     stream_.close();
     co_return false;
@@ -221,7 +222,7 @@ Task<bool> Http1::finish_stream() {
     const Result<void> sent = co_await send(std::move(out));
     if (!sent) co_return false;
   }
-  co_return keep_alive_ && !body_follows_ && (chunked_ || left_);
+  co_return keep_alive_ && !body_follows_ && (chunked_ || remaining_);
 }
 
 Task<bool> Http1::finish_buffered() {
@@ -251,7 +252,7 @@ Outgoing Http1::buffered_response(Response response) {
   framing.connection = connection_header();
   Outgoing out;
   out.head = response_head(response.status, response.headers, framing, core_.date_line());
-  if (!bodiless && method_ != Method::head) out.keep = std::move(response.body);
+  if (!bodiless && method_ != Method::head) out.body = std::move(response.body);
   return out;
 }
 
@@ -273,7 +274,7 @@ Task<void> Http1::monitor(std::uint64_t exchange) {
   // The client may have left already. Asio cannot end a task properly that is cancelled in the turn
   // in which it began, and this one cancels itself.
   co_await yield();
-  while (exchange == exchange_ && input_.size() < kPipelined) {
+  while (exchange == exchange_ && input_.size() < kMaxPipelinedBytes) {
     const IoResult read = stream_.read_now(core_.scratch.input);
     if (read.status == IoStatus::ok) {
       input_.append(core_.scratch.input.data(), read.bytes);
@@ -281,7 +282,7 @@ Task<void> Http1::monitor(std::uint64_t exchange) {
     } else if (read.status == IoStatus::would_block) {
       co_await stream_.readable();
     } else {
-      gone_ = true;
+      disconnected_ = true;
       cancel();
       co_return;
     }

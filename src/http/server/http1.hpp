@@ -26,7 +26,7 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   Task<Result<void>> write(Buffers part) override;
   void abort() noexcept override { aborted_ = true; }
   Task<Result<ByteStream*>> upgrade(Headers headers) override;
-  bool responded() const noexcept override { return form_ != Form::none; }
+  bool responded() const noexcept override { return mode_ != ResponseMode::none; }
   void mark_authenticated() override { connection_.memory.mark_authenticated(); }
   void set_read_ahead(std::size_t bytes) override { read_ahead_ = bytes; }
   bool body_follows() const noexcept override { return body_follows_; }
@@ -35,7 +35,7 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
  private:
   friend class UpgradedStream;
   enum class Phase : std::uint8_t { idle, reading, handling, closing };
-  enum class Form : std::uint8_t { none, whole, streamed, upgraded };
+  enum class ResponseMode : std::uint8_t { none, buffered, streamed, upgraded };
   enum class Next : std::uint8_t { request, reject, close };
 
   Task<Next> next_request();
@@ -62,7 +62,7 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   Connection& connection_;
   ServerCore& core_;
   Stream& stream_;
-  std::unique_ptr<RequestParser> parser_;  // null while an answer streams, maybe for days
+  std::unique_ptr<RequestParser> parser_;  // null while a response streams, maybe for days
   std::string input_;  // read but not parsed: the start of a request, pipelined ones
   MemoryCharge input_charge_{connection_.memory};
   MemoryCharge handler_charge_{connection_.memory};
@@ -72,7 +72,7 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
 
   // State of the current exchange.
   std::uint64_t exchange_ = 0;  // sequence number
-  Form form_ = Form::none;
+  ResponseMode mode_ = ResponseMode::none;
   Method method_ = Method::get;
   int minor_version_ = 1;
   bool keep_alive_ = true;
@@ -81,10 +81,10 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   bool continue_sent_ = false;
   bool chunked_ = false;
   bool aborted_ = false;
-  bool patient_ = false;                          // no write timeout
+  bool no_write_timeout_ = false;
   bool writing_ = false;                          // a chunk is partly written
-  bool gone_ = false;                             // the client has disconnected
-  std::optional<std::size_t> left_;               // remaining bytes of the declared length
+  bool disconnected_ = false;                     // the client has disconnected
+  std::optional<std::size_t> remaining_;          // remaining bytes of the declared length
   std::optional<Authentication> authentication_;  // set once the header is complete
   std::size_t read_ahead_ = 0;
   Response response_;

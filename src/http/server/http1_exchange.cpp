@@ -38,7 +38,7 @@ class UpgradedStream final : public ByteStream {
 
   Task<Result<void>> write(Buffers data) override {
     Outgoing out;
-    out.keep = std::move(data);
+    out.body = std::move(data);
     return connection_.send(std::move(out));
   }
 
@@ -69,29 +69,29 @@ Task<Result<void>> Http1::send(Outgoing out) {
       co_return Result<void>{};
     }
     if (status == IoStatus::would_block && !expired_) {
-      if (!patient_) connection_.arm(core_.options.limits.write_stall);
-      unsent.set(out.head.capacity() + connection_.memory.response_memory(out.keep) + read_ahead_);
+      if (!no_write_timeout_) connection_.arm(core_.options.limits.write_stall);
+      unsent.set(out.head.capacity() + connection_.memory.response_memory(out.body) + read_ahead_);
       co_await stream_.writable();
       if (!expired_) continue;
     }
     connection_.disarm();
-    gone_ = true;
+    disconnected_ = true;
     stream_.close();
     co_return disconnected_error();
   }
 }
 
 void Http1::respond(Response response) {
-  SKIFF_ENSURE(form_ == Form::none, "a response was already sent");
-  form_ = Form::whole;
+  SKIFF_ENSURE(mode_ == ResponseMode::none, "a response was already sent");
+  mode_ = ResponseMode::buffered;
   if (response.headers.has_token("Connection", "close")) keep_alive_ = false;
   response_ = std::move(response);
 }
 
 Task<Result<void>> Http1::start(Response response) {
-  SKIFF_ENSURE(form_ == Form::none, "a response was already sent");
-  form_ = Form::streamed;
-  patient_ = response.patient;
+  SKIFF_ENSURE(mode_ == ResponseMode::none, "a response was already sent");
+  mode_ = ResponseMode::streamed;
+  no_write_timeout_ = response.no_write_timeout;
   chunked_ = minor_version_ > 0 && !response.length;
   // HTTP/1.0: the end of the connection ends the body.
   if (!chunked_ && !response.length) keep_alive_ = false;
@@ -108,12 +108,12 @@ Task<Result<void>> Http1::start(Response response) {
       out.head += chunk_head(size);
       out.tail = kChunkEnd;
     }
-    out.keep = std::move(response.body);
+    out.body = std::move(response.body);
   }
   if (method_ == Method::head) {
     chunked_ = false;  // no chunk follows, not even the last
   } else if (response.length) {
-    left_ = *response.length - std::min(size, *response.length);
+    remaining_ = *response.length - std::min(size, *response.length);
   }
   // A handler that streams the request body detects a disconnect by reading.
   if (!body_follows_) {
@@ -127,24 +127,24 @@ Task<Result<void>> Http1::start(Response response) {
 }
 
 Task<Result<void>> Http1::write(Buffers part) {
-  SKIFF_ENSURE(form_ == Form::streamed, "write() needs start() before it");
-  if (gone_) co_return disconnected_error();
+  SKIFF_ENSURE(mode_ == ResponseMode::streamed, "write() needs start() before it");
+  if (disconnected_) co_return disconnected_error();
   const std::size_t size = total_size(part);
   // An empty chunk would end the body.
   if (size == 0 || method_ == Method::head) co_return Result<void>{};
-  if (left_) {
-    if (size > *left_) {
+  if (remaining_) {
+    if (size > *remaining_) {
       aborted_ = true;
       co_return Error{Code::internal, "the body exceeds its Content-Length"};
     }
-    *left_ -= size;
+    *remaining_ -= size;
   }
   Outgoing out;
   if (chunked_) {
     out.head = chunk_head(size);
     out.tail = kChunkEnd;
   }
-  out.keep = std::move(part);
+  out.body = std::move(part);
   writing_ = true;
   const Result<void> sent = co_await send(std::move(out));
   writing_ = !sent;
@@ -157,11 +157,11 @@ Task<Result<std::string>> Http1::read_body() {
     if (parser_->complete()) body_received();
     if (!part.empty()) co_return part;
     if (!body_follows_) break;
-    if (form_ == Form::none) send_continue();
+    if (mode_ == ResponseMode::none) send_continue();
     const IoResult read = co_await stream_.read_some(core_.scratch.input);
     if (read.status == IoStatus::interrupted && !expired_) continue;
     if (read.status != IoStatus::ok) {
-      gone_ = true;
+      disconnected_ = true;
       co_return disconnected_error();
     }
     connection_.memory.record_progress();
@@ -174,7 +174,7 @@ Task<Result<std::string>> Http1::read_body() {
 
 void Http1::body_received() {
   body_follows_ = false;
-  if (form_ != Form::streamed) {
+  if (mode_ != ResponseMode::streamed) {
     parser_->take();  // ready for the next request
     return;
   }
@@ -183,9 +183,9 @@ void Http1::body_received() {
 }
 
 Task<Result<ByteStream*>> Http1::upgrade(Headers headers) {
-  SKIFF_ENSURE(form_ == Form::none, "a response was already sent");
-  form_ = Form::upgraded;
-  patient_ = true;  // an interactive client may pause reading
+  SKIFF_ENSURE(mode_ == ResponseMode::none, "a response was already sent");
+  mode_ = ResponseMode::upgraded;
+  no_write_timeout_ = true;  // an interactive client may pause reading
   keep_alive_ = false;
   Framing framing;
   framing.length_known = false;

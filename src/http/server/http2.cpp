@@ -9,18 +9,19 @@
 namespace skiff::http {
 namespace {
 
-constexpr std::size_t kBatch = 128 * 1024;     // bytes of frames handed to the socket at once
-constexpr std::uint32_t kWindow = 256 * 1024;  // flow control window for a request body
-constexpr std::int32_t kAllWindows = 1 << 20;  // the same for the connection
-constexpr std::size_t kFrame = 16 * 1024;      // the longest frame a client sends
+constexpr std::size_t kWriteBatchBytes =
+    128 * 1024;                                      // bytes of frames handed to the socket at once
+constexpr std::uint32_t kStreamWindow = 256 * 1024;  // flow control window for a request body
+constexpr std::int32_t kConnectionWindow = 1 << 20;  // the same for the connection
+constexpr std::size_t kMaxFrameBytes = 16 * 1024;    // the longest frame a client sends
 
 // Burst and sustained limits on stream resets (Rapid Reset, CVE-2023-44487). Exceeding them closes
 // the connection.
-constexpr std::uint64_t kResets = 1000;
+constexpr std::uint64_t kResetBurst = 1000;
 constexpr std::uint64_t kResetsPerSecond = 100;
-// The same for frames that bring nothing: pings, settings, empty data.
-constexpr double kIdleFrames = 1000;
-constexpr double kIdleFramesPerSecond = 50;
+// The same for frames that make no progress: pings, settings, empty data.
+constexpr double kOverheadFrameBurst = 1000;
+constexpr double kOverheadFramesPerSecond = 50;
 
 // An allocator for nghttp2 that keeps `*total` at the number of bytes in use. The client controls
 // the size of its header buffers and of its queue of unsent frames.
@@ -56,16 +57,16 @@ struct Http2::Callbacks {
   static Http2Exchange* exchange(nghttp2_session* session, std::int32_t stream) {
     return static_cast<Http2Exchange*>(nghttp2_session_get_stream_user_data(session, stream));
   }
-  static bool opens(const nghttp2_frame* frame) {  // not trailers
+  static bool is_request_header(const nghttp2_frame* frame) {  // not trailers
     return frame->hd.type == NGHTTP2_HEADERS && frame->headers.cat == NGHTTP2_HCAT_REQUEST;
   }
 
-  static int proceed(void* self) {
+  static int pause_if_unauthenticated(void* self) {
     return http2(self).unauthenticated_.empty() ? 0 : NGHTTP2_ERR_PAUSE;
   }
 
   static int begin_headers(nghttp2_session* /*session*/, const nghttp2_frame* frame, void* self) {
-    if (opens(frame)) http2(self).begin_exchange(frame->hd.stream_id);
+    if (is_request_header(frame)) http2(self).begin_exchange(frame->hd.stream_id);
     return 0;
   }
 
@@ -73,10 +74,10 @@ struct Http2::Callbacks {
                     std::size_t name_size, const std::uint8_t* value, std::size_t value_size,
                     std::uint8_t /*flags*/, void* self) {
     Http2Exchange* x = exchange(session, frame->hd.stream_id);
-    if (x == nullptr || x->incoming() == nullptr || !opens(frame)) return 0;
+    if (x == nullptr || x->incoming() == nullptr || !is_request_header(frame)) return 0;
     x->incoming()->add_field({reinterpret_cast<const char*>(name), name_size},
                              {reinterpret_cast<const char*>(value), value_size});
-    return proceed(self);
+    return pause_if_unauthenticated(self);
   }
 
   static int data(nghttp2_session* session, std::uint8_t /*flags*/, std::int32_t stream,
@@ -84,38 +85,40 @@ struct Http2::Callbacks {
     Http2Exchange* x = exchange(session, stream);
     const std::string_view part(reinterpret_cast<const char*>(bytes), size);
     // Unread body data counts against the stream's flow control window, never the connection's.
-    if (x != nullptr && x->body_received(part) == Http2Exchange::Arrived::waits) {
+    if (x != nullptr && x->body_received(part) == Http2Exchange::BodyData::buffered) {
       nghttp2_session_consume_connection(session, size);
     } else {
       nghttp2_session_consume(session, stream, size);
     }
-    return proceed(self);
+    return pause_if_unauthenticated(self);
   }
 
   static int frame(nghttp2_session* session, const nghttp2_frame* frame, void* self) {
     const bool last = (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
-    const bool carries = frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA;
-    const bool idle = frame->hd.type == NGHTTP2_DATA
-                          ? frame->hd.length == 0 && !last
-                          : !carries && frame->hd.type != NGHTTP2_WINDOW_UPDATE &&
-                                frame->hd.type != NGHTTP2_RST_STREAM;
-    if (idle && !http2(self).allow_idle_frame()) {
+    const bool is_message_frame =
+        frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA;
+    const bool overhead = frame->hd.type == NGHTTP2_DATA
+                              ? frame->hd.length == 0 && !last
+                              : !is_message_frame && frame->hd.type != NGHTTP2_WINDOW_UPDATE &&
+                                    frame->hd.type != NGHTTP2_RST_STREAM;
+    if (overhead && !http2(self).allow_overhead_frame()) {
       nghttp2_session_terminate_session(session, NGHTTP2_ENHANCE_YOUR_CALM);
       return 0;
     }
-    Http2Exchange* x = carries ? exchange(session, frame->hd.stream_id) : nullptr;
+    Http2Exchange* x = is_message_frame ? exchange(session, frame->hd.stream_id) : nullptr;
     if (x == nullptr) return 0;
-    const bool begins = opens(frame);
+    const bool begins = is_request_header(frame);
     if (begins && x->incoming() != nullptr) x->header_received(last);
-    const bool enough = x->streams() ? begins : last;
-    if (enough && x->incoming() != nullptr) http2(self).ready_.push_back(x);
+    const bool ready_to_handle = x->streams_request_body() ? begins : last;
+    if (ready_to_handle && x->incoming() != nullptr) http2(self).ready_.push_back(x);
     if (last) x->request_ended();
     return 0;
   }
 
   static int sent(nghttp2_session* session, const nghttp2_frame* frame, void* /*self*/) {
-    const bool carries = frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA;
-    if (!carries || (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) == 0) return 0;
+    const bool is_message_frame =
+        frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA;
+    if (!is_message_frame || (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) == 0) return 0;
     const std::int32_t stream = frame->hd.stream_id;
     Http2Exchange* x = exchange(session, stream);
     const bool early = nghttp2_session_get_stream_remote_close(session, stream) == 0;
@@ -154,8 +157,8 @@ Http2::Http2(Connection& connection)
   SKIFF_ENSURE(nghttp2_option_new(&options) == 0, "nghttp2 is out of memory");
   nghttp2_option_set_no_closed_streams(options, 1);
   nghttp2_option_set_no_auto_window_update(options, 1);  // see Callbacks::data
-  nghttp2_option_set_max_continuations(options, limits.header_bytes / kFrame + 1);
-  nghttp2_option_set_stream_reset_rate_limit(options, kResets, kResetsPerSecond);
+  nghttp2_option_set_max_continuations(options, limits.header_bytes / kMaxFrameBytes + 1);
+  nghttp2_option_set_stream_reset_rate_limit(options, kResetBurst, kResetsPerSecond);
   nghttp2_mem allocator = counting_allocator(&session_bytes_);
   const int created =
       nghttp2_session_server_new3(&session_, Callbacks::all(), this, options, &allocator);
@@ -163,13 +166,13 @@ Http2::Http2(Connection& connection)
   SKIFF_ENSURE(created == 0, "nghttp2 is out of memory");
   const nghttp2_settings_entry settings[] = {
       {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, static_cast<std::uint32_t>(limits.streams)},
-      {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, kWindow},
+      {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, kStreamWindow},
       {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, static_cast<std::uint32_t>(limits.header_bytes)},
       // Responses are scheduled round-robin.
       {NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES, 1},
   };
   nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings, std::size(settings));
-  nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kAllWindows);
+  nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kConnectionWindow);
 }
 
 Http2::~Http2() { nghttp2_session_del(session_); }
@@ -179,15 +182,15 @@ Http2::~Http2() { nghttp2_session_del(session_); }
 Task<void> Http2::serve() {
   connection_.arm(connection_.core.options.limits.idle);
   send();
-  while (!over()) {
+  while (!is_finished()) {
     const std::span<char> input = connection_.core.scratch.input;
     const IoResult read = co_await connection_.stream.read_some(input);
-    if (read.status == IoStatus::interrupted) continue;  // something is over, perhaps all
-    if (read.status != IoStatus::ok) lose();
-    if (!lost_) co_await take(input.first(read.bytes));
+    if (read.status == IoStatus::interrupted) continue;  // the connection may be finished
+    if (read.status != IoStatus::ok) drop_connection();
+    if (!lost_) co_await receive(input.first(read.bytes));
   }
   if (!lost_ && !connection_.core.stopping) co_await connection_.linger();
-  lose();
+  drop_connection();
   remove_closed();
   while (!exchanges_.empty()) {
     co_await exchanges_.begin()->second->join();
@@ -195,24 +198,24 @@ Task<void> Http2::serve() {
   }
 }
 
-Task<void> Http2::take(std::span<const char> bytes) {
-  ssize_t taken = 0;
+Task<void> Http2::receive(std::span<const char> bytes) {
+  ssize_t consumed = 0;
   std::string rest;
   MemoryCharge rest_charge(connection_.memory);
   while (!lost_) {
-    talking_ = true;
-    taken = nghttp2_session_mem_recv(session_, reinterpret_cast<const std::uint8_t*>(bytes.data()),
-                                     bytes.size());
-    talking_ = false;
+    in_nghttp2_ = true;
+    consumed = nghttp2_session_mem_recv(
+        session_, reinterpret_cast<const std::uint8_t*>(bytes.data()), bytes.size());
+    in_nghttp2_ = false;
     const std::vector<Http2Exchange*> deferred = std::exchange(unauthenticated_, {});
-    if (taken < 0 || deferred.empty()) break;
-    bytes = bytes.subspan(static_cast<std::size_t>(taken));
+    if (consumed < 0 || deferred.empty()) break;
+    bytes = bytes.subspan(static_cast<std::size_t>(consumed));
     if (rest.empty()) {  // other connections reuse the input buffer meanwhile
       bytes = rest.assign(bytes.data(), bytes.size());
       rest_charge.set(rest.size());
     }
     for (Http2Exchange* x : deferred) co_await x->authenticate();
-    if (!connection_.stream.is_open()) lose();  // evicted meanwhile
+    if (!connection_.stream.is_open()) drop_connection();  // evicted meanwhile
   }
   const std::vector<Http2Exchange*> ready = std::exchange(ready_, {});
   // Nothing would cancel a handler that starts after cancel().
@@ -220,7 +223,7 @@ Task<void> Http2::take(std::span<const char> bytes) {
     for (Http2Exchange* x : ready) x->handle();
   }
   send();
-  if (taken < 0) lose();
+  if (consumed < 0) drop_connection();
   remove_closed();
   update_charge();
   // Only the newest stream can have an incomplete header.
@@ -236,32 +239,33 @@ void Http2::begin_exchange(std::int32_t stream) {
   }
   auto created = std::make_unique<Http2Exchange>(*this, stream);
   nghttp2_session_set_stream_user_data(session_, stream, created.get());
-  static constexpr nghttp2_extpri kInTurns{NGHTTP2_EXTPRI_DEFAULT_URGENCY, 1};
-  nghttp2_session_change_extpri_stream_priority(session_, stream, &kInTurns, 1);
+  static constexpr nghttp2_extpri kIncremental{NGHTTP2_EXTPRI_DEFAULT_URGENCY, 1};
+  nghttp2_session_change_extpri_stream_priority(session_, stream, &kIncremental, 1);
   exchanges_.emplace(stream, std::move(created));
   ++open_;
 }
 
-bool Http2::allow_idle_frame() {
+bool Http2::allow_overhead_frame() {
   const TimePoint now = connection_.core.env.clock->now();
-  const std::chrono::duration<double> passed = now - idle_frames_at_;
-  idle_frames_at_ = now;
-  idle_frames_ = std::max(0.0, idle_frames_ - passed.count() * kIdleFramesPerSecond) + 1;
-  return idle_frames_ <= kIdleFrames;
+  const std::chrono::duration<double> elapsed = now - overhead_frames_at_;
+  overhead_frames_at_ = now;
+  overhead_frames_ =
+      std::max(0.0, overhead_frames_ - elapsed.count() * kOverheadFramesPerSecond) + 1;
+  return overhead_frames_ <= kOverheadFrameBurst;
 }
 
 // --- writing -------------------------------------------------------------------------------------
 
 std::string Http2::next_frames() {
   std::string frames;
-  talking_ = true;
-  while (frames.size() < kBatch) {
+  in_nghttp2_ = true;
+  while (frames.size() < kWriteBatchBytes) {
     const std::uint8_t* data = nullptr;
     const ssize_t size = nghttp2_session_mem_send(session_, &data);
     if (size <= 0) break;
     frames.append(reinterpret_cast<const char*>(data), static_cast<std::size_t>(size));
   }
-  talking_ = false;
+  in_nghttp2_ = false;
   return frames;
 }
 
@@ -281,15 +285,15 @@ IoStatus Http2::send_some() {
 
 void Http2::send() {
   update_charge();
-  if (talking_ || writing_ || lost_) return;  // the active caller drains the output
+  if (in_nghttp2_ || writing_ || lost_) return;  // the active caller drains the output
   const IoStatus status = send_some();
   if (status == IoStatus::would_block) {
     writing_ = true;
     connection_.tasks.spawn("http writer", write_rest());
   } else if (status != IoStatus::ok) {
-    lose();
+    drop_connection();
   }
-  if (over()) connection_.stream.interrupt();
+  if (is_finished()) connection_.stream.interrupt();
 }
 
 Task<void> Http2::write_rest() {
@@ -299,13 +303,13 @@ Task<void> Http2::write_rest() {
     status = send_some();
   }
   writing_ = false;
-  if (status != IoStatus::ok) lose();
-  if (over()) connection_.stream.interrupt();
+  if (status != IoStatus::ok) drop_connection();
+  if (is_finished()) connection_.stream.interrupt();
 }
 
-// --- the end -------------------------------------------------------------------------------------
+// --- closing -------------------------------------------------------------------------------------
 
-bool Http2::over() const noexcept {
+bool Http2::is_finished() const noexcept {
   if (lost_) return true;
   if (canceled_) return handlers_ == 0;
   return !writing_ && nghttp2_session_want_read(session_) == 0 &&
@@ -315,7 +319,7 @@ bool Http2::over() const noexcept {
 void Http2::handler_returned() {
   --handlers_;
   send();
-  if (over()) connection_.stream.interrupt();
+  if (is_finished()) connection_.stream.interrupt();
 }
 
 void Http2::exchange_ended() {
@@ -326,7 +330,7 @@ void Http2::remove_closed() {
   std::erase_if(exchanges_, [](const auto& x) { return x.second->ended(); });
 }
 
-void Http2::lose() {
+void Http2::drop_connection() {
   if (std::exchange(lost_, true)) return;
   connection_.stream.shutdown_write();
   connection_.stream.close();

@@ -39,20 +39,20 @@ class Http2 final : public Protocol {
   // Pauses parsing at the next header field or piece of data, and calls exchange.authenticate().
   // Which memory limits apply to the rest of the input depends on its result.
   void defer_until_authenticated(Http2Exchange& exchange) { unauthenticated_.push_back(&exchange); }
-  void handler_begins() noexcept { ++handlers_; }
+  void handler_started() noexcept { ++handlers_; }
   void handler_returned();
   // An exchange's handler has returned and its stream is closed. Once for each.
   void exchange_ended();
   // Sends GOAWAY: no new requests are accepted, and the client learns which to retry.
   void go_away();
   // Marks the connection as lost.
-  void lose();
+  void drop_connection();
   Signal& progress() noexcept { return progress_; }  // a body made progress
 
  private:
   struct Callbacks;  // nghttp2's callbacks
 
-  Task<void> take(std::span<const char> bytes);
+  Task<void> receive(std::span<const char> bytes);
   void update_charge() {
     constexpr std::size_t kSessionBaseBytes = 64 * 1024;
     charge_.set(session_bytes_ + unsent_.head.capacity(), kSessionBaseBytes);
@@ -60,11 +60,11 @@ class Http2 final : public Protocol {
   IoStatus send_some();
   std::string next_frames();
   Task<void> write_rest();
-  bool over() const noexcept;
+  bool is_finished() const noexcept;
   void begin_exchange(std::int32_t stream);
   void remove_closed();
   // Counts a frame that causes work without progress. Returns false if there are too many.
-  bool allow_idle_frame();
+  bool allow_overhead_frame();
 
   Connection& connection_;
   MemoryCharge charge_{connection_.memory};
@@ -75,12 +75,12 @@ class Http2 final : public Protocol {
   std::vector<Http2Exchange*> unauthenticated_;
   Outgoing unsent_;
   Signal progress_;
-  std::size_t open_ = 0;      // exchanges that have not ended
-  std::size_t handlers_ = 0;  // running handlers
-  double idle_frames_ = 0;    // see allow_idle_frame
-  TimePoint idle_frames_at_{};
-  bool talking_ = false;  // inside nghttp2, which must not be re-entered to send
-  bool writing_ = false;  // write_rest() runs
+  std::size_t open_ = 0;        // exchanges that have not ended
+  std::size_t handlers_ = 0;    // running handlers
+  double overhead_frames_ = 0;  // see allow_overhead_frame
+  TimePoint overhead_frames_at_{};
+  bool in_nghttp2_ = false;  // inside nghttp2, which must not be re-entered to send
+  bool writing_ = false;     // write_rest() runs
   bool lost_ = false;
   bool canceled_ = false;
 };

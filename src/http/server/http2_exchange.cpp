@@ -68,7 +68,7 @@ void Http2Exchange::header_received(bool last) {
   incoming_->finish_header();
   if (incoming_->rejection()) return reject(*incoming_->rejection());
   BodyHandler* reader = http2_.connection().core.body_handler;
-  streams_ = !last && reader != nullptr && reader->reads_body(incoming_->request());
+  streams_request_body_ = !last && reader != nullptr && reader->reads_body(incoming_->request());
   if (http2_.connection().is_identified()) {
     authentication_ = Authentication::succeeded;
     return admit_header();
@@ -94,32 +94,32 @@ void Http2Exchange::admit_header() {
                          list.size(), nullptr);
 }
 
-Http2Exchange::Arrived Http2Exchange::body_received(std::string_view bytes) {
-  if (streams_) {
+Http2Exchange::BodyData Http2Exchange::body_received(std::string_view bytes) {
+  if (streams_request_body_) {
     unread_ += bytes;
     charge_request();
     http2_.progress().notify_all();
-    return Arrived::waits;
+    return BodyData::buffered;
   }
-  if (!incoming_) return Arrived::taken;  // refused: the rest of it is of no interest
+  if (!incoming_) return BodyData::consumed;  // refused: the rest of it is of no interest
   incoming_->add_body(bytes);
   if (!authentication_) {
     charge_request();
   } else if (admit()) {
     arm(http2_.connection().core.options.limits.body_stall);
   }
-  return Arrived::taken;
+  return BodyData::consumed;
 }
 
 void Http2Exchange::request_ended() {
   request_ended_ = true;
-  if (streams_) http2_.progress().notify_all();
+  if (streams_request_body_) http2_.progress().notify_all();
 }
 
 Task<Result<std::string>> Http2Exchange::read_body() {
   last_read_bytes_ = 0;
   charge_request();
-  while (streams_ && unread_.empty() && !request_ended_ && !closed_) {
+  while (streams_request_body_ && unread_.empty() && !request_ended_ && !closed_) {
     co_await http2_.progress().wait();
   }
   if (closed_ && !request_ended_) co_return disconnected_error();
@@ -134,7 +134,7 @@ Task<Result<std::string>> Http2Exchange::read_body() {
 
 // Discards the unread part of the request body.
 void Http2Exchange::discard_body() {
-  if (!std::exchange(streams_, false) || closed_) return;
+  if (!std::exchange(streams_request_body_, false) || closed_) return;
   nghttp2_session_consume_stream(http2_.session(), stream_, unread_.size());
   release_buffer(unread_);
 }
@@ -144,21 +144,21 @@ void Http2Exchange::reject(Rejection rejection) {
   if (core.rejections != nullptr) core.rejections->add();
   incoming_.reset();
   charge_request();
-  form_ = Form::whole;
+  mode_ = ResponseMode::buffered;
   send_buffered(core.rejection(rejection));
 }
 
 void Http2Exchange::handle() {
-  if (closed_ || !incoming_) return;  // the client has taken it back, or it was refused
+  if (closed_ || !incoming_) return;  // reset by the client, or rejected
   deadline_ = TimePoint::max();
   handling_ = true;
   memory().record_progress();
   handler_charge_.set(memory().handler_memory(incoming_->request()));
-  http2_.handler_begins();
+  http2_.handler_started();
   tasks_.spawn("http request", run());
 }
 
-// No coroutine itself: an idle watch should not hold a second request in its frame.
+// Not a coroutine itself: an idle watch should not hold a second request in its frame.
 Task<void> Http2Exchange::start_handler() {
   Request request = incoming_->take();
   incoming_.reset();
@@ -180,14 +180,14 @@ Task<void> Http2Exchange::run() {
     error = std::current_exception();
   }
   if (!handler_succeeded(error)) aborted_ = true;
-  if (form_ == Form::none || (form_ == Form::whole && aborted_)) {
-    form_ = Form::whole;
+  if (mode_ == ResponseMode::none || (mode_ == ResponseMode::buffered && aborted_)) {
+    mode_ = ResponseMode::buffered;
     response_ = http2_.connection().core.rejection({500, "the handler sent no response"});
   }
   const auto state = co_await asio::this_coro::cancellation_state;
   // Once cancelled, a task can await nothing more.
   const bool canceled = state.cancelled() != asio::cancellation_type::none;
-  if (form_ == Form::whole && accepts_gzip_ && !head_only_ && !canceled &&
+  if (mode_ == ResponseMode::buffered && accepts_gzip_ && !head_only_ && !canceled &&
       should_compress(response_)) {
     co_await compress(http2_.connection().core.env.blocking, &response_);
   }
@@ -203,7 +203,7 @@ void Http2Exchange::finish() {
     release_buffers();
     return http2_.exchange_ended();
   }
-  if (form_ == Form::whole) {
+  if (mode_ == ResponseMode::buffered) {
     send_buffered(std::move(response_));
   } else if (aborted_) {
     reset(NGHTTP2_INTERNAL_ERROR);
@@ -213,11 +213,11 @@ void Http2Exchange::finish() {
   }
 }
 
-// --- the answer ----------------------------------------------------------------------------------
+// --- the response --------------------------------------------------------------------------------
 
 void Http2Exchange::respond(Response response) {
-  SKIFF_ENSURE(form_ == Form::none, "a response was already sent");
-  form_ = Form::whole;
+  SKIFF_ENSURE(mode_ == ResponseMode::none, "a response was already sent");
+  mode_ = ResponseMode::buffered;
   if (response.headers.has_token("Connection", "close")) http2_.go_away();
   response_ = std::move(response);
 }
@@ -248,30 +248,30 @@ void Http2Exchange::send_buffered(Response response) {
   const std::size_t length = head_only_ ? response.length.value_or(size) : size;
   send_head(response, bodiless ? std::nullopt : std::optional(length), body_follows);
   body_ = Outgoing();
-  if (body_follows) body_.keep = std::move(response.body);
-  response_charge_.set(memory().response_memory(body_.keep));
+  if (body_follows) body_.body = std::move(response.body);
+  response_charge_.set(memory().response_memory(body_.body));
 }
 
 Task<Result<void>> Http2Exchange::start(Response response) {
-  SKIFF_ENSURE(form_ == Form::none, "a response was already sent");
-  form_ = Form::streamed;
-  patient_ = response.patient;
+  SKIFF_ENSURE(mode_ == ResponseMode::none, "a response was already sent");
+  mode_ = ResponseMode::streamed;
+  no_write_timeout_ = response.no_write_timeout;
   if (closed_) co_return disconnected_error();
   body_ = Outgoing();
-  // A streamed answer to HEAD ends with its header.
+  // A streamed response to HEAD ends with its header.
   send_head(response, response.length, !head_only_);
-  if (!head_only_) body_.keep = std::move(response.body);
+  if (!head_only_) body_.body = std::move(response.body);
   response = Response();
   const Result<void> sent = co_await send_part();
   co_return sent;
 }
 
 Task<Result<void>> Http2Exchange::write(Buffers part) {
-  SKIFF_ENSURE(form_ == Form::streamed, "write() needs start() before it");
+  SKIFF_ENSURE(mode_ == ResponseMode::streamed, "write() needs start() before it");
   if (closed_) co_return disconnected_error();
   if (head_only_ || total_size(part) == 0) co_return Result<void>{};
   body_ = Outgoing();
-  body_.keep = std::move(part);
+  body_.body = std::move(part);
   nghttp2_session_resume_data(http2_.session(), stream_);
   const Result<void> sent = co_await send_part();
   co_return sent;
@@ -281,10 +281,10 @@ Task<Result<void>> Http2Exchange::write(Buffers part) {
 Task<Result<void>> Http2Exchange::send_part() {
   http2_.send();
   body_.front();
-  if (!patient_ && !body_.done()) arm(http2_.connection().core.options.limits.write_stall);
+  if (!no_write_timeout_ && !body_.done()) arm(http2_.connection().core.options.limits.write_stall);
   while (!body_.done() && !closed_) {
     waiting_ = true;
-    response_charge_.set(memory().response_memory(body_.keep) + read_ahead_);
+    response_charge_.set(memory().response_memory(body_.body) + read_ahead_);
     co_await http2_.progress().wait();
   }
   waiting_ = false;
@@ -318,7 +318,7 @@ Http2Exchange::Read Http2Exchange::read_body(std::span<std::uint8_t> into) {
 }
 
 bool Http2Exchange::send_trailers() {
-  if (form_ != Form::streamed || response_.headers.size() == 0) return false;
+  if (mode_ != ResponseMode::streamed || response_.headers.size() == 0) return false;
   OutgoingFields fields;
   for (const Headers::Field& f : response_.headers) fields.add(f.name, f.value);
   const auto& list = fields.list();
@@ -326,7 +326,7 @@ bool Http2Exchange::send_trailers() {
 }
 
 Task<void> Http2Exchange::abandoned() {
-  watched_ = true;
+  awaits_disconnect_ = true;
   while (!closed_) co_await http2_.progress().wait();
 }
 
@@ -334,7 +334,7 @@ Task<Result<ByteStream*>> Http2Exchange::upgrade(Headers /*headers*/) {
   co_return Error{Code::bad_request, "HTTP/2 does not support upgrades; retry over HTTP/1.1"};
 }
 
-// --- the end -------------------------------------------------------------------------------------
+// --- closing -------------------------------------------------------------------------------------
 
 Error Http2Exchange::disconnected_error() const {
   return expired_ ? Error{Code::canceled, "timed out writing the response to the client"}
@@ -355,28 +355,28 @@ void Http2Exchange::closed() {
     release_buffers();
     return http2_.exchange_ended();
   }
-  if (streams_ || watched_) http2_.progress().notify_all();
+  if (streams_request_body_ || awaits_disconnect_) http2_.progress().notify_all();
   // Non-streaming requests are not cancelled, so that their writes run to completion.
-  if (form_ != Form::streamed) return;
+  if (mode_ != ResponseMode::streamed) return;
   if (waiting_) return http2_.progress().notify_all();  // its write fails first
   cancel();
 }
 
 void Http2Exchange::stop() {
-  if (handling_ && form_ == Form::streamed) cancel();
+  if (handling_ && mode_ == ResponseMode::streamed) cancel();
 }
 
 void Http2Exchange::expire() {
   deadline_ = TimePoint::max();
   if (incoming_) {
     // Nothing else can arrive in the middle of a header.
-    if (!incoming_->header_done()) return http2_.lose();
+    if (!incoming_->header_done()) return http2_.drop_connection();
     return reject({408, "the request's body did not arrive in time"});
   }
-  body_.front();  // done() knows since the last look
+  body_.front();  // updates done()
   if (body_complete_ && body_.done()) return reset(NGHTTP2_NO_ERROR);
   expired_ = true;
-  if (http2_.blocked()) return http2_.lose();
+  if (http2_.blocked()) return http2_.drop_connection();
   reset(NGHTTP2_CANCEL);
 }
 

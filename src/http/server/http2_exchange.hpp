@@ -19,15 +19,15 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
   Task<Result<void>> write(Buffers part) override;
   void abort() noexcept override { aborted_ = true; }
   Task<Result<ByteStream*>> upgrade(Headers headers) override;
-  bool responded() const noexcept override { return form_ != Form::none; }
+  bool responded() const noexcept override { return mode_ != ResponseMode::none; }
   void mark_authenticated() override { memory().mark_authenticated(); }
   void set_read_ahead(std::size_t bytes) override { read_ahead_ = bytes; }
   bool body_follows() const noexcept override {
-    return streams_ && !(request_ended_ && unread_.empty());
+    return streams_request_body_ && !(request_ended_ && unread_.empty());
   }
   Task<Result<std::string>> read_body() override;
   void set_trailers(Headers trailers) override {
-    if (form_ == Form::streamed) response_.headers = std::move(trailers);
+    if (mode_ == ResponseMode::streamed) response_.headers = std::move(trailers);
   }
   Task<void> abandoned() override;
 
@@ -39,13 +39,15 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
   void header_received(bool last);
   // Completes header_received() after Http2::defer_until_authenticated().
   Task<void> authenticate();
-  enum class Arrived : std::uint8_t { taken, waits };
-  Arrived body_received(std::string_view bytes);
+  enum class BodyData : std::uint8_t { consumed, buffered };
+  BodyData body_received(std::string_view bytes);
   void request_ended();
-  bool streams() const noexcept { return streams_; }  // the handler reads the body itself
+  bool streams_request_body() const noexcept {
+    return streams_request_body_;
+  }  // the handler reads the body itself
   // Starts the handler, once enough of the request has arrived.
   void handle();
-  // The next bytes of the answer's body: how many, and whether they are the last.
+  // The next bytes of the response's body: how many, and whether they are the last.
   struct Read {
     std::size_t bytes = 0;
     bool last = false;
@@ -53,7 +55,7 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
   Read read_body(std::span<std::uint8_t> into);
   bool send_trailers();  // after the last of them; false: there are none
 
-  // The answer is sent, and the request still arriving.
+  // The response is sent, and the request still arriving.
   void responded_early();
   void closed();  // the stream was closed by either side
   void stop();    // see Protocol
@@ -65,7 +67,7 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
   void expire();
 
  private:
-  enum class Form : std::uint8_t { none, whole, streamed };
+  enum class ResponseMode : std::uint8_t { none, buffered, streamed };
 
   MemoryAccount& memory() noexcept { return http2_.connection().memory; }
   bool admit();  // false: the request exceeded a limit and has been refused
@@ -90,7 +92,7 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
   TimePoint deadline_ = TimePoint::max();
   std::string unread_;  // streamed request data; bounded by the window
   Outgoing body_;       // the response body so far
-  Response response_;   // of a streamed answer: its trailers
+  Response response_;   // of a streamed response: its trailers
 
   MemoryCharge request_charge_{memory()};
   MemoryCharge handler_charge_{memory()};
@@ -99,17 +101,17 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
   std::size_t read_ahead_ = 0;
   std::optional<Authentication> authentication_;  // set before the request is admitted
 
-  Form form_ = Form::none;
+  ResponseMode mode_ = ResponseMode::none;
   bool head_only_ = false;  // the request was HEAD
   bool accepts_gzip_ = false;
-  bool patient_ = false;  // no write timeout
+  bool no_write_timeout_ = false;
   bool handling_ = false;
-  bool streams_ = false;
+  bool streams_request_body_ = false;
   bool request_ended_ = false;
   bool body_complete_ = false;  // body_ holds the last of it
   bool waiting_ = false;        // the handler waits until body_ is sent
   bool aborted_ = false;
-  bool watched_ = false;  // by abandoned()
+  bool awaits_disconnect_ = false;  // by abandoned()
   bool closed_ = false;
   bool expired_ = false;
 };

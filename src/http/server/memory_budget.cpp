@@ -61,12 +61,12 @@ std::size_t MemoryBudget::charged(const MemoryUse& use) const {
 void MemoryBudget::enforce(TimePoint now) {
   const std::size_t max = limit();
   // Until it is far over its limit, the authenticated budget refuses requests instead.
-  const bool patient = !anonymous_ && charged(open_) <= 2 * max;
-  if (patient && now >= last_search_ && now < last_search_ + kSearchInterval) return;
+  const bool grants_grace = !anonymous_ && charged(open_) <= 2 * max;
+  if (grants_grace && now >= last_search_ && now < last_search_ + kSearchInterval) return;
   last_search_ = now;
   const bool base_counts = charged(open_) > open_.buffers + open_.handler;
-  const std::size_t target = anonymous_ || patient ? max / 8 * 7 : max / 4 * 7;
-  evict(now, base_counts, patient ? kEvictionGrace : Duration::zero(),
+  const std::size_t target = anonymous_ || grants_grace ? max / 8 * 7 : max / 4 * 7;
+  evict(now, base_counts, grants_grace ? kEvictionGrace : Duration::zero(),
         [&] { return charged(open_) <= target; });
 }
 

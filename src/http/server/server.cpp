@@ -25,7 +25,7 @@ constexpr Duration kAcceptThrottle = 20ms;
 // Less than half of the default Limits::connections, so that idle anonymous connections cannot
 // keep the server from accepting others.
 constexpr std::size_t kMaxAnonymous = 9000;
-constexpr int kAcceptsPerIteration = 64;      // then others have theirs
+constexpr int kAcceptsPerIteration = 64;      // then other tasks get to run
 constexpr std::size_t kTrimThreshold = 1000;  // closed connections that justify trimming the heap
 
 }  // namespace
@@ -49,7 +49,7 @@ Response ServerCore::rejection(const Rejection& rejection) const {
 }
 
 Result<Listener> open_listener(const ServerOptions& options) {
-  return options.socket ? taken_over(*options.socket)
+  return options.socket ? adopt_listener(*options.socket)
                         : listen_on(options.address, options.port, options.port_flag);
 }
 
@@ -79,7 +79,7 @@ void ServerLoop::adopt(UniqueFd socket) {
     --load_;
     return slot_free.notify_all();
   }
-  crowd_ = std::max(crowd_, connections.size());
+  peak_connections_ = std::max(peak_connections_, connections.size());
   added->begin();
   if (options.budget->connections() > kMaxAnonymous) options.budget->evict_idle(env.clock->now());
 }
@@ -136,8 +136,8 @@ Task<void> ServerLoop::reap() {
 // malloc retains fragmented free memory until it is trimmed, which matters after many connections
 // close.
 void ServerLoop::trim_heap() {
-  if (crowd_ < kTrimThreshold || connections.size() > crowd_ / 4) return;
-  crowd_ = connections.size();
+  if (peak_connections_ < kTrimThreshold || connections.size() > peak_connections_ / 4) return;
+  peak_connections_ = connections.size();
   ::malloc_trim(0);
 }
 

@@ -41,8 +41,8 @@ class ServerLoop : public ServerCore {
   std::unique_ptr<asio::posix::stream_descriptor> acceptor_;
   std::vector<ServerLoop*> peers_;
   std::atomic<std::size_t> load_ = 0;
-  int accepted_ = 0;       // since the last check for kAcceptThrottle
-  std::size_t crowd_ = 0;  // the most connections since memory was last given back
+  int accepted_ = 0;                  // since the last check for kAcceptThrottle
+  std::size_t peak_connections_ = 0;  // the most connections since memory was last given back
 };
 
 }  // namespace skiff::http

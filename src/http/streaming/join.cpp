@@ -7,7 +7,7 @@ namespace {
 // How long one direction stays open after the other has closed.
 constexpr Duration kHalfCloseTimeout = 5s;
 
-Task<void> pass_on(ByteStream* from, ByteStream* to, bool* one_ended, Clock* clock) {
+Task<void> copy_until_eof(ByteStream* from, ByteStream* to, bool* one_ended, Clock* clock) {
   for (;;) {
     auto bytes = co_await from->read();
     if (!bytes || bytes->empty()) break;
@@ -25,9 +25,9 @@ Task<void> pass_on(ByteStream* from, ByteStream* to, bool* one_ended, Clock* clo
 
 Task<void> join(Clock* clock, ByteStream* one, ByteStream* other) {
   bool one_ended = false;
-  auto there = pass_on(one, other, &one_ended, clock);
-  auto back = pass_on(other, one, &one_ended, clock);
-  co_await race(std::move(there), std::move(back));
+  auto forward = copy_until_eof(one, other, &one_ended, clock);
+  auto backward = copy_until_eof(other, one, &one_ended, clock);
+  co_await race(std::move(forward), std::move(backward));
 }
 
 }  // namespace skiff::http

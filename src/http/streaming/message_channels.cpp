@@ -10,15 +10,16 @@ constexpr std::uint32_t kClose = 255;
 
 class MessageChannels final : public Channels {
  public:
-  MessageChannels(Env env, std::unique_ptr<WebSocket> socket, Subprotocol form)
-      : socket_(std::move(socket)), form_(form), write_mutex_(env.executor) {}
+  MessageChannels(Env env, std::unique_ptr<WebSocket> socket, Subprotocol subprotocol)
+      : socket_(std::move(socket)), subprotocol_(subprotocol), write_mutex_(env.executor) {}
 
   Task<Result<Event>> next() override {
     for (;;) {
       const auto piece = co_await socket_->read_some(buffer_);
       if (!piece) co_return piece.error();
       const std::string_view bytes(buffer_.data(), piece->size);
-      auto event = form_.base64 ? take_text(bytes, piece->last) : take(bytes, piece->last);
+      auto event =
+          subprotocol_.base64 ? decode_text(bytes, piece->last) : decode_binary(bytes, piece->last);
       // Interactive input needs only a small buffer; grow it for bulk transfers.
       if (piece->size == buffer_.size() && buffer_.size() < kMaxSize) buffer_.resize(kMaxSize);
       if (!event) co_return event.error();
@@ -29,13 +30,13 @@ class MessageChannels final : public Channels {
   Task<Result<void>> write(std::uint32_t channel, std::string bytes) override {
     const auto lock = co_await write_mutex_.lock();
     Buffers message;
-    if (form_.base64) {
+    if (subprotocol_.base64) {
       message.emplace_back(static_cast<char>('0' + channel) + base64_encode(bytes));
     } else {
       message.emplace_back(std::string(1, static_cast<char>(channel)));
       message.emplace_back(std::move(bytes));
     }
-    const Result<void> written = co_await socket_->write(std::move(message), form_.base64);
+    const Result<void> written = co_await socket_->write(std::move(message), subprotocol_.base64);
     co_return written;
   }
 
@@ -47,7 +48,7 @@ class MessageChannels final : public Channels {
  private:
   static constexpr std::size_t kMaxSize = 32 * 1024;
 
-  Result<std::optional<Event>> take(std::string_view bytes, bool last) {
+  Result<std::optional<Event>> decode_binary(std::string_view bytes, bool last) {
     if (!channel_ && !bytes.empty()) {
       channel_ = static_cast<unsigned char>(bytes.front());
       bytes.remove_prefix(1);
@@ -56,7 +57,7 @@ class MessageChannels final : public Channels {
     if (!bytes.empty()) {
       event.emplace();
       event->channel = *channel_;
-      if (form_.closes && channel_ == kClose) {
+      if (subprotocol_.supports_close && channel_ == kClose) {
         event->type = Event::Type::ended;
         event->channel = static_cast<unsigned char>(bytes.front());
       } else {
@@ -68,7 +69,7 @@ class MessageChannels final : public Channels {
   }
 
   // Decodes the groups of four digits that are complete, so that no message is held whole.
-  Result<std::optional<Event>> take_text(std::string_view bytes, bool last) {
+  Result<std::optional<Event>> decode_text(std::string_view bytes, bool last) {
     if (!channel_ && !bytes.empty()) {
       channel_ = static_cast<unsigned char>(bytes.front() - '0');
       bytes.remove_prefix(1);
@@ -90,7 +91,7 @@ class MessageChannels final : public Channels {
   }
 
   std::unique_ptr<WebSocket> socket_;
-  Subprotocol form_;
+  Subprotocol subprotocol_;
   Mutex write_mutex_;
   std::string buffer_ = std::string(1024, '\0');
   std::optional<std::uint32_t> channel_;  // of the message that is being read
@@ -115,8 +116,8 @@ Result<Subprotocol> choose_subprotocol(const Request& request, std::span<const S
   if (offers.empty()) return known.front();
   std::string names;
   for (const std::string& offer : offers) {
-    for (const Subprotocol& form : known) {
-      if (form.protocol == offer) return form;
+    for (const Subprotocol& subprotocol : known) {
+      if (subprotocol.protocol == offer) return subprotocol;
     }
     names += (names.empty() ? "" : " ") + offer;
   }
@@ -124,8 +125,8 @@ Result<Subprotocol> choose_subprotocol(const Request& request, std::span<const S
 }
 
 std::unique_ptr<Channels> message_channels(Env env, std::unique_ptr<WebSocket> socket,
-                                           Subprotocol form) {
-  return std::make_unique<MessageChannels>(env, std::move(socket), form);
+                                           Subprotocol subprotocol) {
+  return std::make_unique<MessageChannels>(env, std::move(socket), subprotocol);
 }
 
 }  // namespace skiff::http

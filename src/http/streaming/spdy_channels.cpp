@@ -28,13 +28,13 @@ class SpdyChannels final : public Channels {
       if (!*frame) {
         auto more = co_await bytes_->read();
         if (!more) co_return more.error();
-        if (more->empty()) co_return over();
+        if (more->empty()) co_return disconnected_error();
         input_.erase(0, parsed_);
         parsed_ = 0;
         input_ = input_.empty() ? std::move(*more) : input_ + *more;
         continue;
       }
-      auto event = co_await take(std::move(**frame));
+      auto event = co_await handle_frame(std::move(**frame));
       if (!event) co_return event.error();
       if (*event) co_return std::move(**event);
     }
@@ -55,7 +55,7 @@ class SpdyChannels final : public Channels {
   }
 
  private:
-  static Error over() { return {Code::canceled, "the client disconnected"}; }
+  static Error disconnected_error() { return {Code::canceled, "the client disconnected"}; }
 
   Task<Result<void>> send(std::string head, std::string bytes) {
     const auto lock = co_await write_mutex_.lock();
@@ -76,9 +76,9 @@ class SpdyChannels final : public Channels {
   }
 
   // Handles a frame and returns the event for next(), if any.
-  Task<Result<std::optional<Event>>> take(Frame frame) {
+  Task<Result<std::optional<Event>>> handle_frame(Frame frame) {
     std::optional<Event> event;
-    if (frame.type == FrameType::go_away) co_return over();
+    if (frame.type == FrameType::go_away) co_return disconnected_error();
     if (frame.type == FrameType::ping) {
       // Numbers of the server's own pings are even; it sends none.
       const Result<void> sent = co_await send(Encoder::ping(frame.stream), std::string());

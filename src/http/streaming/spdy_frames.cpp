@@ -7,7 +7,7 @@
 namespace skiff::http::spdy {
 namespace {
 
-constexpr std::size_t kHead = 8;
+constexpr std::size_t kFrameHeaderBytes = 8;
 constexpr std::uint16_t kVersion = 3;
 constexpr std::uint32_t kStreamBits = 0x7fffffff;
 constexpr std::uint8_t kFin = 1;
@@ -21,20 +21,20 @@ void put32(std::string& out, std::uint32_t value) {
   put16(out, value);
 }
 
-std::uint32_t number(std::string_view bytes) {
+std::uint32_t big_endian(std::string_view bytes) {
   std::uint32_t value = 0;
   for (const char c : bytes) value = value << 8U | static_cast<unsigned char>(c);
   return value;
 }
 
-// Takes four bytes off the front; the caller has looked that they are there.
+// Takes four bytes off the front; the caller has checked the length.
 std::uint32_t take32(std::string_view& bytes) {
-  const std::uint32_t value = number(bytes.substr(0, 4));
+  const std::uint32_t value = big_endian(bytes.substr(0, 4));
   bytes.remove_prefix(4);
   return value;
 }
 
-Error broken(std::string_view what) {
+Error malformed(std::string_view what) {
   return {Code::bad_request, "malformed SPDY frame: " + std::string(what)};
 }
 
@@ -46,7 +46,7 @@ std::string control_head(FrameType type, std::uint8_t flags, std::size_t size) {
   return out;
 }
 
-// The dictionary's words, each of which stands there behind its length in four bytes.
+// The dictionary's words, each of which is preceded by its length in four bytes.
 constexpr std::string_view kWords =
     "options head post put delete trace accept accept-charset accept-encoding accept-language "
     "accept-ranges age allow authorization cache-control connection content-base content-encoding "
@@ -73,9 +73,9 @@ const Bytef* bytes_of(std::string_view text) { return reinterpret_cast<const Byt
 const std::string& dictionary() {
   static const std::string text = [] {
     std::string out;
-    std::string_view words = kWords;
-    while (!words.empty()) {
-      std::string word(next_token(words, ' '));
+    std::string_view dictionary_text = kWords;
+    while (!dictionary_text.empty()) {
+      std::string word(next_token(dictionary_text, ' '));
       std::replace(word.begin(), word.end(), '_', ' ');
       put32(out, static_cast<std::uint32_t>(word.size()));
       out += word;
@@ -102,18 +102,20 @@ Result<std::string> Inflater::inflate(std::string_view block, std::size_t limit)
     z.avail_out = sizeof buffer;
     const int state = ::inflate(&z, Z_SYNC_FLUSH);
     out.append(buffer, sizeof buffer - z.avail_out);
-    if (out.size() > limit) return broken("its headers are too long");
+    if (out.size() > limit) return malformed("its headers are too long");
     if (state == Z_NEED_DICT) {
-      const std::string& words = dictionary();
-      if (inflateSetDictionary(&z, bytes_of(words), static_cast<uInt>(words.size())) != Z_OK) {
-        return broken("its headers use another dictionary");
+      const std::string& dictionary_text = dictionary();
+      if (inflateSetDictionary(&z, bytes_of(dictionary_text),
+                               static_cast<uInt>(dictionary_text.size())) != Z_OK) {
+        return malformed("its headers use another dictionary");
       }
       continue;
     }
     // Z_BUF_ERROR: all input is consumed and no output is pending.
-    if (state != Z_OK && state != Z_BUF_ERROR) return broken("its headers cannot be decompressed");
+    if (state != Z_OK && state != Z_BUF_ERROR)
+      return malformed("its headers cannot be decompressed");
     if (z.avail_in == 0 && z.avail_out > 0) return out;
-    if (state == Z_BUF_ERROR) return broken("its headers cannot be decompressed");
+    if (state == Z_BUF_ERROR) return malformed("its headers cannot be decompressed");
   }
 }
 
@@ -128,20 +130,20 @@ Result<Headers> Decoder::headers(std::string_view block) {
     rest.remove_prefix(size);
     return taken;
   };
-  if (rest.size() < 4) return broken("it has no headers");
+  if (rest.size() < 4) return malformed("it has no headers");
   const std::uint32_t count = take32(rest);
-  if (count > kMaxHeaders) return broken("it has too many headers");
+  if (count > kMaxHeaders) return malformed("it has too many headers");
   Headers out;
   std::size_t bytes = 0;
   for (std::uint32_t i = 0; i < count; ++i) {
     const auto name = take_text();
     auto value = name ? take_text() : std::nullopt;
-    if (!value || name->empty()) return broken("its headers are truncated");
+    if (!value || name->empty()) return malformed("its headers are truncated");
     while (!value->empty()) {  // several values of one name are divided by a zero byte
       const std::string_view one = next_token(*value, '\0');
       bytes += name->size() + one.size();
-      if (out.size() == kMaxHeaders) return broken("it has too many headers");
-      if (bytes > kMaxHeaderBytes) return broken("its headers are too long");
+      if (out.size() == kMaxHeaders) return malformed("it has too many headers");
+      if (bytes > kMaxHeaderBytes) return malformed("its headers are too long");
       out.add(std::string(*name), std::string(one));
     }
   }
@@ -182,11 +184,11 @@ Result<std::optional<Frame>> Decoder::control(std::uint16_t type, std::uint8_t f
     default:
       return std::optional<Frame>();  // settings and windows are of no concern here
   }
-  if (body.size() < fixed) return broken("it is too short");
+  if (body.size() < fixed) return malformed("it is too short");
   const bool is_ping = frame.type == FrameType::ping;
-  frame.stream = number(body.substr(0, 4)) & (is_ping ? UINT32_MAX : kStreamBits);
+  frame.stream = big_endian(body.substr(0, 4)) & (is_ping ? UINT32_MAX : kStreamBits);
   if (frame.type == FrameType::rst_stream || frame.type == FrameType::go_away) {
-    frame.status = number(body.substr(4, 4));
+    frame.status = big_endian(body.substr(4, 4));
   } else if (!is_ping) {
     SKIFF_TRY(frame.headers, headers(body.substr(fixed)));
   }
@@ -195,24 +197,24 @@ Result<std::optional<Frame>> Decoder::control(std::uint16_t type, std::uint8_t f
 
 Result<std::optional<Frame>> Decoder::next(std::string_view& input) {
   while (!in_data_) {
-    if (input.size() < kHead) return std::optional<Frame>();
-    const std::uint32_t first = number(input.substr(0, 4));
-    const std::uint32_t second = number(input.substr(4, 4));
+    if (input.size() < kFrameHeaderBytes) return std::optional<Frame>();
+    const std::uint32_t first = big_endian(input.substr(0, 4));
+    const std::uint32_t second = big_endian(input.substr(4, 4));
     const auto flags = static_cast<std::uint8_t>(second >> 24U);
     const std::size_t size = second & 0xffffffU;
     if ((first & ~kStreamBits) == 0) {
-      input.remove_prefix(kHead);
+      input.remove_prefix(kFrameHeaderBytes);
       in_data_ = true;
       data_stream_ = first;
       data_left_ = static_cast<std::uint32_t>(size);
       data_last_ = (flags & kFin) != 0;
       break;
     }
-    if ((first >> 16U & 0x7fffU) != kVersion) return broken("it is not of version 3");
-    if (size > kMaxControl) return broken("it is too long");
-    if (input.size() < kHead + size) return std::optional<Frame>();
-    const std::string_view body = input.substr(kHead, size);
-    input.remove_prefix(kHead + size);
+    if ((first >> 16U & 0x7fffU) != kVersion) return malformed("it is not of version 3");
+    if (size > kMaxControl) return malformed("it is too long");
+    if (input.size() < kFrameHeaderBytes + size) return std::optional<Frame>();
+    const std::string_view body = input.substr(kFrameHeaderBytes, size);
+    input.remove_prefix(kFrameHeaderBytes + size);
     SKIFF_TRY(auto frame, control(static_cast<std::uint16_t>(first), flags, body));
     if (frame) return frame;
   }
@@ -220,12 +222,13 @@ Result<std::optional<Frame>> Decoder::next(std::string_view& input) {
 }
 
 Encoder::Encoder() : stream_(std::make_unique<z_stream_s>()) {
-  const std::string& words = dictionary();
+  const std::string& dictionary_text = dictionary();
   // Headers are few and short here: the smallest window and little memory do.
   const int started =
       deflateInit2(stream_.get(), Z_BEST_SPEED, Z_DEFLATED, 11, 1, Z_DEFAULT_STRATEGY);
   SKIFF_ENSURE(started == Z_OK, "failed to initialize zlib");
-  deflateSetDictionary(stream_.get(), bytes_of(words), static_cast<uInt>(words.size()));
+  deflateSetDictionary(stream_.get(), bytes_of(dictionary_text),
+                       static_cast<uInt>(dictionary_text.size()));
 }
 
 Encoder::~Encoder() { deflateEnd(stream_.get()); }

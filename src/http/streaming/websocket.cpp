@@ -11,23 +11,23 @@ namespace skiff::http {
 namespace beast = boost::beast;
 namespace ws = boost::beast::websocket;
 
-Task<WebSocketLower::Moved> WebSocketLower::read(std::span<char> into) {
-  if (bytes_ == nullptr || into.empty()) co_return Moved{};
-  Moved moved;
+Task<WebSocketLower::Transferred> WebSocketLower::read(std::span<char> into) {
+  if (bytes_ == nullptr || into.empty()) co_return Transferred{};
+  Transferred result;
   if (client && !client->response.empty()) {
-    moved.bytes = client->response.copy(into.data(), into.size());
-    client->response.erase(0, moved.bytes);
-    co_return moved;
+    result.bytes = client->response.copy(into.data(), into.size());
+    client->response.erase(0, result.bytes);
+    co_return result;
   }
   const auto n = co_await bytes_->read_some(into);
   if (!n) {
-    moved.error = asio::error::connection_reset;
+    result.error = asio::error::connection_reset;
   } else if (*n == 0) {
-    moved.error = asio::error::eof;
+    result.error = asio::error::eof;
   } else {
-    moved.bytes = *n;
+    result.bytes = *n;
   }
-  co_return moved;
+  co_return result;
 }
 
 Task<Result<void>> WebSocketLower::send_handshake() {
@@ -43,30 +43,30 @@ Task<Result<void>> WebSocketLower::send_handshake() {
   co_return Result<void>();
 }
 
-Task<WebSocketLower::Moved> WebSocketLower::write(Buffers bytes) {
-  Moved moved;
-  moved.bytes = total_size(bytes);
+Task<WebSocketLower::Transferred> WebSocketLower::write(Buffers bytes) {
+  Transferred result;
+  result.bytes = total_size(bytes);
   if (client && bytes_ == nullptr) {
     client->sent = co_await send_handshake();
-    if (bytes_ != nullptr) co_return moved;
+    if (bytes_ != nullptr) co_return result;
   } else if (client) {
     // Beast stops reading after a failed write, which would lose the last output and the exit
     // status of a command that ends without reading its input. WebSocket::write() reports it.
     if (client->sent) client->sent = co_await bytes_->write(std::move(bytes));
-    co_return moved;
+    co_return result;
   } else if (bytes_ != nullptr) {
     const Result<void> written = co_await bytes_->write(std::move(bytes));
-    if (written) co_return moved;
+    if (written) co_return result;
   } else if (!response_.empty()) {
     auto upgraded = co_await exchange_->upgrade(std::move(response_));
     if (upgraded) {
       bytes_ = *upgraded;
-      co_return moved;
+      co_return result;
     }
   }
-  moved.error = asio::error::connection_reset;
-  moved.bytes = 0;
-  co_return moved;
+  result.error = asio::error::connection_reset;
+  result.bytes = 0;
+  co_return result;
 }
 
 namespace {
@@ -82,7 +82,7 @@ beast::http::request<beast::http::empty_body> handshake_of(const Request& reques
   return out;
 }
 
-Error gone() { return {Code::canceled, "the WebSocket is closed"}; }
+Error closed_error() { return {Code::canceled, "the WebSocket is closed"}; }
 
 }  // namespace
 
@@ -125,7 +125,7 @@ Task<Result<std::unique_ptr<WebSocket>>> WebSocket::accept(Env env, Request requ
   impl->stream.set_option(ws::stream_base::decorator(std::move(compose)));
   beast::error_code error;
   co_await impl->stream.async_accept(handshake, asio::redirect_error(asio::use_awaitable, error));
-  if (error && exchange->responded()) co_return gone();
+  if (error && exchange->responded()) co_return closed_error();
   if (error) co_return Error{Code::bad_request, "invalid WebSocket handshake (RFC 6455)"};
   co_return std::unique_ptr<WebSocket>(new WebSocket(std::move(impl)));
 }
@@ -162,7 +162,7 @@ Task<Result<WebSocket::Piece>> WebSocket::read_some(std::span<char> into) {
   if (impl_->stream.next_layer().client && error == ws::condition::protocol_violation) {
     co_return Error{Code::bad_request, "the server sent an invalid WebSocket frame"};
   }
-  if (error) co_return gone();
+  if (error) co_return closed_error();
   piece.last = impl_->stream.is_message_done();
   co_return piece;
 }
@@ -173,19 +173,19 @@ Task<Result<void>> WebSocket::write(Buffers message, bool text) {
   impl_->stream.text(text);
   beast::error_code error;
   co_await impl_->stream.async_write(pieces, asio::redirect_error(asio::use_awaitable, error));
-  if (error) co_return gone();
+  if (error) co_return closed_error();
   if (const auto& client = impl_->stream.next_layer().client) co_return client->sent;
   co_return Result<void>{};
 }
 
 Task<void> WebSocket::close() {
-  auto goodbye = [](ws::stream<WebSocketLower, false>* stream) -> Task<void> {
+  auto send_close = [](ws::stream<WebSocketLower, false>* stream) -> Task<void> {
     beast::error_code ignored;
     co_await stream->async_close(ws::close_code::normal,
                                  asio::redirect_error(asio::use_awaitable, ignored));
   };
-  auto reported = goodbye(&impl_->stream);
-  co_await race(std::move(reported), impl_->env.clock->sleep_for(kCloseTimeout));
+  auto closing = send_close(&impl_->stream);
+  co_await race(std::move(closing), impl_->env.clock->sleep_for(kCloseTimeout));
 }
 
 namespace {
@@ -207,7 +207,7 @@ class WebSocketBytes final : public ByteStream {
     const auto n = co_await read_some(bytes);
     if (!n) co_return n.error();
     // Use a small buffer for interactive input and a large one for bulk transfers.
-    size_ = *n == size_ ? std::min(kMaxSize, size_ * 4) : std::max(kMin, *n);
+    size_ = *n == size_ ? std::min(kMaxSize, size_ * 4) : std::max(kMinSize, *n);
     bytes.resize(*n);
     co_return bytes;
   }
@@ -218,10 +218,10 @@ class WebSocketBytes final : public ByteStream {
   void close() noexcept override {}
 
  private:
-  static constexpr std::size_t kMin = 1024;
+  static constexpr std::size_t kMinSize = 1024;
   static constexpr std::size_t kMaxSize = 32 * 1024;
   std::unique_ptr<WebSocket> socket_;
-  std::size_t size_ = kMin;
+  std::size_t size_ = kMinSize;
 };
 
 }  // namespace

@@ -26,7 +26,7 @@ class WebSocketLower {
   // Sets the headers of Beast's 101 response, which the Exchange sends in place of Beast's first
   // write. If they are not set, Beast is rejecting the handshake and nothing is sent.
   void set_response(Headers headers) { response_ = std::move(headers); }
-  // Null before the answer is sent.
+  // Null before the response is sent.
   ByteStream* bytes() const noexcept { return bytes_; }
 
   // Client side only (no Exchange). The HTTP client sends the handshake in Beast's place, so that
@@ -62,23 +62,23 @@ class WebSocketLower {
   }
 
  private:
-  struct Moved {
+  struct Transferred {
     ErrorCode error;
     std::size_t bytes = 0;
   };
 
-  Task<Moved> read(std::span<char> into);
-  Task<Moved> write(Buffers bytes);
+  Task<Transferred> read(std::span<char> into);
+  Task<Transferred> write(Buffers bytes);
   Task<Result<void>> send_handshake();
 
   // Runs `task` as an operation of Asio's, which can be cancelled like one.
   template <class Handler>
-  auto start(Task<Moved> task, Handler& handler) {
-    auto initiate = [](auto done, Executor executor, Task<Moved> work) {
+  auto start(Task<Transferred> task, Handler& handler) {
+    auto initiate = [](auto done, Executor executor, Task<Transferred> work) {
       const auto slot = asio::get_associated_cancellation_slot(done);
-      auto finish = [done = std::move(done)](std::exception_ptr error, Moved moved) mutable {
-        if (error) moved = {asio::error::operation_aborted, 0};
-        std::move(done)(moved.error, moved.bytes);
+      auto finish = [done = std::move(done)](std::exception_ptr error, Transferred result) mutable {
+        if (error) result = {asio::error::operation_aborted, 0};
+        std::move(done)(result.error, result.bytes);
       };
       asio::co_spawn(executor, std::move(work),
                      asio::bind_cancellation_slot(slot, std::move(finish)));

@@ -230,7 +230,7 @@ Task<void> NodeApi::container_log(http::Request request, http::Exchange& exchang
     co_return;
   }
   http::Response head = http::Response::make(200, "text/plain", {});
-  head.patient = true;
+  head.no_write_timeout = true;
   if (!co_await exchange.start(std::move(head))) co_return;
   runtime::Runtime* runtime = &runtime_;
   auto running = [runtime, id = status->id] {

@@ -234,7 +234,7 @@ TEST_CASE("response framing: Content-Length, chunked and connection close") {
     CHECK(parser.status() == row.status);
     CHECK(parser.body() == row.body);
     if (row.complete) CHECK(parser.keep_alive() == row.keep_alive);
-    if (!row.complete) CHECK_FALSE(parser.problem().empty());
+    if (!row.complete) CHECK_FALSE(parser.error_message().empty());
   }
 }
 

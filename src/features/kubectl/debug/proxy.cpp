@@ -118,7 +118,7 @@ class ApiProxy final : public http::Handler {
     }
     head.length = parse_integer<std::size_t>(response->headers().get("Content-Length"));
     head.compressible = false;
-    head.patient = true;
+    head.no_write_timeout = true;
     if (request.method == http::Method::head || head.status == 204 || head.status == 304) {
       exchange->respond(std::move(head));
       co_return Result<void>();
