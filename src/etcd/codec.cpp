@@ -53,7 +53,7 @@ Result<store::Record> Codec::make(std::string key, Envelope e, Revision created,
   if (!value) return annotate(value.error(), "\"" + key + "\" in etcd");
   auto item = std::make_shared<store::Item>();
   item->key = std::move(key);
-  item->value = splice(std::move(*value), e.slot, modified);
+  item->value = insert_revision(std::move(*value), e.slot, modified);
   item->created = created;
   item->modified = modified;
   item->attributes = std::move(e.attributes);
@@ -81,7 +81,7 @@ Result<store::Record> Codec::record(const KeyValue& kv) {
   return make(std::move(key), std::move(*e), kv.created, kv.modified);
 }
 
-Result<store::Record> Codec::erased(const KeyValue& newest) {
+Result<store::Record> Codec::tombstone_record(const KeyValue& newest) {
   auto e = decode(newest.value);
   if (!e) return annotate(e.error(), "\"" + newest.key + "\" in etcd");
   if (!e->erase || e->key.empty()) {
@@ -92,15 +92,15 @@ Result<store::Record> Codec::erased(const KeyValue& newest) {
   return make(std::move(key), std::move(*e), created, newest.modified);
 }
 
-Result<Folder::Folded> Folder::feed(const WatchResponse& response) {
-  Folded out;
+Result<RecordAssembler::Assembled> RecordAssembler::feed(const WatchResponse& response) {
+  Assembled out;
   for (const WatchEvent& event : response.events) {
     if (event.kv.modified < revision_ || event.kv.modified <= finished_) {
       return Error{Code::invalid, "etcd's response is malformed: revisions decrease"};
     }
     if (event.kv.modified != revision_) {
       SKIFF_CHECK(finish(out));
-      if (out.foreign != 0) return out;
+      if (out.foreign_revision != 0) return out;
       revision_ = event.kv.modified;
     }
     if (event.kv.key == codec_.keys.newest) {
@@ -114,21 +114,21 @@ Result<Folder::Folded> Folder::feed(const WatchResponse& response) {
   return out;
 }
 
-Result<void> Folder::finish(Folded& out) {
+Result<void> RecordAssembler::finish(Assembled& out) {
   finished_ = revision_;
   const std::size_t changes = std::exchange(changes_, 0);
-  const bool ours = std::exchange(has_newest_, false) && changes == 1;
+  const bool by_skiff = std::exchange(has_newest_, false) && changes == 1;
   if (changes == 0) return {};
-  bool fits = ours;
-  if (ours && change_.erase) {
-    SKIFF_TRY(auto record, codec_.erased(newest_));
-    fits = record.item->key == codec_.keys.store_key(change_.kv.key);
-    if (fits) out.records.push_back(std::move(record));
-  } else if (ours) {
+  bool consistent = by_skiff;
+  if (by_skiff && change_.erase) {
+    SKIFF_TRY(auto record, codec_.tombstone_record(newest_));
+    consistent = record.item->key == codec_.keys.store_key(change_.kv.key);
+    if (consistent) out.records.push_back(std::move(record));
+  } else if (by_skiff) {
     SKIFF_TRY(auto record, codec_.record(change_.kv));
     out.records.push_back(std::move(record));
   }
-  if (!fits) out.foreign = revision_;
+  if (!consistent) out.foreign_revision = revision_;
   return {};
 }
 

@@ -56,7 +56,7 @@ class Codec {
   // The record of an object's key. Errors name the key.
   Result<store::Record> record(const KeyValue& kv);
   // Decodes the tombstone at `newest`.
-  Result<store::Record> erased(const KeyValue& newest);
+  Result<store::Record> tombstone_record(const KeyValue& newest);
   // Returns an envelope's decrypted value.
   Result<std::string> decrypt(std::string_view key, const Envelope& envelope) const;
 
@@ -73,18 +73,19 @@ class Codec {
 
 // Converts watch events to records. Each revision is one transaction, which writes `newest` and an
 // object and may span several responses.
-class Folder {
+class RecordAssembler {
  public:
-  explicit Folder(Codec& codec) : codec_(codec) {}
-  struct Folded {
+  explicit RecordAssembler(Codec& codec) : codec_(codec) {}
+  struct Assembled {
     std::vector<store::Record> records;
-    Revision foreign = 0;  // revision of a foreign write to objects; later events are omitted
+    Revision foreign_revision =
+        0;  // revision of a foreign write to objects; later events are omitted
   };
   // All whole revisions up to the end of `response`.
-  Result<Folded> feed(const WatchResponse& response);
+  Result<Assembled> feed(const WatchResponse& response);
 
  private:
-  Result<void> finish(Folded& out);
+  Result<void> finish(Assembled& out);
 
   Codec& codec_;
   Revision revision_ = 0;    // of the group

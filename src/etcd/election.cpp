@@ -13,25 +13,25 @@ namespace {
 
 constexpr Duration kMaxElectionBackoff = 1s;  // bounds the recovery delay after an etcd outage
 
-// Refusals that no waiting mends.
-bool is_final(const Error& error) {
+// Errors that a retry cannot fix.
+bool is_permanent(const Error& error) {
   return error.code == Code::unauthorized || error.code == Code::forbidden;
 }
 
 class EtcdElection final : public Election {
  public:
-  EtcdElection(Env env, EtcdOptions options, std::string candidate, std::string about)
+  EtcdElection(Env env, EtcdOptions options, std::string candidate, std::string metadata)
       : env_(env),
         options_(std::move(options)),
         candidate_(std::move(candidate)),
-        about_(std::move(about)),
+        metadata_(std::move(metadata)),
         keys_(options_.prefix),
         gateway_(env, options_),
         changed_(env.executor),
         tasks_(env.executor) {}
 
   Task<Result<void>> campaign() override;
-  bool is_leader() const override { return lease_ != 0 && env_.clock->now() < until_; }
+  bool is_leader() const override { return lease_ != 0 && env_.clock->now() < lease_expiry_; }
   Revision term() const override { return term_; }
   Task<void> lost() override;
   std::string leader() const override { return leader_; }
@@ -40,25 +40,25 @@ class EtcdElection final : public Election {
 
  private:
   Task<Result<bool>> run_campaign();
-  Task<Result<Duration>> take_lease();
-  Task<Result<void>> wait_for_end(Revision after);
+  Task<Result<Duration>> grant_lease();
+  Task<Result<void>> wait_for_vacancy(Revision after);
   Task<Result<Duration>> renew(std::int64_t lease);
   Task<void> renew_while_leader();
-  Task<void> keep();
+  Task<void> hold_leadership();
   Task<void> revoke(std::int64_t lease);
 
   Env env_;
   const EtcdOptions options_;
   const std::string candidate_;
-  const std::string about_;
+  const std::string metadata_;
   const Keys keys_;
   Gateway gateway_;
   std::string leader_;
-  Revision seen_ = 0;  // when the key was found taken
+  Revision observed_revision_ = 0;  // when the key was found taken
   Revision term_ = 0;
-  std::int64_t lease_ = 0;  // while it holds the key
-  std::int64_t spare_ = 0;  // granted, but the key was taken
-  TimePoint until_{};       // when the lease may have run out
+  std::int64_t lease_ = 0;            // while it holds the key
+  std::int64_t candidate_lease_ = 0;  // granted, but the key was taken
+  TimePoint lease_expiry_{};          // when the lease may have run out
   Signal changed_;
   TaskGroup tasks_;
 };
@@ -74,67 +74,67 @@ Task<Result<void>> EtcdElection::campaign() {
     auto won = co_await run_campaign();
     if (won && *won) {
       log::info("etcd", "elected leader", {{"name", candidate_}});
-      tasks_.spawn("etcd lease", keep());
+      tasks_.spawn("etcd lease", hold_leadership());
       co_return Result<void>();
     }
     Result<void> waited;
-    if (won) waited = co_await wait_for_end(seen_ + 1);
-    std::optional<Error> problem;
-    if (!won) problem = won.error();
-    if (!waited) problem = waited.error();
-    if (!problem) {
+    if (won) waited = co_await wait_for_vacancy(observed_revision_ + 1);
+    std::optional<Error> error;
+    if (!won) error = won.error();
+    if (!waited) error = waited.error();
+    if (!error) {
       backoff.reset();
       continue;
     }
-    if (is_final(*problem)) co_return *problem;
-    if (reported != problem->message) {
-      reported = problem->message;
-      log::warn("etcd", "leader election failed; retrying", {{"error", *problem}});
+    if (is_permanent(*error)) co_return *error;
+    if (reported != error->message) {
+      reported = error->message;
+      log::warn("etcd", "leader election failed; retrying", {{"error", *error}});
     }
-    gateway_.move_on();
+    gateway_.next_endpoint();
     co_await env_.clock->sleep_for(backoff.next());
   }
 }
 
-// A new spare lease, for how long, with this server's own key under it.
-Task<Result<Duration>> EtcdElection::take_lease() {
+// Grants the candidate's lease, attaches its key to it, and returns the TTL.
+Task<Result<Duration>> EtcdElection::grant_lease() {
   const auto seconds = std::chrono::ceil<std::chrono::seconds>(options_.lease).count();
   std::string body = "{\"TTL\":\"" + std::to_string(seconds) + "\"}";
   auto response = co_await gateway_.call("/v3/lease/grant", std::move(body));
   if (!response) co_return response.error();
-  const auto id = read_int(*response, "ID");
-  const auto given = read_int(*response, "TTL");
-  if (!id || !given || *id == 0 || *given <= 0 || *given > 1'000'000) {
+  const auto id = parse_int(*response, "ID");
+  const auto granted_ttl = parse_int(*response, "TTL");
+  if (!id || !granted_ttl || *id == 0 || *granted_ttl <= 0 || *granted_ttl > 1'000'000) {
     co_return Error{Code::invalid, "etcd's response is malformed: no lease"};
   }
-  body = put_body(keys_.servers + candidate_, about_, *id);
+  body = put_body(keys_.servers + candidate_, metadata_, *id);
   response = co_await gateway_.call("/v3/kv/put", std::move(body));
   if (!response) co_return response.error();
-  spare_ = *id;
-  co_return Duration(std::chrono::seconds(*given));
+  candidate_lease_ = *id;
+  co_return Duration(std::chrono::seconds(*granted_ttl));
 }
 
 // One attempt: a lease, and the key with it if it is free.
 Task<Result<bool>> EtcdElection::run_campaign() {
   const TimePoint begun = env_.clock->now();
   Duration ttl{};
-  if (spare_ != 0) {
-    const auto renewed = co_await renew(spare_);
+  if (candidate_lease_ != 0) {
+    const auto renewed = co_await renew(candidate_lease_);
     if (renewed) ttl = *renewed;
-    if (ttl <= Duration::zero()) spare_ = 0;
+    if (ttl <= Duration::zero()) candidate_lease_ = 0;
   }
-  if (spare_ == 0) {
-    const auto taken = co_await take_lease();
-    if (!taken) co_return taken.error();
-    ttl = *taken;
+  if (candidate_lease_ == 0) {
+    const auto granted = co_await grant_lease();
+    if (!granted) co_return granted.error();
+    ttl = *granted;
   }
   TxnRequest txn(keys_.leader, 0);
-  txn.put(keys_.leader, candidate_, spare_).otherwise({keys_.leader});
+  txn.put(keys_.leader, candidate_, candidate_lease_).else_range({keys_.leader});
   const auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body());
   if (!response) co_return response.error();
-  const auto read = read_txn(*response);
+  const auto read = parse_txn_response(*response);
   if (!read) co_return read.error();
-  seen_ = read->revision;
+  observed_revision_ = read->revision;
   bool won = read->succeeded;
   if (!won && !read->ranges.empty() && !read->ranges[0].kvs.empty()) {
     leader_ = read->ranges[0].kvs[0].value.substr(0, 253);
@@ -142,8 +142,8 @@ Task<Result<bool>> EtcdElection::run_campaign() {
   if (won) {
     leader_ = candidate_;
     term_ = read->revision;
-    lease_ = std::exchange(spare_, 0);
-    until_ = begun + ttl;
+    lease_ = std::exchange(candidate_lease_, 0);
+    lease_expiry_ = begun + ttl;
     won = is_leader();
   }
   co_return won;
@@ -151,7 +151,7 @@ Task<Result<bool>> EtcdElection::run_campaign() {
 
 // Returns when the leader's key is deleted, and periodically, so that the candidate renews its
 // standby lease.
-Task<Result<void>> EtcdElection::wait_for_end(Revision after) {
+Task<Result<void>> EtcdElection::wait_for_vacancy(Revision after) {
   const std::string body = watch_body(keys_.leader, keys_.leader + '\0', after);
   auto lines = co_await gateway_.open("/v3/watch", body);
   if (!lines) co_return lines.error();
@@ -160,7 +160,7 @@ Task<Result<void>> EtcdElection::wait_for_end(Revision after) {
     const auto line = co_await (*lines)->next(recheck_at - env_.clock->now());
     if (!line && line.error().code == Code::timeout) break;
     if (!line) co_return line.error();
-    const auto response = read_watch(*line);
+    const auto response = parse_watch_response(*line);
     if (!response) co_return response.error();
     if (response->canceled) break;
     for (const WatchEvent& event : response->events) {
@@ -175,7 +175,7 @@ Task<Result<Duration>> EtcdElection::renew(std::int64_t lease) {
   const std::string body = "{\"ID\":\"" + std::to_string(lease) + "\"}";
   const auto response = co_await gateway_.call("/v3/lease/keepalive", body);
   if (!response) co_return response.error();
-  const auto ttl = read_int((*response)["result"], "TTL");
+  const auto ttl = parse_int((*response)["result"], "TTL");
   if (!ttl || *ttl > 1'000'000)
     co_return Error{Code::invalid, "etcd's response is malformed: no TTL"};
   co_return Duration(std::chrono::seconds(std::max<std::int64_t>(*ttl, 0)));
@@ -183,20 +183,20 @@ Task<Result<Duration>> EtcdElection::renew(std::int64_t lease) {
 
 Task<void> EtcdElection::renew_while_leader() {
   while (is_leader()) {
-    const Duration left = until_ - env_.clock->now();
+    const Duration left = lease_expiry_ - env_.clock->now();
     co_await env_.clock->sleep_for(std::min(left, options_.lease / 3));
     const TimePoint begun = env_.clock->now();
-    if (begun >= until_) break;
+    if (begun >= lease_expiry_) break;
     Task<Result<Duration>> pending_call = renew(lease_);
-    const auto ttl = co_await with_timeout(*env_.clock, until_ - begun, std::string("etcd's lease"),
-                                           std::move(pending_call));
+    const auto ttl = co_await with_timeout(*env_.clock, lease_expiry_ - begun,
+                                           std::string("etcd's lease"), std::move(pending_call));
     if (ttl && *ttl <= Duration::zero()) break;
-    if (ttl) until_ = std::max(until_, begun + *ttl);
+    if (ttl) lease_expiry_ = std::max(lease_expiry_, begun + *ttl);
     if (!ttl) log::warn("etcd", "failed to renew the leader lease", {{"error", ttl.error()}});
   }
 }
 
-Task<void> EtcdElection::keep() {
+Task<void> EtcdElection::hold_leadership() {
   Task<void> renewing = contain(env_, "leader-election", "lease", renew_while_leader());
   co_await std::move(renewing);
   lease_ = 0;
@@ -208,7 +208,7 @@ Task<Result<std::vector<Candidate>>> EtcdElection::candidates() {
   RangeRequest request{keys_.leader};
   const auto leader = co_await gateway_.probe(request);
   if (!leader) co_return leader.error();
-  const std::string is_leader = leader->kvs.empty() ? "" : leader->kvs[0].value;
+  const std::string leader_name = leader->kvs.empty() ? "" : leader->kvs[0].value;
   request.key = keys_.servers;
   request.end = store::Range::prefix(keys_.servers).end;
   const auto all = co_await gateway_.probe(request);
@@ -216,9 +216,9 @@ Task<Result<std::vector<Candidate>>> EtcdElection::candidates() {
   std::vector<Candidate> out;
   for (const KeyValue& kv : all->kvs) {
     if (!kv.key.starts_with(keys_.servers)) continue;
-    Candidate one{kv.key.substr(keys_.servers.size()), kv.value, false};
-    one.is_leader = one.name == is_leader;
-    out.push_back(std::move(one));
+    Candidate candidate{kv.key.substr(keys_.servers.size()), kv.value, false};
+    candidate.is_leader = candidate.name == leader_name;
+    out.push_back(std::move(candidate));
   }
   co_return out;
 }
@@ -239,23 +239,23 @@ Task<void> EtcdElection::revoke(std::int64_t lease) {
 Task<void> EtcdElection::close() {
   tasks_.cancel();
   co_await tasks_.join();
-  const std::int64_t held = std::exchange(lease_, 0);
-  const std::int64_t spare = std::exchange(spare_, 0);
+  const std::int64_t leader_lease = std::exchange(lease_, 0);
+  const std::int64_t candidate_lease = std::exchange(candidate_lease_, 0);
   changed_.notify_all();
-  if (held != 0) co_await revoke(held);
-  if (spare != 0) co_await revoke(spare);
+  if (leader_lease != 0) co_await revoke(leader_lease);
+  if (candidate_lease != 0) co_await revoke(candidate_lease);
 }
 
 }  // namespace
 
 Result<std::unique_ptr<Election>> open_election(Env env, EtcdOptions options, std::string candidate,
-                                                std::string about) {
+                                                std::string metadata) {
   SKIFF_CHECK(check_options(options));
   if (candidate.empty() || candidate.size() > 253) {
     return Error{Code::bad_request, "etcd: a candidate name must have 1 to 253 characters"};
   }
   return std::unique_ptr<Election>(std::make_unique<EtcdElection>(
-      env, std::move(options), std::move(candidate), std::move(about)));
+      env, std::move(options), std::move(candidate), std::move(metadata)));
 }
 
 }  // namespace skiff::etcd

@@ -39,7 +39,7 @@ class Reader {
     }
     return fail();
   }
-  std::int64_t positive() {
+  std::int64_t non_negative() {
     const std::uint64_t n = number();
     if (n > static_cast<std::uint64_t>(std::numeric_limits<std::int64_t>::max())) fail();
     return failed_ ? 0 : static_cast<std::int64_t>(n);
@@ -142,9 +142,9 @@ Result<Envelope> decode(std::string_view bytes) {
   e.encrypted = (flags & kEncrypted) != 0;
   e.write_id = in.fixed64();
   e.time = unzigzag(in.number());
-  e.previous = in.positive();
+  e.previous = in.non_negative();
   if (e.erase) {
-    e.created = in.positive();
+    e.created = in.non_negative();
     e.key = in.text();
   }
   e.author = in.text();
@@ -160,7 +160,7 @@ Result<Envelope> decode(std::string_view bytes) {
   return e;
 }
 
-std::string splice(std::string value, std::uint32_t slot, store::Revision revision) {
+std::string insert_revision(std::string value, std::uint32_t slot, store::Revision revision) {
   if (slot != store::kNoSlot) value.insert(slot, std::to_string(revision));
   value.shrink_to_fit();
   return value;

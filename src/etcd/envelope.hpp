@@ -33,6 +33,6 @@ std::string encode(const Envelope& envelope);
 Result<Envelope> decode(std::string_view bytes);
 
 // `value` with `revision` written in at `slot`.
-std::string splice(std::string value, std::uint32_t slot, store::Revision revision);
+std::string insert_revision(std::string value, std::uint32_t slot, store::Revision revision);
 
 }  // namespace skiff::etcd

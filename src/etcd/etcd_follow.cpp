@@ -13,11 +13,10 @@ constexpr Duration kMinRetention = 250ms;
 
 }  // namespace
 
-void EtcdLog::set_online(bool online, const Error* problem) {
-  if (problem != nullptr && (online_ || problem_ != problem->message)) {
-    problem_ = problem->message;
-    log::warn("etcd", "etcd is unavailable; writes and consistent reads fail",
-              {{"error", *problem}});
+void EtcdLog::set_online(bool online, const Error* error) {
+  if (error != nullptr && (online_ || connection_error_ != error->message)) {
+    connection_error_ = error->message;
+    log::warn("etcd", "etcd is unavailable; writes and consistent reads fail", {{"error", *error}});
   }
   if (online == online_) return;
   online_ = online;
@@ -43,14 +42,14 @@ void EtcdLog::set_full(bool full) {
 Task<Result<Revision>> EtcdLog::probe() {
   if (replaced_) co_return *replaced_;
   const RangeRequest request{codec_.keys.newest, "", 0, 1, true};
-  const Revision known = next_ - 1;  // the watch may overtake the answer
+  const Revision known = next_revision_ - 1;  // the watch may overtake the answer
   const auto response = co_await gateway_.probe(request);
   if (!response) co_return response.error();
   if (cluster_.empty()) cluster_ = response->cluster;
-  if (response->cluster != cluster_) co_return replaced("the cluster ID changed");
+  if (response->cluster != cluster_) co_return mark_replaced("the cluster ID changed");
   if (response->revision < known) {
-    co_return replaced("it is at revision " + std::to_string(response->revision) + ", was at " +
-                       std::to_string(known));
+    co_return mark_replaced("it is at revision " + std::to_string(response->revision) +
+                            ", was at " + std::to_string(known));
   }
   co_return response->kvs.empty() ? Revision{1} : response->kvs[0].modified;
 }
@@ -61,7 +60,7 @@ Task<Result<void>> EtcdLog::check_instance() {
   const auto response = co_await gateway_.probe(request);
   if (!response) co_return response.error();
   if (!response->kvs.empty() && response->kvs[0].value == instance_) co_return Result<void>();
-  co_return replaced("its data was deleted");
+  co_return mark_replaced("its data was deleted");
 }
 
 // While disconnected, etcd may have been restored from a backup and written past our revision. The
@@ -70,11 +69,12 @@ Task<Result<void>> EtcdLog::check_timeline() {
   if (!newest_) co_return Result<void>();
   const store::Record seen = *newest_;
   const std::string key = seen.erase ? codec_.keys.newest : codec_.keys.object(seen.item->key);
-  const RangeRequest request{key, "", next_ - 1, 1, false};
+  const RangeRequest request{key, "", next_revision_ - 1, 1, false};
   SKIFF_CO_TRY(const auto response, co_await gateway_.range(request));
   if (!response.kvs.empty() && response.kvs[0].modified == seen.item->modified) {
     const KeyValue& found = response.kvs[0];
-    const Result<store::Record> stored = seen.erase ? codec_.erased(found) : codec_.record(found);
+    const Result<store::Record> stored =
+        seen.erase ? codec_.tombstone_record(found) : codec_.record(found);
     if (stored && stored->item->key == seen.item->key && stored->item->value == seen.item->value) {
       co_return Result<void>();
     }
@@ -91,39 +91,39 @@ void EtcdLog::remember_newest(const std::vector<store::Record>& state) {
 }
 
 // This server's in-memory state has diverged irrecoverably from etcd.
-Error EtcdLog::replaced(const std::string& how) {
+Error EtcdLog::mark_replaced(const std::string& cause) {
   replaced_ = Error{Code::unavailable, "etcd at " + gateway_.endpoint() +
-                                           " was replaced or restored from a backup (" + how +
+                                           " was replaced or restored from a backup (" + cause +
                                            "); restart skiff to load its current state"};
   return *replaced_;
 }
 
-Task<void> EtcdLog::follow() {
+Task<void> EtcdLog::watch_loop() {
   Backoff backoff(options_.backoff, kMaxBackoff);
   for (;;) {
-    followed_ = false;
+    watch_established_ = false;
     health_check_failed_ = false;
     Error ended = co_await watch_once();
     if (ended.code == Code::expired) {
       log::warn("etcd", "reloading all state from etcd", {{"reason", ended}});
-      const auto anew = co_await resync();
-      if (anew) continue;
-      ended = anew.error();
-    } else if (followed_) {
+      const auto resynced = co_await resync();
+      if (resynced) continue;
+      ended = resynced.error();
+    } else if (watch_established_) {
       // The watch was healthy, so reset the backoff and try the next endpoint.
       backoff.reset();
-      const bool others = options_.endpoints.size() > 1;
-      if (gateway_.endpoint() == watched_endpoint_) gateway_.move_on();
-      Result<Revision> there = ended;
-      if (!health_check_failed_ || others) there = co_await probe();
-      if (there) {
+      const bool has_other_endpoints = options_.endpoints.size() > 1;
+      if (gateway_.endpoint() == watched_endpoint_) gateway_.next_endpoint();
+      Result<Revision> probed = ended;
+      if (!health_check_failed_ || has_other_endpoints) probed = co_await probe();
+      if (probed) {
         co_await env_.clock->sleep_for(options_.backoff);
         continue;
       }
-      ended = there.error();
+      ended = probed.error();
     }
     set_online(false, &ended);
-    gateway_.move_on();
+    gateway_.next_endpoint();
     const Duration pause = backoff.next();
     const auto jitter = static_cast<std::int64_t>(
         env_.random->below(static_cast<std::uint64_t>(pause.count() / 2 + 1)));
@@ -138,18 +138,20 @@ Task<Error> EtcdLog::watch_once() {
   SKIFF_CO_CHECK(co_await check_instance());
   SKIFF_CO_CHECK(co_await check_timeline());
   const store::Range watched = codec_.keys.watched();
-  const std::string body = watch_body(watched.begin, watched.end, next_);
+  const std::string body = watch_body(watched.begin, watched.end, next_revision_);
   watched_endpoint_ = gateway_.endpoint();
   auto lines = co_await gateway_.open("/v3/watch", body);
   if (!lines) co_return lines.error();
-  Folder folder(codec_);
+  RecordAssembler assembler(codec_);
   Revision due = 0;  // must be delivered before the next idle timeout
-  bool quick = true;
+  bool awaiting_created = true;
   for (;;) {
-    const Duration idle = quick ? std::min(options_.health_interval, options_.request_timeout)
-                                : options_.health_interval;
+    const Duration idle = awaiting_created
+                              ? std::min(options_.health_interval, options_.request_timeout)
+                              : options_.health_interval;
     // A watch on a member that requests have left may be silent for good.
-    auto reading = race_for((*lines)->next(idle), gateway_.wait_until_left(watched_endpoint_));
+    auto reading =
+        race_for((*lines)->next(idle), gateway_.wait_for_endpoint_change(watched_endpoint_));
     const auto read = co_await std::move(reading);
     if (!read) co_return unavailable("the watch moves to another member");
     const Result<std::string>& line = *read;
@@ -157,12 +159,13 @@ Task<Error> EtcdLog::watch_once() {
       newest = co_await probe();
       health_check_failed_ = newest.has_error();
       if (!newest) co_return newest.error();
-      if (quick || due >= next_) co_return Error{Code::unavailable, "etcd's watch has stalled"};
+      if (awaiting_created || due >= next_revision_)
+        co_return Error{Code::unavailable, "etcd's watch has stalled"};
       due = *newest;
       continue;
     }
     if (!line) co_return line.error();
-    const auto response = read_watch(*line);
+    const auto response = parse_watch_response(*line);
     if (!response) co_return response.error();
     if (response->canceled && response->compacted == 0) {
       co_return Error{Code::unavailable, "etcd ended the watch: " + response->reason};
@@ -172,34 +175,35 @@ Task<Error> EtcdLog::watch_once() {
       co_return Error{Code::expired, "etcd compacted revisions that this server has not read"};
     }
     if (response->created) {
-      quick = false;
-      followed_ = true;
+      awaiting_created = false;
+      watch_established_ = true;
       watches_.add();
       set_online(true, nullptr);
     }
-    const auto taken = take(*response, folder);
-    if (!taken) co_return taken.error();
+    const auto handled = handle_watch_response(*response, assembler);
+    if (!handled) co_return handled.error();
   }
 }
 
-Result<void> EtcdLog::take(const WatchResponse& response, Folder& folder) {
-  SKIFF_TRY(auto folded, folder.feed(response));
-  if (!folded.records.empty()) {
-    if (folded.records.front().item->modified < next_) {
+Result<void> EtcdLog::handle_watch_response(const WatchResponse& response,
+                                            RecordAssembler& assembler) {
+  SKIFF_TRY(auto assembled, assembler.feed(response));
+  if (!assembled.records.empty()) {
+    if (assembled.records.front().item->modified < next_revision_) {
       return Error{Code::invalid, "etcd's response is malformed: duplicate revision"};
     }
-    newest_ = folded.records.back();
-    next_ = newest_->item->modified + 1;
-    auto records = std::make_shared<std::vector<store::Record>>(std::move(folded.records));
+    newest_ = assembled.records.back();
+    next_revision_ = newest_->item->modified + 1;
+    auto records = std::make_shared<std::vector<store::Record>>(std::move(assembled.records));
     listener_->deliver(std::move(records));
   }
-  if (folded.foreign != 0) {
+  if (assembled.foreign_revision != 0) {
     return Error{Code::expired, "another client modified skiff's keys in etcd at revision " +
-                                    std::to_string(folded.foreign)};
+                                    std::to_string(assembled.foreign_revision)};
   }
   // A response without events is a progress notification.
   if (response.events.empty() && !response.created && !response.fragment) {
-    next_ = std::max(next_, response.revision + 1);
+    next_revision_ = std::max(next_revision_, response.revision + 1);
   }
   return {};
 }
@@ -213,7 +217,7 @@ Task<Result<void>> EtcdLog::resync() {
   at.revision = listing->revision;
   at.compacted = compacted_;
   at.resumable = listing->revision;
-  next_ = listing->revision + 1;
+  next_revision_ = listing->revision + 1;
   remember_newest(listing->records);
   listener_->replace(at, std::move(listing->records));
   relists_.add();
@@ -222,12 +226,12 @@ Task<Result<void>> EtcdLog::resync() {
 
 // Each server uses its monotonic clock, so a wrong wall clock cannot cause early compaction. The
 // first server to find a revision old enough compacts it.
-Task<void> EtcdLog::retain() {
+Task<void> EtcdLog::compaction_loop() {
   std::deque<std::pair<TimePoint, Revision>> seen;  // which revision was newest when
   const Duration step = std::max<Duration>(options_.history / 8, kMinRetention);
   for (;;) {
-    if (seen.empty() || seen.back().second != next_ - 1) {
-      seen.emplace_back(env_.clock->now(), next_ - 1);
+    if (seen.empty() || seen.back().second != next_revision_ - 1) {
+      seen.emplace_back(env_.clock->now(), next_revision_ - 1);
     }
     co_await env_.clock->sleep_for(step);
     Revision target = 0;
@@ -237,7 +241,7 @@ Task<void> EtcdLog::retain() {
       seen.pop_front();
     }
     if (target <= compacted_ || !online_) continue;
-    const auto done = co_await retain_from(target);
+    const auto done = co_await compact_once(target);
     if (!done) {
       log::warn("etcd", "failed to compact etcd; retrying", {{"error", done.error()}});
       seen.emplace_front(limit, target);
@@ -245,18 +249,18 @@ Task<void> EtcdLog::retain() {
   }
 }
 
-Task<Result<void>> EtcdLog::retain_from(Revision target) {
+Task<Result<void>> EtcdLog::compact_once(Revision target) {
   const std::string& key = codec_.keys.compaction;
   const RangeRequest request{key};
-  const auto stored_marker = co_await gateway_.range(request);
-  if (!stored_marker) co_return stored_marker.error();
+  const auto marker = co_await gateway_.range(request);
+  if (!marker) co_return marker.error();
   Revision expect = 0;
-  if (!stored_marker->kvs.empty()) {
-    const std::string& text = stored_marker->kvs[0].value;
+  if (!marker->kvs.empty()) {
+    const std::string& text = marker->kvs[0].value;
     Revision done = 0;
     std::from_chars(text.data(), text.data() + text.size(), done);
-    expect = stored_marker->kvs[0].modified;
-    compacted_ = std::max(compacted_, std::min(done, next_ - 1));
+    expect = marker->kvs[0].modified;
+    compacted_ = std::max(compacted_, std::min(done, next_revision_ - 1));
     if (done >= target) co_return Result<void>();
   }
   TxnRequest txn(key, expect);
@@ -264,7 +268,7 @@ Task<Result<void>> EtcdLog::retain_from(Revision target) {
   const auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body());
   // A full database rejects this write but needs compaction most, so compact anyway.
   if (!response) co_return co_await compact(target);
-  const auto read = read_txn(*response);
+  const auto read = parse_txn_response(*response);
   if (!read) co_return read.error();
   if (!read->succeeded) co_return Result<void>();  // another server does it
   co_return co_await compact(target);

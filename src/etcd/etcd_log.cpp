@@ -33,7 +33,7 @@ store::LeaderRole EtcdLog::leader_role() const {
 }
 
 Error EtcdLog::offline_error() const {
-  const std::string reason = closed_ ? "the store is closed" : problem_;
+  const std::string reason = closed_ ? "the store is closed" : connection_error_;
   return {Code::unavailable, "nothing was sent to etcd: " + reason};
 }
 
@@ -63,11 +63,11 @@ Task<Result<EtcdLog::Recovered>> EtcdLog::replay(std::function<void(store::Recor
   SKIFF_CO_CHECK(co_await find_compacted(listing.revision));
   remember_newest(listing.records);
   for (store::Record& record : listing.records) each(std::move(record));
-  next_ = listing.revision + 1;
+  next_revision_ = listing.revision + 1;
   online_ = true;
   connected_.set(1);
-  if (listener_ != nullptr) tasks_.spawn("etcd watch", follow());
-  if (options_.history > Duration::zero()) tasks_.spawn("etcd retention", retain());
+  if (listener_ != nullptr) tasks_.spawn("etcd watch", watch_loop());
+  if (options_.history > Duration::zero()) tasks_.spawn("etcd retention", compaction_loop());
   Recovered out;
   out.revision = listing.revision;
   out.compacted = compacted_;

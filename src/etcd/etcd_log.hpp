@@ -43,7 +43,7 @@ class EtcdLog final : public store::Log {
   Task<Result<Listing>> list(store::Range range, Revision at, std::size_t limit);
   Task<Result<void>> check_format();
   // Puts `value` if `key` is absent, and returns the stored value.
-  Task<Result<std::string>> claim(std::string key, std::string value);
+  Task<Result<std::string>> put_if_absent(std::string key, std::string value);
   Task<Result<void>> find_compacted(Revision newest);
   Task<Result<bool>> readable(Revision at);
   Task<Error> as_expired(Error error);
@@ -52,12 +52,12 @@ class EtcdLog final : public store::Log {
                                                        Revision until);
   Task<Result<std::vector<store::Record>>> range_history(store::Range range, Revision after,
                                                          Revision until, std::size_t limit);
-  Task<Result<store::Record>> erased_at(Revision at);
+  Task<Result<store::Record>> tombstone_at(Revision at);
 
   // --- etcd_write.cpp
   struct Call {  // one forward()
-    Call(Executor executor, std::size_t jobs) : left(jobs), done(std::move(executor)) {}
-    std::size_t left;
+    Call(Executor executor, std::size_t jobs) : remaining(jobs), done(std::move(executor)) {}
+    std::size_t remaining;
     Signal done;
   };
   struct Job {
@@ -67,41 +67,42 @@ class EtcdLog final : public store::Log {
     Result<Revision> result = Revision{0};
   };
   using JobPtr = std::shared_ptr<Job>;
-  struct KeyState {  // of a key
+  struct KeyState {
     bool exists = false;
     Revision created = 0;
     Revision modified = 0;
     std::optional<Envelope> envelope;
   };
-  struct Written {
+  struct WriteResult {
     Revision revision = 0;  // 0: the key was not as expected
     KeyState found;
   };
-  Task<void> work();
+  Task<void> run_jobs();
   void finish(const JobPtr& job, Result<Revision> result);
   void fail_waiting(const Error& error);
-  Task<Result<Revision>> decide(JobPtr job);
-  Task<Result<KeyState>> inspect(std::string key, bool with_value);
-  Task<Result<Written>> write(JobPtr job, KeyState known);
-  Task<Result<Revision>> own_write(std::string key, bool erase, std::uint64_t write_id);
-  Result<void> take_over(Envelope& tombstone, const store::Op& op, const KeyState& known) const;
+  Task<Result<Revision>> commit_job(JobPtr job);
+  Task<Result<KeyState>> read_key(std::string key, bool with_value);
+  Task<Result<WriteResult>> write(JobPtr job, KeyState known);
+  Task<Result<Revision>> find_own_write(std::string key, bool erase, std::uint64_t write_id);
+  Result<void> copy_last_state(Envelope& tombstone, const store::Op& op,
+                               const KeyState& known) const;
 
   // --- etcd_follow.cpp
-  Task<void> follow();
+  Task<void> watch_loop();
   Task<Error> watch_once();
   Task<Result<Revision>> probe();
   Task<Result<void>> check_instance();
   Task<Result<void>> check_timeline();
   void remember_newest(const std::vector<store::Record>& state);
-  Error replaced(const std::string& how);
+  Error mark_replaced(const std::string& cause);
   Task<Result<void>> resync();
-  Result<void> take(const WatchResponse& response, Folder& folder);
-  void set_online(bool online, const Error* problem);
+  Result<void> handle_watch_response(const WatchResponse& response, RecordAssembler& assembler);
+  void set_online(bool online, const Error* error);
   void set_full(bool full);
   Error offline_error() const;
   Task<void> read_rounds();
-  Task<void> retain();
-  Task<Result<void>> retain_from(Revision target);
+  Task<void> compaction_loop();
+  Task<Result<void>> compact_once(Revision target);
 
   Env env_;
   const EtcdOptions options_;
@@ -116,22 +117,22 @@ class EtcdLog final : public store::Log {
   metrics::Counter& relists_;
 
   bool online_ = false;
-  bool followed_ = false;             // the current or last watch was established
+  bool watch_established_ = false;    // the current or last watch was established
   bool health_check_failed_ = false;  // and it ended because a health check failed
   bool closed_ = false;
   bool full_ = false;             // according to the last write
-  std::string problem_;           // the last reported connection error
+  std::string connection_error_;  // the last reported connection error
   std::string watched_endpoint_;  // of the current or last watch
   std::string cluster_;
   std::string instance_;
   std::optional<Error> replaced_;        // permanent error: etcd was replaced
-  Revision next_ = 0;                    // everything before was delivered
+  Revision next_revision_ = 0;           // everything before was delivered
   std::optional<store::Record> newest_;  // the newest record that was loaded or delivered
   Revision compacted_ = 0;
 
   std::deque<JobPtr> queue_;
-  std::vector<JobPtr> working_;
-  std::size_t queued_jobs_ = 0;  // in queue_, working_ and behind those
+  std::vector<JobPtr> in_flight_;
+  std::size_t queued_jobs_ = 0;  // in queue_, in_flight_ and behind those
   std::size_t queued_bytes_ = 0;
   std::size_t workers_ = 0;
 

@@ -28,14 +28,14 @@ Task<Result<EtcdLog::Listing>> EtcdLog::list(store::Range range, Revision at, st
   Listing out;
   out.revision = at;
   store::Range span = codec_.keys.objects(range);
-  std::int64_t step = kFirstPage;
+  std::int64_t page_size = kFirstPage;
   for (;;) {
-    RangeRequest request{span.begin, span.end, out.revision, step, false};
+    RangeRequest request{span.begin, span.end, out.revision, page_size, false};
     const std::size_t wanted = limit == 0 ? 0 : limit - out.records.size();
-    if (limit != 0) request.limit = std::min(step, static_cast<std::int64_t>(wanted));
+    if (limit != 0) request.limit = std::min(page_size, static_cast<std::int64_t>(wanted));
     auto page = co_await gateway_.range(request);
     if (!page && page.error().code == Code::too_large && request.limit > 1) {
-      step = std::max<std::int64_t>(1, request.limit / 8);
+      page_size = std::max<std::int64_t>(1, request.limit / 8);
       continue;
     }
     if (!page) co_return page.error();
@@ -52,19 +52,19 @@ Task<Result<EtcdLog::Listing>> EtcdLog::list(store::Range range, Revision at, st
     }
     if (!page->more || (limit != 0 && out.records.size() >= limit)) break;
     if (page->kvs.empty()) co_return malformed_page();
-    if (bytes < kSmallPage) step = std::min(step * 2, kMaxPage);
-    if (bytes > kLargePage) step = std::max<std::int64_t>(step / 2, 1);
+    if (bytes < kSmallPage) page_size = std::min(page_size * 2, kMaxPage);
+    if (bytes > kLargePage) page_size = std::max<std::int64_t>(page_size / 2, 1);
   }
   if (out.revision == 0) co_return malformed_page();
   co_return out;
 }
 
-Task<Result<std::string>> EtcdLog::claim(std::string key, std::string value) {
+Task<Result<std::string>> EtcdLog::put_if_absent(std::string key, std::string value) {
   TxnRequest txn(key, 0);
-  txn.put(key, value).otherwise({key});
+  txn.put(key, value).else_range({key});
   auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body());
   if (!response) co_return response.error();
-  const auto read = read_txn(*response);
+  const auto read = parse_txn_response(*response);
   if (!read) co_return read.error();
   if (read->succeeded) co_return value;
   if (read->ranges.empty() || read->ranges[0].kvs.empty()) co_return std::string();
@@ -76,7 +76,7 @@ Task<Result<std::string>> EtcdLog::claim(std::string key, std::string value) {
 Task<Result<void>> EtcdLog::check_format() {
   const std::string& name = codec_.keys.format;
   const std::string wanted = std::to_string(kFormat);
-  SKIFF_CO_TRY(const std::string format, co_await claim(name, wanted));
+  SKIFF_CO_TRY(const std::string format, co_await put_if_absent(name, wanted));
   if (format != wanted) {
     co_return Error{Code::invalid, "etcd at " + gateway_.endpoint() + ": \"" + name +
                                        "\" contains \"" + format.substr(0, 40) +
@@ -84,9 +84,10 @@ Task<Result<void>> EtcdLog::check_format() {
                                        "application; choose another prefix or upgrade"};
   }
   const std::string random = std::to_string(env_.random->next());
-  SKIFF_CO_TRY(instance_, co_await claim(codec_.keys.instance, random));
+  SKIFF_CO_TRY(instance_, co_await put_if_absent(codec_.keys.instance, random));
   if (options_.cluster.empty()) co_return Result<void>();
-  SKIFF_CO_TRY(const std::string cluster, co_await claim(codec_.keys.cluster, options_.cluster));
+  SKIFF_CO_TRY(const std::string cluster,
+               co_await put_if_absent(codec_.keys.cluster, options_.cluster));
   if (cluster == options_.cluster) co_return Result<void>();
   co_return Error{Code::conflict, "etcd at " + gateway_.endpoint() + ": \"" + options_.prefix +
                                       "\" belongs to another cluster (" + cluster.substr(0, 12) +
@@ -115,19 +116,19 @@ Task<Result<bool>> EtcdLog::readable(Revision at) {
 // etcd does not report its compacted revision, so probe which revisions are readable.
 Task<Result<void>> EtcdLog::find_compacted(Revision newest) {
   const RangeRequest request{codec_.keys.compaction};
-  const auto stored_marker = co_await gateway_.range(request);
-  if (!stored_marker) co_return stored_marker.error();
+  const auto marker = co_await gateway_.range(request);
+  if (!marker) co_return marker.error();
   Revision low = compacted_;
-  if (!stored_marker->kvs.empty()) low = std::max(low, to_revision(stored_marker->kvs[0].value));
+  if (!marker->kvs.empty()) low = std::max(low, to_revision(marker->kvs[0].value));
   low = std::clamp<Revision>(low, 1, newest);
-  auto fits = co_await readable(low);
-  if (!fits) co_return fits.error();
-  Revision high = *fits ? low : newest;
+  auto is_readable = co_await readable(low);
+  if (!is_readable) co_return is_readable.error();
+  Revision high = *is_readable ? low : newest;
   while (low < high) {
     const Revision middle = low + (high - low) / 2;
-    fits = co_await readable(middle);
-    if (!fits) co_return fits.error();
-    if (*fits) {
+    is_readable = co_await readable(middle);
+    if (!is_readable) co_return is_readable.error();
+    if (*is_readable) {
       high = middle;
     } else {
       low = middle + 1;
@@ -182,47 +183,46 @@ Task<Result<std::vector<store::Record>>> EtcdLog::history(store::Range range, Re
   std::string key = range.begin;
   key += '\0';
   if (range.end == key) {
-    auto past_events = co_await key_history(range.begin, after, *last);
-    if (past_events) {
-      if (limit != 0 && past_events->size() > limit) past_events->resize(limit);
-      co_return past_events;
+    auto records = co_await key_history(range.begin, after, *last);
+    if (records) {
+      if (limit != 0 && records->size() > limit) records->resize(limit);
+      co_return records;
     }
-    if (past_events.error().code != Code::not_found)
-      co_return co_await as_expired(past_events.error());
+    if (records.error().code != Code::not_found) co_return co_await as_expired(records.error());
   }
-  auto past_events = co_await range_history(std::move(range), after, *last, limit);
-  if (!past_events) co_return co_await as_expired(past_events.error());
-  co_return past_events;
+  auto records = co_await range_history(std::move(range), after, *last, limit);
+  if (!records) co_return co_await as_expired(records.error());
+  co_return records;
 }
 
-Task<Result<store::Record>> EtcdLog::erased_at(Revision at) {
+Task<Result<store::Record>> EtcdLog::tombstone_at(Revision at) {
   const RangeRequest request{codec_.keys.newest, "", at, 1, false};
   const auto response = co_await gateway_.range(request);
   if (!response) co_return response.error();
   if (response->kvs.empty() || response->kvs[0].modified != at) {
     co_return Error{Code::not_found, "not deleted by skiff"};
   }
-  co_return codec_.erased(response->kvs[0]);
+  co_return codec_.tombstone_record(response->kvs[0]);
 }
 
-// A key that exists at `until`: a watch on it alone ends with the version it has there. not_found
-// when this way does not lead to the answer.
+// A key that exists at `until`: watches that key alone, up to its version at `until`. Fails with
+// not_found if the caller must use range_history() instead.
 Task<Result<std::vector<store::Record>>> EtcdLog::key_history(std::string key, Revision after,
                                                               Revision until) {
   const std::string name = codec_.keys.object(key);
   const RangeRequest request{name, "", until, 1, true};
-  const auto there = co_await gateway_.range(request);
-  if (!there) co_return there.error();
-  if (there->kvs.empty()) co_return Error{Code::not_found, ""};
+  const auto current = co_await gateway_.range(request);
+  if (!current) co_return current.error();
+  if (current->kvs.empty()) co_return Error{Code::not_found, ""};
   std::vector<store::Record> out;
-  const Revision last = there->kvs[0].modified;
+  const Revision last = current->kvs[0].modified;
   if (last <= after) co_return out;
   auto lines = co_await gateway_.open("/v3/watch", watch_body(name, name + '\0', after + 1));
   if (!lines) co_return lines.error();
   for (;;) {
     const auto line = co_await (*lines)->next(options_.request_timeout);
     if (!line) co_return line.error();
-    const auto response = read_watch(*line);
+    const auto response = parse_watch_response(*line);
     if (!response) co_return response.error();
     if (response->canceled) co_return Error{Code::expired, response->reason};
     for (const WatchEvent& event : response->events) {
@@ -232,7 +232,7 @@ Task<Result<std::vector<store::Record>>> EtcdLog::key_history(std::string key, R
           event.erase ? Result<store::Record>(Error{Code::not_found, ""}) : codec_.record(event.kv);
       if (event.erase) {
         const Revision at = event.kv.modified;
-        record = co_await erased_at(at);
+        record = co_await tombstone_at(at);
       }
       if (!record) co_return record.error();
       out.push_back(std::move(*record));
@@ -249,24 +249,25 @@ Task<Result<std::vector<store::Record>>> EtcdLog::range_history(store::Range ran
   auto lines = co_await gateway_.open("/v3/watch", body);
   if (!lines) co_return lines.error();
   std::vector<store::Record> out;
-  Folder folder(codec_);
+  RecordAssembler assembler(codec_);
   for (;;) {
     const auto line = co_await (*lines)->next(options_.request_timeout);
     if (!line) co_return line.error();
-    const auto response = read_watch(*line);
+    const auto response = parse_watch_response(*line);
     if (!response) co_return response.error();
     if (response->canceled) co_return Error{Code::expired, response->reason};
-    auto folded = folder.feed(*response);
-    if (!folded) co_return folded.error();
-    for (store::Record& record : folded->records) {
+    auto assembled = assembler.feed(*response);
+    if (!assembled) co_return assembled.error();
+    for (store::Record& record : assembled->records) {
       const Revision at = record.item->modified;
       if (at <= until && range.contains(record.item->key)) out.push_back(std::move(record));
       if (at >= until || (limit != 0 && out.size() >= limit)) co_return out;
     }
-    if (folded->foreign != 0) {
+    if (assembled->foreign_revision != 0) {
       co_return Error{Code::unavailable,
                       "another client modified skiff's keys in etcd at revision " +
-                          std::to_string(folded->foreign) + "; that history is unavailable"};
+                          std::to_string(assembled->foreign_revision) +
+                          "; that history is unavailable"};
     }
   }
 }

@@ -33,7 +33,7 @@ void add_conditions(TxnRequest& txn, const Keys& keys, const Op& op) {
     txn.require(range.begin, guard.modified == 0 ? range.end : "", guard.modified);
   }
   if (op.election_term == 0) return;
-  txn.require(keys.leader, "", op.election_term).otherwise({keys.leader, "", 0, 1, true});
+  txn.require(keys.leader, "", op.election_term).else_range({keys.leader, "", 0, 1, true});
 }
 
 std::size_t cost(const Op& op) { return op.key.size() + op.value.size() + 256; }
@@ -74,22 +74,22 @@ Task<std::vector<Result<Revision>>> EtcdLog::forward(std::vector<Op> ops) {
   queued_bytes_ += bytes;
   for (std::size_t i = queue_.size(); i > 0 && workers_ < options_.connections; --i) {
     ++workers_;
-    tasks_.spawn("etcd writer", work());
+    tasks_.spawn("etcd writer", run_jobs());
   }
-  while (call->left > 0) co_await call->done.wait();
+  while (call->remaining > 0) co_await call->done.wait();
   std::vector<Result<Revision>> results;
   results.reserve(jobs.size());
   for (const JobPtr& job : jobs) results.push_back(std::move(job->result));
   co_return results;
 }
 
-Task<void> EtcdLog::work() {
+Task<void> EtcdLog::run_jobs() {
   while (!queue_.empty()) {
     const JobPtr job = std::move(queue_.front());
     queue_.pop_front();
-    working_.push_back(job);
-    Result<Revision> result = co_await decide(job);
-    std::erase(working_, job);
+    in_flight_.push_back(job);
+    Result<Revision> result = co_await commit_job(job);
+    std::erase(in_flight_, job);
     if (job->next) queue_.push_front(job->next);
     finish(job, std::move(result));
   }
@@ -101,11 +101,11 @@ void EtcdLog::finish(const JobPtr& job, Result<Revision> result) {
   job->next.reset();
   --queued_jobs_;
   queued_bytes_ -= cost(job->op);
-  if (--job->call->left == 0) job->call->done.notify_all();
+  if (--job->call->remaining == 0) job->call->done.notify_all();
 }
 
 void EtcdLog::fail_waiting(const Error& error) {
-  std::vector<JobPtr> all = std::exchange(working_, {});
+  std::vector<JobPtr> all = std::exchange(in_flight_, {});
   all.insert(all.end(), queue_.begin(), queue_.end());
   queue_.clear();
   for (JobPtr job : all) {
@@ -117,7 +117,7 @@ void EtcdLog::fail_waiting(const Error& error) {
   }
 }
 
-Task<Result<EtcdLog::KeyState>> EtcdLog::inspect(std::string key, bool with_value) {
+Task<Result<EtcdLog::KeyState>> EtcdLog::read_key(std::string key, bool with_value) {
   const std::string name = codec_.keys.object(key);
   const RangeRequest request{name, "", 0, 1, !with_value};
   const auto response = co_await gateway_.range(request);
@@ -138,7 +138,7 @@ Task<Result<EtcdLog::KeyState>> EtcdLog::inspect(std::string key, bool with_valu
 // An Op with a precondition is one transaction. Other Ops, and erases (whose tombstone describes
 // the erased value), read the key first and use the result as their precondition, so that a retry
 // never writes twice.
-Task<Result<Revision>> EtcdLog::decide(JobPtr job) {
+Task<Result<Revision>> EtcdLog::commit_job(JobPtr job) {
   const Op& op = job->op;
   if (op.key.empty() ||
       (op.revision_slot != store::kNoSlot && op.revision_slot > op.value.size())) {
@@ -151,9 +151,9 @@ Task<Result<Revision>> EtcdLog::decide(JobPtr job) {
     KeyState known;
     if (needs_read) {
       const bool with_value = erase && (op.value.empty() || op.attributes.empty());
-      auto seen = co_await inspect(op.key, with_value);
+      auto seen = co_await read_key(op.key, with_value);
       if (!seen) co_return seen.error();
-      if (auto no = rejection(op, seen->exists, seen->modified)) co_return *no;
+      if (auto rejected = rejection(op, seen->exists, seen->modified)) co_return *rejected;
       known = std::move(*seen);
     } else {
       known.exists = *op.expect != 0;
@@ -163,7 +163,7 @@ Task<Result<Revision>> EtcdLog::decide(JobPtr job) {
     if (!written) co_return written.error();
     if (written->revision != 0) co_return written->revision;
     const KeyState& found = written->found;
-    if (auto no = rejection(op, found.exists, found.modified)) co_return *no;
+    if (auto rejected = rejection(op, found.exists, found.modified)) co_return *rejected;
     if (!op.guards.empty()) {
       co_return Error{Code::conflict, quoted(op) + " depends on a key that has changed"};
     }
@@ -175,7 +175,8 @@ Task<Result<Revision>> EtcdLog::decide(JobPtr job) {
 }
 
 // An erase without a final value uses the last stored value.
-Result<void> EtcdLog::take_over(Envelope& tombstone, const Op& op, const KeyState& known) const {
+Result<void> EtcdLog::copy_last_state(Envelope& tombstone, const Op& op,
+                                      const KeyState& known) const {
   if (!known.envelope) return {};
   if (op.attributes.empty()) tombstone.attributes = known.envelope->attributes;
   if (!op.value.empty()) return {};
@@ -183,7 +184,7 @@ Result<void> EtcdLog::take_over(Envelope& tombstone, const Op& op, const KeyStat
   Op last;
   last.type = Op::Type::erase;
   last.key = op.key;
-  last.value = splice(std::move(value), known.envelope->slot, known.modified);
+  last.value = insert_revision(std::move(value), known.envelope->slot, known.modified);
   Envelope created = codec_.envelope(last);
   tombstone.value = std::move(created.value);
   tombstone.encrypted = created.encrypted;
@@ -191,7 +192,7 @@ Result<void> EtcdLog::take_over(Envelope& tombstone, const Op& op, const KeyStat
   return {};
 }
 
-Task<Result<EtcdLog::Written>> EtcdLog::write(JobPtr job, KeyState known) {
+Task<Result<EtcdLog::WriteResult>> EtcdLog::write(JobPtr job, KeyState known) {
   const Op& op = job->op;
   const bool erase = op.type == Op::Type::erase;
   Envelope envelope = codec_.envelope(op);
@@ -202,32 +203,32 @@ Task<Result<EtcdLog::Written>> EtcdLog::write(JobPtr job, KeyState known) {
   const std::string name = codec_.keys.object(op.key);
   TxnRequest txn(name, known.modified);
   if (erase) {
-    SKIFF_CO_CHECK(take_over(envelope, op, known));
+    SKIFF_CO_CHECK(copy_last_state(envelope, op, known));
     txn.erase(name).put(codec_.keys.newest, encode(envelope));
   } else {
     txn.put(name, encode(envelope)).put(codec_.keys.newest, "");
   }
-  txn.otherwise({name, "", 0, 1, true});
+  txn.else_range({name, "", 0, 1, true});
   add_conditions(txn, codec_.keys, op);
   const std::uint64_t write_id = envelope.write_id;
-  bool maybe_done = false;
-  const auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body(), &maybe_done);
+  bool maybe_applied = false;
+  const auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body(), &maybe_applied);
   if (!response) {
     if (is_no_space(response.error())) set_full(true);
     Error error = annotate(response.error(), quoted(op));
-    if (maybe_done) error.message += " (it is not known whether the write was applied)";
+    if (maybe_applied) error.message += " (it is not known whether the write was applied)";
     co_return error;
   }
-  const auto read = read_txn(*response);
+  const auto read = parse_txn_response(*response);
   if (!read) co_return annotate(read.error(), quoted(op));
-  Written out;
+  WriteResult out;
   if (read->succeeded) {
     set_full(false);
     out.revision = read->revision;
     co_return out;
   }
-  if (maybe_done) {
-    const auto own = co_await own_write(op.key, erase, write_id);
+  if (maybe_applied) {
+    const auto own = co_await find_own_write(op.key, erase, write_id);
     if (!own) co_return own.error();
     out.revision = *own;
     co_return out;
@@ -247,7 +248,8 @@ Task<Result<EtcdLog::Written>> EtcdLog::write(JobPtr job, KeyState known) {
 }
 
 // After a retry finds the key changed, checks whether the first attempt succeeded.
-Task<Result<Revision>> EtcdLog::own_write(std::string key, bool erase, std::uint64_t write_id) {
+Task<Result<Revision>> EtcdLog::find_own_write(std::string key, bool erase,
+                                               std::uint64_t write_id) {
   const RangeRequest request{erase ? codec_.keys.newest : codec_.keys.object(key)};
   const auto response = co_await gateway_.range(request);
   if (!response) co_return response.error();

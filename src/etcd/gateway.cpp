@@ -121,7 +121,7 @@ Task<Result<std::string>> LineReader::next(Duration idle) {
       co_return std::move(*line);
     }
     if (ended_) co_return *ended_;
-    if (buffer_.size() > kMaxResponse) {
+    if (buffer_.size() > kMaxResponseBytes) {
       co_return Error{Code::too_large, "etcd's response is malformed: unterminated message"};
     }
     Task<Result<void>> filling = fill();
@@ -136,18 +136,18 @@ Gateway::Gateway(Env env, const EtcdOptions& options)
       options_(options),
       metrics_(env.metrics != nullptr ? *env.metrics : own_metrics_),
       client_(env, client_options(options)),
-      moved_(env.executor),
+      endpoint_changed_(env.executor),
       failures_(options.endpoints.size()),
       checking_(env.executor),
       authenticating_(env.executor) {}
 
 void Gateway::use(std::size_t endpoint) {
-  at_ = endpoint;
-  moved_.notify_all();
+  current_endpoint_ = endpoint;
+  endpoint_changed_.notify_all();
 }
 
-Task<void> Gateway::wait_until_left(std::string url) {
-  while (endpoint() == url) co_await moved_.wait();
+Task<void> Gateway::wait_for_endpoint_change(std::string url) {
+  while (endpoint() == url) co_await endpoint_changed_.wait();
 }
 
 // A linearizable read, which a member that is cut off from the others cannot answer.
@@ -162,11 +162,11 @@ Task<bool> Gateway::serves_reads(std::size_t endpoint) {
 // Gives the endpoint up only for one that works, so that a slow etcd still completes requests.
 Task<void> Gateway::check_endpoint(std::size_t endpoint) {
   const auto lock = co_await checking_.lock();
-  const bool works = co_await serves_reads(endpoint);
-  for (std::size_t i = 1; !works && i < failures_.size(); ++i) {
+  const bool healthy = co_await serves_reads(endpoint);
+  for (std::size_t i = 1; !healthy && i < failures_.size(); ++i) {
     const std::size_t other = (endpoint + i) % failures_.size();
-    const bool other_works = co_await serves_reads(other);
-    if (!other_works) continue;
+    const bool other_healthy = co_await serves_reads(other);
+    if (!other_healthy) continue;
     ++failures_[endpoint];
     use(other);
     co_return;
@@ -175,7 +175,7 @@ Task<void> Gateway::check_endpoint(std::size_t endpoint) {
 
 Task<void> Gateway::wait_for_failure(std::size_t endpoint) {
   for (const std::uint64_t before = failures_[endpoint]; failures_[endpoint] == before;) {
-    co_await race(env_.clock->sleep_for(kSlowResponse), moved_.wait());
+    co_await race(env_.clock->sleep_for(kSlowResponse), endpoint_changed_.wait());
     if (failures_[endpoint] == before && !checking_.locked()) co_await check_endpoint(endpoint);
   }
 }
@@ -183,11 +183,11 @@ Task<void> Gateway::wait_for_failure(std::size_t endpoint) {
 // A member that has lost power or its peers does not refuse a request, but never answers it.
 Task<Result<http::ClientResponse>> Gateway::send(std::string path, std::string body,
                                                  Duration limit) {
-  http::ClientRequest request = request_to(at_, path, std::move(body));
+  http::ClientRequest request = request_to(current_endpoint_, path, std::move(body));
   request.timeout = limit;
   auto sending = client_.request(std::move(request));
   if (options_.endpoints.size() == 1) co_return co_await std::move(sending);
-  auto response = co_await race_for(std::move(sending), wait_for_failure(at_));
+  auto response = co_await race_for(std::move(sending), wait_for_failure(current_endpoint_));
   if (!response) co_return unavailable("it does not respond, but another member does");
   co_return std::move(*response);
 }
@@ -202,7 +202,7 @@ http::ClientRequest Gateway::request_to(std::size_t endpoint, const std::string&
   request.headers.add("Content-Type", "application/json");
   if (!token_.empty()) request.headers.add("Authorization", token_);
   request.body = std::move(body);
-  request.max_body = kMaxResponse;
+  request.max_body = kMaxResponseBytes;
   return request;
 }
 
@@ -214,7 +214,8 @@ Task<Result<void>> Gateway::authenticate() {
   api::Value login = api::Value::object();
   login.set("name", options_.user);
   login.set("password", options_.password);
-  http::ClientRequest request = request_to(at_, "/v3/auth/authenticate", api::to_json(login));
+  http::ClientRequest request =
+      request_to(current_endpoint_, "/v3/auth/authenticate", api::to_json(login));
   request.headers.erase("Authorization");
   request.timeout = options_.request_timeout;
   auto response = co_await client_.request(std::move(request));
@@ -227,7 +228,7 @@ Task<Result<void>> Gateway::authenticate() {
     }
     co_return annotate(rejection.error, "user \"" + options_.user + "\"");
   }
-  const auto value = parse_reply(response->body);
+  const auto value = parse_response_json(response->body);
   if (!value) co_return value.error();
   token_ = (*value)["token"].as_string();
   const bool usable =
@@ -271,7 +272,7 @@ Task<Gateway::Attempt> Gateway::attempt_once(std::string path, std::string body,
     out.rejection = rpc_error_of(response->status, response->body);
     co_return out;
   }
-  auto value = parse_reply(response->body);
+  auto value = parse_response_json(response->body);
   if (value) {
     out.response = std::move(*value);
   } else {
@@ -281,29 +282,31 @@ Task<Gateway::Attempt> Gateway::attempt_once(std::string path, std::string body,
 }
 
 Task<Result<api::Value>> Gateway::call_with_timeout(Duration limit, std::string path,
-                                                    std::string body, bool* maybe_done) {
+                                                    std::string body, bool* maybe_applied) {
   const TimePoint deadline = env_.clock->now() + limit;
   Backoff backoff(kInitialDelay, kMaxRetryBackoff);
-  std::size_t broken = 0;  // attempts without a response from etcd
+  std::size_t transport_failures = 0;  // attempts without a response from etcd
   bool renewed = false;
   for (;;) {
-    const std::size_t requested = at_;
+    const std::size_t requested = current_endpoint_;
     const Duration left = std::max<Duration>(deadline - env_.clock->now(), 1ms);
-    Attempt one = co_await attempt(path, body, left);
-    if (one.response) co_return std::move(*one.response);
-    const Error error = annotate(one.rejection.error, "etcd at " + options_.endpoints[requested]);
+    Attempt result = co_await attempt(path, body, left);
+    if (result.response) co_return std::move(*result.response);
+    const Error error =
+        annotate(result.rejection.error, "etcd at " + options_.endpoints[requested]);
     if (error.code == Code::unauthorized && !renewed && !token_.empty()) {
       renewed = true;
       token_.clear();
       continue;
     }
-    if (maybe_done != nullptr && (one.transport || one.rejection.transient)) *maybe_done = true;
-    if (!one.rejection.transient || env_.clock->now() >= deadline) co_return error;
-    if (at_ == requested) move_on();
-    if (one.transport) {
-      // Every kept connection may be dead: one more round than there are endpoints, on new ones.
+    if (maybe_applied != nullptr && (result.transport || result.rejection.transient))
+      *maybe_applied = true;
+    if (!result.rejection.transient || env_.clock->now() >= deadline) co_return error;
+    if (current_endpoint_ == requested) next_endpoint();
+    if (result.transport) {
+      // Every pooled connection may be dead: one more round than there are endpoints, on new ones.
       client_.close_idle();
-      if (++broken > options_.endpoints.size()) co_return error;
+      if (++transport_failures > options_.endpoints.size()) co_return error;
       continue;
     }
     co_await env_.clock->sleep_for(backoff.next());
@@ -320,7 +323,7 @@ Task<Result<std::unique_ptr<LineReader>>> Gateway::open(std::string path, std::s
   const TimePoint begun = env_.clock->now();
   kind.requests.add();
   metrics_.sent.add(static_cast<double>(body.size()));
-  http::ClientRequest request = request_to(at_, path, std::move(body));
+  http::ClientRequest request = request_to(current_endpoint_, path, std::move(body));
   request.timeout = options_.request_timeout;
   auto stream = co_await client_.stream(std::move(request));
   kind.seconds.observe(seconds_of(env_.clock->now() - begun));
@@ -339,7 +342,7 @@ Task<Result<std::unique_ptr<LineReader>>> Gateway::open(std::string path, std::s
 Task<Result<RangeResponse>> Gateway::range_with_timeout(Duration limit, RangeRequest request) {
   auto response = co_await call_with_timeout(limit, "/v3/kv/range", to_body(request), nullptr);
   if (!response) co_return response.error();
-  co_return read_range(*response);
+  co_return parse_range_response(*response);
 }
 
 }  // namespace skiff::etcd

@@ -65,11 +65,11 @@ class Gateway {
   Gateway(Env env, const EtcdOptions& options);
 
   // POSTs `body` to `path` ("/v3/kv/txn"), with endpoint failover and retries of transient errors
-  // within the request timeout. `body` must be safe to repeat. `maybe_done` reports whether an
+  // within the request timeout. `body` must be safe to repeat. `maybe_applied` reports whether an
   // earlier attempt may have been applied.
-  Task<Result<api::Value>> call(std::string path, std::string body, bool* maybe_done = nullptr) {
+  Task<Result<api::Value>> call(std::string path, std::string body, bool* maybe_applied = nullptr) {
     return call_with_timeout(options_.request_timeout, std::move(path), std::move(body),
-                             maybe_done);
+                             maybe_applied);
   }
   // Opens a streamed response on the current endpoint, without retries.
   Task<Result<std::unique_ptr<LineReader>>> open(std::string path, std::string body);
@@ -83,10 +83,10 @@ class Gateway {
   }
 
   // The endpoint in use failed: the next requests go to another.
-  void move_on() { use((at_ + 1) % options_.endpoints.size()); }
+  void next_endpoint() { use((current_endpoint_ + 1) % options_.endpoints.size()); }
   // Returns when `url` is not the endpoint in use.
-  Task<void> wait_until_left(std::string url);
-  const std::string& endpoint() const { return options_.endpoints[at_]; }
+  Task<void> wait_for_endpoint_change(std::string url);
+  const std::string& endpoint() const { return options_.endpoints[current_endpoint_]; }
 
  private:
   struct Attempt {
@@ -95,7 +95,7 @@ class Gateway {
     bool transport = false;  // no response from etcd was received
   };
   Task<Result<api::Value>> call_with_timeout(Duration limit, std::string path, std::string body,
-                                             bool* maybe_done);
+                                             bool* maybe_applied);
   Task<Result<RangeResponse>> range_with_timeout(Duration limit, RangeRequest request);
   Task<Attempt> attempt(std::string path, std::string body, Duration limit);
   Task<Attempt> attempt_once(std::string path, std::string body, Duration limit);
@@ -113,8 +113,8 @@ class Gateway {
   metrics::Registry own_metrics_;  // used if no registry is provided
   GatewayMetrics metrics_;
   http::Client client_;
-  std::size_t at_ = 0;
-  Signal moved_;
+  std::size_t current_endpoint_ = 0;
+  Signal endpoint_changed_;
   std::vector<std::uint64_t> failures_;  // by endpoint: how often check_endpoint() has given it up
   Mutex checking_;
   std::string token_;

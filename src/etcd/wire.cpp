@@ -40,7 +40,7 @@ void add_range(std::string& out, const RangeRequest& r) {
   out += '}';
 }
 
-Result<std::string> read_bytes(const api::Value& object, std::string_view name) {
+Result<std::string> parse_bytes(const api::Value& object, std::string_view name) {
   const api::Value& member = object[name];
   if (member.is_null()) return std::string();
   if (!member.is_string()) return malformed(std::string(name) + " is not a string");
@@ -49,28 +49,28 @@ Result<std::string> read_bytes(const api::Value& object, std::string_view name) 
   return bytes;
 }
 
-Result<Revision> read_revision(const api::Value& object, std::string_view name) {
-  SKIFF_TRY(const std::int64_t n, read_int(object, name));
+Result<Revision> parse_revision(const api::Value& object, std::string_view name) {
+  SKIFF_TRY(const std::int64_t n, parse_int(object, name));
   if (n < 0) return malformed(std::string(name) + " is negative");
   return n;
 }
 
-Result<KeyValue> read_kv(const api::Value& value) {
+Result<KeyValue> parse_key_value(const api::Value& value) {
   if (!value.is_object()) return malformed("a key-value pair is not an object");
   KeyValue kv;
-  SKIFF_TRY(kv.key, read_bytes(value, "key"));
-  SKIFF_TRY(kv.value, read_bytes(value, "value"));
-  SKIFF_TRY(kv.created, read_revision(value, "create_revision"));
-  SKIFF_TRY(kv.modified, read_revision(value, "mod_revision"));
+  SKIFF_TRY(kv.key, parse_bytes(value, "key"));
+  SKIFF_TRY(kv.value, parse_bytes(value, "value"));
+  SKIFF_TRY(kv.created, parse_revision(value, "create_revision"));
+  SKIFF_TRY(kv.modified, parse_revision(value, "mod_revision"));
   return kv;
 }
 
-Result<WatchEvent> read_event(const api::Value& value) {
+Result<WatchEvent> parse_event(const api::Value& value) {
   WatchEvent event;
   const std::string_view type = value["type"].as_string_or("PUT");
   if (type != "PUT" && type != "DELETE") return malformed("an event of an unknown type");
   event.erase = type == "DELETE";
-  SKIFF_TRY(event.kv, read_kv(value["kv"]));
+  SKIFF_TRY(event.kv, parse_key_value(value["kv"]));
   if (event.kv.modified == 0) return malformed("an event without a revision");
   return event;
 }
@@ -121,7 +121,7 @@ TxnRequest& TxnRequest::erase(std::string_view key) {
   return *this;
 }
 
-TxnRequest& TxnRequest::otherwise(const RangeRequest& request) {
+TxnRequest& TxnRequest::else_range(const RangeRequest& request) {
   if (!failure_.empty()) failure_ += ',';
   failure_ += R"({"request_range":)";
   add_range(failure_, request);
@@ -162,7 +162,7 @@ std::string watch_body(std::string_view key, std::string_view end, Revision star
   return out;
 }
 
-Result<std::int64_t> read_int(const api::Value& object, std::string_view name) {
+Result<std::int64_t> parse_int(const api::Value& object, std::string_view name) {
   const api::Value& member = object[name];
   if (member.is_null()) return std::int64_t{0};
   if (member.is_int()) return member.as_int();
@@ -170,47 +170,47 @@ Result<std::int64_t> read_int(const api::Value& object, std::string_view name) {
   return malformed(std::string(name) + " is not a number");
 }
 
-Result<RangeResponse> read_range(const api::Value& response) {
+Result<RangeResponse> parse_range_response(const api::Value& response) {
   if (!response.is_object()) return malformed("it is not an object");
   RangeResponse out;
-  SKIFF_TRY(out.revision, read_revision(response["header"], "revision"));
+  SKIFF_TRY(out.revision, parse_revision(response["header"], "revision"));
   out.cluster = response["header"]["cluster_id"].as_string();
   out.more = response["more"].as_bool();
   out.kvs.reserve(response["kvs"].size());
   for (const api::Value& value : response["kvs"].items()) {
-    SKIFF_TRY(auto kv, read_kv(value));
+    SKIFF_TRY(auto kv, parse_key_value(value));
     if (kv.modified == 0) return malformed("a key without a revision");
     out.kvs.push_back(std::move(kv));
   }
   return out;
 }
 
-Result<TxnResponse> read_txn(const api::Value& reply) {
+Result<TxnResponse> parse_txn_response(const api::Value& reply) {
   if (!reply.is_object()) return malformed("it is not an object");
   TxnResponse out;
   out.succeeded = reply["succeeded"].as_bool();
-  SKIFF_TRY(out.revision, read_revision(reply["header"], "revision"));
+  SKIFF_TRY(out.revision, parse_revision(reply["header"], "revision"));
   if (out.revision == 0) return malformed("it has no revision");
   for (const api::Value& response : reply["responses"].items()) {
     const api::Value* range = response.find("response_range");
     if (range == nullptr) continue;
-    SKIFF_TRY(auto one, read_range(*range));
+    SKIFF_TRY(auto one, parse_range_response(*range));
     out.ranges.push_back(std::move(one));
   }
   return out;
 }
 
-Result<api::Value> parse_reply(std::string_view text) {
+Result<api::Value> parse_response_json(std::string_view text) {
   api::ParseLimits limits;
-  limits.max_bytes = kMaxResponse;
+  limits.max_bytes = kMaxResponseBytes;
   limits.max_depth = 32;
   auto value = api::parse_json(text, limits);
   if (!value) return malformed(value.error().message);
   return value;
 }
 
-Result<WatchResponse> read_watch(std::string_view line) {
-  SKIFF_TRY(const api::Value message, parse_reply(line));
+Result<WatchResponse> parse_watch_response(std::string_view line) {
+  SKIFF_TRY(const api::Value message, parse_response_json(line));
   if (const api::Value* error = message.find("error")) {
     std::int64_t code = (*error)["grpc_code"].as_int();
     if (code == 0) code = (*error)["code"].as_int();
@@ -219,21 +219,21 @@ Result<WatchResponse> read_watch(std::string_view line) {
   const api::Value& result = message["result"];
   if (!result.is_object()) return malformed("a message of a watch without a result");
   WatchResponse out;
-  SKIFF_TRY(out.revision, read_revision(result["header"], "revision"));
-  SKIFF_TRY(out.compacted, read_revision(result, "compact_revision"));
+  SKIFF_TRY(out.revision, parse_revision(result["header"], "revision"));
+  SKIFF_TRY(out.compacted, parse_revision(result, "compact_revision"));
   out.created = result["created"].as_bool();
   out.canceled = result["canceled"].as_bool();
   out.fragment = result["fragment"].as_bool();
   out.reason = result["cancel_reason"].as_string();
   for (const api::Value& value : result["events"].items()) {
-    SKIFF_TRY(auto event, read_event(value));
+    SKIFF_TRY(auto event, parse_event(value));
     out.events.push_back(std::move(event));
   }
   return out;
 }
 
 RpcError rpc_error_of(int http_status, std::string_view body) {
-  const auto value = parse_reply(body);
+  const auto value = parse_response_json(body);
   const api::Value* error = value ? value->find("error") : nullptr;
   if (error == nullptr) {
     const bool overloaded = http_status == 502 || http_status == 503 || http_status == 504;

@@ -15,7 +15,8 @@ namespace skiff::etcd {
 
 using store::Revision;
 
-inline constexpr std::size_t kMaxResponse = 64U << 20U;  // one response, or one message of a stream
+inline constexpr std::size_t kMaxResponseBytes =
+    64U << 20U;  // one response, or one message of a stream
 
 struct KeyValue {
   std::string key;
@@ -43,7 +44,7 @@ class TxnRequest {
   TxnRequest& put(std::string_view key, std::string_view value, std::int64_t lease = 0);
   TxnRequest& erase(std::string_view key);
   // Adds a read to perform if a comparison fails.
-  TxnRequest& otherwise(const RangeRequest& request);
+  TxnRequest& else_range(const RangeRequest& request);
   std::string body() &&;
 
  private:
@@ -64,14 +65,14 @@ struct RangeResponse {
   std::vector<KeyValue> kvs;
   bool more = false;
 };
-Result<RangeResponse> read_range(const api::Value& response);
+Result<RangeResponse> parse_range_response(const api::Value& response);
 
 struct TxnResponse {
   bool succeeded = false;
   Revision revision = 0;
   std::vector<RangeResponse> ranges;
 };
-Result<TxnResponse> read_txn(const api::Value& response);
+Result<TxnResponse> parse_txn_response(const api::Value& response);
 
 struct WatchEvent {
   bool erase = false;
@@ -87,7 +88,7 @@ struct WatchResponse {
   std::vector<WatchEvent> events;
 };
 // Parses one line of a watch response. An `{"error":...}` line yields the error of rpc_error_of().
-Result<WatchResponse> read_watch(std::string_view line);
+Result<WatchResponse> parse_watch_response(std::string_view line);
 
 inline constexpr ErrorReason kNoSpace{"EtcdNoSpace"};
 inline constexpr ErrorReason kAuthenticationDisabled{"EtcdAuthenticationDisabled"};
@@ -104,9 +105,9 @@ RpcError rpc_error_of_status(std::int64_t grpc_code, std::string_view message);
 bool is_no_space(const Error& error);
 
 // A member that holds a 64-bit number, as string or number; absent: 0. invalid otherwise.
-Result<std::int64_t> read_int(const api::Value& object, std::string_view name);
+Result<std::int64_t> parse_int(const api::Value& object, std::string_view name);
 
 // parse_json with this module's limits.
-Result<api::Value> parse_reply(std::string_view text);
+Result<api::Value> parse_response_json(std::string_view text);
 
 }  // namespace skiff::etcd

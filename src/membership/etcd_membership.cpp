@@ -22,7 +22,7 @@ std::string start_of(const std::string& cluster) { return cluster.substr(0, 12) 
 std::vector<std::string> addresses_of(const std::vector<etcd::Candidate>& candidates) {
   std::vector<std::string> out;
   for (const etcd::Candidate& c : candidates) {
-    if (const auto record = ServerRecord::parse(c.about)) out.push_back(record->address);
+    if (const auto record = ServerRecord::parse(c.metadata)) out.push_back(record->address);
   }
   return out;
 }
@@ -140,7 +140,7 @@ Task<Result<void>> EtcdMembership::admit(ServerRecord role) {
 }
 
 api::Value EtcdMembership::describe(const etcd::Candidate& c) const {
-  const auto record = ServerRecord::parse(c.about);
+  const auto record = ServerRecord::parse(c.metadata);
   api::Value out = api::Value::object({{"name", c.name},
                                        {"address", record ? record->address : ""},
                                        {"role", c.is_leader ? "leader" : "follower"},

@@ -18,20 +18,20 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   kv.value = text;
   kv.modified = 9;
   (void)codec.record(kv);
-  (void)codec.erased(kv);
-  if (const auto response = parse_reply(text)) {
-    (void)read_range(*response);
-    (void)read_txn(*response);
+  (void)codec.tombstone_record(kv);
+  if (const auto response = parse_response_json(text)) {
+    (void)parse_range_response(*response);
+    (void)parse_txn_response(*response);
   }
   for (const int status : {400, 503}) {
     SKIFF_ASSERT(!rpc_error_of(status, text).error.message.empty(), "a refusal says something");
   }
-  if (const auto watch = read_watch(text)) {
-    Folder folder(codec);
-    const auto folded = folder.feed(*watch);
-    if (!folded) return 0;
+  if (const auto watch = parse_watch_response(text)) {
+    RecordAssembler assembler(codec);
+    const auto assembled = assembler.feed(*watch);
+    if (!assembled) return 0;
     store::Revision last = 0;
-    for (const store::Record& record : folded->records) {
+    for (const store::Record& record : assembled->records) {
       SKIFF_ASSERT(record.item->modified > last, "revisions grow");
       last = record.item->modified;
     }

@@ -319,7 +319,7 @@ TEST_CASE("leader election fails over to another server") {
     REQUIRE(both.has_value());
     REQUIRE(both->size() == 2);
     CHECK((*both)[0].name == "one");
-    CHECK((*both)[0].about == "at home");
+    CHECK((*both)[0].metadata == "at home");
     CHECK((*both)[0].is_leader);
     CHECK_FALSE((*both)[1].is_leader);
     co_await (*first)->close();

@@ -50,7 +50,7 @@ Task<Result<std::string>> read_cluster(Env env, EtcdOptions options);
 // A leader election candidate, visible to other servers until its lease expires.
 struct Candidate {
   std::string name;
-  std::string about;
+  std::string metadata;
   bool is_leader = false;
 };
 
@@ -81,9 +81,9 @@ class Election {
   virtual Task<void> close() = 0;
 };
 
-// `candidate` is this server's unique, human-readable name. `about` is opaque data published to the
-// other servers.
+// `candidate` is this server's unique, human-readable name. `metadata` is opaque data published to
+// the other servers.
 Result<std::unique_ptr<Election>> open_election(Env env, EtcdOptions options, std::string candidate,
-                                                std::string about = "");
+                                                std::string metadata = "");
 
 }  // namespace skiff::etcd

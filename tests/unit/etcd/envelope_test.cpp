@@ -125,25 +125,25 @@ TEST_CASE("watch events become one record for each transaction") {
   const std::string tombstone = encode(codec.envelope(op));
   const std::string name = codec.keys.object("/a");
 
-  Folder folder(codec);
+  RecordAssembler assembler(codec);
   WatchResponse response;
   response.events = {event(pair(codec.keys.newest, "", 5)), event(pair(name, put, 5)),
                      event(pair(codec.keys.newest, tombstone, 6))};
   response.fragment = true;
-  auto folded = folder.feed(response);
-  REQUIRE(folded.has_value());
-  REQUIRE(folded->records.size() == 1);  // 6 may go on
-  CHECK_FALSE(folded->records[0].erase);
+  auto assembled = assembler.feed(response);
+  REQUIRE(assembled.has_value());
+  REQUIRE(assembled->records.size() == 1);  // 6 may go on
+  CHECK_FALSE(assembled->records[0].erase);
   response.events = {event(pair(name, "", 6), true)};
   response.fragment = false;
-  folded = folder.feed(response);
-  REQUIRE(folded->records.size() == 1);
-  CHECK(folded->records[0].erase);
-  CHECK(folded->records[0].item->modified == 6);
-  CHECK(folder.feed(response).has_error());  // again
+  assembled = assembler.feed(response);
+  REQUIRE(assembled->records.size() == 1);
+  CHECK(assembled->records[0].erase);
+  CHECK(assembled->records[0].item->modified == 6);
+  CHECK(assembler.feed(response).has_error());  // again
 
   response.events = {event(pair(name, "", 7), true)};  // etcdctl del
-  CHECK(folder.feed(response)->foreign == 7);
+  CHECK(assembler.feed(response)->foreign_revision == 7);
   response.events = {event(pair(codec.keys.newest, "", 8)), event(pair(name, "junk", 8))};
-  CHECK(folder.feed(response).error().message.find("not written by skiff") != std::string::npos);
+  CHECK(assembler.feed(response).error().message.find("not written by skiff") != std::string::npos);
 }

@@ -335,7 +335,7 @@ TEST_CASE("the leader can be cancelled") {
     REQUIRE(all.has_value());
     REQUIRE(all->size() == 1);
     CHECK((*all)[0].name == "one");
-    CHECK((*all)[0].about == "about");
+    CHECK((*all)[0].metadata == "about");
     CHECK((*all)[0].is_leader);
     group.cancel();
     co_await group.join();  // hears it although campaign() joined tasks of its own

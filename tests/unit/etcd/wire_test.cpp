@@ -12,7 +12,7 @@ TEST_CASE("etcd request encoding") {
   CHECK(to_body({"a", "b", 7, 10, true}) ==
         R"({"key":"YQ==","range_end":"Yg==","revision":"7","limit":"10","keys_only":true})");
   TxnRequest txn("a", 3);
-  txn.put("a", "v").erase("b").otherwise({"a"});
+  txn.put("a", "v").erase("b").else_range({"a"});
   CHECK(std::move(txn).body() ==
         R"({"compare":[{"key":"YQ==","target":"MOD","result":"EQUAL","mod_revision":"3"}],)"
         R"("success":[{"request_put":{"key":"YQ==","value":"dg=="}},)"
@@ -21,20 +21,20 @@ TEST_CASE("etcd request encoding") {
 }
 
 TEST_CASE("etcd response decoding") {
-  auto value = parse_reply(
+  auto value = parse_response_json(
       R"({"header":{"cluster_id":"9","revision":"12"},"kvs":[{"key":"YQ==","create_revision":"2",)"
       R"("mod_revision":"3","value":"dg=="}],"more":true})");
-  const auto range = read_range(*value);
+  const auto range = parse_range_response(*value);
   REQUIRE(range.has_value());
   CHECK(range->revision == 12);
   CHECK(range->cluster == "9");
   CHECK(range->more);
   CHECK(range->kvs[0].key == "a");
   CHECK(range->kvs[0].modified == 3);
-  const auto lost = read_watch(R"({"result":{"canceled":true,"compact_revision":"30"}})");
+  const auto lost = parse_watch_response(R"({"result":{"canceled":true,"compact_revision":"30"}})");
   CHECK(lost->canceled);
   CHECK(lost->compacted == 30);
-  const auto failed = read_watch(R"({"error":{"grpc_code":14,"message":"no leader"}})");
+  const auto failed = parse_watch_response(R"({"error":{"grpc_code":14,"message":"no leader"}})");
   CHECK(failed.error().code == Code::unavailable);
   for (const std::string_view bad :
        {"", "{", "[]", "{}", R"({"result":{"events":[{"kv":{"mod_revision":"x"}}]}})",
@@ -43,7 +43,7 @@ TEST_CASE("etcd response decoding") {
         R"({"result":{"header":{"revision":"-4"}}})",
         R"({"result":{"events":[{"kv":{"mod_revision":"99999999999999999999"}}]}})"}) {
     INFO(bad);
-    CHECK(read_watch(bad).has_error());
+    CHECK(parse_watch_response(bad).has_error());
   }
 }
 
