@@ -70,19 +70,19 @@ class ClientCall final : public Stream, private StreamEvents {
  public:
   ClientCall(Transport::Socket socket, std::string request)
       : request_(frame_message(request)),
-        link_(std::move(socket), Transport::Side::client, *this) {}
+        transport_(std::move(socket), Transport::Side::client, *this) {}
 
-  Result<void> begin(const std::string& method, Duration timeout, const CallHeaders& given) {
+  Result<void> begin(const std::string& method, Duration timeout, const CallHeaders& call_headers) {
     const std::string limit = timeout_text(timeout);
     std::vector<Header> headers = {{":method", "POST"},
                                    {":scheme", "http"},
                                    {":path", method},
-                                   {":authority", given.authority},
+                                   {":authority", call_headers.authority},
                                    {"te", "trailers"},
                                    {"content-type", "application/grpc"},
-                                   {"user-agent", given.user_agent}};
+                                   {"user-agent", call_headers.user_agent}};
     if (timeout > Duration::zero()) headers.push_back({"grpc-timeout", limit});
-    const auto stream = link_.request(headers, &request_);
+    const auto stream = transport_.request(headers, &request_);
     return stream ? Result<void>() : stream.error();
   }
 
@@ -90,11 +90,11 @@ class ClientCall final : public Stream, private StreamEvents {
     for (;;) {
       SKIFF_CO_TRY(auto message, take_message(input_));
       if (message) co_return message;
-      if (over_) co_return end();
-      SKIFF_CO_CHECK(co_await link_.flush());
-      SKIFF_CO_TRY(const bool more, co_await link_.receive());
-      if (!more && !over_) {
-        over_ = true;
+      if (ended_) co_return end();
+      SKIFF_CO_CHECK(co_await transport_.flush());
+      SKIFF_CO_TRY(const bool more, co_await transport_.receive());
+      if (!more && !ended_) {
+        ended_ = true;
         if (status_ < 0) failure_reason_ = "the connection was closed";
       }
     }
@@ -121,9 +121,9 @@ class ClientCall final : public Stream, private StreamEvents {
     input_ += bytes;
     return input_.size() <= kMaxMessage + 64;
   }
-  void on_end(std::int32_t /*stream*/) override { over_ = true; }
+  void on_end(std::int32_t /*stream*/) override { ended_ = true; }
   void on_close(std::int32_t /*stream*/, std::uint32_t error) override {
-    over_ = true;
+    ended_ = true;
     if (error != 0)
       failure_reason_ = "the stream was reset: " + std::string(nghttp2_http2_strerror(error));
   }
@@ -134,8 +134,8 @@ class ClientCall final : public Stream, private StreamEvents {
   int status_ = -1;
   std::string message_;
   std::string failure_reason_ = "no gRPC status received";
-  bool over_ = false;
-  Transport link_;
+  bool ended_ = false;
+  Transport transport_;
 };
 
 Task<Result<std::unique_ptr<ClientCall>>> begin(Env env, std::string path, std::string method,

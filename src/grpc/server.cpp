@@ -11,7 +11,7 @@
 namespace skiff::grpc {
 namespace {
 
-constexpr std::size_t kMaxWaiting = 100;  // calls of one connection
+constexpr std::size_t kMaxQueuedCalls = 100;  // calls of one connection
 
 // Returns the closest gRPC status code.
 const char* status_of(Code code) {
@@ -54,19 +54,19 @@ std::string encode_percent(std::string_view text) {
 class ServerConnection final : private StreamEvents {
  public:
   ServerConnection(Transport::Socket socket, const std::map<std::string, Server::Method>& methods)
-      : methods_(methods), link_(std::move(socket), Transport::Side::server, *this) {}
+      : methods_(methods), transport_(std::move(socket), Transport::Side::server, *this) {}
 
   Task<void> run() {
     for (;;) {
       while (!ready_.empty()) {
         const std::int32_t stream = ready_.front();
         ready_.pop_front();
-        const Result<void> answered = co_await handle_stream(stream);
-        if (!answered) co_return;
+        const Result<void> responded = co_await handle_stream(stream);
+        if (!responded) co_return;
       }
-      const Result<void> sent = co_await link_.flush();
+      const Result<void> sent = co_await transport_.flush();
       if (!sent) co_return;
-      const Result<bool> more = co_await link_.receive();
+      const Result<bool> more = co_await transport_.receive();
       if (!more || !*more) co_return;
     }
   }
@@ -98,11 +98,11 @@ class ServerConnection final : private StreamEvents {
     std::vector<Header> headers = {{":status", "200"}, {"content-type", "application/grpc"}};
     if (result) {
       call.output = frame_message(*result);
-      co_return link_.respond(stream, headers, &call.output, {{"grpc-status", "0"}});
+      co_return transport_.respond(stream, headers, &call.output, {{"grpc-status", "0"}});
     }
     headers.push_back({"grpc-status", status_of(result.error().code)});
     headers.push_back({"grpc-message", reason});
-    co_return link_.respond(stream, headers, nullptr, {});
+    co_return transport_.respond(stream, headers, nullptr, {});
   }
 
   void on_header(std::int32_t stream, std::string_view name, std::string_view value) override {
@@ -114,14 +114,14 @@ class ServerConnection final : private StreamEvents {
     return input.size() <= kMaxMessage + 64;
   }
   void on_end(std::int32_t stream) override {
-    if (ready_.size() < kMaxWaiting) ready_.push_back(stream);
+    if (ready_.size() < kMaxQueuedCalls) ready_.push_back(stream);
   }
   void on_close(std::int32_t stream, std::uint32_t /*error*/) override { calls_.erase(stream); }
 
   const std::map<std::string, Server::Method>& methods_;
   std::map<std::int32_t, Call> calls_;
   std::deque<std::int32_t> ready_;
-  Transport link_;
+  Transport transport_;
 };
 
 }  // namespace
@@ -132,8 +132,8 @@ struct Server::Impl {
       : env(e), methods(std::move(m)), acceptor(env.executor), tasks(env.executor) {}
 
   Task<void> serve_connection(Transport::Socket socket) {
-    ServerConnection conversation(std::move(socket), methods);
-    co_await conversation.run();
+    ServerConnection connection(std::move(socket), methods);
+    co_await connection.run();
   }
   Task<void> accept_all() {
     for (;;) {
@@ -144,8 +144,8 @@ struct Server::Impl {
         co_await env.clock->sleep_for(100ms);
         continue;
       }
-      auto conversation = serve_connection(std::move(socket));
-      tasks.spawn("grpc connection", std::move(conversation));
+      auto connection = serve_connection(std::move(socket));
+      tasks.spawn("grpc connection", std::move(connection));
     }
   }
 
@@ -164,9 +164,9 @@ Result<void> Server::listen(const std::string& path) {
   ::unlink(path.c_str());
   boost::system::error_code ec;
   SKIFF_TRY(const SocketAddress address, socket_address(path));
-  const auto& here = address.endpoint;
-  impl_->acceptor.open(here.protocol(), ec);
-  if (!ec) impl_->acceptor.bind(here, ec);
+  const auto& endpoint = address.endpoint;
+  impl_->acceptor.open(endpoint.protocol(), ec);
+  if (!ec) impl_->acceptor.bind(endpoint, ec);
   if (!ec) impl_->acceptor.listen(asio::socket_base::max_listen_connections, ec);
   if (ec) return errno_error(ec.value(), "listen on " + path);
   ::chmod(path.c_str(), 0600);

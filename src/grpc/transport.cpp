@@ -8,9 +8,9 @@
 namespace skiff::grpc {
 namespace {
 
-constexpr std::size_t kPrefix = 5;
+constexpr std::size_t kLengthPrefixBytes = 5;
 
-Error broken(const std::string& reason) {
+Error transport_error(const std::string& reason) {
   return {Code::unavailable, "rpc error: code = Unavailable desc = " + reason};
 }
 
@@ -33,38 +33,34 @@ std::vector<nghttp2_nv> as_nvs(const std::vector<Header>& headers) {
 
 // nghttp2 callbacks. A body is a std::string whose read part is counted by the stream's user data.
 struct Callbacks {
-  struct Body {
-    const std::string* bytes;
-    std::size_t sent = 0;
-  };
-
-  static Transport& link(void* user) { return *static_cast<Transport*>(user); }
+  static Transport& transport(void* user) { return *static_cast<Transport*>(user); }
 
   static int header(nghttp2_session* /*session*/, const nghttp2_frame* frame,
                     const std::uint8_t* name, std::size_t name_size, const std::uint8_t* value,
                     std::size_t value_size, std::uint8_t /*flags*/, void* user) {
-    link(user).events_.on_header(frame->hd.stream_id,
-                                 {reinterpret_cast<const char*>(name), name_size},
-                                 {reinterpret_cast<const char*>(value), value_size});
+    transport(user).events_.on_header(frame->hd.stream_id,
+                                      {reinterpret_cast<const char*>(name), name_size},
+                                      {reinterpret_cast<const char*>(value), value_size});
     return 0;
   }
   static int data(nghttp2_session* session, std::uint8_t /*flags*/, std::int32_t stream,
                   const std::uint8_t* bytes, std::size_t size, void* user) {
-    if (!link(user).events_.on_data(stream, {reinterpret_cast<const char*>(bytes), size})) {
+    if (!transport(user).events_.on_data(stream, {reinterpret_cast<const char*>(bytes), size})) {
       nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, stream, NGHTTP2_CANCEL);
     }
     return 0;
   }
   static int frame(nghttp2_session* /*session*/, const nghttp2_frame* frame, void* user) {
     const bool last = (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
-    const bool carries = frame->hd.type == NGHTTP2_DATA || frame->hd.type == NGHTTP2_HEADERS;
-    if (last && carries) link(user).events_.on_end(frame->hd.stream_id);
+    const bool is_message_frame =
+        frame->hd.type == NGHTTP2_DATA || frame->hd.type == NGHTTP2_HEADERS;
+    if (last && is_message_frame) transport(user).events_.on_end(frame->hd.stream_id);
     return 0;
   }
   static int close(nghttp2_session* /*session*/, std::int32_t stream, std::uint32_t error,
                    void* user) {
-    link(user).trailers_.erase(stream);
-    link(user).events_.on_close(stream, error);
+    transport(user).trailers_.erase(stream);
+    transport(user).events_.on_close(stream, error);
     return 0;
   }
   static ssize_t read(nghttp2_session* session, std::int32_t stream, std::uint8_t* into,
@@ -80,8 +76,8 @@ struct Callbacks {
                                          reinterpret_cast<void*>(sent));  // NOLINT
     if (sent < body.size()) return static_cast<ssize_t>(n);
     *flags |= NGHTTP2_DATA_FLAG_EOF;
-    const auto trailers = link(user).trailers_.find(stream);
-    if (trailers == link(user).trailers_.end()) return static_cast<ssize_t>(n);
+    const auto trailers = transport(user).trailers_.find(stream);
+    if (trailers == transport(user).trailers_.end()) return static_cast<ssize_t>(n);
     *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
     std::vector<Header> headers;
     for (const auto& [name, value] : trailers->second) headers.push_back({name, value});
@@ -117,7 +113,7 @@ Result<std::int32_t> Transport::request(const std::vector<Header>& headers,
   provider.read_callback = Callbacks::read;
   const std::int32_t stream =
       nghttp2_submit_request(session_, nullptr, nvs.data(), nvs.size(), &provider, nullptr);
-  if (stream < 0) return broken(nghttp2_strerror(stream));
+  if (stream < 0) return transport_error(nghttp2_strerror(stream));
   return stream;
 }
 
@@ -132,7 +128,7 @@ Result<void> Transport::respond(std::int32_t stream, const std::vector<Header>& 
   nghttp2_session_set_stream_user_data(session_, stream, nullptr);
   const int error = nghttp2_submit_response(session_, stream, nvs.data(), nvs.size(),
                                             body != nullptr ? &provider : nullptr);
-  if (error != 0) return broken(nghttp2_strerror(error));
+  if (error != 0) return transport_error(nghttp2_strerror(error));
   return {};
 }
 
@@ -140,12 +136,12 @@ Task<Result<void>> Transport::flush() {
   for (;;) {
     const std::uint8_t* bytes = nullptr;
     const ssize_t size = nghttp2_session_mem_send(session_, &bytes);
-    if (size < 0) co_return broken(nghttp2_strerror(static_cast<int>(size)));
+    if (size < 0) co_return transport_error(nghttp2_strerror(static_cast<int>(size)));
     if (size == 0) co_return Result<void>();
     boost::system::error_code ec;
     const asio::const_buffer buffer(bytes, static_cast<std::size_t>(size));
     co_await asio::async_write(socket_, buffer, asio::redirect_error(asio::use_awaitable, ec));
-    if (ec) co_return broken(ec.message());
+    if (ec) co_return transport_error(ec.message());
   }
 }
 
@@ -155,9 +151,9 @@ Task<Result<bool>> Transport::receive() {
   const std::size_t size = co_await socket_.async_read_some(
       asio::buffer(input), asio::redirect_error(asio::use_awaitable, ec));
   if (ec == asio::error::eof) co_return false;
-  if (ec) co_return broken(ec.message());
+  if (ec) co_return transport_error(ec.message());
   const ssize_t used = nghttp2_session_mem_recv(session_, input, size);
-  if (used < 0) co_return broken(nghttp2_strerror(static_cast<int>(used)));
+  if (used < 0) co_return transport_error(nghttp2_strerror(static_cast<int>(used)));
   co_return nghttp2_session_want_read(session_) != 0 || nghttp2_session_want_write(session_) != 0;
 }
 
@@ -169,18 +165,18 @@ std::string frame_message(std::string_view message) {
 }
 
 Result<std::optional<std::string>> take_message(std::string& input) {
-  if (input.size() < kPrefix) return std::optional<std::string>();
+  if (input.size() < kLengthPrefixBytes) return std::optional<std::string>();
   std::size_t size = 0;
-  for (std::size_t i = 1; i < kPrefix; ++i) {
+  for (std::size_t i = 1; i < kLengthPrefixBytes; ++i) {
     size = size << 8U | static_cast<unsigned char>(input[i]);
   }
   if (input[0] != '\0' || size > kMaxMessage) {
     return Error{Code::bad_request, input[0] != '\0' ? "unexpected compressed message"
                                                      : "a message is longer than 4 MiB"};
   }
-  if (input.size() - kPrefix < size) return std::optional<std::string>();
-  std::string message = input.substr(kPrefix, size);
-  input.erase(0, kPrefix + size);
+  if (input.size() - kLengthPrefixBytes < size) return std::optional<std::string>();
+  std::string message = input.substr(kLengthPrefixBytes, size);
+  input.erase(0, kLengthPrefixBytes + size);
   return std::optional<std::string>(std::move(message));
 }
 

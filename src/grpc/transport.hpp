@@ -12,7 +12,7 @@
 
 namespace skiff::grpc {
 
-// Stream callbacks. Pointers are valid for the lifetime of the Link.
+// Stream callbacks. Pointers are valid for the lifetime of the Transport.
 class StreamEvents {
  public:
   virtual ~StreamEvents() = default;
@@ -57,7 +57,7 @@ class Transport {
   friend struct Callbacks;
 };
 
-// "compressed: no, size, message".
+// Returns a Length-Prefixed-Message, uncompressed.
 std::string frame_message(std::string_view message);
 // Removes one complete message from `input`; empty if it is incomplete. Fails with bad_request if
 // it is compressed or longer than kMaxMessage.
