@@ -16,9 +16,9 @@ namespace skiff::s3 {
 namespace {
 
 constexpr std::size_t kMebibyte = 1U << 20U;
-constexpr std::uint64_t kPart = 8 * kMebibyte;
+constexpr std::uint64_t kMinPartBytes = 8 * kMebibyte;
 constexpr std::uint64_t kMaxParts = 9'000;  // the API's limit is 10,000
-constexpr Duration kRequestLimit = 5min;    // a part of 8 MiB passes at 30 KB/s
+constexpr Duration kRequestTimeout = 5min;  // a part of 8 MiB passes at 30 KB/s
 constexpr Duration kIdleTimeout = 2min;     // while reading a response
 constexpr int kAttempts = 6;
 constexpr Backoff kRetryBackoff(1s, 1min);
@@ -27,7 +27,7 @@ constexpr std::size_t kMaxResponseBytes = 8 * kMebibyte;
 
 std::uint64_t part_size(std::uint64_t size) {
   const std::uint64_t minimum = size / kMaxParts / kMebibyte + 1;
-  return std::max(kPart, minimum * kMebibyte);
+  return std::max(kMinPartBytes, minimum * kMebibyte);
 }
 
 struct Page {
@@ -39,7 +39,7 @@ Result<Page> parse_page(const std::string& body, const std::string& prefix) {
   Page page;
   Object object;
   bool more = false;
-  bool odd = false;
+  bool invalid_key = false;
   const XmlVisitor each = [&](std::string_view path, const std::string& text) {
     if (path == "ListBucketResult/Contents/Key") object.key = text;
     if (path == "ListBucketResult/Contents/Size")
@@ -47,11 +47,12 @@ Result<Page> parse_page(const std::string& body, const std::string& prefix) {
     if (path == "ListBucketResult/IsTruncated") more = text == "true";
     if (path == "ListBucketResult/NextContinuationToken") page.next = text;
     if (path != "ListBucketResult/Contents") return;
-    odd = odd || !object.key.starts_with(prefix);
+    invalid_key = invalid_key || !object.key.starts_with(prefix);
     page.objects.push_back(std::exchange(object, {}));
   };
   SKIFF_CHECK(read_xml(body, each));
-  if (odd) return Error{Code::invalid, "the response lists objects that were not requested"};
+  if (invalid_key)
+    return Error{Code::invalid, "the response lists objects that were not requested"};
   if (!more) page.next.clear();
   if (more && page.next.empty())
     return Error{Code::invalid, "the response has no valid continuation token"};
@@ -59,7 +60,7 @@ Result<Page> parse_page(const std::string& body, const std::string& prefix) {
 }
 
 // Returns the text at `path` in an XML response. Fails with invalid if it is missing.
-Result<std::string> wanted(const std::string& body, std::string_view path) {
+Result<std::string> required_element(const std::string& body, std::string_view path) {
   std::string out;
   const XmlVisitor each = [&](std::string_view at, const std::string& text) {
     if (at == path) out = text;
@@ -81,34 +82,34 @@ Bucket::Bucket(Env env, std::string name, Settings settings)
 // Each attempt is signed again, because signatures expire within minutes.
 Task<Result<http::ClientRequest>> Bucket::prepare(Call call) {
   const std::function<Result<Credentials>()> read = settings_.credentials;
-  SKIFF_CO_TRY(const Credentials who, co_await env_.blocking->run(read));
+  SKIFF_CO_TRY(const Credentials credentials, co_await env_.blocking->run(read));
   SKIFF_CO_TRY(http::Url url, http::Url::parse(settings_.endpoint));
-  SigningInput what;
-  what.path = "/" + http::percent_encode(call.key, "/");
-  if (settings_.lookup_of(name_) == Lookup::dns) {
+  SigningInput signing;
+  signing.path = "/" + http::percent_encode(call.key, "/");
+  if (settings_.addressing_style(name_) == AddressingStyle::dns) {
     url.host = name_ + "." + url.host;
   } else {
-    what.path = "/" + name_ + (call.key.empty() ? "" : what.path);
+    signing.path = "/" + name_ + (call.key.empty() ? "" : signing.path);
   }
-  what.method = http::name_of(call.method);
-  what.host = url.authority();
-  what.query = call.query;
-  what.extra = call.headers;
-  what.body_hash = call.body_hash.empty() ? pki::sha256_hex(call.body) : call.body_hash;
+  signing.method = http::name_of(call.method);
+  signing.host = url.authority();
+  signing.query = call.query;
+  signing.extra = call.headers;
+  signing.body_hash = call.body_hash.empty() ? pki::sha256_hex(call.body) : call.body_hash;
   http::ClientRequest request;
-  request.headers = sign(what, who, settings_.region, env_.clock->wall());
+  request.headers = sign(signing, credentials, settings_.region, env_.clock->wall());
   request.method = call.method;
-  request.url = (url.tls ? "https://" : "http://") + what.host + what.path;
+  request.url = (url.tls ? "https://" : "http://") + signing.host + signing.path;
   if (!call.query.empty()) request.url += "?" + canonical_query(call.query);
   request.body = std::move(call.body);
-  request.timeout = kRequestLimit;
+  request.timeout = kRequestTimeout;
   request.max_body = kMaxResponseBytes;
   http::allow_proxy(request);
   co_return request;
 }
 
 // False after the last attempt; else returns when it is time for the next.
-Task<bool> Bucket::later(int attempt) {
+Task<bool> Bucket::wait_before_retry(int attempt) {
   if (attempt + 1 >= kAttempts) co_return false;
   const Duration pause = kRetryBackoff.after(attempt + 1);
   // Add jitter, so that servers do not retry at the same time.
@@ -118,19 +119,19 @@ Task<bool> Bucket::later(int attempt) {
 }
 
 Task<Result<http::ClientResponse>> Bucket::perform(Call call) {
-  const ServiceRef place{name_, call.key};
+  const ObjectUrl object_url{name_, call.key};
   for (int attempt = 0;; ++attempt) {
     Call copy = call;
     SKIFF_CO_TRY(http::ClientRequest request, co_await prepare(std::move(copy)));
     const std::string url = request.url;
     Result<http::ClientResponse> response = co_await client_.request(std::move(request));
     if (response && response->status / 100 == 2) co_return response;
-    if (is_passing(response)) {
-      const bool again = co_await later(attempt);
+    if (is_transient(response)) {
+      const bool again = co_await wait_before_retry(attempt);
       if (again) continue;
     }
-    if (response) co_return rejection(response->status, response->body, place.to_string());
-    Error error = annotate(response.error(), place.to_string());
+    if (response) co_return rejection(response->status, response->body, object_url.to_string());
+    Error error = annotate(response.error(), object_url.to_string());
     if (error.code == Code::unauthorized) error.message += " (see --s3-endpoint-ca)";
     co_return error;
   }
@@ -193,7 +194,7 @@ Task<Result<void>> Bucket::put(std::string key, std::string file) {
   std::error_code ec;
   const std::uint64_t size = std::filesystem::file_size(file, ec);
   if (ec) co_return errno_error(ec.value(), "failed to read " + file);
-  if (size > kPart) co_return co_await put_parts(std::move(key), std::move(file), size);
+  if (size > kMinPartBytes) co_return co_await put_parts(std::move(key), std::move(file), size);
   SKIFF_CO_TRY(Part part, co_await read_part(env_, file, 0, size));
   Call call;
   call.method = http::Method::put;
@@ -210,31 +211,32 @@ Task<Result<void>> Bucket::put_parts(std::string key, std::string file, std::uin
   begin.key = key;
   begin.query.add("uploads", "");
   SKIFF_CO_TRY(const http::ClientResponse begun, co_await perform(std::move(begin)));
-  const auto upload = wanted(begun.body, "InitiateMultipartUploadResult/UploadId");
-  if (!upload) co_return annotate(upload.error(), ServiceRef{name_, key}.to_string());
+  const auto upload = required_element(begun.body, "InitiateMultipartUploadResult/UploadId");
+  if (!upload) co_return annotate(upload.error(), ObjectUrl{name_, key}.to_string());
   Call end;
   end.key = key;
   end.query.add("uploadId", *upload);
   std::string id = *upload;
   auto list = co_await send_parts(key, file, size, std::move(id));
-  Error problem;
+  Error error;
   if (list) {
     Call complete = end;
     complete.method = http::Method::post;
     complete.body = std::move(*list);
     const auto done = co_await perform(std::move(complete));
     // S3 can return status 200 with an error in the body.
-    const bool whole = done && wanted(done->body, "CompleteMultipartUploadResult/ETag");
-    if (whole) co_return Result<void>();
-    const std::string what = ServiceRef{name_, key}.to_string();
-    problem = done ? rejection(500, done->body, what) : done.error();
+    const bool completed =
+        done && required_element(done->body, "CompleteMultipartUploadResult/ETag");
+    if (completed) co_return Result<void>();
+    const std::string what = ObjectUrl{name_, key}.to_string();
+    error = done ? rejection(500, done->body, what) : done.error();
   } else {
-    problem = list.error();
+    error = list.error();
   }
   end.method = http::Method::delete_;
   // Uploaded parts are billed until the multipart upload is aborted.
   co_await perform(std::move(end));
-  co_return problem;
+  co_return error;
 }
 
 Task<Result<std::string>> Bucket::send_parts(std::string key, std::string file, std::uint64_t size,
@@ -255,7 +257,7 @@ Task<Result<std::string>> Bucket::send_parts(std::string key, std::string file, 
     const std::string_view tag = response.headers.get("ETag");
     if (tag.empty()) {
       co_return Error{Code::invalid,
-                      ServiceRef{name_, key}.to_string() + ": a response lacks its ETag"};
+                      ObjectUrl{name_, key}.to_string() + ": a response lacks its ETag"};
     }
     list += "<Part><PartNumber>" + std::to_string(number) + "</PartNumber><ETag>" +
             xml_escape(tag) + "</ETag></Part>";
@@ -264,33 +266,33 @@ Task<Result<std::string>> Bucket::send_parts(std::string key, std::string file, 
 }
 
 Task<Result<void>> Bucket::get(std::string key, std::string file) {
-  std::uint64_t have = 0;
+  std::uint64_t received = 0;
   for (int attempt = 0;; ++attempt) {
-    const std::uint64_t before = have;
-    const auto whole = co_await receive(key, file, &have);
-    if (whole && *whole) co_return Result<void>();
-    if (have > before) attempt = 0;  // progress resets the retry count
+    const std::uint64_t before = received;
+    const auto completed = co_await receive(key, file, &received);
+    if (completed && *completed) co_return Result<void>();
+    if (received > before) attempt = 0;  // progress resets the retry count
     bool again = false;
-    if (whole) again = co_await later(attempt);
+    if (completed) again = co_await wait_before_retry(attempt);
     if (again) continue;
     std::error_code ec;
     std::filesystem::remove(file, ec);
-    if (!whole) co_return whole.error();
+    if (!completed) co_return completed.error();
     co_return Error{Code::unavailable,
-                    ServiceRef{name_, key}.to_string() + ": the connection failed repeatedly"};
+                    ObjectUrl{name_, key}.to_string() + ": the connection failed repeatedly"};
   }
 }
 
-// Returns false if the download was interrupted and can resume at offset `have`.
-Task<Result<bool>> Bucket::receive(std::string key, std::string file, std::uint64_t* have) {
+// Returns false if the download was interrupted and can resume at offset `received`.
+Task<Result<bool>> Bucket::receive(std::string key, std::string file, std::uint64_t* received) {
   Call call;
   call.key = key;
-  if (*have > 0) call.headers.add("Range", "bytes=" + std::to_string(*have) + "-");
+  if (*received > 0) call.headers.add("Range", "bytes=" + std::to_string(*received) + "-");
   SKIFF_CO_TRY(http::ClientRequest request, co_await prepare(std::move(call)));
   const auto stream = co_await client_.stream(std::move(request));
   if (!stream) {
-    const bool passing = is_passing(stream.error());
-    if (passing) co_return false;
+    const bool transient = is_transient(stream.error());
+    if (transient) co_return false;
     co_return stream.error();
   }
   const int status = (*stream)->status();
@@ -298,41 +300,41 @@ Task<Result<bool>> Bucket::receive(std::string key, std::string file, std::uint6
     const auto body = co_await (*stream)->read_all(kMaxResponseBytes);
     http::ClientResponse response;
     response.status = status;
-    if (is_passing(response)) co_return false;
-    co_return rejection(status, body ? *body : "", ServiceRef{name_, key}.to_string());
+    if (is_transient(response)) co_return false;
+    co_return rejection(status, body ? *body : "", ObjectUrl{name_, key}.to_string());
   }
-  const std::string desired_range = "bytes " + std::to_string(*have) + "-";
-  if (status == 200) *have = 0;  // it knows no ranges
+  const std::string desired_range = "bytes " + std::to_string(*received) + "-";
+  if (status == 200) *received = 0;  // the server ignored the Range header
   if (status == 206 && !(*stream)->headers().get("Content-Range").starts_with(desired_range)) {
     co_return Error{Code::invalid, "the server returned a different byte range than requested"};
   }
-  co_return co_await store(stream->get(), std::move(file), have);
+  co_return co_await store(stream->get(), std::move(file), received);
 }
 
 Task<Result<bool>> Bucket::store(http::ResponseStream* stream, std::string file,
-                                 std::uint64_t* have) {
+                                 std::uint64_t* received) {
   File out;
-  const std::uint64_t from = *have;
+  const std::uint64_t from = *received;
   const std::function<Result<void>()> open = [&] { return out.resume(file, from); };
   SKIFF_CO_CHECK(co_await env_.blocking->run(open));
-  std::string piece;
-  const std::function<Result<void>()> write = [&] { return out.append(piece); };
+  std::string buffer;
+  const std::function<Result<void>()> write = [&] { return out.append(buffer); };
   bool ended = false;
   while (!ended) {
-    piece.clear();
-    while (piece.size() < kMebibyte && !ended) {
+    buffer.clear();
+    while (buffer.size() < kMebibyte && !ended) {
       auto reading = stream->read();
       auto part = co_await with_timeout(*env_.clock, kIdleTimeout, "reading", std::move(reading));
       if (!part) {
         SKIFF_CO_CHECK(co_await env_.blocking->run(write));
-        *have += piece.size();
+        *received += buffer.size();
         co_return false;
       }
       ended = part->empty();
-      piece += *part;
+      buffer += *part;
     }
     SKIFF_CO_CHECK(co_await env_.blocking->run(write));
-    *have += piece.size();
+    *received += buffer.size();
   }
   const std::function<Result<void>()> sync = [&] { return out.sync(); };
   SKIFF_CO_CHECK(co_await env_.blocking->run(sync));

@@ -9,7 +9,7 @@ namespace {
 
 constexpr std::size_t kMaxMessageLength = 200;
 
-std::string plain(std::string text) {
+std::string sanitize(std::string text) {
   for (char& c : text) {
     if (static_cast<unsigned char>(c) < ' ' || c == '\x7f') c = ' ';
   }
@@ -40,12 +40,13 @@ Code code_of(int status) {
 
 }  // namespace
 
-bool is_passing(const Result<http::ClientResponse>& response) {
+bool is_transient(const Result<http::ClientResponse>& response) {
   if (!response) {
     return response.error().code == Code::unavailable || response.error().code == Code::timeout;
   }
-  static constexpr int kLater[] = {408, 429, 500, 502, 503, 504};
-  return std::find(std::begin(kLater), std::end(kLater), response->status) != std::end(kLater);
+  static constexpr int kRetryableStatuses[] = {408, 429, 500, 502, 503, 504};
+  return std::find(std::begin(kRetryableStatuses), std::end(kRetryableStatuses),
+                   response->status) != std::end(kRetryableStatuses);
 }
 
 Error rejection(int status, const std::string& body, const std::string& what) {
@@ -53,9 +54,9 @@ Error rejection(int status, const std::string& body, const std::string& what) {
   std::string message;
   std::string region;
   const XmlVisitor each = [&](std::string_view path, const std::string& text) {
-    if (path == "Error/Code") code = plain(text);
-    if (path == "Error/Message") message = plain(text);
-    if (path == "Error/Region") region = plain(text);
+    if (path == "Error/Code") code = sanitize(text);
+    if (path == "Error/Message") message = sanitize(text);
+    if (path == "Error/Region") region = sanitize(text);
   };
   const bool is_parsed = read_xml(body, each).has_value() && !code.empty();
   std::string out = what + ": ";

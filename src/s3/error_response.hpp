@@ -8,9 +8,9 @@
 namespace skiff::s3 {
 
 // Returns true if the failure is transient.
-bool is_passing(const Result<http::ClientResponse>& response);
+bool is_transient(const Result<http::ClientResponse>& response);
 
-// The error of an answer that is not 2xx, in one line with what to do about it. `what` names the
+// The error of a response that is not 2xx, in one line with what to do about it. `what` names the
 // object or the bucket; the server's own words are shortened, without control characters.
 Error rejection(int status, const std::string& body, const std::string& what);
 

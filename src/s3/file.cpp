@@ -13,15 +13,15 @@ namespace skiff::s3 {
 Result<void> File::open(const std::string& path) {
   path_ = path;
   fd_.reset(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-  struct stat about {};
-  if (!fd_ || ::fstat(fd_.get(), &about) != 0) return errno_error(errno, "failed to read " + path);
-  size_ = static_cast<std::uint64_t>(about.st_size);
+  struct stat info {};
+  if (!fd_ || ::fstat(fd_.get(), &info) != 0) return errno_error(errno, "failed to read " + path);
+  size_ = static_cast<std::uint64_t>(info.st_size);
   return {};
 }
 
 Result<void> File::resume(const std::string& path, std::uint64_t from) {
   path_ = path;
-  if (from == 0) ::unlink(path.c_str());  // its mode may be another
+  if (from == 0) ::unlink(path.c_str());  // it may have a different mode
   const int fresh = from == 0 ? O_CREAT | O_EXCL : 0;
   fd_.reset(::open(path.c_str(), O_WRONLY | O_CLOEXEC | fresh, 0600));
   const auto at = static_cast<off_t>(from);
@@ -33,14 +33,14 @@ Result<void> File::resume(const std::string& path, std::uint64_t from) {
 
 Result<std::string> File::read(std::uint64_t from, std::size_t bytes) const {
   std::string out(bytes, '\0');
-  std::size_t have = 0;
-  while (have < bytes) {
-    const ssize_t n =
-        ::pread(fd_.get(), out.data() + have, bytes - have, static_cast<off_t>(from + have));
+  std::size_t received = 0;
+  while (received < bytes) {
+    const ssize_t n = ::pread(fd_.get(), out.data() + received, bytes - received,
+                              static_cast<off_t>(from + received));
     if (n < 0 && errno == EINTR) continue;
     if (n < 0) return errno_error(errno, "failed to read " + path_);
     if (n == 0) return Error{Code::conflict, path_ + " was truncated while being read"};
-    have += static_cast<std::size_t>(n);
+    received += static_cast<std::size_t>(n);
   }
   return out;
 }

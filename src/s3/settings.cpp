@@ -70,27 +70,28 @@ Result<void> Settings::complete(const Environment& environment) {
   return {};
 }
 
-Lookup Settings::lookup_of(std::string_view bucket) const {
-  if (lookup == "dns") return Lookup::dns;
+AddressingStyle Settings::addressing_style(std::string_view bucket) const {
+  if (lookup == "dns") return AddressingStyle::dns;
   const bool amazon = endpoint.ends_with(kAmazon) || endpoint.ends_with(".amazonaws.com.cn");
   // Certificates are for one label before the endpoint's name.
-  const bool fits = bucket.find('.') == std::string_view::npos;
-  return lookup != "path" && amazon && fits ? Lookup::dns : Lookup::path;
+  const bool is_single_label = bucket.find('.') == std::string_view::npos;
+  return lookup != "path" && amazon && is_single_label ? AddressingStyle::dns
+                                                       : AddressingStyle::path;
 }
 
 Result<Credentials> parse_credentials(std::string_view text, std::string_view profile) {
   Credentials out;
-  bool here = false;
+  bool in_profile = false;
   while (!text.empty()) {
     const std::string_view line = trim(next_token(text, '\n'));
     if (line.empty() || line.front() == '#' || line.front() == ';') continue;
     if (line.front() == '[') {
-      here = trim(line, "[] \t") == profile;
+      in_profile = trim(line, "[] \t") == profile;
       continue;
     }
     std::string_view value = line;
     const std::string name = lower(trim(next_token(value, '=')));
-    if (!here) continue;
+    if (!in_profile) continue;
     value = trim(value);
     if (name == "aws_access_key_id") out.key_id = value;
     if (name == "aws_secret_access_key") out.secret = value;
@@ -124,23 +125,23 @@ Result<Credentials> find_credentials(const std::string& file, const Environment&
   return found;
 }
 
-Result<ServiceRef> ServiceRef::parse(std::string_view text) {
-  const std::string shown(text);
-  if (!is_one(text)) return bad_request(shown + ": expected s3://BUCKET/NAME");
+Result<ObjectUrl> ObjectUrl::parse(std::string_view text) {
+  const std::string original(text);
+  if (!has_scheme(text)) return bad_request(original + ": expected s3://BUCKET/NAME");
   text.remove_prefix(kScheme.size());
-  ServiceRef out;
+  ObjectUrl out;
   out.bucket = next_token(text, '/');
   out.key = text;
-  const bool good = out.bucket.size() >= 3 && out.bucket.size() <= kMaxBucketLength &&
-                    out.bucket.find_first_not_of(
-                        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
-                        "0123456789.-_") == std::string::npos;
-  if (!good) return bad_request(shown + ": \"" + out.bucket + "\" is not a valid bucket name");
-  const bool odd = std::any_of(out.key.begin(), out.key.end(),
-                               [](char c) { return static_cast<unsigned char>(c) < ' '; });
-  if (odd || out.key.size() > kMaxKeyLength || out.key.starts_with('/') ||
+  const bool valid = out.bucket.size() >= 3 && out.bucket.size() <= kMaxBucketLength &&
+                     out.bucket.find_first_not_of(
+                         "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
+                         "0123456789.-_") == std::string::npos;
+  if (!valid) return bad_request(original + ": \"" + out.bucket + "\" is not a valid bucket name");
+  const bool invalid_key = std::any_of(out.key.begin(), out.key.end(),
+                                       [](char c) { return static_cast<unsigned char>(c) < ' '; });
+  if (invalid_key || out.key.size() > kMaxKeyLength || out.key.starts_with('/') ||
       out.key.find("//") != std::string::npos) {
-    return bad_request(shown + ": invalid object key");
+    return bad_request(original + ": invalid object key");
   }
   return out;
 }

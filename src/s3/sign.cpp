@@ -30,8 +30,8 @@ std::string canonical_query(const http::Query& query) {
   return join(parts, "&");
 }
 
-http::Headers sign(const SigningInput& request, const Credentials& who, const std::string& region,
-                   WallTime now) {
+http::Headers sign(const SigningInput& request, const Credentials& credentials,
+                   const std::string& region, WallTime now) {
   const std::string time = compact_time(now);
   const std::string day = time.substr(0, 8);
   std::map<std::string, std::string> fields;  // by name in lower case, in order
@@ -41,7 +41,8 @@ http::Headers sign(const SigningInput& request, const Credentials& who, const st
   fields["host"] = request.host;
   fields["x-amz-date"] = time;
   fields["x-amz-content-sha256"] = request.body_hash;
-  if (!who.session_token.empty()) fields["x-amz-security-token"] = who.session_token;
+  if (!credentials.session_token.empty())
+    fields["x-amz-security-token"] = credentials.session_token;
   std::string names;
   std::string canonical =
       request.method + "\n" + request.path + "\n" + canonical_query(request.query) + "\n";
@@ -54,13 +55,13 @@ http::Headers sign(const SigningInput& request, const Credentials& who, const st
   const std::string scope = day + "/" + region + "/s3/aws4_request";
   const std::string text =
       "AWS4-HMAC-SHA256\n" + time + "\n" + scope + "\n" + pki::sha256_hex(canonical);
-  std::string key = hmac("AWS4" + who.secret, day);
+  std::string key = hmac("AWS4" + credentials.secret, day);
   for (const std::string& part : {region, std::string("s3"), std::string("aws4_request")}) {
     key = hmac(key, part);
   }
   http::Headers out;
   for (const auto& [name, value] : fields) out.add(name, value);
-  out.add("Authorization", "AWS4-HMAC-SHA256 Credential=" + who.key_id + "/" + scope +
+  out.add("Authorization", "AWS4-HMAC-SHA256 Credential=" + credentials.key_id + "/" + scope +
                                ", SignedHeaders=" + names +
                                ", Signature=" + to_hex(hmac(key, text)));
   return out;

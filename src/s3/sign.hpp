@@ -21,7 +21,7 @@ struct SigningInput {
 std::string canonical_query(const http::Query& query);
 
 // Host, Authorization, X-Amz-* and those of `request.extra`.
-http::Headers sign(const SigningInput& request, const Credentials& who, const std::string& region,
-                   WallTime now);
+http::Headers sign(const SigningInput& request, const Credentials& credentials,
+                   const std::string& region, WallTime now);
 
 }  // namespace skiff::s3

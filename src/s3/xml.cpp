@@ -55,10 +55,11 @@ class Parser {
 
   Result<void> run() {
     while (!rest_.empty()) {
-      const bool good = rest_.front() == '<' ? markup() : text();
-      if (!good) return Error{Code::invalid, "the response is not valid XML"};
+      const bool valid = rest_.front() == '<' ? markup() : text();
+      if (!valid) return Error{Code::invalid, "the response is not valid XML"};
     }
-    if (!open_.empty() || !over_) return Error{Code::invalid, "the response's XML is truncated"};
+    if (!open_.empty() || !root_closed_)
+      return Error{Code::invalid, "the response's XML is truncated"};
     return {};
   }
 
@@ -122,7 +123,7 @@ class Parser {
     const bool empty = inside.ends_with('/');
     if (empty) inside.remove_suffix(1);
     const std::string_view name = inside.substr(0, inside.find_first_of(" \t\r\n"));
-    if (name.empty() || open_.size() == kMaxDepth || over_) return false;
+    if (name.empty() || open_.size() == kMaxDepth || root_closed_) return false;
     open_.push_back({path_.size(), ""});
     if (!path_.empty()) path_ += '/';
     path_ += name;
@@ -133,21 +134,21 @@ class Parser {
     if (open_.empty()) return false;
     if (std::string_view(path_).substr(path_.rfind('/') + 1) != name) return false;
     each_(path_, open_.back().text);
-    path_.resize(open_.back().above);
+    path_.resize(open_.back().parent_path_length);
     open_.pop_back();
-    over_ = open_.empty();
+    root_closed_ = open_.empty();
     return true;
   }
 
   struct Open {
-    std::size_t above;  // how much of the path was there before
+    std::size_t parent_path_length;
     std::string text;
   };
   std::string_view rest_;
   const XmlVisitor& each_;
   std::string path_;
   std::vector<Open> open_;
-  bool over_ = false;  // the root has ended
+  bool root_closed_ = false;  // the root has ended
 };
 
 }  // namespace

@@ -26,7 +26,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
     SKIFF_ASSERT(static_cast<unsigned char>(c) >= ' ', "a terminal can show it");
   }
   SKIFF_ASSERT(error.message.size() < 1000, "and it is not long");
-  if (const auto place = ServiceRef::parse(text)) {
+  if (const auto place = ObjectUrl::parse(text)) {
     SKIFF_ASSERT(!place->bucket.empty() && place->bucket.find('/') == std::string::npos,
                  "a bucket");
   }

@@ -46,12 +46,12 @@ class Bucket {
   };
   Task<Result<http::ClientRequest>> prepare(Call call);
   Task<Result<http::ClientResponse>> perform(Call call);
-  Task<bool> later(int attempt);
+  Task<bool> wait_before_retry(int attempt);
   Task<Result<void>> put_parts(std::string key, std::string file, std::uint64_t size);
   Task<Result<std::string>> send_parts(std::string key, std::string file, std::uint64_t size,
                                        std::string upload);
-  Task<Result<bool>> receive(std::string key, std::string file, std::uint64_t* have);
-  Task<Result<bool>> store(http::ResponseStream* stream, std::string file, std::uint64_t* have);
+  Task<Result<bool>> receive(std::string key, std::string file, std::uint64_t* received);
+  Task<Result<bool>> store(http::ResponseStream* stream, std::string file, std::uint64_t* received);
 
   Env env_;
   std::string name_;

@@ -20,7 +20,7 @@ struct Credentials {
 using Environment = std::function<std::string(const char* name)>;
 Environment process_environment();
 
-enum class Lookup : std::uint8_t {
+enum class AddressingStyle : std::uint8_t {
   automatic,  // dns for Amazon's own endpoints, else path
   dns,        // https://BUCKET.ENDPOINT/KEY
   path,       // https://ENDPOINT/BUCKET/KEY
@@ -40,7 +40,7 @@ struct Settings {
   // AWS_DEFAULT_REGION, AWS_CA_BUNDLE, else Amazon's us-east-1. Blocks. Fails with bad_request on
   // invalid settings.
   Result<void> complete(const Environment& environment);
-  Lookup lookup_of(std::string_view bucket) const;
+  AddressingStyle addressing_style(std::string_view bucket) const;
 };
 
 // Reads credentials from `file` if given, else from AWS_ACCESS_KEY_ID and related variables, else
@@ -51,12 +51,12 @@ Result<Credentials> find_credentials(const std::string& file, const Environment&
 Result<Credentials> parse_credentials(std::string_view text, std::string_view profile);
 
 // "s3://BUCKET/KEY"; the key may be empty.
-struct ServiceRef {
+struct ObjectUrl {
   std::string bucket;
   std::string key;
 
-  static bool is_one(std::string_view text) { return text.starts_with("s3://"); }
-  static Result<ServiceRef> parse(std::string_view text);
+  static bool has_scheme(std::string_view text) { return text.starts_with("s3://"); }
+  static Result<ObjectUrl> parse(std::string_view text);
   std::string to_string() const { return "s3://" + bucket + "/" + key; }
 };
 

@@ -153,12 +153,12 @@ Result<std::string> newest(std::vector<std::string> names, const std::string& wh
 // A file of this machine, fetched into `stage` when it was none.
 Task<Result<std::string>> fetch(Env env, RestoreRequest r, std::string stage) {
   std::error_code ec;
-  if (!s3::ServiceRef::is_one(r.from)) {
+  if (!s3::ObjectUrl::has_scheme(r.from)) {
     if (!fs::is_directory(r.from, ec)) co_return r.from;
     SKIFF_CO_TRY(const std::string name, newest(list_snapshots(r.from), r.from));
     co_return r.from + "/" + name;
   }
-  SKIFF_CO_TRY(s3::ServiceRef place, s3::ServiceRef::parse(r.from));
+  SKIFF_CO_TRY(s3::ObjectUrl place, s3::ObjectUrl::parse(r.from));
   SKIFF_CO_CHECK(r.s3.complete(s3::process_environment()));
   s3::Bucket bucket(env, place.bucket, r.s3);
   if (!names_file(place)) {
@@ -300,7 +300,7 @@ Result<std::string> install_files(const Found& found, const RestoreRequest& r,
 
 }  // namespace
 
-bool names_file(const s3::ServiceRef& place) { return place.key.ends_with(".age"); }
+bool names_file(const s3::ObjectUrl& place) { return place.key.ends_with(".age"); }
 
 Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   if (r.from.empty())

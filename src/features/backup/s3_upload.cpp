@@ -53,7 +53,7 @@ UploadPlan plan_uploads(const std::vector<std::string>& here, const std::vector<
   return plan;
 }
 
-std::string folder_prefix(const s3::ServiceRef& place) {
+std::string folder_prefix(const s3::ObjectUrl& place) {
   return place.key.empty() || place.key.ends_with('/') ? place.key : place.key + "/";
 }
 

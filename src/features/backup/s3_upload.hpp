@@ -21,12 +21,12 @@ UploadPlan plan_uploads(const std::vector<std::string>& here, const std::vector<
                         const std::string& owner, std::size_t keep);
 
 // Returns a folder's key prefix: "" or "FOLDER/".
-std::string folder_prefix(const s3::ServiceRef& place);
+std::string folder_prefix(const s3::ObjectUrl& place);
 
 class SnapshotUploader {
  public:
   struct Options {
-    s3::ServiceRef place;  // its key is the folder
+    s3::ObjectUrl place;  // its key is the folder
     std::string directory;
     // Files that list what this server created in the directory and in the bucket
     // (created_files.hpp). Nothing else is uploaded or deleted.

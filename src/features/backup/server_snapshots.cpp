@@ -69,7 +69,7 @@ Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(const Feature::Se
   ServerSnapshots* self = out.get();
   const SnapshotTargets& targets = settings.targets;
   if (!targets.bucket.empty()) {
-    SKIFF_TRY(upload.place, s3::ServiceRef::parse(targets.bucket));
+    SKIFF_TRY(upload.place, s3::ObjectUrl::parse(targets.bucket));
     upload.keep = static_cast<std::size_t>(targets.s3_retention > 0 ? targets.s3_retention
                                                                     : settings.retention);
     s3::Settings s3_settings = targets.s3;

@@ -189,10 +189,10 @@ std::string encrypted_name(Env env, const SnapshotInfo& info) {
 
 Task<Result<void>> save_encrypted(Env env, SnapshotArguments requested) {
   SKIFF_CO_TRY(const std::string passphrase, read_passphrase(requested.passphrase_file, true));
-  const bool is_remote = s3::ServiceRef::is_one(requested.path);
-  s3::ServiceRef place;
+  const bool is_remote = s3::ObjectUrl::has_scheme(requested.path);
+  s3::ObjectUrl place;
   if (is_remote) {
-    SKIFF_CO_TRY(place, s3::ServiceRef::parse(requested.path));
+    SKIFF_CO_TRY(place, s3::ObjectUrl::parse(requested.path));
     SKIFF_CO_CHECK(requested.s3.complete(s3::process_environment()));
   }
   SnapshotArguments plain = requested;
@@ -224,7 +224,7 @@ Task<Result<void>> save_encrypted(Env env, SnapshotArguments requested) {
 Task<Result<void>> save(Env env, SnapshotArguments requested) {
   if (!requested.passphrase_file.empty())
     co_return co_await save_encrypted(env, std::move(requested));
-  if (s3::ServiceRef::is_one(requested.path)) {
+  if (s3::ObjectUrl::has_scheme(requested.path)) {
     co_return bad_request("snapshots uploaded to S3 must be encrypted; set --passphrase-file FILE");
   }
   if (requested.path.empty()) {
@@ -262,7 +262,7 @@ void print_list(const Value& items, const cli::OutputFlag& output) {
 }
 
 Task<Result<void>> list_bucket(Env env, SnapshotArguments requested) {
-  SKIFF_CO_TRY(const s3::ServiceRef place, s3::ServiceRef::parse(requested.path));
+  SKIFF_CO_TRY(const s3::ObjectUrl place, s3::ObjectUrl::parse(requested.path));
   SKIFF_CO_CHECK(requested.s3.complete(s3::process_environment()));
   s3::Bucket bucket(env, place.bucket, requested.s3);
   const std::string prefix = folder_prefix(place);
@@ -290,7 +290,7 @@ void print_failure(const char* what, const Value& about) {
 }
 
 Task<Result<void>> ls(Env env, SnapshotArguments requested) {
-  if (s3::ServiceRef::is_one(requested.path))
+  if (s3::ObjectUrl::has_scheme(requested.path))
     co_return co_await list_bucket(env, std::move(requested));
   if (!requested.path.empty()) {
     std::string passphrase;

@@ -114,16 +114,16 @@ TEST_CASE("S3 settings are defaulted and validated") {
   Settings amazon;
   REQUIRE(amazon.complete(environment({{"AWS_REGION", "eu-central-1"}})).has_value());
   CHECK(amazon.endpoint == "https://s3.eu-central-1.amazonaws.com");
-  CHECK(amazon.lookup_of("bucket") == Lookup::dns);
-  CHECK(amazon.lookup_of("my.bucket") == Lookup::path);
+  CHECK(amazon.addressing_style("bucket") == AddressingStyle::dns);
+  CHECK(amazon.addressing_style("my.bucket") == AddressingStyle::path);
   Settings own;
   own.endpoint = "minio.local:9000/";
   REQUIRE(own.complete(environment({})).has_value());
   CHECK(own.endpoint == "https://minio.local:9000");
   CHECK(own.region == "us-east-1");
-  CHECK(own.lookup_of("bucket") == Lookup::path);
+  CHECK(own.addressing_style("bucket") == AddressingStyle::path);
   own.lookup = "dns";
-  CHECK(own.lookup_of("bucket") == Lookup::dns);
+  CHECK(own.addressing_style("bucket") == AddressingStyle::dns);
   for (const auto& [endpoint, region, lookup] : {std::tuple("ftp://x", "", ""),
                                                  {"https://x/path", "", ""},
                                                  {"", "a b", ""},
@@ -138,14 +138,14 @@ TEST_CASE("S3 settings are defaulted and validated") {
 }
 
 TEST_CASE("S3 locations are parsed") {
-  const auto place = ServiceRef::parse("s3://backups/home/one.age").value();
+  const auto place = ObjectUrl::parse("s3://backups/home/one.age").value();
   CHECK((place.bucket == "backups" && place.key == "home/one.age"));
-  CHECK(ServiceRef::parse("s3://backups").value().key.empty());
-  CHECK(ServiceRef::parse("s3://backups/").value().to_string() == "s3://backups/");
+  CHECK(ObjectUrl::parse("s3://backups").value().key.empty());
+  CHECK(ObjectUrl::parse("s3://backups/").value().to_string() == "s3://backups/");
   for (const char* bad : {"backups/home", "s3://", "s3:///home", "s3://a b/c", "s3://backups//x",
                           "s3://backups/a//b", "s3://backups/a\nb"}) {
     INFO(bad);
-    CHECK_FALSE(ServiceRef::parse(bad).has_value());
+    CHECK_FALSE(ObjectUrl::parse(bad).has_value());
   }
 }
 
