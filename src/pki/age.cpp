@@ -17,11 +17,11 @@ namespace skiff::pki {
 namespace {
 
 constexpr std::size_t kChunkBytes = 64 * 1024;
-constexpr std::size_t kTag = 16;
-constexpr std::size_t kNonce = 12;
-constexpr std::size_t kSalt = 16;
-constexpr std::size_t kFileKey = 16;
-constexpr std::size_t kPayloadNonce = 16;
+constexpr std::size_t kTagLength = 16;
+constexpr std::size_t kNonceLength = 12;
+constexpr std::size_t kSaltLength = 16;
+constexpr std::size_t kFileKeyLength = 16;
+constexpr std::size_t kPayloadNonceLength = 16;
 constexpr std::size_t kMaxHeaderLength = 1024;
 constexpr std::string_view kSaltLabel = "age-encryption.org/v1/scrypt";
 constexpr std::string_view kStanza = "-> scrypt ";
@@ -30,14 +30,14 @@ constexpr std::string_view kFooter = "---";
 using CipherPtr = std::unique_ptr<EVP_CIPHER_CTX, OpensslFree<EVP_CIPHER_CTX_free>>;
 using KdfPtr = std::unique_ptr<EVP_KDF, OpensslFree<EVP_KDF_free>>;
 using KdfCtxPtr = std::unique_ptr<EVP_KDF_CTX, OpensslFree<EVP_KDF_CTX_free>>;
-using Nonce = std::array<std::uint8_t, kNonce>;
+using Nonce = std::array<std::uint8_t, kNonceLength>;
 
 const unsigned char* raw(std::string_view s) {
   return reinterpret_cast<const unsigned char*>(s.data());
 }
 unsigned char* raw(std::string& s) { return reinterpret_cast<unsigned char*>(s.data()); }
 
-// Text that is wiped wherever it ends.
+// Bytes that are wiped on destruction.
 struct Secret {
   std::string text;
   explicit Secret(std::string t) : text(std::move(t)) {}
@@ -53,10 +53,10 @@ std::string random_bytes(Random& random, std::size_t size) {
 }
 
 // HKDF-SHA-256 (RFC 5869) for the 32 bytes of one key; an empty salt is none.
-std::string derive(const Secret& key, std::string_view salt, std::string_view info) {
+std::string hkdf_sha256(const Secret& key, std::string_view salt, std::string_view info) {
   const KdfPtr hkdf(EVP_KDF_fetch(nullptr, OSSL_KDF_NAME_HKDF, nullptr));
   const KdfCtxPtr context(EVP_KDF_CTX_new(hkdf.get()));
-  must(context != nullptr, "HKDF");
+  ensure_openssl(context != nullptr, "HKDF");
   // OpenSSL only reads what these point at.
   const auto octets = [](const char* name, std::string_view bytes) {
     return OSSL_PARAM_construct_octet_string(name, const_cast<char*>(bytes.data()), bytes.size());
@@ -68,7 +68,7 @@ std::string derive(const Secret& key, std::string_view salt, std::string_view in
       salt.empty() ? OSSL_PARAM_construct_end() : octets(OSSL_KDF_PARAM_SALT, salt),
       OSSL_PARAM_construct_end()};
   std::string out(32, '\0');
-  must(EVP_KDF_derive(context.get(), raw(out), out.size(), params.data()) == 1, "HKDF");
+  ensure_openssl(EVP_KDF_derive(context.get(), raw(out), out.size(), params.data()) == 1, "HKDF");
   return out;
 }
 
@@ -79,9 +79,9 @@ std::string derive_scrypt(std::string_view passphrase, std::string_view salt, in
   constexpr std::uint64_t kBlocks = 8;
   const std::uint64_t n = std::uint64_t{1} << static_cast<unsigned>(work);
   const std::uint64_t memory = 128 * kBlocks * (n + 64);
-  must(EVP_PBE_scrypt(passphrase.data(), passphrase.size(), raw(full), full.size(), n, kBlocks, 1,
-                      memory, raw(out), out.size()) == 1,
-       "scrypt");
+  ensure_openssl(EVP_PBE_scrypt(passphrase.data(), passphrase.size(), raw(full), full.size(), n,
+                                kBlocks, 1, memory, raw(out), out.size()) == 1,
+                 "scrypt");
   return out;
 }
 
@@ -89,29 +89,30 @@ std::string derive_scrypt(std::string_view passphrase, std::string_view salt, in
 class Cipher {
  public:
   Cipher(const Secret& key, bool encrypts) : context_(EVP_CIPHER_CTX_new()), encrypts_(encrypts) {
-    must(context_ && EVP_CipherInit_ex(context_.get(), EVP_chacha20_poly1305(), nullptr,
-                                       raw(key.text), nullptr, encrypts ? 1 : 0) == 1,
-         "initialize a cipher");
+    ensure_openssl(context_ && EVP_CipherInit_ex(context_.get(), EVP_chacha20_poly1305(), nullptr,
+                                                 raw(key.text), nullptr, encrypts ? 1 : 0) == 1,
+                   "initialize a cipher");
   }
 
   std::string encrypt(const Nonce& nonce, std::string_view text) {
-    std::string out(text.size() + kTag, '\0');
+    std::string out(text.size() + kTagLength, '\0');
     SKIFF_ENSURE(encrypts_ && run(nonce, text, out), "encryption failed");
-    must(EVP_CIPHER_CTX_ctrl(context_.get(), EVP_CTRL_AEAD_GET_TAG, kTag, raw(out) + text.size()) ==
-             1,
-         "encrypt");
+    ensure_openssl(EVP_CIPHER_CTX_ctrl(context_.get(), EVP_CTRL_AEAD_GET_TAG, kTagLength,
+                                       raw(out) + text.size()) == 1,
+                   "encrypt");
     return out;
   }
 
   // False when it is not authentic.
   bool open(const Nonce& nonce, std::string_view encrypted, std::string& out) {
-    if (encrypted.size() < kTag) return false;
-    const std::string_view text = encrypted.substr(0, encrypted.size() - kTag);
+    if (encrypted.size() < kTagLength) return false;
+    const std::string_view text = encrypted.substr(0, encrypted.size() - kTagLength);
     std::string tag(encrypted.substr(text.size()));
     out.assign(text.size(), '\0');
-    must(EVP_CipherInit_ex(context_.get(), nullptr, nullptr, nullptr, nonce.data(), -1) == 1 &&
-             EVP_CIPHER_CTX_ctrl(context_.get(), EVP_CTRL_AEAD_SET_TAG, kTag, raw(tag)) == 1,
-         "open");
+    ensure_openssl(
+        EVP_CipherInit_ex(context_.get(), nullptr, nullptr, nullptr, nonce.data(), -1) == 1 &&
+            EVP_CIPHER_CTX_ctrl(context_.get(), EVP_CTRL_AEAD_SET_TAG, kTagLength, raw(tag)) == 1,
+        "open");
     if (run(nonce, text, out)) return true;
     ERR_clear_error();
     OPENSSL_cleanse(out.data(), out.size());
@@ -122,14 +123,15 @@ class Cipher {
  private:
   bool run(const Nonce& nonce, std::string_view text, std::string& out) {
     if (encrypts_) {
-      must(EVP_CipherInit_ex(context_.get(), nullptr, nullptr, nullptr, nonce.data(), -1) == 1,
-           "set a cipher's nonce");
+      ensure_openssl(
+          EVP_CipherInit_ex(context_.get(), nullptr, nullptr, nullptr, nonce.data(), -1) == 1,
+          "set a cipher's nonce");
     }
     int n = 0;
     int rest = 0;
-    must(EVP_CipherUpdate(context_.get(), raw(out), &n, raw(text), static_cast<int>(text.size())) ==
-             1,
-         "run a cipher");
+    ensure_openssl(EVP_CipherUpdate(context_.get(), raw(out), &n, raw(text),
+                                    static_cast<int>(text.size())) == 1,
+                   "run a cipher");
     return EVP_CipherFinal_ex(context_.get(), raw(out) + n, &rest) == 1;
   }
 
@@ -138,10 +140,10 @@ class Cipher {
 };
 
 // The nonce encodes the chunk number and the last-chunk flag.
-Nonce piece_nonce(std::uint64_t number, bool last) {
+Nonce chunk_nonce(std::uint64_t number, bool last) {
   Nonce out{};
   for (std::size_t i = 0; i < 8; ++i) {
-    out[kNonce - 2 - i] = static_cast<std::uint8_t>(number >> (8 * i));
+    out[kNonceLength - 2 - i] = static_cast<std::uint8_t>(number >> (8 * i));
   }
   out.back() = last ? 1 : 0;
   return out;
@@ -165,9 +167,9 @@ Result<std::string> from_unpadded_base64(std::string_view text, std::size_t size
 struct Header {
   std::string salt;
   int work = 0;
-  std::string wrapped;         // the file's key
-  std::string_view signed_by;  // the MAC's text
-  std::string_view covered;    // the bytes that the MAC covers
+  std::string wrapped;       // the file's key
+  std::string_view mac;      // the MAC's text
+  std::string_view covered;  // the bytes that the MAC covers
 };
 
 // `text` ends before the line end of its last line.
@@ -177,9 +179,9 @@ Result<Header> parse_header(std::string_view text) {
   const std::size_t end = text.rfind('\n');
   if (end == std::string_view::npos) return damaged;
   h.covered = text.substr(0, end + 1 + kFooter.size());
-  h.signed_by = text.substr(std::min(text.size(), h.covered.size()));
-  if (!h.signed_by.starts_with(' ')) return damaged;
-  h.signed_by.remove_prefix(1);
+  h.mac = text.substr(std::min(text.size(), h.covered.size()));
+  if (!h.mac.starts_with(' ')) return damaged;
+  h.mac.remove_prefix(1);
   std::string_view rest = text.substr(0, end);
   rest.remove_prefix(std::min(rest.size(), kAgeMagic.size()));
   std::string_view stanza = next_token(rest, '\n');
@@ -188,15 +190,15 @@ Result<Header> parse_header(std::string_view text) {
                  "the file is encrypted to a key instead of a passphrase; decrypt it with age"};
   }
   stanza.remove_prefix(kStanza.size());
-  SKIFF_TRY(h.salt, from_unpadded_base64(next_token(stanza, ' '), kSalt));
-  const bool number = !stanza.empty() && stanza.size() <= 2 && stanza.front() != '0' &&
-                      stanza.find_first_not_of("0123456789") == std::string_view::npos;
-  if (!number) return damaged;
+  SKIFF_TRY(h.salt, from_unpadded_base64(next_token(stanza, ' '), kSaltLength));
+  const bool is_number = !stanza.empty() && stanza.size() <= 2 && stanza.front() != '0' &&
+                         stanza.find_first_not_of("0123456789") == std::string_view::npos;
+  if (!is_number) return damaged;
   for (const char digit : stanza) h.work = h.work * 10 + (digit - '0');
   if (h.work > kMaxAgeWork) {
     return Error{Code::invalid, "decrypting the file would require more than 1 GiB of memory"};
   }
-  SKIFF_TRY(h.wrapped, from_unpadded_base64(rest, kFileKey + kTag));
+  SKIFF_TRY(h.wrapped, from_unpadded_base64(rest, kFileKeyLength + kTagLength));
   return h;
 }
 
@@ -209,40 +211,40 @@ struct AgeEncryptor::Stream {
 
 AgeEncryptor::AgeEncryptor(Random& random, std::string_view passphrase, int work) {
   // Use one large request, because small ones are served from a buffer meant for identifiers.
-  const Secret fresh(random_bytes(random, kFileKey + kSalt + kPayloadNonce));
-  const Secret file_key(fresh.text.substr(0, kFileKey));
-  const std::string salt = fresh.text.substr(kFileKey, kSalt);
-  const std::string nonce = fresh.text.substr(kFileKey + kSalt);
+  const Secret entropy(random_bytes(random, kFileKeyLength + kSaltLength + kPayloadNonceLength));
+  const Secret file_key(entropy.text.substr(0, kFileKeyLength));
+  const std::string salt = entropy.text.substr(kFileKeyLength, kSaltLength);
+  const std::string nonce = entropy.text.substr(kFileKeyLength + kSaltLength);
   const Secret wrapping(derive_scrypt(passphrase, salt, work));
   const std::string wrapped = Cipher(wrapping, true).encrypt(Nonce{}, file_key.text);
-  ready_ = std::string(kAgeMagic) + std::string(kStanza) + unpadded_base64(salt) + " " +
-           std::to_string(work) + "\n" + unpadded_base64(wrapped) + "\n" + std::string(kFooter);
-  const Secret mac_key(derive(file_key, "", "header"));
-  ready_ += " " + unpadded_base64(hmac(mac_key.text, ready_)) + "\n" + nonce;
-  const Secret payload(derive(file_key, nonce, "payload"));
+  header_ = std::string(kAgeMagic) + std::string(kStanza) + unpadded_base64(salt) + " " +
+            std::to_string(work) + "\n" + unpadded_base64(wrapped) + "\n" + std::string(kFooter);
+  const Secret mac_key(hkdf_sha256(file_key, "", "header"));
+  header_ += " " + unpadded_base64(hmac(mac_key.text, header_)) + "\n" + nonce;
+  const Secret payload(hkdf_sha256(file_key, nonce, "payload"));
   stream_ = std::make_unique<Stream>(Stream{Cipher(payload, true)});
 }
 
-AgeEncryptor::~AgeEncryptor() { OPENSSL_cleanse(piece_.data(), piece_.size()); }
+AgeEncryptor::~AgeEncryptor() { OPENSSL_cleanse(chunk_.data(), chunk_.size()); }
 
 std::string AgeEncryptor::add(std::string_view bytes) {
-  std::string out = std::exchange(ready_, "");
+  std::string out = std::exchange(header_, "");
   while (!bytes.empty()) {
     // Hold a full chunk until it is known whether it is the last.
-    if (piece_.size() == kChunkBytes) {
-      out += stream_->cipher.encrypt(piece_nonce(stream_->number++, false), piece_);
-      piece_.clear();
+    if (chunk_.size() == kChunkBytes) {
+      out += stream_->cipher.encrypt(chunk_nonce(stream_->number++, false), chunk_);
+      chunk_.clear();
     }
-    const std::size_t n = std::min(kChunkBytes - piece_.size(), bytes.size());
-    piece_ += bytes.substr(0, n);
+    const std::size_t n = std::min(kChunkBytes - chunk_.size(), bytes.size());
+    chunk_ += bytes.substr(0, n);
     bytes.remove_prefix(n);
   }
   return out;
 }
 
 std::string AgeEncryptor::finish() {
-  return std::exchange(ready_, "") +
-         stream_->cipher.encrypt(piece_nonce(stream_->number, true), piece_);
+  return std::exchange(header_, "") +
+         stream_->cipher.encrypt(chunk_nonce(stream_->number, true), chunk_);
 }
 
 struct AgeDecryptor::Stream {
@@ -261,7 +263,7 @@ Result<bool> AgeDecryptor::read_header() {
   }
   const std::size_t footer = rest_.find("\n" + std::string(kFooter));
   const std::size_t end = footer == std::string::npos ? footer : rest_.find('\n', footer + 1);
-  if (end == std::string::npos || rest_.size() < end + 1 + kPayloadNonce) {
+  if (end == std::string::npos || rest_.size() < end + 1 + kPayloadNonceLength) {
     if (rest_.size() <= kMaxHeaderLength) return false;
     return Error{Code::invalid, "the encrypted file's header is corrupt"};
   }
@@ -271,15 +273,16 @@ Result<bool> AgeDecryptor::read_header() {
   if (!Cipher(wrapping, false).open(Nonce{}, header.wrapped, file_key.text)) {
     return Error{Code::unauthorized, "incorrect passphrase"};
   }
-  const Secret mac_key(derive(file_key, "", "header"));
+  const Secret mac_key(hkdf_sha256(file_key, "", "header"));
   const std::string mac = unpadded_base64(hmac(mac_key.text, header.covered));
-  if (mac.size() != header.signed_by.size() ||
-      CRYPTO_memcmp(mac.data(), header.signed_by.data(), mac.size()) != 0) {
+  if (mac.size() != header.mac.size() ||
+      CRYPTO_memcmp(mac.data(), header.mac.data(), mac.size()) != 0) {
     return Error{Code::invalid, "the encrypted file's header was altered"};
   }
-  const Secret payload(derive(file_key, rest_.substr(end + 1, kPayloadNonce), "payload"));
+  const Secret payload(
+      hkdf_sha256(file_key, rest_.substr(end + 1, kPayloadNonceLength), "payload"));
   stream_ = std::make_unique<Stream>(Stream{Cipher(payload, false)});
-  rest_.erase(0, end + 1 + kPayloadNonce);
+  rest_.erase(0, end + 1 + kPayloadNonceLength);
   return true;
 }
 
@@ -294,34 +297,34 @@ Result<std::string> AgeDecryptor::add(std::string_view bytes) {
       SKIFF_TRY(const bool ready, read_header());
       if (!ready) continue;
     }
-    while (rest_.size() > kChunkBytes + kTag) {
+    while (rest_.size() > kChunkBytes + kTagLength) {
       std::string text;
-      const std::string_view piece = std::string_view(rest_).substr(0, kChunkBytes + kTag);
-      if (!stream_->cipher.open(piece_nonce(stream_->number++, false), piece, text)) {
+      const std::string_view chunk = std::string_view(rest_).substr(0, kChunkBytes + kTagLength);
+      if (!stream_->cipher.open(chunk_nonce(stream_->number++, false), chunk, text)) {
         return Error{Code::invalid, "the encrypted file was altered or is corrupt"};
       }
       out += text;
-      rest_.erase(0, kChunkBytes + kTag);
+      rest_.erase(0, kChunkBytes + kTagLength);
     }
   }
   return out;
 }
 
 Result<std::string> AgeDecryptor::finish() {
-  const Error cut{Code::invalid,
-                  "the encrypted file is truncated: copy it again, or use another one"};
+  const Error truncated{Code::invalid,
+                        "the encrypted file is truncated: copy it again, or use another one"};
   if (!stream_) {
     if (rest_.empty()) return Error{Code::invalid, "the encrypted file is empty"};
     SKIFF_TRY(const bool ready, read_header());
-    if (!ready) return cut;
+    if (!ready) return truncated;
   }
   std::string text;
-  if (stream_->cipher.open(piece_nonce(stream_->number, true), rest_, text)) {
-    // Only an empty file has an empty piece.
+  if (stream_->cipher.open(chunk_nonce(stream_->number, true), rest_, text)) {
+    // Only an empty file has an empty chunk.
     if (!text.empty() || stream_->number == 0) return text;
     return Error{Code::invalid, "the encrypted file was altered or is corrupt"};
   }
-  if (stream_->cipher.open(piece_nonce(stream_->number, false), rest_, text)) return cut;
+  if (stream_->cipher.open(chunk_nonce(stream_->number, false), rest_, text)) return truncated;
   return Error{Code::invalid, "the encrypted file is truncated or was altered: use another one"};
 }
 

@@ -25,10 +25,10 @@ using ExtensionsPtr = std::unique_ptr<STACK_OF(X509_EXTENSION), ExtensionsFree>;
 void add_entry(X509_NAME* name, int nid, std::string_view value) {
   // As plain UTF-8, which has no upper bound: a node's name may be longer than the 64 characters
   // that X.520 once gave to common names.
-  must(X509_NAME_add_entry_by_NID(name, nid, V_ASN1_UTF8STRING,
-                                  reinterpret_cast<const unsigned char*>(value.data()),
-                                  static_cast<int>(value.size()), -1, 0) == 1,
-       "set a subject name");
+  ensure_openssl(X509_NAME_add_entry_by_NID(name, nid, V_ASN1_UTF8STRING,
+                                            reinterpret_cast<const unsigned char*>(value.data()),
+                                            static_cast<int>(value.size()), -1, 0) == 1,
+                 "set a subject name");
 }
 
 void fill_name(X509_NAME* name, const Subject& subject) {
@@ -65,7 +65,7 @@ void add_extension(X509* x509, int nid, const char* value, X509* issuer = nullpt
   X509V3_set_ctx_nodb(&context);
   X509V3_set_ctx(&context, issuer != nullptr ? issuer : x509, x509, nullptr, nullptr, 0);
   const ExtensionPtr extension(X509V3_EXT_conf_nid(nullptr, &context, nid, value));
-  must(extension && X509_add_ext(x509, extension.get(), -1) == 1, "add an extension");
+  ensure_openssl(extension && X509_add_ext(x509, extension.get(), -1) == 1, "add an extension");
 }
 
 void set_serial(X509* x509, Random& random) {
@@ -73,32 +73,33 @@ void set_serial(X509* x509, Random& random) {
   random.fill(bytes);
   bytes[0] = static_cast<std::uint8_t>((bytes[0] & 0x7F) | 0x40);  // positive, of full length
   const BnPtr number(BN_bin2bn(bytes.data(), static_cast<int>(bytes.size()), nullptr));
-  must(BN_to_ASN1_INTEGER(number.get(), X509_get_serialNumber(x509)) != nullptr, "number");
+  ensure_openssl(BN_to_ASN1_INTEGER(number.get(), X509_get_serialNumber(x509)) != nullptr,
+                 "number");
 }
 
 WallTime clamp_time(WallTime clock) { return std::max(clock, kMinPlausibleTime); }
 
 void set_validity(X509* x509, WallTime clock, Duration backdate, Duration lifetime,
-                  WallTime at_most) {
+                  WallTime latest_expiry) {
   const auto micros = [](Duration d) {
     return std::chrono::duration_cast<std::chrono::microseconds>(d);
   };
   const WallTime start = clock - micros(backdate);
-  const WallTime end = std::min(clamp_time(clock) + micros(lifetime), at_most);
+  const WallTime end = std::min(clamp_time(clock) + micros(lifetime), latest_expiry);
   ASN1_TIME_set(X509_getm_notBefore(x509), to_time_t(start));
   ASN1_TIME_set(X509_getm_notAfter(x509), to_time_t(end));
 }
 
-X509Ptr blank(Random& random) {
+X509Ptr new_certificate(Random& random) {
   init_openssl();
   X509Ptr x509(X509_new());
-  must(x509 && X509_set_version(x509.get(), X509_VERSION_3) == 1, "allocate");
+  ensure_openssl(x509 && X509_set_version(x509.get(), X509_VERSION_3) == 1, "allocate");
   set_serial(x509.get(), random);
   return x509;
 }
 
 void sign_with(X509* x509, const PrivateKey& key) {
-  must(X509_sign(x509, key.impl().key.get(), EVP_sha256()) > 0, "sign a certificate");
+  ensure_openssl(X509_sign(x509, key.impl().key.get(), EVP_sha256()) > 0, "sign a certificate");
 }
 
 }  // namespace
@@ -106,7 +107,7 @@ void sign_with(X509* x509, const PrivateKey& key) {
 CertificateAuthority CertificateAuthority::self_signed(const Clock& clock, Random& random,
                                                        PrivateKey key, std::string_view common_name,
                                                        Duration lifetime) {
-  X509Ptr x509 = blank(random);
+  X509Ptr x509 = new_certificate(random);
   X509* x = x509.get();
   set_validity(x, clock.wall(), {}, lifetime, WallTime::max());
   ASN1_TIME_set(X509_getm_notBefore(x), 0);
@@ -117,7 +118,7 @@ CertificateAuthority CertificateAuthority::self_signed(const Clock& clock, Rando
   add_extension(x, NID_key_usage, "critical,digitalSignature,keyEncipherment,keyCertSign");
   add_extension(x, NID_subject_key_identifier, "hash");
   sign_with(x, key);
-  return {std::move(key), wrap(std::move(x509))};
+  return {std::move(key), to_certificate(std::move(x509))};
 }
 
 CertificateAuthority CertificateAuthority::create(const Clock& clock, Random& random,
@@ -151,14 +152,14 @@ Result<CertificateAuthority> CertificateAuthority::load_or_create(const Clock& c
     if (!loaded) return annotate(loaded.error(), directory + "/" + name + ".crt");
     return loaded;
   }
-  const auto lone_key = files::read(directory + "/" + name + ".key");
-  const auto lone_certificate = files::read(directory + "/" + name + ".crt");
+  const auto existing_key = files::read(directory + "/" + name + ".key");
+  const auto existing_certificate = files::read(directory + "/" + name + ".crt");
   const bool only_key =
-      lone_key && !lone_certificate && lone_certificate.error().code == Code::not_found;
+      existing_key && !existing_certificate && existing_certificate.error().code == Code::not_found;
   if (pair.error().code != Code::not_found && !only_key) return pair.error();
   PrivateKey key = PrivateKey::generate(random);
   if (only_key) {
-    auto kept = PrivateKey::from_pem(*lone_key);
+    auto kept = PrivateKey::from_pem(*existing_key);
     if (!kept) return annotate(kept.error(), directory + "/" + name + ".key");
     key = std::move(*kept);
   }
@@ -177,7 +178,7 @@ Result<std::string> CertificateAuthority::sign(const Clock& clock, Random& rando
     return Error{Code::bad_request, "a certificate needs a common name"};
   }
   SKIFF_TRY(const NamesPtr names, alternative_names(options.dns_names, options.ip_addresses));
-  const X509Ptr x509 = blank(random);
+  const X509Ptr x509 = new_certificate(random);
   X509* x = x509.get();
   X509* issuer = certificate_.impl().x509.get();
   set_validity(x, clock.wall(), options.backdate, options.lifetime, certificate_.not_after());
@@ -199,11 +200,11 @@ Result<std::string> CertificateAuthority::sign(const Clock& clock, Random& rando
     add_extension(x, NID_authority_key_identifier, "keyid", issuer);
   }
   if (sk_GENERAL_NAME_num(names.get()) > 0) {
-    must(X509_add1_ext_i2d(x, NID_subject_alt_name, names.get(), 0, 0) == 1, "add names");
+    ensure_openssl(X509_add1_ext_i2d(x, NID_subject_alt_name, names.get(), 0, 0) == 1, "add names");
   }
   sign_with(x, key_);
   const BioPtr bio = memory_bio();
-  must(PEM_write_bio_X509(bio.get(), x) == 1, "encode a certificate");
+  ensure_openssl(PEM_write_bio_X509(bio.get(), x) == 1, "encode a certificate");
   return text_of(bio.get());
 }
 
@@ -213,7 +214,7 @@ Result<KeyPair> CertificateAuthority::issue(const Clock& clock, Random& random,
   // sign() reads only the public part. OpenSSL 3 needs longer for public_key() than for a
   // signature.
   EVP_PKEY* same = key.impl().key.get();
-  must(EVP_PKEY_up_ref(same) == 1, "reference a key");
+  ensure_openssl(EVP_PKEY_up_ref(same) == 1, "reference a key");
   const PublicKey subject(std::make_shared<const PublicKey::Impl>(PublicKey::Impl{PkeyPtr(same)}));
   SKIFF_TRY(std::string certificate, sign(clock, random, subject, options));
   return KeyPair{std::move(certificate), key.to_pem()};
@@ -223,7 +224,7 @@ std::string make_signing_request(const PrivateKey& key, const Subject& subject,
                                  const std::vector<std::string>& dns_names,
                                  const std::vector<std::string>& ip_addresses) {
   const RequestPtr request(X509_REQ_new());
-  must(request != nullptr, "allocate");
+  ensure_openssl(request != nullptr, "allocate");
   fill_name(X509_REQ_get_subject_name(request.get()), subject);
   X509_REQ_set_pubkey(request.get(), key.impl().key.get());
   const auto names = alternative_names(dns_names, ip_addresses);
@@ -232,11 +233,12 @@ std::string make_signing_request(const PrivateKey& key, const Subject& subject,
     STACK_OF(X509_EXTENSION)* raw = nullptr;
     X509V3_add1_i2d(&raw, NID_subject_alt_name, names->get(), 0, 0);
     const ExtensionsPtr extensions(raw);
-    must(X509_REQ_add_extensions(request.get(), extensions.get()) == 1, "add names");
+    ensure_openssl(X509_REQ_add_extensions(request.get(), extensions.get()) == 1, "add names");
   }
-  must(X509_REQ_sign(request.get(), key.impl().key.get(), EVP_sha256()) > 0, "sign a request");
+  ensure_openssl(X509_REQ_sign(request.get(), key.impl().key.get(), EVP_sha256()) > 0,
+                 "sign a request");
   const BioPtr bio = memory_bio();
-  must(PEM_write_bio_X509_REQ(bio.get(), request.get()) == 1, "encode a request");
+  ensure_openssl(PEM_write_bio_X509_REQ(bio.get(), request.get()) == 1, "encode a request");
   return text_of(bio.get());
 }
 

@@ -115,19 +115,19 @@ std::time_t to_time_t(WallTime time) {
   return std::chrono::floor<std::chrono::seconds>(time).time_since_epoch().count();
 }
 
-Certificate wrap(X509Ptr x509) {
+Certificate to_certificate(X509Ptr x509) {
   return Certificate(std::make_shared<const Certificate::Impl>(Certificate::Impl{std::move(x509)}));
 }
 
 Result<Certificate> Certificate::from_pem(std::string_view pem) {
   std::vector<X509Ptr> all = read_all(pem);
   if (all.empty()) return no_certificate("the input");
-  return wrap(std::move(all.front()));
+  return to_certificate(std::move(all.front()));
 }
 
 Result<std::vector<Certificate>> Certificate::all_from_pem(std::string_view pem) {
   std::vector<Certificate> out;
-  for (X509Ptr& x509 : read_all(pem)) out.push_back(wrap(std::move(x509)));
+  for (X509Ptr& x509 : read_all(pem)) out.push_back(to_certificate(std::move(x509)));
   if (out.empty()) return no_certificate("the input");
   if (out.size() != pem_blocks(pem).size()) {
     return Error{Code::invalid, "the input contains a PEM block that is not a valid certificate"};
@@ -142,19 +142,19 @@ Result<Certificate> Certificate::from_der(std::string_view der) {
   const bool readable = is_readable(x509);
   ERR_clear_error();
   if (!readable) return Error{Code::invalid, "not a DER certificate"};
-  return wrap(std::move(x509));
+  return to_certificate(std::move(x509));
 }
 
 std::string Certificate::to_pem() const {
   const BioPtr bio = memory_bio();
-  must(PEM_write_bio_X509(bio.get(), impl_->x509.get()) == 1, "encode a certificate");
+  ensure_openssl(PEM_write_bio_X509(bio.get(), impl_->x509.get()) == 1, "encode a certificate");
   return text_of(bio.get());
 }
 
 std::string Certificate::der() const {
   unsigned char* bytes = nullptr;
   const int size = i2d_X509(impl_->x509.get(), &bytes);
-  must(size > 0, "encode a certificate");
+  ensure_openssl(size > 0, "encode a certificate");
   std::string out(reinterpret_cast<char*>(bytes), static_cast<std::size_t>(size));
   OPENSSL_free(bytes);
   return out;
@@ -203,7 +203,7 @@ std::string Certificate::fingerprint() const { return sha256_hex(der()); }
 
 PublicKey Certificate::public_key() const {
   PkeyPtr key(X509_get_pubkey(impl_->x509.get()));
-  must(key != nullptr, "read a certificate's key");
+  ensure_openssl(key != nullptr, "read a certificate's key");
   return PublicKey(std::make_shared<const PublicKey::Impl>(PublicKey::Impl{std::move(key)}));
 }
 
@@ -252,21 +252,22 @@ Result<void> verify_chain(std::string_view chain_pem, std::string_view ca_pem, W
   if (roots.empty()) return no_certificate("the CA file");
   const StorePtr store(X509_STORE_new());
   for (const X509Ptr& root : roots) X509_STORE_add_cert(store.get(), root.get());
-  const StackPtr others(sk_X509_new_null());
+  const StackPtr intermediates(sk_X509_new_null());
   for (std::size_t i = 1; i < chain.size(); ++i) {
-    sk_X509_push(others.get(), chain[i].release());
+    sk_X509_push(intermediates.get(), chain[i].release());
   }
   const StoreCtxPtr context(X509_STORE_CTX_new());
-  must(X509_STORE_CTX_init(context.get(), store.get(), chain.front().get(), others.get()) == 1,
-       "verify a chain");
+  ensure_openssl(X509_STORE_CTX_init(context.get(), store.get(), chain.front().get(),
+                                     intermediates.get()) == 1,
+                 "verify a chain");
   X509_VERIFY_PARAM* param = X509_STORE_CTX_get0_param(context.get());
   X509_VERIFY_PARAM_set_time(param, to_time_t(when));
   X509_VERIFY_PARAM_set_flags(param, X509_V_FLAG_PARTIAL_CHAIN);
   X509_VERIFY_PARAM_set_depth(param, max_depth);
   if (purpose != Purpose::any) X509_VERIFY_PARAM_set_purpose(param, purpose_number(purpose));
-  const bool good = X509_verify_cert(context.get()) == 1;
+  const bool valid = X509_verify_cert(context.get()) == 1;
   ERR_clear_error();
-  if (good) return {};
+  if (valid) return {};
   return Error{Code::unauthorized,
                std::string("certificate verification failed: ") +
                    X509_verify_cert_error_string(X509_STORE_CTX_get_error(context.get()))};

@@ -25,7 +25,7 @@ constexpr std::string_view kIdContext{"skiff seal key\0", 15};
 
 using CipherPtr = std::unique_ptr<EVP_CIPHER_CTX, OpensslFree<EVP_CIPHER_CTX_free>>;
 
-// Wiped wherever it ends.
+// Wiped on destruction.
 struct Key {
   std::array<std::uint8_t, kKeyBytes> bytes{};
   std::string id;  // raw
@@ -56,10 +56,10 @@ Key new_key(Random& random) {
 Result<Key> parse_key(std::string_view line, std::size_t number) {
   auto raw = base64_decode(line);
   Key key;
-  const bool good = raw && raw->size() == kKeyBytes;
-  if (good) std::copy(raw->begin(), raw->end(), reinterpret_cast<char*>(key.bytes.data()));
+  const bool valid = raw && raw->size() == kKeyBytes;
+  if (valid) std::copy(raw->begin(), raw->end(), reinterpret_cast<char*>(key.bytes.data()));
   if (raw) wipe(*raw);
-  if (!good) {
+  if (!valid) {
     return Error{Code::bad_request, "line " + std::to_string(number) +
                                         " is not a valid key: expected 32 bytes in base64, as "
                                         "printed by \"openssl rand -base64 32\""};
@@ -81,7 +81,7 @@ void authenticate(EVP_CIPHER_CTX* context, std::string_view head, std::string_vi
     const int done = encrypting
                          ? EVP_EncryptUpdate(context, nullptr, &ignored, bytes(part), length(part))
                          : EVP_DecryptUpdate(context, nullptr, &ignored, bytes(part), length(part));
-    must(done == 1, "authenticate");
+    ensure_openssl(done == 1, "authenticate");
   }
 }
 
@@ -105,9 +105,9 @@ Result<EncryptionKeys> EncryptionKeys::parse(std::string_view text) {
       return Error{Code::bad_request, "more than " + std::to_string(kMaxKeys) + " keys"};
     }
     SKIFF_TRY(const Key key, parse_key(line, number));
-    const bool twice = std::any_of(impl->keys.begin(), impl->keys.end(),
-                                   [&](const Key& k) { return k.id == key.id; });
-    if (!twice) impl->keys.push_back(key);
+    const bool duplicate = std::any_of(impl->keys.begin(), impl->keys.end(),
+                                       [&](const Key& k) { return k.id == key.id; });
+    if (!duplicate) impl->keys.push_back(key);
   }
   if (impl->keys.empty()) return Error{Code::bad_request, "no key found"};
   return EncryptionKeys(std::move(impl));
@@ -145,9 +145,10 @@ EncryptionKeys EncryptionKeys::with(const EncryptionKeys& more, bool first) cons
   const auto known = [](const std::vector<Key>& list, const Key& key) {
     return std::any_of(list.begin(), list.end(), [&](const Key& k) { return k.id == key.id; });
   };
-  const auto add = [&](const std::vector<Key>& list, const std::vector<Key>* but) {
+  const auto add = [&](const std::vector<Key>& list, const std::vector<Key>* excluded) {
     for (const Key& key : list) {
-      if (impl->keys.size() < kMaxKeys && (!but || !known(*but, key))) impl->keys.push_back(key);
+      if (impl->keys.size() < kMaxKeys && (!excluded || !known(*excluded, key)))
+        impl->keys.push_back(key);
     }
   };
   if (first) add(more.impl_->keys, nullptr);
@@ -184,25 +185,27 @@ std::string EncryptionKeys::encrypt(Random& random, std::string_view name,
   unsigned char* nonce = data + 1 + kIdBytes;
   random.fill({nonce, kNonceBytes});
   const CipherPtr context(EVP_CIPHER_CTX_new());
-  must(context && EVP_EncryptInit_ex(context.get(), EVP_aes_256_gcm(), nullptr, key.bytes.data(),
-                                     nonce) == 1,
-       "initialize encryption");
+  ensure_openssl(context && EVP_EncryptInit_ex(context.get(), EVP_aes_256_gcm(), nullptr,
+                                               key.bytes.data(), nonce) == 1,
+                 "initialize encryption");
   authenticate(context.get(), std::string_view(out).substr(0, 1 + kIdBytes), name, true);
   int n = 0;
-  must(EVP_EncryptUpdate(context.get(), data + kHeaderBytes, &n, bytes(value), length(value)) == 1,
-       "encrypt");
+  ensure_openssl(
+      EVP_EncryptUpdate(context.get(), data + kHeaderBytes, &n, bytes(value), length(value)) == 1,
+      "encrypt");
   int rest = 0;
-  must(EVP_EncryptFinal_ex(context.get(), data + kHeaderBytes + n, &rest) == 1, "encrypt");
-  must(EVP_CIPHER_CTX_ctrl(context.get(), EVP_CTRL_GCM_GET_TAG, kTagBytes,
-                           data + kHeaderBytes + value.size()) == 1,
-       "encrypt");
+  ensure_openssl(EVP_EncryptFinal_ex(context.get(), data + kHeaderBytes + n, &rest) == 1,
+                 "encrypt");
+  ensure_openssl(EVP_CIPHER_CTX_ctrl(context.get(), EVP_CTRL_GCM_GET_TAG, kTagBytes,
+                                     data + kHeaderBytes + value.size()) == 1,
+                 "encrypt");
   return out;
 }
 
 Result<std::string> EncryptionKeys::decrypt(std::string_view name,
                                             std::string_view encrypted) const {
-  const auto wanted = encrypted_with(encrypted);
-  if (!wanted) {
+  const auto key_id = encrypted_with(encrypted);
+  if (!key_id) {
     return Error{Code::invalid, "the encrypted value of " + std::string(name) +
                                     " is corrupt, or was written by a newer version of skiff"};
   }
@@ -210,25 +213,28 @@ Result<std::string> EncryptionKeys::decrypt(std::string_view name,
   const auto key = std::find_if(impl_->keys.begin(), impl_->keys.end(),
                                 [&](const Key& k) { return k.id == id; });
   if (key == impl_->keys.end()) {
-    return Error{Code::not_found, std::string(name) + " is encrypted with the key " + *wanted +
+    return Error{Code::not_found, std::string(name) + " is encrypted with the key " + *key_id +
                                       ", which is not among the encryption keys given: start with "
                                       "the file or command that has it"};
   }
-  const std::string_view cipher =
+  const std::string_view ciphertext =
       encrypted.substr(kHeaderBytes, encrypted.size() - kHeaderBytes - kTagBytes);
   std::array<unsigned char, kTagBytes> tag{};
   std::copy(encrypted.end() - kTagBytes, encrypted.end(), reinterpret_cast<char*>(tag.data()));
-  std::string out(cipher.size(), '\0');
+  std::string out(ciphertext.size(), '\0');
   auto* data = reinterpret_cast<unsigned char*>(out.data());
   const CipherPtr context(EVP_CIPHER_CTX_new());
-  must(context && EVP_DecryptInit_ex(context.get(), EVP_aes_256_gcm(), nullptr, key->bytes.data(),
-                                     bytes(encrypted.substr(1 + kIdBytes))) == 1,
-       "initialize decryption");
+  ensure_openssl(
+      context && EVP_DecryptInit_ex(context.get(), EVP_aes_256_gcm(), nullptr, key->bytes.data(),
+                                    bytes(encrypted.substr(1 + kIdBytes))) == 1,
+      "initialize decryption");
   authenticate(context.get(), encrypted.substr(0, 1 + kIdBytes), name, false);
   int n = 0;
-  must(EVP_DecryptUpdate(context.get(), data, &n, bytes(cipher), length(cipher)) == 1, "open");
-  must(EVP_CIPHER_CTX_ctrl(context.get(), EVP_CTRL_GCM_SET_TAG, kTagBytes, tag.data()) == 1,
-       "open");
+  ensure_openssl(
+      EVP_DecryptUpdate(context.get(), data, &n, bytes(ciphertext), length(ciphertext)) == 1,
+      "open");
+  ensure_openssl(
+      EVP_CIPHER_CTX_ctrl(context.get(), EVP_CTRL_GCM_SET_TAG, kTagBytes, tag.data()) == 1, "open");
   int rest = 0;
   if (EVP_DecryptFinal_ex(context.get(), data + n, &rest) != 1) {
     ERR_clear_error();

@@ -76,10 +76,11 @@ Result<KeyPair> load_key_pair(const std::string& directory, const std::string& n
     return Error{Code::not_found, "file not found: " + certificate_path};
   }
   if (missing(certificate) || missing(key)) {
-    const std::string& gone = missing(key) ? key_path : certificate_path;
+    const std::string& missing_path = missing(key) ? key_path : certificate_path;
     return Error{
         Code::conflict,
-        gone + " is missing; restore it, or remove both certificate and key to regenerate them"};
+        missing_path +
+            " is missing; restore it, or remove both certificate and key to regenerate them"};
   }
   if (!certificate) return certificate.error();
   if (!key) return key.error();

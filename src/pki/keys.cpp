@@ -15,7 +15,7 @@ namespace skiff::pki {
 namespace {
 
 constexpr char kCurve[] = "P-256";
-constexpr std::size_t kScalar = 32;  // bytes of a coordinate, and of a private key
+constexpr std::size_t kScalarBytes = 32;  // bytes of a coordinate, and of a private key
 
 using GroupPtr = std::unique_ptr<EC_GROUP, OpensslFree<EC_GROUP_free>>;
 using PointPtr = std::unique_ptr<EC_POINT, OpensslFree<EC_POINT_free>>;
@@ -33,7 +33,7 @@ Result<void> check_key_type(const EVP_PKEY* key) {
 std::string public_der(EVP_PKEY* key) {
   unsigned char* der = nullptr;
   const int size = i2d_PUBKEY(key, &der);
-  must(size > 0, "encode a public key");
+  ensure_openssl(size > 0, "encode a public key");
   std::string out(reinterpret_cast<char*>(der), static_cast<std::size_t>(size));
   OPENSSL_free(der);
   return out;
@@ -43,10 +43,10 @@ std::string public_der(EVP_PKEY* key) {
 
 void init_openssl() {
   static const int once = OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, nullptr);
-  must(once == 1, "start");
+  ensure_openssl(once == 1, "start");
 }
 
-void must(bool ok, const char* what) {
+void ensure_openssl(bool ok, const char* what) {
   if (ok) return;
   const unsigned long code = ERR_peek_last_error();
   const char* reason = ERR_reason_error_string(code);
@@ -57,13 +57,13 @@ void must(bool ok, const char* what) {
 
 BioPtr memory_bio(std::string_view text) {
   BioPtr bio(BIO_new_mem_buf(text.data(), static_cast<int>(text.size())));
-  must(bio != nullptr, "allocate");
+  ensure_openssl(bio != nullptr, "allocate");
   return bio;
 }
 
 BioPtr memory_bio() {
   BioPtr bio(BIO_new(BIO_s_mem()));
-  must(bio != nullptr, "allocate");
+  ensure_openssl(bio != nullptr, "allocate");
   return bio;
 }
 
@@ -97,12 +97,12 @@ std::size_t coordinate_size(const EVP_PKEY* key) {
 
 std::string key_parameter(const EVP_PKEY* key, const char* name, std::size_t size) {
   BIGNUM* raw = nullptr;
-  must(EVP_PKEY_get_bn_param(key, name, &raw) == 1, "read a public key");
+  ensure_openssl(EVP_PKEY_get_bn_param(key, name, &raw) == 1, "read a public key");
   const BnPtr number(raw);
   std::string bytes(size != 0 ? size : static_cast<std::size_t>(BN_num_bytes(raw)), '\0');
-  must(BN_bn2binpad(raw, reinterpret_cast<unsigned char*>(bytes.data()),
-                    static_cast<int>(bytes.size())) > 0,
-       "read a public key");
+  ensure_openssl(BN_bn2binpad(raw, reinterpret_cast<unsigned char*>(bytes.data()),
+                              static_cast<int>(bytes.size())) > 0,
+                 "read a public key");
   return bytes;
 }
 
@@ -111,26 +111,27 @@ int no_pass_phrase(char* /*buffer*/, int /*size*/, int /*writing*/, void* /*arg*
 PrivateKey PrivateKey::generate(Random& random) {
   init_openssl();
   const GroupPtr group(EC_GROUP_new_by_curve_name(NID_X9_62_prime256v1));
-  must(group != nullptr, "find the curve");
+  ensure_openssl(group != nullptr, "find the curve");
   const BIGNUM* order = EC_GROUP_get0_order(group.get());
   // Rejection sampling gives a uniform scalar in [1, order).
   BnPtr scalar;
   do {
-    std::array<std::uint8_t, kScalar> bytes{};
+    std::array<std::uint8_t, kScalarBytes> bytes{};
     random.fill(bytes);
     scalar.reset(BN_bin2bn(bytes.data(), static_cast<int>(bytes.size()), BN_secure_new()));
     OPENSSL_cleanse(bytes.data(), bytes.size());
-    must(scalar != nullptr, "allocate");
+    ensure_openssl(scalar != nullptr, "allocate");
     BN_set_flags(scalar.get(), BN_FLG_CONSTTIME);
   } while (BN_is_zero(scalar.get()) || BN_cmp(scalar.get(), order) >= 0);
 
   const PointPtr point(EC_POINT_new(group.get()));
-  must(EC_POINT_mul(group.get(), point.get(), scalar.get(), nullptr, nullptr, nullptr) == 1,
-       "derive a public key");
-  std::array<unsigned char, 2 * kScalar + 1> encoded{};
-  must(EC_POINT_point2oct(group.get(), point.get(), POINT_CONVERSION_UNCOMPRESSED, encoded.data(),
-                          encoded.size(), nullptr) == encoded.size(),
-       "encode a public key");
+  ensure_openssl(
+      EC_POINT_mul(group.get(), point.get(), scalar.get(), nullptr, nullptr, nullptr) == 1,
+      "derive a public key");
+  std::array<unsigned char, 2 * kScalarBytes + 1> encoded{};
+  ensure_openssl(EC_POINT_point2oct(group.get(), point.get(), POINT_CONVERSION_UNCOMPRESSED,
+                                    encoded.data(), encoded.size(), nullptr) == encoded.size(),
+                 "encode a public key");
 
   const ParamBuildPtr build(OSSL_PARAM_BLD_new());
   OSSL_PARAM_BLD_push_utf8_string(build.get(), OSSL_PKEY_PARAM_GROUP_NAME, kCurve, 0);
@@ -140,9 +141,9 @@ PrivateKey PrivateKey::generate(Random& random) {
   const ParamsPtr params(OSSL_PARAM_BLD_to_param(build.get()));
   const PkeyCtxPtr context(EVP_PKEY_CTX_new_from_name(nullptr, "EC", nullptr));
   EVP_PKEY* key = nullptr;
-  must(params && EVP_PKEY_fromdata_init(context.get()) == 1 &&
-           EVP_PKEY_fromdata(context.get(), &key, EVP_PKEY_KEYPAIR, params.get()) == 1,
-       "generate a key");
+  ensure_openssl(params && EVP_PKEY_fromdata_init(context.get()) == 1 &&
+                     EVP_PKEY_fromdata(context.get(), &key, EVP_PKEY_KEYPAIR, params.get()) == 1,
+                 "generate a key");
   return PrivateKey(std::make_shared<const Impl>(Impl{PkeyPtr(key)}));
 }
 
@@ -160,9 +161,9 @@ Result<PrivateKey> PrivateKey::from_pem(std::string_view pem) {
 // every PKCS #8 key for an RSA key.
 std::string PrivateKey::to_pem() const {
   const BioPtr bio = memory_bio();
-  must(PEM_write_bio_PrivateKey_traditional(bio.get(), impl_->key.get(), nullptr, nullptr, 0,
-                                            nullptr, nullptr) == 1,
-       "encode a key");
+  ensure_openssl(PEM_write_bio_PrivateKey_traditional(bio.get(), impl_->key.get(), nullptr, nullptr,
+                                                      0, nullptr, nullptr) == 1,
+                 "encode a key");
   return text_of(bio.get());
 }
 
@@ -170,7 +171,7 @@ PublicKey PrivateKey::public_key() const {
   const std::string der = public_der(impl_->key.get());
   const auto* in = reinterpret_cast<const unsigned char*>(der.data());
   PkeyPtr key(d2i_PUBKEY(nullptr, &in, static_cast<long>(der.size())));
-  must(key != nullptr, "decode a public key");
+  ensure_openssl(key != nullptr, "decode a public key");
   return PublicKey(std::make_shared<const PublicKey::Impl>(PublicKey::Impl{std::move(key)}));
 }
 
@@ -207,7 +208,7 @@ Result<std::vector<PublicKey>> PublicKey::all_from_pem(std::string_view pem) {
 
 std::string PublicKey::to_pem() const {
   const BioPtr bio = memory_bio();
-  must(PEM_write_bio_PUBKEY(bio.get(), impl_->key.get()) == 1, "encode a public key");
+  ensure_openssl(PEM_write_bio_PUBKEY(bio.get(), impl_->key.get()) == 1, "encode a public key");
   return text_of(bio.get());
 }
 

@@ -43,8 +43,8 @@ struct Certificate::Impl {
 
 // Call before any other use of OpenSSL, so that the host's configuration file is ignored.
 void init_openssl();
-// Aborts on an OpenSSL failure that cannot be caused by external input.
-void must(bool ok, const char* what);
+// Throws, like SKIFF_ENSURE, on an OpenSSL failure that cannot be caused by external input.
+void ensure_openssl(bool ok, const char* what);
 BioPtr memory_bio(std::string_view text);  // to read from
 BioPtr memory_bio();                       // to write to
 std::string text_of(BIO* bio);

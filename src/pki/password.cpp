@@ -20,7 +20,8 @@ constexpr std::string_view kCryptAlphabet =
 std::string message_digest(const EVP_MD* algorithm, std::string_view bytes) {
   unsigned char out[EVP_MAX_MD_SIZE];
   unsigned size = 0;
-  must(EVP_Digest(bytes.data(), bytes.size(), out, &size, algorithm, nullptr) == 1, "hash");
+  ensure_openssl(EVP_Digest(bytes.data(), bytes.size(), out, &size, algorithm, nullptr) == 1,
+                 "hash");
   return {reinterpret_cast<const char*>(out), size};
 }
 
@@ -59,7 +60,7 @@ std::string sha1_hash(const std::string& password, std::string_view prefix, std:
 }
 
 // Hashes `password` with the format, cost and salt of `hash`. Returns "" on failure.
-std::string hash_like(const std::string& password, std::string_view hash) {
+std::string hash_with_setting(const std::string& password, std::string_view hash) {
   if (hash.starts_with(kApr1)) return apr1_hash(password, hash);
   if (hash.starts_with(kSha)) return sha1_hash(password, kSha, hash);
   if (hash.starts_with(kSaltedSha)) return sha1_hash(password, kSaltedSha, hash);
@@ -100,7 +101,7 @@ bool verify_password(std::string_view password, std::string_view hash) {
     return false;
   }
   init_openssl();
-  const std::string computed = hash_like(std::string(password), hash);
+  const std::string computed = hash_with_setting(std::string(password), hash);
   return computed.size() == hash.size() &&
          CRYPTO_memcmp(computed.data(), hash.data(), hash.size()) == 0;
 }

@@ -26,7 +26,7 @@ struct Algorithm {
   std::string_view name;
   const EVP_MD* (*digest)();
   enum class Kind : std::uint8_t { pkcs1, pss, ecdsa } kind;
-  std::size_t scalar;  // ECDSA: bytes of one of the two numbers; it belongs to one curve
+  std::size_t scalar_bytes;  // ECDSA: bytes of one of the two numbers; it belongs to one curve
 };
 using Kind = Algorithm::Kind;
 
@@ -46,11 +46,11 @@ const Algorithm* algorithm_of(std::string_view name) noexcept {
   return at == kAlgorithms.end() ? nullptr : &*at;
 }
 
-BnPtr number(std::string_view bytes) {
+BnPtr to_bignum(std::string_view bytes) {
   return BnPtr(BN_bin2bn(octets(bytes), static_cast<int>(bytes.size()), nullptr));
 }
 
-Result<PkeyPtr> build(const char* type, OSSL_PARAM_BLD* builder) {
+Result<PkeyPtr> build_public_key(const char* type, OSSL_PARAM_BLD* builder) {
   const ParamsPtr params(OSSL_PARAM_BLD_to_param(builder));
   const PkeyCtxPtr context(EVP_PKEY_CTX_new_from_name(nullptr, type, nullptr));
   EVP_PKEY* raw = nullptr;
@@ -62,34 +62,36 @@ Result<PkeyPtr> build(const char* type, OSSL_PARAM_BLD* builder) {
   return key;
 }
 
-// OpenSSL speaks DER, tokens carry the two numbers side by side.
-std::string der_of(std::string_view raw, std::size_t scalar) {
+// OpenSSL uses DER, whereas JWS concatenates R and S.
+std::string der_of(std::string_view raw, std::size_t scalar_bytes) {
   const SignaturePtr signature(ECDSA_SIG_new());
-  BnPtr r = number(raw.substr(0, scalar));
-  BnPtr s = number(raw.substr(scalar));
-  must(ECDSA_SIG_set0(signature.get(), r.release(), s.release()) == 1, "build a signature");
+  BnPtr r = to_bignum(raw.substr(0, scalar_bytes));
+  BnPtr s = to_bignum(raw.substr(scalar_bytes));
+  ensure_openssl(ECDSA_SIG_set0(signature.get(), r.release(), s.release()) == 1,
+                 "build a signature");
   unsigned char* der = nullptr;
   const int size = i2d_ECDSA_SIG(signature.get(), &der);
-  must(size > 0, "build a signature");
+  ensure_openssl(size > 0, "build a signature");
   std::string out(reinterpret_cast<char*>(der), static_cast<std::size_t>(size));
   OPENSSL_free(der);
   return out;
 }
 
-std::string raw_of(const std::string& der, std::size_t scalar) {
+std::string raw_of(const std::string& der, std::size_t scalar_bytes) {
   const unsigned char* in = octets(der);
   const SignaturePtr signature(d2i_ECDSA_SIG(nullptr, &in, static_cast<long>(der.size())));
-  must(signature != nullptr, "read a signature");
-  std::string raw(2 * scalar, '\0');
+  ensure_openssl(signature != nullptr, "read a signature");
+  std::string raw(2 * scalar_bytes, '\0');
   auto* out = reinterpret_cast<unsigned char*>(raw.data());
-  BN_bn2binpad(ECDSA_SIG_get0_r(signature.get()), out, static_cast<int>(scalar));
-  BN_bn2binpad(ECDSA_SIG_get0_s(signature.get()), out + scalar, static_cast<int>(scalar));
+  BN_bn2binpad(ECDSA_SIG_get0_r(signature.get()), out, static_cast<int>(scalar_bytes));
+  BN_bn2binpad(ECDSA_SIG_get0_s(signature.get()), out + scalar_bytes,
+               static_cast<int>(scalar_bytes));
   return raw;
 }
 
 // RS256 is the first algorithm without a curve.
 const Algorithm& algorithm_for(const EVP_PKEY* key) {
-  return *std::ranges::find(kAlgorithms, coordinate_size(key), &Algorithm::scalar);
+  return *std::ranges::find(kAlgorithms, coordinate_size(key), &Algorithm::scalar_bytes);
 }
 
 }  // namespace
@@ -104,12 +106,13 @@ std::string sign_message(const PrivateKey& private_key, std::string_view message
   const MdCtxPtr context(EVP_MD_CTX_new());
   auto size = static_cast<std::size_t>(EVP_PKEY_get_size(key));
   std::string signature(size, '\0');
-  must(EVP_DigestSignInit(context.get(), nullptr, algorithm.digest(), nullptr, key) == 1 &&
-           EVP_DigestSign(context.get(), reinterpret_cast<unsigned char*>(signature.data()), &size,
-                          octets(message), message.size()) == 1,
-       "sign");
+  ensure_openssl(
+      EVP_DigestSignInit(context.get(), nullptr, algorithm.digest(), nullptr, key) == 1 &&
+          EVP_DigestSign(context.get(), reinterpret_cast<unsigned char*>(signature.data()), &size,
+                         octets(message), message.size()) == 1,
+      "sign");
   signature.resize(size);
-  return algorithm.kind == Kind::ecdsa ? raw_of(signature, algorithm.scalar) : signature;
+  return algorithm.kind == Kind::ecdsa ? raw_of(signature, algorithm.scalar_bytes) : signature;
 }
 
 std::map<std::string, std::string> json_web_key(const PublicKey& public_key) {
@@ -128,7 +131,7 @@ std::map<std::string, std::string> json_web_key(const PublicKey& public_key) {
 
 struct VerificationKey::Impl {
   PkeyPtr key;
-  std::size_t scalar = 0;  // of the curve; 0 for RSA
+  std::size_t scalar_bytes = 0;  // of the curve; 0 for RSA
 };
 
 bool is_signing_algorithm(std::string_view name) noexcept { return algorithm_of(name) != nullptr; }
@@ -138,59 +141,59 @@ Result<VerificationKey> VerificationKey::rsa(std::string_view modulus, std::stri
   if (modulus.size() > kMaxBits / 8 + 1 || exponent.size() > 8) {
     return Error{Code::invalid, "the RSA key is too large"};
   }
-  const BnPtr n = number(modulus);
-  const BnPtr e = number(exponent);
+  const BnPtr n = to_bignum(modulus);
+  const BnPtr e = to_bignum(exponent);
   if (BN_num_bits(n.get()) < kMinBits || BN_is_odd(e.get()) == 0 || BN_is_one(e.get()) == 1) {
     return Error{Code::invalid, "the RSA key is too weak"};
   }
   const ParamBuildPtr builder(OSSL_PARAM_BLD_new());
-  must(OSSL_PARAM_BLD_push_BN(builder.get(), OSSL_PKEY_PARAM_RSA_N, n.get()) == 1 &&
-           OSSL_PARAM_BLD_push_BN(builder.get(), OSSL_PKEY_PARAM_RSA_E, e.get()) == 1,
-       "build a key");
-  SKIFF_TRY(PkeyPtr key, build("RSA", builder.get()));
+  ensure_openssl(OSSL_PARAM_BLD_push_BN(builder.get(), OSSL_PKEY_PARAM_RSA_N, n.get()) == 1 &&
+                     OSSL_PARAM_BLD_push_BN(builder.get(), OSSL_PKEY_PARAM_RSA_E, e.get()) == 1,
+                 "build a key");
+  SKIFF_TRY(PkeyPtr key, build_public_key("RSA", builder.get()));
   return VerificationKey(std::make_shared<const Impl>(Impl{std::move(key), 0}));
 }
 
 Result<VerificationKey> VerificationKey::ec(std::string_view curve, std::string_view x,
                                             std::string_view y) {
   init_openssl();
-  const std::size_t scalar = curve == "P-256"   ? 32
-                             : curve == "P-384" ? 48
-                             : curve == "P-521" ? 66
-                                                : 0;
-  if (scalar == 0 || x.size() > scalar || y.size() > scalar) {
+  const std::size_t scalar_bytes = curve == "P-256"   ? 32
+                                   : curve == "P-384" ? 48
+                                   : curve == "P-521" ? 66
+                                                      : 0;
+  if (scalar_bytes == 0 || x.size() > scalar_bytes || y.size() > scalar_bytes) {
     return Error{Code::invalid, "unsupported elliptic curve"};
   }
   std::string point(1, '\x04');  // uncompressed: both coordinates follow, padded
   for (const std::string_view half : {x, y}) {
-    point.append(scalar - half.size(), '\0');
+    point.append(scalar_bytes - half.size(), '\0');
     point += half;
   }
   const std::string name(curve);
   const ParamBuildPtr builder(OSSL_PARAM_BLD_new());
-  must(OSSL_PARAM_BLD_push_utf8_string(builder.get(), OSSL_PKEY_PARAM_GROUP_NAME, name.c_str(),
-                                       0) == 1 &&
-           OSSL_PARAM_BLD_push_octet_string(builder.get(), OSSL_PKEY_PARAM_PUB_KEY, point.data(),
-                                            point.size()) == 1,
-       "build a key");
-  SKIFF_TRY(PkeyPtr key, build("EC", builder.get()));
-  return VerificationKey(std::make_shared<const Impl>(Impl{std::move(key), scalar}));
+  ensure_openssl(OSSL_PARAM_BLD_push_utf8_string(builder.get(), OSSL_PKEY_PARAM_GROUP_NAME,
+                                                 name.c_str(), 0) == 1 &&
+                     OSSL_PARAM_BLD_push_octet_string(builder.get(), OSSL_PKEY_PARAM_PUB_KEY,
+                                                      point.data(), point.size()) == 1,
+                 "build a key");
+  SKIFF_TRY(PkeyPtr key, build_public_key("EC", builder.get()));
+  return VerificationKey(std::make_shared<const Impl>(Impl{std::move(key), scalar_bytes}));
 }
 
 VerificationKey VerificationKey::of(const PublicKey& public_key) {
   EVP_PKEY* key = public_key.impl().key.get();
-  must(EVP_PKEY_up_ref(key) == 1, "share a key");
+  ensure_openssl(EVP_PKEY_up_ref(key) == 1, "share a key");
   return VerificationKey(std::make_shared<const Impl>(Impl{PkeyPtr(key), coordinate_size(key)}));
 }
 
 bool VerificationKey::verifies(std::string_view name, std::string_view message,
                                std::string_view signature) const {
   const Algorithm* algorithm = algorithm_of(name);
-  if (!algorithm || algorithm->scalar != impl_->scalar) return false;
+  if (!algorithm || algorithm->scalar_bytes != impl_->scalar_bytes) return false;
   std::string der;
   if (algorithm->kind == Kind::ecdsa) {
-    if (signature.size() != 2 * algorithm->scalar) return false;
-    der = der_of(signature, algorithm->scalar);
+    if (signature.size() != 2 * algorithm->scalar_bytes) return false;
+    der = der_of(signature, algorithm->scalar_bytes);
     signature = der;
   }
   const MdCtxPtr context(EVP_MD_CTX_new());

@@ -5,7 +5,7 @@
 namespace skiff::pki {
 namespace {
 
-constexpr std::size_t kMaxToken = 64 * 1024;
+constexpr std::size_t kMaxTokenBytes = 64 * 1024;
 
 }  // namespace
 
@@ -25,7 +25,7 @@ Result<VerifiedToken> verify_token(std::string_view token, std::span<const Publi
   const Error malformed{Code::unauthorized, "the token is not a signed JSON Web Token"};
   const std::size_t first = token.find('.');
   const std::size_t last = token.rfind('.');
-  if (token.size() > kMaxToken || first == std::string_view::npos || first == last ||
+  if (token.size() > kMaxTokenBytes || first == std::string_view::npos || first == last ||
       token.find('.', first + 1) != last) {
     return malformed;
   }

@@ -9,6 +9,6 @@ using NamesPtr = std::unique_ptr<GENERAL_NAMES, OpensslFree<GENERAL_NAMES_free>>
 
 WallTime time_of(const ASN1_TIME* time);
 std::time_t to_time_t(WallTime time);
-Certificate wrap(X509Ptr x509);
+Certificate to_certificate(X509Ptr x509);
 
 }  // namespace skiff::pki

@@ -38,8 +38,8 @@ class AgeEncryptor {
  private:
   struct Stream;
   std::unique_ptr<Stream> stream_;
-  std::string ready_;  // the header, until it has been returned
-  std::string piece_;
+  std::string header_;  // the header, until it has been returned
+  std::string chunk_;
 };
 
 // A streaming decryptor. It returns only authenticated bytes, but truncation is detected by

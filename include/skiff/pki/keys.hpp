@@ -47,7 +47,7 @@ class PrivateKey {
   static PrivateKey generate(Random& random);
   // PKCS#8, SEC 1 or PKCS#1, unencrypted.
   static Result<PrivateKey> from_pem(std::string_view pem);
-  std::string to_pem() const;  // PKCS#8
+  std::string to_pem() const;  // SEC 1 or PKCS#1
   PublicKey public_key() const;
 
   struct Impl;
