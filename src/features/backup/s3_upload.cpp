@@ -84,7 +84,7 @@ Task<Result<void>> SnapshotUploader::reconcile() {
     std::string file = directory + "/" + name;
     SKIFF_CO_CHECK(co_await bucket_.put(std::move(key), std::move(file)));
     last_ = name;
-    log::info("app", "snapshot uploaded", {{"to", options_.place.to_string()}, {"file", name}});
+    log::info("backup", "snapshot uploaded", {{"to", options_.place.to_string()}, {"file", name}});
   }
   // Old snapshots are deleted only after the new ones are uploaded.
   for (const std::string& name : plan.remove) {
@@ -106,7 +106,7 @@ Task<void> SnapshotUploader::run() {
       backoff.reset();
       continue;
     }
-    log::error("app", "failed to upload snapshot; retrying", {{"error", done.error()}});
+    log::error("backup", "failed to upload snapshot; retrying", {{"error", done.error()}});
     co_await race(changed_.wait(), env_.clock->sleep_for(backoff.next()));
     due_ = true;
   }

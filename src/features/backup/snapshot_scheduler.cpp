@@ -255,11 +255,11 @@ Task<void> SnapshotScheduler::run() {
     if (newest_() == last_) continue;
     const Result<SnapshotInfo> done = co_await take(false);
     if (done) {
-      log::info("app", "snapshot taken",
+      log::info("backup", "snapshot taken",
                 {{"file", done->path}, {"revision", done->revision}, {"bytes", done->bytes}});
     } else {
       wait = std::min(options_.every, kRetry);
-      log::error("app", "failed to save snapshot; retrying", {{"error", done.error()}});
+      log::error("backup", "failed to save snapshot; retrying", {{"error", done.error()}});
     }
   }
 }
