@@ -22,10 +22,10 @@ using store::SnapshotInfo;
 
 constexpr int kFormat = 1;
 constexpr std::size_t kChunkBytes = 256 * 1024;
-constexpr std::uint64_t kMaxKey = 1U << 20U;
+constexpr std::uint64_t kMaxKeyFileBytes = 1U << 20U;
 constexpr const char* kMetadataEntry = "about.json";
-constexpr const char* kSnapshot = "state.snapshot";
-constexpr std::string_view kKeys = "pki/";
+constexpr const char* kSnapshotEntry = "state.snapshot";
+constexpr std::string_view kKeysPrefix = "pki/";
 constexpr std::string_view kEncryptionKeys = "encryption.keys";
 
 struct FreeEntry {
@@ -36,7 +36,7 @@ struct FreeEntry {
 class Writer {
  public:
   Writer(Random& random, const std::string& passphrase, const std::string& path)
-      : encrypt_(random, passphrase), file_(path), archive_(archive_write_new()) {}
+      : encryptor_(random, passphrase), file_(path), archive_(archive_write_new()) {}
   ~Writer() { archive_write_free(archive_); }
   Writer(const Writer&) = delete;
   Writer& operator=(const Writer&) = delete;
@@ -45,7 +45,7 @@ class Writer {
     SKIFF_CHECK(file_.open());
     archive_write_set_format_pax_restricted(archive_);
     archive_write_set_bytes_in_last_block(archive_, 1);
-    return check(archive_write_open(archive_, this, nullptr, take, nullptr));
+    return check(archive_write_open(archive_, this, nullptr, write_callback, nullptr));
   }
   Result<void> begin(const std::string& name, std::uint64_t size, WallTime time) {
     const std::unique_ptr<archive_entry, FreeEntry> entry(archive_entry_new());
@@ -64,19 +64,20 @@ class Writer {
     SKIFF_CHECK(begin(name, text.size(), time));
     return data(text);
   }
-  // Whole and on the disk, but not under its name yet.
+  // Completes and syncs the temporary file. The caller commits it.
   Result<void> close() {
     SKIFF_CHECK(check(archive_write_close(archive_)));
-    SKIFF_CHECK(file_.write(encrypt_.finish()));
+    SKIFF_CHECK(file_.write(encryptor_.finish()));
     return file_.sync();
   }
   files::AtomicFile& file() noexcept { return file_; }
 
  private:
-  static la_ssize_t take(archive* /*archive*/, void* self, const void* bytes, std::size_t size) {
+  static la_ssize_t write_callback(archive* /*archive*/, void* self, const void* bytes,
+                                   std::size_t size) {
     auto* writer = static_cast<Writer*>(self);
     const std::string_view text(static_cast<const char*>(bytes), size);
-    writer->written_ = writer->file_.write(writer->encrypt_.add(text));
+    writer->written_ = writer->file_.write(writer->encryptor_.add(text));
     return writer->written_ ? static_cast<la_ssize_t>(size) : -1;
   }
   Result<void> check(int code) const {
@@ -87,7 +88,7 @@ class Writer {
                  reason != nullptr ? reason : "failed to write the snapshot archive"};
   }
 
-  pki::AgeEncryptor encrypt_;
+  pki::AgeEncryptor encryptor_;
   files::AtomicFile file_;
   archive* archive_;
   Result<void> written_;
@@ -99,8 +100,8 @@ Result<void> add_keys(Writer& writer, const ClusterKeys& keys, WallTime time) {
   for (const auto& entry : fs::directory_iterator(keys.directory, ec)) {
     const std::string name = entry.path().filename();
     // Left by an interrupted write.
-    const bool half = name.ends_with(".new") || name.starts_with('.');
-    if (entry.is_regular_file() && !half && name != kEncryptionKeys) names.push_back(name);
+    const bool partial = name.ends_with(".new") || name.starts_with('.');
+    if (entry.is_regular_file() && !partial && name != kEncryptionKeys) names.push_back(name);
   }
   if (ec) return errno_error(ec.value(), "failed to read the cluster's keys in " + keys.directory);
   if (std::find(names.begin(), names.end(), "ca.key") == names.end()) {
@@ -111,35 +112,35 @@ Result<void> add_keys(Writer& writer, const ClusterKeys& keys, WallTime time) {
   std::sort(names.begin(), names.end());
   for (const std::string& name : names) {
     SKIFF_TRY(const std::string text, files::read(keys.directory + "/" + name));
-    SKIFF_CHECK(writer.add(std::string(kKeys) + name, text, time));
+    SKIFF_CHECK(writer.add(std::string(kKeysPrefix) + name, text, time));
   }
   if (keys.encryption.empty()) return {};
-  return writer.add(std::string(kKeys) + std::string(kEncryptionKeys), keys.encryption, time);
+  return writer.add(std::string(kKeysPrefix) + std::string(kEncryptionKeys), keys.encryption, time);
 }
 
 Result<void> add_snapshot(Writer& writer, const SnapshotInfo& info) {
-  SKIFF_CHECK(writer.begin(kSnapshot, info.bytes, info.time));
+  SKIFF_CHECK(writer.begin(kSnapshotEntry, info.bytes, info.time));
   std::ifstream in(info.path, std::ios::binary);
-  std::string piece(kChunkBytes, '\0');
+  std::string chunk(kChunkBytes, '\0');
   std::uint64_t left = info.bytes;
   while (left > 0) {
-    in.read(piece.data(), static_cast<std::streamsize>(std::min<std::uint64_t>(left, kChunkBytes)));
+    in.read(chunk.data(), static_cast<std::streamsize>(std::min<std::uint64_t>(left, kChunkBytes)));
     const auto n = static_cast<std::size_t>(in.gcount());
     if (n == 0) return Error{Code::internal, "failed to read " + info.path};
-    SKIFF_CHECK(writer.data(std::string_view(piece).substr(0, n)));
+    SKIFF_CHECK(writer.data(std::string_view(chunk).substr(0, n)));
     left -= n;
   }
   return {};
 }
 
 // Supplies decrypted data to libarchive.
-class Source {
+class DecryptingSource {
  public:
-  Source(const std::string& path, const std::string& passphrase)
+  DecryptingSource(const std::string& path, const std::string& passphrase)
       : path_(path),
         file_(path, std::ios::binary),
-        encrypt_(passphrase),
-        piece_(kChunkBytes, '\0') {}
+        decryptor_(passphrase),
+        chunk_(kChunkBytes, '\0') {}
 
   Result<void> check_open() const {
     return file_.is_open() ? Result<void>() : errno_error(errno, "failed to read " + path_);
@@ -147,11 +148,12 @@ class Source {
   // The next plain bytes; empty at the proper end.
   Result<std::string_view> next() {
     while (!ended_ && !failure_) {
-      file_.read(piece_.data(), static_cast<std::streamsize>(piece_.size()));
+      file_.read(chunk_.data(), static_cast<std::streamsize>(chunk_.size()));
       const auto n = static_cast<std::size_t>(file_.gcount());
       ended_ = n == 0;
       bytes_ += n;
-      auto plain = ended_ ? encrypt_.finish() : encrypt_.add(std::string_view(piece_).substr(0, n));
+      auto plain =
+          ended_ ? decryptor_.finish() : decryptor_.add(std::string_view(chunk_).substr(0, n));
       if (!plain) {
         failure_ = annotate(plain.error(), path_);
         break;
@@ -166,7 +168,7 @@ class Source {
   std::uint64_t bytes() const noexcept { return bytes_; }
 
   static la_ssize_t read_callback(archive* /*archive*/, void* self, const void** bytes) {
-    const auto part = static_cast<Source*>(self)->next();
+    const auto part = static_cast<DecryptingSource*>(self)->next();
     if (!part) return -1;
     *bytes = part->data();
     return static_cast<la_ssize_t>(part->size());
@@ -175,8 +177,8 @@ class Source {
  private:
   std::string path_;
   std::ifstream file_;
-  pki::AgeDecryptor encrypt_;
-  std::string piece_;
+  pki::AgeDecryptor decryptor_;
+  std::string chunk_;
   std::string plain_;
   std::optional<Error> failure_;
   std::uint64_t bytes_ = 0;
@@ -184,8 +186,8 @@ class Source {
 };
 
 bool is_key_name(std::string_view name) {
-  if (!name.starts_with(kKeys)) return false;
-  name.remove_prefix(kKeys.size());
+  if (!name.starts_with(kKeysPrefix)) return false;
+  name.remove_prefix(kKeysPrefix.size());
   return !name.empty() && !name.starts_with('.') && name.find('/') == std::string_view::npos;
 }
 
@@ -203,16 +205,16 @@ class Reader {
   Result<EncryptedSnapshot> run() {
     SKIFF_CHECK(source_.check_open());
     archive_read_support_format_tar(archive_);
-    if (archive_read_open(archive_, &source_, nullptr, Source::read_callback, nullptr) !=
+    if (archive_read_open(archive_, &source_, nullptr, DecryptingSource::read_callback, nullptr) !=
         ARCHIVE_OK) {
-      return problem();
+      return read_error();
     }
     for (;;) {
       archive_entry* entry = nullptr;
       const int code = archive_read_next_header(archive_, &entry);
       if (code == ARCHIVE_EOF) break;
-      if (code != ARCHIVE_OK) return problem();
-      SKIFF_CHECK(take(entry));
+      if (code != ARCHIVE_OK) return read_error();
+      SKIFF_CHECK(extract_entry(entry));
     }
     // Read past the end of the archive to authenticate the final encrypted chunk.
     for (;;) {
@@ -230,18 +232,19 @@ class Reader {
     return {Code::invalid,
             path_ + " was decrypted, but is not a snapshot that this version can read"};
   }
-  Error problem() const { return source_.failure() ? *source_.failure() : malformed_error(); }
+  Error read_error() const { return source_.failure() ? *source_.failure() : malformed_error(); }
 
-  Result<void> take(archive_entry* entry) {
+  Result<void> extract_entry(archive_entry* entry) {
     const char* raw = archive_entry_pathname(entry);
     const std::string name = raw == nullptr ? "" : raw;
     if (archive_entry_filetype(entry) != AE_IFREG) return malformed_error();
-    if (name == kSnapshot) return take_snapshot();
+    if (name == kSnapshotEntry) return extract_snapshot();
     const auto size = static_cast<std::uint64_t>(archive_entry_size(entry));
-    if ((name != kMetadataEntry && !is_key_name(name)) || size > kMaxKey) return malformed_error();
+    if ((name != kMetadataEntry && !is_key_name(name)) || size > kMaxKeyFileBytes)
+      return malformed_error();
     std::string text(size, '\0');
     if (archive_read_data(archive_, text.data(), size) != static_cast<la_ssize_t>(size)) {
-      return problem();
+      return read_error();
     }
     if (name == kMetadataEntry) return read_metadata(text);
     return directory_.empty() ? Result<void>()
@@ -249,36 +252,36 @@ class Reader {
   }
 
   Result<void> read_metadata(const std::string& text) {
-    const auto about = api::parse_json(text);
-    if (!about) return malformed_error();
-    out_.info.format = static_cast<int>((*about)["format"].as_int());
-    out_.info.cluster = (*about)["cluster"].as_string();
-    out_.info.revision = (*about)["revision"].as_int();
-    out_.info.keys = static_cast<std::uint64_t>((*about)["keys"].as_int());
-    if (const auto time = parse_time((*about)["time"].as_string())) out_.info.time = *time;
-    out_.settings = (*about)["settings"];
+    const auto metadata = api::parse_json(text);
+    if (!metadata) return malformed_error();
+    out_.info.format = static_cast<int>((*metadata)["format"].as_int());
+    out_.info.cluster = (*metadata)["cluster"].as_string();
+    out_.info.revision = (*metadata)["revision"].as_int();
+    out_.info.keys = static_cast<std::uint64_t>((*metadata)["keys"].as_int());
+    if (const auto time = parse_time((*metadata)["time"].as_string())) out_.info.time = *time;
+    out_.settings = (*metadata)["settings"];
     return {};
   }
 
-  Result<void> take_snapshot() {
+  Result<void> extract_snapshot() {
     has_snapshot_ = true;
     if (directory_.empty()) {
-      return archive_read_data_skip(archive_) == ARCHIVE_OK ? Result<void>() : problem();
+      return archive_read_data_skip(archive_) == ARCHIVE_OK ? Result<void>() : read_error();
     }
-    files::AtomicFile file(directory_ + "/" + kSnapshot);
+    files::AtomicFile file(directory_ + "/" + kSnapshotEntry);
     SKIFF_CHECK(file.open());
-    std::string piece(kChunkBytes, '\0');
+    std::string chunk(kChunkBytes, '\0');
     for (;;) {
-      const la_ssize_t n = archive_read_data(archive_, piece.data(), piece.size());
-      if (n < 0) return problem();
+      const la_ssize_t n = archive_read_data(archive_, chunk.data(), chunk.size());
+      if (n < 0) return read_error();
       if (n == 0) break;
-      SKIFF_CHECK(file.write(std::string_view(piece).substr(0, static_cast<std::size_t>(n))));
+      SKIFF_CHECK(file.write(std::string_view(chunk).substr(0, static_cast<std::size_t>(n))));
     }
     return file.commit();
   }
 
   std::string path_;
-  Source source_;
+  DecryptingSource source_;
   std::string directory_;
   archive* archive_;
   EncryptedSnapshot out_;
@@ -298,14 +301,14 @@ Result<void> encrypt_snapshot(Random& random, const std::string& passphrase,
                               const ClusterKeys& keys, const std::string& snapshot,
                               const std::string& path) {
   SKIFF_TRY(const SnapshotInfo info, store::check_snapshot(snapshot));
-  Value about = Value::object({{"format", kFormat}, {"cluster", info.cluster}});
-  about.set("revision", info.revision);
-  about.set("time", format_time(info.time));
-  about.set("keys", static_cast<std::int64_t>(info.keys));
-  if (keys.settings.is_object()) about.set("settings", keys.settings);
+  Value metadata = Value::object({{"format", kFormat}, {"cluster", info.cluster}});
+  metadata.set("revision", info.revision);
+  metadata.set("time", format_time(info.time));
+  metadata.set("keys", static_cast<std::int64_t>(info.keys));
+  if (keys.settings.is_object()) metadata.set("settings", keys.settings);
   Writer writer(random, passphrase, path);
   SKIFF_CHECK(writer.open());
-  SKIFF_CHECK(writer.add(kMetadataEntry, api::to_json(about) + "\n", info.time));
+  SKIFF_CHECK(writer.add(kMetadataEntry, api::to_json(metadata) + "\n", info.time));
   SKIFF_CHECK(add_keys(writer, keys, info.time));
   SKIFF_CHECK(add_snapshot(writer, info));
   SKIFF_CHECK(writer.close());

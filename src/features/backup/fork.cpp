@@ -39,17 +39,17 @@ struct State {
   store::Revision revision = 0;
   std::string service_cidr;
   std::vector<store::Record> records;
-  bool whole = false;
+  bool complete = false;
 };
 
 bool is_volatile(std::string_view key) {
   return key.starts_with("/core/events/") || key.starts_with("/coordination.k8s.io/leases/");
 }
 
-Result<void> take_line(const std::string& line, State* state) {
+Result<void> parse_state_line(const std::string& line, State* state) {
   SKIFF_TRY(const Value doc, api::parse_json(line, {.max_bytes = SIZE_MAX, .max_depth = 1000}));
   if (doc.has("keys")) {
-    state->whole = doc["keys"].as_int() == static_cast<std::int64_t>(state->records.size());
+    state->complete = doc["keys"].as_int() == static_cast<std::int64_t>(state->records.size());
     if (const std::int64_t corrupt = doc["corrupt"].as_int(); corrupt > 0) {
       std::fprintf(stderr,
                    "skiff fork: warning: corrupt records left out of the copy: %lld; the server's "
@@ -93,12 +93,12 @@ Task<Result<void>> read_state(Env env, ForkArguments requested, State* state) {
   }
   std::string rest;
   for (;;) {
-    SKIFF_CO_TRY(const std::string piece, co_await stream->read());
-    if (piece.empty()) break;
-    rest += piece;
+    SKIFF_CO_TRY(const std::string chunk, co_await stream->read());
+    if (chunk.empty()) break;
+    rest += chunk;
     std::size_t from = 0;
     for (std::size_t end = rest.find('\n'); end != std::string::npos; end = rest.find('\n', from)) {
-      SKIFF_CO_CHECK(take_line(rest.substr(from, end - from), state));
+      SKIFF_CO_CHECK(parse_state_line(rest.substr(from, end - from), state));
       from = end + 1;
     }
     rest.erase(0, from);
@@ -107,13 +107,14 @@ Task<Result<void>> read_state(Env env, ForkArguments requested, State* state) {
                       "failed to download cluster state: invalid response from the server"};
     }
   }
-  if (state->whole) co_return Result<void>();
+  if (state->complete) co_return Result<void>();
   co_return Error{Code::unavailable,
                   "failed to download cluster state: incomplete response; try again"};
 }
 
-Task<Result<void>> build(Env env, ForkArguments requested, process::ServerOptions options,
-                         State* state, std::string* service_cidr) {
+Task<Result<void>> build_fork_database(Env env, ForkArguments requested,
+                                       process::ServerOptions options, State* state,
+                                       std::string* service_cidr) {
   SKIFF_CO_CHECK(co_await read_state(env, requested, state));
   *service_cidr = state->service_cidr;
   SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, options));
@@ -143,8 +144,9 @@ int run_fork(const ForkArguments& requested, const std::string& directory) {
   options->fork = true;
   State state;
   std::string service_cidr;
-  const int code = cli::run_command(
-      "fork", [&](Env env) { return build(env, requested, *options, &state, &service_cidr); });
+  const int code = cli::run_command("fork", [&](Env env) {
+    return build_fork_database(env, requested, *options, &state, &service_cidr);
+  });
   if (code != 0) return code;
   options->service_cidr = service_cidr;
   std::printf(
@@ -166,12 +168,12 @@ int fork_main(std::vector<std::string> args) {
   flags.add("revision", &requested.revision, "N", "revision to copy (default: the latest)");
   flags.add("log-level", &requested.log_level, "LEVEL", "log level of the copy (default warn)");
   flags.add("help", &requested.help, "", "show this help", 'h');
-  const auto words = flags.parse(args);
-  if (!words) {
-    std::fprintf(stderr, "skiff fork: %s\n", words.error().message.c_str());
+  const auto positional = flags.parse(args);
+  if (!positional) {
+    std::fprintf(stderr, "skiff fork: %s\n", positional.error().message.c_str());
     return 1;
   }
-  if (requested.help || !words->empty() || requested.revision < 0) {
+  if (requested.help || !positional->empty() || requested.revision < 0) {
     std::fputs((kForkUsage + flags.help()).c_str(), requested.help ? stdout : stderr);
     return requested.help ? 0 : 1;
   }

@@ -32,21 +32,21 @@ constexpr Revision kRevisionBump = 1'000'000'000;
 
 // The staging directory. Cleanup removes it, and the data directory if that was created only for
 // it.
-class Stage {
+class StagingDirectory {
  public:
-  explicit Stage(const std::string& data_dir)
+  explicit StagingDirectory(const std::string& data_dir)
       : data_dir_(data_dir), path_(data_dir + "/restoring") {}
-  ~Stage() {
+  ~StagingDirectory() {
     std::error_code ec;
     fs::remove_all(path_, ec);
-    if (made_) fs::remove(data_dir_, ec);  // only when it is empty
+    if (created_data_dir_) fs::remove(data_dir_, ec);  // only when it is empty
   }
-  Stage(const Stage&) = delete;
-  Stage& operator=(const Stage&) = delete;
+  StagingDirectory(const StagingDirectory&) = delete;
+  StagingDirectory& operator=(const StagingDirectory&) = delete;
 
   Result<void> make() {
     std::error_code ec;
-    made_ = fs::create_directories(data_dir_, ec);
+    created_data_dir_ = fs::create_directories(data_dir_, ec);
     if (ec) return errno_error(ec.value(), data_dir_);
     fs::permissions(data_dir_, fs::perms::owner_all, ec);
     fs::remove_all(path_, ec);  // left by a killed restore
@@ -60,11 +60,11 @@ class Stage {
  private:
   std::string data_dir_;
   std::string path_;
-  bool made_ = false;
+  bool created_data_dir_ = false;
 };
 
-// A snapshot that was found whole, ready to be used.
-struct Found {
+// A snapshot whose checksums were verified.
+struct VerifiedSnapshot {
   SnapshotInfo info;
   std::string snapshot;  // the file with its records
   std::string pki;       // cluster keys from the snapshot; "" if it has none
@@ -111,8 +111,8 @@ Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
                 log.error().message.c_str());
     co_return kRevisionBump;
   }
-  std::function<void(store::Record)> nothing = [](const store::Record&) {};
-  const auto recovered = co_await (*log)->replay(nothing);
+  std::function<void(store::Record)> ignore = [](const store::Record&) {};
+  const auto recovered = co_await (*log)->replay(ignore);
   SKIFF_CO_CHECK(co_await (*log)->close());
   co_return recovered ? recovered->revision : kRevisionBump;
 }
@@ -150,7 +150,7 @@ Result<std::string> newest(std::vector<std::string> names, const std::string& wh
   return names.back();
 }
 
-// A file of this machine, fetched into `stage` when it was none.
+// Returns the path of the snapshot, after downloading it into `stage` if it is in S3.
 Task<Result<std::string>> fetch(Env env, RestoreRequest r, std::string stage) {
   std::error_code ec;
   if (!s3::ObjectUrl::has_scheme(r.from)) {
@@ -158,21 +158,21 @@ Task<Result<std::string>> fetch(Env env, RestoreRequest r, std::string stage) {
     SKIFF_CO_TRY(const std::string name, newest(list_snapshots(r.from), r.from));
     co_return r.from + "/" + name;
   }
-  SKIFF_CO_TRY(s3::ObjectUrl place, s3::ObjectUrl::parse(r.from));
+  SKIFF_CO_TRY(s3::ObjectUrl location, s3::ObjectUrl::parse(r.from));
   SKIFF_CO_CHECK(r.s3.complete(s3::process_environment()));
-  s3::Bucket bucket(env, place.bucket, r.s3);
-  if (!names_file(place)) {
-    const std::string prefix = folder_prefix(place);
+  s3::Bucket bucket(env, location.bucket, r.s3);
+  if (!names_file(location)) {
+    const std::string prefix = folder_prefix(location);
     std::string requested = prefix;
     SKIFF_CO_TRY(const auto objects, co_await bucket.list(std::move(requested)));
     std::vector<std::string> names;
     for (const s3::Object& o : objects) names.push_back(o.key.substr(prefix.size()));
     SKIFF_CO_TRY(const std::string name, newest(std::move(names), r.from));
-    place.key = prefix + name;
+    location.key = prefix + name;
   }
-  std::printf("fetching %s\n", place.to_string().c_str());
+  std::printf("fetching %s\n", location.to_string().c_str());
   const std::string file = stage + "/fetched";
-  std::string key = place.key;
+  std::string key = location.key;
   std::string to = file;
   SKIFF_CO_CHECK(co_await bucket.get(std::move(key), std::move(to)));
   co_return file;
@@ -186,9 +186,9 @@ Result<std::string> prompt_passphrase() {
     return bad_request("the snapshot is encrypted; set --passphrase-file FILE");
   }
   std::fputs("passphrase: ", stderr);
-  termios silent = before;
-  silent.c_lflag &= ~static_cast<tcflag_t>(ECHO | ICANON | ISIG);
-  ::tcsetattr(STDIN_FILENO, TCSAFLUSH, &silent);
+  termios no_echo = before;
+  no_echo.c_lflag &= ~static_cast<tcflag_t>(ECHO | ICANON | ISIG);
+  ::tcsetattr(STDIN_FILENO, TCSAFLUSH, &no_echo);
   std::string out;
   char c = 0;
   while (::read(STDIN_FILENO, &c, 1) == 1 && c != '\n') {
@@ -204,9 +204,9 @@ Result<std::string> prompt_passphrase() {
   return out;
 }
 
-Result<Found> open_file(const RestoreRequest& r, const std::string& file,
-                        const std::string& stage) {
-  Found out;
+Result<VerifiedSnapshot> open_file(const RestoreRequest& r, const std::string& file,
+                                   const std::string& stage) {
+  VerifiedSnapshot out;
   out.snapshot = file;
   if (!is_encrypted(file)) {
     SKIFF_TRY(out.info, store::check_snapshot(file));
@@ -224,63 +224,63 @@ Result<Found> open_file(const RestoreRequest& r, const std::string& file,
 }
 
 struct Encryptors {
-  std::shared_ptr<const store::Encryptor> opens;            // the snapshot's values
-  std::shared_ptr<const store::Encryptor> value_encryptor;  // the database's
+  std::shared_ptr<const store::Encryptor> for_snapshot;
+  std::shared_ptr<const store::Encryptor> for_database;
 };
 
-Result<Encryptors> find_encryptors(Env env, const RestoreRequest& r, const Found& found,
-                                   const std::string& stage) {
+Result<Encryptors> find_encryptors(Env env, const RestoreRequest& r,
+                                   const VerifiedSnapshot& verified, const std::string& stage) {
   Encryptors out;
-  const bool given = !r.encryption_keys.empty() || !r.encryption_keys_command.empty();
-  const std::string pki = found.pki.empty() ? r.data_dir + "/pki" : found.pki;
+  const bool external_keys = !r.encryption_keys.empty() || !r.encryption_keys_command.empty();
+  const std::string pki = verified.pki.empty() ? r.data_dir + "/pki" : verified.pki;
   if (!has_keys(r, pki)) {
     // The server encrypts the configured resources on its first start.
-    if (found.pki.empty()) return out;
+    if (verified.pki.empty()) return out;
     return bad_request(
         "the snapshot does not include the encryption keys; set --encryption-keys-command as on "
         "the original server");
   }
-  const std::string came = found.pki + "/encryption.keys";
+  const std::string bundled_keys = verified.pki + "/encryption.keys";
   std::error_code ec;
-  if (!found.pki.empty() && fs::exists(came, ec)) {
-    SKIFF_TRY(const std::string text, files::read(came));
+  if (!verified.pki.empty() && fs::exists(bundled_keys, ec)) {
+    SKIFF_TRY(const std::string text, files::read(bundled_keys));
     SKIFF_TRY(pki::EncryptionKeys keys, pki::EncryptionKeys::parse(text));
-    out.opens =
+    out.for_snapshot =
         std::make_shared<membership::KeyEncryptor>(*env.random, std::vector<std::string>(), keys);
-    if (given) fs::remove(came, ec);  // the keys are now stored elsewhere
+    if (external_keys) fs::remove(bundled_keys, ec);  // the keys are now stored elsewhere
   }
   SKIFF_TRY(const process::ServerOptions options,
-            options_of(r, found.pki.empty() ? r.data_dir : stage));
+            options_of(r, verified.pki.empty() ? r.data_dir : stage));
   SKIFF_TRY(const auto encryption, membership::Encryption::open(env, options));
-  out.value_encryptor = encryption->encryptor();
-  if (!out.opens) out.opens = out.value_encryptor;
+  out.for_database = encryption->encryptor();
+  if (!out.for_snapshot) out.for_snapshot = out.for_database;
   return out;
 }
 
 // Returns the cluster's non-default network flags.
-std::string flags_of(const api::Value& settings) {
-  const api::Value usual = membership::cluster_settings(process::ServerOptions());
+std::string non_default_flags(const api::Value& settings) {
+  const api::Value defaults = membership::cluster_settings(process::ServerOptions());
   std::string out;
   for (const api::Member& m : settings.members()) {
     const std::string flag{std::string_view(m.name)};
-    if (usual[flag].as_string() == m.value.as_string()) continue;
+    if (defaults[flag].as_string() == m.value.as_string()) continue;
     out += " --" + flag + " " + m.value.as_string();
   }
   return out;
 }
 
 // The last step: renames the existing files and moves the staged ones into place.
-Result<std::string> install_files(const Found& found, const RestoreRequest& r,
-                                  const std::string& fresh, WallTime now) {
+Result<std::string> install_files(const VerifiedSnapshot& verified, const RestoreRequest& r,
+                                  const std::string& staged_database, WallTime now) {
   std::error_code ec;
   const std::string pki = r.data_dir + "/pki";
   const std::string database = r.data_dir + "/state.db";
-  std::string kept;
-  if (!found.pki.empty()) {
+  std::string backups;
+  if (!verified.pki.empty()) {
     if (fs::exists(pki, ec)) {
-      SKIFF_TRY(kept, move_to_backup(pki, now));
+      SKIFF_TRY(backups, move_to_backup(pki, now));
     }
-    SKIFF_CHECK(files::rename_durably(found.pki, pki));
+    SKIFF_CHECK(files::rename_durably(verified.pki, pki));
   }
   // Without this file, the server rechecks encryption at rest on its next start.
   fs::remove(pki + "/encryption.json", ec);
@@ -288,58 +288,61 @@ Result<std::string> install_files(const Found& found, const RestoreRequest& r,
   const bool had_database = fs::exists(database, ec);
   SKIFF_TRY(const std::string old, move_to_backup(database, now));
   if (had_database) {
-    kept = old + (kept.empty() ? "" : " and " + kept);
+    backups = old + (backups.empty() ? "" : " and " + backups);
   }
   for (const char* part : {"-mark", "-wal", ""}) {
-    if (!fs::exists(fresh + part, ec)) continue;
-    SKIFF_CHECK(files::rename_durably(fresh + part, database + part));
+    if (!fs::exists(staged_database + part, ec)) continue;
+    SKIFF_CHECK(files::rename_durably(staged_database + part, database + part));
   }
   SKIFF_CHECK(process::forget_datastore(r.data_dir));
-  return kept;
+  return backups;
 }
 
 }  // namespace
 
-bool names_file(const s3::ObjectUrl& place) { return place.key.ends_with(".age"); }
+bool names_file(const s3::ObjectUrl& location) { return location.key.ends_with(".age"); }
 
 Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   if (r.from.empty())
     co_return bad_request("no snapshot specified; usage: skiff snapshot restore FILE");
   SKIFF_CO_TRY(const Revision last, co_await last_revision(env, r));
-  Stage stage(r.data_dir);
+  StagingDirectory stage(r.data_dir);
   SKIFF_CO_CHECK(stage.make());
   std::string staged = stage.path();
   SKIFF_CO_TRY(const std::string file, co_await fetch(env, r, std::move(staged)));
-  SKIFF_CO_TRY(const Found found, open_file(r, file, stage.path()));
-  SKIFF_CO_CHECK(check_same_cluster(found.info, r));
-  SKIFF_CO_TRY(const Encryptors encryptors, find_encryptors(env, r, found, stage.path()));
-  store::SnapshotOptions how;
-  how.encryptor = encryptors.opens;
+  SKIFF_CO_TRY(const VerifiedSnapshot verified, open_file(r, file, stage.path()));
+  SKIFF_CO_CHECK(check_same_cluster(verified.info, r));
+  SKIFF_CO_TRY(const Encryptors encryptors, find_encryptors(env, r, verified, stage.path()));
+  store::SnapshotOptions load_options;
+  load_options.encryptor = encryptors.for_snapshot;
   std::vector<store::Record> records;
   std::function<void(store::Record)> each = [&](store::Record record) {
     records.push_back(std::move(record));
   };
-  const auto loaded = store::load_snapshot(found.snapshot, how, each);
-  if (!loaded && !encryptors.opens) {
+  const auto loaded = store::load_snapshot(verified.snapshot, load_options, each);
+  if (!loaded && !encryptors.for_snapshot) {
     co_return bad_request(
         loaded.error().message + ". The keys are in the original server's pki directory; copy " +
         "it into " + r.data_dir + ", or restore an encrypted snapshot, which includes them");
   }
   if (!loaded) co_return loaded.error();
-  const std::string fresh = stage.path() + "/state.db";
+  const std::string staged_database = stage.path() + "/state.db";
   store::SqliteOptions sqlite;
-  sqlite.path = fresh;
-  sqlite.encryptor = encryptors.value_encryptor;
-  const Revision above = last == kRevisionBump ? found.info.revision + kRevisionBump : last;
-  SKIFF_CO_CHECK(co_await build_database(env, std::move(sqlite), std::move(records), above));
-  SKIFF_CO_TRY(const std::string kept, install_files(found, r, fresh, env.clock->wall()));
+  sqlite.path = staged_database;
+  sqlite.encryptor = encryptors.for_database;
+  const Revision min_revision =
+      last == kRevisionBump ? verified.info.revision + kRevisionBump : last;
+  SKIFF_CO_CHECK(co_await build_database(env, std::move(sqlite), std::move(records), min_revision));
+  SKIFF_CO_TRY(const std::string backups,
+               install_files(verified, r, staged_database, env.clock->wall()));
   std::printf("restored %s: revision %lld, %llu keys%s\n", r.from.c_str(),
-              static_cast<long long>(found.info.revision),
-              static_cast<unsigned long long>(found.info.keys),
-              found.pki.empty() ? "" : ", and the cluster's keys");
-  if (!kept.empty()) std::printf("the previous data is kept as %s\n", kept.c_str());
-  std::printf("start the server to use it%s%s\n", flags_of(found.settings).empty() ? "" : ", with",
-              flags_of(found.settings).c_str());
+              static_cast<long long>(verified.info.revision),
+              static_cast<unsigned long long>(verified.info.keys),
+              verified.pki.empty() ? "" : ", and the cluster's keys");
+  if (!backups.empty()) std::printf("the previous data is kept as %s\n", backups.c_str());
+  std::printf("start the server to use it%s%s\n",
+              non_default_flags(verified.settings).empty() ? "" : ", with",
+              non_default_flags(verified.settings).c_str());
   co_return Result<void>();
 }
 

@@ -23,6 +23,6 @@ struct RestoreRequest {
 Task<Result<void>> restore_snapshot(Env env, RestoreRequest request);
 
 // Returns true if an S3 location names a file rather than a folder.
-bool names_file(const s3::ObjectUrl& place);
+bool names_file(const s3::ObjectUrl& location);
 
 }  // namespace skiff::backup

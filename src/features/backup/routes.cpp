@@ -77,17 +77,17 @@ Task<Result<void>> serve_snapshot_file(registry::Registry* registry, ServerSnaps
   SKIFF_CO_CHECK(co_await call->start_stream(std::move(head)));
   std::uint64_t sent = 0;
   while (true) {
-    std::string piece(kDownloadChunkBytes, '\0');
+    std::string chunk(kDownloadChunkBytes, '\0');
     std::function<std::size_t()> read = [&] {
-      file.read(piece.data(), static_cast<std::streamsize>(piece.size()));
+      file.read(chunk.data(), static_cast<std::streamsize>(chunk.size()));
       return static_cast<std::size_t>(file.gcount());
     };
     const std::size_t length = co_await registry->env().blocking->run(read);
     if (length == 0) break;
-    piece.resize(length);
+    chunk.resize(length);
     sent += length;
     http::Buffers part;
-    part.emplace_back(std::move(piece));
+    part.emplace_back(std::move(chunk));
     SKIFF_CO_CHECK(co_await call->exchange().write(std::move(part)));
   }
   if (sent != info.bytes) call->exchange().abort();  // so that the client notices the truncation

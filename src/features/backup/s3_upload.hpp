@@ -17,16 +17,17 @@ struct UploadPlan {
 };
 // Plans to have the newest `keep` snapshots in the bucket. Ignores other owners' snapshots and
 // other files. Pure.
-UploadPlan plan_uploads(const std::vector<std::string>& here, const std::vector<std::string>& there,
-                        const std::string& owner, std::size_t keep);
+UploadPlan plan_uploads(const std::vector<std::string>& local_names,
+                        const std::vector<std::string>& remote_names, const std::string& owner,
+                        std::size_t keep);
 
 // Returns a folder's key prefix: "" or "FOLDER/".
-std::string folder_prefix(const s3::ObjectUrl& place);
+std::string folder_prefix(const s3::ObjectUrl& location);
 
 class SnapshotUploader {
  public:
   struct Options {
-    s3::ObjectUrl place;  // its key is the folder
+    s3::ObjectUrl location;  // its key is the folder
     std::string directory;
     // Files that list what this server created in the directory and in the bucket
     // (created_files.hpp). Nothing else is uploaded or deleted.
@@ -35,9 +36,9 @@ class SnapshotUploader {
     std::string owner;
     std::size_t keep = 5;
   };
-  // `notified` receives each attempt's error, or "" on success.
+  // `on_result` receives each attempt's error, or "" on success.
   SnapshotUploader(Env env, s3::Settings settings, Options options,
-                   std::function<void(const std::string& failure)> on_failure);
+                   std::function<void(const std::string& failure)> on_result);
 
   // Syncs immediately, after each trigger(), and with a delay after a failure. Runs until
   // cancelled.
@@ -56,7 +57,7 @@ class SnapshotUploader {
   Signal changed_;
   bool due_ = true;
   std::string failure_;
-  std::string last_;  // the newest uploaded snapshot
+  std::string last_uploaded_;  // the newest uploaded snapshot
 };
 
 }  // namespace skiff::backup

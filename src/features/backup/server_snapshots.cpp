@@ -53,11 +53,11 @@ Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(const Feature::Se
   store::Store& store = server.registry.store();
   SKIFF_TRY(SnapshotSchedulerOptions scheduler,
             snapshot_scheduler_options(env, options, settings, server.identity, server.encryption));
-  store::SnapshotOptions how;
-  how.cluster = server.identity.permanent_id;
-  how.encryptor = server.encryption.encryptor();
-  auto save = [env, &store, how](std::string path) {
-    return store::save_snapshot(env, store, std::move(path), how);
+  store::SnapshotOptions save_options;
+  save_options.cluster = server.identity.permanent_id;
+  save_options.encryptor = server.encryption.encryptor();
+  auto save = [env, &store, save_options](std::string path) {
+    return store::save_snapshot(env, store, std::move(path), save_options);
   };
   SnapshotUploader::Options upload;
   upload.directory = scheduler.directory;
@@ -69,7 +69,7 @@ Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(const Feature::Se
   ServerSnapshots* self = out.get();
   const SnapshotTargets& targets = settings.targets;
   if (!targets.bucket.empty()) {
-    SKIFF_TRY(upload.place, s3::ObjectUrl::parse(targets.bucket));
+    SKIFF_TRY(upload.location, s3::ObjectUrl::parse(targets.bucket));
     upload.keep = static_cast<std::size_t>(targets.s3_retention > 0 ? targets.s3_retention
                                                                     : settings.retention);
     s3::Settings s3_settings = targets.s3;
@@ -94,18 +94,18 @@ void ServerSnapshots::start(TaskGroup& group, registry::Registry& registry) {
   if (uploader_) group.spawn("copies of snapshots", uploader_->run());
 }
 
-void ServerSnapshots::notify(const char* place, const std::string& failure) {
+void ServerSnapshots::notify(const char* target, const std::string& failure) {
   if (failure.empty()) {
     const auto since = env_.clock->wall().time_since_epoch();
     env_.metrics
         ->gauge("skiff_snapshot_last_success_timestamp_seconds",
-                "Unix time of the last successful snapshot save or upload.", {"place"}, {place})
+                "Unix time of the last successful snapshot save or upload.", {"place"}, {target})
         .set(std::chrono::duration<double>(since).count());
     return;
   }
   env_.metrics
       ->counter("skiff_snapshot_failures_total", "Number of failed snapshot saves and uploads.",
-                {"place"}, {place})
+                {"place"}, {target})
       .add();
   if (!events_) return;
   api::Document<api::corev1::Node> node;

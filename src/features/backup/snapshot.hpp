@@ -31,8 +31,9 @@ class SnapshotScheduler {
  public:
   // Writes the newest state to `path` (store::save_snapshot).
   using Save = std::function<Task<Result<store::SnapshotInfo>>(std::string path)>;
-  using Newest = std::function<store::Revision()>;
-  SnapshotScheduler(Env env, SnapshotSchedulerOptions options, Save save, Newest newest);
+  using CurrentRevision = std::function<store::Revision()>;
+  SnapshotScheduler(Env env, SnapshotSchedulerOptions options, Save save,
+                    CurrentRevision current_revision);
 
   Task<Result<store::SnapshotInfo>> take(bool temporary);
   Task<Result<api::Value>> report();
@@ -47,7 +48,7 @@ class SnapshotScheduler {
 
  private:
   Task<Result<store::SnapshotInfo>> take_snapshot(std::string path, bool kept);
-  Task<Result<store::SnapshotInfo>> take_in_turn(bool temporary);
+  Task<Result<store::SnapshotInfo>> take_exclusively(bool temporary);
   Task<Result<std::vector<std::string>>> list_directory();
   std::string path_of(const SnapshotName& name) const;
   Task<Duration> initial_delay();
@@ -55,11 +56,11 @@ class SnapshotScheduler {
   Env env_;
   SnapshotSchedulerOptions options_;
   Save save_;
-  Newest newest_;
+  CurrentRevision current_revision_;
   bool first_ = true;  // none was taken yet
   Mutex mutex_{env_.executor};
-  IsolatedCalls listings_{env_};  // the directory may be a network mount
-  store::Revision last_ = 0;      // of the last that was kept
+  IsolatedCalls listings_{env_};       // the directory may be a network mount
+  store::Revision last_revision_ = 0;  // of the last that was kept
   WallTime last_time_{};
   std::string failure_;  // why the last attempt failed
 };
@@ -71,10 +72,10 @@ std::vector<std::string> list_snapshots(const std::string& directory);
 Result<api::Value> describe_snapshots(const std::string& directory, const std::string& passphrase);
 
 // Creates and closes a database at options.path, which must not exist, with `records` (in any
-// order). Revisions continue above `above`, so that watches and continue tokens from another
+// order). Revisions continue above `min_revision`, so that watches and continue tokens from another
 // history expire.
 Task<Result<void>> build_database(Env env, store::SqliteOptions options,
-                                  std::vector<store::Record> records, store::Revision above);
+                                  std::vector<store::Record> records, store::Revision min_revision);
 
 // Renames a database with its companion files, or a directory, to NAME.replaced-TIME and returns
 // that name. Blocks.

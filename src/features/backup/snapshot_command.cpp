@@ -74,9 +74,9 @@ Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments requested) {
   files::AtomicFile file(requested.path);
   SKIFF_CO_CHECK(file.open());
   for (;;) {
-    SKIFF_CO_TRY(const std::string piece, co_await stream->read());
-    if (piece.empty()) break;
-    SKIFF_CO_CHECK(file.write(piece));
+    SKIFF_CO_TRY(const std::string chunk, co_await stream->read());
+    if (chunk.empty()) break;
+    SKIFF_CO_CHECK(file.write(chunk));
   }
   SKIFF_CO_CHECK(file.sync());
   SKIFF_CO_TRY(SnapshotInfo info, store::check_snapshot(file.temporary_path()));
@@ -110,10 +110,10 @@ Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments requested) {
   SKIFF_CO_TRY(auto log, store::open_sqlite_log(env, std::move(sqlite)));
   store::StoreOptions store_options;
   SKIFF_CO_TRY(const auto store, co_await store::Store::open(env, std::move(log), store_options));
-  store::SnapshotOptions how;
-  how.encryptor = encryption->encryptor();
-  if (const auto cluster = cluster_of(requested.data_dir)) how.cluster = *cluster;
-  auto saved = co_await store::save_snapshot(env, *store, requested.path, how);
+  store::SnapshotOptions save_options;
+  save_options.encryptor = encryption->encryptor();
+  if (const auto cluster = cluster_of(requested.data_dir)) save_options.cluster = *cluster;
+  auto saved = co_await store::save_snapshot(env, *store, requested.path, save_options);
   const Result<void> closed = co_await store->close();
   if (saved && !closed) co_return closed.error();
   co_return saved;
@@ -161,19 +161,20 @@ Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments requested) {
 // Returns the path for the unencrypted temporary snapshot. It is in the data directory, because the
 // destination may be an untrusted disk. Removes leftovers of an interrupted command.
 std::string temp_state_path(const std::string& data_dir) {
-  constexpr std::string_view kBegin = "saving-";  // followed by the process ID
+  constexpr std::string_view kSavingPrefix = "saving-";  // followed by the process ID
   std::error_code ec;
   for (const auto& entry : fs::directory_iterator(data_dir, ec)) {
     const std::string name = entry.path().filename();
-    if (!name.starts_with(kBegin)) continue;
+    if (!name.starts_with(kSavingPrefix)) continue;
     const int process =
-        parse_integer<int>(name.substr(kBegin.size(), name.find('.') - kBegin.size())).value_or(0);
+        parse_integer<int>(name.substr(kSavingPrefix.size(), name.find('.') - kSavingPrefix.size()))
+            .value_or(0);
     if (process > 0 && ::kill(process, 0) != 0 && errno == ESRCH) fs::remove(entry.path(), ec);
   }
-  return data_dir + "/" + std::string(kBegin) + std::to_string(::getpid());
+  return data_dir + "/" + std::string(kSavingPrefix) + std::to_string(::getpid());
 }
 
-// Removes a file that is only needed on the way.
+// Removes a file that is temporary.
 struct TempFile {
   std::string path;
   ~TempFile() { ::unlink(path.c_str()); }
@@ -190,9 +191,9 @@ std::string encrypted_name(Env env, const SnapshotInfo& info) {
 Task<Result<void>> save_encrypted(Env env, SnapshotArguments requested) {
   SKIFF_CO_TRY(const std::string passphrase, read_passphrase(requested.passphrase_file, true));
   const bool is_remote = s3::ObjectUrl::has_scheme(requested.path);
-  s3::ObjectUrl place;
+  s3::ObjectUrl location;
   if (is_remote) {
-    SKIFF_CO_TRY(place, s3::ObjectUrl::parse(requested.path));
+    SKIFF_CO_TRY(location, s3::ObjectUrl::parse(requested.path));
     SKIFF_CO_CHECK(requested.s3.complete(s3::process_environment()));
   }
   SnapshotArguments plain = requested;
@@ -206,11 +207,11 @@ Task<Result<void>> save_encrypted(Env env, SnapshotArguments requested) {
   SKIFF_CO_CHECK(encrypt_snapshot(*env.random, passphrase, keys, state.path, path));
   info.bytes = fs::file_size(path);
   if (is_remote) {
-    if (!names_file(place)) place.key = folder_prefix(place) + encrypted_name(env, info);
-    s3::Bucket bucket(env, place.bucket, requested.s3);
-    std::string key = place.key;
+    if (!names_file(location)) location.key = folder_prefix(location) + encrypted_name(env, info);
+    s3::Bucket bucket(env, location.bucket, requested.s3);
+    std::string key = location.key;
     SKIFF_CO_CHECK(co_await bucket.put(std::move(key), std::move(path)));
-    path = place.to_string();
+    path = location.to_string();
   }
   print_saved(info, path);
   if (keys.encryption.empty()) {
@@ -262,30 +263,30 @@ void print_list(const Value& items, const cli::OutputFlag& output) {
 }
 
 Task<Result<void>> list_bucket(Env env, SnapshotArguments requested) {
-  SKIFF_CO_TRY(const s3::ObjectUrl place, s3::ObjectUrl::parse(requested.path));
+  SKIFF_CO_TRY(const s3::ObjectUrl location, s3::ObjectUrl::parse(requested.path));
   SKIFF_CO_CHECK(requested.s3.complete(s3::process_environment()));
-  s3::Bucket bucket(env, place.bucket, requested.s3);
-  const std::string prefix = folder_prefix(place);
-  std::string wanted = prefix;
-  SKIFF_CO_TRY(const auto objects, co_await bucket.list(std::move(wanted)));
+  s3::Bucket bucket(env, location.bucket, requested.s3);
+  const std::string prefix = folder_prefix(location);
+  std::string list_prefix = prefix;
+  SKIFF_CO_TRY(const auto objects, co_await bucket.list(std::move(list_prefix)));
   Value items = Value::array();
   for (const s3::Object& o : objects) {
     const std::string name = o.key.substr(prefix.size());
     if (!name.ends_with(kEncryptedSuffix)) continue;
-    Value one = Value::object({{"file", name}});
-    one.set("bytes", static_cast<std::int64_t>(o.size));
+    Value row = Value::object({{"file", name}});
+    row.set("bytes", static_cast<std::int64_t>(o.size));
     if (const auto parsed = SnapshotName::parse(name)) {
-      one.set("revision", parsed->revision);
-      one.set("time", format_time(parsed->time));
+      row.set("revision", parsed->revision);
+      row.set("time", format_time(parsed->time));
     }
-    items.push_back(std::move(one));
+    items.push_back(std::move(row));
   }
   print_list(items, requested.output);
   co_return Result<void>();
 }
 
-void print_failure(const char* what, const Value& about) {
-  const Value* failure = about.find("error");
+void print_failure(const char* what, const Value& report) {
+  const Value* failure = report.find("error");
   if (failure) std::printf("%s: %s\n", what, failure->as_string().c_str());
 }
 
@@ -349,9 +350,9 @@ Result<void> find_data_dir(SnapshotArguments& requested) {
   if (needs_files) requested.cluster = {"", "", "", target.data_dir};
   requested.local = target.local.has_value();
   if (!target.local) return {};
-  const bool runs = target.local->supervisor() != 0;
-  if (runs && !restores) return target.local->require_running();
-  if (runs) {
+  const bool is_running = target.local->supervisor() != 0;
+  if (is_running && !restores) return target.local->require_running();
+  if (is_running) {
     const std::string& name = target.local->name();
     return Error{Code::conflict, "the cluster \"" + name + "\" is running; run skiff stop " + name +
                                      ", restore, and run skiff start " + name};
@@ -385,16 +386,16 @@ int snapshot_main(std::vector<std::string> args) {
   add_s3_flags(flags, requested.s3);
   requested.output.add_to(flags);
   flags.add("help", &help, "", "show this help", 'h');
-  auto words = flags.parse(args);
-  if (!words) {
-    std::fprintf(stderr, "skiff snapshot: %s\n", words.error().message.c_str());
+  auto positional = flags.parse(args);
+  if (!positional) {
+    std::fprintf(stderr, "skiff snapshot: %s\n", positional.error().message.c_str());
     return 1;
   }
-  if (!words->empty()) requested.verb = words->front();
-  if (words->size() > 1) requested.path = (*words)[1];
+  if (!positional->empty()) requested.verb = positional->front();
+  if (positional->size() > 1) requested.path = (*positional)[1];
   const bool known =
       requested.verb == "save" || requested.verb == "restore" || requested.verb == "ls";
-  if (help || !known || words->size() > 2) {
+  if (help || !known || positional->size() > 2) {
     std::fputs((kSnapshotUsage + flags.help()).c_str(), help ? stdout : stderr);
     return help ? 0 : 1;
   }

@@ -52,8 +52,8 @@ Result<void> check_snapshot_flags(SnapshotSettings& settings) {
   const SnapshotTargets& p = settings.targets;
   if (p.s3_retention < 0) return bad_request("--snapshot-s3-retention: expected 1 or more");
   if (p.bucket.empty()) return {};
-  const auto place = s3::ObjectUrl::parse(p.bucket);
-  if (!place) return annotate(place.error(), "--snapshot-s3");
+  const auto location = s3::ObjectUrl::parse(p.bucket);
+  if (!location) return annotate(location.error(), "--snapshot-s3");
   if (p.passphrase_file.empty()) {
     return bad_request(
         "--snapshot-s3 requires --snapshot-passphrase-file: uploaded snapshots must be encrypted");

@@ -12,8 +12,8 @@ namespace fs = std::filesystem;
 using store::Record;
 
 Task<Result<void>> fill(store::Log* log, std::vector<Record> records, store::Revision at) {
-  std::function<void(Record)> nothing = [](const Record&) {};
-  SKIFF_CO_TRY([[maybe_unused]] const store::Recovered empty, co_await log->replay(nothing));
+  std::function<void(Record)> ignore = [](const Record&) {};
+  SKIFF_CO_TRY([[maybe_unused]] const store::Recovered empty, co_await log->replay(ignore));
   for (Record& r : records) r.previous = 0;  // snapshots contain no previous versions
   store::Recovered recovered;
   recovered.revision = recovered.compacted = recovered.resumable = at;
@@ -24,10 +24,10 @@ Task<Result<void>> fill(store::Log* log, std::vector<Record> records, store::Rev
 }  // namespace
 
 Task<Result<void>> build_database(Env env, store::SqliteOptions options,
-                                  std::vector<Record> records, store::Revision above) {
-  for (const Record& r : records) above = std::max(above, r.item->modified);
+                                  std::vector<Record> records, store::Revision min_revision) {
+  for (const Record& r : records) min_revision = std::max(min_revision, r.item->modified);
   SKIFF_CO_TRY(auto log, store::open_sqlite_log(env, std::move(options)));
-  const Result<void> filled = co_await fill(log.get(), std::move(records), above + 1);
+  const Result<void> filled = co_await fill(log.get(), std::move(records), min_revision + 1);
   const Result<void> closed = co_await log->close();
   if (!filled) co_return filled;
   co_return closed;

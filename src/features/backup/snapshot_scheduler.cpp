@@ -15,7 +15,7 @@ using api::Value;
 using store::SnapshotInfo;
 
 constexpr std::string_view kTemporaryPrefix = ".aside-";
-constexpr Duration kRetry = 10min;
+constexpr Duration kRetryDelay = 10min;
 constexpr Duration kListingTimeout = 1min;
 
 // Lists `names` before they are created. With `first`, also removes the temporary files that a
@@ -61,25 +61,25 @@ Result<void> prune_snapshots(const SnapshotSchedulerOptions& options, const std:
   return files::write_created(options.created, kept);
 }
 
-void describe(Value& one, const SnapshotInfo& info) {
-  one.set("revision", info.revision);
-  one.set("time", format_time(info.time));
-  one.set("keys", static_cast<std::int64_t>(info.keys));
-  one.set("bytes", static_cast<std::int64_t>(info.bytes));
-  one.set("cluster", info.cluster);
+void describe(Value& row, const SnapshotInfo& info) {
+  row.set("revision", info.revision);
+  row.set("time", format_time(info.time));
+  row.set("keys", static_cast<std::int64_t>(info.keys));
+  row.set("bytes", static_cast<std::int64_t>(info.bytes));
+  row.set("cluster", info.cluster);
 }
 
 Value describe_file(const fs::path& path, const std::string& passphrase) {
   const std::string name = path.filename();
   const bool encrypted = name.ends_with(kEncryptedSuffix);
-  Value one = Value::object({{"file", name}, {"encrypted", encrypted}});
+  Value row = Value::object({{"file", name}, {"encrypted", encrypted}});
   if (encrypted && passphrase.empty()) {
     std::error_code ec;
     const auto parsed = SnapshotName::parse(name);
-    one.set("bytes", static_cast<std::int64_t>(fs::file_size(path, ec)));
-    if (parsed) one.set("revision", parsed->revision);
-    if (parsed) one.set("time", format_time(parsed->time));
-    return one;
+    row.set("bytes", static_cast<std::int64_t>(fs::file_size(path, ec)));
+    if (parsed) row.set("revision", parsed->revision);
+    if (parsed) row.set("time", format_time(parsed->time));
+    return row;
   }
   Result<SnapshotInfo> info;
   if (encrypted) {
@@ -88,13 +88,13 @@ Value describe_file(const fs::path& path, const std::string& passphrase) {
   } else {
     info = store::check_snapshot(path);
   }
-  one.set("whole", info.has_value());
+  row.set("whole", info.has_value());
   if (info) {
-    describe(one, *info);
+    describe(row, *info);
   } else {
-    one.set("problem", info.error().message);
+    row.set("problem", info.error().message);
   }
-  return one;
+  return row;
 }
 
 }  // namespace
@@ -115,8 +115,8 @@ Result<Value> describe_snapshots(const std::string& directory, const std::string
   std::vector<std::string> names;
   for (const auto& entry : fs::directory_iterator(directory, ec)) {
     const std::string name = entry.path().filename();
-    const bool is_one = name.ends_with(kSnapshotSuffix) || name.ends_with(kEncryptedSuffix);
-    if (is_one && !name.starts_with('.')) names.push_back(name);
+    const bool is_snapshot = name.ends_with(kSnapshotSuffix) || name.ends_with(kEncryptedSuffix);
+    if (is_snapshot && !name.starts_with('.')) names.push_back(name);
   }
   if (ec) return errno_error(ec.value(), directory);
   std::sort(names.begin(), names.end());
@@ -128,8 +128,11 @@ Result<Value> describe_snapshots(const std::string& directory, const std::string
 }
 
 SnapshotScheduler::SnapshotScheduler(Env env, SnapshotSchedulerOptions options, Save save,
-                                     Newest newest)
-    : env_(env), options_(std::move(options)), save_(std::move(save)), newest_(std::move(newest)) {
+                                     CurrentRevision current_revision)
+    : env_(env),
+      options_(std::move(options)),
+      save_(std::move(save)),
+      current_revision_(std::move(current_revision)) {
   options_.keep = std::max<std::size_t>(options_.keep, 1);
 }
 
@@ -168,7 +171,7 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take_snapshot(std::string path, bo
   };
   SKIFF_CO_CHECK(co_await env_.blocking->run(finish));
   info.path = path;
-  last_ = info.revision;
+  last_revision_ = info.revision;
   last_time_ = info.time;
   co_return info;
 }
@@ -181,14 +184,14 @@ Task<Result<std::vector<std::string>>> SnapshotScheduler::list_directory() {
 }
 
 Task<Result<SnapshotInfo>> SnapshotScheduler::take(bool temporary) {
-  Result<SnapshotInfo> done = co_await take_in_turn(temporary);
+  Result<SnapshotInfo> done = co_await take_exclusively(temporary);
   if (temporary) co_return done;
   failure_ = done ? "" : done.error().message;
   if (on_result) on_result(failure_);
   co_return done;
 }
 
-Task<Result<SnapshotInfo>> SnapshotScheduler::take_in_turn(bool temporary) {
+Task<Result<SnapshotInfo>> SnapshotScheduler::take_exclusively(bool temporary) {
   // The later steps cannot be abandoned, so they begin only if the directory responds.
   SKIFF_CO_CHECK(co_await list_directory());
   const auto lock = co_await mutex_.lock();
@@ -203,7 +206,7 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take_in_turn(bool temporary) {
       const WallTime newest = SnapshotName::parse(files.back())->time;
       if (name.time < newest) name.time = newest + 1s;
     }
-    name.revision = newest_();
+    name.revision = current_revision_();
     if (options_.encrypt) name.owner = options_.owner;
     path = path_of(name);
   }
@@ -252,13 +255,13 @@ Task<void> SnapshotScheduler::run() {
         env_.clock->wall() + std::chrono::duration_cast<std::chrono::microseconds>(wait);
     co_await race(env_.clock->sleep_for(wait), env_.clock->sleep_until_wall(due));
     wait = options_.every;
-    if (newest_() == last_) continue;
+    if (current_revision_() == last_revision_) continue;
     const Result<SnapshotInfo> done = co_await take(false);
     if (done) {
       log::info("backup", "snapshot taken",
                 {{"file", done->path}, {"revision", done->revision}, {"bytes", done->bytes}});
     } else {
-      wait = std::min(options_.every, kRetry);
+      wait = std::min(options_.every, kRetryDelay);
       log::error("backup", "failed to save snapshot; retrying", {{"error", done.error()}});
     }
   }

@@ -70,11 +70,11 @@ Task<Result<void>> stream_state(registry::Registry* registry, apiserver::RouteCa
   store::Range range;
   auto page = co_await read_page(&store, range, at);
   if (!page) co_return page.error();
-  Value about = Value::object({{"revision", at}, {"newest", store.revision()}});
-  about.set("serviceCIDR", registry->options().service_cidr);
+  Value header = Value::object({{"revision", at}, {"newest", store.revision()}});
+  header.set("serviceCIDR", registry->options().service_cidr);
   http::Response head = http::Response::make(200, "application/json", {});
   head.compressible = false;
-  head.body.emplace_back(api::to_json(about) + "\n");
+  head.body.emplace_back(api::to_json(header) + "\n");
   SKIFF_CO_CHECK(co_await call->start_stream(std::move(head)));
   std::int64_t keys = 0;
   std::int64_t corrupt = 0;
