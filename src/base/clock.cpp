@@ -186,7 +186,7 @@ std::string format_micro_time(WallTime t) { return format(t, true); }
 Result<WallTime> parse_time(std::string_view text) {
   std::size_t pos = 0;
   int y = 0, mo = 0, d = 0, h = 0, mi = 0, s = 0, micros = 0, offset = 0;
-  const bool shaped =
+  const bool well_formed =
       read_number(text, pos, 4, y) && read_char(text, pos, '-') && read_number(text, pos, 2, mo) &&
       read_char(text, pos, '-') && read_number(text, pos, 2, d) && read_char(text, pos, 'T') &&
       read_number(text, pos, 2, h) && read_char(text, pos, ':') && read_number(text, pos, 2, mi) &&
@@ -195,7 +195,7 @@ Result<WallTime> parse_time(std::string_view text) {
   const std::chrono::year_month_day date{std::chrono::year(y),
                                          std::chrono::month(static_cast<unsigned>(mo)),
                                          std::chrono::day(static_cast<unsigned>(d))};
-  if (!shaped || !date.ok() || h > 23 || mi > 59 || s > 59) {
+  if (!well_formed || !date.ok() || h > 23 || mi > 59 || s > 59) {
     return Error{Code::bad_request, "not an RFC 3339 time: \"" + std::string(text) + "\""};
   }
   return WallTime(std::chrono::sys_days(date)) + std::chrono::hours(h) + std::chrono::minutes(mi) +

@@ -16,9 +16,9 @@ TimePoint now() noexcept { return std::chrono::steady_clock::now(); }
 }  // namespace
 
 LoopLatency::LoopLatency(metrics::Registry& registry)
-    : turns_(registry.histogram("skiff_loop_turn_seconds",
-                                "Duration of event loop iterations in seconds.",
-                                {0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3})),
+    : iterations_(registry.histogram("skiff_loop_turn_seconds",
+                                     "Duration of event loop iterations in seconds.",
+                                     {0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3})),
       began_(now()),
       minute_(began_) {
   SKIFF_ENSURE(measured == nullptr, "the event loop is already instrumented");
@@ -37,20 +37,20 @@ Duration LoopLatency::longest() { return measured ? measured->longest_at(now()) 
 void LoopLatency::ended() noexcept {
   if (measured == nullptr) return;
   const TimePoint at = now();
-  measured->keep(at, at - measured->began_);
+  measured->record(at, at - measured->began_);
 }
 
 void LoopLatency::began() noexcept {
   if (measured != nullptr) measured->began_ = now();
 }
 
-void LoopLatency::keep(TimePoint at, Duration turn) noexcept {
-  turns_.observe(std::chrono::duration<double>(turn).count());
+void LoopLatency::record(TimePoint at, Duration iteration) noexcept {
+  iterations_.observe(std::chrono::duration<double>(iteration).count());
   if (at - minute_ >= kMinute) {
     longest_ = {Duration{}, at - minute_ < 2 * kMinute ? longest_[0] : Duration{}};
     minute_ = at;
   }
-  longest_[0] = std::max(longest_[0], turn);
+  longest_[0] = std::max(longest_[0], iteration);
 }
 
 Duration LoopLatency::longest_at(TimePoint at) const noexcept {

@@ -243,7 +243,7 @@ Result<void> offload_step(StepOutput output, Result<void> (*call)(void*), void* 
   const std::size_t spare = std::max(MemoryMonitor::available(), limit / 8) - limit / 8;
   const std::size_t bytes = std::min(max_bytes, std::max(spare / 3, kMinStepBytes));
   // An unused server has less than the whole limit available, too.
-  const bool is_short = bytes < max_bytes && spare < limit / 2;
+  const bool low_on_memory = bytes < max_bytes && spare < limit / 2;
   const char* remedy = output == StepOutput::document
                            ? "make the object smaller"
                            : "request fewer objects with the limit parameter, or compact JSON";
@@ -256,10 +256,10 @@ Result<void> offload_step(StepOutput output, Result<void> (*call)(void*), void* 
       const AllocationLimit allocations(bytes);
       result = call(step);
     } catch (const AllocationLimit::Exceeded&) {
-      result = is_short ? low_memory_error()
-                        : Error{Code::too_large,
-                                fmt::format("the request needs more than {} MiB of memory; {}",
-                                            bytes / kMiB, remedy)};
+      result = low_on_memory ? low_memory_error()
+                             : Error{Code::too_large,
+                                     fmt::format("the request needs more than {} MiB of memory; {}",
+                                                 bytes / kMiB, remedy)};
     } catch (const TimeLimit::Exceeded&) {
       timed_out = true;
     }

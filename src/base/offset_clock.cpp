@@ -6,14 +6,14 @@ namespace skiff {
 WallTime OffsetClock::wall() const noexcept {
   if (!reference_time_) return clock_.wall();
   return *reference_time_ +
-         std::chrono::duration_cast<std::chrono::microseconds>(clock_.now() - at_);
+         std::chrono::duration_cast<std::chrono::microseconds>(clock_.now() - observed_at_);
 }
 
 bool OffsetClock::observe_time(WallTime reported, Duration tolerance) {
   reference_time_.reset();
   if (std::chrono::abs(clock_.wall() - reported) <= tolerance) return false;
   reference_time_ = reported;
-  at_ = clock_.now();
+  observed_at_ = clock_.now();
   return true;
 }
 

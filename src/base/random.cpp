@@ -22,7 +22,7 @@ std::uint64_t Random::next() {
 
 std::uint64_t Random::below(std::uint64_t bound) {
   SKIFF_ENSURE(bound > 0, "Random::below needs a positive bound");
-  // Values at the top that would make the remainder uneven are thrown again.
+  // Values at the top that would make the remainder uneven are drawn again.
   const std::uint64_t limit = UINT64_MAX - UINT64_MAX % bound;
   for (;;) {
     const std::uint64_t value = next();
@@ -69,18 +69,18 @@ void read_entropy(std::span<std::uint8_t> out) {
 struct EntropyPool {
   std::array<std::uint8_t, 512> bytes;
   std::size_t left;
-  unsigned process;  // a forked child must not reuse its parent's bytes
+  unsigned fork_count;  // a forked child must not reuse its parent's bytes
 };
 thread_local EntropyPool entropy_pool{};
-std::atomic<unsigned> process{0};
-const int watches_forks = ::pthread_atfork(nullptr, nullptr, [] { ++process; });
+std::atomic<unsigned> fork_count{0};
+const int atfork_error = ::pthread_atfork(nullptr, nullptr, [] { ++fork_count; });
 
 }  // namespace
 
 void SystemRandom::fill(std::span<std::uint8_t> out) {
-  if (out.size() > kMaxBufferedRead || watches_forks != 0) return read_entropy(out);
-  if (entropy_pool.left < out.size() || entropy_pool.process != process) {
-    entropy_pool.process = process;
+  if (out.size() > kMaxBufferedRead || atfork_error != 0) return read_entropy(out);
+  if (entropy_pool.left < out.size() || entropy_pool.fork_count != fork_count) {
+    entropy_pool.fork_count = fork_count;
     read_entropy(entropy_pool.bytes);
     entropy_pool.left = entropy_pool.bytes.size();
   }

@@ -6,7 +6,7 @@
 namespace skiff {
 namespace {
 
-struct Pair {
+struct SocketPair {
   TcpSocket one;
   TcpSocket other;
   Shares::Lease lease;
@@ -18,7 +18,7 @@ struct Pair {
   }
 };
 
-Task<void> pump(std::shared_ptr<Pair> pair, TcpSocket* from, TcpSocket* to) {
+Task<void> copy_until_eof(std::shared_ptr<SocketPair> pair, TcpSocket* from, TcpSocket* to) {
   constexpr std::size_t kChunk = 16 * 1024;
   std::vector<char> buffer(kChunk);
   boost::system::error_code ec;
@@ -44,10 +44,11 @@ void relay(TaskGroup& group, TcpSocket one, TcpSocket other, Shares::Lease lease
   boost::system::error_code ignored;
   one.set_option(asio::ip::tcp::no_delay(true), ignored);
   other.set_option(asio::ip::tcp::no_delay(true), ignored);
-  auto pair = std::make_shared<Pair>(Pair{std::move(one), std::move(other), std::move(lease)});
+  auto pair =
+      std::make_shared<SocketPair>(SocketPair{std::move(one), std::move(other), std::move(lease)});
   pair->lease.on_revoked([sockets = pair.get()] { sockets->close(); });
-  group.spawn("relay", pump(pair, &pair->one, &pair->other));
-  group.spawn("relay", pump(pair, &pair->other, &pair->one));
+  group.spawn("relay", copy_until_eof(pair, &pair->one, &pair->other));
+  group.spawn("relay", copy_until_eof(pair, &pair->other, &pair->one));
 }
 
 }  // namespace skiff

@@ -49,12 +49,13 @@ Shares::~Shares() {
 Shares::Lease Shares::acquire(std::string_view tenant, std::size_t amount) {
   if (amount > capacity_) return {};
   while (used_ + amount > capacity_) {
-    const auto [most, largest] = *ranking_.rbegin();
+    const auto [largest_share, largest] = *ranking_.rbegin();
     const auto own = tenants_.find(tenant);
-    const std::size_t wanted = amount + (own == tenants_.end() ? 0 : own->second.held);
-    if (most <= wanted && when_largest_ == WhenLargest::refuse) return {};
-    const auto loser = own != tenants_.end() && most <= wanted ? own : tenants_.find(largest);
-    Entry& oldest = *loser->second.leases.front();
+    const std::size_t resulting_share = amount + (own == tenants_.end() ? 0 : own->second.held);
+    if (largest_share <= resulting_share && when_largest_ == WhenLargest::refuse) return {};
+    const auto victim =
+        own != tenants_.end() && largest_share <= resulting_share ? own : tenants_.find(largest);
+    Entry& oldest = *victim->second.leases.front();
     const std::function<void()> stop = std::exchange(oldest.stop, nullptr);
     release(oldest);
     if (stop) stop();

@@ -192,16 +192,16 @@ void BlockingPool::post_after(std::chrono::nanoseconds wait, std::function<void(
 // runs.
 Task<void> BlockingPool::on_pool(std::function<void()> work) {
   auto start = [this](auto handler, std::function<void()> w) {
-    const auto home = asio::get_associated_executor(handler);
-    auto guard = asio::make_work_guard(home);
-    asio::post(*pool_, [handler = std::move(handler), w = std::move(w), home,
+    const auto caller_executor = asio::get_associated_executor(handler);
+    auto guard = asio::make_work_guard(caller_executor);
+    asio::post(*pool_, [handler = std::move(handler), w = std::move(w), caller_executor,
                         guard = std::move(guard), context = current_context()]() mutable {
       // A crash on this thread counts against the object that the waiting task works on.
       use_signal_stack();
       set_waiting_context(context);
       w();
       set_waiting_context(nullptr);
-      asio::post(home, std::move(handler));
+      asio::post(caller_executor, std::move(handler));
     });
   };
   return asio::async_initiate<const asio::use_awaitable_t<>, void()>(

@@ -32,15 +32,15 @@ std::string encode(std::string_view bytes, std::string_view alphabet) {
   std::string out;
   out.reserve((bytes.size() + 2) / 3 * 4);
   std::uint32_t bits = 0;
-  unsigned held = 0;
+  unsigned pending_bits = 0;
   for (const char c : bytes) {
     bits = bits << 8U | static_cast<unsigned char>(c);
-    for (held += 8; held >= 6;) {
-      held -= 6;
-      out += alphabet[bits >> held & 63U];
+    for (pending_bits += 8; pending_bits >= 6;) {
+      pending_bits -= 6;
+      out += alphabet[bits >> pending_bits & 63U];
     }
   }
-  if (held > 0) out += alphabet[bits << (6 - held) & 63U];
+  if (pending_bits > 0) out += alphabet[bits << (6 - pending_bits) & 63U];
   return out;
 }
 
@@ -50,18 +50,20 @@ class Decoder {
   explicit Decoder(std::size_t digits) { out_.reserve(digits / 4 * 3 + 3); }
   void add(std::int8_t digit) {
     bits_ = bits_ << 6U | static_cast<std::uint32_t>(digit);
-    held_ += 6;
-    if (held_ < 8) return;
-    held_ -= 8;
-    out_ += static_cast<char>(bits_ >> held_ & 255U);
+    pending_bits_ += 6;
+    if (pending_bits_ < 8) return;
+    pending_bits_ -= 8;
+    out_ += static_cast<char>(bits_ >> pending_bits_ & 255U);
   }
-  bool at_end() const noexcept { return (bits_ & ((1U << held_) - 1U)) == 0; }
+  bool trailing_bits_are_zero() const noexcept {
+    return (bits_ & ((1U << pending_bits_) - 1U)) == 0;
+  }
   std::string take() { return std::move(out_); }
 
  private:
   std::string out_;
   std::uint32_t bits_ = 0;
-  unsigned held_ = 0;
+  unsigned pending_bits_ = 0;
 };
 
 Error illegal(std::size_t at) {
@@ -197,8 +199,8 @@ Result<std::string> base64url_decode(std::string_view text) {
     if (value < 0) return illegal(i);
     out.add(value);
   }
-  // Signed tokens would have twins if the bits left over could be anything.
-  if (!out.at_end()) return illegal(text.size() - 1);
+  // Otherwise a signed token would have several valid encodings.
+  if (!out.trailing_bits_are_zero()) return illegal(text.size() - 1);
   return out.take();
 }
 

@@ -1,4 +1,4 @@
-// Exponential back-off: `co_await env.clock->sleep(backoff.next());`.
+// Exponential back-off: `co_await env.clock->sleep_for(backoff.next());`.
 #pragma once
 
 #include <algorithm>

@@ -30,10 +30,10 @@ class LoopLatency {
   static void began() noexcept;
 
  private:
-  void keep(TimePoint now, Duration turn) noexcept;
+  void record(TimePoint now, Duration iteration) noexcept;
   Duration longest_at(TimePoint now) const noexcept;
 
-  metrics::Histogram& turns_;
+  metrics::Histogram& iterations_;
   TimePoint began_;
   TimePoint minute_;                   // start of the current minute
   std::array<Duration, 2> longest_{};  // for the current and the previous minute

@@ -19,7 +19,7 @@ class OffsetClock final : public Clock {
   Task<void> sleep_until(TimePoint when) override { return clock_.sleep_until(when); }
   Task<void> wait_for_wall_step() override { return clock_.wait_for_wall_step(); }
 
-  // Records that another machine reports the time `notified`. If the system clock is within
+  // Records that another machine reports the time `reported`. If the system clock is within
   // `tolerance` of it, any earlier correction is dropped. Returns true if a correction is in
   // effect.
   bool observe_time(WallTime reported, Duration tolerance);
@@ -27,7 +27,7 @@ class OffsetClock final : public Clock {
  private:
   Clock& clock_;
   std::optional<WallTime> reference_time_;
-  TimePoint at_{};
+  TimePoint observed_at_{};
 };
 
 }  // namespace skiff
