@@ -37,7 +37,7 @@ class ServerSliceSink final : public client::WatchSink {
   void changes(std::span<const client::WatchEvent> events) override {
     for (const client::WatchEvent& event : events) take(event.object);
   }
-  void reached(std::int64_t /*revision*/) override {}
+  void on_progress(std::int64_t /*revision*/) override {}
 
   // Waits for a version that was not returned yet, and returns its servers.
   Task<std::vector<std::string>> next() {

@@ -13,7 +13,7 @@ namespace {
 constexpr std::size_t kMaxRecords = 4096;  // remembered for counting, least recently used go first
 constexpr std::size_t kMaxPending = 1000;
 constexpr std::size_t kMaxBatch = 256;
-constexpr Duration kGather = 20ms;  // events come in bursts: wait for the rest of the burst
+constexpr Duration kBatchDelay = 20ms;  // events come in bursts: wait for the rest of the burst
 constexpr Duration kSimilarWindow = 10min;
 constexpr std::size_t kMaxSimilar = 10;  // distinct messages before they are combined
 constexpr double kSpamBurst = 25;
@@ -50,13 +50,13 @@ std::string nanos_hex(WallTime t) {
 }
 
 // Builds the reference for Event.involvedObject.
-Value reference_to(const Value& about, std::string_view field_path) {
-  const Value& meta = about["metadata"];
-  Value ref = Value::object({{"kind", about["kind"]}});
+Value reference_to(const Value& object, std::string_view field_path) {
+  const Value& meta = object["metadata"];
+  Value ref = Value::object({{"kind", object["kind"]}});
   if (!meta["namespace"].as_string().empty()) ref.set("namespace", meta["namespace"]);
   ref.set("name", meta["name"]);
   if (!meta["uid"].as_string().empty()) ref.set("uid", meta["uid"]);
-  ref.set("apiVersion", about["apiVersion"]);
+  ref.set("apiVersion", object["apiVersion"]);
   if (!meta["resourceVersion"].as_string().empty()) {
     ref.set("resourceVersion", meta["resourceVersion"]);
   }
@@ -74,7 +74,7 @@ struct EventRecorder::State {
   Client* client;
   std::string component;
   std::string host;
-  Changes changed;
+  ChangeCounter changed;
   std::list<Record> records;  // most recently used first
   std::map<std::string, std::list<Record>::iterator> by_key;
   std::deque<std::list<Record>::iterator> pending;
@@ -90,7 +90,7 @@ struct EventRecorder::State {
   void evict();
   void enqueue(std::list<Record>::iterator record);
   Value make(Value involved, std::string_view type, std::string_view reason, std::string message);
-  void record(const Value& about, std::string_view type, std::string_view reason,
+  void record(const Value& object, std::string_view type, std::string_view reason,
               std::string message, std::string_view field_path);
   Write write_for(const Record& record) const;
   void finished(std::list<Record>::iterator record, const Result<ObjectPtr>& result);
@@ -184,11 +184,11 @@ Value EventRecorder::State::make(Value involved, std::string_view type, std::str
   return event;
 }
 
-void EventRecorder::State::record(const Value& about, std::string_view type,
+void EventRecorder::State::record(const Value& object, std::string_view type,
                                   std::string_view reason, std::string message,
                                   std::string_view field_path) {
   sweep();
-  Value involved = reference_to(about, field_path);
+  Value involved = reference_to(object, field_path);
   const std::string object_key = involved["apiVersion"].as_string() + "\n" +
                                  involved["kind"].as_string() + "\n" +
                                  involved["namespace"].as_string() + "\n" +
@@ -265,7 +265,7 @@ Task<void> EventRecorder::State::run() {
         co_await changed.wait_until(changed.count(), env.clock, env.clock->now() + kSimilarWindow);
       }
     }
-    co_await env.clock->sleep_for(kGather);
+    co_await env.clock->sleep_for(kBatchDelay);
     std::vector<std::list<Record>::iterator> taken;
     std::vector<Write> writes;
     while (!pending.empty() && taken.size() < kMaxBatch) {
@@ -293,14 +293,14 @@ EventRecorder::~EventRecorder() = default;
 
 void EventRecorder::start(TaskGroup& group) { group.spawn("event recorder", state_->run()); }
 
-void EventRecorder::event(const api::Object& about, std::string_view type, std::string_view reason,
+void EventRecorder::event(const api::Object& object, std::string_view type, std::string_view reason,
                           std::string message, std::string_view field_path) {
-  state_->record(about.root(), type, reason, std::move(message), field_path);
+  state_->record(object.root(), type, reason, std::move(message), field_path);
 }
 
-void EventRecorder::event(const Value& about, std::string_view type, std::string_view reason,
+void EventRecorder::event(const Value& object, std::string_view type, std::string_view reason,
                           std::string message, std::string_view field_path) {
-  state_->record(about, type, reason, std::move(message), field_path);
+  state_->record(object, type, reason, std::move(message), field_path);
 }
 
 }  // namespace skiff::client

@@ -72,7 +72,7 @@ std::string_view media_type(api::PatchType type) {
   return "application/json";
 }
 
-Result<ObjectPtr> object_from(std::string body) {
+Result<ObjectPtr> parse_object(std::string body) {
   SKIFF_TRY(const Value checked, api::parse_json(body));
   if (!checked.is_object()) return Error{Code::internal, "the server's response is not an object"};
   auto owner = std::make_shared<const std::string>(std::move(body));
@@ -82,9 +82,9 @@ Result<ObjectPtr> object_from(std::string body) {
 
 // Ends what is in progress on a server when the client switches to another one. The connections of
 // a server that has failed might otherwise block for minutes, or deliver nothing without failing.
-class ServerUse {
+class ServerSession {
  public:
-  explicit ServerUse(const Executor& executor) : ended_signal_(executor) {}
+  explicit ServerSession(const Executor& executor) : ended_signal_(executor) {}
 
   void end() {
     ended_ = true;
@@ -92,8 +92,8 @@ class ServerUse {
   }
   // Cancelling `task` closes its connection.
   template <class T>
-  static Task<Result<T>> run(std::shared_ptr<ServerUse> use, Task<Result<T>> task) {
-    auto outcome = co_await race_for(std::move(task), use->wait());
+  static Task<Result<T>> run(std::shared_ptr<ServerSession> session, Task<Result<T>> task) {
+    auto outcome = co_await race_for(std::move(task), session->wait());
     if (outcome) co_return std::move(*outcome);
     co_return Error{Code::unavailable, "the client switched to another server"};
   }
@@ -110,8 +110,8 @@ class ServerUse {
 // JSON objects, one a line, as they arrive.
 class LineStream final : public WatchStream {
  public:
-  LineStream(std::unique_ptr<http::ResponseStream> stream, std::shared_ptr<ServerUse> use)
-      : stream_(std::move(stream)), use_(std::move(use)) {}
+  LineStream(std::unique_ptr<http::ResponseStream> stream, std::shared_ptr<ServerSession> session)
+      : stream_(std::move(stream)), session_(std::move(session)) {}
 
   Task<Result<std::vector<WatchEvent>>> next() override {
     std::vector<WatchEvent> events;
@@ -126,7 +126,7 @@ class LineStream final : public WatchStream {
       if (buffer_.size() > kMaxEventBytes) {
         co_return Error{Code::too_large, "a watch event is larger than 16 MiB"};
       }
-      auto reading = ServerUse::run(use_, read_more());
+      auto reading = ServerSession::run(session_, read_more());
       SKIFF_CO_CHECK(co_await std::move(reading));
     }
   }
@@ -160,7 +160,7 @@ class LineStream final : public WatchStream {
   }
 
   std::unique_ptr<http::ResponseStream> stream_;
-  std::shared_ptr<ServerUse> use_;
+  std::shared_ptr<ServerSession> session_;
   std::string buffer_;
   std::size_t scanned_ = 0;  // no newline before this
   std::optional<Error> failed_;
@@ -212,7 +212,7 @@ struct HttpClient::State {
   Env env;
   ClusterAccess access;
   http::Client http;
-  std::shared_ptr<ServerUse> use = std::make_shared<ServerUse>(env.executor);
+  std::shared_ptr<ServerSession> session = std::make_shared<ServerSession>(env.executor);
 
   http::ClientRequest complete(http::ClientRequest request) const {
     request.url = access.server + request.url;
@@ -250,9 +250,9 @@ struct HttpClient::State {
       request.headers.add("Content-Type", std::move(content_type));
       request.body = std::move(body);
     }
-    http::ClientRequest whole = complete(std::move(request));
+    http::ClientRequest completed = complete(std::move(request));
     const TimePoint began = env.clock->now();
-    auto sending = ServerUse::run(use, http.request(std::move(whole)));
+    auto sending = ServerSession::run(session, http.request(std::move(completed)));
     Result<http::ClientResponse> sent = co_await std::move(sending);
     count(method, sent ? sent->status : 0);
     observe(method, began);
@@ -267,7 +267,7 @@ struct HttpClient::State {
                                       std::string content_type) {
     SKIFF_CO_TRY(std::string response,
                  co_await call(method, std::move(url), std::move(body), std::move(content_type)));
-    co_return object_from(std::move(response));
+    co_return parse_object(std::move(response));
   }
 };
 
@@ -280,7 +280,7 @@ const ClusterAccess& HttpClient::access() const noexcept { return state_->access
 Result<void> HttpClient::set_access(ClusterAccess access) {
   SKIFF_CHECK(state_->http.set_tls(access.tls));
   if (access.server != state_->access.server) {
-    std::exchange(state_->use, std::make_shared<ServerUse>(state_->env.executor))->end();
+    std::exchange(state_->session, std::make_shared<ServerSession>(state_->env.executor))->end();
   }
   state_->access = std::move(access);
   return {};
@@ -318,9 +318,9 @@ Task<Result<std::unique_ptr<WatchStream>>> HttpClient::watch(Ref ref, ListOption
   if (options.bookmarks) query.add("allowWatchBookmarks", "true");
   http::ClientRequest request;
   request.url = with_query(ref, query);
-  http::ClientRequest whole = state_->complete(std::move(request));
-  const std::shared_ptr<ServerUse> use = state_->use;
-  auto opening = ServerUse::run(use, state_->http.stream(std::move(whole)));
+  http::ClientRequest completed = state_->complete(std::move(request));
+  const std::shared_ptr<ServerSession> session = state_->session;
+  auto opening = ServerSession::run(session, state_->http.stream(std::move(completed)));
   auto opened = co_await std::move(opening);
   state_->count(http::Method::get, opened ? (*opened)->status() : 0);
   SKIFF_CO_TRY(auto stream, std::move(opened));
@@ -329,7 +329,7 @@ Task<Result<std::unique_ptr<WatchStream>>> HttpClient::watch(Ref ref, ListOption
     SKIFF_CO_TRY(const std::string body, co_await stream->read_all(1U << 20U));
     co_return error_from_response(status, body);
   }
-  co_return std::unique_ptr<WatchStream>(std::make_unique<LineStream>(std::move(stream), use));
+  co_return std::unique_ptr<WatchStream>(std::make_unique<LineStream>(std::move(stream), session));
 }
 
 Task<Result<ObjectPtr>> HttpClient::create(Ref ref, Value object, WriteOptions options) {
@@ -395,7 +395,7 @@ Task<Result<ObjectPtr>> write_one(HttpClient* client, Write write) {
   return client->remove(std::move(write.ref), std::move(write.delete_options));
 }
 
-Task<void> write_some(HttpClient* client, Batch* batch) {
+Task<void> write_worker(HttpClient* client, Batch* batch) {
   while (batch->next < batch->objects.size()) {
     const std::vector<std::size_t> members = std::move(batch->objects[batch->next++]);
     for (const std::size_t i : members) {
@@ -405,11 +405,11 @@ Task<void> write_some(HttpClient* client, Batch* batch) {
 }
 
 // Avoids TaskGroup, because joining one would disable cancellation for the caller.
-Task<void> write_at_once(HttpClient* client, Batch* batch, std::size_t workers) {
+Task<void> write_concurrently(HttpClient* client, Batch* batch, std::size_t workers) {
   using namespace asio::experimental::awaitable_operators;  // NOLINT
-  Task<void> one = write_some(client, batch);
+  Task<void> one = write_worker(client, batch);
   if (workers <= 1) co_return co_await std::move(one);
-  Task<void> others = write_at_once(client, batch, workers - 1);
+  Task<void> others = write_concurrently(client, batch, workers - 1);
   std::exception_ptr error;
   try {
     co_await (std::move(one) && std::move(others));
@@ -428,7 +428,7 @@ Task<std::vector<Result<ObjectPtr>>> HttpClient::batch(std::vector<Write> writes
   batch.objects = by_object(writes);
   batch.writes = std::move(writes);
   const std::size_t workers = std::min(kConcurrentWrites, batch.objects.size());
-  if (workers > 0) co_await write_at_once(this, &batch, workers);
+  if (workers > 0) co_await write_concurrently(this, &batch, workers);
   co_return std::move(batch.results);
 }
 

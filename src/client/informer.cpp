@@ -62,15 +62,15 @@ struct Informer::State final : WatchSink {
   Ref ref;
   ListOptions options;
   Objects objects;
-  Objects listing;       // a list under way
-  bool filling = false;  // that list goes straight into the empty cache instead
+  Objects listing;            // a list under way
+  bool initial_list = false;  // that list goes straight into the empty cache instead
   std::vector<Index> indexes;
   std::string path = resource_path(ref);
   std::deque<Callback<Handler>> handlers;  // a deque: a handler may add handlers while it runs
   std::deque<Callback<std::function<void()>>> progress;
-  std::int64_t seen = -1;  // nothing yet
+  std::int64_t last_revision = -1;  // nothing yet
   bool started = false;
-  Changes first_sync;
+  ChangeCounter first_sync;
 
   void call(const Callback<Handler>& handler, const ObjectPtr& previous, const ObjectPtr& current,
             const Activity::View& object) const {
@@ -92,8 +92,8 @@ struct Informer::State final : WatchSink {
   }
 
   void replay(const Callback<Handler>& handler) const {
-    const Objects present = objects;  // a handler may make the cache change
-    for (const auto& [key, object] : present) call(handler, nullptr, object, view_of(*object));
+    const Objects snapshot = objects;  // a handler may make the cache change
+    for (const auto& [key, object] : snapshot) call(handler, nullptr, object, view_of(*object));
   }
 
   std::vector<std::string> index_keys(Index& index, const Entry* entry,
@@ -167,12 +167,12 @@ struct Informer::State final : WatchSink {
   // one is applied at once, because readers rely on a synced cache to show one state.
   void list_begin() override {
     listing.clear();
-    filling = seen < 0 && objects.empty();
+    initial_list = last_revision < 0 && objects.empty();
   }
   void list_page(std::vector<ObjectPtr> page) override {
     for (ObjectPtr& object : page) {
       api::NamespacedName key = object->key();
-      if (filling) {
+      if (initial_list) {
         upsert(key, object);
       } else {
         listing.insert_or_assign(std::move(key), std::move(object));
@@ -180,13 +180,13 @@ struct Informer::State final : WatchSink {
     }
   }
   void apply_listing() {
-    const Objects fresh = std::exchange(listing, {});
-    std::vector<api::NamespacedName> gone;
+    const Objects listed = std::exchange(listing, {});
+    std::vector<api::NamespacedName> deleted;
     for (const auto& [key, object] : objects) {
-      if (!fresh.contains(key)) gone.push_back(key);
+      if (!listed.contains(key)) deleted.push_back(key);
     }
-    for (const auto& key : gone) drop(key);
-    for (const auto& [key, object] : fresh) {
+    for (const auto& key : deleted) drop(key);
+    for (const auto& [key, object] : listed) {
       const auto it = objects.find(key);
       const bool same = it != objects.end() && it->second->uid() == object->uid() &&
                         it->second->resource_version() == object->resource_version();
@@ -194,9 +194,9 @@ struct Informer::State final : WatchSink {
     }
   }
   void list_end(std::int64_t revision) override {
-    if (!filling) apply_listing();
-    const bool first = seen < 0;
-    seen = revision;
+    if (!initial_list) apply_listing();
+    const bool first = last_revision < 0;
+    last_revision = revision;
     if (first) first_sync.notify();
     notify_progress();
   }
@@ -209,8 +209,8 @@ struct Informer::State final : WatchSink {
       }
     }
   }
-  void reached(std::int64_t revision) override {
-    seen = std::max(seen, revision);
+  void on_progress(std::int64_t revision) override {
+    last_revision = std::max(last_revision, revision);
     notify_progress();
   }
 };
@@ -247,13 +247,15 @@ void Informer::start(TaskGroup& group) {
   group.spawn("informer " + state_->ref.resource, state_->run());
 }
 
-bool Informer::synced() const noexcept { return state_->seen >= 0; }
+bool Informer::synced() const noexcept { return state_->last_revision >= 0; }
 
 Task<void> Informer::wait_synced() {
   while (!synced()) co_await state_->first_sync.wait(state_->first_sync.count());
 }
 
-bool Informer::reached(std::int64_t revision) const noexcept { return state_->seen >= revision; }
+bool Informer::reached(std::int64_t revision) const noexcept {
+  return state_->last_revision >= revision;
+}
 
 const Ref& Informer::ref() const noexcept { return state_->ref; }
 

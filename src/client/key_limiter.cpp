@@ -46,8 +46,8 @@ std::uint64_t write_fingerprint(std::string_view resource, const api::Object& ta
   return (identity << 32U) | static_cast<std::uint32_t>(hash ^ (hash >> 32U));
 }
 
-KeyLimiter::Verdict KeyLimiter::record(const api::NamespacedName& key, const Reconcile& reconcile,
-                                       TimePoint now) {
+KeyLimiter::Decision KeyLimiter::record(const api::NamespacedName& key, const Reconcile& reconcile,
+                                        TimePoint now) {
   if (entries_.size() >= kMaxLimiterEntries) evict(now);
   Entry& e = entries_[key];
   e.total_refilled = std::max(e.total_refilled, now) + (reconcile.wrote ? kWriteCost : kReadCost);
@@ -67,18 +67,18 @@ KeyLimiter::Verdict KeyLimiter::record(const api::NamespacedName& key, const Rec
     e.immediate_since = now;
   }
 
-  Verdict verdict;
-  verdict.delay_requeue = e.immediate_since && now - *e.immediate_since >= kMaxImmediateRequeues;
-  if (e.reported && now - *e.reported < kReportPeriod) return verdict;
+  Decision decision;
+  decision.delay_requeue = e.immediate_since && now - *e.immediate_since >= kMaxImmediateRequeues;
+  if (e.reported && now - *e.reported < kReportPeriod) return decision;
   if (e.repeats_refilled - now > kRepeatBurst) {
-    verdict.cause = "the same change is written repeatedly; another client may be reverting it";
+    decision.cause = "the same change is written repeatedly; another client may be reverting it";
   } else if (e.total_refilled - now > kTotalBurst) {
-    verdict.cause = "it is reconciled continuously without converging";
-  } else if (verdict.delay_requeue) {
-    verdict.cause = "its requeue time does not advance";
+    decision.cause = "it is reconciled continuously without converging";
+  } else if (decision.delay_requeue) {
+    decision.cause = "its requeue time does not advance";
   }
-  if (verdict.cause != nullptr) e.reported = now;
-  return verdict;
+  if (decision.cause != nullptr) e.reported = now;
+  return decision;
 }
 
 Duration KeyLimiter::delay(const api::NamespacedName& key, TimePoint now) const {

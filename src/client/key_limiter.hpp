@@ -28,12 +28,12 @@ class KeyLimiter {
     std::optional<std::uint64_t> content;  // write_fingerprint() of the writes
     bool immediate_requeue = false;        // without a write
   };
-  struct Verdict {
+  struct Decision {
     bool delay_requeue = false;   // the requeue time has not advanced for a while
     const char* cause = nullptr;  // set when the key should be reported, once a minute at most
   };
 
-  Verdict record(const api::NamespacedName& key, const Reconcile& reconcile, TimePoint now);
+  Decision record(const api::NamespacedName& key, const Reconcile& reconcile, TimePoint now);
   // How long `key` must wait before its next reconcile.
   Duration delay(const api::NamespacedName& key, TimePoint now) const;
   // Forgets the keys whose buckets are nearly full.

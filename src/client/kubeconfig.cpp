@@ -9,7 +9,7 @@ namespace skiff::client {
 namespace {
 
 // The entry called `name` of a list like clusters, users, contexts; null when absent.
-const Value& named(const Value& list, std::string_view name, const char* member) {
+const Value& find_named(const Value& list, std::string_view name, const char* member) {
   static const Value kNone;
   for (const Value& item : list.items()) {
     if (item["name"].as_string() == name) return item[member];
@@ -52,20 +52,20 @@ Result<void> read_user(const Value& user, const std::filesystem::path& dir, Clus
   return {};
 }
 
-Result<ClusterAccess> read_config(const std::string& path, const std::string& wanted) {
+Result<ClusterAccess> read_config(const std::string& path, const std::string& context_name) {
   SKIFF_TRY(const std::string text, files::read(path));
   auto parsed = api::parse_yaml(text);
   if (!parsed) return annotate(parsed.error(), path);
   const Value& config = *parsed;
   const std::filesystem::path dir = std::filesystem::path(path).parent_path();
   ClusterAccess out;
-  out.context = wanted.empty() ? config["current-context"].as_string() : wanted;
-  const Value& context = named(config["contexts"], out.context, "context");
+  out.context = context_name.empty() ? config["current-context"].as_string() : context_name;
+  const Value& context = find_named(config["contexts"], out.context, "context");
   if (context.is_null()) {
     return Error{Code::not_found, path + ": there is no context \"" + out.context + "\""};
   }
   const std::string& cluster_name = context["cluster"].as_string();
-  const Value& cluster = named(config["clusters"], cluster_name, "cluster");
+  const Value& cluster = find_named(config["clusters"], cluster_name, "cluster");
   if (cluster.is_null()) {
     return Error{Code::not_found, path + ": there is no cluster \"" + cluster_name + "\""};
   }
@@ -77,7 +77,8 @@ Result<ClusterAccess> read_config(const std::string& path, const std::string& wa
   out.tls.insecure_skip_verify = cluster["insecure-skip-tls-verify"].as_bool();
   out.tls.server_name = cluster["tls-server-name"].as_string();
   SKIFF_TRY(out.tls.ca_pem, data_or_file(cluster, "certificate-authority", dir));
-  SKIFF_CHECK(read_user(named(config["users"], context["user"].as_string(), "user"), dir, out));
+  SKIFF_CHECK(
+      read_user(find_named(config["users"], context["user"].as_string(), "user"), dir, out));
   const std::string& ns = context["namespace"].as_string();
   if (!ns.empty()) out.ns = ns;
   return out;

@@ -27,61 +27,61 @@ struct Loop {
         queue(e, std::string(r.name())),
         recorded(e.executor) {}
 
-  struct Parked {
+  struct AwaitingCache {
     Outcome writes;
     TimePoint until;
-    bool wanted = false;  // requeued before its writes were visible
+    bool requeued = false;  // requeued before its writes were visible
   };
 
   Env env;
   Reconciler* reconciler;
   InformerFactory* informers;
   WorkQueue queue;
-  std::map<api::NamespacedName, Parked> parked;
-  std::size_t wanted = 0;  // parked keys with `wanted` set
-  std::set<const Informer*> listening;
+  std::map<api::NamespacedName, AwaitingCache> awaiting_cache;
+  std::size_t requeued_count = 0;  // of those, the keys with `requeued` set
+  std::set<const Informer*> subscribed;
   KeyLimiter limiter;
   Signal recorded;  // the limiter has its first key
 
   // Subscribes the loop to the progress of each cache that it waits for.
-  void listen(const Outcome& outcome, const std::shared_ptr<Loop>& self) {
+  void subscribe(const Outcome& outcome, const std::shared_ptr<Loop>& self) {
     outcome.for_each_cache([&](const Informer& cache) {
-      if (!listening.insert(&cache).second) return;
+      if (!subscribed.insert(&cache).second) return;
       const_cast<Informer&>(cache).on_progress([weak = std::weak_ptr<Loop>(self)] {
-        if (const auto loop = weak.lock()) loop->progressed();
+        if (const auto loop = weak.lock()) loop->on_cache_progress();
       });
     });
   }
 
-  void progressed() {
-    if (wanted == 0) return;
-    for (auto it = parked.begin(); it != parked.end();) {
-      const auto here = it++;
-      if (!here->second.wanted || !released(*here)) continue;
-      queue.add(here->first);
-      unpark(here);
+  void on_cache_progress() {
+    if (requeued_count == 0) return;
+    for (auto it = awaiting_cache.begin(); it != awaiting_cache.end();) {
+      const auto current = it++;
+      if (!current->second.requeued || !may_proceed(*current)) continue;
+      queue.add(current->first);
+      stop_waiting(current);
     }
   }
 
-  void unpark(std::map<api::NamespacedName, Parked>::iterator it) {
-    if (it->second.wanted) --wanted;
-    parked.erase(it);
+  void stop_waiting(std::map<api::NamespacedName, AwaitingCache>::iterator it) {
+    if (it->second.requeued) --requeued_count;
+    awaiting_cache.erase(it);
   }
 
   // Whether `key` must wait for the caches to show its last writes.
   bool must_wait(const api::NamespacedName& key) {
-    const auto it = parked.find(key);
-    if (it == parked.end()) return false;
-    if (released(*it)) {
-      unpark(it);
+    const auto it = awaiting_cache.find(key);
+    if (it == awaiting_cache.end()) return false;
+    if (may_proceed(*it)) {
+      stop_waiting(it);
       return false;
     }
-    if (!std::exchange(it->second.wanted, true)) ++wanted;
+    if (!std::exchange(it->second.requeued, true)) ++requeued_count;
     return true;
   }
 
-  bool released(const std::pair<const api::NamespacedName, Parked>& entry) const {
-    if (entry.second.writes.settled()) return true;
+  bool may_proceed(const std::pair<const api::NamespacedName, AwaitingCache>& entry) const {
+    if (entry.second.writes.observed()) return true;
     if (env.clock->now() < entry.second.until) return false;
     log::warn("client", "timed out waiting for a write to appear in the informer cache",
               {{"reconciler", reconciler->name()}, {"key", entry.first.to_string()}});
@@ -108,10 +108,10 @@ struct Loop {
     done.immediate_requeue =
         !done.wrote && result->requeue_after && *result->requeue_after < kImmediateRequeue;
     if (limiter.empty()) recorded.notify_all();
-    const KeyLimiter::Verdict verdict = limiter.record(key, done, env.clock->now());
-    if (verdict.cause != nullptr)
-      report_rate_limited(env, reconciler->name(), activity, verdict.cause);
-    return verdict.delay_requeue;
+    const KeyLimiter::Decision decision = limiter.record(key, done, env.clock->now());
+    if (decision.cause != nullptr)
+      report_rate_limited(env, reconciler->name(), activity, decision.cause);
+    return decision.delay_requeue;
   }
 
   void finish(const api::NamespacedName& key, Result<Outcome> result, const Activity& activity,
@@ -130,9 +130,10 @@ struct Loop {
       if (delay_requeue) result->requeue_after = kLimitedRequeue;
       if (result->requeue_after) queue.add_after(key, *result->requeue_after);
     }
-    if (result->empty() || result->settled()) return;
-    listen(*result, self);
-    parked.insert_or_assign(key, Parked{std::move(*result), env.clock->now() + kMaxWait});
+    if (result->empty() || result->observed()) return;
+    subscribe(*result, self);
+    awaiting_cache.insert_or_assign(key,
+                                    AwaitingCache{std::move(*result), env.clock->now() + kMaxWait});
   }
 };
 
@@ -178,14 +179,14 @@ Task<void> worker(std::shared_ptr<Loop> loop) {
 Task<void> forget_idle_keys(std::shared_ptr<Loop> loop) {
   constexpr Duration kPeriod = 10min;
   for (;;) {
-    while (loop->limiter.empty() && loop->parked.empty()) co_await loop->recorded.wait();
+    while (loop->limiter.empty() && loop->awaiting_cache.empty()) co_await loop->recorded.wait();
     co_await loop->env.clock->sleep_for(kPeriod);
     const TimePoint now = loop->env.clock->now();
     loop->limiter.evict(now);
-    std::erase_if(loop->parked, [now](const auto& entry) {
-      return !entry.second.wanted && entry.second.until <= now;
+    std::erase_if(loop->awaiting_cache, [now](const auto& entry) {
+      return !entry.second.requeued && entry.second.until <= now;
     });
-    loop->progressed();
+    loop->on_cache_progress();
   }
 }
 
@@ -205,11 +206,11 @@ void Outcome::removed(const Informer& cache, const api::Object& removed) {
   content_ ^= write_fingerprint(cache.ref().resource, removed);
 }
 
-bool Outcome::settled() const {
+bool Outcome::observed() const {
   return std::ranges::all_of(writes_, [](const Written& w) {
     if (w.revision != 0) return w.cache->reached(w.revision);
-    const ObjectPtr shown = w.cache->get(w.key);
-    return !shown || shown->uid() != w.uid || shown->deleting();
+    const ObjectPtr cached = w.cache->get(w.key);
+    return !cached || cached->uid() != w.uid || cached->deleting();
   });
 }
 

@@ -64,7 +64,7 @@ void deliver(Reflector* r, std::vector<WatchEvent> events) {
   r->revision = std::to_string(revision);
   std::erase_if(events, [](const WatchEvent& e) { return e.type == WatchEvent::Type::bookmark; });
   if (!events.empty()) r->sink->changes(events);
-  r->sink->reached(revision);
+  r->sink->on_progress(revision);
 }
 
 // Reads one stream until it breaks; true when the revision has expired.
@@ -83,7 +83,7 @@ Task<bool> consume_watch(Reflector* r, std::unique_ptr<WatchStream> stream) {
 }
 
 // Watches from r->revision on; returns when a new list is needed.
-Task<void> follow(Reflector* r) {
+Task<void> watch_until_expired(Reflector* r) {
   for (;;) {
     ListOptions options;
     options.label_selector = r->options.label_selector;
@@ -118,7 +118,7 @@ Task<void> reflect(Env env, Client* client, Ref ref, ListOptions options, WatchS
   for (;;) {
     const Result<void> listed = co_await list_all(&r);
     if (listed) {
-      co_await follow(&r);
+      co_await watch_until_expired(&r);
       log::debug("client", "watch expired, listing again", {{"resource", describe(r.ref)}});
       // A server that says `expired` at once, again and again, must not be hammered.
       co_await env.clock->sleep_for(r.backoff.next(*env.random));

@@ -6,9 +6,9 @@
 namespace skiff::client {
 
 // A counter that can be waited for: no change between looking and waiting is lost.
-class Changes {
+class ChangeCounter {
  public:
-  explicit Changes(Executor executor) : signal_(std::move(executor)) {}
+  explicit ChangeCounter(Executor executor) : signal_(std::move(executor)) {}
 
   std::uint64_t count() const noexcept { return count_; }
   void notify() {

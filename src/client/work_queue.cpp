@@ -53,14 +53,14 @@ struct WorkQueue::State {
 
   Env env;
   Metrics metrics;
-  Changes changed;
+  ChangeCounter changed;
   std::deque<Waiting> ready;
   std::set<Key> dirty;                      // to be handed out, now or after done()
   std::map<Key, TimePoint> processing;      // handed out, since when
-  std::map<Key, TimePoint> delayed;         // earliest wish per key
+  std::map<Key, TimePoint> delayed;         // earliest ready time per key
   std::set<std::pair<TimePoint, Key>> due;  // the same by time
   std::map<Key, unsigned> failures;
-  bool timekeeper = false;  // a task in get() sleeps until the first of `due`
+  bool has_timer_waiter = false;  // a task in get() sleeps until the first of `due`
   bool shut_down = false;
   Duration wall_offset{};  // wall time minus monotonic time when the delays were computed
 
@@ -85,7 +85,7 @@ struct WorkQueue::State {
     }
     delayed[key] = when;
     due.emplace(when, key);
-    if (due.begin()->second == key) changed.notify();  // the timekeeper must wake earlier
+    if (due.begin()->second == key) changed.notify();  // the task with the timer must wake earlier
   }
   Duration current_wall_offset() const {
     return env.clock->wall().time_since_epoch() - env.clock->now().time_since_epoch();
@@ -146,19 +146,19 @@ Task<std::optional<api::NamespacedName>> WorkQueue::get() {
     state->promote_due();
     if (!state->ready.empty()) {
       std::optional<api::NamespacedName> key = state->take();
-      // Another waiter takes over the watch on the clock.
-      if (!state->due.empty() && !state->timekeeper) state->changed.notify();
+      // Another waiter takes over the timer.
+      if (!state->due.empty() && !state->has_timer_waiter) state->changed.notify();
       co_return key;
     }
     if (state->shut_down) co_return std::nullopt;
     const std::uint64_t seen = state->changed.count();
-    if (state->due.empty() || state->timekeeper) {
+    if (state->due.empty() || state->has_timer_waiter) {
       co_await state->changed.wait(seen);
       continue;
     }
-    state->timekeeper = true;
+    state->has_timer_waiter = true;
     {
-      const ScopeExit resign([&] { state->timekeeper = false; });
+      const ScopeExit release_timer([&] { state->has_timer_waiter = false; });
       Clock* clock = state->env.clock;
       const TimePoint when = state->due.begin()->first;
       Task<void> waiting = state->changed.wait_until(seen, clock, when);

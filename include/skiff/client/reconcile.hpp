@@ -52,7 +52,7 @@ class Outcome {
   // shows the object as terminating, gone, or replaced by one with another UID.
   void removed(const Informer& cache, const api::Object& removed);
   // Whether every cache shows every write.
-  bool settled() const;
+  bool observed() const;
   bool empty() const noexcept { return writes_.empty(); }
   // Equal for two outcomes that wrote the same content, in any order.
   std::uint64_t content() const noexcept { return content_; }
@@ -101,13 +101,13 @@ class EventRecorder {
   EventRecorder(Env env, Client& client, std::string component, std::string host = "");
   ~EventRecorder();
   void start(TaskGroup& group);
-  void event(const api::Object& about, std::string_view type, std::string_view reason,
+  void event(const api::Object& object, std::string_view type, std::string_view reason,
              std::string message, std::string_view field_path = "");
-  void event(const Value& about, std::string_view type, std::string_view reason,
+  void event(const Value& object, std::string_view type, std::string_view reason,
              std::string message, std::string_view field_path = "");
-  void event(api::ObjectView about, std::string_view type, std::string_view reason,
+  void event(api::ObjectView object, std::string_view type, std::string_view reason,
              std::string message, std::string_view field_path = "") {
-    event(about.json(), type, reason, std::move(message), field_path);
+    event(object.json(), type, reason, std::move(message), field_path);
   }
 
  private:

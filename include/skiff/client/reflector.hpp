@@ -21,7 +21,7 @@ class WatchSink {
   // Changes after the list, without bookmarks.
   virtual void changes(std::span<const WatchEvent> events) = 0;
   // All changes up to `revision` have been delivered.
-  virtual void reached(std::int64_t revision) = 0;
+  virtual void on_progress(std::int64_t revision) = 0;
 };
 
 // Runs until cancelled. Lists in pages (options.limit, 500 when 0), watches from there, resumes a

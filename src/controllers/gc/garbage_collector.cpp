@@ -122,7 +122,7 @@ class GarbageCollector final : public LoopController {
     void list_page(std::vector<ObjectPtr> objects) override;
     void list_end(std::int64_t) override;
     void changes(std::span<const client::WatchEvent> events) override;
-    void reached(std::int64_t) override {}
+    void on_progress(std::int64_t) override {}
 
     GarbageCollector* owner;
     std::uint16_t resource;

@@ -115,13 +115,13 @@ TEST_CASE("a deletion is complete once the cache reflects it") {
   maps.start(tasks.group);
   loop.run();
   Outcome outcome;
-  CHECK(outcome.settled());
+  CHECK(outcome.observed());
   outcome.removed(maps, *one);
-  CHECK_FALSE(outcome.settled());
+  CHECK_FALSE(outcome.observed());
   (void)api.remove_now(kMaps.at("a", "one"));
-  CHECK_FALSE(outcome.settled());
+  CHECK_FALSE(outcome.observed());
   loop.run();
-  CHECK(outcome.settled());
+  CHECK(outcome.observed());
 }
 
 TEST_CASE("a requeue delay that is not positive or overflows does not spin") {

@@ -80,7 +80,7 @@ TEST_CASE("a cached resource records its writes, and skips those that change not
   CHECK(complete(loop, pods.create(new_pod("web"), &created)).has_value());
   CHECK(!created.empty());
   loop.run(1s);
-  CHECK(created.settled());
+  CHECK(created.observed());
   CHECK(added == 1);
   CHECK(pods.by_index("host", "h1") == pods.list());
   for (const Ptr<Pod>& pod : pods.all()) CHECK(pod->name() == "web");

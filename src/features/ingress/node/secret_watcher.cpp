@@ -23,7 +23,7 @@ struct SecretWatcher::WatchedSecret final : client::WatchSink {
     }
     changed();
   }
-  void reached(std::int64_t /*revision*/) override {}
+  void on_progress(std::int64_t /*revision*/) override {}
 
   NamespacedName key;
   std::function<void()> changed;
