@@ -1,6 +1,5 @@
 // Records Kubernetes Events (upstream: EventRecorder).
 #include <boost/asio/this_coro.hpp>
-#include <list>
 
 #include "skiff/base/lru_map.hpp"
 #include "skiff/base/shares.hpp"
@@ -23,7 +22,6 @@ constexpr std::string_view kCombined = "(combined from similar events): ";
 
 // One Event object, written or about to be.
 struct Record {
-  std::string key;
   Value event;
   std::int64_t count = 1;
   bool created = false;
@@ -31,6 +29,8 @@ struct Record {
   TimePoint last{};
   Shares::Lease queued;  // its place among the pending records
 };
+// A pending record is still written if the LRU cache drops it.
+using RecordPtr = std::shared_ptr<Record>;
 
 struct AggregateRecord {
   std::set<std::string> messages;
@@ -75,9 +75,8 @@ struct EventRecorder::State {
   std::string component;
   std::string host;
   ChangeCounter changed;
-  std::list<Record> records;  // most recently used first
-  std::map<std::string, std::list<Record>::iterator> by_key;
-  std::deque<std::list<Record>::iterator> pending;
+  LruMap<RecordPtr> records{kMaxRecords};
+  std::deque<RecordPtr> pending;
   Shares pending_shares{kMaxPending, Shares::WhenLargest::refuse};  // by namespace
   LruMap<AggregateRecord> similar{kMaxRecords};
   LruMap<Bucket> buckets{kMaxRecords};
@@ -87,13 +86,12 @@ struct EventRecorder::State {
   bool is_rate_limited(const std::string& object_key);
   bool combine(const std::string& similar_key, const std::string& message);
   void sweep();
-  void evict();
-  void enqueue(std::list<Record>::iterator record);
+  void enqueue(const RecordPtr& record);
   Value make(Value involved, std::string_view type, std::string_view reason, std::string message);
   void record(const Value& object, std::string_view type, std::string_view reason,
               std::string message, std::string_view field_path);
   Write write_for(const Record& record) const;
-  void finished(std::list<Record>::iterator record, const Result<ObjectPtr>& result);
+  void finished(const RecordPtr& record, const Result<ObjectPtr>& result);
   Task<void> run();
 };
 
@@ -124,14 +122,9 @@ void EventRecorder::State::sweep() {
   const TimePoint now = env.clock->now();
   if (now - last_sweep < 1min) return;
   last_sweep = now;
-  for (auto it = records.begin(); it != records.end();) {
-    if (it->pending || now - it->last <= kSimilarWindow) {
-      ++it;
-      continue;
-    }
-    by_key.erase(it->key);
-    it = records.erase(it);
-  }
+  records.erase_if([&](const RecordPtr& record) {
+    return !record->pending && now - record->last > kSimilarWindow;
+  });
   similar.erase_if([&](const AggregateRecord& group) { return now - group.last > kSimilarWindow; });
   buckets.erase_if([&](const Bucket& bucket) {
     const double idle = std::chrono::duration<double>(now - bucket.last).count();
@@ -140,24 +133,14 @@ void EventRecorder::State::sweep() {
   });
 }
 
-void EventRecorder::State::evict() {
-  auto it = records.end();
-  while (records.size() > kMaxRecords && it != records.begin()) {
-    --it;
-    if (it->pending) continue;
-    by_key.erase(it->key);
-    it = records.erase(it);
-  }
-}
-
 // When the queue is full, the namespace with the most pending Events loses one.
-void EventRecorder::State::enqueue(std::list<Record>::iterator record) {
+void EventRecorder::State::enqueue(const RecordPtr& record) {
   if (record->pending) return;
   record->queued = pending_shares.acquire(api::ObjectView(record->event).ns());
   if (!record->queued) return;
-  record->queued.on_revoked([this, record] {
-    record->pending = false;
-    std::erase(pending, record);
+  record->queued.on_revoked([this, revoked = record.get()] {
+    revoked->pending = false;
+    std::erase_if(pending, [&](const RecordPtr& queued) { return queued.get() == revoked; });
   });
   record->pending = true;
   pending.push_back(record);
@@ -202,20 +185,16 @@ void EventRecorder::State::record(const Value& object, std::string_view type,
     key += "\n" + message;
   }
   const TimePoint now = env.clock->now();
-  const auto known = by_key.find(key);
-  std::list<Record>::iterator record;
-  if (known != by_key.end() && now - known->second->last <= kSimilarWindow) {
-    record = known->second;
-    records.splice(records.begin(), records, record);
+  RecordPtr record;
+  if (const RecordPtr* known = records.find(key)) record = *known;
+  if (record && now - record->last <= kSimilarWindow) {
     ++record->count;
     record->event.set("message", std::move(message));
   } else {
-    if (known != by_key.end()) known->second->key.clear();  // too old to count on: a new object
-    records.push_front({key, make(std::move(involved), type, reason, std::move(message))});
-    record = records.begin();
+    record = std::make_shared<Record>();
+    record->event = make(std::move(involved), type, reason, std::move(message));
     record->event.set("firstTimestamp", format_time(env.clock->wall()));
-    by_key[key] = record;
-    evict();
+    records[key] = record;
   }
   record->last = now;
   record->event.set("lastTimestamp", format_time(env.clock->wall()));
@@ -239,8 +218,7 @@ Write EventRecorder::State::write_for(const Record& record) const {
   return write;
 }
 
-void EventRecorder::State::finished(std::list<Record>::iterator record,
-                                    const Result<ObjectPtr>& result) {
+void EventRecorder::State::finished(const RecordPtr& record, const Result<ObjectPtr>& result) {
   if (result || result.error().code == Code::already_exists) {
     record->created = true;
     return;
@@ -266,7 +244,7 @@ Task<void> EventRecorder::State::run() {
       }
     }
     co_await env.clock->sleep_for(kBatchDelay);
-    std::vector<std::list<Record>::iterator> taken;
+    std::vector<RecordPtr> taken;
     std::vector<Write> writes;
     while (!pending.empty() && taken.size() < kMaxBatch) {
       taken.push_back(pending.front());
@@ -274,8 +252,7 @@ Task<void> EventRecorder::State::run() {
       taken.back()->queued = Shares::Lease();
       writes.push_back(write_for(*taken.back()));
     }
-    // Still marked pending, so that nothing evicts them while the write is under way; what is
-    // recorded meanwhile is seen by comparing counts.
+    // They stay marked as pending during the write. Comparing counts finds what recurred meanwhile.
     std::vector<std::int64_t> counts;
     for (const auto& record : taken) counts.push_back(record->count);
     const std::vector<Result<ObjectPtr>> results = co_await client->batch(std::move(writes));
