@@ -3,11 +3,9 @@
 
 namespace skiff::client {
 
-using api::Value;
-
-std::optional<std::string> port_name(const Value& service, std::int64_t number) {
-  for (const Value& p : service["spec"]["ports"].items()) {
-    if (p["port"].as_int() == number) return p["name"].as_string();
+std::optional<std::string> port_name(api::corev1::Service service, std::int64_t number) {
+  for (const auto port : service.spec().ports()) {
+    if (port.port() == number) return port.name();
   }
   return std::nullopt;
 }
@@ -17,13 +15,14 @@ std::string host_and_port(const std::string& address, std::int64_t port) {
   return (v6 ? "[" + address + "]" : address) + ":" + std::to_string(port);
 }
 
-void append_ready(const Value& slice, const std::string& port, std::vector<std::string>& out) {
-  for (const Value& p : slice["ports"].items()) {
-    if (p["name"].as_string() != port || p["port"].is_null()) continue;
-    for (const Value& e : slice["endpoints"].items()) {
-      if (!e["conditions"]["ready"].as_bool(true)) continue;
-      for (const Value& a : e["addresses"].items()) {
-        out.push_back(host_and_port(a.as_string(), p["port"].as_int()));
+void append_ready(api::discoveryv1::EndpointSlice slice, const std::string& name,
+                  std::vector<std::string>& out) {
+  for (const auto port : slice.ports()) {
+    if (port.name() != name || !port.has_port()) continue;
+    for (const auto endpoint : slice.endpoints()) {
+      if (endpoint.conditions().has_ready() && !endpoint.conditions().ready()) continue;
+      for (const std::string& address : endpoint.addresses()) {
+        out.push_back(host_and_port(address, port.port()));
       }
     }
   }

@@ -1,6 +1,8 @@
 // Records Kubernetes Events (upstream: EventRecorder).
 #include <boost/asio/this_coro.hpp>
 
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/base/lru_map.hpp"
 #include "skiff/base/shares.hpp"
 #include "skiff/client/reconcile.hpp"
@@ -8,6 +10,9 @@
 
 namespace skiff::client {
 namespace {
+
+using api::corev1::Event;
+using api::corev1::ObjectReference;
 
 constexpr std::size_t kMaxRecords = 4096;  // remembered for counting, least recently used go first
 constexpr std::size_t kMaxPending = 1000;
@@ -22,7 +27,7 @@ constexpr std::string_view kCombined = "(combined from similar events): ";
 
 // One Event object, written or about to be.
 struct Record {
-  Value event;
+  api::Document<Event> event;
   std::int64_t count = 1;
   bool created = false;
   bool pending = false;
@@ -50,17 +55,17 @@ std::string nanos_hex(WallTime t) {
 }
 
 // Builds the reference for Event.involvedObject.
-Value reference_to(const Value& object, std::string_view field_path) {
-  const Value& meta = object["metadata"];
-  Value ref = Value::object({{"kind", object["kind"]}});
-  if (!meta["namespace"].as_string().empty()) ref.set("namespace", meta["namespace"]);
-  ref.set("name", meta["name"]);
-  if (!meta["uid"].as_string().empty()) ref.set("uid", meta["uid"]);
-  ref.set("apiVersion", object["apiVersion"]);
-  if (!meta["resourceVersion"].as_string().empty()) {
-    ref.set("resourceVersion", meta["resourceVersion"]);
-  }
-  if (!field_path.empty()) ref.set("fieldPath", field_path);
+api::Document<ObjectReference> reference_to(api::metav1::PartialObjectMetadata object,
+                                            std::string_view field_path) {
+  api::Document<ObjectReference> ref;
+  ref.edit()
+      .set_kind(api::omit_empty(object.kind()))
+      .set_namespace(api::omit_empty(object.ns()))
+      .set_name(object.name())
+      .set_uid(api::omit_empty(object.uid()))
+      .set_api_version(api::omit_empty(object.api_version()))
+      .set_resource_version(api::omit_empty(object.resource_version()))
+      .set_field_path(api::omit_empty(field_path));
   return ref;
 }
 
@@ -87,7 +92,8 @@ struct EventRecorder::State {
   bool combine(const std::string& similar_key, const std::string& message);
   void sweep();
   void enqueue(const RecordPtr& record);
-  Value make(Value involved, std::string_view type, std::string_view reason, std::string message);
+  api::Document<Event> make(api::Document<ObjectReference> involved, std::string_view type,
+                            std::string_view reason, std::string message);
   void record(const Value& object, std::string_view type, std::string_view reason,
               std::string message, std::string_view field_path);
   Write write_for(const Record& record) const;
@@ -136,7 +142,7 @@ void EventRecorder::State::sweep() {
 // When the queue is full, the namespace with the most pending Events loses one.
 void EventRecorder::State::enqueue(const RecordPtr& record) {
   if (record->pending) return;
-  record->queued = pending_shares.acquire(api::ObjectView(record->event).ns());
+  record->queued = pending_shares.acquire(record->event->ns());
   if (!record->queued) return;
   record->queued.on_revoked([this, revoked = record.get()] {
     revoked->pending = false;
@@ -147,23 +153,19 @@ void EventRecorder::State::enqueue(const RecordPtr& record) {
   changed.notify();
 }
 
-Value EventRecorder::State::make(Value involved, std::string_view type, std::string_view reason,
-                                 std::string message) {
+api::Document<Event> EventRecorder::State::make(api::Document<ObjectReference> involved,
+                                                std::string_view type, std::string_view reason,
+                                                std::string message) {
   const WallTime now = env.clock->wall() + std::chrono::microseconds(sequence++ % 1000);
-  const std::string ns = involved["namespace"].as_string();
-  Value event = Value::object({{"apiVersion", "v1"}, {"kind", "Event"}});
-  event.set("metadata",
-            Value::object({{"name", involved["name"].as_string() + "." + nanos_hex(now)},
-                           {"namespace", ns.empty() ? "default" : ns}}));
-  event.set("involvedObject", std::move(involved));
-  event.set("reason", reason);
-  event.set("message", std::move(message));
-  Value source = Value::object({{"component", component}});
-  if (!host.empty()) source.set("host", host);
-  event.set("source", std::move(source));
-  event.set("type", type);
-  event.set("reportingComponent", component);
-  event.set("reportingInstance", host);
+  const std::string& ns = involved->namespace_();
+  api::Document<Event> event;
+  const auto edit = event.edit();
+  edit.metadata()
+      .set_name(involved->name() + "." + nanos_hex(now))
+      .set_namespace(ns.empty() ? "default" : ns);
+  edit.set_involved_object(std::move(involved)).set_reason(reason).set_message(std::move(message));
+  edit.source().set_component(component).set_host(api::omit_empty(host));
+  edit.set_type(type).set_reporting_component(component).set_reporting_instance(host);
   return event;
 }
 
@@ -171,11 +173,10 @@ void EventRecorder::State::record(const Value& object, std::string_view type,
                                   std::string_view reason, std::string message,
                                   std::string_view field_path) {
   sweep();
-  Value involved = reference_to(object, field_path);
-  const std::string object_key = involved["apiVersion"].as_string() + "\n" +
-                                 involved["kind"].as_string() + "\n" +
-                                 involved["namespace"].as_string() + "\n" +
-                                 involved["name"].as_string() + "\n" + involved["uid"].as_string();
+  auto involved = reference_to(api::metav1::PartialObjectMetadata(object), field_path);
+  const std::string object_key = involved->api_version() + "\n" + involved->kind() + "\n" +
+                                 involved->namespace_() + "\n" + involved->name() + "\n" +
+                                 involved->uid();
   if (is_rate_limited(object_key + "\n" + std::string(type))) return;
   std::string key = object_key + "\n" + std::string(field_path) + "\n" + std::string(type) + "\n" +
                     std::string(reason);
@@ -189,32 +190,32 @@ void EventRecorder::State::record(const Value& object, std::string_view type,
   if (const RecordPtr* known = records.find(key)) record = *known;
   if (record && now - record->last <= kSimilarWindow) {
     ++record->count;
-    record->event.set("message", std::move(message));
+    record->event.edit().set_message(std::move(message));
   } else {
     record = std::make_shared<Record>();
     record->event = make(std::move(involved), type, reason, std::move(message));
-    record->event.set("firstTimestamp", format_time(env.clock->wall()));
+    record->event.edit().set_first_timestamp(format_time(env.clock->wall()));
     records[key] = record;
   }
   record->last = now;
-  record->event.set("lastTimestamp", format_time(env.clock->wall()));
-  record->event.set("count", record->count);
+  record->event.edit().set_last_timestamp(format_time(env.clock->wall())).set_count(record->count);
   enqueue(record);
 }
 
 Write EventRecorder::State::write_for(const Record& record) const {
-  const Value& meta = record.event["metadata"];
+  const Event event = *record.event;
   Write write;
-  write.ref = resources::kEvents.in(meta["namespace"].as_string());
+  write.ref = resources::kEvents.in(event.ns());
   if (!record.created) {
-    write.object = record.event;
+    write.object = event.json();
     return write;
   }
   write.type = Write::Type::patch;
-  write.ref.name = meta["name"].as_string();
-  for (const char* field : {"count", "lastTimestamp", "message"}) {
-    write.object.set(field, record.event[field]);
-  }
+  write.ref.name = event.name();
+  api::edit<Event>(write.object)
+      .set_count(event.count())
+      .set_last_timestamp(event.last_timestamp())
+      .set_message(event.message());
   return write;
 }
 
@@ -228,8 +229,7 @@ void EventRecorder::State::finished(const RecordPtr& record, const Result<Object
   record->created = false;
   if (!expired_on_server || record->pending) return;
   record->count = 1;
-  record->event.set("count", 1);
-  record->event.set("firstTimestamp", record->event["lastTimestamp"]);
+  record->event.edit().set_count(1).set_first_timestamp(record->event->last_timestamp());
   enqueue(record);
 }
 

@@ -1,4 +1,5 @@
 // Status documents (API conventions, "Response Status Kind") back to Errors.
+#include "skiff/api/views/meta.hpp"
 #include "skiff/client/http_client.hpp"
 
 namespace skiff::client {
@@ -68,24 +69,24 @@ Code code_of(int http_status) {
 
 }  // namespace
 
-Error error_from_status(const Value& status) {
-  Error error{code_of(static_cast<int>(status["code"].as_int(500))), status["message"].as_string()};
-  const std::string& reason = status["reason"].as_string();
+Error error_from_status(const Value& document) {
+  const api::metav1::Status status(document);
+  Error error{code_of(static_cast<int>(status.code())), status.message()};
+  const std::string& reason = status.reason();
   for (const Reason& known : kReasons) {
     if (known.name == reason) error.code = known.code;
   }
   if (error.message.empty()) error.message = reason.empty() ? "the server failed" : reason;
-  const Value& d = status["details"];
-  if (!d.is_object()) return error;
+  const api::metav1::StatusDetails given = status.details();
+  if (!given.json().is_object()) return error;
   auto details = std::make_shared<ErrorDetails>();
-  details->group = d["group"].as_string();
-  details->kind = d["kind"].as_string();
-  details->name = d["name"].as_string();
-  details->uid = d["uid"].as_string();
-  details->retry_after_seconds = static_cast<int>(d["retryAfterSeconds"].as_int());
-  for (const Value& c : d["causes"].items()) {
-    details->causes.push_back(
-        {c["reason"].as_string(), c["message"].as_string(), c["field"].as_string()});
+  details->group = given.group();
+  details->kind = given.kind();
+  details->name = given.name();
+  details->uid = given.uid();
+  details->retry_after_seconds = static_cast<int>(given.retry_after_seconds());
+  for (const auto cause : given.causes()) {
+    details->causes.push_back({cause.reason(), cause.message(), cause.field()});
   }
   error.details = std::move(details);
   return error;
@@ -93,7 +94,7 @@ Error error_from_status(const Value& status) {
 
 Error error_from_response(int status, std::string_view body) {
   const auto parsed = api::parse_json(body);
-  if (parsed && (*parsed)["kind"].as_string() == "Status") return error_from_status(*parsed);
+  if (parsed && api::metav1::Status(*parsed).kind() == "Status") return error_from_status(*parsed);
   std::string message = "the server returned HTTP status " + std::to_string(status);
   if (!body.empty()) message += ": " + std::string(body.substr(0, 200));
   return {code_of(status), std::move(message)};

@@ -5,17 +5,19 @@
 #include <string>
 #include <vector>
 
-#include "skiff/api/value.hpp"
+#include "skiff/api/views/core.hpp"
+#include "skiff/api/views/discovery.hpp"
 
 namespace skiff::client {
 
 // Returns the name of the Service's port `number` ("" if unnamed), or nullopt if it has no such
 // port.
-std::optional<std::string> port_name(const api::Value& service, std::int64_t number);
+std::optional<std::string> port_name(api::corev1::Service service, std::int64_t number);
 
-// Appends "10.42.0.7:8443" for every ready address in `slice` that serves the port called `port`;
+// Appends "10.42.0.7:8443" for every ready address in `slice` that serves the port called `name`;
 // IPv6 in brackets.
-void append_ready(const api::Value& slice, const std::string& port, std::vector<std::string>& out);
+void append_ready(api::discoveryv1::EndpointSlice slice, const std::string& name,
+                  std::vector<std::string>& out);
 
 // "10.42.0.7:8443", "[fd00::7]:8443".
 std::string host_and_port(const std::string& address, std::int64_t port);

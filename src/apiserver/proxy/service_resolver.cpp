@@ -18,7 +18,7 @@ Result<std::string> endpoint_of(registry::Registry& registry,
   if (object->spec().type() == api::corev1::ServiceType::kExternalName) {
     return client::host_and_port(object->spec().external_name(), port);
   }
-  const auto wanted = client::port_name(object->json(), port);
+  const auto wanted = client::port_name(*object, port);
   if (!wanted) {
     return Error{Code::unavailable,
                  "no service port " + std::to_string(port) + " found for service \"" + name + "\""};
@@ -30,7 +30,8 @@ Result<std::string> endpoint_of(registry::Registry& registry,
   SKIFF_TRY(const registry::Listing found, registry.list(slices, of_service));
   std::vector<std::string> ready;
   for (const registry::ItemPtr& item : found.items) {
-    client::append_ready(registry::object_of(item)->root(), *wanted, ready);
+    const api::Ptr<api::discoveryv1::EndpointSlice> slice(registry::object_of(item));
+    client::append_ready(*slice, *wanted, ready);
   }
   if (ready.empty()) {
     return Error{Code::unavailable, "no endpoints available for service \"" + name + "\""};

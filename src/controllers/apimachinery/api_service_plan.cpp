@@ -43,14 +43,14 @@ Availability plan_availability(APIService api_service, corev1::Service service,
     out.endpoints.push_back(client::host_and_port(service.spec().external_name(), port));
     return out;
   }
-  const auto port_name = client::port_name(service.json(), port);
+  const auto port_name = client::port_name(service, port);
   if (!port_name) {
     return {false, "ServicePortError", which + " is not listening on port " + std::to_string(port)};
   }
   if (slices.empty()) {
     return {false, "EndpointsNotFound", "cannot find endpointslices for " + which};
   }
-  for (const auto& slice : slices) client::append_ready(slice->json(), *port_name, out.endpoints);
+  for (const auto& slice : slices) client::append_ready(*slice, *port_name, out.endpoints);
   if (!out.endpoints.empty()) return out;
   return {
       false, "MissingEndpoints",
