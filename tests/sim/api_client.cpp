@@ -54,7 +54,7 @@ ApiRequest request_for(const ApiCall& call) {
   return {"DELETE", kMaps, ""};
 }
 
-// Returns false for an answer that says nothing about the ConfigMaps.
+// Returns false for a response that says nothing about the ConfigMaps.
 bool is_definite(const ApiCall& call, int status) {
   if (status == 0 || status == 429 || status == 503 || status == 504) return false;
   if (call.verb == Verb::watch) return status != 410;
@@ -63,16 +63,16 @@ bool is_definite(const ApiCall& call, int status) {
 
 }  // namespace
 
-ApiClient::ApiClient(Field& field, ApiHistory& history, int host)
-    : field_(field),
+ApiClient::ApiClient(ClientContext& context, ApiHistory& history, int host)
+    : context_(context),
       history_(history),
       host_(host),
-      dice_(field.world.dice("api-client" + std::to_string(host))),
-      caller_(field, host) {}
+      rng_(context.world.rng("api-client" + std::to_string(host))),
+      caller_(context, host) {}
 
 Task<void> ApiClient::run() {
-  while (!field_.over) {
-    const std::size_t choice = dice_.below(100);
+  while (!context_.stopping) {
+    const std::size_t choice = rng_.below(100);
     if (choice < 2) {
       co_await compete_for_evictions();
     } else if (choice < 10) {
@@ -81,28 +81,28 @@ Task<void> ApiClient::run() {
       co_await use_config_maps();
     }
     // Without a pause, the next server may not have applied the last write.
-    if (dice_.chance(0.4)) co_await field_.world.sleep(dice_.between(1ms, 400ms));
+    if (rng_.chance(0.4)) co_await context_.world.sleep(rng_.between(1ms, 400ms));
   }
 }
 
-Task<Answer> ApiClient::send(ApiRequest request) {
-  Node& node = *dice_.pick(field_.servers);
+Task<Response> ApiClient::send(ApiRequest request) {
+  Node& node = *rng_.pick(context_.servers);
   const std::string line = request.method + " " + request.target + " " + request.body;
-  field_.world.note("request", host_, node.host(), 0, line);
+  context_.world.note("request", host_, node.host(), 0, line);
   std::function<void(Node&, Reply)> deliver = [request](Node& to, Reply reply) {
     to.request(request, std::move(reply));
   };
-  std::optional<Answer> answered = co_await caller_.call(node, std::move(deliver));
-  Answer answer = std::move(answered).value_or(Answer());
-  field_.world.note("response", host_, node.host(), answer.status, answer.body);
-  if (answer.status == 0 || answer.status >= 500) {
-    field_.world.count(Count::unknown);
-  } else if (answer.status >= 400) {
-    field_.world.count(Count::rejections);
+  std::optional<Response> received = co_await caller_.call(node, std::move(deliver));
+  Response response = std::move(received).value_or(Response());
+  context_.world.note("response", host_, node.host(), response.status, response.body);
+  if (response.status == 0 || response.status >= 500) {
+    context_.world.count(Count::unknown);
+  } else if (response.status >= 400) {
+    context_.world.count(Count::rejections);
   } else {
-    field_.world.count(request.method == "GET" ? Count::reads : Count::writes);
+    context_.world.count(request.method == "GET" ? Count::reads : Count::writes);
   }
-  co_return answer;
+  co_return response;
 }
 
 Task<void> ApiClient::send_and_discard(ApiRequest request) {
@@ -111,7 +111,7 @@ Task<void> ApiClient::send_and_discard(ApiRequest request) {
 }
 
 Task<void> ApiClient::send_all(std::vector<ApiRequest> requests) {
-  TaskGroup group(field_.world.executor());
+  TaskGroup group(context_.world.executor());
   for (ApiRequest& request : requests) group.spawn("request", send_and_discard(std::move(request)));
   co_await group.join();
 }
@@ -121,13 +121,13 @@ ApiCall ApiClient::choose_call() {
   static const std::vector<Verb> kVerbs = {Verb::get,    Verb::get,    Verb::list,   Verb::create,
                                            Verb::create, Verb::update, Verb::update, Verb::patch,
                                            Verb::patch,  Verb::patch,  Verb::remove};
-  if (dice_.chance(0.3)) name_ = "c" + std::to_string(dice_.below(4));
+  if (rng_.chance(0.3)) name_ = "c" + std::to_string(rng_.below(4));
   ApiCall call;
-  call.verb = dice_.chance(0.02) ? Verb::remove_all : dice_.pick(kVerbs);
+  call.verb = rng_.chance(0.02) ? Verb::remove_all : rng_.pick(kVerbs);
   call.name = name_;
-  call.value = std::to_string(dice_.below(2));
-  if (call.verb == Verb::update && dice_.chance(0.7)) call.expected = seen_[name_];
-  if (watched_ != 0 && dice_.chance(0.02)) {
+  call.value = std::to_string(rng_.below(2));
+  if (call.verb == Verb::update && rng_.chance(0.7)) call.expected = seen_[name_];
+  if (watched_ != 0 && rng_.chance(0.02)) {
     call.verb = Verb::watch;
     call.expected = watched_;
   }
@@ -139,16 +139,16 @@ Task<void> ApiClient::use_config_maps() {
   ApiCall call = choose_call();
   const ApiRequest request = request_for(call);
   auto sending = send(request);
-  const Answer answer = co_await std::move(sending);
-  if (answer.status == 410) watched_ = 0;
-  if (!is_definite(call, answer.status)) co_return;
-  call.status = answer.status;
-  call.newest = field_.checker.newest();
+  const Response response = co_await std::move(sending);
+  if (response.status == 410) watched_ = 0;
+  if (!is_definite(call, response.status)) co_return;
+  call.status = response.status;
+  call.newest = context_.checker.newest();
   call.description =
       fmt::format("client {} at {:.3f} s: {} {} {} got {} {}", host_,
-                  std::chrono::duration<double>(field_.world.now()).count(), request.method,
-                  request.target, request.body, answer.status, answer.body.substr(0, 200));
-  if (answer.status / 100 == 2) read_response(call, answer.body);
+                  std::chrono::duration<double>(context_.world.now()).count(), request.method,
+                  request.target, request.body, response.status, response.body.substr(0, 200));
+  if (response.status / 100 == 2) read_response(call, response.body);
   history_.push_back(std::move(call));
 }
 
@@ -186,12 +186,12 @@ Task<void> ApiClient::compete_for_quota() {
   const std::string limit = fmt::format(R"("spec":{{"hard":{{"secrets":"{}"}}}})", kSecretQuota);
   const ApiRequest quota{"POST", kCore + "/resourcequotas", named("secrets", limit)};
   auto creating = send(quota);
-  const Answer answer = co_await std::move(creating);
-  if (answer.status != 201 && answer.status != 409) co_return;
+  const Response response = co_await std::move(creating);
+  if (response.status != 201 && response.status != 409) co_return;
   std::vector<ApiRequest> requests;
-  const bool create = dice_.chance(0.5);
+  const bool create = rng_.chance(0.5);
   for (int i = 0; i < 4; ++i) {
-    const std::string name = "s" + std::to_string(dice_.below(3 * kSecretQuota));
+    const std::string name = "s" + std::to_string(rng_.below(3 * kSecretQuota));
     if (create) {
       requests.push_back({"POST", kCore + "/secrets", named(name)});
     } else {
@@ -228,8 +228,8 @@ Task<void> ApiClient::compete_for_evictions() {
   // No step is repeated, because a late copy of the last one would allow a second eviction.
   for (ApiRequest& step : steps) {
     auto sending = send(std::move(step));
-    const Answer answer = co_await std::move(sending);
-    if (answer.status / 100 != 2) co_return;
+    const Response response = co_await std::move(sending);
+    if (response.status / 100 != 2) co_return;
   }
   auto sending = send_all(std::move(evictions));
   co_await std::move(sending);

@@ -8,12 +8,12 @@ namespace skiff::sim {
 
 class ApiClient {
  public:
-  ApiClient(Field& field, ApiHistory& history, int host);
+  ApiClient(ClientContext& context, ApiHistory& history, int host);
   Task<void> run();
 
  private:
-  // The status is 0 if there was no answer.
-  Task<Answer> send(ApiRequest request);
+  // The status is 0 if there was no response.
+  Task<Response> send(ApiRequest request);
   Task<void> send_and_discard(ApiRequest request);
   // Sends the requests at the same time.
   Task<void> send_all(std::vector<ApiRequest> requests);
@@ -24,10 +24,10 @@ class ApiClient {
   Task<void> compete_for_quota();
   Task<void> compete_for_evictions();
 
-  Field& field_;
+  ClientContext& context_;
   ApiHistory& history_;
   int host_;
-  Dice dice_;
+  Rng rng_;
   Client caller_;
   std::string name_ = "c0";                      // of the last ConfigMap that it used
   std::map<std::string, store::Revision> seen_;  // the last version of each ConfigMap

@@ -36,9 +36,9 @@ class ApiChecker {
     std::vector<Revision> floors(1, 0);  // [n]: the first n calls have observed this revision
     for (const ApiCall& call : history) {
       const Revision floor = floors[call.predecessors];
-      const std::optional<Revision> placed = place(call, floor);
-      floors.push_back(std::max(floors.back(), placed.value_or(0)));
-      if (placed) continue;
+      const std::optional<Revision> point = linearize(call, floor);
+      floors.push_back(std::max(floors.back(), point.value_or(0)));
+      if (point) continue;
       report(check_of(call), fmt::format("{}, which was true at no revision from {} to {}",
                                          call.description, floor, call.newest));
     }
@@ -98,7 +98,7 @@ class ApiChecker {
     return std::nullopt;
   }
 
-  std::optional<Revision> place(const ApiCall& call, Revision floor) {
+  std::optional<Revision> linearize(const ApiCall& call, Revision floor) {
     const auto absent = [](const ApiVersion* v) { return v == nullptr; };
     const auto other = [&](const ApiVersion* v) { return v && v->revision != call.expected; };
     if (call.status == 404) return earliest(call.name, floor, call.newest, absent);
@@ -106,7 +106,7 @@ class ApiChecker {
     if (call.status / 100 != 2) return std::nullopt;
     switch (call.verb) {
       case Verb::list:
-        return place_list(call, floor);
+        return linearize_list(call, floor);
       case Verb::watch:
         return is_next_events(call) ? std::optional(floor) : std::nullopt;
       case Verb::remove: {
@@ -119,12 +119,12 @@ class ApiChecker {
         }
         return floor;
       default:
-        return place_object(call, floor);
+        return linearize_object(call, floor);
     }
   }
 
   // A write that changes nothing counts as a read.
-  std::optional<Revision> place_object(const ApiCall& call, Revision floor) {
+  std::optional<Revision> linearize_object(const ApiCall& call, Revision floor) {
     const ApiVersion& got = call.returned.at(0);
     if (call.verb != Verb::get && got.value != call.value) return std::nullopt;
     const ApiVersion* before = version_at(call.name, got.revision - 1);
@@ -137,7 +137,7 @@ class ApiChecker {
                     [&](const ApiVersion* v) { return v && *v == got; });
   }
 
-  std::optional<Revision> place_list(const ApiCall& call, Revision floor) {
+  std::optional<Revision> linearize_list(const ApiCall& call, Revision floor) {
     std::vector<ApiVersion> items;
     for (const auto& [name, versions] : by_name_) {
       if (const ApiVersion* v = version_at(name, call.list_revision)) items.push_back(*v);

@@ -12,21 +12,22 @@ using store::Item;
 using store::Op;
 using store::Revision;
 
-bool lazy(std::string_view key) { return key.starts_with(kLazyPrefix); }
+bool is_volatile_key(std::string_view key) { return key.starts_with(kVolatilePrefix); }
 
-bool has(const store::ItemPtr& item, const std::pair<std::string, std::string>& attribute) {
+bool has_attribute(const store::ItemPtr& item,
+                   const std::pair<std::string, std::string>& attribute) {
   const auto& all = item->attributes;
   return std::find(all.begin(), all.end(), attribute) != all.end();
 }
 
-std::string_view show(std::string_view value) { return value.substr(0, 24); }
+std::string_view abbreviated(std::string_view value) { return value.substr(0, 24); }
 
 }  // namespace
 
 void Checker::add(int host, Version version) {
   const Revision revision = version.item->modified;
-  const auto [it, fresh] = truth_.emplace(revision, version);
-  if (fresh) return;
+  const auto [it, inserted] = committed_.emplace(revision, version);
+  if (inserted) return;
   const Version& known = it->second;
   const Item& a = *known.item;
   const Item& b = *version.item;
@@ -37,33 +38,33 @@ void Checker::add(int host, Version version) {
   }
   world_.violation("revision-reuse",
                    fmt::format("revision {} is {} = {}{}; on server {} it is {} = {}{}", revision,
-                               a.key, show(a.value), known.erase ? " (erased)" : "", host, b.key,
-                               show(b.value), version.erase ? " (erased)" : ""));
+                               a.key, abbreviated(a.value), known.erase ? " (erased)" : "", host,
+                               b.key, abbreviated(b.value), version.erase ? " (erased)" : ""));
 }
 
-void Checker::decided(int host, const store::Record& record) {
+void Checker::record_committed(int host, const store::Record& record) {
   add(host, {record.item, record.previous, record.erase});
 }
 
-void Checker::published(int host, const Event& event) {
+void Checker::record_published(int host, const Event& event) {
   const Revision previous = event.previous ? event.previous->modified : 0;
   add(host, {event.item, previous, event.type == Event::Type::erase});
 }
 
-void Checker::acknowledged(int client, const Op& op, const store::ItemPtr& got, Begun begun) {
+void Checker::acknowledged(int client, const Op& op, const store::ItemPtr& item, CallStart start) {
   world_.count(Count::writes);
-  const Revision revision = got->modified;
-  if (revision <= begun.floor) {
+  const Revision revision = item->modified;
+  if (revision <= start.floor) {
     world_.violation("order", fmt::format("client {}: {} was given revision {}, but {} was "
                                           "acknowledged before it was asked for",
-                                          client, op.key, revision, begun.floor));
+                                          client, op.key, revision, start.floor));
   }
-  const auto known = truth_.find(revision);
-  if (known == truth_.end()) {
+  const auto known = committed_.find(revision);
+  if (known == committed_.end()) {
     world_.violation("unseen", fmt::format("client {}: {} was acknowledged at revision {}, which "
                                            "no server has shown",
                                            client, op.key, revision));
-  } else if (known->second.item->key != op.key || known->second.item->value != got->value) {
+  } else if (known->second.item->key != op.key || known->second.item->value != item->value) {
     world_.violation("revision-reuse",
                      fmt::format("client {}: {} was acknowledged at revision {}, which is {}",
                                  client, op.key, revision, known->second.item->key));
@@ -73,29 +74,30 @@ void Checker::acknowledged(int client, const Op& op, const store::ItemPtr& got, 
                                                    client, revision));
   }
   floor_ = std::max(floor_, revision);
-  if (!lazy(op.key)) seen_[op.key].push_back({revision, true, client, begun.at, world_.now()});
+  if (!is_volatile_key(op.key))
+    observations_[op.key].push_back({revision, true, client, start.at, world_.now()});
 }
 
 void Checker::refused(int client, const Op& op, Code code, Revision floor) {
   world_.count(Count::rejections);
-  if (lazy(op.key)) return;
+  if (is_volatile_key(op.key)) return;
   rejections_.push_back({client, op.key, op.type, op.expect, code, floor, newest()});
 }
 
-void Checker::read(Read read, Begun begun) {
+void Checker::read(Read read, CallStart start) {
   world_.count(read.linearizable ? Count::reads : Count::stale_reads);
   if (read.linearizable) {
-    if (read.revision < begun.floor) {
+    if (read.revision < start.floor) {
       world_.violation("stale-read",
                        fmt::format("client {}: a linearizable read on server {} shows revision {}, "
                                    "but {} was acknowledged before it was asked for",
-                                   read.client, read.server, read.revision, begun.floor));
+                                   read.client, read.server, read.revision, start.floor));
     }
     floor_ = std::max(floor_, read.revision);
     const std::string& key = read.range.begin;
     const bool single = read.range.end == key + '\0';
-    if (single && !lazy(key)) {
-      seen_[key].push_back({read.revision, false, read.client, begun.at, world_.now()});
+    if (single && !is_volatile_key(key)) {
+      observations_[key].push_back({read.revision, false, read.client, start.at, world_.now()});
     }
   }
   read.when = world_.now();
@@ -104,26 +106,26 @@ void Checker::read(Read read, Begun begun) {
 
 void Checker::watched(Segment segment) { segments_.push_back(std::move(segment)); }
 
-// Walks all versions in order; between them, looks at what was read there.
-void Checker::fold() {
+// Replays all versions in order, and checks each read against the state at its revision.
+void Checker::check_history() {
   std::sort(reads_.begin(), reads_.end(),
             [](const Read& a, const Read& b) { return a.revision < b.revision; });
   std::map<std::string, const Version*> state;
   auto read = reads_.begin();
-  for (const auto& [revision, version] : truth_) {
+  for (const auto& [revision, version] : committed_) {
     for (; read != reads_.end() && read->revision < revision; ++read) check_read(*read, state);
     const std::string& key = version.item->key;
     by_key_[key].push_back(&version);
     const auto before = state.find(key);
     const Revision previous = before == state.end() ? 0 : before->second->item->modified;
-    if (previous != version.previous && !lazy(key)) {
+    if (previous != version.previous && !is_volatile_key(key)) {
       world_.violation("lost-write",
                        fmt::format("{} at revision {} supersedes revision {}, but the newest "
                                    "before it is {}",
                                    key, revision, version.previous, previous));
     }
     const Revision created = before == state.end() ? revision : before->second->item->created;
-    if (version.item->created != created && !lazy(key)) {
+    if (version.item->created != created && !is_volatile_key(key)) {
       world_.violation("created", fmt::format("{} at revision {} says it was created at {}, not {}",
                                               key, revision, version.item->created, created));
     }
@@ -139,39 +141,40 @@ void Checker::fold() {
 void Checker::check_read(const Read& read, const std::map<std::string, const Version*>& state) {
   auto it = state.lower_bound(read.range.begin);
   const auto skip = [&] {
-    while (it != state.end() && lazy(it->first)) ++it;
+    while (it != state.end() && is_volatile_key(it->first)) ++it;
   };
-  const auto complain = [&](const std::string& key, Revision shown, Revision is) {
-    world_.violation("wrong-state",
-                     fmt::format("client {} on server {} at revision {}, after {:.3f} s: {} is "
-                                 "shown at revision {}, but is at {} (0: absent)",
-                                 read.client, read.server, read.revision,
-                                 std::chrono::duration<double>(read.when).count(), key, shown, is));
+  const auto report = [&](const std::string& key, Revision returned, Revision actual) {
+    world_.violation(
+        "wrong-state",
+        fmt::format("client {} on server {} at revision {}, after {:.3f} s: {} is "
+                    "shown at revision {}, but is at {} (0: absent)",
+                    read.client, read.server, read.revision,
+                    std::chrono::duration<double>(read.when).count(), key, returned, actual));
   };
   for (const auto& item : read.items) {
-    if (lazy(item->key)) continue;
+    if (is_volatile_key(item->key)) continue;
     skip();
     if (it == state.end() || it->first != item->key) {
       const bool missing = it != state.end() && it->first < item->key;
-      if (missing) return complain(it->first, 0, it->second->item->modified);
-      return complain(item->key, item->modified, 0);
+      if (missing) return report(it->first, 0, it->second->item->modified);
+      return report(item->key, item->modified, 0);
     }
-    const Item& is = *it->second->item;
-    if (is.modified != item->modified || is.value != item->value) {
-      return complain(item->key, item->modified, is.modified);
+    const Item& actual = *it->second->item;
+    if (actual.modified != item->modified || actual.value != item->value) {
+      return report(item->key, item->modified, actual.modified);
     }
     ++it;
   }
   skip();
   if (it != state.end() && read.range.contains(it->first)) {
-    complain(it->first, 0, it->second->item->modified);
+    report(it->first, 0, it->second->item->modified);
   }
 }
 
 // The key must have had the state that the rejection implies at some revision between the last one
 // acknowledged before the call and the latest one at its response.
 void Checker::check_rejection(const Rejection& rejection) {
-  const auto suits = [&](const Version* version) {
+  const auto explains_rejection = [&](const Version* version) {
     const bool exists = version != nullptr && !version->erase;
     switch (rejection.code) {
       case Code::not_found:
@@ -187,11 +190,11 @@ void Checker::check_rejection(const Rejection& rejection) {
   if (versions != by_key_.end()) {
     for (const Version* v : versions->second) {
       if (v->item->modified > rejection.high) break;
-      if (v->item->modified > rejection.low && suits(current)) return;
+      if (v->item->modified > rejection.low && explains_rejection(current)) return;
       current = v;
     }
   }
-  if (suits(current)) return;
+  if (explains_rejection(current)) return;
   world_.violation("stale-refusal",
                    fmt::format("client {}: {} (expected at {}) was refused with {}, which was true "
                                "at no revision from {} to {}",
@@ -203,7 +206,7 @@ void Checker::check_rejection(const Rejection& rejection) {
 // Linearizability of one key. Its versions have an order already, their revisions; so what is left
 // is to place each on the time line, as early as possible, within the call that made it and before
 // the end of every call that saw it. (In general this is NP-complete; not with the order given.)
-void Checker::check_key(const std::string& key, std::vector<Seen>& seen) {
+void Checker::check_key(const std::string& key, std::vector<Observation>& observations) {
   const auto& versions = by_key_[key];
   const auto version_of = [&](Revision at) {
     const auto after =
@@ -211,16 +214,17 @@ void Checker::check_key(const std::string& key, std::vector<Seen>& seen) {
                          [](Revision r, const Version* v) { return r < v->item->modified; });
     return after == versions.begin() ? Revision{0} : (*std::prev(after))->item->modified;
   };
-  for (Seen& s : seen) {
+  for (Observation& s : observations) {
     if (!s.write) s.revision = version_of(s.revision);
   }
-  std::stable_sort(seen.begin(), seen.end(), [](const Seen& a, const Seen& b) {
-    return a.revision != b.revision ? a.revision < b.revision : a.write && !b.write;
-  });
+  std::stable_sort(
+      observations.begin(), observations.end(), [](const Observation& a, const Observation& b) {
+        return a.revision != b.revision ? a.revision < b.revision : a.write && !b.write;
+      });
   Duration created{};  // earliest creation time of the current version
   Duration latest{};
   Revision current = 0;
-  for (const Seen& s : seen) {
+  for (const Observation& s : observations) {
     if (s.revision != current) {
       current = s.revision;
       created = latest;
@@ -240,31 +244,32 @@ void Checker::check_key(const std::string& key, std::vector<Seen>& seen) {
 
 void Checker::check_segment(const Segment& segment) {
   auto event = segment.events.begin();
-  auto it = truth_.upper_bound(segment.after);
-  for (; it != truth_.end() && it->first <= segment.upto; ++it) {
+  auto it = committed_.upper_bound(segment.after);
+  for (; it != committed_.end() && it->first <= segment.until; ++it) {
     const Version& v = it->second;
-    const bool here = event != segment.events.end() && event->revision() == it->first;
+    const bool delivered = event != segment.events.end() && event->revision() == it->first;
     bool wanted = segment.range.contains(v.item->key);
     if (wanted && segment.attribute) {
-      const auto old = truth_.find(v.previous);
-      wanted = has(v.item, *segment.attribute) || (v.previous != 0 && old != truth_.end() &&
-                                                   has(old->second.item, *segment.attribute));
-      if (lazy(v.item->key) && here) wanted = true;
+      const auto old = committed_.find(v.previous);
+      wanted = has_attribute(v.item, *segment.attribute) ||
+               (v.previous != 0 && old != committed_.end() &&
+                has_attribute(old->second.item, *segment.attribute));
+      if (is_volatile_key(v.item->key) && delivered) wanted = true;
     }
-    if (!wanted && !here) continue;
+    if (!wanted && !delivered) continue;
     // On disk a volatile key has only its last version: docs/internals/store.md.
-    if (!here && lazy(v.item->key) && it->first <= segment.loaded) continue;
-    if (wanted != here) {
+    if (!delivered && is_volatile_key(v.item->key) && it->first <= segment.loaded) continue;
+    if (wanted != delivered) {
       world_.violation(wanted ? "watch-gap" : "watch-stray",
                        fmt::format("client {}: a watch after {} up to {} {} revision {} ({})",
-                                   segment.client, segment.after, segment.upto,
+                                   segment.client, segment.after, segment.until,
                                    wanted ? "was not given" : "was given", it->first, v.item->key));
       return;
     }
     const Revision previous = event->previous ? event->previous->modified : 0;
-    const bool same_past = previous == v.previous || lazy(v.item->key);
+    const bool same_previous = previous == v.previous || is_volatile_key(v.item->key);
     if (event->item->value != v.item->value || event->item->key != v.item->key ||
-        (event->type == Event::Type::erase) != v.erase || !same_past) {
+        (event->type == Event::Type::erase) != v.erase || !same_previous) {
       world_.violation("watch-event",
                        fmt::format("client {}: revision {} ({}) was not shown as it "
                                    "is: previous {} instead of {}",
@@ -276,14 +281,14 @@ void Checker::check_segment(const Segment& segment) {
   if (event != segment.events.end()) {
     world_.violation("watch-stray", fmt::format("client {}: a watch was given revision {}, which "
                                                 "does not exist or is beyond its bookmark {}",
-                                                segment.client, event->revision(), segment.upto));
+                                                segment.client, event->revision(), segment.until));
   }
 }
 
 void Checker::finish() {
-  fold();
+  check_history();
   for (const Rejection& rejection : rejections_) check_rejection(rejection);
-  for (auto& [key, seen] : seen_) check_key(key, seen);
+  for (auto& [key, observations] : observations_) check_key(key, observations);
   for (const Segment& segment : segments_) check_segment(segment);
 }
 

@@ -12,24 +12,24 @@
 
 namespace skiff::sim {
 
-// Keys below this may be lost in a crash: they are watched, but not held to account.
-inline constexpr std::string_view kLazyPrefix = "vol/";
+// Keys with this prefix may be lost in a crash, so most checks skip them.
+inline constexpr std::string_view kVolatilePrefix = "vol/";
 
 class Checker {
  public:
   explicit Checker(World& world) : world_(world) {}
 
   // --- Events reported by servers.
-  void decided(int host, const store::Record& record);
-  void published(int host, const store::Event& event);
+  void record_committed(int host, const store::Record& record);
+  void record_published(int host, const store::Event& event);
 
   // --- Events reported by clients. A call begins with floor(), the last acknowledged revision.
   store::Revision floor() const { return floor_; }
-  struct Begun {
+  struct CallStart {
     store::Revision floor = 0;
     Duration at{};
   };
-  void acknowledged(int client, const store::Op& op, const store::ItemPtr& got, Begun begun);
+  void acknowledged(int client, const store::Op& op, const store::ItemPtr& item, CallStart start);
   void refused(int client, const store::Op& op, Code code, store::Revision floor);
   struct Read {
     int client = 0;
@@ -40,7 +40,7 @@ class Checker {
     bool linearizable = false;
     Duration when{};  // set here
   };
-  void read(Read read, Begun begun);
+  void read(Read read, CallStart start);
 
   // Everything a watch was given between two interruptions.
   struct Segment {
@@ -49,16 +49,16 @@ class Checker {
     std::optional<std::pair<std::string, std::string>> attribute;
     store::Revision after = 0;
     store::Revision loaded = 0;  // up to here the server knew the past from its disk only
-    store::Revision upto = 0;    // bookmark, or the last event
+    store::Revision until = 0;   // bookmark, or the last event
     std::vector<store::Event> events;
   };
   void watched(Segment segment);
 
-  // Puts everything in order and judges it. Call once, at the end.
+  // Runs the checks that need the complete history. Call once, at the end.
   void finish();
 
-  store::Revision newest() const { return truth_.empty() ? 0 : truth_.rbegin()->first; }
-  std::size_t versions() const { return truth_.size(); }
+  store::Revision newest() const { return committed_.empty() ? 0 : committed_.rbegin()->first; }
+  std::size_t versions() const { return committed_.size(); }
 
   struct Version {
     store::ItemPtr item;
@@ -66,7 +66,7 @@ class Checker {
     bool erase = false;
   };
   // Every committed change that a server has shown or stored, by revision.
-  const std::map<store::Revision, Version>& committed() const { return truth_; }
+  const std::map<store::Revision, Version>& committed() const { return committed_; }
 
  private:
   struct Rejection {
@@ -79,8 +79,8 @@ class Checker {
     store::Revision high = 0;
   };
 
-  // One client's certainty: between the two times, the key was at (or became) this version.
-  struct Seen {
+  // A client saw or wrote this version of a key between the two times.
+  struct Observation {
     store::Revision revision = 0;  // written; or of the state that was read
     bool write = false;
     int client = 0;
@@ -89,17 +89,17 @@ class Checker {
   };
 
   void add(int host, Version version);
-  void fold();
+  void check_history();
   void check_read(const Read& read, const std::map<std::string, const Version*>& state);
   void check_rejection(const Rejection& rejection);
-  void check_key(const std::string& key, std::vector<Seen>& seen);
+  void check_key(const std::string& key, std::vector<Observation>& observations);
   void check_segment(const Segment& segment);
 
   World& world_;
-  std::map<store::Revision, Version> truth_;
-  std::map<std::string, std::vector<const Version*>> by_key_;  // made by fold()
+  std::map<store::Revision, Version> committed_;
+  std::map<std::string, std::vector<const Version*>> by_key_;  // made by check_history()
   std::map<store::Revision, std::string> acks_;                // value of each acknowledged write
-  std::map<std::string, std::vector<Seen>> seen_;
+  std::map<std::string, std::vector<Observation>> observations_;
   store::Revision floor_ = 1;
   std::vector<Read> reads_;
   std::vector<Rejection> rejections_;

@@ -14,65 +14,66 @@
 namespace skiff::sim {
 
 // State shared by all clients.
-struct Field {
+struct ClientContext {
   World& world;
   Net& net;
   Checker& checker;
   std::vector<Node*> servers;  // that exist; some may be down
-  bool over = false;           // clients end after their current call
+  bool stopping = false;       // clients end after their current call
 };
 
 class Client {
  public:
-  Client(Field& field, int host);
+  Client(ClientContext& context, int host);
   Task<void> run();
 
   // Makes one call to one server. Returns nothing on timeout.
-  Task<std::optional<Answer>> call(Node& node, std::function<void(Node&, Reply)> request);
+  Task<std::optional<Response>> call(Node& node, std::function<void(Node&, Reply)> request);
 
  private:
-  enum class Fate : std::uint8_t { done, refused, unsent, unknown };
+  enum class WriteOutcome : std::uint8_t { done, refused, unsent, unknown };
   std::string key();
   store::Op make_op();
-  void vary(store::Op& op);
+  void randomize_value(store::Op& op);
   Task<void> write();
-  Task<Fate> attempt(std::vector<store::Op> ops);
-  Fate evaluate(const store::Op& op, const Result<store::ItemPtr>& verdict, Checker::Begun begun);
+  Task<WriteOutcome> attempt(std::vector<store::Op> ops);
+  WriteOutcome evaluate(const store::Op& op, const Result<store::ItemPtr>& result,
+                        Checker::CallStart start);
   Task<void> read();
-  void learn(const store::ItemPtr& item, bool erased);
+  void remember_revision(const store::ItemPtr& item, bool erased);
 
-  Field& field_;
+  ClientContext& context_;
   int host_;
-  Dice dice_;
-  std::uint64_t made_ = 0;
+  Rng rng_;
+  std::uint64_t value_counter_ = 0;
   std::map<std::string, store::Revision> seen_;  // newest known version of a key; 0: none
-  Duration pace_;
+  Duration mean_interval_;
   Duration timeout_;
-  int favourite_ = 0;
+  int preferred_server_ = 0;
 };
 
 // Follows a range through every break, as an informer does.
 class Watcher {
  public:
-  Watcher(Field& field, int host);
+  Watcher(ClientContext& context, int host);
   Task<void> run();
   void end();  // runs the final checks
 
  private:
   Task<bool> list();
   Task<void> follow();
-  bool take(const Stream::Message& message);
+  bool handle(const Stream::Message& message);
   void finish_segment();
 
-  Field& field_;
+  ClientContext& context_;
   int host_;
-  Dice dice_;
+  Rng rng_;
   Client caller_;
   store::Range range_;
   std::optional<std::pair<std::string, std::string>> attribute_;
   std::size_t max_pending_;
   bool slow_;
-  store::Revision reached_ = 0;  // everything up to here was seen; 0: must list
+  store::Revision last_revision_ = 0;  // everything up to here was seen; 0: must list
   Checker::Segment segment_;
 };
 

@@ -29,7 +29,7 @@ void apply(Entries::Loaded& to, const Entries::Batch& batch, std::size_t parts) 
   if (!batch.entries.empty()) {
     if (to.entries.empty() && batch.first > to.first) to.first = batch.first;
     if (batch.first < to.first || batch.first > to.first + to.entries.size()) {
-      to.entries.clear();  // DiskEntries complains
+      to.entries.clear();  // DiskEntries reports the gap
       to.first = batch.first;
     }
     to.entries.resize(batch.first - to.first);
@@ -45,11 +45,11 @@ std::size_t parts_of(const Entries::Batch& batch) { return 3 + batch.entries.siz
 
 class DiskEntries final : public Entries {
  public:
-  DiskEntries(Disk& disk, EntriesFile& file, LifePtr life)
-      : disk_(disk), file_(file), life_(std::move(life)) {}
+  DiskEntries(Disk& disk, EntriesFile& file, LivenessPtr liveness)
+      : disk_(disk), file_(file), liveness_(std::move(liveness)) {}
 
   Task<Result<Loaded>> load() override {
-    const auto read = co_await disk_.read(life_);
+    const auto read = co_await disk_.read(liveness_);
     if (!read) co_return read.error();
     co_return file_.stable;
   }
@@ -57,19 +57,19 @@ class DiskEntries final : public Entries {
   Task<Result<void>> write(Batch batch) override {
     if (writing_) disk_.world().violation("entries", "a write before the one before has ended");
     writing_ = true;
-    const Loaded& has = file_.stable;
-    const bool begins = has.entries.empty() || (batch.snapshot && batch.restart);
-    if (life_->alive && !batch.entries.empty() && !begins &&
-        (batch.first < has.first || batch.first > has.first + has.entries.size())) {
+    const Loaded& stored = file_.stable;
+    const bool starts_log = stored.entries.empty() || (batch.snapshot && batch.restart);
+    if (liveness_->alive && !batch.entries.empty() && !starts_log &&
+        (batch.first < stored.first || batch.first > stored.first + stored.entries.size())) {
       disk_.world().violation("entries", "they are written with a gap between them");
     }
-    if (life_->alive) file_.torn = batch;
-    auto written = co_await disk_.write(life_, true);
+    if (liveness_->alive) file_.torn = batch;
+    auto written = co_await disk_.write(liveness_, true);
     writing_ = false;
-    if (!life_->alive) co_return written;
+    if (!liveness_->alive) co_return written;
     file_.torn.reset();
     std::size_t parts = parts_of(batch);
-    if (!written) parts = disk_.dice().below(parts);
+    if (!written) parts = disk_.rng().below(parts);
     apply(file_.stable, batch, parts);
     co_return written;
   }
@@ -79,15 +79,15 @@ class DiskEntries final : public Entries {
  private:
   Disk& disk_;
   EntriesFile& file_;
-  LifePtr life_;
+  LivenessPtr liveness_;
   bool writing_ = false;
 };
 
 }  // namespace
 
-void EntriesFile::crash(World& world, Dice& dice, int host) {
+void EntriesFile::crash(World& world, Rng& rng, int host) {
   if (!torn) return;
-  const std::size_t parts = dice.below(parts_of(*torn) + 1);
+  const std::size_t parts = rng.below(parts_of(*torn) + 1);
   world.note("crash-entries", host, static_cast<std::int64_t>(parts),
              static_cast<std::int64_t>(torn->entries.size()));
   if (parts < parts_of(*torn)) world.count(Count::lost_writes);
@@ -95,8 +95,9 @@ void EntriesFile::crash(World& world, Dice& dice, int host) {
   torn.reset();
 }
 
-std::unique_ptr<raft::Entries> make_disk_entries(Disk& disk, EntriesFile& file, LifePtr life) {
-  return std::make_unique<DiskEntries>(disk, file, std::move(life));
+std::unique_ptr<raft::Entries> make_disk_entries(Disk& disk, EntriesFile& file,
+                                                 LivenessPtr liveness) {
+  return std::make_unique<DiskEntries>(disk, file, std::move(liveness));
 }
 
 }  // namespace skiff::sim

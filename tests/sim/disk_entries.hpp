@@ -14,9 +14,10 @@ struct EntriesFile {
   raft::Entries::Loaded stable;
   std::optional<raft::Entries::Batch> torn;  // being written
 
-  void crash(World& world, Dice& dice, int host);
+  void crash(World& world, Rng& rng, int host);
 };
 
-std::unique_ptr<raft::Entries> make_disk_entries(Disk& disk, EntriesFile& file, LifePtr life);
+std::unique_ptr<raft::Entries> make_disk_entries(Disk& disk, EntriesFile& file,
+                                                 LivenessPtr liveness);
 
 }  // namespace skiff::sim

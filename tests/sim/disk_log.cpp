@@ -10,7 +10,7 @@ using store::Record;
 using store::Recovered;
 using store::Revision;
 
-constexpr Revision kReserve = 50;
+constexpr Revision kReservedRevisions = 50;
 
 Error too_old(Revision at) {
   return {Code::expired, "revision " + std::to_string(at) + " is no longer kept"};
@@ -20,12 +20,12 @@ Error too_old(Revision at) {
 class Queue {
  public:
   explicit Queue(Executor executor) : changed_(std::move(executor)) {}
-  class ClaimLock {
+  class Ticket {
    public:
-    ClaimLock(Queue& queue, std::uint64_t ticket) : queue_(queue), ticket_(ticket) {}
-    ClaimLock(const ClaimLock&) = delete;
-    ClaimLock& operator=(const ClaimLock&) = delete;
-    ~ClaimLock() {
+    Ticket(Queue& queue, std::uint64_t ticket) : queue_(queue), ticket_(ticket) {}
+    Ticket(const Ticket&) = delete;
+    Ticket& operator=(const Ticket&) = delete;
+    ~Ticket() {
       std::erase(queue_.waiting_, ticket_);
       queue_.changed_.notify_all();
     }
@@ -35,7 +35,7 @@ class Queue {
     Queue& queue_;
     std::uint64_t ticket_;
   };
-  std::uint64_t take() {
+  std::uint64_t handle() {
     waiting_.push_back(next_);
     return next_++;
   }
@@ -49,10 +49,10 @@ class Queue {
 
 class DiskLog final : public store::Log {
  public:
-  DiskLog(Disk& disk, LogFile& file, LifePtr life, DiskLogOptions options)
+  DiskLog(Disk& disk, LogFile& file, LivenessPtr liveness, DiskLogOptions options)
       : disk_(disk),
         file_(file),
-        life_(std::move(life)),
+        liveness_(std::move(liveness)),
         options_(std::move(options)),
         view_(file.stable),
         queue_(disk.world().executor()) {
@@ -60,7 +60,7 @@ class DiskLog final : public store::Log {
     for (const LogWrite& write : file_.cache) apply(view_, write);  // the machine went on
   }
 
-  Task<Result<Recovered>> replay(std::function<void(Record)> each) override;
+  Task<Result<Recovered>> replay(std::function<void(Record)> on_record) override;
   Task<Result<void>> append(store::Records records) override;
   Task<Result<std::vector<Record>>> history(Range range, Revision after, Revision until,
                                             std::size_t limit) override;
@@ -73,135 +73,137 @@ class DiskLog final : public store::Log {
 
  private:
   Task<Result<void>> put(LogWrite write);  // in its turn
-  Task<Result<void>> settle();
-  LogWrite gather(const store::Records& records, bool all);
-  void ingest(const store::Records& records, const LogWrite& write);
-  void settled();
+  Task<Result<void>> flush();
+  LogWrite make_write(const store::Records& records, bool all);
+  void update_view(const store::Records& records, const LogWrite& write);
+  void mark_synced();
 
   Disk& disk_;
   LogFile& file_;
-  LifePtr life_;
+  LivenessPtr liveness_;
   DiskLogOptions options_;
-  LogState view_;                       // what this process sees: stable, cache and volatile
-  std::map<std::string, Record> held_;  // volatile records that wait for the disk
+  LogState view_;                           // what this process sees: stable, cache and volatile
+  std::map<std::string, Record> deferred_;  // volatile records that wait for the disk
   Revision last_ = 0;
   Queue queue_;
 };
 
-Task<Result<Recovered>> DiskLog::replay(std::function<void(Record)> each) {
-  const auto read = co_await disk_.read(life_);
+Task<Result<Recovered>> DiskLog::replay(std::function<void(Record)> on_record) {
+  const auto read = co_await disk_.read(liveness_);
   if (!read) co_return read.error();
   Recovered at;
   at.compacted = view_.compacted;
   at.revision = view_.compacted;
   if (!view_.records.empty()) at.revision = std::max(at.revision, view_.records.rbegin()->first);
   at.resumable = at.compacted;
-  at.revision = std::max(at.revision, view_.ceiling);
+  at.revision = std::max(at.revision, view_.reserved_revision);
   if (!view_.clean) at.resumable = at.revision;
   last_ = at.revision;
   std::map<Revision, const Record*> order;
   for (const auto& [key, record] : view_.newest(Range{}, at.revision)) {
     order.emplace(record->item->modified, record);
   }
-  for (const auto& [revision, record] : order) each(*record);
+  for (const auto& [revision, record] : order) on_record(*record);
   co_return at;
 }
 
 // Returns the write for these records. With `all`, it includes deferred records.
-LogWrite DiskLog::gather(const store::Records& records, bool all) {
+LogWrite DiskLog::make_write(const store::Records& records, bool all) {
   auto out = std::make_shared<std::vector<Record>>();
-  std::map<std::string_view, const Record*> lazy;
+  std::map<std::string_view, const Record*> deferred;
   Revision newest = 0;
-  for (const auto& [key, record] : held_) lazy[key] = &record;
+  for (const auto& [key, record] : deferred_) deferred[key] = &record;
   if (records) {
     newest = records->back().item->modified;
     for (const Record& r : *records) {
-      lazy.erase(r.item->key);
+      deferred.erase(r.item->key);
       if (r.is_volatile) {
-        lazy[r.item->key] = &r;
+        deferred[r.item->key] = &r;
       } else {
         out->push_back(r);
       }
     }
   }
-  if (all || (!out->empty() && disk_.dice().chance(0.1))) {
-    for (const auto& [key, record] : lazy) out->push_back(*record);
-    lazy.clear();
+  if (all || (!out->empty() && disk_.rng().chance(0.1))) {
+    for (const auto& [key, record] : deferred) out->push_back(*record);
+    deferred.clear();
   }
   std::sort(out->begin(), out->end(),
             [](const Record& a, const Record& b) { return a.item->modified < b.item->modified; });
   LogWrite write;
   if (!out->empty()) write.records = std::move(out);
-  if (!lazy.empty() && (view_.clean || newest > view_.ceiling)) {
-    write.ceiling = newest + kReserve;
+  if (!deferred.empty() && (view_.clean || newest > view_.reserved_revision)) {
+    write.reserved_revision = newest + kReservedRevisions;
     write.clean = false;
   }
   return write;
 }
 
-// After the write: what this process has.
-void DiskLog::ingest(const store::Records& records, const LogWrite& write) {
+// Updates this process's view after a successful write.
+void DiskLog::update_view(const store::Records& records, const LogWrite& write) {
   if (records) {
     last_ = records->back().item->modified;
     for (const Record& r : *records) {
       view_.put(r);
       if (r.is_volatile) {
-        held_.insert_or_assign(r.item->key, r);
+        deferred_.insert_or_assign(r.item->key, r);
       } else {
-        held_.erase(r.item->key);
+        deferred_.erase(r.item->key);
       }
     }
   }
   if (!write.records) return;
   for (const Record& r : *write.records) {
-    if (r.is_volatile) held_.erase(r.item->key);
+    if (r.is_volatile) deferred_.erase(r.item->key);
   }
 }
 
 Task<Result<void>> DiskLog::put(LogWrite write) {
   const LogWrite copy = write;  // as it may be found after a failure
-  if (write.records || write.replaced || write.ceiling != 0 || write.clean || write.compact != 0) {
-    if (!life_->alive) co_return co_await disk_.write(life_, false);
+  if (write.records || write.replaced || write.reserved_revision != 0 || write.clean ||
+      write.compact != 0) {
+    if (!liveness_->alive) co_return co_await disk_.write(liveness_, false);
     file_.torn = copy;
-    const bool some = copy.records && !copy.records->empty();
-    disk_.world().note(
-        "log-write", disk_.host(), some ? copy.records->back().item->modified : copy.compact,
-        static_cast<std::int64_t>(some ? copy.records->size() : 0), copy.replaced ? "replace" : "");
-    const auto written = co_await disk_.write(life_, options_.durable);
-    if (!life_->alive) co_return written;
+    const bool has_records = copy.records && !copy.records->empty();
+    disk_.world().note("log-write", disk_.host(),
+                       has_records ? copy.records->back().item->modified : copy.compact,
+                       static_cast<std::int64_t>(has_records ? copy.records->size() : 0),
+                       copy.replaced ? "replace" : "");
+    const auto written = co_await disk_.write(liveness_, options_.durable);
+    if (!liveness_->alive) co_return written;
     if (!written) {
-      if (disk_.dice().chance(0.5)) file_.torn.reset();
+      if (disk_.rng().chance(0.5)) file_.torn.reset();
       co_return written;
     }
     file_.torn.reset();
-    if (write.ceiling != 0) view_.ceiling = write.ceiling;
+    if (write.reserved_revision != 0) view_.reserved_revision = write.reserved_revision;
     if (write.clean) view_.clean = *write.clean;
     file_.cache.push_back(std::move(write));
   }
-  if (options_.durable) settled();
+  if (options_.durable) mark_synced();
   co_return Result<void>();
 }
 
-void DiskLog::settled() {
+void DiskLog::mark_synced() {
   disk_.world().note("log-synced", disk_.host(), last_);
   for (const LogWrite& w : file_.cache) apply(file_.stable, w);
   file_.cache.clear();
 }
 
 Task<Result<void>> DiskLog::append(store::Records records) {
-  const Queue::ClaimLock turn(queue_, queue_.take());
-  while (!turn.ready()) co_await queue_.changed();
-  const LogWrite write = gather(records, false);
+  const Queue::Ticket ticket(queue_, queue_.handle());
+  while (!ticket.ready()) co_await queue_.changed();
+  const LogWrite write = make_write(records, false);
   auto outcome = co_await put(write);
   if (!outcome) co_return outcome;
-  ingest(records, write);
+  update_view(records, write);
   if (options_.appended) options_.appended(*records);
   co_return outcome;
 }
 
 Task<Result<void>> DiskLog::compact(Revision revision) {
-  const Queue::ClaimLock turn(queue_, queue_.take());
-  while (!turn.ready()) co_await queue_.changed();
+  const Queue::Ticket ticket(queue_, queue_.handle());
+  while (!ticket.ready()) co_await queue_.changed();
   if (revision <= view_.compacted) co_return Result<void>();
   disk_.world().count(Count::compactions);
   LogWrite write;
@@ -210,45 +212,45 @@ Task<Result<void>> DiskLog::compact(Revision revision) {
   co_return co_await put(std::move(write));
 }
 
-Task<Result<void>> DiskLog::settle() {
-  const LogWrite rest = gather(nullptr, true);
+Task<Result<void>> DiskLog::flush() {
+  const LogWrite rest = make_write(nullptr, true);
   auto outcome = co_await put(rest);
   if (!outcome) co_return outcome;
-  ingest(nullptr, rest);
-  outcome = co_await disk_.write(life_, true);
-  if (outcome) settled();
+  update_view(nullptr, rest);
+  outcome = co_await disk_.write(liveness_, true);
+  if (outcome) mark_synced();
   co_return outcome;
 }
 
 Task<Result<void>> DiskLog::sync() {
-  const Queue::ClaimLock turn(queue_, queue_.take());
-  while (!turn.ready()) co_await queue_.changed();
-  co_return co_await settle();
+  const Queue::Ticket ticket(queue_, queue_.handle());
+  while (!ticket.ready()) co_await queue_.changed();
+  co_return co_await flush();
 }
 
 Task<Result<void>> DiskLog::close() {
-  const Queue::ClaimLock turn(queue_, queue_.take());
-  while (!turn.ready()) co_await queue_.changed();
-  auto outcome = co_await settle();
+  const Queue::Ticket ticket(queue_, queue_.handle());
+  while (!ticket.ready()) co_await queue_.changed();
+  auto outcome = co_await flush();
   if (!outcome) co_return outcome;
   LogWrite write;
   write.clean = true;
-  write.ceiling = last_;
+  write.reserved_revision = last_;
   outcome = co_await put(std::move(write));
-  if (outcome) settled();
+  if (outcome) mark_synced();
   co_return outcome;
 }
 
 Task<Result<void>> DiskLog::replace(Recovered at, std::vector<Record> state) {
-  const Queue::ClaimLock turn(queue_, queue_.take());
-  while (!turn.ready()) co_await queue_.changed();
+  const Queue::Ticket ticket(queue_, queue_.handle());
+  while (!ticket.ready()) co_await queue_.changed();
   LogWrite write;
   write.replaced = at;
   write.records = std::make_shared<const std::vector<Record>>(std::move(state));
   const LogWrite whole = write;
   auto outcome = co_await put(std::move(write));
   if (!outcome) co_return outcome;  // a failed transaction has no effect
-  held_.clear();
+  deferred_.clear();
   last_ = at.revision;
   apply(view_, whole);
   co_return outcome;
@@ -256,7 +258,7 @@ Task<Result<void>> DiskLog::replace(Recovered at, std::vector<Record> state) {
 
 Task<Result<std::vector<Record>>> DiskLog::history(Range range, Revision after, Revision until,
                                                    std::size_t limit) {
-  const auto read = co_await disk_.read(life_);
+  const auto read = co_await disk_.read(liveness_);
   if (!read) co_return read.error();
   if (after < view_.compacted) co_return too_old(after);
   std::vector<Record> out;
@@ -268,7 +270,7 @@ Task<Result<std::vector<Record>>> DiskLog::history(Range range, Revision after, 
 }
 
 Task<Result<std::vector<Record>>> DiskLog::state(Range range, Revision at, std::size_t limit) {
-  const auto read = co_await disk_.read(life_);
+  const auto read = co_await disk_.read(liveness_);
   if (!read) co_return read.error();
   if (at < view_.compacted) co_return too_old(at);
   std::vector<Record> out;
@@ -320,7 +322,7 @@ void apply(LogState& state, const LogWrite& write) {
   if (write.replaced) {
     state.records.clear();
     state.compacted = write.replaced->compacted;
-    state.ceiling = write.replaced->revision;
+    state.reserved_revision = write.replaced->revision;
     state.clean = false;
     // Numbering goes on where the other state stood, even when its newest key was erased.
     for (const Record& r : *write.records) state.records.insert_or_assign(r.item->modified, r);
@@ -330,28 +332,28 @@ void apply(LogState& state, const LogWrite& write) {
     for (const Record& r : *write.records) state.put(r);
   }
   if (write.compact != 0) state.compact(write.compact);
-  if (write.ceiling != 0) state.ceiling = write.ceiling;
+  if (write.reserved_revision != 0) state.reserved_revision = write.reserved_revision;
   if (write.clean) state.clean = *write.clean;
 }
 
-void LogFile::crash(World& world, Dice& dice, int host) {
+void LogFile::crash(World& world, Rng& rng, int host) {
   if (torn) cache.push_back(*torn);
   torn.reset();
-  const std::size_t keep = cache.empty() ? 0 : dice.below(cache.size() + 1);
+  const std::size_t keep = cache.empty() ? 0 : rng.below(cache.size() + 1);
   world.note("crash-log", host, static_cast<std::int64_t>(keep),
              static_cast<std::int64_t>(cache.size()));
   world.count(Count::lost_writes, cache.size() - keep);
   for (std::size_t i = 0; i < keep; ++i) {
     apply(stable, cache[i]);
-    if (!survived || !cache[i].records || cache[i].replaced) continue;
-    for (const Record& r : *cache[i].records) survived(r);
+    if (!on_survived || !cache[i].records || cache[i].replaced) continue;
+    for (const Record& r : *cache[i].records) on_survived(r);
   }
   cache.clear();
 }
 
-std::unique_ptr<store::Log> make_disk_log(Disk& disk, LogFile& file, LifePtr life,
+std::unique_ptr<store::Log> make_disk_log(Disk& disk, LogFile& file, LivenessPtr liveness,
                                           DiskLogOptions options) {
-  return std::make_unique<DiskLog>(disk, file, std::move(life), std::move(options));
+  return std::make_unique<DiskLog>(disk, file, std::move(liveness), std::move(options));
 }
 
 }  // namespace skiff::sim

@@ -18,8 +18,8 @@ namespace skiff::sim {
 struct LogState {
   std::map<store::Revision, store::Record> records;  // retained, by revision
   store::Revision compacted = 0;
-  store::Revision ceiling = 0;  // no volatile record above this was acknowledged
-  bool clean = true;            // closed in order: nothing volatile was lost
+  store::Revision reserved_revision = 0;  // no volatile record above this was acknowledged
+  bool clean = true;                      // closed cleanly: nothing volatile was lost
 
   void put(const store::Record& record);
   void compact(store::Revision revision);
@@ -32,7 +32,7 @@ struct LogWrite {
   store::Records records;                    // null: none
   std::optional<store::Recovered> replaced;  // with `records`: all there is
   store::Revision compact = 0;
-  store::Revision ceiling = 0;
+  store::Revision reserved_revision = 0;
   std::optional<bool> clean;
 };
 
@@ -43,18 +43,18 @@ struct LogFile {
   std::deque<LogWrite> cache;    // written, not synced
   std::optional<LogWrite> torn;  // an append that failed but may be there all the same
   // Called for records that survive a crash although they were never acknowledged.
-  std::function<void(const store::Record&)> survived;
+  std::function<void(const store::Record&)> on_survived;
 
-  void crash(World& world, Dice& dice, int host);
+  void crash(World& world, Rng& rng, int host);
 };
 void apply(LogState& state, const LogWrite& write);
 
 struct DiskLogOptions {
   bool durable = true;  // false: synced only by sync(), as Durability::relaxed
-  // Called with what is appended, before it is written: for logs that only hold what is decided.
+  // Called with the appended records. For logs that hold only committed records.
   std::function<void(const std::vector<store::Record>&)> appended;
 };
-std::unique_ptr<store::Log> make_disk_log(Disk& disk, LogFile& file, LifePtr life,
+std::unique_ptr<store::Log> make_disk_log(Disk& disk, LogFile& file, LivenessPtr liveness,
                                           DiskLogOptions options);
 
 }  // namespace skiff::sim

@@ -46,13 +46,14 @@ void HostClock::resume() {
   resumed_.notify_all();
 }
 
-Task<Result<void>> Disk::write(LifePtr life, bool sync) {
-  if (!life->alive) co_return dead_error();
-  const bool fails = dice_.chance(manners.error);
-  const Duration time = sync ? dice_.between(manners.low, manners.high) : manners.low / 4;
+Task<Result<void>> Disk::write(LivenessPtr liveness, bool sync) {
+  if (!liveness->alive) co_return dead_error();
+  const bool fails = rng_.chance(behavior.error);
+  const Duration time =
+      sync ? rng_.between(behavior.min_latency, behavior.max_latency) : behavior.min_latency / 4;
   co_await clock_.sleep_for(time);
-  if (!life->alive) co_return dead_error();
-  if (manners.full) {
+  if (!liveness->alive) co_return dead_error();
+  if (behavior.full) {
     world_.count(Count::disk_full);
     co_return Error{Code::unavailable, "no space left on the device"};
   }
@@ -63,11 +64,11 @@ Task<Result<void>> Disk::write(LifePtr life, bool sync) {
   co_return Result<void>();
 }
 
-Task<Result<void>> Disk::read(LifePtr life) {
-  if (!life->alive) co_return dead_error();
-  const bool fails = dice_.chance(manners.read_error);
-  co_await clock_.sleep_for(dice_.between(manners.low, manners.high));
-  if (!life->alive) co_return dead_error();
+Task<Result<void>> Disk::read(LivenessPtr liveness) {
+  if (!liveness->alive) co_return dead_error();
+  const bool fails = rng_.chance(behavior.read_error);
+  co_await clock_.sleep_for(rng_.between(behavior.min_latency, behavior.max_latency));
+  if (!liveness->alive) co_return dead_error();
   if (fails) {
     world_.count(Count::disk_errors);
     co_return Error{Code::unavailable, "input/output error"};

@@ -9,7 +9,7 @@
 
 namespace skiff::sim {
 
-// Local time: the world's, at another rate, from another beginning. A paused host's tasks sleep on.
+// The world's time with an offset and a different rate. A paused host's timers do not fire.
 class HostClock final : public Clock {
  public:
   explicit HostClock(World& world);
@@ -34,32 +34,29 @@ class HostClock final : public Clock {
   Signal resumed_;
 };
 
-// A process: everything it started ends up nowhere once it is dead.
-struct Life {
+// Shared with a process's pending operations, which have no effect after it has died.
+struct Liveness {
   bool alive = true;
 };
-using LifePtr = std::shared_ptr<Life>;
+using LivenessPtr = std::shared_ptr<Liveness>;
 
 class Disk {
  public:
   Disk(World& world, HostClock& clock, int host)
-      : world_(world),
-        clock_(clock),
-        host_(host),
-        dice_(world.dice("disk" + std::to_string(host))) {}
+      : world_(world), clock_(clock), host_(host), rng_(world.rng("disk" + std::to_string(host))) {}
   // Takes the time that writing and syncing take; fails as the disk does.
-  Task<Result<void>> write(LifePtr life, bool sync);
-  Task<Result<void>> read(LifePtr life);
+  Task<Result<void>> write(LivenessPtr liveness, bool sync);
+  Task<Result<void>> read(LivenessPtr liveness);
 
-  struct Manners {
-    Duration low = std::chrono::microseconds(100);
-    Duration high = std::chrono::milliseconds(4);
+  struct Behavior {
+    Duration min_latency = std::chrono::microseconds(100);
+    Duration max_latency = std::chrono::milliseconds(4);
     double error = 0;  // chance of an I/O error a write
     double read_error = 0;
     bool full = false;
   };
-  Manners manners;
-  Dice& dice() { return dice_; }
+  Behavior behavior;
+  Rng& rng() { return rng_; }
   World& world() { return world_; }
   HostClock& clock() { return clock_; }
   int host() const { return host_; }
@@ -68,7 +65,7 @@ class Disk {
   World& world_;
   HostClock& clock_;
   int host_;
-  Dice dice_;
+  Rng rng_;
 };
 
 }  // namespace skiff::sim

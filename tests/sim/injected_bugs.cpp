@@ -15,17 +15,17 @@ using store::Records;
 using store::Recovered;
 using store::Revision;
 
-constexpr std::array<std::string_view, static_cast<std::size_t>(Plant::last)> kNames = {
+constexpr std::array<std::string_view, static_cast<std::size_t>(InjectedBug::last)> kNames = {
     "none",           "early-ack",    "forget-vote",  "skip-on-resume",
     "reuse-revision", "stale-read",   "two-leaders",  "snapshot-hole",
     "false-bookmark", "local-limits", "blind-forward"};
 
-// Hands everything on.
+// Forwards every call to the wrapped log.
 class Wrapper : public Log {
  public:
   explicit Wrapper(std::unique_ptr<Log> log) : log_(std::move(log)) {}
-  Task<Result<Recovered>> replay(std::function<void(Record)> each) override {
-    return log_->replay(std::move(each));
+  Task<Result<Recovered>> replay(std::function<void(Record)> on_record) override {
+    return log_->replay(std::move(on_record));
   }
   Task<Result<void>> append(Records records) override { return log_->append(std::move(records)); }
   Task<Result<std::vector<Record>>> history(Range range, Revision after, Revision until,
@@ -39,7 +39,7 @@ class Wrapper : public Log {
   Task<Result<void>> compact(Revision revision) override { return log_->compact(revision); }
   Task<Result<void>> sync() override { return log_->sync(); }
   Task<Result<void>> close() override { return log_->close(); }
-  void attach(LogListener& user) override { log_->attach(user); }
+  void attach(LogListener& listener) override { log_->attach(listener); }
   store::LeaderRole leader_role() const override { return log_->leader_role(); }
   Task<std::vector<Result<Revision>>> forward(std::vector<Op> ops) override {
     return log_->forward(std::move(ops));
@@ -53,13 +53,13 @@ class Wrapper : public Log {
   std::unique_ptr<Log> log_;
 };
 
-// "It is on the disk" is said before it is.
+// Acknowledges a write before it is on disk.
 class EarlyAck final : public Wrapper {
  public:
   EarlyAck(std::unique_ptr<Log> log, World& world)
       : Wrapper(std::move(log)), writes_(world.executor()) {}
   Task<Result<void>> append(Records records) override {
-    writes_.spawn("append", later(*log_, std::move(records)));
+    writes_.spawn("append", append_in_background(*log_, std::move(records)));
     co_return Result<void>();
   }
   Task<Result<void>> close() override {
@@ -68,7 +68,7 @@ class EarlyAck final : public Wrapper {
   }
 
  private:
-  static Task<void> later(Log& log, Records records) {
+  static Task<void> append_in_background(Log& log, Records records) {
     (void)co_await log.append(std::move(records));
   }
   TaskGroup writes_;
@@ -79,11 +79,11 @@ class EarlyAck final : public Wrapper {
 class ReuseRevision final : public Wrapper {
  public:
   using Wrapper::Wrapper;
-  Task<Result<Recovered>> replay(std::function<void(Record)> each) override {
+  Task<Result<Recovered>> replay(std::function<void(Record)> on_record) override {
     Revision newest = 0;
     std::function<void(Record)> note = [&](Record record) {
       newest = std::max(newest, record.item->modified);
-      each(std::move(record));
+      on_record(std::move(record));
     };
     auto at = co_await log_->replay(note);
     if (at && newest != 0) {
@@ -112,7 +112,7 @@ class BlindForward final : public Wrapper {
   }
 };
 
-// Cut off from the others, a server decides alone, and its own word is enough.
+// A server without a leader acts as one, and commits without a quorum.
 class TwoLeaders final : public Wrapper {
  public:
   using Wrapper::Wrapper;
@@ -126,27 +126,27 @@ class TwoLeaders final : public Wrapper {
   }
 };
 
-// A state that comes from another server lacks its last key.
+// Drops one key from a snapshot that the leader sends.
 class SnapshotHole final : public Wrapper {
  public:
   using Wrapper::Wrapper;
-  void attach(LogListener& user) override {
-    hole_.user = &user;
+  void attach(LogListener& listener) override {
+    hole_.listener = &listener;
     log_->attach(hole_);
   }
 
  private:
   struct Hole final : LogListener {
-    void deliver(Records records) override { user->deliver(std::move(records)); }
+    void deliver(Records records) override { listener->deliver(std::move(records)); }
     void replace(Recovered at, std::vector<Record> state) override {
       if (!state.empty()) state.erase(state.begin());
-      user->replace(at, std::move(state));
+      listener->replace(at, std::move(state));
     }
     Task<std::vector<Result<Revision>>> commit_forwarded(std::vector<Op> ops) override {
-      return user->commit_forwarded(std::move(ops));
+      return listener->commit_forwarded(std::move(ops));
     }
-    void leader_changed() override { user->leader_changed(); }
-    LogListener* user = nullptr;
+    void leader_changed() override { listener->leader_changed(); }
+    LogListener* listener = nullptr;
   };
   Hole hole_;
 };
@@ -154,7 +154,7 @@ class SnapshotHole final : public Wrapper {
 class EntriesWrapper : public raft::Entries {
  public:
   EntriesWrapper(std::unique_ptr<raft::Entries> entries, World& world)
-      : entries_(std::move(entries)), writes_(world.executor()), turn_(world.executor()) {}
+      : entries_(std::move(entries)), writes_(world.executor()) {}
   Task<Result<Loaded>> load() override { return entries_->load(); }
   Task<Result<void>> close() override {
     co_await writes_.join();
@@ -164,7 +164,6 @@ class EntriesWrapper : public raft::Entries {
  protected:
   std::unique_ptr<raft::Entries> entries_;
   TaskGroup writes_;
-  Signal turn_;
 };
 
 class EarlyEntries final : public EntriesWrapper {
@@ -194,60 +193,62 @@ class ForgetVote final : public EntriesWrapper {
  public:
   using EntriesWrapper::EntriesWrapper;
   Task<Result<void>> write(Batch batch) override {
-    if (!batch.state && late_) batch.state = late_;
+    if (!batch.state && last_state_) batch.state = last_state_;
     const bool only_state = batch.state && !batch.snapshot && batch.entries.empty() &&
-                            batch.retain_from == 0 && batch.state->cluster != 0 && late_;
-    late_ = batch.state ? batch.state : late_;
+                            batch.retain_from == 0 && batch.state->cluster != 0 && last_state_;
+    last_state_ = batch.state ? batch.state : last_state_;
     if (only_state) co_return Result<void>();
     co_return co_await entries_->write(std::move(batch));
   }
 
  private:
-  std::optional<raft::HardState> late_;
+  std::optional<raft::HardState> last_state_;
 };
 
 }  // namespace
 
-std::string_view name_of(Plant plant) { return kNames[static_cast<std::size_t>(plant)]; }
+std::string_view name_of(InjectedBug bug) { return kNames[static_cast<std::size_t>(bug)]; }
 
-Result<Plant> parse_plant(std::string_view text) {
+Result<InjectedBug> parse_bug(std::string_view text) {
   for (std::size_t i = 0; i < kNames.size(); ++i) {
-    if (kNames[i] == text) return static_cast<Plant>(i);
+    if (kNames[i] == text) return static_cast<InjectedBug>(i);
   }
   return Error{Code::bad_request, "no such planted bug: " + std::string(text)};
 }
 
-std::unique_ptr<Log> plant_in(Plant plant, std::unique_ptr<Log> log, World& world, bool shared) {
-  switch (plant) {
-    case Plant::early_ack:
+std::unique_ptr<Log> inject_bug(InjectedBug bug, std::unique_ptr<Log> log, World& world,
+                                bool shared) {
+  switch (bug) {
+    case InjectedBug::early_ack:
       if (shared) return log;
       return std::make_unique<EarlyAck>(std::move(log), world);
-    case Plant::reuse_revision:
+    case InjectedBug::reuse_revision:
       return std::make_unique<ReuseRevision>(std::move(log));
-    case Plant::stale_read:
+    case InjectedBug::stale_read:
       return std::make_unique<StaleRead>(std::move(log));
-    case Plant::blind_forward:
+    case InjectedBug::blind_forward:
       return std::make_unique<BlindForward>(std::move(log));
-    case Plant::two_leaders:
+    case InjectedBug::two_leaders:
       return std::make_unique<TwoLeaders>(std::move(log));
-    case Plant::snapshot_hole:
+    case InjectedBug::snapshot_hole:
       return std::make_unique<SnapshotHole>(std::move(log));
     default:
       return log;
   }
 }
 
-std::unique_ptr<raft::Entries> plant_in(Plant plant, std::unique_ptr<raft::Entries> entries,
-                                        World& world) {
-  if (plant == Plant::early_ack) {
+std::unique_ptr<raft::Entries> inject_bug(InjectedBug bug, std::unique_ptr<raft::Entries> entries,
+                                          World& world) {
+  if (bug == InjectedBug::early_ack) {
     return std::make_unique<EarlyEntries>(std::move(entries), world);
   }
-  if (plant == Plant::forget_vote) return std::make_unique<ForgetVote>(std::move(entries), world);
+  if (bug == InjectedBug::forget_vote)
+    return std::make_unique<ForgetVote>(std::move(entries), world);
   return entries;
 }
 
-void plant_in(Plant plant, store::WatchOptions& options) {
-  if (plant == Plant::skip_on_resume && options.after != 0) ++options.after;
+void inject_bug(InjectedBug bug, store::WatchOptions& options) {
+  if (bug == InjectedBug::skip_on_resume && options.after != 0) ++options.after;
 }
 
 }  // namespace skiff::sim

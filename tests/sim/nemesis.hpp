@@ -12,19 +12,19 @@ namespace skiff::sim {
 
 class Nemesis {
  public:
-  Nemesis(Field& field, std::vector<std::unique_ptr<Node>>& nodes, std::vector<int> clients,
-          bool shared, std::uint32_t without);
+  Nemesis(ClientContext& context, std::vector<std::unique_ptr<Node>>& nodes,
+          std::vector<int> clients, bool shared, std::uint32_t disabled_faults);
   Task<void> run();
   // Everything works again; what is down is started.
   void heal();
 
  private:
   bool has(Fault fault) const { return (kinds_ >> static_cast<unsigned>(fault) & 1U) != 0; }
-  void act(Fault fault);
-  Node& any() { return *nodes_[dice_.below(nodes_.size())]; }
-  Node* leader();
+  void inject(Fault fault);
+  Node& random_node() { return *nodes_[rng_.below(nodes_.size())]; }
+  Node* find_leader();
   Node& target();
-  void later(Duration d, std::function<void()> f);
+  void undo_after(Duration d, std::function<void()> f);
   void crash(Node& node);
   void partition(bool one_way);
   void disk_failure(Fault fault);
@@ -32,20 +32,20 @@ class Nemesis {
   void transfer();
   void lose_database();
   void change_members();
-  Task<void> remove_and_return(Node& node);
-  Duration a_while() { return dice_.between(50ms, dice_.chance(0.2) ? 15s : 4s); }
+  Task<void> replace_member(Node& node);
+  Duration fault_duration() { return rng_.between(50ms, rng_.chance(0.2) ? 15s : 4s); }
 
-  Field& field_;
+  ClientContext& context_;
   std::vector<std::unique_ptr<Node>>& nodes_;
   std::vector<int> clients_;
   bool shared_;
-  Dice dice_;
+  Rng rng_;
   std::uint32_t kinds_ = 0;
   std::vector<Fault> enabled_;
-  Duration pace_;
-  bool over_ = false;
+  Duration mean_interval_;
+  bool healed_ = false;
   bool changing_ = false;
-  std::uint64_t identities_ = 0;
+  std::uint64_t id_counter_ = 0;
 };
 
 }  // namespace skiff::sim

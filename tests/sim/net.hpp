@@ -15,21 +15,21 @@ namespace skiff::sim {
 
 class Net {
  public:
-  explicit Net(World& world) : world_(world), dice_(world.dice("net")) {}
+  explicit Net(World& world) : world_(world), rng_(world.rng("net")) {}
 
-  struct Manners {
-    Duration low = std::chrono::microseconds(200);
-    Duration high = std::chrono::milliseconds(3);
+  struct Behavior {
+    Duration min_latency = std::chrono::microseconds(200);
+    Duration max_latency = std::chrono::milliseconds(3);
     double loss = 0;
     double duplicate = 0;
-    double late = 0;  // chance that a message is overtaken by those of the next half second
-    double damage = 0;
+    double reorder = 0;  // chance that a message is overtaken by those of the next half second
+    double corruption = 0;
   };
-  Manners manners;
+  Behavior behavior;
 
   // Sends one frame, which may be lost, duplicated, delayed or corrupted.
   void datagram(int from, int to, std::string frame, std::function<void(std::string)> deliver);
-  // In time or late; false: cannot get there now.
+  // Delivers reliably, but possibly late. Returns false if the link is cut.
   bool message(int from, int to, std::function<void()> deliver);
   // When a message sent now would arrive.
   Duration delay(int from, int to);
@@ -40,17 +40,17 @@ class Net {
   void heal();
 
   // A paused host's messages wait for it.
-  void hold(int host) { held_[host]; }
+  void hold(int host) { buffered_[host]; }
   void release(int host);
 
  private:
-  void arrive(int to, Duration delay, std::function<void()> deliver);
+  void deliver_after(int to, Duration delay, std::function<void()> deliver);
 
   World& world_;
-  Dice dice_;
+  Rng rng_;
   std::set<std::pair<int, int>> cut_;
   std::map<std::pair<int, int>, double> slow_;
-  std::map<int, std::vector<std::function<void()>>> held_;
+  std::map<int, std::vector<std::function<void()>>> buffered_;
 };
 
 }  // namespace skiff::sim

@@ -12,22 +12,22 @@ using store::Store;
 
 namespace {
 
-constexpr Duration kLingering = std::chrono::seconds(60);  // a stop that takes longer is stuck
+constexpr Duration kStopTimeout = std::chrono::seconds(60);  // a stop that takes longer is stuck
 
 }  // namespace
 
-Node::Node(World& world, Net& net, Checker& checker, const Tuning& tuning, int host)
+Node::Node(World& world, Net& net, Checker& checker, const ClusterConfig& config, int host)
     : clock(world),
       disk(world, clock, host),
       world_(world),
       net_(net),
       checker_(checker),
-      tuning_(tuning),
+      config_(config),
       host_(host),
-      dice_(world.dice("node" + std::to_string(host))),
+      rng_(world.rng("node" + std::to_string(host))),
       id_(raft::Id(host) * 1000 + 1) {
-  if (!tuning.shared) {
-    log_file_.survived = [this](const store::Record& r) { checker_.decided(host_, r); };
+  if (!config.shared) {
+    log_file_.on_survived = [this](const store::Record& r) { checker_.record_committed(host_, r); };
   }
 }
 
@@ -76,55 +76,56 @@ void Node::lose_database() {
   SKIFF_ASSERT(!process_, "a running server's disk is not exchanged");
   world_.note("lose-database", host_);
   has_lost_database_ = true;
-  const auto survived = log_file_.survived;
+  const auto on_survived = log_file_.on_survived;
   log_file_ = LogFile();
-  log_file_.survived = survived;
+  log_file_.on_survived = on_survived;
 }
 
 void Node::start(raft::Start start) {
   if (process_) return;
   world_.note("start", host_);
-  process_ = std::make_shared<Process>(*this, dice_.seed());
+  process_ = std::make_shared<Process>(*this, rng_.seed());
   process_->opening.spawn("open", open(process_, start));
 }
 
 std::unique_ptr<store::Log> Node::make_log(const ProcessPtr& p, raft::Start start) {
   DiskLogOptions options;
-  options.durable = !tuning_.shared;
-  if (!tuning_.shared) {
-    return plant_in(tuning_.plant, make_disk_log(disk, log_file_, p->life, options), world_, false);
+  options.durable = !config_.shared;
+  if (!config_.shared) {
+    return inject_bug(config_.bug, make_disk_log(disk, log_file_, p->liveness, options), world_,
+                      false);
   }
   options.appended = [this](const std::vector<store::Record>& records) {
-    for (const store::Record& r : records) checker_.decided(host_, r);
+    for (const store::Record& r : records) checker_.record_committed(host_, r);
   };
   raft::RaftOptions o;
   o.id = id_;
   o.address = address().address;
   o.start = start;
-  o.inner = make_disk_log(disk, log_file_, p->life, options);
+  o.inner = make_disk_log(disk, log_file_, p->liveness, options);
   o.network = &p->port;
-  p->entries = plant_in(tuning_.plant, make_disk_entries(disk, entries_file_, p->life), world_);
+  p->entries = inject_bug(config_.bug, make_disk_entries(disk, entries_file_, p->liveness), world_);
   o.entries = p->entries.get();
-  o.retain_bytes = tuning_.retain_bytes;
-  o.lagging_retain_bytes = tuning_.lagging_retain_bytes;
-  o.apply_bytes = tuning_.apply_bytes;
-  o.apply_interval = tuning_.apply_interval;
-  o.max_entry_bytes = tuning_.max_entry_bytes;
-  o.snapshot_chunk_bytes = tuning_.chunk_bytes;
-  o.request_timeout = tuning_.request_timeout;
+  o.retain_bytes = config_.retain_bytes;
+  o.lagging_retain_bytes = config_.lagging_retain_bytes;
+  o.apply_bytes = config_.apply_bytes;
+  o.apply_interval = config_.apply_interval;
+  o.max_entry_bytes = config_.max_entry_bytes;
+  o.snapshot_chunk_bytes = config_.chunk_bytes;
+  o.request_timeout = config_.request_timeout;
   auto log = raft::make_raft_log(p->env, std::move(o));
   if (!log) {
     world_.violation("options", log.error().message);
     return store::make_memory_log();
   }
   p->raft_opening = log->get();
-  return plant_in(tuning_.plant, std::move(*log), world_, true);
+  return inject_bug(config_.bug, std::move(*log), world_, true);
 }
 
 // A server that cannot open its files reports the error and is restarted by its supervisor.
 Task<void> Node::open(ProcessPtr p, raft::Start start) {
-  while (p->life->alive) {
-    auto opened = co_await Store::open(p->env, make_log(p, start), tuning_.store);
+  while (p->liveness->alive) {
+    auto opened = co_await Store::open(p->env, make_log(p, start), config_.store);
     if (opened) {
       p->store = std::move(*opened);
       break;
@@ -133,22 +134,22 @@ Task<void> Node::open(ProcessPtr p, raft::Start start) {
     world_.note("cannot-open", host_, 0, 0, opened.error().message);
     co_await clock.sleep_for(500ms);
   }
-  if (!p->life->alive) co_return;
+  if (!p->liveness->alive) co_return;
   p->raft = p->raft_opening;
-  p->shown = p->loaded = p->store->revision();
+  p->last_published = p->loaded = p->store->revision();
   world_.note("open", host_, p->store->revision(), p->store->compacted());
   // The keys that existed before the first watch.
   const auto all = p->store->range(Range{});
   if (all) {
     checker_.read({0, host_, Range{}, all->revision, all->items, false}, {});
   }
-  p->taps.spawn("tap", tap(p));
+  p->reporters.spawn("tap", report_events(p));
   p->serving = true;
-  if (tuning_.api) p->tasks.spawn("API server", start_api(p));
+  if (config_.api) p->tasks.spawn("API server", start_api(p));
 }
 
-// Shows the checker everything that this server shows.
-Task<void> Node::tap(ProcessPtr p) {
+// Reports all of this server's events to the checker.
+Task<void> Node::report_events(ProcessPtr p) {
   for (;;) {
     store::WatchOptions options;
     options.max_pending = 1'000'000;
@@ -161,19 +162,19 @@ Task<void> Node::tap(ProcessPtr p) {
         break;
       }
       for (const store::Event& event : *events) {
-        if (event.revision() <= p->shown) {
+        if (event.revision() <= p->last_published) {
           world_.violation("order", fmt::format("server {} shows revision {} after {}", host_,
-                                                event.revision(), p->shown));
+                                                event.revision(), p->last_published));
         }
-        p->shown = event.revision();
+        p->last_published = event.revision();
         world_.note("show", host_, event.revision(), event.type == store::Event::Type::erase,
                     event.item->key);
-        checker_.published(host_, event);
+        checker_.record_published(host_, event);
       }
     }
     const auto all = p->store->range(Range{});
     if (all) {
-      p->shown = p->loaded = all->revision;
+      p->last_published = p->loaded = all->revision;
       checker_.read({0, host_, Range{}, all->revision, all->items, false}, {});
     }
   }
@@ -185,29 +186,28 @@ void Node::kill() {
   world_.count(Count::kills);
   resume();
   const ProcessPtr p = std::exchange(process_, nullptr);
-  p->life->alive = false;
+  p->liveness->alive = false;
   p->serving = false;
-  log_file_.crash(world_, dice_, host_);
-  entries_file_.crash(world_, dice_, host_);
-  if (std::exchange(p->ending, true)) return;  // it was about to end in order
-  ++unburied_;
-  world_.tasks.spawn("bury", bury(p, false));
+  log_file_.crash(world_, rng_, host_);
+  entries_file_.crash(world_, rng_, host_);
+  if (std::exchange(p->stopping, true)) return;  // a graceful stop is under way
+  ++pending_teardowns_;
+  world_.tasks.spawn("bury", tear_down(p, false));
 }
 
 void Node::stop() {
   if (!process_ || !process_->serving || clock.paused()) return;
   world_.note("stop", host_);
   process_->serving = false;
-  process_->ending = true;
-  ++unburied_;
-  world_.tasks.spawn("stop", bury(process_, true));
+  process_->stopping = true;
+  ++pending_teardowns_;
+  world_.tasks.spawn("stop", tear_down(process_, true));
 }
 
-// Ends a process: in order, or what is left of it after it was killed. Its memory must come to an
-// end either way, and soon.
-Task<void> Node::bury(ProcessPtr p, bool in_order) {
+// Destroys a process after a graceful stop or a kill. Either must finish in time.
+Task<void> Node::tear_down(ProcessPtr p, bool graceful) {
   const auto ended = std::make_shared<bool>(false);
-  world_.after(kLingering, [this, ended] {
+  world_.after(kStopTimeout, [this, ended] {
     if (!*ended) {
       world_.violation("stuck", fmt::format("server {} does not stop", host_));
     }
@@ -220,20 +220,20 @@ Task<void> Node::bury(ProcessPtr p, bool in_order) {
   if (p->store) {
     const auto closed = co_await p->store->close();
     world_.note("closed", host_, closed ? 1 : 0);
-    co_await p->taps.join();
+    co_await p->reporters.join();
   }
   p->raft = nullptr;
   p->raft_opening = nullptr;
   p->store.reset();
   *ended = true;
-  if (in_order && p->life->alive) {
-    p->life->alive = false;
-    log_file_.crash(world_, dice_, host_);  // the machine goes on: only open writes are in doubt
-    entries_file_.crash(world_, dice_, host_);
+  if (graceful && p->liveness->alive) {
+    p->liveness->alive = false;
+    log_file_.crash(world_, rng_, host_);  // the machine goes on: only open writes are in doubt
+    entries_file_.crash(world_, rng_, host_);
     if (process_ == p) process_.reset();
   }
   p->entries.reset();
-  --unburied_;
+  --pending_teardowns_;
 }
 
 void Node::pause() {

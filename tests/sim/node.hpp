@@ -17,37 +17,36 @@
 
 namespace skiff::sim {
 
-// Bugs that can be planted, by wrapping what a server is made of. The product knows nothing of
-// them.
-enum class Plant : std::uint8_t {
+// Bugs that the simulation can inject by wrapping a server's components, to test the checker.
+enum class InjectedBug : std::uint8_t {
   none,
   early_ack,       // a write is acknowledged before it is on disk
   forget_vote,     // a vote is not synced before it is sent
   skip_on_resume,  // a watch that resumes leaves out an event
   reuse_revision,  // after a restart, numbering begins too low
-  stale_read,      // a linearizable read asks nobody
-  two_leaders,     // a follower decides for itself when it cannot reach the leader
-  snapshot_hole,   // a state handed over lacks a key
+  stale_read,      // a linearizable read skips the read barrier
+  two_leaders,     // a follower commits writes when it cannot reach the leader
+  snapshot_hole,   // an installed snapshot lacks a key
   false_bookmark,  // a bookmark runs ahead of the events
   local_limits,    // an API server behaves as if it were the only one
   blind_forward,   // a forwarded write loses its precondition
   last
 };
-std::string_view name_of(Plant plant);
-Result<Plant> parse_plant(std::string_view text);
+std::string_view name_of(InjectedBug bug);
+Result<InjectedBug> parse_bug(std::string_view text);
 
 // Returns a wrapper with the injected bug, or the unmodified object.
-std::unique_ptr<store::Log> plant_in(Plant plant, std::unique_ptr<store::Log> log, World& world,
-                                     bool shared);
-std::unique_ptr<raft::Entries> plant_in(Plant plant, std::unique_ptr<raft::Entries> entries,
-                                        World& world);
-void plant_in(Plant plant, store::WatchOptions& options);
+std::unique_ptr<store::Log> inject_bug(InjectedBug bug, std::unique_ptr<store::Log> log,
+                                       World& world, bool shared);
+std::unique_ptr<raft::Entries> inject_bug(InjectedBug bug, std::unique_ptr<raft::Entries> entries,
+                                          World& world);
+void inject_bug(InjectedBug bug, store::WatchOptions& options);
 
-// What the members of a cluster have in common, drawn from the seed.
-struct Tuning {
+// The settings of all servers, chosen from the seed.
+struct ClusterConfig {
   bool shared = false;  // several servers over Raft
   bool api = false;     // each runs an API server
-  Plant plant = Plant::none;
+  InjectedBug bug = InjectedBug::none;
   store::StoreOptions store;
   std::size_t retain_bytes = 64U << 10U;
   std::size_t lagging_retain_bytes = 64U << 10U;
@@ -66,11 +65,11 @@ struct Stream {
     store::Revision bookmark = 0;
   };
   std::deque<Message> arrived;
-  std::size_t travelling = 0;
-  store::Revision loaded = 0;  // up to here the server knows the past from its disk only
-  std::optional<Error> over;   // told to the client after what has arrived
-  bool torn = false;           // something was lost on the way: nothing after it arrives
-  bool abandoned = false;      // nobody reads any more
+  std::size_t in_flight = 0;
+  store::Revision loaded = 0;      // up to here the server knows the past from its disk only
+  std::optional<Error> end_error;  // delivered after the messages in `arrived`
+  bool broken = false;             // something was lost on the way: nothing after it arrives
+  bool abandoned = false;          // nobody reads any more
   TimePoint last_arrival{};
   Signal changed;  // both ends wait for it
 };
@@ -82,31 +81,31 @@ struct ApiRequest {
   std::string body;    // JSON; a merge patch for PATCH
 };
 
-struct Answer {
+struct Response {
   std::optional<Error> error;  // for the whole call; unavailable means that the outcome is unknown
   bool refused = false;        // with `error`: certainly nothing happened
-  std::vector<Result<store::ItemPtr>> verdicts;
+  std::vector<Result<store::ItemPtr>> results;
   store::Page page;
   int status = 0;  // of an ApiRequest, with `body`
   std::string body;
 };
-using Reply = std::function<void(Answer)>;
+using Reply = std::function<void(Response)>;
 
 class Node {
  public:
-  Node(World& world, Net& net, Checker& checker, const Tuning& tuning, int host);
+  Node(World& world, Net& net, Checker& checker, const ClusterConfig& config, int host);
   ~Node();
 
   // Starts a process, if none is there. `start` matters only when there are no entries yet.
   void start(raft::Start start);
   void kill();    // at once: what is not synced is lost
-  void stop();    // in order, as on SIGTERM
+  void stop();    // gracefully, as on SIGTERM
   void pause();   // SIGSTOP
   void resume();  // SIGCONT
   bool running() const { return process_ != nullptr; }
   bool serving() const;
   bool paused() const { return clock.paused(); }
-  std::size_t unburied() const { return unburied_; }
+  std::size_t pending_teardowns() const { return pending_teardowns_; }
   void wipe(raft::Id id);  // another disk, another identity; only when not running
   void lose_database();    // keeps the Raft entries; only when not running
   bool has_lost_database() const { return has_lost_database_; }
@@ -124,7 +123,7 @@ class Node {
   void commit(std::vector<store::Op> ops, Reply reply);
   void read(store::Range range, bool linearizable, store::Revision at, Reply reply);
   void watch(int client, store::WatchOptions options, StreamPtr stream);
-  void compact(store::Revision back);
+  void compact(store::Revision retained);
   void request(ApiRequest request, Reply reply);
 
   bool leaving = false;  // being removed from the cluster
@@ -140,7 +139,7 @@ class Node {
 
   Task<void> open(ProcessPtr p, raft::Start start);
   std::unique_ptr<store::Log> make_log(const ProcessPtr& p, raft::Start start);
-  Task<void> tap(ProcessPtr p);
+  Task<void> report_events(ProcessPtr p);
   Task<void> start_api(ProcessPtr p);
   Task<void> serve_request(ProcessPtr p, ApiRequest request, Reply reply);
   Task<void> serve_commit(ProcessPtr p, std::vector<store::Op> ops, Reply reply);
@@ -150,19 +149,19 @@ class Node {
   Task<void> serve_bookmarks(ProcessPtr p, int client, std::weak_ptr<store::Watch> watch,
                              StreamPtr stream);
   void push(const ProcessPtr& p, int client, const StreamPtr& stream, Stream::Message message);
-  Task<void> bury(ProcessPtr p, bool in_order);
+  Task<void> tear_down(ProcessPtr p, bool graceful);
 
   World& world_;
   Net& net_;
   Checker& checker_;
-  const Tuning& tuning_;
+  const ClusterConfig& config_;
   int host_;
-  Dice dice_;
+  Rng rng_;
   raft::Id id_;
   LogFile log_file_;
   EntriesFile entries_file_;
   ProcessPtr process_;
-  std::size_t unburied_ = 0;
+  std::size_t pending_teardowns_ = 0;
   bool has_lost_database_ = false;
 };
 

@@ -21,11 +21,11 @@ Task<void> Node::start_api(ProcessPtr p) {
   api.tokens = std::make_unique<apiserver::ServiceAccountTokens>(
       p->env, apiserver::TokenOptions{pki::PrivateKey::generate(p->random)});
   registry::Options options;
-  options.shared = tuning_.plant != Plant::local_limits;
+  options.shared = config_.bug != InjectedBug::local_limits;
   options.tokens = api.tokens.get();
   api.registry = std::make_unique<registry::Registry>(p->env, *p->store, options);
   const Result<void> started = co_await api.registry->start(p->tasks);
-  if (p->ending) co_return;
+  if (p->stopping) co_return;
   if (!started) co_return world_.violation("no-start", started.error().message);
   apiserver::Options api_options;
   api_options.static_tokens.push_back({"admin", {"admin", "", {"system:masters"}, {}}});
@@ -37,7 +37,7 @@ Task<void> Node::start_api(ProcessPtr p) {
 
 void Node::request(ApiRequest request, Reply reply) {
   if (store() == nullptr || !process_->api || !process_->api->server) {
-    Answer starting;
+    Response starting;
     starting.status = 503;
     return reply(std::move(starting));
   }
@@ -48,14 +48,14 @@ Task<void> Node::serve_request(ProcessPtr p, ApiRequest request, Reply reply) {
   test::Call call{request.method, request.target, request.body, {}};
   const bool patch = request.method == "PATCH";
   call.headers.add("Content-Type", patch ? "application/merge-patch+json" : "application/json");
-  test::Recorder response;
-  auto handling = p->api->server->handle(test::to_request(std::move(call), "admin"), response);
+  test::Recorder recorder;
+  auto handling = p->api->server->handle(test::to_request(std::move(call), "admin"), recorder);
   co_await std::move(handling);
-  if (!p->life->alive) co_return;
-  Answer answer;
-  answer.status = response.status;
-  answer.body = std::move(response.body);
-  reply(std::move(answer));
+  if (!p->liveness->alive) co_return;
+  Response response;
+  response.status = recorder.status;
+  response.body = std::move(recorder.body);
+  reply(std::move(response));
 }
 
 }  // namespace skiff::sim

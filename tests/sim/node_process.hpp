@@ -6,20 +6,20 @@
 namespace skiff::sim {
 
 // The servers' network as one process sees it.
-inline constexpr std::size_t kInTransit = 256;  // frames to one peer
+inline constexpr std::size_t kMaxInFlight = 256;  // frames to one peer
 
 class Node::Port final : public raft::Network {
  public:
-  Port(Node& node, LifePtr life) : node_(node), life_(std::move(life)) {}
+  Port(Node& node, LivenessPtr liveness) : node_(node), liveness_(std::move(liveness)) {}
 
   bool send(const raft::Server& to, std::string frame) override {
-    if (!life_->alive || !to.address.starts_with("https://s")) return true;
+    if (!liveness_->alive || !to.address.starts_with("https://s")) return true;
     const int host = std::stoi(to.address.substr(9));
-    if (in_transit_[host] >= kInTransit) return false;
-    ++in_transit_[host];
+    if (in_flight_[host] >= kMaxInFlight) return false;
+    ++in_flight_[host];
     Node* node = &node_;
-    node_.world_.after(std::chrono::milliseconds(5), [this, life = life_, host] {
-      if (life->alive) --in_transit_[host];
+    node_.world_.after(std::chrono::milliseconds(5), [this, liveness = liveness_, host] {
+      if (liveness->alive) --in_flight_[host];
     });
     node_.net_.datagram(node_.host_, host, std::move(frame), [node, host](std::string bytes) {
       Node* peer = node->peers(host);
@@ -30,22 +30,22 @@ class Node::Port final : public raft::Network {
   void receive(Receiver receiver) override { receiver_ = std::move(receiver); }
   void set_peers(const raft::Servers&) override {}
   void arrived(std::string frame) {
-    if (life_->alive && receiver_) receiver_(std::move(frame));
+    if (liveness_->alive && receiver_) receiver_(std::move(frame));
   }
 
  private:
   Node& node_;
-  LifePtr life_;
+  LivenessPtr liveness_;
   Receiver receiver_;
-  std::map<int, std::size_t> in_transit_;
+  std::map<int, std::size_t> in_flight_;
 };
 
 struct Node::Process {
   Process(Node& node, std::uint64_t seed)
       : random(seed),
-        port(node, life),
+        port(node, liveness),
         opening(node.world_.executor()),
-        taps(node.world_.executor()),
+        reporters(node.world_.executor()),
         tasks(node.world_.executor()) {
     env.executor = node.world_.executor();
     env.clock = &node.clock;
@@ -53,7 +53,7 @@ struct Node::Process {
     env.metrics = &metrics;
     env.blocking = &blocking;
   }
-  LifePtr life = std::make_shared<Life>();
+  LivenessPtr liveness = std::make_shared<Liveness>();
   SeededRandom random;
   metrics::Registry metrics;
   BlockingPool blocking{0};
@@ -65,11 +65,11 @@ struct Node::Process {
   std::unique_ptr<store::Store> store;
   std::shared_ptr<Api> api;  // runs in `tasks`; shared because its type is incomplete here
   bool serving = false;
-  bool ending = false;
-  store::Revision loaded = 0;  // up to here it has read its state, not seen it happen
-  store::Revision shown = 0;   // newest that was shown by this process
+  bool stopping = false;
+  store::Revision loaded = 0;          // up to here it has read its state, not seen it happen
+  store::Revision last_published = 0;  // the revision of the last event
   TaskGroup opening;
-  TaskGroup taps;  // end with the store
+  TaskGroup reporters;  // end with the store
   TaskGroup tasks;
 };
 

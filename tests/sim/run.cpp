@@ -11,22 +11,22 @@ namespace {
 
 using store::Revision;
 
-Tuning draw_tuning(World& world, const RunOptions& options) {
-  Dice dice = world.dice("tuning");
-  Tuning t;
+ClusterConfig random_config(World& world, const RunOptions& options) {
+  Rng rng = world.rng("tuning");
+  ClusterConfig t;
   t.shared = options.shared;
   t.api = options.api;
-  t.plant = options.plant;
-  t.store.history = dice.chance(0.5) ? dice.between(2s, 30s) : Duration(5min);
-  t.store.history_bytes = dice.chance(0.5) ? (2U + dice.below(30)) << 10U : 16U << 20U;
-  t.retain_bytes = (1U + dice.below(64)) << 10U;
-  t.apply_bytes = (1U + dice.below(32)) << 10U;
-  t.apply_interval = dice.between(200ms, 20s);
-  t.max_entry_bytes = (1U + dice.below(16)) << 10U;
-  t.chunk_bytes = 512U << dice.below(6);
+  t.bug = options.bug;
+  t.store.history = rng.chance(0.5) ? rng.between(2s, 30s) : Duration(5min);
+  t.store.history_bytes = rng.chance(0.5) ? (2U + rng.below(30)) << 10U : 16U << 20U;
+  t.retain_bytes = (1U + rng.below(64)) << 10U;
+  t.apply_bytes = (1U + rng.below(32)) << 10U;
+  t.apply_interval = rng.between(200ms, 20s);
+  t.max_entry_bytes = (1U + rng.below(16)) << 10U;
+  t.chunk_bytes = 512U << rng.below(6);
   if (t.api) t.chunk_bytes *= 32;  // the state is larger, and a reordered chunk costs a second
-  t.request_timeout = dice.between(1s, 10s);
-  t.lagging_retain_bytes = t.retain_bytes << dice.below(3);
+  t.request_timeout = rng.between(1s, 10s);
+  t.lagging_retain_bytes = t.retain_bytes << rng.below(3);
   return t;
 }
 
@@ -37,71 +37,71 @@ class Run {
         world_(options_.seed, options_.trace),
         net_(world_),
         checker_(world_),
-        tuning_(draw_tuning(world_, options_)),
-        dice_(world_.dice("run")),
-        field_{world_, net_, checker_, {}, false} {}
+        config_(random_config(world_, options_)),
+        rng_(world_.rng("run")),
+        context_{world_, net_, checker_, {}, false} {}
 
-  void go();
+  void run();
   Outcome outcome() const {
     return {world_.hash(), world_.now(), world_.counts(), world_.violations()};
   }
-  bool at_rest() const { return at_rest_; }
+  bool stopped() const { return stopped_; }
 
  private:
   void set_up();
   bool wait_for(Duration limit, const std::function<bool()>& ready);
   bool recovered();
-  void compare();
+  void check_final_state();
   bool shut_down();
-  Task<void> admin();
-  Task<void> observe();
-  void tend(Node& first, Node& node);
-  void sweep(Node& first);
+  Task<void> manage_members();
+  Task<void> check_raft_invariants();
+  void ensure_voter(Node& leader, Node& node);
+  void remove_stale_members(Node& leader);
 
   RunOptions options_;
   World world_;
   Net net_;
   Checker checker_;
-  Tuning tuning_;
-  Dice dice_;
-  Field field_;
+  ClusterConfig config_;
+  Rng rng_;
+  ClientContext context_;
   std::vector<std::unique_ptr<Node>> nodes_;
   std::vector<std::unique_ptr<Client>> clients_;
   std::vector<std::unique_ptr<Watcher>> watchers_;
   ApiHistory api_history_;
   std::vector<std::unique_ptr<ApiClient>> api_clients_;
   std::map<raft::Term, raft::Id> leaders_;
-  std::uint64_t identities_ = 0;
-  bool tending_ = false;
-  bool at_rest_ = false;
+  std::uint64_t id_counter_ = 0;
+  bool changing_members_ = false;
+  bool stopped_ = false;
 };
 
 void Run::set_up() {
-  const std::size_t servers = options_.shared ? (dice_.chance(0.25) ? 5 : 3) : 1;
+  const std::size_t servers = options_.shared ? (rng_.chance(0.25) ? 5 : 3) : 1;
   for (std::size_t i = 0; i < servers; ++i) {
     nodes_.push_back(
-        std::make_unique<Node>(world_, net_, checker_, tuning_, static_cast<int>(i) + 1));
+        std::make_unique<Node>(world_, net_, checker_, config_, static_cast<int>(i) + 1));
     nodes_.back()->peers = [this](int host) -> Node* {
       const auto at = static_cast<std::size_t>(host - 1);
       return at < nodes_.size() ? nodes_[at].get() : nullptr;
     };
-    field_.servers.push_back(nodes_.back().get());
+    context_.servers.push_back(nodes_.back().get());
     nodes_.back()->start(i == 0 ? raft::Start::bootstrap : raft::Start::join);
   }
-  const std::size_t clients = 2 + dice_.below(6);
+  const std::size_t clients = 2 + rng_.below(6);
   if (options_.api) {
     for (std::size_t i = 0; i < clients + 1; ++i) {
       api_clients_.push_back(
-          std::make_unique<ApiClient>(field_, api_history_, 100 + static_cast<int>(i)));
+          std::make_unique<ApiClient>(context_, api_history_, 100 + static_cast<int>(i)));
     }
     return;
   }
   for (std::size_t i = 0; i < clients; ++i) {
-    clients_.push_back(std::make_unique<Client>(field_, 100 + static_cast<int>(i)));
+    clients_.push_back(std::make_unique<Client>(context_, 100 + static_cast<int>(i)));
   }
-  const std::size_t watchers = 2 + dice_.below(5);
+  const std::size_t watchers = 2 + rng_.below(5);
   for (std::size_t i = 0; i < watchers; ++i) {
-    watchers_.push_back(std::make_unique<Watcher>(field_, 200 + static_cast<int>(i)));
+    watchers_.push_back(std::make_unique<Watcher>(context_, 200 + static_cast<int>(i)));
   }
 }
 
@@ -114,25 +114,25 @@ bool Run::wait_for(Duration limit, const std::function<bool()>& ready) {
 }
 
 // Acts as an administrator: adds the servers that are not members.
-Task<void> Run::admin() {
+Task<void> Run::manage_members() {
   for (;;) {
     co_await world_.sleep(500ms);
-    Node* first = nullptr;
+    Node* leader = nullptr;
     for (const auto& node : nodes_) {
-      const bool decides =
+      const bool is_leader =
           node->store() != nullptr && node->store()->leader_role() == store::LeaderRole::leader;
-      if (decides && node->raft() != nullptr) first = node.get();
+      if (is_leader && node->raft() != nullptr) leader = node.get();
     }
-    if (first == nullptr || tending_) continue;
+    if (leader == nullptr || changing_members_) continue;
     for (const auto& node : nodes_) {
-      if (!tending_ && node->running() && !node->leaving) tend(*first, *node);
+      if (!changing_members_ && node->running() && !node->leaving) ensure_voter(*leader, *node);
     }
-    if (!tending_) sweep(*first);
+    if (!changing_members_) remove_stale_members(*leader);
   }
 }
 
-void Run::tend(Node& first, Node& node) {
-  const auto status = first.raft()->status();
+void Run::ensure_voter(Node& leader, Node& node) {
+  const auto status = leader.raft()->status();
   const raft::Id id = node.address().id;
   const raft::PeerStatus* found = nullptr;
   for (const auto& peer : status.servers) {
@@ -145,40 +145,40 @@ void Run::tend(Node& first, Node& node) {
     } else {
       (void)co_await log->promote(server.id);
     }
-    self->tending_ = false;
+    self->changing_members_ = false;
   };
   if (found != nullptr && found->server.role == raft::Role::voter) return;
   if (node.raft() != nullptr && node.raft()->status().state == "removed") {
     world_.note("retire", node.host());
     node.kill();
-    node.wipe(id + 100'000 + ++identities_);
+    node.wipe(id + 100'000 + ++id_counter_);
     return node.start(raft::Start::join);
   }
   world_.note(found == nullptr ? "add" : "promote", node.host(), static_cast<std::int64_t>(id));
-  tending_ = true;
-  world_.after(10s, [this] { tending_ = false; });  // its server may die under it
-  first.run("tend", task(this, first.raft(), node.address(), found == nullptr));
+  changing_members_ = true;
+  world_.after(10s, [this] { changing_members_ = false; });  // its server may die under it
+  leader.run("tend", task(this, leader.raft(), node.address(), found == nullptr));
 }
 
-// Members that no longer are anybody are taken out.
-void Run::sweep(Node& first) {
-  for (const auto& peer : first.raft()->status().servers) {
+// Removes a member whose ID no longer belongs to a server.
+void Run::remove_stale_members(Node& leader) {
+  for (const auto& peer : leader.raft()->status().servers) {
     bool known = false;
     for (const auto& node : nodes_) known |= node->address().id == peer.server.id;
     if (known) continue;
     const auto task = [](Run* self, raft::RaftLog* log, raft::Id id) -> Task<void> {
       (void)co_await log->remove(id);
-      self->tending_ = false;
+      self->changing_members_ = false;
     };
     world_.note("sweep", 0, static_cast<std::int64_t>(peer.server.id));
-    tending_ = true;
-    world_.after(10s, [this] { tending_ = false; });
-    return first.run("sweep", task(this, first.raft(), peer.server.id));
+    changing_members_ = true;
+    world_.after(10s, [this] { changing_members_ = false; });
+    return leader.run("sweep", task(this, leader.raft(), peer.server.id));
   }
 }
 
 // Checks that there is at most one leader per term, and that no intact database is doubted.
-Task<void> Run::observe() {
+Task<void> Run::check_raft_invariants() {
   for (;;) {
     co_await world_.sleep(25ms);
     for (const auto& node : nodes_) {
@@ -191,8 +191,8 @@ Task<void> Run::observe() {
         co_return;
       }
       if (status.state != "leader") continue;
-      const auto [it, fresh] = leaders_.emplace(status.term, status.id);
-      if (fresh) {
+      const auto [it, inserted] = leaders_.emplace(status.term, status.id);
+      if (inserted) {
         world_.count(Count::leaders);
         world_.note("leader", node->host(), static_cast<std::int64_t>(status.term));
       } else if (it->second != status.id) {
@@ -218,8 +218,8 @@ bool Run::recovered() {
   return true;
 }
 
-// The last word of every server.
-void Run::compare() {
+// Reports the final state of every server to the checker.
+void Run::check_final_state() {
   for (const auto& node : nodes_) {
     if (node->store() == nullptr) continue;
     const auto all = node->store()->range(store::Range{});
@@ -232,7 +232,7 @@ bool Run::shut_down() {
   for (const auto& node : nodes_) node->stop();
   const bool ended = wait_for(90s, [this] {
     for (const auto& node : nodes_) {
-      if (node->running() || node->unburied() != 0) return false;
+      if (node->running() || node->pending_teardowns() != 0) return false;
     }
     return true;
   });
@@ -242,11 +242,11 @@ bool Run::shut_down() {
   return true;
 }
 
-void Run::go() {
+void Run::run() {
   const OffloadPool offload(2, [this] { return world_.sleep(1ms); });
   set_up();
-  world_.tasks.spawn("observe", observe());
-  if (options_.shared) world_.tasks.spawn("admin", admin());
+  world_.tasks.spawn("observe", check_raft_invariants());
+  if (options_.shared) world_.tasks.spawn("admin", manage_members());
   if (!wait_for(60s, [this] { return recovered(); })) {
     world_.violation("no-start", "the servers do not begin to serve");
     return;
@@ -255,7 +255,7 @@ void Run::go() {
   const std::size_t clients = clients_.size() + api_clients_.size();
   for (std::size_t i = 0; i < clients; ++i) hosts.push_back(100 + static_cast<int>(i));
   for (std::size_t i = 0; i < watchers_.size(); ++i) hosts.push_back(200 + static_cast<int>(i));
-  Nemesis nemesis(field_, nodes_, hosts, options_.shared, options_.without);
+  Nemesis nemesis(context_, nodes_, hosts, options_.shared, options_.disabled_faults);
   for (const auto& client : clients_) world_.tasks.spawn("client", client->run());
   for (const auto& client : api_clients_) world_.tasks.spawn("client", client->run());
   for (const auto& watcher : watchers_) world_.tasks.spawn("watcher", watcher->run());
@@ -263,7 +263,7 @@ void Run::go() {
   if (!world_.run_for(options_.length)) return;
   nemesis.heal();
   if (!world_.run_for(5s)) return;
-  field_.over = true;
+  context_.stopping = true;
   if (!world_.run_for(8s)) return;
   const Revision before = checker_.newest();
   if (!wait_for(90s, [this] { return recovered(); })) {
@@ -271,8 +271,8 @@ void Run::go() {
     for (const auto& node : nodes_) world_.note("state", node->host(), 0, 0, node->describe());
   }
   world_.note("healed", 0, before);
-  compare();
-  at_rest_ = shut_down();
+  check_final_state();
+  stopped_ = shut_down();
   if (options_.api) check_api_history(api_history_, checker_, world_);
   checker_.finish();
 }
@@ -281,16 +281,16 @@ void Run::go() {
 
 Outcome run_seed(RunOptions options) {
   auto run = std::make_unique<Run>(std::move(options));
-  run->go();
+  run->run();
   Outcome outcome = run->outcome();
   // A run that does not finish cannot be destroyed safely.
-  if (!run->at_rest()) (void)run.release();
+  if (!run->stopped()) (void)run.release();
   return outcome;
 }
 
 RunOptions minimise(RunOptions options, const std::string& rule,
-                    const std::function<void(std::string_view)>& tell) {
-  const auto breaks = [&](const RunOptions& o) {
+                    const std::function<void(std::string_view)>& report) {
+  const auto reproduces = [&](const RunOptions& o) {
     RunOptions silent = o;
     silent.trace = nullptr;
     for (const Violation& v : run_seed(silent).violations) {
@@ -300,15 +300,15 @@ RunOptions minimise(RunOptions options, const std::string& rule,
   };
   for (std::size_t i = 0; i < static_cast<std::size_t>(Fault::last); ++i) {
     RunOptions fewer = options;
-    fewer.without |= 1U << i;
-    if (fewer.without == options.without || !breaks(fewer)) continue;
+    fewer.disabled_faults |= 1U << i;
+    if (fewer.disabled_faults == options.disabled_faults || !reproduces(fewer)) continue;
     options = fewer;
-    tell(fmt::format("happens without {}", name_of(static_cast<Fault>(i))));
+    report(fmt::format("happens without {}", name_of(static_cast<Fault>(i))));
   }
   while (options.length > 2s) {
     RunOptions shorter = options;
     shorter.length = options.length * 3 / 4;
-    if (!breaks(shorter)) break;
+    if (!reproduces(shorter)) break;
     options = shorter;
   }
   return options;

@@ -16,9 +16,9 @@ struct RunOptions {
   bool shared = false;  // several servers over Raft
   bool api = false;     // with `shared`: clients use the Kubernetes API instead of the store
   Duration length = std::chrono::seconds(60);
-  Plant plant = Plant::none;
+  InjectedBug bug = InjectedBug::none;
   // Kinds of faults that may not happen, for finding out which of them a failure needs.
-  std::uint32_t without = 0;
+  std::uint32_t disabled_faults = 0;
   std::function<void(std::string_view)> trace;
 };
 
@@ -56,8 +56,8 @@ struct Outcome {
 };
 Outcome run_seed(RunOptions options);
 
-// The fewest kinds of faults and the shortest time with which the seed still breaks the same rule.
+// Finds the fewest kinds of faults and the shortest run that still violate `rule`.
 RunOptions minimise(RunOptions options, const std::string& rule,
-                    const std::function<void(std::string_view)>& tell);
+                    const std::function<void(std::string_view)>& report);
 
 }  // namespace skiff::sim

@@ -32,11 +32,11 @@ constexpr std::string_view kUsage =
   --without MASK   kinds of faults that may not happen
 )";
 
-char now_running[64];
+char crash_message[64];
 
 // An assertion of the product ends the process: say with which seed.
-void on_death(int signal) {
-  [[maybe_unused]] const auto n = ::write(2, now_running, std::strlen(now_running));
+void on_fatal_signal(int signal) {
+  [[maybe_unused]] const auto n = ::write(2, crash_message, std::strlen(crash_message));
   std::signal(signal, SIG_DFL);
   std::raise(signal);
 }
@@ -47,8 +47,8 @@ struct Flags {
   std::uint64_t seconds = 0;
   std::uint64_t length = 60;
   int shared = -1;
-  Plant plant = Plant::none;
-  std::uint32_t without = 0;
+  InjectedBug bug = InjectedBug::none;
+  std::uint32_t disabled_faults = 0;
   std::string_view only;
   bool api = false;
   bool trace = false;
@@ -74,9 +74,9 @@ bool parse(int argc, char** argv, Flags& flags) {
       continue;
     }
     if (name == "--plant") {
-      const auto plant = parse_plant(text);
-      if (!plant) return false;
-      flags.plant = *plant;
+      const auto bug = parse_bug(text);
+      if (!bug) return false;
+      flags.bug = *bug;
       continue;
     }
     std::uint64_t value = 0;
@@ -94,7 +94,7 @@ bool parse(int argc, char** argv, Flags& flags) {
     } else if (name == "--shared") {
       flags.shared = static_cast<int>(value);
     } else if (name == "--without") {
-      flags.without = static_cast<std::uint32_t>(value);
+      flags.disabled_faults = static_cast<std::uint32_t>(value);
     } else {
       return false;
     }
@@ -136,8 +136,8 @@ RunOptions options_for(const Flags& flags, std::uint64_t seed) {
   options.api = flags.api;
   options.shared = flags.api || (flags.shared < 0 ? seed % 4 != 0 : flags.shared == 1);
   options.length = std::chrono::seconds(flags.length);
-  options.plant = flags.plant;
-  options.without = flags.without;
+  options.bug = flags.bug;
+  options.disabled_faults = flags.disabled_faults;
   if (flags.trace) {
     options.trace = [](std::string_view line) {
       fmt::print("{}\n", line);
@@ -149,7 +149,7 @@ RunOptions options_for(const Flags& flags, std::uint64_t seed) {
 
 Outcome run_one(const Flags& flags, std::uint64_t seed) {
   const RunOptions options = options_for(flags, seed);
-  std::snprintf(now_running, sizeof now_running, "sim: the process ended in seed %llu\n",
+  std::snprintf(crash_message, sizeof crash_message, "sim: the process ended in seed %llu\n",
                 static_cast<unsigned long long>(seed));
   Outcome outcome = run_seed(options);
   if (flags.twice) {
@@ -176,7 +176,7 @@ Outcome run_one(const Flags& flags, std::uint64_t seed) {
     const RunOptions minimum = minimise(options, outcome.violations.front().rule,
                                         [](std::string_view line) { fmt::print("  {}\n", line); });
     fmt::print("  again: sim --seed {} --without {} --virtual {:.0f} --shared {}{}\n", seed,
-               minimum.without, std::chrono::duration<double>(minimum.length).count(),
+               minimum.disabled_faults, std::chrono::duration<double>(minimum.length).count(),
                minimum.shared ? 1 : 0, minimum.api ? " --api" : "");
   }
   std::fflush(stdout);
@@ -191,23 +191,23 @@ int main(int argc, char** argv) {
     fmt::print(stderr, "{}", kUsage);
     return 2;
   }
-  for (const int signal : {SIGABRT, SIGSEGV}) std::signal(signal, on_death);
+  for (const int signal : {SIGABRT, SIGSEGV}) std::signal(signal, on_fatal_signal);
   log::set_level(log::Level::off);
   const RealClock real;
-  const TimePoint begun = real.now();
+  const TimePoint start = real.now();
   Total total;
-  TimePoint shown = begun;
+  TimePoint last_report = start;
   for (std::uint64_t i = 0;; ++i) {
     const bool timed = flags.seconds != 0;
-    if (timed ? real.now() - begun > std::chrono::seconds(flags.seconds) : i >= flags.seeds) break;
+    if (timed ? real.now() - start > std::chrono::seconds(flags.seconds) : i >= flags.seeds) break;
     total.add(run_one(flags, flags.seed + i));
-    if (flags.plant != Plant::none && total.failed != 0) break;  // found
-    if (timed && real.now() - shown > 30s) {
+    if (flags.bug != InjectedBug::none && total.failed != 0) break;  // found
+    if (timed && real.now() - last_report > 30s) {
       total.print();
-      shown = real.now();
+      last_report = real.now();
     }
   }
   total.print();
-  if (flags.plant != Plant::none) return total.failed != 0 ? 0 : 1;
+  if (flags.bug != InjectedBug::none) return total.failed != 0 ? 0 : 1;
   return total.failed == 0 ? 0 : 1;
 }

@@ -5,9 +5,9 @@
 namespace skiff::sim {
 namespace {
 
-// Handlers that may run without time moving on: more is two tasks that keep waking each other.
-constexpr std::size_t kRestless = 3'000'000;
-constexpr std::size_t kViolations = 20;
+// More handlers than this without time advancing indicate a livelock.
+constexpr std::size_t kMaxHandlersPerInstant = 3'000'000;
+constexpr std::size_t kMaxViolations = 20;
 
 constexpr std::string_view kNames[kCounts] = {
     "writes",     "refusals",    "unknown",     "reads",        "stale reads", "events",
@@ -34,10 +34,10 @@ std::uint64_t mix(std::uint64_t a, std::uint64_t b) {
 World::World(std::uint64_t seed, std::function<void(std::string_view)> trace)
     : seed_(seed), trace_(std::move(trace)) {}
 
-Dice World::dice(std::string_view purpose) const {
+Rng World::rng(std::string_view purpose) const {
   std::uint64_t h = seed_;
   for (const char c : purpose) h = mix(h, static_cast<unsigned char>(c));
-  return Dice(h);
+  return Rng(h);
 }
 
 void World::after(Duration delay, std::function<void()> f) {
@@ -63,17 +63,17 @@ Task<void> World::wake(TimePoint when) {
 }
 
 bool World::run_for(Duration d) {
-  bool over = false;
-  after(d, [&over] { over = true; });
-  while (!over) {
+  bool elapsed = false;
+  after(d, [&elapsed] { elapsed = true; });
+  while (!elapsed) {
     io.restart();
     std::size_t n = 0;
     while (io.poll_one() > 0) {
-      if (++n < kRestless) continue;
+      if (++n < kMaxHandlersPerInstant) continue;
       violation("restless", "the loop never comes to rest: tasks keep waking each other");
       return false;
     }
-    if (!over && !clock.advance_to_next()) break;
+    if (!elapsed && !clock.advance_to_next()) break;
   }
   return true;
 }
@@ -106,7 +106,7 @@ void World::note(std::string_view what, int host, std::int64_t a, std::int64_t b
 
 void World::violation(std::string rule, std::string text) {
   note("VIOLATION", 0, 0, 0, rule + ": " + text);
-  if (violations_.size() < kViolations) {
+  if (violations_.size() < kMaxViolations) {
     violations_.push_back({std::move(rule), std::move(text), now()});
   }
 }

@@ -15,10 +15,10 @@
 
 namespace skiff::sim {
 
-// Questions to a seeded generator.
-class Dice {
+// A seeded random number generator.
+class Rng {
  public:
-  explicit Dice(std::uint64_t seed) : random_(seed) {}
+  explicit Rng(std::uint64_t seed) : random_(seed) {}
   bool chance(double p) { return p > 0 && static_cast<double>(random_.next() >> 11U) < p * 0x1p53; }
   std::size_t below(std::size_t bound) { return random_.below(bound); }
   Duration between(Duration low, Duration high) {
@@ -40,8 +40,8 @@ class Dice {
 // Event counters for the report.
 enum class Count : std::uint8_t {
   writes,       // acknowledged
-  rejections,   // verdicts other than success
-  unknown,      // writes whose fate the client never learnt
+  rejections,   // writes that were rejected
+  unknown,      // writes whose outcome the client never learned
   reads,        // linearizable
   stale_reads,  // of whatever the server had
   events,       // given to watching clients
@@ -86,8 +86,8 @@ class World {
   VirtualClock clock;
   TaskGroup tasks{io.get_executor()};
 
-  // A generator of its own for each purpose: asking one does not shift the others.
-  Dice dice(std::string_view purpose) const;
+  // Returns a separate generator for each purpose, so that using one does not affect the others.
+  Rng rng(std::string_view purpose) const;
   Duration now() const { return clock.now().time_since_epoch(); }
   Executor executor() { return io.get_executor(); }
 
@@ -95,10 +95,10 @@ class World {
   void after(Duration delay, std::function<void()> f);
   Task<void> sleep(Duration d) { return clock.sleep_for(d); }
 
-  // Runs for `d` of virtual time. False when the world never came to rest within an instant.
+  // Runs for `d` of virtual time. Returns false on a livelock, in which time does not advance.
   bool run_for(Duration d);
 
-  // Forgets what is due and ends every task of this world.
+  // Drops the pending timers and cancels all tasks.
   void end();
 
   // Adds a trace line, which is always hashed and is printed on request.
@@ -109,7 +109,7 @@ class World {
   void count(Count c, std::uint64_t n = 1) { counts_[static_cast<std::size_t>(c)] += n; }
   const std::array<std::uint64_t, kCounts>& counts() const { return counts_; }
 
-  // A broken promise. The run goes on, so that one seed may show several; only some are kept.
+  // Records a violated invariant. The run continues, and only the first violations are kept.
   void violation(std::string rule, std::string text);
   const std::vector<Violation>& violations() const { return violations_; }
   bool tracing() const { return static_cast<bool>(trace_); }
@@ -129,7 +129,7 @@ class World {
   TimePoint armed_ = TimePoint::max();
 };
 
-// Mixes two numbers into one that looks like neither.
+// Combines two numbers into a hash.
 std::uint64_t mix(std::uint64_t a, std::uint64_t b);
 
 }  // namespace skiff::sim

@@ -108,11 +108,11 @@ void AccessChecker::check_nodes_respond() {
 }
 
 void AccessChecker::use_tunnels(std::uint64_t count) {
-  const std::string pod = pod_url(*cluster_.machines[chance_.below(cluster_.machines.size())]);
+  const std::string pod = pod_url(*cluster_.machines[rng_.below(cluster_.machines.size())]);
   if (pod.empty()) return;
   cluster_.monitor.note(fmt::format("{} requests to {}", count, pod));
   for (std::uint64_t i = 0; i < count; ++i) {
-    const std::uint64_t port = chance_.percent(30) ? kPodPort : 1 + chance_.below(60'000);
+    const std::uint64_t port = rng_.percent(30) ? kPodPort : 1 + rng_.below(60'000);
     cluster_.requests.spawn("request", get_and_discard(pod + std::to_string(port) + "/proxy/"));
   }
 }

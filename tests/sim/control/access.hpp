@@ -11,7 +11,7 @@ namespace skiff::sim {
 
 class AccessChecker {
  public:
-  AccessChecker(SimCluster& cluster, std::uint64_t seed) : cluster_(cluster), chance_(seed) {}
+  AccessChecker(SimCluster& cluster, std::uint64_t seed) : cluster_(cluster), rng_(seed) {}
 
   // Every certificate of the server and the nodes, and each running container's token, is valid.
   void check_credentials();
@@ -40,7 +40,7 @@ class AccessChecker {
   void expect(const std::string& url, const std::string& body);
 
   SimCluster& cluster_;
-  Chance chance_;
+  Rng rng_;
   std::map<std::string, Seen> certificates_;
   std::string admin_pem_;  // that `admin_` uses
   std::unique_ptr<client::HttpClient> admin_;

@@ -110,7 +110,7 @@ class SimCluster {
   template <class T>
   T run(Task<T> task) {
     std::optional<T> out;
-    run(keep(std::move(task), &out));
+    run(store_result(std::move(task), &out));
     return std::move(*out);
   }
   TimePoint now() { return timeline.clock().now(); }
@@ -152,7 +152,7 @@ class SimCluster {
 
  private:
   template <class T>
-  static Task<void> keep(Task<T> task, std::optional<T>* out) {
+  static Task<void> store_result(Task<T> task, std::optional<T>* out) {
     out->emplace(co_await std::move(task));
   }
 };

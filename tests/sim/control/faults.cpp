@@ -21,13 +21,13 @@ class FaultyWatch final : public client::WatchStream {
     auto events = co_await stream_->next();
     if (faults_.partitioned()) co_return kLost;
     if (!faults_.lossy_watches) co_return events;
-    Chance& chance = faults_.chance_;
-    if (chance.percent(10)) {
-      const Duration delay = chance.up_to(chance.percent(10) ? 30'000ms : 1'500ms);
+    Rng& rng = faults_.rng_;
+    if (rng.percent(10)) {
+      const Duration delay = rng.up_to(rng.percent(10) ? 30'000ms : 1'500ms);
       co_await faults_.clock_.sleep_for(delay);
     }
-    if (chance.percent(2)) co_return kLost;
-    if (chance.percent(1)) co_return Error{Code::expired, "too old resource version"};
+    if (rng.percent(2)) co_return kLost;
+    if (rng.percent(1)) co_return Error{Code::expired, "too old resource version"};
     co_return events;
   }
 
@@ -38,7 +38,7 @@ class FaultyWatch final : public client::WatchStream {
 
 class FaultyClient final : public client::Client {
  public:
-  using Fate = ApiFaults::Fate;
+  using WriteFault = ApiFaults::WriteFault;
 
   FaultyClient(ApiFaults& faults, std::unique_ptr<client::Client> api, std::string who)
       : faults_(faults), api_(std::move(api)), who_(std::move(who)) {}
@@ -78,13 +78,13 @@ class FaultyClient final : public client::Client {
     co_await commit_delay();
     co_await transmit();
     const std::size_t count = writes.size();
-    const Fate fate = faults_.next_write(who_);
-    std::size_t responded = fate == Fate::good ? count : faults_.chance_.below(count + 1);
+    const WriteFault fault = faults_.next_write(who_);
+    std::size_t responded = fault == WriteFault::none ? count : faults_.rng_.below(count + 1);
     if (faults_.partitioned()) responded = 0;
-    if (fate != Fate::response_lost) writes.resize(responded);
+    if (fault != WriteFault::response_lost) writes.resize(responded);
     std::vector<Result<api::ObjectPtr>> results;
     if (!writes.empty()) results = co_await api_->batch(std::move(writes));
-    if (fate == Fate::crash) faults_.crashed_ = true;
+    if (fault == WriteFault::crash) faults_.crashed_ = true;
     co_await transmit();
     results.resize(responded, kLost);
     results.resize(count, kLost);
@@ -93,11 +93,11 @@ class FaultyClient final : public client::Client {
 
  private:
   // Writes take time, so that a controller's conflict with an outdated cache can end.
-  Task<void> commit_delay() { return faults_.clock_.sleep_for(1ms + faults_.chance_.up_to(30ms)); }
+  Task<void> commit_delay() { return faults_.clock_.sleep_for(1ms + faults_.rng_.up_to(30ms)); }
 
   Task<void> transmit() {
     if (faults_.loses(5)) {
-      const Duration delay = faults_.chance_.up_to(500ms);
+      const Duration delay = faults_.rng_.up_to(500ms);
       co_await faults_.clock_.sleep_for(delay);
     }
     if (faults_.crashed_) co_await faults_.clock_.sleep_until(TimePoint::max());
@@ -115,12 +115,12 @@ class FaultyClient final : public client::Client {
   Task<Result<api::ObjectPtr>> write(Task<Result<api::ObjectPtr>> request) {
     co_await commit_delay();
     co_await transmit();
-    const Fate fate = faults_.next_write(who_);
-    if (fate == Fate::request_lost) co_return kLost;
+    const WriteFault fault = faults_.next_write(who_);
+    if (fault == WriteFault::request_lost) co_return kLost;
     auto result = co_await std::move(request);
-    if (fate == Fate::crash) faults_.crashed_ = true;
+    if (fault == WriteFault::crash) faults_.crashed_ = true;
     co_await transmit();
-    if (fate == Fate::response_lost) co_return kLost;
+    if (fault == WriteFault::response_lost) co_return kLost;
     co_return result;
   }
 
@@ -143,17 +143,17 @@ void ApiFaults::reset() {
 // Components are equally likely, so that those which seldom write are interrupted too.
 void ApiFaults::plan_crash() {
   if (writes_.empty()) return;
-  const auto index = static_cast<std::ptrdiff_t>(chance_.below(writes_.size()));
+  const auto index = static_cast<std::ptrdiff_t>(rng_.below(writes_.size()));
   const auto& [who, count] = *std::next(writes_.begin(), index);
   victim_ = who;
-  crash_at_ = count + 1 + chance_.below(4);
+  crash_at_ = count + 1 + rng_.below(4);
 }
 
-ApiFaults::Fate ApiFaults::next_write(const std::string& who) {
-  if (partitioned()) return Fate::request_lost;
-  if (++writes_[who] == crash_at_ && who == victim_) return Fate::crash;
-  if (loses(2)) return Fate::request_lost;
-  return loses(2) ? Fate::response_lost : Fate::good;
+ApiFaults::WriteFault ApiFaults::next_write(const std::string& who) {
+  if (partitioned()) return WriteFault::request_lost;
+  if (++writes_[who] == crash_at_ && who == victim_) return WriteFault::crash;
+  if (loses(2)) return WriteFault::request_lost;
+  return loses(2) ? WriteFault::response_lost : WriteFault::none;
 }
 
 }  // namespace skiff::sim

@@ -13,7 +13,7 @@ namespace skiff::sim {
 
 class ApiFaults {
  public:
-  ApiFaults(Clock& clock, std::uint64_t seed) : clock_(clock), chance_(seed) {}
+  ApiFaults(Clock& clock, std::uint64_t seed) : clock_(clock), rng_(seed) {}
 
   bool lossy_requests = false;
   bool lossy_watches = false;
@@ -35,12 +35,12 @@ class ApiFaults {
  private:
   friend class FaultyClient;
   friend class FaultyWatch;
-  enum class Fate : std::uint8_t { good, request_lost, response_lost, crash };
-  Fate next_write(const std::string& who);
-  bool loses(std::uint64_t percent) { return lossy_requests && chance_.percent(percent); }
+  enum class WriteFault : std::uint8_t { none, request_lost, response_lost, crash };
+  WriteFault next_write(const std::string& who);
+  bool loses(std::uint64_t percent) { return lossy_requests && rng_.percent(percent); }
 
   Clock& clock_;
-  Chance chance_;
+  Rng rng_;
   std::map<std::string, std::unique_ptr<client::Client>> clients_;
   std::map<std::string, std::uint64_t> writes_;  // by component
   std::string victim_;

@@ -29,9 +29,9 @@ std::vector<T> values_of(const std::map<std::string, T>& all) {
 
 Task<Result<void>> ServiceFaults::call() {
   const bool failing = clock_.now() < failing_until;
-  const Duration latency = chance_.up_to(failing && chance_.percent(10) ? 10'000ms : 100ms);
+  const Duration latency = rng_.up_to(failing && rng_.percent(10) ? 10'000ms : 100ms);
   co_await clock_.sleep_for(latency);
-  if (failing && chance_.percent(50)) co_return Error{Code::unavailable, "injected failure"};
+  if (failing && rng_.percent(50)) co_return Error{Code::unavailable, "injected failure"};
   co_return Result<void>();
 }
 
@@ -39,23 +39,23 @@ SimRuntime::SimRuntime(Env env, Monitor& monitor, ServiceFaults& faults, std::ui
     : env_(env),
       monitor_(monitor),
       faults_(faults),
-      chance_(seed),
-      announced_(env.executor),
+      rng_(seed),
+      event_added_(env.executor),
       processes_(env.executor) {}
 
-std::string SimRuntime::next_id() { return fmt::format("{:064x}", chance_.seed()); }
+std::string SimRuntime::next_id() { return fmt::format("{:064x}", rng_.seed()); }
 
-void SimRuntime::announce(EventType type, const std::string& sandbox) {
+void SimRuntime::emit_event(EventType type, const std::string& sandbox) {
   runtime::RuntimeEvent event;
   event.type = type;
   event.sandbox_id = sandbox;
   event.pod_uid = sandboxes_.at(sandbox).config.uid;
   events_.push_back(std::move(event));
-  announced_.notify_all();
+  event_added_.notify_all();
 }
 
 Task<std::optional<runtime::RuntimeEvent>> SimRuntime::next_event() {
-  while (events_.empty()) co_await announced_.wait();
+  while (events_.empty()) co_await event_added_.wait();
   std::optional<runtime::RuntimeEvent> event = std::move(events_.front());
   events_.pop_front();
   co_return event;
@@ -79,7 +79,7 @@ void SimRuntime::reboot() {
 
 void SimRuntime::kill_a_sandbox() {
   if (sandboxes_.empty()) return;
-  const auto index = static_cast<std::ptrdiff_t>(chance_.below(sandboxes_.size()));
+  const auto index = static_cast<std::ptrdiff_t>(rng_.below(sandboxes_.size()));
   const runtime::SandboxStatus& sandbox = std::next(sandboxes_.begin(), index)->second;
   monitor_.note("kill the sandbox of " + sandbox.config.name);
   end_sandbox(sandbox.id);
@@ -92,7 +92,7 @@ void SimRuntime::end_sandbox(const std::string& id) {
   for (const auto& [container_id, container] : containers_) {
     if (container.sandbox_id == id) exit(container_id, kKilled);
   }
-  announce(EventType::sandbox_stopped, id);
+  emit_event(EventType::sandbox_stopped, id);
 }
 
 Task<Result<std::string>> SimRuntime::run_sandbox(runtime::SandboxConfig config) {
@@ -103,7 +103,7 @@ Task<Result<std::string>> SimRuntime::run_sandbox(runtime::SandboxConfig config)
   sandbox.state = runtime::SandboxState::ready;
   sandbox.config = std::move(config);
   sandbox.created_at = env_.clock->wall();
-  announce(EventType::sandbox_started, id);
+  emit_event(EventType::sandbox_started, id);
   co_return id;
 }
 
@@ -117,7 +117,7 @@ Task<Result<void>> SimRuntime::remove_sandbox(std::string id) {
   SKIFF_CO_CHECK(co_await faults_.call());
   if (!sandboxes_.contains(id)) co_return Result<void>();
   end_sandbox(id);
-  announce(EventType::sandbox_removed, id);
+  emit_event(EventType::sandbox_removed, id);
   std::erase_if(containers_, [&id](const auto& c) { return c.second.sandbox_id == id; });
   sandboxes_.erase(id);
   co_return Result<void>();
@@ -152,7 +152,7 @@ Task<Result<std::string>> SimRuntime::create_container(std::string sandbox,
   container.sandbox_id = sandbox;
   container.config = std::move(config);
   container.created_at = env_.clock->wall();
-  announce(EventType::container_created, sandbox);
+  emit_event(EventType::container_created, sandbox);
   co_return id;
 }
 
@@ -175,7 +175,7 @@ Task<Result<void>> SimRuntime::start_container(std::string id) {
     monitor_.violation("run-once: two instances of " + other.config.name + " run in pod " +
                        sandbox.config.name);
   }
-  announce(EventType::container_started, container.sandbox_id);
+  emit_event(EventType::container_started, container.sandbox_id);
   const std::vector<std::string>& command = container.config.command;
   const std::string program = command.empty() ? "" : command[0];
   if (program == "exit") {
@@ -184,8 +184,8 @@ Task<Result<void>> SimRuntime::start_container(std::string id) {
   } else if (program == "crash" && !repaired) {
     processes_.spawn(id, exit_after(id, 2s, 1));
   } else if (program == "work") {
-    const int code = !repaired && chance_.percent(20) ? 1 : 0;
-    processes_.spawn(id, exit_after(id, chance_.up_to(20s), code));
+    const int code = !repaired && rng_.percent(20) ? 1 : 0;
+    processes_.spawn(id, exit_after(id, rng_.up_to(20s), code));
   }
   co_return Result<void>();
 }
@@ -210,7 +210,7 @@ void SimRuntime::exit(const std::string& id, int code) {
   container.exit_code = code;
   container.reason = code == 0 ? "Completed" : "Error";
   container.finished_at = env_.clock->wall();
-  announce(EventType::container_exited, container.sandbox_id);
+  emit_event(EventType::container_exited, container.sandbox_id);
 }
 
 // Half of the containers exit cleanly on SIGTERM. The others are killed after the grace period.
@@ -218,7 +218,7 @@ Task<Result<void>> SimRuntime::stop_container(std::string id, Duration grace) {
   const auto status = container_status(id);
   if (status && status->state == ContainerState::running) stopping_.insert(id);
   SKIFF_CO_CHECK(co_await faults_.call());
-  const bool clean = chance_.percent(50);
+  const bool clean = rng_.percent(50);
   if (!clean) co_await env_.clock->sleep_for(grace);
   exit(id, clean ? 0 : kKilled);
   co_return Result<void>();
@@ -228,7 +228,7 @@ Task<Result<void>> SimRuntime::remove_container(std::string id) {
   SKIFF_CO_CHECK(co_await faults_.call());
   const auto it = containers_.find(id);
   if (it == containers_.end()) co_return Result<void>();
-  announce(EventType::container_removed, it->second.sandbox_id);
+  emit_event(EventType::container_removed, it->second.sandbox_id);
   containers_.erase(it);
   co_return Result<void>();
 }

@@ -23,14 +23,14 @@ namespace skiff::sim {
 // The latency and the failures of one host service.
 class ServiceFaults {
  public:
-  ServiceFaults(Clock& clock, std::uint64_t seed) : clock_(clock), chance_(seed) {}
+  ServiceFaults(Clock& clock, std::uint64_t seed) : clock_(clock), rng_(seed) {}
   TimePoint failing_until{};
   // Takes the time of one call, and fails if that call does.
   Task<Result<void>> call();
 
  private:
   Clock& clock_;
-  Chance chance_;
+  Rng rng_;
 };
 
 class SimRuntime final : public runtime::Runtime {
@@ -93,18 +93,18 @@ class SimRuntime final : public runtime::Runtime {
   Task<void> exit_after(std::string id, Duration delay, int code);
   void exit(const std::string& id, int code);
   void end_sandbox(const std::string& id);
-  void announce(runtime::RuntimeEvent::Type type, const std::string& sandbox);
+  void emit_event(runtime::RuntimeEvent::Type type, const std::string& sandbox);
   std::string next_id();
 
   Env env_;
   Monitor& monitor_;
   ServiceFaults& faults_;
-  Chance chance_;
+  Rng rng_;
   std::map<std::string, runtime::SandboxStatus> sandboxes_;
   std::set<std::string> stopping_;  // running containers that the kubelet has tried to stop
   std::map<std::string, runtime::ContainerStatus> containers_;
   std::deque<runtime::RuntimeEvent> events_;
-  Signal announced_;
+  Signal event_added_;
   TaskGroup processes_;
 };
 

@@ -29,12 +29,13 @@ struct State {
     return nullptr;
   }
   template <class... Args>
-  void report_error(const api::Object& about, fmt::format_string<Args...> format, Args&&... args) {
-    error_messages.push_back("converge: " + about.kind() + " " + about.key().to_string() + ": " +
+  void report_error(const api::Object& object, fmt::format_string<Args...> format, Args&&... args) {
+    error_messages.push_back("converge: " + object.kind() + " " + object.key().to_string() + ": " +
                              fmt::format(format, std::forward<Args>(args)...));
   }
-  void compare(const api::Object& about, const char* what, std::int64_t is, std::int64_t wanted) {
-    if (is != wanted) report_error(about, "{} {}, not {}", is, what, wanted);
+  void compare(const api::Object& object, const char* what, std::int64_t actual,
+               std::int64_t wanted) {
+    if (actual != wanted) report_error(object, "{} {}, not {}", actual, what, wanted);
   }
 };
 
@@ -93,7 +94,7 @@ bool claim_in_use(State& state, const api::Object& object) {
   });
 }
 
-void nothing_is_stuck(State& state) {
+void check_nothing_stuck(State& state) {
   for (const auto& [uid, object] : state.by_uid) {
     if (object->deleting() && !range_in_use(state, *object) && !claim_in_use(state, *object)) {
       state.report_error(*object, "stays Terminating, finalizers {}",
@@ -108,7 +109,7 @@ void nothing_is_stuck(State& state) {
   }
 }
 
-void replicas_are_right(State& state, const Monitor& monitor) {
+void check_replicas(State& state, const Monitor& monitor) {
   for (const char* plural : {"replicasets", "replicationcontrollers", "statefulsets"}) {
     for (const ObjectPtr& set : state.of(plural)) {
       const auto pods = controlled(state, "pods", *set);
@@ -152,7 +153,7 @@ void replicas_are_right(State& state, const Monitor& monitor) {
   }
 }
 
-void daemons_and_jobs_are_right(State& state) {
+void check_daemons_and_jobs(State& state) {
   for (const ObjectPtr& daemon : state.of("daemonsets")) {
     std::map<std::string, int> nodes;
     for (const ObjectPtr& pod : controlled(state, "pods", *daemon)) {
@@ -176,17 +177,18 @@ void daemons_and_jobs_are_right(State& state) {
   }
 }
 
-void claims_are_right(State& state) {
-  std::map<std::string, int> promised;
+void check_claims(State& state) {
+  std::map<std::string, int> volumes_by_claim;
   for (const ObjectPtr& volume : state.of("persistentvolumes")) {
     const std::string& uid = (*volume)["spec"]["claimRef"]["uid"].as_string();
     if (uid.empty()) continue;
-    ++promised[uid];
+    ++volumes_by_claim[uid];
     if (!state.by_uid.contains(uid)) state.report_error(*volume, "its claim is gone");
   }
   for (const ObjectPtr& claim : state.of("persistentvolumeclaims")) {
     const std::string& phase = (*claim)["status"]["phase"].as_string();
-    state.compare(*claim, "volumes for it", promised[claim->uid()], phase == "Bound" ? 1 : 0);
+    state.compare(*claim, "volumes for it", volumes_by_claim[claim->uid()],
+                  phase == "Bound" ? 1 : 0);
   }
   for (const ObjectPtr& pod : state.of("pods")) {
     const auto wanted = (*pod)["spec"]["resourceClaims"].size();
@@ -206,14 +208,14 @@ void claims_are_right(State& state) {
   }
 }
 
-void services_lead_to_their_pods(State& state) {
+void check_endpoints(State& state) {
   for (const ObjectPtr& service : state.of("services")) {
     const Value& selector = (*service)["spec"]["selector"];
     if (selector.empty()) continue;
     std::multiset<std::string> wanted;
     for (const ObjectPtr& pod : state.of("pods")) {
-      const bool fits = pod->ns() == service->ns() && pod->labels()["app"] == selector["app"];
-      if (fits && !is_terminal(*pod) && api::is_ready(pod->root())) {
+      const bool selected = pod->ns() == service->ns() && pod->labels()["app"] == selector["app"];
+      if (selected && !is_terminal(*pod) && api::is_ready(pod->root())) {
         wanted.insert((*pod)["status"]["podIP"].as_string());
       }
     }
@@ -239,7 +241,7 @@ void services_lead_to_their_pods(State& state) {
   }
 }
 
-void counts_are_right(State& state) {
+void check_counts(State& state) {
   for (const ObjectPtr& quota : state.of("resourcequotas")) {
     const auto pods = std::ranges::count_if(state.of("pods"), [&](const auto& p) {
       return p->ns() == quota->ns() && !is_terminal(*p);
@@ -290,7 +292,7 @@ bool is_orphan_for_deleted_node(const api::Object& pod, State& state) {
 }
 
 // Every pod has ended or is ready, and the nodes run exactly the containers that the API shows.
-void pods_match_nodes(SimCluster& cluster, State& state) {
+void check_pods_on_nodes(SimCluster& cluster, State& state) {
   std::map<std::string, std::int64_t> running;  // containers by pod UID
   for (const auto& machine : cluster.machines) {
     std::size_t ready = 0;
@@ -321,7 +323,7 @@ void pods_match_nodes(SimCluster& cluster, State& state) {
 }
 
 // The CSI disk is attached and mounted where pods use it, and nowhere else.
-void disk_follows_pods(SimCluster& cluster, State& state) {
+void check_csi_disk(SimCluster& cluster, State& state) {
   std::map<std::string, std::int64_t> users;  // by node
   for (const ObjectPtr& pod : state.of("pods")) {
     const Value& claim = (*pod)["spec"]["volumes"][std::size_t{0}]["persistentVolumeClaim"];
@@ -351,14 +353,14 @@ void disk_follows_pods(SimCluster& cluster, State& state) {
 
 std::vector<std::string> check_convergence(SimCluster& cluster) {
   State state = load_all(cluster);
-  nothing_is_stuck(state);
-  replicas_are_right(state, cluster.monitor);
-  daemons_and_jobs_are_right(state);
-  claims_are_right(state);
-  services_lead_to_their_pods(state);
-  counts_are_right(state);
-  pods_match_nodes(cluster, state);
-  disk_follows_pods(cluster, state);
+  check_nothing_stuck(state);
+  check_replicas(state, cluster.monitor);
+  check_daemons_and_jobs(state);
+  check_claims(state);
+  check_endpoints(state);
+  check_counts(state);
+  check_pods_on_nodes(cluster, state);
+  check_csi_disk(cluster, state);
   return std::move(state.error_messages);
 }
 

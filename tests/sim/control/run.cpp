@@ -58,12 +58,12 @@ class Run {
  public:
   explicit Run(const RunOptions& options)
       : options_(options),
-        chance_(options.seed),
-        cluster_(chance_.seed(), options.directory, options.identity, options.trace),
-        user_(cluster_, chance_.seed()),
-        access_(cluster_, chance_.seed()) {}
+        rng_(options.seed),
+        cluster_(rng_.seed(), options.directory, options.identity, options.trace),
+        user_(cluster_, rng_.seed()),
+        access_(cluster_, rng_.seed()) {}
 
-  RunResult play() {
+  RunResult run() {
     log::set_clock(cluster_.env.clock);
     cluster_.run_for(1min);
     Inventory empty = inventory();
@@ -75,20 +75,20 @@ class Run {
     start_faults();
     user_.begin();
     for (std::uint64_t i = 0; i < options_.changes; ++i) {
-      disturb();
-      pass(pause());
+      inject_fault();
+      advance(pause());
     }
-    if (options_.year) pass_a_year();
+    if (options_.year) advance_a_year();
     stop_faults();
     // Broken workloads outlive their tokens.
-    pass_coalesced(8);
+    advance_coalesced(8);
     check_wake_ups(40);
     access_.check_nodes_respond();
     if (options_.year || long_suspends_ > 0) access_.check_renewed();
     user_.repair();
     converge();
     check_wake_ups(15);
-    if (chance_.percent(50)) check_restart();
+    if (rng_.percent(50)) check_restart();
     user_.delete_all();
     check_empty(empty);
     return {cluster_.monitor.hash(), cluster_.monitor.writes(), faults_injected_,
@@ -103,18 +103,18 @@ class Run {
   // Each run enables a random subset, which gives more varied runs than enabling all.
   void start_faults() {
     for (std::size_t i = 0; i < std::size(kFaultNames); ++i) {
-      if (chance_.percent(40)) faults_.push_back(static_cast<Fault>(i));
+      if (rng_.percent(40)) faults_.push_back(static_cast<Fault>(i));
     }
     for (Process* process : cluster_.processes()) {
-      process->api_faults.lossy_requests = chance_.percent(60);
-      process->api_faults.lossy_watches = chance_.percent(60);
+      process->api_faults.lossy_requests = rng_.percent(60);
+      process->api_faults.lossy_watches = rng_.percent(60);
     }
     set_file_faults([this](std::string_view path) {
       // The kubelet tries only once to remove a pod's logs, and again when it restarts.
       if (path.find("logs/") != path.npos || path.ends_with(".log")) return false;
       for (const auto& machine : cluster_.machines) {
         if (cluster_.now() >= machine->disk_failing_until) continue;
-        if (path.starts_with(machine->directory)) return chance_.percent(30);
+        if (path.starts_with(machine->directory)) return rng_.percent(30);
       }
       return false;
     });
@@ -140,18 +140,18 @@ class Run {
     disturbed_until_ = std::min(disturbed_until_, cluster_.now());
   }
 
-  void disturb() {
+  void inject_fault() {
     user_.change();
-    if (chance_.percent(5)) access_.use_tunnels(1 + chance_.below(6));
-    cluster_.run_for(chance_.up_to(300ms));
-    if (faults_.empty() || !chance_.percent(40)) return;
+    if (rng_.percent(5)) access_.use_tunnels(1 + rng_.below(6));
+    cluster_.run_for(rng_.up_to(300ms));
+    if (faults_.empty() || !rng_.percent(40)) return;
     ++faults_injected_;
-    inject(faults_[chance_.below(faults_.size())]);
+    inject(faults_[rng_.below(faults_.size())]);
   }
 
   void inject(Fault fault) {
-    Machine& machine = *cluster_.machines[chance_.below(cluster_.machines.size())];
-    const Duration length = chance_.up_to(chance_.percent(20) ? 600s : 40s);
+    Machine& machine = *cluster_.machines[rng_.below(cluster_.machines.size())];
+    const Duration length = rng_.up_to(rng_.percent(20) ? 600s : 40s);
     const TimePoint until = cluster_.now() + length;
     cluster_.monitor.note(fmt::format("fault {} {} {}s", kFaultNames[static_cast<int>(fault)],
                                       machine.clock.name(), length / 1s));
@@ -190,7 +190,7 @@ class Run {
       case Fault::long_suspend:
         return suspend();
       case Fault::move_node:
-        machine.link = static_cast<Link>(chance_.below(3));
+        machine.link = static_cast<Link>(rng_.below(3));
         return machine.set_routes(machine.api_faults.partitioned());
     }
   }
@@ -208,22 +208,22 @@ class Run {
 
   // The clock is corrected, steps by up to three days in either direction, or restarts in 1970.
   void step_clock_of(Machine& machine) {
-    const Duration errors[] = {0s, chance_.up_to(144h) - 72h,
+    const Duration errors[] = {0s, rng_.up_to(144h) - 72h,
                                -cluster_.env.clock->wall().time_since_epoch() + 2h};
-    machine.clock.set_error(errors[chance_.below(std::size(errors))]);
+    machine.clock.set_error(errors[rng_.below(std::size(errors))]);
   }
 
   // Makes all certificates due for renewal, or lets them expire. The CA's must not.
   void suspend() {
     if (++long_suspends_ > 3) return;
-    cluster_.timeline.clock().jump_wall(24h * (chance_.percent(30) ? 300 : 400));
+    cluster_.timeline.clock().jump_wall(24h * (rng_.percent(30) ? 300 : 400));
   }
 
   // A suspend of up to three days, or a new error of up to 25 minutes in either direction.
   void step_clock() {
-    Duration step = chance_.up_to(72h);
-    if (chance_.percent(70)) {
-      const Duration error = chance_.up_to(50min) - 25min;
+    Duration step = rng_.up_to(72h);
+    if (rng_.percent(70)) {
+      const Duration error = rng_.up_to(50min) - 25min;
       step = error - std::exchange(clock_error_, error);
     }
     cluster_.timeline.clock().jump_wall(step);
@@ -233,7 +233,7 @@ class Run {
     for (Process* process : cluster_.processes()) {
       if (process->running && !process->api_faults.crashed()) continue;
       disturbed_until_ = std::max(disturbed_until_, cluster_.now());
-      if (!chance_.percent(probability)) continue;
+      if (!rng_.percent(probability)) continue;
       cluster_.stop(*process);
       cluster_.start(*process);
     }
@@ -241,18 +241,19 @@ class Run {
 
   // Most changes follow each other at once. Some leave enough time for pods to be evicted.
   Duration pause() {
-    if (chance_.percent(4)) return chance_.up_to(8min);
-    return chance_.up_to(chance_.percent(33) ? 20'000ms : 300ms);
+    if (rng_.percent(4)) return rng_.up_to(8min);
+    return rng_.up_to(rng_.percent(33) ? 20'000ms : 300ms);
   }
 
-  void pass(Duration duration) {
+  void advance(Duration duration) {
     cluster_.run_for(duration);
     restart_stopped(60);
     check_safety();
   }
 
   // Runs `count` periods with coalesced timers. `act` is called at the start of each.
-  void pass_periods(Duration window, Duration period, int count, const std::function<void()>& act) {
+  void advance_periods(Duration window, Duration period, int count,
+                       const std::function<void()>& act) {
     const TimePoint start = cluster_.now();
     const auto run_until = [this](TimePoint end) {
       cluster_.run_for(std::max(end - cluster_.now(), Duration()));
@@ -267,12 +268,12 @@ class Run {
   }
 
   // The gaps are shorter than the two minutes that a token has left when it is due for renewal.
-  void pass_coalesced(int periods) { pass_periods(10s, 100s, periods, nullptr); }
+  void advance_coalesced(int periods) { advance_periods(10s, 100s, periods, nullptr); }
 
-  void pass_a_year() {
-    pass_periods(40s, 59h, 152, [this] {
+  void advance_a_year() {
+    advance_periods(40s, 59h, 152, [this] {
       restart_stopped(100);
-      if (chance_.percent(30)) disturb();
+      if (rng_.percent(30)) inject_fault();
     });
     // Tokens have expired in the last gap.
     disturbed_until_ = std::max(disturbed_until_, cluster_.now());
@@ -320,7 +321,7 @@ class Run {
       if (cluster_.now() > deadline) {
         abandon_run("writes: they do not stop; the last is " + cluster_.monitor.last_write());
       }
-      pass_coalesced(3);
+      advance_coalesced(3);
     } while (cluster_.now() < cluster_.monitor.last_write_time() + kQuiet);
     require_none(check_convergence(cluster_));
   }
@@ -377,7 +378,7 @@ class Run {
   void check_heap() {
     auto used = blocks_by_process();
     cluster_.start_all();
-    pass_periods(10s, 35min, 2, nullptr);
+    advance_periods(10s, 35min, 2, nullptr);
     cluster_.run_for(10s);
     for (const auto& [name, fresh] : blocks_by_process()) {
       std::map<std::uintptr_t, std::int64_t>& excess = used[name];
@@ -399,7 +400,7 @@ class Run {
   void check_empty(Inventory first) {
     cluster_.monitor.note("everything is deleted");
     cluster_.run_for(1min);
-    pass_periods(10s, 15min, 10, nullptr);  // Events expire
+    advance_periods(10s, 15min, 10, nullptr);  // Events expire
     cluster_.run_for(10s);
     std::vector<std::string> leaks = check_convergence(cluster_);
     Inventory last = inventory();
@@ -417,7 +418,7 @@ class Run {
   }
 
   const RunOptions& options_;
-  Chance chance_;
+  Rng rng_;
   SimCluster cluster_;
   User user_;
   AccessChecker access_;
@@ -433,6 +434,6 @@ class Run {
 
 }  // namespace
 
-RunResult run_seed(const RunOptions& options) { return (new Run(options))->play(); }
+RunResult run_seed(const RunOptions& options) { return (new Run(options))->run(); }
 
 }  // namespace skiff::sim

@@ -62,9 +62,9 @@ class ProcessClock final : public Clock {
 };
 
 // A seeded source of choices.
-class Chance {
+class Rng {
  public:
-  explicit Chance(std::uint64_t seed) : random_(seed) {}
+  explicit Rng(std::uint64_t seed) : random_(seed) {}
   std::uint64_t seed() { return random_.next(); }
   std::uint64_t below(std::uint64_t bound) { return random_.below(bound); }
   bool percent(std::uint64_t probability) { return below(100) < probability; }

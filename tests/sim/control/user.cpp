@@ -74,10 +74,10 @@ const std::string kEphemeral =
 
 }  // namespace
 
-User::User(SimCluster& cluster, std::uint64_t seed) : cluster_(cluster), chance_(seed) {
+User::User(SimCluster& cluster, std::uint64_t seed) : cluster_(cluster), rng_(seed) {
   const auto pick = [this](std::vector<Change> all, std::size_t count) {
     while (all.size() > count) {
-      all.erase(all.begin() + static_cast<std::ptrdiff_t>(chance_.below(all.size())));
+      all.erase(all.begin() + static_cast<std::ptrdiff_t>(rng_.below(all.size())));
     }
     return all;
   };
@@ -109,8 +109,8 @@ void User::begin() {
 }
 
 void User::change() {
-  const std::vector<Change>& changes = chance_.percent(60) ? healthy_ : broken_;
-  (this->*changes[chance_.below(changes.size())])();
+  const std::vector<Change>& changes = rng_.percent(60) ? healthy_ : broken_;
+  (this->*changes[rng_.below(changes.size())])();
 }
 
 void User::apply(const std::string& yaml) {
@@ -138,12 +138,12 @@ void User::remove(const client::Ref& ref, const std::string& policy) {
   (void)cluster_.run(cluster_.client().remove(ref, std::move(options)));
 }
 
-std::string User::any(std::initializer_list<const char*> words) {
-  return *std::next(words.begin(), static_cast<std::ptrdiff_t>(chance_.below(words.size())));
+std::string User::any(std::initializer_list<const char*> choices) {
+  return *std::next(choices.begin(), static_cast<std::ptrdiff_t>(rng_.below(choices.size())));
 }
 
 bool User::deletes(const client::Ref& resource, const std::string& name) {
-  if (!chance_.percent(20)) return false;
+  if (!rng_.percent(20)) return false;
   remove(resource.at(kNamespace, name), any_policy());
   return true;
 }
@@ -152,7 +152,7 @@ void User::deployment(const std::string& name, std::uint64_t max_replicas, const
                       const std::string& fields) {
   if (deletes(kDeployments, name)) return;
   const std::string replicas =
-      chance_.percent(15) ? "0" : std::to_string(1 + chance_.below(max_replicas));
+      rng_.percent(15) ? "0" : std::to_string(1 + rng_.below(max_replicas));
   apply(workload("Deployment", name, fields + "replicas: " + replicas + ",", number(2), pod));
 }
 
@@ -167,7 +167,7 @@ void User::autoscaler() {
       "spec: {{minReplicas: {}, maxReplicas: 6, scaleTargetRef: {{apiVersion: apps/v1, kind: "
       "Deployment, name: elastic}}, metrics: [{{type: Resource, resource: {{name: cpu, target: "
       "{{type: AverageValue, averageValue: 100m}}}}}}]}}}}",
-      1 + chance_.below(4)));
+      1 + rng_.below(4)));
 }
 
 void User::stateful_set() {
@@ -176,7 +176,7 @@ void User::stateful_set() {
       "replicas: {}, serviceName: db, podManagementPolicy: {}, "
       "persistentVolumeClaimRetentionPolicy: {{whenDeleted: Delete, whenScaled: Delete}}, "
       "volumeClaimTemplates: [{{metadata: {{name: data}}, {}}}],",
-      chance_.below(4), pod_management_, kClaimTemplate);
+      rng_.below(4), pod_management_, kClaimTemplate);
   apply(workload("StatefulSet", "db", fields, number(2),
                  pod(kOnKubelet, container("volumeMounts: [{name: data, mountPath: /data}]"))));
 }
@@ -193,15 +193,15 @@ void User::replication_controller() {
   apply(fmt::format(
       "{{apiVersion: v1, kind: ReplicationController, metadata: {{name: old}}, spec: {{replicas: "
       "{}, selector: {{app: old}}, template: {{metadata: {{labels: {{app: old}}}}, spec: {}}}}}}}",
-      chance_.below(4), pod()));
+      rng_.below(4), pod()));
 }
 
 void User::job() {
-  if (jobs_ > 0 && chance_.percent(40)) {
+  if (jobs_ > 0 && rng_.percent(40)) {
     const std::string name = "job-" + number(jobs_);
     return remove(kJobs.at(kNamespace, name), any_policy());
   }
-  const std::string completions = std::to_string(1 + chance_.below(4));
+  const std::string completions = std::to_string(1 + rng_.below(4));
   const std::string mode = any({"Indexed", "NonIndexed"});
   apply(fmt::format(
       "{{apiVersion: batch/v1, kind: Job, metadata: {{name: job-{}}}, spec: {{completions: {}, "
@@ -228,7 +228,7 @@ void User::service() {
 
 // A Service with manually managed Endpoints, which are mirrored.
 void User::external_service() {
-  if (chance_.below(4) == 0) return remove(kEndpoints.at(kNamespace, "mainframe"));
+  if (rng_.below(4) == 0) return remove(kEndpoints.at(kNamespace, "mainframe"));
   apply(
       "{apiVersion: v1, kind: Service, metadata: {name: mainframe}, spec: {ports: [{port: 80}]}}");
   apply(
@@ -246,12 +246,12 @@ void User::disruption_budget() {
   apply(fmt::format(
       "{{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {{name: web}}, spec: "
       "{{maxUnavailable: {}, selector: {{matchLabels: {{app: web}}}}}}}}",
-      1 + chance_.below(3)));
+      1 + rng_.below(3)));
 }
 
 void User::quota() {
   apply("{apiVersion: v1, kind: ResourceQuota, metadata: {name: all}, spec: {hard: {pods: '" +
-        std::to_string(80 + chance_.below(40)) +
+        std::to_string(80 + rng_.below(40)) +
         "', services: '20', persistentvolumeclaims: '20', count/jobs.batch: '100'}}}");
 }
 
@@ -261,7 +261,7 @@ void User::devices() {
   apply(
       "{apiVersion: resource.k8s.io/v1, kind: ResourceClaimTemplate, metadata: {name: one-gpu}, "
       "spec: {spec: {devices: {requests: [{name: gpu, exactly: {deviceClassName: gpu}}]}}}}");
-  device_slice(chance_.percent(50));
+  device_slice(rng_.percent(50));
   deployment("gpu", 3,
              pod("nodeSelector: {topology.kubernetes.io/region: sim}, resourceClaims: [{name: gpu, "
                  "resourceClaimTemplateName: one-gpu}],",
@@ -272,7 +272,7 @@ void User::device_slice(bool tainted) {
   std::string list;
   for (int i = 0; i < 4; ++i) {
     list += "{name: gpu-" + std::to_string(i);
-    if (tainted && chance_.percent(50)) list += ", taints: [{key: ill, effect: NoExecute}]";
+    if (tainted && rng_.percent(50)) list += ", taints: [{key: ill, effect: NoExecute}]";
     list += "},";
   }
   apply(
@@ -284,7 +284,7 @@ void User::device_slice(bool tainted) {
 
 void User::ephemeral_volumes() {
   // In a foreground deletion, the pod and its claim could wait for each other.
-  if (chance_.percent(40)) return remove(kDeployments.at(kNamespace, "scratch"), "Foreground");
+  if (rng_.percent(40)) return remove(kDeployments.at(kNamespace, "scratch"), "Foreground");
   deployment("scratch", 2, pod_with_volume(kEphemeral));
 }
 
@@ -306,7 +306,7 @@ void User::attached_volume() {
 
 // A claim that is deleted while a pod uses it, and created again.
 void User::deleted_claim() {
-  if (chance_.percent(33)) return remove(kPersistentVolumeClaims.at(kNamespace, "mine"));
+  if (rng_.percent(33)) return remove(kPersistentVolumeClaims.at(kNamespace, "mine"));
   apply(std::string("{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: mine}, ") +
         kClaimTemplate + "}");
   apply(workload("Deployment", "mine", "replicas: " + number(2) + ",", "1",
@@ -314,7 +314,7 @@ void User::deleted_claim() {
 }
 
 void User::custom_resources() {
-  if (chance_.percent(25)) return remove(kCustomResourceDefinitions.at("", "widgets.example.com"));
+  if (rng_.percent(25)) return remove(kCustomResourceDefinitions.at("", "widgets.example.com"));
   apply(kDefinition);
   cluster_.run_for(100ms);
   const std::string name = "w" + number(3);
@@ -330,7 +330,7 @@ void User::roles() {
 }
 
 void User::service_cidr() {
-  if (chance_.below(2) == 0) {
+  if (rng_.below(2) == 0) {
     return remove(client::Ref{"networking.k8s.io", "v1", "servicecidrs", "", "more"});
   }
   apply(
@@ -343,7 +343,7 @@ void User::bootstrap_token() {
   apply("{apiVersion: v1, kind: Secret, metadata: {name: bootstrap-token-" + id +
         ", namespace: kube-system}, type: bootstrap.kubernetes.io/token, stringData: {token-id: " +
         id + ", token-secret: 0123456789abcdef, expiration: '" +
-        format_time(cluster_.env.clock->wall() + std::chrono::seconds(chance_.below(90))) + "'}}");
+        format_time(cluster_.env.clock->wall() + std::chrono::seconds(rng_.below(90))) + "'}}");
 }
 
 void User::admission_policy() {
@@ -356,7 +356,7 @@ void User::admission_policy() {
 }
 
 void User::whole_namespace() {
-  if (chance_.percent(50)) return remove(kNamespaces.at("", "tmp"));
+  if (rng_.percent(50)) return remove(kNamespaces.at("", "tmp"));
   apply("{apiVersion: v1, kind: Namespace, metadata: {name: tmp}}");
   apply(
       "{apiVersion: v1, kind: Service, metadata: {name: s, namespace: tmp}, spec: {selector: {app: "
@@ -378,7 +378,7 @@ void User::silent_node() {
 
 // A node that is deleted with its pods running. Another may take its name.
 void User::deleted_node() {
-  if (chance_.below(2) == 0) return remove(kNodes.at("", "extra"));
+  if (rng_.below(2) == 0) return remove(kNodes.at("", "extra"));
   apply(
       "{apiVersion: v1, kind: Node, metadata: {name: extra, labels: {kubernetes.io/hostname: "
       "extra}, annotations: {skiff.io/simulated: 'true'}}}");
@@ -387,7 +387,7 @@ void User::deleted_node() {
 // Dependents that only the garbage collector manages.
 void User::owned_config_maps() {
   const client::Ref at = kConfigMaps.at(kNamespace, "owner");
-  if (chance_.percent(50)) return remove(at, any_policy());
+  if (rng_.percent(50)) return remove(at, any_policy());
   apply("{apiVersion: v1, kind: ConfigMap, metadata: {name: owner}}");
   const auto owner = cluster_.run(cluster_.client().get(at));
   if (!owner) return;
@@ -414,14 +414,14 @@ void User::missing_image() {
 }
 
 void User::missing_config_map() {
-  if (chance_.percent(20)) return apply(kLateConfigMap);
-  if (chance_.percent(30)) return remove(kConfigMaps.at(kNamespace, "late"));
+  if (rng_.percent(20)) return apply(kLateConfigMap);
+  if (rng_.percent(30)) return remove(kConfigMaps.at(kNamespace, "late"));
   deployment("config", 2, pod_with_volume("configMap: {name: late}"));
 }
 
 void User::missing_secret() {
-  if (chance_.percent(20)) return apply(kLateSecret);
-  if (chance_.percent(30)) return remove(kSecrets.at(kNamespace, "late"));
+  if (rng_.percent(20)) return apply(kLateSecret);
+  if (rng_.percent(30)) return remove(kSecrets.at(kNamespace, "late"));
   deployment("secret", 2,
              pod_with_neighbor(container("envFrom: [{secretRef: {name: late}}]", "broken")));
 }
@@ -451,11 +451,11 @@ void User::run_once() {
   const auto exits = [this](const std::string& code, const std::string& name) {
     return container("command: [exit, '" + code + "', '" + number(20) + "']", name);
   };
-  const bool never = chance_.percent(70);
+  const bool never = rng_.percent(70);
   std::string fields = kOnKubelet;
   fields += never ? "restartPolicy: Never," : "restartPolicy: OnFailure,";
   fields += "initContainers: [" + exits(never ? any({"0", "1"}) : "0", "init") + "],";
-  if (chance_.percent(20)) fields += "activeDeadlineSeconds: 15,";
+  if (rng_.percent(20)) fields += "activeDeadlineSeconds: 15,";
   const std::string first = exits("0", "first");
   const std::string containers = first + exits(never ? any({"0", "1"}) : "0", "second");
   apply(bare_pod("once-" + std::to_string(pods_++), pod(fields, containers)));
@@ -464,18 +464,18 @@ void User::run_once() {
 void User::deleted_during_set_up() {
   const std::string name = "brief-" + std::to_string(pods_++);
   std::string source = any({"emptyDir: {}", "configMap: {name: late}", kEphemeral.c_str()});
-  if (applied_.contains("persistentvolumes/disk") && chance_.percent(70)) {
+  if (applied_.contains("persistentvolumes/disk") && rng_.percent(70)) {
     source = "persistentVolumeClaim: {claimName: disk}";
   }
   apply(bare_pod(name, pod_with_volume(source)));
-  cluster_.run_for(chance_.up_to(chance_.percent(50) ? 300ms : 3'000ms));
+  cluster_.run_for(rng_.up_to(rng_.percent(50) ? 300ms : 3'000ms));
   remove(kPods.at(kNamespace, name), any({"Background", "Foreground", "Orphan", "Force"}));
 }
 
 void User::delete_a_pod() {
   const std::vector<api::ObjectPtr> pods = cluster_.list(kPods);
   if (pods.empty()) return;
-  const client::Ref ref = kPods.at(pods[chance_.below(pods.size())]->key());
+  const client::Ref ref = kPods.at(pods[rng_.below(pods.size())]->key());
   remove(ref, any({"Background", "Foreground", "Orphan", "Force"}));
 }
 

@@ -25,9 +25,9 @@ class User {
 
   void apply(const std::string& yaml);
   void remove(const client::Ref& ref, const std::string& policy = "Background");
-  std::string any(std::initializer_list<const char*> words);
+  std::string any(std::initializer_list<const char*> choices);
   std::string any_policy() { return any({"Background", "Foreground", "Orphan"}); }
-  std::string number(std::uint64_t below) { return std::to_string(chance_.below(below)); }
+  std::string number(std::uint64_t below) { return std::to_string(rng_.below(below)); }
   // Sometimes deletes the object instead of letting the caller apply it.
   bool deletes(const client::Ref& resource, const std::string& name);
   void deployment(const std::string& name, std::uint64_t max_replicas, const std::string& pod,
@@ -72,7 +72,7 @@ class User {
   void delete_a_pod();
 
   SimCluster& cluster_;
-  Chance chance_;
+  Rng rng_;
   std::vector<Change> healthy_;
   std::vector<Change> broken_;
   std::map<std::string, client::Ref> applied_;  // outside the user's namespaces, by name
