@@ -423,7 +423,7 @@ TEST_CASE("a server without a leader ends its watches and refuses to resume them
   r.clock.run_for(r.io, 1s);
   const auto set_leader = [&](int leader, Duration then) {
     r.shared->leader = leader;
-    r.log(1).announce();
+    r.log(1).notify_leader_changed();
     r.clock.run_for(r.io, then);
   };
   set_leader(0, 2s);  // an election

@@ -109,8 +109,8 @@ TEST_CASE("records get their revision, and covered values are encrypted") {
   REQUIRE(record.has_value());
   CHECK(record->item->value == "rv=41 end");
   CHECK(record->item->created == 2);
-  Codec blind("/skiff", nullptr);
-  const auto closed = blind.record(pair(codec.keys.object(op.key), encode(e), 41));
+  Codec without_keys("/skiff", nullptr);
+  const auto closed = without_keys.record(pair(codec.keys.object(op.key), encode(e), 41));
   CHECK(closed.error().message.find("encrypted") != std::string::npos);
   CHECK(codec.record(pair("/x", encode(e), 41)).has_error());
 }

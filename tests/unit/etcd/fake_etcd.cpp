@@ -201,14 +201,14 @@ Task<void> FakeEtcd::handle(http::Request request, http::Exchange& exchange) {
     co_return;
   }
   std::string text = fault.body;
-  if (fault.happens) {
+  if (fault.applied) {
     api::Value result = transaction                             ? transact(body)
                         : request.path.starts_with("/v3/lease") ? lease(request.path)
                                                                 : range(body);
     if (request.path == "/v3/kv/put") put(bytes_of(body["key"]), bytes_of(body["value"]));
     if (text.empty()) text = api::to_json(result);
   }
-  if (fault.meanwhile) fault.meanwhile();
+  if (fault.before_response) fault.before_response();
   if (fault.responded) {
     exchange.respond(answer(fault.status, std::move(text)));
     co_return;

@@ -18,11 +18,11 @@ class FakeEtcd final : public http::Handler {
  public:
   // Faults for the next transactions, in order. Later transactions succeed.
   struct Fault {
-    bool happens = true;     // it is done
+    bool applied = true;     // the request takes effect
     bool responded = false;  // and the answer arrives, or `status` with `body` does
     int status = 200;
     std::string body;
-    std::function<void()> meanwhile;  // before anything else is heard
+    std::function<void()> before_response;  // runs before the next request is served
   };
 
   explicit FakeEtcd(Loop& loop);

@@ -9,7 +9,7 @@ using namespace skiff::etcd::test;
 
 namespace {
 
-struct Bench {
+struct Fixture {
   Loop loop;
   FakeEtcd etcd{loop};
   std::vector<std::unique_ptr<Server>> servers;
@@ -36,22 +36,22 @@ struct Bench {
     REQUIRE(begun.has_value());
   }
   // Drops the response to a transaction, which is either applied or not.
-  void lose(bool happens, std::function<void()> meanwhile = {}) {
+  void lose(bool applied, std::function<void()> before_response = {}) {
     FakeEtcd::Fault fault;
-    fault.happens = happens;
-    fault.meanwhile = std::move(meanwhile);
+    fault.applied = applied;
+    fault.before_response = std::move(before_response);
     etcd.faults.push_back(std::move(fault));
   }
   void reject(int status, std::string body) {
     FakeEtcd::Fault fault;
-    fault.happens = false;
+    fault.applied = false;
     fault.responded = true;
     fault.status = status;
     fault.body = std::move(body);
     etcd.faults.push_back(std::move(fault));
   }
   // As another skiff server writes: an envelope, and `newest` in the same transaction.
-  void write_elsewhere(const std::string& key, const std::string& value) {
+  void write_as_other_server(const std::string& key, const std::string& value) {
     Codec codec("/skiff", nullptr);
     etcd.put(codec.keys.object(key), encode(codec.envelope(test::put(key, value))));
   }
@@ -63,31 +63,31 @@ constexpr const char* kFull =
 }  // namespace
 
 TEST_CASE("a write with a lost response is recognized by its write ID") {
-  Bench bench;
-  Server& a = bench.add();
+  Fixture fixture;
+  Server& a = fixture.add();
   const std::vector<bool> cases = {true, false};
   auto body = [&]() -> Task<void> {
-    co_await bench.begin(&a);
+    co_await fixture.begin(&a);
     store::Revision last = 0;
-    for (const bool happens : cases) {
-      const std::string key = happens ? "/x/done" : "/x/undone";
-      const int before = bench.etcd.asked["/v3/kv/txn"];
-      bench.lose(happens);
+    for (const bool applied : cases) {
+      const std::string key = applied ? "/x/done" : "/x/undone";
+      const int before = fixture.etcd.asked["/v3/kv/txn"];
+      fixture.lose(applied);
       const auto created = co_await a.write(put(key, "v", 0));
       REQUIRE(created.has_value());
-      CHECK(bench.etcd.asked["/v3/kv/txn"] == before + 2);
+      CHECK(fixture.etcd.asked["/v3/kv/txn"] == before + 2);
       co_await a.mirror.reach(*created);
       CHECK(a.mirror.items[key]->modified == *created);
-      bench.lose(happens);
+      fixture.lose(applied);
       const auto changed = co_await a.write(put(key, "w", *created));
       REQUIRE(changed.has_value());
       CHECK(*changed == *created + 1);  // once
-      bench.lose(happens);
-      const auto blind = co_await a.write(put(key, "u"));
-      REQUIRE(blind.has_value());
-      CHECK(*blind == *created + 2);
-      bench.lose(happens);
-      const auto gone = co_await a.write(erase(key, *blind));
+      fixture.lose(applied);
+      const auto without_keys = co_await a.write(put(key, "u"));
+      REQUIRE(without_keys.has_value());
+      CHECK(*without_keys == *created + 2);
+      fixture.lose(applied);
+      const auto gone = co_await a.write(erase(key, *without_keys));
       REQUIRE(gone.has_value());
       CHECK(*gone == *created + 3);
       last = *gone;
@@ -96,16 +96,16 @@ TEST_CASE("a write with a lost response is recognized by its write ID") {
     CHECK(a.mirror.delivered.size() == 8);
     CHECK(a.mirror.items.empty());
   };
-  bench.run(body);
+  fixture.run(body);
 }
 
 TEST_CASE("a lost response for a key changed since then reports an unknown outcome") {
-  Bench bench;
-  Server& a = bench.add();
+  Fixture fixture;
+  Server& a = fixture.add();
   auto body = [&]() -> Task<void> {
-    co_await bench.begin(&a);
+    co_await fixture.begin(&a);
     const auto created = co_await a.write(put("/x/a", "v", 0));
-    bench.lose(true, [&] { bench.write_elsewhere("/x/a", "theirs"); });
+    fixture.lose(true, [&] { fixture.write_as_other_server("/x/a", "theirs"); });
     const auto put_over = co_await a.write(put("/x/a", "mine", *created));
     REQUIRE(put_over.has_error());
     CHECK(put_over.error().code == Code::unavailable);
@@ -113,54 +113,54 @@ TEST_CASE("a lost response for a key changed since then reports an unknown outco
           std::string::npos);
     // The write was lost and another client wrote. The result is the same, because the two cases
     // are indistinguishable.
-    bench.lose(false, [&] { bench.write_elsewhere("/x/a", "theirs again"); });
-    const auto lost = co_await a.write(put("/x/a", "mine", bench.etcd.revision()));
+    fixture.lose(false, [&] { fixture.write_as_other_server("/x/a", "theirs again"); });
+    const auto lost = co_await a.write(put("/x/a", "mine", fixture.etcd.revision()));
     CHECK(lost.error().code == Code::unavailable);
   };
-  bench.run(body);
+  fixture.run(body);
 }
 
 TEST_CASE("a write without a response reports that it may have been applied") {
-  Bench bench;
-  Server& a = bench.add();
+  Fixture fixture;
+  Server& a = fixture.add();
   auto body = [&]() -> Task<void> {
-    co_await bench.begin(&a);
-    for (int i = 0; i < 8; ++i) bench.lose(false);
+    co_await fixture.begin(&a);
+    for (int i = 0; i < 8; ++i) fixture.lose(false);
     const auto lost = co_await a.write(put("/x/a", "v", 0));
     REQUIRE(lost.has_error());
     CHECK(lost.error().code == Code::unavailable);
     CHECK(lost.error().message.find("not known whether the write was applied") !=
           std::string::npos);
     CHECK(lost.error().message.find('\n') == std::string::npos);
-    bench.etcd.faults.clear();
+    fixture.etcd.faults.clear();
     const auto created = co_await a.write(put("/x/a", "v", 0));
     CHECK(created.has_value());
   };
-  bench.run(body);
+  fixture.run(body);
 }
 
 TEST_CASE("transient etcd errors are retried and permanent ones are not") {
-  Bench bench;
-  Server& a = bench.add();
+  Fixture fixture;
+  Server& a = fixture.add();
   auto body = [&]() -> Task<void> {
-    co_await bench.begin(&a);
-    bench.reject(503, R"({"error":"etcdserver: no leader","code":14})");
-    bench.reject(503, R"({"error":"etcdserver: request timed out","code":14})");
+    co_await fixture.begin(&a);
+    fixture.reject(503, R"({"error":"etcdserver: no leader","code":14})");
+    fixture.reject(503, R"({"error":"etcdserver: request timed out","code":14})");
     const auto created = co_await a.write(put("/x/a", "v", 0));
     CHECK(created.has_value());
-    metrics::Registry& metrics = bench.loop.metrics;
+    metrics::Registry& metrics = fixture.loop.metrics;
     const auto failures = [&] {
       return metrics.counter("skiff_etcd_failures_total", "", {"request"}, {"txn"}).value();
     };
     CHECK(failures() == 2);
-    const int before = bench.etcd.asked["/v3/kv/txn"];
-    bench.reject(429, kFull);
+    const int before = fixture.etcd.asked["/v3/kv/txn"];
+    fixture.reject(429, kFull);
     const auto full = co_await a.write(put("/x/b", "v", 0));
     REQUIRE(full.has_error());
     CHECK(full.error().code == Code::unavailable);
     CHECK(full.error().message.find("etcd's database is full") != std::string::npos);
     CHECK(full.error().message.find("not known") == std::string::npos);
-    CHECK(bench.etcd.asked["/v3/kv/txn"] == before + 1);
+    CHECK(fixture.etcd.asked["/v3/kv/txn"] == before + 1);
     CHECK(metrics.gauge("skiff_etcd_full", "").value() == 1);
     CHECK(a.log->leader_role() == store::LeaderRole::follower);
     const auto again = co_await a.write(put("/x/b", "v", 0));
@@ -168,16 +168,16 @@ TEST_CASE("transient etcd errors are retried and permanent ones are not") {
     CHECK(metrics.gauge("skiff_etcd_full", "").value() == 0);
     CHECK(failures() == 3);
   };
-  bench.run(body);
+  fixture.run(body);
 }
 
 TEST_CASE("restoring snapshots and appending records are unsupported with etcd") {
-  Bench bench;
-  Server& a = bench.add();
+  Fixture fixture;
+  Server& a = fixture.add();
   auto body = [&]() -> Task<void> {
-    co_await bench.begin(&a);
+    co_await fixture.begin(&a);
     const auto created = co_await a.write(put("/x/a", "v", 0));
-    const int before = bench.etcd.asked["/v3/kv/txn"];
+    const int before = fixture.etcd.asked["/v3/kv/txn"];
     store::Recovered at;
     at.revision = 100;
     std::vector<store::Record> state;
@@ -187,55 +187,55 @@ TEST_CASE("restoring snapshots and appending records are unsupported with etcd")
     CHECK(replaced.error().message.find("etcdctl snapshot") != std::string::npos);
     const auto appended = co_await a.log->append(nullptr);
     CHECK(appended.error().code == Code::internal);
-    CHECK(bench.etcd.asked["/v3/kv/txn"] == before);
-    CHECK(bench.etcd.revision() == *created);
+    CHECK(fixture.etcd.asked["/v3/kv/txn"] == before);
+    CHECK(fixture.etcd.revision() == *created);
   };
-  bench.run(body);
+  fixture.run(body);
 }
 
 TEST_CASE("a key prefix belongs to one cluster") {
-  Bench bench;
-  EtcdOptions ours = bench.options();
+  Fixture fixture;
+  EtcdOptions ours = fixture.options();
   ours.cluster = "aaaa";
-  EtcdOptions theirs = bench.options();
+  EtcdOptions theirs = fixture.options();
   theirs.cluster = "bbbb";
-  EtcdOptions newer = bench.options();
+  EtcdOptions newer = fixture.options();
   newer.prefix = "/newer";
-  Server& a = bench.add(ours);
-  Server& b = bench.add(ours);
-  Server& c = bench.add(theirs);
-  Server& d = bench.add(newer);
+  Server& a = fixture.add(ours);
+  Server& b = fixture.add(ours);
+  Server& c = fixture.add(theirs);
+  Server& d = fixture.add(newer);
   auto body = [&]() -> Task<void> {
-    const auto none = co_await read_cluster(bench.loop.env, ours);
+    const auto none = co_await read_cluster(fixture.loop.env, ours);
     CHECK(none.value().empty());
-    co_await bench.begin(&a);
-    co_await bench.begin(&b);
-    const auto first = co_await read_cluster(bench.loop.env, theirs);
+    co_await fixture.begin(&a);
+    co_await fixture.begin(&b);
+    const auto first = co_await read_cluster(fixture.loop.env, theirs);
     CHECK(first.value() == "aaaa");
-    const store::Revision before = bench.etcd.revision();
+    const store::Revision before = fixture.etcd.revision();
     const auto refused = co_await c.begin();
     REQUIRE(refused.has_error());
     CHECK(refused.error().code == Code::conflict);
     CHECK(refused.error().message.find("belongs to another cluster") != std::string::npos);
-    CHECK(bench.etcd.revision() == before);
-    bench.etcd.put("/newer/format", "2");
+    CHECK(fixture.etcd.revision() == before);
+    fixture.etcd.put("/newer/format", "2");
     const auto old = co_await d.begin();
     CHECK(old.error().code == Code::invalid);
-    CHECK(bench.etcd.value("/newer/format") == "2");
+    CHECK(fixture.etcd.value("/newer/format") == "2");
   };
-  bench.run(body);
+  fixture.run(body);
 }
 
 TEST_CASE("broken watches resume, and compacted state is reloaded") {
-  Bench bench;
-  Server& a = bench.add();
-  Server& b = bench.add();
+  Fixture fixture;
+  Server& a = fixture.add();
+  Server& b = fixture.add();
   auto body = [&]() -> Task<void> {
-    co_await bench.begin(&a);
-    co_await bench.begin(&b);
+    co_await fixture.begin(&a);
+    co_await fixture.begin(&b);
     std::vector<store::Revision> created;
     for (int i = 0; i < 12; ++i) {
-      if (i % 4 == 1) bench.etcd.break_watches();
+      if (i % 4 == 1) fixture.etcd.break_watches();
       const auto done = co_await a.write(put("/x/" + std::to_string(i), "v", 0));
       if (done) created.push_back(*done);
       REQUIRE(done.has_value());
@@ -246,14 +246,14 @@ TEST_CASE("broken watches resume, and compacted state is reloaded") {
       notified.push_back(record.item->modified);
     CHECK(notified == created);
     CHECK(b.mirror.replaced == 0);
-    bench.etcd.down = true;
-    bench.etcd.break_watches();
+    fixture.etcd.down = true;
+    fixture.etcd.break_watches();
     while (b.log->leader_role() != store::LeaderRole::none) co_await b.mirror.changed.wait();
-    bench.write_elsewhere("/x/missed", "v");
-    bench.etcd.compact(bench.etcd.revision() + 1);
-    bench.etcd.put("/elsewhere", "");
-    bench.etcd.put("/elsewhere", "");
-    bench.etcd.down = false;
+    fixture.write_as_other_server("/x/missed", "v");
+    fixture.etcd.compact(fixture.etcd.revision() + 1);
+    fixture.etcd.put("/elsewhere", "");
+    fixture.etcd.put("/elsewhere", "");
+    fixture.etcd.down = false;
     while (b.mirror.replaced == 0) co_await b.mirror.changed.wait();
     CHECK(b.mirror.items.contains("/x/missed"));
     CHECK(b.mirror.items.size() == 13);
@@ -262,64 +262,64 @@ TEST_CASE("broken watches resume, and compacted state is reloaded") {
     REQUIRE(done.has_value());
     co_await b.mirror.reach(*done);
   };
-  bench.run(body);
+  fixture.run(body);
 }
 
 TEST_CASE("external changes to skiff's keys are adopted") {
-  Bench bench;
-  Server& a = bench.add();
+  Fixture fixture;
+  Server& a = fixture.add();
   auto body = [&]() -> Task<void> {
-    co_await bench.begin(&a);
+    co_await fixture.begin(&a);
     const auto created = co_await a.write(put("/x/a", "v", 0));
     co_await a.mirror.reach(*created);
-    bench.etcd.erase("/skiff/objects/x/a");  // etcdctl del
+    fixture.etcd.erase("/skiff/objects/x/a");  // etcdctl del
     while (a.mirror.replaced == 0) co_await a.mirror.changed.wait();
     CHECK(a.mirror.items.empty());
   };
-  bench.run(body);
+  fixture.run(body);
 }
 
 TEST_CASE("a wiped etcd is detected even after new writes") {
-  Bench bench;
-  Server& a = bench.add();
+  Fixture fixture;
+  Server& a = fixture.add();
   const auto fill = [&](int times) {
-    bench.etcd.wipe();
-    for (int i = 0; i < times; ++i) bench.etcd.put("/skiff/instance", "another");
+    fixture.etcd.wipe();
+    for (int i = 0; i < times; ++i) fixture.etcd.put("/skiff/instance", "another");
   };
   const int fillings[] = {0, 100};
   auto body = [&]() -> Task<void> {
     for (const int times : fillings) {
-      Server& server = times == 0 ? a : bench.add();
-      co_await bench.begin(&server);
+      Server& server = times == 0 ? a : fixture.add();
+      co_await fixture.begin(&server);
       const auto created = co_await server.write(put("/x/a", "v"));
       REQUIRE(created.has_value());
       co_await server.mirror.reach(*created);
-      bench.etcd.down = true;
+      fixture.etcd.down = true;
       fill(times);
       while (server.log->leader_role() != store::LeaderRole::none) {
         co_await server.mirror.changed.wait();
       }
-      bench.etcd.down = false;
+      fixture.etcd.down = false;
       for (bool notified = false; !notified;) {
         const auto refused = co_await server.write(put("/x/a", "w"));
         REQUIRE(refused.has_error());
         notified = refused.error().message.find("restart skiff") != std::string::npos;
-        co_await bench.loop.clock.sleep_for(5ms);
+        co_await fixture.loop.clock.sleep_for(5ms);
       }
       CHECK(server.mirror.items["/x/a"]->value == "v");
       fill(200);  // it stays so
-      for (int i = 0; i < 10; ++i) co_await bench.loop.clock.sleep_for(5ms);
+      for (int i = 0; i < 10; ++i) co_await fixture.loop.clock.sleep_for(5ms);
       CHECK(server.log->leader_role() == store::LeaderRole::none);
       CHECK(server.mirror.replaced == 0);
-      bench.etcd.wipe();
+      fixture.etcd.wipe();
     }
   };
-  bench.run(body);
+  fixture.run(body);
 }
 
 TEST_CASE("the leader can be cancelled") {
-  Bench bench;
-  auto election = open_election(bench.loop.env, bench.options(), "one", "about");
+  Fixture fixture;
+  auto election = open_election(fixture.loop.env, fixture.options(), "one", "about");
   REQUIRE(election.has_value());
   bool is_leader = false;
   auto lead = [&]() -> Task<void> {
@@ -328,9 +328,9 @@ TEST_CASE("the leader can be cancelled") {
     co_await (*election)->lost();
   };
   auto body = [&]() -> Task<void> {
-    TaskGroup group(bench.loop.env.executor);
+    TaskGroup group(fixture.loop.env.executor);
     group.spawn("leader", lead());
-    while (!is_leader) co_await bench.loop.clock.sleep_for(5ms);
+    while (!is_leader) co_await fixture.loop.clock.sleep_for(5ms);
     const auto all = co_await (*election)->candidates();
     REQUIRE(all.has_value());
     REQUIRE(all->size() == 1);
@@ -342,5 +342,5 @@ TEST_CASE("the leader can be cancelled") {
     co_await (*election)->close();
     CHECK_FALSE((*election)->is_leader());
   };
-  bench.run(body);
+  fixture.run(body);
 }

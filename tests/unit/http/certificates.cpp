@@ -59,7 +59,7 @@ X509* blank(const LeafSpec& spec, EVP_PKEY* key) {
 
 }  // namespace
 
-Issued make_authority(const std::string& name) {
+IssuedCertificate make_authority(const std::string& name) {
   EVP_PKEY* key = EVP_EC_gen("P-256");
   LeafSpec spec;
   spec.common_name = name;
@@ -67,13 +67,13 @@ Issued make_authority(const std::string& name) {
   X509_set_issuer_name(x, X509_get_subject_name(x));
   add_extension(x, x, NID_basic_constraints, "critical,CA:TRUE");
   X509_sign(x, key, EVP_sha256());
-  Issued issued{pem_of(x), pem_of(key)};
+  IssuedCertificate issued{pem_of(x), pem_of(key)};
   X509_free(x);
   EVP_PKEY_free(key);
   return issued;
 }
 
-Issued make_leaf(const Issued& authority, const LeafSpec& spec) {
+IssuedCertificate make_leaf(const IssuedCertificate& authority, const LeafSpec& spec) {
   BIO* certificate = BIO_new_mem_buf(authority.certificate_pem.data(), -1);
   X509* issuer = PEM_read_bio_X509(certificate, nullptr, nullptr, nullptr);
   BIO_free(certificate);
@@ -85,7 +85,7 @@ Issued make_leaf(const Issued& authority, const LeafSpec& spec) {
   X509_set_issuer_name(x, X509_get_subject_name(issuer));
   add_extension(x, issuer, NID_subject_alt_name, spec.alternative_names);
   X509_sign(x, issuer_key, EVP_sha256());
-  Issued issued{pem_of(x), pem_of(key)};
+  IssuedCertificate issued{pem_of(x), pem_of(key)};
   X509_free(x);
   X509_free(issuer);
   EVP_PKEY_free(key);

@@ -115,7 +115,7 @@ inline ClientRequest get(std::string url) {
 
 // --- certificates -------------------------------------------------------------------------------
 
-struct Issued {
+struct IssuedCertificate {
   std::string certificate_pem;
   std::string key_pem;
 };
@@ -126,7 +126,7 @@ struct LeafSpec {
   long valid_from = -3600;                                       // seconds from now
   long valid_for = 24 * 3600;
 };
-Issued make_authority(const std::string& name);
-Issued make_leaf(const Issued& authority, const LeafSpec& spec);
+IssuedCertificate make_authority(const std::string& name);
+IssuedCertificate make_leaf(const IssuedCertificate& authority, const LeafSpec& spec);
 
 }  // namespace skiff::http::test

@@ -21,7 +21,7 @@ Limits small_limits() {
 
 // Feeds `text` in pieces of `step` bytes, as a connection would; 0 when complete, -1 when it wants
 // more, else the status of the refusal.
-int verdict(RequestParser& parser, std::string_view text, std::size_t step) {
+int parse_status(RequestParser& parser, std::string_view text, std::size_t step) {
   std::string held;
   for (std::size_t at = 0; at < text.size(); at += step) {
     held += text.substr(at, step);
@@ -100,13 +100,13 @@ TEST_CASE("malformed and oversized requests are refused, however they arrive") {
     for (const std::size_t step : {std::size_t{1}, std::size_t{7}, row.text.size()}) {
       RequestParser parser(limits);
       CAPTURE(row.text.substr(0, 120), step);
-      CHECK(verdict(parser, row.text, step) == row.status);
+      CHECK(parse_status(parser, row.text, step) == row.status);
     }
   }
   std::string fields;
   for (int i = 0; i < 20; ++i) fields += "X: a\r\n";
   RequestParser parser(limits);
-  CHECK(verdict(parser, "GET / HTTP/1.1\r\n" + fields + h + "\r\n", 4096) == 431);
+  CHECK(parse_status(parser, "GET / HTTP/1.1\r\n" + fields + h + "\r\n", 4096) == 431);
   // Bodies that are all framing: a chunk for every byte is still let pass, long extensions are not.
   Limits wide;
   std::string bytes = "POST / HTTP/1.1\r\n" + h + "Transfer-Encoding: chunked\r\n\r\n";
@@ -114,9 +114,9 @@ TEST_CASE("malformed and oversized requests are refused, however they arrive") {
   for (int i = 0; i < 20'000; ++i) bytes += "1\r\na\r\n";
   for (int i = 0; i < 200; ++i) extended += "1;x=" + std::string(1000, 'y') + "\r\na\r\n";
   RequestParser ones(wide);
-  CHECK(verdict(ones, bytes + "0\r\n\r\n", 4096) == 0);
+  CHECK(parse_status(ones, bytes + "0\r\n\r\n", 4096) == 0);
   RequestParser padded(wide);
-  CHECK(verdict(padded, extended + "0\r\n\r\n", 4096) == 400);
+  CHECK(parse_status(padded, extended + "0\r\n\r\n", 4096) == 400);
 }
 
 TEST_CASE("pipelined requests are parsed in order") {
@@ -189,7 +189,7 @@ TEST_CASE("random corruption never exceeds the parser's bounds") {
       if (text.empty()) text = "x";
     }
     RequestParser parser(limits);
-    const int result = verdict(parser, text, 1 + random.below(40));
+    const int result = parse_status(parser, text, 1 + random.below(40));
     if (result == 0) {
       ++complete;
       const Request request = parser.take();

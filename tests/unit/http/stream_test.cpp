@@ -6,10 +6,10 @@ using namespace skiff::http::test;
 
 namespace {
 
-TlsServerOptions server_tls(const Issued& authority) {
+TlsServerOptions server_tls(const IssuedCertificate& authority) {
   LeafSpec spec;
   spec.common_name = "server";
-  const Issued leaf = make_leaf(authority, spec);
+  const IssuedCertificate leaf = make_leaf(authority, spec);
   TlsServerOptions tls;
   tls.identity = {leaf.certificate_pem, leaf.key_pem};
   return tls;
@@ -22,7 +22,7 @@ TEST_CASE("a watch ends promptly when its client leaves") {
     CAPTURE(tls);
     Loop loop;
     TestHandler handler(loop.env);
-    const Issued authority = make_authority("ca");
+    const IssuedCertificate authority = make_authority("ca");
     ServerOptions options = plain_options();
     if (tls) options.tls = server_tls(authority);
     TestServer server(loop.env, handler, options);
@@ -76,7 +76,7 @@ TEST_CASE("streams end cleanly or with a visible error") {
     CAPTURE(tls);
     Loop loop;
     TestHandler handler(loop.env);
-    const Issued authority = make_authority("ca");
+    const IssuedCertificate authority = make_authority("ca");
     ServerOptions options = plain_options();
     if (tls) options.tls = server_tls(authority);
     TestServer server(loop.env, handler, options);
@@ -156,7 +156,7 @@ TEST_CASE("a client that does not read is dropped without memory growth") {
 TEST_CASE("the client reads at its own pace") {
   Loop loop;
   TestHandler handler(loop.env);
-  const Issued authority = make_authority("ca");
+  const IssuedCertificate authority = make_authority("ca");
   ServerOptions options = plain_options();
   options.tls = server_tls(authority);
   TestServer server(loop.env, handler, options);
@@ -223,7 +223,7 @@ TEST_CASE("an upgraded connection is passed to the handler with its buffered dat
 TEST_CASE("long lists are streamed, with compression if accepted") {
   Loop loop;
   TestHandler handler(loop.env);
-  const Issued authority = make_authority("ca");
+  const IssuedCertificate authority = make_authority("ca");
   ServerOptions options = plain_options();
   options.tls = server_tls(authority);
   TestServer server(loop.env, handler, options);

@@ -12,11 +12,13 @@ using namespace skiff::http::test;
 namespace {
 
 struct Authorities {
-  Issued trusted = make_authority("trusted");
-  Issued stranger = make_authority("stranger");
+  IssuedCertificate trusted = make_authority("trusted");
+  IssuedCertificate stranger = make_authority("stranger");
 };
 
-TlsIdentity identity(const Issued& issued) { return {issued.certificate_pem, issued.key_pem}; }
+TlsIdentity identity(const IssuedCertificate& issued) {
+  return {issued.certificate_pem, issued.key_pem};
+}
 
 LeafSpec named(std::string common_name, std::string organization = "") {
   LeafSpec spec;
@@ -49,8 +51,8 @@ Task<Handshake> shake_hands(Env env, const TlsContext* context, std::uint16_t po
   if (groups != nullptr) SSL_set1_groups_list(ssl, groups);
   stream.set_tls(std::move(session));
   co_await stream.writable();
-  const Result<void> shaken = co_await stream.handshake();
-  if (!shaken) co_return Handshake{.response = shaken.error().message};
+  const Result<void> handshake = co_await stream.handshake();
+  if (!handshake) co_return Handshake{.response = handshake.error().message};
   Outgoing out;
   out.head = "GET /whoami HTTP/1.1\r\nHost: h\r\n\r\n";
   stream.write_now(out);
@@ -59,7 +61,8 @@ Task<Handshake> shake_hands(Env env, const TlsContext* context, std::uint16_t po
                       std::string(scratch.input.data(), read.bytes)};
 }
 
-std::shared_ptr<const TlsContext> client_context(const Authorities& ca, const Issued& issuer) {
+std::shared_ptr<const TlsContext> client_context(const Authorities& ca,
+                                                 const IssuedCertificate& issuer) {
   TlsClientOptions tls;
   tls.ca_pem = ca.trusted.certificate_pem;
   tls.identity = identity(make_leaf(issuer, named("node")));
@@ -75,8 +78,8 @@ Task<void> serve_with_openssl(asio::ip::tcp::acceptor* acceptor, SSL_CTX* contex
     SslPtr session(SSL_new(context));
     SSL_set_accept_state(session.get());
     stream.set_tls(std::move(session));
-    const Result<void> shaken = co_await stream.handshake();
-    if (!shaken) continue;
+    const Result<void> handshake = co_await stream.handshake();
+    if (!handshake) continue;
     co_await stream.read_some(scratch.input);
     Outgoing out;
     out.head = "HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n";
@@ -374,7 +377,7 @@ TEST_CASE("sessions are resumed only while their verification still holds") {
 
 TEST_CASE("a client reaches servers that fail the handshake when given their own ticket") {
   Loop loop;
-  const Issued leaf = make_leaf(make_authority("ca"), named("server"));
+  const IssuedCertificate leaf = make_leaf(make_authority("ca"), named("server"));
   const std::unique_ptr<SSL_CTX, OpensslFree<SSL_CTX_free>> context(
       SSL_CTX_new(TLS_server_method()));
   SSL_CTX_use_certificate(context.get(), read_certificates(leaf.certificate_pem)->front().get());

@@ -12,11 +12,11 @@
 namespace skiff::pki {
 namespace {
 
-constexpr int kLight = 4;  // low scrypt work factor, for speed
+constexpr int kLowWorkFactor = 4;  // low scrypt work factor, for speed
 
 std::string encrypt(std::string_view text, std::size_t step = 10'000) {
   SeededRandom random(7);
-  AgeEncryptor encryptor(random, "correct horse", kLight);
+  AgeEncryptor encryptor(random, "correct horse", kLowWorkFactor);
   std::string out;
   for (std::size_t at = 0; at < text.size(); at += step)
     out += encryptor.add(text.substr(at, step));

@@ -108,8 +108,8 @@ TEST_CASE("renewal is due at two thirds of the lifetime, and no certificate outl
   const auto pair = authority.issue(clock, random, options);
   const auto leaf = Certificate::from_pem(pair->certificate_pem);
   CHECK(leaf->not_after() == authority.certificate().not_after());
-  const auto life = leaf->not_after() - leaf->not_before();
-  CHECK(leaf->renew_at() == leaf->not_before() + life / 3 * 2);
+  const auto lifetime = leaf->not_after() - leaf->not_before();
+  CHECK(leaf->renew_at() == leaf->not_before() + lifetime / 3 * 2);
 }
 
 TEST_CASE("certificates issued with a clock at the epoch are valid after it is corrected") {

@@ -26,23 +26,23 @@ struct Chaos {
   int number = 0;
 
   static Task<void> write(Chaos& chaos, Id at, std::string key, std::string value) {
-    FakeUser* user = chaos.c.nodes[at].user.get();
+    FakeListener* listener = chaos.c.nodes[at].listener.get();
     Op op;
     op.key = key;
     op.value = value;
     std::vector<Op> ops;
     ops.push_back(std::move(op));
-    OpResults verdicts;
-    if (user->log->leader_role() == store::LeaderRole::leader) {
-      verdicts = co_await user->commit_forwarded(std::move(ops));
+    OpResults results;
+    if (listener->log->leader_role() == store::LeaderRole::leader) {
+      results = co_await listener->commit_forwarded(std::move(ops));
     } else {
-      verdicts = co_await user->log->forward(std::move(ops));
+      results = co_await listener->log->forward(std::move(ops));
     }
-    if (!verdicts.front()) {
+    if (!results.front()) {
       ++chaos.refused;
       co_return;
     }
-    const auto [it, fresh] = chaos.acknowledged.emplace(*verdicts.front(), key);
+    const auto [it, fresh] = chaos.acknowledged.emplace(*results.front(), key);
     INFO("revision " << it->first << " was given to " << it->second << " and " << key);
     CHECK(fresh);
     chaos.latest[key] = value;
@@ -52,7 +52,7 @@ struct Chaos {
   bool up(Id id) { return c.nodes[id].log != nullptr; }
   int running() { return int{up(1)} + int{up(2)} + int{up(3)}; }
 
-  void hurt() {
+  void inject_fault() {
     const Id id = any();
     switch (random.below(9)) {
       case 0:
@@ -68,17 +68,17 @@ struct Chaos {
         }
         break;
       case 4:
-        c.wires.cut.insert({id, any()});
+        c.links.cut.insert({id, any()});
         break;
       case 5:
-        c.wires.isolate(id, c.ids());
+        c.links.isolate(id, c.ids());
         break;
       case 6:
-        c.wires.drop_one_in = static_cast<int>(random.below(2) * 5);
-        c.wires.twice = random.below(2) == 0;
+        c.links.drop_one_in = static_cast<int>(random.below(2) * 5);
+        c.links.twice = random.below(2) == 0;
         break;
       default:
-        c.wires.cut.clear();
+        c.links.cut.clear();
         break;
     }
   }
@@ -93,12 +93,12 @@ struct Chaos {
         if (up(at)) group.spawn("write", write(*this, at, key, std::to_string(number)));
         c.loop.run(Duration(random.below(20'000'000)));
       }
-      hurt();
+      inject_fault();
       c.loop.run(Duration(random.below(1'500'000'000)));
     }
-    c.wires.cut.clear();
-    c.wires.drop_one_in = 0;
-    c.wires.twice = false;
+    c.links.cut.clear();
+    c.links.drop_one_in = 0;
+    c.links.twice = false;
     for (Id i = 1; i <= 3; ++i) {
       if (!up(i)) REQUIRE(c.start(i, Start::join).has_value());
     }
@@ -122,15 +122,15 @@ TEST_CASE("Raft under random faults", "[raft][chaos]") {
     INFO("SKIFF_RAFT_SEED=" << seed);
     Chaos chaos(seed);
     chaos.run();
-    const auto& all = chaos.c.nodes[1].user->values;
+    const auto& all = chaos.c.nodes[1].listener->values;
     for (const auto& [key, value] : chaos.latest) {
       const auto it = all.find(key);
       INFO("lost: " << key);
       REQUIRE(it != all.end());
       REQUIRE(it->second == value);
     }
-    CHECK((chaos.c.nodes[2].user->values == all));
-    CHECK((chaos.c.nodes[3].user->values == all));
+    CHECK((chaos.c.nodes[2].listener->values == all));
+    CHECK((chaos.c.nodes[3].listener->values == all));
     CHECK(chaos.acknowledged.size() > 50);
   }
 }

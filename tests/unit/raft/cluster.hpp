@@ -21,9 +21,9 @@ using store::Revision;
 
 // --- Network: 1 ms from anyone to anyone.
 
-struct Wires {
-  explicit Wires(skiff::test::Loop& l) : loop(l), group(l.io.get_executor()) {}
-  ~Wires() {
+struct Links {
+  explicit Links(skiff::test::Loop& l) : loop(l), group(l.io.get_executor()) {}
+  ~Links() {
     group.cancel();
     loop.run();
   }
@@ -42,7 +42,7 @@ struct Wires {
       cut.insert({other, id});
     }
   }
-  Task<void> carry(Id to, std::string frame) {
+  Task<void> deliver(Id to, std::string frame) {
     co_await loop.clock.sleep_for(1ms);
     const auto it = receivers.find(to);
     if (it != receivers.end() && it->second) it->second(std::move(frame));
@@ -51,26 +51,26 @@ struct Wires {
 
 class FakeNetwork final : public Network {
  public:
-  FakeNetwork(Wires& wires, Id self) : wires_(wires), self_(self) {}
-  ~FakeNetwork() override { wires_.receivers.erase(self_); }
+  FakeNetwork(Links& links, Id self) : links_(links), self_(self) {}
+  ~FakeNetwork() override { links_.receivers.erase(self_); }
   bool send(const Server& to, std::string frame) override {
-    ++wires_.sent;
-    if (frame.size() > 1000) ++wires_.large;
-    if (wires_.cut.count({self_, to.id}) != 0) return true;
-    if (wires_.drop_one_in != 0 &&
-        wires_.loop.random.below(static_cast<std::uint64_t>(wires_.drop_one_in)) == 0) {
+    ++links_.sent;
+    if (frame.size() > 1000) ++links_.large;
+    if (links_.cut.count({self_, to.id}) != 0) return true;
+    if (links_.drop_one_in != 0 &&
+        links_.loop.random.below(static_cast<std::uint64_t>(links_.drop_one_in)) == 0) {
       return true;
     }
-    if (wires_.twice) wires_.group.spawn("frame", wires_.carry(to.id, frame));
-    wires_.group.spawn("frame", wires_.carry(to.id, std::move(frame)));
+    if (links_.twice) links_.group.spawn("frame", links_.deliver(to.id, frame));
+    links_.group.spawn("frame", links_.deliver(to.id, std::move(frame)));
     return true;
   }
-  void receive(Receiver receiver) override { wires_.receivers[self_] = std::move(receiver); }
+  void receive(Receiver receiver) override { links_.receivers[self_] = std::move(receiver); }
   void set_peers(const Servers& peers) override { peers_ = peers; }
   Servers peers_;
 
  private:
-  Wires& wires_;
+  Links& links_;
   Id self_;
 };
 
@@ -184,7 +184,7 @@ class FakeInner final : public store::Log {
 
 // --- A store that only remembers.
 
-class FakeUser final : public store::LogListener {
+class FakeListener final : public store::LogListener {
  public:
   store::Log* log = nullptr;
   std::map<std::string, std::string> values;
@@ -260,13 +260,13 @@ struct Node {
   std::shared_ptr<Disk> disk = std::make_shared<Disk>();
   std::unique_ptr<FakeNetwork> network;
   std::unique_ptr<FakeEntries> entries;
-  std::unique_ptr<FakeUser> user;
+  std::unique_ptr<FakeListener> listener;
   std::unique_ptr<RaftLog> log;
 };
 
 struct Cluster {
   skiff::test::Loop loop;
-  Wires wires{loop};
+  Links links{loop};
   std::map<Id, Node> nodes;
   std::size_t retain_bytes = 8U << 20U;
   std::size_t lagging_retain_bytes = 64U << 20U;
@@ -300,9 +300,9 @@ struct Cluster {
   Result<store::Recovered> start(Id id, Start how) {
     Node& node = nodes[id];
     node.id = id;
-    node.network = std::make_unique<FakeNetwork>(wires, id);
+    node.network = std::make_unique<FakeNetwork>(links, id);
     node.entries = std::make_unique<FakeEntries>(loop.clock, node.disk);
-    node.user = std::make_unique<FakeUser>();
+    node.listener = std::make_unique<FakeListener>();
     RaftOptions options;
     options.id = id;
     options.address = address(id);
@@ -326,15 +326,15 @@ struct Cluster {
     auto created = make_raft_log(loop.env, std::move(options));
     REQUIRE(created.has_value());
     node.log = std::move(*created);
-    node.user->log = node.log.get();
-    node.log->attach(*node.user);
-    auto open = [](FakeUser* u) -> Task<Result<store::Recovered>> {
+    node.listener->log = node.log.get();
+    node.log->attach(*node.listener);
+    auto open = [](FakeListener* u) -> Task<Result<store::Recovered>> {
       auto recovered =
           co_await u->log->replay([u](Record r) { u->values[r.item->key] = r.item->value; });
       if (recovered) u->revision = recovered->revision;
       co_return recovered;
     };
-    return wait(open(node.user.get()));
+    return wait(open(node.listener.get()));
   }
 
   void stop(Id id) {
@@ -351,9 +351,9 @@ struct Cluster {
     if (!node.log) return;
     auto after = std::make_shared<Disk>(*node.disk);
     std::swap(*node.disk, *after);  // the old process writes to a discarded copy
-    const auto before = wires.cut;
-    wires.isolate(id, ids());
-    wires.receivers.erase(id);
+    const auto before = links.cut;
+    links.isolate(id, ids());
+    links.receivers.erase(id);
     auto dead = node.disk;
     node.disk = std::make_shared<Disk>(*after);
     if (power_cuts) {  // only a prefix of the inner log's unsynced data survives
@@ -363,7 +363,7 @@ struct Cluster {
     (void)wait(node.log->close());
     node.log.reset();
     node.network.reset();
-    wires.cut = before;
+    links.cut = before;
   }
 
   std::vector<Id> ids() const {
@@ -393,11 +393,11 @@ struct Cluster {
     op.is_volatile = is_volatile;
     std::vector<Op> ops;
     ops.push_back(std::move(op));
-    auto verdicts = node.log->leader_role() == store::LeaderRole::leader
-                        ? wait(node.user->commit_forwarded(std::move(ops)))
-                        : wait(node.log->forward(std::move(ops)));
-    REQUIRE(verdicts.size() == 1);
-    return verdicts.front();
+    auto results = node.log->leader_role() == store::LeaderRole::leader
+                       ? wait(node.listener->commit_forwarded(std::move(ops)))
+                       : wait(node.log->forward(std::move(ops)));
+    REQUIRE(results.size() == 1);
+    return results.front();
   }
 
   // 1, 2, 3... as voters; 1 leads.

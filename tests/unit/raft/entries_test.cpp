@@ -71,11 +71,11 @@ Entries::Batch one(Index index, Term term, std::string bytes) {
   return batch;
 }
 
-std::string slurp(const fs::path& path) {
+std::string file_contents(const fs::path& path) {
   std::ifstream in(path, std::ios::binary);
   return {std::istreambuf_iterator<char>(in), {}};
 }
-void spit(const fs::path& path, std::string_view bytes) {
+void write_contents(const fs::path& path, std::string_view bytes) {
   std::ofstream(path, std::ios::binary).write(bytes.data(), static_cast<long>(bytes.size()));
 }
 
@@ -89,13 +89,13 @@ TEST_CASE("a segment of a pre-release format is rejected and not modified", "[ra
     REQUIRE(segments->write(begin()).has_value());
   }
   const auto files = dir.files();
-  std::string bytes = slurp(files.front());
+  std::string bytes = file_contents(files.front());
   bytes[8] = 1;
-  spit(files.front(), bytes);
+  write_contents(files.front(), bytes);
   const auto loaded = dir.open()->load();
   REQUIRE_FALSE(loaded.has_value());
   CHECK(loaded.error().message.find("pre-release format") != std::string::npos);
-  CHECK((dir.files() == files && slurp(files.front()) == bytes));
+  CHECK((dir.files() == files && file_contents(files.front()) == bytes));
 }
 
 TEST_CASE("entries are read back across many segments", "[raft][entries]") {
@@ -148,12 +148,12 @@ TEST_CASE("any truncation of the last write loses only that write", "[raft][entr
     REQUIRE(segments->write(one(13, 1, std::string(333, 'y'))).has_value());
   }
   const fs::path file = dir.files().back();
-  const std::string whole = slurp(file);
+  const std::string whole = file_contents(file);
   const std::size_t end = whole.find_last_not_of('\0') + 1;
   for (std::size_t cut = end - 340; cut < end; cut += 7) {
     std::string torn = whole;
     std::fill(torn.begin() + static_cast<long>(cut), torn.end(), '\0');
-    spit(file, torn);
+    write_contents(file, torn);
     auto segments = dir.open(64U << 10U);
     auto loaded = segments->load();
     REQUIRE(loaded.has_value());
@@ -180,19 +180,19 @@ TEST_CASE("corruption in the middle of the log is reported", "[raft][entries]") 
   const auto files = dir.files();
   REQUIRE(files.size() >= 3);
   SECTION("a byte of an old entry") {
-    std::string bytes = slurp(files[1]);
+    std::string bytes = file_contents(files[1]);
     bytes[1000] ^= 1;
-    spit(files[1], bytes);
+    write_contents(files[1], bytes);
   }
   SECTION("a byte of the newest file, not at its end") {
-    std::string bytes = slurp(files.back());
+    std::string bytes = file_contents(files.back());
     bytes[60] ^= 1;
-    spit(files.back(), bytes);
+    write_contents(files.back(), bytes);
   }
   SECTION("a header") {
-    std::string bytes = slurp(files.front());
+    std::string bytes = file_contents(files.front());
     bytes[3] ^= 1;
-    spit(files.front(), bytes);
+    write_contents(files.front(), bytes);
   }
   SECTION("a missing file") { fs::remove(files[1]); }
   const auto loaded = dir.open()->load();
@@ -207,9 +207,9 @@ TEST_CASE("a newer format is distinguished from corruption", "[raft][entries]") 
     REQUIRE(segments->load().has_value());
     REQUIRE(segments->write(begin()).has_value());
   }
-  std::string bytes = slurp(dir.files().front());
+  std::string bytes = file_contents(dir.files().front());
   bytes[8] = 3;
-  spit(dir.files().front(), bytes);
+  write_contents(dir.files().front(), bytes);
   const auto loaded = dir.open()->load();
   REQUIRE_FALSE(loaded.has_value());
   CHECK(loaded.error().message.find("newer skiff") != std::string::npos);

@@ -14,7 +14,7 @@ namespace fs = std::filesystem;
 
 namespace {
 
-struct Real {
+struct RealLoop {
   asio::io_context io;
   RealClock clock;
   SystemRandom random;
@@ -62,7 +62,7 @@ struct Peer {
 };
 
 struct Fixture {
-  Real real;
+  RealLoop real;
   pki::CertificateAuthority ca =
       pki::CertificateAuthority::create(real.clock, real.random, "skiff-test");
   fs::path path = fs::temp_directory_path() / ("skiff-raft-http-" + std::to_string(::getpid()));
@@ -231,9 +231,9 @@ TEST_CASE("three stores over SQLite, TLS and files", "[raft][http][stores]") {
     op.value = std::move(value);
     std::vector<store::Op> ops;
     ops.push_back(std::move(op));
-    auto verdicts = f.real.wait(f.peers[at]->store->commit(std::move(ops)));
-    INFO((verdicts.front() ? "" : verdicts.front().error().message));
-    REQUIRE(verdicts.front().has_value());
+    auto results = f.real.wait(f.peers[at]->store->commit(std::move(ops)));
+    INFO((results.front() ? "" : results.front().error().message));
+    REQUIRE(results.front().has_value());
   };
   // Data written to a single server is replicated to those that join.
   for (int i = 0; i < 50; ++i) put(0, "before" + std::to_string(i), "1");

@@ -43,8 +43,8 @@ void damage(Disk& disk, Damage how) {
 }
 
 // Its logs are compacted, so they cannot replace a database.
-struct Filled : Cluster {
-  explicit Filled(Id count) {
+struct CompactedCluster : Cluster {
+  explicit CompactedCluster(Id count) {
     retain_bytes = 2000;
     apply_bytes = 500;
     chunk_bytes = 1000;
@@ -57,9 +57,9 @@ struct Filled : Cluster {
     expected[key] = std::string(200, 'x');
   }
   void stop_all() {
-    for (const Id id : ids()) wires.isolate(id, ids());
+    for (const Id id : ids()) links.isolate(id, ids());
     for (const Id id : ids()) stop(id);
-    wires.cut.clear();
+    links.cut.clear();
   }
   void restart(Id id) { REQUIRE(start(id, Start::join).has_value()); }
   RaftStatus status(Id id) { return nodes[id].log->status(); }
@@ -68,7 +68,7 @@ struct Filled : Cluster {
     for (const TimePoint end = loop.clock.now() + duration; loop.clock.now() < end; loop.run(1ms)) {
       for (auto& [id, node] : nodes) {
         if (!node.log || node.log->leader_role() == LeaderRole::none) continue;
-        if (node.user->values != expected) FAIL("server " << id << " serves a wrong state");
+        if (node.listener->values != expected) FAIL("server " << id << " serves a wrong state");
       }
     }
   }
@@ -81,7 +81,7 @@ struct Filled : Cluster {
       for (auto& [id, node] : nodes) {
         CAPTURE(id, restarts);
         CHECK(status(id).failure == "");
-        CHECK(node.user->values == expected);
+        CHECK(node.listener->values == expected);
         CHECK(node.disk->set_aside == (repaired.contains(id) ? 1 : 0));
       }
       for (const PeerStatus& peer : status(leader()).servers) CHECK(peer.failure == "");
@@ -101,7 +101,7 @@ TEST_CASE("a follower with a wrong database is repaired", "[raft]") {
   const Damage how = any_damage();
   const bool far_behind = GENERATE(false, true);
   CAPTURE(how, far_behind);
-  Filled c(3);
+  CompactedCluster c(3);
   c.stop(3);
   damage(*c.nodes[3].disk, how);
   if (far_behind) {
@@ -118,20 +118,20 @@ TEST_CASE("a follower with a wrong database is repaired", "[raft]") {
 TEST_CASE("a server with a wrong database does not lead, even with the longest log", "[raft]") {
   const Damage how = any_damage();
   CAPTURE(how);
-  Filled c(3);
-  c.wires.isolate(1, c.ids());
+  CompactedCluster c(3);
+  c.links.isolate(1, c.ids());
   REQUIRE_FALSE(c.put(1, "k39", std::string(200, 'x')).has_value());  // only in its own log
   c.stop_all();
   damage(*c.nodes[1].disk, how);
-  c.wires.cut = {{2, 3}, {3, 2}};
+  c.links.cut = {{2, 3}, {3, 2}};
   for (const Id id : c.ids()) c.restart(id);
   c.run(3s);
-  c.wires.cut.clear();
+  c.links.cut.clear();
   c.check_repaired({1});
 }
 
 TEST_CASE("two damaged servers are repaired from the third", "[raft]") {
-  Filled c(3);
+  CompactedCluster c(3);
   c.stop_all();
   const Id intact = GENERATE(1U, 2U, 3U);
   std::set<Id> others = {1, 2, 3};
@@ -144,7 +144,7 @@ TEST_CASE("two damaged servers are repaired from the third", "[raft]") {
 
 TEST_CASE("without a majority, a difference is reported and nothing is replaced", "[raft]") {
   const Id count = GENERATE(2U, 3U);
-  Filled c(count);
+  CompactedCluster c(count);
   c.stop_all();
   damage(*c.nodes[2].disk, Damage::other_value);
   c.restart(1);
@@ -153,7 +153,7 @@ TEST_CASE("without a majority, a difference is reported and nothing is replaced"
   for (const Id id : {1U, 2U}) {
     CHECK(c.status(id).integrity == Integrity::disputed);
     CHECK(c.status(id).failure.find("no majority") != std::string::npos);
-    CHECK(c.nodes[id].user->replaced == 0);
+    CHECK(c.nodes[id].listener->replaced == 0);
     CHECK_FALSE(c.wait(c.nodes[id].log->barrier()).has_value());
   }
   if (count == 3) {
@@ -167,7 +167,7 @@ TEST_CASE("without a majority, a difference is reported and nothing is replaced"
 }
 
 TEST_CASE("one intact server repairs another while the third is down", "[raft]") {
-  Filled c(3);
+  CompactedCluster c(3);
   c.stop_all();
   if (GENERATE(false, true)) {  // after a dispute, as its message advises
     damage(*c.nodes[3].disk, Damage::other_value);
@@ -189,7 +189,7 @@ TEST_CASE("one intact server repairs another while the third is down", "[raft]")
 }
 
 TEST_CASE("a wrong database is not trusted because the intact server is slow to report", "[raft]") {
-  Filled c(3);
+  CompactedCluster c(3);
   c.stop_all();
   damage(*c.nodes[2].disk, Damage::other_value);
   damage(*c.nodes[3].disk, Damage::empty);
@@ -203,7 +203,7 @@ TEST_CASE("a wrong database is not trusted because the intact server is slow to 
 }
 
 TEST_CASE("a verified server continues beside one that differs", "[raft]") {
-  Filled c(2);
+  CompactedCluster c(2);
   c.stop(2);
   damage(*c.nodes[2].disk, Damage::other_value);
   c.loop.run(2s);
@@ -218,8 +218,8 @@ TEST_CASE("a verified server continues beside one that differs", "[raft]") {
 }
 
 TEST_CASE("a damaged server keeps its vote and the entries that it acknowledged", "[raft]") {
-  Filled c(3);
-  c.wires.isolate(2, c.ids());
+  CompactedCluster c(3);
+  c.links.isolate(2, c.ids());
   c.write(1, "acknowledged by 1 and 3");
   c.stop_all();
   const Entries::Loaded before = c.nodes[3].disk->entries;
@@ -230,7 +230,7 @@ TEST_CASE("a damaged server keeps its vote and the entries that it acknowledged"
   c.restart(2);
   c.run(9s);
   CHECK(c.status(2).last == c.status(3).last);
-  CHECK(c.nodes[2].user->values == c.expected);
+  CHECK(c.nodes[2].listener->values == c.expected);
   CHECK(c.nodes[3].disk->set_aside == 0);  // nobody has confirmed the state of 2
   c.restart(1);
   c.check_repaired({3});
@@ -240,7 +240,7 @@ TEST_CASE("a repair survives a crash at any point", "[raft]") {
   const Damage how = GENERATE(Damage::other_value, Damage::unreadable);
   const Duration delay = GENERATE(100ms, 200ms, 400ms, 5000ms);
   const Id victim = GENERATE(1U, 3U);
-  Filled c(3);
+  CompactedCluster c(3);
   c.stop(3);
   damage(*c.nodes[3].disk, how);
   c.nodes[3].disk->slow = &c.loop.clock;
@@ -251,11 +251,11 @@ TEST_CASE("a repair survives a crash at any point", "[raft]") {
   c.restart(victim);
   c.run(30s);
   for (const Id id : c.ids()) CHECK(c.status(id).failure == "");
-  CHECK(c.nodes[3].user->values == c.expected);
+  CHECK(c.nodes[3].listener->values == c.expected);
 }
 
 TEST_CASE("a database that is damaged while its server leads is not passed on", "[raft]") {
-  Filled c(3);
+  CompactedCluster c(3);
   damage(*c.nodes[1].disk, Damage::missing_key);
   c.restart(4);
   REQUIRE(c.wait(c.nodes[1].log->add({4, Cluster::address(4), Role::standby})).has_value());
@@ -264,7 +264,7 @@ TEST_CASE("a database that is damaged while its server leads is not passed on", 
 
 // Replaces a value in the entries that server `to` receives, as a fault in applying them would.
 void alter_entries(Cluster& c, Id to, const std::string& from_value) {
-  c.wires.receivers[to] = [inner = c.wires.receivers[to], from_value](std::string bytes) {
+  c.links.receivers[to] = [inner = c.links.receivers[to], from_value](std::string bytes) {
     const Frame frame = parse_frame(bytes).value();
     if (frame.header.type != FrameType::core) return inner(std::move(bytes));
     CoreMessage message = decode_core(frame.payload).value();
@@ -281,12 +281,12 @@ void alter_entries(Cluster& c, Id to, const std::string& from_value) {
 }
 
 TEST_CASE("running servers compare their state, and a leader that differs resigns", "[raft]") {
-  Filled c(3);
+  CompactedCluster c(3);
   alter_entries(c, 3, "right");
   REQUIRE(c.put(1, "key", "right").has_value());
   c.expected["key"] = "right";
   c.loop.run(10ms);
-  REQUIRE(c.nodes[3].user->values["key"] == "altered");
+  REQUIRE(c.nodes[3].listener->values["key"] == "altered");
   SECTION("a follower") { c.loop.run(11s); }
   SECTION("the leader") {
     REQUIRE(c.wait(c.nodes[1].log->transfer_leadership(3)).has_value());
@@ -297,7 +297,7 @@ TEST_CASE("running servers compare their state, and a leader that differs resign
 }
 
 TEST_CASE("comparisons write nothing", "[raft]") {
-  Filled c(3);
+  CompactedCluster c(3);
   const auto written = [&] {
     std::size_t sum = 0;
     for (auto& [id, node] : c.nodes) {
@@ -311,7 +311,7 @@ TEST_CASE("comparisons write nothing", "[raft]") {
 }
 
 TEST_CASE("the only voter refuses a damaged database", "[raft]") {
-  Filled c(1);
+  CompactedCluster c(1);
   c.stop(1);
   damage(*c.nodes[1].disk, GENERATE(Damage::empty, Damage::unreadable));
   const auto started = c.start(1, Start::join);
@@ -320,14 +320,14 @@ TEST_CASE("the only voter refuses a damaged database", "[raft]") {
 }
 
 TEST_CASE("a follower that cannot apply entries stops serving until it can", "[raft]") {
-  Filled c(3);
+  CompactedCluster c(3);
   Disk& disk = *c.nodes[3].disk;
   SECTION("the disk is full") { disk.full = true; }
   SECTION("the log does not respond") { disk.latency = 30s; }
   SECTION("the database is full") { disk.database_full = true; }
   for (int i = 0; i < 40; ++i) c.write(1, "later" + std::to_string(i));
   c.loop.run(11s);
-  CHECK(c.nodes[3].user->leaders.back() == "nobody");
+  CHECK(c.nodes[3].listener->leaders.back() == "nobody");
   CHECK(c.status(3).quorum);  // or skiff status would advise a reset
   const Result<Revision> read = c.wait(c.nodes[3].log->barrier(), 10ms);
   REQUIRE_FALSE(read.has_value());
@@ -335,8 +335,8 @@ TEST_CASE("a follower that cannot apply entries stops serving until it can", "[r
   disk.full = disk.database_full = false;
   disk.latency = 1ms;
   c.loop.run(30s);
-  CHECK(c.nodes[3].user->leaders.back() == "elsewhere");
-  CHECK(c.nodes[3].user->values == c.expected);
+  CHECK(c.nodes[3].listener->leaders.back() == "elsewhere");
+  CHECK(c.nodes[3].listener->values == c.expected);
 }
 
 TEST_CASE("a write after a pause does not wait for a heartbeat", "[raft]") {
@@ -359,8 +359,8 @@ TEST_CASE("followers learn of a commit without waiting for a heartbeat", "[raft]
     const Result<Revision> written = c.put(2, "key", std::to_string(i));
     REQUIRE(written.has_value());
     c.loop.run(8ms);
-    CHECK(c.nodes[2].user->revision == *written);
-    CHECK(c.nodes[3].user->revision == *written);
+    CHECK(c.nodes[2].listener->revision == *written);
+    CHECK(c.nodes[3].listener->revision == *written);
   }
 }
 

@@ -13,9 +13,9 @@ Task<void> write_continuously(Cluster* c, Id at) {
   for (;;) {
     std::vector<Op> ops(1);
     ops[0].key = "load";
-    c->wires.group.spawn("write", [](FakeUser* user, std::vector<Op> o) -> Task<void> {
-      co_await user->commit_forwarded(std::move(o));
-    }(c->nodes[at].user.get(), std::move(ops)));
+    c->links.group.spawn("write", [](FakeListener* listener, std::vector<Op> o) -> Task<void> {
+      co_await listener->commit_forwarded(std::move(o));
+    }(c->nodes[at].listener.get(), std::move(ops)));
     co_await c->loop.clock.sleep_for(50ms);
   }
 }
@@ -74,7 +74,7 @@ TEST_CASE("a leader that cannot use its disk reports that and resigns", "[raft]"
   c.nodes[1].disk->database_full = false;
   c.loop.run(40s);
   CHECK(status_at(c, 1).failure.empty());
-  CHECK(c.nodes[1].user->values["a"] == "2");
+  CHECK(c.nodes[1].listener->values["a"] == "2");
 }
 
 TEST_CASE("a failed database write is retried without further writes", "[raft]") {
@@ -95,7 +95,7 @@ TEST_CASE("a removal that would destroy the quorum is refused", "[raft]") {
   // Each happens immediately before the request, when server 2 still looks healthy.
   SECTION("another server has crashed") { c.crash(2); }
   SECTION("its disk is full") { c.nodes[2].disk->full = true; }
-  SECTION("its answers are lost") { c.wires.cut.insert({2, 1}); }
+  SECTION("its answers are lost") { c.links.cut.insert({2, 1}); }
   for (const auto& [asked, removed] : {std::pair<Id, Id>{1, 3}, {3, 3}, {1, 1}, {3, 1}}) {
     CAPTURE(asked, removed);
     const Result<void> refused = c.wait(c.nodes[asked].log->remove(removed));
@@ -151,7 +151,7 @@ TEST_CASE("a database is repaired unless the log continues from it", "[raft]") {
     write(40);
     REQUIRE(c.start(3, Start::join).has_value());
     c.loop.run(3s);
-    REQUIRE(c.nodes[3].user->replaced == 1);
+    REQUIRE(c.nodes[3].listener->replaced == 1);
   }
   c.stop(3);
   const Disk intact = *c.nodes[3].disk;
@@ -167,7 +167,7 @@ TEST_CASE("a database is repaired unless the log continues from it", "[raft]") {
       CHECK(rows < intact.records.size());
     }
     c.loop.run(1s);
-    CHECK(c.nodes[3].user->values == c.nodes[1].user->values);
+    CHECK(c.nodes[3].listener->values == c.nodes[1].listener->values);
     c.stop(3);
   }
   CHECK(repaired > 0);

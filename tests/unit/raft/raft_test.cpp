@@ -9,16 +9,16 @@ TEST_CASE("a single-member cluster writes and restarts", "[raft]") {
   REQUIRE(c.start(1, Start::bootstrap).has_value());
   REQUIRE(c.wait_leader() == 1);
   for (int i = 0; i < 10; ++i) REQUIRE(c.put(1, "k" + std::to_string(i), "v").has_value());
-  CHECK(c.wires.sent == 0);
+  CHECK(c.links.sent == 0);
   SECTION("after a clean stop") { c.stop(1); }
   SECTION("after a crash") { c.crash(1); }
   const auto recovered = c.start(1, Start::bootstrap);
   REQUIRE(recovered.has_value());
   REQUIRE(c.wait_leader() == 1);
-  CHECK(c.nodes[1].user->values.size() == 10);
-  CHECK(c.nodes[1].user->revision == 10);
+  CHECK(c.nodes[1].listener->values.size() == 10);
+  CHECK(c.nodes[1].listener->revision == 10);
   REQUIRE(c.put(1, "k3", "w").has_value());
-  CHECK(c.nodes[1].user->revision == 11);
+  CHECK(c.nodes[1].listener->revision == 11);
 }
 
 TEST_CASE("three servers converge", "[raft]") {
@@ -29,10 +29,10 @@ TEST_CASE("three servers converge", "[raft]") {
   }
   c.loop.run(500ms);
   for (Id id = 1; id <= 3; ++id) {
-    CHECK(c.nodes[id].user->values.size() == 100);
-    CHECK(c.nodes[id].user->revision == 100);
+    CHECK(c.nodes[id].listener->values.size() == 100);
+    CHECK(c.nodes[id].listener->revision == 100);
   }
-  CHECK(c.nodes[1].user->delivered == 0);
+  CHECK(c.nodes[1].listener->delivered == 0);
   const auto read = c.wait(c.nodes[3].log->barrier());
   REQUIRE(read.has_value());
   CHECK(*read == 100);
@@ -52,11 +52,11 @@ TEST_CASE("a new leader is elected within two seconds", "[raft]") {
     REQUIRE(next != leader);
     INFO("without a leader for " << (c.loop.clock.now() - died) / 1ms << " ms");
     CHECK(c.loop.clock.now() - died < 2s);
-    CHECK(c.nodes[next].user->values["a"] == std::to_string(round));
+    CHECK(c.nodes[next].listener->values["a"] == std::to_string(round));
     REQUIRE(c.put(next, "b", std::to_string(round)).has_value());
     REQUIRE(c.start(leader, Start::join).has_value());
     c.loop.run(1s);
-    CHECK(c.nodes[leader].user->values["b"] == std::to_string(round));
+    CHECK(c.nodes[leader].listener->values["b"] == std::to_string(round));
   }
 }
 
@@ -74,7 +74,7 @@ TEST_CASE("without a quorum, writes fail at once and reads report it", "[raft]")
   CHECK(c.loop.clock.now() - before < 10ms);
   CHECK_FALSE(c.wait(c.nodes[1].log->barrier()).has_value());
   CHECK(c.nodes[1].log->status().quorum == false);
-  CHECK(c.nodes[1].user->values["a"] == "1");
+  CHECK(c.nodes[1].listener->values["a"] == "1");
   REQUIRE(c.start(2, Start::join).has_value());
   REQUIRE(c.wait_leader() != 0);
   REQUIRE(c.put(c.leader(), "a", "3").has_value());
@@ -84,7 +84,7 @@ TEST_CASE("an abandoned append is delivered if it was committed", "[raft]") {
   Cluster c;
   c.make(3);
   // The followers get the entry, the leader does not hear of it.
-  c.wires.cut = {{2, 1}, {3, 1}};
+  c.links.cut = {{2, 1}, {3, 1}};
   TaskGroup group(c.loop.io.get_executor());
   bool failed = false;
   auto write = [](Cluster& cl, bool& f) -> Task<void> {
@@ -93,24 +93,24 @@ TEST_CASE("an abandoned append is delivered if it was committed", "[raft]") {
     op.value = "found";
     std::vector<Op> ops;
     ops.push_back(std::move(op));
-    const auto verdicts = co_await cl.nodes[1].user->commit_forwarded(std::move(ops));
-    f = !verdicts.front() && verdicts.front().error().code == Code::unavailable;
+    const auto results = co_await cl.nodes[1].listener->commit_forwarded(std::move(ops));
+    f = !results.front() && results.front().error().code == Code::unavailable;
   };
   group.spawn("write", write(c, failed));
   c.loop.run(3s);
   CHECK(failed);
-  c.wires.cut.clear();
+  c.links.cut.clear();
   REQUIRE(c.wait_leader() != 0);
   c.loop.run(1s);
-  for (Id id = 1; id <= 3; ++id) CHECK(c.nodes[id].user->values["lost"] == "found");
-  CHECK(c.nodes[1].user->delivered > 0);
+  for (Id id = 1; id <= 3; ++id) CHECK(c.nodes[id].listener->values["lost"] == "found");
+  CHECK(c.nodes[1].listener->delivered > 0);
 }
 
 TEST_CASE("a partitioned leader does not serve reads", "[raft]") {
   Cluster c;
   c.make(3);
   REQUIRE(c.put(1, "a", "old").has_value());
-  c.wires.isolate(1, c.ids());
+  c.links.isolate(1, c.ids());
   // It believes to lead for a while: reads wait for a majority all the same.
   REQUIRE(c.nodes[1].log->leader_role() == store::LeaderRole::leader);
   CHECK_FALSE(c.wait(c.nodes[1].log->barrier()).has_value());
@@ -119,16 +119,16 @@ TEST_CASE("a partitioned leader does not serve reads", "[raft]") {
   REQUIRE(now != 1);
   REQUIRE(c.put(now, "a", "new").has_value());
   CHECK_FALSE(c.put(1, "a", "wrong").has_value());
-  c.wires.cut.clear();
+  c.links.cut.clear();
   c.loop.run(2s);
-  CHECK(c.nodes[1].user->values["a"] == "new");
+  CHECK(c.nodes[1].listener->values["a"] == "new");
   CHECK(c.leader() == now);
 }
 
 // The third of three is away, and little is kept for it.
-void take_the_third_away(Cluster& c, std::size_t keep, std::size_t keep_behind) {
-  c.retain_bytes = keep;
-  c.lagging_retain_bytes = keep_behind;
+void isolate_third_server(Cluster& c, std::size_t retain_bytes, std::size_t lagging_retain_bytes) {
+  c.retain_bytes = retain_bytes;
+  c.lagging_retain_bytes = lagging_retain_bytes;
   c.apply_bytes = 2'000;
   c.chunk_bytes = 4'000;
   c.make(3);
@@ -140,44 +140,44 @@ Result<Revision> write_one(Cluster& c, int i) {
 }
 
 // More is written meanwhile than is kept.
-void lose_the_third(Cluster& c) {
-  take_the_third_away(c, 20'000, 20'000);
+void make_third_server_lag(Cluster& c) {
+  isolate_third_server(c, 20'000, 20'000);
   for (int i = 0; i < 400; ++i) REQUIRE(write_one(c, i).has_value());
   c.loop.run(1s);
 }
 
 TEST_CASE("a lagging server receives a snapshot in chunks", "[raft]") {
   Cluster c;
-  lose_the_third(c);
+  make_third_server_lag(c);
   const RaftStatus before = c.nodes[1].log->status();
   CHECK(before.snapshot > 100);
   CHECK(before.entry_bytes < 80'000);
   SECTION("on a good network") {}
   SECTION("on a bad one") {
-    c.wires.drop_one_in = 10;
-    c.wires.twice = true;
+    c.links.drop_one_in = 10;
+    c.links.twice = true;
   }
   REQUIRE(c.start(3, Start::join).has_value());
   c.loop.run(30s);
-  c.wires.drop_one_in = 0;
-  c.wires.twice = false;
+  c.links.drop_one_in = 0;
+  c.links.twice = false;
   c.loop.run(2s);
-  CHECK(c.nodes[3].user->replaced >= 1);
-  CHECK(c.nodes[3].user->values.size() == 300);
+  CHECK(c.nodes[3].listener->replaced >= 1);
+  CHECK(c.nodes[3].listener->values.size() == 300);
   const Id leader = c.wait_leader();
-  CHECK(c.nodes[3].user->revision == c.nodes[leader].user->revision);
+  CHECK(c.nodes[3].listener->revision == c.nodes[leader].listener->revision);
   REQUIRE(c.put(leader, "after", "1").has_value());
   c.loop.run(500ms);
-  CHECK(c.nodes[3].user->values["after"] == "1");
+  CHECK(c.nodes[3].listener->values["after"] == "1");
   c.crash(3);
   REQUIRE(c.start(3, Start::join).has_value());
   c.loop.run(1s);
-  CHECK(c.nodes[3].user->values.size() == 301);
+  CHECK(c.nodes[3].listener->values.size() == 301);
 }
 
 TEST_CASE("a server catches up under write load", "[raft]") {
   Cluster c;
-  take_the_third_away(c, 4'000, 8'000);
+  isolate_third_server(c, 4'000, 8'000);
   const auto write = [&](int n) {
     for (int i = 0; i < n; ++i) {
       REQUIRE(write_one(c, i).has_value());
@@ -197,7 +197,7 @@ TEST_CASE("a server catches up under write load", "[raft]") {
   write(100);
   c.loop.run(1s);
   CHECK(c.nodes[3].disk->replacements <= before + 3);
-  CHECK(c.nodes[3].user->revision == c.nodes[1].user->revision);
+  CHECK(c.nodes[3].listener->revision == c.nodes[1].listener->revision);
   CHECK(c.nodes[1].log->status().entry_bytes < 16'000);
 }
 
@@ -208,7 +208,7 @@ TEST_CASE("entries discarded before they were acknowledged leave no gap", "[raft
   c.make(3);
   REQUIRE(write_one(c, 0).has_value());
   c.loop.run(100ms);
-  c.wires.cut = {{3, 1}};  // its replies are dropped
+  c.links.cut = {{3, 1}};  // its replies are dropped
   const Index notified = c.nodes[1].log->status().last;
   SECTION("with more to come") {
     for (int i = 0; i < 60; ++i) REQUIRE(write_one(c, i).has_value());
@@ -218,26 +218,26 @@ TEST_CASE("entries discarded before they were acknowledged leave no gap", "[raft
     c.loop.run(200ms);
   }
   CHECK(c.nodes[3].log->status().snapshot > notified);
-  c.wires.cut.clear();
+  c.links.cut.clear();
   c.loop.run(1s);
   REQUIRE(c.put(1, "after", "1").has_value());
   c.loop.run(2s);
-  CHECK(c.nodes[3].user->values["after"] == "1");
+  CHECK(c.nodes[3].listener->values["after"] == "1");
   CHECK(c.nodes[3].disk->replacements == 1);  // the one it joined with
 }
 
 TEST_CASE("a snapshot that installs slowly is not sent again", "[raft]") {
   Cluster c;
-  lose_the_third(c);
+  make_third_server_lag(c);
   c.nodes[3].disk->slow = &c.loop.clock;
   const int before = c.nodes[3].disk->replacements;
   REQUIRE(c.start(3, Start::join).has_value());
   c.loop.run(5s);
-  const std::size_t carried = c.wires.large;
+  const std::size_t carried = c.links.large;
   SECTION("and the server goes on") {
     c.loop.run(30s);
     CHECK(c.nodes[3].disk->replacements == before + 1);
-    CHECK(c.wires.large - carried < 25);  // it is asked how it goes
+    CHECK(c.links.large - carried < 25);  // it is asked how it goes
   }
   SECTION("until the server has started anew") {
     c.crash(3);
@@ -245,10 +245,10 @@ TEST_CASE("a snapshot that installs slowly is not sent again", "[raft]") {
     REQUIRE(c.start(3, Start::join).has_value());
     c.loop.run(20s);
   }
-  CHECK(c.nodes[3].user->values.size() == 300);
+  CHECK(c.nodes[3].listener->values.size() == 300);
   REQUIRE(c.put(1, "after", "1").has_value());
   c.loop.run(500ms);
-  CHECK(c.nodes[3].user->values["after"] == "1");
+  CHECK(c.nodes[3].listener->values["after"] == "1");
 }
 
 TEST_CASE("a cluster shrinks from three servers to one and stays writable", "[raft]") {
@@ -309,7 +309,7 @@ TEST_CASE("after a cluster reset, former members are rejected", "[raft]") {
   REQUIRE(c.wait(c.nodes[3].log->add(server)).has_value());
   REQUIRE(c.wait(c.nodes[3].log->promote(1)).has_value());
   c.loop.run(500ms);
-  CHECK(c.nodes[1].user->values.size() == 3);
+  CHECK(c.nodes[1].listener->values.size() == 3);
 }
 
 TEST_CASE("a server whose disk was emptied is noticed", "[raft]") {
@@ -343,7 +343,7 @@ TEST_CASE("a full disk transfers leadership, or blocks a single server until spa
     CHECK(c.nodes[1].log->status().failure == "the disk is full");
     c.nodes[1].disk->full = false;
     c.loop.run(3s);
-    CHECK(c.nodes[1].user->values["b"] == "1");
+    CHECK(c.nodes[1].listener->values["b"] == "1");
   }
   SECTION("alone") {
     c.make(1);
@@ -355,7 +355,7 @@ TEST_CASE("a full disk transfers leadership, or blocks a single server until spa
     c.nodes[1].disk->full = false;
     c.loop.run(3s);
     REQUIRE(c.put(1, "c", "1").has_value());
-    CHECK(c.nodes[1].user->values["a"] == "1");
+    CHECK(c.nodes[1].listener->values["a"] == "1");
   }
 }
 
@@ -366,23 +366,23 @@ TEST_CASE("entries delayed by a full disk are written before new ones", "[raft]"
   REQUIRE(c.put(1, "before", "1").has_value());
   one.disk->full = true;
   TaskGroup group(c.loop.io.get_executor());
-  auto write = [](FakeUser* user, std::string key) -> Task<void> {
+  auto write = [](FakeListener* listener, std::string key) -> Task<void> {
     std::vector<Op> ops(1);
     ops[0].key = std::move(key);
-    (void)co_await user->commit_forwarded(std::move(ops));
+    (void)co_await listener->commit_forwarded(std::move(ops));
   };
   // The second is not in the write that fails: it reaches the disk after that one has been
   // repeated.
-  group.spawn("first", write(one.user.get(), "first"));
+  group.spawn("first", write(one.listener.get(), "first"));
   c.loop.run();
-  group.spawn("second", write(one.user.get(), "second"));
+  group.spawn("second", write(one.listener.get(), "second"));
   c.loop.run(10ms);
   CHECK(group.size() == 0);
   CHECK(one.log->leader_role() == store::LeaderRole::none);
   one.disk->full = false;
   REQUIRE(c.wait_leader() == 1);
-  CHECK(one.user->values.count("first") == 1);
-  CHECK(one.user->values.count("second") == 1);
+  CHECK(one.listener->values.count("first") == 1);
+  CHECK(one.listener->values.count("second") == 1);
 }
 
 TEST_CASE("a leadership transfer without a successor times out", "[raft]") {
@@ -399,7 +399,7 @@ TEST_CASE("a leadership transfer without a successor times out", "[raft]") {
   // It has voted for its successor, and never hears of it again.
   REQUIRE(log.status().state == "follower");
   REQUIRE_FALSE(outcome.has_value());
-  c.wires.isolate(1, c.ids());
+  c.links.isolate(1, c.ids());
   c.loop.run(3s);
   REQUIRE(outcome.has_value());
   CHECK_FALSE(outcome->has_value());
@@ -408,18 +408,18 @@ TEST_CASE("a leadership transfer without a successor times out", "[raft]") {
 TEST_CASE("the server with the longest log is elected despite an old term", "[raft]") {
   Cluster c;
   c.make(2);
-  c.wires.cut.insert({1, 2});
+  c.links.cut.insert({1, 2});
   TaskGroup group(c.loop.io.get_executor());
-  auto write = [](FakeUser* user) -> Task<void> {
+  auto write = [](FakeListener* listener) -> Task<void> {
     std::vector<Op> ops(1);
     ops[0].key = "a";
-    (void)co_await user->commit_forwarded(std::move(ops));
+    (void)co_await listener->commit_forwarded(std::move(ops));
   };
-  group.spawn("write", write(c.nodes[1].user.get()));
+  group.spawn("write", write(c.nodes[1].listener.get()));
   c.loop.run(10ms);
   c.crash(1);
   c.crash(2);
-  c.wires.cut.clear();
+  c.links.cut.clear();
   // Elections that it took no part in.
   c.nodes[2].disk->entries.state.term += 10;
   REQUIRE(c.start(1, Start::join).has_value());
@@ -455,21 +455,21 @@ TEST_CASE("reads are linearizable across servers", "[raft]") {
   c.entry_bytes = 64;
   c.make(3);
   TaskGroup group(c.loop.io.get_executor());
-  auto write = [](FakeUser* user) -> Task<void> {
+  auto write = [](FakeListener* listener) -> Task<void> {
     std::vector<Op> ops(2);
     ops[0].key = "a";
     ops[1].key = "b";
-    (void)co_await user->commit_forwarded(std::move(ops));
+    (void)co_await listener->commit_forwarded(std::move(ops));
   };
   // Two entries: the others write the first, and have no disk space for the second.
-  group.spawn("write", write(c.nodes[1].user.get()));
+  group.spawn("write", write(c.nodes[1].listener.get()));
   c.loop.run(1ms);
   c.loop.run(1ms);
   c.nodes[2].disk->full = c.nodes[3].disk->full = true;
   c.loop.run(300ms);
-  REQUIRE(c.nodes[2].user->values.count("a") == 1);
-  REQUIRE(c.nodes[2].user->values.count("b") == 0);
-  REQUIRE(c.nodes[1].user->values.count("a") == 0);
+  REQUIRE(c.nodes[2].listener->values.count("a") == 1);
+  REQUIRE(c.nodes[2].listener->values.count("b") == 0);
+  REQUIRE(c.nodes[1].listener->values.count("a") == 0);
   std::optional<Result<Revision>> read;
   auto ask = [](RaftLog* log, std::optional<Result<Revision>>* out) -> Task<void> {
     out->emplace(co_await log->barrier());
@@ -481,7 +481,7 @@ TEST_CASE("reads are linearizable across servers", "[raft]") {
   c.loop.run(2s);
   REQUIRE(read.has_value());
   REQUIRE(read->has_value());
-  CHECK(**read >= c.nodes[2].user->revision);
+  CHECK(**read >= c.nodes[2].listener->revision);
 }
 
 TEST_CASE("garbage and unknown peers have no effect", "[raft]") {
@@ -491,7 +491,7 @@ TEST_CASE("garbage and unknown peers have no effect", "[raft]") {
   for (int i = 0; i < 2000; ++i) {
     std::string frame(random.below(200), '\0');
     random.fill({reinterpret_cast<std::uint8_t*>(frame.data()), frame.size()});
-    c.wires.receivers[1](std::move(frame));
+    c.links.receivers[1](std::move(frame));
   }
   Cluster other;
   c.loop.run(1s);
@@ -502,20 +502,20 @@ TEST_CASE("garbage and unknown peers have no effect", "[raft]") {
 TEST_CASE("writes survive loss and repetition on the network", "[raft]") {
   Cluster c;
   c.make(3);
-  c.wires.drop_one_in = 20;
-  c.wires.twice = true;
+  c.links.drop_one_in = 20;
+  c.links.twice = true;
   int done = 0;
   for (int i = 0; i < 200; ++i) {
     if (c.wait_leader() == 0) continue;
     if (c.put(1 + static_cast<Id>(i) % 3, "k" + std::to_string(i), "v")) ++done;
   }
   CHECK(done > 150);
-  c.wires.drop_one_in = 0;
+  c.links.drop_one_in = 0;
   c.loop.run(3s);
-  const auto& all = c.nodes[1].user->values;
+  const auto& all = c.nodes[1].listener->values;
   CHECK(static_cast<int>(all.size()) >= done);
-  CHECK(c.nodes[2].user->values == all);
-  CHECK(c.nodes[3].user->values == all);
+  CHECK(c.nodes[2].listener->values == all);
+  CHECK(c.nodes[3].listener->values == all);
 }
 
 TEST_CASE("a stopping leader transfers leadership first", "[raft]") {
@@ -541,17 +541,17 @@ TEST_CASE("leases are written to the inner log once in a while", "[raft]") {
   c.crash(1);
   REQUIRE(c.start(1, Start::bootstrap).has_value());
   REQUIRE(c.wait_leader() == 1);
-  CHECK(c.nodes[1].user->values["lease"] == "99");
+  CHECK(c.nodes[1].listener->values["lease"] == "99");
 }
 
 TEST_CASE("an idle cluster sends few messages", "[raft]") {
   Cluster c;
   c.make(3);
   c.loop.run(5s);
-  const std::size_t sent = c.wires.sent;
+  const std::size_t sent = c.links.sent;
   const int writes = c.nodes[1].disk->writes + c.nodes[2].disk->writes;
   c.loop.run(60s);
   // A heartbeat to two servers every 150 ms, and their answers.
-  CHECK(c.wires.sent - sent <= 60 * 7 * 4);
+  CHECK(c.links.sent - sent <= 60 * 7 * 4);
   CHECK(c.nodes[1].disk->writes + c.nodes[2].disk->writes == writes);
 }

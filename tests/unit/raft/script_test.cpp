@@ -27,7 +27,7 @@ namespace {
 
 using Words = std::vector<std::string>;
 
-std::string said(const Result<void>& r) { return r ? "ok" : r.error().message; }
+std::string describe(const Result<void>& r) { return r ? "ok" : r.error().message; }
 
 class Script {
  public:
@@ -72,7 +72,7 @@ class Script {
   std::string get(const Words& w) {
     std::string out;
     for (std::size_t i = 2; i < w.size(); ++i) {
-      const auto& values = node(w[1]).user->values;
+      const auto& values = node(w[1]).listener->values;
       const auto it = values.find(w[i]);
       out += (i > 2 ? " " : "") + w[i] + "=" + (it == values.end() ? "none" : it->second);
     }
@@ -128,23 +128,25 @@ class Script {
     Server server;
     server.id = id(w[1]);
     server.address = Cluster::address(server.id);
-    if (w[0] == "add") return said(c_.wait(log.add(server)));
-    if (w[0] == "promote") return said(c_.wait(log.promote(server.id), 120s));
-    if (w[0] == "remove") return said(c_.wait(log.remove(server.id)));
-    return said(c_.wait(log.transfer_leadership(server.id)));
+    if (w[0] == "add") return describe(c_.wait(log.add(server)));
+    if (w[0] == "promote") return describe(c_.wait(log.promote(server.id), 120s));
+    if (w[0] == "remove") return describe(c_.wait(log.remove(server.id)));
+    return describe(c_.wait(log.transfer_leadership(server.id)));
   }
-  std::string reset(const Words& w) { return said(c_.wait(node(w[1]).log->force_new_cluster())); }
+  std::string reset(const Words& w) {
+    return describe(c_.wait(node(w[1]).log->force_new_cluster()));
+  }
   std::string cut(const Words& w) {
     if (w[0] == "isolate") {
-      c_.wires.isolate(id(w[1]), c_.ids());
+      c_.links.isolate(id(w[1]), c_.ids());
       return "";
     }
-    c_.wires.cut.insert({id(w[1]), id(w[2])});
-    if (w[0] == "cut") c_.wires.cut.insert({id(w[2]), id(w[1])});
+    c_.links.cut.insert({id(w[1]), id(w[2])});
+    if (w[0] == "cut") c_.links.cut.insert({id(w[2]), id(w[1])});
     return "";
   }
   std::string heal(const Words&) {
-    c_.wires.cut.clear();
+    c_.links.cut.clear();
     return "";
   }
   std::string disk(const Words& w) {

@@ -18,7 +18,7 @@ namespace fs = std::filesystem;
 using http::Method;
 
 // Pauses and time limits pass a hundred times as fast.
-class HastyClock final : public Clock {
+class FastClock final : public Clock {
  public:
   TimePoint now() const noexcept override { return real_.now(); }
   WallTime wall() const noexcept override { return real_.wall(); }
@@ -133,18 +133,18 @@ class FakeS3 final : public http::Handler {
   }
 };
 
-class Bench {
+class Fixture {
  public:
-  Bench() {
+  Fixture() {
     std::string name = "/tmp/skiff-s3-XXXXXX";
     directory = ::mkdtemp(name.data());
     http::ServerOptions o;
     o.address = "127.0.0.1";
     o.limits.body_bytes = 32U << 20U;
     o.budget = http::make_memory_budget(512U << 20U);
-    Env patient = env;
-    patient.clock = &real;
-    server = std::make_unique<http::Server>(patient, s3, std::move(o));
+    Env server_env = env;
+    server_env.clock = &real;
+    server = std::make_unique<http::Server>(server_env, s3, std::move(o));
     REQUIRE(server->listen().has_value());
     Settings settings;
     settings.endpoint = "http://127.0.0.1:" + std::to_string(server->port());
@@ -152,13 +152,13 @@ class Bench {
     REQUIRE(settings.complete([](const char*) { return std::string(); }).has_value());
     bucket = std::make_unique<Bucket>(env, "bucket", std::move(settings));
   }
-  ~Bench() {
+  ~Fixture() {
     bucket.reset();
     run(stop(server.get()));
     fs::remove_all(directory);
   }
-  Bench(const Bench&) = delete;
-  Bench& operator=(const Bench&) = delete;
+  Fixture(const Fixture&) = delete;
+  Fixture& operator=(const Fixture&) = delete;
 
   template <class T>
   T run(Task<T> task) {
@@ -186,13 +186,13 @@ class Bench {
   }
   // The error's message; "" for success.
   template <class T>
-  std::string problem(Task<Result<T>> task) {
+  std::string error_of(Task<Result<T>> task) {
     const Result<T> done = run(std::move(task));
     return done ? "" : done.error().message;
   }
 
   asio::io_context io{1};
-  HastyClock clock;
+  FastClock clock;
   RealClock real;
   SystemRandom random;
   metrics::Registry metrics;
@@ -215,26 +215,26 @@ bool has(const std::string& text, std::string_view part) {
 }
 
 TEST_CASE("files are uploaded and downloaded intact") {
-  Bench b;
+  Fixture b;
   for (const std::size_t size : {std::size_t{0}, std::size_t{1000}, std::size_t{20'000'000}}) {
     INFO(size);
     const std::string text = b.file("up", size);
-    CHECK(b.problem(b.bucket->put("a/b c", b.directory + "/up")).empty());
+    CHECK(b.error_of(b.bucket->put("a/b c", b.directory + "/up")).empty());
     CHECK((b.s3.objects["a/b c"] == text));  // not to be printed
     b.s3.breaks = size > 1000 ? 2 : 0;
-    CHECK(b.problem(b.bucket->get("a/b c", b.directory + "/down")).empty());
+    CHECK(b.error_of(b.bucket->get("a/b c", b.directory + "/down")).empty());
     CHECK((b.text_of("down") == text));
   }
   CHECK(b.s3.parts.size() == 3);
   CHECK((fs::status(b.directory + "/down").permissions() & fs::perms(077)) == fs::perms::none);
-  CHECK(b.problem(b.bucket->remove("a/b c")).empty());
-  const std::string gone = b.problem(b.bucket->get("a/b c", b.directory + "/none"));
+  CHECK(b.error_of(b.bucket->remove("a/b c")).empty());
+  const std::string gone = b.error_of(b.bucket->get("a/b c", b.directory + "/none"));
   CHECK((has(gone, "s3://bucket/a/b c: NoSuchKey: gone") && !has(gone, "\x1b")));
   CHECK_FALSE(fs::exists(b.directory + "/none"));
 }
 
 TEST_CASE("listings are paginated") {
-  Bench b;
+  Fixture b;
   for (const char* key : {"x/1", "x/2", "x/3", "x/4", "x/5", "y"}) b.s3.objects[key] = "text";
   const auto found = b.run(b.bucket->list("x/"));
   REQUIRE(found.has_value());
@@ -243,27 +243,27 @@ TEST_CASE("listings are paginated") {
 }
 
 TEST_CASE("transient errors are retried and permanent ones are not") {
-  Bench b;
+  Fixture b;
   b.file("up", 10);
   b.s3.refuse_status = 503;
   b.s3.refuse_times = 3;
-  CHECK(b.problem(b.bucket->put("k", b.directory + "/up")).empty());
+  CHECK(b.error_of(b.bucket->put("k", b.directory + "/up")).empty());
   CHECK(b.s3.log.size() == 4);
   b.s3.refuse_times = 1'000;
-  CHECK(has(b.problem(b.bucket->put("k", b.directory + "/up")), "503"));
+  CHECK(has(b.error_of(b.bucket->put("k", b.directory + "/up")), "503"));
   CHECK(b.s3.log.size() == 10);
   b.s3.refuse_status = 403;
   b.s3.refuse_body = "<Error><Code>SignatureDoesNotMatch</Code><Message>no</Message></Error>";
-  CHECK(has(b.problem(b.bucket->list("")), "the secret key does not match the access key"));
+  CHECK(has(b.error_of(b.bucket->list("")), "the secret key does not match the access key"));
   b.s3.refuse_status = 400;
   b.s3.refuse_body =
       "<Error><Code>AuthorizationHeaderMalformed</Code><Region>eu-west-3</Region></Error>";
-  CHECK(has(b.problem(b.bucket->list("")), "--s3-region eu-west-3"));
+  CHECK(has(b.error_of(b.bucket->list("")), "--s3-region eu-west-3"));
   CHECK(b.s3.log.size() == 12);
 }
 
 TEST_CASE("invalid responses are rejected") {
-  Bench b;
+  Fixture b;
   b.s3.objects["x/1"] = "text";
   const std::string foreign = "<Contents><Key>../../etc/passwd</Key><Size>1</Size></Contents>";
   for (const std::string& response :
@@ -272,12 +272,12 @@ TEST_CASE("invalid responses are rejected") {
         answer_page("", "for ever")}) {
     b.s3.list_response = response;
     INFO(response);
-    CHECK_FALSE(b.problem(b.bucket->list("x/")).empty());
+    CHECK_FALSE(b.error_of(b.bucket->list("x/")).empty());
   }
   // An upload that fails after all its parts were taken, with status 200.
   b.file("up", 9'000'000);
   b.s3.complete_response = "<Error><Code>InternalError</Code><Message>sorry</Message></Error>";
-  CHECK(has(b.problem(b.bucket->put("big", b.directory + "/up")), "InternalError: sorry"));
+  CHECK(has(b.error_of(b.bucket->put("big", b.directory + "/up")), "InternalError: sorry"));
   CHECK_FALSE(b.s3.objects.contains("big"));
   CHECK(b.s3.parts.empty());  // and nothing stays to be paid for
 }

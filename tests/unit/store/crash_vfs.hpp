@@ -96,10 +96,10 @@ class CrashVfs {
     to.replace(at, bytes.size(), bytes);
   }
   static void apply_torn(std::string& to, const Write& write, Random& random) {
-    const std::uint64_t fate = random.below(4);  // kept, lost, or some sectors
-    if (fate == 0) return;
+    const std::uint64_t outcome = random.below(4);  // kept, lost, or some sectors
+    if (outcome == 0) return;
     if (write.truncate) return to.resize(write.at);
-    if (fate == 1) return put(to, write.at, write.bytes);
+    if (outcome == 1) return put(to, write.at, write.bytes);
     for (std::size_t from = 0; from < write.bytes.size();) {
       const std::size_t end =
           std::min(write.bytes.size(), from + kSector - (write.at + from) % kSector);

@@ -67,7 +67,7 @@ class Loop {
   template <class T>
   T run(Task<T> task) {
     std::optional<T> out;
-    tasks_.spawn("test", keep(std::move(task), &out));
+    tasks_.spawn("test", store_result(std::move(task), &out));
     settle();
     SKIFF_ASSERT(out.has_value(), "a test's task has not ended");
     return std::move(*out);
@@ -90,7 +90,7 @@ class Loop {
 
  private:
   template <class T>
-  static Task<void> keep(Task<T> task, std::optional<T>* out) {
+  static Task<void> store_result(Task<T> task, std::optional<T>* out) {
     *out = co_await std::move(task);
   }
   asio::io_context io_;

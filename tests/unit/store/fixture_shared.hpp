@@ -23,7 +23,7 @@ struct SharedState {
 
   bool held = false;                // appends wait
   std::optional<std::string> lost;  // error for pending appends, whose outcome stays undecided
-  std::vector<Record> limbo;
+  std::vector<Record> in_doubt;
   Signal released;
   int reads = 0;  // history() and state() asked
   int barriers = 0;
@@ -65,7 +65,7 @@ class SharedLog final : public Log {
     const auto state = state_;
     while (state->held && !state->lost) co_await state->released.wait();
     if (state->lost) {
-      state->limbo.insert(state->limbo.end(), records->begin(), records->end());
+      state->in_doubt.insert(state->in_doubt.end(), records->begin(), records->end());
       co_return Error{Code::unavailable, *state->lost};
     }
     state->commit(*records, number_);
@@ -109,8 +109,8 @@ class SharedLog final : public Log {
     co_return Result<void>();
   }
 
-  void attach(LogListener& user) override { user_ = &user; }
-  void announce() { user_->leader_changed(); }  // call after changing the role
+  void attach(LogListener& listener) override { listener_ = &listener; }
+  void notify_leader_changed() { listener_->leader_changed(); }  // call after changing the role
   LeaderRole leader_role() const override {
     if (cut || state_->leader == 0) return LeaderRole::none;
     return state_->leader == number_ ? LeaderRole::leader : LeaderRole::follower;
@@ -121,7 +121,7 @@ class SharedLog final : public Log {
       const Result<Revision> rejection = Error{Code::unavailable, "nothing was sent: no leader"};
       co_return std::vector<Result<Revision>>(ops.size(), rejection);
     }
-    co_return co_await leader->second->user_->commit_forwarded(std::move(ops));
+    co_return co_await leader->second->listener_->commit_forwarded(std::move(ops));
   }
   Task<Result<Revision>> barrier() override {
     ++state_->barriers;
@@ -129,29 +129,29 @@ class SharedLog final : public Log {
     co_return state_->newest();
   }
 
-  void hear(const std::vector<Record>& records) {
+  void receive(const std::vector<Record>& records) {
     auto received = std::make_shared<std::vector<Record>>();
     for (const Record& r : records) received->push_back(copy(r));
-    unheard_.push_back(std::move(received));
+    undelivered_.push_back(std::move(received));
     if (!lagging) catch_up();
   }
   void catch_up() {
-    while (!unheard_.empty()) {
-      const Records records = unheard_.front();
-      unheard_.pop_front();
-      user_->deliver(records);
+    while (!undelivered_.empty()) {
+      const Records records = undelivered_.front();
+      undelivered_.pop_front();
+      listener_->deliver(records);
     }
   }
   // A snapshot of what all agree on, in place of what was not heard.
   void receive_snapshot() {
-    unheard_.clear();
+    undelivered_.clear();
     std::vector<Record> state;
     for (auto& [key, record] : state_->state_at(state_->newest())) state.push_back(copy(record));
-    user_->replace({state_->newest(), state_->newest(), state_->newest()}, std::move(state));
+    listener_->replace({state_->newest(), state_->newest(), state_->newest()}, std::move(state));
   }
-  LogListener& user() { return *user_; }
+  LogListener& listener() { return *listener_; }
 
-  bool lagging = false;  // records wait in unheard_
+  bool lagging = false;  // records wait in undelivered_
   bool cut = false;      // no connection
   bool slow = false;     // reads of history wait
 
@@ -164,14 +164,14 @@ class SharedLog final : public Log {
   }
   std::shared_ptr<SharedState> state_;
   int number_;
-  LogListener* user_ = nullptr;
-  std::deque<Records> unheard_;
+  LogListener* listener_ = nullptr;
+  std::deque<Records> undelivered_;
 };
 
 inline void SharedState::commit(std::vector<Record> more, int by) {
   records.insert(records.end(), more.begin(), more.end());
   for (auto& [number, server] : servers) {
-    if (number != by) server->hear(more);
+    if (number != by) server->receive(more);
   }
 }
 

@@ -12,7 +12,7 @@ namespace {
 std::map<std::string, std::string> files_beside(const std::filesystem::path& path) {
   std::map<std::string, std::string> files;
   for (const auto& entry : std::filesystem::directory_iterator(path.parent_path())) {
-    files[entry.path()] = slurp(entry.path());
+    files[entry.path()] = file_contents(entry.path());
   }
   return files;
 }
@@ -55,7 +55,7 @@ TEST_CASE("a snapshot of a pre-release format is rejected") {
   Directory directory;
   std::string bytes(kSnapshotMagic);
   put_number(bytes, 1, 4);
-  spill(directory.file(), bytes);
+  write_contents(directory.file(), bytes);
   const auto info = check_snapshot(directory.file());
   REQUIRE_FALSE(info.has_value());
   CHECK(has(info.error().message, "pre-release format"));

@@ -8,16 +8,16 @@
 namespace skiff::store::testing {
 namespace {
 
-struct Made {
+struct OwnedRecord {
   RawRecord raw;
   std::string key, attributes, value, author;
   std::int64_t position = 0;
 };
 
-std::vector<Made> make(SeededRandom& random, int n) {
-  std::vector<Made> all(static_cast<std::size_t>(n));
+std::vector<OwnedRecord> make(SeededRandom& random, int n) {
+  std::vector<OwnedRecord> all(static_cast<std::size_t>(n));
   std::int64_t position = 0;
-  for (Made& m : all) {
+  for (OwnedRecord& m : all) {
     m.key = "core/pods/default/web-" + std::to_string(random.below(40));
     m.attributes = std::string(random.below(20), 'a');
     m.value = std::string(random.below(3000), static_cast<char>(random.below(256)));
@@ -45,12 +45,12 @@ TEST_CASE("history blocks round-trip") {
     const auto all = make(random, n);
     BlockWriter block;
     CHECK(block.empty());
-    for (const Made& m : all) block.add(m.raw, m.position, 1000 - m.position);
+    for (const OwnedRecord& m : all) block.add(m.raw, m.position, 1000 - m.position);
     CHECK(block.position() == all.back().position);
     CHECK(block.superseded_time() == std::max<std::int64_t>(0, 1000 - all.front().position));
     CHECK(block.bytes() == block.directory().size() + block.rows().size());
     BlockDirectory directory(block.directory());
-    for (const Made& m : all) {
+    for (const OwnedRecord& m : all) {
       REQUIRE(directory.next());
       CHECK(directory.entry().key == m.key);
       CHECK(directory.entry().revision == m.raw.revision);
@@ -77,7 +77,7 @@ TEST_CASE("a truncated block directory is rejected or lists fewer rows") {
   SeededRandom random(4);
   const auto all = make(random, 5);
   BlockWriter block;
-  for (const Made& m : all) block.add(m.raw, m.position, 0);
+  for (const OwnedRecord& m : all) block.add(m.raw, m.position, 0);
   for (std::size_t n = 1; n < block.directory().size(); ++n) {
     BlockDirectory directory(std::string_view(block.directory()).substr(0, n));
     std::size_t entries = 0;

@@ -37,12 +37,12 @@ void report(int pipe, Ack ack) {
   if (::write(pipe, &ack, sizeof ack) != sizeof ack) std::_Exit(4);
 }
 
-Task<void> write_on(Store* store, int writer, int count, int pipe) {
+Task<void> write_and_report(Store* store, int writer, int count, int pipe) {
   for (;; ++count) {
     auto batch = ops(put(key_of(writer, count), value_of(writer, count)));
-    const auto verdicts = co_await store->commit(std::move(batch));
-    if (!verdicts[0]) std::_Exit(3);
-    report(pipe, {writer, count, (*verdicts[0])->modified});
+    const auto results = co_await store->commit(std::move(batch));
+    if (!results[0]) std::_Exit(3);
+    report(pipe, {writer, count, (*results[0])->modified});
   }
 }
 
@@ -57,7 +57,7 @@ Task<void> write_on(Store* store, int writer, int count, int pipe) {
   if (!log) std::_Exit(1);
   auto store = loop.run(Store::open(loop.env(), std::move(*log), options));
   if (!store) std::_Exit(2);
-  for (int w = 0; w < kWriters; ++w) loop.spawn(write_on(store->get(), w, from, pipe));
+  for (int w = 0; w < kWriters; ++w) loop.spawn(write_and_report(store->get(), w, from, pipe));
   loop.settle();
   std::_Exit(5);
 }

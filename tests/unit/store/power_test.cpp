@@ -76,7 +76,7 @@ class Workload {
         if (!r.is_volatile) durable[r.item->key] = {r.item->value, r.item->modified};
       }
     }
-    const bool whole = durable == acked_ || (doubt_ && durable == *doubt_);
+    const bool whole = durable == acked_ || (in_doubt_ && durable == *in_doubt_);
     if (!whole) show("recovered", durable), show("acknowledged", acked_);
     REQUIRE(whole);
     REQUIRE(recovered_ >= newest_acked_);
@@ -121,10 +121,10 @@ class Workload {
     if (file_->append(records, random_.below(5) == 0)) {
       acked_ = std::move(after);
       newest_acked_ = next_;
-      doubt_.reset();
+      in_doubt_.reset();
     } else {
       volatile_ = volatile_before;
-      doubt_ = std::move(after);
+      in_doubt_ = std::move(after);
     }
   }
 
@@ -135,7 +135,7 @@ class Workload {
   std::unique_ptr<SqliteReader> reader_;
   State acked_;
   State volatile_;
-  std::optional<State> doubt_;
+  std::optional<State> in_doubt_;
   std::set<std::string> written_;
   Revision next_ = 1;
   Revision newest_acked_ = 0;
@@ -157,12 +157,12 @@ std::uint64_t operations_of(std::uint64_t seed) {
 void lose_power(std::uint64_t seed, std::uint64_t at) {
   INFO("seed " << seed << ", power lost at operation " << at);
   CrashVfs vfs;
-  SeededRandom fate(seed * 1'000'003 + at);
+  SeededRandom crash_random(seed * 1'000'003 + at);
   vfs.fail_from = at;
   Workload work(vfs, seed);
   if (work.start()) work.run(kSteps);
   work.drop();
-  vfs.crash(fate);
+  vfs.crash(crash_random);
   const bool started = work.start();
   INFO(work.error());
   REQUIRE(started);
@@ -172,7 +172,7 @@ void lose_power(std::uint64_t seed, std::uint64_t at) {
 void fail_once(std::uint64_t seed, std::uint64_t at, int failure) {
   INFO("seed " << seed << ", operation " << at << " fails");
   CrashVfs vfs;
-  SeededRandom fate(seed * 1'000'003 + at);
+  SeededRandom crash_random(seed * 1'000'003 + at);
   Workload work(vfs, seed);
   vfs.failure = failure;
   vfs.fail_once = at;
@@ -185,7 +185,7 @@ void fail_once(std::uint64_t seed, std::uint64_t at, int failure) {
   REQUIRE(started);
   work.run(kSteps);
   work.drop();
-  vfs.crash(fate);
+  vfs.crash(crash_random);
   started = work.start();
   INFO(work.error());
   REQUIRE(started);

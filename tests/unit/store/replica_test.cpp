@@ -40,7 +40,7 @@ class World {
   int run(int steps) {
     for (int i = 0; i < steps; ++i) {
       ++now_;
-      if (random_.below(3) == 0) disturb();
+      if (random_.below(3) == 0) inject_fault();
       if (random_.below(2) == 0) client(random_.below(2) == 0);
       loop_.settle();
       read(readers_[random_.below(kServers)]);
@@ -55,7 +55,7 @@ class World {
   SharedLog& log(int n) { return *shared_->servers.at(n); }
   int any() { return static_cast<int>(random_.below(kServers)) + 1; }
 
-  void disturb() {
+  void inject_fault() {
     const int n = any();
     switch (random_.below(8)) {
       case 0:
@@ -67,18 +67,18 @@ class World {
         if (n != shared_->leader) log(n).lagging = true;
         return;
       case 3:
-        return hear(n);
+        return receive(n);
       case 4:
         if (n != shared_->leader) log(n).receive_snapshot();
         return;
       case 5:
         if (n != shared_->leader) log(n).cut = !log(n).cut;
-        return log(n).user().leader_changed();
+        return log(n).listener().leader_changed();
       default:
         if (random_.below(4) == 0) elect(random_.below(4) == 0 ? 0 : n);
     }
   }
-  void hear(int n) {
+  void receive(int n) {
     log(n).lagging = false;
     log(n).catch_up();
   }
@@ -91,24 +91,24 @@ class World {
   void elect(int n) {
     if (shared_->leader == n) return;
     shared_->leader = 0;
-    for (auto& [number, server] : shared_->servers) server->user().leader_changed();
+    for (auto& [number, server] : shared_->servers) server->listener().leader_changed();
     loop_.settle();
     if (random_.below(2) == 0) shared_->lost = "lost";
     settle_append();
     shared_->lost.reset();
-    auto limbo = std::exchange(shared_->limbo, {});
-    if (!limbo.empty() && random_.below(2) == 0) shared_->commit(std::move(limbo), 0);
+    auto in_doubt = std::exchange(shared_->in_doubt, {});
+    if (!in_doubt.empty() && random_.below(2) == 0) shared_->commit(std::move(in_doubt), 0);
     if (n == 0) return;
     log(n).cut = false;
-    hear(n);
+    receive(n);
     shared_->leader = n;
-    for (auto& [number, server] : shared_->servers) server->user().leader_changed();
+    for (auto& [number, server] : shared_->servers) server->listener().leader_changed();
   }
   void heal() {
     elect(0);
     for (int n = 1; n <= kServers; ++n) {
       log(n).cut = false;
-      hear(n);
+      receive(n);
     }
     elect(1);
     for (int i = 0; i < 3; ++i) client(false);
@@ -151,17 +151,17 @@ class World {
   Task<void> write_one(Store* store, Op op, std::size_t number) {
     const std::string key = op.key;
     auto batch = ops(std::move(op));
-    const auto verdict = (co_await store->commit(std::move(batch)))[0];
+    const auto committed = (co_await store->commit(std::move(batch)))[0];
     Operation& o = operations_[number];
-    if (!verdict && verdict.error().code == Code::unavailable) {
-      if (verdict.error().message.find("nothing was") != std::string::npos) absent_.push_back(o);
+    if (!committed && committed.error().code == Code::unavailable) {
+      if (committed.error().message.find("nothing was") != std::string::npos) absent_.push_back(o);
       co_return;
     }
     o.outcome = Operation::Outcome::known;
     o.end = now_;
-    if (verdict) {
-      CHECK((*verdict)->value == std::to_string(o.value));
-      CHECK(store->revision() >= (*verdict)->modified);
+    if (committed) {
+      CHECK((*committed)->value == std::to_string(o.value));
+      CHECK(store->revision() >= (*committed)->modified);
       ++acknowledged_;
     } else {
       o.kind = Operation::Kind::fail;
@@ -174,7 +174,7 @@ class World {
       std::map<std::string, Revision> seen;
       const auto page = store.range(Range::prefix("/")).value();
       for (const auto& item : page.items) seen[item->key] = item->modified;
-      good(reader.checker.listed(page.revision, seen));
+      check_no_error(reader.checker.listed(page.revision, seen));
       reader.watch = std::move(*store.watch({.range = Range::prefix("/"), .after = page.revision}));
     }
     const auto events = reader.watch->poll();
@@ -185,20 +185,21 @@ class World {
     }
     for (const Event& e : *events) {
       const Revision previous = e.previous ? e.previous->modified : 0;
-      good(reader.checker.event(watched(*e.item, previous, e.type == Event::Type::erase)));
+      check_no_error(
+          reader.checker.event(watched(*e.item, previous, e.type == Event::Type::erase)));
     }
-    good(reader.checker.bookmark(reader.watch->progress()));
+    check_no_error(reader.checker.bookmark(reader.watch->progress()));
   }
-  static void good(const std::string& error_message) { CHECK(error_message == ""); }
+  static void check_no_error(const std::string& error_message) { CHECK(error_message == ""); }
 
   void evaluate() {
     for (const Record& r : shared_->records) {
-      good(committed_.add(watched(*r.item, r.previous, r.erase)));
+      check_no_error(committed_.add(watched(*r.item, r.previous, r.erase)));
       for (const Operation& o : absent_) CHECK(version_of(*r.item) != o.value);
     }
     for (Reader& reader : readers_) {
       for (int i = 0; i < 3; ++i) read(reader);
-      good(reader.checker.finish());
+      check_no_error(reader.checker.finish());
     }
     for (std::uint64_t k = 0; k < kKeys; ++k) {
       std::vector<Operation> history;

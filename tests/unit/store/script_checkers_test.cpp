@@ -25,7 +25,7 @@ Verdict check(std::vector<Operation> history) {
 }
 
 // A register that behaves, used by clients that overlap: each acts at one moment of its span.
-std::vector<Operation> honest(SeededRandom& random, int count) {
+std::vector<Operation> linearizable_history(SeededRandom& random, int count) {
   std::vector<Operation> out;
   std::int64_t value = 0;
   for (int i = 1; i <= count; ++i) {
@@ -83,7 +83,7 @@ TEST_CASE("valid histories pass, and injected faults are detected") {
   for (std::uint64_t seed = 1; seed <= 60; ++seed) {
     INFO("seed " << seed);
     SeededRandom random(seed);
-    const auto history = honest(random, 300);
+    const auto history = linearizable_history(random, 300);
     const auto result = check_linearizable(history);
     INFO(result.explanation);
     REQUIRE(result.verdict == Verdict::yes);
@@ -128,10 +128,10 @@ bool has(const std::string& text, std::string_view part) {
   return text.find(part) != std::string::npos;
 }
 
-struct Watching {
+struct WatchFixture {
   CommittedChanges committed;
   WatchChecker reader{committed, "/a"};
-  Watching() {
+  WatchFixture() {
     for (const auto& c : {put(2, "/a1"), put(3, "/b"), put(4, "/a2"), put(6, "/a1", 2)}) {
       CHECK(committed.add(c).empty());
     }
@@ -142,7 +142,7 @@ struct Watching {
 }  // namespace
 
 TEST_CASE("a correct watch passes the checker") {
-  Watching w;
+  WatchFixture w;
   CHECK(w.reader.event(put(2, "/a1")).empty());
   CHECK(w.reader.bookmark(3).empty());
   CHECK(w.reader.started(3).empty());
@@ -156,7 +156,7 @@ TEST_CASE("a correct watch passes the checker") {
 }
 
 TEST_CASE("the checker detects watch faults") {
-  Watching w;
+  WatchFixture w;
   REQUIRE(w.reader.event(put(2, "/a1")).empty());
   SECTION("repeated") { CHECK(has(w.reader.event(put(2, "/a1")), "repeated")); }
   SECTION("another range") { CHECK(has(w.reader.event(put(3, "/b")), "another range")); }

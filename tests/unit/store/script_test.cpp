@@ -161,7 +161,7 @@ class Script {
   }
   std::string leader(int number) {
     shared_->leader = number;
-    for (auto& [n, server] : shared_->servers) server->user().leader_changed();
+    for (auto& [n, server] : shared_->servers) server->listener().leader_changed();
     loop_.settle();
     return "";
   }
@@ -177,8 +177,8 @@ class Script {
       loop_.settle();
       shared_->lost.reset();
     }
-    if (what == "keep-lost") shared_->commit(std::exchange(shared_->limbo, {}), 0);
-    if (what == "drop-lost") shared_->limbo.clear();
+    if (what == "keep-lost") shared_->commit(std::exchange(shared_->in_doubt, {}), 0);
+    if (what == "drop-lost") shared_->in_doubt.clear();
     if (what == "lag") shared_log().lagging = true;
     if (what == "catch-up") {
       shared_log().lagging = false;
@@ -190,7 +190,7 @@ class Script {
     }
     if (what == "cut" || what == "mend") {
       shared_log().cut = what == "cut";
-      shared_log().user().leader_changed();
+      shared_log().listener().leader_changed();
     }
     if (what == "fast") {
       shared_log().slow = false;
@@ -263,9 +263,9 @@ class Script {
   static Task<void> commit_task(Store* store, std::vector<Op> ops, std::string* out) {
     std::vector<std::string> keys;
     for (const Op& op : ops) keys.push_back(op.key);
-    const auto verdicts = co_await store->commit(std::move(ops));
-    for (std::size_t i = 0; i < verdicts.size(); ++i) {
-      *out += verdicts[i] ? "ok " + show(**verdicts[i]) + "\n" : show(verdicts[i].error());
+    const auto results = co_await store->commit(std::move(ops));
+    for (std::size_t i = 0; i < results.size(); ++i) {
+      *out += results[i] ? "ok " + show(**results[i]) + "\n" : show(results[i].error());
     }
     if (out->empty()) *out = "nothing\n";
   }

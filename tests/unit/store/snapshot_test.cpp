@@ -86,8 +86,8 @@ TEST_CASE("encrypted values stay encrypted in a snapshot") {
   cluster.put("/secrets/a", "hidden words");
   const std::string path = directory.file("one");
   REQUIRE(cluster.save(path, {"c", std::make_shared<ToyEncryptor>('k')}).has_value());
-  CHECK(has(slurp(path), "plain words"));
-  CHECK_FALSE(has(slurp(path), "hidden words"));
+  CHECK(has(file_contents(path), "plain words"));
+  CHECK_FALSE(has(file_contents(path), "hidden words"));
   CHECK(check_snapshot(path).has_value());
   std::vector<Record> records;
   const auto keep = [&](Record record) { records.push_back(std::move(record)); };
@@ -108,7 +108,7 @@ TEST_CASE("a snapshot truncated at any byte is rejected with a clear error") {
   for (int i = 0; i < 5; ++i) cluster.put("/pods/" + std::to_string(i), "value");
   const std::string path = directory.file("one");
   REQUIRE(cluster.save(path).has_value());
-  const std::string whole = slurp(path);
+  const std::string whole = file_contents(path);
   const std::string other = directory.file("other");
   std::size_t seen = 0;
   const auto refused = [&] {
@@ -116,7 +116,7 @@ TEST_CASE("a snapshot truncated at any byte is rejected with a clear error") {
   };
   for (std::size_t size = 0; size < whole.size(); ++size) {
     INFO("cut at " << size);
-    spill(other, whole.substr(0, size));
+    write_contents(other, whole.substr(0, size));
     CHECK(refused());
     CHECK(has(message_of_check(other), size == 0 ? "is not a skiff snapshot" : "is truncated"));
   }
@@ -124,17 +124,17 @@ TEST_CASE("a snapshot truncated at any byte is rejected with a clear error") {
     INFO("altered at " << at);
     std::string bytes = whole;
     bytes[at] = static_cast<char>(bytes[at] ^ 0x21);
-    spill(other, bytes);
+    write_contents(other, bytes);
     CHECK(refused());
   }
   CHECK(seen == 0);
-  spill(other, whole + "x");
+  write_contents(other, whole + "x");
   CHECK(has(message_of_check(other), "altered"));
   std::string newer = whole;
   newer[8] = 7;
-  spill(other, newer);
+  write_contents(other, newer);
   CHECK(has(message_of_check(other), "newer skiff (format 7"));
-  spill(other, "apiVersion: v1\nkind: List\n");
+  write_contents(other, "apiVersion: v1\nkind: List\n");
   CHECK(has(message_of_check(other), "is not a skiff snapshot"));
   CHECK(check_snapshot(directory.file("none")).error().code == Code::not_found);
 }

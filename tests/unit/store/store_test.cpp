@@ -106,8 +106,8 @@ TEST_CASE("writes are rejected when too many are pending") {
   std::vector<Code> codes;
   auto write = [&](std::string key) -> Task<void> {
     auto one = ops(put(std::move(key), std::string(800, 'x')));
-    const auto verdicts = co_await store->commit(std::move(one));
-    codes.push_back(verdicts[0] ? Code::internal : verdicts[0].error().code);
+    const auto results = co_await store->commit(std::move(one));
+    codes.push_back(results[0] ? Code::internal : results[0].error().code);
   };
   for (const char* key : {"/1", "/2", "/3"}) loop.spawn(write(key));
   loop.settle();
@@ -234,9 +234,9 @@ void apply(Model& model, const Op& op, const Item& item) {
 
 Task<void> write(Store* store, Model* model, std::vector<Op> batch) {
   const std::vector<Op> copy = batch;
-  const auto verdicts = co_await store->commit(std::move(batch));
+  const auto results = co_await store->commit(std::move(batch));
   for (std::size_t i = 0; i < copy.size(); ++i) {
-    if (verdicts[i]) apply(*model, copy[i], **verdicts[i]);
+    if (results[i]) apply(*model, copy[i], **results[i]);
   }
 }
 

@@ -42,8 +42,8 @@ Task<Result<store::SnapshotInfo>> save(Env env, std::string path) {
   co_return saved;
 }
 
-struct Bench {
-  Bench() {
+struct Fixture {
+  Fixture() {
     fs::create_directory(dir.path + "/pki");
     write(dir.path + "/pki/ca.key", "the authority's key");
     write(dir.path + "/pki/encryption.keys", "those of the disk");
@@ -61,7 +61,7 @@ struct Bench {
 };
 
 TEST_CASE("an encrypted snapshot contains the state and the keys") {
-  Bench b;
+  Fixture b;
   const std::string encrypted = b.dir.path + "/sealed";
   REQUIRE(test::ok(encrypt_snapshot(b.random, "passphrase", b.keys, b.info.path, encrypted)));
   CHECK(is_encrypted(encrypted));
@@ -82,7 +82,7 @@ TEST_CASE("an encrypted snapshot contains the state and the keys") {
 }
 
 TEST_CASE("an incomplete encrypted snapshot is rejected with a reason") {
-  Bench b;
+  Fixture b;
   const std::string encrypted = b.dir.path + "/sealed";
   REQUIRE(test::ok(encrypt_snapshot(b.random, "passphrase", b.keys, b.info.path, encrypted)));
   const std::string whole = read(encrypted);

@@ -12,20 +12,20 @@ namespace {
 namespace fs = std::filesystem;
 using store::SnapshotInfo;
 
-class Bench {
+class Fixture {
  public:
-  Bench() : env{io.get_executor(), &clock, &random, &metrics, &blocking} {
+  Fixture() : env{io.get_executor(), &clock, &random, &metrics, &blocking} {
     directory = fs::temp_directory_path() / ("skiff-snapshots-" + random.uuid());
     fs::create_directories(directory);
   }
-  ~Bench() {
+  ~Fixture() {
     group.cancel();
     run(group.join());
     if (store) run(close(store.get()));
     fs::remove_all(directory);
   }
-  Bench(const Bench&) = delete;
-  Bench& operator=(const Bench&) = delete;
+  Fixture(const Fixture&) = delete;
+  Fixture& operator=(const Fixture&) = delete;
 
   template <class T>
   T run(Task<T> task) {
@@ -99,7 +99,7 @@ class Bench {
 };
 
 TEST_CASE("snapshots are saved on schedule and pruned afterwards") {
-  Bench b;
+  Fixture b;
   b.open(store::make_memory_log());
   b.put("/a");
   SnapshotScheduler snapshotter(b.env, b.options(1h, 2), b.saving(),
@@ -128,7 +128,7 @@ TEST_CASE("snapshots are saved on schedule and pruned afterwards") {
 }
 
 TEST_CASE("the snapshot schedule continues after a restart") {
-  Bench b;
+  Fixture b;
   b.open(store::make_memory_log());
   b.put("/a");
   {
@@ -147,7 +147,7 @@ TEST_CASE("the snapshot schedule continues after a restart") {
 }
 
 TEST_CASE("the schedule and the order of snapshots survive clock steps") {
-  Bench b;
+  Fixture b;
   b.open(store::make_memory_log());
   b.put("/a");
   SnapshotScheduler snapshotter(b.env, b.options(24h, 2), b.saving(),
@@ -166,7 +166,7 @@ TEST_CASE("the schedule and the order of snapshots survive clock steps") {
 }
 
 TEST_CASE("foreign files are left alone") {
-  Bench b;
+  Fixture b;
   b.open(store::make_memory_log());
   b.put("/a");
   const std::string dir = b.directory.string() + "/kept";
@@ -187,7 +187,7 @@ TEST_CASE("foreign files are left alone") {
 }
 
 TEST_CASE("servers that share a snapshot directory retire only their own snapshots") {
-  Bench b;
+  Fixture b;
   b.open(store::make_memory_log());
   b.put("/a");
   SnapshotSchedulerOptions theirs = b.options(0s, 1);
@@ -205,7 +205,7 @@ TEST_CASE("servers that share a snapshot directory retire only their own snapsho
 }
 
 TEST_CASE("a restored database continues above all known revisions") {
-  Bench b;
+  Fixture b;
   std::vector<store::Record> records;
   for (const store::Revision at : {7, 3, 5}) {
     auto item = std::make_shared<store::Item>();
@@ -237,7 +237,7 @@ TEST_CASE("a restored database continues above all known revisions") {
 }
 
 TEST_CASE("a replaced database is kept") {
-  Bench b;
+  Fixture b;
   const std::string path = b.directory.string() + "/state.db";
   std::ofstream(path) << "x";
   std::ofstream(path + "-wal") << "y";

@@ -64,7 +64,7 @@ int connect_now(std::uint16_t port) {
 
 }  // namespace
 
-Http2Client::Http2Client(Env env, std::uint16_t port, bool patient)
+Http2Client::Http2Client(Env env, std::uint16_t port, bool manual_flow_control)
     : env_(env), stream_(env.executor, connect_now(port), scratch_) {
   nghttp2_session_callbacks* callbacks = nullptr;
   nghttp2_session_callbacks_new(&callbacks);
@@ -74,7 +74,7 @@ Http2Client::Http2Client(Env env, std::uint16_t port, bool patient)
   nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, Callbacks::frame_received);
   nghttp2_option* options = nullptr;
   nghttp2_option_new(&options);
-  nghttp2_option_set_no_auto_window_update(options, patient ? 1 : 0);
+  nghttp2_option_set_no_auto_window_update(options, manual_flow_control ? 1 : 0);
   nghttp2_session_client_new2(&session_, callbacks, this, options);
   nghttp2_option_del(options);
   nghttp2_session_callbacks_del(callbacks);
@@ -94,9 +94,9 @@ Task<bool> Http2Client::connect() {
   SSL_set_alpn_protos(ssl.get(), kProtocols, sizeof kProtocols - 1);
   stream_.set_tls(std::move(ssl));
   co_await stream_.writable();
-  const Result<void> shaken = co_await stream_.handshake();
-  INFO((shaken ? "" : shaken.error().message));
-  CHECK(shaken.has_value());
+  const Result<void> handshake = co_await stream_.handshake();
+  INFO((handshake ? "" : handshake.error().message));
+  CHECK(handshake.has_value());
   co_return speaks_http2(*stream_.tls());
 }
 

@@ -11,8 +11,8 @@ namespace skiff::http::test {
 
 class Http2Client {
  public:
-  // `patient`: reads no more of a body than the first window until consume() is called.
-  Http2Client(Env env, std::uint16_t port, bool patient = false);
+  // `manual_flow_control`: reads no more of a body than the first window until consume() is called.
+  Http2Client(Env env, std::uint16_t port, bool manual_flow_control = false);
   ~Http2Client();
 
   struct Reply {

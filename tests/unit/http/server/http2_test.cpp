@@ -7,10 +7,10 @@ using namespace skiff::http::test;
 namespace {
 
 ServerOptions tls_options() {
-  static const Issued kAuthority = make_authority("ca");
+  static const IssuedCertificate kAuthority = make_authority("ca");
   LeafSpec spec;
   spec.common_name = "server";
-  static const Issued kLeaf = make_leaf(kAuthority, spec);
+  static const IssuedCertificate kLeaf = make_leaf(kAuthority, spec);
   ServerOptions options = plain_options();
   options.tls.emplace();
   options.tls->identity = {kLeaf.certificate_pem, kLeaf.key_pem};
@@ -18,14 +18,14 @@ ServerOptions tls_options() {
 }
 
 // A server, a client connected to it by HTTP/2, and what they do.
-void with_server(ServerOptions options, bool patient,
+void with_server(ServerOptions options, bool manual_flow_control,
                  std::function<Task<void>(Loop&, TestHandler&, TestServer&, Http2Client&)> body) {
   Loop loop;
   TestHandler handler(loop.env);
   TestServer server(loop.env, handler, std::move(options));
   REQUIRE(server.listen().has_value());
   auto all = [&]() -> Task<void> {
-    Http2Client client(loop.env, server.port(), patient);
+    Http2Client client(loop.env, server.port(), manual_flow_control);
     const bool connected = co_await client.connect();
     REQUIRE(connected);
     co_await body(loop, handler, server, client);

@@ -84,15 +84,15 @@ TEST_CASE("keep-alive, pipelining, HEAD, 100-continue and HTTP/1.0") {
     REQUIRE(head != std::string::npos);
     CHECK(all.find("Content-Length: 6\r\n\r\nHTTP/1.1 200 OK", head) != std::string::npos);
 
-    RawClient patient(loop.env, server.port());
-    co_await patient.send(
+    RawClient expecting(loop.env, server.port());
+    co_await expecting.send(
         "PUT /echo HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 4\r\n\r\n");
-    const std::string go_on = co_await patient.read(25);
-    CHECK(go_on == "HTTP/1.1 100 Continue\r\n\r\n");
-    co_await patient.send("body");
-    const std::string response = co_await patient.read_all(200ms);
+    const std::string interim = co_await expecting.read(25);
+    CHECK(interim == "HTTP/1.1 100 Continue\r\n\r\n");
+    co_await expecting.send("body");
+    const std::string response = co_await expecting.read_all(200ms);
     CHECK(response.ends_with("\r\n\r\nbody"));
-    CHECK_FALSE(patient.ended());
+    CHECK_FALSE(expecting.ended());
 
     RawClient old(loop.env, server.port());
     co_await old.send("GET /stream?n=2 HTTP/1.0\r\n\r\n");

@@ -106,7 +106,7 @@ TEST_CASE("a cancelled read of an upgraded connection loses no data") {
 TEST_CASE("HTTP/2 requests are authenticated before their bodies count against a limit") {
   Loop loop;
   TokenHandler handler(loop.env);
-  const Issued leaf = make_leaf(make_authority("ca"), {.common_name = "server"});
+  const IssuedCertificate leaf = make_leaf(make_authority("ca"), {.common_name = "server"});
   ServerOptions options = plain_options();
   options.tls.emplace().identity = {leaf.certificate_pem, leaf.key_pem};
   TestServer server(loop.env, handler, options);
@@ -200,7 +200,7 @@ TEST_CASE("evicted connections release their memory while the event loop is bloc
 TEST_CASE("the server stops while an HTTP/2 watch waits for its authentication") {
   Loop loop;
   TokenHandler handler(loop.env);
-  const Issued leaf = make_leaf(make_authority("ca"), {.common_name = "server"});
+  const IssuedCertificate leaf = make_leaf(make_authority("ca"), {.common_name = "server"});
   ServerOptions options = plain_options();
   options.tls.emplace().identity = {leaf.certificate_pem, leaf.key_pem};
   ThreadedServer server(loop.env, handler, options, {1});

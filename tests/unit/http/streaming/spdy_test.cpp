@@ -108,9 +108,9 @@ TEST_CASE("headers that decompress beyond the limit are rejected") {
 namespace {
 
 // Serves one SPDY connection and echoes each stream in upper case.
-class Shouter final : public Handler {
+class UpperCaseHandler final : public Handler {
  public:
-  explicit Shouter(Env env) : env_(env) {}
+  explicit UpperCaseHandler(Env env) : env_(env) {}
   Task<void> handle(Request, Exchange& exchange) override {
     Headers headers;
     headers.add("Upgrade", "SPDY/3.1");
@@ -141,8 +141,8 @@ class Shouter final : public Handler {
 
 TEST_CASE("SPDY streams are channels") {
   Loop loop;
-  Shouter shouter(loop.env);
-  TestServer server(loop.env, shouter, plain_options());
+  UpperCaseHandler handler(loop.env);
+  TestServer server(loop.env, handler, plain_options());
   REQUIRE(server.listen().has_value());
   const auto talk = [](Loop* l, TestServer* s) -> Task<void> {
     Client client(l->env);
@@ -176,5 +176,5 @@ TEST_CASE("SPDY streams are channels") {
     co_await s->stop();
   };
   loop.run(talk(&loop, &server));
-  CHECK(shouter.opened == "data");
+  CHECK(handler.opened == "data");
 }

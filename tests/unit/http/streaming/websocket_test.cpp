@@ -14,9 +14,9 @@ namespace ws = boost::beast::websocket;
 namespace {
 
 // Logs one line per event, and echoes data on the next channel.
-class Parrot final : public Handler {
+class EchoHandler final : public Handler {
  public:
-  Parrot(Env env, Subprotocol form) : env_(env), form_(form) {}
+  EchoHandler(Env env, Subprotocol form) : env_(env), form_(form) {}
   Task<void> handle(Request request, Exchange& exchange) override {
     auto socket = co_await WebSocket::accept(env_, std::move(request), &exchange,
                                              std::string(form_.protocol));
@@ -29,15 +29,15 @@ class Parrot final : public Handler {
       auto event = co_await channels->next();
       if (!event) co_return;
       if (event->type == Channels::Event::Type::ended) {
-        heard += std::to_string(event->channel) + " ended\n";
+        received += std::to_string(event->channel) + " ended\n";
         co_await channels->close();
         co_return;
       }
-      heard += std::to_string(event->channel) + " " + std::to_string(event->bytes.size()) + "\n";
+      received += std::to_string(event->channel) + " " + std::to_string(event->bytes.size()) + "\n";
       co_await channels->write(event->channel + 1, std::move(event->bytes));
     }
   }
-  std::string heard;
+  std::string received;
 
  private:
   Env env_;
@@ -76,7 +76,7 @@ Task<void> connect(ClientSocket* socket, std::uint16_t port, std::string protoco
   CHECK(response["Sec-WebSocket-Protocol"] == protocol);
 }
 
-Task<std::string> hear(ClientSocket* socket) {
+Task<std::string> read_message(ClientSocket* socket) {
   boost::beast::flat_buffer buffer;
   co_await socket->async_read(buffer, asio::use_awaitable);
   co_return std::string(static_cast<const char*>(buffer.data().data()), buffer.size());
@@ -86,8 +86,8 @@ Task<std::string> hear(ClientSocket* socket) {
 
 TEST_CASE("the first byte of a WebSocket message is its channel") {
   Loop loop;
-  Parrot parrot(loop.env, {"v5.channel.k8s.io", false, true});
-  TestServer server(loop.env, parrot, plain_options());
+  EchoHandler handler(loop.env, {"v5.channel.k8s.io", false, true});
+  TestServer server(loop.env, handler, plain_options());
   REQUIRE(server.listen().has_value());
   const auto talk = [](Loop* l, TestServer* s) -> Task<void> {
     ClientSocket socket(l->io);
@@ -95,14 +95,14 @@ TEST_CASE("the first byte of a WebSocket message is its channel") {
     socket.binary(true);
     const std::string hello = std::string(1, '\0') + "hello";
     co_await socket.async_write(asio::buffer(hello), asio::use_awaitable);
-    const std::string echo = co_await hear(&socket);
+    const std::string echo = co_await read_message(&socket);
     CHECK(echo == "\1hello");
     // Longer than any buffer: the pieces of one message stay on its channel.
     const std::string large = std::string(1, '\2') + std::string(300'000, 'x');
     co_await socket.async_write(asio::buffer(large), asio::use_awaitable);
     std::size_t came = 0;
     while (came < large.size() - 1) {
-      const std::string part = co_await hear(&socket);
+      const std::string part = co_await read_message(&socket);
       CHECK(part.front() == '\3');
       came += part.size() - 1;
     }
@@ -117,14 +117,14 @@ TEST_CASE("the first byte of a WebSocket message is its channel") {
     co_await s->stop();
   };
   loop.run(talk(&loop, &server));
-  CHECK(parrot.heard.starts_with("0 5\n2 "));
-  CHECK(parrot.heard.ends_with("\n0 ended\n"));
+  CHECK(handler.received.starts_with("0 5\n2 "));
+  CHECK(handler.received.ends_with("\n0 ended\n"));
 }
 
 TEST_CASE("messages in base64 begin with a digit") {
   Loop loop;
-  Parrot parrot(loop.env, {"base64.channel.k8s.io", true, false});
-  TestServer server(loop.env, parrot, plain_options());
+  EchoHandler handler(loop.env, {"base64.channel.k8s.io", true, false});
+  TestServer server(loop.env, handler, plain_options());
   REQUIRE(server.listen().has_value());
   const auto talk = [](Loop* l, TestServer* s) -> Task<void> {
     ClientSocket socket(l->io);
@@ -133,8 +133,8 @@ TEST_CASE("messages in base64 begin with a digit") {
       co_await socket.async_write(asio::buffer(text), asio::use_awaitable);
     }
     for (const std::string wanted : {"1Zm9vCg==", "1Zm9v", "1Zm9vYg=="}) {
-      const std::string heard = co_await hear(&socket);
-      CHECK(heard == wanted);
+      const std::string received = co_await read_message(&socket);
+      CHECK(received == wanted);
     }
     const std::string broken = "0Zm9";
     co_await socket.async_write(asio::buffer(broken), asio::use_awaitable);
@@ -145,13 +145,13 @@ TEST_CASE("messages in base64 begin with a digit") {
     co_await s->stop();
   };
   loop.run(talk(&loop, &server));
-  CHECK(parrot.heard == "0 4\n0 3\n0 4\n");
+  CHECK(handler.received == "0 4\n0 3\n0 4\n");
 }
 
 TEST_CASE("an invalid WebSocket handshake gets an error response") {
   Loop loop;
-  Parrot parrot(loop.env, {});
-  TestServer server(loop.env, parrot, plain_options());
+  EchoHandler handler(loop.env, {});
+  TestServer server(loop.env, handler, plain_options());
   REQUIRE(server.listen().has_value());
   const auto talk = [](Loop* l, TestServer* s) -> Task<void> {
     Client client(l->env);
@@ -167,8 +167,8 @@ TEST_CASE("an invalid WebSocket handshake gets an error response") {
 
 TEST_CASE("shutdown closes upgraded connections") {
   Loop loop;
-  Parrot parrot(loop.env, {"channel.k8s.io", false, false});
-  TestServer server(loop.env, parrot, plain_options());
+  EchoHandler handler(loop.env, {"channel.k8s.io", false, false});
+  TestServer server(loop.env, handler, plain_options());
   REQUIRE(server.listen().has_value());
   const auto talk = [](Loop* l, TestServer* s) -> Task<void> {
     ClientSocket socket(l->io);

@@ -9,9 +9,9 @@ namespace skiff::store::testing {
 namespace {
 
 // The log's promises against a model that keeps everything.
-class Past {
+class HistoryModel {
  public:
-  explicit Past(std::uint64_t seed) : random_(seed) {
+  explicit HistoryModel(std::uint64_t seed) : random_(seed) {
     loop_.threads = true;
     options_.path = directory_.file();
     options_.durability = Durability::relaxed;
@@ -183,25 +183,25 @@ class Past {
 TEST_CASE("history is readable until it is compacted") {
   for (std::uint64_t seed = 1; seed <= 4; ++seed) {
     INFO("seed " << seed);
-    Past past(seed);
-    SeededRandom& random = past.random();
+    HistoryModel model(seed);
+    SeededRandom& random = model.random();
     const Range ranges[] = {
         Range::prefix(""), Range::prefix("/a/"), Range::key("/b/3"), {"/a/5", "/b/2"}};
     for (int step = 0; step < 120; ++step) {
-      past.append();
+      model.append();
       const auto back = static_cast<Revision>(random.below(600));
-      const Revision at = std::max<Revision>(past.newest() - back, 0);
+      const Revision at = std::max<Revision>(model.newest() - back, 0);
       const Range& range = ranges[random.below(4)];
       const std::size_t limit = random.below(3) == 0 ? 3 : 0;
-      past.check_state(range, at, limit);
-      past.check_history(range, at, at + static_cast<Revision>(random.below(200)), limit);
-      if (step % 4 == 0) past.check_pages(range, at, 1 + random.below(6));
-      if (step % 4 == 1) past.check_superseded(at);
-      if (random.below(30) == 0) past.compact(past.newest() - 100);
-      if (random.below(20) == 0) past.reopen(random.below(2) == 0);
+      model.check_state(range, at, limit);
+      model.check_history(range, at, at + static_cast<Revision>(random.below(200)), limit);
+      if (step % 4 == 0) model.check_pages(range, at, 1 + random.below(6));
+      if (step % 4 == 1) model.check_superseded(at);
+      if (random.below(30) == 0) model.compact(model.newest() - 100);
+      if (random.below(20) == 0) model.reopen(random.below(2) == 0);
     }
-    CHECK(past.compacted() > 0);
-    past.close();
+    CHECK(model.compacted() > 0);
+    model.close();
   }
 }
 
@@ -263,8 +263,8 @@ TEST_CASE("a large state is read in pages while it changes") {
       const std::string key = std::to_string(1'000'000 + i);
       some.push_back(i % 7 == 3 && value != "first" ? erase(key) : put(key, value));
     }
-    for (const auto& verdict : machine.loop.run(machine.store->commit(std::move(some)))) {
-      REQUIRE((verdict || verdict.error().code == Code::not_found));
+    for (const auto& committed : machine.loop.run(machine.store->commit(std::move(some)))) {
+      REQUIRE((committed || committed.error().code == Code::not_found));
     }
   };
   for (int i = 0; i < kKeys; i += 1000) write(i, i + 1000, "first");
@@ -307,14 +307,14 @@ TEST_CASE("values of covered keys are encrypted on disk") {
   REQUIRE(machine.commit(put("/pods/a", "plain words")).has_value());
   REQUIRE(machine.commit(put("/secrets/a", "hidden words again")).has_value());
   machine.stop();
-  const std::string bytes = slurp(machine.options.path);
+  const std::string bytes = file_contents(machine.options.path);
   CHECK(has(bytes, "plain words"));
   CHECK_FALSE(has(bytes, "hidden words"));
   SECTION("and opened") {
     REQUIRE(machine.start().has_value());
     CHECK(machine.store->get("/secrets/a").value()->value == "hidden words again");
-    const auto past = machine.loop.run(machine.log->history(Range::key("/secrets/a"), 0, 9, 0));
-    CHECK(past.value().at(0).item->value == "hidden words");
+    const auto model = machine.loop.run(machine.log->history(Range::key("/secrets/a"), 0, 9, 0));
+    CHECK(model.value().at(0).item->value == "hidden words");
     machine.stop();
   }
   SECTION("without the key") {

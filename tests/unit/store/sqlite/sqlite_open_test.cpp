@@ -39,7 +39,7 @@ TEST_CASE("a truncated database is detected") {
   SECTION("and may be accepted as it is") {
     fs::remove(wal);
     fs::remove(path + "-mark");
-    spill(wal, "\n");
+    write_contents(wal, "\n");
     REQUIRE(machine.start().has_value());
     machine.stop();
   }
@@ -50,12 +50,12 @@ TEST_CASE("a truncated database is detected") {
     CHECK_FALSE(fs::exists(path));
   }
   SECTION("an older write-ahead log") {
-    const std::string old = slurp(wal);
+    const std::string old = file_contents(wal);
     REQUIRE(machine.start().has_value());
     machine.stop();
     CHECK_FALSE(fs::exists(wal));  // closed in order
     crash_after(machine, 200);
-    spill(wal, old);
+    write_contents(wal, old);
     CHECK(has(message_of(machine.start()), "was already on disk"));
   }
 }
@@ -67,23 +67,23 @@ TEST_CASE(
   const std::string path = machine.options.path;
   const std::string wal = path + "-wal";
   crash_after(machine, 60);
-  std::string bytes = slurp(wal);
+  std::string bytes = file_contents(wal);
   // Space for the next appends is preallocated after the last frame.
   constexpr std::size_t kHead = 32;
   constexpr std::size_t kFrame = 24 + 4096;
   const std::size_t used = bytes.find_last_not_of('\0') + 1 - kHead;
   bytes.resize(kHead + (used + kFrame - 1) / kFrame * kFrame);
-  const std::string mark = slurp(path + "-mark");
-  const std::string database = slurp(path);
+  const std::string mark = file_contents(path + "-mark");
+  const std::string database = file_contents(path);
   REQUIRE(mark.size() == 24);
   const auto put_back = [&] {
-    spill(path, database);
-    spill(path + "-mark", mark);
+    write_contents(path, database);
+    write_contents(path + "-mark", mark);
   };
   SECTION("cut in a frame") {
     for (const std::size_t cut : {bytes.size() - 1, bytes.size() / 2, std::size_t{33}}) {
       put_back();
-      spill(wal, bytes.substr(0, cut));
+      write_contents(wal, bytes.substr(0, cut));
       INFO("cut to " << cut << " of " << bytes.size());
       CHECK(has(message_of(machine.start()), "was already on disk"));
     }
@@ -93,19 +93,19 @@ TEST_CASE(
       put_back();
       std::string altered = bytes;
       altered[at] = static_cast<char>(altered[at] ^ 4);
-      spill(wal, altered);
+      write_contents(wal, altered);
       INFO("altered at " << at);
       CHECK(has(message_of(machine.start()), "was already on disk"));
     }
   }
   SECTION("a torn frame behind the last acknowledged write is nothing") {
-    spill(wal, bytes + bytes.substr(bytes.size() - 3000));
+    write_contents(wal, bytes + bytes.substr(bytes.size() - 3000));
     REQUIRE(machine.start().has_value());
     CHECK(machine.store->get("/59").has_value());
     machine.stop();
   }
   SECTION("and may be accepted") {
-    spill(wal, bytes.substr(0, bytes.size() / 2));
+    write_contents(wal, bytes.substr(0, bytes.size() / 2));
     REQUIRE_FALSE(machine.start().has_value());
     fs::remove(path + "-mark");
     REQUIRE(machine.start().has_value());
@@ -114,7 +114,7 @@ TEST_CASE(
     machine.stop();
   }
   SECTION("a torn mark says nothing") {
-    spill(path + "-mark", mark.substr(0, 20) + "abcd");
+    write_contents(path + "-mark", mark.substr(0, 20) + "abcd");
     REQUIRE(machine.start().has_value());
     machine.stop();
   }

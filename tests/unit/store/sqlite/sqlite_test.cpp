@@ -151,7 +151,7 @@ void random_volatile_run(std::uint64_t seed) {
   machine.options.durability = Durability::relaxed;
   machine.store_options.history = Duration::zero();
   std::map<std::string, std::string> model;
-  for (int life = 0; life < 6; ++life) {
+  for (int restarts = 0; restarts < 6; ++restarts) {
     REQUIRE(machine.start().has_value());
     std::map<std::string, std::string> found;
     for (const auto& item : machine.store->range(Range::prefix("/")).value().items) {
