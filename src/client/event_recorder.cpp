@@ -1,7 +1,8 @@
 // Records Kubernetes Events (upstream: EventRecorder).
 #include <boost/asio/this_coro.hpp>
-#include <list>
 
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/base/lru_map.hpp"
 #include "skiff/base/shares.hpp"
 #include "skiff/client/reconcile.hpp"
@@ -10,10 +11,13 @@
 namespace skiff::client {
 namespace {
 
+using api::corev1::Event;
+using api::corev1::ObjectReference;
+
 constexpr std::size_t kMaxRecords = 4096;  // remembered for counting, least recently used go first
 constexpr std::size_t kMaxPending = 1000;
 constexpr std::size_t kMaxBatch = 256;
-constexpr Duration kGather = 20ms;  // events come in bursts: wait for the rest of the burst
+constexpr Duration kBatchDelay = 20ms;  // events come in bursts: wait for the rest of the burst
 constexpr Duration kSimilarWindow = 10min;
 constexpr std::size_t kMaxSimilar = 10;  // distinct messages before they are combined
 constexpr double kSpamBurst = 25;
@@ -23,14 +27,15 @@ constexpr std::string_view kCombined = "(combined from similar events): ";
 
 // One Event object, written or about to be.
 struct Record {
-  std::string key;
-  Value event;
+  api::Document<Event> event;
   std::int64_t count = 1;
   bool created = false;
   bool pending = false;
   TimePoint last{};
   Shares::Lease queued;  // its place among the pending records
 };
+// A pending record is still written if the LRU cache drops it.
+using RecordPtr = std::shared_ptr<Record>;
 
 struct AggregateRecord {
   std::set<std::string> messages;
@@ -50,17 +55,17 @@ std::string nanos_hex(WallTime t) {
 }
 
 // Builds the reference for Event.involvedObject.
-Value reference_to(const Value& about, std::string_view field_path) {
-  const Value& meta = about["metadata"];
-  Value ref = Value::object({{"kind", about["kind"]}});
-  if (!meta["namespace"].as_string().empty()) ref.set("namespace", meta["namespace"]);
-  ref.set("name", meta["name"]);
-  if (!meta["uid"].as_string().empty()) ref.set("uid", meta["uid"]);
-  ref.set("apiVersion", about["apiVersion"]);
-  if (!meta["resourceVersion"].as_string().empty()) {
-    ref.set("resourceVersion", meta["resourceVersion"]);
-  }
-  if (!field_path.empty()) ref.set("fieldPath", field_path);
+api::Document<ObjectReference> reference_to(api::metav1::PartialObjectMetadata object,
+                                            std::string_view field_path) {
+  api::Document<ObjectReference> ref;
+  ref.edit()
+      .set_kind(api::omit_empty(object.kind()))
+      .set_namespace(api::omit_empty(object.ns()))
+      .set_name(object.name())
+      .set_uid(api::omit_empty(object.uid()))
+      .set_api_version(api::omit_empty(object.api_version()))
+      .set_resource_version(api::omit_empty(object.resource_version()))
+      .set_field_path(api::omit_empty(field_path));
   return ref;
 }
 
@@ -74,10 +79,9 @@ struct EventRecorder::State {
   Client* client;
   std::string component;
   std::string host;
-  Changes changed;
-  std::list<Record> records;  // most recently used first
-  std::map<std::string, std::list<Record>::iterator> by_key;
-  std::deque<std::list<Record>::iterator> pending;
+  ChangeCounter changed;
+  LruMap<RecordPtr> records{kMaxRecords};
+  std::deque<RecordPtr> pending;
   Shares pending_shares{kMaxPending, Shares::WhenLargest::refuse};  // by namespace
   LruMap<AggregateRecord> similar{kMaxRecords};
   LruMap<Bucket> buckets{kMaxRecords};
@@ -87,13 +91,13 @@ struct EventRecorder::State {
   bool is_rate_limited(const std::string& object_key);
   bool combine(const std::string& similar_key, const std::string& message);
   void sweep();
-  void evict();
-  void enqueue(std::list<Record>::iterator record);
-  Value make(Value involved, std::string_view type, std::string_view reason, std::string message);
-  void record(const Value& about, std::string_view type, std::string_view reason,
+  void enqueue(const RecordPtr& record);
+  api::Document<Event> make(api::Document<ObjectReference> involved, std::string_view type,
+                            std::string_view reason, std::string message);
+  void record(const Value& object, std::string_view type, std::string_view reason,
               std::string message, std::string_view field_path);
   Write write_for(const Record& record) const;
-  void finished(std::list<Record>::iterator record, const Result<ObjectPtr>& result);
+  void finished(const RecordPtr& record, const Result<ObjectPtr>& result);
   Task<void> run();
 };
 
@@ -124,14 +128,9 @@ void EventRecorder::State::sweep() {
   const TimePoint now = env.clock->now();
   if (now - last_sweep < 1min) return;
   last_sweep = now;
-  for (auto it = records.begin(); it != records.end();) {
-    if (it->pending || now - it->last <= kSimilarWindow) {
-      ++it;
-      continue;
-    }
-    by_key.erase(it->key);
-    it = records.erase(it);
-  }
+  records.erase_if([&](const RecordPtr& record) {
+    return !record->pending && now - record->last > kSimilarWindow;
+  });
   similar.erase_if([&](const AggregateRecord& group) { return now - group.last > kSimilarWindow; });
   buckets.erase_if([&](const Bucket& bucket) {
     const double idle = std::chrono::duration<double>(now - bucket.last).count();
@@ -140,59 +139,44 @@ void EventRecorder::State::sweep() {
   });
 }
 
-void EventRecorder::State::evict() {
-  auto it = records.end();
-  while (records.size() > kMaxRecords && it != records.begin()) {
-    --it;
-    if (it->pending) continue;
-    by_key.erase(it->key);
-    it = records.erase(it);
-  }
-}
-
 // When the queue is full, the namespace with the most pending Events loses one.
-void EventRecorder::State::enqueue(std::list<Record>::iterator record) {
+void EventRecorder::State::enqueue(const RecordPtr& record) {
   if (record->pending) return;
-  record->queued = pending_shares.acquire(api::ObjectView(record->event).ns());
+  record->queued = pending_shares.acquire(record->event->ns());
   if (!record->queued) return;
-  record->queued.on_revoked([this, record] {
-    record->pending = false;
-    std::erase(pending, record);
+  record->queued.on_revoked([this, revoked = record.get()] {
+    revoked->pending = false;
+    std::erase_if(pending, [&](const RecordPtr& queued) { return queued.get() == revoked; });
   });
   record->pending = true;
   pending.push_back(record);
   changed.notify();
 }
 
-Value EventRecorder::State::make(Value involved, std::string_view type, std::string_view reason,
-                                 std::string message) {
+api::Document<Event> EventRecorder::State::make(api::Document<ObjectReference> involved,
+                                                std::string_view type, std::string_view reason,
+                                                std::string message) {
   const WallTime now = env.clock->wall() + std::chrono::microseconds(sequence++ % 1000);
-  const std::string ns = involved["namespace"].as_string();
-  Value event = Value::object({{"apiVersion", "v1"}, {"kind", "Event"}});
-  event.set("metadata",
-            Value::object({{"name", involved["name"].as_string() + "." + nanos_hex(now)},
-                           {"namespace", ns.empty() ? "default" : ns}}));
-  event.set("involvedObject", std::move(involved));
-  event.set("reason", reason);
-  event.set("message", std::move(message));
-  Value source = Value::object({{"component", component}});
-  if (!host.empty()) source.set("host", host);
-  event.set("source", std::move(source));
-  event.set("type", type);
-  event.set("reportingComponent", component);
-  event.set("reportingInstance", host);
+  const std::string& ns = involved->namespace_();
+  api::Document<Event> event;
+  const auto edit = event.edit();
+  edit.metadata()
+      .set_name(involved->name() + "." + nanos_hex(now))
+      .set_namespace(ns.empty() ? "default" : ns);
+  edit.set_involved_object(std::move(involved)).set_reason(reason).set_message(std::move(message));
+  edit.source().set_component(component).set_host(api::omit_empty(host));
+  edit.set_type(type).set_reporting_component(component).set_reporting_instance(host);
   return event;
 }
 
-void EventRecorder::State::record(const Value& about, std::string_view type,
+void EventRecorder::State::record(const Value& object, std::string_view type,
                                   std::string_view reason, std::string message,
                                   std::string_view field_path) {
   sweep();
-  Value involved = reference_to(about, field_path);
-  const std::string object_key = involved["apiVersion"].as_string() + "\n" +
-                                 involved["kind"].as_string() + "\n" +
-                                 involved["namespace"].as_string() + "\n" +
-                                 involved["name"].as_string() + "\n" + involved["uid"].as_string();
+  auto involved = reference_to(api::metav1::PartialObjectMetadata(object), field_path);
+  const std::string object_key = involved->api_version() + "\n" + involved->kind() + "\n" +
+                                 involved->namespace_() + "\n" + involved->name() + "\n" +
+                                 involved->uid();
   if (is_rate_limited(object_key + "\n" + std::string(type))) return;
   std::string key = object_key + "\n" + std::string(field_path) + "\n" + std::string(type) + "\n" +
                     std::string(reason);
@@ -202,45 +186,40 @@ void EventRecorder::State::record(const Value& about, std::string_view type,
     key += "\n" + message;
   }
   const TimePoint now = env.clock->now();
-  const auto known = by_key.find(key);
-  std::list<Record>::iterator record;
-  if (known != by_key.end() && now - known->second->last <= kSimilarWindow) {
-    record = known->second;
-    records.splice(records.begin(), records, record);
+  RecordPtr record;
+  if (const RecordPtr* known = records.find(key)) record = *known;
+  if (record && now - record->last <= kSimilarWindow) {
     ++record->count;
-    record->event.set("message", std::move(message));
+    record->event.edit().set_message(std::move(message));
   } else {
-    if (known != by_key.end()) known->second->key.clear();  // too old to count on: a new object
-    records.push_front({key, make(std::move(involved), type, reason, std::move(message))});
-    record = records.begin();
-    record->event.set("firstTimestamp", format_time(env.clock->wall()));
-    by_key[key] = record;
-    evict();
+    record = std::make_shared<Record>();
+    record->event = make(std::move(involved), type, reason, std::move(message));
+    record->event.edit().set_first_timestamp(format_time(env.clock->wall()));
+    records[key] = record;
   }
   record->last = now;
-  record->event.set("lastTimestamp", format_time(env.clock->wall()));
-  record->event.set("count", record->count);
+  record->event.edit().set_last_timestamp(format_time(env.clock->wall())).set_count(record->count);
   enqueue(record);
 }
 
 Write EventRecorder::State::write_for(const Record& record) const {
-  const Value& meta = record.event["metadata"];
+  const Event event = *record.event;
   Write write;
-  write.ref = resources::kEvents.in(meta["namespace"].as_string());
+  write.ref = resources::kEvents.in(event.ns());
   if (!record.created) {
-    write.object = record.event;
+    write.object = event.json();
     return write;
   }
   write.type = Write::Type::patch;
-  write.ref.name = meta["name"].as_string();
-  for (const char* field : {"count", "lastTimestamp", "message"}) {
-    write.object.set(field, record.event[field]);
-  }
+  write.ref.name = event.name();
+  api::edit<Event>(write.object)
+      .set_count(event.count())
+      .set_last_timestamp(event.last_timestamp())
+      .set_message(event.message());
   return write;
 }
 
-void EventRecorder::State::finished(std::list<Record>::iterator record,
-                                    const Result<ObjectPtr>& result) {
+void EventRecorder::State::finished(const RecordPtr& record, const Result<ObjectPtr>& result) {
   if (result || result.error().code == Code::already_exists) {
     record->created = true;
     return;
@@ -250,8 +229,7 @@ void EventRecorder::State::finished(std::list<Record>::iterator record,
   record->created = false;
   if (!expired_on_server || record->pending) return;
   record->count = 1;
-  record->event.set("count", 1);
-  record->event.set("firstTimestamp", record->event["lastTimestamp"]);
+  record->event.edit().set_count(1).set_first_timestamp(record->event->last_timestamp());
   enqueue(record);
 }
 
@@ -265,8 +243,8 @@ Task<void> EventRecorder::State::run() {
         co_await changed.wait_until(changed.count(), env.clock, env.clock->now() + kSimilarWindow);
       }
     }
-    co_await env.clock->sleep_for(kGather);
-    std::vector<std::list<Record>::iterator> taken;
+    co_await env.clock->sleep_for(kBatchDelay);
+    std::vector<RecordPtr> taken;
     std::vector<Write> writes;
     while (!pending.empty() && taken.size() < kMaxBatch) {
       taken.push_back(pending.front());
@@ -274,8 +252,7 @@ Task<void> EventRecorder::State::run() {
       taken.back()->queued = Shares::Lease();
       writes.push_back(write_for(*taken.back()));
     }
-    // Still marked pending, so that nothing evicts them while the write is under way; what is
-    // recorded meanwhile is seen by comparing counts.
+    // They stay marked as pending during the write. Comparing counts finds what recurred meanwhile.
     std::vector<std::int64_t> counts;
     for (const auto& record : taken) counts.push_back(record->count);
     const std::vector<Result<ObjectPtr>> results = co_await client->batch(std::move(writes));
@@ -293,14 +270,14 @@ EventRecorder::~EventRecorder() = default;
 
 void EventRecorder::start(TaskGroup& group) { group.spawn("event recorder", state_->run()); }
 
-void EventRecorder::event(const api::Object& about, std::string_view type, std::string_view reason,
+void EventRecorder::event(const api::Object& object, std::string_view type, std::string_view reason,
                           std::string message, std::string_view field_path) {
-  state_->record(about.root(), type, reason, std::move(message), field_path);
+  state_->record(object.root(), type, reason, std::move(message), field_path);
 }
 
-void EventRecorder::event(const Value& about, std::string_view type, std::string_view reason,
+void EventRecorder::event(const Value& object, std::string_view type, std::string_view reason,
                           std::string message, std::string_view field_path) {
-  state_->record(about, type, reason, std::move(message), field_path);
+  state_->record(object, type, reason, std::move(message), field_path);
 }
 
 }  // namespace skiff::client

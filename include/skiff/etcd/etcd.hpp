@@ -37,7 +37,7 @@ struct EtcdOptions {
 
 // Opens a shared log, without connecting yet. Fails with bad_request on invalid options. replay()
 // connects first and reports failure in a one-line message for the user. leader_role() is
-// `elsewhere` while etcd is reachable and `nobody` otherwise.
+// `follower` while etcd is reachable and `none` otherwise.
 //
 // Every Op, volatile or not, becomes one etcd transaction, and Item::modified is etcd's revision.
 // Ops forwarded together may be reordered unless they have the same key. A write is retried only if
@@ -50,12 +50,13 @@ Task<Result<std::string>> read_cluster(Env env, EtcdOptions options);
 // A leader election candidate, visible to other servers until its lease expires.
 struct Candidate {
   std::string name;
-  std::string about;
+  std::string metadata;
   bool is_leader = false;
 };
 
 // Leader election among servers that share an etcd, to choose which runs the controllers and the
-// scheduler; no server's `LeaderRole` is `here`. The leader holds a key attached to an etcd lease.
+// scheduler; no server's `LeaderRole` is `leader`. The leader holds a key attached to an etcd
+// lease.
 class Election {
  public:
   virtual ~Election() = default;
@@ -80,9 +81,9 @@ class Election {
   virtual Task<void> close() = 0;
 };
 
-// `candidate` is this server's unique, human-readable name. `about` is opaque data published to the
-// other servers.
+// `candidate` is this server's unique, human-readable name. `metadata` is opaque data published to
+// the other servers.
 Result<std::unique_ptr<Election>> open_election(Env env, EtcdOptions options, std::string candidate,
-                                                std::string about = "");
+                                                std::string metadata = "");
 
 }  // namespace skiff::etcd

@@ -74,7 +74,7 @@ Result<Record> get_record(WireReader& in, const store::Encryptor* encryptor) {
     if (encryptor == nullptr) {
       return Error{Code::internal, item->key + " is encrypted, and there is no key to read it"};
     }
-    SKIFF_TRY(item->value, encryptor->open(item->key, value));
+    SKIFF_TRY(item->value, encryptor->decrypt(item->key, value));
   } else {
     item->value = value;
   }
@@ -280,7 +280,7 @@ std::string_view name_of(Role role) noexcept {
 }
 
 Id random_id(Random& random) {
-  // Positive as a signed number too, and short enough to be read aloud: 53 bits survive JSON.
+  // Positive as a signed number too, and exact as a JSON number (53 bits).
   for (;;) {
     const Id id = random.next() >> 11U;
     if (id != 0) return id;

@@ -14,7 +14,7 @@ namespace fs = std::filesystem;
 
 namespace {
 
-struct Real {
+struct RealLoop {
   asio::io_context io;
   RealClock clock;
   SystemRandom random;
@@ -62,7 +62,7 @@ struct Peer {
 };
 
 struct Fixture {
-  Real real;
+  RealLoop real;
   pki::CertificateAuthority ca =
       pki::CertificateAuthority::create(real.clock, real.random, "skiff-test");
   fs::path path = fs::temp_directory_path() / ("skiff-raft-http-" + std::to_string(::getpid()));
@@ -188,13 +188,13 @@ TEST_CASE("frames over TLS: unknown peers and garbage are rejected", "[raft][htt
   CHECK(post("skiff:servers", path + "/other", "x") == 404);
   const std::string frame("\x01\x04\0\0\0abcd", 9);
   CHECK(post("skiff:servers", path, frame) == 204);  // the frame is garbage, the post is not
-  CHECK(f.real.until([&] { return first.log->leader_role() == store::LeaderRole::here; }));
+  CHECK(f.real.until([&] { return first.log->leader_role() == store::LeaderRole::leader; }));
 }
 
 TEST_CASE("three servers over TLS, with large values", "[raft][http]") {
   Fixture f;
   Peer& first = f.start(1, Start::bootstrap);
-  REQUIRE(f.real.until([&] { return first.log->leader_role() == store::LeaderRole::here; }));
+  REQUIRE(f.real.until([&] { return first.log->leader_role() == store::LeaderRole::leader; }));
   for (Id id = 2; id <= 3; ++id) {
     Peer& next = f.start(id, Start::join);
     Server server;
@@ -224,16 +224,16 @@ TEST_CASE("three servers over TLS, with large values", "[raft][http]") {
 TEST_CASE("three stores over SQLite, TLS and files", "[raft][http][stores]") {
   Fixture f;
   Peer& first = f.start(1, Start::bootstrap, true);
-  REQUIRE(f.real.until([&] { return first.raft->leader_role() == store::LeaderRole::here; }));
+  REQUIRE(f.real.until([&] { return first.raft->leader_role() == store::LeaderRole::leader; }));
   const auto put = [&](std::size_t at, std::string key, std::string value) {
     store::Op op;
     op.key = std::move(key);
     op.value = std::move(value);
     std::vector<store::Op> ops;
     ops.push_back(std::move(op));
-    auto verdicts = f.real.wait(f.peers[at]->store->commit(std::move(ops)));
-    INFO((verdicts.front() ? "" : verdicts.front().error().message));
-    REQUIRE(verdicts.front().has_value());
+    auto results = f.real.wait(f.peers[at]->store->commit(std::move(ops)));
+    INFO((results.front() ? "" : results.front().error().message));
+    REQUIRE(results.front().has_value());
   };
   // Data written to a single server is replicated to those that join.
   for (int i = 0; i < 50; ++i) put(0, "before" + std::to_string(i), "1");
