@@ -203,7 +203,7 @@ void Worker::collect_problems() {
   problems_.expect_node(informers_.get(client::resources::kNodes));
   // A rootless node has no cgroups at all, which `skiff up` says.
   if (const sys::Finding cgroups = check_controllers();
-      !cgroups.ok && sys::user_range().everybody) {
+      !cgroups.ok && sys::user_range().maps_all_uids) {
     log::warn("app", cgroups.detail, {{"advice", cgroups.advice}});
     problems_.add({cgroups.detail, cgroups.advice});
   }

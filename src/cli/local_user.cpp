@@ -48,8 +48,8 @@ std::optional<LocalUser> user_by_id(uid_t uid) {
   if (auto user = find_user(read("/etc/passwd"), uid)) return user;
   // A static executable cannot load NSS modules itself.
   sys::Program getent;
-  getent.words = {"/usr/bin/getent", "passwd", std::to_string(uid)};
-  getent.limit = 10s;
+  getent.argv = {"/usr/bin/getent", "passwd", std::to_string(uid)};
+  getent.timeout = 10s;
   const auto entry = sys::run_program(getent);
   return entry ? find_user(entry->output, uid) : std::nullopt;
 }

@@ -18,7 +18,7 @@ namespace {
 // What `ENGINE image inspect` reports, or null if the engine is missing or lacks the image.
 api::Value inspect_image(const std::string& engine, const std::string& image) {
   sys::Program inspect;
-  inspect.words = {engine, "image", "inspect", "--", image};
+  inspect.argv = {engine, "image", "inspect", "--", image};
   const auto result = sys::run_program(inspect);
   if (!result || result->status != 0) return {};
   const auto list = api::parse_json(result->output);
@@ -84,8 +84,8 @@ Result<std::string> ImageSpool::save_from_engine(const std::string& image,
   for (const std::string& engine : engines_for(image)) {
     // With --output, Docker would replace the file and its owner, and its snap could not write it.
     sys::Program save;
-    save.words = {"/bin/sh", "-c", R"(exec "$0" save -- "$1" >"$2")", engine, image, path_};
-    save.limit = 1h;
+    save.argv = {"/bin/sh", "-c", R"(exec "$0" save -- "$1" >"$2")", engine, image, path_};
+    save.timeout = 1h;
     SKIFF_TRY(const sys::ProgramResult result, sys::run_program(save));
     if (result.status == 0) return path_;
     causes += (causes.empty() ? "" : "; ") + engine +

@@ -10,11 +10,11 @@
 namespace skiff::sys {
 namespace {
 
-constexpr std::string_view kDefault = "skiff-default";
+constexpr std::string_view kDefaultProfile = "skiff-default";
 
 // Denies mounts and access to kernel files, in addition to the restrictions of namespaces,
 // capabilities and masked paths (apparmor.d(5)).
-constexpr std::string_view kDefaultText = R"(
+constexpr std::string_view kDefaultProfileText = R"(
 profile skiff-default flags=(attach_disconnected,mediate_deleted) {
   file,
   network,
@@ -41,7 +41,7 @@ std::string read_apparmor_file(const char* path) {
 }
 
 bool is_loaded(std::string_view profile) {
-  // "NAME (enforce)" a line
+  // Each line has the form "NAME (enforce)".
   std::istringstream lines(read_apparmor_file("/sys/kernel/security/apparmor/profiles"));
   for (std::string line; std::getline(lines, line);) {
     if (line.substr(0, line.rfind(" (")) == profile) return true;
@@ -50,17 +50,17 @@ bool is_loaded(std::string_view profile) {
 }
 
 Result<void> load_default() {
-  if (is_loaded(kDefault)) return {};
-  record_host_change({HostChange::Kind::apparmor_profile, std::string(kDefault)});
-  const auto end =
-      run_program({.words = {"apparmor_parser", "-Kr"}, .input = std::string(kDefaultText)});
-  if (!end && end.error().code == Code::not_found) {
+  if (is_loaded(kDefaultProfile)) return {};
+  record_host_change({HostChange::Kind::apparmor_profile, std::string(kDefaultProfile)});
+  const auto result =
+      run_program({.argv = {"apparmor_parser", "-Kr"}, .input = std::string(kDefaultProfileText)});
+  if (!result && result.error().code == Code::not_found) {
     return Error{Code::unavailable,
                  "AppArmor's default profile needs apparmor_parser (Debian's package apparmor)"};
   }
-  if (!end) return end.error();
-  if (end->status == 0) return {};
-  return Error{Code::unavailable, "failed to load AppArmor's default profile: " + end->errors};
+  if (!result) return result.error();
+  if (result->status == 0) return {};
+  return Error{Code::unavailable, "failed to load AppArmor's default profile: " + result->errors};
 }
 
 }  // namespace
@@ -69,21 +69,22 @@ bool has_apparmor() {
   return read_apparmor_file("/sys/module/apparmor/parameters/enabled").starts_with('Y');
 }
 
-Result<std::string> apparmor_profile(const std::string& wanted, bool privileged) {
+Result<std::string> apparmor_profile(const std::string& requested, bool privileged) {
   constexpr std::string_view kLocal = "localhost/";
-  if (wanted == "unconfined" || !has_apparmor()) return std::string();
-  if (wanted.starts_with(kLocal)) {
-    std::string name = wanted.substr(kLocal.size());
+  if (requested == "unconfined" || !has_apparmor()) return std::string();
+  if (requested.starts_with(kLocal)) {
+    std::string name = requested.substr(kLocal.size());
     if (is_loaded(name)) return name;
     return Error{Code::not_found, "apparmor profile not found " + name};
   }
   if (privileged) return std::string();
   // If skiff itself is confined, it cannot select a profile, and containers inherit its own.
-  const bool free = read_apparmor_file("/proc/self/attr/current").starts_with("unconfined");
+  const bool unconfined = read_apparmor_file("/proc/self/attr/current").starts_with("unconfined");
   const Result<void> loaded =
-      free ? load_default() : Error{Code::unavailable, "skiff itself is confined by AppArmor"};
-  if (loaded) return std::string(kDefault);
-  if (wanted.empty()) return std::string();
+      unconfined ? load_default()
+                 : Error{Code::unavailable, "skiff itself is confined by AppArmor"};
+  if (loaded) return std::string(kDefaultProfile);
+  if (requested.empty()) return std::string();
   return loaded.error();
 }
 

@@ -37,11 +37,11 @@ int run_in_child(F attempt) {
   return WEXITSTATUS(status);
 }
 
-Finding finding(std::string what, int error, std::string good, std::string advice) {
+Finding finding(std::string what, int error, std::string success_detail, std::string advice) {
   Finding f;
   f.what = std::move(what);
   f.ok = error == 0;
-  f.detail = f.ok ? std::move(good) : std::string(error_text(error));
+  f.detail = f.ok ? std::move(success_detail) : std::string(error_text(error));
   if (!f.ok) f.advice = std::move(advice);
   return f;
 }
@@ -94,16 +94,17 @@ Finding check_overlay() {
                  "load the overlay module, or use a data directory that overlayfs accepts");
 }
 
-// `ip netns exec` puts a fresh /sys over the one that shows the hierarchies. skiff mounts them
-// elsewhere then; tried here in a mount namespace that ends with the child.
-bool mountable_cgroups() {
+// `ip netns exec` mounts a new /sys, which hides the cgroup mounts, so skiff mounts them elsewhere.
+// This tries that in a child's private mount namespace.
+bool can_mount_cgroups() {
   return run_in_child([] {
            if (::unshare(CLONE_NEWNS) != 0) return errno;
            if (::mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0) return errno;
            if (::mount("tmpfs", "/tmp", "tmpfs", 0, nullptr) != 0) return errno;
            if (!mount_cgroup_hierarchies(real_system(), "/tmp/cgroup")) return EPERM;
-           const auto seen = detect_cgroup_layout(real_system());
-           const bool all = seen && seen->has("cpu") && seen->has("memory") && seen->has("pids");
+           const auto mounted_layout = detect_cgroup_layout(real_system());
+           const bool all = mounted_layout && mounted_layout->has("cpu") &&
+                            mounted_layout->has("memory") && mounted_layout->has("pids");
            return all ? 0 : ENOENT;
          }) == 0;
 }
@@ -112,7 +113,7 @@ Finding check_cgroups() {
   auto layout = detect_cgroup_layout(real_system());
   Finding f;
   f.what = "cgroups";
-  if (!layout && mountable_cgroups()) {
+  if (!layout && can_mount_cgroups()) {
     f.ok = true;
     f.detail = "not mounted here (inside ip netns exec?); skiff mounts them for itself";
     return f;
@@ -195,13 +196,13 @@ Finding check_forwarding() {
   std::string text;
   int r = real_system().read_file("/proc/sys/net/ipv4/ip_forward", text);
   bool on = r >= 0 && text.starts_with('1');
-  // skiff switches it on itself where it may.
-  bool may = on || ::access("/proc/sys/net/ipv4/ip_forward", W_OK) == 0;
+  // skiff enables it if it is writable.
+  bool can_enable = on || ::access("/proc/sys/net/ipv4/ip_forward", W_OK) == 0;
   Finding f;
   f.what = "ip_forward";
-  f.ok = may;
-  f.detail = on ? "on" : (may ? "off; skiff enables it" : "off and not writable");
-  if (!may) f.advice = "pod traffic cannot leave the node; set sysctl net.ipv4.ip_forward=1";
+  f.ok = can_enable;
+  f.detail = on ? "on" : (can_enable ? "off; skiff enables it" : "off and not writable");
+  if (!can_enable) f.advice = "pod traffic cannot leave the node; set sysctl net.ipv4.ip_forward=1";
   return f;
 }
 

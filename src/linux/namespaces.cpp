@@ -73,19 +73,19 @@ std::vector<MountEntry> parse_mountinfo(std::string_view text) {
   std::vector<MountEntry> entries;
   for (std::string_view line : split_nonempty(text, "\n")) {
     // ID PARENT MAJOR:MINOR ROOT POINT OPTIONS [TAG...] - TYPE SOURCE SUPER_OPTIONS
-    auto words = split_nonempty(line, " ");
+    auto fields = split_nonempty(line, " ");
     std::size_t dash = 6;
-    while (dash < words.size() && words[dash] != "-") ++dash;
-    if (words.size() < 7 || dash + 1 >= words.size()) continue;
+    while (dash < fields.size() && fields[dash] != "-") ++dash;
+    if (fields.size() < 7 || dash + 1 >= fields.size()) continue;
     MountEntry entry;
-    entry.id = to_int(words[0]);
-    entry.parent = to_int(words[1]);
-    entry.root = unescape(words[3]);
-    entry.mount_point = unescape(words[4]);
-    for (std::size_t i = 6; i < dash; ++i) entry.shared |= words[i].starts_with("shared:");
-    entry.type = std::string(words[dash + 1]);
-    if (dash + 2 < words.size()) entry.source = unescape(words[dash + 2]);
-    if (dash + 3 < words.size()) entry.super_options = std::string(words[dash + 3]);
+    entry.id = to_int(fields[0]);
+    entry.parent = to_int(fields[1]);
+    entry.root = unescape(fields[3]);
+    entry.mount_point = unescape(fields[4]);
+    for (std::size_t i = 6; i < dash; ++i) entry.shared |= fields[i].starts_with("shared:");
+    entry.type = std::string(fields[dash + 1]);
+    if (dash + 2 < fields.size()) entry.source = unescape(fields[dash + 2]);
+    if (dash + 3 < fields.size()) entry.super_options = std::string(fields[dash + 3]);
     entries.push_back(std::move(entry));
   }
   return entries;
@@ -98,13 +98,13 @@ UserRange user_range() {
   UserRange range{false, 0};
   for (std::string_view line : split_nonempty(text, "\n")) {
     std::uint64_t count = 0;  // FIRST-INSIDE FIRST-OUTSIDE COUNT
-    const auto words = split_nonempty(line, " ");
-    if (words.size() == 3) {
-      std::from_chars(words[2].data(), words[2].data() + words[2].size(), count);
+    const auto fields = split_nonempty(line, " ");
+    if (fields.size() == 3) {
+      std::from_chars(fields[2].data(), fields[2].data() + fields[2].size(), count);
     }
     range.count += count;
   }
-  range.everybody = range.count == all;
+  range.maps_all_uids = range.count == all;
   return range;
 }
 

@@ -130,7 +130,7 @@ Result<pid_t> spawn_self(const std::vector<std::string>& argv, const int (&stdio
   std::vector<char*> arguments;
   for (const auto& a : argv) arguments.push_back(const_cast<char*>(a.c_str()));
   arguments.push_back(nullptr);
-  // Nothing of skiff's environment is a pod's business, and a secret could be among it.
+  // skiff's environment is not inherited, because it may contain secrets.
   char* environment[] = {const_cast<char*>("PATH=/usr/sbin:/usr/bin:/sbin:/bin"), nullptr};
   int group = -1;
   if (!cgroup.empty()) {

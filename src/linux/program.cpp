@@ -19,7 +19,7 @@ namespace skiff::sys {
 namespace {
 
 struct Pipe {
-  UniqueFd out, in;
+  UniqueFd read_end, write_end;
 };
 
 Result<Pipe> make_pipe() {
@@ -28,8 +28,8 @@ Result<Pipe> make_pipe() {
   return Pipe{UniqueFd(ends[0]), UniqueFd(ends[1])};
 }
 
-// A file in memory: a program that never reads its input cannot hold us up.
-Result<UniqueFd> file_with(const std::string& text) {
+// A memfd instead of a pipe, so that a program that never reads its input cannot block us.
+Result<UniqueFd> make_input_file(const std::string& text) {
   UniqueFd file(::memfd_create("input", MFD_CLOEXEC));
   if (file.get() < 0) return errno_error(errno, "memfd_create");
   SKIFF_CHECK(files::write_all(file.get(), text, "the program's input"));
@@ -37,27 +37,27 @@ Result<UniqueFd> file_with(const std::string& text) {
   return file;
 }
 
-std::vector<char*> pointers(std::vector<std::string>& words) {
+std::vector<char*> to_c_strings(std::vector<std::string>& strings) {
   std::vector<char*> out;
-  out.reserve(words.size() + 1);
-  for (std::string& w : words) out.push_back(w.data());
+  out.reserve(strings.size() + 1);
+  for (std::string& text : strings) out.push_back(text.data());
   out.push_back(nullptr);
   return out;
 }
 
-// Returns this process's environment, overridden by `more`.
-std::vector<std::string> environment_with(const std::vector<std::string>& more) {
-  std::vector<std::string> out = more;
+// Returns this process's environment, overridden by `overrides`.
+std::vector<std::string> environment_with(const std::vector<std::string>& overrides) {
+  std::vector<std::string> out = overrides;
   for (char** entry = environ; *entry != nullptr; ++entry) {
     const std::string_view text(*entry);
     const std::string_view name = text.substr(0, text.find('=') + 1);
     const auto same = [&](const std::string& m) { return m.starts_with(name); };
-    if (std::none_of(more.begin(), more.end(), same)) out.emplace_back(text);
+    if (std::none_of(overrides.begin(), overrides.end(), same)) out.emplace_back(text);
   }
   return out;
 }
 
-Result<pid_t> start(const Program& program, int input, int output, int errors) {
+Result<pid_t> spawn(const Program& program, int input, int output, int errors) {
   posix_spawn_file_actions_t files;
   ::posix_spawn_file_actions_init(&files);
   ::posix_spawn_file_actions_adddup2(&files, input, STDIN_FILENO);
@@ -73,37 +73,38 @@ Result<pid_t> start(const Program& program, int input, int output, int errors) {
   ::posix_spawnattr_setsigmask(&attributes, &signals);
   ::sigaddset(&signals, SIGPIPE);
   ::posix_spawnattr_setsigdefault(&attributes, &signals);
-  std::vector<std::string> words = program.words;
+  std::vector<std::string> argv = program.argv;
   std::vector<std::string> environment = environment_with(program.environment);
   pid_t pid = -1;
-  const int error = ::posix_spawnp(&pid, words[0].c_str(), &files, &attributes,
-                                   pointers(words).data(), pointers(environment).data());
+  const int error = ::posix_spawnp(&pid, argv[0].c_str(), &files, &attributes,
+                                   to_c_strings(argv).data(), to_c_strings(environment).data());
   ::posix_spawnattr_destroy(&attributes);
   ::posix_spawn_file_actions_destroy(&files);
   if (error == 0) return pid;
-  return errno_error(error, "failed to run " + words[0]);
+  return errno_error(error, "failed to run " + argv[0]);
 }
 
-// Reads both until they end. An error: the program has to be killed.
-Result<void> collect(const Program& program, const Pipe& output, const Pipe& errors,
-                     ProgramResult* end) {
+// Reads both pipes until EOF. After an error, the caller must kill the program.
+Result<void> read_output(const Program& program, const Pipe& output, const Pipe& errors,
+                         ProgramResult* result) {
   const RealClock clock;
-  const TimePoint last = clock.now() + program.limit;
-  pollfd wait[] = {{output.out.get(), POLLIN, 0}, {errors.out.get(), POLLIN, 0}};
-  std::string* const into[] = {&end->output, &end->errors};
-  while (wait[0].fd >= 0 || wait[1].fd >= 0) {
-    const auto left = std::chrono::ceil<std::chrono::milliseconds>(last - clock.now()).count();
-    const int ready = left <= 0 ? 0 : ::poll(wait, 2, static_cast<int>(left));
-    if (ready == 0) return Error{Code::timeout, program.words[0] + " timed out"};
+  const TimePoint deadline = clock.now() + program.timeout;
+  pollfd fds[] = {{output.read_end.get(), POLLIN, 0}, {errors.read_end.get(), POLLIN, 0}};
+  std::string* const outputs[] = {&result->output, &result->errors};
+  while (fds[0].fd >= 0 || fds[1].fd >= 0) {
+    const auto remaining_ms =
+        std::chrono::ceil<std::chrono::milliseconds>(deadline - clock.now()).count();
+    const int ready = remaining_ms <= 0 ? 0 : ::poll(fds, 2, static_cast<int>(remaining_ms));
+    if (ready == 0) return Error{Code::timeout, program.argv[0] + " timed out"};
     for (int i = 0; i < 2 && ready > 0; ++i) {
-      if (wait[i].revents == 0) continue;
+      if (fds[i].revents == 0) continue;
       char buffer[4096];
-      const ssize_t n = ::read(wait[i].fd, buffer, sizeof buffer);
+      const ssize_t n = ::read(fds[i].fd, buffer, sizeof buffer);
       if (n < 0 && errno == EINTR) continue;
-      if (n <= 0) wait[i].fd = -1;
-      if (n > 0) into[i]->append(buffer, static_cast<std::size_t>(n));
-      if (into[i]->size() > program.most) {
-        return Error{Code::too_large, program.words[0] + " exceeded the output size limit"};
+      if (n <= 0) fds[i].fd = -1;
+      if (n > 0) outputs[i]->append(buffer, static_cast<std::size_t>(n));
+      if (outputs[i]->size() > program.max_output_bytes) {
+        return Error{Code::too_large, program.argv[0] + " exceeded the output size limit"};
       }
     }
   }
@@ -113,22 +114,23 @@ Result<void> collect(const Program& program, const Pipe& output, const Pipe& err
 }  // namespace
 
 Result<ProgramResult> run_program(const Program& program) {
-  SKIFF_TRY(const UniqueFd input, file_with(program.input));
+  SKIFF_TRY(const UniqueFd input, make_input_file(program.input));
   SKIFF_TRY(Pipe output, make_pipe());
   SKIFF_TRY(Pipe errors, make_pipe());
-  SKIFF_TRY(const pid_t pid, start(program, input.get(), output.in.get(), errors.in.get()));
-  output.in.reset();
-  errors.in.reset();
-  ProgramResult end;
-  const Result<void> collected = collect(program, output, errors, &end);
+  SKIFF_TRY(const pid_t pid,
+            spawn(program, input.get(), output.write_end.get(), errors.write_end.get()));
+  output.write_end.reset();
+  errors.write_end.reset();
+  ProgramResult result;
+  const Result<void> collected = read_output(program, output, errors, &result);
   if (!collected) ::kill(-pid, SIGKILL);
   int status = 0;
   while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
   }
   if (!collected) return collected.error();
-  end.status = WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status);
-  while (end.errors.ends_with('\n')) end.errors.pop_back();
-  return end;
+  result.status = WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status);
+  while (result.errors.ends_with('\n')) result.errors.pop_back();
+  return result;
 }
 
 }  // namespace skiff::sys

@@ -36,7 +36,7 @@ int find_segments(dl_phdr_info* info, std::size_t, void* out) noexcept {
 }  // namespace
 
 void drop_program_pages() noexcept {
-  Segments segments;  // first all of them: the list itself stands in the first segment
+  Segments segments;  // collected first, because the program headers are in the first segment
   ::dl_iterate_phdr(find_segments, &segments);
   for (std::size_t i = 0; i < segments.count; ++i) {
     const auto [begin, end] = segments.ranges[i];

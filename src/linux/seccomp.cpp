@@ -115,7 +115,7 @@ Result<SeccompProgram> export_program(void* context) {
   return SeccompProgram(std::move(program));
 }
 
-std::string fingerprint(const SeccompProfile& profile) {
+std::string cache_key(const SeccompProfile& profile) {
   std::string key = profile.default_action;
   auto add = [&key](std::string_view s) { key.append(s).push_back('\x1f'); };
   auto number = [&add](std::uint64_t n) { add(std::to_string(n)); };
@@ -141,7 +141,7 @@ std::string fingerprint(const SeccompProfile& profile) {
 using Cache = std::map<std::string, SeccompProgram>;
 constexpr std::size_t cache_limit = 32;
 
-AtomicSharedPtr<const Cache>& compiled() {
+AtomicSharedPtr<const Cache>& program_cache() {
   static AtomicSharedPtr<const Cache> cache{std::make_shared<const Cache>()};
   return cache;
 }
@@ -174,14 +174,14 @@ Result<SeccompProgram> compile_seccomp_on(std::uint32_t native, const SeccompPro
 }
 
 Result<SeccompProgram> compile_seccomp(const SeccompProfile& profile) {
-  std::string key = fingerprint(profile);
-  auto known = compiled().load();
-  if (auto it = known->find(key); it != known->end()) return it->second;
+  std::string key = cache_key(profile);
+  auto cached = program_cache().load();
+  if (auto it = cached->find(key); it != cached->end()) return it->second;
   SKIFF_TRY(SeccompProgram program, compile_seccomp_on(seccomp_arch_native(), profile));
-  auto grown =
-      known->size() < cache_limit ? std::make_shared<Cache>(*known) : std::make_shared<Cache>();
-  (*grown)[std::move(key)] = program;
-  compiled().store(std::move(grown));
+  auto updated =
+      cached->size() < cache_limit ? std::make_shared<Cache>(*cached) : std::make_shared<Cache>();
+  (*updated)[std::move(key)] = program;
+  program_cache().store(std::move(updated));
   return program;
 }
 

@@ -25,13 +25,13 @@ std::string read_selinux_file(const std::string& path) {
 }
 
 // From a line NAME=VALUE or NAME = "VALUE".
-std::string setting(std::string_view text, std::string_view name, std::string otherwise) {
+std::string config_value(std::string_view text, std::string_view name, std::string fallback) {
   std::istringstream lines{std::string(text)};
   for (std::string line; std::getline(lines, line);) {
     std::erase_if(line, [](char c) { return c == '"' || c == ' ' || c == '\t'; });
     if (line.starts_with(std::string(name) + "=")) return line.substr(name.size() + 1);
   }
-  return otherwise;
+  return fallback;
 }
 
 struct LabelParts {
@@ -55,29 +55,29 @@ std::string level_of(std::string_view pod) {
          std::to_string(std::max(one, other));
 }
 
-// By descriptors: another container of the pod may put a link where a directory was a moment ago.
-// An errno, or 0.
+// Uses descriptors, because another container of the pod may replace a directory with a symbolic
+// link. Returns an errno, or 0.
 int relabel_recursive(const std::string& path, const std::string& label, int depth) {
-  constexpr int kDeepest = 256;
-  if (depth > kDeepest) return ELOOP;
+  constexpr int kMaxDepth = 256;
+  if (depth > kMaxDepth) return ELOOP;
   const int fd = ::open(path.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC);
   if (fd < 0) return errno == ENOENT ? 0 : errno;
-  const std::string held = "/proc/self/fd/" + std::to_string(fd);
-  char had[256] = "";
-  ::getxattr(held.c_str(), kAttribute, had, sizeof had - 1);
+  const std::string fd_path = "/proc/self/fd/" + std::to_string(fd);
+  char current[256] = "";
+  ::getxattr(fd_path.c_str(), kAttribute, current, sizeof current - 1);
   int error = 0;
   struct stat found {};
-  if (label != had && ::fstat(fd, &found) == 0 && S_ISDIR(found.st_mode)) {
+  if (label != current && ::fstat(fd, &found) == 0 && S_ISDIR(found.st_mode)) {
     std::error_code ec;
-    for (std::filesystem::directory_iterator at(held, ec), end; at != end && error == 0;
+    for (std::filesystem::directory_iterator at(fd_path, ec), end; at != end && error == 0;
          at.increment(ec)) {
       error = relabel_recursive(at->path(), label, depth + 1);
     }
     if (error == 0) error = ec.value();
   }
-  // A directory last, so that work that was cut short is taken up again.
-  if (label != had && error == 0 &&
-      ::setxattr(held.c_str(), kAttribute, label.c_str(), label.size() + 1, 0) != 0) {
+  // A directory is labeled after its entries, so that an interrupted run is resumed.
+  if (label != current && error == 0 &&
+      ::setxattr(fd_path.c_str(), kAttribute, label.c_str(), label.size() + 1, 0) != 0) {
     error = errno;
   }
   ::close(fd);
@@ -88,18 +88,19 @@ int relabel_recursive(const std::string& path, const std::string& label, int dep
 
 Result<SelinuxLabels> compose_labels(const SelinuxOptions& options, std::string_view defaults,
                                      std::string_view pod) {
-  LabelParts process(setting(defaults, "process", "system_u:system_r:container_t:s0"));
-  LabelParts files(setting(defaults, "file", "system_u:object_r:container_file_t:s0"));
+  LabelParts process(config_value(defaults, "process", "system_u:system_r:container_t:s0"));
+  LabelParts files(config_value(defaults, "file", "system_u:object_r:container_file_t:s0"));
   if (!process.level.empty()) process.level = files.level = level_of(pod);
   for (const auto& [part, value] : options) {
     // It ends up among mount options.
-    const std::string_view signs = part == "level" ? "_.-:," : "_.-";
-    const bool plain = std::ranges::all_of(value, [&](char c) {
-      return std::isalnum(static_cast<unsigned char>(c)) != 0 || signs.find(c) != signs.npos;
+    const std::string_view punctuation = part == "level" ? "_.-:," : "_.-";
+    const bool valid = std::ranges::all_of(value, [&](char c) {
+      return std::isalnum(static_cast<unsigned char>(c)) != 0 ||
+             punctuation.find(c) != punctuation.npos;
     });
-    if (!plain) {
+    if (!valid) {
       return Error{Code::invalid, "seLinuxOptions." + part + " may have letters, digits and " +
-                                      std::string(signs) + " only"};
+                                      std::string(punctuation) + " only"};
     }
     if (value.empty()) continue;
     if (part == "user") process.user = files.user = value;
@@ -107,8 +108,9 @@ Result<SelinuxLabels> compose_labels(const SelinuxOptions& options, std::string_
     if (part == "type") process.type = value;
     if (part == "level") process.level = files.level = value;
   }
-  return SelinuxLabels{process.text(), files.text(),
-                       setting(defaults, "ro_file", "system_u:object_r:container_ro_file_t:s0")};
+  return SelinuxLabels{
+      process.text(), files.text(),
+      config_value(defaults, "ro_file", "system_u:object_r:container_ro_file_t:s0")};
 }
 
 Result<SelinuxLabels> selinux_labels(const SelinuxOptions& options, std::string_view pod) {
@@ -119,7 +121,7 @@ Result<SelinuxLabels> selinux_labels(const SelinuxOptions& options, std::string_
       read_selinux_file("/proc/self/attr/current").find(':') != std::string::npos;
   if (!wanted) return SelinuxLabels();
   const std::string policy =
-      setting(read_selinux_file("/etc/selinux/config"), "SELINUXTYPE", "targeted");
+      config_value(read_selinux_file("/etc/selinux/config"), "SELINUXTYPE", "targeted");
   return compose_labels(
       options, read_selinux_file("/etc/selinux/" + policy + "/contexts/lxc_contexts"), pod);
 }

@@ -240,7 +240,7 @@ api::Value Encryption::status() const {
 
 Result<std::string> run_key_command(const std::string& command, Duration limit) {
   const std::string what = "\"" + command + "\"";
-  auto end = sys::run_program({.words = {"sh", "-c", command}, .limit = limit});
+  auto end = sys::run_program({.argv = {"sh", "-c", command}, .timeout = limit});
   if (!end && end.error().code == Code::timeout) {
     return Error{Code::unavailable, what + " timed out"};
   }

@@ -121,7 +121,7 @@ class Chain {
                            const Value& previous) const {
     sys::Program program;
     SKIFF_TRY(std::string path, program_of(plugin));
-    program.words = {std::move(path)};
+    program.argv = {std::move(path)};
     program.environment = {"CNI_COMMAND=" + command,
                            "CNI_CONTAINERID=" + id_,
                            "CNI_NETNS=" + record_["netns"].as_string(),
@@ -130,7 +130,7 @@ class Chain {
                            "CNI_PATH=" + join(options_.plugin_dirs, ":")};
     program.input =
         api::to_json(cni::request(record_["config"], plugin, record_["capabilities"], previous));
-    program.limit = 2min;
+    program.timeout = 2min;
     auto result = sys::run_program(program);
     if (result && result->status == 0) return std::move(result->output);
     return Error{

@@ -168,7 +168,7 @@ void write_base_rules(nft::Batch& batch, const nft::IpHeader& ip) {
     if (ip.v6 && hook == nft::Hook::input) allow_ndp(batch);
     Rule self;
     self.payload(Base::network, ip.source, ip.size, Reg{0})
-        .payload(Base::network, ip.destination, ip.size, ip.behind(Reg{0}))
+        .payload(Base::network, ip.destination, ip.size, ip.register_after(Reg{0}))
         .in_set("selves", Reg{0})
         .verdict(kAccept)
         .comment("always allow a pod to reach itself");
@@ -347,7 +347,7 @@ std::vector<Rule> PolicyTable::match_ports(const PolicyRule& rule, const Rule& p
   if (rule.ports.empty()) return {peer};
   std::vector<Rule> out;
   if (const auto names = named_ports(rule); !names.empty()) {
-    const Reg protocol = ip_.behind(Reg{2});
+    const Reg protocol = ip_.register_after(Reg{2});
     const Reg number{static_cast<std::uint8_t>(protocol.index + 1)};
     out.push_back(with_id(peer, named_ports_.at(names).id)
                       .payload(Base::network, ip_.destination, ip_.size, Reg{2})

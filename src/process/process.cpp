@@ -132,7 +132,7 @@ bool host_shutting_down() {
   // OpenRC enters this runlevel, also for a reboot, before it stops the services.
   const Result<std::string> runlevel = files::read("/run/openrc/softlevel");
   if (runlevel && runlevel->starts_with("shutdown")) return true;
-  const auto state = sys::run_program({.words = {"systemctl", "is-system-running"}, .limit = 5s});
+  const auto state = sys::run_program({.argv = {"systemctl", "is-system-running"}, .timeout = 5s});
   return state && state->output.starts_with("stopping");
 }
 

@@ -17,12 +17,12 @@ class DirectoryWatcher {
   // Adds directories to the watched set. Returns false if the system is out of inotify watches; the
   // caller should then poll.
   bool watch(const std::vector<std::string>& directories);
-  // Returns at the first change since the last call (true), or after `limit` (false).
-  Task<bool> changed(std::optional<Duration> limit);
+  // Returns at the first change since the last call (true), or after `timeout` (false).
+  Task<bool> changed(std::optional<Duration> timeout);
 
  private:
   Env env_;
-  asio::posix::stream_descriptor notices_;
+  asio::posix::stream_descriptor inotify_;
 };
 
 }  // namespace skiff::sys

@@ -12,7 +12,7 @@ struct IpHeader {
   Part part = Part::ipv4;
 
   // Returns the first register after an address loaded into `first`.
-  Reg behind(Reg first) const noexcept {
+  Reg register_after(Reg first) const noexcept {
     return {static_cast<std::uint8_t>(first.index + size / 4)};
   }
 };

@@ -21,10 +21,10 @@ struct Slot {
 };
 
 // An element's value: nothing (a set), bytes (a map) or a verdict.
-struct Held {
+struct ElementValue {
   Bytes value;
   std::optional<Verdict> verdict;
-  bool operator==(const Held&) const = default;
+  bool operator==(const ElementValue&) const = default;
 };
 
 using RulesPtr = std::shared_ptr<const std::vector<Rule>>;
@@ -34,7 +34,7 @@ using IntervalSets = std::map<std::string, std::shared_ptr<const IntervalSet>>;
 // The entries that one owner (a Service port) needs. Owners may share entries.
 struct Items {
   std::map<std::string, RulesPtr> chains;  // owners that share a chain agree on its rules
-  std::map<Slot, Held> elements;
+  std::map<Slot, ElementValue> elements;
   IntervalSets sets;  // that the chains refer to
 };
 
@@ -43,7 +43,7 @@ struct Items {
 struct Changes {
   struct ChainChange {
     std::string name;
-    bool fresh = false;
+    bool is_new = false;
     RulesPtr rules;
   };
   std::vector<ChainChange> chains;
@@ -74,7 +74,7 @@ class RulesetState {
  private:
   struct Chain {
     RulesPtr rules;
-    std::size_t wanted = 0;  // number of owners
+    std::size_t owners = 0;  // number of owners
   };
   struct SharedSet {
     std::shared_ptr<const IntervalSet> set;
@@ -82,16 +82,17 @@ class RulesetState {
     bool written = false;
   };
   void take_sets(Changes& changes);
-  void want(const Slot& slot, const std::string& owner, const std::optional<Held>& held);
-  std::optional<Held> effective(const Slot& slot) const;
+  void set_element(const Slot& slot, const std::string& owner,
+                   const std::optional<ElementValue>& data);
+  std::optional<ElementValue> effective(const Slot& slot) const;
   void touch_chain(const std::string& name);
 
   std::map<std::string, Items> owners_;
-  std::map<Slot, std::map<std::string, Held>> slots_;
+  std::map<Slot, std::map<std::string, ElementValue>> slots_;
   std::map<std::string, Chain> chains_;
   std::map<std::string, SharedSet> sets_;
   // Previous values of the entries modified since changes were last taken.
-  std::map<Slot, std::optional<Held>> slots_before_;
+  std::map<Slot, std::optional<ElementValue>> slots_before_;
   std::map<std::string, RulesPtr> chains_before_;  // null: did not exist
 };
 

@@ -11,11 +11,11 @@
 namespace skiff::sys {
 
 struct Program {
-  std::vector<std::string> words;        // argv; the first is a path or is looked up in PATH
-  std::vector<std::string> environment;  // "NAME=VALUE"; extends and overrides this process's
-  std::string input;                     // its standard input
-  Duration limit = 1min;                 // timeout; then it is killed with its descendants
-  std::size_t most = 1 << 20;            // output limit in bytes; it is killed if it prints more
+  std::vector<std::string> argv;           // the first is a path or is looked up in PATH
+  std::vector<std::string> environment;    // "NAME=VALUE"; extends and overrides this process's
+  std::string input;                       // its standard input
+  Duration timeout = 1min;                 // then it is killed with its descendants
+  std::size_t max_output_bytes = 1 << 20;  // it is killed if it prints more
 };
 
 struct ProgramResult {

@@ -53,16 +53,16 @@ struct SeccompProfile {
 // that bypass container isolation. Some calls depend on the capabilities the process has.
 SeccompProfile default_seccomp_profile(CapabilitySet capabilities);
 
-// The filter as the kernel takes it (struct sock_filter, 8 bytes each). Calls that this kernel's
-// libseccomp does not know are left out, as engines do. Equal profiles share one program.
+// The BPF program (struct sock_filter, 8 bytes each). Calls that this kernel's libseccomp does not
+// know are left out, as engines do. Equal profiles share one program.
 using SeccompProgram = std::shared_ptr<const std::vector<std::uint64_t>>;
 Result<SeccompProgram> compile_seccomp(const SeccompProfile& profile);
 
 // Whether the kernel enforces AppArmor profiles. Reads a file.
 bool has_apparmor();
-// Returns the AppArmor profile name for a container, or "" for none. `wanted` is the CRI name:
+// Returns the AppArmor profile name for a container, or "" for none. `requested` is the CRI name:
 // "runtime/default", "unconfined", "localhost/NAME" (not_found unless loaded), or "" for the
 // default profile if available. Blocks, because the default profile is loaded on first use.
-Result<std::string> apparmor_profile(const std::string& wanted, bool privileged);
+Result<std::string> apparmor_profile(const std::string& requested, bool privileged);
 
 }  // namespace skiff::sys

@@ -6,8 +6,8 @@
 namespace skiff::sys {
 
 struct UserRange {
-  bool everybody = true;    // no user namespace, or one that maps all UIDs
-  std::uint64_t count = 0;  // otherwise, the number of mapped UIDs, including 0
+  bool maps_all_uids = true;  // no user namespace, or one that maps all UIDs
+  std::uint64_t count = 0;    // otherwise, the number of mapped UIDs, including 0
 };
 UserRange user_range();
 

@@ -98,9 +98,9 @@ std::string machine() {
 
 // The service's log of the last day, where systemd keeps it.
 std::string journal() {
-  sys::Program journalctl{.limit = 30s, .most = 64U << 20U};
-  journalctl.words = {"journalctl", "-u",    "skiff",      "--since", "-1d",
-                      "-n",         "50000", "--no-pager", "-o",      "short-iso"};
+  sys::Program journalctl{.timeout = 30s, .max_output_bytes = 64U << 20U};
+  journalctl.argv = {"journalctl", "-u",    "skiff",      "--since", "-1d",
+                     "-n",         "50000", "--no-pager", "-o",      "short-iso"};
   const auto result = sys::run_program(journalctl);
   if (result) return result->output;
   if (result.error().code == Code::not_found) return "";

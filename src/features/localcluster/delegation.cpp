@@ -36,9 +36,9 @@ DelegatedScope find_delegated_scope() {
   // XDG_RUNTIME_DIR is another user's, or unset, after su and sudo.
   scope.environment = {"DBUS_SESSION_BUS_ADDRESS=unix:path=/run/user/" +
                        std::to_string(::geteuid()) + "/bus"};
-  sys::Program probe{.words = scope.command, .environment = scope.environment, .limit = 20s};
-  probe.words.insert(
-      probe.words.end(),
+  sys::Program probe{.argv = scope.command, .environment = scope.environment, .timeout = 20s};
+  probe.argv.insert(
+      probe.argv.end(),
       {"/bin/sh", "-c", R"(IFS=: read _ _ own </proc/self/cgroup; cat "$0$own/cgroup.controllers")",
        hierarchy->mount_point});
   const auto result = sys::run_program(probe);

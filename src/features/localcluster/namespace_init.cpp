@@ -68,8 +68,8 @@ Result<void> map_users(pid_t pid, const IdMappings& users) {
     const auto map = [&](const std::string& program, const std::string& own,
                          std::int64_t first) -> Result<void> {
       sys::Program helper;
-      helper.words = {"/usr/bin/" + program, std::to_string(pid),        "0", own, "1", "1",
-                      std::to_string(first), std::to_string(users.count)};
+      helper.argv = {"/usr/bin/" + program, std::to_string(pid),        "0", own, "1", "1",
+                     std::to_string(first), std::to_string(users.count)};
       SKIFF_TRY(const sys::ProgramResult result, sys::run_program(helper));
       if (result.status == 0) return {};
       return Error{

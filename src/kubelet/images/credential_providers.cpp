@@ -132,13 +132,13 @@ Task<Result<runtime::Keyring>> CredentialProviders::run_plugin(const CredentialP
     request.set("serviceAccountAnnotations", account.annotations);
   }
   sys::Program program;
-  program.words = {provider->program};
-  program.words.insert(program.words.end(), provider->arguments.begin(), provider->arguments.end());
+  program.argv = {provider->program};
+  program.argv.insert(program.argv.end(), provider->arguments.begin(), provider->arguments.end());
   program.environment = provider->environment;
   program.input = api::to_json(request);
   auto work = [program] { return sys::run_program(program); };
   // The program's own limit does not cover one that cannot be loaded or killed.
-  auto running = plugins_.run(key_of({provider->name, account.key, image}), program.limit + 10s,
+  auto running = plugins_.run(key_of({provider->name, account.key, image}), program.timeout + 10s,
                               std::move(work));
   SKIFF_CO_TRY(const sys::ProgramResult end, co_await std::move(running));
   SKIFF_CO_TRY(const Value response, read_response(*provider, end));

@@ -114,16 +114,16 @@ Result<std::vector<std::string>> journal_filters(const http::Query& query) {
 
 Result<std::string> read_journal(const std::vector<std::string_view>& services,
                                  const std::vector<std::string>& filters) {
-  sys::Program program{.limit = kJournalLimit, .most = 16U << 20U};
-  program.words = {"journalctl", "--utc", "--no-pager", "--quiet", "--output=short-precise"};
+  sys::Program program{.timeout = kJournalLimit, .max_output_bytes = 16U << 20U};
+  program.argv = {"journalctl", "--utc", "--no-pager", "--quiet", "--output=short-precise"};
   if (std::ranges::none_of(filters, [](const auto& f) { return f.starts_with("--boot="); })) {
-    program.words.emplace_back("--boot=0");
+    program.argv.emplace_back("--boot=0");
   }
   for (const std::string_view service : services) {
-    program.words.push_back("--unit=" + std::string(service));
-    if (service == "kubelet") program.words.emplace_back("--unit=skiff");
+    program.argv.push_back("--unit=" + std::string(service));
+    if (service == "kubelet") program.argv.emplace_back("--unit=skiff");
   }
-  program.words.insert(program.words.end(), filters.begin(), filters.end());
+  program.argv.insert(program.argv.end(), filters.begin(), filters.end());
   Result<sys::ProgramResult> result = sys::run_program(program);
   if (!result && result.error().code == Code::too_large) {
     return invalid("the log is larger than 16 MiB; set tailLines or sinceTime");

@@ -45,7 +45,7 @@ Result<void> write_file(const fs::path& path, const VolumeFile& file, std::int64
   const int mode = group >= 0 ? file.mode | 0440 : file.mode;
   if (error == 0 && ::fchmod(fd, static_cast<mode_t>(mode)) != 0) error = errno;
   ::close(fd);
-  if (error == EINVAL && !sys::user_range().everybody) {
+  if (error == EINVAL && !sys::user_range().maps_all_uids) {
     return invalid(
         "the pod's runAsUser or fsGroup is outside the ID range of this rootless node; install "
         "uidmap and give the node's user a large enough range in /etc/subuid and /etc/subgid");

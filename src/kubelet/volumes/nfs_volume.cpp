@@ -77,9 +77,9 @@ Result<void> mount_nfs(const NfsShare& share, const std::string& at) {
   if (ec) return errno_error(ec.value(), "mkdir " + at);
   const bool ipv6 = share.server.find(':') != std::string::npos && !share.server.starts_with('[');
   const std::string source = (ipv6 ? "[" + share.server + "]" : share.server) + ":" + share.path;
-  sys::Program helper{.words = {"mount.nfs", source, at}, .limit = kNfsMountTimeout};
+  sys::Program helper{.argv = {"mount.nfs", source, at}, .timeout = kNfsMountTimeout};
   if (!share.options.empty())
-    helper.words.insert(helper.words.end(), {"-o", join(share.options, ",")});
+    helper.argv.insert(helper.argv.end(), {"-o", join(share.options, ",")});
   const auto end = sys::run_program(helper);
   if (!end && end.error().code == Code::not_found) return mount_by_kernel(share, source, at);
   if (!end) return end.error();

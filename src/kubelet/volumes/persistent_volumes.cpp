@@ -56,7 +56,7 @@ Task<Result<void>> mark_as_used(client::Client* client, Ptr<corev1::PersistentVo
 }
 
 Result<void> run_command(const std::vector<std::string>& words) {
-  SKIFF_TRY(const sys::ProgramResult end, sys::run_program({.words = words, .limit = 10min}));
+  SKIFF_TRY(const sys::ProgramResult end, sys::run_program({.argv = words, .timeout = 10min}));
   if (end.status == 0) return {};
   return invalid(join(words, " ") + ": " + end.errors);
 }
@@ -68,7 +68,7 @@ Result<void> format_if_empty(const std::string& device, const std::string& type)
   // blkid does not distinguish an empty disk from an unreadable one.
   if (std::ifstream(device).get() == EOF) return invalid("failed to read " + device);
   constexpr int kNothingFound = 2;
-  SKIFF_TRY(const auto probe, sys::run_program({.words = {"blkid", "-p", device}}));
+  SKIFF_TRY(const auto probe, sys::run_program({.argv = {"blkid", "-p", device}}));
   if (probe.status != kNothingFound || !probe.errors.empty()) return {};
   return run_command({"mkfs." + type, device});
 }

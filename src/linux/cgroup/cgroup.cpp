@@ -46,8 +46,9 @@ std::string CgroupsImpl::path(std::size_t i, const std::string& group) const {
 std::optional<std::string> CgroupsImpl::path_of(std::string_view controller,
                                                 const std::string& group) const {
   for (std::size_t i = 0; i < roots_.size(); ++i) {
-    const auto& has = layout_.hierarchies[i].controllers;
-    if (std::find(has.begin(), has.end(), controller) != has.end()) return path(i, group);
+    const auto& controllers = layout_.hierarchies[i].controllers;
+    if (std::find(controllers.begin(), controllers.end(), controller) != controllers.end())
+      return path(i, group);
   }
   return std::nullopt;
 }
@@ -116,7 +117,7 @@ Result<void> CgroupsImpl::inherit_cpuset(const Hierarchy& h, const std::string& 
   return {};
 }
 
-// v2 hands controllers down one level at a time; a group with controllers holds no process.
+// v2 enables controllers one level at a time, and only in cgroups without processes of their own.
 Result<void> CgroupsImpl::enable_in_ancestors(const Hierarchy& h, const std::string& target) {
   const auto offered =
       split_nonempty<std::string>(read_or_empty(target + "/cgroup.controllers"), " \n");
@@ -209,7 +210,8 @@ Result<std::vector<std::string>> CgroupsImpl::children(const std::string& group)
   return all;
 }
 
-Result<void> CgroupsImpl::gather(const std::string& directory, std::vector<pid_t>& pids) const {
+Result<void> CgroupsImpl::collect_pids(const std::string& directory,
+                                       std::vector<pid_t>& pids) const {
   std::string text;
   int r = system_.read_file((directory + "/cgroup.procs").c_str(), text);
   if (r == -ENOENT || r == -ENODEV) return {};
@@ -218,13 +220,13 @@ Result<void> CgroupsImpl::gather(const std::string& directory, std::vector<pid_t
   for (pid_t pid : parse_pids(text)) pids.push_back(pid);
   std::vector<std::string> names;
   system_.list_directory(directory.c_str(), names, true);
-  for (const auto& name : names) SKIFF_CHECK(gather(directory + "/" + name, pids));
+  for (const auto& name : names) SKIFF_CHECK(collect_pids(directory + "/" + name, pids));
   return {};
 }
 
 Result<std::vector<pid_t>> CgroupsImpl::processes(const std::string& group) const {
   std::vector<pid_t> pids;
-  for (std::size_t i = 0; i < roots_.size(); ++i) SKIFF_CHECK(gather(path(i, group), pids));
+  for (std::size_t i = 0; i < roots_.size(); ++i) SKIFF_CHECK(collect_pids(path(i, group), pids));
   std::sort(pids.begin(), pids.end());
   pids.erase(std::unique(pids.begin(), pids.end()), pids.end());
   return pids;
@@ -247,7 +249,7 @@ Result<void> CgroupsImpl::kill(const std::string& group) {
     if (!layout_.hierarchies[i].unified) continue;
     system_.write_file((path(i, group) + "/cgroup.kill").c_str(), "1");
   }
-  // Each round freezes first (so that nothing forks away), signals, and thaws: SIGKILL acts then.
+  // Each round freezes the cgroup so that nothing can fork, sends SIGKILL, and thaws to deliver it.
   constexpr int rounds = 1000;
   constexpr useconds_t pause_us = 10'000;
   for (int round = 0; round < rounds; ++round) {
@@ -296,8 +298,7 @@ Result<std::unique_ptr<Cgroups>> make_cgroups(System& system, std::string parent
                                               std::string name) {
   Result<CgroupLayout> found = detect_cgroup_layout(system);
   if (!found && found.error().code == Code::unavailable) {
-    // `ip netns exec` puts a fresh /sys over the one that holds the hierarchies: they are there,
-    // but not to be seen.
+    // `ip netns exec` mounts a new /sys, which hides the cgroup mounts.
     SKIFF_CHECK(mount_cgroup_hierarchies(system, "/run/skiff/cgroup"));
     found = detect_cgroup_layout(system);
   }

@@ -50,7 +50,7 @@ std::vector<std::uint64_t> rule_block(const DeviceRule& rule) {
   if (rule.major >= 0) prepend({skip_unless_equal(major_number, rule.major, rest())});
   std::uint32_t mask = access_mask(rule.access);
   if (mask != 7U) {
-    // Matches when nothing is asked beyond the mask: r6 = access & ~mask; r6 == 0.
+    // Matches when no access outside the mask is requested: r6 = access & ~mask; r6 == 0.
     std::uint64_t test = skip_unless_equal(BPF_REG_6, 0, rest());
     prepend({encode(BPF_ALU | BPF_MOV | BPF_X, BPF_REG_6, access, 0, 0),
              encode(BPF_ALU | BPF_AND | BPF_K, BPF_REG_6, 0, 0, static_cast<std::int32_t>(~mask)),

@@ -34,7 +34,7 @@ class CgroupsImpl final : public Cgroups {
   Result<void> enable_in_ancestors(const CgroupLayout::Hierarchy& h, const std::string& target);
   Result<void> inherit_cpuset(const CgroupLayout::Hierarchy& h, const std::string& directory);
   Result<void> move_to_leaf(const std::string& group);
-  Result<void> gather(const std::string& directory, std::vector<pid_t>& pids) const;
+  Result<void> collect_pids(const std::string& directory, std::vector<pid_t>& pids) const;
   Result<void> remove_tree(const std::string& directory);
   Result<void> set_memory_v1(const std::string& dir, std::int64_t bytes);
   Result<void> set_memory_v2(const std::string& dir, const CgroupLimits& limits);

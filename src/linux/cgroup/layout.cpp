@@ -14,7 +14,7 @@
 namespace skiff::sys {
 namespace {
 
-// Freezer is there for kill(): nothing forks away from a frozen group.
+// kill() needs the freezer, because a frozen cgroup cannot fork.
 constexpr std::string_view v1_used[] = {"cpu",     "cpuacct", "memory",  "pids",
                                         "devices", "freezer", "hugetlb", "blkio"};
 // skiff sets nothing in these, but runc joins them and programs expect them: without cpuset, a JVM
@@ -25,8 +25,8 @@ constexpr std::string_view v2_wanted[] = {"cpu", "cpuset", "io", "memory", "pids
 constexpr std::string_view systemd_hierarchy = "name=systemd";
 
 template <class List>
-bool contains(const List& list, std::string_view word) {
-  return std::find(std::begin(list), std::end(list), word) != std::end(list);
+bool contains(const List& list, std::string_view name) {
+  return std::find(std::begin(list), std::end(list), name) != std::end(list);
 }
 
 struct Membership {
@@ -50,8 +50,8 @@ std::vector<Membership> parse_memberships(std::string_view text) {
   return out;
 }
 
-// Where this process is, below the mount point: a mount may show only a part of its hierarchy.
-std::string below_mount(std::string path, const std::string& mount_root) {
+// The cgroup's path relative to the mount point, which may expose only a part of the hierarchy.
+std::string relative_to_mount(std::string path, const std::string& mount_root) {
   if (mount_root != "/" && path.starts_with(mount_root)) path.erase(0, mount_root.size());
   if (path == "/" || path.starts_with("/..")) path.clear();
   return path;
@@ -59,9 +59,10 @@ std::string below_mount(std::string path, const std::string& mount_root) {
 
 std::string base_name(const std::string& path) { return path.substr(path.rfind('/') + 1); }
 
-const std::string* own_path(const std::vector<Membership>& memberships, std::string_view word) {
+const std::string* find_cgroup_path(const std::vector<Membership>& memberships,
+                                    std::string_view name) {
   for (const auto& m : memberships) {
-    if (word.empty() ? m.controllers.empty() : contains(m.controllers, word)) return &m.path;
+    if (name.empty() ? m.controllers.empty() : contains(m.controllers, name)) return &m.path;
   }
   return nullptr;
 }
@@ -102,7 +103,8 @@ CgroupLayout parse_cgroup_layout(std::string_view mountinfo, std::string_view se
       for (const auto& c : split_nonempty<std::string>(v2_controllers, " \n")) {
         if (contains(v2_wanted, c)) h.controllers.push_back(c);
       }
-      if (auto* path = own_path(memberships, "")) h.own_path = below_mount(*path, mount.root);
+      if (auto* path = find_cgroup_path(memberships, ""))
+        h.own_path = relative_to_mount(*path, mount.root);
       unified = std::move(h);
       continue;
     }
@@ -116,7 +118,8 @@ CgroupLayout parse_cgroup_layout(std::string_view mountinfo, std::string_view se
     }
     const std::string& key = h.controllers.empty() ? tracking : h.controllers.front();
     if (key.empty()) continue;
-    if (auto* path = own_path(memberships, key)) h.own_path = below_mount(*path, mount.root);
+    if (auto* path = find_cgroup_path(memberships, key))
+      h.own_path = relative_to_mount(*path, mount.root);
     // A hierarchy that only tracks services matters when a service manager put us into it: it
     // would kill the shims together with skiff. A systemd in a container needs its own.
     if (h.controllers.empty() && h.own_path.empty() && key != systemd_hierarchy) continue;
@@ -149,8 +152,8 @@ Result<CgroupLayout> detect_cgroup_layout(System& system) {
     if (::access((mount.mount_point + "/cgroup.subtree_control").c_str(), W_OK) != 0 &&
         errno == EACCES) {
       const auto memberships = parse_memberships(self);
-      if (const std::string* own = own_path(memberships, "")) {
-        path = mount.mount_point + below_mount(*own, mount.root) + "/cgroup.controllers";
+      if (const std::string* own = find_cgroup_path(memberships, "")) {
+        path = mount.mount_point + relative_to_mount(*own, mount.root) + "/cgroup.controllers";
       }
     }
     system.read_file(path.c_str(), controllers);

@@ -14,7 +14,7 @@ namespace skiff::sys {
 namespace {
 
 // KEP-2254: the linear map of [2, 262144] onto [1, 10000].
-std::uint64_t weight_of(std::uint64_t shares) {
+std::uint64_t shares_to_weight(std::uint64_t shares) {
   shares = std::clamp<std::uint64_t>(shares, 2, 262'144);
   return 1 + ((shares - 2) * 9999) / 262'142;
 }
@@ -54,7 +54,7 @@ void parse_blkio(std::string_view text, bool bytes, CgroupStats& stats) {
 }
 
 // The number after `key ` at the start of a line.
-std::uint64_t keyed(std::string_view text, std::string_view key) {
+std::uint64_t keyed_value(std::string_view text, std::string_view key) {
   std::size_t at = 0;
   while (at < text.size()) {
     auto line = text.substr(at, text.find('\n', at) - at);
@@ -75,7 +75,7 @@ Result<void> CgroupsImpl::set_cpu(const std::string& dir, bool unified,
   std::string period = std::to_string(limits.cpu_period_us ? limits.cpu_period_us : 100'000);
   if (unified) {
     if (limits.cpu_shares) {
-      SKIFF_CHECK(write(dir + "/cpu.weight", std::to_string(weight_of(limits.cpu_shares))));
+      SKIFF_CHECK(write(dir + "/cpu.weight", std::to_string(shares_to_weight(limits.cpu_shares))));
     }
     if (limits.cpu_quota_us) {
       SKIFF_CHECK(write(dir + "/cpu.max", number_or_max(limits.cpu_quota_us) + " " + period));
@@ -98,19 +98,19 @@ Result<void> CgroupsImpl::set_cpu(const std::string& dir, bool unified,
 Result<void> CgroupsImpl::set_memory_v1(const std::string& dir, std::int64_t bytes) {
   std::string value = std::to_string(bytes);
   std::string memory = dir + "/memory.limit_in_bytes";
-  std::string both = dir + "/memory.memsw.limit_in_bytes";
+  std::string memsw = dir + "/memory.memsw.limit_in_bytes";
   int r = system_.write_file(memory.c_str(), value);
   if (r == -EINVAL) {
-    system_.write_file(both.c_str(), value);
+    system_.write_file(memsw.c_str(), value);
     r = system_.write_file(memory.c_str(), value);
   }
   if (r == -EBUSY) {
     return Error{Code::conflict, "the memory in use is above the new limit of " + value + " bytes"};
   }
   if (r < 0) return errno_error(-r, "failed to write " + value + " to " + memory);
-  r = system_.write_file(both.c_str(), value);
+  r = system_.write_file(memsw.c_str(), value);
   if (r < 0 && r != -ENOENT && r != -EOPNOTSUPP) {
-    return errno_error(-r, "failed to write " + value + " to " + both);
+    return errno_error(-r, "failed to write " + value + " to " + memsw);
   }
   return {};
 }
@@ -191,7 +191,7 @@ Result<void> CgroupsImpl::set_devices(const std::string& group,
   if (!dir) {
     // A user namespace may neither load a filter nor create devices. It can open only those that
     // its owner can.
-    if (!user_range().everybody) return {};
+    if (!user_range().maps_all_uids) return {};
     for (std::size_t i = 0; i < roots_.size(); ++i) {
       if (layout_.hierarchies[i].unified) return attach_device_program(path(i, group), rules);
     }
@@ -239,21 +239,24 @@ Result<void> CgroupsImpl::attach_device_program(const std::string& dir,
 
 void CgroupsImpl::memory_stats(const std::string& dir, bool unified, CgroupStats& stats) const {
   auto text = [&](const char* file) { return read_or_empty(dir + file); };
-  std::string detail = text("/memory.stat");
+  std::string memory_stat = text("/memory.stat");
   std::string limit = text(unified ? "/memory.max" : "/memory.limit_in_bytes");
   stats.memory_usage = to_u64(text(unified ? "/memory.current" : "/memory.usage_in_bytes"));
-  std::uint64_t inactive = keyed(detail, unified ? "inactive_file" : "total_inactive_file");
+  std::uint64_t inactive =
+      keyed_value(memory_stat, unified ? "inactive_file" : "total_inactive_file");
   stats.memory_working_set = stats.memory_usage > inactive ? stats.memory_usage - inactive : 0;
-  stats.memory_rss = keyed(detail, unified ? "anon" : "total_rss");
-  stats.page_faults = keyed(detail, unified ? "pgfault" : "total_pgfault");
-  stats.major_page_faults = keyed(detail, unified ? "pgmajfault" : "total_pgmajfault");
-  stats.memory_cache = keyed(detail, unified ? "file" : "total_cache");
-  stats.memory_swap = unified ? to_u64(text("/memory.swap.current")) : keyed(detail, "total_swap");
+  stats.memory_rss = keyed_value(memory_stat, unified ? "anon" : "total_rss");
+  stats.page_faults = keyed_value(memory_stat, unified ? "pgfault" : "total_pgfault");
+  stats.major_page_faults = keyed_value(memory_stat, unified ? "pgmajfault" : "total_pgmajfault");
+  stats.memory_cache = keyed_value(memory_stat, unified ? "file" : "total_cache");
+  stats.memory_swap =
+      unified ? to_u64(text("/memory.swap.current")) : keyed_value(memory_stat, "total_swap");
   // v1 has a number for "none": the largest multiple of the page size.
   constexpr std::uint64_t no_limit = 1ULL << 62U;
   stats.memory_limit = limit.starts_with("max") ? 0 : to_u64(limit);
   if (stats.memory_limit >= no_limit) stats.memory_limit = 0;
-  stats.oom_kills = keyed(text(unified ? "/memory.events" : "/memory.oom_control"), "oom_kill");
+  stats.oom_kills =
+      keyed_value(text(unified ? "/memory.events" : "/memory.oom_control"), "oom_kill");
 }
 
 Result<CgroupStats> CgroupsImpl::stats(const std::string& group) const {
@@ -263,14 +266,14 @@ Result<CgroupStats> CgroupsImpl::stats(const std::string& group) const {
     stats.cpu_nanoseconds = to_u64(text);
   } else if (auto cpu = path_of("cpu", group); cpu && is_unified("cpu")) {
     SKIFF_TRY(std::string text, read(*cpu + "/cpu.stat"));
-    stats.cpu_nanoseconds = keyed(text, "usage_usec") * 1000;
+    stats.cpu_nanoseconds = keyed_value(text, "usage_usec") * 1000;
   }
   if (auto dir = path_of("cpu", group)) {
     const std::string text = read_or_empty(*dir + "/cpu.stat");
-    stats.cpu_periods = keyed(text, "nr_periods");
-    stats.cpu_throttled_periods = keyed(text, "nr_throttled");
-    stats.cpu_throttled_nanoseconds =
-        is_unified("cpu") ? keyed(text, "throttled_usec") * 1000 : keyed(text, "throttled_time");
+    stats.cpu_periods = keyed_value(text, "nr_periods");
+    stats.cpu_throttled_periods = keyed_value(text, "nr_throttled");
+    stats.cpu_throttled_nanoseconds = is_unified("cpu") ? keyed_value(text, "throttled_usec") * 1000
+                                                        : keyed_value(text, "throttled_time");
   }
   if (auto dir = path_of("io", group)) parse_io_stat(read_or_empty(*dir + "/io.stat"), stats);
   if (auto dir = path_of("blkio", group)) {

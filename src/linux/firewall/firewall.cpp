@@ -30,17 +30,17 @@ std::string iptables_name(bool v6) { return v6 ? "ip6tables" : "iptables"; }
 // holds rules in an encoding it does not know.
 Result<std::string> iptables(Backend backend, bool v6, const std::string& arguments) {
   sys::Program program;
-  program.words = split_nonempty<std::string>("iptables -w 10 " + arguments, " ");
-  program.words.front() = iptables_name(v6) + (backend == Backend::nft ? "-nft" : "-legacy");
-  program.most = 16U << 20U;
+  program.argv = split_nonempty<std::string>("iptables -w 10 " + arguments, " ");
+  program.argv.front() = iptables_name(v6) + (backend == Backend::nft ? "-nft" : "-legacy");
+  program.max_output_bytes = 16U << 20U;
   auto done = sys::run_program(program);
   if (!done && done.error().code == Code::not_found) {
-    program.words.front() = iptables_name(v6);
+    program.argv.front() = iptables_name(v6);
     done = sys::run_program(program);
   }
   if (!done) return done.error();
   if (done->status == 0) return std::move(done->output);
-  return Error{Code::unavailable, fmt::format("{}: {}", join(program.words, " "), done->errors)};
+  return Error{Code::unavailable, fmt::format("{}: {}", join(program.argv, " "), done->errors)};
 }
 
 // The rules are appended, so that the administrator's own rules take precedence.

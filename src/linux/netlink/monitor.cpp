@@ -20,12 +20,12 @@ RouteMonitor::~RouteMonitor() = default;
 Result<std::unique_ptr<RouteMonitor>> RouteMonitor::open(Executor executor) {
   const int fd = ::socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_ROUTE);
   if (fd < 0) return errno_error(errno, "failed to open a netlink socket");
-  sockaddr_nl here{};
-  here.nl_family = AF_NETLINK;
+  sockaddr_nl address{};
+  address.nl_family = AF_NETLINK;
   // The kernel does not report the IPv4 routes that it removes with a link.
-  here.nl_groups =
+  address.nl_groups =
       RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV4_ROUTE | RTMGRP_IPV6_IFADDR | RTMGRP_IPV6_ROUTE;
-  if (::bind(fd, reinterpret_cast<const sockaddr*>(&here), sizeof here) != 0) {
+  if (::bind(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0) {
     const Error error = errno_error(errno, "failed to listen for changes of routes");
     ::close(fd);
     return error;

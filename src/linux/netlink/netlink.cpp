@@ -102,8 +102,8 @@ void for_each_attribute(ByteView attributes,
 
 namespace {
 
-// The text of an extended acknowledgement: attributes behind the (possibly capped) request.
-std::string extended_text(const nlmsghdr& head, ByteView payload) {
+// The text of an extended acknowledgement: attributes after the (possibly capped) request.
+std::string parse_extended_ack(const nlmsghdr& head, ByteView payload) {
   if ((head.nlmsg_flags & NLM_F_ACK_TLVS) == 0) return "";
   std::size_t skip = sizeof(nlmsgerr);
   if ((head.nlmsg_flags & NLM_F_CAPPED) == 0) {
@@ -155,7 +155,7 @@ class KernelSocket final : public Socket {
   }
 
   Result<void> send(ByteView request) {
-    // The whole request is one datagram, and the kernel wants it within the send buffer.
+    // The whole request is one datagram, and the kernel requires it to fit into the send buffer.
     if (request.size() > send_buffer_) {
       const auto wanted = static_cast<int>(request.size() + request.size() / 8 + 4096);
       if (::setsockopt(fd_.get(), SOL_SOCKET, SO_SNDBUFFORCE, &wanted, sizeof wanted) != 0) {
@@ -178,7 +178,7 @@ class KernelSocket final : public Socket {
     return ::recv(fd_.get(), buffer_.data(), buffer_.size(), flags);
   }
 
-  // True when the conversation is over.
+  // Returns true once the reply is complete.
   static bool parse(ByteView data, std::uint32_t first, Until until, Reply& reply) {
     bool ended = false;
     while (data.size() >= sizeof(nlmsghdr)) {
@@ -191,7 +191,8 @@ class KernelSocket final : public Socket {
       if (h.nlmsg_type == NLMSG_ERROR || h.nlmsg_type == NLMSG_DONE) {
         int number = 0;
         if (payload.size() >= sizeof number) std::memcpy(&number, payload.data(), sizeof number);
-        if (number != 0) reply.rejections.push_back({h.nlmsg_seq, -number, extended(h, payload)});
+        if (number != 0)
+          reply.rejections.push_back({h.nlmsg_seq, -number, extended_ack_of(h, payload)});
         ended = ended || until != Until::sent;
       } else if (h.nlmsg_type >= NLMSG_MIN_TYPE) {
         reply.messages.push_back(
@@ -201,9 +202,9 @@ class KernelSocket final : public Socket {
     return ended;
   }
 
-  static std::string extended(const nlmsghdr& h, ByteView payload) {
+  static std::string extended_ack_of(const nlmsghdr& h, ByteView payload) {
     return h.nlmsg_type == NLMSG_ERROR && payload.size() >= sizeof(nlmsgerr)
-               ? extended_text(h, payload)
+               ? parse_extended_ack(h, payload)
                : "";
   }
 

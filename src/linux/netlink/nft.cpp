@@ -22,7 +22,7 @@ constexpr std::uint16_t message_type(std::uint16_t kind) {
   return static_cast<std::uint16_t>(NFNL_SUBSYS_NFTABLES << 8U | kind);
 }
 
-nfgenmsg generic(std::uint8_t family, std::uint16_t resource) {
+nfgenmsg make_nfgenmsg(std::uint8_t family, std::uint16_t resource) {
   nfgenmsg head{};
   head.nfgen_family = family;
   head.version = NFNETLINK_V0;
@@ -70,7 +70,7 @@ std::uint32_t length_of(const std::vector<Part>& parts) {
 }
 
 // A lone port or protocol is not padded to a register.
-std::uint32_t natural_length(const std::vector<Part>& parts) {
+std::uint32_t unpadded_length(const std::vector<Part>& parts) {
   if (parts.size() != 1) return length_of(parts);
   if (parts.front() == Part::port) return 2;
   if (parts.front() == Part::protocol) return 1;
@@ -151,7 +151,7 @@ void append_mac(Bytes& to, const netlink::MacAddress& mac) {
 
 Batch::Batch(Family family, std::string table) : family_(family), table_(std::move(table)) {
   writer_.begin_message(NFNL_MSG_BATCH_BEGIN, 0);
-  writer_.header(generic(0, NFNL_SUBSYS_NFTABLES));
+  writer_.header(make_nfgenmsg(0, NFNL_SUBSYS_NFTABLES));
   writer_.end_message();
 }
 
@@ -159,7 +159,7 @@ std::size_t Batch::size() const noexcept { return writer_.bytes().size(); }
 
 void Batch::begin(std::uint16_t type, std::uint16_t flags) {
   writer_.begin_message(message_type(type), flags);
-  writer_.header(generic(static_cast<std::uint8_t>(family_), 0));
+  writer_.header(make_nfgenmsg(static_cast<std::uint8_t>(family_), 0));
   ++operations_;
 }
 
@@ -229,13 +229,13 @@ void Batch::add_set(const Set& set) {
   if (set.timeout) flags |= NFT_SET_TIMEOUT;
   writer_.be32(NFTA_SET_FLAGS, flags);
   writer_.be32(NFTA_SET_KEY_TYPE, type_of(set.key));
-  writer_.be32(NFTA_SET_KEY_LEN, natural_length(set.key));
+  writer_.be32(NFTA_SET_KEY_LEN, unpadded_length(set.key));
   if (set.verdicts) {
     writer_.be32(NFTA_SET_DATA_TYPE, NFT_DATA_VERDICT);
     writer_.be32(NFTA_SET_DATA_LEN, sizeof(std::uint32_t));
   } else if (!set.value.empty()) {
     writer_.be32(NFTA_SET_DATA_TYPE, type_of(set.value));
-    writer_.be32(NFTA_SET_DATA_LEN, natural_length(set.value));
+    writer_.be32(NFTA_SET_DATA_LEN, unpadded_length(set.value));
   }
   writer_.be32(NFTA_SET_ID, next_set_id_++);
   if (set.size != 0) {
@@ -281,7 +281,7 @@ void Batch::delete_elements(std::string_view set, std::span<const Element> remov
 
 Bytes Batch::finish() {
   writer_.begin_message(NFNL_MSG_BATCH_END, 0);
-  writer_.header(generic(0, NFNL_SUBSYS_NFTABLES));
+  writer_.header(make_nfgenmsg(0, NFNL_SUBSYS_NFTABLES));
   writer_.end_message();
   return writer_.take();
 }
@@ -342,7 +342,7 @@ std::string describe(ByteView batch, std::uint32_t sequence) {
   return "nftables: the transaction";
 }
 
-Result<void> outcome_of(ByteView datagram, const Result<netlink::Reply>& reply) {
+Result<void> batch_result(ByteView datagram, const Result<netlink::Reply>& reply) {
   if (!reply) return annotate(reply.error(), "nftables");
   if (reply->rejections.empty()) return {};
   const auto& first = reply->rejections.front();
@@ -354,7 +354,7 @@ Result<void> outcome_of(ByteView datagram, const Result<netlink::Reply>& reply) 
 Result<void> commit(netlink::Socket& socket, Batch batch, std::size_t* bytes) {
   const Bytes datagram = batch.finish();
   if (bytes != nullptr) *bytes = datagram.size();
-  return outcome_of(datagram, socket.exchange(datagram, netlink::Until::sent));
+  return batch_result(datagram, socket.exchange(datagram, netlink::Until::sent));
 }
 
 Result<void> commit_in_parts(netlink::Socket& socket, Batch batch, std::size_t* bytes) {
@@ -363,7 +363,7 @@ Result<void> commit_in_parts(netlink::Socket& socket, Batch batch, std::size_t* 
   const Bytes datagram = batch.finish();
   if (bytes != nullptr) *bytes = datagram.size();
   const auto reply = socket.exchange(datagram, netlink::Until::sent);
-  if (reply || datagram.size() <= kPartBytes) return outcome_of(datagram, reply);
+  if (reply || datagram.size() <= kPartBytes) return batch_result(datagram, reply);
   const ByteView begin = ByteView(datagram).first(kDelimiter);
   const ByteView end = ByteView(datagram).last(kDelimiter);
   for (ByteView rest(begin.end(), end.begin()); !rest.empty();) {
@@ -375,7 +375,7 @@ Result<void> commit_in_parts(netlink::Socket& socket, Batch batch, std::size_t* 
       rest = rest.subspan(header.nlmsg_len);
     }
     part.insert(part.end(), end.begin(), end.end());
-    SKIFF_CHECK(outcome_of(part, socket.exchange(part, netlink::Until::sent)));
+    SKIFF_CHECK(batch_result(part, socket.exchange(part, netlink::Until::sent)));
   }
   return {};
 }

@@ -4,12 +4,12 @@
 namespace skiff::nft {
 namespace {
 
-bool same(const RulesPtr& a, const RulesPtr& b) {
+bool same_rules(const RulesPtr& a, const RulesPtr& b) {
   return a == b || (a != nullptr && b != nullptr && *a == *b);
 }
 
-Element element(const Slot& slot, const Held& held) {
-  return {slot.key, held.value, held.verdict, ""};
+Element element(const Slot& slot, const ElementValue& data) {
+  return {slot.key, data.value, data.verdict, ""};
 }
 
 }  // namespace
@@ -17,7 +17,7 @@ Element element(const Slot& slot, const Held& held) {
 void Changes::write(Batch& batch) const {
   for (const auto& [name, set] : sets) set->write(batch, name);
   for (const auto& c : chains) {
-    if (c.fresh) {
+    if (c.is_new) {
       batch.add_chain(c.name);
     } else {
       batch.flush_chain(c.name);
@@ -28,23 +28,23 @@ void Changes::write(Batch& batch) const {
   }
   for (const auto& [set, elements] : removed) batch.delete_elements(set, elements);
   for (const auto& [set, elements] : added) batch.add_elements(set, elements);
-  // Chains that go may lead to each other: all are emptied before the first is deleted.
+  // Deleted chains may jump to each other, so all are flushed before the first is deleted.
   for (const auto& name : dropped_chains) batch.flush_chain(name);
   for (const auto& name : dropped_chains) batch.delete_chain(name);
   for (const auto& name : dropped_sets) batch.delete_set(name);
 }
 
-std::optional<Held> RulesetState::effective(const Slot& slot) const {
+std::optional<ElementValue> RulesetState::effective(const Slot& slot) const {
   const auto it = slots_.find(slot);
   if (it == slots_.end()) return std::nullopt;
   return it->second.begin()->second;
 }
 
-void RulesetState::want(const Slot& slot, const std::string& owner,
-                        const std::optional<Held>& held) {
+void RulesetState::set_element(const Slot& slot, const std::string& owner,
+                               const std::optional<ElementValue>& data) {
   slots_before_.try_emplace(slot, effective(slot));
-  if (held) {
-    slots_[slot].insert_or_assign(owner, *held);
+  if (data) {
+    slots_[slot].insert_or_assign(owner, *data);
     return;
   }
   const auto it = slots_.find(slot);
@@ -66,26 +66,26 @@ void RulesetState::set(const std::string& owner, Items items) {
     set = shared.set;  // one copy for all owners
   }
   for (const auto& [name, set] : old.sets) --sets_.at(name).owners;
-  for (const auto& [slot, held] : old.elements) {
-    if (!items.elements.contains(slot)) want(slot, owner, std::nullopt);
+  for (const auto& [slot, data] : old.elements) {
+    if (!items.elements.contains(slot)) set_element(slot, owner, std::nullopt);
   }
-  for (const auto& [slot, held] : items.elements) {
+  for (const auto& [slot, data] : items.elements) {
     const auto it = old.elements.find(slot);
-    if (it == old.elements.end() || !(it->second == held)) want(slot, owner, held);
+    if (it == old.elements.end() || !(it->second == data)) set_element(slot, owner, data);
   }
   for (const auto& [name, rules] : items.chains) {
     const bool had = old.chains.contains(name);
-    if (had && same(old.chains.at(name), rules)) continue;
+    if (had && same_rules(old.chains.at(name), rules)) continue;
     touch_chain(name);
     Chain& chain = chains_[name];
     chain.rules = rules;
-    chain.wanted += had ? 0 : 1;
+    chain.owners += had ? 0 : 1;
   }
   for (const auto& [name, rules] : old.chains) {
     if (items.chains.contains(name)) continue;
     touch_chain(name);
     const auto it = chains_.find(name);
-    if (--it->second.wanted == 0) chains_.erase(it);
+    if (--it->second.owners == 0) chains_.erase(it);
   }
   if (items.chains.empty() && items.elements.empty() && items.sets.empty()) {
     owners_.erase(owner);
@@ -110,7 +110,7 @@ Changes RulesetState::take_changes() {
     const auto now = chains_.find(name);
     if (now == chains_.end()) {
       if (before) changes.dropped_chains.push_back(name);
-    } else if (!same(before, now->second.rules)) {
+    } else if (!same_rules(before, now->second.rules)) {
       changes.chains.push_back({name, before == nullptr, now->second.rules});
     }
   }

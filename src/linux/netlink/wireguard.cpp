@@ -12,7 +12,7 @@ namespace {
 
 using Visitor = std::function<void(std::uint16_t, ByteView)>;
 
-// Ends the message, sends it, and shows `visit` the attributes of all answers.
+// Ends the message, sends it, and calls `visit` for the attributes of all replies.
 Result<void> send_request(Socket& socket, Writer& w, Until until, const Visitor& visit = {}) {
   w.end_message();
   SKIFF_TRY(const Reply reply, socket.exchange(w.bytes(), until));
@@ -89,16 +89,16 @@ Writer WireGuard::begin(std::uint8_t command, std::uint16_t flags) const {
 
 Result<WireGuard::Status> WireGuard::status() {
   Status out;
-  const Visitor of_peer = [&](std::uint16_t type, ByteView data) {
+  const Visitor visit_peer = [&](std::uint16_t type, ByteView data) {
     if (type == WGPEER_A_PUBLIC_KEY) out.peers.insert(key_of(data));
   };
-  const Visitor of_link = [&](std::uint16_t type, ByteView data) {
+  const Visitor visit_device = [&](std::uint16_t type, ByteView data) {
     if (type == WGDEVICE_A_PUBLIC_KEY) out.public_key = key_of(data);
     if (type != WGDEVICE_A_PEERS) return;
-    for_each_attribute(data, [&](auto, ByteView peer) { for_each_attribute(peer, of_peer); });
+    for_each_attribute(data, [&](auto, ByteView peer) { for_each_attribute(peer, visit_peer); });
   };
   Writer w = begin(WG_CMD_GET_DEVICE, NLM_F_DUMP);
-  SKIFF_CHECK(send_request(*socket_, w, Until::done, of_link));
+  SKIFF_CHECK(send_request(*socket_, w, Until::done, visit_device));
   return out;
 }
 

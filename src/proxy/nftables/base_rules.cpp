@@ -141,7 +141,7 @@ void write_masquerading(nft::Batch& batch, const IpHeader& ip) {
   batch.add_rule("postrouting", marked);
   Rule hairpin;
   hairpin.payload(Base::network, ip.source, ip.size, kKey)
-      .payload(Base::network, ip.destination, ip.size, ip.behind(kKey))
+      .payload(Base::network, ip.destination, ip.size, ip.register_after(kKey))
       .in_set("hairpin", kKey)
       .masquerade()
       .comment("pods that reach themselves through a service");

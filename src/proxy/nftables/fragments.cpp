@@ -9,7 +9,7 @@ netlink::Bytes word(std::uint32_t v) {
 }
 
 Rule& load_frontend(Rule& rule, const IpHeader& ip) {
-  const Reg protocol = ip.behind(kKey);
+  const Reg protocol = ip.register_after(kKey);
   return rule.payload(Base::network, ip.destination, ip.size, kKey)
       .meta(Meta::l4proto, protocol)
       .payload(Base::transport, kDestinationPort, 2,

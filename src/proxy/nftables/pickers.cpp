@@ -29,7 +29,8 @@ Rule pick_random_index(Rule rule, std::uint32_t count) {
 }
 
 Rule to_endpoint(Rule rule, const IpHeader& ip) {
-  return rule.map("endpoints", kPoolIndex, kTarget).dnat(ip.family, kTarget, ip.behind(kTarget));
+  return rule.map("endpoints", kPoolIndex, kTarget)
+      .dnat(ip.family, kTarget, ip.register_after(kTarget));
 }
 
 // kSticky.. = the pool and target in `map`. The placeholders are as in look_up_frontend().

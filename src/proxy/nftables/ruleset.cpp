@@ -70,7 +70,7 @@ class ItemsWriter {
   void map_to_pool(FrontendKind frontend, Slot slot, const Pool& pool, std::uint32_t flags) {
     const auto count = static_cast<std::uint32_t>(pool.targets.size());
     const PoolShape shape{count, count == 0 ? 0 : port_.affinity_seconds};
-    Held held;
+    ElementValue held;
     for (const std::uint32_t v : {0U, pool.id, shape.count, shape.affinity_seconds, flags}) {
       nft::append_mark(held.value, v);
     }

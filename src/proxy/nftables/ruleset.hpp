@@ -25,7 +25,7 @@
 namespace skiff::proxy {
 
 using nft::Changes;
-using nft::Held;
+using nft::ElementValue;
 using nft::Items;
 using nft::RulesetState;
 using nft::RulesPtr;

@@ -126,7 +126,7 @@ LaunchContext launch_context(const ContainerStart& s) {
     context.cgroup_mounts.emplace_back(hierarchy.name, hierarchy.mount_point);
   }
   const sys::UserRange users = sys::user_range();
-  context.borrow_devices = !users.everybody;
+  context.borrow_devices = !users.maps_all_uids;
   context.single_uid = users.count == 1;
   return context;
 }

@@ -71,7 +71,7 @@ Result<void> write_shared_files(const SandboxStart& s) {
 // own sysctls override these.
 void add_pod_network_sysctls(StepWriter& steps) {
   const sys::UserRange users = sys::user_range();
-  const std::uint64_t last = users.everybody ? 2147483647 : users.count - 1;
+  const std::uint64_t last = users.maps_all_uids ? 2147483647 : users.count - 1;
   steps.begin(Step::write).text("/proc/sys/net/ipv4/ip_unprivileged_port_start").text("0");
   steps.begin(Step::write)
       .text("/proc/sys/net/ipv4/ping_group_range")

@@ -78,7 +78,7 @@ Result<std::unique_ptr<Runtime>> make_runtime(Env env, RuntimeOptions options) {
   auto cgroups =
       sys::make_cgroups(sys::real_system(), options.cgroup_parent, cgroup_name(options.state_dir));
   // The root of a user namespace has groups only where they were handed to its user.
-  if (!sys::user_range().everybody && (!cgroups || !(*cgroups)->create("shims"))) {
+  if (!sys::user_range().maps_all_uids && (!cgroups || !(*cgroups)->create("shims"))) {
     log::info("runtime", "CPU and memory limits are not enforced: no permission to create cgroups");
     cgroups = sys::make_no_cgroups();
   }

@@ -16,7 +16,7 @@ std::vector<Target> targets(std::initializer_list<int> last) {
   return t;
 }
 
-Held bytes(std::uint8_t b) { return {{b}, std::nullopt}; }
+ElementValue bytes(std::uint8_t b) { return {{b}, std::nullopt}; }
 
 api::Document<corev1::Service> service(int number, const char* more = "") {
   return api::Document<corev1::Service>(
@@ -101,7 +101,7 @@ TEST_CASE("the ruleset state nets changes and shares slots") {
     state.set("b", {{{"chain-b", some}}, {{x, bytes(2)}}});
     const auto changes = state.take_changes();
     REQUIRE(changes.chains.size() == 1);
-    CHECK_FALSE(changes.chains[0].fresh);
+    CHECK_FALSE(changes.chains[0].is_new);
   }
   SECTION("a shared chain stays until its last owner goes") {
     state.set("a", {{{"chain-b", none}}, {}});

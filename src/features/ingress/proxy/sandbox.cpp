@@ -77,7 +77,7 @@ Result<void> enter_sandbox(const std::function<void()>& start_threads) {
   SKIFF_TRY(const sys::SeccompProgram program, sys::compile_seccomp(profile()));
   // In a rootless cluster without enough subordinate IDs, UID 0 is an ordinary user of the host.
   const sys::UserRange users = sys::user_range();
-  if (::geteuid() == 0 && (users.everybody || users.count > sys::kIngressProxyUid)) {
+  if (::geteuid() == 0 && (users.maps_all_uids || users.count > sys::kIngressProxyUid)) {
     SKIFF_CHECK(done(system.set_groups(nullptr, 0), "failed to drop supplementary groups"));
     SKIFF_CHECK(done(system.set_gid(sys::kIngressProxyUid), "failed to set the proxy's GID"));
     SKIFF_CHECK(done(system.set_uid(sys::kIngressProxyUid), "failed to set the proxy's UID"));
