@@ -101,7 +101,7 @@ class Kubelet::Impl {
         registration_(env.executor),
         worker_tasks_(env.executor) {
     if (!options_.as_client.empty()) {
-      images.set_peers([all = std::weak_ptr(peers_)](std::string image, runtime::LayerName layer,
+      images.set_peers([all = std::weak_ptr(peers_)](std::string image, runtime::LayerDigests layer,
                                                      std::uint64_t from) {
         return PeerImageMirror::request_layer(all.lock(), std::move(image), std::move(layer), from);
       });

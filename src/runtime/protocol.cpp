@@ -7,7 +7,7 @@ namespace {
 
 struct StepDescription {
   Step step;
-  std::string_view words;
+  std::string_view message;
 };
 constexpr StepDescription step_descriptions[] = {
     {Step::join_cgroup, "failed to join the cgroup"},
@@ -20,8 +20,8 @@ constexpr StepDescription step_descriptions[] = {
     {Step::root_directory, "failed to use the root directory"},
     {Step::pivot, "failed to enter the root file system"},
     {Step::mount, "failed to mount"},
-    {Step::place_bind, "failed to mount at"},
-    {Step::nest_bind, "failed to mount inside another volume at"},
+    {Step::attach_bind, "failed to mount at"},
+    {Step::attach_nested_bind, "failed to mount inside another volume at"},
     {Step::node, "failed to create the device"},
     {Step::symlink, "failed to create the symbolic link"},
     {Step::mask, "failed to mask"},
@@ -46,11 +46,11 @@ constexpr StepDescription step_descriptions[] = {
     {Step::session, "failed to create a session"},
     {Step::make_directory, "failed to create the directory"},
     {Step::tmpfs_root, "failed to create an empty root file system"},
-    {Step::make_users, "failed to create the pod's user namespace"},
-    {Step::use_users, "failed to use the pod's user namespace"},
+    {Step::create_userns, "failed to create the pod's user namespace"},
+    {Step::open_userns, "failed to use the pod's user namespace"},
     {Step::map_layer, "failed to map the owners of"},
     {Step::map_bind, "failed to map the owners of a mount"},
-    {Step::join_users, "failed to join the pod's user namespace"},
+    {Step::join_userns, "failed to join the pod's user namespace"},
 };
 
 }  // namespace
@@ -120,7 +120,7 @@ Parse parse(std::string_view input, Message& out, std::size_t& used) noexcept {
 
 std::string_view describe(Step step) noexcept {
   for (const auto& known : step_descriptions) {
-    if (known.step == step) return known.words;
+    if (known.step == step) return known.message;
   }
   return "the shim is older than skiff; recreate the pod. Unknown step";
 }

@@ -27,7 +27,7 @@ enum class Step : std::uint16_t {
   root_directory = 8,   // path
   pivot = 9,            // path of the new root
   mount = 10,           // source, target, type, flags, data: makes the target
-  place_bind = 11,      // slot, target: makes the target
+  attach_bind = 11,     // slot, target: makes the target
   node = 12,            // path, mode, major, minor, uid, gid
   symlink = 13,         // target, path
   mask = 14,            // path
@@ -53,12 +53,13 @@ enum class Step : std::uint16_t {
   make_directory = 34,  // path, mode
   tmpfs_root = 35,      // path: an empty, read-only root mounted there
   // User namespace steps (user_namespaces(7)).
-  make_users = 36,  // first host id, count, CLONE_NEW* of what belongs to them and is joined, pin
-  use_users = 37,   // pin, first host id: what is made in the file system from here on is theirs
-  map_layer = 38,   // source, target: a directory as they see it, mounted there
-  map_bind = 39,    // slot: the same for an opened bind
-  join_users = 40,
-  nest_bind = 41,  // slot, target, directory: place_bind below a directory, following no links
+  create_userns = 36,  // first host ID, count, CLONE_NEW* of namespaces to create and join, pin
+  open_userns = 37,    // pin, first host ID: new files belong to the namespace's root
+  map_layer = 38,      // source, target: an ID-mapped mount of the directory
+  map_bind = 39,       // slot: the same for an opened bind
+  join_userns = 40,
+  attach_nested_bind =
+      41,  // slot, target, directory: attach_bind below a directory, following no links
 };
 
 enum BindFlags : std::uint64_t {
@@ -83,7 +84,7 @@ inline constexpr std::string_view replaceable_proc_files[] = {
     "/proc/stat",    "/proc/swaps",
     "/proc/uptime",  "/proc/sys/crypto/fips_enabled"};
 
-// Returns a step's name for error messages, such as "mounting".
+// Returns the start of a step's error message, such as "failed to mount".
 std::string_view describe(Step step) noexcept;
 
 class StepWriter {

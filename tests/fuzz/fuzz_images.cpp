@@ -63,7 +63,7 @@ void import(std::string_view text) {
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const std::string_view text(reinterpret_cast<const char*>(data), size);
   (void)parse_config(text);
-  (void)parse_saved(text);
+  (void)parse_docker_manifest(text);
   if (const auto manifest = parse_manifest(text)) {
     (void)choose_platform(manifest->manifests, "amd64");
   }

@@ -50,7 +50,7 @@ struct LaunchContext {
   // Bind mount sources that must still be free of symlinks.
   std::vector<std::string> canonical_sources;
   // bind-mount the node's devices, since this user namespace forbids mknod.
-  bool borrow_devices = false;
+  bool bind_mount_devices = false;
   bool single_uid = false;  // only UID and GID 0 are mapped
 };
 

@@ -13,7 +13,7 @@ std::string canonical_registry(std::string_view host);
 
 // Returns the name as its registry knows it: "nginx" is Docker Hub's "library/nginx". Short names
 // are unchanged if `default_registry` is "".
-ImageReference at_registry(ImageReference name, const std::string& default_registry);
+ImageReference normalize_reference(ImageReference name, const std::string& default_registry);
 
 // Matches a name such as "eu.images.example:5000/team/web" against a credential pattern such as
 // "*.images.example:5000/team". The hosts must have the same number of labels, each matching; the

@@ -179,7 +179,7 @@ struct ImageOptions {
   // Unpack in a confined child process. It requires a main() that calls unpack_main() (shim.hpp).
   bool confine_unpacking = true;
   std::size_t parallel_layers = 3;
-  unsigned packed_free_percent = 50;  // free disk space required to keep layers for peers
+  unsigned compressed_min_free_percent = 50;  // free disk space required to keep layers for peers
 };
 
 // Adds the private registry settings (mirrors, rewrites, auth, tls) of a registries.yaml in the
@@ -187,16 +187,16 @@ struct ImageOptions {
 Result<void> read_registries(std::string_view yaml, ImageOptions& options);
 
 // A layer's uncompressed and compressed digests, each as 64 hexadecimal digits.
-struct LayerName {
+struct LayerDigests {
   std::string diff_id;
-  std::string packed;
+  std::string digest;
 };
 
 // Fetches a compressed layer from peer nodes, before the registry is tried. The response starts at
 // `offset`, or at the beginning if its status is 200. `image` is the name without a tag. The data
 // is verified like data from a registry.
 using PeerImageMirror = std::function<Task<Result<std::unique_ptr<http::ResponseStream>>>(
-    std::string image, LayerName layer, std::uint64_t offset)>;
+    std::string image, LayerDigests layer, std::uint64_t offset)>;
 
 // Progress of a pull, in compressed bytes of the missing layers. `total` is 0 until the manifest
 // has been fetched.
@@ -246,9 +246,9 @@ class ImageStore {
   // Opens a compressed layer to serve to a peer that pulls `image`, a name without a tag. The
   // caller must close the descriptor. Fails with not_found, also for a private layer of another
   // repository.
-  Task<Result<int>> open_packed(LayerName layer, std::string image = "");
+  Task<Result<int>> open_compressed(LayerDigests layer, std::string image = "");
   // Deletes the compressed layers kept for peers. Called when the disk is nearly full.
-  Task<void> drop_packed();
+  Task<void> remove_compressed();
 
   // Imports a docker-archive (docker save) or OCI-layout archive: tar, plain or compressed (gzip,
   // zstd, xz, bzip2). `path` "-" is standard input. `name`, when given, overrides the name of the

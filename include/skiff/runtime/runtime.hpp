@@ -71,11 +71,11 @@ struct SandboxConfig {
   bool host_pid = false;
   bool host_ipc = false;
   bool share_process_namespace = false;
-  // Gives the pod a user namespace that maps IDs 0 to 65535 to host IDs starting at `user_base`,
+  // Gives the pod a user namespace that maps IDs 0 to 65535 to host IDs starting at `host_id_base`,
   // which the Runtime allocates.
   bool user_namespace = false;
-  std::int64_t user_base = 0;
-  static constexpr std::int64_t user_count = 65536;
+  std::int64_t host_id_base = 0;
+  static constexpr std::int64_t id_mapping_size = 65536;
   StringMap sysctls;  // "net.ipv4.ip_local_port_range" -> "1024 65000"
   std::int64_t shm_size_bytes = 64 << 20;
   std::string runtime_handler;  // RuntimeClass handler; "" is the built-in executor
@@ -162,7 +162,7 @@ struct ContainerConfig {
   Resources resources;
   SecurityContext security;
   // The container in the same sandbox whose PID namespace to join; "" uses the pod's setting.
-  std::string process_target;
+  std::string target_container_id;
   StringMap rlimits;  // "RLIMIT_NOFILE" -> "1024:4096"
 };
 

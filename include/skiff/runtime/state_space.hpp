@@ -12,7 +12,7 @@ namespace skiff::runtime {
 // Up to this size, a pod's volumes may use the reserve, and so may its containers' configurations.
 inline constexpr std::uint64_t kSmallStateBytes = 256U << 10U;
 
-// What is already held of one kind, volumes or configurations, in bytes.
+// The bytes already used by either volumes or configurations.
 struct StateUsage {
   std::uint64_t pod = 0;
   std::uint64_t name_space = 0;  // includes `pod`
@@ -22,6 +22,6 @@ struct StateUsage {
 // the reserve, which is half of the file system but at most 256 MiB, and as much again as its
 // namespace holds. So a namespace gets at most half of what the others have left. Fails with
 // too_large. Blocks.
-Result<void> check_state_space(const std::string& directory, std::uint64_t bytes, StateUsage held);
+Result<void> check_state_space(const std::string& directory, std::uint64_t bytes, StateUsage usage);
 
 }  // namespace skiff::runtime

@@ -111,7 +111,7 @@ Task<void> EvictionManager::synchronize() {
     signals = co_await read_signals();
   }
   if (full()) {
-    co_await images_.drop_packed();
+    co_await images_.remove_compressed();
     signals = co_await read_signals();
     if (full()) co_await collect_images(signals.disk);
     signals = co_await read_signals();

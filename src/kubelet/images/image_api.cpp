@@ -63,8 +63,9 @@ Task<void> send_layer(BlockingPool* blocking, runtime::ImageStore* images, http:
                       http::Exchange* exchange) {
   const std::string names = request.path.substr(kLayers.size());
   const std::size_t slash = std::min(names.find('/'), names.size());
-  runtime::LayerName layer{names.substr(0, slash), names.substr(std::min(slash + 1, names.size()))};
-  auto opening = images->open_packed(std::move(layer), std::string(request.query.get("image")));
+  runtime::LayerDigests layer{names.substr(0, slash),
+                              names.substr(std::min(slash + 1, names.size()))};
+  auto opening = images->open_compressed(std::move(layer), std::string(request.query.get("image")));
   const auto opened = co_await std::move(opening);
   if (!opened) {
     exchange->respond(http::Response::text(404, opened.error().message + "\n"));

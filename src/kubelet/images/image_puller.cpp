@@ -206,7 +206,7 @@ Task<Result<runtime::Keyring>> ImagePuller::keyring(PodPtr pod, std::string imag
   }
   const auto name = runtime::ImageReference::parse(image);
   if (name) {
-    std::string full = runtime::at_registry(*name, default_registry_).name();
+    std::string full = runtime::normalize_reference(*name, default_registry_).name();
     keys.add(co_await providers_.credentials(pod, std::move(full)));
   }
   co_return keys;

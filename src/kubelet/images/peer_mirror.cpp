@@ -93,12 +93,12 @@ std::vector<std::string> PeerImageMirror::candidates(const std::string& image) c
 }
 
 Task<Result<std::unique_ptr<http::ResponseStream>>> PeerImageMirror::request_layer(
-    std::shared_ptr<PeerImageMirror> self, std::string image, runtime::LayerName layer,
+    std::shared_ptr<PeerImageMirror> self, std::string image, runtime::LayerDigests layer,
     std::uint64_t offset) {
   const std::vector<std::string> urls = self ? self->candidates(image) : std::vector<std::string>();
   for (const std::string& url : urls) {
     http::ClientRequest request;
-    request.url = url + "/images/layers/" + layer.diff_id + "/" + layer.packed +
+    request.url = url + "/images/layers/" + layer.diff_id + "/" + layer.digest +
                   "?from=" + std::to_string(offset) + "&image=" + http::percent_encode(image);
     request.timeout = kResponseTimeout;
     auto response = co_await self->http_.stream(std::move(request));

@@ -28,7 +28,7 @@ class PeerImageMirror {
   // Implements `runtime::PeerImageMirror`. Fails with not_found if no peer has the layer or `self`
   // is null. `self` is held because a pull may outlive the kubelet.
   static Task<Result<std::unique_ptr<http::ResponseStream>>> request_layer(
-      std::shared_ptr<PeerImageMirror> self, std::string image, runtime::LayerName layer,
+      std::shared_ptr<PeerImageMirror> self, std::string image, runtime::LayerDigests layer,
       std::uint64_t offset);
   Result<void> set_tls(std::string ca_pem, http::TlsIdentity identity);
 

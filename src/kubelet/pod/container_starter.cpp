@@ -216,7 +216,7 @@ Task<Result<runtime::ContainerConfig>> ContainerStarter::make_config(PodPtr pod,
   }
   const auto ephemeral = find_named(pod->spec().ephemeral_containers(), name);
   if (const auto target = containers_.newest(ephemeral.target_container_name())) {
-    config->process_target = target->id;
+    config->target_container_id = target->id;
   }
   co_return config;
 }

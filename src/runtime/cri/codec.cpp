@@ -117,7 +117,7 @@ void visit_sandbox(Visit&& f, C& c) {
   f("hostIPC", c.host_ipc);
   f("shareProcessNamespace", c.share_process_namespace);
   f("ownUsers", c.user_namespace);
-  f("userBase", c.user_base);
+  f("userBase", c.host_id_base);
   f("sysctls", c.sysctls);
   f("shmSize", c.shm_size_bytes);
   f("runtimeHandler", c.runtime_handler);
@@ -154,7 +154,7 @@ void visit_container(Visit&& f, C& c) {
   f("stdinOnce", c.stdin_once);
   f("tty", c.tty);
   f("stopSignal", c.stop_signal);
-  f("processTarget", c.process_target);
+  f("processTarget", c.target_container_id);
   f("hooks", c.hooks);
   f("rlimits", c.rlimits);
 }

@@ -35,7 +35,7 @@ std::vector<sys::DeviceRule> device_rules(const Value& config) {
   return rules;
 }
 
-Result<Value> seccomp_section(const ContainerStart& s) {
+Result<Value> seccomp_section(const ContainerContext& s) {
   const SecurityContext& security = s.config.security;
   if (security.privileged || security.seccomp.type == SeccompType::unconfined) return Value();
   sys::CapabilitySet capabilities = 0;
@@ -70,7 +70,7 @@ Result<void> check_kernel_directories(const std::vector<std::string>& layers) {
 
 // Gives each VOLUME of the image a writable copy of its content, which lives as long as the
 // container. No copy is needed where another mount already provides the path.
-Result<std::vector<Mount>> make_anonymous_volumes(const ContainerStart& s,
+Result<std::vector<Mount>> make_anonymous_volumes(const ContainerContext& s,
                                                   const std::vector<Mount>& mounts) {
   constexpr std::size_t max_volumes = 256;
   if (s.config.image_config.volumes.size() > max_volumes) {
@@ -100,7 +100,7 @@ Result<std::vector<Mount>> make_anonymous_volumes(const ContainerStart& s,
   return out;
 }
 
-RootSource root_source(const ContainerStart& s) {
+RootSource root_source(const ContainerContext& s) {
   RootSource root;
   std::string layer = s.layout.layer(s.id);
   if (!s.overlay || s.config.rootfs.lower_dirs.empty()) {
@@ -114,7 +114,7 @@ RootSource root_source(const ContainerStart& s) {
   return root;
 }
 
-LaunchContext launch_context(const ContainerStart& s) {
+LaunchContext launch_context(const ContainerContext& s) {
   LaunchContext context;
   context.container_id = s.id;
   context.bundle = s.layout.container(s.sandbox_id, s.id);
@@ -126,12 +126,12 @@ LaunchContext launch_context(const ContainerStart& s) {
     context.cgroup_mounts.emplace_back(hierarchy.name, hierarchy.mount_point);
   }
   const sys::UserRange users = sys::user_range();
-  context.borrow_devices = !users.maps_all_uids;
+  context.bind_mount_devices = !users.maps_all_uids;
   context.single_uid = users.count == 1;
   return context;
 }
 
-Result<void> make_root(const ContainerStart& s) {
+Result<void> make_root(const ContainerContext& s) {
   RootSource root = root_source(s);
   SKIFF_CHECK(make_directories(root.path));
   if (root.lower_dirs.empty()) return copy_layers(s.config.rootfs.lower_dirs, root.path);
@@ -149,8 +149,8 @@ Result<void> make_root(const ContainerStart& s) {
 }
 
 // Relabels the host files that the container uses.
-Result<void> relabel_files(const ContainerStart& s, const RootSource& root,
-                           const std::string& of_layers) {
+Result<void> relabel_files(const ContainerContext& s, const RootSource& root,
+                           const std::string& layer_label) {
   if (root.label.empty()) return {};
   const std::string shared = find_shared_files(s.layout, s.sandbox_id);
   for (const char* file : shared_file_names) SKIFF_CHECK(sys::relabel(shared + file, root.label));
@@ -159,11 +159,11 @@ Result<void> relabel_files(const ContainerStart& s, const RootSource& root,
     if (mount.relabel) SKIFF_CHECK(sys::relabel(mount.host_path, root.label));
   }
   // The overlay has its own label, but mmap checks the label of the underlying file.
-  for (const std::string& layer : root.lower_dirs) SKIFF_CHECK(sys::relabel(layer, of_layers));
+  for (const std::string& layer : root.lower_dirs) SKIFF_CHECK(sys::relabel(layer, layer_label));
   return sys::relabel(s.layout.layer(s.id), root.label);
 }
 
-Result<void> make_cgroup(const ContainerStart& s, const Value& config) {
+Result<void> make_cgroup(const ContainerContext& s, const Value& config) {
   std::string group = container_cgroup(s.sandbox, s.id);
   SKIFF_CHECK(s.cgroups->create(group));
   sys::CgroupLimits limits = cgroup_limits(s.config.resources);
@@ -172,14 +172,14 @@ Result<void> make_cgroup(const ContainerStart& s, const Value& config) {
   return s.cgroups->set_devices(group, device_rules(config));
 }
 
-std::string pod_hostname(const ContainerStart& s) {
+std::string pod_hostname(const ContainerContext& s) {
   auto text = read_text(find_shared_files(s.layout, s.sandbox_id) + "/hostname");
   std::string name = text ? *text : s.sandbox.hostname;
   while (name.ends_with('\n')) name.pop_back();
   return name;
 }
 
-// The container's group from the root of its hierarchy, as OCI runtimes want it.
+// The container's cgroup relative to the root of its hierarchy, as OCI runtimes expect.
 std::string cgroup_path(const LaunchContext& context) {
   if (context.cgroup_directories.empty() || context.cgroup_mounts.empty()) return "";
   const std::string& directory = context.cgroup_directories.front().second;
@@ -187,14 +187,14 @@ std::string cgroup_path(const LaunchContext& context) {
   return directory.starts_with(mount) ? directory.substr(mount.size()) : directory;
 }
 
-Result<void> finalize_mounts(const ContainerStart& s, std::vector<Mount>& mounts) {
+Result<void> finalize_mounts(const ContainerContext& s, std::vector<Mount>& mounts) {
   // The built-in runtime checks each target by its descriptor when it mounts there.
   if (s.sandbox.runtime_handler.empty()) return resolve_targets(s.config.rootfs.lower_dirs, mounts);
   return resolve_and_check_targets(s.config.rootfs.lower_dirs, mounts);
 }
 
-Result<PreparedContainer> prepare_steps(const ContainerStart& s, const HostPaths& paths,
-                                        const std::string& dir) {
+Result<PreparedContainer> set_up_container(const ContainerContext& s, const HostPaths& paths,
+                                           const std::string& dir) {
   OciInputs in;
   in.sandbox = &s.sandbox;
   in.container = &s.config;
@@ -202,7 +202,7 @@ Result<PreparedContainer> prepare_steps(const ContainerStart& s, const HostPaths
   in.sandbox_dir = s.layout.sandbox(s.sandbox_id);
   in.shared_files_dir = find_shared_files(s.layout, s.sandbox_id);
   in.netns_path = s.layout.netns(s.sandbox_id);
-  if (s.sandbox.user_namespace) in.users_path = s.layout.users(s.sandbox_id);
+  if (s.sandbox.user_namespace) in.userns_path = s.layout.userns_path(s.sandbox_id);
   in.shim_pid = s.shim_pid;
   in.pause_pid = s.pause_pid;
   in.target_pid = s.target_pid;
@@ -210,9 +210,9 @@ Result<PreparedContainer> prepare_steps(const ContainerStart& s, const HostPaths
   in.cgroups_path = "/" + container_cgroup(s.sandbox, s.id);
   const auto& layers = s.config.rootfs.lower_dirs;
   SKIFF_CHECK(check_kernel_directories(layers));
-  SKIFF_TRY(in.user,
-            resolve_user(s.config.security, s.config.image_config.user,
-                         read_layered(layers, "/etc/passwd"), read_layered(layers, "/etc/group")));
+  SKIFF_TRY(in.user, resolve_user(s.config.security, s.config.image_config.user,
+                                  read_image_file(layers, "/etc/passwd"),
+                                  read_image_file(layers, "/etc/group")));
   LaunchContext context = launch_context(s);
   context.canonical_sources = paths.canonical_sources;
   in.mounts = paths.mounts;
@@ -250,7 +250,7 @@ Result<PreparedContainer> prepare_steps(const ContainerStart& s, const HostPaths
   out.group = in.user.gid;
   out.groups = in.user.groups;
 
-  // Last: a container without this file was never whole, and recover() removes it.
+  // Written last: a container without this file is incomplete, and recover() removes it.
   Value record = Value::object();
   record.set("id", s.id);
   record.set("createdAt", format_micro_time(s.created_at));
@@ -276,15 +276,15 @@ Result<Value> load_json(const std::string& path) {
 
 }  // namespace
 
-Result<PreparedContainer> prepare_container(const ContainerStart& s, const HostPaths& paths) {
-  auto prepared = prepare_steps(s, paths, s.layout.container(s.sandbox_id, s.id));
+Result<PreparedContainer> prepare_container(const ContainerContext& s, const HostPaths& paths) {
+  auto prepared = set_up_container(s, paths, s.layout.container(s.sandbox_id, s.id));
   if (!prepared) {
     (void)remove_container_files(s.layout, s.sandbox, s.sandbox_id, s.id, *s.cgroups);
   }
   return prepared;
 }
 
-Result<LaunchPlan> load_plan(const ContainerStart& s) {
+Result<LaunchPlan> load_plan(const ContainerContext& s) {
   std::string dir = s.layout.container(s.sandbox_id, s.id);
   SKIFF_TRY(Value config, load_json(dir + "/config.json"));
   SKIFF_TRY(Value record, load_json(dir + "/container.json"));
@@ -296,7 +296,7 @@ Result<LaunchPlan> load_plan(const ContainerStart& s) {
   return s.executor->launch(config, context);
 }
 
-Result<LaunchPlan> exec_plan(const ContainerStart& s, const std::vector<std::string>& command,
+Result<LaunchPlan> exec_plan(const ContainerContext& s, const std::vector<std::string>& command,
                              bool tty) {
   SKIFF_TRY(Value config, load_json(s.layout.container(s.sandbox_id, s.id) + "/config.json"));
   return s.executor->exec(config, make_exec_process(config, command, tty), launch_context(s));

@@ -15,8 +15,8 @@ using protocol::Message;
 using protocol::Tag;
 using protocol::Type;
 
-constexpr Duration kill_limit = 10s;  // how long the kernel may take to end a killed process
-constexpr Duration host_path_limit = 10s;
+constexpr Duration kill_timeout = 10s;  // for a process to exit after SIGKILL
+constexpr Duration host_path_timeout = 10s;
 constexpr int start_error_code = 128;
 
 WallTime from_nanoseconds(std::int64_t ns) {
@@ -46,7 +46,7 @@ ExitRecord to_record(const Message& m) {
   return r;
 }
 
-std::string start_frame(std::uint64_t request, const ContainerStart& s, const LaunchPlan& plan) {
+std::string start_frame(std::uint64_t request, const ContainerContext& s, const LaunchPlan& plan) {
   const ContainerConfig& c = s.config;
   std::uint64_t flags = 0;
   if (c.stdin_open) flags |= protocol::flag_stdin;
@@ -96,18 +96,18 @@ OciExecutor* RuntimeImpl::executor_for(const std::string& handler) const {
 StateUsage RuntimeImpl::state_usage(const SandboxConfig& pod) const {
   StateUsage usage;
   for (const auto& [id, container] : containers_) {
-    const auto owner = sandboxes_.find(container->status.sandbox_id);
-    if (owner == sandboxes_.end()) continue;
-    const SandboxConfig& other = owner->second->status.config;
+    const auto found_sandbox = sandboxes_.find(container->status.sandbox_id);
+    if (found_sandbox == sandboxes_.end()) continue;
+    const SandboxConfig& other = found_sandbox->second->status.config;
     if (other.name_space == pod.name_space) usage.name_space += container->state_bytes;
     if (other.uid == pod.uid) usage.pod += container->state_bytes;
   }
   return usage;
 }
 
-ContainerStart RuntimeImpl::container_start(const SandboxRecord& sandbox,
-                                            const ContainerRecord& c) const {
-  ContainerStart start;
+ContainerContext RuntimeImpl::container_context(const SandboxRecord& sandbox,
+                                                const ContainerRecord& c) const {
+  ContainerContext start;
   start.layout = layout_;
   start.sandbox = sandbox.status.config;
   start.sandbox_id = sandbox.status.id;
@@ -118,7 +118,7 @@ ContainerStart RuntimeImpl::container_start(const SandboxRecord& sandbox,
   start.created_at = c.status.created_at;
   start.overlay = c.overlay;
   start.seccomp_root = options_.seccomp_profile_root;
-  const auto target = containers_.find(c.status.config.process_target);
+  const auto target = containers_.find(c.status.config.target_container_id);
   if (target != containers_.end()) start.target_pid = target->second->status.pid;
   start.cgroups = cgroups_.get();
   std::string& handler = start.sandbox.runtime_handler;
@@ -136,7 +136,7 @@ Task<Result<std::string>> RuntimeImpl::create_container(std::string sandbox_id,
                   privileged = config.security.privileged] {
     return resolve_host_paths(mounts, devices, privileged);
   };
-  auto resolving = isolated_.run("resolve " + sandbox_id + "/" + config.name, host_path_limit,
+  auto resolving = isolated_.run("resolve " + sandbox_id + "/" + config.name, host_path_timeout,
                                  std::move(resolve));
   Result<HostPaths> paths = co_await std::move(resolving);
   if (!paths && paths.error().code == Code::timeout) {
@@ -160,7 +160,7 @@ Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_i
   if (sandbox->status.state != SandboxState::ready) {
     co_return Error{Code::conflict, "sandbox \"" + sandbox_id + "\" is not ready"};
   }
-  if (!config.process_target.empty() && !sandbox->status.config.runtime_handler.empty()) {
+  if (!config.target_container_id.empty() && !sandbox->status.config.runtime_handler.empty()) {
     co_return Error{
         Code::invalid,
         "the pod's RuntimeClass does not support sharing a PID namespace between containers"};
@@ -171,8 +171,8 @@ Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_i
                     "the container's CDI devices use hooks, which require crun or runc on the node "
                     "and are incompatible with hostUsers: false"};
   }
-  if (const auto target = containers_.find(config.process_target);
-      !config.process_target.empty() &&
+  if (const auto target = containers_.find(config.target_container_id);
+      !config.target_container_id.empty() &&
       (target == containers_.end() || target->second->status.state != ContainerState::running)) {
     co_return Error{Code::conflict, "the target container of the PID namespace is not running"};
   }
@@ -183,7 +183,7 @@ Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_i
   c->status.log_path = absolute_log_path(sandbox->status.config, config);
   c->status.config = std::move(config);
   c->overlay = overlay_;
-  ContainerStart start = container_start(*sandbox, *c);
+  ContainerContext start = container_context(*sandbox, *c);
   start.state_usage = state_usage(sandbox->status.config);
   auto work = [start = std::move(start), paths = std::move(paths)] {
     return prepare_container(start, paths);
@@ -214,12 +214,12 @@ Task<Result<void>> RuntimeImpl::do_start_container(std::string id) {
   if (c->status.state != ContainerState::created) {
     co_return Error{Code::conflict, "container \"" + id + "\" was already started"};
   }
-  auto owner = find_sandbox(c->status.sandbox_id);
-  if (!owner) co_return owner.error();
-  SandboxPtr sandbox = *owner;
+  auto found_sandbox = find_sandbox(c->status.sandbox_id);
+  if (!found_sandbox) co_return found_sandbox.error();
+  SandboxPtr sandbox = *found_sandbox;
   auto shim = sandbox->shim;
   if (!shim) co_return Error{Code::unavailable, "the pod's sandbox is not ready"};
-  ContainerStart start = container_start(*sandbox, *c);
+  ContainerContext start = container_context(*sandbox, *c);
   if (!c->plan) {
     auto work = [start] { return load_plan(start); };
     SKIFF_CO_TRY(c->plan, co_await env_.blocking->run(work));
@@ -288,7 +288,7 @@ void RuntimeImpl::finish_exit(const SandboxPtr& sandbox, const ContainerPtr& con
   emit_event(RuntimeEvent::Type::container_exited, *sandbox, status.id);
   const SandboxConfig& config = sandbox->status.config;
   if (config.host_pid || config.share_process_namespace || !config.runtime_handler.empty() ||
-      !status.config.hooks.empty() || !status.config.process_target.empty()) {
+      !status.config.hooks.empty() || !status.config.target_container_id.empty()) {
     // The container had no PID namespace of its own, so kill its remaining processes.
     tasks_.spawn("kill leftovers", kill_remaining(sandbox, status.id));
   }
@@ -312,8 +312,8 @@ Task<Result<void>> RuntimeImpl::wait_exited(ContainerPtr c) {
 }
 
 Task<Result<void>> RuntimeImpl::send_stop_signal(ContainerPtr c, Duration grace) {
-  auto owner = find_sandbox(c->status.sandbox_id);
-  auto shim = owner ? (*owner)->shim : nullptr;
+  auto found_sandbox = find_sandbox(c->status.sandbox_id);
+  auto shim = found_sandbox ? (*found_sandbox)->shim : nullptr;
   if (!shim) co_return Error{Code::unavailable, "the pod's shim has exited"};
   auto request = shim->next_request();
   auto ms = std::chrono::duration_cast<std::chrono::milliseconds>(std::max(grace, Duration{0}));
@@ -331,18 +331,18 @@ Task<Result<void>> RuntimeImpl::stop_container(std::string id, Duration grace) {
   if (!found) co_return Result<void>();
   ContainerPtr c = *found;
   {
-    // Behind a start under way.
+    // Wait for a start that is in progress.
     const auto lock = co_await c->mutex.lock();
   }
   if (c->status.state != ContainerState::running) co_return Result<void>();
-  // The shim keeps the time, so that the promise holds even when skiff does not live to see it.
+  // The shim enforces the grace period, so that it also applies if skiff exits meanwhile.
   auto requested = co_await send_stop_signal(c, grace);
   if (!requested && c->status.state == ContainerState::running &&
       requested.error().code != Code::unavailable) {
     co_return requested.error();
   }
   auto wait = wait_exited(c);
-  co_return co_await with_timeout(*env_.clock, grace + kill_limit,
+  co_return co_await with_timeout(*env_.clock, grace + kill_timeout,
                                   "stopping container \"" + id + "\"", std::move(wait));
 }
 
@@ -357,9 +357,9 @@ Task<Result<void>> RuntimeImpl::do_remove_container(std::string id) {
   ContainerPtr c = *found;
   const auto lock = co_await c->mutex.lock();
   if (containers_.count(id) == 0) co_return Result<void>();
-  auto owner = find_sandbox(c->status.sandbox_id);
-  if (!owner) co_return owner.error();
-  SandboxPtr sandbox = *owner;
+  auto found_sandbox = find_sandbox(c->status.sandbox_id);
+  if (!found_sandbox) co_return found_sandbox.error();
+  SandboxPtr sandbox = *found_sandbox;
   if (sandbox->shim) {
     auto request = sandbox->shim->next_request();
     sandbox->shim->post(Frame(Type::remove, request).put(Tag::container, id).finish());
@@ -381,13 +381,13 @@ Task<Result<void>> RuntimeImpl::update_container_resources(std::string id, Resou
   auto found = find_container(id);
   if (!found) co_return found.error();
   ContainerPtr c = *found;
-  auto owner = find_sandbox(c->status.sandbox_id);
-  if (!owner) co_return owner.error();
+  auto found_sandbox = find_sandbox(c->status.sandbox_id);
+  if (!found_sandbox) co_return found_sandbox.error();
   const auto lock = co_await c->mutex.lock();
   if (c->status.state == ContainerState::exited) {
     co_return Error{Code::conflict, "container \"" + id + "\" is not running"};
   }
-  auto work = [group = container_cgroup((*owner)->status.config, id), resources,
+  auto work = [group = container_cgroup((*found_sandbox)->status.config, id), resources,
                cgroups = cgroups_.get()] {
     return cgroups->set_limits(group, cgroup_limits(resources));
   };
@@ -411,8 +411,8 @@ Task<Result<void>> RuntimeImpl::save_config(std::string path, api::Value config)
 Task<Result<void>> RuntimeImpl::reopen_log(std::string id) {
   auto found = find_container(id);
   if (!found) co_return found.error();
-  auto owner = find_sandbox((*found)->status.sandbox_id);
-  auto shim = owner ? (*owner)->shim : nullptr;
+  auto found_sandbox = find_sandbox((*found)->status.sandbox_id);
+  auto shim = found_sandbox ? (*found_sandbox)->shim : nullptr;
   if (!shim || (*found)->status.state != ContainerState::running) {
     co_return Error{Code::conflict, "container \"" + id + "\" is not running"};
   }

@@ -16,27 +16,27 @@ namespace {
 
 constexpr std::size_t copy_chunk = 16U << 20U;
 
-Error failed(const std::string& path) { return errno_error(errno, "failed to copy " + path); }
+Error copy_error(const std::string& path) { return errno_error(errno, "failed to copy " + path); }
 
 Result<void> copy_file(const std::string& from, const std::string& to, const struct stat& st) {
   UniqueFd in(::open(from.c_str(), O_RDONLY | O_NOFOLLOW | O_CLOEXEC));
   UniqueFd out(::open(to.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, st.st_mode & 0777U));
-  if (!in || !out) return failed(from);
+  if (!in || !out) return copy_error(from);
   while (true) {
     ssize_t n = ::copy_file_range(in.get(), nullptr, out.get(), nullptr, copy_chunk, 0);
     if (n == 0) return {};
     if (n > 0) continue;
     if (errno != EXDEV && errno != EINVAL && errno != EOPNOTSUPP && errno != ENOSYS) {
-      return failed(from);
+      return copy_error(from);
     }
     break;
   }
   char buffer[65536];
   ssize_t n = 0;
   while ((n = ::read(in.get(), buffer, sizeof buffer)) > 0) {
-    if (::write(out.get(), buffer, static_cast<std::size_t>(n)) != n) return failed(from);
+    if (::write(out.get(), buffer, static_cast<std::size_t>(n)) != n) return copy_error(from);
   }
-  if (n < 0) return failed(from);
+  if (n < 0) return copy_error(from);
   return {};
 }
 
@@ -44,7 +44,7 @@ Result<void> copy_entry(const std::string& from, const std::string& to);
 
 Result<void> copy_directory(const std::string& from, const std::string& to) {
   DIR* dir = ::opendir(from.c_str());
-  if (!dir) return failed(from);
+  if (!dir) return copy_error(from);
   Result<void> result;
   while (dirent* entry = ::readdir(dir)) {
     std::string_view name = entry->d_name;
@@ -59,7 +59,7 @@ Result<void> copy_directory(const std::string& from, const std::string& to) {
 
 Result<void> copy_entry(const std::string& from, const std::string& to) {
   struct stat st;
-  if (::lstat(from.c_str(), &st) != 0) return failed(from);
+  if (::lstat(from.c_str(), &st) != 0) return copy_error(from);
   if (is_whiteout(st)) return remove_all(to);
   struct stat old;
   bool exists = ::lstat(to.c_str(), &old) == 0;
@@ -67,24 +67,24 @@ Result<void> copy_entry(const std::string& from, const std::string& to) {
       exists && S_ISDIR(old.st_mode) && S_ISDIR(st.st_mode) && !has_layer_flag(from, kOpaqueFlag);
   if (exists && !merge) SKIFF_CHECK(remove_all(to));
   if (S_ISDIR(st.st_mode)) {
-    if (!merge && ::mkdir(to.c_str(), 0700) != 0) return failed(to);
+    if (!merge && ::mkdir(to.c_str(), 0700) != 0) return copy_error(to);
     SKIFF_CHECK(copy_directory(from, to));
   } else if (S_ISREG(st.st_mode)) {
     SKIFF_CHECK(copy_file(from, to, st));
   } else if (S_ISLNK(st.st_mode)) {
     std::string target;
     int r = sys::real_system().read_link(AT_FDCWD, from.c_str(), target);
-    if (r < 0 || ::symlink(target.c_str(), to.c_str()) != 0) return failed(from);
+    if (r < 0 || ::symlink(target.c_str(), to.c_str()) != 0) return copy_error(from);
   } else if (::mknod(to.c_str(), st.st_mode, st.st_rdev) != 0) {
-    return failed(from);
+    return copy_error(from);
   }
-  if (::lchown(to.c_str(), st.st_uid, st.st_gid) != 0) return failed(to);
-  if (!S_ISLNK(st.st_mode) && ::chmod(to.c_str(), st.st_mode & 07777U) != 0) return failed(to);
+  if (::lchown(to.c_str(), st.st_uid, st.st_gid) != 0) return copy_error(to);
+  if (!S_ISLNK(st.st_mode) && ::chmod(to.c_str(), st.st_mode & 07777U) != 0) return copy_error(to);
   for (const auto& [name, value] : image_xattrs(from)) {
     ::lsetxattr(to.c_str(), name.c_str(), value.data(), value.size(), 0);
   }
   const timespec times[2] = {st.st_atim, st.st_mtim};
-  if (::utimensat(AT_FDCWD, to.c_str(), times, AT_SYMLINK_NOFOLLOW) != 0) return failed(to);
+  if (::utimensat(AT_FDCWD, to.c_str(), times, AT_SYMLINK_NOFOLLOW) != 0) return copy_error(to);
   return {};
 }
 
@@ -97,7 +97,7 @@ Result<void> copy_layers(const std::vector<std::string>& lower_dirs, const std::
     struct stat st;
     if (::stat(layer.c_str(), &st) == 0 && (::chown(target.c_str(), st.st_uid, st.st_gid) != 0 ||
                                             ::chmod(target.c_str(), st.st_mode & 07777U) != 0)) {
-      return failed(target);
+      return copy_error(target);
     }
   }
   return {};

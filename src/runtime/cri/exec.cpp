@@ -37,13 +37,13 @@ void set_nonblocking(const UniqueFd& fd) {
   if (fd) ::fcntl(fd.get(), F_SETFL, ::fcntl(fd.get(), F_GETFL) | O_NONBLOCK);
 }
 
-// One output stream of exec_sync: kept up to a limit, read to the end in any case.
+// One output stream of exec_sync. It is read until EOF, but stored only up to a limit.
 struct CapturedOutput {
-  CapturedOutput(skiff::Executor executor, UniqueFd fd, std::size_t keep)
-      : descriptor(executor, fd.release()), limit(keep) {
+  CapturedOutput(skiff::Executor executor, UniqueFd fd, std::size_t max_bytes)
+      : descriptor(executor, fd.release()), limit(max_bytes) {
     descriptor.non_blocking(true);
   }
-  // False when nothing more is there now.
+  // Returns false if no more data is available.
   bool read_some() {
     char buffer[16384];
     ssize_t n = ::read(descriptor.native_handle(), buffer, sizeof buffer);
@@ -61,30 +61,31 @@ struct CapturedOutput {
   bool ended = false;
 };
 
-Task<void> capture_output(std::shared_ptr<CapturedOutput> g) {
-  while (!g->ended) {
+Task<void> capture_output(std::shared_ptr<CapturedOutput> output) {
+  while (!output->ended) {
     boost::system::error_code ec;
-    co_await g->descriptor.async_wait(stream_descriptor::wait_read,
-                                      asio::redirect_error(asio::use_awaitable, ec));
+    co_await output->descriptor.async_wait(stream_descriptor::wait_read,
+                                           asio::redirect_error(asio::use_awaitable, ec));
     if (ec) break;
-    while (g->read_some()) {
+    while (output->read_some()) {
     }
   }
 }
 
 // Does nothing if the process has ended.
-void kill_exec(ShimClient& shim, const std::string& exec_id, const ShimClient::ExecExit& end) {
-  if (end.ended || end.lost) return;
+void kill_exec(ShimClient& shim, const std::string& exec_id,
+               const ShimClient::ExecExit& exit_status) {
+  if (exit_status.ended || exit_status.lost) return;
   Frame frame(Type::signal, shim.next_request());
   frame.put(Tag::exec, exec_id).put(Tag::signal, std::uint64_t{SIGKILL});
   shim.post(frame.finish());
   shim.forget_exec(exec_id);
 }
 
-Task<Result<int>> wait_for_exec(std::shared_ptr<ShimClient::ExecExit> end) {
-  while (!end->ended && !end->lost) co_await end->changed.wait();
-  if (!end->ended) co_return Error{Code::unavailable, "the pod's shim exited unexpectedly"};
-  co_return end->exit_code;
+Task<Result<int>> wait_for_exec(std::shared_ptr<ShimClient::ExecExit> exit_status) {
+  while (!exit_status->ended && !exit_status->lost) co_await exit_status->changed.wait();
+  if (!exit_status->ended) co_return Error{Code::unavailable, "the pod's shim exited unexpectedly"};
+  co_return exit_status->exit_code;
 }
 
 // The shared part of the streams to exec'd processes and to containers.
@@ -107,15 +108,17 @@ class StreamImpl : public Stream {
 class ExecStream final : public StreamImpl {
  public:
   ExecStream(std::shared_ptr<ShimClient> shim, std::string exec_id,
-             std::shared_ptr<ShimClient::ExecExit> end)
-      : shim_(std::move(shim)), exec_id_(std::move(exec_id)), end_(std::move(end)) {}
-  Task<Result<int>> wait() override { return wait_for_exec(end_); }
-  void kill() override { kill_exec(*shim_, exec_id_, *end_); }
+             std::shared_ptr<ShimClient::ExecExit> exit_status)
+      : shim_(std::move(shim)),
+        exec_id_(std::move(exec_id)),
+        exit_status_(std::move(exit_status)) {}
+  Task<Result<int>> wait() override { return wait_for_exec(exit_status_); }
+  void kill() override { kill_exec(*shim_, exec_id_, *exit_status_); }
 
  private:
   std::shared_ptr<ShimClient> shim_;
   std::string exec_id_;
-  std::shared_ptr<ShimClient::ExecExit> end_;
+  std::shared_ptr<ShimClient::ExecExit> exit_status_;
 };
 
 Task<Result<int>> wait_container(ContainerPtr c) {
@@ -135,9 +138,10 @@ class AttachStream final : public StreamImpl {
 
 }  // namespace
 
-Task<Result<RuntimeImpl::Started>> RuntimeImpl::start_exec(ContainerPtr c,
-                                                           std::vector<std::string> command,
-                                                           bool tty, std::vector<UniqueFd> stdio) {
+Task<Result<RuntimeImpl::ExecProcess>> RuntimeImpl::start_exec(ContainerPtr c,
+                                                               std::vector<std::string> command,
+                                                               bool tty,
+                                                               std::vector<UniqueFd> stdio) {
   if (command.empty()) co_return Error{Code::invalid, "exec: no command"};
   auto owner = find_sandbox(c->status.sandbox_id);
   if (!owner) co_return owner.error();
@@ -145,17 +149,18 @@ Task<Result<RuntimeImpl::Started>> RuntimeImpl::start_exec(ContainerPtr c,
   if (c->status.state != ContainerState::running || !sandbox->shim) {
     co_return Error{Code::conflict, "container \"" + c->status.id + "\" is not running"};
   }
-  auto work = [start = container_start(*sandbox, *c), command, tty] {
+  auto work = [start = container_context(*sandbox, *c), command, tty] {
     return exec_plan(start, command, tty);
   };
   SKIFF_CO_TRY(LaunchPlan plan, co_await env_.blocking->run(work));
-  Started started;
+  ExecProcess started;
   started.shim = sandbox->shim;
   if (!started.shim) co_return Error{Code::unavailable, "the pod's shim has exited"};
   auto request = started.shim->next_request();
   started.exec_id = std::to_string(request);
-  started.end = started.shim->expect_exec(started.exec_id);
-  ScopeExit kill_if_cancelled([&] { kill_exec(*started.shim, started.exec_id, *started.end); });
+  started.exit_status = started.shim->expect_exec(started.exec_id);
+  ScopeExit kill_if_cancelled(
+      [&] { kill_exec(*started.shim, started.exec_id, *started.exit_status); });
   Frame frame(Type::exec, request, static_cast<std::uint16_t>(stdio.size()));
   frame.put(Tag::container, c->status.id).put(Tag::exec, started.exec_id);
   frame.put(Tag::clone_flags, plan.clone_flags);
@@ -163,14 +168,14 @@ Task<Result<RuntimeImpl::Started>> RuntimeImpl::start_exec(ContainerPtr c,
   frame.put(Tag::steps, plan.steps);
   auto response = co_await started.shim->call(request, frame.finish(), std::move(stdio));
   if (!response) {
-    started.end->lost = true;
+    started.exit_status->lost = true;
     started.shim->forget_exec(started.exec_id);
     co_return response.error();
   }
   if (!(*response)->descriptors.empty()) {
     started.terminal = std::move((*response)->descriptors.front());
   }
-  // From here on it is the caller's to kill.
+  // From here on, the caller is responsible for killing it.
   kill_if_cancelled.release();
   co_return started;
 }
@@ -186,12 +191,12 @@ Task<Result<ExecResult>> RuntimeImpl::exec_sync(std::string id, std::vector<std:
   stdio.push_back(std::move(null));
   stdio.push_back(std::move(out.write));
   stdio.push_back(std::move(err.write));
-  std::string shown = command.front();
+  std::string program = command.front();
   auto start = start_exec(*found, std::move(command), false, std::move(stdio));
   auto started = co_await std::move(start);
   if (!started) co_return annotate(started.error(), "failed to exec in container");
   const ScopeExit kill_if_running(
-      [&] { kill_exec(*started->shim, started->exec_id, *started->end); });
+      [&] { kill_exec(*started->shim, started->exec_id, *started->exit_status); });
   auto limit = options_.exec_output_limit;
   auto captured_out = std::make_shared<CapturedOutput>(env_.executor, std::move(out.read), limit);
   auto captured_err = std::make_shared<CapturedOutput>(env_.executor, std::move(err.read), limit);
@@ -204,17 +209,17 @@ Task<Result<ExecResult>> RuntimeImpl::exec_sync(std::string id, std::vector<std:
   tasks_.spawn("exec output", capture_output(captured_out));
   tasks_.spawn("exec output", capture_output(captured_err));
   Result<int> code = 0;
-  auto wait = wait_for_exec(started->end);
+  auto wait = wait_for_exec(started->exit_status);
   if (timeout > Duration{0}) {
     code =
-        co_await with_timeout(*env_.clock, timeout, "command \"" + shown + "\"", std::move(wait));
+        co_await with_timeout(*env_.clock, timeout, "command \"" + program + "\"", std::move(wait));
   } else {
     code = co_await std::move(wait);
   }
   if (!code) co_return code.error();
   // All its output is in the pipes now, even if a child process keeps them open.
-  for (const auto& g : {captured_out, captured_err}) {
-    while (!g->ended && g->read_some()) {
+  for (const auto& output : {captured_out, captured_err}) {
+    while (!output->ended && output->read_some()) {
     }
   }
   ExecResult result;
@@ -246,7 +251,7 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::exec(std::string id, ExecRequ
   auto start = start_exec(*found, std::move(request.command), request.tty, std::move(stdio));
   auto started = co_await std::move(start);
   if (!started) co_return annotate(started.error(), "failed to exec in container");
-  auto stream = std::make_unique<ExecStream>(started->shim, started->exec_id, started->end);
+  auto stream = std::make_unique<ExecStream>(started->shim, started->exec_id, started->exit_status);
   if (request.tty) {
     stream->terminal = std::move(started->terminal);
     set_nonblocking(stream->terminal);
@@ -306,14 +311,14 @@ Task<Result<int>> RuntimeImpl::dial(std::string sandbox_id, std::uint16_t port) 
   if (!found) co_return found.error();
   auto shim = (*found)->shim;
   if (!shim) co_return Error{Code::unavailable, "the pod is not running"};
-  Error last{Code::unavailable, ""};
+  Error last_error{Code::unavailable, ""};
   for (std::uint64_t family : {4U, 6U}) {
     auto request = shim->next_request();
     Frame frame(Type::dial, request);
     frame.put(Tag::port, std::uint64_t{port}).put(Tag::flags, family);
     auto response = co_await shim->call(request, frame.finish());
     if (!response || (*response)->descriptors.empty()) {
-      if (!response) last = response.error();
+      if (!response) last_error = response.error();
       continue;
     }
     stream_descriptor socket(env_.executor, (*response)->descriptors.front().release());
@@ -324,12 +329,12 @@ Task<Result<int>> RuntimeImpl::dial(std::string sandbox_id, std::uint16_t port) 
     socklen_t size = sizeof error;
     ::getsockopt(socket.native_handle(), SOL_SOCKET, SO_ERROR, &error, &size);
     if (!ec && error == 0) co_return socket.release();
-    last = errno_error(error, "connect");
+    last_error = errno_error(error, "connect");
   }
-  last.code = Code::unavailable;
-  last.message =
-      "failed to connect to localhost:" + std::to_string(port) + " inside the pod: " + last.message;
-  co_return last;
+  last_error.code = Code::unavailable;
+  last_error.message = "failed to connect to localhost:" + std::to_string(port) +
+                       " inside the pod: " + last_error.message;
+  co_return last_error;
 }
 
 }  // namespace skiff::runtime

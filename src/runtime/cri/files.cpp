@@ -108,13 +108,14 @@ Result<void> write_text(const std::string& path, std::string_view text) {
   return file.commit();  // no sync(): it would delay every pod start
 }
 
-Result<void> check_state_space(const std::string& directory, std::uint64_t bytes, StateUsage held) {
-  if (held.pod + bytes <= kSmallStateBytes) return {};
+Result<void> check_state_space(const std::string& directory, std::uint64_t bytes,
+                               StateUsage usage) {
+  if (usage.pod + bytes <= kSmallStateBytes) return {};
   constexpr std::uint64_t max_reserve = 256U << 20U;
   struct statvfs disk {};
   if (::statvfs(directory.c_str(), &disk) != 0) return errno_error(errno, "statvfs " + directory);
   const auto reserve = std::min<std::uint64_t>(disk.f_blocks * disk.f_frsize / 2, max_reserve);
-  const std::uint64_t needed = reserve + held.name_space + bytes;
+  const std::uint64_t needed = reserve + usage.name_space + bytes;
   if (disk.f_blocks == 0 || disk.f_bavail * disk.f_frsize >= needed) return {};
   return Error{
       Code::too_large,

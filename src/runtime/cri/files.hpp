@@ -27,7 +27,7 @@ struct Layout {
   std::string container(const std::string& sandbox_id, const std::string& id) const {
     return containers(sandbox_id) + "/" + id;
   }
-  std::string users(const std::string& id) const { return sandbox(id) + "/users"; }
+  std::string userns_path(const std::string& id) const { return sandbox(id) + "/users"; }
   // "cni-UUID", as containerd names them. The UUID starts with a hash that identifies the instance.
   std::string netns(const std::string& id) const;
   std::string netns_prefix() const;  // of this instance's paths
@@ -67,7 +67,7 @@ Result<void> remove_all(const std::string& path);
 sys::CgroupLimits cgroup_limits(const Resources& r);
 
 // Sandbox creation: files, cgroups, shm, and the shim, which creates the namespaces.
-struct SandboxStart {
+struct SandboxContext {
   Layout layout;
   SandboxConfig config;
   std::string id;
@@ -75,7 +75,7 @@ struct SandboxStart {
   std::vector<std::string> shim_command;
   sys::Cgroups* cgroups = nullptr;
 };
-Result<void> start_sandbox(const SandboxStart& start);
+Result<void> start_sandbox(const SandboxContext& start);
 // Undoes what lives outside the sandbox's directory once the shim is gone: kills what is left in
 // the containers' cgroups, unpins the namespace, unmounts shm, and removes the writable layers and
 // the shared files. Idempotent.
@@ -97,13 +97,13 @@ Result<HostPaths> resolve_host_paths(const std::vector<Mount>& mounts,
                                      const std::vector<Device>& devices, bool privileged);
 
 // A container's bundle, writable layer and cgroup.
-struct ContainerStart {
+struct ContainerContext {
   Layout layout;
   SandboxConfig sandbox;
   std::string sandbox_id;
   int shim_pid = 0;
   int pause_pid = 0;
-  int target_pid = 0;  // of config.process_target
+  int target_pid = 0;  // of config.target_container_id
   ContainerConfig config;
   std::string id;
   WallTime created_at;
@@ -119,22 +119,23 @@ struct PreparedContainer {
   std::int64_t user = 0, group = 0;
   std::vector<std::int64_t> groups;
 };
-Result<PreparedContainer> prepare_container(const ContainerStart& start, const HostPaths& paths);
-// The plan again, from the bundle: after a restart between create and start.
-Result<LaunchPlan> load_plan(const ContainerStart& start);
-Result<LaunchPlan> exec_plan(const ContainerStart& start, const std::vector<std::string>& command,
+Result<PreparedContainer> prepare_container(const ContainerContext& start, const HostPaths& paths);
+// Rebuilds the plan from the bundle, after a restart between create and start.
+Result<LaunchPlan> load_plan(const ContainerContext& start);
+Result<LaunchPlan> exec_plan(const ContainerContext& start, const std::vector<std::string>& command,
                              bool tty);
 // Idempotent.
 Result<void> remove_container_files(const Layout& layout, const SandboxConfig& sandbox,
                                     const std::string& sandbox_id, const std::string& id,
                                     sys::Cgroups& cgroups);
 
-// Host paths of mounts made final: sub paths resolved inside their volumes (and made when missing),
-// missing directories made. `canonical` receives the sources that hold no symbolic link.
+// Resolves the host paths of mounts: resolves sub paths inside their volumes, and creates missing
+// directories. `canonical` receives the sources that hold no symbolic link.
 Result<std::vector<Mount>> resolve_mounts(const std::vector<Mount>& mounts,
                                           std::vector<std::string>& canonical);
 
-// Copies layers on top of each other into `target`, whiteouts applied: where overlayfs is refused.
+// Copies layers on top of each other into `target`, applying whiteouts. Used where overlayfs is
+// unavailable.
 Result<void> copy_layers(const std::vector<std::string>& lower_dirs, const std::string& target);
 
 // The exit record a shim leaves.

@@ -14,10 +14,10 @@
 namespace skiff::runtime {
 namespace {
 
-constexpr std::uint64_t inside = RESOLVE_BENEATH | RESOLVE_NO_MAGICLINKS;
+constexpr std::uint64_t resolve_beneath = RESOLVE_BENEATH | RESOLVE_NO_MAGICLINKS;
 
 int open_inside(int root, const std::string& path) {
-  return sys::real_system().open_at(root, path.c_str(), O_PATH, 0, inside);
+  return sys::real_system().open_at(root, path.c_str(), O_PATH, 0, resolve_beneath);
 }
 
 // Opens `path` inside `root`, making missing directories with the volume's own mode.
@@ -26,14 +26,14 @@ int open_or_create(int root, const std::string& path, mode_t mode) {
   if (fd != -ENOENT) return fd;
   auto slash = path.rfind('/');
   std::string name = slash == std::string::npos ? path : path.substr(slash + 1);
-  UniqueFd above(slash == std::string::npos ? ::fcntl(root, F_DUPFD_CLOEXEC, 3)
-                                            : open_or_create(root, path.substr(0, slash), mode));
-  if (!above) return -ENOENT;
-  int r = sys::real_system().make_directory_at(above.get(), name.c_str(), mode);
+  UniqueFd parent(slash == std::string::npos ? ::fcntl(root, F_DUPFD_CLOEXEC, 3)
+                                             : open_or_create(root, path.substr(0, slash), mode));
+  if (!parent) return -ENOENT;
+  int r = sys::real_system().make_directory_at(parent.get(), name.c_str(), mode);
   if (r < 0 && r != -EEXIST) return r;
   if (r == 0) {  // undo the umask for non-root pods
     const UniqueFd created(
-        ::openat(above.get(), name.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+        ::openat(parent.get(), name.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
     if (!created || ::fchmod(created.get(), mode) != 0) return -errno;
   }
   return open_inside(root, path);
@@ -63,16 +63,16 @@ Result<std::string> resolve_sub_path(const Mount& m) {
   return canonical;
 }
 
-// The mount that `path` is on must be shared for mounts to travel in both directions.
+// The mount that `path` is on must be shared for bidirectional propagation.
 Result<void> check_shared(const std::string& path) {
   SKIFF_TRY(std::string text, read_text("/proc/self/mountinfo", 16U << 20U));
   sys::MountEntry best;
   for (auto& entry : sys::parse_mountinfo(text)) {
     const auto& point = entry.mount_point;
-    bool holds =
+    bool contains_path =
         point == "/" || path == point ||
         (path.starts_with(point) && path.size() > point.size() && path[point.size()] == '/');
-    if (holds && point.size() >= best.mount_point.size()) best = std::move(entry);
+    if (contains_path && point.size() >= best.mount_point.size()) best = std::move(entry);
   }
   if (best.shared) return {};
   return Error{Code::invalid,

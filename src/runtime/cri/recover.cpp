@@ -20,26 +20,26 @@ using protocol::Tag;
 using protocol::Type;
 
 constexpr int unknown_exit_code = 255;  // CRI convention for an unobserved exit
-constexpr Duration recovery_limit = 5s;
+constexpr Duration recovery_timeout = 5s;
 
-struct FoundContainer {
+struct RecoveredContainer {
   std::string id;
   api::Value record;
 };
-struct FoundSandbox {
+struct RecoveredSandbox {
   std::string id;
   api::Value record;  // null if creation was interrupted
   bool stopped = false;
-  std::vector<FoundContainer> containers;
+  std::vector<RecoveredContainer> containers;
   std::vector<std::string> incomplete;
 };
-struct Found {
-  std::vector<FoundSandbox> sandboxes;
+struct RecoveredState {
+  std::vector<RecoveredSandbox> sandboxes;
   bool overlay = true;
   std::string overlay_error;
 };
 
-api::Value load(const std::string& path) {
+api::Value load_record(const std::string& path) {
   auto text = read_text(path);
   if (!text) return {};
   auto value = api::parse_json(*text);
@@ -54,7 +54,7 @@ std::vector<std::string> names_in(const std::string& path) {
   return names;
 }
 
-Result<Found> find_all(const Layout& layout) {
+Result<RecoveredState> scan_state(const Layout& layout) {
   SKIFF_CHECK(make_directories(layout.sandboxes(), 0711));
   // Other local users must neither read the pods' Secrets, nor run the setuid programs that
   // containers create (CVE-2021-41103). Older versions left these directories open.
@@ -63,19 +63,19 @@ Result<Found> find_all(const Layout& layout) {
     if (::chmod(path.c_str(), 0700) != 0)
       return errno_error(errno, "failed to set the mode of " + path);
   }
-  Found found;
+  RecoveredState found;
   if (auto probed = sys::probe_overlay(layout.data_dir); !probed) {
     found.overlay = false;
     found.overlay_error = probed.error().message;
   }
   for (const auto& id : names_in(layout.sandboxes())) {
-    FoundSandbox s;
+    RecoveredSandbox s;
     s.id = id;
     if (exists(layout.sandbox(id) + "/ready"))
-      s.record = load(layout.sandbox(id) + "/sandbox.json");
+      s.record = load_record(layout.sandbox(id) + "/sandbox.json");
     s.stopped = exists(layout.sandbox(id) + "/stopped");
     for (const auto& cid : names_in(layout.containers(id))) {
-      api::Value record = load(layout.container(id, cid) + "/container.json");
+      api::Value record = load_record(layout.container(id, cid) + "/container.json");
       if (record.is_null()) {
         s.incomplete.push_back(cid);
       } else {
@@ -96,18 +96,18 @@ std::string choose_netns_directory(const std::string& wanted, const std::string&
   return fallback;
 }
 
-WallTime created(const api::Value& record) {
+WallTime creation_time(const api::Value& record) {
   auto t = parse_time(record["createdAt"].as_string());
   return t ? *t : WallTime{};
 }
 
 ContainerPtr recovered_container(skiff::Executor executor, const SandboxStatus& sandbox,
-                                 const FoundContainer& found) {
+                                 const RecoveredContainer& found) {
   auto c = std::make_shared<ContainerRecord>(std::move(executor));
   c->status.id = found.id;
   c->status.sandbox_id = sandbox.id;
   c->status.config = container_config(found.record["config"]);
-  c->status.created_at = created(found.record);
+  c->status.created_at = creation_time(found.record);
   c->status.user = found.record["user"].as_int();
   c->status.group = found.record["group"].as_int();
   for (const auto& g : found.record["groups"].items()) c->status.groups.push_back(g.as_int());
@@ -177,7 +177,7 @@ void RuntimeImpl::load_container(SandboxPtr sandbox, const std::string& id) {
       "the container's exit status is unknown: its shim died or the machine restarted";
 }
 
-void RuntimeImpl::record_entry(const Message& m) {
+void RuntimeImpl::record_running(const Message& m) {
   auto it = containers_.find(std::string(m.text(Tag::container)));
   if (it == containers_.end()) return;
   ContainerStatus& s = it->second->status;
@@ -199,7 +199,7 @@ Task<Result<void>> RuntimeImpl::list_running(SandboxPtr sandbox, std::set<std::s
   if (!response) co_return response.error();
   for (const auto& entry : (*response)->entries) {
     if (static_cast<State>(entry->message.number(Tag::state)) == State::exited) continue;
-    if (!recovered_) record_entry(entry->message);
+    if (!recovered_) record_running(entry->message);
     running->emplace(entry->message.text(Tag::container));
   }
   co_return Result<void>();
@@ -241,8 +241,8 @@ Task<void> RuntimeImpl::resync() {
   }
 }
 
-// Learns what runs in the sandbox of an earlier run; a sandbox without shim is stopped. After
-// `deadline` that continues in the background: its processes may be blocked on a hung mount.
+// Adopts the running containers of a sandbox from an earlier run, or stops it if its shim is gone.
+// After `deadline` that continues in the background: its processes may be blocked on a hung mount.
 Task<void> RuntimeImpl::adopt(SandboxPtr sandbox, TimePoint deadline) {
   const std::string id = sandbox->status.id;
   std::set<std::string> running;
@@ -272,7 +272,8 @@ Task<void> RuntimeImpl::remove_incomplete(std::string id) {
   auto connected = co_await connect(sandbox, layout_.sandbox(id));
   if (connected) (void)co_await stop_shim(sandbox);
   auto work = [layout = layout_, id, cgroups = cgroups_.get()]() -> Result<void> {
-    SandboxConfig config = sandbox_config(load(layout.sandbox(id) + "/sandbox.json")["config"]);
+    SandboxConfig config =
+        sandbox_config(load_record(layout.sandbox(id) + "/sandbox.json")["config"]);
     std::vector<std::string> containers;
     if (!config.uid.empty()) containers = names_in(layout.containers(id));
     SKIFF_CHECK(release_sandbox(layout, config, id, containers, *cgroups));
@@ -293,8 +294,8 @@ Task<Result<void>> RuntimeImpl::recover() {
     return choose_netns_directory(wanted, fallback);
   };
   layout_.netns_dir = co_await env_.blocking->run(share);
-  auto inspect = [layout = layout_] { return find_all(layout); };
-  SKIFF_CO_TRY(Found found, co_await env_.blocking->run(inspect));
+  auto inspect = [layout = layout_] { return scan_state(layout); };
+  SKIFF_CO_TRY(RecoveredState found, co_await env_.blocking->run(inspect));
   overlay_ = found.overlay;
   if (!overlay_) {
     log::warn("runtime",
@@ -302,7 +303,7 @@ Task<Result<void>> RuntimeImpl::recover() {
               "slower and uses more disk space",
               {{"error", found.overlay_error}});
   }
-  const TimePoint deadline = env_.clock->now() + recovery_limit;
+  const TimePoint deadline = env_.clock->now() + recovery_timeout;
   for (auto& f : found.sandboxes) {
     if (f.record.is_null()) {
       co_await remove_incomplete(f.id);
@@ -311,7 +312,7 @@ Task<Result<void>> RuntimeImpl::recover() {
     auto sandbox = std::make_shared<SandboxRecord>(env_.executor);
     sandbox->status.id = f.id;
     sandbox->status.config = sandbox_config(f.record["config"]);
-    sandbox->status.created_at = created(f.record);
+    sandbox->status.created_at = creation_time(f.record);
     if (!sandbox->status.config.host_network) sandbox->status.netns_path = layout_.netns(f.id);
     sandboxes_[f.id] = sandbox;
     for (const auto& fc : f.containers) {
@@ -322,8 +323,8 @@ Task<Result<void>> RuntimeImpl::recover() {
       for (const auto& fc : f.containers) load_container(sandbox, fc.id);
     } else {
       co_await adopt(sandbox, deadline);
-      // In another mount namespace than the last run's the pin is an empty file; the shim lives in
-      // the pod's network and serves as well.
+      // If the last run used another mount namespace, the pin is an empty file. The shim is in the
+      // pod's network namespace, so its path works too.
       const int shim = sandbox->status.shim_pid;
       if (shim > 0 && !sandbox->status.netns_path.empty() &&
           !sys::is_namespace(sandbox->status.netns_path)) {

@@ -118,30 +118,30 @@ class RuntimeImpl final : public Runtime {
   // These record a container's state from a shim's event or list entry.
   void record_exit(const SandboxPtr& sandbox, const protocol::Message& m);
   void finish_exit(const SandboxPtr& sandbox, const ContainerPtr& container);
-  void record_entry(const protocol::Message& m);
+  void record_running(const protocol::Message& m);
   void shim_lost(const SandboxPtr& sandbox);
   void set_exited(const ContainerPtr& container, const ExitRecord& record);
   Task<void> kill_remaining(SandboxPtr sandbox, std::string container_id);
 
   // A process in a container with the given stdio (descriptors are handed over).
-  struct Started {
+  struct ExecProcess {
     std::shared_ptr<ShimClient> shim;
     std::string exec_id;
-    std::shared_ptr<ShimClient::ExecExit> end;
+    std::shared_ptr<ShimClient::ExecExit> exit_status;
     UniqueFd terminal;
   };
-  Task<Result<Started>> start_exec(ContainerPtr container, std::vector<std::string> command,
-                                   bool tty, std::vector<UniqueFd> stdio);
+  Task<Result<ExecProcess>> start_exec(ContainerPtr container, std::vector<std::string> command,
+                                       bool tty, std::vector<UniqueFd> stdio);
 
   Result<SandboxPtr> find_sandbox(const std::string& id) const;
   Result<ContainerPtr> find_container(const std::string& id) const;
   StateUsage state_usage(const SandboxConfig& pod) const;
-  ContainerStart container_start(const SandboxRecord& sandbox, const ContainerRecord& c) const;
+  ContainerContext container_context(const SandboxRecord& sandbox, const ContainerRecord& c) const;
   OciExecutor* executor_for(const std::string& handler) const;
   std::vector<std::string> containers_of(const std::string& sandbox_id) const;
   std::string new_id();
-  // The first id of a range that no other pod has; taken until the sandbox is known or given up.
-  std::int64_t allocate_user_range();
+  // Returns the first host ID of an unused range, and reserves it while the sandbox is created.
+  std::int64_t allocate_id_range();
   void emit_event(RuntimeEvent::Type type, const SandboxRecord& sandbox,
                   std::string container_id = "");
 
@@ -155,7 +155,7 @@ class RuntimeImpl final : public Runtime {
   bool overlay_ = true;
   bool recovered_ = false;
   std::map<std::string, SandboxPtr> sandboxes_;
-  std::set<std::int64_t> user_ranges_;  // reserved by sandboxes under creation
+  std::set<std::int64_t> id_ranges_;  // reserved by sandboxes under creation
   std::map<std::string, ContainerPtr> containers_;
   Channel<RuntimeEvent> events_;
   bool events_lost_ = false;

@@ -26,10 +26,10 @@ constexpr mode_t private_mode = 0700;
 
 std::string resolv_conf(const DnsConfig& dns) {
   std::string text;
-  auto line = [&text](const char* keyword, const std::vector<std::string>& words) {
-    if (words.empty()) return;
+  auto line = [&text](const char* keyword, const std::vector<std::string>& values) {
+    if (values.empty()) return;
     text += keyword;
-    for (const auto& w : words) text += " " + w;
+    for (const auto& w : values) text += " " + w;
     text += "\n";
   };
   line("search", dns.searches);
@@ -56,7 +56,7 @@ std::string host_file(const char* path) {
   return text ? *text : std::string();
 }
 
-Result<void> write_shared_files(const SandboxStart& s) {
+Result<void> write_shared_files(const SandboxContext& s) {
   const std::string dir = s.layout.shared_files(s.id);
   SKIFF_CHECK(make_directories(dir, private_mode));
   SKIFF_CHECK(write_text(dir + "/resolv.conf", s.config.dns ? resolv_conf(*s.config.dns)
@@ -78,7 +78,7 @@ void add_pod_network_sysctls(StepWriter& steps) {
       .text("0 " + std::to_string(last));
 }
 
-std::string shim_plan(const SandboxStart& s) {
+std::string shim_plan(const SandboxContext& s) {
   StepWriter steps;
   auto entry = s.cgroups->entry(shims_cgroup);
   for (const auto& file : entry.task_files) steps.begin(Step::join_cgroup).text(file);
@@ -87,12 +87,12 @@ std::string shim_plan(const SandboxStart& s) {
   if (!s.config.host_network) flags |= CLONE_NEWNET | CLONE_NEWUTS;
   if (!s.config.host_ipc) flags |= CLONE_NEWIPC;
   if (s.config.user_namespace) {
-    // The other namespaces belong to the pod's users, so that its root is root there.
-    steps.begin(Step::make_users)
-        .number(static_cast<std::uint64_t>(s.config.user_base))
-        .number(static_cast<std::uint64_t>(SandboxConfig::user_count))
+    // The pod's user namespace owns the other namespaces, so that its root is privileged in them.
+    steps.begin(Step::create_userns)
+        .number(static_cast<std::uint64_t>(s.config.host_id_base))
+        .number(static_cast<std::uint64_t>(SandboxConfig::id_mapping_size))
         .number(flags)
-        .text(s.layout.users(s.id));
+        .text(s.layout.userns_path(s.id));
   } else if (flags) {
     steps.begin(Step::unshare).number(flags);
   }
@@ -118,7 +118,7 @@ std::string shim_plan(const SandboxStart& s) {
 }
 
 // Starts the shim and waits until it is ready. Its stderr becomes the error message.
-Result<void> launch_shim(const SandboxStart& s, const std::string& dir) {
+Result<void> launch_shim(const SandboxContext& s, const std::string& dir) {
   int pipe[2];
   if (::pipe2(pipe, O_CLOEXEC) < 0) return errno_error(errno, "pipe");
   int null = ::open("/dev/null", O_RDWR | O_CLOEXEC);
@@ -153,7 +153,7 @@ Result<void> launch_shim(const SandboxStart& s, const std::string& dir) {
                "failed to start the pod: " + error_message};
 }
 
-Result<void> mount_shm(const SandboxStart& s, const std::string& dir) {
+Result<void> mount_shm(const SandboxContext& s, const std::string& dir) {
   std::string shm = dir + "/shm";
   SKIFF_CHECK(make_directories(shm, 01777));
   std::string options = "mode=1777,size=" + std::to_string(s.config.shm_size_bytes);
@@ -163,7 +163,7 @@ Result<void> mount_shm(const SandboxStart& s, const std::string& dir) {
   return {};
 }
 
-Result<void> start_steps(const SandboxStart& s, const std::string& dir) {
+Result<void> set_up_sandbox(const SandboxContext& s, const std::string& dir) {
   SKIFF_CHECK(make_directories(dir, private_mode));
   // Containers' users reach their own files by bind mounts, never by this path.
   SKIFF_CHECK(make_directories(s.layout.containers(s.id), private_mode));
@@ -185,9 +185,9 @@ Result<void> start_steps(const SandboxStart& s, const std::string& dir) {
 
 }  // namespace
 
-Result<void> start_sandbox(const SandboxStart& s) {
+Result<void> start_sandbox(const SandboxContext& s) {
   std::string dir = s.layout.sandbox(s.id);
-  auto started = start_steps(s, dir);
+  auto started = set_up_sandbox(s, dir);
   if (started) return {};
   (void)release_sandbox(s.layout, s.config, s.id, {}, *s.cgroups);
   (void)remove_all(dir);
@@ -215,7 +215,7 @@ Result<void> release_sandbox(const Layout& layout, const SandboxConfig& config,
                              sys::Cgroups& cgroups) {
   for (const auto& c : containers) SKIFF_CHECK(cgroups.kill(container_cgroup(config, c)));
   SKIFF_CHECK(sys::unpin_namespace(layout.netns(id)));
-  SKIFF_CHECK(sys::unpin_namespace(layout.users(id)));
+  SKIFF_CHECK(sys::unpin_namespace(layout.userns_path(id)));
   std::string shm = layout.sandbox(id) + "/shm";
   int r = sys::real_system().unmount(shm.c_str(), MNT_DETACH | UMOUNT_NOFOLLOW);
   if (r < 0 && r != -EINVAL && r != -ENOENT) return errno_error(-r, "failed to unmount " + shm);

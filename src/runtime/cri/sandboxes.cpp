@@ -22,11 +22,11 @@ using protocol::Message;
 using protocol::Tag;
 using protocol::Type;
 
-Result<void> check(const SandboxConfig& config, const StringMap& handlers) {
-  auto plain = [](const std::string& s) {
+Result<void> validate_sandbox_config(const SandboxConfig& config, const StringMap& handlers) {
+  auto is_file_name = [](const std::string& s) {
     return !s.empty() && s.find('/') == std::string::npos && s != "." && s != "..";
   };
-  if (!plain(config.uid)) return Error{Code::invalid, "sandbox: the pod's uid is missing"};
+  if (!is_file_name(config.uid)) return Error{Code::invalid, "sandbox: the pod's uid is missing"};
   if (std::find(std::begin(qos_classes), std::end(qos_classes), config.qos_class) ==
       std::end(qos_classes)) {
     return Error{Code::invalid, "sandbox: unknown QoS class \"" + config.qos_class + "\""};
@@ -77,7 +77,7 @@ Result<std::unique_ptr<Runtime>> make_runtime(Env env, RuntimeOptions options) {
   }
   auto cgroups =
       sys::make_cgroups(sys::real_system(), options.cgroup_parent, cgroup_name(options.state_dir));
-  // The root of a user namespace has groups only where they were handed to its user.
+  // In a user namespace, cgroups can only be created in a delegated subtree.
   if (!sys::user_range().maps_all_uids && (!cgroups || !(*cgroups)->create("shims"))) {
     log::info("runtime", "CPU and memory limits are not enforced: no permission to create cgroups");
     cgroups = sys::make_no_cgroups();
@@ -182,12 +182,12 @@ Task<Result<std::string>> RuntimeImpl::run_sandbox(SandboxConfig config) {
   return uninterrupted("run sandbox", do_run_sandbox(std::move(config)));
 }
 
-std::int64_t RuntimeImpl::allocate_user_range() {
-  std::set<std::int64_t> taken = user_ranges_;
-  for (const auto& [id, sandbox] : sandboxes_) taken.insert(sandbox->status.config.user_base);
-  std::int64_t base = SandboxConfig::user_count;  // the first range is the host's own
-  while (taken.contains(base)) base += SandboxConfig::user_count;
-  user_ranges_.insert(base);
+std::int64_t RuntimeImpl::allocate_id_range() {
+  std::set<std::int64_t> taken = id_ranges_;
+  for (const auto& [id, sandbox] : sandboxes_) taken.insert(sandbox->status.config.host_id_base);
+  std::int64_t base = SandboxConfig::id_mapping_size;  // the first range is the host's own
+  while (taken.contains(base)) base += SandboxConfig::id_mapping_size;
+  id_ranges_.insert(base);
   return base;
 }
 
@@ -195,10 +195,10 @@ Task<Result<std::string>> RuntimeImpl::do_run_sandbox(SandboxConfig config) {
   if (find_handler(options_.handlers, config.runtime_handler) == kBuiltinRuntime) {
     config.runtime_handler.clear();
   }
-  SKIFF_CO_CHECK(check(config, options_.handlers));
-  config.user_base = config.user_namespace ? allocate_user_range() : 0;
-  const ScopeExit release_range([this, base = config.user_base] { user_ranges_.erase(base); });
-  SandboxStart start;
+  SKIFF_CO_CHECK(validate_sandbox_config(config, options_.handlers));
+  config.host_id_base = config.user_namespace ? allocate_id_range() : 0;
+  const ScopeExit release_range([this, base = config.host_id_base] { id_ranges_.erase(base); });
+  SandboxContext start;
   start.layout = layout_;
   start.config = config;
   start.id = new_id();
@@ -229,7 +229,7 @@ Task<Result<std::string>> RuntimeImpl::do_run_sandbox(SandboxConfig config) {
   co_return start.id;
 }
 
-// Connects and greets; the connection is read from then on.
+// Connects to the shim, starts reading from it, and performs the handshake.
 Task<Result<void>> RuntimeImpl::connect(SandboxPtr sandbox, std::string directory) {
   auto shim = std::make_shared<ShimClient>(env_.executor);
   SKIFF_CO_CHECK(shim->connect(directory));
@@ -261,7 +261,7 @@ void RuntimeImpl::shim_lost(const SandboxPtr& sandbox) {
   if (sandbox->stopping || events_.closed() || sandbox->status.state != SandboxState::ready) return;
   log::warn("runtime", "shim exited unexpectedly; killing its containers",
             {{"sandbox", sandbox->status.id}, {"pod", sandbox->status.config.name}});
-  // Nothing holds the namespaces any more; containers that still run have no parent to speak of.
+  // Containers that still run are orphaned, and nothing would report their exit.
   tasks_.spawn("clear after shim", [](RuntimeImpl* self, SandboxPtr s) -> Task<void> {
     auto stopped = co_await self->do_stop_sandbox(s);
     if (!stopped) {
@@ -367,11 +367,11 @@ Task<Result<void>> RuntimeImpl::do_remove_sandbox(std::string id) {
   SKIFF_CO_CHECK(co_await do_stop_sandbox(*sandbox));
   for (const auto& c : containers_of(id)) SKIFF_CO_CHECK(co_await do_remove_container(c));
   const SandboxConfig config = (*sandbox)->status.config;
-  bool alone = std::none_of(sandboxes_.begin(), sandboxes_.end(), [&](const auto& other) {
+  bool is_last_of_pod = std::none_of(sandboxes_.begin(), sandboxes_.end(), [&](const auto& other) {
     return other.first != id && other.second->status.config.uid == config.uid;
   });
-  auto work = [layout = layout_, config, id, alone, cgroups = cgroups_]() -> Result<void> {
-    if (alone) SKIFF_CHECK(cgroups->remove(pod_cgroup(config)));
+  auto work = [layout = layout_, config, id, is_last_of_pod, cgroups = cgroups_]() -> Result<void> {
+    if (is_last_of_pod) SKIFF_CHECK(cgroups->remove(pod_cgroup(config)));
     // Delete the marker first, so that recover() finishes an interrupted removal.
     ::unlink((layout.sandbox(id) + "/ready").c_str());
     return remove_all(layout.sandbox(id));
@@ -387,18 +387,19 @@ Task<Result<void>> RuntimeImpl::update_sandbox_resources(std::string id, Resourc
   if (!found) co_return found.error();
   SandboxPtr sandbox = *found;
   const auto lock = co_await sandbox->mutex.lock();
-  std::vector<std::string> ended;
+  std::vector<std::string> exited_cgroups;
   for (const std::string& c : containers_of(id)) {
     if (containers_.at(c)->status.state == ContainerState::exited)
-      ended.push_back(container_cgroup(sandbox->status.config, c));
+      exited_cgroups.push_back(container_cgroup(sandbox->status.config, c));
   }
-  auto work = [group = pod_cgroup(sandbox->status.config), ended, resources,
+  auto work = [group = pod_cgroup(sandbox->status.config), exited_cgroups, resources,
                cgroups = cgroups_.get()] {
     // cgroup v1 rejects a CPU quota below that of any child cgroup, even an empty one.
     Resources cpu;
     cpu.cpu_quota_us = resources.cpu_quota_us;
     cpu.cpu_period_us = resources.cpu_period_us;
-    for (const std::string& empty : ended) (void)cgroups->set_limits(empty, cgroup_limits(cpu));
+    for (const std::string& empty : exited_cgroups)
+      (void)cgroups->set_limits(empty, cgroup_limits(cpu));
     return cgroups->set_limits(group, cgroup_limits(resources));
   };
   SKIFF_CO_CHECK(co_await env_.blocking->run(work));

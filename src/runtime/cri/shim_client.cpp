@@ -26,7 +26,7 @@ ShimClient::ShimClient(Executor executor)
 ShimClient::~ShimClient() = default;
 
 Result<void> ShimClient::connect(const std::string& directory) {
-  // By way of a descriptor: the address of a socket is short, a state directory may not be.
+  // Connect through a descriptor, because the directory's path may not fit into sun_path.
   UniqueFd dir(::open(directory.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
   if (!dir) return errno_error(errno, "failed to open " + directory);
   sockaddr_un address{};
@@ -57,11 +57,11 @@ void ShimClient::post(std::string frame, std::vector<UniqueFd> descriptors) {
   out.descriptors = std::move(descriptors);
   output_.push_back(std::move(out));
   if (writer_.size() == 0 && !flush() && connected_) {
-    writer_.spawn("shim writer", write_rest(shared_from_this()));
+    writer_.spawn("shim writer", write_pending(shared_from_this()));
   }
 }
 
-Task<void> ShimClient::write_rest(std::shared_ptr<ShimClient> self) {
+Task<void> ShimClient::write_pending(std::shared_ptr<ShimClient> self) {
   while (self->connected_ && !self->flush() && self->connected_) {
     boost::system::error_code ec;
     co_await self->socket_.async_wait(asio::socket_base::wait_write,
@@ -231,9 +231,9 @@ void ShimClient::disconnect() {
     pending->lost = true;
     pending->done.notify_all();
   }
-  for (auto& [id, end] : execs_) {
-    end->lost = true;
-    end->changed.notify_all();
+  for (auto& [id, exit_status] : execs_) {
+    exit_status->lost = true;
+    exit_status->changed.notify_all();
   }
   execs_.clear();
   output_.clear();

@@ -40,7 +40,7 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
 
   std::uint64_t next_request() noexcept { return ++requests_; }
   // Sends a request (a finished frame numbered `request`) and waits for its response. A `failed`
-  // response is an internal error with the shim's words; a lost connection is unavailable.
+  // response is an internal error with the shim's message; a lost connection is unavailable.
   Task<Result<ResponsePtr>> call(std::uint64_t request, std::string frame,
                                  std::vector<UniqueFd> descriptors = {});
   // Sends without waiting; the response is dropped.
@@ -78,8 +78,8 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
   void dispatch(std::string_view bytes, const protocol::Message& m,
                 std::vector<UniqueFd> descriptors,
                 const std::function<void(const protocol::Message&)>& on_exit);
-  bool flush();  // false when the socket takes no more now
-  static Task<void> write_rest(std::shared_ptr<ShimClient> self);
+  bool flush();  // false if the socket would block
+  static Task<void> write_pending(std::shared_ptr<ShimClient> self);
   void disconnect();
 
   Executor executor_;

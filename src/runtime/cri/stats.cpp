@@ -15,28 +15,28 @@ struct StatsTarget {
 }  // namespace
 
 Task<Result<std::vector<ContainerUsage>>> RuntimeImpl::container_stats(std::string sandbox_id) {
-  std::vector<StatsTarget> wanted;
+  std::vector<StatsTarget> targets;
   for (const auto& [id, c] : containers_) {
     if (c->status.state != ContainerState::running) continue;
     if (!sandbox_id.empty() && c->status.sandbox_id != sandbox_id) continue;
     auto sandbox = find_sandbox(c->status.sandbox_id);
     if (!sandbox) continue;
-    StatsTarget w;
-    w.group = container_cgroup((*sandbox)->status.config, id);
-    w.layer = layout_.layer(id);  // includes anonymous volumes
-    w.usage.container_id = id;
-    w.usage.sandbox_id = c->status.sandbox_id;
-    w.usage.name = c->status.config.name;
-    wanted.push_back(std::move(w));
+    StatsTarget target;
+    target.group = container_cgroup((*sandbox)->status.config, id);
+    target.layer = layout_.layer(id);  // includes anonymous volumes
+    target.usage.container_id = id;
+    target.usage.sandbox_id = c->status.sandbox_id;
+    target.usage.name = c->status.config.name;
+    targets.push_back(std::move(target));
   }
-  auto work = [wanted, at = env_.clock->wall(), cgroups = cgroups_.get()]() mutable {
+  auto work = [targets, at = env_.clock->wall(), cgroups = cgroups_.get()]() mutable {
     std::vector<ContainerUsage> out;
-    for (auto& w : wanted) {
-      auto stats = cgroups->stats(w.group);
+    for (auto& target : targets) {
+      auto stats = cgroups->stats(target.group);
       if (!stats) continue;  // the container has exited
-      w.usage.usage = Usage{std::move(*stats), at};
-      w.usage.writable_layer_bytes = sys::tree_usage(w.layer).bytes;
-      out.push_back(std::move(w.usage));
+      target.usage.usage = Usage{std::move(*stats), at};
+      target.usage.writable_layer_bytes = sys::tree_usage(target.layer).bytes;
+      out.push_back(std::move(target.usage));
     }
     return out;
   };

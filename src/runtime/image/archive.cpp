@@ -49,14 +49,14 @@ std::string entry_symlink(archive_entry* entry) {
 
 namespace {
 
-constexpr std::size_t kDocumentBytes = 64U << 20U;  // all of one archive's documents together
-constexpr std::uint64_t kArchiveEntries = 100'000;
-constexpr std::size_t kArchiveImages = 1000;
+constexpr std::size_t kMaxDocumentBytes = 64U << 20U;  // all of one archive's documents together
+constexpr std::uint64_t kMaxArchiveEntries = 100'000;
+constexpr std::size_t kMaxArchiveImages = 1000;
 
 // A pass over the archive's entries.
-class Pass {
+class EntryReader {
  public:
-  explicit Pass(int fd) : fd_(fd), reader_(archive_read_new()) {
+  explicit EntryReader(int fd) : fd_(fd), reader_(archive_read_new()) {
     add_filters(reader_.get());
     archive_read_support_format_tar(reader_.get());
   }
@@ -91,7 +91,7 @@ bool looks_like_json(std::string_view head) {
 }
 
 // The target of a link, relative to where the link is.
-std::string beside(const std::string& name, const std::string& target) {
+std::string resolve_link_target(const std::string& name, const std::string& target) {
   if (target.starts_with('/')) return clean_path(target).has_value() ? *clean_path(target) : "";
   const auto slash = name.rfind('/');
   const auto path = (slash == std::string::npos ? "" : name.substr(0, slash + 1)) + target;
@@ -105,23 +105,23 @@ Result<ImageArchive> ImageArchive::open(int fd, const UnpackLimits& limits,
                                         std::string architecture) {
   ImageArchive archive(fd, limits);
   SKIFF_CHECK(archive.scan());
-  SKIFF_CHECK(archive.interpret(architecture));
+  SKIFF_CHECK(archive.read_images(architecture));
   return archive;
 }
 
 Result<void> ImageArchive::scan() {
-  Pass pass(fd_);
-  SKIFF_CHECK(pass.open());
+  EntryReader reader(fd_);
+  SKIFF_CHECK(reader.open());
   std::size_t total = 0;
   for (std::uint64_t count = 0;; ++count) {
-    SKIFF_TRY(auto* const entry, pass.next());
+    SKIFF_TRY(auto* const entry, reader.next());
     if (entry == nullptr) return {};
-    if (count >= kArchiveEntries) {
+    if (count >= kMaxArchiveEntries) {
       return Error{Code::too_large, "the archive has too many entries to be an image"};
     }
     const auto name = clean_path(entry_name(entry));
     if (!name || name->empty()) continue;
-    if (total > kDocumentBytes) {
+    if (total > kMaxDocumentBytes) {
       return Error{Code::too_large, "the archive has too many documents to be an image"};
     }
     if (const char* target = entry_hard_link(entry); target != nullptr) {
@@ -129,7 +129,8 @@ Result<void> ImageArchive::scan() {
       continue;
     }
     if (archive_entry_filetype(entry) == AE_IFLNK) {
-      total += name->size() + (links_[*name] = beside(*name, entry_symlink(entry))).size();
+      total +=
+          name->size() + (links_[*name] = resolve_link_target(*name, entry_symlink(entry))).size();
       continue;
     }
     const auto size = archive_entry_size(entry);
@@ -138,21 +139,21 @@ Result<void> ImageArchive::scan() {
       continue;
     }
     std::string text(static_cast<std::size_t>(size), '\0');
-    std::size_t have = 0;
-    while (have < text.size()) {
-      SKIFF_TRY(const auto n, pass.read(text.data() + have, text.size() - have));
+    std::size_t bytes_read = 0;
+    while (bytes_read < text.size()) {
+      SKIFF_TRY(const auto n, reader.read(text.data() + bytes_read, text.size() - bytes_read));
       if (n == 0) break;
-      have += n;
-      if (!looks_like_json(std::string_view(text).substr(0, std::min<std::size_t>(have, 64))))
+      bytes_read += n;
+      if (!looks_like_json(std::string_view(text).substr(0, std::min<std::size_t>(bytes_read, 64))))
         break;
     }
-    if (have < text.size() || !looks_like_json(text)) continue;
+    if (bytes_read < text.size() || !looks_like_json(text)) continue;
     total += name->size() + text.size();
     documents_[*name] = std::move(text);
   }
 }
 
-std::string ImageArchive::real_name(std::string name) const {
+std::string ImageArchive::follow_links(std::string name) const {
   // Old docker archives link equal layers to each other.
   for (int hops = 0; hops < 32; ++hops) {
     const auto it = links_.find(name);
@@ -164,7 +165,7 @@ std::string ImageArchive::real_name(std::string name) const {
 
 Result<std::string> ImageArchive::document(const std::string& name) const {
   const auto clean = clean_path(name);
-  const auto it = clean ? documents_.find(real_name(*clean)) : documents_.end();
+  const auto it = clean ? documents_.find(follow_links(*clean)) : documents_.end();
   if (it == documents_.end()) {
     return Error{
         Code::invalid,
@@ -176,35 +177,35 @@ Result<std::string> ImageArchive::document(const std::string& name) const {
 // Many images can refer to the same large document (CVE-2023-25153).
 Result<void> ImageArchive::add_image(ArchivedImage image) {
   image_bytes_ += image.config.size() + image.manifest.size();
-  if (images_.size() == kArchiveImages || image_bytes_ > kDocumentBytes) {
+  if (images_.size() == kMaxArchiveImages || image_bytes_ > kMaxDocumentBytes) {
     return Error{Code::too_large, "the archive lists too many images; split it"};
   }
   images_.push_back(std::move(image));
   return {};
 }
 
-Result<void> ImageArchive::interpret(const std::string& architecture) {
+Result<void> ImageArchive::read_images(const std::string& architecture) {
   // Newer docker writes both; only manifest.json has all the names.
-  if (const auto saved = document("manifest.json")) {
-    SKIFF_CHECK(interpret_saved(*saved));
+  if (const auto manifest_json = document("manifest.json")) {
+    SKIFF_CHECK(read_docker_manifest(*manifest_json));
     add_layout_digests(architecture);
     return {};
   }
-  if (const auto index = document("index.json")) return interpret_layout(*index, architecture);
+  if (const auto index = document("index.json")) return read_oci_layout(*index, architecture);
   return Error{Code::invalid,
                "not an image archive: it has neither manifest.json (docker save) nor index.json "
                "(OCI layout)"};
 }
 
-Result<void> ImageArchive::interpret_saved(const std::string& saved) {
-  SKIFF_TRY(const auto entries, parse_saved(saved));
+Result<void> ImageArchive::read_docker_manifest(const std::string& manifest_json) {
+  SKIFF_TRY(const auto entries, parse_docker_manifest(manifest_json));
   for (const auto& entry : entries) {
     ArchivedImage image;
     SKIFF_TRY(image.config, document(entry.config));
     SKIFF_TRY(image.parsed, parse_config(image.config));
     for (const auto& layer : entry.layers) {
       SKIFF_TRY(const auto clean, clean_path(layer));
-      image.layers.push_back(real_name(clean));
+      image.layers.push_back(follow_links(clean));
     }
     image.tags = entry.tags;
     SKIFF_CHECK(add_image(std::move(image)));
@@ -212,8 +213,8 @@ Result<void> ImageArchive::interpret_saved(const std::string& saved) {
   return {};
 }
 
-Result<void> ImageArchive::interpret_layout(const std::string& index,
-                                            const std::string& architecture) {
+Result<void> ImageArchive::read_oci_layout(const std::string& index,
+                                           const std::string& architecture) {
   SKIFF_TRY(const auto top, parse_manifest(index));
   for (const auto& d : top.manifests) {
     std::vector<std::string> tags;
@@ -223,8 +224,9 @@ Result<void> ImageArchive::interpret_layout(const std::string& index,
     } else if (d.ref_name.find_first_of("/:") != std::string::npos) {
       tags.push_back(d.ref_name);
     }
-    const bool other = !d.os.empty() && (d.os != "linux" || d.architecture != architecture);
-    if (other && top.manifests.size() > 1) continue;
+    const bool other_platform =
+        !d.os.empty() && (d.os != "linux" || d.architecture != architecture);
+    if (other_platform && top.manifests.size() > 1) continue;
     SKIFF_TRY(auto image, read_image(d, architecture));
     image.tags = std::move(tags);
     SKIFF_CHECK(add_image(std::move(image)));
@@ -240,7 +242,7 @@ void ImageArchive::add_layout_digests(const std::string& architecture) {
   const auto index = document("index.json");
   if (!index) return;
   const auto top = parse_manifest(*index);
-  if (!top || top->manifests.size() > kArchiveImages) return;
+  if (!top || top->manifests.size() > kMaxArchiveImages) return;
   for (const auto& d : top->manifests) {
     const auto listed = read_image(d, architecture);
     for (auto& image : images_) {
@@ -282,7 +284,7 @@ Result<ArchivedImage> ImageArchive::read_image(const Descriptor& descriptor,
   }
   SKIFF_TRY(image.parsed, parse_config(image.config));
   image.manifest = std::move(text);
-  for (const auto& l : manifest.layers) image.layers.push_back(real_name(blob(l.digest)));
+  for (const auto& l : manifest.layers) image.layers.push_back(follow_links(blob(l.digest)));
   return image;
 }
 
@@ -290,15 +292,15 @@ Result<void> ImageArchive::read_layers(
     const std::vector<std::string>& names,
     const std::function<Result<void>(const std::string&, const ByteSource&)>& layer) {
   std::set<std::string> wanted(names.begin(), names.end());
-  Pass pass(fd_);
-  SKIFF_CHECK(pass.open());
+  EntryReader reader(fd_);
+  SKIFF_CHECK(reader.open());
   std::vector<char> buffer(256U << 10U);
   const ByteSource source = [&]() -> Result<std::span<const char>> {
-    SKIFF_TRY(const auto n, pass.read(buffer.data(), buffer.size()));
+    SKIFF_TRY(const auto n, reader.read(buffer.data(), buffer.size()));
     return std::span<const char>(buffer.data(), n);
   };
   while (!wanted.empty()) {
-    SKIFF_TRY(auto* const entry, pass.next());
+    SKIFF_TRY(auto* const entry, reader.next());
     if (entry == nullptr) break;
     if (archive_entry_filetype(entry) != AE_IFREG || entry_hard_link(entry) != nullptr) continue;
     const auto name = clean_path(entry_name(entry));

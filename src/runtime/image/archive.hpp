@@ -42,7 +42,7 @@ struct ArchivedImage {
   std::vector<std::string> digests;  // of its index and manifest, both verified
 };
 
-// A docker-archive or OCI layout, packed or not, in a file that can be read more than once.
+// A docker-archive or OCI layout, compressed or not, in a file that can be read more than once.
 class ImageArchive {
  public:
   // `fd` is positioned freely and stays open. Reads all documents.
@@ -59,14 +59,14 @@ class ImageArchive {
   ImageArchive(int fd, const UnpackLimits& limits) : fd_(fd), limits_(limits) {}
   Result<void> scan();
   Result<void> add_image(ArchivedImage image);
-  Result<void> interpret(const std::string& architecture);
-  Result<void> interpret_saved(const std::string& document);
-  Result<void> interpret_layout(const std::string& document, const std::string& architecture);
+  Result<void> read_images(const std::string& architecture);
+  Result<void> read_docker_manifest(const std::string& document);
+  Result<void> read_oci_layout(const std::string& document, const std::string& architecture);
   void add_layout_digests(const std::string& architecture);
   Result<ArchivedImage> read_image(const Descriptor& descriptor,
                                    const std::string& architecture) const;
   Result<std::string> document(const std::string& name) const;
-  std::string real_name(std::string name) const;
+  std::string follow_links(std::string name) const;
 
   int fd_;
   UnpackLimits limits_;

@@ -86,7 +86,7 @@ std::string layer_checksum(const std::string& layer, LayerCheck check) {
   return fmt::format("{:016x}", sum);
 }
 
-// The file checksums/ID: three words.
+// The file checksums/ID: three fields.
 struct LayerRecord {
   std::uint64_t size = 0;
   std::string metadata, content;  // layer_checksum()
@@ -94,9 +94,9 @@ struct LayerRecord {
 
 LayerRecord read_layer_record(const std::string& path) {
   const auto text = read_file(path);
-  const auto words = split_nonempty<std::string>(text ? *text : "", " \n");
-  if (words.size() != 3) return {};
-  return {parse_integer<std::uint64_t>(words[0]).value_or(0), words[1], words[2]};
+  const auto fields = split_nonempty<std::string>(text ? *text : "", " \n");
+  if (fields.size() != 3) return {};
+  return {parse_integer<std::uint64_t>(fields[0]).value_or(0), fields[1], fields[2]};
 }
 
 bool is_digest_name(const std::string& name) { return !sha256_of_digest("sha256:" + name).empty(); }
@@ -260,14 +260,14 @@ Result<void> ImageDisk::commit_layer(const std::string& staging, const NewLayer&
 }
 
 Result<NewLayer> ImageDisk::unpack(const ByteSource& source, const std::string& diff_id,
-                                   const std::string& packed, const UnpackLimits& limits) const {
+                                   const std::string& digest, const UnpackLimits& limits) const {
   return create_layer(diff_id, [&](const std::string& jail) -> Result<std::uint64_t> {
     SKIFF_TRY(const UnpackedLayer layer, confined_
                                              ? unpack_layer_confined(source, jail, limits)
                                              : unpack_layer(source, jail + kJailedLayer, limits));
-    if (!packed.empty() && layer.packed != packed) {
+    if (!digest.empty() && layer.digest != digest) {
       return invalid(fmt::format("layer sha256:{} is corrupt: its bytes have the digest sha256:{}",
-                                 packed, layer.packed));
+                                 digest, layer.digest));
     }
     if (layer.diff_id != diff_id) {
       return invalid(
@@ -280,11 +280,11 @@ Result<NewLayer> ImageDisk::unpack(const ByteSource& source, const std::string& 
 }
 
 Result<NewLayer> ImageDisk::unpack_file(const std::string& path, const std::string& diff_id,
-                                        const std::string& packed,
+                                        const std::string& digest,
                                         const UnpackLimits& limits) const {
   const UniqueFd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   if (!fd) return errno_error(errno, "failed to read " + path);
-  return unpack(read_from(fd.get()), diff_id, packed, limits);
+  return unpack(read_from(fd.get()), diff_id, digest, limits);
 }
 
 std::vector<std::string> generated_layer_ids(const std::vector<std::string>& diff_ids) {
@@ -336,42 +336,43 @@ Result<void> ImageDisk::sync() const {
   return {};
 }
 
-void ImageDisk::keep_packed(const std::string& path, const LayerName& layer,
-                            PackedRule rule) const {
+void ImageDisk::keep_compressed(const std::string& path, const LayerDigests& layer,
+                                BlobRetention retention) const {
   struct statvfs disk {};
   const bool has_space = ::statvfs(root_.c_str(), &disk) == 0 &&
-                         disk.f_bavail * 100 >= disk.f_blocks * rule.free_percent;
-  if (!has_space || ::rename(path.c_str(), packed_path(layer).c_str()) != 0) ::unlink(path.c_str());
+                         disk.f_bavail * 100 >= disk.f_blocks * retention.free_percent;
+  if (!has_space || ::rename(path.c_str(), compressed_path(layer).c_str()) != 0)
+    ::unlink(path.c_str());
   for (const auto& name : names_in(root_ + "/packed")) {
     const std::string old = root_ + "/packed/" + name;
     struct stat s {};
-    if (!has_space || (::stat(old.c_str(), &s) == 0 && s.st_mtime < rule.oldest))
+    if (!has_space || (::stat(old.c_str(), &s) == 0 && s.st_mtime < retention.oldest))
       ::unlink(old.c_str());
   }
 }
 
-Result<int> ImageDisk::open_packed(const LayerName& layer) const {
+Result<int> ImageDisk::open_compressed(const LayerDigests& layer) const {
   const Error none{Code::not_found, "no such layer"};
-  for (const auto* name : {&layer.diff_id, &layer.packed}) {
+  for (const auto* name : {&layer.diff_id, &layer.digest}) {
     if (!is_digest_name(*name)) return none;
   }
-  const int fd = ::open(packed_path(layer).c_str(), O_RDONLY | O_CLOEXEC);
+  const int fd = ::open(compressed_path(layer).c_str(), O_RDONLY | O_CLOEXEC);
   if (fd < 0) return none;
   return fd;
 }
 
-void ImageDisk::drop_packed(const std::string& prefix) const {
+void ImageDisk::remove_compressed(const std::string& prefix) const {
   for (const auto& name : names_in(root_ + "/packed")) {
     if (name.starts_with(prefix)) ::unlink((root_ + "/packed/" + name).c_str());
   }
 }
 
 void ImageDisk::remove_layer(const std::string& diff_id) const {
-  drop_packed(diff_id + ".");
+  remove_compressed(diff_id + ".");
   ::unlink(record_path(diff_id).c_str());
-  // Out of sight first: a removal cut short must not leave half a layer in its place.
-  const std::string doomed = fmt::format("{}/ingest/removed-{}", root_, diff_id);
-  if (::rename(layer_path(diff_id).c_str(), doomed.c_str()) == 0) remove_tree(doomed);
+  // Rename it first, so that an interrupted removal does not leave a partial layer.
+  const std::string trash_path = fmt::format("{}/ingest/removed-{}", root_, diff_id);
+  if (::rename(layer_path(diff_id).c_str(), trash_path.c_str()) == 0) remove_tree(trash_path);
 }
 
 std::vector<std::string> ImageDisk::orphans(const std::vector<std::string>& layers,
@@ -415,7 +416,7 @@ Result<std::string> ImageDisk::make_builtin(const std::string& hex,
   if (::stat(executable.c_str(), &s) != 0)
     return errno_error(errno, "failed to read " + executable);
   const bool usable = (s.st_mode & 0555U) == 0555U;
-  // A link costs nothing; other file systems and odd modes need a copy (shared blocks if they can).
+  // Prefer a hard link. Another file system or an unsuitable mode requires a reflink or a copy.
   if (!usable ||
       ::linkat(AT_FDCWD, executable.c_str(), AT_FDCWD, file.c_str(), AT_SYMLINK_FOLLOW) != 0) {
     const UniqueFd from(::open(executable.c_str(), O_RDONLY | O_CLOEXEC));

@@ -20,9 +20,9 @@ struct NewLayer {
   std::uint64_t size = 0;
 };
 
-// Which packed layers are kept.
-struct PackedRule {
-  std::int64_t oldest = 0;    // when they may have been written: seconds since 1970
+// Which compressed layers are kept for peer nodes.
+struct BlobRetention {
+  std::int64_t oldest = 0;    // files written earlier are removed; Unix time in seconds
   unsigned free_percent = 0;  // minimum free disk space
 };
 
@@ -35,8 +35,8 @@ class ImageDisk {
   std::string layer_path(const std::string& diff_id) const { return root_ + "/layers/" + diff_id; }
   std::string blob_path(const std::string& hex) const { return root_ + "/blobs/sha256/" + hex; }
   std::string part_path(const std::string& hex) const { return root_ + "/ingest/" + hex + ".part"; }
-  std::string packed_path(const LayerName& layer) const {
-    return root_ + "/packed/" + layer.diff_id + "." + layer.packed;
+  std::string compressed_path(const LayerDigests& layer) const {
+    return root_ + "/packed/" + layer.diff_id + "." + layer.digest;
   }
   std::string builtin_path(const std::string& hex) const { return root_ + "/builtin/" + hex; }
 
@@ -48,13 +48,14 @@ class ImageDisk {
   Result<void> write_index(const std::string& json) const;
   Result<void> write_blob(const std::string& hex, std::string_view content) const;
 
-  // Unpacks into layers/, by way of ingest/. invalid when it turns out not to be `diff_id` or
-  // (when not "") not to have the packed digest. Replaces a damaged copy of the layer.
+  // Unpacks into layers/, by way of ingest/. Fails with invalid if the content does not match
+  // `diff_id`, or the blob does not match `digest` (unless that is ""). Replaces a damaged copy of
+  // the layer.
   Result<NewLayer> unpack(const ByteSource& source, const std::string& diff_id,
-                          const std::string& packed, const UnpackLimits& limits) const;
+                          const std::string& digest, const UnpackLimits& limits) const;
   // The same from a file.
   Result<NewLayer> unpack_file(const std::string& path, const std::string& diff_id,
-                               const std::string& packed, const UnpackLimits& limits) const;
+                               const std::string& digest, const UnpackLimits& limits) const;
   // Creates the generated layers (layer_stack.hpp) that an image with these unpacked layers needs.
   // Returns the IDs of all its layers, lowest first.
   Result<std::vector<std::string>> generate_layers(const std::vector<std::string>& diff_ids) const;
@@ -64,10 +65,11 @@ class ImageDisk {
   Result<void> sync() const;
 
   // Keeps the file for peer nodes if there is enough disk space; otherwise removes it.
-  void keep_packed(const std::string& path, const LayerName& layer, PackedRule rule) const;
-  // The caller closes it. not_found, also for what is no name of a layer.
-  Result<int> open_packed(const LayerName& layer) const;
-  void drop_packed(const std::string& prefix = "") const;
+  void keep_compressed(const std::string& path, const LayerDigests& layer,
+                       BlobRetention retention) const;
+  // The caller closes it. Fails with not_found, also for malformed digests.
+  Result<int> open_compressed(const LayerDigests& layer) const;
+  void remove_compressed(const std::string& prefix = "") const;
 
   void remove_layer(const std::string& diff_id) const;
   // Paths under layers/, blobs/ and ingest/ that a crash or an interrupted removal left; of

@@ -48,12 +48,14 @@ std::string go_architecture(std::string_view name) {
   return machine;  // ppc64le, s390x, riscv64 and loong64 go by the same names
 }
 
-Error damaged(std::string reason) { return {Code::invalid, "corrupt image: " + std::move(reason)}; }
+Error corrupt_image(std::string reason) {
+  return {Code::invalid, "corrupt image: " + std::move(reason)};
+}
 
 Result<Value> object(std::string_view json, std::string_view what) {
   auto v = api::parse_json(json, kLimits);
-  if (!v) return damaged(fmt::format("{}: {}", what, v.error().message));
-  if (!v->is_object()) return damaged(fmt::format("{} is not an object", what));
+  if (!v) return corrupt_image(fmt::format("{}: {}", what, v.error().message));
+  if (!v->is_object()) return corrupt_image(fmt::format("{} is not an object", what));
   return v;
 }
 
@@ -70,11 +72,11 @@ Result<Descriptor> descriptor(const Value& v) {
   d.architecture = go_architecture(platform["architecture"].as_string());
   d.os = lower(platform["os"].as_string());
   d.variant = platform["variant"].as_string();
-  const Value& notes = v["annotations"];
-  d.name = notes["io.containerd.image.name"].as_string();
-  d.ref_name = notes["org.opencontainers.image.ref.name"].as_string();
+  const Value& annotations = v["annotations"];
+  d.name = annotations["io.containerd.image.name"].as_string();
+  d.ref_name = annotations["org.opencontainers.image.ref.name"].as_string();
   if (sha256_of_digest(d.digest).empty()) {
-    return damaged(fmt::format("\"{}\" is not a sha256 digest", d.digest));
+    return corrupt_image(fmt::format("\"{}\" is not a sha256 digest", d.digest));
   }
   return d;
 }
@@ -100,11 +102,11 @@ Result<ConfigDocument> parse_config(std::string_view json) {
   for (const auto& id : strings(doc["rootfs"]["diff_ids"])) {
     out.diff_ids.push_back(sha256_of_digest(id));
     if (out.diff_ids.back().empty()) {
-      return damaged(fmt::format("\"{}\" is not a sha256 digest", id));
+      return corrupt_image(fmt::format("\"{}\" is not a sha256 digest", id));
     }
   }
   if (out.diff_ids.size() > kMaxLayers) {
-    return damaged(
+    return corrupt_image(
         fmt::format("it has {} layers; the maximum is {}", out.diff_ids.size(), kMaxLayers));
   }
   return out;
@@ -132,7 +134,7 @@ Result<ManifestDocument> parse_manifest(std::string_view json) {
     out.layers.push_back(std::move(d));
   }
   if (out.layers.size() > kMaxLayers) {
-    return damaged(
+    return corrupt_image(
         fmt::format("it has {} layers; the maximum is {}", out.layers.size(), kMaxLayers));
   }
   return out;
@@ -140,23 +142,24 @@ Result<ManifestDocument> parse_manifest(std::string_view json) {
 
 const Descriptor* choose_platform(const std::vector<Descriptor>& manifests,
                                   std::string_view architecture) {
-  const std::string_view plain = architecture == "arm64" ? "v8" : "v1";
-  const auto beyond = [plain](const Descriptor& d) {
-    return d.variant.empty() || d.variant == plain ? std::string_view() : d.variant;
+  const std::string_view baseline = architecture == "arm64" ? "v8" : "v1";
+  const auto variant_rank = [baseline](const Descriptor& d) {
+    return d.variant.empty() || d.variant == baseline ? std::string_view() : d.variant;
   };
-  const Descriptor* unnamed = nullptr;
+  const Descriptor* without_platform = nullptr;
   const Descriptor* best = nullptr;
   for (const auto& d : manifests) {
     // Attestations and the like are listed as platform unknown/unknown.
-    if (d.os.empty() && d.architecture.empty() && unnamed == nullptr) unnamed = &d;
+    if (d.os.empty() && d.architecture.empty() && without_platform == nullptr)
+      without_platform = &d;
     if (d.os != "linux" || d.architecture != architecture) continue;
-    if (best == nullptr || beyond(d) < beyond(*best)) best = &d;
+    if (best == nullptr || variant_rank(d) < variant_rank(*best)) best = &d;
   }
   if (best != nullptr) return best;
   // Like containerd, fall back to the 32-bit architecture that these CPUs also run.
   if (architecture == "amd64") return choose_platform(manifests, "386");
   if (architecture == "arm64") return choose_platform(manifests, "arm");
-  return manifests.size() == 1 ? unnamed : nullptr;
+  return manifests.size() == 1 ? without_platform : nullptr;
 }
 
 std::string machine_architecture() {
@@ -165,17 +168,17 @@ std::string machine_architecture() {
   return go_architecture(name.machine);
 }
 
-Result<std::vector<SavedImage>> parse_saved(std::string_view json) {
+Result<std::vector<DockerArchiveEntry>> parse_docker_manifest(std::string_view json) {
   auto doc = api::parse_json(json, kLimits);
-  if (!doc) return damaged("manifest.json: " + doc.error().message);
-  std::vector<SavedImage> images;
+  if (!doc) return corrupt_image("manifest.json: " + doc.error().message);
+  std::vector<DockerArchiveEntry> images;
   for (const auto& item : doc->items()) {
-    SavedImage image{item["Config"].as_string(), strings(item["RepoTags"]),
-                     strings(item["Layers"])};
-    if (image.config.empty()) return damaged("manifest.json names no configuration");
+    DockerArchiveEntry image{item["Config"].as_string(), strings(item["RepoTags"]),
+                             strings(item["Layers"])};
+    if (image.config.empty()) return corrupt_image("manifest.json names no configuration");
     images.push_back(std::move(image));
   }
-  if (images.empty()) return damaged("manifest.json lists no image");
+  if (images.empty()) return corrupt_image("manifest.json lists no image");
   return images;
 }
 

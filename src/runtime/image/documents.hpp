@@ -45,11 +45,11 @@ const Descriptor* choose_platform(const std::vector<Descriptor>& manifests,
 std::string machine_architecture();
 
 // docker save's manifest.json.
-struct SavedImage {
+struct DockerArchiveEntry {
   std::string config;  // path in the archive
   std::vector<std::string> tags;
   std::vector<std::string> layers;  // paths, lowest first
 };
-Result<std::vector<SavedImage>> parse_saved(std::string_view json);
+Result<std::vector<DockerArchiveEntry>> parse_docker_manifest(std::string_view json);
 
 }  // namespace skiff::runtime

@@ -21,7 +21,7 @@
 namespace skiff::runtime {
 namespace {
 
-Error failed(std::string_view what, std::string_view path) {
+Error unpack_error(std::string_view what, std::string_view path) {
   const int number = errno;
   return errno_error(number, fmt::format("failed to unpack {}: {}", path, what));
 }
@@ -52,7 +52,8 @@ bool remove_entry(int parent, const std::string& name) {
   return ::unlinkat(parent, name.c_str(), AT_REMOVEDIR) == 0;
 }
 
-// The attributes of overlayfs and of security modules would let a layer speak for the machine.
+// The attributes of overlayfs and of security modules would let a layer control the host's
+// behavior.
 bool allowed_xattr(std::string_view name) {
   return name == "security.capability" || name.starts_with("system.posix_acl_") ||
          (name.starts_with("user.") && !is_overlay_attribute(name));
@@ -72,11 +73,11 @@ Result<void> set_meta(int directory, const std::string& name, mode_t type, const
   // A directory must stay writable until finish() if this process cannot override permissions.
   const mode_t mode = (meta.mode & 07777U) | (S_ISDIR(type) && ::geteuid() != 0 ? S_IRWXU : 0U);
   if (!S_ISLNK(type) && ::fchmodat(directory, name.c_str(), mode, 0) != 0) {
-    return failed("setting the mode", name);
+    return unpack_error("setting the mode", name);
   }
   const timespec times[2] = {meta.modified, meta.modified};
   if (::utimensat(directory, name.c_str(), times, AT_SYMLINK_NOFOLLOW) != 0) {
-    return failed("setting times", name);
+    return unpack_error("setting times", name);
   }
   return {};
 }
@@ -85,10 +86,11 @@ Result<void> set_meta(int directory, const std::string& name, mode_t type, const
 Result<UniqueFd> make_subdirectory(int parent, const std::string& name) {
   const bool whiteout = is_whiteout(entry_status(parent, name));
   if (whiteout) ::unlinkat(parent, name.c_str(), 0);
-  if (::mkdirat(parent, name.c_str(), 0700) != 0) return failed("creating the directory", name);
+  if (::mkdirat(parent, name.c_str(), 0700) != 0)
+    return unpack_error("creating the directory", name);
   UniqueFd fd = open_subdirectory(parent, name);
   if (!fd || (whiteout && !set_layer_flag(fd.get(), kOpaqueFlag))) {
-    return failed("creating the directory", name);
+    return unpack_error("creating the directory", name);
   }
   return fd;
 }
@@ -144,7 +146,7 @@ Result<UniqueFd> Extractor::open_directory(const std::string& path, bool create)
   UniqueFd at = open_subdirectory(root_.get(), ".");
   for (const auto& name : split_nonempty<std::string>(path, "/")) {
     UniqueFd next = open_subdirectory(at.get(), name);
-    if (!next && !create) return failed("opening the directory", path);
+    if (!next && !create) return unpack_error("opening the directory", path);
     if (!next) {
       SKIFF_TRY(next, make_subdirectory(at.get(), name));
       ::fchmod(next.get(), 0755);
@@ -156,7 +158,7 @@ Result<UniqueFd> Extractor::open_directory(const std::string& path, bool create)
   return at;
 }
 
-Result<Extractor::Entry> Extractor::place(const std::string& path) {
+Result<Extractor::Entry> Extractor::open_parent(const std::string& path) {
   auto [parent, name] = split_path(path);
   if (parent_path_ != parent) {
     parent_path_.reset();
@@ -168,22 +170,22 @@ Result<Extractor::Entry> Extractor::place(const std::string& path) {
 }
 
 Result<Extractor::Entry> Extractor::replace(const std::string& path) {
-  SKIFF_TRY(Entry at, place(path));
+  SKIFF_TRY(Entry at, open_parent(path));
   if (remove_entry(at.directory, at.name)) {
     parent_path_.reset();
   } else if (errno != ENOENT) {
-    return failed("replacing it", path);
+    return unpack_error("replacing it", path);
   }
   return at;
 }
 
 Result<void> Extractor::add_directory(const std::string& path, const FileMeta& meta) {
-  SKIFF_TRY(const Entry at, place(path));
+  SKIFF_TRY(const Entry at, open_parent(path));
   const struct stat old = entry_status(at.directory, at.name);
   if (S_ISDIR(old.st_mode)) {
     clear_layer_flag(open_subdirectory(at.directory, at.name).get(), kImplicitFlag);
   } else {
-    // The parent stays open, since place() finds it in its cache.
+    // The parent stays open, since open_parent() finds it in its cache.
     if (old.st_mode != 0 && !is_whiteout(old)) SKIFF_CHECK(replace(path));
     SKIFF_CHECK(make_subdirectory(at.directory, at.name));
   }
@@ -196,9 +198,9 @@ Result<void> Extractor::add_file(const std::string& path, const FileMeta& meta,
   SKIFF_TRY(const Entry at, replace(path));
   UniqueFd fd(::openat(at.directory, at.name.c_str(),
                        O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600));
-  if (!fd) return failed("creating it", path);
+  if (!fd) return unpack_error("creating it", path);
   SKIFF_CHECK(write(fd.get()));
-  if (::close(fd.release()) != 0) return failed("closing it", path);
+  if (::close(fd.release()) != 0) return unpack_error("closing it", path);
   return set_meta(at.directory, at.name, S_IFREG, meta);
 }
 
@@ -206,7 +208,7 @@ Result<void> Extractor::add_symlink(const std::string& path, const std::string& 
                                     const FileMeta& meta) {
   SKIFF_TRY(const Entry at, replace(path));
   if (::symlinkat(target.c_str(), at.directory, at.name.c_str()) != 0) {
-    return failed("creating the link", path);
+    return unpack_error("creating the link", path);
   }
   parent_path_.reset();
   return set_meta(at.directory, at.name, S_IFLNK, meta);
@@ -226,7 +228,7 @@ Result<void> Extractor::add_hard_link(const std::string& path, const std::string
   }
   SKIFF_TRY(const Entry at, replace(path));
   if (::linkat(from->get(), name.c_str(), at.directory, at.name.c_str(), 0) != 0) {
-    return failed("linking to " + target, path);
+    return unpack_error("linking to " + target, path);
   }
   if (S_ISLNK(st.st_mode)) parent_path_.reset();
   return set_meta(at.directory, at.name, st.st_mode, meta);
@@ -235,7 +237,7 @@ Result<void> Extractor::add_hard_link(const std::string& path, const std::string
 Result<void> Extractor::add_lower_link(const std::string& path, const std::string& target) {
   return add_file(path, {}, [&](int fd) -> Result<void> {
     if (!set_layer_flag(fd, kLowerLinkFlag) || !set_layer_flag(root_.get(), kLowerLinkFlag)) {
-      return failed("linking to " + target, path);
+      return unpack_error("linking to " + target, path);
     }
     return files::write_all(fd, target, path);
   });
@@ -244,7 +246,7 @@ Result<void> Extractor::add_lower_link(const std::string& path, const std::strin
 Result<void> Extractor::link_outside(const std::string& path, const std::string& source) {
   SKIFF_TRY(const Entry at, replace(path));
   if (::linkat(AT_FDCWD, source.c_str(), at.directory, at.name.c_str(), 0) != 0) {
-    return failed("creating the hard link", path);
+    return unpack_error("creating the hard link", path);
   }
   return {};
 }
@@ -252,7 +254,7 @@ Result<void> Extractor::link_outside(const std::string& path, const std::string&
 Result<void> Extractor::add_fifo(const std::string& path, const FileMeta& meta) {
   SKIFF_TRY(const Entry at, replace(path));
   if (::mknodat(at.directory, at.name.c_str(), S_IFIFO, 0) != 0) {
-    return failed("creating the pipe", path);
+    return unpack_error("creating the pipe", path);
   }
   return set_meta(at.directory, at.name, S_IFIFO, meta);
 }
@@ -264,16 +266,16 @@ Result<void> Extractor::add_device(const std::string& path, dev_t device, const 
     return set_meta(at.directory, at.name, S_IFCHR, meta);
   }
   if (errno == EPERM) return {};
-  return failed("creating the device", path);
+  return unpack_error("creating the device", path);
 }
 
 Result<void> Extractor::add_whiteout(const std::string& path) {
-  SKIFF_TRY(const Entry at, place(path));
+  SKIFF_TRY(const Entry at, open_parent(path));
   // If the layer also adds this name, the new entry stays and hides the lower layers.
   const mode_t added = entry_status(at.directory, at.name).st_mode;
   if (S_ISDIR(added)) return make_opaque(path);
   if (added == 0 && ::mknodat(at.directory, at.name.c_str(), S_IFCHR, 0) != 0) {
-    return failed("creating the whiteout", path);
+    return unpack_error("creating the whiteout", path);
   }
   return {};
 }
@@ -281,7 +283,7 @@ Result<void> Extractor::add_whiteout(const std::string& path) {
 Result<void> Extractor::make_opaque(const std::string& directory) {
   SKIFF_TRY(const std::string resolved, resolve(directory));
   SKIFF_TRY(const UniqueFd fd, open_directory(resolved, true));
-  if (!set_layer_flag(fd.get(), kOpaqueFlag)) return failed("marking it opaque", directory);
+  if (!set_layer_flag(fd.get(), kOpaqueFlag)) return unpack_error("marking it opaque", directory);
   return {};
 }
 
@@ -294,7 +296,7 @@ Result<void> Extractor::finish() {
     const timespec times[2] = {directory.modified, directory.modified};
     if (::futimens(fd->get(), times) != 0 ||
         (::geteuid() != 0 && ::fchmod(fd->get(), directory.mode) != 0)) {
-      return failed("setting the mode and times", directory.path);
+      return unpack_error("setting the mode and times", directory.path);
     }
   }
   directories_.clear();

@@ -26,7 +26,7 @@ struct FileMeta {
 };
 
 // "a/b" for "./a//b/", "/a/b" and "a/x/../b"; "" for the root itself. Code::invalid for a name that
-// climbs out or holds a NUL byte.
+// escapes the root or holds a NUL byte.
 Result<std::string> clean_path(std::string_view path, std::size_t max_bytes = 4096);
 
 // The character devices that an image may contain: null, zero, full, random, urandom and tty, which
@@ -65,7 +65,7 @@ class Extractor {
 
  private:
   struct Entry {
-    int directory;  // borrowed until the next place()
+    int directory;  // borrowed until the next open_parent()
     std::string name;
   };
   struct Directory {
@@ -78,13 +78,13 @@ class Extractor {
   // `path` comes from resolve().
   Result<UniqueFd> open_directory(const std::string& path, bool create) const;
   // Opens the parent directory of `path`.
-  Result<Entry> place(const std::string& path);
+  Result<Entry> open_parent(const std::string& path);
   // The same, and removes what is at `path`.
   Result<Entry> replace(const std::string& path);
   Result<void> add_lower_link(const std::string& path, const std::string& target);
 
   UniqueFd root_;
-  // The last result of place(). The path is reset when it may lead elsewhere.
+  // The last result of open_parent(). The path is reset when it may lead elsewhere.
   std::optional<std::string> parent_path_;
   std::string resolved_parent_;
   UniqueFd parent_;

@@ -16,7 +16,7 @@ namespace skiff::runtime {
 namespace {
 
 constexpr int kAttempts = 4;
-constexpr std::size_t kWriteBytes = 1U << 20U;
+constexpr std::size_t kWriteChunkBytes = 1U << 20U;
 constexpr Duration kStallTimeout = 60s;  // maximum time without data
 
 std::uint64_t size_of(const std::string& path) {
@@ -52,26 +52,26 @@ bool is_retryable(const Error& e) {
 // Writes a response body to the partial download file.
 Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
                            std::unique_ptr<http::ResponseStream> stream, Descriptor layer,
-                           std::string path, std::uint64_t have) {
+                           std::string path, std::uint64_t downloaded_bytes) {
   bool truncate = stream->status() == 200;
-  if (truncate) have = 0;
+  if (truncate) downloaded_bytes = 0;
   bool ended = stream->status() == 416;
   while (!ended) {
     std::string data;
-    std::optional<Error> broken;
-    while (data.size() < kWriteBytes && !ended) {
+    std::optional<Error> read_error;
+    while (data.size() < kWriteChunkBytes && !ended) {
       auto reading = stream->read();
       auto piece = co_await with_timeout(*fetch->state->env.clock, kStallTimeout,
                                          std::string("waiting"), std::move(reading));
       if (!piece) {
-        broken = piece.error();
+        read_error = piece.error();
         break;
       }
       ended = piece->empty();
       data += *piece;
     }
-    have += data.size();
-    if (layer.size != 0 && have > layer.size) {
+    downloaded_bytes += data.size();
+    if (layer.size != 0 && downloaded_bytes > layer.size) {
       co_return Error{Code::invalid,
                       fmt::format("received more than the expected {} bytes", layer.size)};
     }
@@ -79,9 +79,9 @@ Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
     auto write = [path, data = std::move(data), first] { return append(path, data, first); };
     auto written = co_await fetch->state->env.blocking->run(std::move(write));
     if (!written) co_return written.error();
-    fetch->record_progress(layer.digest, have);
+    fetch->record_progress(layer.digest, downloaded_bytes);
     // Keep the partial download, so that the next attempt can resume it.
-    if (broken) co_return *broken;
+    if (read_error) co_return *read_error;
   }
   co_return Result<void>{};
 }
@@ -105,9 +105,10 @@ Task<Result<void>> download_layer(std::shared_ptr<Fetch> fetch, Descriptor layer
   Backoff backoff(500ms, 2s);
   for (int attempt = 1;; ++attempt) {
     auto inspect = [path] { return size_of(path); };
-    const std::uint64_t have = co_await state.env.blocking->run(std::move(inspect));
-    if (layer.size != 0 && have == layer.size) co_return Result<void>{};
-    const std::uint64_t offset = layer.size != 0 && have < layer.size ? have : 0;
+    const std::uint64_t downloaded_bytes = co_await state.env.blocking->run(std::move(inspect));
+    if (layer.size != 0 && downloaded_bytes == layer.size) co_return Result<void>{};
+    const std::uint64_t offset =
+        layer.size != 0 && downloaded_bytes < layer.size ? downloaded_bytes : 0;
     Result<void> done;
     auto requesting = request_layer(fetch, layer.digest, url, offset);
     auto stream = co_await std::move(requesting);
@@ -124,28 +125,28 @@ Task<Result<void>> download_layer(std::shared_ptr<Fetch> fetch, Descriptor layer
 }
 
 Task<Result<void>> download_from_peers(std::shared_ptr<Fetch> fetch, Descriptor layer,
-                                       LayerName name, std::string path) {
+                                       LayerDigests name, std::string path) {
   auto& state = *fetch->state;
   auto inspect = [path] { return size_of(path); };
-  const std::uint64_t have = co_await state.env.blocking->run(std::move(inspect));
-  if (layer.size == 0 || have >= layer.size)
+  const std::uint64_t downloaded_bytes = co_await state.env.blocking->run(std::move(inspect));
+  if (layer.size == 0 || downloaded_bytes >= layer.size)
     co_return Error{Code::not_found, "no layer data to request from peers"};
-  auto pending_call = state.peers(fetch->origin.repository, std::move(name), have);
+  auto pending_call = state.peers(fetch->origin.repository, std::move(name), downloaded_bytes);
   auto stream = co_await std::move(pending_call);
   if (!stream) co_return stream.error();
-  auto done = co_await receive(fetch, std::move(*stream), layer, path, have);
+  auto done = co_await receive(fetch, std::move(*stream), layer, path, downloaded_bytes);
   co_return done;
 }
 
 // Verifies and unpacks the downloaded layer.
-Task<Result<NewLayer>> unpack_download(std::shared_ptr<Fetch> fetch, LayerName name,
+Task<Result<NewLayer>> unpack_download(std::shared_ptr<Fetch> fetch, LayerDigests name,
                                        std::string path) {
   auto& state = *fetch->state;
-  const PackedRule rule = state.packed_rule();
-  auto unpack = [disk = state.disk, path, name, rule, limits = state.options.limits] {
-    auto unpacked = disk.unpack_file(path, name.diff_id, name.packed, limits);
+  const BlobRetention retention = state.blob_retention();
+  auto unpack = [disk = state.disk, path, name, retention, limits = state.options.limits] {
+    auto unpacked = disk.unpack_file(path, name.diff_id, name.digest, limits);
     if (unpacked) {
-      disk.keep_packed(path, name, rule);
+      disk.keep_compressed(path, name, retention);
     } else {
       ::unlink(path.c_str());
     }
@@ -158,13 +159,13 @@ Task<Result<NewLayer>> unpack_download(std::shared_ptr<Fetch> fetch, LayerName n
 // Tries the URLs in the layer's descriptor after the registry has failed with `error`. containerd
 // tries them first, but the content is the same, and a site without internet access then waits.
 Task<Result<NewLayer>> fetch_from_urls(std::shared_ptr<Fetch> fetch, Descriptor layer,
-                                       LayerName name, std::string path, Error error) {
+                                       LayerDigests name, std::string path, Error error) {
   for (const std::string& url : layer.urls) {
     auto downloading = download_layer(fetch, layer, url, path);
     Result<void> done = co_await std::move(downloading);
     if (done) {
-      auto placed = co_await unpack_download(fetch, name, path);
-      if (placed || placed.error().code != Code::invalid) co_return placed;
+      auto unpacked_layer = co_await unpack_download(fetch, name, path);
+      if (unpacked_layer || unpacked_layer.error().code != Code::invalid) co_return unpacked_layer;
       // The error would show a pod's author the digest of a response from the node's network.
       done = invalid("the content is not this layer, or is corrupt");
     }
@@ -176,15 +177,15 @@ Task<Result<NewLayer>> fetch_from_urls(std::shared_ptr<Fetch> fetch, Descriptor 
 Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor layer,
                                    std::string diff_id) {
   auto& state = *fetch->state;
-  const LayerName name{diff_id, sha256_of_digest(layer.digest)};
-  const std::string path = state.disk.part_path(name.packed);
+  const LayerDigests name{diff_id, sha256_of_digest(layer.digest)};
+  const std::string path = state.disk.part_path(name.digest);
   if (state.peers) {
     auto got = co_await download_from_peers(fetch, layer, name, path);
     if (got) {
-      auto placed = co_await unpack_download(fetch, name, path);
-      if (placed) co_return placed;
+      auto unpacked_layer = co_await unpack_download(fetch, name, path);
+      if (unpacked_layer) co_return unpacked_layer;
       log::warn("runtime", "another node sent a corrupt layer",
-                {{"digest", layer.digest}, {"error", placed.error()}});
+                {{"digest", layer.digest}, {"error", unpacked_layer.error()}});
     } else if (got.error().code != Code::not_found) {
       // The partial data may be corrupt, so the registry download must not resume from it.
       auto remove = [path] { return ::unlink(path.c_str()); };
@@ -195,11 +196,11 @@ Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor laye
   auto downloading = download_layer(fetch, layer, "", path);
   const Result<void> downloaded = co_await std::move(downloading);
   if (!downloaded) {
-    auto elsewhere = fetch_from_urls(fetch, layer, name, path, downloaded.error());
-    co_return co_await std::move(elsewhere);
+    auto fetching_from_urls = fetch_from_urls(fetch, layer, name, path, downloaded.error());
+    co_return co_await std::move(fetching_from_urls);
   }
-  auto placed = co_await unpack_download(fetch, name, path);
-  co_return placed;
+  auto unpacked_layer = co_await unpack_download(fetch, name, path);
+  co_return unpacked_layer;
 }
 
 }  // namespace
@@ -211,8 +212,8 @@ void Fetch::record_progress(const std::string& layer, std::uint64_t bytes) {
 }
 
 Task<void> fetch_layers(std::shared_ptr<Fetch> fetch) {
-  while (!fetch->error && fetch->next < fetch->wanted.size()) {
-    const auto [layer, diff_id] = fetch->wanted[fetch->next++];
+  while (!fetch->error && fetch->next < fetch->pending_layers.size()) {
+    const auto [layer, diff_id] = fetch->pending_layers[fetch->next++];
     auto& state = *fetch->state;
     // Pulls that share a layer share its part file, so only one at a time may download it.
     const KeyedMutex::Lock lock = co_await state.downloads.lock(layer.digest);

@@ -12,7 +12,7 @@
 
 namespace skiff::runtime {
 
-// Shared by the tasks that fetch them. Belongs to the loop.
+// Shared by the tasks that fetch them. Use only on the event loop.
 struct Fetch {
   explicit Fetch(Executor executor) : progress(std::move(executor)) {}
   // Records the bytes received for a layer.
@@ -22,10 +22,10 @@ struct Fetch {
   std::shared_ptr<ImageStore::State::Pull> pull;
   std::shared_ptr<Repository> repository;
   LayerOrigin origin;
-  std::vector<std::pair<Descriptor, std::string>> wanted;  // and its diff id
-  std::map<std::string, std::uint64_t> received;           // bytes of a packed layer
+  std::vector<std::pair<Descriptor, std::string>> pending_layers;  // and its diff id
+  std::map<std::string, std::uint64_t> received;                   // bytes, by layer digest
   std::size_t next = 0;
-  std::size_t running = 0;  // tasks; each says so in `progress` when it ends
+  std::size_t running = 0;  // tasks; each notifies `progress` when it ends
   std::optional<Error> error;
   Signal progress;
 };

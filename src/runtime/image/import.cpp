@@ -140,10 +140,10 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
   for (const auto& l : *layers) record_unpacked(l);
   std::vector<Image> images;
   for (auto& pending : pending_images) {
-    const std::vector<std::string> taken = pending.tags;
+    const std::vector<std::string> imported_tags = pending.tags;
     auto image = co_await add_image(std::move(pending));
     if (!image) co_return image.error();
-    image->tags = taken;  // excludes previously existing tags
+    image->tags = imported_tags;  // excludes previously existing tags
     log::info("runtime", "imported image",
               {{"id", image->id}, {"tags", image->tags.empty() ? "" : image->tags.front()}});
     images.push_back(std::move(*image));

@@ -58,13 +58,13 @@ ImageConfig decode_config(const Value& v) {
   return c;
 }
 
-bool hex(std::string_view s) {
+bool is_hex(std::string_view s) {
   return std::all_of(s.begin(), s.end(),
                      [](char c) { return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'f'); });
 }
 
 // "busybox" of "HOST/library/busybox" and of "busybox"; "" when there is no short form.
-std::string familiar(const ImageReference& ref) {
+std::string familiar_name(const ImageReference& ref) {
   constexpr std::string_view kLibrary = "library/";
   const std::string_view repository = ref.repository;
   if (repository.starts_with(kLibrary)) {
@@ -84,27 +84,28 @@ std::string normalized(const std::string& name) {
 
 }  // namespace
 
-bool same_name(const ImageReference& wanted, const ImageReference& have,
+bool same_name(const ImageReference& wanted, const ImageReference& stored,
                const std::string& default_registry) {
-  if (wanted.name() == have.name()) return true;
-  if (!wanted.registry.empty() && !have.registry.empty()) return false;
-  const std::string short_name = familiar(wanted);
-  if (!short_name.empty() && short_name == familiar(have)) return true;
-  const auto& host = wanted.registry.empty() ? have.registry : wanted.registry;
-  return host == canonical_registry(default_registry) && wanted.repository == have.repository;
+  if (wanted.name() == stored.name()) return true;
+  if (!wanted.registry.empty() && !stored.registry.empty()) return false;
+  const std::string short_name = familiar_name(wanted);
+  if (!short_name.empty() && short_name == familiar_name(stored)) return true;
+  const auto& host = wanted.registry.empty() ? stored.registry : wanted.registry;
+  return host == canonical_registry(default_registry) && wanted.repository == stored.repository;
 }
 
 std::string ImageRecord::tag_for(std::string_view text, const std::string& default_registry) const {
   const auto ref = ImageReference::parse(text);
   if (!ref || !ref->digest.empty()) return "";
-  std::string alike;
+  std::string short_name_match;
   for (const auto& name : tags) {
-    const auto have = ImageReference::parse(name);
-    if (!have || have->tag != ref->tag) continue;
-    if (have->name() == ref->name()) return name;
-    if (alike.empty() && same_name(*ref, *have, default_registry)) alike = name;
+    const auto stored = ImageReference::parse(name);
+    if (!stored || stored->tag != ref->tag) continue;
+    if (stored->name() == ref->name()) return name;
+    if (short_name_match.empty() && same_name(*ref, *stored, default_registry))
+      short_name_match = name;
   }
-  return alike;
+  return short_name_match;
 }
 
 Result<ImageIndex> ImageIndex::parse(std::string_view json) {
@@ -168,28 +169,28 @@ const ImageRecord* ImageIndex::find(std::string_view text,
   if (const auto it = images.find(std::string(text)); it != images.end()) return &it->second;
   const auto ref = ImageReference::parse(text);
   if (ref) {
-    const std::string qualified = at_registry(*ref, default_registry).name();
-    const ImageRecord* alike = nullptr;
+    const std::string qualified = normalize_reference(*ref, default_registry).name();
+    const ImageRecord* short_name_match = nullptr;
     for (const auto& [id, r] : images) {
-      // A digest decides alone; the tag beside it is decoration.
+      // If there is a digest, the tag is ignored.
       auto known = ref->digest.empty() ? r.tags : r.digests;
       if (!ref->digest.empty()) known.insert(r.imported_digests.begin(), r.imported_digests.end());
       for (const auto& name : known) {
-        const auto have = ImageReference::parse(name);
-        if (!have || have->tag != (ref->digest.empty() ? ref->tag : "") ||
-            have->digest != ref->digest) {
+        const auto stored = ImageReference::parse(name);
+        if (!stored || stored->tag != (ref->digest.empty() ? ref->tag : "") ||
+            stored->digest != ref->digest) {
           continue;
         }
-        if (have->name() == ref->name()) return &r;
-        const bool preferred = alike == nullptr || have->name() == qualified;
-        if (preferred && same_name(*ref, *have, default_registry)) alike = &r;
+        if (stored->name() == ref->name()) return &r;
+        const bool preferred = short_name_match == nullptr || stored->name() == qualified;
+        if (preferred && same_name(*ref, *stored, default_registry)) short_name_match = &r;
       }
     }
-    if (alike != nullptr) return alike;
+    if (short_name_match != nullptr) return short_name_match;
   }
   std::string_view prefix = text;
   if (prefix.starts_with(kSha)) prefix.remove_prefix(kSha.size());
-  if (prefix.size() < kMinIdPrefix || !hex(prefix)) return nullptr;
+  if (prefix.size() < kMinIdPrefix || !is_hex(prefix)) return nullptr;
   const ImageRecord* found = nullptr;
   for (const auto& [id, r] : images) {
     if (!std::string_view(id).substr(kSha.size()).starts_with(prefix)) continue;
@@ -209,8 +210,8 @@ void ImageIndex::tag(const std::string& id, const std::string& tag) {
 void ImageIndex::add(ImageRecord record) {
   const std::set<std::string> tags = std::exchange(record.tags, {});
   const std::string id = record.id;
-  auto [it, fresh] = images.try_emplace(id, record);
-  if (!fresh) {
+  auto [it, inserted] = images.try_emplace(id, record);
+  if (!inserted) {
     it->second.layers = record.layers;
     it->second.config = record.config;
     it->second.access.extend(record.access);

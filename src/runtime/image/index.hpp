@@ -18,7 +18,7 @@ struct ImageRecord {
   std::set<std::string> digests;    // "localhost:5000/web@sha256:..."
   std::vector<std::string> layers;  // diff ids, hex, lowest first
   std::string manifest;             // hex digest of its document; "" for docker archives
-  ImageConfig config;               // kept here too, so that one read tells all
+  ImageConfig config;               // a copy, so that listing images needs no other file
   // Like `digests`, but from archives. They are separate because garbage collection takes an
   // entry in `digests` to mean that the image can be pulled again.
   std::set<std::string> imported_digests;
@@ -51,7 +51,7 @@ struct ImageIndex {
 
 // How a reference and a tag in the index compare: equal, or equal but for the registry of a short
 // name ("busybox" and "HOST/library/busybox").
-bool same_name(const ImageReference& wanted, const ImageReference& have,
+bool same_name(const ImageReference& wanted, const ImageReference& stored,
                const std::string& default_registry);
 
 }  // namespace skiff::runtime

@@ -28,10 +28,10 @@ std::string registry_key(std::string_view key) {
 Result<RegistryAuth> auth_of(const api::Value& entry) {
   RegistryAuth auth{entry["username"].as_string(), entry["password"].as_string(),
                     entry["identitytoken"].as_string()};
-  std::string packed(trim(entry["auth"].as_string()));
-  if (packed.empty()) return auth;
-  while (packed.size() % 4 != 0) packed += '=';  // some tools leave the padding out
-  auto text = base64_decode(packed);
+  std::string encoded(trim(entry["auth"].as_string()));
+  if (encoded.empty()) return auth;
+  while (encoded.size() % 4 != 0) encoded += '=';  // some tools leave the padding out
+  auto text = base64_decode(encoded);
   if (!text) return text.error();
   const auto colon = text->find(':');
   if (colon == std::string::npos) return Error{Code::invalid, "has no colon"};

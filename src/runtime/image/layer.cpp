@@ -17,20 +17,20 @@
 namespace skiff::runtime {
 namespace {
 
-constexpr std::uint64_t kRatioFrom = 64ULL << 20U;
+constexpr std::uint64_t kRatioCheckMinBytes = 64ULL << 20U;
 constexpr std::size_t kTarBlock = 512;
 constexpr std::string_view kWhiteout = ".wh.";
 constexpr std::string_view kOpaque = ".wh..wh..opq";
 constexpr std::string_view kAufs = ".wh..wh.";  // aufs's own bookkeeping: not content
 
-Error too_big(std::string_view what) {
+Error limit_error(std::string_view what) {
   return {Code::too_large, fmt::format("the image layer {}: it is corrupt or malicious", what)};
 }
 
-// Packed bytes in, tar bytes out; hashes and counts both.
-class Unpacker {
+// Decompresses a layer blob into a tar stream, and hashes and counts both.
+class Decompressor {
  public:
-  Unpacker(const ByteSource& source, const UnpackLimits& limits)
+  Decompressor(const ByteSource& source, const UnpackLimits& limits)
       : source_(source), limits_(limits), reader_(archive_read_new()) {
     add_filters(reader_.get());
     archive_read_support_format_raw(reader_.get());
@@ -38,7 +38,8 @@ class Unpacker {
   }
 
   Result<void> open() {
-    if (archive_read_open(reader_.get(), this, nullptr, &Unpacker::feed, nullptr) != ARCHIVE_OK) {
+    if (archive_read_open(reader_.get(), this, nullptr, &Decompressor::read_callback, nullptr) !=
+        ARCHIVE_OK) {
       return failure();
     }
     archive_entry* entry = nullptr;
@@ -58,12 +59,13 @@ class Unpacker {
     if (n < 0) return failure();
     if (n == 0) ended_ = true;
     const auto size = static_cast<std::size_t>(n);
-    unpacked_ += size;
-    if (unpacked_ > limits_.layer_bytes) {
-      return too_big(fmt::format("unpacks to more than {} bytes", limits_.layer_bytes));
+    uncompressed_bytes_ += size;
+    if (uncompressed_bytes_ > limits_.layer_bytes) {
+      return limit_error(fmt::format("unpacks to more than {} bytes", limits_.layer_bytes));
     }
-    if (unpacked_ > kRatioFrom && unpacked_ / limits_.ratio > packed_) {
-      return too_big(fmt::format("unpacks to more than {} times its size", limits_.ratio));
+    if (uncompressed_bytes_ > kRatioCheckMinBytes &&
+        uncompressed_bytes_ / limits_.ratio > compressed_bytes_) {
+      return limit_error(fmt::format("unpacks to more than {} times its size", limits_.ratio));
     }
     tar_hash_.update({buffer_.data(), size});
     return std::span<const char>(buffer_.data(), size);
@@ -81,21 +83,21 @@ class Unpacker {
     }
   }
 
-  std::string packed_digest() { return packed_hash_.finish(); }
+  std::string compressed_digest() { return compressed_hash_.finish(); }
   std::string tar_digest() { return tar_hash_.finish(); }
 
  private:
   Result<std::span<const char>> next() {
     auto bytes = source_();
     if (bytes) {
-      packed_ += bytes->size();
-      packed_hash_.update({bytes->data(), bytes->size()});
+      compressed_bytes_ += bytes->size();
+      compressed_hash_.update({bytes->data(), bytes->size()});
     }
     return bytes;
   }
 
-  static la_ssize_t feed(archive* a, void* self, const void** out) {
-    auto* me = static_cast<Unpacker*>(self);
+  static la_ssize_t read_callback(archive* a, void* self, const void** out) {
+    auto* me = static_cast<Decompressor*>(self);
     auto bytes = me->next();
     if (!bytes) {
       me->error_ = bytes.error();
@@ -115,23 +117,24 @@ class Unpacker {
   const UnpackLimits& limits_;
   ArchiveReader reader_;
   std::vector<char> buffer_ = std::vector<char>(128U << 10U);
-  std::uint64_t packed_ = 0, unpacked_ = 0;
-  Sha256 packed_hash_, tar_hash_;
+  std::uint64_t compressed_bytes_ = 0, uncompressed_bytes_ = 0;
+  Sha256 compressed_hash_, tar_hash_;
   bool ended_ = false;
   std::optional<Error> error_;
 };
 
-// The tar inside: reads entries, writes them.
+// Extracts the entries of the tar stream.
 class LayerWriter {
  public:
-  LayerWriter(Unpacker& unpacker, Extractor& out, const UnpackLimits& limits)
-      : unpacker_(unpacker), out_(out), limits_(limits), tar_(archive_read_new()) {
+  LayerWriter(Decompressor& decompressor, Extractor& out, const UnpackLimits& limits)
+      : decompressor_(decompressor), out_(out), limits_(limits), tar_(archive_read_new()) {
     archive_read_support_format_tar(tar_.get());
     archive_read_support_format_empty(tar_.get());
   }
 
   Result<std::uint64_t> run() {
-    if (archive_read_open(tar_.get(), this, nullptr, &LayerWriter::feed, nullptr) != ARCHIVE_OK) {
+    if (archive_read_open(tar_.get(), this, nullptr, &LayerWriter::read_callback, nullptr) !=
+        ARCHIVE_OK) {
       return failure();
     }
     for (std::uint64_t count = 0;; ++count) {
@@ -140,18 +143,18 @@ class LayerWriter {
       if (got == ARCHIVE_EOF) break;
       if (got < ARCHIVE_WARN) return failure();
       if (count >= limits_.layer_entries) {
-        return too_big(fmt::format("has more than {} entries", limits_.layer_entries));
+        return limit_error(fmt::format("has more than {} entries", limits_.layer_entries));
       }
-      SKIFF_CHECK(take(entry));
+      SKIFF_CHECK(extract_entry(entry));
     }
     SKIFF_CHECK(out_.finish());
     return size_;
   }
 
  private:
-  static la_ssize_t feed(archive* a, void* self, const void** out) {
+  static la_ssize_t read_callback(archive* a, void* self, const void** out) {
     auto* me = static_cast<LayerWriter*>(self);
-    auto bytes = me->unpacker_.read();
+    auto bytes = me->decompressor_.read();
     if (!bytes) {
       me->error_ = bytes.error();
       archive_set_error(a, EIO, "%s", bytes.error().message.c_str());
@@ -186,19 +189,19 @@ class LayerWriter {
     return meta;
   }
 
-  Result<void> take(archive_entry* entry) {
+  Result<void> extract_entry(archive_entry* entry) {
     SKIFF_TRY(const auto path, clean_path(entry_name(entry), limits_.path_bytes));
     // As in other runtimes, the root always belongs to root and has mode 0755.
     if (path.empty()) return {};
-    const auto [above, name] = split_path(path);
-    if (name == kOpaque) return out_.make_opaque(above);
+    const auto [parent, name] = split_path(path);
+    if (name == kOpaque) return out_.make_opaque(parent);
     if (name.starts_with(kAufs)) return {};
     if (name.starts_with(kWhiteout)) {
       const auto hidden = name.substr(kWhiteout.size());
       if (hidden.empty() || hidden == "." || hidden == "..") {
         return Error{Code::invalid, fmt::format("unsafe path in the image: \"{}\"", path)};
       }
-      return out_.add_whiteout(above.empty() ? hidden : above + "/" + hidden);
+      return out_.add_whiteout(parent.empty() ? hidden : parent + "/" + hidden);
     }
     const FileMeta meta = meta_of(entry);
     if (const char* target = entry_hard_link(entry); target != nullptr) {
@@ -209,7 +212,7 @@ class LayerWriter {
       case AE_IFDIR:
         return out_.add_directory(path, meta);
       case AE_IFREG:
-        return take_file(entry, path, meta);
+        return extract_file(entry, path, meta);
       case AE_IFLNK:
         return out_.add_symlink(path, entry_symlink(entry), meta);
       case AE_IFIFO:
@@ -221,11 +224,11 @@ class LayerWriter {
     }
   }
 
-  Result<void> take_file(archive_entry* entry, const std::string& path, const FileMeta& meta) {
+  Result<void> extract_file(archive_entry* entry, const std::string& path, const FileMeta& meta) {
     const auto declared =
         static_cast<std::uint64_t>(std::max<la_int64_t>(0, archive_entry_size(entry)));
     if (declared > limits_.layer_bytes || size_ + declared > limits_.layer_bytes) {
-      return too_big(fmt::format("holds more than {} bytes", limits_.layer_bytes));
+      return limit_error(fmt::format("holds more than {} bytes", limits_.layer_bytes));
     }
     size_ += declared;
     return out_.add_file(path, meta, [&](int fd) { return copy(fd, declared); });
@@ -256,7 +259,7 @@ class LayerWriter {
     return {};
   }
 
-  Unpacker& unpacker_;
+  Decompressor& decompressor_;
   Extractor& out_;
   const UnpackLimits& limits_;
   ArchiveReader tar_;
@@ -280,16 +283,16 @@ ByteSource read_from(int fd) {
 Result<UnpackedLayer> unpack_layer(const ByteSource& source, const std::string& directory,
                                    const UnpackLimits& limits) {
   SKIFF_TRY(auto out, Extractor::open(directory));
-  Unpacker unpacker(source, limits);
-  SKIFF_CHECK(unpacker.open());
+  Decompressor decompressor(source, limits);
+  SKIFF_CHECK(decompressor.open());
   UnpackedLayer layer;
   {
-    LayerWriter writer(unpacker, out, limits);
+    LayerWriter writer(decompressor, out, limits);
     SKIFF_TRY(layer.size, writer.run());
   }
-  SKIFF_CHECK(unpacker.drain());
-  layer.packed = unpacker.packed_digest();
-  layer.diff_id = unpacker.tar_digest();
+  SKIFF_CHECK(decompressor.drain());
+  layer.digest = decompressor.compressed_digest();
+  layer.diff_id = decompressor.tar_digest();
   return layer;
 }
 

@@ -16,11 +16,12 @@
 
 namespace skiff::runtime {
 
-// Packed bytes, as they come; empty at the end. The data stays valid until the next call.
+// Returns the next chunk of a layer blob, or nothing at EOF. The data stays valid until the next
+// call.
 using ByteSource = std::function<Result<std::span<const char>>()>;
 
 struct UnpackedLayer {
-  std::string packed;      // sha256 hex of what was read
+  std::string digest;      // sha256 hex of the blob, which may be compressed
   std::string diff_id;     // sha256 hex of the tar inside
   std::uint64_t size = 0;  // bytes of file content
 };

@@ -35,11 +35,11 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
                                              std::shared_ptr<Repository> repository,
                                              ImageReference ref) {
   const auto self = shared_from_this();
-  const std::string what = ref.digest.empty() ? ref.tag : ref.digest;
+  const std::string tag_or_digest = ref.digest.empty() ? ref.tag : ref.digest;
   if (!ref.digest.empty() && sha256_of_digest(ref.digest).empty()) {
     co_return Error{Code::invalid, "only sha256 image digests are supported"};
   }
-  auto manifest = co_await repository->manifest(what);
+  auto manifest = co_await repository->manifest(tag_or_digest);
   if (!manifest) {
     co_return annotate(manifest.error(),
                        fmt::format("failed to resolve reference \"{}\"", ref.to_string()));
@@ -87,11 +87,11 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   for (std::size_t i = 0; i < parsed->layers.size(); ++i) {
     const auto& id = config_document->diff_ids[i];
     if (!seen.insert(id).second || !must_fetch(id, work->origin)) continue;
-    work->wanted.emplace_back(parsed->layers[i], id);
+    work->pending_layers.emplace_back(parsed->layers[i], id);
     pull->progress.total += parsed->layers[i].size;
   }
   const std::size_t workers =
-      std::min(work->wanted.size(), std::max<std::size_t>(1, options.parallel_layers));
+      std::min(work->pending_layers.size(), std::max<std::size_t>(1, options.parallel_layers));
   work->running = workers;
   for (std::size_t i = 0; i < workers; ++i) group.spawn("image layer", fetch_layers(work));
   while (work->running != 0) co_await work->progress.wait();
@@ -104,8 +104,8 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   // With a digest the tag was not resolved, so it may name another image.
   if (ref.digest.empty() && !ref.tag.empty()) pending.tags.push_back(ref.name() + ":" + ref.tag);
   pending.digests.push_back(ref.name() + "@" + outer_digest);
-  auto admitted = co_await add_image(std::move(pending));
-  co_return std::move(admitted);
+  auto added = co_await add_image(std::move(pending));
+  co_return std::move(added);
 }
 
 Task<Result<Image>> ImageStore::State::pull_with_mirrors(std::shared_ptr<Pull> pull,
@@ -124,7 +124,7 @@ Task<Result<Image>> ImageStore::State::pull_with_mirrors(std::shared_ptr<Pull> p
                       text)};
     }
   }
-  *ref = at_registry(std::move(*ref), options.default_registry);
+  *ref = normalize_reference(std::move(*ref), options.default_registry);
   keyring.add(options.keyring);
   std::string mirror_errors;
   for (const Mirror& mirror : mirrors_of(ref->registry)) {
@@ -154,35 +154,35 @@ std::vector<Mirror> ImageStore::State::mirrors_of(const std::string& registry) c
 
 Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, ImageReference ref,
                                                  Keyring keyring, std::optional<Mirror> mirror) {
-  ImageReference there = ref;
+  ImageReference source_ref = ref;
   if (mirror) {
     const auto url = http::Url::parse(mirror->url);
     if (!url) co_return url.error();
-    there.registry = url->authority();
-    there.repository = mirror->repository(ref.repository);
+    source_ref.registry = url->authority();
+    source_ref.repository = mirror->repository(ref.repository);
   }
-  auto configured = options.registries.find(there.registry);
+  auto configured = options.registries.find(source_ref.registry);
   if (configured == options.registries.end()) configured = options.registries.find("*");
   RegistrySettings settings =
       configured == options.registries.end() ? RegistrySettings{} : configured->second;
   if (mirror) settings.endpoint = mirror->url;
-  if (there.registry != ref.registry) settings.mirrored = ref.registry;
-  if (!local_node.loopback_host.empty() && loopback_registry(there.registry)) {
+  if (source_ref.registry != ref.registry) settings.mirrored = ref.registry;
+  if (!local_node.loopback_host.empty() && is_loopback_registry(source_ref.registry)) {
     const bool tls = settings.skip_tls_verify || !settings.ca_file.empty();
-    const std::string own = (tls ? "https://" : "http://") + there.registry;
-    SKIFF_CO_TRY(const auto url, http::Url::parse(mirror ? mirror->url : own));
+    const std::string registry_url = (tls ? "https://" : "http://") + source_ref.registry;
+    SKIFF_CO_TRY(const auto url, http::Url::parse(mirror ? mirror->url : registry_url));
     settings.endpoint =
         fmt::format("{}://{}:{}{}", url.tls ? "https" : "http", local_node.loopback_host, url.port,
                     url.target == "/" ? "" : url.target);
   }
-  auto& http = clients[there.registry];
+  auto& http = clients[source_ref.registry];
   if (!http) {
     auto created = make_http(settings);
     if (!created) co_return created.error();
     http = std::move(*created);
   }
   const auto repository =
-      std::make_shared<Repository>(*http, there, keyring.find(there), settings,
+      std::make_shared<Repository>(*http, source_ref, keyring.find(source_ref), settings,
                                    static_cast<std::size_t>(options.limits.document_bytes));
   auto image = co_await fetch(pull, repository, std::move(ref));
   co_return std::move(image);
@@ -196,10 +196,10 @@ Task<void> ImageStore::State::run_pull(std::string key, Keyring keyring) {
     pulls.erase(key);
     pull->done.notify_all();
   });
-  const auto begun = env.clock->now();
+  const auto start_time = env.clock->now();
   auto result = co_await pull_with_mirrors(pull, std::move(keyring));
   if (result) {
-    const auto took = std::chrono::duration<double>(env.clock->now() - begun).count();
+    const auto took = std::chrono::duration<double>(env.clock->now() - start_time).count();
     log::info("runtime", "pulled image",
               {{"image", pull->progress.ref}, {"id", result->id}, {"seconds", took}});
   }
@@ -224,7 +224,7 @@ Task<Result<Image>> ImageStore::pull(std::string ref, Keyring keyring, LayerChec
     pull->progress.ref = ref;
     pull->check = check;
     state->pulls.emplace(key, pull);
-    // May end before spawn() returns, and then is off the list again.
+    // The pull may finish, and be removed from `pulls`, before spawn() returns.
     state->group.spawn("image pull", state->run_pull(key, std::move(keyring)));
   }
   while (!pull->result) co_await pull->done.wait();

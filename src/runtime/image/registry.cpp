@@ -15,17 +15,17 @@ namespace skiff::runtime {
 namespace {
 
 constexpr int kMaxRedirects = 10;
-constexpr Duration kResponseLimit = 60s;
+constexpr Duration kResponseTimeout = 60s;
 constexpr std::string_view kManifestTypes =
     "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, "
     "application/vnd.docker.distribution.manifest.list.v2+json, "
     "application/vnd.docker.distribution.manifest.v2+json";
 
-std::string basic(const RegistryAuth& auth) {
+std::string basic_authorization(const RegistryAuth& auth) {
   return "Basic " + base64_encode(auth.username + ":" + auth.password);
 }
 
-bool redirect(int status) {
+bool is_redirect(int status) {
   return status == 301 || status == 302 || status == 303 || status == 307 || status == 308;
 }
 
@@ -69,7 +69,7 @@ Task<Result<http::ClientResponse>> request_token(http::Client* http, http::Clien
   http::allow_proxy(request);
   for (int hops = 0;; ++hops) {
     auto response = co_await http->request(request);
-    if (!response || !redirect(response->status)) co_return response;
+    if (!response || !is_redirect(response->status)) co_return response;
     SKIFF_CO_TRY(std::string to, redirect_target(request.url, response->headers, hops));
     if (!http::same_origin(to, request.url)) {
       if (!request.body.empty()) co_return response;
@@ -117,7 +117,7 @@ std::optional<Challenge> parse_challenge(std::string_view header) {
   return c;
 }
 
-bool loopback_registry(std::string_view registry) {
+bool is_loopback_registry(std::string_view registry) {
   std::string_view host = registry;
   if (host.starts_with('[')) {
     host = host.substr(1, host.find(']') - 1);
@@ -132,14 +132,14 @@ bool loopback_registry(std::string_view registry) {
 
 Error request_error(Error error, std::string_view method, std::string_view url) {
   const std::string text = lower(error.message);
-  const auto says = [&](std::string_view what) { return text.find(what) != std::string::npos; };
+  const auto mentions = [&](std::string_view what) { return text.find(what) != std::string::npos; };
   std::string reason = error.message;
-  if (says(": proxy ")) {
+  if (mentions(": proxy ")) {
     reason = "proxyconnect: " + error.message.substr(text.find(": proxy ") + 2);
-  } else if (says("refused") && !says("certificate")) {
+  } else if (mentions("refused") && !mentions("certificate")) {
     reason = "dial tcp: connect: connection refused";
-  } else if (says("name or service not known") || says("no such host") ||
-             says("no address associated")) {
+  } else if (mentions("name or service not known") || mentions("no such host") ||
+             mentions("no address associated")) {
     const auto parsed = http::Url::parse(url);
     const std::string host = parsed ? parsed->host : std::string(url);
     reason = fmt::format("dial tcp: lookup {}: no such host", host);
@@ -174,7 +174,7 @@ Task<Result<Repository::Response>> Repository::send(std::string url, http::Heade
   http::ClientRequest request;
   request.url = url;
   request.headers = std::move(headers);
-  request.timeout = kResponseLimit;
+  request.timeout = kResponseTimeout;
   http::allow_proxy(request);
   auto stream = co_await http_.stream(std::move(request));
   if (!stream) co_return request_error(stream.error(), "Get", url);
@@ -191,7 +191,7 @@ Task<Result<void>> Repository::choose_scheme() {
   // Docker Hub's registry host differs from the host in image names.
   const std::string host = ref_.registry == "docker.io" ? "registry-1.docker.io" : ref_.registry;
   const std::string secure = "https://" + host, plain = "http://" + host;
-  if (settings_.plain_http || !loopback_registry(ref_.registry)) {
+  if (settings_.plain_http || !is_loopback_registry(ref_.registry)) {
     base_ = settings_.plain_http ? plain : secure;
     co_return Result<void>{};
   }
@@ -233,7 +233,7 @@ Task<Result<Repository::Response>> Repository::get(std::string path, std::string
     const bool more = !had_authorization || expired || next_auth_ < auths_.size();
     const auto challenge = best_challenge(response->stream->headers());
     if (!more || !challenge) {
-      co_return co_await rejection(std::move(*response), path);
+      co_return co_await response_error(std::move(*response), path);
     }
     auto authorized = co_await authorize(*challenge);
     if (!authorized) co_return authorized.error();
@@ -242,10 +242,10 @@ Task<Result<Repository::Response>> Repository::get(std::string path, std::string
 
 Task<Result<Repository::Response>> Repository::send_authorized(std::string url,
                                                                http::Headers headers) {
-  const bool own = http::same_origin(url, base_);
-  if (own && !authorization_.empty()) headers.add("Authorization", authorization_);
+  const bool is_registry = http::same_origin(url, base_);
+  if (is_registry && !authorization_.empty()) headers.add("Authorization", authorization_);
   auto response = co_await send(url, headers);
-  if (own || !response || response->stream->status() != 401) co_return std::move(response);
+  if (is_registry || !response || response->stream->status() != 401) co_return std::move(response);
   const auto challenge = best_challenge(response->stream->headers());
   if (!challenge || challenge->scheme != "bearer") co_return std::move(response);
   const std::optional<RegistryAuth> anonymous;
@@ -259,7 +259,7 @@ Task<Result<Repository::Response>> Repository::send_authorized(std::string url,
 Task<Result<Repository::Response>> Repository::follow(std::string url, http::Headers headers) {
   for (int hops = 0;; ++hops) {
     auto response = co_await send_authorized(url, headers);
-    if (!response || !redirect(response->stream->status())) co_return std::move(response);
+    if (!response || !is_redirect(response->stream->status())) co_return std::move(response);
     SKIFF_CO_TRY(url, redirect_target(url, response->stream->headers(), hops));
   }
 }
@@ -273,7 +273,7 @@ Task<Result<void>> Repository::authorize(Challenge challenge) {
                       "pull access denied, repository does not exist or may require "
                       "authorization: no basic auth credentials"};
     }
-    authorization_ = basic(*auth);
+    authorization_ = basic_authorization(*auth);
     co_return Result<void>{};
   }
   if (challenge.scheme != "bearer") {
@@ -301,7 +301,7 @@ Task<Result<std::string>> Repository::fetch_token(Challenge challenge,
   std::string scope(challenge.get("scope"));
   if (scope.empty()) scope = fmt::format("repository:{}:pull", ref_.repository);
   http::ClientRequest request;
-  request.timeout = kResponseLimit;
+  request.timeout = kResponseTimeout;
   request.max_body = 1U << 20U;
   if (!service.empty()) query.add("service", service);
   if (auth && !auth->identity_token.empty()) {
@@ -317,7 +317,7 @@ Task<Result<std::string>> Repository::fetch_token(Challenge challenge,
     for (std::string& one : split_nonempty<std::string>(scope, " ")) query.add("scope", one);
     const char separator = realm.find('?') == std::string::npos ? '?' : '&';
     request.url = realm + separator + query.to_string();
-    if (auth) request.headers.add("Authorization", basic(*auth));
+    if (auth) request.headers.add("Authorization", basic_authorization(*auth));
   }
   auto response = co_await request_token(&http_, std::move(request));
   if (!response)
@@ -338,7 +338,7 @@ Task<Result<std::string>> Repository::fetch_token(Challenge challenge,
   co_return token;
 }
 
-Task<Error> Repository::rejection(Response response, std::string what) {
+Task<Error> Repository::response_error(Response response, std::string what) {
   const int status = response.stream->status();
   std::string reported;
   auto body = co_await response.stream->read_all(64U << 10U);
@@ -362,7 +362,7 @@ Task<Result<Repository::Manifest>> Repository::manifest(std::string tag_or_diges
   auto response = co_await get("manifests/" + tag_or_digest, std::string(kManifestTypes), 0);
   if (!response) co_return response.error();
   if (response->stream->status() != 200) {
-    co_return co_await rejection(std::move(*response), "manifests " + tag_or_digest);
+    co_return co_await response_error(std::move(*response), "manifests " + tag_or_digest);
   }
   auto body = co_await response->stream->read_all(document_bytes_);
   if (!body) co_return annotate(body.error(), "failed to read the manifest");
@@ -380,7 +380,7 @@ Task<Result<std::string>> Repository::document(std::string digest) {
   auto response = co_await get("blobs/" + digest, "", 0);
   if (!response) co_return response.error();
   if (response->stream->status() != 200) {
-    co_return co_await rejection(std::move(*response), "blobs " + digest);
+    co_return co_await response_error(std::move(*response), "blobs " + digest);
   }
   auto body = co_await response->stream->read_all(document_bytes_);
   if (!body) co_return annotate(body.error(), "failed to read " + digest);
@@ -398,7 +398,7 @@ Task<Result<std::unique_ptr<http::ResponseStream>>> Repository::blob(std::string
   const int status = response->stream->status();
   // 416: the download may already be complete, which the digest check verifies.
   if (status != 200 && status != 206 && status != 416) {
-    co_return co_await rejection(std::move(*response), "blobs " + digest);
+    co_return co_await response_error(std::move(*response), "blobs " + digest);
   }
   co_return std::move(response->stream);
 }

@@ -23,13 +23,13 @@ struct Challenge {
 std::optional<Challenge> parse_challenge(std::string_view header);
 
 // Whether a registry host ("localhost:5000") is this machine: plain HTTP is tried there. Pure.
-bool loopback_registry(std::string_view registry);
+bool is_loopback_registry(std::string_view registry);
 
-// Words a failure to reach a registry as upstream's runtimes do ("connection refused", "no such
+// Formats a failure to reach a registry as upstream's runtimes do ("connection refused", "no such
 // host"). Pure.
 Error request_error(Error error, std::string_view method, std::string_view url);
 
-// Belongs to the loop; one request at a time, or several once manifest() has been answered.
+// Use only on the event loop; one request at a time, or several once manifest() has been answered.
 class Repository {
  public:
   struct Manifest {
@@ -61,7 +61,7 @@ class Repository {
     std::unique_ptr<http::ResponseStream> stream;
     std::string url;
   };
-  // Sends with what authorization is known, learns from a challenge, follows redirects.
+  // Sends a GET with the current authorization, answers challenges and follows redirects.
   Task<Result<Response>> get(std::string path, std::string accept, std::uint64_t offset);
   Task<Result<Response>> follow(std::string url, http::Headers headers);
   // The registry's authorization goes to the registry's origin only. Any other origin that asks
@@ -71,7 +71,7 @@ class Repository {
   Task<Result<void>> choose_scheme();
   Task<Result<void>> authorize(Challenge challenge);
   Task<Result<std::string>> fetch_token(Challenge challenge, std::optional<RegistryAuth> auth);
-  Task<Error> rejection(Response response, std::string what);
+  Task<Error> response_error(Response response, std::string what);
 
   http::Client& http_;
   ImageReference ref_;

@@ -68,16 +68,16 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
 
   // Index edits are serialized. Each modifies a copy, which is written to disk and then adopted.
   using Edit = std::function<Result<void>(ImageIndex&)>;
-  Task<Result<void>> change(Edit edit);
+  Task<Result<void>> update_index(Edit edit);
   // Makes the image visible. Its layers are in place.
   Task<Result<Image>> add_image(PendingImage pending);
   // Removes layers (and documents) that no image has.
-  Task<void> collect();
-  Image view(const ImageRecord& record, bool is_shared = false) const;
+  Task<void> remove_unused_layers();
+  Image to_image(const ImageRecord& record, bool is_shared = false) const;
   Task<void> refresh_shared();
   Task<Result<Image>> builtin_image(std::string tag);
   const std::string* builtin_tag(const std::string& ref) const;
-  PackedRule packed_rule() const;
+  BlobRetention blob_retention() const;
   // The layers that have to be unpacked: absent ones, and those that verify_layers() found damaged.
   std::vector<std::string> missing_layers(const std::vector<std::string>& diff_ids) const;
   // Whether a pull from `reader` may have this node's copy of a layer: it is part of an image from

@@ -68,8 +68,8 @@ void ImageStore::State::record_unpacked(const NewLayer& layer) {
   damaged.erase(layer.diff_id);
 }
 
-Image ImageStore::State::view(const ImageRecord& record, bool is_shared) const {
-  const ImageDisk place = is_shared ? ImageDisk(local_node.shared_store, true) : disk;
+Image ImageStore::State::to_image(const ImageRecord& record, bool is_shared) const {
+  const ImageDisk owner_disk = is_shared ? ImageDisk(local_node.shared_store, true) : disk;
   const auto& sizes = is_shared ? shared.index.layers : index.layers;
   Image image;
   image.id = record.id;
@@ -78,14 +78,14 @@ Image ImageStore::State::view(const ImageRecord& record, bool is_shared) const {
   image.config = record.config;
   image.access = record.access;
   for (const auto& id : distinct_layers(record.layers)) {
-    image.layers.push_back(place.layer_path(id));
+    image.layers.push_back(owner_disk.layer_path(id));
     const auto it = sizes.find(id);
     if (it != sizes.end()) image.size += it->second;
   }
   return image;
 }
 
-Task<Result<void>> ImageStore::State::change(Edit edit) {
+Task<Result<void>> ImageStore::State::update_index(Edit edit) {
   const auto self = shared_from_this();
   if (!opened) co_return Error{Code::unavailable, "the image store is not open yet"};
   const Mutex::Lock lock = co_await index_mutex.lock();
@@ -142,16 +142,16 @@ Task<Result<Image>> ImageStore::State::add_image(PendingImage pending) {
     i.add(record);
     return {};
   };
-  auto admitted = co_await change(std::move(edit));
-  if (!admitted) co_return admitted.error();
+  auto updated = co_await update_index(std::move(edit));
+  if (!updated) co_return updated.error();
   for (const auto& l : index.images.at(id).layers) {
     unpacked.erase(l);
     origins.erase(l);
   }
-  co_return view(index.images.at(id));
+  co_return to_image(index.images.at(id));
 }
 
-Task<void> ImageStore::State::collect() {
+Task<void> ImageStore::State::remove_unused_layers() {
   const auto self = shared_from_this();
   std::vector<std::string> dropped;
   Edit edit = [this, &dropped](ImageIndex& i) -> Result<void> {
@@ -160,7 +160,7 @@ Task<void> ImageStore::State::collect() {
     dropped = i.drop_unused_layers(leased);
     return {};
   };
-  auto done = co_await change(std::move(edit));
+  auto done = co_await update_index(std::move(edit));
   if (!done) co_return;
   // A layer may have been referenced again while the index was being written.
   std::erase_if(dropped, [this](const auto& id) { return leases.contains(id); });
@@ -233,18 +233,18 @@ Task<Result<Image>> ImageStore::State::builtin_image(std::string tag) {
   image.pinned = true;
   ready_builtins[tag] = image;
   // Former versions of the binary: kept as long as a container runs one.
-  std::vector<std::string> doomed;
+  std::vector<std::string> unused_paths;
   for (const auto& other : created->others) {
     const std::string id = "sha256:" + other;
     const bool ours = std::any_of(ready_builtins.begin(), ready_builtins.end(),
                                   [&](const auto& b) { return b.second.id == id; });
     if (in_use && !ours && builtins.size() == ready_builtins.size() && !in_use(id)) {
-      doomed.push_back(disk.builtin_path(other));
+      unused_paths.push_back(disk.builtin_path(other));
     }
   }
-  if (!doomed.empty()) {
-    auto remove = [doomed] {
-      for (const auto& path : doomed) remove_tree(path);
+  if (!unused_paths.empty()) {
+    auto remove = [unused_paths] {
+      for (const auto& path : unused_paths) remove_tree(path);
       return true;
     };
     co_await env.blocking->run(std::move(remove));
@@ -259,15 +259,15 @@ ImageStore::~ImageStore() = default;
 
 Task<Result<void>> ImageStore::open() {
   const auto state = state_;
-  struct Found {
+  struct LoadedStore {
     ImageIndex index;
     std::vector<std::string> orphans;
   };
   // Keep partial downloads for a day, so that a retry can resume them.
   const auto day_ago =
       std::chrono::time_point_cast<std::chrono::seconds>(state->env.clock->wall() - 24h);
-  auto read = [disk = state->disk, day_ago]() -> Result<Found> {
-    Found found;
+  auto read = [disk = state->disk, day_ago]() -> Result<LoadedStore> {
+    LoadedStore found;
     SKIFF_TRY(found.index, disk.open());
     std::vector<std::string> layers, blobs;
     for (const auto& [id, size] : found.index.layers) layers.push_back(id);
@@ -321,9 +321,9 @@ Task<Result<Image>> ImageStore::resolve(std::string ref) {
   }
   co_await state->refresh_shared();
   const auto* shared = state->shared.index.find(ref, state->options.default_registry);
-  if (shared != nullptr) co_return state->view(*shared, true);
+  if (shared != nullptr) co_return state->to_image(*shared, true);
   const auto* record = state->index.find(ref, state->options.default_registry);
-  if (record != nullptr) co_return state->view(*record);
+  if (record != nullptr) co_return state->to_image(*record);
   const auto parsed = ImageReference::parse(ref);
   if (!parsed) co_return parsed.error();
   co_return Error{Code::not_found, fmt::format("image \"{}\" is not present on this node", ref)};
@@ -343,9 +343,9 @@ Task<Result<std::vector<Image>>> ImageStore::list() {
     images.push_back(std::move(*image));
   }
   co_await state->refresh_shared();
-  for (const auto& [id, record] : state->index.images) images.push_back(state->view(record));
+  for (const auto& [id, record] : state->index.images) images.push_back(state->to_image(record));
   for (const auto& [id, record] : state->shared.index.images) {
-    if (!state->index.images.contains(id)) images.push_back(state->view(record, true));
+    if (!state->index.images.contains(id)) images.push_back(state->to_image(record, true));
   }
   co_return images;
 }
@@ -364,7 +364,7 @@ Task<Result<void>> ImageStore::tag(std::string ref, std::string new_name) {
       i.builtin_names[tag] = target;
       return {};
     };
-    auto named = co_await state->change(std::move(add_name));
+    auto named = co_await state->update_index(std::move(add_name));
     co_return named;
   }
   State::Edit edit = [ref, tag, registry](ImageIndex& i) -> Result<void> {
@@ -378,7 +378,7 @@ Task<Result<void>> ImageStore::tag(std::string ref, std::string new_name) {
     i.tag(id, tag);
     return {};
   };
-  auto done = co_await state->change(std::move(edit));
+  auto done = co_await state->update_index(std::move(edit));
   co_return done;
 }
 
@@ -390,7 +390,7 @@ Task<Result<void>> ImageStore::remove(std::string ref) {
       i.builtin_names.erase(tag);
       return {};
     };
-    auto forgotten = co_await state->change(std::move(forget));
+    auto forgotten = co_await state->update_index(std::move(forget));
     co_return forgotten;
   }
   if (state->builtin_tag(ref) != nullptr) {
@@ -420,37 +420,37 @@ Task<Result<void>> ImageStore::remove(std::string ref) {
     i.images.erase(id);
     return {};
   };
-  auto done = co_await state->change(std::move(edit));
+  auto done = co_await state->update_index(std::move(edit));
   if (!done) co_return done.error();
-  co_await state->collect();
+  co_await state->remove_unused_layers();
   co_return Result<void>{};
 }
 
-PackedRule ImageStore::State::packed_rule() const {
-  constexpr auto kKept = 7 * 24h;
-  const auto oldest = std::chrono::floor<std::chrono::seconds>(env.clock->wall() - kKept);
-  return {oldest.time_since_epoch().count(), options.packed_free_percent};
+BlobRetention ImageStore::State::blob_retention() const {
+  constexpr auto kRetention = 7 * 24h;
+  const auto oldest = std::chrono::floor<std::chrono::seconds>(env.clock->wall() - kRetention);
+  return {oldest.time_since_epoch().count(), options.compressed_min_free_percent};
 }
 
 void ImageStore::set_peers(PeerImageMirror peers) { state_->peers = std::move(peers); }
 
-Task<Result<int>> ImageStore::open_packed(LayerName layer, std::string image) {
+Task<Result<int>> ImageStore::open_compressed(LayerDigests layer, std::string image) {
   const auto state = state_;
   const LayerOrigin reader{std::move(image), ImageAccess()};
   if (!state->may_read_layer(layer.diff_id, reader)) {
     co_return Error{Code::not_found, "this node does not have the layer of that image"};
   }
   auto open = [target = state->disk, layer = std::move(layer)] {
-    return target.open_packed(layer);
+    return target.open_compressed(layer);
   };
   auto opened = co_await state->env.blocking->run(std::move(open));
   co_return opened;
 }
 
-Task<void> ImageStore::drop_packed() {
+Task<void> ImageStore::remove_compressed() {
   const auto state = state_;
   auto drop = [target = state->disk] {
-    target.drop_packed();
+    target.remove_compressed();
     return true;
   };
   co_await state->env.blocking->run(std::move(drop));

@@ -2,7 +2,7 @@
 // extractor reaches neither the host's files nor the server's memory.
 //
 // The child reads the layer from a socket and writes one of these to a pipe:
-//   ok PACKED DIFF_ID SIZE
+//   ok DIGEST DIFF_ID SIZE
 //   CODE MESSAGE
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -113,9 +113,9 @@ Result<void> send_layer(const ByteSource& source, int socket) {
 
 Result<UnpackedLayer> parse_report(std::string_view report, int status) {
   const std::string_view first = next_token(report, ' ');
-  const auto words = split_nonempty<std::string>(report, " ");
-  if (first == "ok" && words.size() == 3) {
-    return UnpackedLayer{words[0], words[1], parse_integer<std::uint64_t>(words[2]).value_or(0)};
+  const auto fields = split_nonempty<std::string>(report, " ");
+  if (first == "ok" && fields.size() == 3) {
+    return UnpackedLayer{fields[0], fields[1], parse_integer<std::uint64_t>(fields[2]).value_or(0)};
   }
   if (const auto code = parse_integer<std::uint8_t>(first);
       code && *code < static_cast<std::uint8_t>(Code::canceled)) {
@@ -148,7 +148,7 @@ int unpack_main(int argc, char** argv) {
   };
   const auto layer = run();
   const std::string report =
-      layer ? fmt::format("ok {} {} {}", layer->packed, layer->diff_id, layer->size)
+      layer ? fmt::format("ok {} {} {}", layer->digest, layer->diff_id, layer->size)
             : fmt::format("{} {}", static_cast<int>(layer.error().code), layer.error().message);
   (void)files::write_all(STDOUT_FILENO, report.substr(0, kMaxReportBytes), "the report");
   ::_exit(0);  // exit handlers would need more system calls

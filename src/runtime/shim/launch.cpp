@@ -60,7 +60,7 @@ pid_t Shim::fork_process(const Launch& launch, UniqueFd& report,
   int pair[2];
   if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) < 0) return -errno;
   report = UniqueFd(pair[0]);
-  UniqueFd far_end(pair[1]);
+  UniqueFd child_end(pair[1]);
   auto& system = sys::real_system();
   UniqueFd cgroup;
   if (!launch.cgroup_directory.empty()) {
@@ -72,7 +72,7 @@ pid_t Shim::fork_process(const Launch& launch, UniqueFd& report,
     if (!late_fork) return -ENOMEM;
   }
   pid_t pid = system.fork_into(launch.clone_flags, cgroup.get(), nullptr);
-  if (pid == 0) child(launch, far_end.get(), late_fork.get());
+  if (pid == 0) run_child(launch, child_end.get(), late_fork.get());
   if (const int r = late_fork ? late_fork->hide_from_children() : 0; r < 0 && pid > 0) {
     ::kill(pid, SIGKILL);
     return r;
@@ -92,7 +92,7 @@ void Shim::follow_late_forks() {
   for (Exec& e : execs_) follow(e, shutting_down_ || e.client == nullptr);
 }
 
-void Shim::child(const Launch& launch, int report, LateFork* late_fork) {
+void Shim::run_child(const Launch& launch, int report, LateFork* late_fork) {
   int null = -1;
   for (int i = 0; i < 3; ++i) {
     int fd = launch.stdio[i];
@@ -124,7 +124,7 @@ void Shim::start(Client& client, const Message& m) {
   c.directory = m.text(Tag::directory);
   c.oom_file = m.text(Tag::oom_file);
   c.flags = m.number(Tag::flags);
-  c.starter = &client;
+  c.start_client = &client;
   c.start_request = m.request;
   c.started_at = wall_nanoseconds();
   c.log =
@@ -221,12 +221,12 @@ void Shim::launched(Container* c, Exec* e) {
   c->state = State::running;
   c->started_at = wall_nanoseconds();
   write_record(*c, "start", false);
-  if (!c->starter) return;
+  if (!c->start_client) return;
   Frame frame(Type::ok, c->start_request);
   frame.put(Tag::pid, static_cast<std::uint64_t>(c->pid));
   frame.put(Tag::started_at, static_cast<std::uint64_t>(c->started_at));
-  c->starter->send(frame.finish());
-  c->starter = nullptr;
+  c->start_client->send(frame.finish());
+  c->start_client = nullptr;
 }
 
 void Shim::launch_failed(Container* c, Exec* e, const std::string& reason) {
@@ -241,12 +241,12 @@ void Shim::launch_failed(Container* c, Exec* e, const std::string& reason) {
   c->message = reason;
   c->exit_code = start_error_code;
   c->state = State::exited;
-  if (c->starter) c->starter->fail(c->start_request, reason, start_error_code);
-  c->starter = nullptr;
+  if (c->start_client) c->start_client->fail(c->start_request, reason, start_error_code);
+  c->start_client = nullptr;
   finish(*c);
 }
 
-void Shim::ended(Container& c, int status) {
+void Shim::handle_exit(Container& c, int status) {
   if (c.report) c.report->drain(true);
   if (c.state == State::exited) {  // it could not be launched, and that is on record
     c.pid = 0;
@@ -259,7 +259,7 @@ void Shim::ended(Container& c, int status) {
   finish(c);
 }
 
-void Shim::ended(Exec& e, int status) {
+void Shim::handle_exit(Exec& e, int status) {
   if (e.report) e.report->drain(true);
   if (e.client) {
     int code = WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status);
@@ -270,7 +270,7 @@ void Shim::ended(Exec& e, int status) {
   std::erase_if(execs_, [&e](const Exec& other) { return &other == &e; });
 }
 
-// Everything it wrote is in the pipes: the log is complete before its end is known.
+// Drains the container's output first, so that its log is complete when the exit is reported.
 void Shim::finish(Container& c) {
   c.finished_at = wall_nanoseconds();
   c.late_fork.reset();
@@ -285,7 +285,7 @@ void Shim::finish(Container& c) {
   // Write the exit record for crash recovery, notify clients, then sync it to disk.
   std::string file = c.directory + "/exit";
   bool written = write_record(c, "exit", true);
-  publish(c);
+  broadcast_exit(c);
   c.pid = 0;
   c.out.reset();
   c.err.reset();
@@ -295,7 +295,7 @@ void Shim::finish(Container& c) {
   if (fd) ::fdatasync(fd.get());
 }
 
-void Shim::publish(const Container& c) {
+void Shim::broadcast_exit(const Container& c) {
   Frame frame(Type::exited, 0);
   frame.put(Tag::container, c.id);
   frame.put(Tag::pid, static_cast<std::uint64_t>(c.pid));

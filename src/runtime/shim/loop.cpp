@@ -15,7 +15,7 @@ namespace {
 
 // The idle time after which the binary's pages are released. Starting a container touches much of
 // the binary, whereas waiting needs little of it.
-constexpr int quiet_milliseconds = 500;
+constexpr int idle_milliseconds = 500;
 
 std::int64_t read_clock(clockid_t id) noexcept {
   timespec t{};
@@ -47,7 +47,7 @@ void Loop::change(int fd, Watcher& watcher, bool writable) {
 void Loop::forget(int fd) { ::epoll_ctl(epoll_.get(), EPOLL_CTL_DEL, fd, nullptr); }
 
 void Loop::run_once(std::int64_t deadline) {
-  int timeout = release_pages_ ? quiet_milliseconds : -1;
+  int timeout = release_pages_ ? idle_milliseconds : -1;
   if (deadline > 0) {
     std::int64_t wait = deadline - monotonic_nanoseconds();
     int until =
@@ -59,14 +59,14 @@ void Loop::run_once(std::int64_t deadline) {
   const int events = ::epoll_wait(epoll_.get(), &event, 1, timeout);
   if (events == 1) {
     static_cast<Watcher*>(event.data.ptr)->ready();
-  } else if (events == 0 && release_pages_ && timeout == quiet_milliseconds) {
+  } else if (events == 0 && release_pages_ && timeout == idle_milliseconds) {
     release_pages_ = false;
     sys::drop_program_pages();
   }
 }
 
 void Client::ready() {
-  if (waiting_) flush();
+  if (wants_write_) flush();
   if (!dead_) receive();
 }
 
@@ -175,8 +175,8 @@ void Client::flush() {
     output_.pop_front();
   }
   bool wait = !output_.empty();
-  if (wait != waiting_) {
-    waiting_ = wait;
+  if (wait != wants_write_) {
+    wants_write_ = wait;
     shim_.loop().change(fd_.get(), *this, wait);
   }
 }

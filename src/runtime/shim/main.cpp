@@ -29,7 +29,7 @@ std::string with_errno(std::string_view what) {
   return std::string(what) + ": " + sys::error_text(errno);
 }
 
-// Bound by a relative name: socket addresses are short, state directories may not be.
+// Binds a relative name, because the directory's path may not fit into sun_path.
 UniqueFd listen_in(const std::string& directory, std::string& error) {
   sockaddr_un address{};
   address.sun_family = AF_UNIX;
@@ -92,7 +92,7 @@ int shim_main(int argc, char** argv) {
   if (argc != 2)
     return report_error("usage: skiff shim DIR (skiff itself starts this for each pod)");
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);  // until ready; a forked child does not inherit it
-  // skiff may have died before that. Its successor is then clearing this pod away.
+  // skiff may have died before that. Its successor then removes this sandbox.
   pollfd starter{STDERR_FILENO, 0, 0};
   if (::poll(&starter, 1, 0) > 0 && (starter.revents & POLLERR) != 0) return 1;
   ::prctl(PR_SET_DUMPABLE, 0);
@@ -114,19 +114,19 @@ int shim_main(int argc, char** argv) {
   if (!listener) return report_error(error);
   int pipe[2];
   if (::pipe2(pipe, O_CLOEXEC) < 0) return report_error(with_errno("pipe"));
-  UniqueFd near(pipe[0]);
-  UniqueFd far(pipe[1]);
+  UniqueFd read_end(pipe[0]);
+  UniqueFd write_end(pipe[1]);
   pid_t pid = ::fork();
   if (pid < 0) return report_error(with_errno("fork"));
   if (pid == 0) {
-    near.reset();
+    read_end.reset();
     const bool share_pid = m.number(protocol::Tag::flags) != 0;
     std::string().swap(plan);
-    run_shim(std::move(listener), directory, share_pid, std::move(far));
+    run_shim(std::move(listener), directory, share_pid, std::move(write_end));
   }
-  far.reset();
+  write_end.reset();
   char response = 0;
-  return ::read(near.get(), &response, 1) == 1 ? 0 : 1;
+  return ::read(read_end.get(), &response, 1) == 1 ? 0 : 1;
 }
 
 }  // namespace skiff::runtime

@@ -74,14 +74,14 @@ int confine_pause(sys::System& system, const std::string& directory, int ready) 
 pid_t start_pause(const std::string& directory) {
   int pipe[2];
   if (::pipe2(pipe, O_CLOEXEC) < 0) return -errno;
-  UniqueFd near(pipe[0]);
-  UniqueFd far(pipe[1]);
+  UniqueFd read_end(pipe[0]);
+  UniqueFd write_end(pipe[1]);
   const pid_t pid = sys::real_system().fork_into(CLONE_NEWPID | CLONE_NEWNS, -1, nullptr);
-  if (pid == 0) run_pause(directory, far.get());
+  if (pid == 0) run_pause(directory, write_end.get());
   if (pid < 0) return pid;
-  far.reset();
+  write_end.reset();
   int result = -EIO;
-  if (::read(near.get(), &result, sizeof result) == sizeof result && result >= 0) return pid;
+  if (::read(read_end.get(), &result, sizeof result) == sizeof result && result >= 0) return pid;
   ::waitpid(pid, nullptr, 0);
   return result;
 }

@@ -22,7 +22,7 @@ using protocol::Tag;
 using protocol::Type;
 
 constexpr std::int64_t millisecond = 1'000'000;
-constexpr std::int64_t abandoned_after = 60'000 * millisecond;
+constexpr std::int64_t connect_timeout = 60'000 * millisecond;
 constexpr std::size_t max_clients = 16;
 
 }  // namespace
@@ -34,7 +34,7 @@ Shim::Shim(UniqueFd listener, UniqueFd signals, pid_t pause, std::string directo
       directory_(std::move(directory)),
       on_connect_(*this),
       on_signal_(*this),
-      abandoned_at_(monotonic_nanoseconds() + abandoned_after) {
+      connect_deadline_(monotonic_nanoseconds() + connect_timeout) {
   loop_.watch(listener_.get(), on_connect_);
   loop_.watch(signals_.get(), on_signal_);
 }
@@ -57,7 +57,7 @@ void Shim::run() {
 void Shim::accept() {
   UniqueFd fd(::accept4(listener_.get(), nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK));
   if (!fd || clients_.size() >= max_clients) return;
-  abandoned_at_ = 0;
+  connect_deadline_ = 0;
   Client& client = clients_.emplace_back(*this, std::move(fd));
   loop_.watch(client.fd(), client);
 }
@@ -70,7 +70,7 @@ void Shim::drop_clients() {
     }
     Client* gone = &*it;
     for (auto& c : containers_) {
-      if (c.starter == gone) c.starter = nullptr;
+      if (c.start_client == gone) c.start_client = nullptr;
     }
     for (auto& e : execs_) {
       if (e.client != gone) continue;
@@ -134,12 +134,12 @@ void Shim::reap() {
     auto c = std::find_if(containers_.begin(), containers_.end(),
                           [pid](const Container& other) { return other.pid == pid; });
     if (c != containers_.end()) {
-      ended(*c, status);
+      handle_exit(*c, status);
       continue;
     }
     auto e = std::find_if(execs_.begin(), execs_.end(),
                           [pid](const Exec& other) { return other.pid == pid; });
-    if (e != execs_.end()) ended(*e, status);
+    if (e != execs_.end()) handle_exit(*e, status);
   }
 }
 
@@ -229,18 +229,19 @@ void Shim::dial(Client& client, const Message& m) {
   response.emplace_back(
       ::socket(v6 ? AF_INET6 : AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
   auto port = htons(static_cast<std::uint16_t>(m.number(Tag::port)));
-  sockaddr_in four{};
-  four.sin_family = AF_INET;
-  four.sin_port = port;
-  four.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-  sockaddr_in6 six{};
-  six.sin6_family = AF_INET6;
-  six.sin6_port = port;
-  six.sin6_addr = in6addr_loopback;
-  auto* address = v6 ? reinterpret_cast<sockaddr*>(&six) : reinterpret_cast<sockaddr*>(&four);
+  sockaddr_in address_v4{};
+  address_v4.sin_family = AF_INET;
+  address_v4.sin_port = port;
+  address_v4.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
+  sockaddr_in6 address_v6{};
+  address_v6.sin6_family = AF_INET6;
+  address_v6.sin6_port = port;
+  address_v6.sin6_addr = in6addr_loopback;
+  auto* address =
+      v6 ? reinterpret_cast<sockaddr*>(&address_v6) : reinterpret_cast<sockaddr*>(&address_v4);
   int fd = response.front().get();
-  if (fd < 0 ||
-      (::connect(fd, address, v6 ? sizeof six : sizeof four) < 0 && errno != EINPROGRESS)) {
+  if (fd < 0 || (::connect(fd, address, v6 ? sizeof address_v6 : sizeof address_v4) < 0 &&
+                 errno != EINPROGRESS)) {
     return client.fail(m.request, sys::error_text(errno));
   }
   client.send(Frame(Type::ok, m.request, 1).finish(), std::move(response));
@@ -273,7 +274,7 @@ bool Shim::finished_shutdown() {
   // Unlink before responding, because skiff may then remove the directory.
   ::unlink((directory_ + "/shim.sock").c_str());
   if (shutdown_client_) {
-    ::fcntl(shutdown_client_->fd(), F_SETFL, 0);  // the last words are waited for
+    ::fcntl(shutdown_client_->fd(), F_SETFL, 0);  // block until the response is sent
     shutdown_client_->ok(shutdown_request_);
   }
   return true;
@@ -284,18 +285,18 @@ void Shim::check_deadlines() {
   for (auto& c : containers_) {
     if (c.kill_at == 0 || c.kill_at > now || c.pid <= 0) continue;
     ::kill(c.pid, SIGKILL);
-    // Should the kernel take its time, once more later: SIGKILL cannot be lost, only late.
+    // Check again later, in case the process is slow to exit.
     c.kill_at = now + 1000 * millisecond;
   }
-  if (abandoned_at_ > 0 && abandoned_at_ <= now) {
-    abandoned_at_ = 0;
+  if (connect_deadline_ > 0 && connect_deadline_ <= now) {
+    connect_deadline_ = 0;
     shutting_down_ = true;
     kill_all();
   }
 }
 
 std::int64_t Shim::next_deadline() const {
-  std::int64_t next = abandoned_at_;
+  std::int64_t next = connect_deadline_;
   for (const auto& c : containers_) {
     if (c.kill_at > 0 && c.pid > 0 && (next == 0 || c.kill_at < next)) next = c.kill_at;
   }

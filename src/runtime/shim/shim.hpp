@@ -77,7 +77,7 @@ class Client final : public Watcher {
   std::deque<Outgoing> output_;
   std::size_t queued_ = 0;
   bool dead_ = false;
-  bool waiting_ = false;  // for the socket to take more
+  bool wants_write_ = false;  // for the socket to take more
 };
 
 // The status that a child reports before exec.
@@ -143,7 +143,7 @@ struct Container {
   std::unique_ptr<LateFork> late_fork;  // until `pid` is that of the program
   UniqueFd input;                       // the write end of its stdin
   UniqueFd terminal;                    // master
-  Client* starter = nullptr;
+  Client* start_client = nullptr;
   std::uint64_t start_request = 0;
 };
 
@@ -211,12 +211,12 @@ class Shim {
 
   // Forks and runs the steps in the child. The pid, or a negative errno.
   pid_t fork_process(const Launch& launch, UniqueFd& report, std::unique_ptr<LateFork>& late_fork);
-  [[noreturn]] void child(const Launch& launch, int report, LateFork* late_fork);
+  [[noreturn]] void run_child(const Launch& launch, int report, LateFork* late_fork);
   void watch_streams(Container& c, UniqueFd out, UniqueFd err);
-  void ended(Container& c, int status);
-  void ended(Exec& e, int status);
+  void handle_exit(Container& c, int status);
+  void handle_exit(Exec& e, int status);
   void finish(Container& c);
-  void publish(const Container& c);
+  void broadcast_exit(const Container& c);
   bool write_record(const Container& c, const char* name, bool ended) const;
   void drop_clients();
   void check_deadlines();
@@ -237,7 +237,7 @@ class Shim {
   std::list<Exec> execs_;
   std::list<Client> clients_;
   // Deadline for the first connection, in case skiff died during startup.
-  std::int64_t abandoned_at_;
+  std::int64_t connect_deadline_;
   bool terminating_ = false;  // SIGTERM was received
   bool shutting_down_ = false;
   Client* shutdown_client_ = nullptr;

@@ -49,7 +49,7 @@ bool is_null_device(int fd) {
   return ::fstat(fd, &st) == 0 && S_ISCHR(st.st_mode) && st.st_rdev == makedev(1, 3);
 }
 
-int identify(int at, const char* path, struct statx& out) {
+int stat_mount(int at, const char* path, struct statx& out) {
   const int flags = AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW;
   return ::statx(at, path, flags, STATX_MNT_ID, &out) == 0 ? 0 : -errno;
 }
@@ -76,10 +76,10 @@ int StepRunner::apply_mount(Step step, StepFields& f) {
       return pivot(f.text());
     case Step::mount:
       return mount_at(f);
-    case Step::place_bind:
-      return place_bind(f, Links::follow);
-    case Step::nest_bind:
-      return nest_bind(f);
+    case Step::attach_bind:
+      return attach_bind(f, Links::follow);
+    case Step::attach_nested_bind:
+      return attach_nested_bind(f);
     case Step::node:
       return make_node(f);
     case Step::symlink:
@@ -106,16 +106,16 @@ int StepRunner::apply_mount(Step step, StepFields& f) {
 }
 
 int StepRunner::resolve(const char* path, Links links) {
-  const std::uint64_t refused =
+  const std::uint64_t resolve_flags =
       links == Links::follow ? RESOLVE_NO_MAGICLINKS : RESOLVE_NO_SYMLINKS;
-  const int fd = system_.open_at(AT_FDCWD, path, O_PATH, 0, RESOLVE_IN_ROOT | refused);
+  const int fd = system_.open_at(AT_FDCWD, path, O_PATH, 0, RESOLVE_IN_ROOT | resolve_flags);
   if (fd == -ELOOP && links == Links::reject) {
     error_ = std::string("failed to open ") + path + ": the path must not contain a symbolic link";
   }
   return fd;
 }
 
-int StepRunner::ensure(const std::string& path, bool directory, Links links, int depth) {
+int StepRunner::open_or_create(const std::string& path, bool directory, Links links, int depth) {
   int fd = resolve(path.c_str(), links);
   if (fd != -ENOENT) return fd;
   if (depth > max_links) return -ELOOP;
@@ -124,21 +124,23 @@ int StepRunner::ensure(const std::string& path, bool directory, Links links, int
   auto slash = trimmed.rfind('/');
   std::string parent = slash == 0 || slash == std::string::npos ? "/" : trimmed.substr(0, slash);
   std::string name = slash == std::string::npos ? trimmed : trimmed.substr(slash + 1);
-  int above = ensure(parent, true, links, depth + 1);
-  if (above < 0) return above;
+  int parent_fd = open_or_create(parent, true, links, depth + 1);
+  if (parent_fd < 0) return parent_fd;
   // O_PATH descriptors serve as directories for the *at calls.
-  int r = directory ? system_.make_directory_at(above, name.c_str(), 0755)
-                    : system_.open_at(above, name.c_str(), O_CREAT | O_EXCL | O_WRONLY, 0644, 0);
+  int r = directory
+              ? system_.make_directory_at(parent_fd, name.c_str(), 0755)
+              : system_.open_at(parent_fd, name.c_str(), O_CREAT | O_EXCL | O_WRONLY, 0644, 0);
   if (r > 0) system_.close(r);
   std::string link;
-  if (r == -EEXIST && links == Links::follow && system_.read_link(above, name.c_str(), link) == 0) {
+  if (r == -EEXIST && links == Links::follow &&
+      system_.read_link(parent_fd, name.c_str(), link) == 0) {
     // Create the target of a dangling symlink.
-    system_.close(above);
-    int created =
-        ensure(link.starts_with('/') ? link : parent + "/" + link, directory, links, depth + 1);
+    system_.close(parent_fd);
+    int created = open_or_create(link.starts_with('/') ? link : parent + "/" + link, directory,
+                                 links, depth + 1);
     return created;
   }
-  system_.close(above);
+  system_.close(parent_fd);
   if (r < 0 && r != -EEXIST) return r;
   return resolve(path.c_str(), links);
 }
@@ -200,7 +202,7 @@ int StepRunner::root_directory(const char* path) {
 
 int StepRunner::pivot(const char* path) {
   int r = system_.change_directory(path);
-  // New and old root in one place: the old one ends up on top, and is taken off.
+  // pivot_root(".", ".") stacks the old root on top of the new one, so it can be unmounted.
   if (r >= 0) r = system_.pivot_root(".", ".");
   if (r >= 0) r = system_.unmount(".", mnt_detach);
   if (r >= 0) r = system_.change_directory("/");
@@ -214,7 +216,7 @@ int StepRunner::mount_at(StepFields& f) {
   auto flags = f.number();
   const char* data = f.text();
   if (!f.ok()) return -EBADMSG;
-  int fd = ensure(target, true, Links::reject);
+  int fd = open_or_create(target, true, Links::reject);
   if (fd < 0) return fd;
   // A new procfs would show the PID namespace of this process.
   if (late_fork_ && std::string_view(type) == "proc") {
@@ -226,8 +228,8 @@ int StepRunner::mount_at(StepFields& f) {
   int r = system_.change_directory(fd);
   system_.close(fd);
   if (r >= 0) r = system_.mount(source, ".", type, flags, *data ? data : nullptr);
-  int back = system_.change_directory("/");
-  return r < 0 ? r : back;
+  int chdir_result = system_.change_directory("/");
+  return r < 0 ? r : chdir_result;
 }
 
 int StepRunner::check_bind(int source, int target, const std::string& path) {
@@ -237,26 +239,26 @@ int StepRunner::check_bind(int source, int target, const std::string& path) {
   };
   struct statx found {};
   struct statx other {};
-  if (int r = identify(target, "", found); r < 0) return r;
-  if (int r = identify(AT_FDCWD, "/", other); r < 0) return r;
+  if (int r = stat_mount(target, "", found); r < 0) return r;
+  if (int r = stat_mount(AT_FDCWD, "/", other); r < 0) return r;
   if (found.stx_mnt_id == other.stx_mnt_id && (found.stx_attributes & STATX_ATTR_MOUNT_ROOT)) {
     return refuse("it would cover the root directory");
   }
   if (path == "/proc") return is_procfs(source) ? 0 : refuse("it would cover /proc");
   if (!is_procfs(target) || std::ranges::count(replaceable_proc_files, path) != 0) return 0;
   // Another procfs, such as the host's below /host, is not protected.
-  if (int r = identify(AT_FDCWD, "/proc", other); r < 0) return r;
+  if (int r = stat_mount(AT_FDCWD, "/proc", other); r < 0) return r;
   return found.stx_mnt_id == other.stx_mnt_id ? refuse("it is inside /proc") : 0;
 }
 
-int StepRunner::place_bind(StepFields& f, Links links) {
+int StepRunner::attach_bind(StepFields& f, Links links) {
   std::size_t slot = f.number();
   std::string target = f.text();
   if (!f.ok() || slot >= slots_.size()) return -EBADMSG;
   if (slots_[slot] < 0) return 0;  // optional and missing
   int directory = system_.is_directory(slots_[slot]);
   if (directory < 0) return directory;
-  int fd = ensure(target, directory == 1, links);
+  int fd = open_or_create(target, directory == 1, links);
   if (fd < 0) return fd;
   int r = links == Links::follow ? check_bind(slots_[slot], fd, target) : 0;
   if (r >= 0) r = system_.move_mount(slots_[slot], "", fd, "", onto_descriptor);
@@ -272,14 +274,14 @@ int StepRunner::place_bind(StepFields& f, Links links) {
 }
 
 // Targets are resolved with the working directory as their root.
-int StepRunner::nest_bind(StepFields& f) {
+int StepRunner::attach_nested_bind(StepFields& f) {
   StepFields bind = f;
   f.number();
   f.text();
   int r = system_.change_directory(f.text());
-  if (r >= 0) r = place_bind(bind, Links::reject);
-  const int back = system_.change_directory("/");
-  return r < 0 ? r : back;
+  if (r >= 0) r = attach_bind(bind, Links::reject);
+  const int chdir_result = system_.change_directory("/");
+  return r < 0 ? r : chdir_result;
 }
 
 // Returns a detached copy of the mount at /proc in another mount namespace, without its masks.
@@ -332,14 +334,14 @@ int StepRunner::make_node(StepFields& f) {
   auto gid = static_cast<gid_t>(f.number());
   if (!f.ok()) return -EBADMSG;
   auto slash = path.rfind('/');
-  int above = ensure(path.substr(0, slash), true);
-  if (above < 0) return above;
+  int parent_fd = open_or_create(path.substr(0, slash), true);
+  if (parent_fd < 0) return parent_fd;
   std::string name = path.substr(slash + 1);
-  int r = system_.make_node(above, name.c_str(), mode, makedev(major_number, minor_number));
+  int r = system_.make_node(parent_fd, name.c_str(), mode, makedev(major_number, minor_number));
   if (r >= 0 && (uid != 0 || gid != 0)) {
-    r = system_.change_owner(above, name.c_str(), uid, gid, AT_SYMLINK_NOFOLLOW);
+    r = system_.change_owner(parent_fd, name.c_str(), uid, gid, AT_SYMLINK_NOFOLLOW);
   }
-  system_.close(above);
+  system_.close(parent_fd);
   return r == -EEXIST ? 0 : r;
 }
 
@@ -347,10 +349,10 @@ int StepRunner::make_symlink(StepFields& f) {
   const char* target = f.text();
   std::string path = f.text();
   auto slash = path.rfind('/');
-  int above = ensure(path.substr(0, slash), true);
-  if (above < 0) return above;
-  int r = system_.make_symlink(target, above, path.c_str() + slash + 1);
-  system_.close(above);
+  int parent_fd = open_or_create(path.substr(0, slash), true);
+  if (parent_fd < 0) return parent_fd;
+  int r = system_.make_symlink(target, parent_fd, path.c_str() + slash + 1);
+  system_.close(parent_fd);
   return r == -EEXIST ? 0 : r;
 }
 

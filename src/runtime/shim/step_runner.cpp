@@ -30,16 +30,16 @@ bool StepRunner::run(std::string_view plan) {
     if (r >= 0) continue;
     if (!error_.empty()) return false;
     error_ = describe(step);
-    if (step == Step::place_bind || step == Step::nest_bind || step == Step::open_bind) {
-      StepFields again(payload);
-      again.number();
-      error_.append(" ").append(again.view());
+    if (step == Step::attach_bind || step == Step::attach_nested_bind || step == Step::open_bind) {
+      StepFields reread(payload);
+      reread.number();
+      error_.append(" ").append(reread.view());
     } else if (r == -ENOSYS) {
       error_ += " " + std::to_string(static_cast<int>(step));
     } else {
-      StepFields again(payload);
-      auto subject = again.view();
-      if (again.ok() && step != Step::seccomp && step != Step::exec) {
+      StepFields reread(payload);
+      auto subject = reread.view();
+      if (reread.ok() && step != Step::seccomp && step != Step::exec) {
         error_.append(" ").append(subject);
       }
     }
@@ -53,7 +53,7 @@ bool StepRunner::run(std::string_view plan) {
 
 bool StepRunner::use_pid_namespace(const std::string& path, bool new_root, LateFork& fork) {
   late_fork_ = &fork;
-  groups_fixed_ = groups_are_fixed();
+  setgroups_denied_ = is_setgroups_denied();
   int r = fork.prepare();
   if (r >= 0) r = join_namespace(path.c_str(), CLONE_NEWPID);  // for children only
   if (r >= 0 && new_root) r = procfs_ = clone_procfs(path.substr(0, path.rfind('/')) + "/mnt");
@@ -88,12 +88,12 @@ int StepRunner::apply(Step step, StepFields& f) {
       return 0;
     case Step::exec:
       return execute(f);
-    case Step::make_users:
-    case Step::use_users:
+    case Step::create_userns:
+    case Step::open_userns:
     case Step::map_layer:
     case Step::map_bind:
-    case Step::join_users:
-      return apply_users(step, f);
+    case Step::join_userns:
+      return apply_userns(step, f);
     case Step::rlimit:
     case Step::oom_score_adj:
     case Step::terminal:
@@ -170,7 +170,8 @@ int StepRunner::join_namespace(const char* path, int type) {
 }
 
 int StepRunner::join_root(std::uint64_t flags) {
-  int r = system_.setns(root_, static_cast<int>(flags));  // all of them at once (Linux 5.8)
+  int r =
+      system_.setns(container_pidfd_, static_cast<int>(flags));  // all of them at once (Linux 5.8)
   if (r < 0 || (flags & CLONE_NEWUSER) == 0) return r;
   // The host's root is unmapped in the user namespace, so switch to the namespace's root.
   r = system_.set_groups(nullptr, 0);
@@ -203,7 +204,7 @@ int StepRunner::terminal(uid_t uid, bool console) {
   if (console) {
     // By descriptor, because a volume can replace /dev/pts/N (CVE-2025-52565).
     int tree = system_.open_tree(slave, "", 1U /* OPEN_TREE_CLONE */ | AT_EMPTY_PATH);
-    int target = ensure("/dev/console", false, Links::reject);
+    int target = open_or_create("/dev/console", false, Links::reject);
     if (tree < 0 || target < 0) return tree < 0 ? tree : target;
     // MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH
     int r = system_.move_mount(tree, "", target, "", 0x44U);
@@ -235,7 +236,7 @@ int StepRunner::terminal(uid_t uid, bool console) {
 
 // chdir(2) would follow a link to /proc/self/fd/N out of the root (CVE-2024-21626).
 int StepRunner::enter_directory(const char* path) {
-  const int fd = ensure(path, true);
+  const int fd = open_or_create(path, true);
   if (fd < 0) return fd;
   const int r = system_.change_directory(fd);
   system_.close(fd);
@@ -245,7 +246,7 @@ int StepRunner::enter_directory(const char* path) {
 int StepRunner::working_directory(const char* path) {
   int r = enter_directory(path);
   if (r == -EACCES || r == -EPERM) {
-    late_directory_ = path;
+    deferred_cwd_ = path;
     return 0;
   }
   return r;
@@ -260,8 +261,8 @@ int StepRunner::close_descriptors() {
   return ::close_range(kept + 1, ~0U, 0) < 0 ? -errno : 0;
 }
 
-bool StepRunner::groups_are_fixed() {
-  if (groups_fixed_) return true;
+bool StepRunner::is_setgroups_denied() {
+  if (setgroups_denied_) return true;
   std::string text;
   return system_.read_file("/proc/self/setgroups", text) >= 0 && text.starts_with("deny");
 }
@@ -285,7 +286,7 @@ int StepRunner::credentials(StepFields& f) {
   int r = system_.prctl(PR_SET_KEEPCAPS, 1, 0);
   if (r >= 0) r = system_.set_groups(groups.data(), count);
   // setgroups is denied in a namespace mapped without privileges (user_namespaces(7)).
-  if (r == -EPERM && groups_are_fixed()) r = 0;
+  if (r == -EPERM && is_setgroups_denied()) r = 0;
   if (r >= 0) r = system_.set_gid(gid);
   if (r >= 0) r = system_.set_uid(uid);
   if (r >= 0) r = system_.prctl(PR_SET_KEEPCAPS, 0, 0);
@@ -357,9 +358,9 @@ int StepRunner::execute(StepFields& f) {
     error_ = std::string("failed to start a process in the PID namespace: ") + sys::error_text(r);
     return r;
   }
-  if (late_directory_) {
-    if (int r = enter_directory(late_directory_); r < 0) {
-      error_ = std::string("failed to change to the working directory ") + late_directory_ + ": " +
+  if (deferred_cwd_) {
+    if (int r = enter_directory(deferred_cwd_); r < 0) {
+      error_ = std::string("failed to change to the working directory ") + deferred_cwd_ + ": " +
                sys::error_text(r);
       return r;
     }

@@ -20,7 +20,7 @@ class StepRunner {
   // for none.
   void set_report(int fd) { report_ = fd; }
   // Sets the target of join_root. It is a pidfd, because the pid may differ in this namespace.
-  void set_root(int pidfd) { root_ = pidfd; }
+  void set_root(int pidfd) { container_pidfd_ = pidfd; }
   // Has the plan's program run in the existing PID namespace `path` (/proc/PID/ns/pid), which the
   // steps before exec stay out of. `new_root`: the plan mounts /proc. Returns like run().
   bool use_pid_namespace(const std::string& path, bool new_root, LateFork& fork);
@@ -45,7 +45,7 @@ class StepRunner {
   int apply(Step step, StepFields& f);
   int apply_mount(Step step, StepFields& f);
   int apply_identity(Step step, StepFields& f);
-  int apply_users(Step step, StepFields& f);
+  int apply_userns(Step step, StepFields& f);
   int join_cgroup(StepFields& f);
   int join_namespace(const char* path, int type);
   int join_root(std::uint64_t flags);
@@ -54,17 +54,17 @@ class StepRunner {
   int root_directory(const char* path);
   int pivot(const char* path);
   int mount_at(StepFields& f);
-  int place_bind(StepFields& f, Links links);
-  int nest_bind(StepFields& f);
+  int attach_bind(StepFields& f, Links links);
+  int attach_nested_bind(StepFields& f);
   int clone_procfs(const std::string& mount_namespace);
   int check_bind(int source, int target, const std::string& path);
   int make_node(StepFields& f);
   int make_symlink(StepFields& f);
   int mask(const char* path);
   int read_only_path(const char* path);
-  int make_users(StepFields& f);
-  int use_users(StepFields& f);
-  int join_users();
+  int create_userns(StepFields& f);
+  int open_userns(StepFields& f);
+  int join_userns();
   int map_layer(StepFields& f);
   int map_bind(StepFields& f);
   int map_tree(int tree, unsigned recurse);
@@ -72,7 +72,7 @@ class StepRunner {
   int pin(StepFields& f);
   int terminal(uid_t uid, bool console);
   int credentials(StepFields& f);
-  bool groups_are_fixed();
+  bool is_setgroups_denied();
   int close_descriptors();
   int capabilities(StepFields& f);
   int seccomp(StepFields& f);
@@ -83,7 +83,8 @@ class StepRunner {
 
   // An O_PATH descriptor of `path` inside the current root, made when missing (a directory, or an
   // empty file).
-  int ensure(const std::string& path, bool directory, Links links = Links::follow, int depth = 0);
+  int open_or_create(const std::string& path, bool directory, Links links = Links::follow,
+                     int depth = 0);
   int resolve(const char* path, Links links);
   // An O_PATH descriptor of a path that is to be masked or made read-only.
   int open_protected(const char* path);
@@ -93,14 +94,14 @@ class StepRunner {
   sys::System& system_;
   std::array<int, 1024> slots_;
   int report_ = -1;
-  int root_ = -1;
+  int container_pidfd_ = -1;
   LateFork* late_fork_ = nullptr;
   int procfs_ = -1;  // a detached mount of the joined PID namespace's /proc
   bool has_terminal_ = false;
-  bool groups_fixed_ = false;  // known in advance with a late fork, which leaves no /proc/self
+  bool setgroups_denied_ = false;  // known in advance with a late fork, which leaves no /proc/self
   bool descriptors_closed_ = false;
-  int users_ = -1;                        // the pod's user namespace, once it is used
-  const char* late_directory_ = nullptr;  // the user may enter it, root may not
+  int userns_fd_ = -1;                  // the pod's user namespace, once it is used
+  const char* deferred_cwd_ = nullptr;  // the user may enter it, root may not
   std::string error_;
 };
 

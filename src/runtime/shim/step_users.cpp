@@ -16,7 +16,7 @@
 namespace skiff::runtime::shim {
 namespace {
 
-// Someone has to live in a namespace until it is held by other means.
+// Keeps the new namespaces alive until they are pinned or joined.
 [[noreturn]] void wait_to_be_killed() {
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);
   for (;;) ::pause();
@@ -24,13 +24,14 @@ namespace {
 
 }  // namespace
 
-int StepRunner::make_users(StepFields& f) {
+int StepRunner::create_userns(StepFields& f) {
   const auto base = f.number();
   const auto size = f.number();
-  const auto others = f.number();  // CLONE_NEW* flags of namespaces owned by this user namespace
+  const auto other_namespaces =
+      f.number();  // CLONE_NEW* flags of namespaces owned by this user namespace
   const std::string pinned = f.text();
   if (!f.ok()) return -EBADMSG;
-  const pid_t holder = system_.fork_into(CLONE_NEWUSER | others, -1, nullptr);
+  const pid_t holder = system_.fork_into(CLONE_NEWUSER | other_namespaces, -1, nullptr);
   if (holder == 0) wait_to_be_killed();
   if (holder < 0) return holder;
   const std::string process = "/proc/" + std::to_string(holder);
@@ -48,7 +49,7 @@ int StepRunner::make_users(StepFields& f) {
     const char* name;
   } kinds[] = {{CLONE_NEWNET, "/ns/net"}, {CLONE_NEWUTS, "/ns/uts"}, {CLONE_NEWIPC, "/ns/ipc"}};
   for (const auto& kind : kinds) {
-    if (r < 0 || (others & static_cast<std::uint64_t>(kind.flag)) == 0) continue;
+    if (r < 0 || (other_namespaces & static_cast<std::uint64_t>(kind.flag)) == 0) continue;
     r = join_namespace((process + kind.name).c_str(), kind.flag);
   }
   system_.kill(holder, SIGKILL);
@@ -57,12 +58,12 @@ int StepRunner::make_users(StepFields& f) {
 }
 
 // After this step, new files are owned by the container's root instead of the host's.
-int StepRunner::use_users(StepFields& f) {
+int StepRunner::open_userns(StepFields& f) {
   const char* path = f.text();
   const auto base = f.number();
   if (!f.ok()) return -EBADMSG;
-  users_ = system_.open_at(AT_FDCWD, path, O_RDONLY, 0, 0);
-  if (users_ < 0) return users_;
+  userns_fd_ = system_.open_at(AT_FDCWD, path, O_RDONLY, 0, 0);
+  if (userns_fd_ < 0) return userns_fd_;
   // Without this bit a change of the file user takes away the right to make devices.
   const int r = system_.prctl(PR_SET_SECUREBITS, SECBIT_NO_SETUID_FIXUP, 0);
   if (r < 0) return r;
@@ -71,9 +72,9 @@ int StepRunner::use_users(StepFields& f) {
   return 0;
 }
 
-int StepRunner::join_users() {
+int StepRunner::join_userns() {
   int r = system_.prctl(PR_SET_SECUREBITS, 0, 0);
-  if (r >= 0) r = system_.setns(users_, CLONE_NEWUSER);
+  if (r >= 0) r = system_.setns(userns_fd_, CLONE_NEWUSER);
   return r;
 }
 
@@ -81,7 +82,7 @@ int StepRunner::join_users() {
 int StepRunner::map_tree(int tree, unsigned recurse) {
   mount_attr attr{};
   attr.attr_set = MOUNT_ATTR_IDMAP;
-  attr.userns_fd = static_cast<std::uint64_t>(users_);
+  attr.userns_fd = static_cast<std::uint64_t>(userns_fd_);
   const int r = system_.mount_setattr(tree, "", AT_EMPTY_PATH | recurse, attr);
   if (r == -EINVAL) {
     error_ =
@@ -109,14 +110,14 @@ int StepRunner::map_bind(StepFields& f) {
   return slots_[slot] < 0 ? 0 : map_tree(slots_[slot], AT_RECURSIVE);
 }
 
-int StepRunner::apply_users(Step step, StepFields& f) {
+int StepRunner::apply_userns(Step step, StepFields& f) {
   switch (step) {
-    case Step::make_users:
-      return make_users(f);
-    case Step::use_users:
-      return use_users(f);
-    case Step::join_users:
-      return join_users();
+    case Step::create_userns:
+      return create_userns(f);
+    case Step::open_userns:
+      return open_userns(f);
+    case Step::join_userns:
+      return join_userns();
     case Step::map_layer:
       return map_layer(f);
     case Step::map_bind:

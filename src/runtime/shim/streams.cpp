@@ -28,7 +28,7 @@ void Output::deliver(std::string_view data) {
   splitter_.feed(data, now, lines);
   if (!lines.empty()) container_.log->write(lines, now);
   std::erase_if(sinks, [data](const UniqueFd& sink) {
-    // A reader that is a whole pipe behind is cut off rather than served with holes.
+    // Disconnect a reader whose pipe is full, instead of dropping part of its output.
     return ::write(sink.get(), data.data(), data.size()) != static_cast<ssize_t>(data.size());
   });
 }

@@ -17,7 +17,7 @@ namespace {
 
 using api::Value;
 
-Error bad(std::string_view field, std::string_view reason) {
+Error config_error(std::string_view field, std::string_view reason) {
   return Error{Code::invalid, "config.json: " + std::string(field) + ": " + std::string(reason)};
 }
 
@@ -65,15 +65,16 @@ sys::CapabilitySet capability_set(const Value& names) {
   return set & sys::bounding_capabilities();
 }
 
-class Compiler {
+class PlanCompiler {
  public:
-  Compiler(const Value& config, const LaunchContext& context) : config_(config), context_(context) {
+  PlanCompiler(const Value& config, const LaunchContext& context)
+      : config_(config), context_(context) {
     for (const auto& ns : config["linux"]["namespaces"].items()) {
-      if (ns["type"].as_string() == "user") users_ = ns["path"].as_string();
-      if (ns["type"].as_string() == "cgroup") own_cgroups_ = true;
+      if (ns["type"].as_string() == "user") userns_path_ = ns["path"].as_string();
+      if (ns["type"].as_string() == "cgroup") has_cgroup_namespace_ = true;
     }
     const Value& first = config["linux"]["uidMappings"][std::size_t{0}];
-    if (!users_.empty()) user_base_ = static_cast<std::uint64_t>(first["hostID"].as_int());
+    if (!userns_path_.empty()) host_id_base_ = static_cast<std::uint64_t>(first["hostID"].as_int());
   }
 
   Result<LaunchPlan> container() {
@@ -81,14 +82,15 @@ class Compiler {
     steps_.begin(Step::oom_score_adj)
         .number(static_cast<std::uint64_t>(config_["process"]["oomScoreAdj"].as_int()));
     steps_.begin(Step::session);
-    confine(config_["process"]);
+    set_security_labels(config_["process"]);
     SKIFF_CHECK(namespaces());
-    if (!users_.empty()) steps_.begin(Step::use_users).text(users_).number(user_base_);
+    if (!userns_path_.empty())
+      steps_.begin(Step::open_userns).text(userns_path_).number(host_id_base_);
     open_binds();
     steps_.begin(Step::propagation).text("/").number(root_propagation());
-    add_root(steps_, users_.empty()
+    add_root(steps_, userns_path_.empty()
                          ? context_.root
-                         : add_mapped(steps_, context_.root, context_.bundle + "/layers"));
+                         : add_idmapped_root(steps_, context_.root, context_.bundle + "/layers"));
     steps_.begin(Step::pivot).text(context_.root.path);
     SKIFF_CHECK(mounts());
     devices();
@@ -113,11 +115,12 @@ class Compiler {
     steps_.begin(Step::oom_score_adj)
         .number(static_cast<std::uint64_t>(process_object["oomScoreAdj"].as_int()));
     steps_.begin(Step::session);
-    if (!process_object["terminal"].as_bool()) own_streams(process_object);
-    confine(process_object);
+    if (!process_object["terminal"].as_bool()) chown_stdio(process_object);
+    set_security_labels(process_object);
     steps_.begin(Step::join_root)
         .number(CLONE_NEWNS | CLONE_NEWNET | CLONE_NEWIPC | CLONE_NEWUTS |
-                (own_cgroups_ ? CLONE_NEWCGROUP : 0U) | (users_.empty() ? 0U : CLONE_NEWUSER));
+                (has_cgroup_namespace_ ? CLONE_NEWCGROUP : 0U) |
+                (userns_path_.empty() ? 0U : CLONE_NEWUSER));
     SKIFF_CHECK(process(process_object, false, false));
     plan_.steps = steps_.finish();
     return std::move(plan_);
@@ -126,7 +129,7 @@ class Compiler {
  private:
   // Takes effect at the next exec. Set it through the host's /proc, because an image could fake
   // one.
-  void confine(const Value& process) {
+  void set_security_labels(const Value& process) {
     const std::string& profile = process["apparmorProfile"].as_string();
     if (!profile.empty()) {
       steps_.begin(Step::write).text("/proc/self/attr/exec").text("exec " + profile);
@@ -148,7 +151,7 @@ class Compiler {
       const auto* known = std::find_if(std::begin(namespace_types), std::end(namespace_types),
                                        [&](const NamespaceType& t) { return t.name == type; });
       if (known == std::end(namespace_types)) {
-        return bad("linux.namespaces", "\"" + type + "\" namespaces are not supported");
+        return config_error("linux.namespaces", "\"" + type + "\" namespaces are not supported");
       }
       const std::string& path = ns["path"].as_string();
       if (known->flag == CLONE_NEWPID && !path.empty()) {
@@ -164,17 +167,17 @@ class Compiler {
       }
     }
     if ((plan_.clone_flags & CLONE_NEWNS) == 0) {
-      return bad("linux.namespaces", "a new mount namespace is required");
+      return config_error("linux.namespaces", "a new mount namespace is required");
     }
-    // After the cgroups were entered: its root is where the process is then.
+    // After joining the cgroups, because the current cgroup becomes the namespace's root.
     if (cgroup) steps_.begin(Step::unshare).number(CLONE_NEWCGROUP);
     if (plan_.clone_flags & CLONE_NEWNET) steps_.begin(Step::loopback);
     return {};
   }
 
   std::uint64_t root_propagation() const {
-    const std::string& word = config_["linux"]["rootfsPropagation"].as_string();
-    if (word == "private" || word == "rprivate") return MS_REC | MS_PRIVATE;
+    const std::string& mode = config_["linux"]["rootfsPropagation"].as_string();
+    if (mode == "private" || mode == "rprivate") return MS_REC | MS_PRIVATE;
     return MS_REC | MS_SLAVE;
   }
 
@@ -186,7 +189,8 @@ class Compiler {
       if (m["type"].as_string() == "cgroup") {
         for (const auto& [name, directory] : context_.cgroup_directories) {
           // As in runc, a container in the host's cgroup namespace sees the whole v2 hierarchy.
-          const bool whole = !own_cgroups_ && name.empty() && !context_.cgroup_mounts.empty();
+          const bool whole =
+              !has_cgroup_namespace_ && name.empty() && !context_.cgroup_mounts.empty();
           steps_.begin(Step::open_bind).number(slot++);
           steps_.text(whole ? context_.cgroup_mounts.front().second : directory);
           steps_.number(options.bind_flags | bind_private);
@@ -203,20 +207,20 @@ class Compiler {
         flags |= bind_no_symlinks;
       }
       steps_.begin(Step::open_bind).number(slot).text(source).number(flags);
-      if (!users_.empty()) steps_.begin(Step::map_bind).number(slot);
+      if (!userns_path_.empty()) steps_.begin(Step::map_bind).number(slot);
       ++slot;
     }
-    if (context_.borrow_devices) open_devices(slot);
+    if (context_.bind_mount_devices) open_devices(slot);
   }
 
   // Without mknod, bind the host's devices. A user namespace may mount proc and sysfs only if they
   // are already visible, so the container's are mounted over the host's.
   void open_devices(std::uint64_t slot) {
-    const auto open = [&](std::string_view path, std::uint64_t more = 0) {
+    const auto open = [&](std::string_view path, std::uint64_t extra_flags = 0) {
       steps_.begin(Step::open_bind).number(slot++).text(path);
-      steps_.number(bind_private | bind_optional | more);
+      steps_.number(bind_private | bind_optional | extra_flags);
     };
-    first_borrowed_ = slot;
+    first_host_slot_ = slot;
     for (const char* path : {"/proc", "/sys"}) open(path, bind_recursive);
     for (const auto& d : standard_devices) open(d.path);
     for (const auto& d : config_["linux"]["devices"].items()) open(d["path"].as_string());
@@ -226,26 +230,26 @@ class Compiler {
     std::uint64_t slot = 0;
     for (const auto& m : config_["mounts"].items()) {
       std::string target = m["destination"].as_string();
-      if (target.empty()) return bad("mounts", "a mount has no destination");
+      if (target.empty()) return config_error("mounts", "a mount has no destination");
       if (!target.starts_with('/')) target.insert(0, "/");
       auto options = parse_mount_options(m["options"].items());
       if (m["type"].as_string() == "cgroup") {
         cgroup_mounts(target, options, slot);
         continue;
       }
-      if (target == "/dev" && options.bind) own_dev_ = false;
+      if (target == "/dev" && options.bind) creates_dev_ = false;
       if (options.bind) {
-        steps_.begin(Step::place_bind).number(slot++).text(target);
+        steps_.begin(Step::attach_bind).number(slot++).text(target);
         continue;
       }
       const std::string& type = m["type"].as_string();
-      if (type == "devpts") own_terminals(options.data);
+      if (type == "devpts") map_tty_gid(options.data);
       if (type == "devpts" || type == "tmpfs") {
         options.data = sys::with_context(options.data, context_.root.label);
       }
-      if (context_.borrow_devices && (type == "proc" || type == "sysfs")) {
-        const std::uint64_t below = first_borrowed_ + (type == "proc" ? 0 : 1);
-        steps_.begin(Step::place_bind).number(below).text(target);
+      if (context_.bind_mount_devices && (type == "proc" || type == "sysfs")) {
+        const std::uint64_t below = first_host_slot_ + (type == "proc" ? 0 : 1);
+        steps_.begin(Step::attach_bind).number(below).text(target);
       }
       steps_.begin(Step::mount)
           .text(m["source"].is_string() ? m["source"].as_string() : m["type"].as_string())
@@ -260,7 +264,7 @@ class Compiler {
   void cgroup_mounts(const std::string& target, const MountOptions& options, std::uint64_t& slot) {
     const auto& directories = context_.cgroup_directories;
     if (directories.size() == 1 && directories.front().first.empty()) {
-      steps_.begin(Step::place_bind).number(slot++).text(target);
+      steps_.begin(Step::attach_bind).number(slot++).text(target);
       return;
     }
     if (directories.empty()) return;
@@ -272,7 +276,7 @@ class Compiler {
         .number(flags)
         .text("mode=755,size=64k");
     for (const auto& [name, directory] : directories) {
-      steps_.begin(Step::place_bind).number(slot++).text(target + "/" + name);
+      steps_.begin(Step::attach_bind).number(slot++).text(target + "/" + name);
       // cpu and cpuacct may be one hierarchy, which programs look for by either name.
       for (std::size_t at = 0; name.find(',') != std::string::npos && at < name.size();) {
         std::string part = name.substr(at, name.find(',', at) - at);
@@ -290,13 +294,13 @@ class Compiler {
   }
 
   void devices() {
-    if (!own_dev_) return;
+    if (!creates_dev_) return;
     constexpr std::uint64_t character = 0020000;
     constexpr std::uint64_t block = 0060000;
-    std::uint64_t lent = first_borrowed_ + 2;
+    std::uint64_t next_slot = first_host_slot_ + 2;
     for (const auto& d : standard_devices) {
-      if (context_.borrow_devices) {
-        steps_.begin(Step::place_bind).number(lent++).text(d.path);
+      if (context_.bind_mount_devices) {
+        steps_.begin(Step::attach_bind).number(next_slot++).text(d.path);
       } else {
         node(d.path, character | 0666, d.major, d.minor);
       }
@@ -308,10 +312,10 @@ class Compiler {
     for (const auto& [to, from] : links) steps_.begin(Step::symlink).text(to).text(from);
     for (const auto& d : config_["linux"]["devices"].items()) {
       const std::string& path = d["path"].as_string();
-      const std::uint64_t slot = lent++;
+      const std::uint64_t slot = next_slot++;
       if (path == "/dev/ptmx" || !path.starts_with('/')) continue;
-      if (context_.borrow_devices) {
-        steps_.begin(Step::place_bind).number(slot).text(path);
+      if (context_.bind_mount_devices) {
+        steps_.begin(Step::attach_bind).number(slot).text(path);
         continue;
       }
       auto type = d["type"].as_string() == "b" ? block : character;
@@ -329,24 +333,24 @@ class Compiler {
     }
   }
 
-  Result<void> process(const Value& p, bool first, bool read_only_root) {
+  Result<void> process(const Value& p, bool is_init_process, bool read_only_root) {
     const Value& user = p["user"];
     auto uid = static_cast<std::uint64_t>(user["uid"].as_int());
     for (const auto& limit : p["rlimits"].items()) SKIFF_CHECK(rlimit(limit));
     if (p["terminal"].as_bool()) {
       steps_.begin(Step::terminal)
-          .number(first ? user_base_ + uid : uid)
-          .number(first && own_dev_ ? 1 : 0);
+          .number(is_init_process ? host_id_base_ + uid : uid)
+          .number(is_init_process && creates_dev_ ? 1 : 0);
       plan_.tty = true;
-    } else if (first) {
-      own_streams(p);
+    } else if (is_init_process) {
+      chown_stdio(p);
     }
     std::string cwd = p["cwd"].as_string();
     steps_.begin(Step::directory).text(cwd.empty() ? "/" : cwd);
     if (read_only_root) steps_.begin(Step::read_only_root);
     steps_.begin(Step::umask)
         .number(user["umask"].is_int() ? static_cast<std::uint64_t>(user["umask"].as_int()) : 0022);
-    if (first && !users_.empty()) steps_.begin(Step::join_users);
+    if (is_init_process && !userns_path_.empty()) steps_.begin(Step::join_userns);
     const bool no_new_privileges = p["noNewPrivileges"].as_bool();
     // Without no_new_privs, the filter must be loaded before dropping privileges. With it, load the
     // filter as late as possible, so that it need not allow the setup calls.
@@ -356,7 +360,7 @@ class Compiler {
       steps_.begin(Step::no_new_privileges);
       SKIFF_CHECK(seccomp());
     }
-    if (p["args"].empty()) return bad("process.args", "required");
+    if (p["args"].empty()) return config_error("process.args", "required");
     steps_.begin(Step::exec).number(p["args"].size());
     for (const auto& a : p["args"].items()) steps_.text(a.as_string());
     steps_.number(p["env"].size());
@@ -364,19 +368,19 @@ class Compiler {
     return {};
   }
 
-  void own_streams(const Value& p) {
+  void chown_stdio(const Value& p) {
     const auto uid = static_cast<std::uint64_t>(p["user"]["uid"].as_int());
-    steps_.begin(Step::stdio_owner).number(user_base_ + uid);
+    steps_.begin(Step::stdio_owner).number(host_id_base_ + uid);
   }
 
-  // The group of terminals (tty) is a number of the container's.
-  void own_terminals(std::string& options) const {
+  // Maps the GID of the tty group in devpts's options from the container's to the host's.
+  void map_tty_gid(std::string& options) const {
     const std::string given = "gid=5";
     const std::size_t at = options.find(given);
     if (at == std::string::npos) return;
     if (context_.single_uid) options.replace(at, given.size(), "gid=0");
-    if (users_.empty()) return;
-    options.replace(at, given.size(), "gid=" + std::to_string(user_base_ + 5));
+    if (userns_path_.empty()) return;
+    options.replace(at, given.size(), "gid=" + std::to_string(host_id_base_ + 5));
   }
 
   Result<void> rlimit(const Value& limit) {
@@ -389,7 +393,7 @@ class Compiler {
           .number(static_cast<std::uint64_t>(limit["hard"].as_int()));
       return {};
     }
-    return bad("process.rlimits", "unknown limit \"" + type + "\"");
+    return config_error("process.rlimits", "unknown limit \"" + type + "\"");
   }
 
   void credentials(const Value& user, std::uint64_t uid, const Value& caps) {
@@ -432,21 +436,21 @@ class Compiler {
   const LaunchContext& context_;
   StepWriter steps_;
   LaunchPlan plan_;
-  bool own_dev_ = true;
-  bool own_cgroups_ = false;          // has a cgroup namespace
-  std::uint64_t first_borrowed_ = 0;  // slot of the node's /proc, /sys and devices
-  std::string users_;                 // the pod's user namespace; "": the host's
-  std::uint64_t user_base_ = 0;
+  bool creates_dev_ = true;
+  bool has_cgroup_namespace_ = false;  // has a cgroup namespace
+  std::uint64_t first_host_slot_ = 0;  // slot of the node's /proc, /sys and devices
+  std::string userns_path_;            // the pod's user namespace; "": the host's
+  std::uint64_t host_id_base_ = 0;
 };
 
 class BuiltinExecutor final : public OciExecutor {
  public:
   Result<LaunchPlan> launch(const Value& config, const LaunchContext& context) override {
-    return Compiler(config, context).container();
+    return PlanCompiler(config, context).container();
   }
   Result<LaunchPlan> exec(const Value& config, const Value& process,
                           const LaunchContext& context) override {
-    return Compiler(config, context).exec_process(process);
+    return PlanCompiler(config, context).exec_process(process);
   }
 };
 

@@ -50,17 +50,17 @@ Value stage_mounts(StepWriter& steps, const Value& mounts, const LaunchContext& 
     const auto outer =
         std::ranges::find_if(staged, [&](const auto& s) { return is_within(target, s.first); });
     if (outer != staged.end() && outer->first != target) {
-      steps.begin(Step::nest_bind).number(0).text(target.substr(outer->first.size()));
+      steps.begin(Step::attach_nested_bind).number(0).text(target.substr(outer->first.size()));
       steps.text(outer->second);
       continue;
     }
     const std::string path = directory + "/" + std::to_string(staged.size());
     staged.emplace(staged.begin(), target, path);
-    steps.begin(Step::place_bind).number(0).text(path);
-    Value& left = out.push_back(mount);
-    left.set("source", path);
+    steps.begin(Step::attach_bind).number(0).text(path);
+    Value& remaining = out.push_back(mount);
+    remaining.set("source", path);
     // Recursive read-only mode is already set, and must not extend to the nested volumes.
-    for (Value& option : left.member("options").mutable_items()) {
+    for (Value& option : remaining.member("options").mutable_items()) {
       if (option.as_string() == "rro") option = Value("ro");
     }
   }
@@ -100,10 +100,10 @@ class ExternalExecutor final : public OciExecutor {
     const std::string file = directory + "/process.json";
     mount_private_directory(steps, directory);
     write_file(steps, file, process);
-    std::vector<std::string> words = {"exec", "--process", file};
-    if (plan.tty) words.emplace_back("--tty");
-    words.push_back(context.container_id);
-    run(steps, context, words);
+    std::vector<std::string> arguments = {"exec", "--process", file};
+    if (plan.tty) arguments.emplace_back("--tty");
+    arguments.push_back(context.container_id);
+    run(steps, context, arguments);
     plan.steps = steps.finish();
     return plan;
   }
@@ -125,32 +125,38 @@ class ExternalExecutor final : public OciExecutor {
   // OCI runtimes look for cgroups only at the standard path, which some mount namespaces lack.
   static void add_cgroups(StepWriter& steps, const LaunchContext& context) {
     steps.begin(Step::propagation).text("/").number(MS_REC | MS_SLAVE);
-    const std::string usual = "/sys/fs/cgroup";
+    const std::string standard_path = "/sys/fs/cgroup";
     const auto& mounts = context.cgroup_mounts;
-    const bool there = std::all_of(mounts.begin(), mounts.end(), [&](const auto& m) {
-      return m.second == usual || m.second == usual + "/" + m.first;
+    const bool at_standard_path = std::all_of(mounts.begin(), mounts.end(), [&](const auto& m) {
+      return m.second == standard_path || m.second == standard_path + "/" + m.first;
     });
-    if (there) return;
+    if (at_standard_path) return;
     std::uint64_t slot = 0;
     for (const auto& [name, mount] : mounts) {
       steps.begin(Step::open_bind).number(slot++).text(mount).number(bind_private);
     }
     if (mounts.size() == 1 && context.cgroup.task_files.empty()) {  // version 2 alone
-      steps.begin(Step::place_bind).number(0).text(usual);
+      steps.begin(Step::attach_bind).number(0).text(standard_path);
       return;
     }
-    steps.begin(Step::mount).text("tmpfs").text(usual).text("tmpfs").number(0).text("mode=755");
+    steps.begin(Step::mount)
+        .text("tmpfs")
+        .text(standard_path)
+        .text("tmpfs")
+        .number(0)
+        .text("mode=755");
     slot = 0;
     for (const auto& [name, mount] : mounts) {
-      steps.begin(Step::place_bind).number(slot++).text(usual + "/" + name);
+      steps.begin(Step::attach_bind).number(slot++).text(standard_path + "/" + name);
     }
   }
 
-  // Its state lives and dies with the bundle.
-  void run(StepWriter& steps, const LaunchContext& context, const std::vector<std::string>& words) {
-    steps.begin(Step::exec).number(words.size() + 3);
+  // The runtime keeps its state in the bundle, so that it is removed with it.
+  void run(StepWriter& steps, const LaunchContext& context,
+           const std::vector<std::string>& arguments) {
+    steps.begin(Step::exec).number(arguments.size() + 3);
     steps.text(program_).text("--root").text(context.bundle + "/runtime");
-    for (const std::string& w : words) steps.text(w);
+    for (const std::string& w : arguments) steps.text(w);
     steps.number(1).text("PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
   }
 

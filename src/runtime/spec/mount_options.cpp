@@ -8,7 +8,7 @@
 namespace skiff::runtime {
 namespace {
 
-struct Word {
+struct KnownOption {
   std::string_view name;
   unsigned long set = 0;
   unsigned long clear = 0;
@@ -16,7 +16,7 @@ struct Word {
   std::uint64_t bind_clear = 0;
 };
 
-constexpr Word words[] = {
+constexpr KnownOption known_options[] = {
     {"ro", MS_RDONLY, 0, bind_read_only, 0},
     {"rro", MS_RDONLY, 0, bind_read_only | bind_recursive_read_only, 0},
     {"rw", 0, MS_RDONLY, 0, bind_read_only | bind_recursive_read_only},
@@ -54,9 +54,9 @@ MountOptions parse_mount_options(std::span<const api::Value> options) {
   MountOptions out;
   for (const auto& option : options) {
     const std::string& text = option.as_string();
-    const Word* known = std::find_if(std::begin(words), std::end(words),
-                                     [&](const Word& w) { return w.name == text; });
-    if (known == std::end(words)) {
+    const KnownOption* known = std::find_if(std::begin(known_options), std::end(known_options),
+                                            [&](const KnownOption& w) { return w.name == text; });
+    if (known == std::end(known_options)) {
       if (!out.data.empty()) out.data.push_back(',');
       out.data += text;
       continue;

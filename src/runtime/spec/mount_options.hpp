@@ -18,6 +18,6 @@ struct MountOptions {
   std::string data;  // file system options, comma-separated
 };
 
-MountOptions parse_mount_options(std::span<const api::Value> words);
+MountOptions parse_mount_options(std::span<const api::Value> options);
 
 }  // namespace skiff::runtime

@@ -180,9 +180,9 @@ void add_system_mounts(const OciInputs& in, Value& out) {
 // Adds the pod's shared mounts, unless the container overrides them.
 void add_pod_mounts(const OciInputs& in, std::vector<Mount>& mounts) {
   auto add = [&](const char* target, std::string source, bool read_only) {
-    bool own = std::any_of(mounts.begin(), mounts.end(),
-                           [&](const Mount& m) { return m.container_path == target; });
-    if (own) return;
+    bool overridden = std::any_of(mounts.begin(), mounts.end(),
+                                  [&](const Mount& m) { return m.container_path == target; });
+    if (overridden) return;
     Mount m;
     m.container_path = target;
     m.host_path = std::move(source);
@@ -203,8 +203,8 @@ Result<Value> all_mounts(const OciInputs& in) {
   add_pod_mounts(in, mounts);
   sort_mounts(mounts);
   if (in.finalize_mounts) SKIFF_CHECK(in.finalize_mounts(mounts));
-  // A volume at one of the system's own places takes that place. System mounts below it
-  // would be hidden, and their mount points would be resolved in the image.
+  // A volume replaces a system mount with the same target. System mounts below it would be hidden,
+  // and their mount points would be resolved in the image.
   auto& list = out.mutable_items();
   std::erase_if(list, [&](const Value& item) {
     return std::any_of(mounts.begin(), mounts.end(), [&](const Mount& m) {
@@ -223,23 +223,23 @@ Value namespaces(const OciInputs& in) {
     Value& item = out.push_back(Value::object({{"type", type}}));
     if (!path.empty()) item.set("path", std::move(path));
   };
-  auto held_by = [](int pid, const char* name) {
+  auto namespace_path = [](int pid, const char* name) {
     return "/proc/" + std::to_string(pid) + "/ns/" + name;
   };
-  if (!in.users_path.empty()) add("user", in.users_path);
+  if (!in.userns_path.empty()) add("user", in.userns_path);
   add("mount");
   // Node agents in privileged containers look for other pods' cgroups.
   if (!in.container->security.privileged) add("cgroup");
   if (in.target_pid > 0 || in.pause_pid > 0) {
-    add("pid", held_by(in.target_pid > 0 ? in.target_pid : in.pause_pid, "pid"));
+    add("pid", namespace_path(in.target_pid > 0 ? in.target_pid : in.pause_pid, "pid"));
   } else if (!in.sandbox->host_pid) {
     add("pid");
   }
   // Unlisted namespaces are inherited from the shim, which uses the host's if the pod requests
   // that.
-  if (!in.sandbox->host_ipc) add("ipc", held_by(in.shim_pid, "ipc"));
+  if (!in.sandbox->host_ipc) add("ipc", namespace_path(in.shim_pid, "ipc"));
   if (!in.sandbox->host_network) {
-    add("uts", held_by(in.shim_pid, "uts"));
+    add("uts", namespace_path(in.shim_pid, "uts"));
     add("network", in.netns_path);
   }
   return out;
@@ -295,10 +295,10 @@ Value linux_section(const OciInputs& in) {
   const SecurityContext& security = in.container->security;
   Value out = Value::object();
   out.set("namespaces", namespaces(in));
-  if (!in.users_path.empty()) {
+  if (!in.userns_path.empty()) {
     const Value ids = Value::object({{"containerID", 0},
-                                     {"hostID", in.sandbox->user_base},
-                                     {"size", SandboxConfig::user_count}});
+                                     {"hostID", in.sandbox->host_id_base},
+                                     {"size", SandboxConfig::id_mapping_size}});
     out.set("uidMappings", Value::array({ids}));
     out.set("gidMappings", Value::array({ids}));
   }

@@ -30,7 +30,7 @@ struct OciInputs {
   std::string sandbox_dir;       // holds shm
   std::string shared_files_dir;  // holds resolv.conf, hostname and hosts
   std::string netns_path;        // "" with the host's network
-  std::string users_path;        // the pod's user namespace; "" with the host's users
+  std::string userns_path;       // the pod's user namespace; "" with the host's users
   int shim_pid = 0;              // holds ipc and uts
   int pause_pid = 0;             // of a shared PID namespace; else 0
   int target_pid = 0;            // of the container whose processes this one sees; else 0

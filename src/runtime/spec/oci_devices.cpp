@@ -22,7 +22,7 @@ HostDevice from_stat(const struct stat& st, std::string path) {
   return d;
 }
 
-void gather(const std::string& directory, int depth, std::vector<HostDevice>& out) {
+void collect_devices(const std::string& directory, int depth, std::vector<HostDevice>& out) {
   DIR* dir = ::opendir(directory.c_str());
   if (!dir) return;
   while (dirent* entry = ::readdir(dir)) {
@@ -36,7 +36,7 @@ void gather(const std::string& directory, int depth, std::vector<HostDevice>& ou
     struct stat st;
     if (::lstat(path.c_str(), &st) != 0) continue;
     constexpr int max_depth = 4;
-    if (S_ISDIR(st.st_mode) && depth < max_depth) gather(path, depth + 1, out);
+    if (S_ISDIR(st.st_mode) && depth < max_depth) collect_devices(path, depth + 1, out);
     if (S_ISBLK(st.st_mode) || S_ISCHR(st.st_mode)) out.push_back(from_stat(st, path));
   }
   ::closedir(dir);
@@ -59,7 +59,7 @@ Result<HostDevice> find_device(const Device& device) {
 
 std::vector<HostDevice> all_host_devices() {
   std::vector<HostDevice> out;
-  gather("/dev", 0, out);
+  collect_devices("/dev", 0, out);
   return out;
 }
 

@@ -24,7 +24,8 @@ void add_root(StepWriter& steps, const RootSource& r) {
   }
 }
 
-RootSource add_mapped(StepWriter& steps, const RootSource& root, const std::string& scratch) {
+RootSource add_idmapped_root(StepWriter& steps, const RootSource& root,
+                             const std::string& scratch) {
   RootSource out = root;
   if (root.lower_dirs.empty()) {
     steps.begin(Step::map_layer).text(root.path).text(root.path);

@@ -1,4 +1,4 @@
-// The steps that mount a container's root file system at its place in the host's.
+// The steps that mount a container's root file system on its mount point on the host.
 #pragma once
 
 #include "skiff/runtime/executor.hpp"
@@ -7,7 +7,7 @@
 namespace skiff::runtime {
 
 void add_root(StepWriter& steps, const RootSource& root);
-// Mounts what the root is made of below `scratch` as the pod's own users see it; returns where.
-RootSource add_mapped(StepWriter& steps, const RootSource& root, const std::string& scratch);
+// Adds ID-mapped mounts of the root's layers below `scratch`, and returns their paths.
+RootSource add_idmapped_root(StepWriter& steps, const RootSource& root, const std::string& scratch);
 
 }  // namespace skiff::runtime

@@ -36,17 +36,17 @@ struct Condition {
 
 Condition evaluate(const Value& condition, sys::CapabilitySet capabilities) {
   Condition c;
-  auto note = [&c](bool holds) {
-    c.any_matches |= holds;
-    c.all_match &= holds;
+  auto add_result = [&c](bool matches) {
+    c.any_matches |= matches;
+    c.all_match &= matches;
   };
   for (const auto& cap : condition["caps"].items()) {
     auto number = sys::capability_number(cap.as_string());
-    note(number && ((capabilities >> static_cast<unsigned>(*number)) & 1U) != 0);
+    add_result(number && ((capabilities >> static_cast<unsigned>(*number)) & 1U) != 0);
   }
   if (condition["arches"].size() > 0) {
     auto arches = name_list(condition["arches"]);
-    note(std::find(arches.begin(), arches.end(), native_arch) != arches.end());
+    add_result(std::find(arches.begin(), arches.end(), native_arch) != arches.end());
   }
   // "minKernel" is older than any kernel skiff runs on.
   return c;

@@ -36,7 +36,7 @@ std::optional<PasswdEntry> find_passwd(std::string_view text, Match match) {
 
 // Calls `visit(name, gid, members)` for each group.
 template <class Visit>
-void each_group(std::string_view text, Visit visit) {
+void for_each_group(std::string_view text, Visit visit) {
   for (auto line : split(text, '\n')) {
     auto f = split(line, ':');
     if (f.size() < 3 || line.starts_with('#')) continue;
@@ -46,7 +46,7 @@ void each_group(std::string_view text, Visit visit) {
 
 Result<std::int64_t> group_id(std::string_view name, std::string_view text) {
   std::optional<std::int64_t> found = number(name);
-  each_group(text, [&](std::string_view group, std::int64_t gid, std::string_view) {
+  for_each_group(text, [&](std::string_view group, std::int64_t gid, std::string_view) {
     if (group == name && !found) found = gid;
   });
   if (found) return *found;
@@ -70,7 +70,7 @@ Result<void> check_range(const UserIds& ids) {
 
 }  // namespace
 
-std::string read_layered(const std::vector<std::string>& lower_dirs, const std::string& path) {
+std::string read_image_file(const std::vector<std::string>& lower_dirs, const std::string& path) {
   const auto file = resolve_in_layers(lower_dirs, path);
   if (!file || file->type != S_IFREG) return {};
   std::string text;
@@ -117,7 +117,7 @@ Result<UserIds> resolve_user(const SecurityContext& security, std::string_view i
   ids.groups = security.supplemental_groups;
   ids.groups.push_back(ids.gid);
   if (entry && !security.strict_supplemental_groups) {
-    each_group(group, [&](std::string_view name, std::int64_t gid, std::string_view members) {
+    for_each_group(group, [&](std::string_view name, std::int64_t gid, std::string_view members) {
       if (name == entry->name) return;  // as in containerd: another primary group replaces it
       auto names = split(members, ',');
       if (std::find(names.begin(), names.end(), entry->name) != names.end()) {

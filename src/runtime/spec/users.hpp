@@ -19,7 +19,7 @@ struct UserIds {
 
 // A file of an image, with links followed across layers. "" when it is missing or is not a
 // regular file. At most 1 MiB.
-std::string read_layered(const std::vector<std::string>& lower_dirs, const std::string& path);
+std::string read_image_file(const std::vector<std::string>& lower_dirs, const std::string& path);
 
 // Pure. `passwd` and `group` are those files' texts. Errors: invalid, worded as upstream words them
 // ("unable to find user foo: no matching entries in passwd file").

@@ -108,16 +108,16 @@ TEST_CASE("files of an image are looked up from the top layer down") {
   d.put("mid/etc/passwd", "mid");
   fs::create_directories(d.path + "/top/etc");
   std::vector<std::string> layers = {d.path + "/low", d.path + "/mid", d.path + "/top"};
-  CHECK(read_layered(layers, "/etc/passwd") == "mid");
-  CHECK(read_layered(layers, "/etc/only") == "only low");
-  CHECK(read_layered(layers, "/etc/none").empty());
+  CHECK(read_image_file(layers, "/etc/passwd") == "mid");
+  CHECK(read_image_file(layers, "/etc/only") == "only low");
+  CHECK(read_image_file(layers, "/etc/none").empty());
   // A link that leads out leads nowhere.
   d.put("secret", "host");
   fs::create_symlink("../../secret", d.path + "/top/etc/passwd");
-  CHECK(read_layered({d.path + "/top"}, "/etc/passwd").empty());
+  CHECK(read_image_file({d.path + "/top"}, "/etc/passwd").empty());
   fs::remove(d.path + "/top/etc/passwd");
   fs::create_directories(d.path + "/top/etc/passwd");
-  CHECK(read_layered(layers, "/etc/passwd").empty());
+  CHECK(read_image_file(layers, "/etc/passwd").empty());
 }
 
 TEST_CASE("layers copied on top of each other") {

@@ -71,12 +71,12 @@ TEST_CASE("plain and compressed layers are unpacked with their digests") {
                                    {"données/é", 'f', "é"},
                                    {"fifo", 'p', ""},
                                    {"null", 'c', ""}};
-  const std::string tar = tar_of(entries), packed = tar_of(entries, true);
-  for (const auto* bytes : {&tar, &packed}) {
+  const std::string tar = tar_of(entries), compressed = tar_of(entries, true);
+  for (const auto* bytes : {&tar, &compressed}) {
     const Scratch to;
     const auto layer = unpack(*bytes, to.path);
     REQUIRE(layer.has_value());
-    CHECK(layer->packed == sha256_hex(*bytes));
+    CHECK(layer->digest == sha256_hex(*bytes));
     if (bytes == &tar) CHECK(layer->diff_id == sha256_hex(tar));
     CHECK(layer->size == 2 + std::string("é").size());
     CHECK(text_of(to.path / "bin/tool") == "#!");

@@ -192,11 +192,11 @@ TEST_CASE("local registries") {
   for (const char* host :
        {"localhost", "localhost:5000", "127.0.0.1:5000", "[::1]:5000", "a.localhost"}) {
     CAPTURE(host);
-    CHECK(loopback_registry(host));
+    CHECK(is_loopback_registry(host));
   }
   for (const char* host : {"registry.test", "localhost.test", "127.evil.test", "10.0.0.1:5000"}) {
     CAPTURE(host);
-    CHECK_FALSE(loopback_registry(host));
+    CHECK_FALSE(is_loopback_registry(host));
   }
 }
 

@@ -63,7 +63,7 @@ struct Store {
     o.root = root.string();
     o.default_registry = std::move(registry);
     o.architecture = "amd64";
-    o.packed_free_percent = 0;
+    o.compressed_min_free_percent = 0;
     o.confine_unpacking = false;
     return o;
   }
@@ -227,9 +227,9 @@ class Lent final : public http::ResponseStream {
   http::Headers headers_;
 };
 
-Task<Result<std::unique_ptr<http::ResponseStream>>> lend(ImageStore* store, LayerName layer,
+Task<Result<std::unique_ptr<http::ResponseStream>>> lend(ImageStore* store, LayerDigests layer,
                                                          std::uint64_t offset, bool honest) {
-  const auto fd = co_await store->open_packed(std::move(layer));
+  const auto fd = co_await store->open_compressed(std::move(layer));
   if (!fd) co_return fd.error();
   std::unique_ptr<http::ResponseStream> response = std::make_unique<Lent>(*fd, offset, honest);
   co_return std::move(response);
@@ -447,7 +447,7 @@ TEST_CASE("pulling images") {
     REQUIRE(world.run(store->pull(ref)).has_value());
     bool honest = true;
     std::vector<std::string> requested;
-    const auto peers = [&](std::string image, LayerName layer, std::uint64_t offset) {
+    const auto peers = [&](std::string image, LayerDigests layer, std::uint64_t offset) {
       requested.push_back(std::move(image));
       return lend(&store.store, std::move(layer), offset, honest);
     };
@@ -462,10 +462,11 @@ TEST_CASE("pulling images") {
     third->set_peers(peers);
     REQUIRE(world.run(third->pull(ref)).has_value());
     CHECK(registry.ranges.size() == 2);
-    const LayerName layer{sha256_hex(registry.parts.layer), sha256_hex(registry.parts.layer)};
+    const LayerDigests layer{sha256_hex(registry.parts.layer), sha256_hex(registry.parts.layer)};
     REQUIRE(world.run(store->remove(ref)).has_value());
-    CHECK(world.run(store->open_packed(layer)).error().code == Code::not_found);
-    CHECK(world.run(store->open_packed({"../../index.json", "x"})).error().code == Code::not_found);
+    CHECK(world.run(store->open_compressed(layer)).error().code == Code::not_found);
+    CHECK(world.run(store->open_compressed({"../../index.json", "x"})).error().code ==
+          Code::not_found);
   }
   SECTION("a damaged layer is refused and leaves nothing") {
     registry.damaged = true;

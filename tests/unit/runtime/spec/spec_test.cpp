@@ -313,7 +313,7 @@ TEST_CASE("steps come in an order that is safe") {
   CHECK(index_of(steps, Step::propagation) < index_of(steps, Step::root_overlay));
   CHECK(index_of(steps, Step::root_overlay) < index_of(steps, Step::pivot));
   CHECK(index_of(steps, Step::pivot) < index_of(steps, Step::mount));
-  CHECK(index_of(steps, Step::pivot) < index_of(steps, Step::place_bind));
+  CHECK(index_of(steps, Step::pivot) < index_of(steps, Step::attach_bind));
   // The working directory is made before the root is closed to writing.
   CHECK(index_of(steps, Step::directory) < index_of(steps, Step::read_only_root));
   // Without no_new_privs the filter goes in while there is privilege.
