@@ -37,7 +37,7 @@ inline constexpr const char* kHostAddress = "10.41.1.1";
 inline constexpr const char* kHostLoopbackName = "host.localhost";
 inline constexpr const char* kHostLoopbackAddress = "169.254.41.2";
 
-// A message between supervisor and namespace init: words, with optional file descriptors.
+// A message between supervisor and namespace init: fields, with optional file descriptors.
 //
 //   to init         socket tcp|udp         request a socket in the inner network
 //                   machine NUMBER NAME DIRECTORY GROUPS... "" ARGV...
@@ -50,7 +50,7 @@ inline constexpr const char* kHostLoopbackAddress = "169.254.41.2";
 //                   ended NAME             the machine's node failed
 //                   failed WHY             the namespace init could not start
 struct InitMessage {
-  std::vector<std::string> words;
+  std::vector<std::string> fields;
   std::vector<int> descriptors;
 };
 Result<void> send_init_message(int fd, const InitMessage& message);
@@ -60,7 +60,7 @@ Result<InitMessage> receive_init_message(int fd);
 
 // The UID and GID mappings of the user namespace. Clusters started by root have none.
 struct IdMappings {
-  bool own = false;
+  bool rootless = false;       // a user namespace is needed
   std::int64_t first_uid = 0;  // start of the /etc/subuid range mapped to UIDs 1 and up
   std::int64_t first_gid = 0;  // the same for /etc/subgid
   std::int64_t count = 0;      // 0: only the caller is mapped, as root
@@ -72,11 +72,11 @@ struct InitProcess {
   int control = -1;
 };
 // Forks the namespace init, which exits with its parent. The caller must be single-threaded.
-Result<InitProcess> start_init(const IdMappings& users);
+Result<InitProcess> start_init(const IdMappings& mappings);
 
 // Runs `function` in a child that is root in the user namespace, for example to access files owned
 // by mapped UIDs, and returns its exit code. `namespaces` are CLONE_NEW* flags for further ones.
-Result<int> run_as_namespace_root(const IdMappings& users, std::uint64_t namespaces,
+Result<int> run_as_namespace_root(const IdMappings& mappings, std::uint64_t namespaces,
                                   const std::function<int()>& function);
 
 // Removes a directory that may contain files of pods' users, which exist only in the namespace.

@@ -164,13 +164,14 @@ api::Value check_requirements(const std::string& data_dir,
 int check_for_local_clusters(const std::string& data_dir, const api::Value& document) {
   const localcluster::IdMappings users = localcluster::find_id_mappings();
   if (document.is_null()) {
-    std::printf("Requirements for %slocal clusters (skiff up):\n", users.own ? "rootless " : "");
+    std::printf("Requirements for %slocal clusters (skiff up):\n",
+                users.rootless ? "rootless " : "");
     std::fflush(stdout);
   }
   const localcluster::DelegatedScope scope =
       localcluster::find_delegated_scope();  // not possible inside the user namespace
   const auto code = localcluster::run_as_namespace_root(users, CLONE_NEWNS | CLONE_NEWNET, [&] {
-    return report_requirements(check_requirements(data_dir, users.own ? &scope : nullptr),
+    return report_requirements(check_requirements(data_dir, users.rootless ? &scope : nullptr),
                                document);
   });
   if (code) return *code;

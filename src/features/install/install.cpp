@@ -34,21 +34,21 @@ using api::Value;
 constexpr const char* kOwnProgram = "/proc/self/exe";
 constexpr Duration kTimeout = 60s;
 
-Error failed(const std::string& what, const std::error_code& reason) {
+Error filesystem_error(const std::string& what, const std::error_code& reason) {
   return {Code::unavailable, "failed to " + what + ": " + reason.message()};
 }
 
-// "--https-port 7443 --cluster-init" as the file has it.
+// Converts flags such as "--https-port 7443 --cluster-init" to the configuration file's mapping.
 Value as_settings(const std::vector<std::string>& flags) {
   Value out = Value::object();
   for (std::size_t i = 0; i < flags.size(); ++i) {
-    const std::string word =
+    const std::string flag =
         flags[i].substr(std::min(flags[i].find_first_not_of('-'), flags[i].size()));
-    const std::size_t equals = word.find('=');
-    const std::string key = word == "d" ? "data-dir" : word.substr(0, equals);
+    const std::size_t equals = flag.find('=');
+    const std::string key = flag == "d" ? "data-dir" : flag.substr(0, equals);
     Value value = true;
     if (equals != std::string::npos) {
-      value = word.substr(equals + 1);
+      value = flag.substr(equals + 1);
     } else if (i + 1 < flags.size() && !flags[i + 1].starts_with('-')) {
       value = flags[++i];
     }
@@ -86,14 +86,14 @@ Result<std::vector<std::string>> with_environment(std::vector<std::string> flags
 // Keeps the settings of a previous installation unless `flags` overrides them.
 Result<void> write_config(const std::vector<std::string>& flags) {
   std::error_code ec;
-  const bool there = fs::exists(cli::kInstalledConfig, ec);
-  if (there && flags.empty()) return {};
+  const bool exists = fs::exists(cli::kInstalledConfig, ec);
+  if (exists && flags.empty()) return {};
   Value settings = Value::object();
-  if (there) {
+  if (exists) {
     SKIFF_TRY(settings, cli::read_yaml_file(cli::kInstalledConfig));
   }
-  const Value reported = as_settings(flags);
-  for (const api::Member& m : reported.members()) settings.set(m.name, m.value);
+  const Value from_flags = as_settings(flags);
+  for (const api::Member& m : from_flags.members()) settings.set(m.name, m.value);
   std::string text =
       "# Keys are the flags of `skiff server` (or `skiff agent`) without the leading dashes.\n";
   if (!settings.empty()) text += api::to_yaml(settings);
@@ -119,7 +119,7 @@ Result<void> stage_binary(files::AtomicFile& program) {
   fs::create_directories(fs::path(kInstalledProgram).parent_path(), ec);
   SKIFF_CHECK(program.open(0755));
   fs::copy_file(kOwnProgram, program.temporary_path(), fs::copy_options::overwrite_existing, ec);
-  if (ec) return failed("copy the skiff binary to " + program.temporary_path(), ec);
+  if (ec) return filesystem_error("copy the skiff binary to " + program.temporary_path(), ec);
   ::fchmod(program.fd(), 0755);  // the copy has the mode of a download
   return program.sync();
 }
@@ -129,7 +129,8 @@ Result<void> keep_previous_binary() {
   std::error_code ec;
   fs::remove(kPreviousProgram, ec);
   fs::create_hard_link(kInstalledProgram, kPreviousProgram, ec);
-  if (ec) return failed("keep the previous binary as " + std::string(kPreviousProgram), ec);
+  if (ec)
+    return filesystem_error("keep the previous binary as " + std::string(kPreviousProgram), ec);
   return files::sync_parent_directory(kPreviousProgram);
 }
 
@@ -137,8 +138,8 @@ Result<void> keep_previous_binary() {
 Task<bool> wait_ready(Env env, const ServiceManager* service, process::ServerOptions options) {
   std::error_code ec;
   const bool joined = options.agent && fs::exists(options.data_dir + "/agent.json", ec);
-  const TimePoint end = env.clock->now() + kTimeout;
-  while (env.clock->now() < end) {
+  const TimePoint deadline = env.clock->now() + kTimeout;
+  while (env.clock->now() < deadline) {
     co_await env.clock->sleep_for(options.agent ? 2s : 100ms);
     if (!service->active() || (joined && Upgrade(options.data_dir).pending())) continue;
     if (options.agent) co_return true;
@@ -164,8 +165,8 @@ Result<process::ServerOptions> parse_options(bool agent, const std::vector<std::
 
 // Starts the service with the installed configuration and waits until it is ready.
 Task<Result<void>> start_service(Env env, ServiceManager* service, bool agent) {
-  const std::vector<std::string> by_file{"--config", cli::kInstalledConfig};
-  SKIFF_CO_TRY(const process::ServerOptions options, parse_options(agent, by_file));
+  const std::vector<std::string> config_flags{"--config", cli::kInstalledConfig};
+  SKIFF_CO_TRY(const process::ServerOptions options, parse_options(agent, config_flags));
   process::exempt_cluster_from_proxy(options);
   const Result<void> started = service->restart();
   const bool ready = started && co_await wait_ready(env, service, options);
@@ -213,9 +214,9 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
   // A newer version may change how the state is written. A Raft member must keep the state it has
   // acknowledged, however, so its data is never rolled back.
   std::error_code ec;
-  const bool alone = !agent && !fs::exists(data_dir + "/server.json", ec);
+  const bool is_single_server = !agent && !fs::exists(data_dir + "/server.json", ec);
   Upgrade upgrade(data_dir);
-  if (const Result<void> begun = upgrade.begin(alone); !begun) {
+  if (const Result<void> begun = upgrade.begin(is_single_server); !begun) {
     // On a full disk, for example. The service must not stay stopped.
     upgrade.finish();
     SKIFF_CO_CHECK(service->restart());
@@ -231,8 +232,8 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
   }
   SKIFF_CO_CHECK(service->stop());
   SKIFF_CO_CHECK(upgrade.roll_back());
-  const Result<void> back = co_await start_service(env, service, agent);
-  if (back) co_return unavailable(cause + "; rolled back to the previous version");
+  const Result<void> restored = co_await start_service(env, service, agent);
+  if (restored) co_return unavailable(cause + "; rolled back to the previous version");
   co_return unavailable(
       "both the new and the previous version failed to become ready; see the log (journalctl -u "
       "skiff)");

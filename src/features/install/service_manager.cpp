@@ -42,7 +42,7 @@ Result<void> flush_file_system(const char* path) {
   return errno_error(errno, std::string("failed to flush the file system of ") + path);
 }
 
-bool names_agent(const char* service_file) {
+bool is_agent_service(const char* service_file) {
   const Result<std::string> text = files::read(service_file);
   return text && text->find("agent --config") != std::string::npos;
 }
@@ -60,15 +60,15 @@ std::string mount_requirement(const std::string& directory) {
   return ec ? "" : line + "\"\n";
 }
 
-constexpr fs::perms kPlain =
+constexpr fs::perms kFileMode =
     fs::perms::owner_read | fs::perms::owner_write | fs::perms::group_read | fs::perms::others_read;
-constexpr fs::perms kProgram =
-    kPlain | fs::perms::owner_exec | fs::perms::group_exec | fs::perms::others_exec;
+constexpr fs::perms kExecutableMode =
+    kFileMode | fs::perms::owner_exec | fs::perms::group_exec | fs::perms::others_exec;
 
 class Systemd final : public ServiceManager {
  public:
   std::string_view name() const override { return "systemd"; }
-  bool runs_agent() const override { return names_agent(kUnit); }
+  bool runs_agent() const override { return is_agent_service(kUnit); }
   Result<void> install(const ServiceSpec& spec) override {
     const std::string before =
         spec.before_start.empty() ? "" : "ExecStartPre=-" + spec.before_start + "\n";
@@ -96,7 +96,7 @@ TasksMax=infinity
 [Install]
 WantedBy=multi-user.target
 )";
-    SKIFF_CHECK(write(kUnit, unit, kPlain));
+    SKIFF_CHECK(write(kUnit, unit, kFileMode));
     SKIFF_CHECK(run("systemctl daemon-reload"));
     SKIFF_CHECK(run("systemctl enable skiff"));
     return flush_file_system(kUnit);
@@ -119,7 +119,7 @@ WantedBy=multi-user.target
 class OpenRc final : public ServiceManager {
  public:
   std::string_view name() const override { return "OpenRC"; }
-  bool runs_agent() const override { return names_agent(kScript); }
+  bool runs_agent() const override { return is_agent_service(kScript); }
   Result<void> install(const ServiceSpec& spec) override {
     const std::string& command = spec.command;
     const std::string before =
@@ -148,7 +148,7 @@ depend() {
   after firewall
 }
 )" + before;
-    SKIFF_CHECK(write(kScript, script, kProgram));
+    SKIFF_CHECK(write(kScript, script, kExecutableMode));
     SKIFF_CHECK(run("rc-update add skiff default"));
     return flush_file_system(kScript);
   }

@@ -28,12 +28,12 @@ class ServiceManager {
   virtual Result<void> install(const ServiceSpec& spec) = 0;
   // Whether the installed service runs `skiff agent`.
   virtual bool runs_agent() const = 0;
-  // Starts it, or starts it again with what is installed now.
+  // Starts or restarts the service with the installed binary and configuration.
   virtual Result<void> restart() = 0;
-  // Success when it does not run.
+  // Succeeds if the service is not running.
   virtual Result<void> stop() = 0;
   virtual bool active() const = 0;
-  // Stops it, and takes away what install() wrote. Success when there is nothing.
+  // Stops the service and removes what install() wrote. Succeeds if it is not installed.
   virtual Result<void> remove() = 0;
 };
 

@@ -87,7 +87,7 @@ Task<Result<void>> uninstall(Env env, UninstallArguments arguments) {
   std::vector<std::string> report;
   Result<void> done = co_await agent::clean_up_node(env, data_dir, &report);
   if (done) done = remove_installation(arguments, report);
-  for (const std::string& sentence : report) std::printf("%s.\n", sentence.c_str());
+  for (const std::string& line : report) std::printf("%s.\n", line.c_str());
   if (done) std::printf("Uninstalled skiff.\n");
   co_return done;
 }

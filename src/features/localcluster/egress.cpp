@@ -17,7 +17,7 @@ using asio::ip::tcp;
 using asio::ip::udp;
 
 constexpr std::uint16_t kDnsPort = 53;
-constexpr std::size_t kMaxQueries = 1000;  // on their way at a time; more are lost, as in a flood
+constexpr std::size_t kMaxQueries = 1000;     // in flight; further ones are dropped
 constexpr std::size_t kMaxHandshakes = 4096;  // the clients of displaced ones must retransmit
 
 // Returns the host's resolvers, including loopback ones that clusters cannot reach directly.
@@ -45,12 +45,12 @@ std::optional<tcp::endpoint> original_destination(TcpSocket& socket) {
 
 }  // namespace
 
-EgressProxy::EgressProxy(Env env, const InitClient& inside, std::uint16_t registry_port)
+EgressProxy::EgressProxy(Env env, const InitClient& init_client, std::uint16_t registry_port)
     : env_(env),
-      connections_(env.executor, tcp::v4(), inside.outbound()),
-      tcp_queries_(env.executor, tcp::v4(), inside.dns_stream()),
-      udp_queries_(env.executor, udp::v4(), inside.dns_packets()),
-      gate_(env.executor, inside.syn_socket()),
+      connections_(env.executor, tcp::v4(), init_client.egress_listener()),
+      tcp_queries_(env.executor, tcp::v4(), init_client.dns_tcp_listener()),
+      udp_queries_(env.executor, udp::v4(), init_client.dns_udp_socket()),
+      gate_(env.executor, init_client.syn_socket()),
       registry_port_(registry_port),
       handshake_shares_(kMaxHandshakes, Shares::WhenLargest::replace_oldest),
       query_shares_(kMaxQueries, Shares::WhenLargest::refuse),
@@ -81,8 +81,8 @@ Task<void> EgressProxy::watch_handshakes() {
   for (;;) {
     SynGate::Syn syn = co_await gate_.next();
     if (stopping_) co_return;
-    const auto [it, fresh] = handshakes_.try_emplace({syn.from, syn.to});
-    if (fresh) {
+    const auto [it, inserted] = handshakes_.try_emplace({syn.from, syn.to});
+    if (inserted) {
       Shares::Lease lease = handshake_shares_.acquire(syn.to.address().to_string());
       tasks_.spawn("handshake", complete_handshake(std::move(syn), std::move(lease)));
     } else if (it->second.outside) {
@@ -194,8 +194,8 @@ Task<void> EgressProxy::forward_tcp_query(TcpSocket inside) {
 }
 
 Task<void> EgressProxy::serve_dns() {
-  constexpr std::size_t kMax = 4096;
-  std::string buffer(kMax, '\0');
+  constexpr std::size_t kMaxQueryBytes = 4096;
+  std::string buffer(kMaxQueryBytes, '\0');
   for (;;) {
     udp::endpoint from;
     boost::system::error_code ec;
@@ -231,8 +231,8 @@ Task<void> EgressProxy::forward_query(std::string query, udp::endpoint from, Sha
       co_return text;
     };
     Task<std::string> waiting = response(&socket);
-    Task<void> giving_up = race(env_.clock->sleep_for(kTimeout), lease.revoked());
-    const auto text = co_await race_for(std::move(waiting), std::move(giving_up));
+    Task<void> deadline = race(env_.clock->sleep_for(kTimeout), lease.revoked());
+    const auto text = co_await race_for(std::move(waiting), std::move(deadline));
     if (!lease) co_return;
     if (!text || text->empty()) continue;
     udp_queries_.send_to(asio::buffer(*text), from, 0, ec);

@@ -14,7 +14,7 @@ namespace skiff::localcluster {
 
 class EgressProxy {
  public:
-  EgressProxy(Env env, const InitClient& inside, std::uint16_t registry_port);
+  EgressProxy(Env env, const InitClient& init_client, std::uint16_t registry_port);
   ~EgressProxy();
   void start();
   Task<void> stop();  // before the destructor

@@ -8,15 +8,15 @@
 namespace skiff::localcluster {
 
 InitClient::InitClient(Env env, InitProcess init,
-                       std::function<void(const std::string& name)> ended)
+                       std::function<void(const std::string& name)> on_exit)
     : env_(env),
       init_(init),
-      ended_(std::move(ended)),
+      on_exit_(std::move(on_exit)),
       control_(env.executor, init.control),
       sockets_(env.executor, 1024),
       udp_sockets_(env.executor, 1024) {}
 
-// Process 1 of the inside takes everybody else with it; waiting for it waits for them.
+// Killing PID 1 kills its whole namespace, and waitpid() returns once all have exited.
 InitClient::~InitClient() {
   ::kill(init_.pid, SIGKILL);
   ::waitpid(init_.pid, nullptr, 0);
@@ -27,30 +27,30 @@ InitClient::~InitClient() {
 Task<Result<void>> InitClient::start(TaskGroup& group) {
   co_await control_.async_wait(asio::posix::stream_descriptor::wait_read, asio::use_awaitable);
   SKIFF_CO_TRY(InitMessage message, receive_init_message(init_.control));
-  if (message.words.size() == 2 && message.words[0] == "failed") {
-    co_return Error{Code::unavailable, message.words[1]};
+  if (message.fields.size() == 2 && message.fields[0] == "failed") {
+    co_return Error{Code::unavailable, message.fields[1]};
   }
   if (message.descriptors.size() != listeners_.size()) {
     co_return Error{Code::internal, "unexpected message from the namespace init process"};
   }
   listeners_ = message.descriptors;
-  group.spawn("the inside", listen());
+  group.spawn("the inside", read_messages());
   co_return Result<void>();
 }
 
-Task<void> InitClient::listen() {
+Task<void> InitClient::read_messages() {
   for (;;) {
     co_await control_.async_wait(asio::posix::stream_descriptor::wait_read, asio::use_awaitable);
     const auto message = receive_init_message(init_.control);
     if (!message) {
       sockets_.close();
       udp_sockets_.close();
-      ended_("");
+      on_exit_("");
       co_return;
     }
-    if (message->words.size() == 2 && message->words[0] == "ended") ended_(message->words[1]);
+    if (message->fields.size() == 2 && message->fields[0] == "ended") on_exit_(message->fields[1]);
     for (const int fd : message->descriptors) {
-      Channel<int>& waiting = message->words.back() == "udp" ? udp_sockets_ : sockets_;
+      Channel<int>& waiting = message->fields.back() == "udp" ? udp_sockets_ : sockets_;
       if (!waiting.try_push(fd)) ::close(fd);
     }
   }
@@ -91,9 +91,9 @@ Result<void> InitClient::shut_down_machines() {
   return send_init_message(init_.control, {{"shutdown"}, {}});
 }
 
-Result<void> InitClient::start_machine(const std::vector<std::string>& words) {
+Result<void> InitClient::start_machine(const std::vector<std::string>& fields) {
   InitMessage message{{"machine"}, {}};
-  message.words.insert(message.words.end(), words.begin(), words.end());
+  message.fields.insert(message.fields.end(), fields.begin(), fields.end());
   return send_init_message(init_.control, message);
 }
 

@@ -16,9 +16,9 @@ namespace skiff::localcluster {
 
 class InitClient {
  public:
-  // Owns the namespace init process and its channel. `ended` receives the name of a machine that
+  // Owns the namespace init process and its channel. `on_exit` receives the name of a machine that
   // failed, or "" when the whole cluster has ended.
-  InitClient(Env env, InitProcess init, std::function<void(const std::string& name)> ended);
+  InitClient(Env env, InitProcess init, std::function<void(const std::string& name)> on_exit);
   ~InitClient();
 
   // Waits until the namespace init is ready, or returns its startup error. Then reads its messages
@@ -28,24 +28,24 @@ class InitClient {
   // Connects to a machine's port from inside the cluster's network.
   Task<Result<TcpSocket>> connect(std::string address, std::uint16_t port);
   Task<Result<asio::ip::udp::socket>> connect_udp(std::string address, std::uint16_t port);
-  Result<void> start_machine(const std::vector<std::string>& words);
-  // Kills the machine. `ended` reports when it is gone.
+  Result<void> start_machine(const std::vector<std::string>& fields);
+  // Kills the machine. `on_exit` reports when it is gone.
   Result<void> stop_machine(const std::string& name);
   // Starts a graceful shutdown of every machine.
   Result<void> shut_down_machines();
 
   // The egress listener. SO_ORIGINAL_DST gives each connection's destination.
-  int outbound() const noexcept { return listeners_[0]; }
-  int dns_stream() const noexcept { return listeners_[1]; }
-  int dns_packets() const noexcept { return listeners_[2]; }
+  int egress_listener() const noexcept { return listeners_[0]; }
+  int dns_tcp_listener() const noexcept { return listeners_[1]; }
+  int dns_udp_socket() const noexcept { return listeners_[2]; }
   int syn_socket() const noexcept { return listeners_[3]; }
 
  private:
-  Task<void> listen();
+  Task<void> read_messages();
 
   Env env_;
   InitProcess init_;
-  std::function<void(const std::string& name)> ended_;
+  std::function<void(const std::string& name)> on_exit_;
   asio::posix::stream_descriptor control_;
   Channel<int> sockets_;
   Channel<int> udp_sockets_;

@@ -69,56 +69,58 @@ void print_clusters(const Value& clusters) {
   }
 }
 
-Result<void> end_supervisor(const cli::LocalCluster& cluster, int signal) {
+Result<void> stop_supervisor(const cli::LocalCluster& cluster, int signal) {
   // The supervisor may be blocked on a message to the paused namespace init.
-  if (cluster.paused()) SKIFF_CHECK(signal_inside(cluster, SIGCONT));
+  if (cluster.paused()) SKIFF_CHECK(signal_cluster(cluster, SIGCONT));
   if (const pid_t supervisor = cluster.supervisor(); supervisor != 0) ::kill(supervisor, signal);
   constexpr int kTries = 12'000;
-  constexpr useconds_t kPause = 5'000;
+  constexpr useconds_t kPollInterval = 5'000;
   for (int i = 0; cluster.supervisor() != 0; ++i) {
     if (i == kTries)
       return Error{Code::timeout, "timed out waiting for the cluster's supervisor to exit"};
-    ::usleep(kPause);
+    ::usleep(kPollInterval);
   }
   return {};
 }
 
 Result<void> stop(const cli::LocalCluster& cluster) {
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
-  return end_supervisor(cluster, SIGTERM);
+  return stop_supervisor(cluster, SIGTERM);
 }
 
 Result<void> down(const cli::LocalCluster& cluster) {
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
   SKIFF_TRY(cli::LocalClusterSettings settings, cluster.settings());
   SKIFF_CHECK(
-      end_supervisor(cluster, SIGINT));  // its data is deleted, so pods need no grace period
-  const auto own = cluster.read_kubeconfig();
+      stop_supervisor(cluster, SIGINT));  // its data is deleted, so pods need no grace period
+  const auto cluster_kubeconfig = cluster.read_kubeconfig();
   const std::vector<cli::AddedContext> contexts = std::exchange(settings.contexts, {});
   Result<void> result = remove_cluster(cluster);
   if (!result) (void)cluster.save(settings);  // the next attempt has no contexts to remove
   for (const cli::AddedContext& added : contexts) {
-    const Result<void> removed = own ? cli::unmerge_kubeconfig(added, *own) : own.error();
+    const Result<void> removed = cluster_kubeconfig
+                                     ? cli::unmerge_kubeconfig(added, *cluster_kubeconfig)
+                                     : cluster_kubeconfig.error();
     if (result && !removed)
       result = annotate(removed.error(), "failed to remove context " + added.name);
   }
   return result;
 }
 
-int fail_lifecycle(const char* command, const Error& error) {
+int print_failure(const char* command, const Error& error) {
   std::fprintf(stderr, "skiff %s: %s\n", command, error.message.c_str());
   return 1;
 }
 
 bool has_context_in(const cli::LocalCluster& cluster, const std::string& kubeconfig) {
-  const auto is_it = [&](const std::string& file) {
+  const auto is_same_file = [&](const std::string& file) {
     std::error_code ec;
     return std::filesystem::equivalent(file, kubeconfig, ec);
   };
   const auto settings = cluster.settings();
-  return is_it(cluster.kubeconfig()) ||
+  return is_same_file(cluster.kubeconfig()) ||
          (settings &&
-          std::ranges::any_of(settings->contexts, is_it, &cli::AddedContext::kubeconfig));
+          std::ranges::any_of(settings->contexts, is_same_file, &cli::AddedContext::kubeconfig));
 }
 
 // Under sudo, the invoking user's clusters are found too.
@@ -228,20 +230,20 @@ Result<void> confirm_down(const Selection& selection) {
   return cli::confirm_deletion(join(targets, " and ") + ", with all volumes");
 }
 
-int for_each(const char* command, const char* usage, const std::vector<std::string>& args,
-             const char* done, Result<void> (*change)(const cli::LocalCluster& cluster),
-             LifecycleAction action = LifecycleAction::change) {
+int run_on_clusters(const char* command, const char* usage, const std::vector<std::string>& args,
+                    const char* done, Result<void> (*change)(const cli::LocalCluster& cluster),
+                    LifecycleAction action = LifecycleAction::change) {
   const auto selection = parse_clusters(args, usage, action);
-  if (!selection) return fail_lifecycle(command, selection.error());
+  if (!selection) return print_failure(command, selection.error());
   if (action == LifecycleAction::remove) {
     const Result<void> confirmed = confirm_down(*selection);
-    if (!confirmed) return fail_lifecycle(command, confirmed.error());
+    if (!confirmed) return print_failure(command, confirmed.error());
   }
   int code = 0;
   for (const cli::LocalCluster& cluster : selection->clusters) {
     const Result<void> changed = change(cluster);
     if (changed) std::printf("Cluster \"%s\" %s.\n", cluster.name().c_str(), done);
-    if (!changed) code = fail_lifecycle(command, changed.error());
+    if (!changed) code = print_failure(command, changed.error());
   }
   return code;
 }
@@ -255,8 +257,8 @@ int ls_main(std::vector<std::string> args) {
   output.add_to(flags, true);
   flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
-  if (!rest) return fail_lifecycle("ls", rest.error());
-  if (const auto known = output.check(); !known) return fail_lifecycle("ls", known.error());
+  if (!rest) return print_failure("ls", rest.error());
+  if (const auto known = output.check(); !known) return print_failure("ls", known.error());
   if (help || !rest->empty()) {
     std::fprintf(help ? stdout : stderr,
                  "usage: skiff ls      list local clusters and their forwarded ports\n\nFlags:\n%s",
@@ -277,19 +279,19 @@ int ls_main(std::vector<std::string> args) {
 }
 
 int pause_main(std::vector<std::string> args) {
-  return for_each(
+  return run_on_clusters(
       "pause", "usage: skiff pause [NAME...]      suspend a local cluster until skiff resume", args,
-      "is paused", [](const cli::LocalCluster& c) { return signal_inside(c, SIGSTOP); });
+      "is paused", [](const cli::LocalCluster& c) { return signal_cluster(c, SIGSTOP); });
 }
 
 int resume_main(std::vector<std::string> args) {
-  return for_each("resume", "usage: skiff resume [NAME...]      resume a paused local cluster",
-                  args, "resumed",
-                  [](const cli::LocalCluster& c) { return signal_inside(c, SIGCONT); });
+  return run_on_clusters(
+      "resume", "usage: skiff resume [NAME...]      resume a paused local cluster", args, "resumed",
+      [](const cli::LocalCluster& c) { return signal_cluster(c, SIGCONT); });
 }
 
 int stop_main(std::vector<std::string> args) {
-  return for_each(
+  return run_on_clusters(
       "stop",
       "usage: skiff stop [NAME...]      shut a local cluster down gracefully and keep its data",
       args, "is stopped", stop);
@@ -298,10 +300,10 @@ int stop_main(std::vector<std::string> args) {
 int start_main(std::vector<std::string> args) {
   const auto selection = parse_clusters(
       args, "usage: skiff start [NAME]      start a stopped local cluster", LifecycleAction::start);
-  if (!selection) return fail_lifecycle("start", selection.error());
+  if (!selection) return print_failure("start", selection.error());
   if (selection->clusters.empty()) return 0;
   const auto settings = selection->clusters.front().settings();
-  if (!settings) return fail_lifecycle("start", settings.error());
+  if (!settings) return print_failure("start", settings.error());
   UpArguments requested;
   requested.name = selection->clusters.front().name();
   requested.create = false;
@@ -315,9 +317,9 @@ int down_main(std::vector<std::string> args) {
     return config ? (*config)["current-context"].as_string() : std::string();
   };
   const std::string before = current_context();
-  const int code =
-      for_each("down", "usage: skiff down [NAME...]      delete a local cluster and all its data",
-               args, "deleted", down, LifecycleAction::remove);
+  const int code = run_on_clusters(
+      "down", "usage: skiff down [NAME...]      delete a local cluster and all its data", args,
+      "deleted", down, LifecycleAction::remove);
   if (const std::string now = current_context(); !now.empty() && now != before) {
     std::printf("kubectl now uses the context %s.\n", now.c_str());
   }

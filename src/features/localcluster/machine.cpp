@@ -56,18 +56,18 @@ Result<void> configure_network(const MachineStart& start) {
   SKIFF_TRY(auto route, netlink::Route::open());
   SKIFF_TRY(const auto eth0, route.link("eth0"));
   const Prefix machines = *Prefix::parse(kBridgeNetwork);
-  const Prefix own{*IpAddress::parse(machine_address(start.number)), machines.length};
-  SKIFF_CHECK(route.add_address(eth0.index, own));
+  const Prefix address{*IpAddress::parse(machine_address(start.number)), machines.length};
+  SKIFF_CHECK(route.add_address(eth0.index, address));
   netlink::LinkChange up;
   up.up = true;
   SKIFF_CHECK(route.change_link(eth0.index, up));
-  netlink::RouteEntry out;
-  out.gateway = *IpAddress::parse(kBridgeAddress);
-  out.interface = eth0.index;
-  return route.add_route(out);
+  netlink::RouteEntry default_route;
+  default_route.gateway = *IpAddress::parse(kBridgeAddress);
+  default_route.interface = eth0.index;
+  return route.add_route(default_route);
 }
 
-Result<void> write_output_to(const std::string& path) {
+Result<void> redirect_output_to(const std::string& path) {
   const int fd = ::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
   if (fd < 0) return errno_error(errno, "failed to open " + path);
   ::dup2(fd, STDOUT_FILENO);
@@ -79,7 +79,7 @@ Result<void> write_output_to(const std::string& path) {
 Result<void> set_up(const MachineStart& start) {
   ::prctl(PR_SET_NAME, "skiff-machine");
   const cli::LocalCluster cluster = cli::LocalCluster::at(start.directory);
-  SKIFF_CHECK(write_output_to(cluster.file("log")));
+  SKIFF_CHECK(redirect_output_to(cluster.file("log")));
   SKIFF_CHECK(join_cgroups(start.cgroup_files));
   SKIFF_CHECK(enter_node_root(cluster, start.name));
   SKIFF_CHECK(block_host_loopback());
@@ -91,7 +91,7 @@ Result<void> set_up(const MachineStart& start) {
 
 pid_t start_command(std::vector<std::string> command) {
   std::vector<char*> argv;
-  for (std::string& word : command) argv.push_back(word.data());
+  for (std::string& argument : command) argv.push_back(argument.data());
   argv.push_back(nullptr);
   posix_spawnattr_t attributes;
   posix_spawnattr_init(&attributes);
@@ -139,17 +139,17 @@ int run_machine(const MachineStart& start) {
     return 1;
   }
   const RealClock clock;
-  constexpr Duration kLived = 5s;       // a process that exits sooner has failed to start
+  constexpr Duration kMinUptime = 5s;   // a process that exits sooner has failed to start
   constexpr int kMaxEarlyCrashes = 20;  // it takes two to quarantine an object
   for (int early_crashes = 0;;) {
-    const TimePoint began = clock.now();
+    const TimePoint start_time = clock.now();
     const pid_t pid = start_command(start.command);
     if (pid < 0) return 1;
     node_process = pid;
     const int status = wait_for_command(pid);
     node_process = 0;
     if (machine_stopping != 0 || (WIFEXITED(status) && WEXITSTATUS(status) == 0)) return 0;
-    early_crashes = clock.now() - began < kLived ? early_crashes + 1 : 0;
+    early_crashes = clock.now() - start_time < kMinUptime ? early_crashes + 1 : 0;
     if (early_crashes > (WIFSIGNALED(status) ? kMaxEarlyCrashes : 0)) return 1;
     std::fprintf(stderr, "skiff: the node crashed and is restarting; its pods keep running\n");
   }

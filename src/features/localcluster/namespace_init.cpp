@@ -60,24 +60,24 @@ IdRange subordinate_ids(const char* path, const cli::LocalUser& user) {
   return {};
 }
 
-Result<void> map_users(pid_t pid, const IdMappings& users) {
+Result<void> write_id_mappings(pid_t pid, const IdMappings& mappings) {
   const std::string process = "/proc/" + std::to_string(pid);
   const auto uid = std::to_string(::geteuid());
   const auto gid = std::to_string(::getegid());
-  if (users.count > 0) {
-    const auto map = [&](const std::string& program, const std::string& own,
+  if (mappings.count > 0) {
+    const auto map = [&](const std::string& program, const std::string& own_id,
                          std::int64_t first) -> Result<void> {
       sys::Program helper;
-      helper.argv = {"/usr/bin/" + program, std::to_string(pid),        "0", own, "1", "1",
-                     std::to_string(first), std::to_string(users.count)};
+      helper.argv = {"/usr/bin/" + program, std::to_string(pid),           "0", own_id, "1", "1",
+                     std::to_string(first), std::to_string(mappings.count)};
       SKIFF_TRY(const sys::ProgramResult result, sys::run_program(helper));
       if (result.status == 0) return {};
       return Error{
           Code::forbidden,
           "failed to map this user's ranges from /etc/subuid and /etc/subgid: " + result.errors};
     };
-    SKIFF_CHECK(map("newuidmap", uid, users.first_uid));
-    return map("newgidmap", gid, users.first_gid);
+    SKIFF_CHECK(map("newuidmap", uid, mappings.first_uid));
+    return map("newgidmap", gid, mappings.first_gid);
   }
   sys::System& system = sys::real_system();
   int r = system.write_file((process + "/setgroups").c_str(), "deny");
@@ -89,15 +89,15 @@ Result<void> map_users(pid_t pid, const IdMappings& users) {
 
 // --- the namespace init process
 
-int tcp_listener(const char* address, std::uint16_t port, int type) {
+int open_listener(const char* address, std::uint16_t port, int type) {
   const int fd = ::socket(AF_INET, type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
   sockaddr_in in{};
   in.sin_family = AF_INET;
   in.sin_port = htons(port);
   ::inet_pton(AF_INET, address, &in.sin_addr);
-  constexpr int kWaiting = 128;
+  constexpr int kBacklog = 128;
   if (fd < 0 || ::bind(fd, reinterpret_cast<sockaddr*>(&in), sizeof in) != 0 ||
-      (type == SOCK_STREAM && ::listen(fd, kWaiting) != 0)) {
+      (type == SOCK_STREAM && ::listen(fd, kBacklog) != 0)) {
     if (fd >= 0) ::close(fd);
     return -1;
   }
@@ -113,7 +113,7 @@ std::uint16_t port_of(int fd) {
 
 // Redirects the connections that SynGate admits to the supervisor's listener. Other packets for
 // the outside are dropped, because this namespace does not forward.
-Result<void> send_outbound_to(std::uint16_t port) {
+Result<void> redirect_egress_to(std::uint16_t port) {
   constexpr std::uint8_t kTcp = IPPROTO_TCP;
   netlink::Bytes target;
   nft::append_part(target, *IpAddress::parse(kBridgeAddress));
@@ -141,8 +141,8 @@ Result<void> make_bridge() {
   if (int r = sys::real_system().loopback_up(); r < 0)
     return errno_error(-r, "failed to bring up the loopback interface");
   // Exempt bridged node-to-node traffic from our rules, even if br_netfilter is loaded.
-  const auto apart = netlink::write_sysctl("net/bridge/bridge-nf-call-iptables", "0");
-  if (!apart && apart.error().code != Code::not_found) return apart;
+  const auto disabled = netlink::write_sysctl("net/bridge/bridge-nf-call-iptables", "0");
+  if (!disabled && disabled.error().code != Code::not_found) return disabled;
   // A new namespace inherits these from the host. SynGate depends on all of them being off.
   for (const char* name : {"ip_forward", "conf/all/rp_filter", "conf/lo/rp_filter"}) {
     SKIFF_CHECK(netlink::write_sysctl(std::string("net/ipv4/") + name, "0"));
@@ -152,8 +152,8 @@ Result<void> make_bridge() {
   constexpr std::uint32_t kMtu = 1500;
   SKIFF_CHECK(route.add_bridge(kBridge, kMac, kMtu));
   SKIFF_TRY(const auto bridge, route.link(kBridge));
-  const Prefix own{*IpAddress::parse(kBridgeAddress), Prefix::parse(kBridgeNetwork)->length};
-  SKIFF_CHECK(route.add_address(bridge.index, own));
+  const Prefix address{*IpAddress::parse(kBridgeAddress), Prefix::parse(kBridgeNetwork)->length};
+  SKIFF_CHECK(route.add_address(bridge.index, address));
   netlink::LinkChange up;
   up.up = true;
   SKIFF_CHECK(route.change_link(bridge.index, up));
@@ -163,7 +163,7 @@ Result<void> make_bridge() {
   return route.add_route(to_services);
 }
 
-Result<void> mount_inside() {
+Result<void> set_up_mounts() {
   sys::System& system = sys::real_system();
   int r = system.mount("none", "/", nullptr, MS_REC | MS_SLAVE, nullptr);
   if (r < 0) return errno_error(-r, "failed to make mounts private");
@@ -187,12 +187,12 @@ class NamespaceInit {
     sigemptyset(&children);
     sigaddset(&children, SIGCHLD);
     ::sigprocmask(SIG_BLOCK, &children, nullptr);
-    const int ended = ::signalfd(-1, &children, SFD_CLOEXEC | SFD_NONBLOCK);
-    pollfd wait[] = {{control_, POLLIN, 0}, {ended, POLLIN, 0}};
+    const int signal_fd = ::signalfd(-1, &children, SFD_CLOEXEC | SFD_NONBLOCK);
+    pollfd fds[] = {{control_, POLLIN, 0}, {signal_fd, POLLIN, 0}};
     for (;;) {
-      if (::poll(wait, 2, -1) < 0 && errno != EINTR) return 1;
-      if (wait[1].revents != 0) reap(ended);
-      if (wait[0].revents == 0) continue;
+      if (::poll(fds, 2, -1) < 0 && errno != EINTR) return 1;
+      if (fds[1].revents != 0) reap(signal_fd);
+      if (fds[0].revents == 0) continue;
       auto message = receive_init_message(control_);
       if (!message) return 0;  // the supervisor has exited
       handle_message(*message);
@@ -201,23 +201,23 @@ class NamespaceInit {
 
  private:
   Result<void> begin() {
-    SKIFF_CHECK(mount_inside());
+    SKIFF_CHECK(set_up_mounts());
     SKIFF_CHECK(make_bridge());
-    const int out = tcp_listener(kBridgeAddress, 0, SOCK_STREAM);
-    const int dns_tcp = tcp_listener(kBridgeAddress, 53, SOCK_STREAM);
-    const int dns_udp = tcp_listener(kBridgeAddress, 53, SOCK_DGRAM);
+    const int out = open_listener(kBridgeAddress, 0, SOCK_STREAM);
+    const int dns_tcp = open_listener(kBridgeAddress, 53, SOCK_STREAM);
+    const int dns_udp = open_listener(kBridgeAddress, 53, SOCK_DGRAM);
     if (out < 0 || dns_tcp < 0 || dns_udp < 0)
       return errno_error(errno, "failed to listen in the cluster's network namespace");
-    SKIFF_CHECK(send_outbound_to(port_of(out)));
+    SKIFF_CHECK(redirect_egress_to(port_of(out)));
     SKIFF_TRY(const UniqueFd gate, open_syn_socket(kBridge));
     SKIFF_CHECK(send_init_message(control_, {{"ready"}, {out, dns_tcp, dns_udp, gate.get()}}));
     for (const int fd : {out, dns_tcp, dns_udp}) ::close(fd);
     return {};
   }
 
-  void reap(int ended) {
+  void reap(int signal_fd) {
     signalfd_siginfo info{};
-    while (::read(ended, &info, sizeof info) > 0) {
+    while (::read(signal_fd, &info, sizeof info) > 0) {
     }
     for (;;) {
       const pid_t pid = ::waitpid(-1, nullptr, WNOHANG);
@@ -230,32 +230,32 @@ class NamespaceInit {
   }
 
   void handle_message(const InitMessage& message) {
-    const auto& words = message.words;
-    if (words.empty()) return;
-    if (words[0] == "socket") {
-      const int type = words.back() == "udp" ? SOCK_DGRAM : SOCK_STREAM;
+    const auto& fields = message.fields;
+    if (fields.empty()) return;
+    if (fields[0] == "socket") {
+      const int type = fields.back() == "udp" ? SOCK_DGRAM : SOCK_STREAM;
       const UniqueFd fd(::socket(AF_INET, type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
-      (void)send_init_message(control_, {words, {fd.get()}});
+      (void)send_init_message(control_, {fields, {fd.get()}});
       return;
     }
-    if (words[0] == "shutdown") {
+    if (fields[0] == "shutdown") {
       for (const auto& [pid, name] : machines_) ::kill(pid, SIGTERM);
       return;
     }
-    if (words[0] == "stop") {
+    if (fields[0] == "stop") {
       for (const auto& [pid, name] : machines_) {
-        if (name == words.back()) ::kill(pid, SIGKILL);
+        if (name == fields.back()) ::kill(pid, SIGKILL);
       }
       return;
     }
-    if (words[0] != "machine" || words.size() < 6) return;
+    if (fields[0] != "machine" || fields.size() < 6) return;
     MachineStart start;
-    start.number = std::atoi(words[1].c_str());
-    start.name = words[2];
-    start.directory = words[3];
+    start.number = std::atoi(fields[1].c_str());
+    start.name = fields[2];
+    start.directory = fields[3];
     std::size_t i = 4;
-    for (; i < words.size() && !words[i].empty(); ++i) start.cgroup_files.push_back(words[i]);
-    for (++i; i < words.size(); ++i) start.command.push_back(words[i]);
+    for (; i < fields.size() && !fields[i].empty(); ++i) start.cgroup_files.push_back(fields[i]);
+    for (++i; i < fields.size(); ++i) start.command.push_back(fields[i]);
     if (const auto started = start_machine(start); !started) {
       std::fprintf(stderr, "skiff: %s: %s\n", start.name.c_str(), started.error().message.c_str());
       (void)send_init_message(control_, {{"ended", start.name}, {}});
@@ -266,9 +266,9 @@ class NamespaceInit {
     int pipe[2];
     if (::pipe2(pipe, O_CLOEXEC) != 0) return errno_error(errno, "failed to create a pipe");
     start.attached = pipe[0];
-    constexpr std::uint64_t kOwn =
+    constexpr std::uint64_t kNamespaces =
         CLONE_NEWPID | CLONE_NEWNS | CLONE_NEWNET | CLONE_NEWUTS | CLONE_NEWIPC;
-    const pid_t pid = sys::real_system().fork_into(kOwn, -1, nullptr);
+    const pid_t pid = sys::real_system().fork_into(kNamespaces, -1, nullptr);
     if (pid == 0) {
       ::close(pipe[1]);
       ::close(control_);
@@ -319,9 +319,9 @@ class NamespaceInit {
 };
 
 // Waits for the ID mappings, so that the following steps run as root.
-bool wait_for_start(int go) {
+bool wait_for_start(int start_pipe) {
   char byte = 0;
-  return ::read(go, &byte, 1) == 1;
+  return ::read(start_pipe, &byte, 1) == 1;
 }
 
 }  // namespace
@@ -334,7 +334,7 @@ std::string machine_address(int number) {
 
 Result<void> send_init_message(int fd, const InitMessage& message) {
   std::string text;
-  for (const std::string& word : message.words) text += word + '\0';
+  for (const std::string& word : message.fields) text += word + '\0';
   iovec data{text.data(), text.size()};
   alignas(cmsghdr) char space[CMSG_SPACE(kMaxDescriptors * sizeof(int))] = {};
   msghdr header{};
@@ -380,48 +380,50 @@ Result<InitMessage> receive_init_message(int fd) {
   text.resize(static_cast<std::size_t>(n));
   for (std::size_t at = 0; at < text.size();) {
     const std::size_t end = text.find('\0', at);
-    message.words.push_back(text.substr(at, end - at));
+    message.fields.push_back(text.substr(at, end - at));
     at = end == std::string::npos ? text.size() : end + 1;
   }
   return message;
 }
 
 IdMappings find_id_mappings() {
-  IdMappings users;
-  users.own = ::geteuid() != 0;
-  if (!users.own || !have_program("/usr/bin/newuidmap") || !have_program("/usr/bin/newgidmap")) {
-    return users;
+  IdMappings mappings;
+  mappings.rootless = ::geteuid() != 0;
+  if (!mappings.rootless || !have_program("/usr/bin/newuidmap") ||
+      !have_program("/usr/bin/newgidmap")) {
+    return mappings;
   }
   const std::optional<cli::LocalUser> user = cli::user_by_id(::geteuid());
-  if (!user) return users;  // newuidmap refuses a user without a name
+  if (!user) return mappings;  // newuidmap refuses a user without a name
   const IdRange uids = subordinate_ids("/etc/subuid", *user);
   const IdRange gids = subordinate_ids("/etc/subgid", *user);
-  users.first_uid = uids.first;
-  users.first_gid = gids.first;
-  users.count = std::min(uids.count, gids.count);
-  return users;
+  mappings.first_uid = uids.first;
+  mappings.first_gid = gids.first;
+  mappings.count = std::min(uids.count, gids.count);
+  return mappings;
 }
 
 namespace {
 
-// Forks into `flags` (and users, where asked for); the child runs `function` once it is root.
+// Forks into the namespaces `flags`, and a user namespace if rootless. The child runs `function`
+// once its IDs are mapped.
 template <class F>
-Result<pid_t> fork_inside(const IdMappings& users, std::uint64_t flags, F function) {
-  int go[2];
-  if (::pipe2(go, O_CLOEXEC) != 0) return errno_error(errno, "failed to create a pipe");
-  if (users.own) flags |= CLONE_NEWUSER;
+Result<pid_t> fork_into_namespaces(const IdMappings& mappings, std::uint64_t flags, F function) {
+  int start_pipe[2];
+  if (::pipe2(start_pipe, O_CLOEXEC) != 0) return errno_error(errno, "failed to create a pipe");
+  if (mappings.rootless) flags |= CLONE_NEWUSER;
   const pid_t pid = sys::real_system().fork_into(flags, -1, nullptr);
   if (pid == 0) {
-    ::close(go[1]);
-    ::_exit(wait_for_start(go[0]) ? function() : 1);
+    ::close(start_pipe[1]);
+    ::_exit(wait_for_start(start_pipe[0]) ? function() : 1);
   }
-  ::close(go[0]);
+  ::close(start_pipe[0]);
   Result<void> mapped;
   if (pid < 0) mapped = errno_error(-pid, "failed to create the cluster's namespaces");
-  if (mapped && users.own) mapped = map_users(pid, users);
-  if (mapped && ::write(go[1], "+", 1) != 1)
+  if (mapped && mappings.rootless) mapped = write_id_mappings(pid, mappings);
+  if (mapped && ::write(start_pipe[1], "+", 1) != 1)
     mapped = errno_error(errno, "failed to start the namespace init process");
-  ::close(go[1]);
+  ::close(start_pipe[1]);
   if (mapped) return pid;
   if (pid > 0) ::waitpid(pid, nullptr, 0);  // it has seen the pipe close
   return mapped.error();
@@ -429,19 +431,19 @@ Result<pid_t> fork_inside(const IdMappings& users, std::uint64_t flags, F functi
 
 }  // namespace
 
-Result<InitProcess> start_init(const IdMappings& users) {
+Result<InitProcess> start_init(const IdMappings& mappings) {
   int ends[2];
   if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
     return errno_error(errno, "failed to create a socket");
   }
-  constexpr std::uint64_t kOwn = CLONE_NEWPID | CLONE_NEWNS | CLONE_NEWNET;
+  constexpr std::uint64_t kNamespaces = CLONE_NEWPID | CLONE_NEWNS | CLONE_NEWNET;
   auto run = [&] {
     ::prctl(PR_SET_PDEATHSIG, SIGKILL);
     ::prctl(PR_SET_NAME, "skiff-hub");
     ::close(ends[0]);
     return NamespaceInit(ends[1]).run();
   };
-  const auto pid = fork_inside(users, kOwn, run);
+  const auto pid = fork_into_namespaces(mappings, kNamespaces, run);
   ::close(ends[1]);
   if (!pid) {
     ::close(ends[0]);
@@ -450,9 +452,9 @@ Result<InitProcess> start_init(const IdMappings& users) {
   return InitProcess{*pid, ends[0]};
 }
 
-Result<int> run_as_namespace_root(const IdMappings& users, std::uint64_t namespaces,
+Result<int> run_as_namespace_root(const IdMappings& mappings, std::uint64_t namespaces,
                                   const std::function<int()>& function) {
-  SKIFF_TRY(const pid_t pid, fork_inside(users, namespaces, function));
+  SKIFF_TRY(const pid_t pid, fork_into_namespaces(mappings, namespaces, function));
   int status = 0;
   while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
   }
@@ -462,8 +464,8 @@ Result<int> run_as_namespace_root(const IdMappings& users, std::uint64_t namespa
 Result<void> remove_cluster_files(const std::string& directory) {
   if (sys::remove_tree(directory)) return {};
   const auto remove = [&] { return sys::remove_tree(directory) ? 0 : 1; };
-  if (const IdMappings users = find_id_mappings(); users.own) {
-    (void)run_as_namespace_root(users, 0, remove);
+  if (const IdMappings mappings = find_id_mappings(); mappings.rootless) {
+    (void)run_as_namespace_root(mappings, 0, remove);
   }
   return sys::remove_tree(directory);  // reports what is left
 }

@@ -20,7 +20,7 @@ namespace skiff::localcluster {
 
 namespace fs = std::filesystem;
 
-Result<void> signal_inside(const cli::LocalCluster& cluster, int number) {
+Result<void> signal_cluster(const cli::LocalCluster& cluster, int number) {
   const pid_t supervisor = cluster.supervisor();
   if (supervisor == 0) return cluster.require_running();
   std::set<pid_t> signaled;
@@ -102,11 +102,11 @@ Result<void> power_off(const cli::LocalCluster& cluster, const std::string& node
   const pid_t supervisor = cluster.supervisor();
   if (supervisor == 0) return cluster.require_running();
   for (const pid_t pid : cli::process_tree(supervisor)) {
-    std::string words;
+    std::string command_line;
     const std::string path = "/proc/" + std::to_string(pid) + "/cmdline";
-    if (sys::real_system().read_file(path.c_str(), words) < 0) continue;
+    if (sys::real_system().read_file(path.c_str(), command_line) < 0) continue;
     const pid_t parent = cli::parent_process(pid);
-    if (words.find(wanted) == std::string::npos || parent <= 0) continue;
+    if (command_line.find(wanted) == std::string::npos || parent <= 0) continue;
     if (::kill(parent, SIGKILL) == 0) return {};
     return errno_error(errno, "failed to stop " + node);
   }

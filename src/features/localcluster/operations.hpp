@@ -25,7 +25,7 @@ class ClusterLock {
 };
 
 // Sends a signal to every process of the cluster except its supervisor.
-Result<void> signal_inside(const cli::LocalCluster& cluster, int number);
+Result<void> signal_cluster(const cli::LocalCluster& cluster, int number);
 
 // Fails with conflict if the directory of a new cluster has files, which would be deleted with it.
 Result<void> check_directory_is_unused(const cli::LocalCluster& cluster);

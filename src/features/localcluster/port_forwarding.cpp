@@ -45,9 +45,10 @@ struct PortForwarder::Listener {
   PortTarget target;
 };
 
-PortForwarder::PortForwarder(Env env, InitClient& inside, std::string address, std::string file)
+PortForwarder::PortForwarder(Env env, InitClient& init_client, std::string address,
+                             std::string file)
     : env_(env),
-      init_client_(inside),
+      init_client_(init_client),
       address_(std::move(address)),
       file_(std::move(file)),
       changed_(env.executor),
@@ -167,7 +168,7 @@ void PortForwarder::add_informer(client::Client& client, client::Ref ref,
   auto informer = std::make_unique<client::Informer>(env_, client, std::move(ref), options);
   informer->add_handler(
       [this, ports_of](const client::ObjectPtr& previous, const client::ObjectPtr& current) {
-        Claimant before;
+        PortOwner before;
         if (previous) {
           if (auto entry = plans_.extract(previous->uid())) before = std::move(entry.mapped());
         }
@@ -183,8 +184,8 @@ void PortForwarder::add_informer(client::Client& client, client::Ref ref,
 
 void PortForwarder::reconcile() {
   PortPlan wanted;
-  for (const auto& [uid, claimant] : plans_) {
-    for (const auto& [port, target] : claimant.plan) add_target(wanted, port, target);
+  for (const auto& [uid, owner] : plans_) {
+    for (const auto& [port, target] : owner.plan) add_target(wanted, port, target);
   }
   std::erase_if(listeners_, [&](const auto& entry) {
     if (!wanted.contains(entry.first)) entry.second->close();
@@ -208,23 +209,23 @@ void PortForwarder::reconcile() {
 }
 
 void PortForwarder::record_events() {
-  for (auto& [uid, claimant] : plans_) {
-    if (!claimant.object) continue;
-    auto earlier = std::exchange(claimant.announced, {});
-    for (const auto& [port, target] : claimant.plan) {
+  for (auto& [uid, owner] : plans_) {
+    if (!owner.object) continue;
+    auto earlier = std::exchange(owner.announced, {});
+    for (const auto& [port, target] : owner.plan) {
       const std::string name = "Port " + std::to_string(port.number) + (port.udp ? "/UDP" : "/TCP");
       const auto found = listeners_.find(port);
       const Listener* listener = found == listeners_.end() ? nullptr : found->second.get();
       std::string message = name + " is not forwarded from the host: no free port was found";
       if (listener != nullptr) {
-        const bool leads_here =
+        const bool is_same_target =
             listener->target.address == target.address && listener->target.port == target.port;
-        if (!leads_here || listener->host_port == port.number) continue;
+        if (!is_same_target || listener->host_port == port.number) continue;
         message = name + " is forwarded from " + listener->address + " on the host";
       }
-      claimant.announced[port] = message;
+      owner.announced[port] = message;
       if (earlier[port] == message) continue;
-      events_->event(*claimant.object, listener ? "Normal" : "Warning",
+      events_->event(*owner.object, listener ? "Normal" : "Warning",
                      listener ? "PortForwarded" : "PortNotForwarded", message);
     }
   }
@@ -233,7 +234,7 @@ void PortForwarder::record_events() {
 Task<void> PortForwarder::repeat_events() {
   while (!stopping_) {
     co_await env_.clock->sleep_for(kEventInterval);
-    for (auto& [uid, claimant] : plans_) claimant.announced.clear();
+    for (auto& [uid, owner] : plans_) owner.announced.clear();
     record_events();
   }
 }
@@ -242,14 +243,14 @@ api::Value PortForwarder::node_annotations() const {
   api::Value ports = api::Value::object();
   api::Value targets = api::Value::object();
   for (const auto& [port, listener] : listeners_) {
-    const std::int64_t on_host = listener->host_port;
+    const std::int64_t host_port = listener->host_port;
     const std::string key = (port.udp ? "UDP/" : "TCP/") + std::to_string(port.number);
-    if (on_host != port.number) {
-      ports.set(key, on_host);
+    if (host_port != port.number) {
+      ports.set(key, host_port);
       targets.set(key, listener->target.name);
     }
     for (const auto& [name, number] : ingress_ports_) {
-      if (port == ClusterPort{number, false}) ports.set(name, on_host);
+      if (port == ClusterPort{number, false}) ports.set(name, host_port);
     }
   }
   return api::Value::object({{wellknown::kForwardedPorts, api::to_json(ports)},

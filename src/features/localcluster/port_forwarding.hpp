@@ -21,7 +21,7 @@ namespace skiff::localcluster {
 
 class PortForwarder {
  public:
-  PortForwarder(Env env, InitClient& inside, std::string address, std::string file);
+  PortForwarder(Env env, InitClient& init_client, std::string address, std::string file);
   ~PortForwarder();
 
   // Opens the API server's port. After a failure, nothing is open.
@@ -38,7 +38,7 @@ class PortForwarder {
  private:
   struct Listener;
   struct UdpFlow;
-  struct Claimant {
+  struct PortOwner {
     PortPlan plan;
     client::ObjectPtr object;                      // null for the settings
     std::map<ClusterPort, std::string> announced;  // the latest Event about each port
@@ -68,7 +68,7 @@ class PortForwarder {
   bool stopping_ = false;
   bool ingress_ = false;
   std::int64_t watched_nodes_ = 0;
-  std::map<std::string, Claimant> plans_;  // by object UID; "" for those from the settings
+  std::map<std::string, PortOwner> plans_;  // by object UID; "" for those from the settings
   std::multimap<ClusterPort, ListenerPtr> listeners_;
   std::vector<std::unique_ptr<client::Informer>> informers_;
   std::map<std::string, std::uint16_t> ingress_ports_;  // "http" and "https", in the cluster

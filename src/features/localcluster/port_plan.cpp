@@ -22,8 +22,8 @@ bool is_ipv4(const std::string& text) {
 
 void add_target(PortPlan& plan, ClusterPort port, const PortTarget& target) {
   if (port.number == 0) return;
-  const auto [it, fresh] = plan.try_emplace(port, target);
-  if (!fresh && target < it->second) it->second = target;
+  const auto [it, inserted] = plan.try_emplace(port, target);
+  if (!inserted && target < it->second) it->second = target;
 }
 
 PortPlan ports_of_service(const api::Value& object) {

@@ -40,8 +40,8 @@ Result<std::unique_ptr<sys::Cgroups>> open_cgroups(const cli::LocalCluster& clus
     if (!has_delegated_cgroup()) return std::unique_ptr<sys::Cgroups>();
     return sys::make_cgroups(system, "nodes");
   }
-  const auto seen = sys::detect_cgroup_layout(system);
-  if (!seen && seen.error().code == Code::unavailable) {
+  const auto layout = sys::detect_cgroup_layout(system);
+  if (!layout && layout.error().code == Code::unavailable) {
     // `ip netns exec` hides these mounts, so recreate them in a private mount namespace.
     if (int r = system.unshare(CLONE_NEWNS); r < 0)
       return errno_error(-r, "failed to create a namespace");
@@ -49,12 +49,12 @@ Result<std::unique_ptr<sys::Cgroups>> open_cgroups(const cli::LocalCluster& clus
     SKIFF_CHECK(sys::mount_cgroup_hierarchies(system, cluster.file("cgroup")));
   }
   // Another user's cluster may have the same name, but not the same directory.
-  const std::string mark = pki::sha256_hex(cluster.directory()).substr(0, 8);
-  return sys::make_cgroups(system, "", "skiff-up-" + cluster.name() + "-" + mark);
+  const std::string suffix = pki::sha256_hex(cluster.directory()).substr(0, 8);
+  return sys::make_cgroups(system, "", "skiff-up-" + cluster.name() + "-" + suffix);
 }
 
-// Files that a machine writes itself into to be in `group`.
-Result<std::vector<std::string>> enter_files(sys::Cgroups* groups, const std::string& group) {
+// Creates `group`, and returns the files to which a machine writes "0" to join it.
+Result<std::vector<std::string>> cgroup_join_files(sys::Cgroups* groups, const std::string& group) {
   std::vector<std::string> files;
   if (groups == nullptr) return files;
   SKIFF_CHECK(groups->create(group));
@@ -87,9 +87,9 @@ class Supervisor {
         groups_(groups),
         blocking_(1),
         env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
-        init_client_(env_, init, [this](const std::string& name) { machine_ended(name); }),
+        init_client_(env_, init, [this](const std::string& name) { on_machine_exit(name); }),
         tasks_(env_.executor),
-        over_(env_.executor) {}
+        changed_(env_.executor) {}
 
   Task<void> run(int* exit_code) {
     const Result<void> started = co_await start();
@@ -97,21 +97,21 @@ class Supervisor {
       std::fprintf(stderr, "skiff: %s\n", started.error().message.c_str());
       *exit_code = 1;
     }
-    while (started && !ending_) co_await over_.wait();
+    while (started && !exiting_) co_await changed_.wait();
     tasks_.cancel();
     co_await tasks_.join();
     if (ports_) co_await ports_->stop();
     if (registry_) co_await registry_->stop();
-    if (outbound_) co_await outbound_->stop();
+    if (egress_) co_await egress_->stop();
   }
 
  private:
   Task<Result<void>> start() {
     SKIFF_CO_CHECK(co_await init_client_.start(tasks_));
-    outbound_ = std::make_unique<EgressProxy>(env_, init_client_,
-                                              static_cast<std::uint16_t>(settings_.registry_port));
-    outbound_->allow_host_ports(settings_.allow_host_ports);
-    outbound_->start();
+    egress_ = std::make_unique<EgressProxy>(env_, init_client_,
+                                            static_cast<std::uint16_t>(settings_.registry_port));
+    egress_->allow_host_ports(settings_.allow_host_ports);
+    egress_->start();
     ports_ = std::make_unique<PortForwarder>(env_, init_client_, settings_.address,
                                              cluster_.file("ports"));
     SKIFF_CO_CHECK(open_ports());
@@ -127,17 +127,17 @@ class Supervisor {
     const std::pair wanted(settings_.port, settings_.registry_port);
     // The API server gives way to the registry, unless its own port is fixed.
     if (choice_.fixed_port) choice_.avoided.push_back(std::to_string(settings_.port));
-    SKIFF_CHECK(listen_from(settings_.registry_port, choice_.fixed_registry_port,
-                            [this] { return start_registry(); }));
-    SKIFF_CHECK(listen_from(settings_.port, choice_.fixed_port,
-                            [this] { return ports_->open_api_port(settings_); }));
+    SKIFF_CHECK(listen_on_free_port(settings_.registry_port, choice_.fixed_registry_port,
+                                    [this] { return start_registry(); }));
+    SKIFF_CHECK(listen_on_free_port(settings_.port, choice_.fixed_port,
+                                    [this] { return ports_->open_api_port(settings_); }));
     if (wanted == std::pair(settings_.port, settings_.registry_port)) return {};
     return cluster_.save(settings_);
   }
 
   // Calls `listen` with each `port` from the current one until it succeeds.
-  Result<void> listen_from(std::int64_t& port, bool fixed,
-                           const std::function<Result<void>()>& listen) const {
+  Result<void> listen_on_free_port(std::int64_t& port, bool fixed,
+                                   const std::function<Result<void>()>& listen) const {
     if (fixed) return listen();
     constexpr std::int64_t kTries = 1000;
     Result<void> result = unavailable("failed to find a free port");
@@ -160,15 +160,15 @@ class Supervisor {
 
   Result<void> start_machine(int number, const std::vector<std::string>& flags) {
     const std::string name = cli::node_name(number);
-    SKIFF_TRY(const auto groups, enter_files(groups_, name));
+    SKIFF_TRY(const auto groups, cgroup_join_files(groups_, name));
     SKIFF_TRY(const std::string config, write_node_config(cluster_, settings_, number));
-    std::vector<std::string> words = {std::to_string(number), name, cluster_.directory()};
-    words.insert(words.end(), groups.begin(), groups.end());
-    words.emplace_back("");
-    words.insert(words.end(), {program_, number == 1 ? "server" : "agent", "--data-dir",
-                               cluster_.file(name), "--node-name", name, "--config", config});
-    words.insert(words.end(), flags.begin(), flags.end());
-    SKIFF_CHECK(init_client_.start_machine(words));
+    std::vector<std::string> fields = {std::to_string(number), name, cluster_.directory()};
+    fields.insert(fields.end(), groups.begin(), groups.end());
+    fields.emplace_back("");
+    fields.insert(fields.end(), {program_, number == 1 ? "server" : "agent", "--data-dir",
+                                 cluster_.file(name), "--node-name", name, "--config", config});
+    fields.insert(fields.end(), flags.begin(), flags.end());
+    SKIFF_CHECK(init_client_.start_machine(fields));
     running_.insert(name);
     return {};
   }
@@ -177,7 +177,7 @@ class Supervisor {
     return start_machine(1, {"--https-port", std::to_string(settings_.port)});
   }
 
-  // Every node that is wanted and does not run. Those that were there before need no token.
+  // Starts the configured agents that are not running.
   Task<Result<void>> start_agents() {
     std::string token;
     for (int n = 2; n <= settings_.nodes; ++n) {
@@ -209,8 +209,8 @@ class Supervisor {
 
   // Waits until the API server responds.
   Task<void> connect() {
-    constexpr Duration kPause = 20ms;
-    for (;; co_await clock_.sleep_for(kPause)) {
+    constexpr Duration kPollInterval = 20ms;
+    for (;; co_await clock_.sleep_for(kPollInterval)) {
       auto access = co_await client::load_kubeconfig(env_, cluster_.kubeconfig(), "");
       if (!access) continue;
       client_ = std::make_unique<client::HttpClient>(env_, std::move(*access), "skiff-supervisor");
@@ -230,29 +230,30 @@ class Supervisor {
       }
       const Result<void> started = co_await start_agents();
       if (!started) log::error("up", "failed to start node", {{"error", started.error()}});
-      while (!recheck_) co_await over_.wait();
-      recheck_ = false;
+      while (!settings_changed_) co_await changed_.wait();
+      settings_changed_ = false;
     }
   }
 
-  void machine_ended(const std::string& name) {
+  void on_machine_exit(const std::string& name) {
     running_.erase(name);
     if (shutting_down_ && !name.empty() && !running_.empty()) return;
-    if (shutting_down_) return end();
+    if (shutting_down_) return request_exit();
     if (!name.empty()) log::warn("up", "node process exited", {{"node", name}});
-    if (name.empty() || name == cli::node_name(1)) end();  // without its server there is no cluster
+    if (name.empty() || name == cli::node_name(1))
+      request_exit();  // without its server there is no cluster
   }
 
-  void end() {
-    ending_ = true;
-    over_.notify_all();
+  void request_exit() {
+    exiting_ = true;
+    changed_.notify_all();
   }
 
   // Pods get the grace period of a node shutdown. The supervisor ends with the last node.
   Task<void> shut_down() {
-    constexpr Duration kLimit = 45s;
-    if (init_client_.shut_down_machines()) co_await clock_.sleep_for(kLimit);
-    end();
+    constexpr Duration kShutdownTimeout = 45s;
+    if (init_client_.shut_down_machines()) co_await clock_.sleep_for(kShutdownTimeout);
+    request_exit();
   }
 
   // SIGHUP applies changed settings, SIGTERM shuts the nodes down, and SIGINT kills them.
@@ -260,15 +261,15 @@ class Supervisor {
     asio::signal_set signals(env_.executor, SIGINT, SIGTERM, SIGHUP);
     for (;;) {
       const int number = co_await signals.async_wait(asio::use_awaitable);
-      if (const auto fresh = cluster_.settings(); number == SIGHUP && fresh) {
-        settings_.nodes = fresh->nodes;
-        outbound_->allow_host_ports(fresh->allow_host_ports);
-        recheck_ = true;
+      if (const auto reloaded = cluster_.settings(); number == SIGHUP && reloaded) {
+        settings_.nodes = reloaded->nodes;
+        egress_->allow_host_ports(reloaded->allow_host_ports);
+        settings_changed_ = true;
       }
-      if (number == SIGINT) ending_ = true;
+      if (number == SIGINT) exiting_ = true;
       if (number == SIGTERM && !std::exchange(shutting_down_, true))
         tasks_.spawn("shutdown", shut_down());
-      over_.notify_all();
+      changed_.notify_all();
     }
   }
 
@@ -284,15 +285,15 @@ class Supervisor {
   Env env_;
   InitClient init_client_;
   std::unique_ptr<client::HttpClient> client_;
-  std::unique_ptr<EgressProxy> outbound_;
+  std::unique_ptr<EgressProxy> egress_;
   std::unique_ptr<PortForwarder> ports_;
   std::unique_ptr<LocalRegistry> registry_;
   TaskGroup tasks_;
-  Signal over_;
+  Signal changed_;
   std::set<std::string> running_;
   bool shutting_down_ = false;
-  bool recheck_ = false;
-  bool ending_ = false;
+  bool settings_changed_ = false;
+  bool exiting_ = false;
 };
 
 Result<int> run_supervisor(const cli::LocalCluster& cluster, const std::string& executable,
@@ -308,11 +309,11 @@ Result<int> run_supervisor(const cli::LocalCluster& cluster, const std::string& 
     asio::io_context io(1);
     Supervisor supervisor(io, cluster, settings, choice, program, init, groups.get());
     run_to_completion(io, supervisor.run(&exit_code));
-  }  // the inside has ended
+  }  // all processes in the namespaces have exited
   if (groups) {
-    Result<void> gone = groups->kill("");
-    if (gone) gone = groups->remove("");
-    if (!gone) log::warn("up", "failed to remove cgroups", {{"error", gone.error()}});
+    Result<void> removed = groups->kill("");
+    if (removed) removed = groups->remove("");
+    if (!removed) log::warn("up", "failed to remove cgroups", {{"error", removed.error()}});
   }
   return exit_code;
 }
@@ -333,11 +334,12 @@ int supervisor_main(std::vector<std::string> args) {
   flags.add("fixed-port", &choice.fixed_port, "", "");
   flags.add("fixed-registry-port", &choice.fixed_registry_port, "", "");
   flags.add("avoid", &choice.avoided, "PORT,...", "");
-  const auto words = flags.parse(args);
-  if (!words || words->size() != 2) return 1;
+  const auto positional = flags.parse(args);
+  if (!positional || positional->size() != 2) return 1;
   process::raise_file_limit();
   ::umask(022);
-  const auto code = run_supervisor(cli::LocalCluster::at(words->front()), words->back(), choice);
+  const auto code =
+      run_supervisor(cli::LocalCluster::at(positional->front()), positional->back(), choice);
   if (code) return *code;
   std::fprintf(stderr, "skiff: %s\n", code.error().message.c_str());
   return 1;

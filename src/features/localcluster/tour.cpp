@@ -28,37 +28,37 @@ class Tour {
   }
 
   int run() {
-    report("Create a three-node cluster in Linux namespaces on this machine.");
+    narrate("Create a three-node cluster in Linux namespaces on this machine.");
     skiff("up " + cluster_.name() + " --nodes 3 --kubeconfig " + cluster_.file("kubeconfig"));
     kubectl("get nodes");
-    report(
+    narrate(
         "Deploy three replicas of a small web server. Its image is built in, so nothing is "
         "pulled.");
     kubectl("create deployment web --image=skiff/demo --port=8080 --replicas=3");
     kubectl("rollout status deployment/web --timeout=60s");
     kubectl("get pods -o wide");
-    report("Load-balance them behind a Service. Each response names the pod that served it.");
+    narrate("Load-balance them behind a Service. Each response names the pod that served it.");
     kubectl("expose deployment web --port=80 --target-port=8080 --type=NodePort");
     probe_service();
-    report("Delete a pod: the Deployment replaces it.");
+    narrate("Delete a pod: the Deployment replaces it.");
     kubectl("delete pod " + first_pod() + " --grace-period=0");
-    settle();
+    wait_for_replicas();
     kubectl("get pods");
-    report("Perform a rolling update, then roll it back.");
+    narrate("Perform a rolling update, then roll it back.");
     kubectl("set env deployment/web GREETING=hello");
     kubectl("rollout status deployment/web --timeout=60s");
     kubectl("rollout undo deployment/web");
     kubectl("rollout status deployment/web --timeout=60s");
-    report(
+    narrate(
         "Simulate a failure of node-3. Once its Node is deleted, its pods are recreated on other "
         "nodes.");
     power_off_node("node-3");
     kubectl("delete node node-3");
     // The pod garbage collector would wait 40 s in case the Node comes back.
     kubectl("delete pods --field-selector spec.nodeName=node-3 --force");
-    settle();
+    wait_for_replicas();
     kubectl("get pods -o wide");
-    report("Delete the Deployment, view its history and restore it.");
+    narrate("Delete the Deployment, view its history and restore it.");
     kubectl("delete deployment web");
     skiff("history deployment/web --limit 3");
     skiff("undo deployment/web");
@@ -67,31 +67,33 @@ class Tour {
   }
 
  private:
-  void report(const std::string& text) {
+  void narrate(const std::string& text) {
     if (failed_) return;
     ::usleep(static_cast<useconds_t>(pace_ms_) * 1000);
     std::printf("\n%s\n", text.c_str());
     std::fflush(stdout);
   }
 
-  void kubectl(const std::string& words) { show("kubectl " + words, "kubectl " + words); }
-  void skiff(const std::string& words) { show("skiff " + words, words); }
+  void kubectl(const std::string& arguments) {
+    run_step("kubectl " + arguments, "kubectl " + arguments);
+  }
+  void skiff(const std::string& arguments) { run_step("skiff " + arguments, arguments); }
 
-  void show(const std::string& shown, const std::string& words) {
+  void run_step(const std::string& command_line, const std::string& arguments) {
     if (failed_) return;
-    std::printf("$ %s\n", shown.c_str());
+    std::printf("$ %s\n", command_line.c_str());
     std::fflush(stdout);
     ::usleep(static_cast<useconds_t>(pace_ms_) * 200);
-    failed_ = start(words) != 0;
+    failed_ = run_self(arguments) != 0;
   }
 
-  // This program again, speaking to the tour's cluster.
-  int start(const std::string& words) const {
+  // Runs this executable with the kubeconfig of the tour's cluster.
+  int run_self(const std::string& arguments) const {
     std::vector<std::string> all = {program_};
-    std::istringstream in(words);
-    for (std::string word; in >> word;) all.push_back(word);
+    std::istringstream in(arguments);
+    for (std::string argument; in >> argument;) all.push_back(argument);
     std::vector<char*> argv;
-    for (std::string& word : all) argv.push_back(word.data());
+    for (std::string& argument : all) argv.push_back(argument.data());
     argv.push_back(nullptr);
     ::setenv("KUBECONFIG", cluster_.kubeconfig().c_str(), 1);
     pid_t pid = 0;
@@ -104,7 +106,7 @@ class Tour {
   }
 
   // Where the Service's node port is on this machine.
-  std::string address() const {
+  std::string service_address() const {
     for (const cli::ForwardedAddress& port : cluster_.forwarded_addresses()) {
       if (port.name == "default/web:80") return port.address;
     }
@@ -114,18 +116,18 @@ class Tour {
   void probe_service() {
     if (failed_) return;
     constexpr int kTries = 200;
-    constexpr useconds_t kPause = 20'000;
-    for (int i = 0; i < kTries && address().empty(); ++i) ::usleep(kPause);
-    const std::string url = "http://" + address() + "/";
+    constexpr useconds_t kPollInterval = 20'000;
+    for (int i = 0; i < kTries && service_address().empty(); ++i) ::usleep(kPollInterval);
+    const std::string url = "http://" + service_address() + "/";
     std::printf("$ curl %s   (six times)\n", url.c_str());
     failed_ = cli::run_command("tour", [url](Env env) { return sample_responses(env, url); }) != 0;
   }
 
   static Task<Result<void>> sample_responses(Env env, std::string url) {
-    constexpr int kWanted = 6;
+    constexpr int kSamples = 6;
     constexpr int kTries = 200;
     int responded = 0;
-    for (int i = 0; i < kTries && responded < kWanted; ++i) {
+    for (int i = 0; i < kTries && responded < kSamples; ++i) {
       http::Client client(env);  // a new connection each time
       http::ClientRequest request;
       request.url = url;
@@ -138,7 +140,7 @@ class Tour {
         co_await env.clock->sleep_for(50ms);
       }
     }
-    if (responded == kWanted) co_return Result<void>();
+    if (responded == kSamples) co_return Result<void>();
     co_return Error{Code::unavailable, "the service does not respond at " + url};
   }
 
@@ -161,16 +163,16 @@ class Tour {
   }
 
   // Waits until three pods are running again and the lost ones are deleted.
-  void settle() {
+  void wait_for_replicas() {
     constexpr int kTries = 600;
-    constexpr useconds_t kPause = 100'000;
-    for (int i = 0; i < kTries && !failed_; ++i, ::usleep(kPause)) {
+    constexpr useconds_t kPollInterval = 100'000;
+    for (int i = 0; i < kTries && !failed_; ++i, ::usleep(kPollInterval)) {
       const api::Value list = pods();
       const auto all = api::corev1::PodList(list).items();
-      const bool good = std::ranges::all_of(all, [](api::corev1::Pod pod) {
+      const bool all_ready = std::ranges::all_of(all, [](api::corev1::Pod pod) {
         return !pod.deleting() && pod.status().container_statuses()[0].ready();
       });
-      if (good && all.size() == 3) return;
+      if (all_ready && all.size() == 3) return;
     }
     failed_ = true;
   }

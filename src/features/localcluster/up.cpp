@@ -46,11 +46,11 @@ Result<pid_t> start_supervisor(const cli::LocalCluster& cluster, const PortChoic
   const std::string program = self_executable();
   std::error_code ec;  // nodes cannot follow symbolic links on the host
   const DelegatedScope scope = find_delegated_scope();
-  std::vector<std::string> words = scope.command;
-  words.insert(words.end(), {program, "keep", fs::canonical(cluster.directory(), ec), program});
-  for (const std::string& flag : ports.to_flags()) words.push_back(flag);
-  std::vector<char*> argv(words.size() + 1);
-  for (std::size_t i = 0; i < words.size(); ++i) argv[i] = words[i].data();
+  std::vector<std::string> command = scope.command;
+  command.insert(command.end(), {program, "keep", fs::canonical(cluster.directory(), ec), program});
+  for (const std::string& flag : ports.to_flags()) command.push_back(flag);
+  std::vector<char*> argv(command.size() + 1);
+  for (std::size_t i = 0; i < command.size(); ++i) argv[i] = command[i].data();
   // The cluster inherits only the proxy settings from this shell.
   if (const auto saved = process::save_proxy_environment(cluster.file("proxy.env")); !saved) {
     std::fprintf(stderr, "warning: ignoring the proxy: %s\n", saved.error().message.c_str());
@@ -105,13 +105,13 @@ Task<bool> node_responds(client::HttpClient* client, std::int64_t number) {
 }
 
 Task<Result<AdminClient>> wait_until_ready(Env env, cli::LocalCluster cluster, std::int64_t nodes) {
-  constexpr Duration kPause = 10ms;
+  constexpr Duration kPollInterval = 10ms;
   constexpr Duration kTimeout = 60s;
-  const TimePoint end = env.clock->now() + kTimeout;
+  const TimePoint deadline = env.clock->now() + kTimeout;
   const std::string data_dir = cluster.file("node-1");
   AdminClient client;
   std::int64_t next = 1;
-  for (; env.clock->now() < end; co_await env.clock->sleep_for(kPause)) {
+  for (; env.clock->now() < deadline; co_await env.clock->sleep_for(kPollInterval)) {
     if (cluster.supervisor() == 0) co_return Error{Code::unavailable, last_fatal_log(cluster)};
     if (next == 1) {  // the server may not have written its current port yet
       auto connected = co_await cli::connect_server(env, data_dir);
@@ -133,7 +133,7 @@ Task<Result<void>> apply_settings(Env env, cli::LocalCluster cluster,
                                   cli::LocalClusterSettings settings, PortChoice ports) {
   SKIFF_CO_CHECK(cluster.save(settings));
   if (const pid_t supervisor = cluster.supervisor(); supervisor != 0) {
-    if (cluster.paused()) SKIFF_CO_CHECK(signal_inside(cluster, SIGCONT));
+    if (cluster.paused()) SKIFF_CO_CHECK(signal_cluster(cluster, SIGCONT));
     ::kill(supervisor, SIGHUP);
     co_return Result<void>();
   }
@@ -147,8 +147,8 @@ Task<Result<void>> apply_settings(Env env, cli::LocalCluster cluster,
 }
 
 // The name of a node above `nodes` that holds data of the volume, or "".
-std::string removed_holder(const cli::LocalCluster& cluster, std::int64_t nodes,
-                           api::corev1::PersistentVolumeSpec volume) {
+std::string removed_node_with_data(const cli::LocalCluster& cluster, std::int64_t nodes,
+                                   api::corev1::PersistentVolumeSpec volume) {
   // A local-path volume names its node.
   const auto terms = volume.node_affinity().required().node_selector_terms();
   const std::string& named = terms[0].match_expressions()[0].values()[0];
@@ -163,7 +163,7 @@ std::string removed_holder(const cli::LocalCluster& cluster, std::int64_t nodes,
   return "";
 }
 
-// Fails if a node above `nodes` holds the data of a volume that was not given up for deletion.
+// Fails if a node above `nodes` holds the data of a volume that is still claimed or retained.
 Task<Result<void>> check_volumes(client::HttpClient* client, cli::LocalCluster cluster,
                                  std::int64_t nodes) {
   const client::ListOptions all;
@@ -175,7 +175,7 @@ Task<Result<void>> check_volumes(client::HttpClient* client, cli::LocalCluster c
   for (const client::ObjectPtr& object : list.items) {
     names.insert(object->name());
     const api::corev1::PersistentVolume volume(object->root());
-    const std::string node = removed_holder(cluster, nodes, volume.spec());
+    const std::string node = removed_node_with_data(cluster, nodes, volume.spec());
     if (node.empty()) continue;
     const auto claim = volume.spec().claim_ref();
     if (volume.status().phase() == "Bound") {
@@ -212,11 +212,11 @@ Task<Result<void>> remove_node(Env env, cli::LocalCluster cluster, client::HttpC
   on_node.field_selector = "spec.nodeName=" + name;
   SKIFF_CO_TRY(const auto pods, co_await client->list(client::resources::kPods, on_node));
   for (const client::ObjectPtr& pod : pods.items) {  // the pod garbage collector would wait 40 s
-    client::DeleteOptions now;
-    now.grace_period_seconds = 0;
-    now.uid = pod->uid();
+    client::DeleteOptions immediately;
+    immediately.grace_period_seconds = 0;
+    immediately.uid = pod->uid();
     const client::Ref ref = client::resources::kPods.at(pod->key());
-    (void)co_await client->remove(ref, now);
+    (void)co_await client->remove(ref, immediately);
   }
   co_return remove_cluster_files(cluster.file(name));
 }
@@ -244,7 +244,7 @@ Task<Result<void>> apply_labels(client::HttpClient* client, std::vector<std::str
 }
 
 // Tells tools such as Tilt where to push images (KEP-1755).
-Task<Result<void>> announce_registry(client::HttpClient* client, std::int64_t port) {
+Task<Result<void>> publish_registry(client::HttpClient* client, std::int64_t port) {
   const Value hosting = Value::object({{"host", "localhost:" + std::to_string(port)}});
   api::Document<api::corev1::ConfigMap> map;
   map.edit().metadata().set_name("local-registry-hosting");
@@ -257,9 +257,10 @@ Task<Result<void>> announce_registry(client::HttpClient* client, std::int64_t po
   co_return Result<void>();
 }
 
-// Takes the cluster from the settings `before` to `after`.
-Task<Result<void>> converge(Env env, cli::LocalCluster cluster, cli::LocalClusterSettings before,
-                            cli::LocalClusterSettings after, PortChoice ports) {
+// Changes the cluster from the settings `before` to `after`.
+Task<Result<void>> reconcile_cluster(Env env, cli::LocalCluster cluster,
+                                     cli::LocalClusterSettings before,
+                                     cli::LocalClusterSettings after, PortChoice ports) {
   // Fewer nodes and new labels are recorded only after checks that need the API server.
   cli::LocalClusterSettings first = after;
   first.nodes = std::max(before.nodes, after.nodes);
@@ -282,8 +283,8 @@ Task<Result<void>> converge(Env env, cli::LocalCluster cluster, cli::LocalCluste
     SKIFF_CO_CHECK(co_await remove_node(env, cluster, client.get(), name));
   }
   // A conflict means that the user has pointed the ConfigMap at another registry.
-  const Result<void> announced = co_await announce_registry(client.get(), after.registry_port);
-  if (!announced && announced.error().code != Code::conflict) co_return announced;
+  const Result<void> published = co_await publish_registry(client.get(), after.registry_port);
+  if (!published && published.error().code != Code::conflict) co_return published;
   co_return Result<void>();
 }
 
@@ -335,7 +336,7 @@ void print_next_steps(const cli::LocalCluster& cluster, const cli::LocalClusterS
               prefix.c_str(), name);
 }
 
-Result<cli::LocalCluster> find_or_name(const std::string& name) {
+Result<cli::LocalCluster> resolve_cluster(const std::string& name) {
   SKIFF_TRY(const cli::LocalCluster cluster, cli::LocalCluster::named(name));
   SKIFF_CHECK(cluster.exists() ? cluster.become_owner() : Result<void>());
   const auto existing = cli::ClusterSelector{name, "", "", ""}.select();
@@ -344,36 +345,36 @@ Result<cli::LocalCluster> find_or_name(const std::string& name) {
 }
 
 Task<Result<void>> up(Env env, UpArguments requested) {
-  SKIFF_CO_TRY(const cli::LocalCluster cluster, find_or_name(requested.name));
+  SKIFF_CO_TRY(const cli::LocalCluster cluster, resolve_cluster(requested.name));
   SKIFF_CO_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
-  const bool fresh = requested.create && !cluster.exists();
-  if (fresh) SKIFF_CO_CHECK(check_directory_is_unused(cluster));
+  const bool is_new = requested.create && !cluster.exists();
+  if (is_new) SKIFF_CO_CHECK(check_directory_is_unused(cluster));
   SKIFF_CO_TRY(cli::LocalClusterSettings settings, settings_for(cluster, requested));
   SKIFF_CO_TRY(
       const cli::LocalClusterSettings before,
-      fresh ? Result<cli::LocalClusterSettings>(cli::LocalClusterSettings()) : cluster.settings());
+      is_new ? Result<cli::LocalClusterSettings>(cli::LocalClusterSettings()) : cluster.settings());
   if (settings.nodes < before.nodes && !requested.yes) {
     const std::string last =
         settings.nodes + 1 == before.nodes ? "" : " to " + cli::node_name(before.nodes);
     SKIFF_CO_CHECK(cli::confirm_deletion(cli::node_name(settings.nodes + 1) + last +
                                          " of the cluster \"" + cluster.name() + "\""));
   }
-  const TimePoint began = env.clock->now();
+  const TimePoint start_time = env.clock->now();
   const PortChoice ports = port_choice(cluster, requested);
-  const Result<void> ready = co_await converge(env, cluster, before, settings, ports);
+  const Result<void> ready = co_await reconcile_cluster(env, cluster, before, settings, ports);
   if (!ready) {
     const bool ended = cluster.supervisor() == 0;
-    if (ended) (void)(fresh ? remove_cluster(cluster) : cluster.save(before));
+    if (ended) (void)(is_new ? remove_cluster(cluster) : cluster.save(before));
     const std::string reason = ended ? cli::userns_blocker() : "";
     if (!reason.empty()) co_return Error{Code::forbidden, reason};
     co_return ready.error();
   }
   SKIFF_CO_TRY(settings, cluster.settings());  // with the ports that the supervisor has chosen
   const Result<void> merged = cli::merge_kubeconfig(cluster, settings, requested.kubeconfig);
-  const double seconds = std::chrono::duration<double>(env.clock->now() - began).count();
+  const double seconds = std::chrono::duration<double>(env.clock->now() - start_time).count();
   std::printf("Cluster \"%s\" is ready: %lld node%s, after %.2f s.\n", cluster.name().c_str(),
               static_cast<long long>(settings.nodes), settings.nodes == 1 ? "" : "s", seconds);
-  if (fresh) std::fputs(unavailable_features().c_str(), stdout);
+  if (is_new) std::fputs(unavailable_features().c_str(), stdout);
   if (!merged) {
     std::printf("%s\nUse it with: export KUBECONFIG=%s\n", merged.error().message.c_str(),
                 cluster.kubeconfig().c_str());

@@ -86,7 +86,7 @@ Result<void> resolve_paths(UpArguments& a, const cli::Flags& flags,
   return {};
 }
 
-Result<void> load_cluster_file(UpArguments& a, cli::Flags& flags, bool named) {
+Result<void> load_cluster_file(UpArguments& a, cli::Flags& flags, bool has_name_argument) {
   SKIFF_TRY(const std::string text, files::read(a.file));
   auto document = api::parse_yaml(text);
   if (!document) return annotate(document.error(), a.file);
@@ -96,10 +96,10 @@ Result<void> load_cluster_file(UpArguments& a, cli::Flags& flags, bool named) {
   if ((!name.is_null() && !name.is_string()) || (!list.is_null() && !list.is_array())) {
     return bad_request(a.file + ": expected a string for name and a list for server-flags");
   }
-  if (!named) a.name = name.as_string_or(a.name);
+  if (!has_name_argument) a.name = name.as_string_or(a.name);
   std::vector<std::string> server_args;
-  for (const Value& word : list.items()) {
-    server_args.push_back(word.is_string() ? word.as_string() : api::to_json(word));
+  for (const Value& argument : list.items()) {
+    server_args.push_back(argument.is_string() ? argument.as_string() : api::to_json(argument));
   }
   for (const char* key : {"name", "server-flags"}) document->erase(key);
   SKIFF_CHECK(flags.load(*document, a.file));
@@ -163,7 +163,8 @@ Result<void> check_ports(const cli::LocalClusterSettings& s, const UpArguments& 
 }
 
 // The flag whose change needs a restart, or "".
-std::string needs_restart(const cli::LocalClusterSettings& a, const cli::LocalClusterSettings& b) {
+std::string flag_needing_restart(const cli::LocalClusterSettings& a,
+                                 const cli::LocalClusterSettings& b) {
   if (a.port != b.port) return "--port";
   if (a.registry_port != b.registry_port) return "--registry-port";
   if (a.address != b.address) return "--address";
@@ -226,25 +227,25 @@ Result<cli::LocalClusterSettings> settings_for(const cli::LocalCluster& cluster,
   cli::LocalClusterSettings s = before;
   const cli::LocalClusterSettings& v = requested.values;
   const bool from_file = !requested.file.empty();
-  const auto sets = [&](const char* flag) { return from_file || requested.given.contains(flag); };
+  const auto is_set = [&](const char* flag) { return from_file || requested.given.contains(flag); };
   if (requested.given.contains("port")) s.port = v.port;
   if (requested.given.contains("registry-port")) s.registry_port = v.registry_port;
-  if (sets("nodes")) s.nodes = v.nodes;
-  if (sets("address")) s.address = v.address;
-  if (sets("publish")) s.publish = v.publish;
-  if (sets("allow-host-ports")) s.allow_host_ports = v.allow_host_ports;
-  if (sets("mounts")) s.mounts = v.mounts;
+  if (is_set("nodes")) s.nodes = v.nodes;
+  if (is_set("address")) s.address = v.address;
+  if (is_set("publish")) s.publish = v.publish;
+  if (is_set("allow-host-ports")) s.allow_host_ports = v.allow_host_ports;
+  if (is_set("mounts")) s.mounts = v.mounts;
   std::erase_if(s.labels, [&](const std::string& label) {
     return cli::node_number(label.substr(0, label.find(':'))) > s.nodes;
   });
-  if (sets("labels")) s.labels = v.labels;
+  if (is_set("labels")) s.labels = v.labels;
   SKIFF_CHECK(check_labels(s));
   if (from_file) s.server_flags.clear();
   SKIFF_TRY(s.server_flags, merge_server_flags(s.server_flags, v.server_flags));
   SKIFF_CHECK(check_server_flags(s.server_flags));
   if (cluster.supervisor() == 0) {
     SKIFF_CHECK(check_ports(s, requested));
-  } else if (const std::string flag = needs_restart(before, s); !flag.empty()) {
+  } else if (const std::string flag = flag_needing_restart(before, s); !flag.empty()) {
     return bad_request("failed to change " + flag + ": the cluster \"" + cluster.name() +
                        "\" is running; run skiff stop " + cluster.name() + " first");
   }
