@@ -21,7 +21,7 @@ union SocketAddress {
   sockaddr_in6 v6;
 };
 
-IpAddress read(const sockaddr* from) {
+IpAddress to_ip_address(const sockaddr* from) {
   IpAddress out;
   out.v6 = from->sa_family == AF_INET6;
   if (out.v6) {
@@ -32,35 +32,35 @@ IpAddress read(const sockaddr* from) {
   return IpAddress::v4(ntohl(reinterpret_cast<const sockaddr_in*>(from)->sin_addr.s_addr));
 }
 
-std::string source_for(const IpAddress& address) {
-  SocketAddress far{}, here{};
+std::string route_source(const IpAddress& address) {
+  SocketAddress remote{}, local{};
   if (address.v6) {
-    far.v6.sin6_family = AF_INET6;
-    far.v6.sin6_port = htons(9);
-    std::copy(address.bytes.begin(), address.bytes.end(), far.v6.sin6_addr.s6_addr);
+    remote.v6.sin6_family = AF_INET6;
+    remote.v6.sin6_port = htons(9);
+    std::copy(address.bytes.begin(), address.bytes.end(), remote.v6.sin6_addr.s6_addr);
   } else {
-    far.v4.sin_family = AF_INET;
-    far.v4.sin_port = htons(9);
-    far.v4.sin_addr.s_addr = htonl(address.v4_value());
+    remote.v4.sin_family = AF_INET;
+    remote.v4.sin_port = htons(9);
+    remote.v4.sin_addr.s_addr = htonl(address.v4_value());
   }
-  const int fd = ::socket(far.any.sa_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+  const int fd = ::socket(remote.any.sa_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
   if (fd < 0) return "";
-  socklen_t size = sizeof here;
+  socklen_t size = sizeof local;
   std::string out;
-  if (::connect(fd, &far.any, address.v6 ? sizeof far.v6 : sizeof far.v4) == 0 &&
-      ::getsockname(fd, &here.any, &size) == 0) {
-    out = read(&here.any).to_string();
+  if (::connect(fd, &remote.any, address.v6 ? sizeof remote.v6 : sizeof remote.v4) == 0 &&
+      ::getsockname(fd, &local.any, &size) == 0) {
+    out = to_ip_address(&local.any).to_string();
   }
   ::close(fd);
   return out;
 }
 
-bool link_local(const IpAddress& a) {
+bool is_link_local(const IpAddress& a) {
   return a.v6 && a.bytes[0] == 0xfe && (a.bytes[1] & 0xc0U) == 0x80;
 }
 
 // Links of the pod network: `bridge`, and those that skiff makes when it needs them.
-bool of_pods(std::string_view link, const std::string& bridge) {
+bool is_pod_link(std::string_view link, const std::string& bridge) {
   return !bridge.empty() && (link == bridge || link.starts_with("skiff-"));
 }
 
@@ -73,31 +73,31 @@ bool is_local_bridge(std::string_view link) {
   return link.starts_with("br-") && link.size() == 15;  // Docker appends 12 digits of an ID
 }
 
-std::string any_address(const std::string& but_not_on, bool v6) {
+std::string any_address(const std::string& pod_bridge, bool v6) {
   ifaddrs* list = nullptr;
   if (::getifaddrs(&list) != 0) return "";
   std::string out;
   for (const ifaddrs* a = list; a != nullptr && out.empty(); a = a->ifa_next) {
     if (a->ifa_addr == nullptr || a->ifa_addr->sa_family != (v6 ? AF_INET6 : AF_INET)) continue;
-    if ((a->ifa_flags & IFF_LOOPBACK) != 0 || of_pods(a->ifa_name, but_not_on)) continue;
+    if ((a->ifa_flags & IFF_LOOPBACK) != 0 || is_pod_link(a->ifa_name, pod_bridge)) continue;
     if (is_local_bridge(a->ifa_name)) continue;
-    const IpAddress address = read(a->ifa_addr);
-    if (!link_local(address)) out = address.to_string();
+    const IpAddress address = to_ip_address(a->ifa_addr);
+    if (!is_link_local(address)) out = address.to_string();
   }
   ::freeifaddrs(list);
   return out;
 }
 
-// Whether the machine has it, on another link than `but_not_on`.
-bool has_address(const std::string& address, const std::string& but_not_on) {
+// Whether the machine has it, on another link than `pod_bridge`.
+bool has_address(const std::string& address, const std::string& pod_bridge) {
   ifaddrs* list = nullptr;
   if (::getifaddrs(&list) != 0) return true;  // unknown: assume no change
   bool found = false;
   for (const ifaddrs* a = list; a != nullptr && !found; a = a->ifa_next) {
-    if (a->ifa_addr == nullptr || of_pods(a->ifa_name, but_not_on)) continue;
+    if (a->ifa_addr == nullptr || is_pod_link(a->ifa_name, pod_bridge)) continue;
     const int family = a->ifa_addr->sa_family;
     if (family != AF_INET && family != AF_INET6) continue;
-    found = read(a->ifa_addr).to_string() == address;
+    found = to_ip_address(a->ifa_addr).to_string() == address;
   }
   ::freeifaddrs(list);
   return found;
@@ -105,17 +105,17 @@ bool has_address(const std::string& address, const std::string& but_not_on) {
 
 }  // namespace
 
-std::string own_address(const std::string& but_not_on, bool v6) {
+std::string host_address(const std::string& pod_bridge, bool v6) {
   // These addresses are reserved for documentation (RFC 5737, RFC 3849).
-  const std::string routed = source_for(*IpAddress::parse(v6 ? "2001:db8::1" : "192.0.2.1"));
+  const std::string routed = route_source(*IpAddress::parse(v6 ? "2001:db8::1" : "192.0.2.1"));
   const auto found = IpAddress::parse(routed);
-  return !found || link_local(*found) ? any_address(but_not_on, v6) : routed;
+  return !found || is_link_local(*found) ? any_address(pod_bridge, v6) : routed;
 }
 
-std::string address_towards(const std::string& address) {
+std::string source_address_for(const std::string& address) {
   const auto parsed = IpAddress::parse(address);
   if (!parsed || parsed->loopback()) return "";
-  return source_for(*parsed);
+  return route_source(*parsed);
 }
 
 bool uses_ipv6(const process::ServerOptions& options) {
@@ -123,15 +123,15 @@ bool uses_ipv6(const process::ServerOptions& options) {
 }
 
 void find_node_addresses(process::ServerOptions& options, const netlink::Ranges& cluster,
-                         const std::string& but_not_on) {
+                         const std::string& pod_bridge) {
   if (options.node_ip.empty()) {
     const bool v6 = !cluster.empty() && cluster.list.front().address.v6;
-    options.node_ip = own_address(but_not_on, v6);
+    options.node_ip = host_address(pod_bridge, v6);
     if (options.node_ip.empty()) return;
   }
   const bool v6 = options.node_ip.find(':') != std::string::npos;
   if (options.second_node_ip.empty() && cluster.of(!v6) != nullptr) {
-    options.second_node_ip = own_address(but_not_on, !v6);
+    options.second_node_ip = host_address(pod_bridge, !v6);
   }
 }
 
@@ -151,15 +151,16 @@ Result<void> check_cidrs_of_new_cluster(const process::ServerOptions& options) {
   return {};
 }
 
-Task<void> address_lost(Clock* clock, std::string current, std::string but_not_on, bool alone) {
+Task<void> wait_for_address_loss(Clock* clock, std::string current, std::string pod_bridge,
+                                 bool even_without_replacement) {
   constexpr Duration kPollPeriod = 3s;
   const bool v6 = current.find(':') != std::string::npos;
   std::string before = current;
   for (;;) {
     co_await clock->sleep_for(kPollPeriod);
     std::string now = current;
-    if (!has_address(current, but_not_on)) now = own_address(but_not_on, v6);
-    if (now.empty() && (!alone || has_address(current, ""))) now = current;
+    if (!has_address(current, pod_bridge)) now = host_address(pod_bridge, v6);
+    if (now.empty() && (!even_without_replacement || has_address(current, ""))) now = current;
     // Require the same result twice, because interfaces flap during reconfiguration.
     if (now != current && now == before) co_return;
     before = now;

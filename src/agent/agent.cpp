@@ -29,13 +29,13 @@ class Agent {
         supervision_({io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
                      options_.data_dir, options_.node_name),
         env_(supervision_.env()),
-        parts_(env_.executor) {
+        tasks_(env_.executor) {
     process::publish_process(metrics_);
   }
 
   Task<void> run(int* exit_code) {
     asio::signal_set signals(env_.executor, SIGINT, SIGTERM);
-    // Joining may take as long as the server is away.
+    // Joining waits for as long as no server is reachable.
     const auto started = co_await race_for(start(), wait_for(&signals));
     if (started) process::report_start(options_.data_dir, *started);
     if (started && !*started) {
@@ -45,9 +45,9 @@ class Agent {
       log::info("app", "node joined the cluster",
                 {{"node", options_.node_name}, {"server", options_.server}});
       auto signaled = wait_for(&signals);
-      if (chose_address_) {
-        auto moved = watch_address(exit_code);
-        co_await race(std::move(moved), std::move(signaled));
+      if (node_ip_detected_) {
+        auto address_changed = watch_address(exit_code);
+        co_await race(std::move(address_changed), std::move(signaled));
         if (*exit_code == process::kRestartExitCode)
           signals.clear();  // one now ends the process instead
       } else {
@@ -60,7 +60,7 @@ class Agent {
     asio::steady_timer timeout(env_.executor);
     process::exit_if_stuck(&timeout, [this] {
       std::string out;
-      for (const std::string& name : parts_.names()) out += (out.empty() ? "" : ", ") + name;
+      for (const std::string& name : tasks_.names()) out += (out.empty() ? "" : ", ") + name;
       return out;
     });
     co_await stop();
@@ -75,9 +75,9 @@ class Agent {
   // Watches for a node IP change, which invalidates the certificate, routes and statuses.
   Task<void> watch_address(int* exit_code) {
     if (options_.node_ip == "127.0.0.1") {  // the machine had no link at startup
-      while (own_address("skiff0").empty()) co_await clock_.sleep_for(3s);
+      while (host_address("skiff0").empty()) co_await clock_.sleep_for(3s);
     } else {
-      co_await address_lost(&clock_, options_.node_ip, "skiff0", false);
+      co_await wait_for_address_loss(&clock_, options_.node_ip, "skiff0", false);
     }
     log::info("app", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
     *exit_code = process::kRestartExitCode;
@@ -92,7 +92,7 @@ class Agent {
     connection_ = std::make_unique<ServerConnection>(env_, clock_, options_);
     SKIFF_CO_CHECK(co_await connection_->open());
     SKIFF_CO_CHECK(apply_settings());
-    supervision_.start(parts_, connection_->client(), true);
+    supervision_.start(tasks_, connection_->client(), true);
     SKIFF_CO_CHECK(open_offline_cache());
     // Every agent caches what the pod network needs, so that static pods start without a server.
     client::Client* pods_client = &connection_->client();
@@ -110,13 +110,13 @@ class Agent {
       return {"failed to write the offline cache, so pods may not start without a server",
               "free disk space in " + options_.data_dir + ", and see the log"};
     });
-    SKIFF_CO_CHECK(co_await worker_->start(parts_));
-    supervise(env_, "disk-reserve", parts_, [this](TaskGroup& group) {
+    SKIFF_CO_CHECK(co_await worker_->start(tasks_));
+    supervise(env_, "disk-reserve", tasks_, [this](TaskGroup& group) {
       group.spawn("disk reserve", process::restore_reserve(env_, options_.data_dir));
     });
-    connection_->start(parts_, ranges_.cluster,
+    connection_->start(tasks_, ranges_.cluster,
                        [this] { worker_->set_identity(worker_identity()); });
-    supervise(env_, "memory-trimming", parts_, [this](TaskGroup& group) {
+    supervise(env_, "memory-trimming", tasks_, [this](TaskGroup& group) {
       group.spawn("trim memory", process::trim_memory(&clock_));
     });
     co_return Result<void>();
@@ -136,22 +136,22 @@ class Agent {
     offline_store_->load();
     offline_client_ = std::make_unique<OfflineClient>(env_, connection_->client(), *offline_store_,
                                                       options_.node_name);
-    supervise(env_, "offline-cache", parts_,
+    supervise(env_, "offline-cache", tasks_,
               [this](TaskGroup& group) { offline_client_->start(group); });
     return {};
   }
 
   void choose_node_ip() {
-    chose_address_ = options_.node_ip.empty();
+    node_ip_detected_ = options_.node_ip.empty();
     const auto server = http::Url::parse(options_.server);
-    if (options_.node_ip.empty() && server) options_.node_ip = address_towards(server->host);
-    if (options_.node_ip.empty()) options_.node_ip = own_address("skiff0");
+    if (options_.node_ip.empty() && server) options_.node_ip = source_address_for(server->host);
+    if (options_.node_ip.empty()) options_.node_ip = host_address("skiff0");
     if (options_.node_ip.empty()) options_.node_ip = "127.0.0.1";
     // Whether the cluster has both families is known after joining; the certificate has to name all
     // addresses before.
     const bool v6 = options_.node_ip.find(':') != std::string::npos;
     if (options_.second_node_ip.empty()) {
-      options_.second_node_ip = own_address("skiff0", !v6);
+      options_.second_node_ip = host_address("skiff0", !v6);
     }
   }
 
@@ -183,7 +183,7 @@ class Agent {
 
   Task<void> stop() {
     if (worker_) co_await worker_->stop_kubelet();
-    co_await process::stop_all(&parts_, &clock_);
+    co_await process::stop_all(&tasks_, &clock_);
     if (worker_) co_await worker_->stop();
     worker_.reset();
     if (offline_store_) co_await offline_store_->flush();
@@ -191,7 +191,7 @@ class Agent {
   }
 
   process::ServerOptions options_;
-  bool chose_address_ = false;  // the node IP was autodetected
+  bool node_ip_detected_ = false;  // the node IP was autodetected
   RealClock machine_clock_;
   OffsetClock clock_{machine_clock_};
   SystemRandom random_;
@@ -199,7 +199,7 @@ class Agent {
   BlockingPool blocking_;
   process::Supervision supervision_;
   Env env_;
-  TaskGroup parts_;
+  TaskGroup tasks_;
   WorkerCidrs ranges_;
   std::unique_ptr<ServerConnection> connection_;
   std::unique_ptr<OfflineStore> offline_store_;

@@ -42,7 +42,7 @@ std::vector<netlink::IpAddress> other_node_ips(const client::Informer& nodes,
 sys::Finding check_node_ports(const process::ServerOptions& options) {
   // The host's own address stands for the others in its subnet.
   const auto address =
-      netlink::IpAddress::parse(options.node_ip.empty() ? own_address("skiff0") : options.node_ip);
+      netlink::IpAddress::parse(options.node_ip.empty() ? host_address("skiff0") : options.node_ip);
   firewall::NodeTraffic traffic{{}, ports_for_nodes(options), true};
   if (address) traffic.sources.push_back(*address);
   const auto report = firewall::inspect_ports(traffic);

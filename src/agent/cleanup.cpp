@@ -72,7 +72,7 @@ Task<Result<void>> kill_pods(Env env, std::string data_dir) {
 }
 
 // The host's end of a pod's veth pair names its owner in its alias.
-bool is_ours(const netlink::Link& link) {
+bool is_skiff_link(const netlink::Link& link) {
   constexpr std::string_view kNames[] = {"skiff0", "skiff-vxlan", "skiff-wg", "skiff-services"};
   return std::ranges::count(kNames, link.name) != 0 ||
          (link.name.starts_with("skf") && link.alias.starts_with("skiff "));
@@ -87,7 +87,7 @@ Result<void> remove_links(std::vector<std::string>& report) {
   }
   SKIFF_TRY(const auto links, route.links());
   for (const netlink::Link& link : links) {
-    if (!is_ours(link)) continue;
+    if (!is_skiff_link(link)) continue;
     SKIFF_CHECK(route.delete_link(link.index));
     if (link.master == 0) report.push_back("Removed the network interface " + link.name);
   }

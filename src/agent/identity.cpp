@@ -22,9 +22,9 @@ using api::Value;
 using api::certificatesv1::KeyUsage;
 using Csr = api::certificatesv1::CertificateSigningRequest;
 
-constexpr const char* kNodeClient = "kubernetes.io/kube-apiserver-client-kubelet";
-constexpr const char* kNodeServer = "kubernetes.io/kubelet-serving";
-constexpr Duration kTimeout = 20s;  // the wait is logged after this time
+constexpr const char* kClientSigner = "kubernetes.io/kube-apiserver-client-kubelet";
+constexpr const char* kServingSigner = "kubernetes.io/kubelet-serving";
+constexpr Duration kApprovalWarningDelay = 20s;  // the wait is logged after this time
 
 std::string pki_dir(const process::ServerOptions& options) { return options.data_dir + "/pki"; }
 std::string settings_file(const process::ServerOptions& options) {
@@ -77,7 +77,7 @@ Task<Result<std::string>> await_certificate(Env env, client::Client* client, std
     if (!request) co_return request.error();
     SKIFF_CO_TRY(std::string certificate, certificate_in(**request));
     if (!certificate.empty()) co_return certificate;
-    if (warned || env.clock->now() - begin < kTimeout) continue;
+    if (warned || env.clock->now() - begin < kApprovalWarningDelay) continue;
     warned = true;
     log::warn("app", "waiting for approval of the node's CertificateSigningRequest",
               {{"command", "kubectl certificate approve " + name}});
@@ -85,8 +85,8 @@ Task<Result<std::string>> await_certificate(Env env, client::Client* client, std
 }
 
 // Requests a certificate for `key`.
-Task<Result<pki::KeyPair>> obtain(Env env, client::Client* client, std::string user,
-                                  pki::PrivateKey key, CsrSpec csr_spec) {
+Task<Result<pki::KeyPair>> request_certificate(Env env, client::Client* client, std::string user,
+                                               pki::PrivateKey key, CsrSpec csr_spec) {
   const pki::Subject subject{std::move(user), {"system:nodes"}};
   const client::Resource<Csr> requests(*client);
   api::Document<Csr> request = request_for(
@@ -112,36 +112,36 @@ Result<pki::PrivateKey> load_or_create_node_key(const Env& env,
   const Result<std::string> pem = files::read(path);
   if (!pem && pem.error().code != Code::not_found) return pem.error();
   if (pem) {
-    Result<pki::PrivateKey> kept = pki::PrivateKey::from_pem(*pem);
-    if (kept) return kept;
-    log::warn("app", "replacing the unusable node key", {{"error", kept.error()}});
+    Result<pki::PrivateKey> stored = pki::PrivateKey::from_pem(*pem);
+    if (stored) return stored;
+    log::warn("app", "replacing the unusable node key", {{"error", stored.error()}});
   }
   const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
   SKIFF_CHECK(files::write_private(path, key.to_pem()));
   return key;
 }
 
-Task<Result<pki::KeyPair>> obtain_client(Env env, client::Client* client,
-                                         process::ServerOptions options) {
+Task<Result<pki::KeyPair>> request_client_certificate(Env env, client::Client* client,
+                                                      process::ServerOptions options) {
   SKIFF_CO_TRY(const pki::PrivateKey key, load_or_create_node_key(env, options));
   const std::string user = user_name(options);
-  const CsrSpec spec{kNodeClient, KeyUsage::kClientAuth, {}, {}};
-  co_return co_await obtain(env, client, user, key, spec);
+  const CsrSpec spec{kClientSigner, KeyUsage::kClientAuth, {}, {}};
+  co_return co_await request_certificate(env, client, user, key, spec);
 }
 
 // An address may be refused because another machine has it too, as happens behind NAT. The API
 // server verifies kubelets by name, so a certificate without addresses still works.
-Task<Result<pki::KeyPair>> obtain_serving(Env env, client::Client* client,
-                                          process::ServerOptions options) {
+Task<Result<pki::KeyPair>> request_serving_certificate(Env env, client::Client* client,
+                                                       process::ServerOptions options) {
   const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
   const std::string user = user_name(options);
-  CsrSpec spec{kNodeServer, KeyUsage::kServerAuth, {options.node_name}, addresses_of(options)};
-  auto pair = co_await obtain(env, client, user, key, spec);
+  CsrSpec spec{kServingSigner, KeyUsage::kServerAuth, {options.node_name}, addresses_of(options)};
+  auto pair = co_await request_certificate(env, client, user, key, spec);
   if (pair || pair.error().code != Code::forbidden || spec.addresses.empty()) co_return pair;
   log::warn("app", "requesting a kubelet serving certificate without IP addresses",
             {{"reason", pair.error()}});
   spec.addresses.clear();
-  co_return co_await obtain(env, client, user, key, spec);
+  co_return co_await request_certificate(env, client, user, key, spec);
 }
 
 // A certificate is due at once if it is unreadable or not from the signing CA, the first in
@@ -155,7 +155,7 @@ WallTime renewal_time(const pki::KeyPair& pair, const std::string& ca_pem) {
   return current ? certificate->renew_at() : WallTime{};
 }
 
-bool serves(const pki::KeyPair& pair, const process::ServerOptions& options) {
+bool covers_node_addresses(const pki::KeyPair& pair, const process::ServerOptions& options) {
   const auto certificate = pki::Certificate::from_pem(pair.certificate_pem);
   return certificate && certificate->ip_addresses() == addresses_of(options);
 }
@@ -173,7 +173,7 @@ Result<std::string> ca_in_kubeconfig(const process::ServerOptions& options) {
   return base64_decode(cluster["certificate-authority-data"].as_string());
 }
 
-// The kubeconfig is replaced atomically, so it is whole even after an interrupted renewal.
+// The kubeconfig is replaced atomically, so it is complete even after an interrupted renewal.
 Result<void> restore_credentials(const process::ServerOptions& options) {
   SKIFF_TRY(const Value config, cli::read_yaml_file(options.kubeconfig()));
   const Value& user = config["users"][std::size_t{0}]["user"];
@@ -227,7 +227,7 @@ bool NodeIdentity::valid_at(WallTime when) const {
 }
 
 bool NodeIdentity::has_addresses(const process::ServerOptions& options) const {
-  return serves(serving, options);
+  return covers_node_addresses(serving, options);
 }
 
 client::ClusterAccess NodeIdentity::access(const std::string& server) const {
@@ -316,12 +316,13 @@ Task<Result<NodeIdentity>> renew_node_identity(Env env, process::ServerOptions o
   client::HttpClient client(env, old.access(options.server));
   NodeIdentity out = old;
   if (all || renewal_time(old.client, old.ca_pem) <= now) {
-    SKIFF_CO_TRY(out.client, co_await obtain_client(env, &client, options));
+    SKIFF_CO_TRY(out.client, co_await request_client_certificate(env, &client, options));
     // In case the next request fails. An error is reported below.
     (void)pki::save_key_pair(pki_dir(options), "node", out.client);
   }
-  if (all || renewal_time(old.serving, old.ca_pem) <= now || !serves(old.serving, options)) {
-    SKIFF_CO_TRY(out.serving, co_await obtain_serving(env, &client, options));
+  if (all || renewal_time(old.serving, old.ca_pem) <= now ||
+      !covers_node_addresses(old.serving, options)) {
+    SKIFF_CO_TRY(out.serving, co_await request_serving_certificate(env, &client, options));
   }
   // A full or read-only disk must not let the certificates expire.
   save_node_certificates(options, out);
@@ -338,7 +339,7 @@ Task<Result<NodeIdentity>> join_as_node(Env env, process::ServerOptions options,
   access.tls.identity = {};
   access.token = token.id + "." + token.secret;
   client::HttpClient client(env, std::move(access));
-  auto pair = co_await obtain_client(env, &client, options);
+  auto pair = co_await request_client_certificate(env, &client, options);
   if (!pair && pair.error().code == Code::unauthorized) {
     co_return Error{Code::unauthorized,
                     "cannot join: the token is unknown or has expired; create a new one with skiff "

@@ -82,7 +82,7 @@ class OfflineClient::RecordingWatch final : public client::WatchStream {
     // Once the kubelet confirms a deletion, the pod may be replaced on another node. The deletion
     // must be on disk first, or the pod would run twice after a power failure. So must a new pod,
     // or it would run nowhere.
-    if (urgent && store_.protects(*list_)) co_await store_.save(list_);
+    if (urgent && store_.holds_autonomous_pods(*list_)) co_await store_.save(list_);
     co_return events;
   }
 
@@ -102,7 +102,7 @@ class OfflineClient::OfflineWatch final : public client::WatchStream {
     while (client_.offline_) {
       std::vector<client::WatchEvent> events;
       for (const auto& [key, cached] : list_->objects) {
-        const ObjectPtr object = client_.localized(cached);
+        const ObjectPtr object = client_.offline_view(cached);
         if (object == cached || sent_[key] == object->json()) continue;
         sent_[key] = object->json();
         events.push_back({api::EventType::modified, object, 0});
@@ -137,8 +137,8 @@ template <class T>
 Task<Result<T>> OfflineClient::call(Task<Result<T>> request, Fallback fallback) {
   if (offline_) co_return offline_error();
   if (fallback == Fallback::none) co_return co_await std::move(request);
-  const Duration limit = fallback == Fallback::after_timeout ? kFallbackTimeout : Duration(1h);
-  auto limited = with_timeout(*env_.clock, limit, "API request", std::move(request));
+  const Duration timeout = fallback == Fallback::after_timeout ? kFallbackTimeout : Duration(1h);
+  auto limited = with_timeout(*env_.clock, timeout, "API request", std::move(request));
   Result<T> result = co_await std::move(limited);
   if (!result && is_outage(result.error()) && !std::exchange(offline_, true)) {
     log::warn("app", "no server is reachable; using the offline cache",
@@ -190,7 +190,7 @@ Task<Result<api::ObjectPtr>> OfflineClient::read_object(std::string key, Verb ve
   if (is_outage(result.error()) && response->objects.empty()) {
     co_return Error{Code::not_found, ref.resource + " \"" + ref.name + "\" not found"};
   }
-  if (is_outage(result.error())) co_return localized(response->objects.begin()->second);
+  if (is_outage(result.error())) co_return offline_view(response->objects.begin()->second);
   if (code == Code::not_found || code == Code::forbidden) co_await store_.remove(response);
   co_return result;
 }
@@ -226,7 +226,7 @@ Task<Result<client::List>> OfflineClient::list(Ref ref, api::ListOptions options
     cached->used = cached->served = true;
     client::List out;
     out.resource_version = kOfflineVersion;
-    for (const auto& [name, object] : cached->objects) out.items.push_back(localized(object));
+    for (const auto& [name, object] : cached->objects) out.items.push_back(offline_view(object));
     co_return out;
   }
   cached = store_.find_or_add(key, Verb::list, ref);
@@ -238,7 +238,7 @@ Task<Result<client::List>> OfflineClient::list(Ref ref, api::ListOptions options
     for (const ObjectPtr& object : result->items) cached->objects[object->key()] = object;
     store_.changed(cached);
   }
-  if (store_.protects(*cached)) co_await store_.save(cached);
+  if (store_.holds_autonomous_pods(*cached)) co_await store_.save(cached);
   co_return result;
 }
 
@@ -299,7 +299,7 @@ Task<std::vector<Result<api::ObjectPtr>>> OfflineClient::batch(std::vector<clien
   co_return std::vector<Result<ObjectPtr>>(writes.size(), offline_error());
 }
 
-api::ObjectPtr OfflineClient::localized(const ObjectPtr& object) const {
+api::ObjectPtr OfflineClient::offline_view(const ObjectPtr& object) const {
   if (object->kind() == "TokenRequest") {
     // The kubelet asks again before this lifetime is over, and so gets a valid token soon after the
     // outage ends.

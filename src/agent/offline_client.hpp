@@ -48,7 +48,7 @@ class OfflineClient final : public client::Client {
                                       Task<Result<ObjectPtr>> request);
   Task<Result<client::List>> list_all_pages(Ref ref, api::ListOptions options);
   // Returns a cached object as it is served offline.
-  ObjectPtr localized(const ObjectPtr& object) const;
+  ObjectPtr offline_view(const ObjectPtr& object) const;
   Task<void> probe_server();
   Task<void> collect_garbage();
   bool has_pod(const std::string& uid) const;

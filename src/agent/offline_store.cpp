@@ -120,7 +120,7 @@ bool OfflineStore::may_refuse_list(const client::Ref& ref) const noexcept {
   return !ref.ns.empty() && responses_.size() >= capacity_;
 }
 
-bool OfflineStore::protects(const CachedResponse& list) const {
+bool OfflineStore::holds_autonomous_pods(const CachedResponse& list) const {
   return autonomous_ && list.key.find(" spec.nodeName=") != std::string::npos;
 }
 

@@ -53,7 +53,7 @@ class OfflineStore {
   // Whether a new list of `ref` might not be kept.
   bool may_refuse_list(const client::Ref& ref) const noexcept;
   // Whether `list` holds pods that this node would start without a server.
-  bool protects(const CachedResponse& list) const;
+  bool holds_autonomous_pods(const CachedResponse& list) const;
   // Schedules a write. Large responses are written less often, to limit flash wear.
   void changed(const CachedResponsePtr& response);
   // Returns once the file is current. If it cannot be written, it is deleted instead.

@@ -35,11 +35,11 @@ PodCidr::PodCidr(Env env, client::Client& client, client::InformerFactory& infor
       open_(std::move(open)),
       changed_(env.executor) {
   nodes_.add_handler([this](const client::ObjectPtr&, const client::ObjectPtr& now) {
-    if (now && now->name() == node_name_) inspect(*now);
+    if (now && now->name() == node_name_) on_node_changed(*now);
   });
 }
 
-// "NODE RANGES": under another name this is another node.
+// The file holds "NODE CIDRS". It is ignored if the node's name has changed.
 Ranges PodCidr::load_saved() const {
   const Result<std::string> text = files::read(file_);
   if (!text) return {};
@@ -75,10 +75,10 @@ Task<Result<void>> PodCidr::begin() {
   co_return Result<void>();
 }
 
-void PodCidr::inspect(const api::Object& node) {
+void PodCidr::on_node_changed(const api::Object& node) {
   Ranges ranges = pod_cidrs_of(node);
-  if (ranges.empty() || ranges == wanted_) return;
-  wanted_ = std::move(ranges);
+  if (ranges.empty() || ranges == desired_) return;
+  desired_ = std::move(ranges);
   changed_.notify_all();
 }
 
@@ -86,8 +86,8 @@ void PodCidr::start(TaskGroup& group) { group.spawn("pod range", follow()); }
 
 Task<void> PodCidr::follow() {
   for (;;) {
-    while (wanted_.empty() || wanted_ == current_) co_await changed_.wait();
-    const Ranges ranges = wanted_;
+    while (desired_.empty() || desired_ == current_) co_await changed_.wait();
+    const Ranges ranges = desired_;
     if (!current_.empty()) {
       log::warn("app", "the node's pod CIDR changed",
                 {{"old", current_.to_string()}, {"new", ranges.to_string()}});

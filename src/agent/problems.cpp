@@ -57,7 +57,7 @@ Task<void> NodeProblems::run() {
     }
     overlap_ = overlap;
     const api::Ptr<api::corev1::Node> node(nodes_->get("", node_name_));
-    node_due_ = node_due_ || node || env_.clock->now() >= registered_by;
+    node_expected_ = node_expected_ || node || env_.clock->now() >= registered_by;
     const api::Value problems = current();
     const std::string text = problems.empty() ? "" : api::to_json(problems);
     if (node && node->annotations()[kProblemsAnnotation] != text) {
@@ -67,13 +67,13 @@ Task<void> NodeProblems::run() {
           co_await client_.patch(ref, api::PatchType::merge, std::move(patch).release());
       if (!done) log::debug("app", "failed to annotate the Node", {{"error", done.error()}});
     }
-    const Duration pause = node_due_ ? kProblemsPeriod : 1s;
+    const Duration pause = node_expected_ ? kProblemsPeriod : 1s;
     co_await env_.clock->sleep_for(pause);
   }
 }
 
 void NodeProblems::append_unpublished(api::Value& warnings) const {
-  if (nodes_ != nullptr && (!node_due_ || nodes_->get("", node_name_))) return;
+  if (nodes_ != nullptr && (!node_expected_ || nodes_->get("", node_name_))) return;
   const api::Value problems = current();
   for (const api::Value& problem : problems.items()) warnings.push_back(problem);
   if (nodes_ == nullptr) return;
@@ -101,7 +101,7 @@ NodeProblems::Problem check_route_to_pods(const netlink::IpAddress& gateway,
   const netlink::Prefix* range = cluster.of(gateway.v6);
   const netlink::Prefix first_four{gateway, static_cast<std::uint8_t>(gateway.v6 ? 126 : 30)};
   const netlink::IpAddress pod = netlink::nth_address(netlink::network_of(first_four), 2);
-  const std::string source = address_towards(pod.to_string());
+  const std::string source = source_address_for(pod.to_string());
   if (range == nullptr || source.empty() || source == gateway.to_string()) return {};
   return {"a routing rule, such as a VPN's, sends traffic for pods to the interface with " + source,
           std::string("on that node, run: ip ") + (gateway.v6 ? "-6 " : "") + "rule add to " +

@@ -41,14 +41,14 @@ void ServerConnection::start(TaskGroup& group, netlink::Ranges pods,
   identity_changed_ = std::move(identity_changed);
   write_files();
   supervise(env_, "certificates", group,
-            [this](TaskGroup& own) { own.spawn("certificates", rotate_certificates()); });
+            [this](TaskGroup& tasks) { tasks.spawn("certificates", rotate_certificates()); });
   ServerList::Callbacks callbacks;
-  callbacks.moved = [this] { move(); };
-  callbacks.learned = [this] { open_tunnels(); };
-  callbacks.time_set = [this] { changed_.notify_all(); };
-  callbacks.ca_changed = [this](const std::string& ca_pem) { trust(ca_pem); };
-  supervise(env_, "server-list", group, [this, callbacks](TaskGroup& own) {
-    own.spawn("servers", servers_.follow(identity_.ca_pem, client_.get(), callbacks));
+  callbacks.server_changed = [this] { switch_server(); };
+  callbacks.list_changed = [this] { open_tunnels(); };
+  callbacks.clock_stepped = [this] { changed_.notify_all(); };
+  callbacks.ca_changed = [this](const std::string& ca_pem) { set_trusted_ca(ca_pem); };
+  supervise(env_, "server-list", group, [this, callbacks](TaskGroup& tasks) {
+    tasks.spawn("servers", servers_.follow(identity_.ca_pem, client_.get(), callbacks));
   });
   open_tunnels();
 }
@@ -66,8 +66,8 @@ Task<Result<NodeIdentity>> ServerConnection::find_identity() {
     co_return known.error();
   }
   const bool has_settings = known && known->settings.is_object();
-  const bool whole = has_settings && !known->serving.certificate_pem.empty();
-  if (whole && known->valid_at(clock_.wall())) co_return known;
+  const bool complete = has_settings && !known->serving.certificate_pem.empty();
+  if (complete && known->valid_at(clock_.wall())) co_return known;
   if (!known && options_.token.empty()) {
     co_return Error{Code::bad_request,
                     "--token is required to join; run skiff token create --agent on a server"};
@@ -86,15 +86,15 @@ Task<Result<NodeIdentity>> ServerConnection::find_identity() {
     SKIFF_CO_TRY(const membership::JoinToken token, membership::JoinToken::parse(options_.token));
     cluster_id = token.cluster_id;
   }
-  const Duration limit = has_settings ? kServerTimeout : Duration(24h);
-  auto handshake = with_timeout(clock_, limit, "waiting for a server",
+  const Duration timeout = has_settings ? kServerTimeout : Duration(24h);
+  auto handshake = with_timeout(clock_, timeout, "waiting for a server",
                                 servers_.handshake(std::move(cluster_id), &wait));
   Result<api::Value> server_info = co_await std::move(handshake);
   // rotate_certificates() renews the certificates once a server is reachable. A refusal may
   // come from anyone on the network, so it must not keep the node's pods from starting either.
   if (!server_info && has_settings) {
     log::warn("app", "starting without a server", {{"error", server_info.error()}});
-    if (!whole) known->serving = known->client;  // lets the kubelet API listen until then
+    if (!complete) known->serving = known->client;  // lets the kubelet API listen until then
     co_return known;
   }
   if (!server_info) co_return server_info.error();
@@ -105,7 +105,7 @@ Task<Result<NodeIdentity>> ServerConnection::find_identity() {
     known->settings = (*server_info)["settings"];
     SKIFF_CO_CHECK(save_node_settings(options_, known->settings));
   }
-  if (whole && known->valid_at(clock_.wall())) co_return known;
+  if (complete && known->valid_at(clock_.wall())) co_return known;
   co_return co_await renew_node_identity(env_, options_, std::move(*known), false);
 }
 
@@ -125,18 +125,19 @@ void ServerConnection::open_tunnels() {
   }
 }
 
-void ServerConnection::move() {
+void ServerConnection::switch_server() {
   options_.server = servers_.current();
-  const Result<void> moved = adopt(identity_);
-  if (!moved) log::error("app", "failed to switch to the new server", {{"error", moved.error()}});
+  const Result<void> switched = apply_identity(identity_);
+  if (!switched)
+    log::error("app", "failed to switch to the new server", {{"error", switched.error()}});
 }
 
 // If the signing CA has changed, the node's certificates become due for renewal.
-void ServerConnection::trust(const std::string& ca_pem) {
+void ServerConnection::set_trusted_ca(const std::string& ca_pem) {
   log::info("app", "the cluster's CA certificates changed");
   identity_.ca_pem = ca_pem;
   const Result<void> saved = files::write_public(options_.data_dir + "/pki/ca.crt", ca_pem);
-  for (const Result<void>& done : {saved, adopt(identity_)}) {
+  for (const Result<void>& done : {saved, apply_identity(identity_)}) {
     if (!done) log::error("app", "failed to apply the CA change", {{"error", done.error()}});
   }
   changed_.notify_all();
@@ -144,10 +145,11 @@ void ServerConnection::trust(const std::string& ca_pem) {
 
 Task<void> ServerConnection::rotate_certificates() {
   constexpr Duration kRetry = 1min, kOutageRetry = 5s;
-  bool moved = !identity_.has_addresses(options_);
+  bool addresses_changed = !identity_.has_addresses(options_);
   // A certificate that is not valid yet needs renewal too: the cluster's clock went back.
   const auto needs_renewal = [&] {
-    return moved || !identity_.valid_at(clock_.wall()) || identity_.renew_at() <= clock_.wall();
+    return addresses_changed || !identity_.valid_at(clock_.wall()) ||
+           identity_.renew_at() <= clock_.wall();
   };
   membership::count_renewal_errors(env_, 0);
   Duration backoff{};
@@ -163,25 +165,25 @@ Task<void> ServerConnection::rotate_certificates() {
       co_await race(std::move(due), changed_.wait());
       continue;
     }
-    auto fresh = co_await renew_node_identity(env_, options_, identity_, false);
-    if (fresh) fresh->ca_pem = identity_.ca_pem;  // it may have changed meanwhile
-    const Result<void> used = fresh ? adopt(*fresh) : fresh.error();
-    if (!used) membership::count_renewal_errors(env_, 1);
-    if (used) {
-      moved = false;
+    auto renewed = co_await renew_node_identity(env_, options_, identity_, false);
+    if (renewed) renewed->ca_pem = identity_.ca_pem;  // it may have changed meanwhile
+    const Result<void> applied = renewed ? apply_identity(*renewed) : renewed.error();
+    if (!applied) membership::count_renewal_errors(env_, 1);
+    if (applied) {
+      addresses_changed = false;
       last_failure.clear();
       log::info("app", "certificates renewed",
                 {{"next_renewal", format_time(identity_.renew_at())}});
-    } else if (last_failure != used.error().message) {
-      last_failure = used.error().message;
-      log::error("app", "failed to renew certificates; retrying", {{"error", used.error()}});
+    } else if (last_failure != applied.error().message) {
+      last_failure = applied.error().message;
+      log::error("app", "failed to renew certificates; retrying", {{"error", applied.error()}});
     }
     // New certificates are already due if the CA is about to expire or this clock is ahead.
     if (!needs_renewal()) {
       backoff = {};
       continue;
     }
-    const Code code = used ? Code::internal : used.error().code;
+    const Code code = applied ? Code::internal : applied.error().code;
     const bool outage = code == Code::unavailable || code == Code::timeout;
     // Other errors may pass too, as when the certificate in use expired during a suspend.
     backoff = outage ? Duration() : std::clamp(2 * backoff, kOutageRetry, kRetry);
@@ -203,9 +205,9 @@ void ServerConnection::write_files() const {
   }
 }
 
-Result<void> ServerConnection::adopt(const NodeIdentity& fresh) {
-  SKIFF_CHECK(client_->set_access(fresh.access(options_.server)));
-  identity_ = fresh;
+Result<void> ServerConnection::apply_identity(const NodeIdentity& renewed) {
+  SKIFF_CHECK(client_->set_access(renewed.access(options_.server)));
+  identity_ = renewed;
   write_files();
   identity_changed_();
   for (const auto& [server, tunnel] : tunnels_) {

@@ -18,8 +18,8 @@
 namespace skiff::agent {
 namespace {
 
-constexpr Duration kCheck = 10s;  // between requests for the cluster's time and CA
-constexpr Duration kRetry = 2s;   // between readiness probes, and while no server responds
+constexpr Duration kCheckInterval = 10s;  // between requests for the cluster's time and CA
+constexpr Duration kRetryInterval = 2s;   // between readiness probes, and while no server responds
 constexpr Duration kResponseTimeout = 3s;
 
 const client::Ref kSlices{"discovery.k8s.io", "v1", "endpointslices"};
@@ -31,11 +31,11 @@ class ServerSliceSink final : public client::WatchSink {
 
   void list_begin() override {}
   void list_page(std::vector<client::ObjectPtr> slices) override {
-    for (const client::ObjectPtr& slice : slices) take(slice);
+    for (const client::ObjectPtr& slice : slices) store(slice);
   }
   void list_end(std::int64_t /*revision*/) override {}
   void changes(std::span<const client::WatchEvent> events) override {
-    for (const client::WatchEvent& event : events) take(event.object);
+    for (const client::WatchEvent& event : events) store(event.object);
   }
   void reached(std::int64_t /*revision*/) override {}
 
@@ -46,7 +46,7 @@ class ServerSliceSink final : public client::WatchSink {
   }
 
  private:
-  void take(const client::ObjectPtr& slice) {
+  void store(const client::ObjectPtr& slice) {
     slice_ = slice;
     changed_.notify_all();
   }
@@ -64,7 +64,7 @@ ServerList::ServerList(Env env, OffsetClock& clock, std::vector<std::string> giv
       given_(std::move(given)),
       file_(std::move(file)),
       current_(given_.front()),
-      learned_(env.executor) {
+      list_changed_(env.executor) {
   std::vector<std::string> listed;
   const auto text = files::read(file_);
   std::istringstream lines(text ? *text : std::string());
@@ -85,17 +85,17 @@ void ServerList::demote_current() {
 }
 
 void ServerList::sync_clock(const api::Value& server_info) {
-  const auto theirs = parse_clamped_time(server_info["time"].as_string());
-  if (!theirs) return;
+  const auto cluster_time = parse_clamped_time(server_info["time"].as_string());
+  if (!cluster_time) return;
   const WallTime before = clock_.wall();
-  const bool wrong = clock_.observe_time(*theirs, membership::kMaxClockSkew);
+  const bool skewed = clock_.observe_time(*cluster_time, membership::kMaxClockSkew);
   const bool jumped = std::chrono::abs(clock_.wall() - before) > membership::kMaxClockSkew;
   if (!jumped) return;
-  if (wrong) {
+  if (skewed) {
     log::warn("app", "clock skew detected; using the cluster's time",
-              {{"local_time", format_time(before)}, {"cluster_time", format_time(*theirs)}});
+              {{"local_time", format_time(before)}, {"cluster_time", format_time(*cluster_time)}});
   }
-  if (callbacks_.time_set) callbacks_.time_set();
+  if (callbacks_.clock_stepped) callbacks_.clock_stepped();
 }
 
 Task<Result<api::Value>> ServerList::handshake(std::string cluster_id, process::JoinWait* wait) {
@@ -113,7 +113,7 @@ Task<Result<api::Value>> ServerList::handshake(std::string cluster_id, process::
       if (!warned) log::warn("app", "waiting for the server", {{"error", server_info.error()}});
     }
     warned = true;
-    co_await clock_.sleep_for(kRetry);
+    co_await clock_.sleep_for(kRetryInterval);
   }
 }
 
@@ -148,8 +148,8 @@ Task<Result<void>> ServerList::check(http::Client* http, std::string url, std::s
 Task<bool> ServerList::fail_over(http::Client* http, std::string cluster_id) {
   for (const std::string& url : std::vector<std::string>(all_)) {
     if (url == current_) continue;
-    const Result<void> responses = co_await check(http, url, cluster_id);
-    if (!responses) continue;
+    const Result<void> checked = co_await check(http, url, cluster_id);
+    if (!checked) continue;
     switch_to(url);
     co_return true;
   }
@@ -159,19 +159,20 @@ Task<bool> ServerList::fail_over(http::Client* http, std::string cluster_id) {
 void ServerList::switch_to(const std::string& url) {
   log::info("app", "switched to another server", {{"server", url}, {"previous", current_}});
   current_ = url;
-  if (callbacks_.moved) callbacks_.moved();
+  if (callbacks_.server_changed) callbacks_.server_changed();
 }
 
-// Leaves a server that is not ready for one that is. Returns false if the current server is silent
-// and no other is ready.
+// Switches to a ready server if the current one is not ready. Returns false if the current server
+// does not respond and no other is ready.
 Task<bool> ServerList::choose_ready(http::Client* http) {
   std::vector<std::string> others = all_;
   std::erase(others, current_);
   if (others.empty()) co_return true;
   membership::ReadinessQuery query;
   query.through_proxy = query.first_ready = true;
-  const std::vector<std::string> own(1, current_);
-  std::vector<membership::Readiness> current = co_await membership::probe_servers(http, own, query);
+  const std::vector<std::string> current_only(1, current_);
+  std::vector<membership::Readiness> current =
+      co_await membership::probe_servers(http, current_only, query);
   if (current[0].ready()) co_return true;
   const bool responds = current[0].state != membership::Readiness::State::silent;
   const std::vector<membership::Readiness> results =
@@ -179,7 +180,7 @@ Task<bool> ServerList::choose_ready(http::Client* http) {
   const auto ready = std::ranges::find_if(results, &membership::Readiness::ready);
   if (ready == results.end()) co_return responds;
   // No server is ready during an election, and one may have just ended.
-  if (responds) current = co_await membership::probe_servers(http, own, query);
+  if (responds) current = co_await membership::probe_servers(http, current_only, query);
   if (current[0].ready()) co_return true;
   log::warn("app", "leaving the server", {{"server", current_}, {"error", current[0].cause}});
   switch_to(others[static_cast<std::size_t>(ready - results.begin())]);
@@ -205,13 +206,13 @@ Task<void> ServerList::adopt_list(std::vector<std::string> listed) {
   const std::vector<std::string> before = all_;
   merge(listed);
   if (all_ == before) co_return;
-  learned_.notify_all();
+  list_changed_.notify_all();
   std::string text;
   for (const std::string& url : listed) text += url + "\n";
   auto write = [file = file_, text] { return files::write_private(file, text); };
   const Result<void> written = co_await env_.blocking->run(std::move(write));
   if (!written) log::warn("app", "failed to save the server list", {{"error", written.error()}});
-  if (callbacks_.learned) callbacks_.learned();
+  if (callbacks_.list_changed) callbacks_.list_changed();
 }
 
 Task<void> ServerList::follow(std::string ca_pem, client::Client* client, Callbacks callbacks) {
@@ -230,13 +231,13 @@ Task<void> ServerList::monitor(std::string ca_pem) {
   for (TimePoint check_at{};;) {
     const bool responds = co_await choose_ready(&http);
     if (responds && clock_.now() < check_at) {
-      const TimePoint next = all_.size() > 1 ? clock_.now() + kRetry : check_at;
-      co_await race(clock_.sleep_until(next), learned_.wait());
+      const TimePoint next = all_.size() > 1 ? clock_.now() + kRetryInterval : check_at;
+      co_await race(clock_.sleep_until(next), list_changed_.wait());
       continue;
     }
-    const Result<void> responses = co_await check(&http, current_, cluster_id);
-    if (!responses) log::debug("app", "server health check failed", {{"error", responses.error()}});
-    const bool reached = responses || co_await fail_over(&http, cluster_id);
+    const Result<void> checked = co_await check(&http, current_, cluster_id);
+    if (!checked) log::debug("app", "server health check failed", {{"error", checked.error()}});
+    const bool reached = checked || co_await fail_over(&http, cluster_id);
     if (reached && served_ca_pem_ != options.tls.ca_pem) {
       const auto signer = pki::Certificate::from_pem(served_ca_pem_);
       http::TlsClientOptions tls = options.tls;
@@ -247,8 +248,8 @@ Task<void> ServerList::monitor(std::string ca_pem) {
         if (callbacks_.ca_changed) callbacks_.ca_changed(options.tls.ca_pem);
       }
     }
-    check_at = reached ? clock_.now() + kCheck : TimePoint();
-    co_await clock_.sleep_for(kRetry);
+    check_at = reached ? clock_.now() + kCheckInterval : TimePoint();
+    co_await clock_.sleep_for(kRetryInterval);
   }
 }
 

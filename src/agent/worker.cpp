@@ -63,15 +63,16 @@ http::TlsServerOptions kubelet_tls(const membership::Identity& identity) {
 
 // CSI driver manifests mount /var/lib/kubelet, so alias `root` there unless another kubelet uses
 // that path.
-std::string kubelet_alias(const std::string& root, bool only_one) {
-  constexpr const char* kKnown = "/var/lib/kubelet";
+std::string kubelet_alias(const std::string& root, bool is_default_data_dir) {
+  constexpr const char* kStandardRoot = "/var/lib/kubelet";
   std::error_code ec;
-  if (only_one && !std::filesystem::exists(std::filesystem::symlink_status(kKnown, ec))) {
+  if (is_default_data_dir &&
+      !std::filesystem::exists(std::filesystem::symlink_status(kStandardRoot, ec))) {
     // Relative, so that it also resolves in a pod that mounts the host's root at /host.
     const auto target = std::filesystem::relative(root, "/var/lib", ec);
-    std::filesystem::create_directory_symlink(target, kKnown, ec);
+    std::filesystem::create_directory_symlink(target, kStandardRoot, ec);
   }
-  return std::filesystem::equivalent(root, kKnown, ec) ? kKnown : "";
+  return std::filesystem::equivalent(root, kStandardRoot, ec) ? kStandardRoot : "";
 }
 
 // Log collectors expect /var/log/pods, which is not writable on every host.
@@ -236,16 +237,16 @@ void Worker::collect_problems() {
 }
 
 Result<void> Worker::detect_nftables() {
-  const Result<void> able = proxy::check();
-  nftables_ = able.has_value();
-  if (nftables_) return able;
+  const Result<void> supported = proxy::check();
+  nftables_ = supported.has_value();
+  if (nftables_) return supported;
   if (options_.proxy_mode == "nftables") {
-    return annotate(able.error(), "--proxy-mode nftables");
+    return annotate(supported.error(), "--proxy-mode nftables");
   }
   log::warn("app",
             "nftables is unavailable, using the userspace proxy: pod egress is not masqueraded, "
             "and pods selected by a NetworkPolicy cannot run on this node",
-            {{"error", able.error()}});
+            {{"error", supported.error()}});
   return {};
 }
 
@@ -406,12 +407,12 @@ Result<void> Worker::make_dns() {
 }
 
 Task<Result<void>> Worker::make_network() {
-  const Result<void> able = network::check();
-  if (!able) {
+  const Result<void> supported = network::check();
+  if (!supported) {
     log::warn("app",
               "pod networking is unavailable; only pods with hostNetwork will run on this node",
-              {{"error", able.error()}});
-    problems_.add({"only pods with hostNetwork run: " + able.error().message, kRestartAdvice});
+              {{"error", supported.error()}});
+    problems_.add({"only pods with hostNetwork run: " + supported.error().message, kRestartAdvice});
     co_return Result<void>();
   }
   if (options_.pod_network == "cni") {
@@ -426,23 +427,24 @@ Task<Result<void>> Worker::make_network() {
   o.nftables = nftables_;
   o.wireguard = wireguard;
   network_ = std::make_unique<network::Network>(env_, std::move(o));
-  network::RouteOptions to_others;
-  to_others.node_name = options_.node_name;
-  to_others.cluster_cidr = ranges_.cluster;
-  to_others.wireguard = wireguard;
-  routes_ =
-      std::make_unique<network::RouteController>(env_, client_, informers_, std::move(to_others));
+  network::RouteOptions route_options;
+  route_options.node_name = options_.node_name;
+  route_options.cluster_cidr = ranges_.cluster;
+  route_options.wireguard = wireguard;
+  routes_ = std::make_unique<network::RouteController>(env_, client_, informers_,
+                                                       std::move(route_options));
   const Result<void> opened = co_await routes_->open();
   if (!opened) co_return annotate(opened.error(), "--pod-network " + options_.pod_network);
-  network::PolicyOptions rules;
-  rules.node_name = options_.node_name;
-  rules.cluster_dns = addresses_in(options_.cluster_dns());
-  rules.cluster_cidr = ranges_.cluster;
-  rules.nftables = nftables_;
+  network::PolicyOptions policy_options;
+  policy_options.node_name = options_.node_name;
+  policy_options.cluster_dns = addresses_in(options_.cluster_dns());
+  policy_options.cluster_cidr = ranges_.cluster;
+  policy_options.nftables = nftables_;
   if (!options_.disabled("network-policy")) {
     const Env env = component_env(env_, "network-policy");
     const ComponentScope scope(env);
-    policies_ = std::make_unique<network::PolicyController>(env, informers_, std::move(rules));
+    policies_ =
+        std::make_unique<network::PolicyController>(env, informers_, std::move(policy_options));
   }
   const firewall::PodTraffic traffic{
       ranges_.cluster, static_cast<std::uint16_t>(options_.agent ? 0 : options_.https_port)};
@@ -499,8 +501,8 @@ Task<Result<void>> Worker::open_network(netlink::Ranges ranges) {
 
 Task<Result<void>> Worker::open_images() {
   for (bool reported = false;; reported = true) {
-    SKIFF_CO_TRY(const bool ours, try_lock_images(options_.data_dir));
-    if (ours) break;
+    SKIFF_CO_TRY(const bool locked, try_lock_images(options_.data_dir));
+    if (locked) break;
     if (!reported)
       log::info("app", "waiting for another skiff process to release the image store lock");
     co_await env_.clock->sleep_for(100ms);

@@ -444,7 +444,7 @@ class Server {
     // A single server falls back to the bridge's address, unless it has that already: the bridge
     // may take long to appear. A server with peers keeps its address while it has no other.
     const bool falls_back = !membership_->shared() && ranges_.node_addresses.empty();
-    co_await agent::address_lost(&clock_, options_.node_ip, "skiff0", falls_back);
+    co_await agent::wait_for_address_loss(&clock_, options_.node_ip, "skiff0", falls_back);
     log::info("app", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
     address_lost_ = true;
     if (stop_signals_) stop_signals_->clear();  // a signal now ends the process instead

@@ -10,25 +10,27 @@
 namespace skiff::agent {
 
 // Returns the host's primary address of a family: that of the default route, else of any real link,
-// else "". Ignores the pod bridge `but_not_on` and skiff's other links (skiff-...). Sends no
+// else "". Ignores the pod bridge `pod_bridge` and skiff's other links (skiff-...). Sends no
 // packets.
-std::string own_address(const std::string& but_not_on, bool v6 = false);
+std::string host_address(const std::string& pod_bridge, bool v6 = false);
 
 // Returns the source address for reaching `address`, or "" if that is not an IP address or has no
 // route. Sends no packets.
-std::string address_towards(const std::string& address);
+std::string source_address_for(const std::string& address);
 
 // Whether pods or services have IPv6 addresses.
 bool uses_ipv6(const process::ServerOptions& options);
 
 // Fills in node_ip, and second_node_ip where the pods have addresses of both families, with what
-// this machine has. `but_not_on`: as above.
+// this machine has. `pod_bridge`: as above.
 void find_node_addresses(process::ServerOptions& options, const netlink::Ranges& cluster,
-                         const std::string& but_not_on);
+                         const std::string& pod_bridge);
 
-// Returns when the host has permanently lost the address `current` and has another (with `alone`,
-// even if it has none). A fallback address on `but_not_on` counts as lost once a better one exists.
-Task<void> address_lost(Clock* clock, std::string current, std::string but_not_on, bool alone);
+// Returns when the host has permanently lost the address `current` and has another (with
+// `even_without_replacement`, even if it has none). A fallback address on `pod_bridge` counts as
+// lost once a better one exists.
+Task<void> wait_for_address_loss(Clock* clock, std::string current, std::string pod_bridge,
+                                 bool even_without_replacement);
 
 // Fails if this start would create a cluster whose pod or Service CIDR contains an address of the
 // machine. Its routes could cut the machine off its network, and the CIDRs are hard to change

@@ -30,7 +30,7 @@ class PodCidr {
  private:
   netlink::Ranges load_saved() const;  // empty: nothing
   Task<void> save(netlink::Ranges ranges);
-  void inspect(const api::Object& node);
+  void on_node_changed(const api::Object& node);
   Task<void> follow();
 
   Env env_;
@@ -40,7 +40,7 @@ class PodCidr {
   std::string file_;
   Open open_;
   Signal changed_;
-  netlink::Ranges wanted_;
+  netlink::Ranges desired_;
   netlink::Ranges current_;
 };
 

@@ -49,7 +49,7 @@ class NodeProblems {
   std::vector<std::function<Problem()>> sources_;
   std::vector<netlink::Ranges> reserved_;
   std::string overlap_;
-  bool node_due_ = false;  // the Node has existed, or has had time to register
+  bool node_expected_ = false;  // the Node has existed, or has had time to register
 };
 
 // Whether the cgroup controllers that enforce resource limits exist. Blocks briefly.

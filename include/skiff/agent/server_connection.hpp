@@ -33,11 +33,11 @@ class ServerConnection {
  private:
   Task<Result<NodeIdentity>> find_identity();
   void open_tunnels();
-  void move();
-  void trust(const std::string& ca_pem);
+  void switch_server();
+  void set_trusted_ca(const std::string& ca_pem);
   Task<void> rotate_certificates();
   void write_files() const;
-  Result<void> adopt(const NodeIdentity& fresh);
+  Result<void> apply_identity(const NodeIdentity& renewed);
 
   Env env_;
   OffsetClock& clock_;

@@ -44,9 +44,9 @@ class ServerList {
   void demote_current();
 
   struct Callbacks {
-    std::function<void()> moved;     // current() changed
-    std::function<void()> learned;   // all() changed
-    std::function<void()> time_set;  // calendar time jumped
+    std::function<void()> server_changed;  // current() changed
+    std::function<void()> list_changed;    // all() changed
+    std::function<void()> clock_stepped;   // calendar time jumped
     // The current server, verified with the previous CAs, trusts other ones now (CA rotation).
     std::function<void(const std::string& ca_pem)> ca_changed;
   };
@@ -73,7 +73,7 @@ class ServerList {
   std::string current_;
   std::string served_ca_pem_;  // from the latest verified response
   Callbacks callbacks_;
-  Signal learned_;
+  Signal list_changed_;
 };
 
 }  // namespace skiff::agent

@@ -126,7 +126,8 @@ TEST_CASE("an agent fails over to another server and updates its server list") {
   ServerList servers(fixture.agent, fixture.clock, {Fixture::url(*first)}, file);
   Signal happened(fixture.io.get_executor());
   ServerList::Callbacks callbacks;
-  callbacks.moved = callbacks.learned = callbacks.time_set = [&] { happened.notify_all(); };
+  callbacks.server_changed = callbacks.list_changed =
+      callbacks.clock_stepped = [&] { happened.notify_all(); };
   auto test = [&]() -> Task<void> {
     TaskGroup following(fixture.io.get_executor());
     following.spawn("follow", servers.follow(fixture.ca, &client, callbacks));
