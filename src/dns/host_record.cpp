@@ -21,7 +21,7 @@ std::optional<std::string> answer_for_host(std::string_view packet, std::string_
   if (query->question.type == type::a) {
     constexpr std::uint32_t kSeconds = 300;
     const std::string data(ip->view().begin(), ip->view().end());
-    response.answer.push_back({query->question.name, type::a, kInternet, kSeconds, data});
+    response.answer.push_back({query->question.name, type::a, kClassIn, kSeconds, data});
   }
   return encode(response);
 }

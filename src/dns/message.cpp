@@ -66,7 +66,7 @@ class Reader {
         if (at + 1 >= packet_.size()) return void(fail());
         const std::size_t target = (length & 0x3fU) << 8U | byte(packet_[at + 1]);
         if (!std::exchange(jumped, true)) at_ = at + 2;
-        if (target >= before || target < kHeader) return void(fail());
+        if (target >= before || target < kHeaderSize) return void(fail());
         at = before = target;
         continue;
       }
@@ -217,7 +217,7 @@ std::uint16_t flags_of(const Message& m, bool truncated) {
   if (truncated) flags |= 0x0200U;
   if (m.recursion_desired) flags |= 0x0100U;
   if (m.recursion_available) flags |= 0x0080U;
-  if (m.authentic) flags |= 0x0020U;
+  if (m.authentic_data) flags |= 0x0020U;
   if (m.checking_disabled) flags |= 0x0010U;
   return static_cast<std::uint16_t>(flags);
 }
@@ -257,7 +257,7 @@ Result<Message> parse_message(std::string_view packet) {
   m.truncated = (flags & 0x0200U) != 0;
   m.recursion_desired = (flags & 0x0100U) != 0;
   m.recursion_available = (flags & 0x0080U) != 0;
-  m.authentic = (flags & 0x0020U) != 0;
+  m.authentic_data = (flags & 0x0020U) != 0;
   m.checking_disabled = (flags & 0x0010U) != 0;
   m.rcode = static_cast<Rcode>(flags & 0xfU);
   const std::size_t questions = in.u16();
@@ -278,7 +278,7 @@ Result<Message> parse_message(std::string_view packet) {
 std::string encode(const Message& m, std::size_t limit) {
   Writer w(std::min(limit, kMaxMessage) - (m.edns ? kEdnsSize : 0));
   std::string& out = w.out();
-  out.append(kHeader, '\0');
+  out.append(kHeaderSize, '\0');
   w.name(m.question.name);
   append_u16(out, m.question.type);
   append_u16(out, m.question.klass);
@@ -297,7 +297,7 @@ std::string encode(const Message& m, std::size_t limit) {
   for (const std::uint16_t n : {std::uint16_t{1}, answers, authorities, additional}) {
     append_u16(header, n);
   }
-  out.replace(0, kHeader, header);
+  out.replace(0, kHeaderSize, header);
   return std::move(out);
 }
 

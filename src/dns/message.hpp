@@ -33,7 +33,7 @@ namespace type {
 inline constexpr std::uint16_t a = 1, ns = 2, cname = 5, soa = 6, ptr = 12, mx = 15, txt = 16,
                                aaaa = 28, srv = 33, opt = 41, ixfr = 251, axfr = 252, any = 255;
 }
-inline constexpr std::uint16_t kInternet = 1;
+inline constexpr std::uint16_t kClassIn = 1;
 
 enum class Rcode : std::uint16_t {
   ok = 0,
@@ -48,13 +48,13 @@ enum class Rcode : std::uint16_t {
 struct Question {
   Name name;
   std::uint16_t type = 0;
-  std::uint16_t klass = kInternet;
+  std::uint16_t klass = kClassIn;
 };
 
 struct Record {
   Name name;
   std::uint16_t type = 0;
-  std::uint16_t klass = kInternet;
+  std::uint16_t klass = kClassIn;
   std::uint32_t ttl = 0;  // seconds
   std::string data;       // wire format, with names uncompressed
 };
@@ -74,7 +74,7 @@ struct Message {
   bool truncated = false;
   bool recursion_desired = false;
   bool recursion_available = false;
-  bool authentic = false;          // AD
+  bool authentic_data = false;     // AD
   bool checking_disabled = false;  // CD
   Rcode rcode = Rcode::ok;
   Question question;
@@ -82,9 +82,9 @@ struct Message {
   std::optional<Edns> edns;
 };
 
-inline constexpr std::size_t kHeader = 12;
+inline constexpr std::size_t kHeaderSize = 12;
 inline constexpr std::size_t kMaxMessage = 65'535;
-inline constexpr std::uint16_t kSafePayload = 1232;  // avoids fragmentation (RFC 9715)
+inline constexpr std::uint16_t kEdnsUdpSize = 1232;  // avoids fragmentation (RFC 9715)
 
 // Fails with bad_request if the message is malformed or does not have exactly one question.
 Result<Message> parse_message(std::string_view packet);

@@ -47,14 +47,14 @@ Result<void> commit_redirect(nft::Batch batch) {
 
 }  // namespace
 
-nft::Batch PortRedirect::deletion() const {
+nft::Batch PortRedirect::delete_batch() const {
   nft::Batch batch(nft::ip_header(address_.v6).family, "skiff-dns");
   batch.add_table();  // makes the deletion succeed if it is missing
   batch.delete_table();
   return batch;
 }
 
-nft::Batch PortRedirect::table() const {
+nft::Batch PortRedirect::install_batch() const {
   const nft::IpHeader ip = nft::ip_header(address_.v6);
   const PortRewrite queries{"queries",      nft::Hook::input,       kPriorityAfterFilters,
                             ip.destination, kDestinationPortOffset, port_,
@@ -62,7 +62,7 @@ nft::Batch PortRedirect::table() const {
   const PortRewrite replies{"replies", nft::Hook::output, nft::kPriorityRaw,
                             ip.source, kSourcePortOffset, kRedirectedPort,
                             port_};
-  nft::Batch batch = deletion();
+  nft::Batch batch = delete_batch();
   batch.add_table();
   for (const PortRewrite& rewrite : {queries, replies}) {
     batch.add_chain(rewrite.chain, nft::BaseChain{"filter", rewrite.hook, rewrite.priority});
@@ -72,12 +72,12 @@ nft::Batch PortRedirect::table() const {
   return batch;
 }
 
-Result<void> PortRedirect::install() const { return commit_redirect(table()); }
-Result<void> PortRedirect::remove() const { return commit_redirect(deletion()); }
+Result<void> PortRedirect::install() const { return commit_redirect(install_batch()); }
+Result<void> PortRedirect::remove() const { return commit_redirect(delete_batch()); }
 
-Task<void> PortRedirect::watch(Env env) const {
+Task<void> PortRedirect::repair_on_change(Env env) const {
   nft::ExpectedTables expected;
-  expected.record(table());
+  expected.record(install_batch());
   nft::RulesetWatcher watcher(env);
   for (;;) {
     const nft::Check check = co_await watcher.next();

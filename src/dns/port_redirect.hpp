@@ -22,11 +22,11 @@ class PortRedirect {
   Result<void> install() const;
   Result<void> remove() const;
   // Restores the rules whenever another program changes them. Runs until cancelled.
-  Task<void> watch(Env env) const;
+  Task<void> repair_on_change(Env env) const;
 
  private:
-  nft::Batch deletion() const;
-  nft::Batch table() const;
+  nft::Batch delete_batch() const;
+  nft::Batch install_batch() const;
 
   netlink::IpAddress address_;
   std::uint16_t port_;

@@ -4,14 +4,14 @@ namespace skiff::dns {
 namespace {
 
 constexpr std::size_t kCacheSize = 4096;  // responses
-constexpr int kMaxAliases = 8;
+constexpr int kMaxCnameChain = 8;
 
 // Returns the error code for queries that are rejected regardless of the name.
-std::optional<Rcode> rejection(const Message& query) {
+std::optional<Rcode> rejection_code(const Message& query) {
   if (query.edns && query.edns->version != 0) return Rcode::bad_version;
   if (query.opcode != 0) return Rcode::not_implemented;
   const std::uint16_t t = query.question.type;
-  if (query.question.klass != kInternet || t == type::axfr || t == type::ixfr) {
+  if (query.question.klass != kClassIn || t == type::axfr || t == type::ixfr) {
     return Rcode::refused;
   }
   return std::nullopt;
@@ -28,7 +28,7 @@ Message reply_to(const Message& query) {
   reply.recursion_available = true;
   reply.checking_disabled = query.checking_disabled;
   reply.question = query.question;
-  if (query.edns) reply.edns = Edns{kSafePayload, 0, query.edns->dnssec_ok};
+  if (query.edns) reply.edns = Edns{kEdnsUdpSize, 0, query.edns->dnssec_ok};
   return reply;
 }
 
@@ -39,7 +39,7 @@ Resolver::Resolver(Env env, const Zone& zone, Upstream& upstream)
 Resolver::Resolution Resolver::begin(const Message& query) {
   Resolution r{reply_to(query), {query.question, false, query.checking_disabled}, false};
   r.next.dnssec_ok = query.edns && query.edns->dnssec_ok;
-  if (const auto rcode = rejection(query)) {
+  if (const auto rcode = rejection_code(query)) {
     r.reply.rcode = *rcode;
     r.done = true;
     return r;
@@ -49,7 +49,7 @@ Resolver::Resolution Resolver::begin(const Message& query) {
     zone_.answer(r.next.question, r.reply);
     const auto& answer = r.reply.answer;
     const bool alias = !answer.empty() && answer.back().type == type::cname;
-    if (!alias || wanted == type::cname || wanted == type::any || i == kMaxAliases) {
+    if (!alias || wanted == type::cname || wanted == type::any || i == kMaxCnameChain) {
       r.done = true;
       return r;
     }
@@ -72,7 +72,7 @@ bool Resolver::answer_host(const Question& question, Message& reply) const {
   const std::vector<netlink::IpAddress> addresses = hosts_(lower(question.name));
   for (const netlink::IpAddress& a : addresses) {
     if (a.v6 != (question.type == type::aaaa)) continue;
-    reply.answer.push_back({question.name, question.type, kInternet, kHostTtl,
+    reply.answer.push_back({question.name, question.type, kClassIn, kHostTtl,
                             std::string(a.view().begin(), a.view().end())});
   }
   return !addresses.empty();
@@ -82,7 +82,7 @@ void Resolver::finish(Resolution& r, Message response) const {
   Message& reply = r.reply;
   const bool no_alias = reply.answer.empty();
   reply.authoritative = false;
-  reply.authentic = no_alias && response.authentic;
+  reply.authentic_data = no_alias && response.authentic_data;
   reply.truncated = response.truncated;
   // Extended RCODEs concern only our exchange with the upstream server.
   reply.rcode = response.rcode > Rcode{15} ? Rcode::server_failure : response.rcode;

@@ -24,10 +24,10 @@ using boost::system::error_code;
 using Descriptor = asio::posix::stream_descriptor;
 
 constexpr std::size_t kBatchSize = 32;
-constexpr std::size_t kMaxQuery = 1280;    // bytes
-constexpr std::size_t kMaxWaiting = 1000;  // queries that wait for upstream nameservers
-constexpr std::size_t kMaxStreams = 500;   // TCP connections
-constexpr Duration kIdleTimeout = 10s;     // TCP idle timeout
+constexpr std::size_t kMaxQuery = 1280;             // bytes
+constexpr std::size_t kMaxForwardedQueries = 1000;  // queries that wait for upstream nameservers
+constexpr std::size_t kMaxStreams = 500;            // TCP connections
+constexpr Duration kIdleTimeout = 10s;              // TCP idle timeout
 
 // An IPv4 or IPv6 socket address.
 union SocketAddress {
@@ -88,8 +88,8 @@ Result<bool> assign_address(const netlink::IpAddress& address) {
 }
 
 // A batch of datagrams and their source addresses.
-struct Queries {
-  Queries() {
+struct QueryBatch {
+  QueryBatch() {
     for (std::size_t i = 0; i < kBatchSize; ++i) {
       buffers[i] = {bytes[i].data(), bytes[i].size()};
       headers[i] = {};
@@ -113,7 +113,7 @@ struct Queries {
 };
 
 // A batch of outgoing responses. Datagrams are dropped if the socket buffer is full.
-struct Replies {
+struct ReplyBatch {
   void add(const SocketAddress& to, std::string packet) {
     packets[count] = std::move(packet);
     peers[count] = to;
@@ -144,8 +144,9 @@ struct Replies {
 };
 
 std::size_t datagram_limit(const Message& query) {
-  constexpr std::uint16_t kPlain = 512;
-  return query.edns ? std::clamp(query.edns->payload, kPlain, kSafePayload) : kPlain;
+  constexpr std::uint16_t kMaxSizeWithoutEdns = 512;
+  return query.edns ? std::clamp(query.edns->payload, kMaxSizeWithoutEdns, kEdnsUdpSize)
+                    : kMaxSizeWithoutEdns;
 }
 
 Message server_failure(const Message& query) {
@@ -156,8 +157,9 @@ Message server_failure(const Message& query) {
 
 // Builds the reply to a malformed query. Returns "" for responses, which must never be answered.
 std::string error_reply(std::string_view packet) {
-  if (packet.size() < kHeader || (static_cast<unsigned char>(packet[2]) & 0x80U) != 0) return "";
-  std::string reply(packet.substr(0, kHeader));
+  if (packet.size() < kHeaderSize || (static_cast<unsigned char>(packet[2]) & 0x80U) != 0)
+    return "";
+  std::string reply(packet.substr(0, kHeaderSize));
   const unsigned opcode = static_cast<unsigned char>(packet[2]) >> 3U & 0xfU;
   const Rcode rcode = opcode == 0 ? Rcode::format_error : Rcode::not_implemented;
   reply[2] = static_cast<char>(static_cast<unsigned char>(packet[2]) | 0x80U);
@@ -203,7 +205,7 @@ struct Server::State {
   std::vector<std::unique_ptr<Port>> ports;  // one per address
   TaskGroup* tasks = nullptr;
   // By client address. A server may close idle connections (RFC 7766 section 6.2.3).
-  Shares waiting{kMaxWaiting, Shares::WhenLargest::refuse};
+  Shares forwarded_queries{kMaxForwardedQueries, Shares::WhenLargest::refuse};
   Shares streams{kMaxStreams, Shares::WhenLargest::replace_oldest};
   metrics::Counter* requests = nullptr;
 
@@ -248,7 +250,7 @@ struct Server::State {
   Task<void> answer_queries(asio::ip::tcp::socket* socket, Shares::Lease* lease);
   Task<void> forward_query(Message query, SocketAddress to, int fd, Shares::Lease lease);
   void handle_datagram(std::string_view packet, const SocketAddress& from, int fd,
-                       Replies& replies);
+                       ReplyBatch& replies);
 };
 
 Task<void> Server::State::watch_addresses() {
@@ -274,7 +276,7 @@ Task<void> Server::State::watch_addresses() {
 }
 
 void Server::State::handle_datagram(std::string_view packet, const SocketAddress& from, int fd,
-                                    Replies& replies) {
+                                    ReplyBatch& replies) {
   auto query = parse_message(packet);
   if (!query) {
     std::string reply = error_reply(packet);
@@ -284,7 +286,7 @@ void Server::State::handle_datagram(std::string_view packet, const SocketAddress
   if (query->response) return;
   std::optional<Message> reply = resolver.resolve_local(*query);
   Shares::Lease lease;
-  if (!reply) lease = waiting.acquire(from.host());
+  if (!reply) lease = forwarded_queries.acquire(from.host());
   if (lease) {
     tasks->spawn("DNS query", forward_query(std::move(*query), from, fd, std::move(lease)));
     return;
@@ -308,8 +310,8 @@ Task<void> Server::State::forward_query(Message query, SocketAddress to, int fd,
 
 Task<void> Server::State::serve_datagrams(Descriptor* socket) {
   const int fd = socket->native_handle();
-  const auto queries = std::make_unique<Queries>();
-  const auto replies = std::make_unique<Replies>();
+  const auto queries = std::make_unique<QueryBatch>();
+  const auto replies = std::make_unique<ReplyBatch>();
   for (;;) {
     co_await socket->async_wait(Descriptor::wait_read, asio::use_awaitable);
     const std::size_t n = queries->receive(fd);
@@ -355,7 +357,7 @@ Task<std::string> read_framed(asio::ip::tcp::socket* socket) {
   if (ec) co_return "";
   const std::size_t size = static_cast<std::size_t>(static_cast<unsigned char>(packet[0])) << 8U |
                            static_cast<unsigned char>(packet[1]);
-  if (size < kHeader || size > kMaxQuery) co_return "";
+  if (size < kHeaderSize || size > kMaxQuery) co_return "";
   packet.assign(size, '\0');
   co_await asio::async_read(*socket, asio::buffer(packet),
                             asio::redirect_error(asio::use_awaitable, ec));
@@ -430,7 +432,8 @@ void Server::start(TaskGroup& group) {
   for (const auto& port : state_->ports) {
     group.spawn("DNS over UDP", state_->serve_datagrams(&port->datagrams));
     group.spawn("DNS over TCP", state_->accept(&port->listener));
-    if (port->redirect) group.spawn("DNS ruleset watcher", port->redirect->watch(state_->env));
+    if (port->redirect)
+      group.spawn("DNS ruleset watcher", port->redirect->repair_on_change(state_->env));
   }
 }
 

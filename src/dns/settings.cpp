@@ -48,13 +48,13 @@ api::Value parse_json_entry(api::MapView<std::string> data, const char* key, std
 // The format of hosts(5).
 void parse_hosts(std::string_view text, Settings& out, std::string* problem) {
   for (std::string_view line : split(text, '\n')) {
-    const auto words = split_nonempty(next_token(line, '#'), " \t\r");
-    if (words.empty()) continue;
-    const auto address = netlink::IpAddress::parse(words.front());
+    const auto fields = split_nonempty(next_token(line, '#'), " \t\r");
+    if (fields.empty()) continue;
+    const auto address = netlink::IpAddress::parse(fields.front());
     if (!address) *problem = "hosts: " + address.error().message;
-    for (std::size_t i = 1; address && i < words.size(); ++i) {
-      const auto name = name_from_text(words[i]);
-      if (!name) *problem = "hosts: \"" + std::string(words[i]) + "\" is not a valid name";
+    for (std::size_t i = 1; address && i < fields.size(); ++i) {
+      const auto name = name_from_text(fields[i]);
+      if (!name) *problem = "hosts: \"" + std::string(fields[i]) + "\" is not a valid name";
       if (name) out.hosts[lower(*name)].push_back(*address);
     }
   }

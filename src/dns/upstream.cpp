@@ -89,8 +89,8 @@ Task<Result<Message>> query_tcp(Executor executor, Nameserver server, std::strin
 
 }  // namespace
 
-Upstream::Upstream(Env env, std::vector<netlink::IpAddress> own, std::string resolv_conf)
-    : env_(env), own_(std::move(own)), resolv_conf_(std::move(resolv_conf)) {}
+Upstream::Upstream(Env env, std::vector<netlink::IpAddress> own_addresses, std::string resolv_conf)
+    : env_(env), own_addresses_(std::move(own_addresses)), resolv_conf_(std::move(resolv_conf)) {}
 
 Task<void> Upstream::refresh() {
   const TimePoint now = env_.clock->now();
@@ -106,7 +106,7 @@ Task<void> Upstream::refresh() {
   std::vector<Nameserver> servers;
   for (std::string_view text : conf.servers) {
     const auto address = netlink::IpAddress::parse(next_token(text, '%'));
-    if (!address || std::ranges::find(own_, *address) != own_.end()) continue;
+    if (!address || std::ranges::find(own_addresses_, *address) != own_addresses_.end()) continue;
     const unsigned named = text.empty() ? 0 : ::if_nametoindex(std::string(text).c_str());
     servers.push_back({*address, 53, parse_integer<unsigned>(text).value_or(named)});
   }
@@ -132,7 +132,7 @@ Task<Result<Message>> Upstream::exchange(QueryKey requested) {
   query.recursion_desired = true;
   query.checking_disabled = requested.checking_disabled;
   query.question = requested.question;
-  query.edns = Edns{kSafePayload, 0, requested.dnssec_ok};
+  query.edns = Edns{kEdnsUdpSize, 0, requested.dnssec_ok};
   const std::string packet = encode(query);
   const std::vector<Nameserver>* stub = settings_.stub_for(requested.question.name);
   const std::vector<Nameserver> servers = stub != nullptr             ? *stub

@@ -35,9 +35,9 @@ struct Settings {
 
 class Upstream {
  public:
-  // Addresses in `own` are never queried, to prevent loops. `resolv_conf` is a path; "" for the
-  // host's.
-  Upstream(Env env, std::vector<netlink::IpAddress> own, std::string resolv_conf);
+  // Addresses in `own_addresses` are never queried, to prevent loops. `resolv_conf` is a path; ""
+  // for the host's.
+  Upstream(Env env, std::vector<netlink::IpAddress> own_addresses, std::string resolv_conf);
 
   // Returns the first response, trying the last successful nameserver first. The list is reloaded
   // periodically, since laptops change networks. Fails with unavailable if none responds.
@@ -51,7 +51,7 @@ class Upstream {
                                      std::uint16_t id);
 
   Env env_;
-  std::vector<netlink::IpAddress> own_;
+  std::vector<netlink::IpAddress> own_addresses_;
   std::string resolv_conf_;
   Settings settings_;
   std::vector<Nameserver> host_servers_;  // from resolv.conf

@@ -141,7 +141,7 @@ class Zone::Lookup {
   Record soa(const Name& owner) const {
     Name mailbox = zone_.domain_;
     prepend(mailbox, "hostmaster");
-    Record r{owner, type::soa, kInternet, kTtl, name_server() + mailbox};
+    Record r{owner, type::soa, kClassIn, kTtl, name_server() + mailbox};
     // Serial, refresh, retry, expire, and the TTL of negative responses.
     for (const std::uint32_t v : {1U, 7200U, 1800U, 86'400U, kTtl}) append_u32(r.data, v);
     return r;
@@ -189,12 +189,12 @@ class Zone::Lookup {
     exists_ = true;
     if (question_.type != type && question_.type != type::any && type != type::cname) return;
     if (full() || !added_.emplace(type, data).second) return;
-    reply_.answer.push_back({question_.name, type, kInternet, kTtl, std::move(data)});
+    reply_.answer.push_back({question_.name, type, kClassIn, kTtl, std::move(data)});
   }
 
   static Record address_record(const Name& name, const IpAddress& ip) {
     const auto bytes = ip.view();
-    return {name, ip.v6 ? type::aaaa : type::a, kInternet, kTtl, {bytes.begin(), bytes.end()}};
+    return {name, ip.v6 ? type::aaaa : type::a, kClassIn, kTtl, {bytes.begin(), bytes.end()}};
   }
 
   void add_address(const IpAddress& ip) {
@@ -275,12 +275,12 @@ class Zone::Lookup {
       if (name.empty()) return true;
       return protocol_label(port.protocol()) == protocol && "_" + port.name() == name;
     };
-    const Name own = service_name(service.key());
+    const Name service_fqdn = service_name(service.key());
     if (!is_headless(service)) {
       for (const auto port : service.spec().ports()) {
         if (!wanted(port)) continue;
         for (const IpAddress& ip : cluster_ips(service)) {
-          add_srv(port.port(), 100, own, ip);
+          add_srv(port.port(), 100, service_fqdn, ip);
         }
       }
       return;
@@ -291,7 +291,7 @@ class Zone::Lookup {
           return;
         if (!wanted(port)) continue;
         for_each_endpoint(*slice, [&](const IpAddress& ip, const std::string& host) {
-          Name target = own;
+          Name target = service_fqdn;
           prepend(target, host);
           add_srv(port.port(), 100, target, ip);
         });
@@ -347,8 +347,8 @@ void Zone::answer(const Question& question, Message& reply) const {
   if (is_below(question.name, domain_)) {
     const Name name = lower(question.name);
     const auto labels = labels_of(name);
-    const std::size_t own = labels.size() - labels_of(domain_).size();
-    lookup.forward(Labels(labels).first(own));
+    const std::size_t relative_labels = labels.size() - labels_of(domain_).size();
+    lookup.forward(Labels(labels).first(relative_labels));
   } else {
     apex = is_below(question.name, kReverse6) ? kReverse6 : kReverse4;
     if (const auto ip = address_of_reverse(question.name)) lookup.reverse(*ip);

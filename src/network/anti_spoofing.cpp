@@ -54,7 +54,7 @@ Rule icmpv6(std::uint8_t first, std::uint8_t last) {
 }
 
 // Matches if `set` pairs the frame's port with the address in `field`.
-Rule owns(Rule rule, const Field& field, const char* set, bool inverted = false) {
+Rule match_port_address(Rule rule, const Field& field, const char* set, bool inverted = false) {
   return rule.meta(Meta::iifname, Reg{0})
       .payload(field.base, field.offset, field.size, Reg{4})
       .in_set(set, Reg{0}, inverted);
@@ -63,7 +63,7 @@ Rule owns(Rule rule, const Field& field, const char* set, bool inverted = false)
 // The same for the target of a neighbor advertisement, at offset 8. nft(8) has no name for that
 // field, and cannot load its listing of a raw one. It attributes a load only to its first register,
 // so loading from one word earlier makes it list the placeholder, the source address, instead.
-Rule owns_target(Rule rule) {
+Rule match_port_target(Rule rule) {
   return rule.payload(kIpv6Source.base, kIpv6Source.offset, kIpv6Source.size, Reg{5})
       .payload(Base::transport, 4, 20, Reg{4})
       .meta(Meta::iifname, Reg{1})
@@ -80,19 +80,21 @@ void write_prerouting(nft::Batch& batch) {
     batch.add_rule("prerouting", rule.verdict(verdict).comment(comment));
   };
   add(from_pod(Compare::neq), kAcceptFrame, "not from a pod");
-  add(owns(Rule(), kSourceMac, "macs", true), kDrop, "spoofed MAC address");
-  add(owns(owns(frame_of(kEtherArp), kArpSenderMac, "macs"), kArpSender, "senders"), kAcceptFrame,
-      "ARP for the pod's own addresses");
+  add(match_port_address(Rule(), kSourceMac, "macs", true), kDrop, "spoofed MAC address");
+  add(match_port_address(match_port_address(frame_of(kEtherArp), kArpSenderMac, "macs"), kArpSender,
+                         "senders"),
+      kAcceptFrame, "ARP for the pod's own addresses");
   // RFC 4861.
-  add(owns(icmpv6(kNeighborSolicitation, kNeighborSolicitation), kIpv6Source, "neighbors"),
+  add(match_port_address(icmpv6(kNeighborSolicitation, kNeighborSolicitation), kIpv6Source,
+                         "neighbors"),
       kAcceptFrame, "neighbor solicitation");
   const Rule advertisement = icmpv6(kNeighborAdvertisement, kNeighborAdvertisement);
-  add(owns_target(owns(advertisement, kIpv6Source, "neighbors")), kAcceptFrame,
+  add(match_port_target(match_port_address(advertisement, kIpv6Source, "neighbors")), kAcceptFrame,
       "the pod's own neighbor advertisement; the second saddr stands for the target");
   add(icmpv6(kRouterSolicitation, kRedirect), kDrop, "other neighbor discovery");
   add(not_for_host(Rule()), kDrop, "not addressed to the gateway");
-  add(owns(frame_of(kEtherIpv4), kIpv4Source, "senders"), kAcceptFrame, "");
-  add(owns(frame_of(kEtherIpv6), kIpv6Source, "senders6"), kAcceptFrame, "");
+  add(match_port_address(frame_of(kEtherIpv4), kIpv4Source, "senders"), kAcceptFrame, "");
+  add(match_port_address(frame_of(kEtherIpv6), kIpv6Source, "senders6"), kAcceptFrame, "");
   add(Rule(), kDrop, "spoofed source, VLAN tag or unknown protocol");
 }
 

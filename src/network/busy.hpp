@@ -12,13 +12,13 @@ namespace skiff::network {
 
 // Marks a pod as busy until destroyed, unless it already is. Concurrent operations on one pod would
 // race on its link.
-class Busy {
+class OperationGuard {
  public:
-  Busy(std::set<std::string>& set, const std::string& id)
+  OperationGuard(std::set<std::string>& set, const std::string& id)
       : set_(set), entry_(set.insert(id)), id_(id) {}
-  Busy(const Busy&) = delete;
-  Busy& operator=(const Busy&) = delete;
-  ~Busy() {
+  OperationGuard(const OperationGuard&) = delete;
+  OperationGuard& operator=(const OperationGuard&) = delete;
+  ~OperationGuard() {
     if (entry_.second) set_.erase(id_);
   }
   bool acquired() const { return entry_.second; }

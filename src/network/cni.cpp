@@ -44,19 +44,19 @@ Result<Value> load_config(const std::string& directory) {
 }
 
 // The plugin chain of one sandbox. Blocks.
-class Chain {
+class PluginChain {
  public:
-  Chain(const CniOptions& options, std::string id)
+  PluginChain(const CniOptions& options, std::string id)
       : options_(options), id_(std::move(id)), file_(options.state_dir + "/" + id_) {}
 
-  Result<PodAddress> add(const Value& wanted) {
+  Result<PodAddress> add(const Value& request_record) {
     SKIFF_CHECK(load());
     if (record_.has("result")) return cni::address_of(record_["result"], options_.v6_first);
     SKIFF_CHECK(remove());  // after an interrupted attempt: ADD must not follow ADD
     SKIFF_TRY(const Value config, load_config(options_.config_dir));
     for (const Value& plugin : config["plugins"].items()) SKIFF_CHECK(program_of(plugin));
-    SKIFF_CHECK(loopback_up(wanted["netns"].as_string()));
-    record_ = wanted;
+    SKIFF_CHECK(loopback_up(request_record["netns"].as_string()));
+    record_ = request_record;
     record_.set("config", config);
     SKIFF_CHECK(save());
     Value result;
@@ -149,7 +149,7 @@ class Chain {
 }  // namespace
 
 struct CniNetwork::State {
-  State(Env e, CniOptions o) : env(e), options(std::move(o)), abandoned_added(env.executor) {}
+  State(Env e, CniOptions o) : env(e), options(std::move(o)), stale_added(env.executor) {}
 
   Task<void> poll_config() {
     auto load = [this] { return load_config(options.config_dir); };
@@ -158,24 +158,24 @@ struct CniNetwork::State {
   }
 
   Task<Result<void>> detach(std::string id) {
-    const Busy operation(busy, id);
+    const OperationGuard operation(busy, id);
     if (!operation.acquired()) co_return busy_error(id);
-    auto remove = [this, id] { return Chain(options, id).remove(); };
+    auto remove = [this, id] { return PluginChain(options, id).remove(); };
     const Result<void> done = co_await threads.run(std::move(remove));
     if (done) {
-      abandoned.erase(id);
-    } else if (abandoned.insert(id).second) {
+      stale.erase(id);
+    } else if (stale.insert(id).second) {
       log::warn("network", "failed to detach sandbox from the network; retrying",
                 {{"sandbox", id}, {"error", done.error()}});
-      abandoned_added.notify_all();
+      stale_added.notify_all();
     }
     co_return done;
   }
 
   Task<void> sweep() {
     for (;;) {
-      while (abandoned.empty()) co_await abandoned_added.wait();
-      const std::set<std::string> ids = abandoned;
+      while (stale.empty()) co_await stale_added.wait();
+      const std::set<std::string> ids = stale;
       for (const std::string& id : ids) co_await detach(id);
       co_await env.clock->sleep_for(kCniRetryDelay);
     }
@@ -185,8 +185,8 @@ struct CniNetwork::State {
   const CniOptions options;
   std::string failure;  // why there is no usable configuration
   std::set<std::string> busy;
-  std::set<std::string> abandoned;  // attached, but no longer needed
-  Signal abandoned_added;
+  std::set<std::string> stale;  // attached, but no longer needed
+  Signal stale_added;
   BlockingPool threads{kMaxConcurrent};
 };
 
@@ -198,8 +198,8 @@ Task<void> CniNetwork::open(std::set<std::string> live) {
   auto list = [this] { return list_sorted(state_->options.state_dir); };
   const std::vector<std::string> ids = co_await state_->threads.run(std::move(list));
   for (const std::string& id : ids) {
-    const bool half_written = id.find('.') != std::string::npos;
-    if (!half_written && !live.contains(id)) state_->abandoned.insert(id);
+    const bool is_temporary = id.find('.') != std::string::npos;
+    if (!is_temporary && !live.contains(id)) state_->stale.insert(id);
   }
   co_await state_->poll_config();
 }
@@ -220,13 +220,15 @@ Task<Result<void>> CniNetwork::wait_ready() {
 }
 
 Task<Result<PodAddress>> CniNetwork::attach(Sandbox sandbox) {
-  const Busy operation(state_->busy, sandbox.id);
+  const OperationGuard operation(state_->busy, sandbox.id);
   if (!operation.acquired()) co_return busy_error(sandbox.id);
-  Value wanted;
-  wanted.set("netns", sandbox.netns_path);
-  wanted.set("arguments", cni::arguments(sandbox));
-  wanted.set("capabilities", cni::capabilities(sandbox, state_->options.host_ports));
-  auto add = [this, &sandbox, &wanted] { return Chain(state_->options, sandbox.id).add(wanted); };
+  Value request_record;
+  request_record.set("netns", sandbox.netns_path);
+  request_record.set("arguments", cni::arguments(sandbox));
+  request_record.set("capabilities", cni::capabilities(sandbox, state_->options.host_ports));
+  auto add = [this, &sandbox, &request_record] {
+    return PluginChain(state_->options, sandbox.id).add(request_record);
+  };
   co_return co_await state_->threads.run(std::move(add));
 }
 

@@ -37,7 +37,7 @@ Value port_mappings(api::corev1::Pod pod) {
   return out;
 }
 
-Value rates(const Bandwidth& bandwidth) {
+Value bandwidth_capability(const Bandwidth& bandwidth) {
   Value out;
   for (const auto& [direction, rate] :
        {std::pair("ingress", bandwidth.ingress), std::pair("egress", bandwidth.egress)}) {
@@ -79,7 +79,7 @@ std::string arguments(const Sandbox& sandbox) {
 
 Value capabilities(const Sandbox& sandbox, bool host_ports) {
   return Value::object(
-      {{"bandwidth", rates(sandbox.bandwidth)},
+      {{"bandwidth", bandwidth_capability(sandbox.bandwidth)},
        {"portMappings",
         host_ports ? port_mappings(api::corev1::Pod(sandbox.pod->root())) : Value()},
        {"io.kubernetes.cri.pod-annotations", sandbox.pod->annotations()}});
@@ -120,13 +120,13 @@ Result<PodAddress> address_of(const Value& result, bool v6_first) {
 }
 
 std::string error_message(std::string_view output, std::string_view errors) {
-  constexpr std::size_t kMax = 800;  // it has to fit into an event
+  constexpr std::size_t kMaxBytes = 800;  // it has to fit into an event
   std::string out(trim(errors.empty() ? output : errors));
   if (const auto reported = api::parse_json(output); reported && reported->has("msg")) {
     const std::string& details = (*reported)["details"].as_string();
     out = (*reported)["msg"].as_string() + (details.empty() ? "" : "; " + details);
   }
-  out.resize(std::min(out.size(), kMax));
+  out.resize(std::min(out.size(), kMaxBytes));
   while (!api::is_utf8(out)) out.pop_back();
   return out.empty() ? "no error message" : out;
 }

@@ -48,7 +48,7 @@ std::string denied_by(api::corev1::Pod pod, const PodPtr& peer, const PolicyPod*
     names += (names.empty() ? "" : ", ") + document->key().to_string();
     for (const PolicyRule& rule : ingress ? policy.in : policy.out) {
       const bool peer_matches =
-          rule.anyone ||
+          rule.all_peers ||
           std::ranges::any_of(rule.pods,
                               [&](const PolicyPods& p) { return selects(p, peer, labels_of); }) ||
           std::ranges::any_of(rule.blocks, [&](const PolicyBlock& b) { return selects(b, peer); });

@@ -77,7 +77,8 @@ std::vector<Prefix> wanted_addresses(const Options& options, const Ranges& pod_c
     addresses.push_back({netlink::nth_address(range, 1), range.length});
   }
   for (const IpAddress& a : options.node_addresses) {
-    const bool gateway = std::ranges::any_of(addresses, [&](auto& p) { return p.address == a; });
+    const bool gateway =
+        std::ranges::any_of(addresses, [&](auto& prefix) { return prefix.address == a; });
     if (!gateway) addresses.push_back(host_prefix(a));
   }
   return addresses;
@@ -88,23 +89,23 @@ bool has_route(const std::vector<RouteEntry>& routes, const Prefix& range) {
       routes, [&](const RouteEntry& r) { return r.destination == netlink::network_of(range); });
 }
 
-bool link_local(const IpAddress& a) {
+bool is_link_local(const IpAddress& a) {
   return a.v6 && a.bytes[0] == 0xfe && (a.bytes[1] & 0xc0U) == 0x80;
 }
 
 // Removes the addresses of a former pod CIDR only if no pod can still use one as its gateway.
 Result<void> sync_bridge_addresses(netlink::Route& route, int bridge,
                                    const std::vector<Prefix>& wanted, bool have_pods) {
-  const auto is_in = [](const Prefix& p, const std::vector<Prefix>& list) {
-    return std::find(list.begin(), list.end(), p) != list.end();
+  const auto is_in = [](const Prefix& prefix, const std::vector<Prefix>& list) {
+    return std::find(list.begin(), list.end(), prefix) != list.end();
   };
   SKIFF_TRY(const auto present, route.addresses(bridge));
-  for (const Prefix& p : wanted) {
-    if (!is_in(p, present)) SKIFF_CHECK(route.add_address(bridge, p));
+  for (const Prefix& prefix : wanted) {
+    if (!is_in(prefix, present)) SKIFF_CHECK(route.add_address(bridge, prefix));
   }
-  for (const auto& p : present) {
-    if (have_pods || link_local(p.address) || is_in(p, wanted)) continue;
-    SKIFF_CHECK(route.delete_address(bridge, p));
+  for (const auto& prefix : present) {
+    if (have_pods || is_link_local(prefix.address) || is_in(prefix, wanted)) continue;
+    SKIFF_CHECK(route.delete_address(bridge, prefix));
   }
   return {};
 }
@@ -126,7 +127,7 @@ Result<void> route_to_bridge(netlink::Route& route, int bridge, const Prefix& ra
   return route.add_route(wanted);
 }
 
-bool has_form_of_host_interface(const std::string& name) {
+bool is_host_interface_name(const std::string& name) {
   return name.starts_with(kHostPrefix) && name.size() == host_interface("").size() &&
          name.find_first_not_of("0123456789abcdef", kHostPrefix.size()) == std::string::npos;
 }
@@ -135,7 +136,7 @@ Result<std::vector<VethOwner>> list_attachments(netlink::Route& route) {
   SKIFF_TRY(const auto links, route.links());
   std::vector<VethOwner> pods;
   for (const auto& l : links) {
-    if (l.kind != "veth" || !has_form_of_host_interface(l.name)) continue;
+    if (l.kind != "veth" || !is_host_interface_name(l.name)) continue;
     auto owner = owner_of(l.alias);
     if (owner && host_interface(owner->pod_id) == l.name) {
       pods.push_back(std::move(*owner));
@@ -340,29 +341,29 @@ Result<void> delete_unmasqueraded_flows(const Options& options, const Ranges& po
 
 namespace {
 
-Port port_of(const VethConfig& p) { return {p.host_interface, p.owner.addresses}; }
+Port port_of(const VethConfig& veth) { return {veth.host_interface, veth.owner.addresses}; }
 
-Result<void> set_up_host_veth(netlink::Route& route, const VethConfig& p) {
-  SKIFF_TRY(const auto link, route.link(p.host_interface));
-  if (p.anti_spoofing) SKIFF_CHECK(commit_batch(allow_port(port_of(p))));
-  return connect_port(route, link.index, p.bridge, p.owner);
+Result<void> set_up_host_veth(netlink::Route& route, const VethConfig& veth) {
+  SKIFF_TRY(const auto link, route.link(veth.host_interface));
+  if (veth.anti_spoofing) SKIFF_CHECK(commit_batch(allow_port(port_of(veth))));
+  return connect_port(route, link.index, veth.bridge, veth.owner);
 }
 
-Result<void> set_up_pod_veth(const VethConfig& p) {
-  SKIFF_TRY(auto route, netlink::Route::open(p.netns_path));
+Result<void> set_up_pod_veth(const VethConfig& veth) {
+  SKIFF_TRY(auto route, netlink::Route::open(veth.netns_path));
   LinkChange up;
   up.up = true;
   SKIFF_CHECK(route.change_link(1, up));  // lo is always the first link of a namespace
   SKIFF_TRY(const auto eth0, route.link(kPodInterface));
-  const auto& addresses = p.owner.addresses;
+  const auto& addresses = veth.owner.addresses;
   if (std::ranges::any_of(addresses, [](const IpAddress& a) { return a.v6; })) {
-    SKIFF_CHECK(netlink::in_netns(p.netns_path, [] { return prepare_v6("eth0"); }));
+    SKIFF_CHECK(netlink::in_netns(veth.netns_path, [] { return prepare_v6("eth0"); }));
   }
   for (const IpAddress& a : addresses) {
     SKIFF_CHECK(route.add_address(eth0.index, host_prefix(a)));
   }
   SKIFF_CHECK(route.change_link(eth0.index, up));
-  for (const IpAddress& a : p.gateways) {
+  for (const IpAddress& a : veth.gateways) {
     const bool needed =
         std::ranges::any_of(addresses, [&](const IpAddress& own) { return own.v6 == a.v6; });
     if (!needed) continue;
@@ -391,39 +392,39 @@ Result<void> limit_bandwidth(const std::string& netns_path, std::string_view lin
 
 }  // namespace
 
-Result<void> attach_veth(const VethConfig& p) {
+Result<void> attach_veth(const VethConfig& veth) {
   SKIFF_TRY(auto route, netlink::Route::open());
   netlink::VethPair pair;
-  pair.name = p.host_interface;
+  pair.name = veth.host_interface;
   pair.peer_name = kPodInterface;
-  pair.mtu = p.mtu;
-  pair.peer_mac = mac_of(p.owner.addresses.front());
-  pair.peer_netns = ::open(p.netns_path.c_str(), O_RDONLY | O_CLOEXEC);
+  pair.mtu = veth.mtu;
+  pair.peer_mac = mac_of(veth.owner.addresses.front());
+  pair.peer_netns = ::open(veth.netns_path.c_str(), O_RDONLY | O_CLOEXEC);
   if (pair.peer_netns < 0)
-    return errno_error(errno, "failed to open network namespace " + p.netns_path);
+    return errno_error(errno, "failed to open network namespace " + veth.netns_path);
   auto result = route.add_veth(pair);
   ::close(pair.peer_netns);
   if (!result) return result;
-  result = set_up_host_veth(route, p);
-  if (result) result = set_up_pod_veth(p);
-  if (result) result = limit_bandwidth("", p.host_interface, p.bandwidth.ingress);
-  if (result) result = limit_bandwidth(p.netns_path, kPodInterface, p.bandwidth.egress);
+  result = set_up_host_veth(route, veth);
+  if (result) result = set_up_pod_veth(veth);
+  if (result) result = limit_bandwidth("", veth.host_interface, veth.bandwidth.ingress);
+  if (result) result = limit_bandwidth(veth.netns_path, kPodInterface, veth.bandwidth.egress);
   // Cleanup is best effort; return the original error.
-  if (!result) (void)detach_veth(p);
+  if (!result) (void)detach_veth(veth);
   return result;
 }
 
-bool is_attached(const VethConfig& p) {
+bool is_attached(const VethConfig& veth) {
   auto host = netlink::Route::open();
-  if (!host || !host->link(p.host_interface)) return false;
-  auto pod = netlink::Route::open(p.netns_path);
+  if (!host || !host->link(veth.host_interface)) return false;
+  auto pod = netlink::Route::open(veth.netns_path);
   if (!pod) return false;
   const auto eth0 = pod->link(kPodInterface);
   if (!eth0 || !eth0->up) return false;
   const auto addresses = pod->addresses(eth0->index);
   if (!addresses) return false;
   return std::any_of(addresses->begin(), addresses->end(),
-                     [&](const Prefix& a) { return a.address == p.owner.addresses.front(); });
+                     [&](const Prefix& a) { return a.address == veth.owner.addresses.front(); });
 }
 
 std::vector<VethConfig> missing_veths(std::vector<VethConfig> veths) {
@@ -433,8 +434,8 @@ std::vector<VethConfig> missing_veths(std::vector<VethConfig> veths) {
   if (!links) return {};
   std::set<std::string_view> names;
   for (const netlink::Link& link : *links) names.insert(link.name);
-  std::erase_if(veths, [&](const VethConfig& p) {
-    return names.contains(p.host_interface) || !netlink::Route::open(p.netns_path);
+  std::erase_if(veths, [&](const VethConfig& veth) {
+    return names.contains(veth.host_interface) || !netlink::Route::open(veth.netns_path);
   });
   return veths;
 }
@@ -449,7 +450,7 @@ bool link_running(const std::string& host_interface) {
 namespace {
 
 // if_inet6 of proc(5): address, number of the link, prefix, scope, flags, name; all in hexadecimal.
-bool none_tentative(std::string_view link) {
+bool has_no_tentative_address(std::string_view link) {
   constexpr unsigned kTentative = 0x40;
   const auto text = files::read("/proc/thread-self/net/if_inet6");
   if (!text) return true;
@@ -463,22 +464,23 @@ bool none_tentative(std::string_view link) {
 
 }  // namespace
 
-bool ipv6_ready(const VethConfig& p) {
-  const bool v6 = std::ranges::any_of(p.owner.addresses, &IpAddress::v6);
+bool ipv6_ready(const VethConfig& veth) {
+  const bool v6 = std::ranges::any_of(veth.owner.addresses, &IpAddress::v6);
   if (!v6) return true;
   const auto probe = [] {
-    return none_tentative(kPodInterface) ? Result<void>() : Error{Code::unavailable, ""};
+    return has_no_tentative_address(kPodInterface) ? Result<void>() : Error{Code::unavailable, ""};
   };
-  return none_tentative(p.bridge_name) && netlink::in_netns(p.netns_path, probe).has_value();
+  return has_no_tentative_address(veth.bridge_name) &&
+         netlink::in_netns(veth.netns_path, probe).has_value();
 }
 
-Result<void> detach_veth(const VethConfig& p) {
+Result<void> detach_veth(const VethConfig& veth) {
   SKIFF_TRY(auto route, netlink::Route::open());
-  const auto link = route.link(p.host_interface);
+  const auto link = route.link(veth.host_interface);
   if (!link && link.error().code != Code::not_found) return link.error();
   if (link) SKIFF_CHECK(route.delete_link(link->index));
   // This fails if the entries are missing. Leftover entries are found by table_drift().
-  if (p.anti_spoofing) (void)commit_batch(remove_port(port_of(p)));
+  if (veth.anti_spoofing) (void)commit_batch(remove_port(port_of(veth)));
   return {};
 }
 

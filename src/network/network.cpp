@@ -104,7 +104,7 @@ struct Network::State {
   }
 
   Task<Mutex::Lock> lock();
-  Task<void> wait_unlocked() { const Mutex::Lock held = co_await mutex.lock(); }
+  Task<void> wait_unlocked() { const Mutex::Lock guard = co_await mutex.lock(); }
   Task<std::string> find_drift(bool links);
   Task<void> repair(std::string change);
   Task<void> reconcile(bool links);
@@ -126,9 +126,9 @@ constexpr Duration kSysctlPeriod = 5s, kLinkEventDelay = 500ms;
 // Waits until no pod is being attached or detached, and delays new such operations until the result
 // is destroyed.
 Task<Mutex::Lock> Network::State::lock() {
-  Mutex::Lock held = co_await mutex.lock();
+  Mutex::Lock guard = co_await mutex.lock();
   while (!busy.empty()) co_await env.clock->sleep_for(kLinkDelay);
-  co_return held;
+  co_return guard;
 }
 
 Task<std::string> Network::State::find_drift(bool links) {
@@ -168,7 +168,7 @@ Task<void> Network::State::reconcile(bool links) {
   std::string change = co_await find_drift(links);
   if (change.empty()) co_return;
   // A pod that is being attached or detached can look like drift, so check again.
-  const Mutex::Lock held = co_await lock();
+  const Mutex::Lock guard = co_await lock();
   change = co_await find_drift(links);
   if (!change.empty()) co_await repair(std::move(change));
 }
@@ -188,7 +188,7 @@ Task<std::vector<VethConfig>> Network::State::find_missing_veths() {
 Task<void> Network::State::restore_veths() {
   std::vector<VethConfig> missing = co_await find_missing_veths();
   if (missing.empty()) co_return;
-  const Mutex::Lock held = co_await lock();
+  const Mutex::Lock guard = co_await lock();
   missing = co_await find_missing_veths();
   for (const VethConfig& veth : missing) {
     auto connect = [&veth] { return attach_veth(veth); };
@@ -229,7 +229,7 @@ Task<void> Network::State::watch_sysctls() {
       co_await reconcile(false);
       continue;
     }
-    const Mutex::Lock held = co_await lock();
+    const Mutex::Lock guard = co_await lock();
     std::string change = "an earlier repair failed";
     co_await repair(std::move(change));
   }
@@ -242,9 +242,9 @@ Task<void> Network::State::watch_ruleset() {
     nft::Check check = co_await watcher.next();
     if (repair_failed) continue;
     // Comparing contents needs the lock. Waiting for it would delay pods that are starting.
-    Mutex::Lock held;
+    Mutex::Lock guard;
     const bool full = check == nft::Check::contents && busy.empty();
-    if (full) held = co_await lock();
+    if (full) guard = co_await lock();
     if (!full && check == nft::Check::contents) watcher.postpone();
     if (!full) check = nft::Check::existence;
     auto work = [o = options, cidrs = pod_cidrs, known = ports(),
@@ -258,7 +258,7 @@ Task<void> Network::State::watch_ruleset() {
     }
     if (full) watcher.checked(pods.size(), *change);
     if (change->empty()) continue;
-    if (!full) held = co_await lock();
+    if (!full) guard = co_await lock();
     co_await repair(*change);
   }
 }
@@ -357,20 +357,20 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
     }
   }
   co_await state->wait_unlocked();
-  const Busy busy(state->busy, pod_id);
+  const OperationGuard busy(state->busy, pod_id);
   if (!busy.acquired()) co_return busy_error(pod_id);
 
   const auto known = state->pods.find(pod_id);
   if (known != state->pods.end()) {
     const PodAddress address = known->second;
-    const VethConfig p = state->veth_config_for(pod_id, address, sandbox.netns_path);
-    auto inspect = [p] { return is_attached(p); };
+    const VethConfig veth = state->veth_config_for(pod_id, address, sandbox.netns_path);
+    auto inspect = [veth] { return is_attached(veth); };
     if (co_await state->env.blocking->run(std::move(inspect))) {
       state->sandboxes[pod_id] = {pod_id, sandbox.netns_path, sandbox.bandwidth, nullptr};
       co_return address;
     }
     // The veth pair is incomplete or belongs to a deleted namespace.
-    auto remove = [p] { return detach_veth(p); };
+    auto remove = [veth] { return detach_veth(veth); };
     auto removed = co_await state->env.blocking->run(std::move(remove));
     if (!removed) co_return removed.error();
   } else {
@@ -381,16 +381,16 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
   }
 
   const PodAddress address = state->pods.at(pod_id);
-  VethConfig p = state->veth_config_for(pod_id, address, sandbox.netns_path);
-  p.bandwidth = sandbox.bandwidth;
-  auto connect = [p] { return attach_veth(p); };
+  VethConfig veth = state->veth_config_for(pod_id, address, sandbox.netns_path);
+  veth.bandwidth = sandbox.bandwidth;
+  auto connect = [veth] { return attach_veth(veth); };
   auto result = co_await state->env.blocking->run(std::move(connect));
   if (!result) {
     state->forget(pod_id);
     co_return annotate(result.error(), "failed to attach pod " + pod_id);
   }
   state->sandboxes[pod_id] = {pod_id, sandbox.netns_path, sandbox.bandwidth, nullptr};
-  auto inspect = [p] { return link_running(p.host_interface) && ipv6_ready(p); };
+  auto inspect = [veth] { return link_running(veth.host_interface) && ipv6_ready(veth); };
   for (Duration waited{}; waited < kLinkTimeout; waited += kLinkDelay) {
     if (co_await state->env.blocking->run(inspect)) break;
     co_await state->env.clock->sleep_for(kLinkDelay);
@@ -401,11 +401,11 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
 Task<Result<void>> Network::detach(std::string pod_id) {
   const auto state = state_;
   co_await state->wait_unlocked();
-  const Busy busy(state->busy, pod_id);
+  const OperationGuard busy(state->busy, pod_id);
   if (!busy.acquired()) co_return busy_error(pod_id);
   if (!state->pods.contains(pod_id)) co_return Result<void>{};
-  const VethConfig p = state->veth_config_for(pod_id, state->pods.at(pod_id), "");
-  auto remove = [p] { return detach_veth(p); };
+  const VethConfig veth = state->veth_config_for(pod_id, state->pods.at(pod_id), "");
+  auto remove = [veth] { return detach_veth(veth); };
   auto removed = co_await state->env.blocking->run(std::move(remove));
   if (!removed) co_return annotate(removed.error(), "failed to detach pod " + pod_id);
   state->forget(pod_id);

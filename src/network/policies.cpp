@@ -63,7 +63,7 @@ std::vector<PolicyTable> tables_for(const netlink::Ranges& cluster) {
 }
 
 // The netlink socket, opened when first needed; used by one blocking call at a time.
-struct Kernel {
+struct NftConnection {
   std::unique_ptr<netlink::Socket> socket;
   nft::ExpectedTables expected;
 
@@ -106,7 +106,7 @@ struct PolicyController::State {
   TypedInformer<Pod> local_pods;
   TaskGroup* group = nullptr;
   std::vector<PolicyTable> tables;  // one per IP family
-  std::shared_ptr<Kernel> kernel = std::make_shared<Kernel>();
+  std::shared_ptr<NftConnection> kernel = std::make_shared<NftConnection>();
   nft::RulesetWatcher watcher;
   std::optional<nft::Check> due_check;
   // Addresses of local pods. These are always current, unlike the pod status.
@@ -124,7 +124,7 @@ struct PolicyController::State {
   }
 
   // A pod's status may still show an address that was reassigned to another pod.
-  bool held_by_another(const NamespacedName& key, const IpAddress& address) const {
+  bool is_used_by_another_pod(const NamespacedName& key, const IpAddress& address) const {
     return std::ranges::any_of(addresses, [&](const auto& a) {
       return a.first != key && std::ranges::find(a.second, address) != a.second.end();
     });
@@ -138,7 +138,7 @@ struct PolicyController::State {
         entry = policy_pod(*pod, table.ip().v6, given->second);
       } else if (pod) {
         entry = policy_pod(*pod, table.ip().v6);
-        if (entry && held_by_another(key, entry->address)) entry.reset();
+        if (entry && is_used_by_another_pod(key, entry->address)) entry.reset();
       }
       table.set_pod(key, std::move(entry), true);
     }

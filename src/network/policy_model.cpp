@@ -74,7 +74,7 @@ void add_rule(api::ListView<networkingv1::NetworkPolicyPeer> peers,
               api::ListView<networkingv1::NetworkPolicyPort> ports, const std::string& ns,
               std::vector<PolicyRule>& rules) {
   PolicyRule rule;
-  rule.anyone = peers.empty();
+  rule.all_peers = peers.empty();
   for (const auto peer : peers) add_peer(peer, ns, rule);
   for (const auto port : ports) add_port(port, rule.ports);
   // If all its ports are invalid, the rule would allow every port.

@@ -38,7 +38,7 @@ struct PolicyPods {
 
 // One ingress or egress rule: its peers and ports.
 struct PolicyRule {
-  bool anyone = false;  // then `pods` and `blocks` are empty
+  bool all_peers = false;  // then `pods` and `blocks` are empty
   std::vector<PolicyPods> pods;
   std::vector<PolicyBlock> blocks;
   std::vector<PolicyPort> ports;  // empty: every port of every protocol

@@ -321,7 +321,7 @@ bool PolicyTable::in_group(const PolicyPods& group, const std::string& ns,
 
 std::vector<Rule> PolicyTable::match_peers(const PolicyRule& rule, Direction direction,
                                            const std::string& ns, nft::IntervalSets& sets) const {
-  if (rule.anyone) return {Rule()};
+  if (rule.all_peers) return {Rule()};
   const std::uint32_t offset = direction == Direction::in ? ip_.source : ip_.destination;
   std::vector<Rule> out;
   if (!rule.pods.empty()) {

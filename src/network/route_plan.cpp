@@ -41,13 +41,13 @@ std::vector<IpAddress> internal_ips(Node node, bool v6) {
 }
 
 // Returns the link on which the address is on-link, by the longest prefix.
-std::optional<int> link_to(const IpAddress& address, const KernelState& now,
+std::optional<int> link_to(const IpAddress& address, const KernelState& kernel,
                            const std::string& bridge) {
   const LinkAddress* best = nullptr;
-  for (const LinkAddress& a : now.addresses) {
-    const auto link = std::find_if(now.links.begin(), now.links.end(),
+  for (const LinkAddress& a : kernel.addresses) {
+    const auto link = std::find_if(kernel.links.begin(), kernel.links.end(),
                                    [&](const netlink::Link& l) { return l.index == a.link; });
-    if (link == now.links.end() || !link->up || link->name == bridge) continue;
+    if (link == kernel.links.end() || !link->up || link->name == bridge) continue;
     if (a.prefix.address.loopback()) continue;
     if (!a.prefix.contains(address)) continue;
     if (a.prefix.address == address) return std::nullopt;  // that is this machine
@@ -57,14 +57,14 @@ std::optional<int> link_to(const IpAddress& address, const KernelState& now,
   return best->link;
 }
 
-bool has_address(const KernelState& now, const IpAddress& address) {
-  return std::any_of(now.addresses.begin(), now.addresses.end(),
+bool has_address(const KernelState& kernel, const IpAddress& address) {
+  return std::any_of(kernel.addresses.begin(), kernel.addresses.end(),
                      [&](const LinkAddress& a) { return a.prefix.address == address; });
 }
 
 // Whether this machine has a routable address of the IP family.
-bool has_routable_address(const KernelState& now, bool v6) {
-  return std::ranges::any_of(now.addresses, [&](const LinkAddress& a) {
+bool has_routable_address(const KernelState& kernel, bool v6) {
+  return std::ranges::any_of(kernel.addresses, [&](const LinkAddress& a) {
     const IpAddress& ip = a.prefix.address;
     const bool link_local = ip.v6 && ip.bytes[0] == 0xfe && (ip.bytes[1] & 0xc0U) == 0x80;
     return ip.v6 == v6 && !ip.loopback() && !link_local;
@@ -72,31 +72,32 @@ bool has_routable_address(const KernelState& now, bool v6) {
 }
 
 // Returns the peer's on-link address and its interface. A gateway must have the route's IP family.
-std::optional<std::pair<IpAddress, int>> on_link_gateway(const Peer& peer, const KernelState& now,
+std::optional<std::pair<IpAddress, int>> on_link_gateway(const Peer& peer,
+                                                         const KernelState& kernel,
                                                          const LocalNode& local) {
   for (const IpAddress& address : peer.addresses) {
     if (address.v6 != peer.range.address.v6) continue;
-    if (const auto link = link_to(address, now, local.bridge)) return std::pair(address, *link);
+    if (const auto link = link_to(address, kernel, local.bridge)) return std::pair(address, *link);
   }
   return std::nullopt;
 }
 
 // Returns a route through the tunnel to one of the peer's addresses that this host does not have.
 // The inner and outer IP families may differ.
-std::optional<RouteEntry> tunnel_to(const Peer& peer, const KernelState& now,
+std::optional<RouteEntry> tunnel_to(const Peer& peer, const KernelState& kernel,
                                     const LocalNode& local) {
-  const auto link = std::find_if(now.links.begin(), now.links.end(), [&](const netlink::Link& l) {
-    return l.name == local.tunnel && l.up;
-  });
-  const Prefix* own = local.ranges.of(peer.range.address.v6);
-  if (link == now.links.end() || own == nullptr) return std::nullopt;
+  const auto link =
+      std::find_if(kernel.links.begin(), kernel.links.end(),
+                   [&](const netlink::Link& l) { return l.name == local.tunnel && l.up; });
+  const Prefix* local_cidr = local.ranges.of(peer.range.address.v6);
+  if (link == kernel.links.end() || local_cidr == nullptr) return std::nullopt;
   // Host traffic uses the bridge address as its source, so that replies return through the tunnel.
   // That address appears shortly after startup.
-  const IpAddress source = netlink::nth_address(*own, 1);
-  if (!has_address(now, source)) return std::nullopt;
+  const IpAddress source = netlink::nth_address(*local_cidr, 1);
+  if (!has_address(kernel, source)) return std::nullopt;
   for (const IpAddress& address : peer.addresses) {
-    const bool is_local = has_address(now, address) || local.ranges.contains(address);
-    if (address.loopback() || is_local || !has_routable_address(now, address.v6)) continue;
+    const bool is_local = has_address(kernel, address) || local.ranges.contains(address);
+    if (address.loopback() || is_local || !has_routable_address(kernel, address.v6)) continue;
     RouteEntry route;
     route.gateway = peer.range.address;
     route.interface = link->index;
@@ -117,10 +118,10 @@ bool contains_route(const std::vector<RouteEntry>& list, const RouteEntry& route
                      [&](const RouteEntry& r) { return same_route(r, route); });
 }
 
-void diff_routes(const std::vector<RouteEntry>& wanted, const KernelState& now,
+void diff_routes(const std::vector<RouteEntry>& wanted, const KernelState& kernel,
                  RouteChanges& changes) {
   std::vector<RouteEntry> ours;
-  for (const RouteEntry& r : now.routes) {
+  for (const RouteEntry& r : kernel.routes) {
     if (r.protocol == kRouteProtocol) ours.push_back(r);
   }
   for (const RouteEntry& r : ours) {
@@ -181,21 +182,21 @@ netlink::MacAddress tunnel_mac(const Prefix& range) {
   return {0x0a, 0x5b, b[4], b[5], b[6], b[7]};
 }
 
-RouteChanges plan_routes(std::span<const Peer> peers, const KernelState& now,
+RouteChanges plan_routes(std::span<const Peer> peers, const KernelState& kernel,
                          const LocalNode& local) {
   RouteChanges changes;
   std::vector<RouteEntry> wanted;
   const auto routed_by_others = [&](const Prefix& range) {
-    return std::any_of(now.routes.begin(), now.routes.end(), [&](const RouteEntry& r) {
+    return std::any_of(kernel.routes.begin(), kernel.routes.end(), [&](const RouteEntry& r) {
       return r.destination == range && r.protocol != kRouteProtocol;
     });
   };
   for (const Peer& peer : peers) {
     if (routed_by_others(peer.range)) continue;
     RouteEntry route;
-    if (const auto gateway = on_link_gateway(peer, now, local)) {
+    if (const auto gateway = on_link_gateway(peer, kernel, local)) {
       std::tie(route.gateway, route.interface) = *gateway;
-    } else if (const auto tunnel = tunnel_to(peer, now, local)) {
+    } else if (const auto tunnel = tunnel_to(peer, kernel, local)) {
       route = *tunnel;
       changes.tunnelled.push_back(peer.range);
     } else {
@@ -207,7 +208,7 @@ RouteChanges plan_routes(std::span<const Peer> peers, const KernelState& now,
     route.protocol = kRouteProtocol;
     wanted.push_back(route);
   }
-  diff_routes(wanted, now, changes);
+  diff_routes(wanted, kernel, changes);
   return changes;
 }
 
@@ -222,24 +223,24 @@ WireGuardPeers wireguard_peers(std::span<const Peer> peers) {
   return out;
 }
 
-RouteChanges plan_wireguard_routes(const netlink::Ranges& cluster, int link, const KernelState& now,
-                                   const LocalNode& local) {
+RouteChanges plan_wireguard_routes(const netlink::Ranges& cluster, int link,
+                                   const KernelState& kernel, const LocalNode& local) {
   std::vector<RouteEntry> wanted;
   for (const Prefix& range : cluster.list) {
-    const Prefix* own = local.ranges.of(range.address.v6);
+    const Prefix* local_cidr = local.ranges.of(range.address.v6);
     // Leaves no addresses for other nodes.
-    if (own != nullptr && own->length <= range.length) continue;
+    if (local_cidr != nullptr && local_cidr->length <= range.length) continue;
     RouteEntry route;
     route.destination = netlink::network_of(range);
     route.interface = link;
     route.protocol = kRouteProtocol;
-    // Policies on other nodes know this one by its bridge's address.
-    if (own != nullptr && has_address(now, netlink::nth_address(*own, 1)))
-      route.source = netlink::nth_address(*own, 1);
+    // NetworkPolicies on other nodes identify this node by its bridge's address.
+    if (local_cidr != nullptr && has_address(kernel, netlink::nth_address(*local_cidr, 1)))
+      route.source = netlink::nth_address(*local_cidr, 1);
     wanted.push_back(route);
   }
   RouteChanges changes;
-  diff_routes(wanted, now, changes);
+  diff_routes(wanted, kernel, changes);
   // Changed routes are replaced, because after a removal packets would take the default route.
   std::erase_if(changes.remove, [&](const RouteEntry& r) {
     return std::ranges::count(wanted, r.destination, &RouteEntry::destination) > 0;

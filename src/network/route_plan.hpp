@@ -55,7 +55,7 @@ struct LocalNode {
 };
 
 // CIDRs that have a foreign route are left alone.
-RouteChanges plan_routes(std::span<const Peer> peers, const KernelState& now,
+RouteChanges plan_routes(std::span<const Peer> peers, const KernelState& kernel,
                          const LocalNode& local);
 
 inline constexpr std::uint16_t kWireGuardPort = 51820;
@@ -64,7 +64,7 @@ using WireGuardPeers = std::map<netlink::WireGuard::Key, netlink::WireGuard::Pee
 // Returns the peers that have published a key.
 WireGuardPeers wireguard_peers(std::span<const Peer> peers);
 // Plans one route per IP family, of the cluster CIDR to the WireGuard link.
-RouteChanges plan_wireguard_routes(const netlink::Ranges& cluster, int link, const KernelState& now,
-                                   const LocalNode& local);
+RouteChanges plan_wireguard_routes(const netlink::Ranges& cluster, int link,
+                                   const KernelState& kernel, const LocalNode& local);
 
 }  // namespace skiff::network

@@ -31,11 +31,11 @@ bool affects_routes(const Ptr<Node>& before, const Ptr<Node>& now) {
 }
 
 Result<KernelState> read_kernel_state(netlink::Route& route) {
-  KernelState now;
-  SKIFF_TRY(now.links, route.links());
-  SKIFF_TRY(now.addresses, route.addresses());
-  SKIFF_TRY(now.routes, route.routes());
-  return now;
+  KernelState kernel;
+  SKIFF_TRY(kernel.links, route.links());
+  SKIFF_TRY(kernel.addresses, route.addresses());
+  SKIFF_TRY(kernel.routes, route.routes());
+  return kernel;
 }
 
 // Subtracts the encapsulation overhead: IP, UDP, VXLAN and Ethernet headers.
@@ -81,8 +81,8 @@ Result<RouteChanges> sync_wireguard(WireGuardLink& wireguard, const std::vector<
                                     const LocalNode& local, const netlink::Ranges& cluster) {
   SKIFF_TRY(auto route, netlink::Route::open());
   SKIFF_TRY(const int link, wireguard.set_up(route, local.ranges));
-  SKIFF_TRY(const KernelState now, read_kernel_state(route));
-  RouteChanges changes = plan_wireguard_routes(cluster, link, now, local);
+  SKIFF_TRY(const KernelState kernel, read_kernel_state(route));
+  RouteChanges changes = plan_wireguard_routes(cluster, link, kernel, local);
   for (const netlink::RouteEntry& r : changes.add)
     SKIFF_CHECK(peers != nullptr ? route.replace_route(r) : route.add_route(r));
   SKIFF_CHECK(remove_routes(route, changes));
@@ -94,15 +94,15 @@ Result<RouteChanges> sync_wireguard(WireGuardLink& wireguard, const std::vector<
 Result<RouteChanges> sync_routes(const std::vector<Peer>& peers, const LocalNode& local) {
   SKIFF_TRY(auto route, netlink::Route::open());
   SKIFF_CHECK(remove_link(route, WireGuardLink::kName));
-  SKIFF_TRY(KernelState now, read_kernel_state(route));
-  RouteChanges changes = plan_routes(peers, now, local);
+  SKIFF_TRY(KernelState kernel, read_kernel_state(route));
+  RouteChanges changes = plan_routes(peers, kernel, local);
   if (!changes.unreachable.empty() && !local.ranges.empty()) {
     if (const auto created = make_tunnel(route, local, peers); !created) {
       log::warn("network", "failed to create the overlay tunnel to nodes in other subnets",
                 {{"error", created.error()}});
     }
-    SKIFF_TRY(now, read_kernel_state(route));
-    changes = plan_routes(peers, now, local);
+    SKIFF_TRY(kernel, read_kernel_state(route));
+    changes = plan_routes(peers, kernel, local);
   }
   if (!changes.tunnelled.empty()) {
     SKIFF_TRY(const auto link, route.link(local.tunnel));

@@ -84,7 +84,7 @@ class Other {
     const bool known = same_name(m.question.name, name_from_text("big.example").value());
     m.rcode = known ? Rcode::ok : Rcode::no_such_name;
     for (int i = 0; known && i < 50; ++i) {
-      m.answer.push_back({m.question.name, type::a, kInternet, 60,
+      m.answer.push_back({m.question.name, type::a, kClassIn, 60,
                           std::string("\xc0\0\2", 3) + static_cast<char>(i)});
     }
     return encode(m, limit);

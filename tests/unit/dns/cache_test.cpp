@@ -12,7 +12,7 @@ QueryKey asked(std::string_view text) { return {{name_from_text(text).value(), t
 Message yes(const QueryKey& a, std::uint32_t ttl) {
   Message m;
   m.question = a.question;
-  m.answer.push_back({a.question.name, type::a, kInternet, ttl, std::string(4, '\1')});
+  m.answer.push_back({a.question.name, type::a, kClassIn, ttl, std::string(4, '\1')});
   return m;
 }
 
@@ -20,7 +20,7 @@ Message no(const QueryKey& a, std::uint32_t ttl, std::uint32_t minimum) {
   Message m;
   m.question = a.question;
   m.rcode = Rcode::no_such_name;
-  Record soa{a.question.name, type::soa, kInternet, ttl, std::string(2, '\0')};
+  Record soa{a.question.name, type::soa, kClassIn, ttl, std::string(2, '\0')};
   for (const std::uint32_t v : {1U, 1U, 1U, 1U, minimum}) append_u32(soa.data, v);
   m.authority.push_back(soa);
   return m;

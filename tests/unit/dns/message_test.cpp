@@ -14,7 +14,7 @@ Message with_addresses(int count) {
   m.response = true;
   m.question = {name("many.example"), type::a};
   for (int i = 0; i < count; ++i) {
-    m.answer.push_back({m.question.name, type::a, kInternet, 5, std::string("\x0a\0\0\1", 4)});
+    m.answer.push_back({m.question.name, type::a, kClassIn, 5, std::string("\x0a\0\0\1", 4)});
   }
   return m;
 }
@@ -46,10 +46,10 @@ TEST_CASE("a message reads back as it was written") {
   m.rcode = Rcode::bad_version;
   m.question = {name("_http._tcp.web.example"), type::srv};
   std::string srv("\0\0\0\x64\0\x50", 6);
-  m.answer.push_back({m.question.name, type::srv, kInternet, 30, srv + name("web.example")});
-  m.authority.push_back({name("example"), type::ns, kInternet, 60, name("ns.example")});
+  m.answer.push_back({m.question.name, type::srv, kClassIn, 30, srv + name("web.example")});
+  m.authority.push_back({name("example"), type::ns, kClassIn, 60, name("ns.example")});
   m.additional.push_back(
-      {name("web.example"), type::a, kInternet, 30, std::string("\x0a\0\0\1", 4)});
+      {name("web.example"), type::a, kClassIn, 30, std::string("\x0a\0\0\1", 4)});
   m.edns = Edns{1400, 0, true};
 
   const std::string packet = encode(m);

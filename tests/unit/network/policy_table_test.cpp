@@ -66,7 +66,7 @@ TEST_CASE("NetworkPolicy parsing") {
                                          {IPPROTO_TCP, 0, 0, "http"},
                                          {IPPROTO_SCTP, 0, 0, ""}};
   CHECK(p.in[0].ports == ports);
-  CHECK(p.in[1].anyone);
+  CHECK(p.in[1].all_peers);
   CHECK(p.in[1].ports.empty());
 }
 
@@ -81,7 +81,7 @@ TEST_CASE("invalid rules allow nothing") {
   const Policy p =
       parse_policy(*policy("{podSelector: {}, ingress: [{from: [{ipBlock: {cidr: x}}]}]}"));
   REQUIRE(p.in.size() == 1);
-  CHECK_FALSE(p.in[0].anyone);
+  CHECK_FALSE(p.in[0].all_peers);
 }
 
 TEST_CASE("pods that no policy selects") {

@@ -85,22 +85,22 @@ std::string text_of(const RouteChanges& work) {
 
 // lo, eth0 (192.0.2.1/24), a wider net on eth1 (192.0.0.1/16), the bridge, and a link that is down.
 KernelState machine() {
-  KernelState now;
+  KernelState kernel;
   const auto link = [&](int index, const char* name, const char* address, bool up) {
     netlink::Link l;
     l.index = index;
     l.name = name;
     l.up = up;
-    now.links.push_back(l);
-    now.addresses.push_back({index, *Prefix::parse(address)});
+    kernel.links.push_back(l);
+    kernel.addresses.push_back({index, *Prefix::parse(address)});
   };
   link(1, "lo", "127.0.0.1/8", true);
   link(2, "eth0", "192.0.2.1/24", true);
   link(3, "eth1", "192.0.0.1/16", true);
   link(4, "skiff0", "10.42.0.1/24", true);
   link(5, "eth2", "198.51.100.1/24", false);
-  now.addresses.push_back({2, *Prefix::parse("fd00::1/64")});
-  return now;
+  kernel.addresses.push_back({2, *Prefix::parse("fd00::1/64")});
+  return kernel;
 }
 
 }  // namespace
@@ -178,24 +178,24 @@ TEST_CASE("routes follow the nodes") {
   };
   for (const Row& row : rows) {
     INFO(row.nodes);
-    KernelState now = machine();
-    now.routes = row.routes;
-    CHECK(text_of(plan_routes(peers_of(nodes_of(row.nodes), options()), now,
+    KernelState kernel = machine();
+    kernel.routes = row.routes;
+    CHECK(text_of(plan_routes(peers_of(nodes_of(row.nodes), options()), kernel,
                               {"skiff0", "skiff-vxlan", {*Prefix::parse("10.42.0.0/24")}})) ==
           row.want);
   }
 }
 
 TEST_CASE("nodes behind a router are reached by the tunnel") {
-  KernelState now = machine();
+  KernelState kernel = machine();
   netlink::Link tunnel;
   tunnel.index = 9;
   tunnel.name = "skiff-vxlan";
   tunnel.up = true;
-  now.links.push_back(tunnel);
+  kernel.links.push_back(tunnel);
   const LocalNode local{"skiff0", "skiff-vxlan", {*Prefix::parse("10.42.0.0/24")}};
   const auto plan = [&](const char* nodes) {
-    return plan_routes(peers_of(nodes_of(nodes), options()), now, local);
+    return plan_routes(peers_of(nodes_of(nodes), options()), kernel, local);
   };
   const RouteChanges work = plan("a=10.42.1.0/24@203.0.113.2 b=10.42.2.0/24@192.0.2.2");
   CHECK(text_of(work) == "+10.42.1.0/24>10.42.1.0%9 +10.42.2.0/24>192.0.2.2%2 ");
@@ -203,18 +203,18 @@ TEST_CASE("nodes behind a router are reached by the tunnel") {
   CHECK(work.add[0].source->to_string() == "10.42.0.1");
   CHECK(work.tunnelled == std::vector<Prefix>{*Prefix::parse("10.42.1.0/24")});
   // IPv6 travels in IPv4 when the nodes know no other address of each other.
-  now.addresses.push_back({4, *Prefix::parse("fd00:42::1/64")});
+  kernel.addresses.push_back({4, *Prefix::parse("fd00:42::1/64")});
   const LocalNode both{"skiff0", "skiff-vxlan",
                        *netlink::Ranges::parse("10.42.0.0/24,fd00:42::/64")};
   const auto mixed = plan_routes(
-      peers_of(nodes_of("a=10.42.1.0/24,fd00:42:0:1::/64@192.0.2.2"), options()), now, both);
+      peers_of(nodes_of("a=10.42.1.0/24,fd00:42:0:1::/64@192.0.2.2"), options()), kernel, both);
   CHECK(text_of(mixed) == "+10.42.1.0/24>192.0.2.2%2 +fd00:42:0:1::/64>fd00:42:0:1::%9 ");
   CHECK(mixed.add[1].tunnel->to_string() == "192.0.2.2");
   // Never to this machine itself.
   CHECK(text_of(plan("a=10.42.1.0/24@192.0.2.1")) == "far:a ");
   CHECK(text_of(plan("a=10.42.1.0/24@10.42.0.7")) == "far:a ");
   // The node came to a link of ours.
-  now.routes = work.add;
+  kernel.routes = work.add;
   CHECK(text_of(plan("a=10.42.1.0/24@192.0.2.3")) ==
         "-10.42.1.0/24>10.42.1.0%9 -10.42.2.0/24>192.0.2.2%2 +10.42.1.0/24>192.0.2.3%2 ");
 }
@@ -240,14 +240,14 @@ TEST_CASE("with WireGuard, the cluster route is kept and plain routes are remove
   const auto cluster = *netlink::Ranges::parse("10.42.0.0/16");
   const LocalNode local{"skiff0", "skiff-vxlan", *netlink::Ranges::parse("10.42.0.0/24")};
   const RouteEntry plain{.destination = *Prefix::parse("10.42.1.0/24"), .protocol = kRouteProtocol};
-  KernelState now;
-  now.routes = plan_wireguard_routes(cluster, 7, now, local).add;
-  now.routes.push_back(plain);
-  now.addresses.push_back({3, *Prefix::parse("10.42.0.1/24")});
-  const RouteChanges work = plan_wireguard_routes(cluster, 7, now, local);
+  KernelState kernel;
+  kernel.routes = plan_wireguard_routes(cluster, 7, kernel, local).add;
+  kernel.routes.push_back(plain);
+  kernel.addresses.push_back({3, *Prefix::parse("10.42.0.1/24")});
+  const RouteChanges work = plan_wireguard_routes(cluster, 7, kernel, local);
   CHECK(work.remove == std::vector{plain});
   REQUIRE(work.add.size() == 1);
   CHECK(work.add.front().source == *IpAddress::parse("10.42.0.1"));
-  now.routes = work.add;
-  CHECK(plan_wireguard_routes(cluster, 7, now, local) == RouteChanges());
+  kernel.routes = work.add;
+  CHECK(plan_wireguard_routes(cluster, 7, kernel, local) == RouteChanges());
 }
