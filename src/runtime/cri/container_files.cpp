@@ -9,6 +9,7 @@
 #include "cri/codec.hpp"
 #include "cri/files.hpp"
 #include "image/layer_stack.hpp"
+#include "skiff/base/files.hpp"
 #include "skiff/linux/security.hpp"
 #include "skiff/linux/users.hpp"
 #include "skiff/runtime/state_space.hpp"
@@ -47,7 +48,7 @@ Result<Value> seccomp_section(const ContainerContext& s) {
   }
   std::string path = security.seccomp.localhost_path;
   if (!path.starts_with('/')) path = s.seccomp_root + "/" + path;
-  auto text = read_text(path);
+  auto text = files::read(path);
   if (!text) return annotate(text.error(), "cannot load seccomp profile");
   auto json = api::parse_json(*text);
   if (!json) return annotate(json.error(), "cannot load seccomp profile " + path);
@@ -173,7 +174,7 @@ Result<void> make_cgroup(const ContainerContext& s, const Value& config) {
 }
 
 std::string pod_hostname(const ContainerContext& s) {
-  auto text = read_text(find_shared_files(s.layout, s.sandbox_id) + "/hostname");
+  auto text = files::read(find_shared_files(s.layout, s.sandbox_id) + "/hostname");
   std::string name = text ? *text : s.sandbox.hostname;
   while (name.ends_with('\n')) name.pop_back();
   return name;
@@ -268,7 +269,7 @@ Result<PreparedContainer> set_up_container(const ContainerContext& s, const Host
 }
 
 Result<Value> load_json(const std::string& path) {
-  SKIFF_TRY(std::string text, read_text(path));
+  SKIFF_TRY(std::string text, files::read(path));
   auto json = api::parse_json(text);
   if (!json) return annotate(json.error(), path);
   return std::move(*json);

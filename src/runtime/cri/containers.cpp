@@ -5,6 +5,7 @@
 
 #include "cri/codec.hpp"
 #include "cri/runtime_impl.hpp"
+#include "skiff/base/files.hpp"
 #include "skiff/linux/system.hpp"
 
 namespace skiff::runtime {
@@ -400,7 +401,7 @@ Task<Result<void>> RuntimeImpl::update_container_resources(std::string id, Resou
 // Replaces the configuration in a record, so that a resize is known after a restart.
 Task<Result<void>> RuntimeImpl::save_config(std::string path, api::Value config) {
   auto work = [path, config]() -> Result<void> {
-    SKIFF_TRY(std::string text, read_text(path));
+    SKIFF_TRY(std::string text, files::read(path));
     SKIFF_TRY(api::Value record, api::parse_json(text));
     record.set("config", config);
     return write_text(path, api::to_json(record));

@@ -94,13 +94,6 @@ std::string runtime_for_hooks(const StringMap& configured) {
   return "";
 }
 
-Result<std::string> read_text(const std::string& path, std::size_t limit) {
-  std::string text;
-  int r = sys::real_system().read_file(path.c_str(), text, limit);
-  if (r < 0) return errno_error(-r, "failed to read " + path);
-  return text;
-}
-
 Result<void> write_text(const std::string& path, std::string_view text) {
   files::AtomicFile file(path, ".tmp");
   SKIFF_CHECK(file.open(0644));  // containers read some of these files

@@ -58,7 +58,6 @@ std::vector<std::string> installed_handlers(const StringMap& configured);
 // The first that runs OCI hooks; "" when there is none.
 std::string runtime_for_hooks(const StringMap& configured);
 
-Result<std::string> read_text(const std::string& path, std::size_t limit = 4U << 20U);
 // Writes atomically but without fsync, since this state does not survive a reboot.
 Result<void> write_text(const std::string& path, std::string_view text);
 Result<void> make_directories(const std::string& path, unsigned mode = 0755);

@@ -9,6 +9,7 @@
 
 #include "cri/files.hpp"
 #include "cri/shim_client.hpp"
+#include "skiff/base/files.hpp"
 #include "skiff/runtime/error_reasons.hpp"
 
 namespace skiff::runtime {
@@ -65,7 +66,7 @@ Result<std::string> resolve_sub_path(const Mount& m) {
 
 // The mount that `path` is on must be shared for bidirectional propagation.
 Result<void> check_shared(const std::string& path) {
-  SKIFF_TRY(std::string text, read_text("/proc/self/mountinfo", 16U << 20U));
+  SKIFF_TRY(std::string text, files::read("/proc/self/mountinfo", 16U << 20U));
   sys::MountEntry best;
   for (auto& entry : sys::parse_mountinfo(text)) {
     const auto& point = entry.mount_point;

@@ -8,6 +8,7 @@
 #include "cri/codec.hpp"
 #include "cri/runtime_impl.hpp"
 #include "cri/shim_client.hpp"
+#include "skiff/base/files.hpp"
 #include "skiff/linux/system.hpp"
 
 namespace skiff::runtime {
@@ -40,7 +41,7 @@ struct RecoveredState {
 };
 
 api::Value load_record(const std::string& path) {
-  auto text = read_text(path);
+  auto text = files::read(path);
   if (!text) return {};
   auto value = api::parse_json(*text);
   return value ? std::move(*value) : api::Value();
@@ -166,8 +167,8 @@ void RuntimeImpl::load_container(SandboxPtr sandbox, const std::string& id) {
   auto it = containers_.find(id);
   if (it == containers_.end()) return;
   const ContainerPtr& c = it->second;
-  if (auto text = read_text(dir + "/exit")) return set_exited(c, parse_exit_record(*text));
-  auto text = read_text(dir + "/start");
+  if (auto text = files::read(dir + "/exit")) return set_exited(c, parse_exit_record(*text));
+  auto text = files::read(dir + "/start");
   if (!text) return;  // never started
   ExitRecord record = parse_exit_record(*text);
   record.exit_code = unknown_exit_code;

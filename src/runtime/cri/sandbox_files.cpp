@@ -11,6 +11,7 @@
 #include "cri/codec.hpp"
 #include "cri/files.hpp"
 #include "protocol.hpp"
+#include "skiff/base/files.hpp"
 #include "skiff/linux/host_changes.hpp"
 #include "skiff/linux/users.hpp"
 #include "steps.hpp"
@@ -52,7 +53,8 @@ std::string host_name() {
 }
 
 std::string host_file(const char* path) {
-  auto text = read_text(path);
+  constexpr std::size_t kMaxBytes = 64U << 20U;  // /etc/hosts may hold a long blocklist
+  auto text = files::read(path, kMaxBytes);
   return text ? *text : std::string();
 }
 

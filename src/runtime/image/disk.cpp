@@ -29,19 +29,7 @@ namespace {
 
 namespace fs = std::filesystem;
 
-Result<std::string> read_file(const std::string& path) {
-  const UniqueFd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-  if (!fd) return errno_error(errno, "failed to read " + path);
-  std::string text;
-  std::array<char, 65'536> buffer{};
-  for (;;) {
-    const ssize_t n = ::read(fd.get(), buffer.data(), buffer.size());
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return errno_error(errno, "failed to read " + path);
-    if (n == 0) return text;
-    text.append(buffer.data(), static_cast<std::size_t>(n));
-  }
-}
+constexpr std::size_t kMaxStoreFileBytes = 256U << 20U;  // of the index or a blob
 
 std::vector<std::string> names_in(const std::string& directory) {
   std::vector<std::string> names;
@@ -54,7 +42,7 @@ std::vector<std::string> names_in(const std::string& directory) {
 
 // Running containers may use a replaced layer, so it is kept until the next boot.
 std::string replaced_prefix() {
-  const auto boot = read_file("/proc/sys/kernel/random/boot_id");
+  const auto boot = files::read("/proc/sys/kernel/random/boot_id");
   return fmt::format("replaced-{}-", boot ? trim(*boot) : "");
 }
 
@@ -93,7 +81,7 @@ struct LayerRecord {
 };
 
 LayerRecord read_layer_record(const std::string& path) {
-  const auto text = read_file(path);
+  const auto text = files::read(path);
   const auto fields = split_nonempty<std::string>(text ? *text : "", " \n");
   if (fields.size() != 3) return {};
   return {parse_integer<std::uint64_t>(fields[0]).value_or(0), fields[1], fields[2]};
@@ -103,7 +91,7 @@ bool is_digest_name(const std::string& name) { return !sha256_of_digest("sha256:
 
 // Code::conflict if a newer version wrote it.
 Result<ImageIndex> read_index_file(const std::string& path) {
-  SKIFF_TRY(const std::string json, read_file(path));
+  SKIFF_TRY(const std::string json, files::read(path, kMaxStoreFileBytes));
   SKIFF_TRY(ImageIndex index, ImageIndex::parse(json));
   const auto listed = [&](const std::string& id) { return index.layers.contains(id); };
   for (const auto& [id, image] : index.images) {
@@ -175,7 +163,7 @@ void ImageDisk::adopt_unlisted(ImageIndex& index) const {
   }
   const auto present = [&](const std::string& id) { return index.layers.contains(id); };
   for (const auto& hex : names_in(root_ + "/blobs/sha256")) {
-    const auto text = read_file(blob_path(hex));
+    const auto text = files::read(blob_path(hex), kMaxStoreFileBytes);
     if (!text || sha256_hex(*text) != hex || index.images.contains("sha256:" + hex)) continue;
     const auto config = parse_config(*text);
     if (!config || config->diff_ids.empty() || !std::ranges::all_of(config->diff_ids, present)) {
@@ -202,7 +190,8 @@ Result<void> ImageDisk::write_index(const std::string& json) const {
 }
 
 Result<void> ImageDisk::write_blob(const std::string& hex, std::string_view content) const {
-  if (const auto old = read_file(blob_path(hex)); old && *old == content) return {};
+  if (const auto old = files::read(blob_path(hex), kMaxStoreFileBytes); old && *old == content)
+    return {};
   return files::write_private(blob_path(hex), content);
 }
 
