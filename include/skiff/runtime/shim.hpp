@@ -8,10 +8,14 @@
 
 namespace skiff::runtime {
 
+// The exit code of a shim that could not start because it lacks a privilege (EX_NOPERM).
+inline constexpr int kShimExitForbidden = 77;
+
 // Runs a shim: `argv[1]` is the sandbox's state directory, which holds shim.plan. The starting
 // process returns 0 once the shim is ready (the socket accepts, the namespaces are pinned), or
-// prints one line saying what failed and returns 1; a child lives on as the shim. Call it as the
-// first thing in main(), before anything else allocates: what is touched here stays resident.
+// prints one line saying what failed and returns 1 or kShimExitForbidden; a child lives on as the
+// shim. Call it as the first thing in main(), before anything else allocates: what is touched here
+// stays resident.
 int shim_main(int argc, char** argv);
 
 // The entry point of `skiff unpack-layer`, which the image store starts for each layer. `argv[0]`

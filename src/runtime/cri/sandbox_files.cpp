@@ -14,6 +14,7 @@
 #include "skiff/base/files.hpp"
 #include "skiff/linux/host_changes.hpp"
 #include "skiff/linux/users.hpp"
+#include "skiff/runtime/shim.hpp"
 #include "steps.hpp"
 
 namespace skiff::runtime {
@@ -150,8 +151,8 @@ Result<void> launch_shim(const SandboxContext& s, const std::string& dir) {
                         ? "the shim was killed by " + sys::signal_name(WTERMSIG(status))
                         : "the shim exited with code " + std::to_string(WEXITSTATUS(status));
   }
-  bool privilege = error_message.find("not permitted") != std::string::npos;
-  return Error{privilege ? Code::forbidden : Code::internal,
+  const bool forbidden = WIFEXITED(status) && WEXITSTATUS(status) == kShimExitForbidden;
+  return Error{forbidden ? Code::forbidden : Code::internal,
                "failed to start the pod: " + error_message};
 }
 

@@ -19,18 +19,19 @@
 namespace skiff::runtime {
 namespace {
 
-int report_error(const std::string& what) {
+// Returns the exit code. `number` is the errno that caused the failure, if any.
+int report_error(const std::string& what, int number = 0) {
   std::string line = "skiff shim: " + what + "\n";
   (void)!::write(2, line.data(), line.size());
-  return 1;
+  return number == EPERM ? kShimExitForbidden : 1;
 }
 
-std::string with_errno(std::string_view what) {
-  return std::string(what) + ": " + sys::error_text(errno);
+int report_errno(std::string_view what, int number) {
+  return report_error(std::string(what) + ": " + sys::error_text(number), number);
 }
 
 // Binds a relative name, because the directory's path may not fit into sun_path.
-UniqueFd listen_in(const std::string& directory, std::string& error) {
+UniqueFd listen_in(const std::string& directory, int& error) {
   sockaddr_un address{};
   address.sun_family = AF_UNIX;
   std::strcpy(address.sun_path, "shim.sock");
@@ -40,7 +41,7 @@ UniqueFd listen_in(const std::string& directory, std::string& error) {
       (::unlink(address.sun_path) < 0 && errno != ENOENT) ||
       ::bind(fd.get(), reinterpret_cast<sockaddr*>(&address), sizeof address) < 0 ||
       ::listen(fd.get(), 16) < 0) {
-    error = with_errno("failed to listen in " + directory);
+    error = errno;
     return {};
   }
   // Create mount points and devices with exactly the requested modes.
@@ -48,8 +49,8 @@ UniqueFd listen_in(const std::string& directory, std::string& error) {
   return fd;
 }
 
-// Runs as a shim in a child of the starting process. `ready` is signaled once the pause process
-// runs.
+// Runs as a shim in a child of the starting process. Once the pause process runs or has failed,
+// `ready` gets one byte: the exit code for the starting process.
 [[noreturn]] void run_shim(UniqueFd listener, const std::string& directory, bool share_pid,
                            UniqueFd ready) {
   ::setsid();
@@ -72,13 +73,16 @@ UniqueFd listen_in(const std::string& directory, std::string& error) {
   if (share_pid) {
     pause = shim::start_pause(directory);
     if (pause < 0) {
-      report_error(std::string("failed to start the pause process: ") + sys::error_text(pause));
+      const auto code =
+          static_cast<char>(report_errno("failed to start the pause process", -pause));
+      (void)!::write(ready.get(), &code, 1);
       ::_exit(1);
     }
   }
   ::dup2(null.get(), 2);
   null.reset();
-  (void)!::write(ready.get(), "1", 1);
+  const char success = 0;
+  (void)!::write(ready.get(), &success, 1);
   ready.reset();
   ::chdir("/") < 0 ? ::_exit(1) : void();
   shim::Shim shim(std::move(listener), std::move(signals), pause, directory);
@@ -100,24 +104,24 @@ int shim_main(int argc, char** argv) {
   std::string plan;
   auto& system = sys::real_system();
   int r = system.read_file((directory + "/shim.plan").c_str(), plan, protocol::max_frame);
-  if (r < 0)
-    return report_error("failed to read " + directory + "/shim.plan: " + sys::error_text(r));
+  if (r < 0) return report_errno("failed to read " + directory + "/shim.plan", -r);
   protocol::Message m;
   std::size_t used = 0;
   if (protocol::parse(plan, m, used) != protocol::Parse::message) {
     return report_error(directory + "/shim.plan is corrupt");
   }
   shim::StepRunner runner(system);
-  if (!runner.run(m.text(protocol::Tag::steps))) return report_error(runner.error());
-  std::string error;
+  if (!runner.run(m.text(protocol::Tag::steps)))
+    return report_error(runner.error(), runner.error_number());
+  int error = 0;
   UniqueFd listener = listen_in(directory, error);
-  if (!listener) return report_error(error);
+  if (!listener) return report_errno("failed to listen in " + directory, error);
   int pipe[2];
-  if (::pipe2(pipe, O_CLOEXEC) < 0) return report_error(with_errno("pipe"));
+  if (::pipe2(pipe, O_CLOEXEC) < 0) return report_errno("pipe", errno);
   UniqueFd read_end(pipe[0]);
   UniqueFd write_end(pipe[1]);
   pid_t pid = ::fork();
-  if (pid < 0) return report_error(with_errno("fork"));
+  if (pid < 0) return report_errno("fork", errno);
   if (pid == 0) {
     read_end.reset();
     const bool share_pid = m.number(protocol::Tag::flags) != 0;
@@ -125,8 +129,8 @@ int shim_main(int argc, char** argv) {
     run_shim(std::move(listener), directory, share_pid, std::move(write_end));
   }
   write_end.reset();
-  char response = 0;
-  return ::read(read_end.get(), &response, 1) == 1 ? 0 : 1;
+  char exit_code = 0;
+  return ::read(read_end.get(), &exit_code, 1) == 1 ? exit_code : 1;
 }
 
 }  // namespace skiff::runtime

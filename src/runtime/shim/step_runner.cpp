@@ -28,6 +28,7 @@ bool StepRunner::run(std::string_view plan) {
     int r = apply(step, fields);
     if (r >= 0 && !fields.ok()) r = -EBADMSG;
     if (r >= 0) continue;
+    error_number_ = -r;
     if (!error_.empty()) return false;
     error_ = describe(step);
     if (step == Step::attach_bind || step == Step::attach_nested_bind || step == Step::open_bind) {
@@ -190,7 +191,7 @@ int StepRunner::pin(StepFields& f) {
   auto r = sys::pin_namespace(source, path);
   if (r) return 0;
   error_ = r.error().message;
-  return -EIO;
+  return r.error().code == Code::forbidden ? -EPERM : -EIO;
 }
 
 int StepRunner::terminal(uid_t uid, bool console) {

@@ -31,6 +31,8 @@ class StepRunner {
   // After false, error() says what failed, in a sentence.
   bool run(std::string_view plan);
   const std::string& error() const noexcept { return error_; }
+  // The errno of the step that failed in run(), or 0.
+  int error_number() const noexcept { return error_number_; }
 
   // The one-byte message sent just before execve(2). A container may control the sender of any
   // later message.
@@ -103,6 +105,7 @@ class StepRunner {
   int userns_fd_ = -1;                  // the pod's user namespace, once it is used
   const char* deferred_cwd_ = nullptr;  // the user may enter it, root may not
   std::string error_;
+  int error_number_ = 0;
 };
 
 }  // namespace skiff::runtime::shim

@@ -41,7 +41,7 @@ int StepRunner::create_userns(StepFields& f) {
   if (r >= 0) {
     if (const auto done = sys::pin_namespace(process + "/ns/user", pinned); !done) {
       error_ = done.error().message;
-      r = -EIO;
+      r = done.error().code == Code::forbidden ? -EPERM : -EIO;
     }
   }
   constexpr struct {
