@@ -42,7 +42,7 @@ class Agent {
       *exit_code = 1;
     } else if (started) {
       for (const auto& feature : options_.features) feature->on_ready(options_);
-      log::info("app", "node joined the cluster",
+      log::info("agent", "node joined the cluster",
                 {{"node", options_.node_name}, {"server", options_.server}});
       auto signaled = wait_for(&signals);
       if (node_ip_detected_) {
@@ -53,7 +53,7 @@ class Agent {
       } else {
         co_await std::move(signaled);
       }
-      log::info("app", "stopping; pods keep running");
+      log::info("agent", "stopping; pods keep running");
     }
     supervision_.stop_restarting();
     if (worker_) co_await worker_->kill_pods();
@@ -79,7 +79,7 @@ class Agent {
     } else {
       co_await wait_for_address_loss(&clock_, options_.node_ip, "skiff0", false);
     }
-    log::info("app", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
+    log::info("agent", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
     *exit_code = process::kRestartExitCode;
   }
 
@@ -125,7 +125,7 @@ class Agent {
   Result<void> open_offline_cache() {
     auto encryption = membership::Encryption::open(env_, options_);
     if (!encryption && options_.encryption_keys_command.empty()) {
-      log::warn("app", "replacing the key of the offline cache", {{"error", encryption.error()}});
+      log::warn("agent", "replacing the key of the offline cache", {{"error", encryption.error()}});
       std::error_code ec;
       std::filesystem::remove(options_.data_dir + "/pki/encryption.keys", ec);
       encryption = membership::Encryption::open(env_, options_);

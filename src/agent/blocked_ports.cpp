@@ -64,12 +64,12 @@ Task<void> watch_blocked_ports(Env env, const process::ServerOptions* options,
     Duration pause = kPeriod;
     if (report) {
       if (!report->problem.empty() && report->problem != out->what) {
-        log::warn("app", report->problem, {{"run", report->command}});
+        log::warn("agent", report->problem, {{"run", report->command}});
       }
       *out = {report->problem, "on that node, run: " + report->command};
       pause += kPausePerRule * static_cast<std::int64_t>(report->rules);
     } else {
-      log::debug("app", "failed to inspect the host firewall", {{"error", report.error()}});
+      log::debug("agent", "failed to inspect the host firewall", {{"error", report.error()}});
     }
     co_await env.clock->sleep_for(pause);
   }

@@ -19,7 +19,7 @@ void save_pod_traffic(const std::string& data_dir, const firewall::PodTraffic& t
   const auto saved = files::read(data_dir + kPodTrafficFile);
   if (saved && *saved == text) return;
   const Result<void> written = files::write_private(data_dir + kPodTrafficFile, text);
-  if (!written) log::warn("app", "failed to save the cluster CIDR", {{"error", written.error()}});
+  if (!written) log::warn("agent", "failed to save the cluster CIDR", {{"error", written.error()}});
 }
 
 sys::Finding check_firewall(const std::string& data_dir) {

@@ -178,7 +178,7 @@ void begin_host_record(const std::string& data_dir) {
   ::mkdir(process::runtime_state_dir(data_dir).c_str(), 0711);  // create() reports a failure
   sys::record_host_changes_in(kernel, file_record(data_dir));
   if (const Result<void> created = kernel.create(); !created) {
-    log::warn("app", "failed to record changes to the host", {{"error", created.error()}});
+    log::warn("agent", "failed to record changes to the host", {{"error", created.error()}});
   }
   // Leaving it on by mistake would expose the host's loopback addresses.
   if (earlier_run_has_no_record && has_proxy_table()) {
@@ -191,7 +191,7 @@ void begin_host_record(const std::string& data_dir) {
 void disable_route_localnet() {
   const Result<void> restored = sys::restore_host_sysctl(sys::kRouteLocalnet);
   if (restored) return;
-  log::error("app", "failed to turn off route_localnet", {{"error", restored.error()}});
+  log::error("agent", "failed to turn off route_localnet", {{"error", restored.error()}});
 }
 
 Task<Result<void>> clean_up_node(Env env, std::string data_dir, std::vector<std::string>* report) {

@@ -79,7 +79,7 @@ Task<Result<std::string>> await_certificate(Env env, client::Client* client, std
     if (!certificate.empty()) co_return certificate;
     if (warned || env.clock->now() - begin < kApprovalWarningDelay) continue;
     warned = true;
-    log::warn("app", "waiting for approval of the node's CertificateSigningRequest",
+    log::warn("agent", "waiting for approval of the node's CertificateSigningRequest",
               {{"command", "kubectl certificate approve " + name}});
   }
 }
@@ -114,7 +114,7 @@ Result<pki::PrivateKey> load_or_create_node_key(const Env& env,
   if (pem) {
     Result<pki::PrivateKey> stored = pki::PrivateKey::from_pem(*pem);
     if (stored) return stored;
-    log::warn("app", "replacing the unusable node key", {{"error", stored.error()}});
+    log::warn("agent", "replacing the unusable node key", {{"error", stored.error()}});
   }
   const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
   SKIFF_CHECK(files::write_private(path, key.to_pem()));
@@ -138,7 +138,7 @@ Task<Result<pki::KeyPair>> request_serving_certificate(Env env, client::Client* 
   CsrSpec spec{kServingSigner, KeyUsage::kServerAuth, {options.node_name}, addresses_of(options)};
   auto pair = co_await request_certificate(env, client, user, key, spec);
   if (pair || pair.error().code != Code::forbidden || spec.addresses.empty()) co_return pair;
-  log::warn("app", "requesting a kubelet serving certificate without IP addresses",
+  log::warn("agent", "requesting a kubelet serving certificate without IP addresses",
             {{"reason", pair.error()}});
   spec.addresses.clear();
   co_return co_await request_certificate(env, client, user, key, spec);
@@ -211,7 +211,7 @@ Task<Result<pki::KeyPair>> renew_expired(Env env, std::string server, NodeIdenti
                        "failed to renew the expired node certificate");
   }
   SKIFF_CO_TRY(const Value document, api::parse_json(response.body));
-  log::info("app", "renewed the expired node certificate");
+  log::info("agent", "renewed the expired node certificate");
   co_return pki::KeyPair{document["certificate"].as_string(), old.client.key_pem};
 }
 
@@ -251,7 +251,7 @@ Result<NodeIdentity> load_node_identity(const process::ServerOptions& options) {
   Result<void> read = read_credentials(directory, out);
   // Removing the whole directory is how an administrator resets the node's identity.
   if (!read && std::filesystem::exists(directory, ec) && restore_credentials(options)) {
-    log::warn("app", "restored the node's credentials from its kubeconfig",
+    log::warn("agent", "restored the node's credentials from its kubeconfig",
               {{"error", read.error()}});
     read = read_credentials(directory, out);
   }
@@ -296,7 +296,7 @@ void save_node_certificates(const process::ServerOptions& options, NodeIdentity&
   Result<void> saved = pki::save_key_pair(pki_dir(options), "node", identity.client);
   if (saved) saved = pki::save_key_pair(pki_dir(options), "kubelet", identity.serving);
   if (!saved && identity.saved) {
-    log::error("app", "failed to save the node's certificates; retrying",
+    log::error("agent", "failed to save the node's certificates; retrying",
                {{"error", saved.error()}});
   }
   identity.saved = saved.has_value();

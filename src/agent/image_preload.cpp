@@ -63,7 +63,7 @@ Task<void> preload_images(Env env, runtime::ImageStore* images, NodeProblems* pr
     const std::string path = directory + "/" + name;
     const auto imported = co_await images->import_archive(path);
     if (!imported) {
-      log::warn("app", "failed to import image archive", {{"error", imported.error()}});
+      log::warn("agent", "failed to import image archive", {{"error", imported.error()}});
       problems->add({"failed to import an image archive: " + imported.error().message,
                      "replace or remove the file, and restart skiff"});
       continue;

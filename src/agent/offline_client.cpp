@@ -141,7 +141,7 @@ Task<Result<T>> OfflineClient::call(Task<Result<T>> request, Fallback fallback) 
   auto limited = with_timeout(*env_.clock, timeout, "API request", std::move(request));
   Result<T> result = co_await std::move(limited);
   if (!result && is_outage(result.error()) && !std::exchange(offline_, true)) {
-    log::warn("app", "no server is reachable; using the offline cache",
+    log::warn("agent", "no server is reachable; using the offline cache",
               {{"error", result.error()}});
     changed_.notify_all();
   }
@@ -155,7 +155,7 @@ Task<void> OfflineClient::probe_server() {
     co_await env_.clock->sleep_for(kProbePeriod);
     const Result<ObjectPtr> response = co_await server_.get(node);
     if (!response && is_outage(response.error())) continue;
-    log::info("app", "a server is reachable again");
+    log::info("agent", "a server is reachable again");
     offline_ = false;
     statuses_.clear();
     changed_.notify_all();

@@ -72,7 +72,7 @@ void OfflineStore::load() {
     const Result<CachedResponsePtr> response = read_file(file.path());
     if (response && *response && insert(*response)) continue;
     if (!response) {
-      log::warn("app", "discarding an unusable file of the offline cache",
+      log::warn("agent", "discarding an unusable file of the offline cache",
                 {{"file", file.path().string()}, {"error", response.error()}});
     }
     std::filesystem::remove(file.path(), ec);
@@ -92,7 +92,7 @@ CachedResponsePtr OfflineStore::find_or_add(const std::string& key, CachedRespon
   response->verb = verb;
   response->ref = std::move(ref);
   if (insert(response)) return response;
-  log::warn("app", "the offline cache is full", {{"request", key}});
+  log::warn("agent", "the offline cache is full", {{"request", key}});
   response->removed = true;
   return response;
 }
@@ -156,7 +156,7 @@ Task<void> OfflineStore::save(CachedResponsePtr response) {
   response->next_write = std::clamp<TimePoint>(response->next_write, now - kWriteBurst, now) + cost;
   if (!written) response->next_write = std::max(response->next_write, now + kWriteRetryDelay);
   if (!written && !failing_) {
-    log::error("app", "failed to write the offline cache",
+    log::error("agent", "failed to write the offline cache",
                {{"request", response->key}, {"error", written.error()}});
   }
   failing_ = !written;

@@ -57,7 +57,7 @@ Task<void> PodCidr::save(Ranges ranges) {
   auto write = [file, text] { return files::write_private(file, text); };
   const Result<void> written = co_await env_.blocking->run(std::move(write));
   if (!written) {
-    log::warn("app", "failed to save the pod CIDR", {{"error", written.error()}});
+    log::warn("agent", "failed to save the pod CIDR", {{"error", written.error()}});
   }
 }
 
@@ -89,12 +89,12 @@ Task<void> PodCidr::follow() {
     while (desired_.empty() || desired_ == current_) co_await changed_.wait();
     const Ranges ranges = desired_;
     if (!current_.empty()) {
-      log::warn("app", "the node's pod CIDR changed",
+      log::warn("agent", "the node's pod CIDR changed",
                 {{"old", current_.to_string()}, {"new", ranges.to_string()}});
     }
     const Result<void> opened = co_await open_(ranges);
     if (!opened) {
-      log::error("app", "failed to set up the pod network", {{"error", opened.error()}});
+      log::error("agent", "failed to set up the pod network", {{"error", opened.error()}});
       co_await env_.clock->sleep_for(kPodCidrRetry);
       continue;
     }

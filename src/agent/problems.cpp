@@ -52,7 +52,7 @@ Task<void> NodeProblems::run() {
     };
     const std::string overlap = co_await env_.blocking->run(std::move(find));
     if (!overlap.empty() && overlap != overlap_) {
-      log::error("app", "an address of the host is in the pod or Service CIDR",
+      log::error("agent", "an address of the host is in the pod or Service CIDR",
                  {{"address", overlap}});
     }
     overlap_ = overlap;
@@ -65,7 +65,7 @@ Task<void> NodeProblems::run() {
       api::patch_annotation(patch.edit().metadata(), kProblemsAnnotation, text);
       const auto done =
           co_await client_.patch(ref, api::PatchType::merge, std::move(patch).release());
-      if (!done) log::debug("app", "failed to annotate the Node", {{"error", done.error()}});
+      if (!done) log::debug("agent", "failed to annotate the Node", {{"error", done.error()}});
     }
     const Duration pause = node_expected_ ? kProblemsPeriod : 1s;
     co_await env_.clock->sleep_for(pause);

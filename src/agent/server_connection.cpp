@@ -22,7 +22,7 @@ Task<Result<void>> ServerConnection::open() {
   constexpr Duration kRetry = 2s;
   Result<NodeIdentity> found = co_await find_identity();
   while (!found && is_transient(found.error())) {
-    log::warn("app", "failed to obtain the node's certificates; retrying",
+    log::warn("agent", "failed to obtain the node's certificates; retrying",
               {{"error", found.error()}});
     servers_.demote_current();
     co_await clock_.sleep_for(kRetry);
@@ -60,7 +60,7 @@ Task<Result<NodeIdentity>> ServerConnection::find_identity() {
   auto known = load_node_identity(options_);
   const bool corrupt = !known && known.error().code == Code::invalid;
   if (corrupt && !options_.token.empty()) {
-    log::warn("app", "the node's credentials are unusable; joining again",
+    log::warn("agent", "the node's credentials are unusable; joining again",
               {{"error", known.error()}});
   } else if (!known && known.error().code != Code::not_found) {
     co_return known.error();
@@ -93,7 +93,7 @@ Task<Result<NodeIdentity>> ServerConnection::find_identity() {
   // rotate_certificates() renews the certificates once a server is reachable. A refusal may
   // come from anyone on the network, so it must not keep the node's pods from starting either.
   if (!server_info && has_settings) {
-    log::warn("app", "starting without a server", {{"error", server_info.error()}});
+    log::warn("agent", "starting without a server", {{"error", server_info.error()}});
     if (!complete) known->serving = known->client;  // lets the kubelet API listen until then
     co_return known;
   }
@@ -129,16 +129,16 @@ void ServerConnection::switch_server() {
   options_.server = servers_.current();
   const Result<void> switched = apply_identity(identity_);
   if (!switched)
-    log::error("app", "failed to switch to the new server", {{"error", switched.error()}});
+    log::error("agent", "failed to switch to the new server", {{"error", switched.error()}});
 }
 
 // If the signing CA has changed, the node's certificates become due for renewal.
 void ServerConnection::set_trusted_ca(const std::string& ca_pem) {
-  log::info("app", "the cluster's CA certificates changed");
+  log::info("agent", "the cluster's CA certificates changed");
   identity_.ca_pem = ca_pem;
   const Result<void> saved = files::write_public(options_.data_dir + "/pki/ca.crt", ca_pem);
   for (const Result<void>& done : {saved, apply_identity(identity_)}) {
-    if (!done) log::error("app", "failed to apply the CA change", {{"error", done.error()}});
+    if (!done) log::error("agent", "failed to apply the CA change", {{"error", done.error()}});
   }
   changed_.notify_all();
 }
@@ -172,11 +172,11 @@ Task<void> ServerConnection::rotate_certificates() {
     if (applied) {
       addresses_changed = false;
       last_failure.clear();
-      log::info("app", "certificates renewed",
+      log::info("agent", "certificates renewed",
                 {{"next_renewal", format_time(identity_.renew_at())}});
     } else if (last_failure != applied.error().message) {
       last_failure = applied.error().message;
-      log::error("app", "failed to renew certificates; retrying", {{"error", applied.error()}});
+      log::error("agent", "failed to renew certificates; retrying", {{"error", applied.error()}});
     }
     // New certificates are already due if the CA is about to expire or this clock is ahead.
     if (!needs_renewal()) {
@@ -201,7 +201,7 @@ void ServerConnection::write_files() const {
   for (const Result<void>& written :
        {record.write(options_.data_dir), files::write_private(options_.kubeconfig(), kubeconfig)}) {
     if (!written)
-      log::error("app", "failed to write a file; continuing", {{"error", written.error()}});
+      log::error("agent", "failed to write a file; continuing", {{"error", written.error()}});
   }
 }
 

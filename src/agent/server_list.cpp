@@ -92,7 +92,7 @@ void ServerList::sync_clock(const api::Value& server_info) {
   const bool jumped = std::chrono::abs(clock_.wall() - before) > membership::kMaxClockSkew;
   if (!jumped) return;
   if (skewed) {
-    log::warn("app", "clock skew detected; using the cluster's time",
+    log::warn("agent", "clock skew detected; using the cluster's time",
               {{"local_time", format_time(before)}, {"cluster_time", format_time(*cluster_time)}});
   }
   if (callbacks_.clock_stepped) callbacks_.clock_stepped();
@@ -110,7 +110,7 @@ Task<Result<api::Value>> ServerList::handshake(std::string cluster_id, process::
       }
       if (!is_transient(server_info.error())) co_return server_info;
       if (wait != nullptr) wait->report_unreachable(url, server_info.error());
-      if (!warned) log::warn("app", "waiting for the server", {{"error", server_info.error()}});
+      if (!warned) log::warn("agent", "waiting for the server", {{"error", server_info.error()}});
     }
     warned = true;
     co_await clock_.sleep_for(kRetryInterval);
@@ -157,7 +157,7 @@ Task<bool> ServerList::fail_over(http::Client* http, std::string cluster_id) {
 }
 
 void ServerList::switch_to(const std::string& url) {
-  log::info("app", "switched to another server", {{"server", url}, {"previous", current_}});
+  log::info("agent", "switched to another server", {{"server", url}, {"previous", current_}});
   current_ = url;
   if (callbacks_.server_changed) callbacks_.server_changed();
 }
@@ -182,7 +182,7 @@ Task<bool> ServerList::choose_ready(http::Client* http) {
   // No server is ready during an election, and one may have just ended.
   if (responds) current = co_await membership::probe_servers(http, current_only, query);
   if (current[0].ready()) co_return true;
-  log::warn("app", "leaving the server", {{"server", current_}, {"error", current[0].cause}});
+  log::warn("agent", "leaving the server", {{"server", current_}, {"error", current[0].cause}});
   switch_to(others[static_cast<std::size_t>(ready - results.begin())]);
   co_return true;
 }
@@ -211,7 +211,7 @@ Task<void> ServerList::adopt_list(std::vector<std::string> listed) {
   for (const std::string& url : listed) text += url + "\n";
   auto write = [file = file_, text] { return files::write_private(file, text); };
   const Result<void> written = co_await env_.blocking->run(std::move(write));
-  if (!written) log::warn("app", "failed to save the server list", {{"error", written.error()}});
+  if (!written) log::warn("agent", "failed to save the server list", {{"error", written.error()}});
   if (callbacks_.list_changed) callbacks_.list_changed();
 }
 
@@ -236,7 +236,7 @@ Task<void> ServerList::monitor(std::string ca_pem) {
       continue;
     }
     const Result<void> checked = co_await check(&http, current_, cluster_id);
-    if (!checked) log::debug("app", "server health check failed", {{"error", checked.error()}});
+    if (!checked) log::debug("agent", "server health check failed", {{"error", checked.error()}});
     const bool reached = checked || co_await fail_over(&http, cluster_id);
     if (reached && served_ca_pem_ != options.tls.ca_pem) {
       const auto signer = pki::Certificate::from_pem(served_ca_pem_);

@@ -81,7 +81,7 @@ std::string pod_log_dir(const std::string& data_dir) {
   (void)sys::create_host_directories(kStandard);
   if (::access(kStandard, W_OK) == 0) return kStandard;
   std::string fallback = data_dir + "/logs/pods";
-  log::warn("app", "/var/log/pods is not writable; log collectors need a custom path",
+  log::warn("agent", "/var/log/pods is not writable; log collectors need a custom path",
             {{"path", fallback}});
   return fallback;
 }
@@ -98,7 +98,7 @@ Result<void> configure(const process::ServerOptions& options, kubelet::Options& 
     std::string names;
     for (const std::string& name : *ignored) names += (names.empty() ? "" : ", ") + name;
     if (!names.empty()) {
-      log::warn("app", "ignoring unsupported KubeletConfiguration fields", {{"fields", names}});
+      log::warn("agent", "ignoring unsupported KubeletConfiguration fields", {{"fields", names}});
     }
   }
   if (!options.nameservers.empty()) o.cluster_dns = options.nameservers;
@@ -168,7 +168,7 @@ Worker::~Worker() = default;
 
 Task<Result<void>> Worker::make(const membership::Identity& identity) {
   if (options_.disabled("kubelet") && ::geteuid() != 0) {
-    log::info("app", "running without root: the service proxy and the Ingress proxy are off");
+    log::info("agent", "running without root: the service proxy and the Ingress proxy are off");
     co_return Result<void>();
   }
   if (changes_host(options_)) {
@@ -181,7 +181,7 @@ Task<Result<void>> Worker::make(const membership::Identity& identity) {
   make_feature_controllers();
   if (!options_.disabled("kubelet")) {
     if (const Result<void> open = make_dns(); !open) {
-      log::warn("app", "failed to start cluster DNS; pods on this node cannot resolve Services",
+      log::warn("agent", "failed to start cluster DNS; pods on this node cannot resolve Services",
                 {{"error", open.error()}});
       problems_.add({"cluster DNS is not running: " + open.error().message, kRestartAdvice});
     }
@@ -195,7 +195,7 @@ Task<Result<void>> Worker::make(const membership::Identity& identity) {
        {std::pair(proxy_ != nullptr, "skiff-proxy"),
         std::pair(policies_ != nullptr, "skiff-policy"), std::pair(dns_ != nullptr, "skiff-dns")}) {
     const Result<void> removed = enabled ? Result<void>() : remove_ip_tables(table);
-    if (!removed) log::warn("app", "failed to delete stale rules", {{"error", removed.error()}});
+    if (!removed) log::warn("agent", "failed to delete stale rules", {{"error", removed.error()}});
   }
   co_return Result<void>();
 }
@@ -205,7 +205,7 @@ void Worker::collect_problems() {
   // A rootless node has no cgroups at all, which `skiff up` says.
   if (const sys::Finding cgroups = check_controllers();
       !cgroups.ok && sys::user_range().maps_all_uids) {
-    log::warn("app", cgroups.detail, {{"advice", cgroups.advice}});
+    log::warn("agent", cgroups.detail, {{"advice", cgroups.advice}});
     problems_.add({cgroups.detail, cgroups.advice});
   }
   const auto retried = [](const char* what, const std::string& error) {
@@ -243,7 +243,7 @@ Result<void> Worker::detect_nftables() {
   if (options_.proxy_mode == "nftables") {
     return annotate(supported.error(), "--proxy-mode nftables");
   }
-  log::warn("app",
+  log::warn("agent",
             "nftables is unavailable, using the userspace proxy: pod egress is not masqueraded, "
             "and pods selected by a NetworkPolicy cannot run on this node",
             {{"error", supported.error()}});
@@ -356,7 +356,8 @@ void Worker::set_identity(const membership::Identity& identity) {
   if (const auto ok = kubelet_->set_tls(kubelet_tls(identity),
                                         membership::tls_identity(identity.node_api_user));
       !ok) {
-    log::error("app", "failed to reload the kubelet serving certificate", {{"error", ok.error()}});
+    log::error("agent", "failed to reload the kubelet serving certificate",
+               {{"error", ok.error()}});
   }
 }
 
@@ -409,7 +410,7 @@ Result<void> Worker::make_dns() {
 Task<Result<void>> Worker::make_network() {
   const Result<void> supported = network::check();
   if (!supported) {
-    log::warn("app",
+    log::warn("agent",
               "pod networking is unavailable; only pods with hostNetwork will run on this node",
               {{"error", supported.error()}});
     problems_.add({"only pods with hostNetwork run: " + supported.error().message, kRestartAdvice});
@@ -459,7 +460,7 @@ Task<Result<void>> Worker::make_network() {
 
 Task<void> Worker::make_cni_network() {
   if (leaves_policies_to_plugin(options_)) {
-    log::warn("app",
+    log::warn("agent",
               "skiff does not enforce NetworkPolicies with --pod-network cni; if the CNI plugin "
               "does, add --disable network-policy to turn off this warning");
   }
@@ -488,7 +489,7 @@ Task<Result<void>> Worker::open_network(netlink::Ranges ranges) {
   const bool inside = std::ranges::all_of(
       ranges.list, [this](const auto& range) { return ranges_.cluster.contains(range.address); });
   if (!inside || ranges.list.size() != ranges_.cluster.list.size()) {
-    log::warn("app",
+    log::warn("agent",
               "the node's pod CIDRs do not match --cluster-cidr; delete the Node and restart to "
               "allocate new ones",
               {{"podCIDRs", ranges.to_string()}, {"clusterCIDR", ranges_.cluster.to_string()}});
@@ -504,7 +505,7 @@ Task<Result<void>> Worker::open_images() {
     SKIFF_CO_TRY(const bool locked, try_lock_images(options_.data_dir));
     if (locked) break;
     if (!reported)
-      log::info("app", "waiting for another skiff process to release the image store lock");
+      log::info("agent", "waiting for another skiff process to release the image store lock");
     co_await env_.clock->sleep_for(100ms);
   }
   runtime::ImageOptions image_options;
@@ -532,7 +533,7 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   auto created = runtime::make_runtime(component_env(env_, "runtime"), std::move(runtime_options));
   if (!created) {
     log::warn(
-        "app",
+        "agent",
         "failed to start the container runtime; no pods will run on this node; run skiff check",
         {{"error", created.error()}});
     problems_.add(

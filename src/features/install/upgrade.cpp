@@ -122,7 +122,7 @@ void confirm_upgrade(const std::string& data_dir) {
   if (!file_exists(directory + kPendingMarker)) return;
   const Result<void> done =
       files::rename_durably(directory + kPendingMarker, directory + kConfirmedMarker);
-  if (!done) log::error("app", "failed to confirm the upgrade", {{"error", done.error()}});
+  if (!done) log::error("install", "failed to confirm the upgrade", {{"error", done.error()}});
 }
 
 }  // namespace skiff::install
