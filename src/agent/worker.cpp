@@ -351,7 +351,7 @@ Task<void> Worker::stop() {
 
 void Worker::set_identity(const membership::Identity& identity) {
   kubelet_options_.tls = kubelet_tls(identity);
-  kubelet_options_.as_client = membership::tls_identity(identity.node_api_user);
+  kubelet_options_.client_identity = membership::tls_identity(identity.node_api_user);
   if (!kubelet_) return;
   if (const auto ok = kubelet_->set_tls(kubelet_tls(identity),
                                         membership::tls_identity(identity.node_api_user));
@@ -580,7 +580,7 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   o.port = static_cast<std::uint16_t>(options_.kubelet_port);
   o.bind_address = options_.bind_address;
   o.tls = kubelet_tls(identity);
-  o.as_client = membership::tls_identity(identity.node_api_user);
+  o.client_identity = membership::tls_identity(identity.node_api_user);
   std::error_code ec;
   std::filesystem::create_directories(o.root_dir, ec);
   o.root_alias = kubelet_alias(o.root_dir, options_.data_dir == cli::default_data_dir());

@@ -100,7 +100,7 @@ class Kubelet::Impl {
         server_(env, api_, server_options()),
         registration_(env.executor),
         worker_tasks_(env.executor) {
-    if (!options_.as_client.empty()) {
+    if (!options_.client_identity.empty()) {
       images.set_peers([all = std::weak_ptr(peers_)](std::string image, runtime::LayerDigests layer,
                                                      std::uint64_t from) {
         return PeerImageMirror::request_layer(all.lock(), std::move(image), std::move(layer), from);
@@ -148,7 +148,7 @@ class Kubelet::Impl {
     // Pods with hostNetwork run even while the pod network is not ready.
     if (network_ != nullptr && !network_->ready()) {
       node_.set_network_ready(false, network_->not_ready_reason());
-      network_is_late_ = true;
+      waiting_for_network_ = true;
     }
     events_.start(group);
     group.spawn("storage directory", restrict_storage());
@@ -168,14 +168,14 @@ class Kubelet::Impl {
     co_await objects_.stop();
   }
 
-  Result<void> set_tls(http::TlsServerOptions tls, http::TlsIdentity as_client) {
+  Result<void> set_tls(http::TlsServerOptions tls, http::TlsIdentity client_identity) {
     options_.tls = tls;  // for the expiry metrics
-    SKIFF_CHECK(peers_->set_tls(tls.client_ca_pem, as_client));
-    options_.as_client = std::move(as_client);
+    SKIFF_CHECK(peers_->set_tls(tls.client_ca_pem, client_identity));
+    options_.client_identity = std::move(client_identity);
     return server_.set_tls(std::move(tls));
   }
 
-  // KEP-2000. Critical pods run on until the others had their time.
+  // KEP-2000. Critical pods are stopped after the grace period of the other pods.
   Task<void> kill_pods() {
     constexpr Duration kDefaultGrace = 10s, kDefaultCriticalGrace = 5s;
     const bool configured = options_.shutdown_grace > Duration::zero();
@@ -212,17 +212,19 @@ class Kubelet::Impl {
     for (const auto& worker : workers()) {
       const bool is_critical = worker->pod()->spec().priority() >= kSystemCriticalPriority;
       if (is_critical != critical) continue;
-      if (terminate && worker->runs() && !is_static_uid(worker->pod()->uid())) {
-        worker->end("Terminated", "Pod was terminated in response to imminent node shutdown.",
-                    grace);
+      if (terminate && worker->has_running_containers() && !is_static_uid(worker->pod()->uid())) {
+        worker->terminate("Terminated", "Pod was terminated in response to imminent node shutdown.",
+                          grace);
       } else {
         worker->suspend(grace);
       }
       ending.push_back(worker);
     }
-    const TimePoint end = env_.clock->now() + grace;
-    const auto runs = [](const std::shared_ptr<PodWorker>& w) { return w->runs(); };
-    while (env_.clock->now() < end && std::any_of(ending.begin(), ending.end(), runs)) {
+    const TimePoint deadline = env_.clock->now() + grace;
+    const auto is_running = [](const std::shared_ptr<PodWorker>& w) {
+      return w->has_running_containers();
+    };
+    while (env_.clock->now() < deadline && std::any_of(ending.begin(), ending.end(), is_running)) {
       co_await env_.clock->sleep_for(100ms);
     }
   }
@@ -331,7 +333,7 @@ class Kubelet::Impl {
   Task<void> register_node(TaskGroup* group) {
     co_await node_.register_node();
     // Needed even if the network is ready by now, because the Node status is outdated.
-    if (network_is_late_) group->spawn("node network", await_network());
+    if (waiting_for_network_) group->spawn("node network", await_network());
     group->spawn("node status", node_.run());
     co_await dra_.start();
     group->spawn("drivers of devices", dra_.run());
@@ -361,7 +363,7 @@ class Kubelet::Impl {
     pods_.add_handler([this](const PodPtr& old, const PodPtr& now) {
       on_pod(old, now && !is_mirror_pod(*now) ? now : nullptr);
     });
-    // The handler does not hear of pods that were deleted during the adoption.
+    // The handler gets no event for pods that were deleted during the adoption.
     for (const PodPtr& pod : adopted) {
       const PodPtr cached = pods_.get(pod->key());
       if (is_static_uid(pod->uid()) || (cached && cached->uid() == pod->uid())) continue;
@@ -554,7 +556,7 @@ class Kubelet::Impl {
   NodeApi api_;
   http::Server server_;
   bool listening_ = false;
-  bool network_is_late_ = false;  // there was none when the kubelet started
+  bool waiting_for_network_ = false;  // there was none when the kubelet started
   bool stopping_ = false;
   bool shutting_down_ = false;  // the host; no further pods are started
   std::map<std::string, std::shared_ptr<PodWorker>> workers_;  // by pod uid
@@ -580,8 +582,8 @@ Task<void> Kubelet::kill_pods() { return impl_->kill_pods(); }
 
 Task<void> Kubelet::stop() { return impl_->stop(); }
 
-Result<void> Kubelet::set_tls(http::TlsServerOptions tls, http::TlsIdentity as_client) {
-  return impl_->set_tls(std::move(tls), std::move(as_client));
+Result<void> Kubelet::set_tls(http::TlsServerOptions tls, http::TlsIdentity client_identity) {
+  return impl_->set_tls(std::move(tls), std::move(client_identity));
 }
 
 }  // namespace skiff::kubelet

@@ -36,19 +36,19 @@ struct CredentialProvider {
   std::vector<std::string> match_images;  // see runtime::image_matches
   std::vector<std::string> arguments;
   std::vector<std::string> environment;  // "NAME=VALUE"
-  Duration cache{};                      // default cache duration for responses
+  Duration default_cache_duration{};     // if a response has no cacheDuration
   // Audience of the pod's ServiceAccount token (KEP-4412); "" if the plugin needs none. The plugin
   // receives the listed ServiceAccount annotations, of which those mapped to true are required.
   std::string token_audience;
-  bool needs_account = false;
+  bool requires_service_account = false;
   bool cached_by_token = false;
   std::map<std::string, bool> annotations;
 };
 
 // Reads a CredentialProviderConfig (kubelet.config.k8s.io/v1), or a directory of them, from `path`.
-// `programs` is the plugin directory. Blocks. Errors are user-facing.
+// `bin_dir` is the plugin directory. Blocks. Errors are user-facing.
 Result<std::vector<CredentialProvider>> read_credential_providers(const std::string& path,
-                                                                  const std::string& programs);
+                                                                  const std::string& bin_dir);
 
 struct Options {
   std::string node_name;
@@ -104,7 +104,7 @@ struct Options {
   std::string bind_address = "0.0.0.0";
   std::uint16_t port = 10250;
   http::TlsServerOptions tls;
-  http::TlsIdentity as_client;  // for fetching image layers from peers; empty disables that
+  http::TlsIdentity client_identity;  // for fetching image layers from peers; empty disables that
   std::vector<std::string> api_clients = {"kube-apiserver-kubelet-client"};
   std::shared_ptr<http::Handler> zpages;  // serves /flagz and /statusz; may be null
   std::vector<CredentialProvider> credential_providers;
@@ -137,7 +137,7 @@ class Kubelet {
   Task<void> stop();
 
   // Installs renewed certificates for new connections.
-  Result<void> set_tls(http::TlsServerOptions tls, http::TlsIdentity as_client);
+  Result<void> set_tls(http::TlsServerOptions tls, http::TlsIdentity client_identity);
 
  private:
   class Impl;

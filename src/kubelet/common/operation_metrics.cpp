@@ -8,14 +8,14 @@ namespace {
 
 using Names = std::vector<std::string>;
 
-void observe_since(const Env& env, TimePoint began, const char* name, const char* help,
+void observe_since(const Env& env, TimePoint start_time, const char* name, const char* help,
                    Names labels = {}, Names values = {}) {
   if (env.metrics == nullptr) return;
   env.metrics
       ->histogram(name, help,
                   {0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300},
                   std::move(labels), std::move(values))
-      .observe(std::chrono::duration<double>(env.clock->now() - began).count());
+      .observe(std::chrono::duration<double>(env.clock->now() - start_time).count());
 }
 
 void add_to(const Env& env, const char* name, const char* help, Names labels = {},
@@ -43,8 +43,9 @@ void count_user_namespace_error(const Env& env, corev1::Pod pod) {
 
 }  // namespace
 
-void record_runtime_operation(const Env& env, const char* type, TimePoint began, bool succeeded) {
-  observe_since(env, began, "kubelet_runtime_operations_duration_seconds",
+void record_runtime_operation(const Env& env, const char* type, TimePoint start_time,
+                              bool succeeded) {
+  observe_since(env, start_time, "kubelet_runtime_operations_duration_seconds",
                 "Duration of container runtime operations in seconds.", {"operation_type"}, {type});
   add_to(env, "kubelet_runtime_operations_total", "Number of container runtime operations.",
          {"operation_type"}, {type});
@@ -53,20 +54,20 @@ void record_runtime_operation(const Env& env, const char* type, TimePoint began,
          succeeded ? 0 : 1);
 }
 
-void record_volume_mount(const Env& env, TimePoint began, bool succeeded) {
-  observe_since(env, began, "storage_operation_duration_seconds",
+void record_volume_mount(const Env& env, TimePoint start_time, bool succeeded) {
+  observe_since(env, start_time, "storage_operation_duration_seconds",
                 "Time to set up the volumes of a pod in seconds.", {"operation_name", "status"},
                 {"volume_mount", succeeded ? "success" : "fail-unknown"});
 }
 
-void record_pod_sync(const Env& env, TimePoint began, bool creates) {
-  observe_since(env, began, "kubelet_pod_worker_duration_seconds",
+void record_pod_sync(const Env& env, TimePoint start_time, bool creates) {
+  observe_since(env, start_time, "kubelet_pod_worker_duration_seconds",
                 "Time to sync one pod in seconds.", {"operation_type"},
                 {creates ? "create" : "sync"});
 }
 
-void record_pod_start(const Env& env, TimePoint began) {
-  observe_since(env, began, "kubelet_pod_start_duration_seconds",
+void record_pod_start(const Env& env, TimePoint start_time) {
+  observe_since(env, start_time, "kubelet_pod_start_duration_seconds",
                 "Time from first seeing a pod until it is running, in seconds.");
 }
 

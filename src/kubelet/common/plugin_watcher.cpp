@@ -14,7 +14,7 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr Duration kSettleDelay = 50ms;  // between bind and listen
+constexpr Duration kListenDelay = 50ms;  // between bind and listen
 constexpr Duration kRetry = 5s;
 constexpr Duration kTimeout = 5s;
 
@@ -109,7 +109,7 @@ Task<void> PluginWatcher::run() {
     const Duration limit =
         std::clamp<Duration>(next - env_.clock->now(), Duration::zero(), maximum);
     co_await watcher.changed(limit);
-    co_await env_.clock->sleep_for(kSettleDelay);
+    co_await env_.clock->sleep_for(kListenDelay);
   }
 }
 

@@ -15,14 +15,14 @@ using api::Value;
 constexpr std::size_t kMaxFile = 1 << 20;
 
 template <class List, class Same>
-bool has(const List& list, Same same) {
+bool contains_if(const List& list, Same same) {
   return std::any_of(list.begin(), list.end(), same);
 }
 
 void add_edits(const Value& edits, DeviceEdits& out) {
   for (const Value& hook : edits["hooks"].items()) {
     std::string text = api::to_json(hook);
-    if (!has(out.hooks, [&](const auto& h) { return h == text; })) {
+    if (!contains_if(out.hooks, [&](const auto& h) { return h == text; })) {
       out.hooks.push_back(std::move(text));
     }
   }
@@ -34,7 +34,8 @@ void add_edits(const Value& edits, DeviceEdits& out) {
   for (const Value& d : edits["deviceNodes"].items()) {
     const std::string& path = d["path"].as_string();
     const std::string& host = d["hostPath"].as_string();
-    if (has(out.devices, [&](const auto& known) { return known.container_path == path; })) continue;
+    if (contains_if(out.devices, [&](const auto& known) { return known.container_path == path; }))
+      continue;
     out.devices.push_back(
         {host.empty() ? path : host, path, std::string(d["permissions"].as_string_or("rwm"))});
   }
@@ -46,7 +47,7 @@ void add_edits(const Value& edits, DeviceEdits& out) {
     mount.read_only = std::find(options.begin(), options.end(), Value("ro")) != options.end();
     mount.no_exec = std::find(options.begin(), options.end(), Value("noexec")) != options.end();
     const auto same = [&](const auto& k) { return k.container_path == mount.container_path; };
-    if (!has(out.mounts, same)) out.mounts.push_back(std::move(mount));
+    if (!contains_if(out.mounts, same)) out.mounts.push_back(std::move(mount));
   }
   for (const Value& g : edits["additionalGids"].items()) out.groups.push_back(g.as_int());
 }
@@ -85,8 +86,9 @@ std::vector<Value> read_cdi_directories(const std::vector<std::string>& director
   for (auto directory = directories.rbegin(); directory != directories.rend(); ++directory) {
     std::error_code ec;
     for (const auto& entry : fs::directory_iterator(*directory, ec)) {
-      const std::string end = entry.path().extension();
-      if ((end != ".json" && end != ".yaml") || entry.file_size(ec) > kMaxFile) continue;
+      const std::string extension = entry.path().extension();
+      if ((extension != ".json" && extension != ".yaml") || entry.file_size(ec) > kMaxFile)
+        continue;
       const auto text = files::read(entry.path(), kMaxFile);
       auto document = text ? api::parse_yaml(*text) : text.error();  // JSON is YAML
       if (document) {

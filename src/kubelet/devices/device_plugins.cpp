@@ -163,18 +163,18 @@ Task<void> DeviceManager::list_and_watch(std::string name, std::uint64_t registr
   if (changed_) changed_();
 }
 
-std::vector<std::string> DeviceManager::free_devices(const std::string& resource,
-                                                     const std::string& uid) const {
-  std::set<std::string> taken;
+std::vector<std::string> DeviceManager::available_devices(const std::string& resource,
+                                                          const std::string& uid) const {
+  std::set<std::string> in_use;
   for (const DeviceAllocation& a : allocations_) {
     const bool reusable = a.reusable && a.uid == uid;
-    if (a.resource == resource && !reusable) taken.insert(a.ids.begin(), a.ids.end());
+    if (a.resource == resource && !reusable) in_use.insert(a.ids.begin(), a.ids.end());
   }
   std::vector<std::string> out;
   const auto it = resources_.find(resource);
   if (it == resources_.end()) return out;
   for (const auto& [id, healthy] : it->second.devices) {
-    if (healthy && !taken.contains(id)) out.push_back(id);
+    if (healthy && !in_use.contains(id)) out.push_back(id);
   }
   return out;
 }
@@ -189,20 +189,20 @@ DeviceManager::DeviceAllocation* DeviceManager::find(const std::string& uid,
 }
 
 std::optional<Rejection> DeviceManager::check_admission(corev1::Pod pod) const {
-  std::map<std::string, std::int64_t> wanted;
+  std::map<std::string, std::int64_t> requested;
   for (const corev1::Container c : pod.spec().containers()) {
-    for (const auto& [name, count] : extended_resources(c)) wanted[name] += count;
+    for (const auto& [name, count] : extended_resources(c)) requested[name] += count;
   }
   const std::string& uid = pod.uid();
-  for (const auto& [name, count] : wanted) {
+  for (const auto& [name, count] : requested) {
     // Extended resources added to the Node by hand have no devices to allocate.
     const bool known = resources_.contains(name);
-    const auto free = static_cast<std::int64_t>(free_devices(name, uid).size());
-    if (!known || free >= count) continue;
+    const auto available = static_cast<std::int64_t>(available_devices(name, uid).size());
+    if (!known || available >= count) continue;
     return Rejection{"UnexpectedAdmissionError",
                      "Allocate failed due to requested number of devices unavailable for " + name +
                          ". Requested: " + std::to_string(count) +
-                         ", Available: " + std::to_string(free) + ", which is unexpected"};
+                         ", Available: " + std::to_string(available) + ", which is unexpected"};
   }
   return std::nullopt;
 }
@@ -211,7 +211,7 @@ Task<Result<void>> DeviceManager::allocate_resource(PodPtr pod, std::string cont
                                                     std::string resource, std::int64_t count) {
   const std::string uid = pod->uid();
   if (find(uid, container, resource) != nullptr) co_return Result<void>();
-  std::vector<std::string> ids = free_devices(resource, uid);
+  std::vector<std::string> ids = available_devices(resource, uid);
   if (static_cast<std::int64_t>(ids.size()) < count) {
     co_return Error{Code::unavailable, "requested number of devices unavailable for " + resource};
   }
@@ -220,11 +220,12 @@ Task<Result<void>> DeviceManager::allocate_resource(PodPtr pod, std::string cont
   const bool reusable = init.is_set() && !api::is_sidecar(init);
   // Reserve the devices while the plugin is being called.
   allocations_.push_back({uid, container, resource, ids, "", false, reusable});
-  Message wanted;
-  for (const std::string& id : ids) wanted.item(1, id);
+  Message container_request;
+  for (const std::string& id : ids) container_request.item(1, id);
   const std::string socket = resources_.at(resource).socket;
-  auto calling = grpc::call(env_, socket, "/v1beta1.DevicePlugin/Allocate",
-                            Message().item(1, wanted.take()).take(), kDevicePluginTimeout);
+  auto calling =
+      grpc::call(env_, socket, "/v1beta1.DevicePlugin/Allocate",
+                 Message().item(1, container_request.take()).take(), kDevicePluginTimeout);
   const auto reply = co_await std::move(calling);
   DeviceAllocation* allocation = find(uid, container, resource);
   if (allocation == nullptr) co_return Error{Code::canceled, "the pod was deleted"};

@@ -71,7 +71,8 @@ class DeviceManager {
   Task<void> list_and_watch(std::string name, std::uint64_t registration);
   Task<Result<void>> allocate_resource(PodPtr pod, std::string container, std::string resource,
                                        std::int64_t count);
-  std::vector<std::string> free_devices(const std::string& resource, const std::string& uid) const;
+  std::vector<std::string> available_devices(const std::string& resource,
+                                             const std::string& uid) const;
   DeviceAllocation* find(const std::string& uid, const std::string& container,
                          const std::string& resource);
   void read_checkpoint();

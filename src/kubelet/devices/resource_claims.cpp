@@ -160,7 +160,7 @@ Task<Result<void>> DraManager::prepare(PodPtr pod) {
   }
   if (found.empty()) co_return Result<void>();
   const KeyedMutex::Lock lock = co_await busy_.lock_all(uids);
-  std::map<std::string, std::vector<std::string>> wanted;  // driver -> claims
+  std::map<std::string, std::vector<std::string>> claims_by_driver;  // driver -> claims
   for (const auto& object : found) {
     for (const auto& [uid, claim] : claims_) {
       if (uid == object->uid() || claim.name != object->name() || claim.ns != object->ns())
@@ -176,12 +176,12 @@ Task<Result<void>> DraManager::prepare(PodPtr pod) {
     if (claim.prepared) continue;
     for (const std::string& driver : drivers_of(*object)) {
       claim.devices[driver].clear();
-      wanted[driver].push_back(object->uid());
+      claims_by_driver[driver].push_back(object->uid());
     }
   }
   // Checkpoint before calling drivers, so that partial work can be undone after a crash.
   write_checkpoint();
-  for (auto& [driver, claims] : wanted) {
+  for (auto& [driver, claims] : claims_by_driver) {
     SKIFF_CO_CHECK(co_await call(driver, "NodePrepareResources", claims));
   }
   for (const std::string& uid : uids) claims_.at(uid).prepared = true;
@@ -292,7 +292,7 @@ Task<Result<void>> DraManager::unprepare(std::string pod) {
   }
   if (uids.empty()) co_return Result<void>();
   const KeyedMutex::Lock lock = co_await busy_.lock_all(uids);
-  std::map<std::string, std::vector<std::string>> wanted;  // driver -> claims
+  std::map<std::string, std::vector<std::string>> claims_by_driver;  // driver -> claims
   std::vector<std::string> unused;
   for (const std::string& uid : uids) {
     const auto claim = claims_.find(uid);
@@ -302,9 +302,10 @@ Task<Result<void>> DraManager::unprepare(std::string pod) {
       continue;
     }
     unused.push_back(uid);
-    for (const auto& [driver, devices] : claim->second.devices) wanted[driver].push_back(uid);
+    for (const auto& [driver, devices] : claim->second.devices)
+      claims_by_driver[driver].push_back(uid);
   }
-  for (auto& [driver, claims] : wanted) {
+  for (auto& [driver, claims] : claims_by_driver) {
     SKIFF_CO_CHECK(co_await call(driver, "NodeUnprepareResources", claims));
   }
   for (const std::string& uid : unused) claims_.erase(uid);
@@ -312,7 +313,7 @@ Task<Result<void>> DraManager::unprepare(std::string pod) {
   co_return Result<void>();
 }
 
-bool DraManager::holds(const std::string& uid) const {
+bool DraManager::has_prepared_claims(const std::string& uid) const {
   return std::ranges::any_of(claims_,
                              [&](const auto& known) { return known.second.pods.contains(uid); });
 }

@@ -48,7 +48,7 @@ class DraManager {
   // Call after the pod has terminated. Other pods must not get the devices until this succeeds.
   Task<Result<void>> unprepare(std::string uid);
   // Whether any claim is prepared for the pod.
-  bool holds(const std::string& uid) const;
+  bool has_prepared_claims(const std::string& uid) const;
   // The UIDs of all such pods.
   std::set<std::string> pods() const;
   // Returns the container's allocatedResourcesStatus (device health).

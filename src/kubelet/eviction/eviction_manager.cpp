@@ -15,10 +15,10 @@ namespace skiff::kubelet {
 namespace {
 
 constexpr Duration kInterval = 10s;
-constexpr Duration kTransition = 5min;      // how long a pressure condition outlasts the pressure
-constexpr Duration kEvictionTimeout = 30s;  // for an evicted pod to be gone
-constexpr Duration kImageAge = 2min;        // an image that was needed just now may be needed again
-constexpr Duration kScanLimit = 5s;
+constexpr Duration kPressureTransitionPeriod = 5min;  // before a pressure condition clears
+constexpr Duration kEvictionTimeout = 30s;            // for an evicted pod to be gone
+constexpr Duration kImageMinimumGcAge = 2min;         // a recently used image may be needed again
+constexpr Duration kScanTimeout = 5s;
 
 std::uint64_t used_percent(const DiskUsage& disk) {
   return disk.capacity == 0 ? 0 : 100 - disk.available * 100 / disk.capacity;
@@ -96,13 +96,13 @@ Task<Signals> EvictionManager::read_signals() {
 Task<void> EvictionManager::synchronize() {
   record_used_images();
   Signals signals = co_await read_signals();
-  const auto full = [&] {
+  const auto over_high_threshold = [&] {
     return used_percent(signals.disk) > static_cast<std::uint64_t>(options_.image_gc_high);
   };
   // Deleted volumes are kept only for undo, so they are given up before anything else.
   const auto low_on_disk = [&] {
     const auto on_disk = [](const ThresholdBreach& b) { return b.condition == "DiskPressure"; };
-    return full() || std::ranges::any_of(thresholds_met(hard_, signals), on_disk) ||
+    return over_high_threshold() || std::ranges::any_of(thresholds_met(hard_, signals), on_disk) ||
            std::ranges::any_of(thresholds_met(soft_, signals), on_disk);
   };
   while (low_on_disk()) {
@@ -110,10 +110,10 @@ Task<void> EvictionManager::synchronize() {
     if (!purged) break;
     signals = co_await read_signals();
   }
-  if (full()) {
+  if (over_high_threshold()) {
     co_await images_.remove_compressed();
     signals = co_await read_signals();
-    if (full()) co_await collect_images(signals.disk);
+    if (over_high_threshold()) co_await collect_images(signals.disk);
     signals = co_await read_signals();
   }
   const std::vector<ThresholdBreach> hard = thresholds_met(hard_, signals);
@@ -121,7 +121,7 @@ Task<void> EvictionManager::synchronize() {
   std::vector<ThresholdBreach> all = hard;
   all.insert(all.end(), soft.begin(), soft.end());
   co_await record_conditions(all);
-  const std::vector<ThresholdBreach> due = overdue(soft);
+  const std::vector<ThresholdBreach> due = past_grace_period(soft);
   // Evict one pod and wait until its resources are reclaimed before choosing the next.
   if (!hard.empty()) {
     co_await evict_one(hard.front(), Duration(0));
@@ -131,7 +131,8 @@ Task<void> EvictionManager::synchronize() {
   co_await check_storage();
 }
 
-std::vector<ThresholdBreach> EvictionManager::overdue(const std::vector<ThresholdBreach>& soft) {
+std::vector<ThresholdBreach> EvictionManager::past_grace_period(
+    const std::vector<ThresholdBreach>& soft) {
   const TimePoint now = env_.clock->now();
   std::map<std::string, TimePoint> crossed;
   std::vector<ThresholdBreach> out;
@@ -152,13 +153,13 @@ Task<void> EvictionManager::check_storage() {
   const auto workers = workers_();
   for (const auto& worker : workers) {
     const PodPtr pod = worker->pod();
-    if (!worker->runs() || !has_storage_limits(*pod)) continue;
+    if (!worker->has_running_containers() || !has_storage_limits(*pod)) continue;
     auto measure = [pod, volumes = empty_dirs_of(options_, *pod), logs = logs_of(options_, *pod),
                     directory = directory_of(options_, *pod)]() -> Result<PodStorageUsage> {
       return measure_pod_storage(*pod, directory, volumes, logs);
     };
     // A scan that takes longer is used by the next check.
-    auto measuring = calls_.run("limits " + pod->uid(), kScanLimit, std::move(measure));
+    auto measuring = calls_.run("limits " + pod->uid(), kScanTimeout, std::move(measure));
     const Result<PodStorageUsage> measured = co_await std::move(measuring);
     PodStorageUsage usage = measured ? *measured : PodStorageUsage();
     const std::string sandbox = worker->sandbox();
@@ -167,7 +168,7 @@ Task<void> EvictionManager::check_storage() {
       for (const auto& [name, bytes] : in_runtime->containers) usage.containers[name] += bytes;
       usage.pod_files += in_runtime->shared_files;
     }
-    std::string reason = over_storage_limit(*pod, usage);
+    std::string reason = storage_eviction_message(*pod, usage);
     if (!reason.empty()) worker->evict(std::move(reason));
   }
 }
@@ -175,7 +176,8 @@ Task<void> EvictionManager::check_storage() {
 Task<void> EvictionManager::record_conditions(const std::vector<ThresholdBreach>& found) {
   const TimePoint now = env_.clock->now();
   for (const ThresholdBreach& s : found) under_pressure_[s.condition] = now;
-  std::erase_if(under_pressure_, [&](const auto& c) { return now - c.second > kTransition; });
+  std::erase_if(under_pressure_,
+                [&](const auto& c) { return now - c.second > kPressureTransitionPeriod; });
   PressureSet conditions;
   for (const auto& [condition, when] : under_pressure_) conditions.insert(condition);
   if (conditions == pressures_) co_return;
@@ -204,7 +206,8 @@ Task<bool> EvictionManager::evict_one(ThresholdBreach breach, Duration grace) {
   std::vector<Candidate> candidates;
   for (const auto& worker : workers) {
     const PodPtr pod = worker->pod();
-    if (!worker->runs() || pod->spec().priority() >= kSystemCriticalPriority) continue;
+    if (!worker->has_running_containers() || pod->spec().priority() >= kSystemCriticalPriority)
+      continue;
     if (is_static_uid(pod->uid())) continue;  // nothing would replace it
     Candidate c;
     c.uid = pod->uid();
@@ -224,7 +227,7 @@ Task<bool> EvictionManager::evict_one(ThresholdBreach breach, Duration grace) {
       if (in_runtime) {
         std::uint64_t bytes = in_runtime->shared_files;
         for (const auto& [name, layer] : in_runtime->containers) bytes += layer;
-        // Files in there are not counted: a block each is the best guess.
+        // Inodes are not counted there, so estimate one inode per block.
         c.usage += breach.resource == "inodes" ? bytes / 4096 : bytes;
       }
     }
@@ -243,8 +246,9 @@ Task<bool> EvictionManager::evict_one(ThresholdBreach breach, Duration grace) {
     if (worker->pod()->uid() != pod.uid) continue;
     count_eviction(env_, breach.signal);
     worker->evict(message, grace);
-    const TimePoint end = env_.clock->now() + grace + kEvictionTimeout;
-    while (worker->runs() && env_.clock->now() < end) co_await env_.clock->sleep_for(1s);
+    const TimePoint deadline = env_.clock->now() + grace + kEvictionTimeout;
+    while (worker->has_running_containers() && env_.clock->now() < deadline)
+      co_await env_.clock->sleep_for(1s);
   }
   co_return true;
 }
@@ -265,8 +269,8 @@ Task<void> EvictionManager::collect_images(DiskUsage disk) {
   for (const runtime::Image& image : *images) {
     // Keep imported images, which cannot be pulled again.
     if (image.pinned || !runtime::is_pulled(image)) continue;
-    const auto [last, fresh] = image_last_used_.try_emplace(image.id, now);
-    if (now - last->second >= kImageAge) unused.emplace(last->second, image);
+    const auto [last, inserted] = image_last_used_.try_emplace(image.id, now);
+    if (now - last->second >= kImageMinimumGcAge) unused.emplace(last->second, image);
   }
   const std::uint64_t target =
       disk.capacity / 100 * static_cast<std::uint64_t>(100 - options_.image_gc_low);

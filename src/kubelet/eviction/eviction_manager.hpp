@@ -37,7 +37,7 @@ class EvictionManager {
   Task<sys::TreeUsage> directory_usage(PodPtr pod);
   // Returns the soft thresholds whose grace period has expired. All crossed thresholds set
   // conditions.
-  std::vector<ThresholdBreach> overdue(const std::vector<ThresholdBreach>& soft);
+  std::vector<ThresholdBreach> past_grace_period(const std::vector<ThresholdBreach>& soft);
   // Evicts pods that exceed their storage limits.
   Task<void> check_storage();
   // Removes images, least recently used first, until the disk is used less than the low mark.

@@ -38,7 +38,7 @@ bool has_storage_limits(corev1::Pod pod) {
   return pod.spec().volumes().find_if(is_limited).is_set() || limit_of_pod(pod) > 0;
 }
 
-std::string over_storage_limit(corev1::Pod pod, const PodStorageUsage& usage) {
+std::string storage_eviction_message(corev1::Pod pod, const PodStorageUsage& usage) {
   std::uint64_t total = usage.pod_files;
   for (const corev1::Volume volume : pod.spec().volumes()) {
     const std::uint64_t used = used_by(usage.volumes, volume.name());

@@ -17,6 +17,6 @@ struct PodStorageUsage {
 
 bool has_storage_limits(corev1::Pod pod);
 // Returns the reason to evict the pod, or "". Pure.
-std::string over_storage_limit(corev1::Pod pod, const PodStorageUsage& usage);
+std::string storage_eviction_message(corev1::Pod pod, const PodStorageUsage& usage);
 
 }  // namespace skiff::kubelet

@@ -17,7 +17,7 @@ using api::Value;
 
 constexpr std::string_view kGroup = "credentialprovider.kubelet.k8s.io/";
 
-Error bad(const std::string& field, const std::string& reason) {
+Error config_error(const std::string& field, const std::string& reason) {
   return {Code::bad_request, field + ": " + reason};
 }
 
@@ -25,7 +25,7 @@ Result<void> check_known(const std::string& field, const Value& value,
                          std::initializer_list<std::string_view> known) {
   for (const auto& [name, ignored] : value.members()) {
     if (std::find(known.begin(), known.end(), name) == known.end()) {
-      return bad(field, "unknown field \"" + std::string(name) + "\"");
+      return config_error(field, "unknown field \"" + std::string(name) + "\"");
     }
   }
   return {};
@@ -37,43 +37,44 @@ Result<void> read_token(const std::string& field, const Value& value, Credential
       {"serviceAccountTokenAudience", "requireServiceAccount", "cacheType",
        "requiredServiceAccountAnnotationKeys", "optionalServiceAccountAnnotationKeys"}));
   out.token_audience = value["serviceAccountTokenAudience"].as_string();
-  if (out.token_audience.empty()) return bad(field + ".serviceAccountTokenAudience", "is required");
+  if (out.token_audience.empty())
+    return config_error(field + ".serviceAccountTokenAudience", "is required");
   if (!value["requireServiceAccount"].is_bool()) {
-    return bad(field + ".requireServiceAccount", "is required");
+    return config_error(field + ".requireServiceAccount", "is required");
   }
   if (!out.api_version.ends_with("/v1")) {
-    return bad(field, "is only supported for " + std::string(kGroup) + "v1");
+    return config_error(field, "is only supported for " + std::string(kGroup) + "v1");
   }
-  out.needs_account = value["requireServiceAccount"].as_bool();
-  const std::string& cache = value["cacheType"].as_string();
-  if (cache != "ServiceAccount" && cache != "Token") {
-    return bad(field + ".cacheType", "expected ServiceAccount or Token");
+  out.requires_service_account = value["requireServiceAccount"].as_bool();
+  const std::string& cache_type = value["cacheType"].as_string();
+  if (cache_type != "ServiceAccount" && cache_type != "Token") {
+    return config_error(field + ".cacheType", "expected ServiceAccount or Token");
   }
-  out.cached_by_token = cache == "Token";
+  out.cached_by_token = cache_type == "Token";
   for (const bool required : {true, false}) {
     const char* name =
         required ? "requiredServiceAccountAnnotationKeys" : "optionalServiceAccountAnnotationKeys";
     for (const Value& key : value[name].items()) {
       if (out.annotations.emplace(key.as_string(), required).second) continue;
-      return bad(field + "." + name, "\"" + key.as_string() + "\" is duplicated");
+      return config_error(field + "." + name, "\"" + key.as_string() + "\" is duplicated");
     }
-    if (required && !out.needs_account && !out.annotations.empty()) {
-      return bad(field + "." + name, "needs requireServiceAccount");
+    if (required && !out.requires_service_account && !out.annotations.empty()) {
+      return config_error(field + "." + name, "needs requireServiceAccount");
     }
   }
   return {};
 }
 
-Result<void> read_program(const std::string& field, const Value& value, const std::string& programs,
+Result<void> read_program(const std::string& field, const Value& value, const std::string& bin_dir,
                           CredentialProvider& out) {
   out.name = value["name"].as_string();
   if (out.name.empty() || out.name == "." || out.name == ".." ||
       out.name.find_first_of("/ ") != std::string::npos) {
-    return bad(field + ".name", "expected the name of a file in " + programs);
+    return config_error(field + ".name", "expected the name of a file in " + bin_dir);
   }
-  out.program = programs + "/" + out.name;
+  out.program = bin_dir + "/" + out.name;
   if (::access(out.program.c_str(), X_OK) != 0) {
-    return bad(field + ".name", errno_error(errno, out.program).message);
+    return config_error(field + ".name", errno_error(errno, out.program).message);
   }
   for (const Value& argument : value["args"].items()) out.arguments.push_back(argument.as_string());
   for (const Value& variable : value["env"].items()) {
@@ -83,24 +84,25 @@ Result<void> read_program(const std::string& field, const Value& value, const st
 }
 
 Result<CredentialProvider> read_provider(const std::string& field, const Value& value,
-                                         const std::string& programs) {
+                                         const std::string& bin_dir) {
   CredentialProvider out;
   SKIFF_CHECK(check_known(field, value,
                           {"name", "matchImages", "defaultCacheDuration", "apiVersion", "args",
                            "env", "tokenAttributes"}));
-  SKIFF_CHECK(read_program(field, value, programs, out));
+  SKIFF_CHECK(read_program(field, value, bin_dir, out));
   out.api_version = value["apiVersion"].as_string();
   const std::set<std::string> versions = {"v1", "v1beta1", "v1alpha1"};
   if (!out.api_version.starts_with(kGroup) ||
       !versions.contains(out.api_version.substr(kGroup.size()))) {
-    return bad(field + ".apiVersion", "expected " + std::string(kGroup) + "v1");
+    return config_error(field + ".apiVersion", "expected " + std::string(kGroup) + "v1");
   }
   for (const Value& pattern : value["matchImages"].items()) {
     out.match_images.push_back(pattern.as_string());
   }
-  if (out.match_images.empty()) return bad(field + ".matchImages", "at least one is required");
-  SKIFF_TRY(out.cache, parse_duration(field + ".defaultCacheDuration",
-                                      value["defaultCacheDuration"].as_string()));
+  if (out.match_images.empty())
+    return config_error(field + ".matchImages", "at least one is required");
+  SKIFF_TRY(out.default_cache_duration, parse_duration(field + ".defaultCacheDuration",
+                                                       value["defaultCacheDuration"].as_string()));
   if (value["tokenAttributes"].is_object()) {
     SKIFF_CHECK(read_token(field + ".tokenAttributes", value["tokenAttributes"], out));
   }
@@ -112,8 +114,9 @@ Result<std::vector<std::string>> files_of(const std::string& path) {
   if (!std::filesystem::is_directory(path, ec)) return std::vector{path};
   std::vector<std::string> files;
   for (const auto& entry : std::filesystem::directory_iterator(path, ec)) {
-    const std::string end = entry.path().extension();
-    if (end == ".yaml" || end == ".yml" || end == ".json") files.push_back(entry.path());
+    const std::string extension = entry.path().extension();
+    if (extension == ".yaml" || extension == ".yml" || extension == ".json")
+      files.push_back(entry.path());
   }
   std::sort(files.begin(), files.end());
   if (files.empty()) return Error{Code::not_found, path + ": no configuration files found"};
@@ -123,7 +126,7 @@ Result<std::vector<std::string>> files_of(const std::string& path) {
 }  // namespace
 
 Result<std::vector<CredentialProvider>> read_credential_providers(const std::string& path,
-                                                                  const std::string& programs) {
+                                                                  const std::string& bin_dir) {
   std::vector<CredentialProvider> out;
   SKIFF_TRY(const std::vector<std::string> files, files_of(path));
   for (const std::string& file : files) {
@@ -133,21 +136,21 @@ Result<std::vector<CredentialProvider>> read_credential_providers(const std::str
     const std::string& version = (*document)["apiVersion"].as_string();
     if ((*document)["kind"].as_string() != "CredentialProviderConfig" ||
         !version.starts_with("kubelet.config.k8s.io/v1")) {
-      return bad(file, "expected a CredentialProviderConfig of kubelet.config.k8s.io/v1");
+      return config_error(file, "expected a CredentialProviderConfig of kubelet.config.k8s.io/v1");
     }
     std::size_t index = 0;
     for (const Value& value : (*document)["providers"].items()) {
       const std::string field = "providers[" + std::to_string(index++) + "]";
-      auto provider = read_provider(field, value, programs);
+      auto provider = read_provider(field, value, bin_dir);
       if (!provider) return annotate(provider.error(), file);
       const auto same = [&](const CredentialProvider& p) { return p.name == provider->name; };
       if (std::any_of(out.begin(), out.end(), same)) {
-        return bad(file, "duplicate provider name \"" + provider->name + "\"");
+        return config_error(file, "duplicate provider name \"" + provider->name + "\"");
       }
       out.push_back(std::move(*provider));
     }
   }
-  if (out.empty()) return bad(path, "providers: at least one is required");
+  if (out.empty()) return config_error(path, "providers: at least one is required");
   return out;
 }
 

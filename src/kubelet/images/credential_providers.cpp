@@ -32,13 +32,13 @@ std::string scope_of(const Value& response, const std::string& image) {
   return type == "Global" ? "*" : "";
 }
 
-Result<Value> read_response(const CredentialProvider& provider, const sys::ProgramResult& end) {
-  if (end.status != 0) {
+Result<Value> read_response(const CredentialProvider& provider, const sys::ProgramResult& result) {
+  if (result.status != 0) {
     return Error{Code::unavailable,
-                 "exited with status " + std::to_string(end.status) + ": " + end.errors};
+                 "exited with status " + std::to_string(result.status) + ": " + result.errors};
   }
   // Unparsable output may contain credentials, so keep it out of the error.
-  auto response = api::parse_json(end.output);
+  auto response = api::parse_json(result.output);
   if (!response || (*response)["kind"].as_string() != "CredentialProviderResponse") {
     return Error{Code::invalid, "printed no CredentialProviderResponse"};
   }
@@ -81,7 +81,7 @@ Task<Result<std::optional<CredentialProviders::Account>>> CredentialProviders::a
   if (provider->token_audience.empty()) co_return out;
   const std::string& name = pod->spec().service_account_name();
   if (name.empty()) {  // static pods
-    if (provider->needs_account) co_return std::nullopt;
+    if (provider->requires_service_account) co_return std::nullopt;
     co_return out;
   }
   const client::Resource<corev1::ServiceAccount> accounts(client_);
@@ -140,8 +140,8 @@ Task<Result<runtime::Keyring>> CredentialProviders::run_plugin(const CredentialP
   // The program's own limit does not cover one that cannot be loaded or killed.
   auto running = plugins_.run(key_of({provider->name, account.key, image}), program.timeout + 10s,
                               std::move(work));
-  SKIFF_CO_TRY(const sys::ProgramResult end, co_await std::move(running));
-  SKIFF_CO_TRY(const Value response, read_response(*provider, end));
+  SKIFF_CO_TRY(const sys::ProgramResult result, co_await std::move(running));
+  SKIFF_CO_TRY(const Value response, read_response(*provider, result));
   const std::string scope = scope_of(response, image);
   if (scope.empty()) {
     co_return Error{Code::invalid,
@@ -157,9 +157,10 @@ Task<Result<runtime::Keyring>> CredentialProviders::run_plugin(const CredentialP
   }
   CacheEntry entry;
   SKIFF_CO_CHECK(entry.keys.add_docker_cfg(api::to_json(response["auth"]), account.owner));
-  Duration lifetime = provider->cache;
-  if (const Value* own = response.find("cacheDuration"); own != nullptr && !own->is_null()) {
-    SKIFF_CO_TRY(lifetime, parse_duration("cacheDuration", own->as_string()));
+  Duration lifetime = provider->default_cache_duration;
+  if (const Value* cache_duration = response.find("cacheDuration");
+      cache_duration != nullptr && !cache_duration->is_null()) {
+    SKIFF_CO_TRY(lifetime, parse_duration("cacheDuration", cache_duration->as_string()));
   }
   if (lifetime > Duration::zero()) {
     entry.until = env_.clock->now() + lifetime;

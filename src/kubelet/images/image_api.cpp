@@ -14,7 +14,7 @@ constexpr std::string_view kLayers = "/images/layers/";
 constexpr std::size_t kChunkBytes = 1U << 20U;
 
 // Empty at the end.
-Result<std::string> read_piece(int fd, off_t from) {
+Result<std::string> read_chunk(int fd, off_t from) {
   std::string piece(kChunkBytes, '\0');
   const ssize_t n = ::pread(fd, piece.data(), piece.size(), from);
   if (n < 0) return errno_error(errno, "failed to read a layer");
@@ -73,12 +73,12 @@ Task<void> send_layer(BlockingPool* blocking, runtime::ImageStore* images, http:
   }
   const UniqueFd file(*opened);
   off_t from = 0;
-  const std::string_view wanted = request.query.get("from");
-  std::from_chars(wanted.data(), wanted.data() + wanted.size(), from);
+  const std::string_view from_text = request.query.get("from");
+  std::from_chars(from_text.data(), from_text.data() + from_text.size(), from);
   http::Response head = http::Response::make(from == 0 ? 200 : 206, "application/octet-stream", {});
   if (!co_await exchange->start(std::move(head))) co_return;
   for (;;) {
-    auto read = [fd = file.get(), from] { return read_piece(fd, from); };
+    auto read = [fd = file.get(), from] { return read_chunk(fd, from); };
     auto piece = co_await blocking->run(std::move(read));
     if (!piece) {
       exchange->abort();

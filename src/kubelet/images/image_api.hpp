@@ -10,8 +10,8 @@ namespace skiff::kubelet {
 // /images/pull?ref=, /images/tag?ref=&to=, /images/rm?ref=.
 Task<http::Response> handle_images(runtime::ImageStore* images, http::Request request);
 
-// GET /images/layers/DIFFID/DIGEST?from=OFFSET&image=NAME: a packed layer, for another node. All
-// outlive the call.
+// GET /images/layers/DIFFID/DIGEST?from=OFFSET&image=NAME: a compressed layer, for another node.
+// All outlive the call.
 bool is_layer_path(std::string_view path);
 // True for every path of the image API, including those of layers.
 bool is_image_path(std::string_view path);

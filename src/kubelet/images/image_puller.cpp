@@ -55,9 +55,9 @@ bool ImagePuller::always_pulls(const PullRequest& request, const runtime::Image&
   if (request.policy != Policy::always || local.pinned) return false;
   if (request.has_registry) return true;
   const auto name = runtime::ImageReference::parse(request.image);
-  const bool own = name && std::find(local.tags.begin(), local.tags.end(), name->to_string()) !=
-                               local.tags.end();
-  return !own && !default_registry_.empty();
+  const bool has_exact_tag = name && std::find(local.tags.begin(), local.tags.end(),
+                                               name->to_string()) != local.tags.end();
+  return !has_exact_tag && !default_registry_.empty();
 }
 
 Task<bool> ImagePuller::would_pull(PodPtr pod, std::string container) {
@@ -206,8 +206,8 @@ Task<Result<runtime::Keyring>> ImagePuller::keyring(PodPtr pod, std::string imag
   }
   const auto name = runtime::ImageReference::parse(image);
   if (name) {
-    std::string full = runtime::normalize_reference(*name, default_registry_).name();
-    keys.add(co_await providers_.credentials(pod, std::move(full)));
+    std::string qualified_name = runtime::normalize_reference(*name, default_registry_).name();
+    keys.add(co_await providers_.credentials(pod, std::move(qualified_name)));
   }
   co_return keys;
 }

@@ -11,7 +11,7 @@ namespace {
 
 constexpr std::size_t kMaxPeers = 4;
 constexpr Duration kUnreachablePeriod = 5min;
-constexpr Duration kConnectTimeout = 1s;  // further away than that the registry is as good
+constexpr Duration kConnectTimeout = 1s;  // a slower peer is no better than the registry
 constexpr Duration kResponseTimeout = 3s;
 
 http::ClientOptions client_options(const http::TlsClientOptions& tls) {
@@ -47,18 +47,18 @@ std::string url_of(corev1::Node node) {
 
 std::vector<std::string> peers_for(const std::string& image,
                                    const std::vector<Ptr<corev1::Node>>& nodes,
-                                   const std::string& own) {
-  std::vector<std::string> likely;
+                                   const std::string& own_name) {
+  std::vector<std::string> with_image;
   std::vector<std::string> others;
   for (const Ptr<corev1::Node>& node : nodes) {
-    if (node->name() == own || wellknown::is_simulated(node->json()) || !api::is_ready(*node))
+    if (node->name() == own_name || wellknown::is_simulated(node->json()) || !api::is_ready(*node))
       continue;
     std::string url = url_of(*node);
     if (url.empty()) continue;
-    (has_image(*node, image) ? likely : others).push_back(std::move(url));
+    (has_image(*node, image) ? with_image : others).push_back(std::move(url));
   }
-  likely.insert(likely.end(), others.begin(), others.end());
-  return likely;
+  with_image.insert(with_image.end(), others.begin(), others.end());
+  return with_image;
 }
 
 PeerImageMirror::PeerImageMirror(Env env, client::TypedInformer<corev1::Node> nodes,
@@ -66,7 +66,7 @@ PeerImageMirror::PeerImageMirror(Env env, client::TypedInformer<corev1::Node> no
     : env_(env),
       nodes_(nodes),
       own_name_(options.node_name),
-      tls_{options.tls.client_ca_pem, options.as_client},
+      tls_{options.tls.client_ca_pem, options.client_identity},
       http_(env, client_options(tls_)) {}
 
 Result<void> PeerImageMirror::set_tls(std::string ca_pem, http::TlsIdentity identity) {

@@ -14,11 +14,11 @@
 
 namespace skiff::kubelet {
 
-// Returns the addresses ("https://10.0.0.2:10250") of ready, non-simulated nodes other than `own`,
-// starting with those that report the image. Pure.
+// Returns the addresses ("https://10.0.0.2:10250") of ready, non-simulated nodes other than
+// `own_name`, starting with those that report the image. Pure.
 std::vector<std::string> peers_for(const std::string& image,
                                    const std::vector<Ptr<corev1::Node>>& nodes,
-                                   const std::string& own);
+                                   const std::string& own_name);
 
 class PeerImageMirror {
  public:

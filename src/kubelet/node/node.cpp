@@ -143,7 +143,7 @@ void NodeReporter::add_conditions(corev1::NodeStatus before, StatusEditor status
   const std::string now = format_time(env_.clock->wall());
   const runtime::RuntimeInfo info = runtime_.info();
   const bool ready = info.ready && network_ready_;
-  const std::string why_not = !info.ready ? info.message : network_message_;
+  const std::string not_ready_message = !info.ready ? info.message : network_message_;
   const auto add = [&](const char* type, bool value, const char* reason, std::string message) {
     const char* text = value ? "True" : "False";
     const std::string since =
@@ -159,8 +159,9 @@ void NodeReporter::add_conditions(corev1::NodeStatus before, StatusEditor status
   };
   const auto pressure = [&](const char* type, const char* bad, const char* bad_message,
                             const char* good, const char* good_message) {
-    const bool holds = pressures_ != nullptr && pressures_->contains(type);
-    add(type, holds, holds ? bad : good, holds ? bad_message : good_message);
+    const bool under_pressure = pressures_ != nullptr && pressures_->contains(type);
+    add(type, under_pressure, under_pressure ? bad : good,
+        under_pressure ? bad_message : good_message);
   };
   pressure("MemoryPressure", "KubeletHasInsufficientMemory",
            "kubelet has insufficient memory available", "KubeletHasSufficientMemory",
@@ -170,7 +171,7 @@ void NodeReporter::add_conditions(corev1::NodeStatus before, StatusEditor status
   pressure("PIDPressure", "KubeletHasInsufficientPID", "kubelet has insufficient PID available",
            "KubeletHasSufficientPID", "kubelet has sufficient PID available");
   add("Ready", ready, ready ? "KubeletReady" : "KubeletNotReady",
-      ready ? "kubelet is posting ready status" : why_not);
+      ready ? "kubelet is posting ready status" : not_ready_message);
 }
 
 void NodeReporter::add_extras(corev1::NodeStatus before, StatusEditor status) {

@@ -9,7 +9,7 @@
 namespace skiff::kubelet {
 namespace {
 
-struct Reading {
+struct Observation {
   std::uint64_t available = 0;
   std::uint64_t capacity = 0;
 };
@@ -18,13 +18,13 @@ struct SignalDefinition {
   std::string_view name;
   const char* condition;
   const char* resource;
-  Reading (*read)(const Signals&);
+  Observation (*read)(const Signals&);
 };
 
-Reading memory(const Signals& s) { return {s.node.memory_available, s.node.memory_total}; }
-Reading bytes(const Signals& s) { return {s.disk.available, s.disk.capacity}; }
-Reading inodes(const Signals& s) { return {s.disk.inodes_free, s.disk.inodes}; }
-Reading pids(const Signals& s) {
+Observation memory(const Signals& s) { return {s.node.memory_available, s.node.memory_total}; }
+Observation bytes(const Signals& s) { return {s.disk.available, s.disk.capacity}; }
+Observation inodes(const Signals& s) { return {s.disk.inodes_free, s.disk.inodes}; }
+Observation pids(const Signals& s) {
   return {s.node.max_processes - std::min(s.node.max_processes, s.node.processes),
           s.node.max_processes};
 }
@@ -45,27 +45,28 @@ const SignalDefinition* find_signal(std::string_view name) {
 }
 
 Result<Threshold> parse_threshold(std::string_view text) {
-  const auto bad = [&](const char* reason) {
+  const auto parse_error = [&](const char* reason) {
     return Error{Code::bad_request, "eviction threshold \"" + std::string(text) + "\": " + reason};
   };
   const std::size_t less = text.find('<');
-  if (less == std::string_view::npos) return bad("expected SIGNAL<QUANTITY or SIGNAL<PERCENT%");
+  if (less == std::string_view::npos)
+    return parse_error("expected SIGNAL<QUANTITY or SIGNAL<PERCENT%");
   Threshold t;
   t.signal = text.substr(0, less);
   t.text = text.substr(less + 1);
-  if (find_signal(t.signal) == nullptr) return bad("unknown signal");
+  if (find_signal(t.signal) == nullptr) return parse_error("unknown signal");
   if (t.text.ends_with('%')) {
     double percent = 0;
     const char* end = t.text.data() + t.text.size() - 1;
     const auto [at, error] = std::from_chars(t.text.data(), end, percent);
     if (error != std::errc() || at != end || percent < 0 || percent >= 100) {
-      return bad("the percentage must be between 0 and 100");
+      return parse_error("the percentage must be between 0 and 100");
     }
     t.fraction = percent / 100;
     return t;
   }
   const auto quantity = api::Quantity::parse(t.text);
-  if (!quantity || quantity->negative()) return bad("not a quantity");
+  if (!quantity || quantity->negative()) return parse_error("not a quantity");
   t.quantity = static_cast<std::uint64_t>(quantity->value());
   return t;
 }
@@ -89,12 +90,12 @@ std::vector<ThresholdBreach> thresholds_met(const std::vector<Threshold>& thresh
   std::vector<ThresholdBreach> out;
   for (const Threshold& t : thresholds) {
     const SignalDefinition* signal = find_signal(t.signal);
-    const Reading now = signal->read(signals);
-    const auto minimum =
-        t.quantity + static_cast<std::uint64_t>(t.fraction * static_cast<double>(now.capacity));
+    const Observation observed = signal->read(signals);
+    const auto minimum = t.quantity + static_cast<std::uint64_t>(
+                                          t.fraction * static_cast<double>(observed.capacity));
     // Skip file systems that report no capacity.
-    if (now.capacity == 0 || now.available >= minimum) continue;
-    out.push_back({signal->condition, signal->resource, t.text, now.available, t.signal});
+    if (observed.capacity == 0 || observed.available >= minimum) continue;
+    out.push_back({signal->condition, signal->resource, t.text, observed.available, t.signal});
   }
   return out;
 }

@@ -8,10 +8,10 @@
 namespace skiff::kubelet {
 namespace {
 
-std::string shortage_message(const char* resource, std::int64_t wanted, std::int64_t used,
+std::string shortage_message(const char* resource, std::int64_t requested, std::int64_t used,
                              std::int64_t capacity) {
   return std::string("Node didn't have enough resource: ") + resource +
-         ", requested: " + std::to_string(wanted) + ", used: " + std::to_string(used) +
+         ", requested: " + std::to_string(requested) + ", used: " + std::to_string(used) +
          ", capacity: " + std::to_string(capacity);
 }
 
@@ -21,66 +21,71 @@ AllocationManager::AllocationManager(const std::map<std::string, std::string>& a
     : allocatable_(allocatable) {}
 
 AllocationManager::Fit AllocationManager::check_fit(const std::string& uid,
-                                                    const Amounts& wanted) const {
-  const auto of = [this](const char* name) {
+                                                    const ResourceAmounts& requested) const {
+  const auto allocatable = [this](const char* name) {
     const auto it = allocatable_.find(name);
     const auto q = api::Quantity::parse(it != allocatable_.end() ? it->second : "");
     return q ? *q : api::Quantity();
   };
-  const auto own = allocated_.find(uid);
-  const Amounts has = own != allocated_.end() ? own->second : Amounts{};
+  const auto entry = allocated_.find(uid);
+  const ResourceAmounts allocated = entry != allocated_.end() ? entry->second : ResourceAmounts{};
   const struct {
     const char* name;
-    std::int64_t wanted, has, total, capacity;
+    std::int64_t requested, allocated, total, capacity;
   } rows[] = {
-      {"pods", 1, own != allocated_.end() ? 1 : 0, static_cast<std::int64_t>(allocated_.size()),
-       of("pods").value()},
-      {"cpu", wanted.cpu_milli, has.cpu_milli, total_.cpu_milli, of("cpu").milli_value()},
-      {"memory", wanted.memory_bytes, has.memory_bytes, total_.memory_bytes, of("memory").value()},
+      {"pods", 1, entry != allocated_.end() ? 1 : 0, static_cast<std::int64_t>(allocated_.size()),
+       allocatable("pods").value()},
+      {"cpu", requested.cpu_milli, allocated.cpu_milli, total_.cpu_milli,
+       allocatable("cpu").milli_value()},
+      {"memory", requested.memory_bytes, allocated.memory_bytes, total_.memory_bytes,
+       allocatable("memory").value()},
   };
   for (const auto& r : rows) {
-    // Asking for less, or for nothing, is always granted: the node may be overcommitted.
-    if (r.capacity == 0 || r.wanted <= r.has || r.total - r.has + r.wanted <= r.capacity) continue;
-    const auto kind = r.wanted > r.capacity ? Fit::Kind::infeasible : Fit::Kind::insufficient;
-    return {kind, r.name, shortage_message(r.name, r.wanted, r.total - r.has, r.capacity)};
+    // A request that does not grow always fits, even if the node is overcommitted.
+    if (r.capacity == 0 || r.requested <= r.allocated ||
+        r.total - r.allocated + r.requested <= r.capacity)
+      continue;
+    const auto kind = r.requested > r.capacity ? Fit::Kind::infeasible : Fit::Kind::insufficient;
+    return {kind, r.name, shortage_message(r.name, r.requested, r.total - r.allocated, r.capacity)};
   }
   return {};
 }
 
-void AllocationManager::reserve_resources(const std::string& uid, const Amounts& amounts) {
-  Amounts& has = allocated_[uid];
-  const bool less = amounts.cpu_milli < has.cpu_milli || amounts.memory_bytes < has.memory_bytes;
-  total_.cpu_milli += amounts.cpu_milli - has.cpu_milli;
-  total_.memory_bytes += amounts.memory_bytes - has.memory_bytes;
-  has = amounts;
+void AllocationManager::reserve_resources(const std::string& uid, const ResourceAmounts& amounts) {
+  ResourceAmounts& allocated = allocated_[uid];
+  const bool less =
+      amounts.cpu_milli < allocated.cpu_milli || amounts.memory_bytes < allocated.memory_bytes;
+  total_.cpu_milli += amounts.cpu_milli - allocated.cpu_milli;
+  total_.memory_bytes += amounts.memory_bytes - allocated.memory_bytes;
+  allocated = amounts;
   waiting_.erase(uid);
   if (less) notify_waiters();
 }
 
 bool AllocationManager::reserve_ports(const std::string& uid, corev1::Pod pod) {
-  std::vector<std::pair<std::pair<std::string, std::int64_t>, HostPort>> wanted;
+  std::vector<std::pair<std::pair<std::string, std::int64_t>, HostPort>> requested;
   for (const auto c : pod.spec().containers()) {
     for (const auto p : c.ports()) {
       if (p.host_port() == 0) continue;
       std::string address = p.host_ip();
       if (address == "0.0.0.0" || address == "::") address.clear();
       const std::string protocol = p.protocol().empty() ? "TCP" : p.protocol().str();
-      wanted.push_back({{protocol, p.host_port()}, {std::move(address), uid}});
+      requested.push_back({{protocol, p.host_port()}, {std::move(address), uid}});
     }
   }
   std::map<std::pair<std::string, std::int64_t>, std::set<std::string_view>> addresses;
-  for (const auto& [port, mine] : wanted) addresses[port].insert(mine.address);
-  for (const auto& [port, mine] : addresses) {
+  for (const auto& [port, host_port] : requested) addresses[port].insert(host_port.address);
+  for (const auto& [port, requested_addresses] : addresses) {
     const auto [first, last] = ports_.equal_range(port);
     for (auto other = first; other != last; ++other) {
-      const HostPort& theirs = other->second;
-      const bool overlap =
-          theirs.address.empty() || mine.contains("") || mine.contains(theirs.address);
-      if (theirs.uid != uid && overlap) return false;
+      const HostPort& reserved = other->second;
+      const bool overlap = reserved.address.empty() || requested_addresses.contains("") ||
+                           requested_addresses.contains(reserved.address);
+      if (reserved.uid != uid && overlap) return false;
     }
   }
   std::erase_if(ports_, [&](const auto& p) { return p.second.uid == uid; });
-  ports_.insert(wanted.begin(), wanted.end());
+  ports_.insert(requested.begin(), requested.end());
   return true;
 }
 

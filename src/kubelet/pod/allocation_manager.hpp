@@ -23,10 +23,10 @@ class AllocationManager {
     std::string resource;  // the first insufficient resource: "cpu", "memory", "pods"
     std::string message;
   };
-  // Checks whether `wanted` fits in place of the pod's current allocation.
-  Fit check_fit(const std::string& uid, const Amounts& wanted) const;
+  // Checks whether `requested` fits in place of the pod's current allocation.
+  Fit check_fit(const std::string& uid, const ResourceAmounts& requested) const;
   // Replaces the pod's allocation, whether or not it fits.
-  void reserve_resources(const std::string& uid, const Amounts& amounts);
+  void reserve_resources(const std::string& uid, const ResourceAmounts& amounts);
   // Reserves all of the pod's host ports, or none. Returns false on a conflict.
   bool reserve_ports(const std::string& uid, corev1::Pod pod);
   void release(const std::string& uid);
@@ -51,8 +51,8 @@ class AllocationManager {
     std::string uid;
   };
   std::multimap<std::pair<std::string, std::int64_t>, HostPort> ports_;  // by protocol and port
-  std::map<std::string, Amounts> allocated_;
-  Amounts total_;
+  std::map<std::string, ResourceAmounts> allocated_;
+  ResourceAmounts total_;
   std::map<std::string, Waiter> waiting_;
   std::uint64_t arrivals_ = 0;
   bool notifying_ = false;

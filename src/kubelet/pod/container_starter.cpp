@@ -232,7 +232,7 @@ Task<void> ContainerStarter::report_blocked(std::string name) {
 }
 
 template <class T>
-Task<Result<T>> ContainerStarter::unless_blocked(std::string name, Task<Result<T>> call) {
+Task<Result<T>> ContainerStarter::await_runtime_call(std::string name, Task<Result<T>> call) {
   Task<void> reporting = report_blocked(name);
   std::optional<Result<T>> result = co_await race_for(std::move(call), std::move(reporting));
   if (!result) co_return Error{Code::canceled, "the pod was stopped before the container started"};
@@ -250,7 +250,7 @@ Task<Result<void>> ContainerStarter::create_and_start(std::string name, runtime:
   const Result<void> prepared = co_await ctx_.volumes.prepare_mounts(pod, &config);
   if (!prepared) co_return report_failure(name, kCreateError, prepared.error());
   auto creating =
-      unless_blocked(name, ctx_.runtime.create_container(sandbox_.id(), std::move(config)));
+      await_runtime_call(name, ctx_.runtime.create_container(sandbox_.id(), std::move(config)));
   const Result<std::string> id =
       co_await measure_runtime(ctx_.env, "create_container", std::move(creating));
   if (!id) {
@@ -261,7 +261,7 @@ Task<Result<void>> ContainerStarter::create_and_start(std::string name, runtime:
   pod_.event("Normal", "Created", "Container created", name);
   containers_.add(name, *id, attempt);
   resize_.set_actuated(container);
-  auto starting = unless_blocked(name, ctx_.runtime.start_container(*id));
+  auto starting = await_runtime_call(name, ctx_.runtime.start_container(*id));
   const Result<void> started =
       co_await measure_runtime(ctx_.env, "start_container", std::move(starting));
   lock.reset();

@@ -50,7 +50,7 @@ class ContainerStarter {
   // Awaits the runtime's call to create or start a container. If it takes long, says so in an Event
   // and gives up once the pod is stopping.
   template <class T>
-  Task<Result<T>> unless_blocked(std::string name, Task<Result<T>> call);
+  Task<Result<T>> await_runtime_call(std::string name, Task<Result<T>> call);
   Task<void> report_blocked(std::string name);
   Task<void> link_log(std::string name);
   Task<void> run_post_start(corev1::Container container, std::string id);

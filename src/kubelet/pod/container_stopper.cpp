@@ -49,12 +49,12 @@ Task<void> ContainerStopper::stop(std::string name, std::string id, Duration gra
   const corev1::Container container = find_container(*pod, name);
   const corev1::LifecycleHandler hook = container.lifecycle().pre_stop();
   if (hook.is_set() && grace > Duration(0)) {
-    const TimePoint end = ctx_.env.clock->now() + grace;
+    const TimePoint deadline = ctx_.env.clock->now() + grace;
     auto running = run_hook(&pod_, container, hook, id, sandbox_.probe_address(), grace);
     const Result<void> done = co_await std::move(running);
     if (!done)
       pod_.event("Warning", "FailedPreStopHook", "PreStopHook failed: " + done.error().message);
-    grace = std::max<Duration>(end - ctx_.env.clock->now(), kMinGracePeriod);
+    grace = std::max<Duration>(deadline - ctx_.env.clock->now(), kMinGracePeriod);
   }
   co_await stop_without_hook(name, id, grace);
 }
@@ -88,7 +88,7 @@ std::ptrdiff_t ContainerStopper::count_ready() const {
 
 Task<void> ContainerStopper::stop_all() {
   Duration applied_grace = pod_.grace_period();
-  const TimePoint end = ctx_.env.clock->now() + applied_grace;
+  const TimePoint deadline = ctx_.env.clock->now() + applied_grace;
   const auto remaining = std::make_shared<int>(0);
   const auto begin_stop = [&](const std::string& name, const std::string& id, Duration grace) {
     ++*remaining;
@@ -107,7 +107,7 @@ Task<void> ContainerStopper::stop_all() {
   auto ready = count_ready();
   while (*remaining > 0 || !sidecars.empty()) {
     if (*remaining == 0) {
-      const Duration rest = std::max<Duration>(end - ctx_.env.clock->now(), kMinGracePeriod);
+      const Duration rest = std::max<Duration>(deadline - ctx_.env.clock->now(), kMinGracePeriod);
       begin_stop(sidecars.back().first, sidecars.back().second,
                  std::min(rest, pod_.grace_period()));
       sidecars.pop_back();

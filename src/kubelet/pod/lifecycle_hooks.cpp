@@ -5,7 +5,7 @@
 namespace skiff::kubelet {
 namespace {
 
-constexpr Duration kConnectLimit = 30s;
+constexpr Duration kTcpHookTimeout = 30s;
 
 Task<void> wait_exited(ManagedPod* pod, const std::string* id) {
   for (;;) {
@@ -19,11 +19,11 @@ Task<void> wait_exited(ManagedPod* pod, const std::string* id) {
 
 Task<Result<void>> run_hook(ManagedPod* pod, corev1::Container container,
                             corev1::LifecycleHandler hook, std::string id, std::string address,
-                            Duration limit) {
+                            Duration timeout) {
   const Context& ctx = pod->context();
-  const bool limited = limit > Duration(0);
+  const bool has_timeout = timeout > Duration(0);
   if (hook.has_exec()) {
-    auto running = ctx.runtime.exec_sync(id, api::to_vector(hook.exec().command()), limit);
+    auto running = ctx.runtime.exec_sync(id, api::to_vector(hook.exec().command()), timeout);
     SKIFF_CO_TRY(const runtime::ExecResult result, co_await std::move(running));
     if (result.exit_code == 0) co_return Result<void>();
     co_return unavailable("command exited with " + std::to_string(result.exit_code) + ": " +
@@ -31,18 +31,18 @@ Task<Result<void>> run_hook(ManagedPod* pod, corev1::Container container,
   }
   if (hook.has_sleep()) {
     const Duration pause = clamped_seconds(hook.sleep().seconds());
-    Task<void> sleeping = ctx.env.clock->sleep_for(limited ? std::min(pause, limit) : pause);
+    Task<void> sleeping = ctx.env.clock->sleep_for(has_timeout ? std::min(pause, timeout) : pause);
     co_await race(std::move(sleeping), wait_exited(pod, &id));
     co_return Result<void>();
   }
   if (hook.has_tcp_socket()) {
     auto connecting = check_tcp(ctx.env.clock, hook.tcp_socket(), container, address,
-                                limited ? limit : kConnectLimit);
+                                has_timeout ? timeout : kTcpHookTimeout);
     co_return co_await std::move(connecting);
   }
   if (!hook.has_http_get()) co_return Result<void>();
   SKIFF_CO_TRY(http::ClientRequest request, http_request(hook.http_get(), container, address));
-  if (limited) request.timeout = limit;
+  if (has_timeout) request.timeout = timeout;
   const Result<http::ClientResponse> response = co_await ctx.probes.request(std::move(request));
   if (!response && response.error().code != Code::too_large) co_return response.error();
   co_return Result<void>();  // as upstream: any response is a success

@@ -46,19 +46,19 @@ class Formatter {
   bool feed(std::string_view bytes, std::string& out) {
     pending_.append(bytes);
     std::size_t start = 0;
-    for (std::size_t end = pending_.find('\n'); end != std::string::npos && !full();
+    for (std::size_t end = pending_.find('\n'); end != std::string::npos && !limit_reached();
          end = pending_.find('\n', start)) {
       emit(std::string_view(pending_).substr(start, end - start), out);
       start = end + 1;
     }
     pending_.erase(0, start);
-    return !full();
+    return !limit_reached();
   }
 
  private:
-  bool full() const { return options_.limit_bytes && written_ >= *options_.limit_bytes; }
+  bool limit_reached() const { return options_.limit_bytes && written_ >= *options_.limit_bytes; }
 
-  bool wanted(const Line& line) {
+  bool is_selected(const Line& line) {
     if (options_.stream == "Stdout" && line.stream != "stdout") return false;
     if (options_.stream == "Stderr" && line.stream != "stderr") return false;
     if (!options_.since || since_reached_) return true;
@@ -69,14 +69,15 @@ class Formatter {
 
   void emit(std::string_view raw, std::string& out) {
     const auto line = parse(raw);
-    if (!line || !wanted(*line)) return;
+    if (!line || !is_selected(*line)) return;
     const std::size_t before = out.size();
     if (options_.timestamps && !in_partial_) out.append(line->time).append(" ");
     out.append(line->text);
     if (!line->partial) out += '\n';
     in_partial_ = line->partial;
     written_ += static_cast<std::int64_t>(out.size() - before);
-    if (full()) out.resize(out.size() - static_cast<std::size_t>(written_ - *options_.limit_bytes));
+    if (limit_reached())
+      out.resize(out.size() - static_cast<std::size_t>(written_ - *options_.limit_bytes));
   }
 
   LogOptions options_;

@@ -25,9 +25,8 @@ struct LogOptions {
 // The plain text of the last `lines` lines, at most `bytes` bytes. Blocking.
 std::string log_tail(const std::string& path, std::size_t lines, std::size_t bytes);
 
-// Hands the log to `write` in pieces until its end; with follow, until `running` says that the
-// container is over and everything is read. An absent file is an empty log. `write` returning false
-// ends it.
+// Passes the log to `write` in chunks. With follow, continues until `running` returns false and
+// everything has been read. A missing file is an empty log. Stops if `write` returns false.
 Task<Result<void>> read_log(Env env, std::string path, LogOptions options,
                             std::function<bool()> running,
                             std::function<Task<bool>(std::string)> write);

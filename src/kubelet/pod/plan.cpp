@@ -63,7 +63,7 @@ bool restarts_after_sandbox_loss(corev1::Pod pod, corev1::Container container,
                                  const ContainerStatus& status) {
   if (status.state == ContainerState::created) return true;
   return after_exit(pod, container, is_running(&status) ? kKilledExitCode : status.exit_code) !=
-         AfterExit::stay;
+         AfterExit::no_restart;
 }
 
 // A new sandbox runs the init containers again. With restartPolicy Never that is allowed only if
@@ -144,18 +144,19 @@ AfterExit after_exit(corev1::Pod pod, corev1::Container container, int exit_code
     const bool all = rule.action() == corev1::ContainerRestartRuleAction::kRestartAllContainers;
     return all ? AfterExit::restart_all : AfterExit::restart;
   }
-  const auto own = container.restart_policy();
-  const std::string& policy = own.empty() ? pod.spec().restart_policy().str() : own.str();
-  if (policy == "Never") return AfterExit::stay;
+  const auto container_policy = container.restart_policy();
+  const std::string& policy =
+      container_policy.empty() ? pod.spec().restart_policy().str() : container_policy.str();
+  if (policy == "Never") return AfterExit::no_restart;
   // An init container that succeeded is done under any policy of the pod.
   const bool runs_to_completion =
       !is_sidecar(container) && is_init_container(pod, container.name());
   if (policy != "OnFailure" && !runs_to_completion) return AfterExit::restart;
-  return exit_code != 0 ? AfterExit::restart : AfterExit::stay;
+  return exit_code != 0 ? AfterExit::restart : AfterExit::no_restart;
 }
 
 bool should_restart(corev1::Pod pod, corev1::Container container, const ContainerStatus& status) {
-  return after_exit(pod, container, status.exit_code) != AfterExit::stay;
+  return after_exit(pod, container, status.exit_code) != AfterExit::no_restart;
 }
 
 bool runs_in_new_sandbox(corev1::Pod pod, const std::string& name, const ContainerStatus& status) {

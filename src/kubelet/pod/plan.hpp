@@ -53,7 +53,7 @@ Actions plan(corev1::Pod pod, const Observed& observed);
 
 // The action after a container exits: its restart rules decide, then its own restartPolicy, then
 // the pod's (KEP-5307).
-enum class AfterExit : std::uint8_t { stay, restart, restart_all };
+enum class AfterExit : std::uint8_t { no_restart, restart, restart_all };
 AfterExit after_exit(corev1::Pod pod, corev1::Container container, int exit_code);
 // Whether a container that exited is to run again.
 bool should_restart(corev1::Pod pod, corev1::Container container,

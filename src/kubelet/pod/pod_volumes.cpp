@@ -12,9 +12,9 @@ Task<Result<void>> PodVolumes::set_up() {
 
 Task<Result<void>> PodVolumes::mount(bool report_unavailable) {
   if (refresh_ == Refresh::running) co_return Result<void>();
-  const TimePoint began = ctx_.env.clock->now();
+  const TimePoint start_time = ctx_.env.clock->now();
   const Result<void> mounted = co_await set_up();
-  record_volume_mount(ctx_.env, began, mounted.has_value());
+  record_volume_mount(ctx_.env, start_time, mounted.has_value());
   if (mounted) {
     start_refresh();
     co_return mounted;
@@ -80,7 +80,7 @@ Task<void> PodVolumes::wait_for_clock_jump() {
 
 Task<void> PodVolumes::refresh_loop() {
   int failures = 0;
-  TimePoint next = ctx_.volumes.renewal(pod_->uid());
+  TimePoint next = ctx_.volumes.next_renewal(pod_->uid());
   while (refresh_ == Refresh::running) {
     co_await race(pod_.refresh_trigger().wait(next), wait_for_clock_jump());
     auto refresh = contain(ctx_.env, "kubelet", pod_->key().to_string(), set_up());
@@ -88,7 +88,7 @@ Task<void> PodVolumes::refresh_loop() {
     if (refreshed) {
       // A container may be waiting for the volume.
       if (std::exchange(failures, 0) > 0) pod_.sync_trigger().request();
-      next = ctx_.volumes.renewal(pod_->uid());
+      next = ctx_.volumes.next_renewal(pod_->uid());
       continue;
     }
     next = ctx_.env.clock->now() + set_up_retry_delay(failures++);

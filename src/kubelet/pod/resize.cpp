@@ -49,8 +49,8 @@ PodPtr with_requirements(corev1::Pod pod, const PodRequirements& requirements) {
   const auto spec = out.edit().spec().set_resources(requirements.pod);
   for (const auto list : {spec.containers(), spec.init_containers()}) {
     for (const auto c : list.items()) {
-      const auto own = requirements.containers.find(c.view().name());
-      if (own != requirements.containers.end()) c.set_resources(own->second);
+      const auto entry = requirements.containers.find(c.view().name());
+      if (entry != requirements.containers.end()) c.set_resources(entry->second);
     }
   }
   return PodPtr(api::Object::make(std::move(out).release()));
@@ -64,13 +64,14 @@ bool same_cgroup_limits(const runtime::Resources& a, const runtime::Resources& b
 // Returns true if resizePolicy requires a restart for this change. The memory request is not in any
 // cgroup, so its previous value comes from `actuated`.
 bool needs_restart(corev1::Container container, const PodRequirements& actuated,
-                   const runtime::Resources& now, const runtime::Resources& wanted) {
-  const auto had = actuated.containers.find(container.name());
+                   const runtime::Resources& current, const runtime::Resources& desired) {
+  const auto previous = actuated.containers.find(container.name());
   const bool request_changed =
-      had != actuated.containers.end() && had->second->is_set() &&
-      had->second->requests()["memory"] != container.resources().requests()["memory"];
-  const bool cpu = now.cpu_shares != wanted.cpu_shares || now.cpu_quota_us != wanted.cpu_quota_us;
-  const bool memory = now.memory_limit_bytes != wanted.memory_limit_bytes || request_changed;
+      previous != actuated.containers.end() && previous->second->is_set() &&
+      previous->second->requests()["memory"] != container.resources().requests()["memory"];
+  const bool cpu =
+      current.cpu_shares != desired.cpu_shares || current.cpu_quota_us != desired.cpu_quota_us;
+  const bool memory = current.memory_limit_bytes != desired.memory_limit_bytes || request_changed;
   return std::ranges::any_of(container.resize_policy(), [&](corev1::ContainerResizePolicy policy) {
     const std::string& resource = policy.resource_name();
     return ((cpu && resource == "cpu") || (memory && resource == "memory")) &&
@@ -79,7 +80,7 @@ bool needs_restart(corev1::Container container, const PodRequirements& actuated,
 }
 
 // The higher of each pair of limits, where zero means unlimited.
-runtime::Resources looser(const runtime::Resources& a, const runtime::Resources& b) {
+runtime::Resources max_limits(const runtime::Resources& a, const runtime::Resources& b) {
   const auto limit = [](std::int64_t x, std::int64_t y) { return x && y ? std::max(x, y) : 0; };
   runtime::Resources out = b;
   out.cpu_shares = std::max(a.cpu_shares, b.cpu_shares);
@@ -88,16 +89,16 @@ runtime::Resources looser(const runtime::Resources& a, const runtime::Resources&
   return out;
 }
 
-bool lowers_memory_limit(const runtime::Resources& now, const runtime::Resources& wanted) {
-  return looser(now, wanted).memory_limit_bytes != wanted.memory_limit_bytes;
+bool lowers_memory_limit(const runtime::Resources& current, const runtime::Resources& desired) {
+  return max_limits(current, desired).memory_limit_bytes != desired.memory_limit_bytes;
 }
 
-Result<void> check_memory_limit(const std::string& of, const runtime::Resources& wanted,
+Result<void> check_memory_limit(const std::string& subject, const runtime::Resources& desired,
                                 const runtime::Usage& usage) {
-  if (std::cmp_less(usage.memory_working_set, wanted.memory_limit_bytes)) return {};
+  if (std::cmp_less(usage.memory_working_set, desired.memory_limit_bytes)) return {};
   return Error{Code::conflict,
-               fmt::format("attempting to set {} memory limit ({}) below current usage ({})", of,
-                           wanted.memory_limit_bytes, usage.memory_working_set)};
+               fmt::format("attempting to set {} memory limit ({}) below current usage ({})",
+                           subject, desired.memory_limit_bytes, usage.memory_working_set)};
 }
 
 }  // namespace
@@ -143,8 +144,8 @@ void PodResize::allocate() {
     pod_.replace(with_requirements(*desired_, *allocated_));
     return;
   }
-  const Amounts wanted = requests_of(*desired_);
-  const auto fit = resized ? ctx_.allocations.check_fit(uid, wanted) : AllocationManager::Fit();
+  const ResourceAmounts desired = requests_of(*desired_);
+  const auto fit = resized ? ctx_.allocations.check_fit(uid, desired) : AllocationManager::Fit();
   if (fit.kind == Kind::fits) {
     if (resized) {
       // The status shows the previous resources until the cgroups have changed.
@@ -157,7 +158,7 @@ void PodResize::allocate() {
     }
     pod_.replace(desired_);
     if (admitted_ && !pod_.stopping() && !api::is_pod_terminal(*pod_)) {
-      ctx_.allocations.reserve_resources(uid, wanted);
+      ctx_.allocations.reserve_resources(uid, desired);
     }
     return;
   }
@@ -187,40 +188,40 @@ Task<Result<void>> PodResize::check_memory_in_use(std::vector<std::string> names
     const corev1::Container container = find_container(*pod_, name);
     const auto instance = containers_.newest(name);
     if (!container.is_set() || !instance) continue;
-    const runtime::Resources wanted = container_resources(*pod_, container);
-    if (!lowers_memory_limit(instance->config.resources, wanted)) continue;
+    const runtime::Resources desired = container_resources(*pod_, container);
+    if (!lowers_memory_limit(instance->config.resources, desired)) continue;
     SKIFF_CO_TRY(const auto usages, co_await ctx_.runtime.container_stats(sandbox));
-    const auto own =
+    const auto entry =
         std::ranges::find(usages, instance->id, &runtime::ContainerUsage::container_id);
-    if (own == usages.end()) continue;  // it has exited
-    SKIFF_CO_CHECK(check_memory_limit("container \"" + name + "\"", wanted, own->usage));
+    if (entry == usages.end()) continue;  // it has exited
+    SKIFF_CO_CHECK(check_memory_limit("container \"" + name + "\"", desired, entry->usage));
   }
   const auto now = ctx_.runtime.sandbox_status(sandbox);
-  const runtime::Resources wanted = pod_resources(*pod_);
-  if (!now || !lowers_memory_limit(now->config.resources, wanted)) co_return Result<void>();
+  const runtime::Resources desired = pod_resources(*pod_);
+  if (!now || !lowers_memory_limit(now->config.resources, desired)) co_return Result<void>();
   SKIFF_CO_TRY(const runtime::Usage usage, co_await ctx_.runtime.sandbox_stats(sandbox));
-  co_return check_memory_limit("pod", wanted, usage);
+  co_return check_memory_limit("pod", desired, usage);
 }
 
 // The pod's cgroup is never tighter than its containers' while they change.
-Task<Result<void>> PodResize::update_cgroups(runtime::Resources of_pod,
+Task<Result<void>> PodResize::update_cgroups(runtime::Resources pod_limits,
                                              std::vector<std::string> names) {
   const std::string sandbox = sandbox_.id();
   const auto now = ctx_.runtime.sandbox_status(sandbox);
   if (!now) co_return now.error();
-  const runtime::Resources between = looser(now->config.resources, of_pod);
-  SKIFF_CO_CHECK(co_await ctx_.runtime.update_sandbox_resources(sandbox, between));
+  const runtime::Resources interim = max_limits(now->config.resources, pod_limits);
+  SKIFF_CO_CHECK(co_await ctx_.runtime.update_sandbox_resources(sandbox, interim));
   for (const std::string& name : names) {
     const PodPtr pod = pod_.ptr();
     const corev1::Container container = find_container(*pod, name);
     const auto instance = containers_.newest(name);
     if (!container.is_set() || !instance) continue;
     const std::string id = instance->id;
-    const runtime::Resources wanted = container_resources(*pod, container);
-    SKIFF_CO_CHECK(co_await ctx_.runtime.update_container_resources(id, wanted));
+    const runtime::Resources desired = container_resources(*pod, container);
+    SKIFF_CO_CHECK(co_await ctx_.runtime.update_container_resources(id, desired));
     set_actuated(container);
   }
-  co_return co_await ctx_.runtime.update_sandbox_resources(sandbox, of_pod);
+  co_return co_await ctx_.runtime.update_sandbox_resources(sandbox, pod_limits);
 }
 
 Task<Result<void>> PodResize::apply() {
@@ -230,10 +231,10 @@ Task<Result<void>> PodResize::apply() {
     for (const auto c : list) {
       const auto instance = containers_.newest(c.name());
       if (!instance || instance->state != runtime::ContainerState::running) continue;
-      const runtime::Resources wanted = container_resources(*pod_, c);
-      if (needs_restart(c, actuated_, instance->config.resources, wanted)) {
+      const runtime::Resources desired = container_resources(*pod_, c);
+      if (needs_restart(c, actuated_, instance->config.resources, desired)) {
         kills.push_back({c.name(), instance->id, Kill::Reason::resized});
-      } else if (same_cgroup_limits(instance->config.resources, wanted)) {
+      } else if (same_cgroup_limits(instance->config.resources, desired)) {
         set_actuated(c);
       } else {
         changed.push_back(c.name());
@@ -245,12 +246,12 @@ Task<Result<void>> PodResize::apply() {
     co_await stopper_.kill(std::move(kills));
     pod_.sync_trigger().request();
   }
-  const runtime::Resources of_pod = pod_resources(*pod_);
+  const runtime::Resources pod_limits = pod_resources(*pod_);
   const auto sandbox = ctx_.runtime.sandbox_status(sandbox_.id());
-  const bool pod_changes = sandbox && !same_cgroup_limits(sandbox->config.resources, of_pod);
+  const bool pod_changes = sandbox && !same_cgroup_limits(sandbox->config.resources, pod_limits);
   if (!changed.empty() || pod_changes) {
     SKIFF_CO_CHECK(co_await check_memory_in_use(changed));
-    SKIFF_CO_CHECK(co_await update_cgroups(of_pod, changed));
+    SKIFF_CO_CHECK(co_await update_cgroups(pod_limits, changed));
   }
   co_return Result<void>();
 }

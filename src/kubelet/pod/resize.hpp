@@ -40,7 +40,7 @@ class PodResize {
  private:
   Task<Result<void>> apply();
   Task<Result<void>> check_memory_in_use(std::vector<std::string> names);
-  Task<Result<void>> update_cgroups(runtime::Resources of_pod, std::vector<std::string> names);
+  Task<Result<void>> update_cgroups(runtime::Resources pod_limits, std::vector<std::string> names);
   void record_event(const char* type, const char* reason, const std::string& what,
                     const std::string& error = "") const;
 

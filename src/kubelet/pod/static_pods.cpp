@@ -19,14 +19,14 @@ using client::resources::kPods;
 constexpr const char* kHash = "kubernetes.io/config.hash";
 constexpr const char* kMirror = "kubernetes.io/config.mirror";
 constexpr const char* kSource = "kubernetes.io/config.source";
-constexpr Duration kSettleDelay = 100ms;  // editors write in several steps
+constexpr Duration kDebounceDelay = 100ms;  // editors write in several steps
 constexpr Duration kStaticPodRetryDelay = 10s;
 constexpr std::size_t kMaxManifest = 1 << 20;
 
 bool is_manifest(const fs::path& path) {
-  const std::string end = path.extension();
+  const std::string extension = path.extension();
   return !path.filename().string().starts_with('.') &&
-         (end == ".yaml" || end == ".yml" || end == ".json");
+         (extension == ".yaml" || extension == ".yml" || extension == ".json");
 }
 
 // The API server's handling of a status patch, for the parts that the kubelet reads back.
@@ -190,7 +190,7 @@ Task<void> StaticPods::watch_manifests() {
     co_await read_manifests();
     pods_changed_.fire();
     co_await watcher.changed(limit);
-    co_await env_.clock->sleep_for(kSettleDelay);
+    co_await env_.clock->sleep_for(kDebounceDelay);
   }
 }
 
@@ -210,11 +210,11 @@ void StaticPods::replace(Entry& entry, api::Document<corev1::Pod> pod) {
 void StaticPods::sync_pods() {
   for (auto& [key, entry] : entries_) {
     const auto manifest = manifests_.find(key);
-    const bool wanted = manifest != manifests_.end() && !entry.restart &&
-                        manifest->second->uid() == entry.pod->uid();
+    const bool desired = manifest != manifests_.end() && !entry.restart &&
+                         manifest->second->uid() == entry.pod->uid();
     api::Document<corev1::Pod> pod(*entry.pod);
     if (entry.status) merge_status(pod.edit().status(), *entry.status);
-    if (!wanted && !entry.pod->deleting()) {
+    if (!desired && !entry.pod->deleting()) {
       pod.edit().metadata().set_deletion_timestamp(format_time(env_.clock->wall()));
     }
     if (*pod != *entry.pod) replace(entry, std::move(pod));
@@ -258,8 +258,8 @@ Task<Result<void>> StaticPods::sync_mirror(api::NamespacedName key) {
     co_return Result<void>();
   }
   if (pod->deleting() || it->second.restart) co_return Result<void>();
-  const client::Ref own = kNodes.at("", options_.node_name);
-  SKIFF_CO_TRY(const ObjectPtr node, co_await client_.get(own));
+  const client::Ref node_ref = kNodes.at("", options_.node_name);
+  SKIFF_CO_TRY(const ObjectPtr node, co_await client_.get(node_ref));
   api::Document<corev1::Pod> mirror(*pod);
   mirror.edit().clear_status();
   const auto metadata = mirror.edit().metadata();

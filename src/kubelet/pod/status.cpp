@@ -78,9 +78,9 @@ void set_resources(api::Editor<corev1::ContainerStatus> out, corev1::Container c
   const auto allocated = container.resources();
   if (!allocated.requests().empty()) out.set_allocated_resources(allocated.requests());
   const auto actuated = in.actuated.containers.find(container.name());
-  const auto shown =
+  const auto reported =
       running && actuated != in.actuated.containers.end() ? *actuated->second : allocated;
-  out.set_resources(shown.is_set() ? Requirements(shown) : Requirements());
+  out.set_resources(reported.is_set() ? Requirements(reported) : Requirements());
 }
 
 void set_user(api::Editor<corev1::ContainerStatus> out, const ContainerStatus& s) {
@@ -280,10 +280,10 @@ void set_addresses(api::Editor<corev1::PodStatus> status, corev1::Pod pod, const
   if (!in.host_ip.empty()) {
     add(status.set_host_ip(in.host_ip).host_ips(), in.host_ip, in.second_host_ip);
   }
-  const bool of_host = pod.spec().host_network() && in.observed.sandbox_existed;
-  const std::string& ip = of_host ? in.host_ip : in.pod_ip;
+  const bool uses_host_ip = pod.spec().host_network() && in.observed.sandbox_existed;
+  const std::string& ip = uses_host_ip ? in.host_ip : in.pod_ip;
   if (!ip.empty()) {
-    add(status.set_pod_ip(ip).pod_ips(), ip, of_host ? in.second_host_ip : in.second_pod_ip);
+    add(status.set_pod_ip(ip).pod_ips(), ip, uses_host_ip ? in.second_host_ip : in.second_pod_ip);
   }
 }
 

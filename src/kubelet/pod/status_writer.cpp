@@ -9,27 +9,27 @@ namespace skiff::kubelet {
 
 using client::resources::kPods;
 
-bool covers(const Value& shown, const Value& wanted) {
+bool covers(const Value& actual, const Value& desired) {
   constexpr const char* kMergeKey = "type";  // of conditions and node addresses
-  if (wanted.is_object()) {
-    if (!shown.is_object()) return wanted.empty() && shown.is_null();
-    for (const auto& [name, value] : wanted.members()) {
-      if (!covers(shown[name], value)) return false;
+  if (desired.is_object()) {
+    if (!actual.is_object()) return desired.empty() && actual.is_null();
+    for (const auto& [name, value] : desired.members()) {
+      if (!covers(actual[name], value)) return false;
     }
     return true;
   }
-  if (wanted.is_array()) {
-    if (shown.size() != wanted.size()) {
+  if (desired.is_array()) {
+    if (actual.size() != desired.size()) {
       // Conditions may hold others' entries besides ours.
-      if (wanted.empty() || !wanted.items()[0].has(kMergeKey))
-        return wanted.empty() && shown.empty();
+      if (desired.empty() || !desired.items()[0].has(kMergeKey))
+        return desired.empty() && actual.empty();
     }
-    for (std::size_t i = 0; i < wanted.size(); ++i) {
-      const Value& item = wanted.items()[i];
-      const Value* match = i < shown.size() ? &shown.items()[i] : nullptr;
+    for (std::size_t i = 0; i < desired.size(); ++i) {
+      const Value& item = desired.items()[i];
+      const Value* match = i < actual.size() ? &actual.items()[i] : nullptr;
       if (item.has(kMergeKey)) {
         match = nullptr;
-        for (const Value& s : shown.items()) {
+        for (const Value& s : actual.items()) {
           if (s[kMergeKey] == item[kMergeKey]) match = &s;
         }
       }
@@ -39,12 +39,12 @@ bool covers(const Value& shown, const Value& wanted) {
     }
     return true;
   }
-  if (wanted.is_null()) return shown.is_null();
-  if (shown.is_null()) {
+  if (desired.is_null()) return actual.is_null();
+  if (actual.is_null()) {
     // Fields that are left out when they hold the zero value.
-    return wanted == Value(false) || wanted == Value(0) || wanted == Value("");
+    return desired == Value(false) || desired == Value(0) || desired == Value("");
   }
-  return shown == wanted;
+  return actual == desired;
 }
 
 StatusWriter::StatusWriter(Env env, client::Client& client)
@@ -124,24 +124,24 @@ Task<void> StatusWriter::run() {
   for (std::string last_failure;;) {
     while (pending_.empty()) co_await changed_.wait();
     co_await yield();  // workers that are ready in this turn join the batch
-    const std::map<std::string, Pending> taken = std::exchange(pending_, {});
+    const std::map<std::string, Pending> batch = std::exchange(pending_, {});
     // Entries that forget() removes during the write must not be added back.
-    for (const auto& [uid, p] : taken) last_.try_emplace(uid);
+    for (const auto& [uid, p] : batch) last_.try_emplace(uid);
     std::vector<client::Write> writes;
-    writes.reserve(taken.size());
-    for (const auto& [uid, p] : taken) writes.push_back(patch(*p.pod, p.status));
+    writes.reserve(batch.size());
+    for (const auto& [uid, p] : batch) writes.push_back(patch(*p.pod, p.status));
     std::vector<Result<ObjectPtr>> results;
     {
-      writing_ = &taken;
+      writing_ = &batch;
       const ScopeExit done([this] {
         writing_ = nullptr;
         changed_.notify_all();
       });
       results = co_await client_.batch(std::move(writes));
     }
-    bool again = false;
+    bool retry = false;
     std::size_t i = 0;
-    for (const auto& [uid, p] : taken) {
+    for (const auto& [uid, p] : batch) {
       const Result<ObjectPtr>& result = results[i++];
       if (result) {
         const auto last = last_.find(uid);
@@ -157,11 +157,11 @@ Task<void> StatusWriter::run() {
         }
         last_failure = result.error().message;
         pending_.try_emplace(uid, p);
-        again = true;
+        retry = true;
       }
     }
-    if (!again) last_failure.clear();
-    if (again) co_await env_.clock->sleep_for(1s);
+    if (!retry) last_failure.clear();
+    if (retry) co_await env_.clock->sleep_for(1s);
   }
 }
 

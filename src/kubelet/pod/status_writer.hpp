@@ -49,7 +49,7 @@ class StatusWriter {
   StaticCallback static_callback_;
 };
 
-// Returns true if `shown` contains everything in `wanted`, where null means absent.
-bool covers(const Value& shown, const Value& wanted);
+// Returns true if `actual` contains everything in `desired`, where null means absent.
+bool covers(const Value& actual, const Value& desired);
 
 }  // namespace skiff::kubelet

@@ -38,7 +38,7 @@ Task<TimePoint> PodWorker::sync_terminating() {
   if (!lifecycle.terminal()) {
     lifecycle.begin_termination();
     // Saved first: the exit codes of the containers stopped here must not cause a restart.
-    if (runs()) co_await save_terminal_state();
+    if (has_running_containers()) co_await save_terminal_state();
   }
   co_await stopper_.stop_all();
   co_await containers_.read_termination_messages();
@@ -70,7 +70,7 @@ Task<TimePoint> PodWorker::sync_clean_up() {
 Task<bool> PodWorker::clean_up() {
   co_await volumes_.stop_refresh();
   const bool stopped = co_await sandbox_.stop();
-  if (runs()) co_return false;  // its volumes are still in use
+  if (has_running_containers()) co_return false;  // its volumes are still in use
   const bool unmounted = co_await volumes_.tear_down();
   const bool unprepared = co_await unprepare_claims();
   if (!stopped || !unmounted || !unprepared) co_return false;
@@ -84,18 +84,18 @@ Task<void> PodWorker::remove_from_node() {
   co_await stopper_.stop_all();
   ctx_.allocations.release(uid);
   co_await containers_.read_termination_messages();
-  std::optional<StatusPatch> last;
+  std::optional<StatusPatch> final_status;
   // An already terminal pod keeps its status, even while finalizers hold it: there are no
   // containers left to compute it from.
   if (!pod_.removed() && (sandbox_.exists() || !api::is_pod_terminal(*pod_))) {
-    last = pod_.lifecycle().final_status();
-    if (!last) last = status(true);
+    final_status = pod_.lifecycle().final_status();
+    if (!final_status) final_status = status(true);
   }
   // Wait until CSI volumes are unmounted, so that no other pod gets them earlier.
   const TimePoint give_up = clock.now() + 1min;
   while (!co_await clean_up()) {
-    const bool devices = ctx_.claims != nullptr && ctx_.claims->holds(uid);
-    if (clock.now() >= give_up && !devices && !ctx_.volumes.holds(uid)) break;
+    const bool devices = ctx_.claims != nullptr && ctx_.claims->has_prepared_claims(uid);
+    if (clock.now() >= give_up && !devices && !ctx_.volumes.has_csi_volumes(uid)) break;
     co_await clock.sleep_for(1s);
   }
   co_await sandbox_.remove_with_containers();
@@ -106,7 +106,7 @@ Task<void> PodWorker::remove_from_node() {
   co_await ctx_.env.blocking->run(std::move(remove_files));
   ctx_.puller.forget(uid);
   while (!pod_.removed()) {
-    Task<Result<void>> finishing = ctx_.statuses.finish(pod_.ptr(), last);
+    Task<Result<void>> finishing = ctx_.statuses.finish(pod_.ptr(), final_status);
     const Result<void> done = co_await std::move(finishing);
     if (done) break;
     pod_.log_warning("failed to delete pod from the API server", done.error());

@@ -42,11 +42,11 @@ void add_device_health(const Context& ctx, const PodPtr& pod, StatusInput& input
 
 // The pod's status of this instance; not set if it has none.
 corev1::ContainerStatus reported_status(corev1::Pod pod, const std::string& id) {
-  const std::string wanted = api_container_id(id);
+  const std::string api_id = api_container_id(id);
   for (const auto list :
        {pod.status().container_statuses(), pod.status().init_container_statuses()}) {
     for (const auto status : list) {
-      if (status.container_id() == wanted) return status;
+      if (status.container_id() == api_id) return status;
     }
   }
   return api::absent<corev1::ContainerStatus>();
@@ -85,10 +85,10 @@ void PodWorker::try_resize() {
 }
 
 void PodWorker::evict(std::string message, Duration grace) {
-  end("Evicted", std::move(message), grace);
+  terminate("Evicted", std::move(message), grace);
 }
 
-void PodWorker::end(std::string reason, std::string message, Duration grace) {
+void PodWorker::terminate(std::string reason, std::string message, Duration grace) {
   if (pod_.stopping() || !pod_.lifecycle().active()) return;
   pod_.event("Warning", reason, message);
   pod_.disrupt(std::move(reason), std::move(message), grace);
@@ -147,10 +147,10 @@ Task<void> PodWorker::manage() {
       if (const char* cause = trigger.take_limit_cause()) {
         report_rate_limited(env, "kubelet", activity, cause);
       }
-      const TimePoint began = env.clock->now();
+      const TimePoint start_time = env.clock->now();
       const bool creates = !sandbox_.exists();
       if (!activity.quarantined()) next = co_await sync();
-      record_pod_sync(env, began, creates);
+      record_pod_sync(env, start_time, creates);
       failures = 0;
     } catch (...) {
       const Error error = contain_exception(env, "kubelet", key.to_string());

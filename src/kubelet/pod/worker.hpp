@@ -33,8 +33,8 @@ class PodWorker {
   void try_resize();
   // Evicts the pod to relieve node pressure.
   void evict(std::string message, Duration grace = Duration(0));
-  // The same for another reason, which is the pod's status.reason.
-  void end(std::string reason, std::string message, Duration grace);
+  // Like evict(), with `reason` as the pod's status.reason.
+  void terminate(std::string reason, std::string message, Duration grace);
   // Stops the containers gracefully for a host shutdown and starts no more. Their exits are not
   // reported, so the pod continues after the boot as it does after a power failure.
   void suspend(Duration grace);
@@ -42,7 +42,7 @@ class PodWorker {
   // The pod with its allocated resources.
   PodPtr pod() const { return pod_.ptr(); }
   // Returns true if any container is running.
-  bool runs() const { return !containers_.running().empty(); }
+  bool has_running_containers() const { return !containers_.running().empty(); }
   // The sandbox's ID, or "".
   const std::string& sandbox() const noexcept { return sandbox_.id(); }
   // The newest (or with `previous` the one before) instance of a container.

@@ -138,9 +138,9 @@ Task<Result<void>> Prober::probe_http(const ProbeTarget* target, api::corev1::HT
                                       Duration timeout) {
   SKIFF_CO_TRY(http::ClientRequest request,
                http_request(action, target->container, target->address));
-  const TimePoint end = env_.clock->now() + timeout;
+  const TimePoint deadline = env_.clock->now() + timeout;
   for (int i = 0; i <= kMaxRedirects; ++i) {
-    request.timeout = std::max<Duration>(end - env_.clock->now(), 1ms);
+    request.timeout = std::max<Duration>(deadline - env_.clock->now(), 1ms);
     const Result<http::ClientResponse> response = co_await http_.request(request);
     if (!response) {
       if (response.error().code == Code::too_large) co_return Result<void>();  // it responded

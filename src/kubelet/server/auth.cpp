@@ -32,7 +32,7 @@ std::string bearer_token(const http::Request& request) {
   return bearer ? std::string(header.substr(kScheme.size())) : "";
 }
 
-// A stream opened by GET runs commands all the same.
+// A stream runs commands even if it is opened with GET, so its verb is "create".
 std::string verb_of(const http::Request& request) {
   if (is_stream_path(request.path)) return "create";
   switch (request.method) {
@@ -49,15 +49,15 @@ std::string verb_of(const http::Request& request) {
   }
 }
 
-bool below(std::string_view path, std::string_view top) {
-  return path.starts_with(top) && (path.size() == top.size() || path[top.size()] == '/');
+bool is_path_under(std::string_view path, std::string_view prefix) {
+  return path.starts_with(prefix) && (path.size() == prefix.size() || path[prefix.size()] == '/');
 }
 
 // `skiff image` on an agent uses the node's certificate. The name in it is not enough, because a
 // machine that was replaced still has a certificate with that name.
 bool is_own_certificate(const http::ClientCertificate& certificate, const Options& options) {
-  const auto own = pki::Certificate::from_pem(options.as_client.certificate_pem);
-  return own && own->der() == certificate.der;
+  const auto node_certificate = pki::Certificate::from_pem(options.client_identity.certificate_pem);
+  return node_certificate && node_certificate->der() == certificate.der;
 }
 
 std::string decision_key(const std::string& credential, const http::Request& request) {
@@ -67,18 +67,19 @@ std::string decision_key(const std::string& credential, const http::Request& req
 }  // namespace
 
 std::vector<std::string> subresources_for(std::string_view path) {
-  constexpr std::pair<std::string_view, std::string_view> kOwn[] = {
+  constexpr std::pair<std::string_view, std::string_view> kDedicatedSubresources[] = {
       {"/stats", "stats"},           {"/metrics", "metrics"}, {"/logs", "log"},
       {"/checkpoint", "checkpoint"}, {"/flagz", "configz"},   {"/statusz", "statusz"}};
-  for (const auto& [top, name] : kOwn) {
-    if (below(path, top)) return {std::string(name)};
+  for (const auto& [prefix, name] : kDedicatedSubresources) {
+    if (is_path_under(path, prefix)) return {std::string(name)};
   }
-  constexpr std::pair<std::string_view, std::string_view> kFiner[] = {{"/pods", "pods"},
-                                                                      {"/runningpods", "pods"},
-                                                                      {"/healthz", "healthz"},
-                                                                      {"/configz", "configz"}};
-  for (const auto& [top, name] : kFiner) {
-    if (below(path, top)) return {std::string(name), "proxy"};
+  constexpr std::pair<std::string_view, std::string_view> kFineGrainedSubresources[] = {
+      {"/pods", "pods"},
+      {"/runningpods", "pods"},
+      {"/healthz", "healthz"},
+      {"/configz", "configz"}};
+  for (const auto& [prefix, name] : kFineGrainedSubresources) {
+    if (is_path_under(path, prefix)) return {std::string(name), "proxy"};
   }
   return {"proxy"};
 }

@@ -61,7 +61,7 @@ void Descriptor::wake() {
   fd_.cancel(ignored);
 }
 
-void Descriptor::finish() noexcept {
+void Descriptor::shutdown_write() noexcept {
   if (fd_.is_open()) ::shutdown(fd_.native_handle(), SHUT_WR);
 }
 

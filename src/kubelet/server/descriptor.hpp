@@ -26,7 +26,7 @@ class Descriptor {
 
   void wake();
   // For a socket, shuts down writing, so that the peer reads EOF.
-  void finish() noexcept;
+  void shutdown_write() noexcept;
   void close();
 
  private:

@@ -125,8 +125,8 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
     list.edit().set_kind("PodList").set_api_version("v1").metadata();
     list.edit().items().reset();
     for (const PodPtr& pod : list_()) {
-      const bool runs = pod->status().phase() == "Running";
-      if (runs || request.path.starts_with("/pods")) list.edit().items().add(*pod);
+      const bool is_running = pod->status().phase() == "Running";
+      if (is_running || request.path.starts_with("/pods")) list.edit().items().add(*pod);
     }
     exchange.respond(json(std::move(list).release()));
   } else if (request.path == "/configz") {
@@ -190,7 +190,7 @@ Task<http::Response> NodeApi::released_volumes() {
   auto list = [dir = options_.storage_dir]() -> Result<std::vector<ReleasedVolume>> {
     return list_released_volumes(dir);
   };
-  auto listing = storage_.run("list", kVolumeCallLimit, std::move(list));
+  auto listing = storage_.run("list", kVolumeCallTimeout, std::move(list));
   const Result<std::vector<ReleasedVolume>> volumes = co_await std::move(listing);
   if (!volumes) co_return error_response(volumes.error());
   Value names = Value::array();

@@ -19,8 +19,8 @@ namespace {
 
 constexpr std::size_t kMaxQueryServices = 4;
 constexpr int kMaxJournalLines = 100'000;
-constexpr Duration kJournalLimit = 30s;
-constexpr Duration kLogFileLimit = 10s;  // a part of /var/log can be a network mount
+constexpr Duration kJournalTimeout = 30s;
+constexpr Duration kLogFileTimeout = 10s;  // a part of /var/log can be a network mount
 constexpr std::size_t kLogChunkBytes = 256 << 10;
 
 // A file, or else text.
@@ -114,7 +114,7 @@ Result<std::vector<std::string>> journal_filters(const http::Query& query) {
 
 Result<std::string> read_journal(const std::vector<std::string_view>& services,
                                  const std::vector<std::string>& filters) {
-  sys::Program program{.timeout = kJournalLimit, .max_output_bytes = 16U << 20U};
+  sys::Program program{.timeout = kJournalTimeout, .max_output_bytes = 16U << 20U};
   program.argv = {"journalctl", "--utc", "--no-pager", "--quiet", "--output=short-precise"};
   if (std::ranges::none_of(filters, [](const auto& f) { return f.starts_with("--boot="); })) {
     program.argv.emplace_back("--boot=0");
@@ -183,8 +183,8 @@ Task<void> serve_node_log(Env env, std::string root, bool allow_query, const htt
     return std::make_shared<NodeLog>(std::move(found));
   };
   IsolatedCalls calls(env);
-  auto opening =
-      calls.run("open", query ? kJournalLimit + kLogFileLimit : kLogFileLimit, std::move(open));
+  auto opening = calls.run("open", query ? kJournalTimeout + kLogFileTimeout : kLogFileTimeout,
+                           std::move(open));
   const Result<std::shared_ptr<NodeLog>> opened = co_await std::move(opening);
   if (!opened) {
     const Code code = opened.error().code;
@@ -208,7 +208,7 @@ Task<void> serve_node_log(Env env, std::string root, bool allow_query, const htt
     auto read = [log, offset] {
       return read_log_chunk(*log, offset, std::min(log->size - offset, kLogChunkBytes));
     };
-    auto reading = calls.run("read", kLogFileLimit, std::move(read));
+    auto reading = calls.run("read", kLogFileTimeout, std::move(read));
     Result<std::string> chunk = co_await std::move(reading);
     if (!chunk) exchange->abort();
     if (!chunk || chunk->empty()) break;

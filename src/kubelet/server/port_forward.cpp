@@ -23,11 +23,11 @@ Result<std::uint16_t> parse_port(std::string_view text) {
 // Copies client input to the pod until EOF.
 Task<void> forward_input(Channel<std::string>* from, Descriptor* to) {
   while (auto bytes = co_await from->pop()) {
-    const bool taken = co_await to->write(std::move(*bytes));
-    if (!taken) break;
+    const bool written = co_await to->write(std::move(*bytes));
+    if (!written) break;
   }
   from->close();  // discard further input
-  to->finish();
+  to->shutdown_write();
 }
 
 }  // namespace

@@ -44,7 +44,7 @@ CommandStatus failure_status(const std::string& reason) {
   return status;
 }
 
-std::optional<runtime::TerminalSize> SizeReader::feed(std::string_view bytes) {
+std::optional<runtime::TerminalSize> TerminalSizeReader::feed(std::string_view bytes) {
   pending_ += bytes;
   std::optional<runtime::TerminalSize> size;
   for (std::size_t end = pending_.find('}'); end != std::string::npos; end = pending_.find('}')) {
@@ -105,8 +105,8 @@ Task<void> RemoteCommand::read_client() {
       }
       // Waiting for the write applies backpressure to the client.
       if (event->type == Channels::Event::Type::data && input_->is_open()) {
-        const bool taken = co_await input_->write(std::move(event->bytes));
-        if (!taken) input_->close();
+        const bool written = co_await input_->write(std::move(event->bytes));
+        if (!written) input_->close();
       }
     } else if (event->channel == channels_.of(Role::resize)) {
       const auto size = sizes_.feed(event->bytes);
@@ -158,9 +158,9 @@ Task<void> RemoteCommand::finish(CommandStatus status) {
 Task<void> RemoteCommand::send_status(CommandStatus status) {
   const auto channel = channels_.of(Role::status);
   const bool succeeded = status->status() == "Success";
-  std::string text = channels_.status_documents ? api::to_json(status.json())
-                     : succeeded                ? std::string()
-                                                : status->message();
+  std::string text = channels_.json_status ? api::to_json(status.json())
+                     : succeeded           ? std::string()
+                                           : status->message();
   if (channel && !text.empty()) co_await channels_.link->write(*channel, std::move(text));
   for (const Role role : {Role::out, Role::err, Role::status}) {
     const auto number = channels_.of(role);

@@ -25,7 +25,7 @@ struct RemoteChannels {
   // By role; absent: the client did not ask for it.
   std::array<std::optional<std::uint32_t>, kRoles> numbers;
   // Report the exit as a JSON Status (v4 and later). Otherwise only errors are sent, as text.
-  bool status_documents = true;
+  bool json_status = true;
 
   std::optional<std::uint32_t> of(Role role) const {
     return numbers[static_cast<std::size_t>(role)];
@@ -38,7 +38,7 @@ CommandStatus exit_status(int code);
 CommandStatus failure_status(const std::string& reason);
 
 // Parses terminal resize messages: a stream of JSON documents, split arbitrarily.
-class SizeReader {
+class TerminalSizeReader {
  public:
   // The last size that `bytes` completes.
   std::optional<runtime::TerminalSize> feed(std::string_view bytes);
@@ -87,7 +87,7 @@ class RemoteCommand {
   bool exited_ = false;   // the process has ended: what it wrote is there
   int open_outputs_ = 0;  // outputs that have not reached EOF
   Signal output_done_;
-  SizeReader sizes_;
+  TerminalSizeReader sizes_;
   TaskGroup tasks_;
 };
 

@@ -81,20 +81,20 @@ struct StreamOptions {
 
 Task<Result<RemoteChannels>> accept_websocket_channels(Env env, http::Request request,
                                                        http::Exchange* exchange,
-                                                       StreamOptions wants) {
-  SKIFF_CO_TRY(const Subprotocol form, http::choose_subprotocol(request, kCommandProtocols));
+                                                       StreamOptions options) {
+  SKIFF_CO_TRY(const Subprotocol subprotocol, http::choose_subprotocol(request, kCommandProtocols));
   auto socket = co_await http::WebSocket::accept(env, std::move(request), exchange,
-                                                 std::string(form.protocol));
+                                                 std::string(subprotocol.protocol));
   if (!socket) co_return socket.error();
   RemoteChannels channels;
-  channels.link = http::message_channels(env, std::move(*socket), form);
-  channels.status_documents = form.protocol.starts_with('v');
-  const bool wanted[kRoles] = {wants.in, wants.out, wants.err, true, true};
+  channels.link = http::message_channels(env, std::move(*socket), subprotocol);
+  channels.json_status = subprotocol.protocol.starts_with('v');
+  const bool enabled[kRoles] = {options.in, options.out, options.err, true, true};
   for (std::uint32_t i = 0; i < kRoles; ++i) {
-    if (wanted[i]) channels.numbers[i] = i;
+    if (enabled[i]) channels.numbers[i] = i;
   }
-  // Clients take the first message, of any channel, for a sign that the other side is there.
-  const Role first = wants.out ? Role::out : wants.err ? Role::err : Role::status;
+  // Clients treat the first message on any channel as the sign that the stream is established.
+  const Role first = options.out ? Role::out : options.err ? Role::err : Role::status;
   const Result<void> reported = co_await channels.link->write(*channels.of(first), std::string());
   if (!reported) co_return reported.error();
   co_return channels;
@@ -119,15 +119,15 @@ Task<Result<void>> await_streams(RemoteChannels* channels, std::size_t count) {
 }
 
 Task<Result<RemoteChannels>> accept_spdy_channels(Env env, http::Request request,
-                                                  http::Exchange* exchange, StreamOptions wants) {
+                                                  http::Exchange* exchange, StreamOptions options) {
   std::string version;
   auto bytes = co_await accept_spdy(std::move(request), exchange, kCommandVersions, &version);
   if (!bytes) co_return bytes.error();
   RemoteChannels channels;
   channels.link = http::spdy_channels(env, *bytes);
-  channels.status_documents = version.starts_with("v4");
-  const bool resizes = wants.tty && (version.starts_with("v4") || version.starts_with("v3"));
-  const int count = 1 + int{wants.in} + int{wants.out} + int{wants.err} + int{resizes};
+  channels.json_status = version.starts_with("v4");
+  const bool resizes = options.tty && (version.starts_with("v4") || version.starts_with("v3"));
+  const int count = 1 + int{options.in} + int{options.out} + int{options.err} + int{resizes};
   auto waiting = await_streams(&channels, static_cast<std::size_t>(count));
   const Result<void> opened = co_await with_timeout(*env.clock, kStreamCreationTimeout,
                                                     "the client's streams", std::move(waiting));
@@ -153,7 +153,7 @@ bool is_stream_path(std::string_view path) {
 
 NodeStreams::NodeStreams(Env env, runtime::Runtime& runtime, FindWorker find)
     : env_(env), runtime_(runtime), find_(std::move(find)) {
-  // A write to a process that has ended is to fail, not to end this program.
+  // A write to a process that has exited must fail with EPIPE instead of killing this process.
   std::signal(SIGPIPE, SIG_IGN);
 }
 
@@ -184,10 +184,10 @@ Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* e
   runtime::ExecRequest exec_request;
   for (const std::string_view part : request.query.all("command"))
     exec_request.command.emplace_back(part);
-  const StreamOptions wants(request.query);
-  exec_request.tty = wants.tty;
-  exec_request.stdin_open = wants.in;
-  if (!wants.in && !wants.out && !wants.err) {
+  const StreamOptions options(request.query);
+  exec_request.tty = options.tty;
+  exec_request.stdin_open = options.in;
+  if (!options.in && !options.out && !options.err) {
     co_return Error{Code::bad_request, "you must specify at least 1 of stdin, stdout, stderr"};
   }
   const auto status = runtime_.container_status(id);
@@ -199,8 +199,9 @@ Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* e
   // tasks have to be joined.
   co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
   const bool websocket = http::is_websocket_request(request);
-  auto accepting = websocket ? accept_websocket_channels(env_, std::move(request), exchange, wants)
-                             : accept_spdy_channels(env_, std::move(request), exchange, wants);
+  auto accepting = websocket
+                       ? accept_websocket_channels(env_, std::move(request), exchange, options)
+                       : accept_spdy_channels(env_, std::move(request), exchange, options);
   auto accepted = co_await race_for(std::move(accepting), quota->revoked());
   if (!accepted) co_return Error{Code::too_many_requests, "this node has too many streams"};
   Result<RemoteChannels>& channels = *accepted;
@@ -226,20 +227,21 @@ Task<Result<void>> NodeStreams::forward(http::Request request, http::Exchange* e
   std::unique_ptr<http::ByteStream> tunnel;  // SPDY within WebSocket, as kubectl has it
   std::unique_ptr<Channels> link;
   if (http::is_websocket_request(request)) {
-    SKIFF_CO_TRY(const Subprotocol form, http::choose_subprotocol(request, kForwardProtocols));
-    const bool tunnelled = form.protocol.starts_with(kSpdy);
+    SKIFF_CO_TRY(const Subprotocol subprotocol,
+                 http::choose_subprotocol(request, kForwardProtocols));
+    const bool tunnelled = subprotocol.protocol.starts_with(kSpdy);
     if (!tunnelled && ports.empty()) {
       co_return Error{Code::bad_request, "query parameter \"port\" is required"};
     }
     auto socket = co_await http::WebSocket::accept(env_, std::move(request), exchange,
-                                                   std::string(form.protocol));
+                                                   std::string(subprotocol.protocol));
     if (!socket) co_return socket.error();
     if (tunnelled) {
       ports.clear();
       tunnel = http::bytes_of(std::move(*socket));
       link = http::spdy_channels(env_, tunnel.get());
     } else {
-      link = http::message_channels(env_, std::move(*socket), form);
+      link = http::message_channels(env_, std::move(*socket), subprotocol);
     }
   } else {
     std::string version;

@@ -26,15 +26,15 @@ std::optional<Rejection> check_sysctl(corev1::Pod pod, const std::string& given)
 // Reject the pod instead of silently running it without the requested profile.
 std::optional<Rejection> check_apparmor(corev1::Pod pod) {
   const auto spec = pod.spec();
-  const auto of_pod = spec.security_context().app_armor_profile().type();
-  bool wanted = !of_pod.empty() && of_pod != corev1::AppArmorProfileType::kUnconfined;
+  const auto pod_profile = spec.security_context().app_armor_profile().type();
+  bool required = !pod_profile.empty() && pod_profile != corev1::AppArmorProfileType::kUnconfined;
   for (const auto list : api::container_lists(spec)) {
     for (const auto c : list) {
       const std::string profile = apparmor_of(pod, c);
-      wanted = wanted || (!profile.empty() && profile != "unconfined");
+      required = required || (!profile.empty() && profile != "unconfined");
     }
   }
-  if (!wanted || sys::has_apparmor()) return std::nullopt;
+  if (!required || sys::has_apparmor()) return std::nullopt;
   return Rejection{"AppArmor", "Cannot enforce AppArmor: AppArmor is not enabled on the host"};
 }
 
@@ -90,14 +90,14 @@ std::string apparmor_of(corev1::Pod pod, corev1::Container container) {
       return "localhost/" + profile.localhost_profile();
     return "unconfined";
   };
-  const auto own = container.security_context().app_armor_profile();
-  if (own.is_set()) return name_of(own);
+  const auto container_profile = container.security_context().app_armor_profile();
+  if (container_profile.is_set()) return name_of(container_profile);
   // Only static pods can have the annotation alone: the API server copies it to the field.
   const std::string key = "container.apparmor.security.beta.kubernetes.io/" + container.name();
   const std::string& annotated = pod.annotations()[key];
   if (!annotated.empty()) return annotated;
-  const auto of_pod = pod.spec().security_context().app_armor_profile();
-  return of_pod.is_set() ? name_of(of_pod) : "";
+  const auto pod_profile = pod.spec().security_context().app_armor_profile();
+  return pod_profile.is_set() ? name_of(pod_profile) : "";
 }
 
 bool has_node_constraints(corev1::Pod pod) {

@@ -11,19 +11,19 @@ namespace {
 constexpr std::size_t kMaxHostname = 64;  // the kernel's
 
 Result<void> check_non_root(const runtime::SecurityContext& security, const std::string& image_user,
-                            const std::string& who) {
+                            const std::string& subject) {
   if (security.run_as_user) {
     if (*security.run_as_user != 0) return {};
-    return invalid("container's runAsUser breaks non-root policy " + who);
+    return invalid("container's runAsUser breaks non-root policy " + subject);
   }
   const auto uid = runtime::image_uid(image_user);
   if (uid == 0) {
-    return invalid("container has runAsNonRoot and image will run as root " + who);
+    return invalid("container has runAsNonRoot and image will run as root " + subject);
   }
   if (!uid) {
     const std::string user = image_user.substr(0, image_user.find(':'));
     return invalid("container has runAsNonRoot and image has non-numeric user (" + user +
-                   "), cannot verify user is non-root " + who);
+                   "), cannot verify user is non-root " + subject);
   }
   return {};
 }
@@ -31,45 +31,48 @@ Result<void> check_non_root(const runtime::SecurityContext& security, const std:
 Result<runtime::SecurityContext> security_context(corev1::Pod pod, corev1::Container container,
                                                   const runtime::Image& image) {
   runtime::SecurityContext s;
-  const auto own = container.security_context();
+  const auto container_context = container.security_context();
   // The container's settings take precedence over the pod's.
-  const auto of_pod = pod.spec().security_context();
-  s.privileged = own.privileged();
-  s.no_new_privileges =
-      own.has_allow_privilege_escalation() && !own.allow_privilege_escalation() && !s.privileged;
-  s.read_only_root = own.read_only_root_filesystem();
-  s.add_capabilities = api::to_vector(own.capabilities().add());
-  s.drop_capabilities = api::to_vector(own.capabilities().drop());
-  if (of_pod.has_run_as_user()) s.run_as_user = of_pod.run_as_user();
-  if (own.has_run_as_user()) s.run_as_user = own.run_as_user();
-  if (of_pod.has_run_as_group()) s.run_as_group = of_pod.run_as_group();
-  if (own.has_run_as_group()) s.run_as_group = own.run_as_group();
-  for (const auto g : of_pod.supplemental_groups()) {
+  const auto pod_context = pod.spec().security_context();
+  s.privileged = container_context.privileged();
+  s.no_new_privileges = container_context.has_allow_privilege_escalation() &&
+                        !container_context.allow_privilege_escalation() && !s.privileged;
+  s.read_only_root = container_context.read_only_root_filesystem();
+  s.add_capabilities = api::to_vector(container_context.capabilities().add());
+  s.drop_capabilities = api::to_vector(container_context.capabilities().drop());
+  if (pod_context.has_run_as_user()) s.run_as_user = pod_context.run_as_user();
+  if (container_context.has_run_as_user()) s.run_as_user = container_context.run_as_user();
+  if (pod_context.has_run_as_group()) s.run_as_group = pod_context.run_as_group();
+  if (container_context.has_run_as_group()) s.run_as_group = container_context.run_as_group();
+  for (const auto g : pod_context.supplemental_groups()) {
     s.supplemental_groups.push_back(g);
   }
-  if (of_pod.has_fs_group()) s.supplemental_groups.push_back(of_pod.fs_group());
+  if (pod_context.has_fs_group()) s.supplemental_groups.push_back(pod_context.fs_group());
   s.strict_supplemental_groups =
-      of_pod.supplemental_groups_policy() == corev1::SupplementalGroupsPolicy::kStrict;
-  const auto seccomp = own.has_seccomp_profile() ? own.seccomp_profile() : of_pod.seccomp_profile();
+      pod_context.supplemental_groups_policy() == corev1::SupplementalGroupsPolicy::kStrict;
+  const auto seccomp = container_context.has_seccomp_profile() ? container_context.seccomp_profile()
+                                                               : pod_context.seccomp_profile();
   if (seccomp.type() == corev1::SeccompProfileType::kUnconfined)
     s.seccomp.type = runtime::SeccompType::unconfined;
   if (seccomp.type() == corev1::SeccompProfileType::kLocalhost) {
     s.seccomp = {runtime::SeccompType::localhost, seccomp.localhost_profile()};
   }
   s.apparmor = apparmor_of(pod, container);
-  const auto selinux =
-      own.has_se_linux_options() ? own.se_linux_options() : of_pod.se_linux_options();
+  const auto selinux = container_context.has_se_linux_options()
+                           ? container_context.se_linux_options()
+                           : pod_context.se_linux_options();
   for (const auto& [part, value] : selinux.json().members()) {
     if (!s.privileged) s.selinux[part] = value.as_string();
   }
-  if (own.proc_mount() == corev1::ProcMountType::kUnmasked) {
+  if (container_context.proc_mount() == corev1::ProcMountType::kUnmasked) {
     s.masked_paths.emplace();
     s.readonly_paths.emplace();
   }
-  if (own.has_run_as_non_root() ? own.run_as_non_root() : of_pod.run_as_non_root()) {
-    const std::string who =
+  if (container_context.has_run_as_non_root() ? container_context.run_as_non_root()
+                                              : pod_context.run_as_non_root()) {
+    const std::string subject =
         "(pod: \"" + pod_label(pod) + "\", container: " + container.name() + ")";
-    SKIFF_CHECK(check_non_root(s, image.config.user, who));
+    SKIFF_CHECK(check_non_root(s, image.config.user, subject));
   }
   return s;
 }

@@ -29,8 +29,9 @@ std::string hosts_file(corev1::Pod pod, const std::vector<std::string>& pod_ips,
   std::string out = "# Kubernetes-managed hosts file.\n";
   if (pod.spec().host_network()) {
     constexpr std::size_t kMaxBytes = 256U << 20U;  // block lists make the file large
-    const Result<std::string> of_host = files::read("/etc/hosts", kMaxBytes);
-    out = "# Kubernetes-managed hosts file (host network).\n" + (of_host ? *of_host : "") + "\n";
+    const Result<std::string> host_entries = files::read("/etc/hosts", kMaxBytes);
+    out = "# Kubernetes-managed hosts file (host network).\n" +
+          (host_entries ? *host_entries : "") + "\n";
   } else {
     out += "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n";
     out += "fe00::0\tip6-localnet\nfe00::0\tip6-mcastprefix\nfe00::1\tip6-allnodes\n";

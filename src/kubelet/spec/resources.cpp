@@ -40,7 +40,7 @@ std::int64_t oom_score_of(const std::string& qos, std::int64_t request_bytes) {
   return std::clamp<std::int64_t>(score, 3, 999);
 }
 
-Amounts cpu_and_memory(api::ResourceList amounts) {
+ResourceAmounts cpu_and_memory(api::ResourceList amounts) {
   return {amounts["cpu"].milli_value(), amounts["memory"].value()};
 }
 
@@ -56,16 +56,16 @@ void add_huge_pages(const api::ResourceList& limits, runtime::Resources& to) {
 std::int64_t oom_memory_request(corev1::Pod pod, corev1::Container container) {
   const auto spec = pod.spec();
   const auto requested = [](auto by) { return bytes_of(by.resources().requests(), "memory"); };
-  std::int64_t own = requested(container);
-  if (spec.containers().empty()) return own;
+  std::int64_t request = requested(container);
+  if (spec.containers().empty()) return request;
   if (is_sidecar(container)) {
     std::int64_t smallest = INT64_MAX;
     for (const auto c : spec.containers()) smallest = std::min(smallest, requested(c));
-    own = std::max(own, smallest);
+    request = std::max(request, smallest);
   }
-  const std::int64_t beyond = std::max<std::int64_t>(
+  const std::int64_t unclaimed = std::max<std::int64_t>(
       0, requested(spec) - api::container_requests(spec.json())["memory"].value());
-  return own + beyond / (std::ssize(spec.containers()) + std::ssize(spec.init_containers()));
+  return request + unclaimed / (std::ssize(spec.containers()) + std::ssize(spec.init_containers()));
 }
 
 // Whether the pod, or else each of its containers, has a limit.
@@ -84,24 +84,24 @@ bool is_limited(corev1::PodSpec spec, const char* resource) {
 runtime::Resources container_resources(corev1::Pod pod, corev1::Container container) {
   const auto requests = container.resources().requests();
   const auto limits = container.resources().limits();
-  const auto of_pod = pod.spec().resources().limits();
+  const auto pod_limits = pod.spec().resources().limits();
   runtime::Resources r;
-  const std::int64_t cpu_limit = milli_of(limits.contains("cpu") ? limits : of_pod, "cpu");
+  const std::int64_t cpu_limit = milli_of(limits.contains("cpu") ? limits : pod_limits, "cpu");
   // With the minimum weight, a container that relies on the pod's resources would starve.
   r.cpu_shares = cpu_shares_of(requests.contains("cpu") ? milli_of(requests, "cpu") : cpu_limit);
   r.cpu_quota_us = cpu_quota_of(cpu_limit);
   r.cpu_period_us = kPeriodUs;
-  r.memory_limit_bytes = bytes_of(limits.contains("memory") ? limits : of_pod, "memory");
+  r.memory_limit_bytes = bytes_of(limits.contains("memory") ? limits : pod_limits, "memory");
   const bool critical = pod.spec().priority_class_name() == "system-node-critical";
   r.oom_score_adj =
       oom_score_of(critical ? "guaranteed" : qos_class_of(pod), oom_memory_request(pod, container));
-  add_huge_pages(api::amounts_of(of_pod.json()), r);
+  add_huge_pages(api::amounts_of(pod_limits.json()), r);
   add_huge_pages(api::amounts_of(limits.json()), r);
   return r;
 }
 
 runtime::Resources pod_resources(corev1::Pod pod) {
-  Amounts limits = cpu_and_memory(api::pod_limits(pod.json(), {.use_status = false}));
+  ResourceAmounts limits = cpu_and_memory(api::pod_limits(pod.json(), {.use_status = false}));
   if (!is_limited(pod.spec(), "cpu")) limits.cpu_milli = 0;
   if (!is_limited(pod.spec(), "memory")) limits.memory_bytes = 0;
   runtime::Resources r;
@@ -112,7 +112,7 @@ runtime::Resources pod_resources(corev1::Pod pod) {
   return r;
 }
 
-Amounts requests_of(corev1::Pod pod) {
+ResourceAmounts requests_of(corev1::Pod pod) {
   return cpu_and_memory(api::pod_requests(pod.json(), {.use_status = false}));
 }
 

@@ -16,14 +16,14 @@ runtime::Resources container_resources(corev1::Pod pod, corev1::Container contai
 // limits.
 runtime::Resources pod_resources(corev1::Pod pod);
 
-struct Amounts {
+struct ResourceAmounts {
   std::int64_t cpu_milli = 0;
   std::int64_t memory_bytes = 0;
-  bool operator==(const Amounts&) const = default;
+  bool operator==(const ResourceAmounts&) const = default;
 };
 
 // The pod's peak requests including overhead, as the scheduler counts them.
-Amounts requests_of(corev1::Pod pod);
+ResourceAmounts requests_of(corev1::Pod pod);
 
 // The QoS class as the runtime spells it: guaranteed, burstable or besteffort.
 std::string qos_class_of(corev1::Pod pod);

@@ -145,7 +145,7 @@ Task<std::string> StatsProvider::resource_metrics() {
     }
   }
   const NodeUsage host = co_await env_.blocking->run(read_node_usage);
-  if (const auto node = co_await own_usage(host)) {
+  if (const auto node = co_await measure_node(host)) {
     const WallTime now = env_.clock->wall();
     out.add({"node_cpu_usage_seconds_total", "CPU time used by the node, in seconds."}, {},
             in_seconds(node->cpu_nanoseconds), now);
@@ -213,7 +213,7 @@ Task<std::string> StatsProvider::kubelet_metrics() {
   }
   add_expiry(out, "kubelet_certificate_manager_server_ttl_seconds", options_.tls.identity,
              env_.clock->wall());
-  add_expiry(out, "kubelet_certificate_manager_client_ttl_seconds", options_.as_client,
+  add_expiry(out, "kubelet_certificate_manager_client_ttl_seconds", options_.client_identity,
              env_.clock->wall());
   std::set<Labels> seen;  // pods can share a claim
   std::size_t desired = 0;

@@ -30,9 +30,9 @@ std::uint64_t cpu_ticks(std::string_view stat) {
 // Reads a line such as "Pss:   812 kB", in bytes.
 std::uint64_t memory_field(std::string_view text, std::string_view name) {
   for (const std::string_view line : split_nonempty(text, "\n")) {
-    const auto words = split_nonempty(line, " \t");
-    if (words.size() != 3 || words[0] != name) continue;
-    return parse_integer<std::uint64_t>(words[1]).value_or(0) * 1024;
+    const auto fields = split_nonempty(line, " \t");
+    if (fields.size() != 3 || fields[0] != name) continue;
+    return parse_integer<std::uint64_t>(fields[1]).value_or(0) * 1024;
   }
   return 0;
 }

@@ -112,7 +112,7 @@ Value StatsProvider::container_stats(const ContainerUsage& usage) {
   return out;
 }
 
-Task<std::optional<runtime::Usage>> StatsProvider::own_usage(NodeUsage host) {
+Task<std::optional<runtime::Usage>> StatsProvider::measure_node(NodeUsage host) {
   runtime::Usage out;
   if (!options_.node_labels.contains(wellknown::kLocalCluster)) {
     out.cpu_nanoseconds = host.cpu_nanoseconds;
@@ -124,8 +124,8 @@ Task<std::optional<runtime::Usage>> StatsProvider::own_usage(NodeUsage host) {
   const auto processes = co_await env_.blocking->run(read_process_usage);
   if (!processes) co_return std::nullopt;
   const std::uint64_t before = std::exchange(process_cpu_, processes->cpu_nanoseconds);
-  own_cpu_ += process_cpu_ - std::min(before, process_cpu_);
-  out.cpu_nanoseconds = own_cpu_;
+  node_cpu_ += process_cpu_ - std::min(before, process_cpu_);
+  out.cpu_nanoseconds = node_cpu_;
   out.memory_usage = out.memory_working_set = processes->memory;
   out.memory_rss = processes->anonymous_memory;
   for (const SandboxStatus& sandbox : runtime_.list_sandboxes()) {
@@ -140,21 +140,21 @@ Task<std::optional<runtime::Usage>> StatsProvider::own_usage(NodeUsage host) {
   co_return out;
 }
 
-Value StatsProvider::node_stats(const NodeUsage& usage, const std::optional<runtime::Usage>& own,
-                                WallTime at) {
+Value StatsProvider::node_stats(const NodeUsage& usage,
+                                const std::optional<runtime::Usage>& node_usage, WallTime at) {
   const std::string now = format_time(at);
   Value out =
       Value::object({{"nodeName", options_.node_name}, {"startTime", format_time(started_at_)}});
   Value memory = Value::object({{"time", Value(now)}});
   memory.set("availableBytes", number(usage.memory_available));
-  if (own) {
+  if (node_usage) {
     Value cpu = Value::object({{"time", Value(now)}});
-    cpu.set("usageNanoCores", number(rate_of("", at, own->cpu_nanoseconds)));
-    cpu.set("usageCoreNanoSeconds", number(own->cpu_nanoseconds));
+    cpu.set("usageNanoCores", number(rate_of("", at, node_usage->cpu_nanoseconds)));
+    cpu.set("usageCoreNanoSeconds", number(node_usage->cpu_nanoseconds));
     out.set("cpu", std::move(cpu));
-    memory.set("usageBytes", number(own->memory_usage));
-    memory.set("workingSetBytes", number(own->memory_working_set));
-    memory.set("rssBytes", number(own->memory_rss));
+    memory.set("usageBytes", number(node_usage->memory_usage));
+    memory.set("workingSetBytes", number(node_usage->memory_working_set));
+    memory.set("rssBytes", number(node_usage->memory_rss));
   }
   out.set("memory", std::move(memory));
   Value swap = Value::object({{"time", Value(now)}});
@@ -178,10 +178,10 @@ Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
     return HostUsage{read_node_usage(), read_disk_usage(root)};
   };
   const HostUsage host = co_await env_.blocking->run(std::move(read_usage));
-  const auto own = co_await own_usage(host.node);
+  const auto node_usage = co_await measure_node(host.node);
   const WallTime at = env_.clock->wall();
   std::erase_if(samples_, [&](const auto& s) { return at - s.second.at > kSampleTtl; });
-  Value node = node_stats(host.node, own, at);
+  Value node = node_stats(host.node, node_usage, at);
   if (!only_cpu_and_memory) {
     const std::string now = format_time(at);
     const std::uint64_t used = host.disk.capacity - host.disk.available;

@@ -42,8 +42,9 @@ class StatsProvider {
   Value usage_of(const std::string& key, const runtime::Usage& usage);
   // The CPU and memory that the node uses, which is all that `host` does unless it is a node of a
   // local cluster. Empty if unknown.
-  Task<std::optional<runtime::Usage>> own_usage(NodeUsage host);
-  Value node_stats(const NodeUsage& host, const std::optional<runtime::Usage>& own, WallTime at);
+  Task<std::optional<runtime::Usage>> measure_node(NodeUsage host);
+  Value node_stats(const NodeUsage& host, const std::optional<runtime::Usage>& node_usage,
+                   WallTime at);
   Value container_stats(const runtime::ContainerUsage& usage);
   Value volume_stats(const std::string& ns,
                      const std::vector<VolumeManager::ClaimUsage>& claims) const;
@@ -59,7 +60,7 @@ class StatsProvider {
   ListPods pods_;
   WallTime started_at_;
   std::uint64_t process_cpu_ = 0;          // nanoseconds, as last read from the node's processes
-  std::uint64_t own_cpu_ = 0;              // the sum of its increases
+  std::uint64_t node_cpu_ = 0;             // the sum of its increases
   std::map<std::string, Sample> samples_;  // by container, sandbox, "": the node
 };
 

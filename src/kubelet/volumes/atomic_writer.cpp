@@ -41,7 +41,7 @@ Result<void> write_file(const fs::path& path, const VolumeFile& file, std::int64
   if (error == 0 && ::fchown(fd, static_cast<uid_t>(file.owner), static_cast<gid_t>(group)) != 0) {
     error = errno;
   }
-  // The group reads and no more: databases refuse a key that a group may write.
+  // The group gets read access only, because databases reject a group-writable key.
   const int mode = group >= 0 ? file.mode | 0440 : file.mode;
   if (error == 0 && ::fchmod(fd, static_cast<mode_t>(mode)) != 0) error = errno;
   ::close(fd);
@@ -223,23 +223,23 @@ Result<void> prepare_nested_mounts(const std::set<std::string>& volumes,
 }
 
 Result<void> write_atomically(const std::string& directory, const VolumeFiles& files,
-                              std::int64_t fs_group, std::optional<runtime::StateUsage> held) {
+                              std::int64_t fs_group, std::optional<runtime::StateUsage> usage) {
   const fs::path root(directory);
   const fs::path data = root / "..data";
   std::error_code ec;
   fs::create_directories(root, ec);
   if (ec) return errno_error(ec.value(), "mkdir " + directory);
   if (fs::exists(data, ec) && is_up_to_date(data, files)) return link_names(root, "..data");
-  if (held) SKIFF_CHECK(runtime::check_state_space(directory, tmpfs_bytes(files), *held));
+  if (usage) SKIFF_CHECK(runtime::check_state_space(directory, tmpfs_bytes(files), *usage));
 
-  std::string fresh = (root / "..XXXXXX").string();
-  if (::mkdtemp(fresh.data()) == nullptr) return errno_error(errno, "mkdir " + fresh);
-  fs::permissions(fresh, fs::perms(0755), ec);
+  std::string new_data_dir = (root / "..XXXXXX").string();
+  if (::mkdtemp(new_data_dir.data()) == nullptr) return errno_error(errno, "mkdir " + new_data_dir);
+  fs::permissions(new_data_dir, fs::perms(0755), ec);
   for (const auto& [path, file] : files) {
-    const fs::path target = fs::path(fresh) / path;
+    const fs::path target = fs::path(new_data_dir) / path;
     fs::create_directories(target.parent_path(), ec);
     if (Result<void> written = write_file(target, file, fs_group); !written) {
-      fs::remove_all(fresh, ec);  // or every retry would leave a directory behind
+      fs::remove_all(new_data_dir, ec);  // or every retry would leave a directory behind
       return written;
     }
   }
@@ -247,7 +247,7 @@ Result<void> write_atomically(const std::string& directory, const VolumeFiles& f
       fs::is_symlink(fs::symlink_status(data, ec)) ? fs::read_symlink(data, ec) : fs::path();
   const fs::path temporary = root / "..data_tmp";
   fs::remove(temporary, ec);
-  fs::create_symlink(fs::path(fresh).filename(), temporary, ec);
+  fs::create_symlink(fs::path(new_data_dir).filename(), temporary, ec);
   if (ec) return errno_error(ec.value(), "link " + temporary.string());
   fs::rename(temporary, data, ec);
   if (ec) return errno_error(ec.value(), "rename " + data.string());

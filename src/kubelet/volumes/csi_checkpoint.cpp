@@ -64,10 +64,10 @@ Result<void> chown_tree(int parent, const std::string& name, const std::string& 
   const UniqueFd fd(
       ::openat(parent, name.c_str(), O_PATH | O_CLOEXEC | (depth > 0 ? O_NOFOLLOW : 0)));
   if (!fd && errno == ENOENT) return {};
-  struct stat now {};
-  if (!fd || ::fstat(fd.get(), &now) != 0) return errno_error(errno, "stat " + path);
+  struct stat status {};
+  if (!fd || ::fstat(fd.get(), &status) != 0) return errno_error(errno, "stat " + path);
   const std::string opened = "/proc/self/fd/" + std::to_string(fd.get());
-  const bool directory = S_ISDIR(now.st_mode);
+  const bool directory = S_ISDIR(status.st_mode);
   std::vector<std::string> names;
   if (const int r = directory ? sys::real_system().list_directory(opened.c_str(), names) : 0;
       r < 0) {
@@ -80,8 +80,8 @@ Result<void> chown_tree(int parent, const std::string& name, const std::string& 
   if (::fchownat(fd.get(), "", static_cast<uid_t>(-1), group, AT_EMPTY_PATH) != 0) {
     return errno_error(errno, "chown " + path);
   }
-  if (S_ISLNK(now.st_mode)) return {};
-  const mode_t mode = (now.st_mode & 07777U) | (directory ? S_ISGID | 0070U : 0060U);
+  if (S_ISLNK(status.st_mode)) return {};
+  const mode_t mode = (status.st_mode & 07777U) | (directory ? S_ISGID | 0070U : 0060U);
   if (::chmod(opened.c_str(), mode) != 0) return errno_error(errno, "chmod " + path);
   return {};
 }
@@ -139,12 +139,12 @@ bool csi_volume_used_by_others(const std::string& root, const CsiCheckpoint& che
 }
 
 Result<void> remove_csi_checkpoint(const std::string& root, const CsiCheckpoint& checkpoint,
-                                   bool last) {
+                                   bool unstaged) {
   const std::string directory = directory_of(root, checkpoint);
   // Drivers may leave the mount point itself, which is empty then.
   ::rmdir(checkpoint.target.c_str());
   if (checkpoint.block) ::unlink(checkpoint.target.c_str());
-  if (last && !checkpoint.staging.empty()) {
+  if (unstaged && !checkpoint.staging.empty()) {
     ::rmdir(checkpoint.staging.c_str());
     ::rmdir(fs::path(checkpoint.staging).parent_path().c_str());
   }

@@ -29,9 +29,10 @@ std::vector<CsiCheckpoint> read_csi_checkpoints(const std::string& root, const s
 std::vector<CsiCheckpoint> read_all_csi_checkpoints(const std::string& root);
 // Whether another pod of this node has the same volume.
 bool csi_volume_used_by_others(const std::string& root, const CsiCheckpoint& checkpoint);
-// After unpublishing, and with `last` after unstaging. conflict: something is still mounted there.
+// Call after unpublishing; `unstaged` also removes the staging directory. conflict: something is
+// still mounted there.
 Result<void> remove_csi_checkpoint(const std::string& root, const CsiCheckpoint& checkpoint,
-                                   bool last);
+                                   bool unstaged);
 
 // Lets `group` read and write all files below `path`. Unless `always`, nothing is done when the
 // directory itself already has the group and permissions.

@@ -344,9 +344,9 @@ Task<Result<void>> CsiVolumes::mount(MountPtr mount, std::shared_ptr<CsiDriver> 
   }
   const bool always = pod->spec().security_context().fs_group_change_policy() !=
                       corev1::PodFSGroupChangePolicy::kOnRootMismatch;
-  auto own = [target, group, always] { return apply_fs_group(target, group, always); };
-  auto owning = ownership_.run(target, kVolumeCallLimit, std::move(own));
-  co_return co_await std::move(owning);
+  auto set_owner = [target, group, always] { return apply_fs_group(target, group, always); };
+  auto setting_owner = ownership_.run(target, kVolumeCallTimeout, std::move(set_owner));
+  co_return co_await std::move(setting_owner);
 }
 
 namespace {
@@ -361,16 +361,16 @@ bool is_infeasible(const Error& error) {
 
 // The PV is larger than the PVC's reported capacity, so have the driver expand the file system.
 Task<Result<void>> CsiVolumes::expand_volume(MountPtr mount, ClaimPtr claim, VolumePtr volume) {
-  const Value& wanted = volume->spec().capacity()["storage"];
-  const auto size = api::Quantity::parse(wanted.as_string());
+  const Value& desired_size = volume->spec().capacity()["storage"];
+  const auto size = api::Quantity::parse(desired_size.as_string());
   const auto current = api::Quantity::parse(claim->status().capacity()["storage"].as_string());
   if (!size || !current || !(*current < *size)) co_return Result<void>();
   SKIFF_CO_TRY(const auto driver, drivers_.find(mount->checkpoint.driver));
   if (!driver->has_capability(CsiCapability::expand)) {
-    Task<Result<void>> reporting = report_expansion(claim, "", "", wanted);
+    Task<Result<void>> reporting = report_expansion(claim, "", "", desired_size);
     co_return co_await std::move(reporting);
   }
-  const bool repeats = mount->failed_size == wanted;
+  const bool repeats = mount->failed_size == desired_size;
   if (!repeats) {
     mount->expand_failures = 0;
     Task<Result<void>> reporting = report_expansion(claim, "NodeResizeInProgress", "", Value());
@@ -382,10 +382,10 @@ Task<Result<void>> CsiVolumes::expand_volume(MountPtr mount, ClaimPtr claim, Vol
                                     mount->checkpoint.target, size->value(), std::move(secret));
     const Result<std::int64_t> grown = co_await std::move(expanding);
     if (grown) {
-      Task<Result<void>> reporting = report_expansion(claim, "", "", wanted);
+      Task<Result<void>> reporting = report_expansion(claim, "", "", desired_size);
       co_return co_await std::move(reporting);
     }
-    mount->failed_size = wanted;
+    mount->failed_size = desired_size;
     mount->expand_error = grown.error();
     mount->expand_after = env_.clock->now() + (is_infeasible(grown.error())
                                                    ? kInfeasibleRetry
@@ -401,12 +401,12 @@ Task<Result<void>> CsiVolumes::expand_volume(MountPtr mount, ClaimPtr claim, Vol
   const std::string state = is_infeasible(mount->expand_error) || withdrawn
                                 ? "NodeResizeInfeasible"
                                 : "NodeResizeInProgress";
-  const std::string& shown = claim->status().allocated_resource_statuses()["storage"];
+  const std::string& reported_state = claim->status().allocated_resource_statuses()["storage"];
   std::string message = final ? error.message : "";
   const auto condition = api::find_condition(claim->status(), "NodeResizeError");
-  const bool outdated = shown != state || condition.message() != message;
-  if (!repeats || (outdated && !shown.starts_with("Controller"))) {
-    Task<Result<void>> reporting = report_expansion(claim, state, std::move(message), wanted);
+  const bool outdated = reported_state != state || condition.message() != message;
+  if (!repeats || (outdated && !reported_state.starts_with("Controller"))) {
+    Task<Result<void>> reporting = report_expansion(claim, state, std::move(message), desired_size);
     SKIFF_CO_CHECK(co_await std::move(reporting));
   }
   co_return error;
@@ -489,8 +489,8 @@ Task<Result<void>> CsiVolumes::unpublish_all(std::string uid) {
   for (const CsiCheckpoint& checkpoint : checkpoints) {
     const auto mount = std::make_shared<Mount>();
     mount->checkpoint = checkpoint;
-    const Result<void> undone = co_await unpublish(mount);
-    if (!undone) result = undone;  // the others are undone all the same
+    const Result<void> unpublished = co_await unpublish(mount);
+    if (!unpublished) result = unpublished;  // continue with the other volumes
   }
   const std::string all_volumes;
   co_await release_unmounted(uid, all_volumes);
@@ -500,10 +500,10 @@ Task<Result<void>> CsiVolumes::unpublish_all(std::string uid) {
 Task<Result<void>> CsiVolumes::unpublish(MountPtr mount) {
   const std::string key = mount->key();
   const KeyedMutex::Lock lock = co_await busy_.lock(key);
-  const Result<void> undone = co_await unmount(mount);
-  if (!undone) {
-    co_return annotate(undone.error(), "UnmountVolume.TearDown failed for volume \"" +
-                                           mount->checkpoint.name + "\" ");
+  const Result<void> unpublished = co_await unmount(mount);
+  if (!unpublished) {
+    co_return annotate(unpublished.error(), "UnmountVolume.TearDown failed for volume \"" +
+                                                mount->checkpoint.name + "\" ");
   }
   mounted_.erase(mount->id());
   co_return Result<void>();
@@ -530,7 +530,7 @@ Task<Result<void>> CsiVolumes::unmount(MountPtr mount) {
   co_return co_await env_.blocking->run(std::move(remove));
 }
 
-TimePoint CsiVolumes::renewal(const std::string& uid) const {
+TimePoint CsiVolumes::next_renewal(const std::string& uid) const {
   TimePoint soonest = TimePoint::max();
   for (auto it = mounted_.lower_bound(uid + "/"); it != mounted_.end(); ++it) {
     if (!it->first.starts_with(uid + "/")) break;

@@ -89,7 +89,7 @@ class CsiVolumes {
 
   // When one of the pod's volumes must be published again (requiresRepublish);
   // TimePoint::max() for never.
-  TimePoint renewal(const std::string& uid) const;
+  TimePoint next_renewal(const std::string& uid) const;
   // Returns true if the pod still has volumes to unpublish. Blocks briefly.
   bool has_checkpoints(const std::string& uid) const;
 

@@ -17,8 +17,8 @@ namespace {
 constexpr const char* kFinalizer = wellknown::local_path::kProvisioner;
 constexpr Duration kDirectoryCheckPeriod = 30s;
 constexpr Duration kExpiryRetryPeriod = 10min;
-constexpr Duration kPurgeLimit = 1min;
-constexpr Duration kSyncLimit = 3s;  // delays evictions
+constexpr Duration kPurgeTimeout = 1min;
+constexpr Duration kCacheSyncTimeout = 3s;  // delays evictions
 
 client::ListOptions on_node(const std::string& node) {
   client::ListOptions options;
@@ -103,7 +103,7 @@ Task<void> LocalVolumes::check_directories() {
       }
       return changed;
     };
-    auto checking = storage_.run("check all", kVolumeCallLimit, std::move(compare));
+    auto checking = storage_.run("check all", kVolumeCallTimeout, std::move(compare));
     const Result<std::vector<VolumePtr>> changed = co_await std::move(checking);
     // A hung directory must not hide the state of the others, so then each gets its own call.
     for (const VolumePtr& volume : changed ? *changed : live) queue_->add(volume->key());
@@ -114,11 +114,11 @@ Task<Result<std::vector<ReleasedVolume>>> LocalVolumes::list_unreferenced(Offlin
   auto list = [dir = options_.storage_dir]() -> Result<std::vector<ReleasedVolume>> {
     return list_released_volumes(dir);
   };
-  auto listing = storage_.run("list", kVolumeCallLimit, std::move(list));
+  auto listing = storage_.run("list", kVolumeCallTimeout, std::move(list));
   SKIFF_CO_TRY(std::vector<ReleasedVolume> released, co_await std::move(listing));
   if (released.empty()) co_return released;
   // The cache can be behind, for example until the watch notices that a snapshot was restored.
-  auto reading = with_timeout(*env_.clock, kSyncLimit, "listing PersistentVolumes",
+  auto reading = with_timeout(*env_.clock, kCacheSyncTimeout, "listing PersistentVolumes",
                               volumes_.uncached().list("", on_node(options_.node_name)));
   const auto current = co_await std::move(reading);
   if (!current && offline == Offline::fail) co_return current.error();
@@ -132,7 +132,7 @@ Task<bool> LocalVolumes::purge(std::string released_name) {
   auto remove = [dir = options_.storage_dir, released_name] {
     return purge_released_volume(dir, released_name);
   };
-  auto removing = storage_.run("purge " + released_name, kPurgeLimit, std::move(remove));
+  auto removing = storage_.run("purge " + released_name, kPurgeTimeout, std::move(remove));
   const Result<void> removed = co_await std::move(removing);
   if (!removed) {
     log::warn("kubelet", "failed to remove the retained data of a deleted volume",
@@ -142,18 +142,19 @@ Task<bool> LocalVolumes::purge(std::string released_name) {
 }
 
 Task<bool> LocalVolumes::purge_oldest() {
-  if (!volumes_.synced()) co_await race(volumes_.wait_synced(), env_.clock->sleep_for(kSyncLimit));
+  if (!volumes_.synced())
+    co_await race(volumes_.wait_synced(), env_.clock->sleep_for(kCacheSyncTimeout));
   if (!volumes_.synced()) co_return false;
   const auto released = co_await list_unreferenced(Offline::use_cache);
   if (!released) {
     log::warn("kubelet", "failed to list retained volume data", {{"error", released.error()}});
     co_return false;
   }
-  const TimePoint end = env_.clock->now() + kPurgeLimit;
+  const TimePoint deadline = env_.clock->now() + kPurgeTimeout;
   for (const ReleasedVolume& volume : *released) {
     Task<bool> purging = purge(volume.name);
     if (co_await std::move(purging)) co_return true;
-    if (env_.clock->now() >= end) break;
+    if (env_.clock->now() >= deadline) break;
   }
   co_return false;
 }
@@ -170,7 +171,7 @@ Task<void> LocalVolumes::expire() {
   for (;;) {
     const std::uint64_t seen = changes_;
     auto finish = [dir = options_.storage_dir] { return finish_purges(dir); };
-    auto finishing = storage_.run("finish purges", kPurgeLimit, std::move(finish));
+    auto finishing = storage_.run("finish purges", kPurgeTimeout, std::move(finish));
     const Result<void> finished = co_await std::move(finishing);
     if (!finished) {
       log::warn("kubelet", "failed to remove the retained data of deleted volumes",
@@ -220,7 +221,7 @@ Task<Result<client::Outcome>> LocalVolumes::check(VolumePtr volume) {
   auto restore = [storage = options_.storage_dir, volume]() -> Result<DirectoryState> {
     return restore_directory(storage, *volume);
   };
-  auto restoring = storage_.run("restore " + volume->uid(), kVolumeCallLimit, std::move(restore));
+  auto restoring = storage_.run("restore " + volume->uid(), kVolumeCallTimeout, std::move(restore));
   SKIFF_CO_TRY(const DirectoryState state, co_await std::move(restoring));
   client::Outcome outcome;
   if (state.restore_failed) outcome.requeue_after = kDirectoryCheckPeriod;
@@ -245,12 +246,12 @@ Task<Result<client::Outcome>> LocalVolumes::release(VolumePtr volume) {
                        corev1::PersistentVolumeReclaimPolicy::kDelete;
   if (reclaim) {
     // A call that has timed out could still move the data back.
-    auto draining = storage_.drain("restore " + volume->uid(), kVolumeCallLimit);
+    auto draining = storage_.drain("restore " + volume->uid(), kVolumeCallTimeout);
     SKIFF_CO_CHECK(co_await std::move(draining));
     auto work = [storage = options_.storage_dir, volume, retain] {
       return release_volume(storage, *volume, retain);
     };
-    auto releasing = storage_.run("release " + volume->uid(), kVolumeCallLimit, std::move(work));
+    auto releasing = storage_.run("release " + volume->uid(), kVolumeCallTimeout, std::move(work));
     SKIFF_CO_CHECK(co_await std::move(releasing));
   }
   wake_expiry();

@@ -35,7 +35,7 @@ Result<std::string> address_of(const std::string& host) {
 
 // Without mount.nfs, the server address must be passed as an option (nfs(5)).
 Result<void> mount_by_kernel(const NfsShare& share, const std::string& source,
-                             const std::string& at) {
+                             const std::string& mount_point) {
   SKIFF_TRY(const std::string address, address_of(share.server));
   const bool ipv6 = address.find(':') != std::string::npos;
   std::vector<std::string> options = share.options;
@@ -49,7 +49,7 @@ Result<void> mount_by_kernel(const NfsShare& share, const std::string& source,
   int error = 0;
   for (const std::string& version : versions) {
     const std::string data = join(options, ",") + (version.empty() ? "" : "," + version);
-    if (::mount(source.c_str(), at.c_str(), "nfs", flags, data.c_str()) == 0) return {};
+    if (::mount(source.c_str(), mount_point.c_str(), "nfs", flags, data.c_str()) == 0) return {};
     error = errno;
     if (error != EPROTONOSUPPORT && error != EINVAL) break;
   }
@@ -70,24 +70,25 @@ NfsShare nfs_share(corev1::NFSVolumeSource source, api::ListView<std::string> mo
   return share;
 }
 
-Result<void> mount_nfs(const NfsShare& share, const std::string& at) {
-  if (is_mounted(at)) return {};
+Result<void> mount_nfs(const NfsShare& share, const std::string& mount_point) {
+  if (is_mounted(mount_point)) return {};
   std::error_code ec;
-  std::filesystem::create_directories(at, ec);
-  if (ec) return errno_error(ec.value(), "mkdir " + at);
+  std::filesystem::create_directories(mount_point, ec);
+  if (ec) return errno_error(ec.value(), "mkdir " + mount_point);
   const bool ipv6 = share.server.find(':') != std::string::npos && !share.server.starts_with('[');
   const std::string source = (ipv6 ? "[" + share.server + "]" : share.server) + ":" + share.path;
-  sys::Program helper{.argv = {"mount.nfs", source, at}, .timeout = kNfsMountTimeout};
+  sys::Program helper{.argv = {"mount.nfs", source, mount_point}, .timeout = kNfsMountTimeout};
   if (!share.options.empty())
     helper.argv.insert(helper.argv.end(), {"-o", join(share.options, ",")});
-  const auto end = sys::run_program(helper);
-  if (!end && end.error().code == Code::not_found) return mount_by_kernel(share, source, at);
-  if (!end) return end.error();
-  if (end->status == 0) return {};
-  return Error{
-      Code::unavailable,
-      "mount " + source + ": " +
-          (end->errors.empty() ? "exit status " + std::to_string(end->status) : end->errors)};
+  const auto result = sys::run_program(helper);
+  if (!result && result.error().code == Code::not_found)
+    return mount_by_kernel(share, source, mount_point);
+  if (!result) return result.error();
+  if (result->status == 0) return {};
+  return Error{Code::unavailable,
+               "mount " + source + ": " +
+                   (result->errors.empty() ? "exit status " + std::to_string(result->status)
+                                           : result->errors)};
 }
 
 }  // namespace skiff::kubelet

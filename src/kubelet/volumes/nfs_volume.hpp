@@ -19,7 +19,7 @@ struct NfsShare {
 NfsShare nfs_share(corev1::NFSVolumeSource source, api::ListView<std::string> mount_options);
 
 // Mounts with mount.nfs if installed, else directly, which the kernel supports for NFS 4. A no-op
-// if `at` is already mounted.
-Result<void> mount_nfs(const NfsShare& share, const std::string& at);
+// if `mount_point` is already mounted.
+Result<void> mount_nfs(const NfsShare& share, const std::string& mount_point);
 
 }  // namespace skiff::kubelet

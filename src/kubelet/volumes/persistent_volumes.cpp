@@ -22,7 +22,7 @@ namespace skiff::kubelet {
 namespace {
 
 constexpr const char* kProvisionedBy = "pv.kubernetes.io/provisioned-by";
-constexpr Duration kMeasureLimit = 5s;  // half of Prometheus' default scrape timeout
+constexpr Duration kMeasureTimeout = 5s;  // half of Prometheus' default scrape timeout
 
 // With `make`, a missing path becomes a directory that everyone can write to.
 Result<void> ensure_path(const std::string& path, bool make) {
@@ -55,10 +55,10 @@ Task<Result<void>> mark_as_used(client::Client* client, Ptr<corev1::PersistentVo
   co_return Result<void>();
 }
 
-Result<void> run_command(const std::vector<std::string>& words) {
-  SKIFF_TRY(const sys::ProgramResult end, sys::run_program({.argv = words, .timeout = 10min}));
-  if (end.status == 0) return {};
-  return invalid(join(words, " ") + ": " + end.errors);
+Result<void> run_command(const std::vector<std::string>& argv) {
+  SKIFF_TRY(const sys::ProgramResult result, sys::run_program({.argv = argv, .timeout = 10min}));
+  if (result.status == 0) return {};
+  return invalid(join(argv, " ") + ": " + result.errors);
 }
 
 // A disk gets a file system only when nothing is known to be on it, not even a partition table.
@@ -140,12 +140,12 @@ Task<Result<DiskUsage>> VolumeManager::measure(std::string uid, std::string path
     if (reported) co_return *reported;
   }
   auto read = [path]() -> Result<DiskUsage> { return read_disk_usage(path); };
-  auto reading = calls_.run("measure " + path, kMeasureLimit, std::move(read));
+  auto reading = calls_.run("measure " + path, kMeasureTimeout, std::move(read));
   co_return co_await std::move(reading);
 }
 
 Task<void> VolumeManager::measure_into(std::string uid, std::string path, DiskUsage* out) {
-  auto measuring = with_timeout(*env_.clock, kMeasureLimit, path, measure(uid, path));
+  auto measuring = with_timeout(*env_.clock, kMeasureTimeout, path, measure(uid, path));
   const Result<DiskUsage> disk = co_await std::move(measuring);
   if (disk) *out = *disk;
 }
@@ -256,11 +256,11 @@ Task<Result<void>> VolumeManager::set_up_host_volume(PodPtr pod, std::string nam
   if (unused) {
     const Result<void> marked = co_await mark_as_used(&client_, volume);
     // The volume of a running pod can appear unused in the cache of an agent that is offline.
-    const bool runs = pod->status().phase() == "Running";
-    if (!marked && !runs) co_return marked;
+    const bool is_running = pod->status().phase() == "Running";
+    if (!marked && !is_running) co_return marked;
   }
   std::string where = path;
-  if (local && !block) {  // a directory of the host's keeps its owner, as upstream has it
+  if (local && !block) {  // a hostPath directory keeps its owner, as in upstream
     SKIFF_CO_TRY(where, co_await open_local(pod, volume));
   }
   ClaimPath& known = claim_paths_[pod->uid()][name];

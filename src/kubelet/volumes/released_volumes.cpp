@@ -121,15 +121,15 @@ std::vector<ReleasedVolume> list_released_volumes(const std::string& storage) {
 Result<void> purge_released_volume(const std::string& storage, const std::string& name) {
   const std::string retained = released_dir(storage) + name;
   const std::string directory = purging_dir(storage);
-  const std::string aside = directory + name;
+  const std::string purge_path = directory + name;
   const bool moved = (::mkdir(directory.c_str(), 0700) == 0 || errno == EEXIST) &&
-                     ::rename(retained.c_str(), aside.c_str()) == 0;
+                     ::rename(retained.c_str(), purge_path.c_str()) == 0;
   if (!moved && errno == ENOENT) return {};
   // A full disk may have no space for the rename. Only then is the data removed in place.
   if (!moved && errno != ENOSPC && errno != EDQUOT) {
-    return errno_error(errno, "failed to move " + retained + " to " + aside);
+    return errno_error(errno, "failed to move " + retained + " to " + purge_path);
   }
-  SKIFF_CHECK(sys::remove_tree(moved ? aside : retained));
+  SKIFF_CHECK(sys::remove_tree(moved ? purge_path : retained));
   log::info("kubelet", "removed the retained data of a deleted volume", {{"volume", name}});
   return {};
 }

@@ -93,8 +93,8 @@ VolumeFile token_file(corev1::Pod pod, const std::string& token, int mode) {
   std::set<std::int64_t> users;
   for (const auto containers : {spec.init_containers(), spec.containers()}) {
     for (const auto container : containers) {
-      const auto own = container.security_context();
-      users.insert(own.has_run_as_user() ? own.run_as_user() : pod_user);
+      const auto context = container.security_context();
+      users.insert(context.has_run_as_user() ? context.run_as_user() : pod_user);
     }
   }
   const std::int64_t owner = users.size() == 1 ? *users.begin() : -1;
@@ -154,10 +154,10 @@ VolumeManager::VolumeManager(Env env, client::Client& client, ObjectCache& objec
 
 const VolumeManager::ClaimPath* VolumeManager::find_claim(const std::string& uid,
                                                           const std::string& volume) const {
-  const auto of_pod = claim_paths_.find(uid);
-  if (of_pod == claim_paths_.end()) return nullptr;
-  const auto it = of_pod->second.find(volume);
-  return it == of_pod->second.end() ? nullptr : &it->second;
+  const auto pod_paths = claim_paths_.find(uid);
+  if (pod_paths == claim_paths_.end()) return nullptr;
+  const auto it = pod_paths->second.find(volume);
+  return it == pod_paths->second.end() ? nullptr : &it->second;
 }
 
 std::string VolumeManager::path_of(corev1::Pod pod, corev1::Volume volume) const {
@@ -167,9 +167,9 @@ std::string VolumeManager::path_of(corev1::Pod pod, corev1::Volume volume) const
     const ClaimPath* claim = find_claim(pod.uid(), volume.name());
     return claim != nullptr ? claim->path : "";
   }
-  if (const auto of_pod = image_paths_.find(pod.uid()); of_pod != image_paths_.end()) {
-    const auto it = of_pod->second.find(volume.name());
-    if (it != of_pod->second.end()) return it->second;
+  if (const auto pod_paths = image_paths_.find(pod.uid()); pod_paths != image_paths_.end()) {
+    const auto it = pod_paths->second.find(volume.name());
+    if (it != pod_paths->second.end()) return it->second;
   }
   return volume_directory(is_in_memory(type) ? memory_ : root_, pod.uid(), type) + volume.name();
 }
@@ -286,7 +286,7 @@ Task<Result<void>> VolumeManager::set_up_from_api(PodPtr pod, corev1::Volume vol
     SKIFF_CO_CHECK(co_await add_object(pod, source, &content));
   }
   Task<Lock> locking = lock(pod->uid());
-  const Lock held = co_await std::move(locking);
+  const Lock lock = co_await std::move(locking);
   const std::uint64_t bytes = tmpfs_bytes(content.files);
   std::optional<runtime::StateUsage> usage;
   if (is_in_memory(type)) usage = state_usage(*pod, volume.name());
@@ -311,11 +311,11 @@ runtime::StateUsage VolumeManager::state_usage(corev1::Pod pod, const std::strin
   runtime::StateUsage usage;
   for (const auto& [uid, other] : in_memory_) {
     if (other.ns != pod.ns()) continue;
-    const bool own = uid == pod.uid();
+    const bool is_this_pod = uid == pod.uid();
     for (const auto& [name, bytes] : other.bytes) {
-      if (own && name == volume) continue;
+      if (is_this_pod && name == volume) continue;
       usage.name_space += bytes;
-      if (own) usage.pod += bytes;
+      if (is_this_pod) usage.pod += bytes;
     }
   }
   return usage;
@@ -472,8 +472,8 @@ Task<Result<std::string>> VolumeManager::read_file(PodPtr pod, std::string volum
   co_return co_await std::move(reading);
 }
 
-TimePoint VolumeManager::renewal(const std::string& uid) const {
-  TimePoint soonest = csi_ != nullptr ? csi_->renewal(uid) : TimePoint::max();
+TimePoint VolumeManager::next_renewal(const std::string& uid) const {
+  TimePoint soonest = csi_ != nullptr ? csi_->next_renewal(uid) : TimePoint::max();
   const auto it = tokens_.find(uid);
   if (it == tokens_.end()) return soonest;
   for (const auto& [key, token] : it->second) soonest = std::min(soonest, token.renew_at);
@@ -498,7 +498,7 @@ void VolumeManager::forget(const std::string& uid) {
   objects_.release(uid);
 }
 
-bool VolumeManager::holds(const std::string& uid) const {
+bool VolumeManager::has_csi_volumes(const std::string& uid) const {
   return csi_ != nullptr && csi_->has_checkpoints(uid);
 }
 
@@ -506,7 +506,7 @@ Task<Result<void>> VolumeManager::tear_down(std::string uid) {
   if (csi_ != nullptr) SKIFF_CO_CHECK(co_await csi_->unpublish_all(uid));
   forget(uid);
   // A call in progress could still mount a volume in the directory that is being removed.
-  auto draining = calls_.drain(uid + " ", kVolumeCallLimit);
+  auto draining = calls_.drain(uid + " ", kVolumeCallTimeout);
   SKIFF_CO_CHECK(co_await std::move(draining));
   auto remove = [path = pod_directory(uid), memory = memory_ + "/pods/" + uid]() -> Result<void> {
     SKIFF_CHECK(remove_tree(memory));

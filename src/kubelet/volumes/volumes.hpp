@@ -8,7 +8,7 @@
 // nothing of it, and updated live.
 //
 // Any other volume can be on a file system that does not respond. An operation on it fails with
-// timeout after kVolumeCallLimit and continues in the background; a retry gets its result.
+// timeout after kVolumeCallTimeout and continues in the background; a retry gets its result.
 #pragma once
 
 #include <map>
@@ -46,7 +46,7 @@ inline Duration set_up_retry_delay(int earlier_failures) {
   return Backoff(1s, 32s).after(earlier_failures + 1);
 }
 
-inline constexpr Duration kVolumeCallLimit = 10s;
+inline constexpr Duration kVolumeCallTimeout = 10s;
 inline constexpr Duration kVolumeResultRetention = 1min;  // longer than any back-off
 
 class VolumeManager {
@@ -88,7 +88,7 @@ class VolumeManager {
   // The container's block devices among these volumes.
   Result<std::vector<runtime::Device>> devices(corev1::Pod pod, corev1::Container container) const;
   // Returns true if the pod still has CSI volumes to unpublish.
-  bool holds(const std::string& uid) const;
+  bool has_csi_volumes(const std::string& uid) const;
   // Returns how many of the pod's volumes the latest set_up() succeeded for.
   std::size_t count_set_up(const std::string& uid) const;
   struct ClaimUsage {
@@ -103,9 +103,9 @@ class VolumeManager {
   std::string pod_directory(const std::string& uid) const { return root_ + "/pods/" + uid; }
 
   // When set_up() must next renew a token or republish a CSI volume; TimePoint::max() for never.
-  TimePoint renewal(const std::string& uid) const;
+  TimePoint next_renewal(const std::string& uid) const;
   // Returns true if the wall clock has jumped since one of the pod's tokens was requested, as after
-  // a suspend. The token may be invalid although renewal() is still ahead; set_up() renews it.
+  // a suspend. The token may be invalid although next_renewal() is still ahead; set_up() renews it.
   bool clock_jumped(const std::string& uid) const;
   void forget(const std::string& uid);
 
@@ -140,7 +140,7 @@ class VolumeManager {
   // starts with the pod's UID, so that tear_down() waits for them.
   template <class F>
   auto isolated(std::string key, F function) {
-    return calls_.run(std::move(key), kVolumeCallLimit, std::move(function));
+    return calls_.run(std::move(key), kVolumeCallTimeout, std::move(function));
   }
   Result<void> reserve_claim(corev1::Pod pod, corev1::PersistentVolumeClaim claim);
   // Empty if the volume has no PVC.
@@ -190,9 +190,9 @@ class VolumeManager {
 };
 
 // Writes `files` below `directory` as described above; nothing happens when they are there already.
-// Pass `held` if the directory is in the state directory. Blocks.
+// Pass `usage` if the directory is in the state directory. Blocks.
 Result<void> write_atomically(const std::string& directory, const VolumeFiles& files,
-                              std::int64_t fs_group, std::optional<runtime::StateUsage> held = {});
+                              std::int64_t fs_group, std::optional<runtime::StateUsage> usage = {});
 // The space that `files` take on a tmpfs, which allocates whole pages.
 std::uint64_t tmpfs_bytes(const VolumeFiles& files);
 

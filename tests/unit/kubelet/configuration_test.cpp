@@ -74,16 +74,16 @@ spec:
   const corev1::Pod pod(document);
   constexpr std::uint64_t kMega = 1 << 20;
   CHECK(has_storage_limits(pod));
-  CHECK(over_storage_limit(pod, {}).empty());
-  CHECK(over_storage_limit(pod, {{{"memory", 5000}}, {}}).empty());
-  CHECK(over_storage_limit(pod, {{{"cache", kMega + 1}}, {}}) ==
+  CHECK(storage_eviction_message(pod, {}).empty());
+  CHECK(storage_eviction_message(pod, {{{"memory", 5000}}, {}}).empty());
+  CHECK(storage_eviction_message(pod, {{{"cache", kMega + 1}}, {}}) ==
         "Usage of EmptyDir volume \"cache\" exceeds the limit \"1Mi\". ");
-  CHECK(over_storage_limit(pod, {{}, {{"two", kMega + 1}}}) ==
+  CHECK(storage_eviction_message(pod, {{}, {{"two", kMega + 1}}}) ==
         "Container two exceeded its local ephemeral storage limit \"1Mi\". ");
-  CHECK(over_storage_limit(pod, {{{"rest", 3 * kMega}}, {}}).empty());
-  CHECK(!over_storage_limit(pod, {{{"rest", 3 * kMega}}, {}, 1}).empty());
-  CHECK(!over_storage_limit(pod, {{{"rest", 3 * kMega}}, {{"debugger", 1}}}).empty());
-  CHECK(over_storage_limit(pod, {{{"rest", 3 * kMega + 1}}, {}})
+  CHECK(storage_eviction_message(pod, {{{"rest", 3 * kMega}}, {}}).empty());
+  CHECK(!storage_eviction_message(pod, {{{"rest", 3 * kMega}}, {}, 1}).empty());
+  CHECK(!storage_eviction_message(pod, {{{"rest", 3 * kMega}}, {{"debugger", 1}}}).empty());
+  CHECK(storage_eviction_message(pod, {{{"rest", 3 * kMega + 1}}, {}})
             .starts_with("Pod ephemeral local storage usage exceeds the total limit"));
 }
 

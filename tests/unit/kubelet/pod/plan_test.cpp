@@ -130,17 +130,18 @@ TEST_CASE("a container's own restart policy and rules") {
     AfterExit then;
   };
   const Row rows[] = {
-      {"its own Never", "{name: a, restartPolicy: Never}", "Always", 1, AfterExit::stay},
+      {"its own Never", "{name: a, restartPolicy: Never}", "Always", 1, AfterExit::no_restart},
       {"its own Always", "{name: a, restartPolicy: Always}", "Never", 0, AfterExit::restart},
-      {"its own OnFailure", "{name: a, restartPolicy: OnFailure}", "Never", 0, AfterExit::stay},
+      {"its own OnFailure", "{name: a, restartPolicy: OnFailure}", "Never", 0,
+       AfterExit::no_restart},
       {"a rule that fits", "{name: a, restartPolicy: Never, " + on_42 + "}", "Never", 42,
        AfterExit::restart},
       {"a rule that does not", "{name: a, restartPolicy: Never, " + on_42 + "}", "Always", 1,
-       AfterExit::stay},
+       AfterExit::no_restart},
       {"a rule for the whole pod", "{name: a, restartPolicy: Never, " + all_but_1 + "}", "Never",
        42, AfterExit::restart_all},
       {"its exception", "{name: a, restartPolicy: Never, " + all_but_1 + "}", "Never", 1,
-       AfterExit::stay},
+       AfterExit::no_restart},
   };
   for (const Row& row : rows) {
     INFO(row.what);

@@ -149,7 +149,7 @@ TEST_CASE("stdin and its end reach the command") {
 }
 
 TEST_CASE("terminal resize messages are parsed across chunks") {
-  SizeReader reader;
+  TerminalSizeReader reader;
   CHECK(!reader.feed(R"({"Width":80,)"));
   auto size = reader.feed("\"Height\":24}\n");
   REQUIRE(size.has_value());

@@ -47,7 +47,7 @@ TEST_CASE("a pod's peak resource requests") {
       "{resources: {requests: {cpu: 200m}}}], initContainers: [{resources: {requests: {cpu: 150m, "
       "memory: 5Mi}}}, {restartPolicy: Always, resources: {requests: {cpu: 50m, memory: 1Mi}}},"
       "{resources: {requests: {cpu: 400m}}}]}";
-  const Amounts amounts = requests_of(*builders::typed_pod(spec));
+  const ResourceAmounts amounts = requests_of(*builders::typed_pod(spec));
   CHECK(amounts.cpu_milli == 460);  // the last init container beside the sidecar, and the overhead
   CHECK(amounts.memory_bytes == 5 << 20);
 }
