@@ -42,7 +42,7 @@ std::vector<netlink::IpAddress> other_node_ips(const client::Informer& nodes,
 sys::Finding check_node_ports(const process::ServerOptions& options) {
   // The host's own address stands for the others in its subnet.
   const auto address =
-      netlink::IpAddress::parse(options.node_ip.empty() ? own_address("skiff0") : options.node_ip);
+      netlink::IpAddress::parse(options.node_ip.empty() ? host_address("skiff0") : options.node_ip);
   firewall::NodeTraffic traffic{{}, ports_for_nodes(options), true};
   if (address) traffic.sources.push_back(*address);
   const auto report = firewall::inspect_ports(traffic);
@@ -64,12 +64,12 @@ Task<void> watch_blocked_ports(Env env, const process::ServerOptions* options,
     Duration pause = kPeriod;
     if (report) {
       if (!report->problem.empty() && report->problem != out->what) {
-        log::warn("app", report->problem, {{"run", report->command}});
+        log::warn("agent", report->problem, {{"run", report->command}});
       }
       *out = {report->problem, "on that node, run: " + report->command};
       pause += kPausePerRule * static_cast<std::int64_t>(report->rules);
     } else {
-      log::debug("app", "failed to inspect the host firewall", {{"error", report.error()}});
+      log::debug("agent", "failed to inspect the host firewall", {{"error", report.error()}});
     }
     co_await env.clock->sleep_for(pause);
   }

@@ -63,15 +63,16 @@ http::TlsServerOptions kubelet_tls(const membership::Identity& identity) {
 
 // CSI driver manifests mount /var/lib/kubelet, so alias `root` there unless another kubelet uses
 // that path.
-std::string kubelet_alias(const std::string& root, bool only_one) {
-  constexpr const char* kKnown = "/var/lib/kubelet";
+std::string kubelet_alias(const std::string& root, bool is_default_data_dir) {
+  constexpr const char* kStandardRoot = "/var/lib/kubelet";
   std::error_code ec;
-  if (only_one && !std::filesystem::exists(std::filesystem::symlink_status(kKnown, ec))) {
+  if (is_default_data_dir &&
+      !std::filesystem::exists(std::filesystem::symlink_status(kStandardRoot, ec))) {
     // Relative, so that it also resolves in a pod that mounts the host's root at /host.
     const auto target = std::filesystem::relative(root, "/var/lib", ec);
-    std::filesystem::create_directory_symlink(target, kKnown, ec);
+    std::filesystem::create_directory_symlink(target, kStandardRoot, ec);
   }
-  return std::filesystem::equivalent(root, kKnown, ec) ? kKnown : "";
+  return std::filesystem::equivalent(root, kStandardRoot, ec) ? kStandardRoot : "";
 }
 
 // Log collectors expect /var/log/pods, which is not writable on every host.
@@ -80,7 +81,7 @@ std::string pod_log_dir(const std::string& data_dir) {
   (void)sys::create_host_directories(kStandard);
   if (::access(kStandard, W_OK) == 0) return kStandard;
   std::string fallback = data_dir + "/logs/pods";
-  log::warn("app", "/var/log/pods is not writable; log collectors need a custom path",
+  log::warn("agent", "/var/log/pods is not writable; log collectors need a custom path",
             {{"path", fallback}});
   return fallback;
 }
@@ -97,7 +98,7 @@ Result<void> configure(const process::ServerOptions& options, kubelet::Options& 
     std::string names;
     for (const std::string& name : *ignored) names += (names.empty() ? "" : ", ") + name;
     if (!names.empty()) {
-      log::warn("app", "ignoring unsupported KubeletConfiguration fields", {{"fields", names}});
+      log::warn("agent", "ignoring unsupported KubeletConfiguration fields", {{"fields", names}});
     }
   }
   if (!options.nameservers.empty()) o.cluster_dns = options.nameservers;
@@ -167,7 +168,7 @@ Worker::~Worker() = default;
 
 Task<Result<void>> Worker::make(const membership::Identity& identity) {
   if (options_.disabled("kubelet") && ::geteuid() != 0) {
-    log::info("app", "running without root: the service proxy and the Ingress proxy are off");
+    log::info("agent", "running without root: the service proxy and the Ingress proxy are off");
     co_return Result<void>();
   }
   if (changes_host(options_)) {
@@ -180,7 +181,7 @@ Task<Result<void>> Worker::make(const membership::Identity& identity) {
   make_feature_controllers();
   if (!options_.disabled("kubelet")) {
     if (const Result<void> open = make_dns(); !open) {
-      log::warn("app", "failed to start cluster DNS; pods on this node cannot resolve Services",
+      log::warn("agent", "failed to start cluster DNS; pods on this node cannot resolve Services",
                 {{"error", open.error()}});
       problems_.add({"cluster DNS is not running: " + open.error().message, kRestartAdvice});
     }
@@ -194,7 +195,7 @@ Task<Result<void>> Worker::make(const membership::Identity& identity) {
        {std::pair(proxy_ != nullptr, "skiff-proxy"),
         std::pair(policies_ != nullptr, "skiff-policy"), std::pair(dns_ != nullptr, "skiff-dns")}) {
     const Result<void> removed = enabled ? Result<void>() : remove_ip_tables(table);
-    if (!removed) log::warn("app", "failed to delete stale rules", {{"error", removed.error()}});
+    if (!removed) log::warn("agent", "failed to delete stale rules", {{"error", removed.error()}});
   }
   co_return Result<void>();
 }
@@ -203,8 +204,8 @@ void Worker::collect_problems() {
   problems_.expect_node(informers_.get(client::resources::kNodes));
   // A rootless node has no cgroups at all, which `skiff up` says.
   if (const sys::Finding cgroups = check_controllers();
-      !cgroups.ok && sys::user_range().everybody) {
-    log::warn("app", cgroups.detail, {{"advice", cgroups.advice}});
+      !cgroups.ok && sys::user_range().maps_all_uids) {
+    log::warn("agent", cgroups.detail, {{"advice", cgroups.advice}});
     problems_.add({cgroups.detail, cgroups.advice});
   }
   const auto retried = [](const char* what, const std::string& error) {
@@ -236,16 +237,16 @@ void Worker::collect_problems() {
 }
 
 Result<void> Worker::detect_nftables() {
-  const Result<void> able = proxy::check();
-  nftables_ = able.has_value();
-  if (nftables_) return able;
+  const Result<void> supported = proxy::check();
+  nftables_ = supported.has_value();
+  if (nftables_) return supported;
   if (options_.proxy_mode == "nftables") {
-    return annotate(able.error(), "--proxy-mode nftables");
+    return annotate(supported.error(), "--proxy-mode nftables");
   }
-  log::warn("app",
+  log::warn("agent",
             "nftables is unavailable, using the userspace proxy: pod egress is not masqueraded, "
             "and pods selected by a NetworkPolicy cannot run on this node",
-            {{"error", able.error()}});
+            {{"error", supported.error()}});
   return {};
 }
 
@@ -350,12 +351,13 @@ Task<void> Worker::stop() {
 
 void Worker::set_identity(const membership::Identity& identity) {
   kubelet_options_.tls = kubelet_tls(identity);
-  kubelet_options_.as_client = membership::tls_identity(identity.node_api_user);
+  kubelet_options_.client_identity = membership::tls_identity(identity.node_api_user);
   if (!kubelet_) return;
   if (const auto ok = kubelet_->set_tls(kubelet_tls(identity),
                                         membership::tls_identity(identity.node_api_user));
       !ok) {
-    log::error("app", "failed to reload the kubelet serving certificate", {{"error", ok.error()}});
+    log::error("agent", "failed to reload the kubelet serving certificate",
+               {{"error", ok.error()}});
   }
 }
 
@@ -406,12 +408,12 @@ Result<void> Worker::make_dns() {
 }
 
 Task<Result<void>> Worker::make_network() {
-  const Result<void> able = network::check();
-  if (!able) {
-    log::warn("app",
+  const Result<void> supported = network::check();
+  if (!supported) {
+    log::warn("agent",
               "pod networking is unavailable; only pods with hostNetwork will run on this node",
-              {{"error", able.error()}});
-    problems_.add({"only pods with hostNetwork run: " + able.error().message, kRestartAdvice});
+              {{"error", supported.error()}});
+    problems_.add({"only pods with hostNetwork run: " + supported.error().message, kRestartAdvice});
     co_return Result<void>();
   }
   if (options_.pod_network == "cni") {
@@ -426,23 +428,24 @@ Task<Result<void>> Worker::make_network() {
   o.nftables = nftables_;
   o.wireguard = wireguard;
   network_ = std::make_unique<network::Network>(env_, std::move(o));
-  network::RouteOptions to_others;
-  to_others.node_name = options_.node_name;
-  to_others.cluster_cidr = ranges_.cluster;
-  to_others.wireguard = wireguard;
-  routes_ =
-      std::make_unique<network::RouteController>(env_, client_, informers_, std::move(to_others));
+  network::RouteOptions route_options;
+  route_options.node_name = options_.node_name;
+  route_options.cluster_cidr = ranges_.cluster;
+  route_options.wireguard = wireguard;
+  routes_ = std::make_unique<network::RouteController>(env_, client_, informers_,
+                                                       std::move(route_options));
   const Result<void> opened = co_await routes_->open();
   if (!opened) co_return annotate(opened.error(), "--pod-network " + options_.pod_network);
-  network::PolicyOptions rules;
-  rules.node_name = options_.node_name;
-  rules.cluster_dns = addresses_in(options_.cluster_dns());
-  rules.cluster_cidr = ranges_.cluster;
-  rules.nftables = nftables_;
+  network::PolicyOptions policy_options;
+  policy_options.node_name = options_.node_name;
+  policy_options.cluster_dns = addresses_in(options_.cluster_dns());
+  policy_options.cluster_cidr = ranges_.cluster;
+  policy_options.nftables = nftables_;
   if (!options_.disabled("network-policy")) {
     const Env env = component_env(env_, "network-policy");
     const ComponentScope scope(env);
-    policies_ = std::make_unique<network::PolicyController>(env, informers_, std::move(rules));
+    policies_ =
+        std::make_unique<network::PolicyController>(env, informers_, std::move(policy_options));
   }
   const firewall::PodTraffic traffic{
       ranges_.cluster, static_cast<std::uint16_t>(options_.agent ? 0 : options_.https_port)};
@@ -457,7 +460,7 @@ Task<Result<void>> Worker::make_network() {
 
 Task<void> Worker::make_cni_network() {
   if (leaves_policies_to_plugin(options_)) {
-    log::warn("app",
+    log::warn("agent",
               "skiff does not enforce NetworkPolicies with --pod-network cni; if the CNI plugin "
               "does, add --disable network-policy to turn off this warning");
   }
@@ -486,7 +489,7 @@ Task<Result<void>> Worker::open_network(netlink::Ranges ranges) {
   const bool inside = std::ranges::all_of(
       ranges.list, [this](const auto& range) { return ranges_.cluster.contains(range.address); });
   if (!inside || ranges.list.size() != ranges_.cluster.list.size()) {
-    log::warn("app",
+    log::warn("agent",
               "the node's pod CIDRs do not match --cluster-cidr; delete the Node and restart to "
               "allocate new ones",
               {{"podCIDRs", ranges.to_string()}, {"clusterCIDR", ranges_.cluster.to_string()}});
@@ -499,10 +502,10 @@ Task<Result<void>> Worker::open_network(netlink::Ranges ranges) {
 
 Task<Result<void>> Worker::open_images() {
   for (bool reported = false;; reported = true) {
-    SKIFF_CO_TRY(const bool ours, try_lock_images(options_.data_dir));
-    if (ours) break;
+    SKIFF_CO_TRY(const bool locked, try_lock_images(options_.data_dir));
+    if (locked) break;
     if (!reported)
-      log::info("app", "waiting for another skiff process to release the image store lock");
+      log::info("agent", "waiting for another skiff process to release the image store lock");
     co_await env_.clock->sleep_for(100ms);
   }
   runtime::ImageOptions image_options;
@@ -530,7 +533,7 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   auto created = runtime::make_runtime(component_env(env_, "runtime"), std::move(runtime_options));
   if (!created) {
     log::warn(
-        "app",
+        "agent",
         "failed to start the container runtime; no pods will run on this node; run skiff check",
         {{"error", created.error()}});
     problems_.add(
@@ -577,7 +580,7 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   o.port = static_cast<std::uint16_t>(options_.kubelet_port);
   o.bind_address = options_.bind_address;
   o.tls = kubelet_tls(identity);
-  o.as_client = membership::tls_identity(identity.node_api_user);
+  o.client_identity = membership::tls_identity(identity.node_api_user);
   std::error_code ec;
   std::filesystem::create_directories(o.root_dir, ec);
   o.root_alias = kubelet_alias(o.root_dir, options_.data_dir == cli::default_data_dir());

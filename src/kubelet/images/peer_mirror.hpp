@@ -14,11 +14,11 @@
 
 namespace skiff::kubelet {
 
-// Returns the addresses ("https://10.0.0.2:10250") of ready, non-simulated nodes other than `own`,
-// starting with those that report the image. Pure.
+// Returns the addresses ("https://10.0.0.2:10250") of ready, non-simulated nodes other than
+// `own_name`, starting with those that report the image. Pure.
 std::vector<std::string> peers_for(const std::string& image,
                                    const std::vector<Ptr<corev1::Node>>& nodes,
-                                   const std::string& own);
+                                   const std::string& own_name);
 
 class PeerImageMirror {
  public:
@@ -28,7 +28,7 @@ class PeerImageMirror {
   // Implements `runtime::PeerImageMirror`. Fails with not_found if no peer has the layer or `self`
   // is null. `self` is held because a pull may outlive the kubelet.
   static Task<Result<std::unique_ptr<http::ResponseStream>>> request_layer(
-      std::shared_ptr<PeerImageMirror> self, std::string image, runtime::LayerName layer,
+      std::shared_ptr<PeerImageMirror> self, std::string image, runtime::LayerDigests layer,
       std::uint64_t offset);
   Result<void> set_tls(std::string ca_pem, http::TlsIdentity identity);
 

@@ -29,19 +29,7 @@ namespace {
 
 namespace fs = std::filesystem;
 
-Result<std::string> read_file(const std::string& path) {
-  const UniqueFd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-  if (!fd) return errno_error(errno, "failed to read " + path);
-  std::string text;
-  std::array<char, 65'536> buffer{};
-  for (;;) {
-    const ssize_t n = ::read(fd.get(), buffer.data(), buffer.size());
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return errno_error(errno, "failed to read " + path);
-    if (n == 0) return text;
-    text.append(buffer.data(), static_cast<std::size_t>(n));
-  }
-}
+constexpr std::size_t kMaxStoreFileBytes = 256U << 20U;  // of the index or a blob
 
 std::vector<std::string> names_in(const std::string& directory) {
   std::vector<std::string> names;
@@ -54,7 +42,7 @@ std::vector<std::string> names_in(const std::string& directory) {
 
 // Running containers may use a replaced layer, so it is kept until the next boot.
 std::string replaced_prefix() {
-  const auto boot = read_file("/proc/sys/kernel/random/boot_id");
+  const auto boot = files::read("/proc/sys/kernel/random/boot_id");
   return fmt::format("replaced-{}-", boot ? trim(*boot) : "");
 }
 
@@ -86,24 +74,24 @@ std::string layer_checksum(const std::string& layer, LayerCheck check) {
   return fmt::format("{:016x}", sum);
 }
 
-// The file checksums/ID: three words.
+// The file checksums/ID: three fields.
 struct LayerRecord {
   std::uint64_t size = 0;
   std::string metadata, content;  // layer_checksum()
 };
 
 LayerRecord read_layer_record(const std::string& path) {
-  const auto text = read_file(path);
-  const auto words = split_nonempty<std::string>(text ? *text : "", " \n");
-  if (words.size() != 3) return {};
-  return {parse_integer<std::uint64_t>(words[0]).value_or(0), words[1], words[2]};
+  const auto text = files::read(path);
+  const auto fields = split_nonempty<std::string>(text ? *text : "", " \n");
+  if (fields.size() != 3) return {};
+  return {parse_integer<std::uint64_t>(fields[0]).value_or(0), fields[1], fields[2]};
 }
 
 bool is_digest_name(const std::string& name) { return !sha256_of_digest("sha256:" + name).empty(); }
 
 // Code::conflict if a newer version wrote it.
 Result<ImageIndex> read_index_file(const std::string& path) {
-  SKIFF_TRY(const std::string json, read_file(path));
+  SKIFF_TRY(const std::string json, files::read(path, kMaxStoreFileBytes));
   SKIFF_TRY(ImageIndex index, ImageIndex::parse(json));
   const auto listed = [&](const std::string& id) { return index.layers.contains(id); };
   for (const auto& [id, image] : index.images) {
@@ -175,7 +163,7 @@ void ImageDisk::adopt_unlisted(ImageIndex& index) const {
   }
   const auto present = [&](const std::string& id) { return index.layers.contains(id); };
   for (const auto& hex : names_in(root_ + "/blobs/sha256")) {
-    const auto text = read_file(blob_path(hex));
+    const auto text = files::read(blob_path(hex), kMaxStoreFileBytes);
     if (!text || sha256_hex(*text) != hex || index.images.contains("sha256:" + hex)) continue;
     const auto config = parse_config(*text);
     if (!config || config->diff_ids.empty() || !std::ranges::all_of(config->diff_ids, present)) {
@@ -202,7 +190,8 @@ Result<void> ImageDisk::write_index(const std::string& json) const {
 }
 
 Result<void> ImageDisk::write_blob(const std::string& hex, std::string_view content) const {
-  if (const auto old = read_file(blob_path(hex)); old && *old == content) return {};
+  if (const auto old = files::read(blob_path(hex), kMaxStoreFileBytes); old && *old == content)
+    return {};
   return files::write_private(blob_path(hex), content);
 }
 
@@ -260,14 +249,14 @@ Result<void> ImageDisk::commit_layer(const std::string& staging, const NewLayer&
 }
 
 Result<NewLayer> ImageDisk::unpack(const ByteSource& source, const std::string& diff_id,
-                                   const std::string& packed, const UnpackLimits& limits) const {
+                                   const std::string& digest, const UnpackLimits& limits) const {
   return create_layer(diff_id, [&](const std::string& jail) -> Result<std::uint64_t> {
     SKIFF_TRY(const UnpackedLayer layer, confined_
                                              ? unpack_layer_confined(source, jail, limits)
                                              : unpack_layer(source, jail + kJailedLayer, limits));
-    if (!packed.empty() && layer.packed != packed) {
+    if (!digest.empty() && layer.digest != digest) {
       return invalid(fmt::format("layer sha256:{} is corrupt: its bytes have the digest sha256:{}",
-                                 packed, layer.packed));
+                                 digest, layer.digest));
     }
     if (layer.diff_id != diff_id) {
       return invalid(
@@ -280,11 +269,11 @@ Result<NewLayer> ImageDisk::unpack(const ByteSource& source, const std::string& 
 }
 
 Result<NewLayer> ImageDisk::unpack_file(const std::string& path, const std::string& diff_id,
-                                        const std::string& packed,
+                                        const std::string& digest,
                                         const UnpackLimits& limits) const {
   const UniqueFd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   if (!fd) return errno_error(errno, "failed to read " + path);
-  return unpack(read_from(fd.get()), diff_id, packed, limits);
+  return unpack(read_from(fd.get()), diff_id, digest, limits);
 }
 
 std::vector<std::string> generated_layer_ids(const std::vector<std::string>& diff_ids) {
@@ -336,42 +325,43 @@ Result<void> ImageDisk::sync() const {
   return {};
 }
 
-void ImageDisk::keep_packed(const std::string& path, const LayerName& layer,
-                            PackedRule rule) const {
+void ImageDisk::keep_compressed(const std::string& path, const LayerDigests& layer,
+                                BlobRetention retention) const {
   struct statvfs disk {};
   const bool has_space = ::statvfs(root_.c_str(), &disk) == 0 &&
-                         disk.f_bavail * 100 >= disk.f_blocks * rule.free_percent;
-  if (!has_space || ::rename(path.c_str(), packed_path(layer).c_str()) != 0) ::unlink(path.c_str());
+                         disk.f_bavail * 100 >= disk.f_blocks * retention.free_percent;
+  if (!has_space || ::rename(path.c_str(), compressed_path(layer).c_str()) != 0)
+    ::unlink(path.c_str());
   for (const auto& name : names_in(root_ + "/packed")) {
     const std::string old = root_ + "/packed/" + name;
     struct stat s {};
-    if (!has_space || (::stat(old.c_str(), &s) == 0 && s.st_mtime < rule.oldest))
+    if (!has_space || (::stat(old.c_str(), &s) == 0 && s.st_mtime < retention.oldest))
       ::unlink(old.c_str());
   }
 }
 
-Result<int> ImageDisk::open_packed(const LayerName& layer) const {
+Result<int> ImageDisk::open_compressed(const LayerDigests& layer) const {
   const Error none{Code::not_found, "no such layer"};
-  for (const auto* name : {&layer.diff_id, &layer.packed}) {
+  for (const auto* name : {&layer.diff_id, &layer.digest}) {
     if (!is_digest_name(*name)) return none;
   }
-  const int fd = ::open(packed_path(layer).c_str(), O_RDONLY | O_CLOEXEC);
+  const int fd = ::open(compressed_path(layer).c_str(), O_RDONLY | O_CLOEXEC);
   if (fd < 0) return none;
   return fd;
 }
 
-void ImageDisk::drop_packed(const std::string& prefix) const {
+void ImageDisk::remove_compressed(const std::string& prefix) const {
   for (const auto& name : names_in(root_ + "/packed")) {
     if (name.starts_with(prefix)) ::unlink((root_ + "/packed/" + name).c_str());
   }
 }
 
 void ImageDisk::remove_layer(const std::string& diff_id) const {
-  drop_packed(diff_id + ".");
+  remove_compressed(diff_id + ".");
   ::unlink(record_path(diff_id).c_str());
-  // Out of sight first: a removal cut short must not leave half a layer in its place.
-  const std::string doomed = fmt::format("{}/ingest/removed-{}", root_, diff_id);
-  if (::rename(layer_path(diff_id).c_str(), doomed.c_str()) == 0) remove_tree(doomed);
+  // Rename it first, so that an interrupted removal does not leave a partial layer.
+  const std::string trash_path = fmt::format("{}/ingest/removed-{}", root_, diff_id);
+  if (::rename(layer_path(diff_id).c_str(), trash_path.c_str()) == 0) remove_tree(trash_path);
 }
 
 std::vector<std::string> ImageDisk::orphans(const std::vector<std::string>& layers,
@@ -415,7 +405,7 @@ Result<std::string> ImageDisk::make_builtin(const std::string& hex,
   if (::stat(executable.c_str(), &s) != 0)
     return errno_error(errno, "failed to read " + executable);
   const bool usable = (s.st_mode & 0555U) == 0555U;
-  // A link costs nothing; other file systems and odd modes need a copy (shared blocks if they can).
+  // Prefer a hard link. Another file system or an unsuitable mode requires a reflink or a copy.
   if (!usable ||
       ::linkat(AT_FDCWD, executable.c_str(), AT_FDCWD, file.c_str(), AT_SYMLINK_FOLLOW) != 0) {
     const UniqueFd from(::open(executable.c_str(), O_RDONLY | O_CLOEXEC));
