@@ -34,7 +34,7 @@ Task<Result<void>> remove_builtin_object(client::Client* client, Ref ref,
   options.resource_version = (*object)->resource_version();
   const Result<ObjectPtr> removed = co_await client->remove(ref, options);
   if (!removed) co_return removed.error();
-  log::info("app", "deleted an object of a built-in add-on",
+  log::info("feature", "deleted an object of a built-in add-on",
             {{"kind", (*object)->kind()}, {"name", (*object)->name()}});
   co_return Result<void>();
 }
@@ -57,7 +57,7 @@ Task<void> retry_builtin_sync(Env env, std::function<Task<Result<void>>()> sync)
   for (Backoff backoff(1s, 5min);;) {
     const Result<void> done = co_await sync();
     if (done) co_return;
-    log::warn("app", "failed to update the objects of built-in add-ons; retrying",
+    log::warn("feature", "failed to update the objects of built-in add-ons; retrying",
               {{"error", done.error()}});
     co_await env.clock->sleep_for(backoff.next());
   }

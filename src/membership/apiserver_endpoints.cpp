@@ -121,7 +121,7 @@ Task<Result<void>> ApiServerEndpoints::sync(std::vector<std::string> members,
     if (results[i].ready() || (listed && !failed_before.contains(server))) {
       wanted.push_back(server);
     } else if (listed) {
-      log::warn("app", "removing a server from the kubernetes Service",
+      log::warn("membership", "removing a server from the kubernetes Service",
                 {{"server", server}, {"error", results[i].cause}});
     }
   }

@@ -35,7 +35,7 @@ Result<KeyPair> load_or_issue(const Env& env, const CertificateAuthority& ca,
   wanted.valid_from_epoch = true;
   const Result<KeyPair> kept = pki::load_key_pair(directory, name);
   if (!kept && kept.error().code != Code::not_found) {
-    log::warn("app", "reissuing an unusable certificate", {{"error", kept.error()}});
+    log::warn("membership", "reissuing an unusable certificate", {{"error", kept.error()}});
   }
   if (kept) {
     const Result<Certificate> certificate = Certificate::from_pem(kept->certificate_pem);
@@ -60,7 +60,7 @@ Result<CertificateAuthority> load_front_proxy_ca(const Env& env, const std::stri
   };
   Result<CertificateAuthority> kept = load();
   if (kept) return kept;
-  log::warn("app", "replacing the unusable front proxy CA", {{"error", kept.error()}});
+  log::warn("membership", "replacing the unusable front proxy CA", {{"error", kept.error()}});
   for (const char* name : {"/front-proxy-ca.crt", "/front-proxy-ca.key"}) {
     std::error_code ec;
     std::filesystem::remove(directory + name, ec);
@@ -174,7 +174,7 @@ Result<Identity> load_or_create_identity(const Env& env, const process::ServerOp
   // On a full or read-only disk, the certificates are used from memory and reissued at the next
   // start.
   if (const Result<void> saved = pki::save_replaceable_key_pairs(directory, issued); !saved) {
-    log::error("app", "failed to save a certificate", {{"error", saved.error()}});
+    log::error("membership", "failed to save a certificate", {{"error", saved.error()}});
   }
   SKIFF_TRY(out.service_account_key_pem,
             load_or_create_key(env, directory + "/service-account.key"));
@@ -201,13 +201,13 @@ Task<void> rotate_identity(Env env, process::ServerOptions options, std::string 
       const std::string reason =
           fresh ? "the CA certificate is about to expire" : fresh.error().message;
       count_renewal_errors(env, 1);
-      log::error("app", "failed to renew certificates; retrying", {{"error", reason}});
+      log::error("membership", "failed to renew certificates; retrying", {{"error", reason}});
       co_await race(env.clock->sleep_for(kRetry), env.clock->wait_for_wall_step());
       continue;
     }
     renew_at = fresh->renew_at;
     renewed(*fresh);
-    log::info("app", "certificates renewed", {{"next_renewal", format_time(renew_at)}});
+    log::info("membership", "certificates renewed", {{"next_renewal", format_time(renew_at)}});
   }
 }
 

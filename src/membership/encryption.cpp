@@ -191,7 +191,7 @@ Task<Result<void>> Encryption::reload() {
                         "skiff encryption status reports it as no longer needed"};
   }
   encryptor_->set_keys(std::move(fresh));
-  log::info("app", "encryption keys reloaded", {{"active_key", has.front()}});
+  log::info("membership", "encryption keys reloaded", {{"active_key", has.front()}});
   trigger();
   co_return Result<void>();
 }
@@ -209,7 +209,7 @@ Task<Result<void>> Encryption::add_key(std::string key, bool encrypt) {
   const auto write = [&] { return write_keys(directory, keys); };
   SKIFF_CO_CHECK(co_await env_.blocking->run(write));
   encryptor_->set_keys(keys);
-  log::info("app", encrypt ? "new encryption key activated" : "new encryption key added",
+  log::info("membership", encrypt ? "new encryption key activated" : "new encryption key added",
             {{"key", more.ids().front()}});
   trigger();
   co_return Result<void>();

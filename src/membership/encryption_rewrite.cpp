@@ -110,9 +110,9 @@ Task<void> Encryption::rewrite() {
     }
     progress_ = {id, kinds_, store_->revision()};
     if (const auto ok = write_progress(); !ok) {
-      log::warn("app", "failed to save re-encryption progress", {{"error", ok.error()}});
+      log::warn("membership", "failed to save re-encryption progress", {{"error", ok.error()}});
     }
-    log::info("app", "re-encryption with the newest key completed",
+    log::info("membership", "re-encryption with the newest key completed",
               {{"key", id}, {"objects", done_}});
   }
   rewriting_ = false;
@@ -133,11 +133,11 @@ Task<void> Encryption::retire() {
       origin_,
       "# Older keys were removed: nothing was encrypted with them any more.\n" + kept.to_text());
   if (!written) {
-    log::warn("app", "failed to remove old encryption keys", {{"error", written.error()}});
+    log::warn("membership", "failed to remove old encryption keys", {{"error", written.error()}});
     co_return;
   }
   encryptor_->set_keys(kept);
-  log::info("app", "old encryption keys removed");
+  log::info("membership", "old encryption keys removed");
 }
 
 }  // namespace skiff::membership

@@ -82,7 +82,7 @@ Result<http::Handler*> EtcdMembership::connect(const Identity& identity) {
   SKIFF_TRY(election_, etcd::open_election(component_env(env_, "leader-election"), settings_,
                                            me.name, me.to_json()));
   if (path_exists(options_.data_dir + "/state.db")) {
-    log::warn("app", "ignoring the local database because the datastore is etcd",
+    log::warn("membership", "ignoring the local database because the datastore is etcd",
               {{"file", options_.data_dir + "/state.db"}});
   }
   peers_ = std::make_unique<http::Client>(env_, http::ClientOptions{.tls = peer_tls(identity)});

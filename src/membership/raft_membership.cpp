@@ -201,7 +201,7 @@ Result<std::unique_ptr<store::Log>> RaftMembership::open_log(
   if (!o.inner) o.inner = store::make_memory_log();
   o.set_inner_aside = [this, sqlite]() -> Result<std::unique_ptr<store::Log>> {
     SKIFF_TRY(const std::string directory, process::set_database_aside(options_.data_dir));
-    log::warn("app", "moved the damaged database away", {{"directory", directory}});
+    log::warn("membership", "moved the damaged database away", {{"directory", directory}});
     return store::open_sqlite_log(env_, sqlite);
   };
   return make_log(std::move(o));
@@ -218,7 +218,7 @@ Task<void> RaftMembership::wait_until_verified() {
     if (std::exchange(advised, true)) continue;
     const Error waiting =
         unavailable(status.failure + "; do the following only if all servers run or are lost");
-    log::error("app", "this server cannot start yet",
+    log::error("membership", "this server cannot start yet",
                {{"error", process::with_recovery_advice(waiting, options_)}});
   }
 }
@@ -226,7 +226,7 @@ Task<void> RaftMembership::wait_until_verified() {
 Task<void> RaftMembership::wait_for_state(store::Store* store) {
   co_await wait_until_verified();
   if (arrived()) co_return;
-  log::info("app", "waiting for the cluster's state");
+  log::info("membership", "waiting for the cluster's state");
   for (;;) {
     if (arrived()) {
       const auto current = co_await store->barrier();
@@ -288,7 +288,7 @@ Task<void> RaftMembership::transfer_leadership() {
   });
   if (s.leader != s.id || !other) co_return;
   const Result<void> done = co_await log_->transfer_leadership(0);
-  if (!done) log::warn("app", "failed to transfer leadership", {{"error", done.error()}});
+  if (!done) log::warn("membership", "failed to transfer leadership", {{"error", done.error()}});
 }
 
 Task<void> RaftMembership::stop() {
@@ -331,10 +331,11 @@ Task<void> RaftMembership::become_voter() {
     if (me && me->server.role == raft::Role::voter) co_return;
     const Result<void> promoted = co_await log_->promote(me_.id);
     if (promoted) {
-      log::info("app", "server promoted to voter");
+      log::info("membership", "server promoted to voter");
       co_return;
     }
-    log::debug("app", "failed to promote server to voter; retrying", {{"error", promoted.error()}});
+    log::debug("membership", "failed to promote server to voter; retrying",
+               {{"error", promoted.error()}});
     co_await env_.clock->sleep_for(kRetry);
   }
 }
@@ -343,9 +344,9 @@ Task<void> RaftMembership::watch_removal(std::function<void()> removed) {
   while (log_->status().state != "removed") co_await log_->status_changed();
   me_.removed = true;
   if (const auto ok = me_.write(options_.data_dir); !ok) {
-    log::warn("app", "failed to record this server's removal", {{"error", ok.error()}});
+    log::warn("membership", "failed to record this server's removal", {{"error", ok.error()}});
   }
-  log::warn("app", "this server was removed from its cluster; stopping");
+  log::warn("membership", "this server was removed from its cluster; stopping");
   removed();
 }
 

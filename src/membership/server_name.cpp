@@ -13,7 +13,8 @@ Task<void> record_server_name(registry::Registry* registry, std::string name,
     const Result<void> bound = co_await bindings.bind_server(name, hosts);
     if (bound) co_return;
     if (bound.error().code == Code::forbidden) {
-      log::error("app", "failed to reserve the server's node name", {{"error", bound.error()}});
+      log::error("membership", "failed to reserve the server's node name",
+                 {{"error", bound.error()}});
     }
     co_await registry->env().clock->sleep_for(backoff.next());
   }

@@ -126,7 +126,7 @@ Task<Result<std::string>> resolve_join_token(Env env, std::vector<std::string> s
     }
     wait->report_unreachable(servers[attempt % servers.size()], resolved.error());
     if (attempt < servers.size())
-      log::warn("app", "waiting for the server", {{"error", resolved.error()}});
+      log::warn("membership", "waiting for the server", {{"error", resolved.error()}});
     co_await env.clock->sleep_for(1s);
   }
 }
@@ -167,7 +167,7 @@ Task<Result<void>> SharedTokens::store_token(JoinRole role, std::string secret) 
 Task<void> SharedTokens::reconcile() {
   if (options_.server.empty() && !options_.token.empty() &&
       !process::is_shared_token(options_.token)) {
-    log::warn("app",
+    log::warn("membership",
               "--token cannot be used to join: a pre-shared token has at least 16 characters "
               "and does not start with skiff10::");
   }
@@ -177,7 +177,8 @@ Task<void> SharedTokens::reconcile() {
       Task<Result<void>> storing = store_token(role, secret);
       const Result<void> stored = co_await std::move(storing);
       if (stored) break;
-      log::warn("app", "failed to store a pre-shared token; retrying", {{"error", stored.error()}});
+      log::warn("membership", "failed to store a pre-shared token; retrying",
+                {{"error", stored.error()}});
       co_await env_.clock->sleep_for(10s);
     }
   }

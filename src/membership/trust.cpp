@@ -76,7 +76,7 @@ Result<std::string> load_or_create_permanent_id(const std::string& pki_directory
   if (!trim(text).empty()) return id;
   // The file is needed only once the CA changes, so a full disk must not prevent the start.
   if (const Result<void> saved = files::write_public(path, id + "\n"); !saved) {
-    log::error("app", "failed to save the cluster ID", {{"error", saved.error()}});
+    log::error("membership", "failed to save the cluster ID", {{"error", saved.error()}});
   }
   return id;
 }

@@ -99,7 +99,7 @@ Task<void> TunnelClient::maintain_idle_connection(TaskGroup* group) {
       group->spawn("tunnel in use", std::move(leading));
       continue;
     }
-    log::debug("app", "failed to open a tunnel to the server",
+    log::debug("membership", "failed to open a tunnel to the server",
                {{"server", options_.server}, {"error", target.error()}});
     auto delay = env_.clock->sleep_for(backoff.next());
     co_await race(std::move(delay), tls_changed_.wait());
@@ -109,7 +109,7 @@ Task<void> TunnelClient::maintain_idle_connection(TaskGroup* group) {
 Task<void> TunnelClient::relay(std::unique_ptr<http::ByteStream> server, std::string target) {
   const auto to = TunnelTarget::parse(target, options_);
   if (!to) {
-    log::warn("app", "failed to connect to the tunnel target", {{"error", to.error()}});
+    log::warn("membership", "failed to connect to the tunnel target", {{"error", to.error()}});
     co_return;
   }
   const auto there = co_await TcpStream::connect(env_, to->host, to->port, kConnectTimeout);

@@ -104,7 +104,7 @@ Task<bool> TunnelServer::reachable(std::string name, std::string peer) {
 }
 
 Task<void> TunnelServer::monitor(std::string name, std::shared_ptr<TunneledNode> site) {
-  log::info("app", "node tunnel connected", {{"node", name}});
+  log::info("membership", "node tunnel connected", {{"node", name}});
   for (Backoff backoff(kMinProbeInterval, kMaxProbeInterval);;) {
     co_await env_.clock->sleep_for(backoff.next());
     auto probe = reachable(name, site->peer);
@@ -114,7 +114,7 @@ Task<void> TunnelServer::monitor(std::string name, std::shared_ptr<TunneledNode>
       if (env_.clock->now() >= site->last_active + kSpareTimeout) break;
     } else if (direct && was_direct) {
       // The extra round has let requests that were already routed to the tunnel connect.
-      log::info("app", "a node is reached directly", {{"node", name}});
+      log::info("membership", "a node is reached directly", {{"node", name}});
       break;
     }
     if (direct) backoff.reset();
@@ -189,7 +189,8 @@ std::string TunnelServer::local_endpoint(const std::string& node, const std::str
   if (!ec) listener->acceptor.bind(here, ec);
   if (!ec) listener->acceptor.listen(asio::socket_base::max_listen_connections, ec);
   if (ec) {
-    log::warn("app", "failed to open a tunnel listener", {{"node", node}, {"error", ec.message()}});
+    log::warn("membership", "failed to open a tunnel listener",
+              {{"node", node}, {"error", ec.message()}});
     listeners_.erase(entry);
     return kLocal + "0";  // port 0 refuses connections
   }
@@ -241,7 +242,7 @@ Task<void> TunnelServer::relay_stream(std::unique_ptr<Connection> connection) {
     // A burst of any size is served as long as the node keeps opening connections.
     const TimePoint deadline = std::max(start, site->last_active) + kSpareTimeout;
     if (env_.clock->now() >= deadline) {
-      log::warn("app", "no tunnel connection is available for the node", {{"node", node}});
+      log::warn("membership", "no tunnel connection is available for the node", {{"node", node}});
       co_return;
     }
     auto available = has_spare(site.get());

@@ -34,7 +34,7 @@ std::vector<CrashCount> read_crash_counts(const std::string& path) {
   if (!text && text.error().code == Code::not_found) return {};
   const auto document = text ? api::parse_json(*text) : text.error();
   if (!document) {
-    log::warn("app", "failed to read the quarantine list; no object is quarantined",
+    log::warn("process", "failed to read the quarantine list; no object is quarantined",
               {{"path", path}, {"error", document.error()}});
     return {};
   }
@@ -121,10 +121,11 @@ std::string CrashHistory::archive_latest(WallTime now) const {
   if (ec) return latest_report();  // not counted, or each start would count it again
 
   const CrashReport report = parse_crash_report(*text);
-  log::error("app", "the previous process crashed", {{"cause", report.cause}, {"report", path}});
+  log::error("process", "the previous process crashed",
+             {{"cause", report.cause}, {"report", path}});
   if (report.subject.operation.empty() || report.build_id != build_id()) return path;
   if (const Result<void> counted = count_crash(counts_file(), report.subject, now); !counted) {
-    log::error("app", "failed to write the quarantine list", {{"error", counted.error()}});
+    log::error("process", "failed to write the quarantine list", {{"error", counted.error()}});
   }
   return path;
 }

@@ -66,7 +66,8 @@ void remove_rotated_logs(const std::string& data_dir) {
   }
   for (const fs::path& path : rotated) fs::remove(path, ec);
   if (rotated.empty()) return;
-  log::warn("app", "the disk is full; removed rotated container logs", {{"files", rotated.size()}});
+  log::warn("process", "the disk is full; removed rotated container logs",
+            {{"files", rotated.size()}});
 }
 
 // Returns false if there is no room yet.
@@ -173,7 +174,7 @@ void free_space_if_full(const std::string& data_dir) {
   if (has_capacity(data_dir, 1) || !is_present(data_dir + "/reserve")) return;
   std::error_code ec;
   fs::remove_all(data_dir + "/reserve", ec);
-  log::warn("app", "the disk is full; released the reserved space", {{"directory", data_dir}});
+  log::warn("process", "the disk is full; released the reserved space", {{"directory", data_dir}});
 }
 
 Task<void> restore_reserve(Env env, std::string data_dir) {

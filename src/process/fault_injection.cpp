@@ -64,9 +64,10 @@ Task<void> inject_on_signal(Supervisor* supervisor, std::string path) {
         co_await std::move(injecting);
       }
       if (kind != "throw" || supervisor->inject_exception(line)) continue;
-      log::warn("app", "failed to inject an exception: no such component", {{"component", line}});
+      log::warn("process", "failed to inject an exception: no such component",
+                {{"component", line}});
     }
-    log::warn("app", "faults loaded", {{"count", lines.size()}});
+    log::warn("process", "faults loaded", {{"count", lines.size()}});
   }
 }
 
@@ -75,7 +76,7 @@ Task<void> inject_on_signal(Supervisor* supervisor, std::string path) {
 void start_fault_injection(Supervisor* supervisor, TaskGroup& group) {
   const char* path = std::getenv("SKIFF_TEST_FAULTS");
   if (path == nullptr) return;
-  log::warn("app", "fault injection is enabled", {{"path", path}});
+  log::warn("process", "fault injection is enabled", {{"path", path}});
   load_faults(supervisor, path);
   group.spawn("fault injection", inject_on_signal(supervisor, path));
 }

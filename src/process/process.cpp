@@ -148,7 +148,7 @@ void exit_if_stuck(asio::steady_timer* timer, std::function<std::string()> waits
   timer->expires_after(12s);
   timer->async_wait([waits_for = std::move(waits_for)](boost::system::error_code ec) {
     if (ec) return;
-    log::error("app", "graceful shutdown timed out, exiting now; no acknowledged write is lost",
+    log::error("process", "graceful shutdown timed out, exiting now; no acknowledged write is lost",
                {{"waiting_for", waits_for()}});
     std::_Exit(1);
   });

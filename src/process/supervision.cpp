@@ -55,7 +55,7 @@ Supervision::Supervision(Env env, const std::string& data_dir, std::string node_
     enqueue({{}, "Crashed", "skiff crashed and was restarted; the report is " + crash_report_});
   }
   for (const Subject& subject : history_.quarantined()) {
-    log::error("app", "quarantining an object that crashed skiff repeatedly",
+    log::error("process", "quarantining an object that crashed skiff repeatedly",
                {{"object", describe_subject(subject)}, {"component", subject.component}});
     supervisor_.quarantine(subject);
     if (subject.name.empty()) continue;
@@ -134,12 +134,12 @@ Task<void> Supervision::release_if_deleted(Subject subject) {
       !object && (object.error().code == Code::not_found ||
                   (object.error().code == Code::forbidden && ref->resource == "pods"));
   if (object ? (*object)->uid() == subject.uid : !gone) co_return;
-  log::info("app", "quarantined object deleted", {{"object", describe_subject(subject)}});
+  log::info("process", "quarantined object deleted", {{"object", describe_subject(subject)}});
   supervisor_.release(subject);
   auto forget = [this, &subject] { return history_.forget(subject); };
   const Result<void> written = co_await env().blocking->run(std::move(forget));
   if (written) co_return;
-  log::warn("app", "failed to write the quarantine list", {{"error", written.error()}});
+  log::warn("process", "failed to write the quarantine list", {{"error", written.error()}});
 }
 
 Task<bool> Supervision::publish_quarantine() {

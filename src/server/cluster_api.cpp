@@ -131,7 +131,7 @@ Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
   SKIFF_CO_CHECK(co_await std::move(admitting));
   SKIFF_CO_TRY(const auto ca, pki::load_key_pair(options_.data_dir + "/pki", "ca"));
   SKIFF_CO_TRY(const api::Value trust, membership::export_trust_files(options_.data_dir + "/pki"));
-  log::info("app", "server is joining", {{"name", role.name}, {"address", role.address}});
+  log::info("server", "server is joining", {{"name", role.name}, {"address", role.address}});
   co_return api::Value::object({{"ca", ca.certificate_pem},
                                 {"caKey", ca.key_pem},
                                 {"files", trust},
@@ -171,7 +171,7 @@ Task<ClusterApi::Response> ClusterApi::node_certificate(const http::Request* req
   leaf.lifetime = std::chrono::hours(1);
   SKIFF_CO_TRY(std::string fresh,
                authority.sign(*env_.clock, *env_.random, old.public_key(), leaf));
-  log::info("app", "renewing an expired node certificate", {{"node", name}});
+  log::info("server", "renewing an expired node certificate", {{"node", name}});
   co_return api::Value::object({{"certificate", std::move(fresh)}});
 }
 

@@ -118,15 +118,15 @@ void FailoverClient::switch_to(const std::string& url) {
   client::ClusterAccess access = remote_.access();
   access.server = url;
   if (const Result<void> switched = remote_.set_access(std::move(access)); !switched) {
-    log::error("app", "failed to switch the node's server", {{"error", switched.error()}});
+    log::error("server", "failed to switch the node's server", {{"error", switched.error()}});
     return;
   }
   ++switches_;
   switched_.notify_all();
   if (is_local()) {
-    log::info("app", "this server is ready; its node uses it again");
+    log::info("server", "this server is ready; its node uses it again");
   } else {
-    log::warn("app", "this server is not ready; its node uses another", {{"server", url}});
+    log::warn("server", "this server is not ready; its node uses another", {{"server", url}});
   }
 }
 

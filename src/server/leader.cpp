@@ -91,7 +91,7 @@ Task<void> Leader::await_leadership() {
   for (;;) {
     const Result<void> elected = co_await election_->campaign();
     if (elected) co_return;
-    log::error("app", "leader election failed; controllers and scheduler cannot run",
+    log::error("server", "leader election failed; controllers and scheduler cannot run",
                {{"error", elected.error()}});
     co_await env_.clock->sleep_for(kRetry);
   }
@@ -155,7 +155,7 @@ controllers::Options Leader::controller_options() const {
   if (authority) {
     o.authority = std::move(*authority);
   } else {
-    log::error("app", "failed to load the CA; certificate signing is disabled",
+    log::error("server", "failed to load the CA; certificate signing is disabled",
                {{"error", authority.error()}});
   }
   return o;
@@ -197,7 +197,7 @@ Task<void> Leader::follow() {
     co_await await_leadership();
     start_components();
     co_await await_leadership_loss();
-    log::info("app", "leadership lost; stopping controllers");
+    log::info("server", "leadership lost; stopping controllers");
     co_await resign();
     // Joining a TaskGroup disables cancellation for this task, so enable it again.
     co_await asio::this_coro::reset_cancellation_state(asio::enable_terminal_cancellation());

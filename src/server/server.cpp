@@ -83,11 +83,11 @@ class Server {
           "then rejoin the other servers with empty data directories.\n");
     } else {
       for (const auto& feature : options_.features) feature->on_ready(options_);
-      log::info("app", "skiff is ready",
+      log::info("server", "skiff is ready",
                 {{"server", server_url()}, {"kubeconfig", options_.kubeconfig()}});
       loop_latency_.emplace(metrics_);  // excludes the slow iterations during startup
       while (!stop_requested_) co_await ended_.wait();
-      log::info("app", "stopping; pods keep running");
+      log::info("server", "stopping; pods keep running");
       if (address_lost_) *exit_code = process::kRestartExitCode;
     }
     shutdown_timer_.cancel();  // pods have their own grace periods
@@ -160,7 +160,7 @@ class Server {
     for (const Result<void>& written : {record.write(options_.data_dir), write_kubeconfigs()}) {
       if (written) continue;
       if (written.error().code != Code::unavailable) return written;
-      log::error("app", "failed to write a file; continuing", {{"error", written.error()}});
+      log::error("server", "failed to write a file; continuing", {{"error", written.error()}});
     }
     return {};
   }
@@ -421,7 +421,7 @@ class Server {
     identity_ = fresh;
     const auto warn_on_failure = [](const char* who, const Result<void>& ok) {
       if (!ok)
-        log::error("app", "failed to load the renewed certificate",
+        log::error("server", "failed to load the renewed certificate",
                    {{"component", who}, {"error", ok.error()}});
     };
     warn_on_failure("API server", https_->set_tls(api_tls(fresh)));
@@ -445,7 +445,7 @@ class Server {
     // may take long to appear. A server with peers keeps its address while it has no other.
     const bool falls_back = !membership_->shared() && ranges_.node_addresses.empty();
     co_await agent::address_lost(&clock_, options_.node_ip, "skiff0", falls_back);
-    log::info("app", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
+    log::info("server", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
     address_lost_ = true;
     if (stop_signals_) stop_signals_->clear();  // a signal now ends the process instead
     end();
@@ -478,7 +478,7 @@ class Server {
       co_await reload_signals_->async_wait(asio::use_awaitable);
       const Result<void> read = co_await encryption_->reload();
       if (!read)
-        log::error("app", "failed to reload encryption keys; keeping the current keys",
+        log::error("server", "failed to reload encryption keys; keeping the current keys",
                    {{"error", read.error()}});
     }
   }
@@ -522,7 +522,8 @@ class Server {
     stopping_ = "the store";
     if (store_) {
       const Result<void> closed = co_await store_->close();
-      if (!closed) log::error("app", "failed to close the datastore", {{"error", closed.error()}});
+      if (!closed)
+        log::error("server", "failed to close the datastore", {{"error", closed.error()}});
     }
     store_.reset();
     stopping_ = "connections to other servers";

@@ -141,7 +141,8 @@ Task<void> ManifestController::save_record(const ManifestRecord* record) {
   auto write = [path = options_.record, copy = *record] { return copy.write(path); };
   const Result<void> written = co_await env_.blocking->run(std::move(write));
   if (!written)
-    log::warn("app", "failed to save the list of applied manifests", {{"error", written.error()}});
+    log::warn("manifests", "failed to save the list of applied manifests",
+              {{"error", written.error()}});
 }
 
 Task<bool> ManifestController::sync_files(ManifestFiles seen) {
@@ -156,7 +157,7 @@ Task<bool> ManifestController::sync_files(ManifestFiles seen) {
   Result<void> ready = co_await define_addons();
   if (ready) ready = co_await read_addons();
   if (!ready) {
-    log::debug("app", "manifests cannot be applied yet", {{"error", ready.error()}});
+    log::debug("manifests", "manifests cannot be applied yet", {{"error", ready.error()}});
     co_return false;
   }
   // Record the files before applying them, so that they are known after a crash.
@@ -171,7 +172,7 @@ Task<bool> ManifestController::sync_files(ManifestFiles seen) {
   for (const ManifestFile& file : seen.files) {
     const Result<void> synced = co_await sync_file(&file);
     if (!synced) {
-      log::warn("app", "failed to sync a manifest",
+      log::warn("manifests", "failed to sync a manifest",
                 {{"file", file.path}, {"error", synced.error()}});
     }
     settled = settled && synced && versions_.at(file.name).done;
@@ -180,7 +181,7 @@ Task<bool> ManifestController::sync_files(ManifestFiles seen) {
     const Result<bool> gone = co_await sync_missing_file(name);
     if (gone && *gone) record.applied.erase(name);
     if (gone) continue;
-    log::warn("app", "failed to update the Addon of a missing manifest",
+    log::warn("manifests", "failed to update the Addon of a missing manifest",
               {{"addon", name}, {"error", gone.error()}});
     settled = false;
   }
@@ -342,7 +343,7 @@ Task<Result<std::set<std::string>>> ManifestController::find_missing(Objects obj
     if (resource && (resource->is("batch", "jobs") || resource->is("", "pods"))) continue;
     SKIFF_CO_TRY(const registry::ItemPtr item, co_await fetch(object));
     if (item) continue;
-    log::info("app", "an object of a manifest is missing", {{"object", object.to_string()}});
+    log::info("manifests", "an object of a manifest is missing", {{"object", object.to_string()}});
     out.insert(object.identity());
   }
   co_return out;
@@ -443,7 +444,7 @@ Task<Result<bool>> ManifestController::prune(ManifestObject object) {
                        ""};
   const auto removed = co_await client_.remove(at, options);
   if (!removed && removed.error().code != Code::not_found) co_return removed.error();
-  log::info("app", "deleted object that was removed from its manifest",
+  log::info("manifests", "deleted object that was removed from its manifest",
             {{"object", object.to_string()}});
   co_return true;
 }
@@ -496,7 +497,7 @@ Task<Result<bool>> ManifestController::sync_missing_file(std::string name) {
   const auto removed = co_await client_.remove(at);
   if (!removed && removed.error().code != Code::not_found) co_return removed.error();
   addons_.erase(name);
-  log::info("app", "manifest removed", {{"file", file.path}});
+  log::info("manifests", "manifest removed", {{"file", file.path}});
   co_return true;
 }
 
