@@ -58,9 +58,8 @@ Task<Result<api::Value>> send_request(http::Client* client, http::ClientRequest 
     co_return annotate(response.error(), "cannot join at " + url.substr(0, url.find("/skiff/")));
   }
   if (response->status / 100 != 2) {
-    Error refused = client::error_from_response(response->status, response->body);
-    if (refused.message.starts_with("cannot join")) co_return refused;
-    co_return annotate(std::move(refused), "cannot join");
+    co_return annotate(client::error_from_response(response->status, response->body),
+                       "cannot join");
   }
   auto document = api::parse_json(response->body);
   if (!document) {
@@ -101,7 +100,10 @@ Task<Result<std::string>> fetch_ca(Env env, process::ServerOptions options, Join
                co_await request_ca(env, options.server, token.cluster_id));
   // Report clock skew explicitly instead of as a certificate validity error.
   const auto theirs = parse_clamped_time(response["time"].as_string());
-  if (theirs) SKIFF_CO_CHECK(check_clocks(env.clock->wall(), *theirs));
+  if (theirs) {
+    const Result<void> synchronized = check_clocks(env.clock->wall(), *theirs);
+    if (!synchronized) co_return annotate(synchronized.error(), "cannot join");
+  }
   co_return response["ca"].as_string();
 }
 
@@ -192,7 +194,7 @@ Result<void> check_token(const api::Value& document, std::string_view secret, Wa
 Result<void> check_clocks(WallTime mine, WallTime theirs) {
   const Duration ahead = mine - theirs;
   if (std::chrono::abs(ahead) <= kMaxClockSkew) return {};
-  return Error{Code::conflict, "cannot join: this machine's clock is " +
+  return Error{Code::conflict, "this machine's clock is " +
                                    format_minutes(std::chrono::abs(ahead)) +
                                    (ahead > Duration::zero() ? " ahead of" : " behind") +
                                    " the server's; synchronize it (NTP) and try again"};
@@ -214,7 +216,7 @@ Result<void> check_settings(const api::Value& mine, const api::Value& cluster) {
     const std::string flag{std::string_view(m.name)};
     const std::string& here = mine[flag].as_string();
     if (here == m.value.as_string()) continue;
-    return Error{Code::conflict, "cannot join: this cluster was started with --" + flag + " " +
+    return Error{Code::conflict, "this cluster was started with --" + flag + " " +
                                      m.value.as_string() + ", and this server has " + here +
                                      "; use the cluster's value"};
   }

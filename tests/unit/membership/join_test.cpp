@@ -90,10 +90,9 @@ TEST_CASE("excessive clock skew is reported on join") {
   CHECK(ok(check_clocks(now + std::chrono::minutes(4), now)));
   const auto ahead = check_clocks(now + std::chrono::minutes(65), now);
   REQUIRE_FALSE(ahead.has_value());
-  CHECK(
-      ahead.error().message ==
-      "cannot join: this machine's clock is 1 h 5 min ahead of the server's; synchronize it (NTP) "
-      "and try again");
+  CHECK(ahead.error().message ==
+        "this machine's clock is 1 h 5 min ahead of the server's; synchronize it (NTP) "
+        "and try again");
   const auto behind = check_clocks(now, now + std::chrono::minutes(6));
   REQUIRE_FALSE(behind.has_value());
   CHECK(behind.error().message.find("is 6 min behind the server's") != std::string::npos);
@@ -107,7 +106,7 @@ TEST_CASE("servers of one cluster must agree on its CIDRs") {
   const auto differs = check_settings(cluster_settings(here), cluster_settings(cluster));
   REQUIRE_FALSE(differs.has_value());
   CHECK(differs.error().message ==
-        "cannot join: this cluster was started with --service-cidr 10.96.0.0/16, and this server "
+        "this cluster was started with --service-cidr 10.96.0.0/16, and this server "
         "has 10.43.0.0/16; use the cluster's value");
 }
 
