@@ -3,6 +3,7 @@
 #include "handlers/encoding.hpp"
 #include "handlers/watch_socket.hpp"
 #include "serializer/protobuf.hpp"
+#include "skiff/base/mutex.hpp"
 #include "skiff/base/pacer.hpp"
 #include "skiff/http/query_flag.hpp"
 #include "skiff/http/websocket.hpp"
@@ -74,7 +75,7 @@ class WatchSession {
         response_format_(presentation),
         bookmark_interval_(bookmark_interval),
         end_(end),
-        idle_(env.executor),
+        write_mutex_(env.executor),
         pace_(pace),
         protobuf_events_(protobuf_events),
         pacer_(pacer),
@@ -105,9 +106,9 @@ class WatchSession {
     } else {
       co_await race(pump(), keep());
     }
-    // If `writing_` is still set, the stream was cut off in the middle of an event.
-    if (writing_ && !socket_) exchange_.abort();
-    if (!writing_ && socket_) co_await socket_->close();
+    // A cancelled write has cut off the stream in the middle of an event.
+    if (write_incomplete_ && !socket_) exchange_.abort();
+    if (!write_incomplete_ && socket_) co_await socket_->close();
   }
 
   Task<Result<void>> send(http::Buffers&& part) {
@@ -115,12 +116,12 @@ class WatchSession {
   }
 
   Task<bool> write(http::Buffers part) {
-    while (writing_) co_await idle_.wait();
+    Mutex::Lock lock = write_mutex_.try_lock();  // saves a coroutine frame for each event
+    if (!lock) lock = co_await write_mutex_.lock();
     if (ending_) co_return false;
-    writing_ = true;
+    write_incomplete_ = true;
     const Result<void> sent = co_await send(std::move(part));
-    writing_ = false;
-    idle_.notify_all();
+    write_incomplete_ = false;
     co_return sent.has_value();
   }
 
@@ -210,7 +211,7 @@ class WatchSession {
       }
       const bool over = clock_.now() >= end_;
       // Bookmarks are unnecessary while events are being sent.
-      if (!writing_ && !unsent_) {
+      if (!write_mutex_.locked() && !unsent_) {
         if (const registry::ItemPtr mark = watcher_->bookmark()) {
           http::Buffers part;
           append(part, {WatchEvent::Type::bookmark, mark});
@@ -220,7 +221,7 @@ class WatchSession {
       }
       if (!over) continue;
       ending_ = true;
-      while (writing_) co_await idle_.wait();
+      const Mutex::Lock lock = co_await write_mutex_.lock();  // waits for a write in progress
       co_return;
     }
   }
@@ -233,7 +234,7 @@ class WatchSession {
   ResponseFormat response_format_;
   Duration bookmark_interval_;
   TimePoint end_;
-  Signal idle_;
+  Mutex write_mutex_;
   std::unique_ptr<Signal> stopped_;  // see join()
   std::unordered_set<WatchSession*>* members_ = nullptr;
   WatchThrottle& pace_;
@@ -243,7 +244,7 @@ class WatchSession {
   TimePoint busy_until_{};
   std::uint32_t slice_ = 0;   // the pace's
   std::uint32_t spread_ = 0;  // below 512
-  bool writing_ = false;
+  bool write_incomplete_ = false;
   bool unsent_ = false;  // events were taken from the watcher that a bookmark must not overtake
   bool ending_ = false;  // no more writes begin, or a busy watch would never time out
   bool first_ = true;
