@@ -177,7 +177,7 @@ class Agent {
     membership::Identity out;
     out.ca_pem = connection_->identity().ca_pem;
     out.kubelet = connection_->identity().serving;
-    out.node_api_user = connection_->identity().client;
+    out.kubelet_client = connection_->identity().client;
     return out;
   }
 

@@ -173,7 +173,7 @@ Task<bool> ServerList::choose_ready(http::Client* http) {
   const std::vector<std::string> own(1, current_);
   std::vector<membership::Readiness> current = co_await membership::probe_servers(http, own, query);
   if (current[0].ready()) co_return true;
-  const bool responds = current[0].state != membership::Readiness::State::silent;
+  const bool responds = current[0].state != membership::Readiness::State::unreachable;
   const std::vector<membership::Readiness> results =
       co_await membership::probe_servers(http, others, query);
   const auto ready = std::ranges::find_if(results, &membership::Readiness::ready);

@@ -350,10 +350,10 @@ Task<void> Worker::stop() {
 
 void Worker::set_identity(const membership::Identity& identity) {
   kubelet_options_.tls = kubelet_tls(identity);
-  kubelet_options_.as_client = membership::tls_identity(identity.node_api_user);
+  kubelet_options_.as_client = membership::tls_identity(identity.kubelet_client);
   if (!kubelet_) return;
   if (const auto ok = kubelet_->set_tls(kubelet_tls(identity),
-                                        membership::tls_identity(identity.node_api_user));
+                                        membership::tls_identity(identity.kubelet_client));
       !ok) {
     log::error("app", "failed to reload the kubelet serving certificate", {{"error", ok.error()}});
   }
@@ -577,7 +577,7 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   o.port = static_cast<std::uint16_t>(options_.kubelet_port);
   o.bind_address = options_.bind_address;
   o.tls = kubelet_tls(identity);
-  o.as_client = membership::tls_identity(identity.node_api_user);
+  o.as_client = membership::tls_identity(identity.kubelet_client);
   std::error_code ec;
   std::filesystem::create_directories(o.root_dir, ec);
   o.root_alias = kubelet_alias(o.root_dir, options_.data_dir == cli::default_data_dir());

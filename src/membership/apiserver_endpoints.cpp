@@ -59,9 +59,9 @@ Task<Result<void>> write_endpoints(registry::Registry* registry, std::vector<std
   api::Value documents[] = {endpoints_of(addresses), slice_of(addresses)};
   for (int i = 0; i < 2; ++i) {
     registry::Target target{kinds[i], "default", "kubernetes", ""};
-    const bool there = registry->get(target).has_value();
+    const bool exists = registry->get(target).has_value();
     Result<registry::Written> written = Error{};
-    if (there) {
+    if (exists) {
       written = co_await registry->update(std::move(target), std::move(documents[i]), context);
     } else {
       target.name.clear();
@@ -75,8 +75,8 @@ Task<Result<void>> write_endpoints(registry::Registry* registry, std::vector<std
 }  // namespace
 
 std::vector<std::string> usable_endpoints(std::vector<std::string> addresses,
-                                          const std::string& own) {
-  const auto own_port = http::Url::parse(own)->port;
+                                          const std::string& own_url) {
+  const auto own_port = http::Url::parse(own_url)->port;
   std::erase_if(addresses, [&](const std::string& address) {
     const auto url = http::Url::parse(address);
     return !url || url->port != own_port || url->host.starts_with("127.");
@@ -106,14 +106,14 @@ std::vector<std::string> published_servers(registry::Registry& registry) {
 
 Task<Result<void>> ApiServerEndpoints::sync(std::vector<std::string> members,
                                             registry::LeadershipPtr leadership) {
-  std::vector<std::string> others = usable_endpoints(std::move(members), own_);
-  std::erase(others, own_);
+  std::vector<std::string> others = usable_endpoints(std::move(members), own_url_);
+  std::erase(others, own_url_);
   const ReadinessQuery query;
   auto probing = probe_servers(&peers_, others, query);
   const std::vector<Readiness> results = co_await std::move(probing);
   const std::vector<std::string> current = published_servers(registry_);
   const std::set<std::string> failed_before = std::exchange(failed_, {});
-  std::vector<std::string> wanted(1, own_);
+  std::vector<std::string> wanted(1, own_url_);
   for (std::size_t i = 0; i < others.size(); ++i) {
     const std::string& server = others[i];
     if (!results[i].ready()) failed_.insert(server);
@@ -125,7 +125,7 @@ Task<Result<void>> ApiServerEndpoints::sync(std::vector<std::string> members,
                 {{"server", server}, {"error", results[i].cause}});
     }
   }
-  wanted = usable_endpoints(std::move(wanted), own_);
+  wanted = usable_endpoints(std::move(wanted), own_url_);
   if (wanted.empty() || (written_ && wanted == current)) co_return Result<void>();
   const Result<void> outcome = co_await write_endpoints(&registry_, std::move(wanted), leadership);
   written_ = outcome.has_value();

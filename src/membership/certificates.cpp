@@ -33,18 +33,18 @@ Result<KeyPair> load_or_issue(const Env& env, const CertificateAuthority& ca,
                               const std::string& directory, const std::string& name,
                               LeafOptions wanted, std::map<std::string, KeyPair>& issued) {
   wanted.valid_from_epoch = true;
-  const Result<KeyPair> kept = pki::load_key_pair(directory, name);
-  if (!kept && kept.error().code != Code::not_found) {
-    log::warn("membership", "reissuing an unusable certificate", {{"error", kept.error()}});
+  const Result<KeyPair> stored = pki::load_key_pair(directory, name);
+  if (!stored && stored.error().code != Code::not_found) {
+    log::warn("membership", "reissuing an unusable certificate", {{"error", stored.error()}});
   }
-  if (kept) {
-    const Result<Certificate> certificate = Certificate::from_pem(kept->certificate_pem);
+  if (stored) {
+    const Result<Certificate> certificate = Certificate::from_pem(stored->certificate_pem);
     const WallTime now = pki::plausible_time(env.clock->wall(), ca.certificate().not_before());
     if (certificate && certificate->subject() == wanted.subject &&
         covers(certificate->dns_names(), wanted.dns_names) &&
         covers(certificate->ip_addresses(), wanted.ip_addresses) && now < certificate->renew_at() &&
-        pki::verify_chain(kept->certificate_pem, ca.certificate().to_pem(), now)) {
-      return kept;
+        pki::verify_chain(stored->certificate_pem, ca.certificate().to_pem(), now)) {
+      return stored;
     }
   }
   SKIFF_TRY(KeyPair fresh, ca.issue(*env.clock, *env.random, wanted));
@@ -58,9 +58,9 @@ Result<CertificateAuthority> load_front_proxy_ca(const Env& env, const std::stri
     return CertificateAuthority::load_or_create(*env.clock, *env.random, directory,
                                                 "front-proxy-ca", "skiff-front-proxy-ca");
   };
-  Result<CertificateAuthority> kept = load();
-  if (kept) return kept;
-  log::warn("membership", "replacing the unusable front proxy CA", {{"error", kept.error()}});
+  Result<CertificateAuthority> stored = load();
+  if (stored) return stored;
+  log::warn("membership", "replacing the unusable front proxy CA", {{"error", stored.error()}});
   for (const char* name : {"/front-proxy-ca.crt", "/front-proxy-ca.key"}) {
     std::error_code ec;
     std::filesystem::remove(directory + name, ec);
@@ -75,8 +75,8 @@ LeafOptions client_leaf(std::string name, std::vector<std::string> organizations
   return leaf;
 }
 
-// Clients that can only reach the one address it listens on expect to find that.
-void name_bound_address(const process::ServerOptions& options, LeafOptions& leaf) {
+// A server that listens on one address needs that address in its certificate.
+void add_bind_address(const process::ServerOptions& options, LeafOptions& leaf) {
   if (options.binds_one_address() && netlink::IpAddress::parse(options.bind_address)) {
     leaf.ip_addresses.push_back(options.bind_address);
   }
@@ -93,7 +93,7 @@ LeafOptions server_leaf(const process::ServerOptions& options, const std::string
                     "kubernetes.default.svc",
                     "kubernetes.default.svc." + options.cluster_domain};
   leaf.ip_addresses = {"127.0.0.1", "::1", options.node_ip, options.second_node_ip, service_ip};
-  name_bound_address(options, leaf);
+  add_bind_address(options, leaf);
   for (const std::string& name : options.tls_san) {
     (netlink::IpAddress::parse(name) ? leaf.ip_addresses : leaf.dns_names).push_back(name);
   }
@@ -106,28 +106,29 @@ LeafOptions server_leaf(const process::ServerOptions& options, const std::string
 }
 
 Result<std::string> load_or_create_key(const Env& env, const std::string& path) {
-  Result<std::string> kept = files::read(path);
-  if (kept) {
-    if (const auto key = pki::PrivateKey::from_pem(*kept); !key) return annotate(key.error(), path);
-    return kept;
+  Result<std::string> stored = files::read(path);
+  if (stored) {
+    if (const auto key = pki::PrivateKey::from_pem(*stored); !key)
+      return annotate(key.error(), path);
+    return stored;
   }
-  if (kept.error().code != Code::not_found) return kept.error();
+  if (stored.error().code != Code::not_found) return stored.error();
   const std::string pem = pki::PrivateKey::generate(*env.random).to_pem();
   SKIFF_CHECK(files::write_private(path, pem));
   return pem;
 }
 
-Result<void> load_provided(const process::ProvidedIdentity& given, Identity& identity) {
-  if (!given.certificate.empty()) {
-    SKIFF_TRY(identity.server.certificate_pem, files::read(given.certificate));
-    SKIFF_TRY(identity.server.key_pem, files::read(given.key));
+Result<void> load_provided(const process::ProvidedIdentity& provided, Identity& identity) {
+  if (!provided.certificate.empty()) {
+    SKIFF_TRY(identity.server.certificate_pem, files::read(provided.certificate));
+    SKIFF_TRY(identity.server.key_pem, files::read(provided.key));
   }
-  if (!given.client_ca.empty()) {
-    SKIFF_TRY(const std::string pem, files::read(given.client_ca));
+  if (!provided.client_ca.empty()) {
+    SKIFF_TRY(const std::string pem, files::read(provided.client_ca));
     identity.client_ca_pem += pem;
   }
-  if (!given.service_account_key.empty()) {
-    SKIFF_TRY(identity.service_account_key_pem, files::read(given.service_account_key));
+  if (!provided.service_account_key.empty()) {
+    SKIFF_TRY(identity.service_account_key_pem, files::read(provided.service_account_key));
   }
   return {};
 }
@@ -154,7 +155,7 @@ Result<Identity> load_or_create_identity(const Env& env, const process::ServerOp
   out.server.certificate_pem += trust.cross_certificates_pem;
   SKIFF_TRY(out.admin, load_or_issue(env, ca, directory, "admin",
                                      client_leaf("system:admin", {"system:masters"}), issued));
-  SKIFF_TRY(out.node_api_user,
+  SKIFF_TRY(out.kubelet_client,
             load_or_issue(env, ca, directory, "node-api-user",
                           client_leaf("kube-apiserver-kubelet-client", {}), issued));
   SKIFF_TRY(out.peer, load_or_issue(env, ca, directory, "peer",
@@ -169,7 +170,7 @@ Result<Identity> load_or_create_identity(const Env& env, const process::ServerOp
   kubelet.dns_names = {options.node_name};
   kubelet.ip_addresses = {options.node_ip, "127.0.0.1"};
   if (!options.second_node_ip.empty()) kubelet.ip_addresses.push_back(options.second_node_ip);
-  name_bound_address(options, kubelet);
+  add_bind_address(options, kubelet);
   SKIFF_TRY(out.kubelet, load_or_issue(env, ca, directory, "kubelet", kubelet, issued));
   // On a full or read-only disk, the certificates are used from memory and reissued at the next
   // start.
@@ -180,17 +181,17 @@ Result<Identity> load_or_create_identity(const Env& env, const process::ServerOp
             load_or_create_key(env, directory + "/service-account.key"));
   out.renew_at = WallTime::max();
   for (const KeyPair* pair :
-       {&out.server, &out.admin, &out.node_api_user, &out.peer, &out.front_proxy, &out.kubelet}) {
+       {&out.server, &out.admin, &out.kubelet_client, &out.peer, &out.front_proxy, &out.kubelet}) {
     SKIFF_TRY(const Certificate leaf, Certificate::from_pem(pair->certificate_pem));
     out.renew_at = std::min(out.renew_at, leaf.renew_at());
   }
-  SKIFF_CHECK(load_provided(options.given, out));
+  SKIFF_CHECK(load_provided(options.provided, out));
   return out;
 }
 
 Task<void> rotate_identity(Env env, process::ServerOptions options, std::string service_ip,
                            WallTime renew_at, std::function<void(const Identity&)> renewed) {
-  constexpr Duration kRetry = 10min;
+  constexpr Duration kRetryDelay = 10min;
   count_renewal_errors(env, 0);
   for (;;) {
     co_await env.clock->sleep_until_wall(renew_at);
@@ -202,7 +203,7 @@ Task<void> rotate_identity(Env env, process::ServerOptions options, std::string 
           fresh ? "the CA certificate is about to expire" : fresh.error().message;
       count_renewal_errors(env, 1);
       log::error("membership", "failed to renew certificates; retrying", {{"error", reason}});
-      co_await race(env.clock->sleep_for(kRetry), env.clock->wait_for_wall_step());
+      co_await race(env.clock->sleep_for(kRetryDelay), env.clock->wait_for_wall_step());
       continue;
     }
     renew_at = fresh->renew_at;

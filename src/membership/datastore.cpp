@@ -8,7 +8,7 @@ namespace skiff::membership {
 namespace {
 
 // The text of a file named by a flag; "" where there is none.
-Result<std::string> text_of(const std::string& path, const char* flag) {
+Result<std::string> read_flag_file(const std::string& path, const char* flag) {
   if (path.empty()) return std::string();
   auto text = files::read(path);
   if (!text) return annotate(text.error(), std::string(flag));
@@ -38,13 +38,13 @@ Result<etcd::EtcdOptions> etcd_options(const process::ServerOptions& options, st
   }
   o.prefix = options.datastore_prefix;
   o.cluster = std::move(cluster);
-  SKIFF_TRY(o.tls.ca_pem, text_of(options.datastore_ca, "--datastore-cafile"));
+  SKIFF_TRY(o.tls.ca_pem, read_flag_file(options.datastore_ca, "--datastore-cafile"));
   SKIFF_TRY(o.tls.identity.certificate_pem,
-            text_of(options.datastore_cert, "--datastore-certfile"));
-  SKIFF_TRY(o.tls.identity.key_pem, text_of(options.datastore_key, "--datastore-keyfile"));
+            read_flag_file(options.datastore_cert, "--datastore-certfile"));
+  SKIFF_TRY(o.tls.identity.key_pem, read_flag_file(options.datastore_key, "--datastore-keyfile"));
   o.user = options.datastore_user;
-  SKIFF_TRY(o.password, text_of(options.datastore_password, "--datastore-password-file"));
-  // An editor ends the file with a line end.
+  SKIFF_TRY(o.password, read_flag_file(options.datastore_password, "--datastore-password-file"));
+  // Editors append a newline.
   while (!o.password.empty() && (o.password.back() == '\n' || o.password.back() == '\r')) {
     o.password.pop_back();
   }

@@ -12,18 +12,18 @@
 namespace skiff::membership {
 namespace {
 
-constexpr Duration kCommandLimit = 30s;
+constexpr Duration kCommandTimeout = 30s;
 
 std::string keys_path(const std::string& directory) { return directory + "/encryption.keys"; }
 std::string progress_path(const std::string& directory) { return directory + "/encryption.json"; }
 
-constexpr std::string_view kFileHead =
+constexpr std::string_view kFileHeader =
     "# Encryption keys for the Secrets in state.db: the first encrypts, all decrypt.\n"
     "# Anyone with this file and the database can read the Secrets. Keep a copy with your "
     "backups.\n";
 
 Result<void> write_keys(const std::string& directory, const pki::EncryptionKeys& keys) {
-  return files::write_private(keys_path(directory), std::string(kFileHead) + keys.to_text());
+  return files::write_private(keys_path(directory), std::string(kFileHeader) + keys.to_text());
 }
 
 Result<pki::EncryptionKeys> parse_keys(const Result<std::string>& text, const std::string& where) {
@@ -101,14 +101,14 @@ Result<std::unique_ptr<Encryption>> Encryption::open(Env env,
   if (from_command) {
     const std::string& command = options.encryption_keys_command;
     SKIFF_TRY(auto keys,
-              parse_keys(run_key_command(command, kCommandLimit), "\"" + command + "\""));
+              parse_keys(run_key_command(command, kCommandTimeout), "\"" + command + "\""));
     return make(Source::command, std::move(keys));
   }
   const std::string path = keys_path(directory);
-  const Result<std::string> kept = files::read(path);
-  if (kept || kept.error().code != Code::not_found) {
-    SKIFF_TRY(auto keys, parse_keys(kept, path));
-    return make(Source::made, std::move(keys));
+  const Result<std::string> stored = files::read(path);
+  if (stored || stored.error().code != Code::not_found) {
+    SKIFF_TRY(auto keys, parse_keys(stored, path));
+    return make(Source::generated, std::move(keys));
   }
   if (!progress.encrypted_with.empty()) {
     return Error{Code::not_found,
@@ -118,7 +118,7 @@ Result<std::unique_ptr<Encryption>> Encryption::open(Env env,
   }
   const pki::EncryptionKeys fresh = pki::EncryptionKeys::generate(*env.random);
   SKIFF_CHECK(write_keys(directory, fresh));
-  return make(Source::made, fresh);
+  return make(Source::generated, fresh);
 }
 
 Result<void> Encryption::adopt(const process::ServerOptions& options,
@@ -131,7 +131,7 @@ Encryption::Encryption(Env env, const process::ServerOptions& options, Source so
                        std::shared_ptr<KeyEncryptor> encryptor, Progress progress)
     : env_(env),
       directory_(options.data_dir + "/pki"),
-      kinds_(join(options.encrypt, ",")),
+      resources_(join(options.encrypt, ",")),
       origin_(source == Source::file      ? options.encryption_keys
               : source == Source::command ? options.encryption_keys_command
                                           : keys_path(directory_)),
@@ -160,8 +160,8 @@ Result<void> Encryption::write_progress() const {
   return files::write_private(progress_path(directory_), api::to_json(document) + "\n");
 }
 
-std::string Encryption::own_keys() const {
-  return source_ == Source::made ? encryptor_->keys()->to_text() : "";
+std::string Encryption::generated_keys() const {
+  return source_ == Source::generated ? encryptor_->keys()->to_text() : "";
 }
 
 std::string Encryption::keys_for_snapshot() const {
@@ -173,17 +173,17 @@ Task<Result<void>> Encryption::reload() {
   const std::string origin = origin_;
   const auto read = [&]() -> Result<pki::EncryptionKeys> {
     if (source == Source::command)
-      return parse_keys(run_key_command(origin, kCommandLimit), origin);
+      return parse_keys(run_key_command(origin, kCommandTimeout), origin);
     return parse_keys(files::read(origin), origin);
   };
   SKIFF_CO_TRY(pki::EncryptionKeys fresh, co_await env_.blocking->run(read));
-  const std::vector<std::string> had = encryptor_->keys()->ids();
-  const std::vector<std::string> has = fresh.ids();
+  const std::vector<std::string> old_ids = encryptor_->keys()->ids();
+  const std::vector<std::string> new_ids = fresh.ids();
   const auto lacks = [&](const std::string& id) {
-    return !id.empty() && std::find(has.begin(), has.end(), id) == has.end();
+    return !id.empty() && std::find(new_ids.begin(), new_ids.end(), id) == new_ids.end();
   };
   // The current encryption key must stay, as must the previous one until all objects are rewritten.
-  const std::string needed = lacks(had.front()) ? had.front() : progress_.encrypted_with;
+  const std::string needed = lacks(old_ids.front()) ? old_ids.front() : progress_.encrypted_with;
   if (lacks(needed)) {
     co_return Error{Code::conflict,
                     "the key " + needed + " is missing in " + origin +
@@ -191,27 +191,27 @@ Task<Result<void>> Encryption::reload() {
                         "skiff encryption status reports it as no longer needed"};
   }
   encryptor_->set_keys(std::move(fresh));
-  log::info("membership", "encryption keys reloaded", {{"active_key", has.front()}});
-  trigger();
+  log::info("membership", "encryption keys reloaded", {{"active_key", new_ids.front()}});
+  schedule_rewrite();
   co_return Result<void>();
 }
 
 Task<Result<void>> Encryption::add_key(std::string key, bool encrypt) {
-  if (source_ != Source::made) {
+  if (source_ != Source::generated) {
     co_return Error{Code::conflict,
                     "the encryption keys come from " + public_origin() +
                         ": put the new key there, above the others, on every server, and run "
                         "skiff encryption reload"};
   }
-  SKIFF_CO_TRY(const auto more, pki::EncryptionKeys::parse(key));
-  const pki::EncryptionKeys keys = encryptor_->keys()->with(more, encrypt);
+  SKIFF_CO_TRY(const auto added, pki::EncryptionKeys::parse(key));
+  const pki::EncryptionKeys keys = encryptor_->keys()->with(added, encrypt);
   const std::string directory = directory_;
   const auto write = [&] { return write_keys(directory, keys); };
   SKIFF_CO_CHECK(co_await env_.blocking->run(write));
   encryptor_->set_keys(keys);
   log::info("membership", encrypt ? "new encryption key activated" : "new encryption key added",
-            {{"key", more.ids().front()}});
-  trigger();
+            {{"key", added.ids().front()}});
+  schedule_rewrite();
   co_return Result<void>();
 }
 
@@ -227,14 +227,15 @@ api::Value Encryption::status() const {
   static constexpr std::string_view kSources[] = {"file", "command", "generated"};
   api::Value out = api::Value::object({{"source", kSources[static_cast<int>(source_)]},
                                        {"from", public_origin()},
-                                       {"kinds", kinds_},
+                                       {"kinds", resources_},
                                        {"encrypting", ids.front()},
-                                       {"rewritten", done_},
+                                       {"rewritten", rewritten_},
                                        {"total", total_},
-                                       {"done", !due()}});
+                                       {"done", !needs_rewrite()}});
   out.set("keys", std::move(keys));
-  const bool free = !due() && store_ && store_->compacted() >= progress_.revision;
-  out.set("oldKeysNeeded", ids.size() > 1 && !free);
+  const bool old_keys_obsolete =
+      !needs_rewrite() && store_ && store_->compacted() >= progress_.revision;
+  out.set("oldKeysNeeded", ids.size() > 1 && !old_keys_obsolete);
   return out;
 }
 

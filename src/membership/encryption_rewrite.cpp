@@ -9,10 +9,10 @@
 namespace skiff::membership {
 namespace {
 
-constexpr std::size_t kPage = 64;
+constexpr std::size_t kPageSize = 64;
 constexpr Duration kPageDelay = 5ms;  // between pages: other writers come first
 constexpr Duration kRewriteRetryDelay = 5s;
-constexpr Duration kRetireCheck = 10min;
+constexpr Duration kRetireCheckPeriod = 10min;
 
 }  // namespace
 
@@ -33,8 +33,9 @@ store::Op rewrite_op(const store::Item& item) {
   return op;
 }
 
-bool Encryption::due() const {
-  return progress_.encrypted_with != encryptor_->keys()->ids().front() || progress_.kinds != kinds_;
+bool Encryption::needs_rewrite() const {
+  return progress_.encrypted_with != encryptor_->keys()->ids().front() ||
+         progress_.kinds != resources_;
 }
 
 void Encryption::start(TaskGroup& group, store::Store& store,
@@ -43,37 +44,37 @@ void Encryption::start(TaskGroup& group, store::Store& store,
   store_ = &store;
   old_keys_unused_ = std::move(old_keys_unused);
   rewriting_ = retiring_ = false;  // after a restart, the tasks have been cancelled
-  trigger();
+  schedule_rewrite();
 }
 
-void Encryption::trigger() {
+void Encryption::schedule_rewrite() {
   if (!group_) return;
-  if (due()) {
+  if (needs_rewrite()) {
     rewrite_pending_ = true;
     if (!std::exchange(rewriting_, true)) group_->spawn("encryption: rewrite", rewrite());
-  } else if (!retiring_ && encryptor_->keys()->size() > 1 && source_ == Source::made) {
+  } else if (!retiring_ && encryptor_->keys()->size() > 1 && source_ == Source::generated) {
     retiring_ = true;
-    group_->spawn("encryption: retire keys", retire());
+    group_->spawn("encryption: retire keys", retire_old_keys());
   }
 }
 
-// False when it has to be tried again later. `*from` moves on, and is empty at the end.
+// Returns false if the page must be retried. Advances `*from`, which is empty after the last page.
 Task<bool> Encryption::rewrite_page(std::string prefix, std::string* from) {
   store::Range range = store::Range::prefix(prefix);
   if (!from->empty()) range.begin = *from;
-  const auto page = store_->range(range, kPage);
+  const auto page = store_->range(range, kPageSize);
   if (!page) co_return false;
   std::vector<store::Op> ops;
   for (const store::ItemPtr& item : page->items) ops.push_back(rewrite_op(*item));
   if (!ops.empty()) {
-    const auto verdicts = co_await store_->commit(std::move(ops));
-    for (const auto& verdict : verdicts) {
+    const auto results = co_await store_->commit(std::move(ops));
+    for (const auto& result : results) {
       // A concurrent writer has already re-encrypted or deleted it.
-      const bool fine = verdict || verdict.error().code == Code::conflict ||
-                        verdict.error().code == Code::not_found;
-      if (!fine) co_return false;
+      const bool succeeded =
+          result || result.error().code == Code::conflict || result.error().code == Code::not_found;
+      if (!succeeded) co_return false;
     }
-    done_ += verdicts.size();
+    rewritten_ += results.size();
   }
   *from = page->more ? page->items.back()->key + '\0' : std::string();
   co_return true;
@@ -94,7 +95,7 @@ Task<void> Encryption::rewrite() {
     if (const auto before = encryption_prefixes(kinds)) {
       prefixes.insert(before->begin(), before->end());
     }
-    done_ = 0;
+    rewritten_ = 0;
     total_ = 0;
     for (const std::string& prefix : prefixes) {
       const auto first = store_->range(store::Range::prefix(prefix), 1);
@@ -103,28 +104,29 @@ Task<void> Encryption::rewrite() {
     for (const std::string& prefix : prefixes) {
       std::string from;
       for (bool more = true; more;) {
-        const bool went = co_await rewrite_page(prefix, &from);
-        more = !went || !from.empty();
-        if (more) co_await env_.clock->sleep_for(went ? kPageDelay : kRewriteRetryDelay);
+        const bool succeeded = co_await rewrite_page(prefix, &from);
+        more = !succeeded || !from.empty();
+        if (more) co_await env_.clock->sleep_for(succeeded ? kPageDelay : kRewriteRetryDelay);
       }
     }
-    progress_ = {id, kinds_, store_->revision()};
+    progress_ = {id, resources_, store_->revision()};
     if (const auto ok = write_progress(); !ok) {
       log::warn("membership", "failed to save re-encryption progress", {{"error", ok.error()}});
     }
     log::info("membership", "re-encryption with the newest key completed",
-              {{"key", id}, {"objects", done_}});
+              {{"key", id}, {"objects", rewritten_}});
   }
   rewriting_ = false;
-  trigger();
+  schedule_rewrite();
 }
 
 // Removes generated keys once no readable data is encrypted with them.
-Task<void> Encryption::retire() {
+Task<void> Encryption::retire_old_keys() {
   for (;;) {
-    const bool free = !due() && store_->compacted() >= progress_.revision && old_keys_unused_();
-    if (free || encryptor_->keys()->size() < 2) break;
-    co_await env_.clock->sleep_for(kRetireCheck);
+    const bool old_keys_obsolete =
+        !needs_rewrite() && store_->compacted() >= progress_.revision && old_keys_unused_();
+    if (old_keys_obsolete || encryptor_->keys()->size() < 2) break;
+    co_await env_.clock->sleep_for(kRetireCheckPeriod);
   }
   retiring_ = false;
   if (encryptor_->keys()->size() < 2) co_return;

@@ -17,7 +17,7 @@
 namespace skiff::membership {
 namespace {
 
-std::string start_of(const std::string& cluster) { return cluster.substr(0, 12) + "..."; }
+std::string abbreviate(const std::string& cluster) { return cluster.substr(0, 12) + "..."; }
 
 std::vector<std::string> addresses_of(const std::vector<etcd::Candidate>& candidates) {
   std::vector<std::string> out;
@@ -42,11 +42,11 @@ Task<Result<void>> EtcdMembership::prepare() {
   if (path_exists(directory + "/pki/ca.crt")) co_return Result<void>();
   SKIFF_CO_TRY(const etcd::EtcdOptions settings, etcd_options(options_, ""));
   SKIFF_CO_TRY(const std::string cluster, co_await etcd::read_cluster(env_, settings));
-  const std::string place = "\"" + settings.prefix + "\" in etcd";
+  const std::string location = "\"" + settings.prefix + "\" in etcd";
   if (options_.server.empty()) {
     if (cluster.empty()) co_return Result<void>();
     co_return Error{Code::conflict,
-                    place + " already contains a cluster (" + start_of(cluster) +
+                    location + " already contains a cluster (" + abbreviate(cluster) +
                         "); to join it, set --server https://SERVER:6443 and --token (from skiff "
                         "token create); to create another, set --datastore-prefix"};
   }
@@ -62,15 +62,15 @@ Task<Result<void>> EtcdMembership::prepare() {
   SKIFF_CO_TRY(const JoinToken token, JoinToken::parse(options_.token));
   bool same = token.cluster_id == cluster;
   if (!same && !cluster.empty()) {  // the CA may have been rotated
-    const auto about = co_await request_ca(env_, options_.server, token.cluster_id);
-    same = about && (*about)["cluster"].as_string() == cluster;
+    const auto server_info = co_await request_ca(env_, options_.server, token.cluster_id);
+    same = server_info && (*server_info)["cluster"].as_string() == cluster;
   }
   if (!same) {
     co_return Error{
         Code::conflict,
-        place + " contains " +
-            (cluster.empty() ? "no cluster" : "the cluster " + start_of(cluster)) +
-            ", but the token belongs to " + start_of(token.cluster_id) +
+        location + " contains " +
+            (cluster.empty() ? "no cluster" : "the cluster " + abbreviate(cluster)) +
+            ", but the token belongs to " + abbreviate(token.cluster_id) +
             "; use the same --datastore and --datastore-prefix as the existing servers"};
   }
   co_return co_await join_cluster(env_, options_, "");
@@ -126,8 +126,8 @@ Task<void> EtcdMembership::reconcile_endpoints() {
   }
 }
 
-Task<Result<void>> EtcdMembership::admit(ServerRecord role) {
-  const std::string& name = role.name;
+Task<Result<void>> EtcdMembership::admit(ServerRecord record) {
+  const std::string& name = record.name;
   const auto all = co_await election_->candidates();
   if (!all) co_return all.error();
   for (const etcd::Candidate& c : *all) {

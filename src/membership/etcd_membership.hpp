@@ -35,7 +35,7 @@ class EtcdMembership final : public ClusterMembership {
   Task<void> leave_election() override;
 
   // Fails with conflict if a live server has that name.
-  Task<Result<void>> admit(ServerRecord role) override;
+  Task<Result<void>> admit(ServerRecord record) override;
   Task<Result<void>> remove(std::string name) override;
   // Returns "quorum" and "servers" like RaftMembership::status(). Queries etcd. "absentServers"
   // names those that have run and were not removed, but are not in contact with etcd.

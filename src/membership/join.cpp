@@ -21,26 +21,26 @@ constexpr std::string_view kPrefix = "skiff10::";
 constexpr std::size_t kIdLength = 6;
 constexpr std::size_t kSecretLength = 16;
 // This name is in every server's certificate, regardless of its address.
-constexpr const char* kCommonName = "kubernetes";
+constexpr const char* kServerName = "kubernetes";
 constexpr const char* kCaPath = "/skiff/v1/ca";
 
-bool plain(std::string_view text, std::size_t length, std::string_view alphabet) {
+bool has_format(std::string_view text, std::size_t length, std::string_view alphabet) {
   return text.size() == length && text.find_first_not_of(alphabet) == std::string_view::npos;
 }
-constexpr std::string_view kWord = "abcdefghijklmnopqrstuvwxyz0123456789";
+constexpr std::string_view kTokenAlphabet = "abcdefghijklmnopqrstuvwxyz0123456789";
 
-std::string random_word(Random& random, std::size_t length) {
+std::string random_string(Random& random, std::size_t length) {
   std::string out;
-  while (out.size() < length) out += kWord[random.below(kWord.size())];
+  while (out.size() < length) out += kTokenAlphabet[random.below(kTokenAlphabet.size())];
   return out;
 }
 
-std::string decoded(const api::Value& secret, std::string_view field) {
+std::string decoded_field(const api::Value& secret, std::string_view field) {
   auto text = base64_decode(api::corev1::Secret(secret).data()[field]);
   return text ? std::move(*text) : std::string();
 }
 
-// "1 h 5 min", rounded: for people.
+// Rounds to minutes: "1 h 5 min".
 std::string format_minutes(Duration d) {
   const auto minutes = std::chrono::round<std::chrono::minutes>(d).count();
   const std::int64_t hours = minutes / 60;
@@ -72,7 +72,7 @@ Task<Result<api::Value>> send_request(http::Client* client, http::ClientRequest 
 Task<Result<api::Value>> request_verified(Env env, std::string server, std::string ca_pem) {
   http::ClientOptions options;
   options.tls.ca_pem = std::move(ca_pem);
-  options.tls.server_name = kCommonName;
+  options.tls.server_name = kServerName;
   http::Client client(env, std::move(options));
   http::ClientRequest request;
   request.url = server + kCaPath;
@@ -82,15 +82,15 @@ Task<Result<api::Value>> request_verified(Env env, std::string server, std::stri
 // Servers join one at a time, so concurrent joins wait and retry.
 Task<Result<api::Value>> send_join_request(Env env, http::Client* client,
                                            http::ClientRequest request) {
-  constexpr Duration kPause = 500ms;
+  constexpr Duration kRetryDelay = 500ms;
   constexpr Duration kTimeout = 60s;
   const TimePoint end = env.clock->now() + kTimeout;
   for (;;) {
-    http::ClientRequest one = request;
-    auto response = co_await send_request(client, std::move(one));
+    http::ClientRequest attempt = request;
+    auto response = co_await send_request(client, std::move(attempt));
     const bool busy = !response && has_cause(response.error(), kMembershipChangeInProgress);
     if (!busy || env.clock->now() >= end) co_return response;
-    co_await env.clock->sleep_for(kPause);
+    co_await env.clock->sleep_for(kRetryDelay);
   }
 }
 
@@ -145,8 +145,9 @@ Result<JoinToken> JoinToken::parse(std::string_view text) {
   token.cluster_id = text.substr(0, colons);
   token.id = text.substr(colons + 2, dot - colons - 2);
   token.secret = text.substr(dot + 1);
-  if (!plain(token.cluster_id, 64, "0123456789abcdef") || !plain(token.id, kIdLength, kWord) ||
-      !plain(token.secret, kSecretLength, kWord)) {
+  if (!has_format(token.cluster_id, 64, "0123456789abcdef") ||
+      !has_format(token.id, kIdLength, kTokenAlphabet) ||
+      !has_format(token.secret, kSecretLength, kTokenAlphabet)) {
     return malformed;
   }
   return token;
@@ -159,13 +160,13 @@ std::string JoinToken::to_string() const {
 JoinToken make_join_token(Random& random, std::string cluster_id) {
   JoinToken token;
   token.cluster_id = std::move(cluster_id);
-  token.id = random_word(random, kIdLength);
-  token.secret = random_word(random, kSecretLength);
+  token.id = random_string(random, kIdLength);
+  token.secret = random_string(random, kSecretLength);
   return token;
 }
 
 api::Value token_secret(const JoinToken& token, WallTime expires, std::string_view description,
-                        JoinRole who) {
+                        JoinRole role) {
   api::Document<api::corev1::Secret> secret;
   secret.edit().metadata().set_name("bootstrap-token-" + token.id).set_namespace("kube-system");
   const auto data = secret.edit().set_type("bootstrap.kubernetes.io/token").data();
@@ -174,16 +175,18 @@ api::Value token_secret(const JoinToken& token, WallTime expires, std::string_vi
   data.set("expiration", base64_encode(format_time(expires)));
   data.set("description", base64_encode(description));
   data.set("usage-bootstrap-authentication", base64_encode("true"));
-  if (who == JoinRole::server) data.set("usage-skiff-join-server", base64_encode("true"));
+  if (role == JoinRole::server) data.set("usage-skiff-join-server", base64_encode("true"));
   return std::move(secret).release();
 }
 
 Result<void> check_token(const api::Value& document, std::string_view secret, WallTime now) {
-  const Error wrong{Code::unauthorized,
-                    "the token is unknown or was deleted; create one with skiff token create"};
-  if (decoded(document, "usage-skiff-join-server") != "true") return wrong;
-  if (!pki::constant_time_equal(decoded(document, "token-secret"), secret)) return wrong;
-  const auto expires = parse_clamped_time(decoded(document, "expiration"));
+  const Error unknown_token{
+      Code::unauthorized,
+      "the token is unknown or was deleted; create one with skiff token create"};
+  if (decoded_field(document, "usage-skiff-join-server") != "true") return unknown_token;
+  if (!pki::constant_time_equal(decoded_field(document, "token-secret"), secret))
+    return unknown_token;
+  const auto expires = parse_clamped_time(decoded_field(document, "expiration"));
   if (!expires || *expires <= now) {
     return Error{Code::unauthorized,
                  "the token has expired; create a new one with skiff token create"};
@@ -235,21 +238,21 @@ Task<Result<api::Value>> request_unverified(Env env, std::string server, std::st
   const std::string context = "cannot join at " + server;
   const auto response = co_await client.request(std::move(request));
   if (!response) co_return annotate(response.error(), context);
-  const std::string other = "the endpoint is not a skiff server that accepts joins";
+  const std::string not_skiff = "the endpoint is not a skiff server that accepts joins";
   if (response->status != 200) {
     // The body is left out, because anyone may have written it.
     Error refused = client::error_from_response(response->status, "");
-    if (refused.code == Code::not_found) refused.message = other;
+    if (refused.code == Code::not_found) refused.message = not_skiff;
     co_return annotate(std::move(refused), context);
   }
   auto document = api::parse_json(response->body);
-  if (!document) co_return annotate(unavailable(other), context);
+  if (!document) co_return annotate(unavailable(not_skiff), context);
   co_return std::move(*document);
 }
 
 Task<Result<api::Value>> request_ca(Env env, std::string server, std::string cluster_id) {
-  auto asking = request_unverified(env, server, kCaPath);
-  SKIFF_CO_TRY(const api::Value claimed, co_await std::move(asking));
+  auto fetching = request_unverified(env, server, kCaPath);
+  SKIFF_CO_TRY(const api::Value claimed, co_await std::move(fetching));
   const auto certificate = find_certificate(claimed["ca"].as_string(), cluster_id);
   if (!certificate) {
     co_return Error{Code::unauthorized, "cannot join: the server at " + server +
@@ -270,10 +273,10 @@ Task<Result<api::Value>> request_ca(Env env, std::string server, std::string clu
 Task<Result<void>> join_cluster(Env env, process::ServerOptions options, std::string id) {
   SKIFF_CO_TRY(const JoinToken token, JoinToken::parse(options.token));
   SKIFF_CO_TRY(const std::string ca, co_await fetch_ca(env, options, token));
-  http::ClientOptions trusting;
-  trusting.tls.ca_pem = ca;
-  trusting.tls.server_name = kCommonName;
-  http::Client client(env, std::move(trusting));
+  http::ClientOptions client_options;
+  client_options.tls.ca_pem = ca;
+  client_options.tls.server_name = kServerName;
+  http::Client client(env, std::move(client_options));
   api::Value body = api::Value::object({{"token", token.id + "." + token.secret},
                                         {"name", options.node_name},
                                         {"id", id},
@@ -288,8 +291,8 @@ Task<Result<void>> join_cluster(Env env, process::ServerOptions options, std::st
   request.body = api::to_json(body);
   SKIFF_CO_TRY(const api::Value response,
                co_await send_join_request(env, &client, std::move(request)));
-  const auto keep = [&] { return save_keys(options, response, token); };
-  co_return co_await env.blocking->run(keep);
+  const auto save = [&] { return save_keys(options, response, token); };
+  co_return co_await env.blocking->run(save);
 }
 
 }  // namespace skiff::membership

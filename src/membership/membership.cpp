@@ -18,7 +18,7 @@ class SingleServer final : public ClusterMembership {
     return store::open_sqlite_log(env_, sqlite_options(options_, std::move(encryptor)));
   }
   bool shared() const override { return false; }
-  Task<Result<void>> admit(ServerRecord /*newcomer*/) override {
+  Task<Result<void>> admit(ServerRecord /*record*/) override {
     co_return Error{Code::conflict, "cannot add a server to a single-server cluster"};
   }
   Task<Result<void>> remove(std::string /*name*/) override {
@@ -65,7 +65,7 @@ Task<void> ClusterMembership::stop() { co_return; }
 
 std::unique_ptr<ClusterMembership> make_membership(Env env, const process::ServerOptions& options) {
   if (options.external_datastore()) return std::make_unique<EtcdMembership>(env, options);
-  if (RaftMembership::shares(options)) return std::make_unique<RaftMembership>(env, options);
+  if (RaftMembership::is_selected(options)) return std::make_unique<RaftMembership>(env, options);
   return std::make_unique<SingleServer>(env, options);
 }
 

@@ -16,8 +16,8 @@
 namespace skiff::membership {
 namespace {
 
-constexpr Duration kRetry = 1s;
-constexpr Duration kMaxSilence = 5s;
+constexpr Duration kRetryDelay = 1s;
+constexpr Duration kMaxTimeWithoutContact = 5s;
 // Longer than an election. A server must also start without a quorum, or with a full disk.
 constexpr Duration kVerificationWait = 3s;
 
@@ -47,15 +47,15 @@ Error with_retry_cause(Error error) {
 
 }  // namespace
 
-Result<Membership> Membership::read(const std::string& data_dir) {
+Result<RaftMemberState> RaftMemberState::read(const std::string& data_dir) {
   const std::string path = membership_path(data_dir);
   SKIFF_TRY(const std::string text, files::read(path));
   const auto document = api::parse_json(text);
-  Membership m;
+  RaftMemberState m;
   if (document) {
     m.name = (*document)["name"].as_string();
     m.id = parse_id((*document)["id"].as_string());
-    m.joins = (*document)["joins"].as_bool();
+    m.joined_existing = (*document)["joins"].as_bool();
     m.joining = (*document)["joining"].as_bool();
     m.removed = (*document)["removed"].as_bool();
   }
@@ -67,10 +67,10 @@ Result<Membership> Membership::read(const std::string& data_dir) {
   return m;
 }
 
-Result<void> Membership::write(const std::string& data_dir) const {
+Result<void> RaftMemberState::write(const std::string& data_dir) const {
   const api::Value document = api::Value::object({{"name", name},
                                                   {"id", std::to_string(id)},
-                                                  {"joins", joins},
+                                                  {"joins", joined_existing},
                                                   {"joining", joining},
                                                   {"removed", removed}});
   return files::write_private(membership_path(data_dir), api::to_json(document) + "\n");
@@ -105,7 +105,7 @@ RaftMembership::RaftMembership(Env env, process::ServerOptions options)
     : env_(env), options_(std::move(options)) {}
 RaftMembership::~RaftMembership() = default;
 
-bool RaftMembership::shares(const process::ServerOptions& options) {
+bool RaftMembership::is_selected(const process::ServerOptions& options) {
   return options.cluster_init || options.cluster_reset || !options.server.empty() ||
          path_exists(membership_path(options.data_dir));
 }
@@ -121,9 +121,9 @@ Result<void> RaftMembership::check_new_directory() const {
 }
 
 Task<Result<void>> RaftMembership::prepare() {
-  const auto known = Membership::read(options_.data_dir);
+  const auto known = RaftMemberState::read(options_.data_dir);
   if (!known && known.error().code != Code::not_found) co_return known.error();
-  const bool begins = options_.server.empty();
+  const bool bootstraps = options_.server.empty();
   if (known) {
     me_ = *known;
     if (me_.removed) {
@@ -136,7 +136,7 @@ Task<Result<void>> RaftMembership::prepare() {
                                           "; start it with --node-name " + me_.name};
     }
     if (!me_.joining) co_return Result<void>();
-    if (begins) {
+    if (bootstraps) {
       co_return Error{Code::conflict,
                       "this server has not finished joining; set --server and --token again"};
     }
@@ -146,11 +146,11 @@ Task<Result<void>> RaftMembership::prepare() {
         options_.data_dir +
             " does not belong to a high-availability cluster; start without --cluster-reset"};
   } else {
-    me_ = {options_.node_name, raft::random_id(*env_.random), !begins, !begins, false};
-    if (!begins) SKIFF_CO_CHECK(check_new_directory());
+    me_ = {options_.node_name, raft::random_id(*env_.random), !bootstraps, !bootstraps, false};
+    if (!bootstraps) SKIFF_CO_CHECK(check_new_directory());
   }
   first_start_ = true;
-  if (begins) co_return me_.write(options_.data_dir);
+  if (bootstraps) co_return me_.write(options_.data_dir);
   if (options_.token.empty()) {
     co_return Error{Code::bad_request,
                     "--token is required to join; run skiff token create on an existing server"};
@@ -200,7 +200,7 @@ Result<std::unique_ptr<store::Log>> RaftMembership::open_log(
   }
   if (!o.inner) o.inner = store::make_memory_log();
   o.set_inner_aside = [this, sqlite]() -> Result<std::unique_ptr<store::Log>> {
-    SKIFF_TRY(const std::string directory, process::set_database_aside(options_.data_dir));
+    SKIFF_TRY(const std::string directory, process::archive_damaged_database(options_.data_dir));
     log::warn("membership", "moved the damaged database away", {{"directory", directory}});
     return store::open_sqlite_log(env_, sqlite);
   };
@@ -225,10 +225,10 @@ Task<void> RaftMembership::wait_until_verified() {
 
 Task<void> RaftMembership::wait_for_state(store::Store* store) {
   co_await wait_until_verified();
-  if (arrived()) co_return;
+  if (has_caught_up()) co_return;
   log::info("membership", "waiting for the cluster's state");
   for (;;) {
-    if (arrived()) {
+    if (has_caught_up()) {
       const auto current = co_await store->barrier();
       if (current) co_return;
     }
@@ -255,7 +255,7 @@ Result<std::unique_ptr<store::Log>> RaftMembership::make_log(raft::RaftOptions o
   o.id = me_.id;
   o.address = options_.own_url();
   o.start = options_.cluster_reset ? raft::Start::reset
-            : me_.joins            ? raft::Start::join
+            : me_.joined_existing  ? raft::Start::join
                                    : raft::Start::bootstrap;
   o.network = network_.get();
   o.entries = entries_.get();
@@ -292,7 +292,7 @@ Task<void> RaftMembership::transfer_leadership() {
 }
 
 Task<void> RaftMembership::stop() {
-  log_ = nullptr;  // went with the store
+  log_ = nullptr;  // destroyed with the store
   if (network_) co_await network_->stop();
   entries_.reset();
 }
@@ -312,16 +312,16 @@ Task<void> RaftMembership::register_member() {
                         process::kubernetes_version()};
   for (;;) {
     const std::string key = std::string(kServerRecords) + me.name;
-    const auto have = store.get(key);
-    if (have && (*have)->value == me.to_json()) co_return;
+    const auto existing = store.get(key);
+    if (existing && (*existing)->value == me.to_json()) co_return;
     store::Op op;
     op.key = key;
     op.value = me.to_json();
     std::vector<store::Op> ops;
     ops.push_back(std::move(op));
-    const auto verdicts = co_await store.commit(std::move(ops));
-    if (verdicts.front()) co_return;
-    co_await env_.clock->sleep_for(kRetry);
+    const auto results = co_await store.commit(std::move(ops));
+    if (results.front()) co_return;
+    co_await env_.clock->sleep_for(kRetryDelay);
   }
 }
 
@@ -336,7 +336,7 @@ Task<void> RaftMembership::become_voter() {
     }
     log::debug("membership", "failed to promote server to voter; retrying",
                {{"error", promoted.error()}});
-    co_await env_.clock->sleep_for(kRetry);
+    co_await env_.clock->sleep_for(kRetryDelay);
   }
 }
 
@@ -351,9 +351,9 @@ Task<void> RaftMembership::watch_removal(std::function<void()> removed) {
 }
 
 // A ready server at a member's address may belong to another cluster, after a reset or a restore.
-// A member that has not answered a new leader yet keeps its place for a while, but gets none.
+// A member that has not answered a new leader yet stays listed for a while, but is not added.
 std::vector<std::string> RaftMembership::members_in_contact(Duration leading_for) const {
-  const Duration limit = std::max(kMaxSilence, 2 * options_.raft_election_interval);
+  const Duration limit = std::max(kMaxTimeWithoutContact, 2 * options_.raft_election_interval);
   const std::vector<std::string> published = published_servers(*registry_);
   std::vector<std::string> out;
   for (const raft::PeerStatus& p : log_->status().servers) {
@@ -381,15 +381,15 @@ Task<void> RaftMembership::reconcile_endpoints() {
   }
 }
 
-Result<void> RaftMembership::check_newcomer(const ServerRecord& newcomer) const {
+Result<void> RaftMembership::check_joining_server(const ServerRecord& server) const {
   const std::vector<ServerRecord> records = server_records(registry_->store());
   for (const raft::PeerStatus& member : log_->status().servers) {
-    if (member.server.id == parse_id(newcomer.id)) continue;  // it repeats its request
+    if (member.server.id == parse_id(server.id)) continue;  // it repeats its request
     const std::string name = member_name(records, member.server.id);
-    if (name != newcomer.name && member.server.address != newcomer.address) continue;
+    if (name != server.name && member.server.address != server.address) continue;
     return Error{Code::already_exists, "this cluster has a server named " + name + " already, at " +
                                            member.server.address + "; use another " +
-                                           (name == newcomer.name ? "--node-name" : "address") +
+                                           (name == server.name ? "--node-name" : "address") +
                                            ", or remove the old server with skiff server remove " +
                                            name};
   }
@@ -403,26 +403,26 @@ Task<Result<store::Revision>> RaftMembership::write_record(ServerRecord record,
   ops[0].key = std::string(kServerRecords) + record.name;
   ops[0].value = record.to_json();
   ops[0].expect = expect;
-  const auto verdicts = co_await registry_->store().commit(std::move(ops));
-  if (!verdicts.front()) co_return verdicts.front().error();
-  co_return (*verdicts.front())->modified;
+  const auto results = co_await registry_->store().commit(std::move(ops));
+  if (!results.front()) co_return results.front().error();
+  co_return (*results.front())->modified;
 }
 
-Task<Result<void>> RaftMembership::admit(ServerRecord role) {
+Task<Result<void>> RaftMembership::admit(ServerRecord record) {
   store::Store& store = registry_->store();
-  const raft::Id id = parse_id(role.id);
+  const raft::Id id = parse_id(record.id);
   if (id == 0) co_return Error{Code::bad_request, "the join request has no server ID"};
   SKIFF_CO_CHECK(co_await store.barrier());
-  SKIFF_CO_CHECK(check_newcomer(role));
-  const auto have = store.get(std::string(kServerRecords) + role.name);
-  auto claiming = write_record(role, have ? (*have)->modified : 0);
+  SKIFF_CO_CHECK(check_joining_server(record));
+  const auto existing = store.get(std::string(kServerRecords) + record.name);
+  auto claiming = write_record(record, existing ? (*existing)->modified : 0);
   SKIFF_CO_TRY(const store::Revision claimed, co_await std::move(claiming));
-  raft::Server server{id, role.address, raft::Role::standby};
+  raft::Server server{id, record.address, raft::Role::standby};
   const Result<void> added = co_await log_->add(std::move(server));
   if (!added) co_return with_retry_cause(added.error());
-  // Until now, another newcomer of this name could take the record for a leftover and replace it.
-  // Writing it again makes exactly one of the two fail.
-  auto confirming = write_record(role, claimed);
+  // Until now, another joining server of this name could take the record for a leftover and replace
+  // it. Writing it again makes exactly one of the two fail.
+  auto confirming = write_record(record, claimed);
   const auto confirmed = co_await std::move(confirming);
   if (confirmed) co_return Result<void>();
   if (confirmed.error().code != Code::conflict) co_return confirmed.error();
@@ -430,7 +430,7 @@ Task<Result<void>> RaftMembership::admit(ServerRecord role) {
   if (record_of(records, id) != nullptr) co_return Result<void>();  // its own repeated request
   SKIFF_CO_CHECK(co_await log_->remove(id));
   co_return Error{Code::already_exists,
-                  "another server is joining as " + role.name + "; use another --node-name"};
+                  "another server is joining as " + record.name + "; use another --node-name"};
 }
 
 Task<Result<void>> RaftMembership::remove(std::string name) {
@@ -474,16 +474,16 @@ std::string RaftMembership::leader_address() const {
   return "";
 }
 
-bool RaftMembership::arrived() const {
-  if (!first_start_ || !me_.joins) return true;
+bool RaftMembership::has_caught_up() const {
+  if (!first_start_ || !me_.joined_existing) return true;
   return log_->status().applied > 0 && find(me_.id).has_value();
 }
 
-bool RaftMembership::settled() {
+bool RaftMembership::old_entries_compacted() {
   if (!log_) return false;
   const raft::RaftStatus s = log_->status();
-  if (!settle_mark_) settle_mark_ = s.last;
-  return s.snapshot >= *settle_mark_;
+  if (!compaction_target_) compaction_target_ = s.last;
+  return s.snapshot >= *compaction_target_;
 }
 
 api::Value RaftMembership::status() const {

@@ -18,15 +18,15 @@
 namespace skiff::membership {
 
 // DATA_DIR/server.json.
-struct Membership {
+struct RaftMemberState {
   std::string name;
   raft::Id id = 0;
-  bool joins = false;    // joined a cluster rather than bootstrapping one
-  bool joining = false;  // the join request is still unanswered
-  bool removed = false;  // removed from the cluster; must not rejoin with this data
+  bool joined_existing = false;  // joined a cluster rather than bootstrapping one
+  bool joining = false;          // the join request is still unanswered
+  bool removed = false;          // removed from the cluster; must not rejoin with this data
 
   // Fails with not_found for a standalone server's data directory.
-  static Result<Membership> read(const std::string& data_dir);
+  static Result<RaftMemberState> read(const std::string& data_dir);
   Result<void> write(const std::string& data_dir) const;
 };
 
@@ -40,8 +40,8 @@ class RaftMembership final : public ClusterMembership {
   RaftMembership(Env env, process::ServerOptions options);
   ~RaftMembership() override;
 
-  // Whether `options` or the data directory say that the log is shared.
-  static bool shares(const process::ServerOptions& options);
+  // Whether `options` or the data directory select Raft.
+  static bool is_selected(const process::ServerOptions& options);
 
   // Determines this server's ID, joining the cluster if it is new. Call before creating
   // certificates, because a joining server receives the cluster CA here.
@@ -62,7 +62,7 @@ class RaftMembership final : public ClusterMembership {
   Task<void> stop() override;
 
   // Writes a joining server's record and adds it to the Raft configuration.
-  Task<Result<void>> admit(ServerRecord role) override;
+  Task<Result<void>> admit(ServerRecord record) override;
   Task<Result<void>> remove(std::string name) override;
   Result<void> check() const override;
   api::Value status() const;
@@ -71,16 +71,16 @@ class RaftMembership final : public ClusterMembership {
   // https://... of the leader; "" when it is not known, or is this server.
   std::string leader_address() const override;
   // Returns true once the entries written before the first call have been compacted locally.
-  bool settled() override;
+  bool old_entries_compacted() override;
   // Returns true if this server has joined and caught up at least once.
-  bool arrived() const;
+  bool has_caught_up() const;
 
  private:
   Result<std::unique_ptr<store::Log>> make_log(raft::RaftOptions options);
   Task<void> wait_until_verified();
   std::vector<std::string> members_in_contact(Duration leading_for) const;
   Result<void> check_new_directory() const;
-  Result<void> check_newcomer(const ServerRecord& newcomer) const;
+  Result<void> check_joining_server(const ServerRecord& server) const;
   Task<Result<store::Revision>> write_record(ServerRecord record, store::Revision expect);
   Task<void> register_member();
   Task<void> become_voter();
@@ -90,13 +90,13 @@ class RaftMembership final : public ClusterMembership {
 
   Env env_;
   process::ServerOptions options_;
-  Membership me_;
+  RaftMemberState me_;
   bool first_start_ = false;
   std::unique_ptr<raft::HttpNetwork> network_;
   std::unique_ptr<http::Client> peers_;  // for readiness probes
   std::unique_ptr<raft::Entries> entries_;
   raft::RaftLog* log_ = nullptr;  // owned by the store
-  std::optional<raft::Index> settle_mark_;
+  std::optional<raft::Index> compaction_target_;
 };
 
 inline bool path_exists(const std::string& path) {

@@ -12,7 +12,7 @@ constexpr Duration kProbeTimeout = apiserver::kReadyCheckTimeout + 500ms;
 
 Readiness readiness_of(const Result<http::ClientResponse>& response) {
   using enum Readiness::State;
-  if (!response) return {silent, "not responding: " + response.error().message};
+  if (!response) return {unreachable, "not responding: " + response.error().message};
   if (response->status == 200) return {ready, ""};
   constexpr std::string_view kFailed = "[-]";
   std::vector<std::string> failures;

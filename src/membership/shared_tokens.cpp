@@ -82,8 +82,8 @@ std::optional<SharedToken> parse_shared_token(std::string_view text) {
 Task<Result<std::string>> verify_proofs(Env env, std::string server, SharedToken token,
                                         JoinRole role) {
   const std::string context = "cannot join at " + server;
-  auto asking = request_unverified(env, server, SharedTokens::kPath);
-  SKIFF_CO_TRY(const api::Value proofs, co_await std::move(asking));
+  auto fetching = request_unverified(env, server, SharedTokens::kPath);
+  SKIFF_CO_TRY(const api::Value proofs, co_await std::move(fetching));
   std::string ca_pem = proofs["ca"].as_string();
   if (!token.cluster_id.empty()) {
     // After a CA rotation, the proofs are for a newer CA than the token's.

@@ -7,15 +7,15 @@ namespace {
 
 using asio::ip::tcp;
 
-Error broken(const boost::system::error_code& reason) {
+Error connection_error(const boost::system::error_code& reason) {
   return {Code::unavailable, reason.message()};
 }
 
-Task<Result<std::unique_ptr<TcpStream>>> connect_to(Executor executor, tcp::endpoint there) {
+Task<Result<std::unique_ptr<TcpStream>>> connect_to(Executor executor, tcp::endpoint endpoint) {
   tcp::socket socket(executor);
   boost::system::error_code ec;
-  co_await socket.async_connect(there, asio::redirect_error(asio::use_awaitable, ec));
-  if (ec) co_return broken(ec);
+  co_await socket.async_connect(endpoint, asio::redirect_error(asio::use_awaitable, ec));
+  if (ec) co_return connection_error(ec);
   socket.set_option(tcp::no_delay(true), ec);
   co_return std::make_unique<TcpStream>(std::move(socket));
 }
@@ -24,9 +24,9 @@ Task<Result<std::unique_ptr<TcpStream>>> connect_to(Executor executor, tcp::endp
 
 Task<Result<std::unique_ptr<TcpStream>>> TcpStream::connect(Env env, std::string host,
                                                             std::uint16_t port, Duration timeout) {
-  boost::system::error_code bad;
-  const auto address = asio::ip::make_address(host, bad);
-  if (bad) co_return Error{Code::bad_request, "\"" + host + "\" is not a valid IP address"};
+  boost::system::error_code ec;
+  const auto address = asio::ip::make_address(host, ec);
+  if (ec) co_return Error{Code::bad_request, "\"" + host + "\" is not a valid IP address"};
   auto connecting = connect_to(env.executor, tcp::endpoint(address, port));
   co_return co_await with_timeout(*env.clock, timeout, std::string("connecting"),
                                   std::move(connecting));
@@ -37,7 +37,7 @@ Task<Result<std::size_t>> TcpStream::read_some(std::span<char> into) {
   const auto target = asio::buffer(into.data(), into.size());
   const std::size_t bytes =
       co_await socket_.async_read_some(target, asio::redirect_error(asio::use_awaitable, ec));
-  if (ec && ec != asio::error::eof) co_return broken(ec);
+  if (ec && ec != asio::error::eof) co_return connection_error(ec);
   co_return bytes;
 }
 
@@ -47,12 +47,12 @@ Task<Result<std::string>> TcpStream::read() {
   boost::system::error_code ec;
   co_await socket_.async_wait(tcp::socket::wait_read,
                               asio::redirect_error(asio::use_awaitable, ec));
-  if (ec) co_return broken(ec);
+  if (ec) co_return connection_error(ec);
   socket_.non_blocking(true, ec);
   const std::size_t bytes = socket_.read_some(asio::buffer(buffer), ec);
   if (ec == asio::error::eof) co_return std::string();
   if (ec == asio::error::would_block) co_return co_await read();
-  if (ec) co_return broken(ec);
+  if (ec) co_return connection_error(ec);
   co_return std::string(buffer, bytes);
 }
 
@@ -62,7 +62,7 @@ Task<Result<void>> TcpStream::write(http::Buffers data) {
     const asio::const_buffer buffer(bytes.data(), bytes.size());
     boost::system::error_code ec;
     co_await asio::async_write(socket_, buffer, asio::redirect_error(asio::use_awaitable, ec));
-    if (ec) co_return broken(ec);
+    if (ec) co_return connection_error(ec);
   }
   co_return Result<void>();
 }

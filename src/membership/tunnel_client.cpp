@@ -12,8 +12,8 @@
 namespace skiff::membership {
 namespace {
 
-constexpr int kIdleConnections = 2;    // connections that wait
-constexpr Duration kPollPeriod = 30s;  // whether one is needed by now
+constexpr int kIdleConnections = 2;    // kept open for the server
+constexpr Duration kPollPeriod = 30s;  // between asking whether a tunnel is needed
 constexpr Duration kConnectTimeout = 10s;
 constexpr Duration kInitialDelay = 500ms;
 constexpr Duration kMaxDelay = 30s;
@@ -95,8 +95,8 @@ Task<void> TunnelClient::maintain_idle_connection(TaskGroup* group) {
       target = stream.error();
     }
     if (target) {
-      auto leading = relay(std::move(*stream), std::move(*target));
-      group->spawn("tunnel in use", std::move(leading));
+      auto relaying = relay(std::move(*stream), std::move(*target));
+      group->spawn("tunnel in use", std::move(relaying));
       continue;
     }
     log::debug("membership", "failed to open a tunnel to the server",
@@ -107,14 +107,16 @@ Task<void> TunnelClient::maintain_idle_connection(TaskGroup* group) {
 }
 
 Task<void> TunnelClient::relay(std::unique_ptr<http::ByteStream> server, std::string target) {
-  const auto to = TunnelTarget::parse(target, options_);
-  if (!to) {
-    log::warn("membership", "failed to connect to the tunnel target", {{"error", to.error()}});
+  const auto destination = TunnelTarget::parse(target, options_);
+  if (!destination) {
+    log::warn("membership", "failed to connect to the tunnel target",
+              {{"error", destination.error()}});
     co_return;
   }
-  const auto there = co_await TcpStream::connect(env_, to->host, to->port, kConnectTimeout);
+  const auto connection =
+      co_await TcpStream::connect(env_, destination->host, destination->port, kConnectTimeout);
   // On failure, closing the tunnel signals a refused connection to the server.
-  if (there) co_await http::join(env_.clock, server.get(), there->get());
+  if (connection) co_await http::join(env_.clock, server.get(), connection->get());
 }
 
 }  // namespace skiff::membership

@@ -16,12 +16,12 @@ namespace {
 using asio::ip::tcp;
 
 constexpr std::string_view kUserPrefix = "system:node:";
-constexpr Duration kDirectConnectTimeout = 2s;  // until a node counts as out of reach
-constexpr Duration kSpareTimeout = 10s;         // for the node to open its next connection
-constexpr Duration kAcceptTimeout = 1min;       // for a caller of local_endpoint() to connect
+constexpr Duration kDirectConnectTimeout = 2s;    // until a node counts as unreachable
+constexpr Duration kIdleConnectionTimeout = 10s;  // for the node to open its next connection
+constexpr Duration kAcceptTimeout = 1min;         // for a caller of local_endpoint() to connect
 constexpr Duration kMinProbeInterval = 1s;
 constexpr Duration kMaxProbeInterval = 10s;
-const std::string kLocal = "127.0.0.1:";
+const std::string kLoopbackPrefix = "127.0.0.1:";
 
 std::string address_of(api::corev1::Node node) {
   for (const auto a : node.status().addresses()) {
@@ -63,16 +63,16 @@ struct TunnelServer::Connection {
 struct TunnelServer::IdleConnection {
   explicit IdleConnection(Executor executor) : taken(std::move(executor)) {}
   Signal taken;
-  std::unique_ptr<Connection> other;  // the connection to relay to
+  std::unique_ptr<Connection> client;  // the connection to relay to
 };
 
 // A tunneled node. It outlives its connections, which may all end before their replacements arrive.
 struct TunnelServer::TunneledNode {
   explicit TunneledNode(Executor executor) : changed(std::move(executor)) {}
   Signal changed;
-  std::list<IdleConnection*> spares;
+  std::list<IdleConnection*> idle_connections;
   std::string peer;       // source address of the latest connection
-  TimePoint last_active;  // when a spare was last added or taken
+  TimePoint last_active;  // when an idle connection was last added or taken
   bool direct = false;    // result of the latest probe
   bool removed = false;
 };
@@ -103,15 +103,15 @@ Task<bool> TunnelServer::reachable(std::string name, std::string peer) {
   co_return connected.has_value();
 }
 
-Task<void> TunnelServer::monitor(std::string name, std::shared_ptr<TunneledNode> site) {
+Task<void> TunnelServer::monitor(std::string name, std::shared_ptr<TunneledNode> tunneled) {
   log::info("membership", "node tunnel connected", {{"node", name}});
   for (Backoff backoff(kMinProbeInterval, kMaxProbeInterval);;) {
     co_await env_.clock->sleep_for(backoff.next());
-    auto probe = reachable(name, site->peer);
+    auto probe = reachable(name, tunneled->peer);
     const bool direct = co_await std::move(probe);
-    const bool was_direct = std::exchange(site->direct, direct);
-    if (site->spares.empty()) {
-      if (env_.clock->now() >= site->last_active + kSpareTimeout) break;
+    const bool was_direct = std::exchange(tunneled->direct, direct);
+    if (tunneled->idle_connections.empty()) {
+      if (env_.clock->now() >= tunneled->last_active + kIdleConnectionTimeout) break;
     } else if (direct && was_direct) {
       // The extra round has let requests that were already routed to the tunnel connect.
       log::info("membership", "a node is reached directly", {{"node", name}});
@@ -119,9 +119,9 @@ Task<void> TunnelServer::monitor(std::string name, std::shared_ptr<TunneledNode>
     }
     if (direct) backoff.reset();
   }
-  sites_.erase(name);
-  site->removed = true;
-  for (IdleConnection* spare : site->spares) spare->taken.notify_all();
+  nodes_.erase(name);
+  tunneled->removed = true;
+  for (IdleConnection* idle : tunneled->idle_connections) idle->taken.notify_all();
 }
 
 Task<void> TunnelServer::handle(http::Request request, http::Exchange& exchange) {
@@ -136,7 +136,7 @@ Task<void> TunnelServer::handle(http::Request request, http::Exchange& exchange)
     co_return;
   }
   const std::string peer = request.connection->peer_address;
-  const bool direct = !sites_.contains(name) && co_await reachable(name, peer);
+  const bool direct = !nodes_.contains(name) && co_await reachable(name, peer);
   if (direct) {
     http::Response not_needed;
     not_needed.status = 204;
@@ -148,35 +148,35 @@ Task<void> TunnelServer::handle(http::Request request, http::Exchange& exchange)
   headers.add("Upgrade", kTunnelProtocol);
   const auto stream = co_await exchange.upgrade(std::move(headers));
   if (!stream || stopped_) co_return;
-  if (!sites_.contains(name)) {
-    sites_[name] = std::make_shared<TunneledNode>(env_.executor);
-    tasks_.spawn("tunnel monitor", monitor(name, sites_[name]));
+  if (!nodes_.contains(name)) {
+    nodes_[name] = std::make_shared<TunneledNode>(env_.executor);
+    tasks_.spawn("tunnel monitor", monitor(name, nodes_[name]));
   }
-  const std::shared_ptr<TunneledNode> site = sites_[name];
-  IdleConnection spare(env_.executor);
-  site->peer = peer;
-  site->last_active = env_.clock->now();
-  site->spares.push_back(&spare);
-  site->changed.notify_all();
-  const ScopeExit unregister([&] { site->spares.remove(&spare); });
+  const std::shared_ptr<TunneledNode> tunneled = nodes_[name];
+  IdleConnection idle(env_.executor);
+  tunneled->peer = peer;
+  tunneled->last_active = env_.clock->now();
+  tunneled->idle_connections.push_back(&idle);
+  tunneled->changed.notify_all();
+  const ScopeExit unregister([&] { tunneled->idle_connections.remove(&idle); });
   // The node sends nothing unsolicited, so a completed read means that it disconnected.
-  auto gone = [](http::ByteStream* bytes) -> Task<void> { co_await bytes->read(); };
+  auto wait_for_close = [](http::ByteStream* bytes) -> Task<void> { co_await bytes->read(); };
   auto taken = [](IdleConnection* s, TunneledNode* at) -> Task<void> {
-    while (!s->other && !at->removed) co_await s->taken.wait();
+    while (!s->client && !at->removed) co_await s->taken.wait();
   };
-  auto leaving = gone(*stream);
-  auto taking = taken(&spare, site.get());
-  co_await race(std::move(leaving), std::move(taking));
-  if (!spare.other) co_return;
-  http::Buffers whereto;
-  whereto.emplace_back(spare.other->listener->target + "\n");
-  const Result<void> sent = co_await (*stream)->write(std::move(whereto));
-  if (sent) co_await http::join(env_.clock, *stream, &spare.other->stream);
+  auto closing = wait_for_close(*stream);
+  auto taking = taken(&idle, tunneled.get());
+  co_await race(std::move(closing), std::move(taking));
+  if (!idle.client) co_return;
+  http::Buffers destination;
+  destination.emplace_back(idle.client->listener->target + "\n");
+  const Result<void> sent = co_await (*stream)->write(std::move(destination));
+  if (sent) co_await http::join(env_.clock, *stream, &idle.client->stream);
 }
 
 std::string TunnelServer::local_endpoint(const std::string& node, const std::string& target) {
-  const auto site = sites_.find(node);
-  if (site == sites_.end() || site->second->direct || stopped_) return "";
+  const auto tunneled = nodes_.find(node);
+  if (tunneled == nodes_.end() || tunneled->second->direct || stopped_) return "";
   const auto [entry, created] = listeners_.try_emplace({node, target});
   if (created) entry->second = std::make_shared<Listener>(env_.executor);
   const std::shared_ptr<Listener> listener = entry->second;
@@ -192,11 +192,12 @@ std::string TunnelServer::local_endpoint(const std::string& node, const std::str
     log::warn("membership", "failed to open a tunnel listener",
               {{"node", node}, {"error", ec.message()}});
     listeners_.erase(entry);
-    return kLocal + "0";  // port 0 refuses connections
+    return kLoopbackPrefix + "0";  // port 0 refuses connections
   }
   listener->node = node;
   listener->target = target;
-  listener->address = kLocal + std::to_string(listener->acceptor.local_endpoint(ec).port());
+  listener->address =
+      kLoopbackPrefix + std::to_string(listener->acceptor.local_endpoint(ec).port());
   tasks_.spawn("tunnel to " + node, race(accept_all(listener), remove_when_unused(listener)));
   return listener->address;
 }
@@ -232,28 +233,28 @@ Task<void> TunnelServer::remove_when_unused(std::shared_ptr<Listener> listener) 
 
 Task<void> TunnelServer::relay_stream(std::unique_ptr<Connection> connection) {
   const std::string node = connection->listener->node;
-  if (!sites_.contains(node)) co_return;
-  const std::shared_ptr<TunneledNode> site = sites_[node];
-  auto has_spare = [](TunneledNode* s) -> Task<void> {
-    while (s->spares.empty()) co_await s->changed.wait();
+  if (!nodes_.contains(node)) co_return;
+  const std::shared_ptr<TunneledNode> tunneled = nodes_[node];
+  auto has_idle = [](TunneledNode* s) -> Task<void> {
+    while (s->idle_connections.empty()) co_await s->changed.wait();
   };
   const TimePoint start = env_.clock->now();
-  while (site->spares.empty()) {
+  while (tunneled->idle_connections.empty()) {
     // A burst of any size is served as long as the node keeps opening connections.
-    const TimePoint deadline = std::max(start, site->last_active) + kSpareTimeout;
+    const TimePoint deadline = std::max(start, tunneled->last_active) + kIdleConnectionTimeout;
     if (env_.clock->now() >= deadline) {
       log::warn("membership", "no tunnel connection is available for the node", {{"node", node}});
       co_return;
     }
-    auto available = has_spare(site.get());
+    auto available = has_idle(tunneled.get());
     auto timeout = env_.clock->sleep_until(deadline);
     co_await race(std::move(available), std::move(timeout));
   }
-  IdleConnection* spare = site->spares.front();
-  site->spares.pop_front();
-  site->last_active = env_.clock->now();
-  spare->other = std::move(connection);
-  spare->taken.notify_all();
+  IdleConnection* idle = tunneled->idle_connections.front();
+  tunneled->idle_connections.pop_front();
+  tunneled->last_active = env_.clock->now();
+  idle->client = std::move(connection);
+  idle->taken.notify_all();
 }
 
 Task<void> TunnelServer::stop() {

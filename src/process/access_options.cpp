@@ -58,29 +58,29 @@ void add_oidc_flags(cli::Flags& f, AccessOptions& o) {
         "accepted signing algorithms for OIDC tokens (default RS256)");
 }
 
-void add_other_flags(cli::Flags& f, AccessOptions& o) {
+void add_auth_flags(cli::Flags& f, AccessOptions& o) {
   f.group("Authentication");
   f.add("token-auth-file", &o.token_file, "FILE",
         "static token file with one user per line: TOKEN,NAME,UID,\"GROUP,...\"");
-  apiserver::AuthenticationSettings& who = o.access.authentication;
-  f.add("authentication-config", &who.config_file, "FILE",
+  apiserver::AuthenticationSettings& authentication = o.access.authentication;
+  f.add("authentication-config", &authentication.config_file, "FILE",
         "AuthenticationConfiguration file with JWT issuers, claim mappings and validation rules");
-  f.add("authentication-token-webhook-config-file", &who.webhook_config, "FILE",
+  f.add("authentication-token-webhook-config-file", &authentication.webhook_config, "FILE",
         "kubeconfig of a webhook that authenticates bearer tokens");
-  f.add("authentication-token-webhook-version", &who.webhook_version, "VERSION",
+  f.add("authentication-token-webhook-version", &authentication.webhook_version, "VERSION",
         "TokenReview API version sent to the authentication webhook (default v1beta1)");
   f.add("authentication-token-webhook-cache-ttl", &o.token_webhook_ttl, "DURATION",
         "how long to cache responses of the authentication webhook (default 2m)");
-  apiserver::AuthorizationSettings& what = o.access.authorization;
+  apiserver::AuthorizationSettings& authorization = o.access.authorization;
   f.group("Authorization");
-  f.add("authorization-config", &what.config_file, "FILE",
+  f.add("authorization-config", &authorization.config_file, "FILE",
         "AuthorizationConfiguration file with the ordered list of authorizers");
-  f.add("authorization-mode", &what.modes, "MODE,...",
+  f.add("authorization-mode", &authorization.modes, "MODE,...",
         "ordered list of authorizers: Node, RBAC, Webhook, AlwaysAllow, AlwaysDeny (default "
         "Node,RBAC)");
-  f.add("authorization-webhook-config-file", &what.webhook_config, "FILE",
+  f.add("authorization-webhook-config-file", &authorization.webhook_config, "FILE",
         "kubeconfig of the authorization webhook, for --authorization-mode Webhook");
-  f.add("authorization-webhook-version", &what.webhook_version, "VERSION",
+  f.add("authorization-webhook-version", &authorization.webhook_version, "VERSION",
         "SubjectAccessReview API version sent to the authorization webhook (default v1beta1)");
   f.add("authorization-webhook-cache-authorized-ttl", &o.access_webhook_authorized_ttl, "DURATION",
         "how long to cache requests that the authorization webhook allowed (default 5m)");
@@ -196,7 +196,7 @@ void add_access_flags(cli::Flags& f, AccessOptions& o) {
         "and exemptions");
   add_audit_flags(f, o.access.audit);
   add_oidc_flags(f, o);
-  add_other_flags(f, o);
+  add_auth_flags(f, o);
 }
 
 Result<void> read_join_token_files(ServerOptions& o) {

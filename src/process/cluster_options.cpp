@@ -36,13 +36,13 @@ Result<void> check_cluster(ServerOptions& o) {
         "--agent-token must have at least 16 characters and differ from --token; generate one with "
         "openssl rand -hex 16");
   }
-  const bool several = o.cluster_init || o.cluster_reset || !o.server.empty();
+  const bool high_availability = o.cluster_init || o.cluster_reset || !o.server.empty();
   if (o.external_datastore() && (o.cluster_init || o.cluster_reset)) {
     return bad_request(
         "--cluster-init and --cluster-reset cannot be used with etcd: servers that share an etcd "
         "already form a cluster");
   }
-  if (several && !o.external_datastore() && o.datastore != "sqlite") {
+  if (high_availability && !o.external_datastore() && o.datastore != "sqlite") {
     return bad_request("high availability requires a persistent datastore; remove --datastore " +
                        o.datastore);
   }

@@ -107,7 +107,7 @@ Subject whole_namespace(Subject subject) {
 }
 
 std::string CrashHistory::archive_latest(WallTime now) const {
-  const auto text = files::read(latest_report());
+  const auto text = files::read(latest_report_path());
   if (!text) return "";
   const std::vector<std::string> older = crash_reports_in(directory_);
   std::error_code ec;
@@ -117,14 +117,14 @@ std::string CrashHistory::archive_latest(WallTime now) const {
   std::string time = format_micro_time(now);
   std::erase(time, ':');
   const std::string path = directory_ + "/crash-" + time + ".txt";
-  std::filesystem::rename(latest_report(), path, ec);
-  if (ec) return latest_report();  // not counted, or each start would count it again
+  std::filesystem::rename(latest_report_path(), path, ec);
+  if (ec) return latest_report_path();  // not counted, or each start would count it again
 
   const CrashReport report = parse_crash_report(*text);
   log::error("process", "the previous process crashed",
              {{"cause", report.cause}, {"report", path}});
   if (report.subject.operation.empty() || report.build_id != build_id()) return path;
-  if (const Result<void> counted = count_crash(counts_file(), report.subject, now); !counted) {
+  if (const Result<void> counted = count_crash(counts_path(), report.subject, now); !counted) {
     log::error("process", "failed to write the quarantine list", {{"error", counted.error()}});
   }
   return path;
@@ -132,7 +132,7 @@ std::string CrashHistory::archive_latest(WallTime now) const {
 
 std::vector<Subject> CrashHistory::quarantined() const {
   std::vector<Subject> out;
-  for (CrashCount& count : read_crash_counts(counts_file())) {
+  for (CrashCount& count : read_crash_counts(counts_path())) {
     if (count.quarantined) out.push_back(std::move(count.subject));
   }
   std::vector<Subject> namespaces;
@@ -149,9 +149,9 @@ std::vector<Subject> CrashHistory::quarantined() const {
 }
 
 Result<void> CrashHistory::forget(const Subject& subject) const {
-  std::vector<CrashCount> counts = read_crash_counts(counts_file());
+  std::vector<CrashCount> counts = read_crash_counts(counts_path());
   std::erase_if(counts, [&](const CrashCount& count) { return count.subject == subject; });
-  return write_crash_counts(counts_file(), counts);
+  return write_crash_counts(counts_path(), counts);
 }
 
 }  // namespace skiff::process

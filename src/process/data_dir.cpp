@@ -130,7 +130,7 @@ Result<void> check_not_lost(const std::string& path) {
   return invalid(path + " is missing or empty, but this data directory has held a cluster");
 }
 
-Result<std::string> set_database_aside(const std::string& data_dir) {
+Result<std::string> archive_damaged_database(const std::string& data_dir) {
   constexpr int kMaxKept = 3;
   int number = 1;
   const auto directory = [&] { return data_dir + "/damaged/" + std::to_string(number); };

@@ -23,10 +23,10 @@ volatile bool fault_continues = true;  // NOLINT: keeps the compiler from removi
   if (fault == "exception") throw std::runtime_error("injected exception");
   if (fault == "crash") __builtin_trap();
   if (fault == "overflow") inject_stack_overflow();
-  std::list<std::string> hoard;
+  std::list<std::string> allocations;
   while (fault_continues && fault == "allocate") {
     // At about the rate at which documents are built.
-    for (char& c : hoard.emplace_back(4096, 'x')) c = fault_continues ? 'y' : c;
+    for (char& c : allocations.emplace_back(4096, 'x')) c = fault_continues ? 'y' : c;
   }
   while (fault_continues && (fault == "spin" || fault == "sleep")) {
     if (fault == "sleep") ::pause();

@@ -283,10 +283,10 @@ Result<void> check_addresses(ServerOptions& o) {
         ": expected an IP address, or an IPv4 and an IPv6 address separated by a comma");
   }
   if (o.agent) return {};
-  const ServerOptions usual;
+  const ServerOptions defaults;
   if (first && first->v6 && !second) {
-    if (o.cluster_cidr == usual.cluster_cidr) o.cluster_cidr = "fd00:42::/56";
-    if (o.service_cidr == usual.service_cidr) o.service_cidr = "fd00:43::/112";
+    if (o.cluster_cidr == defaults.cluster_cidr) o.cluster_cidr = "fd00:42::/56";
+    if (o.service_cidr == defaults.service_cidr) o.service_cidr = "fd00:43::/112";
   }
   const auto pods = netlink::Ranges::parse(o.cluster_cidr);
   if (!pods) return annotate(pods.error(), "--cluster-cidr");
@@ -386,11 +386,11 @@ Result<void> check(ServerOptions& o) {
 }
 
 Result<void> check_agent(ServerOptions& o) {
-  const std::string wanted = "skiff agent requires --server https://HOST:6443";
-  if (o.servers.empty()) return bad_request(wanted);
+  const std::string missing_server = "skiff agent requires --server https://HOST:6443";
+  if (o.servers.empty()) return bad_request(missing_server);
   for (std::string& server : o.servers) {
     while (server.ends_with('/')) server.pop_back();
-    if (!server.starts_with("https://")) return bad_request(wanted + ", not " + server);
+    if (!server.starts_with("https://")) return bad_request(missing_server + ", not " + server);
   }
   o.server = o.servers.front();
   o.agent = true;

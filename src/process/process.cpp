@@ -108,8 +108,8 @@ Task<void> use_huge_pages(Env env) {
   }
 }
 
-std::unique_ptr<Watchdog> watch_process(const std::string& data_dir) {
-  install_crash_handler(CrashHistory(data_dir).latest_report(), SKIFF_VERSION);
+std::unique_ptr<Watchdog> start_watchdog(const std::string& data_dir) {
+  install_crash_handler(CrashHistory(data_dir).latest_report_path(), SKIFF_VERSION);
   auto options = watchdog_options();
   if (options) options->memory_limit = sys::MemoryLimitReader();
   if (options) return std::make_unique<Watchdog>(std::move(*options));
@@ -118,9 +118,9 @@ std::unique_ptr<Watchdog> watch_process(const std::string& data_dir) {
 }
 
 int reexec() {
-  std::vector<std::string> words = original_command_line();
+  std::vector<std::string> args = original_command_line();
   std::vector<char*> argv;
-  for (std::string& word : words) argv.push_back(word.data());
+  for (std::string& word : args) argv.push_back(word.data());
   argv.push_back(nullptr);
   ::execv("/proc/self/exe", argv.data());
   std::fprintf(stderr, "skiff: failed to restart: %s\n", sys::error_text(errno));

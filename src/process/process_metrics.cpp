@@ -16,7 +16,7 @@ namespace {
 // The fields of /proc/self/stat after the command name, starting with the third (proc(5)).
 struct Stat {
   double cpu_seconds = 0;
-  double start_ticks = 0;
+  double start_seconds_after_boot = 0;
   double virtual_bytes = 0;
   double resident_bytes = 0;
 };
@@ -51,7 +51,7 @@ double boot_time() {
   return 0;
 }
 
-double start_seconds() { return boot_time() + read_stat().start_ticks; }
+double start_seconds() { return boot_time() + read_stat().start_seconds_after_boot; }
 
 double open_files() {
   std::error_code ec;

@@ -22,8 +22,8 @@ Result<scheduler::Options> load_scheduler_options(const std::string& file,
   auto configuration = scheduler::Configuration::parse(*document, read_pem);
   if (!configuration) return annotate(configuration.error(), flag);
   out.configuration = std::move(*configuration);
-  const Result<void> good = scheduler::Scheduler::check(out);
-  if (!good) return annotate(good.error(), flag);
+  const Result<void> valid = scheduler::Scheduler::check(out);
+  if (!valid) return annotate(valid.error(), flag);
   return out;
 }
 

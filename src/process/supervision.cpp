@@ -170,7 +170,7 @@ Result<void> Supervision::check() const {
 api::Value Supervision::quarantine_warnings() const {
   api::Value out = api::Value::array();
   for (const Subject& subject : supervisor_.quarantined()) {
-    std::string advice = "upgrade skiff, or remove " + history_.counts_file() + " and restart it";
+    std::string advice = "upgrade skiff, or remove " + history_.counts_path() + " and restart it";
     const auto ref = ref_of_subject(subject);
     if (ref && subject.name.empty()) {
       out.push_back(status_warning(

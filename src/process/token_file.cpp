@@ -11,7 +11,7 @@ namespace {
 
 constexpr std::size_t kColumns = 3;  // excluding the optional groups
 
-// One value, off the front of `line` with the comma behind it.
+// Removes the first value and its comma from `line`, and returns the value.
 Result<std::string> take_value(std::string_view& line) {
   if (!line.starts_with('"')) return std::string(next_token(line, ','));
   std::string out;
@@ -59,7 +59,7 @@ Result<std::vector<apiserver::StaticToken>> parse_token_file(std::string_view te
     const std::string_view line = trim(next_token(text, '\n'), "\r");
     if (line.empty()) continue;
     const std::string where = "line " + std::to_string(number);
-    // A UID that is empty and last is there all the same: `token,name,`.
+    // An empty UID at the end counts as a column: `token,name,`.
     const auto commas = static_cast<std::size_t>(std::count(line.begin(), line.end(), ','));
     auto values = values_of(line);
     if (!values) return annotate(values.error(), where);

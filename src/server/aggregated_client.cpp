@@ -9,7 +9,7 @@ namespace skiff::server {
 namespace {
 
 // Returns the unescaped URL path.
-std::string plain_path(const client::Ref& ref) {
+std::string unescaped_path(const client::Ref& ref) {
   std::string path = "/apis/" + ref.group + "/" + ref.version;
   if (!ref.ns.empty()) path += "/namespaces/" + ref.ns;
   path += "/" + ref.resource;
@@ -85,7 +85,7 @@ Task<Result<client::List>> AggregatedClient::list(client::Ref ref, client::ListO
   if (options.limit > 0) query.emplace_back("limit", std::to_string(options.limit));
   if (!options.continue_token.empty()) query.emplace_back("continue", options.continue_token);
   if (!options.label_selector.empty()) query.emplace_back("labelSelector", options.label_selector);
-  SKIFF_CO_TRY(api::Value found, co_await api_.get(plain_path(ref), std::move(query)));
+  SKIFF_CO_TRY(api::Value found, co_await api_.get(unescaped_path(ref), std::move(query)));
   const api::metav1::PartialObjectMetadataList page(found);
   client::List out;
   out.resource_version = page.metadata().resource_version();
@@ -97,16 +97,16 @@ Task<Result<client::List>> AggregatedClient::list(client::Ref ref, client::ListO
 Task<Result<client::ObjectPtr>> AggregatedClient::remove(client::Ref ref,
                                                          client::DeleteOptions options) {
   if (!needs_api_server(ref)) co_return co_await direct_.remove(std::move(ref), std::move(options));
-  SKIFF_CO_TRY(api::Value response, co_await api_.remove(plain_path(ref), body_of(options)));
+  SKIFF_CO_TRY(api::Value response, co_await api_.remove(unescaped_path(ref), body_of(options)));
   co_return api::Object::make(std::move(response));
 }
 
 Task<std::vector<Result<client::ObjectPtr>>> AggregatedClient::batch(
     std::vector<client::Write> writes) {
-  const bool all_here = std::ranges::none_of(writes, [this](const client::Write& write) {
+  const bool all_direct = std::ranges::none_of(writes, [this](const client::Write& write) {
     return write.type == client::Write::Type::remove && needs_api_server(write.ref);
   });
-  if (all_here) co_return co_await direct_.batch(std::move(writes));
+  if (all_direct) co_return co_await direct_.batch(std::move(writes));
   std::vector<Result<client::ObjectPtr>> out;
   for (client::Write& write : writes) {
     if (write.type == client::Write::Type::remove) {
@@ -123,22 +123,22 @@ Task<std::vector<Result<client::ObjectPtr>>> AggregatedClient::batch(
 
 Task<Result<client::ObjectPtr>> AggregatedClient::get(client::Ref ref) {
   if (!needs_api_server(ref)) co_return co_await direct_.get(std::move(ref));
-  std::vector<std::pair<std::string, std::string>> nothing;
-  SKIFF_CO_TRY(api::Value found, co_await api_.get(plain_path(ref), std::move(nothing)));
+  std::vector<std::pair<std::string, std::string>> no_query;
+  SKIFF_CO_TRY(api::Value found, co_await api_.get(unescaped_path(ref), std::move(no_query)));
   co_return api::Object::make(std::move(found));
 }
 Task<Result<std::unique_ptr<client::WatchStream>>> AggregatedClient::watch(
     client::Ref ref, client::ListOptions options) {
   if (!needs_api_server(ref)) co_return co_await direct_.watch(std::move(ref), std::move(options));
-  co_return std::unique_ptr<client::WatchStream>(
-      std::make_unique<RemoteWatch>(api_, plain_path(ref), std::move(options.resource_version)));
+  co_return std::unique_ptr<client::WatchStream>(std::make_unique<RemoteWatch>(
+      api_, unescaped_path(ref), std::move(options.resource_version)));
 }
 Task<Result<client::ObjectPtr>> AggregatedClient::create(client::Ref ref, api::Value object,
                                                          client::WriteOptions options) {
   if (!is_review(ref)) {
     co_return co_await direct_.create(std::move(ref), std::move(object), std::move(options));
   }
-  SKIFF_CO_TRY(api::Value response, co_await api_.create(plain_path(ref), std::move(object)));
+  SKIFF_CO_TRY(api::Value response, co_await api_.create(unescaped_path(ref), std::move(object)));
   co_return api::Object::make(std::move(response));
 }
 Task<Result<client::ObjectPtr>> AggregatedClient::update(client::Ref ref, api::Value object,
@@ -146,7 +146,7 @@ Task<Result<client::ObjectPtr>> AggregatedClient::update(client::Ref ref, api::V
   if (!needs_api_server(ref)) {
     co_return co_await direct_.update(std::move(ref), std::move(object), std::move(options));
   }
-  const std::string path = plain_path(ref.of(object));
+  const std::string path = unescaped_path(ref.of(object));
   SKIFF_CO_TRY(api::Value response, co_await api_.update(path, std::move(object)));
   co_return api::Object::make(std::move(response));
 }

@@ -14,13 +14,13 @@
 namespace skiff::server {
 namespace {
 
-http::Response as_json(int status, const api::Value& document) {
+http::Response json_response(int status, const api::Value& document) {
   http::Buffers body;
   body.emplace_back(api::to_json(document) + "\n");
   return http::Response::make(status, "application/json", std::move(body));
 }
 
-Error unknown() { return {Code::not_found, "unknown skiff API path"}; }
+Error unknown_path() { return {Code::not_found, "unknown skiff API path"}; }
 
 }  // namespace
 
@@ -37,7 +37,8 @@ ClusterApi::ClusterApi(Env env, const process::ServerOptions& options,
 
 Task<void> ClusterApi::handle(http::Request request, http::Exchange& exchange) {
   const Response result = co_await dispatch(&request);
-  exchange.respond(result ? as_json(200, *result) : apiserver::status_response(result.error()));
+  exchange.respond(result ? json_response(200, *result)
+                          : apiserver::status_response(result.error()));
 }
 
 Task<ClusterApi::Response> ClusterApi::dispatch(const http::Request* request) {
@@ -70,7 +71,7 @@ Task<ClusterApi::Response> ClusterApi::dispatch(const http::Request* request) {
   if (path == "/skiff/v1/encryption/keys" && method == http::Method::post) {
     co_return co_await add_encryption_key(request);
   }
-  co_return unknown();
+  co_return unknown_path();
 }
 
 // A server that is no member, such as a renamed or stopped one, may still have its name reserved.
@@ -105,38 +106,38 @@ Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
                           "bootstrap-token-" + id, ""};
   SKIFF_CO_CHECK(co_await registry_.catch_up());  // the token may be new, or revoked
   const auto secret = registry_.get(target);
-  const std::string shown = dot == std::string::npos ? "" : token.substr(dot + 1);
+  const std::string presented_secret = dot == std::string::npos ? "" : token.substr(dot + 1);
   const api::Value none;
   SKIFF_CO_CHECK(membership::check_token(secret ? registry::object_of(*secret)->root() : none,
-                                         shown, env_.clock->wall()));
+                                         presented_secret, env_.clock->wall()));
   const auto theirs = parse_clamped_time((*body)["time"].as_string());
   if (!theirs) co_return Error{Code::bad_request, "the request has no valid timestamp"};
   SKIFF_CO_CHECK(membership::check_clocks(*theirs, env_.clock->wall()));
   SKIFF_CO_CHECK(
       membership::check_settings((*body)["settings"], membership::cluster_settings(options_)));
-  membership::ServerRecord role;
-  role.name = (*body)["name"].as_string();
-  role.id = (*body)["id"].as_string();
-  role.address = (*body)["address"].as_string();
-  role.version = (*body)["version"].as_string();
-  const auto url = http::Url::parse(role.address);
-  const bool bad_name = role.name.empty() || role.name.find('/') != std::string::npos;
+  membership::ServerRecord record;
+  record.name = (*body)["name"].as_string();
+  record.id = (*body)["id"].as_string();
+  record.address = (*body)["address"].as_string();
+  record.version = (*body)["version"].as_string();
+  const auto url = http::Url::parse(record.address);
+  const bool bad_name = record.name.empty() || record.name.find('/') != std::string::npos;
   if (bad_name || !url || !url->tls) {
     co_return Error{Code::bad_request, "the request lacks a name or an https address"};
   }
   apiserver::NodeBindings bindings(registry_);
   const std::vector<std::string> hosts;  // the new server records them when it starts
-  SKIFF_CO_CHECK(co_await bindings.bind_server(role.name, hosts));
-  auto admitting = membership_.admit(role);
+  SKIFF_CO_CHECK(co_await bindings.bind_server(record.name, hosts));
+  auto admitting = membership_.admit(record);
   SKIFF_CO_CHECK(co_await std::move(admitting));
   SKIFF_CO_TRY(const auto ca, pki::load_key_pair(options_.data_dir + "/pki", "ca"));
   SKIFF_CO_TRY(const api::Value trust, membership::export_trust_files(options_.data_dir + "/pki"));
-  log::info("server", "server is joining", {{"name", role.name}, {"address", role.address}});
+  log::info("server", "server is joining", {{"name", record.name}, {"address", record.address}});
   co_return api::Value::object({{"ca", ca.certificate_pem},
                                 {"caKey", ca.key_pem},
                                 {"files", trust},
                                 {"serviceAccountKey", identity_.service_account_key_pem},
-                                {"encryptionKeys", encryption_.own_keys()}});
+                                {"encryptionKeys", encryption_.generated_keys()}});
 }
 
 // Renews an expired node certificate. The request must be signed with that certificate's key, and
@@ -148,11 +149,12 @@ Task<ClusterApi::Response> ClusterApi::node_certificate(const http::Request* req
   SKIFF_CO_TRY(const auto old, pki::Certificate::from_pem(pem));
   SKIFF_CO_CHECK(pki::verify_chain(pem, identity_.ca_pem, old.not_after() - std::chrono::seconds(1),
                                    pki::Purpose::client));
-  SKIFF_CO_TRY(const auto wanted, pki::SigningRequest::from_pem(body["request"].as_string()));
+  SKIFF_CO_TRY(const auto signing_request,
+               pki::SigningRequest::from_pem(body["request"].as_string()));
   const pki::Subject subject = old.subject();
   const bool node = subject.organizations == std::vector<std::string>{"system:nodes"} &&
                     subject.common_name.starts_with(kNode);
-  if (!node || wanted.public_key_pem != old.public_key().to_pem()) {
+  if (!node || signing_request.public_key_pem != old.public_key().to_pem()) {
     co_return Error{Code::unauthorized, "invalid node certificate or key"};
   }
   const std::string name = subject.common_name.substr(kNode.size());
@@ -191,8 +193,9 @@ Task<ClusterApi::Response> ClusterApi::servers(bool local) {
   out.set("revision", registry_.store().revision());
   out.set("compacted", registry_.store().compacted());
   out.set("servedBy", options_.node_name);
-  const auto turn = std::chrono::duration_cast<std::chrono::milliseconds>(LoopLatency::longest());
-  out.set("longestTurnMs", static_cast<std::int64_t>(turn.count()));
+  const auto longest_iteration =
+      std::chrono::duration_cast<std::chrono::milliseconds>(LoopLatency::longest());
+  out.set("longestTurnMs", static_cast<std::int64_t>(longest_iteration.count()));
   // Only the leader knows the replication lag of the followers.
   const std::string leader = local ? "" : membership_.leader_address();
   if (leader.empty()) co_return out;
@@ -203,9 +206,9 @@ Task<ClusterApi::Response> ClusterApi::servers(bool local) {
   http::ClientRequest request;
   request.url = leader + "/skiff/v1/status?local=true";
   request.timeout = 2s;
-  const auto responded = co_await client.request(std::move(request));
-  if (!responded || responded->status != 200) co_return out;
-  auto theirs = api::parse_json(responded->body);
+  const auto response = co_await client.request(std::move(request));
+  if (!response || response->status != 200) co_return out;
+  auto theirs = api::parse_json(response->body);
   if (!theirs) co_return out;
   co_return std::move(*theirs);
 }

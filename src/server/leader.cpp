@@ -69,20 +69,20 @@ Leader::Leader(Env env, registry::Registry& registry, http::Handler& api,
       identity_(identity),
       pki_directory_(options.data_dir + "/pki"),
       election_(election),
-      leading_(env.executor),
-      following_(env.executor) {}
+      leader_tasks_(env.executor),
+      election_tasks_(env.executor) {}
 
 Leader::~Leader() = default;
 
 void Leader::start() {
   Lifecycle lifecycle;
-  lifecycle.start = [this](TaskGroup& group) { group.spawn("leader", follow()); };
-  lifecycle.stop = [this] { return resign(); };
-  supervise(component_env(env_, "leader-election"), following_, std::move(lifecycle));
+  lifecycle.start = [this](TaskGroup& group) { group.spawn("leader", run_terms()); };
+  lifecycle.stop = [this] { return stop_components(); };
+  supervise(component_env(env_, "leader-election"), election_tasks_, std::move(lifecycle));
 }
 
 Task<void> Leader::await_leadership() {
-  constexpr Duration kRetry = 30s;
+  constexpr Duration kRetryDelay = 30s;
   store::Store& store = registry_.store();
   if (!election_) {
     while (store.leader_role() != store::LeaderRole::here) co_await store.leader_changed();
@@ -93,7 +93,7 @@ Task<void> Leader::await_leadership() {
     if (elected) co_return;
     log::error("server", "leader election failed; controllers and scheduler cannot run",
                {{"error", elected.error()}});
-    co_await env_.clock->sleep_for(kRetry);
+    co_await env_.clock->sleep_for(kRetryDelay);
   }
 }
 
@@ -110,10 +110,10 @@ namespace {
 
 using Names = std::set<std::string, std::less<>>;
 
-Names all_except(const Names& some) {
+Names all_except(const Names& excluded) {
   Names out;
   for (const std::string_view name : controllers::Controllers::names()) {
-    if (!some.contains(name)) out.emplace(name);
+    if (!excluded.contains(name)) out.emplace(name);
   }
   return out;
 }
@@ -162,60 +162,61 @@ controllers::Options Leader::controller_options() const {
 }
 
 void Leader::start_components() {
-  parts_ = std::make_unique<Components>(env_, registry_, api_, election_);
+  components_ = std::make_unique<Components>(env_, registry_, api_, election_);
   for (const controllers::ControllerDescriptor& controller : feature_controllers_) {
     if (!controller.privileged) continue;
-    parts_->accounts[controller.account] = std::make_unique<registry::DirectClient>(
-        registry_, registry::master_user("system:" + controller.account), parts_->fenced);
+    components_->accounts[controller.account] = std::make_unique<registry::DirectClient>(
+        registry_, registry::master_user("system:" + controller.account), components_->fenced);
   }
   const auto client_of = [this](const std::string& account) -> client::Client& {
-    return parts_->controller_client(account);
+    return components_->controller_client(account);
   };
-  parts_->controllers = std::make_unique<controllers::Controllers>(
-      env_, client_of, parts_->informers, controller_options());
+  components_->controllers = std::make_unique<controllers::Controllers>(
+      env_, client_of, components_->informers, controller_options());
   const Env scheduler_env = component_env(env_, "scheduler");
   const auto make_scheduler = [this, scheduler_env] {
     const ComponentScope scope(scheduler_env);
-    parts_->scheduler = std::make_unique<scheduler::Scheduler>(
-        scheduler_env, parts_->scheduler_client, parts_->informers, scheduler_);
+    components_->scheduler = std::make_unique<scheduler::Scheduler>(
+        scheduler_env, components_->scheduler_client, components_->informers, scheduler_);
     return Result<void>();
   };
   if (run_scheduler_) make_scheduler().value();
-  supervise(env_, "leader-informers", leading_,
-            [this](TaskGroup& group) { parts_->informers.start(group); });
-  parts_->controllers->start(leading_);
+  supervise(env_, "leader-informers", leader_tasks_,
+            [this](TaskGroup& group) { components_->informers.start(group); });
+  components_->controllers->start(leader_tasks_);
   if (!api_only_ && !fork_) {
-    supervise(env_, "builtin-addons", leading_, [this](TaskGroup& group) {
-      group.spawn("built-in add-ons", sync_builtins(env_, &parts_->builtins_client, &options_));
+    supervise(env_, "builtin-addons", leader_tasks_, [this](TaskGroup& group) {
+      group.spawn("built-in add-ons",
+                  sync_builtins(env_, &components_->builtins_client, &options_));
     });
   }
-  supervise(scheduler_env, leading_, &parts_->scheduler, make_scheduler);
+  supervise(scheduler_env, leader_tasks_, &components_->scheduler, make_scheduler);
 }
 
-Task<void> Leader::follow() {
+Task<void> Leader::run_terms() {
   while (!stopping_) {
     co_await await_leadership();
     start_components();
     co_await await_leadership_loss();
     log::info("server", "leadership lost; stopping controllers");
-    co_await resign();
+    co_await stop_components();
     // Joining a TaskGroup disables cancellation for this task, so enable it again.
     co_await asio::this_coro::reset_cancellation_state(asio::enable_terminal_cancellation());
   }
 }
 
-Task<void> Leader::resign() {
-  if (parts_) parts_->term->end();
-  leading_.cancel();
-  co_await leading_.join();
-  parts_.reset();
+Task<void> Leader::stop_components() {
+  if (components_) components_->term->end();
+  leader_tasks_.cancel();
+  co_await leader_tasks_.join();
+  components_.reset();
 }
 
 Task<void> Leader::stop() {
   stopping_ = true;
-  following_.cancel();
-  co_await following_.join();
-  co_await resign();
+  election_tasks_.cancel();
+  co_await election_tasks_.join();
+  co_await stop_components();
 }
 
 }  // namespace skiff::server

@@ -30,16 +30,16 @@ class Leader {
   void start();
   // Stops all components. After start(), must complete before destruction.
   Task<void> stop();
-  bool leading() const noexcept { return parts_ != nullptr; }
+  bool leading() const noexcept { return components_ != nullptr; }
 
  private:
   struct Components;
-  Task<void> follow();
+  Task<void> run_terms();
   Task<void> await_leadership();
   Task<void> await_leadership_loss();
   void start_components();
   controllers::Options controller_options() const;
-  Task<void> resign();
+  Task<void> stop_components();
 
   Env env_;
   registry::Registry& registry_;
@@ -60,9 +60,9 @@ class Leader {
   std::string pki_directory_;
   etcd::Election* election_;
   bool stopping_ = false;
-  std::unique_ptr<Components> parts_;
-  TaskGroup leading_;    // tasks that run while leader
-  TaskGroup following_;  // watches for leadership changes
+  std::unique_ptr<Components> components_;
+  TaskGroup leader_tasks_;    // tasks that run while leader
+  TaskGroup election_tasks_;  // watches for leadership changes
 };
 
 }  // namespace skiff::server

@@ -20,13 +20,13 @@ class BufferedExchange : public http::Exchange {
   }
   Task<Result<void>> write(http::Buffers part) override {
     if (http::total_size(response_.body) + http::total_size(part) > kMaxResponse) {
-      broken_ = true;
+      aborted_ = true;
       co_return Error{Code::canceled, "the response is too long"};
     }
     for (http::Buffer& piece : part) response_.body.push_back(std::move(piece));
     co_return Result<void>();
   }
-  void abort() noexcept override { broken_ = true; }
+  void abort() noexcept override { aborted_ = true; }
   Task<Result<http::ByteStream*>> upgrade(http::Headers) override {
     co_return Error{Code::bad_request, "there is no connection to upgrade"};
   }
@@ -34,7 +34,7 @@ class BufferedExchange : public http::Exchange {
 
   Result<api::Value> document() const {
     const std::string body = http::join(response_.body);
-    if (!responded_ || broken_) return Error{Code::unavailable, "the response is incomplete"};
+    if (!responded_ || aborted_) return Error{Code::unavailable, "the response is incomplete"};
     if (response_.status / 100 != 2) return client::error_from_response(response_.status, body);
     api::ParseLimits limits;
     limits.max_bytes = kMaxResponse;
@@ -44,19 +44,19 @@ class BufferedExchange : public http::Exchange {
  protected:
   http::Response response_;
   bool responded_ = false;
-  bool broken_ = false;
+  bool aborted_ = false;
 };
 
 // Ends the response once it contains a complete line.
-class FirstLines final : public BufferedExchange {
+class FirstLinesExchange final : public BufferedExchange {
  public:
   Task<Result<void>> start(http::Response response) override {
     respond(std::move(response));
-    co_return enough();
+    co_return stop_after_line();
   }
   Task<Result<void>> write(http::Buffers part) override {
     SKIFF_CO_CHECK(co_await BufferedExchange::write(std::move(part)));
-    co_return enough();
+    co_return stop_after_line();
   }
   Result<std::string> lines() const {
     if (!responded_) return Error{Code::unavailable, "no response received"};
@@ -67,9 +67,10 @@ class FirstLines final : public BufferedExchange {
 
  private:
   // Returning an error ends the response.
-  Result<void> enough() const {
-    const bool whole = response_.status == 200 && http::join(response_.body).ends_with('\n');
-    return whole ? Result<void>(Error{Code::canceled, "canceled by the receiver"}) : Result<void>();
+  Result<void> stop_after_line() const {
+    const bool has_line = response_.status == 200 && http::join(response_.body).ends_with('\n');
+    return has_line ? Result<void>(Error{Code::canceled, "canceled by the receiver"})
+                    : Result<void>();
   }
 };
 
@@ -78,15 +79,15 @@ class FirstLines final : public BufferedExchange {
 LoopbackClient::LoopbackClient(http::Handler& handler, std::string user,
                                std::vector<std::string> groups)
     : handler_(handler) {
-  auto who = std::make_shared<http::ConnectionInfo>();
-  who->peer_address = "127.0.0.1";
+  auto connection = std::make_shared<http::ConnectionInfo>();
+  connection->peer_address = "127.0.0.1";
   http::ClientCertificate certificate;
   certificate.der = "of this process: " + user;  // only compared with others
   certificate.common_name = std::move(user);
   certificate.organizations = std::move(groups);
   certificate.not_after = WallTime::max();
-  who->client_certificate = std::move(certificate);
-  connection_ = std::move(who);
+  connection->client_certificate = std::move(certificate);
+  connection_ = std::move(connection);
 }
 
 Task<Result<api::Value>> LoopbackClient::get(
@@ -109,11 +110,11 @@ Task<Result<api::Value>> LoopbackClient::remove(std::string path, api::Value opt
   return send(http::Method::delete_, "DELETE", std::move(path), std::move(options));
 }
 
-Task<Result<api::Value>> LoopbackClient::send(http::Method method, std::string name,
+Task<Result<api::Value>> LoopbackClient::send(http::Method method, std::string method_name,
                                               std::string path, api::Value body) const {
   http::Request request;
   request.method = method;
-  request.method_name = std::move(name);
+  request.method_name = std::move(method_name);
   request.headers.add("Content-Type", "application/json");
   request.body = api::to_json(body);
   return send_request(std::move(request), std::move(path));
@@ -124,13 +125,13 @@ Task<Result<std::string>> LoopbackClient::first_lines(
   http::Request request;
   request.method_name = "GET";
   for (auto& [name, value] : query) request.query.add(std::move(name), std::move(value));
-  request = with_identity(std::move(request), std::move(path));
-  FirstLines exchange;
+  request = complete_request(std::move(request), std::move(path));
+  FirstLinesExchange exchange;
   co_await handler_.handle(std::move(request), exchange);
   co_return exchange.lines();
 }
 
-http::Request LoopbackClient::with_identity(http::Request request, std::string path) const {
+http::Request LoopbackClient::complete_request(http::Request request, std::string path) const {
   request.target = http::percent_encode(path, "/");
   if (!request.query.empty()) request.target += "?" + request.query.to_string();
   request.path = std::move(path);
@@ -142,7 +143,7 @@ http::Request LoopbackClient::with_identity(http::Request request, std::string p
 
 Task<Result<api::Value>> LoopbackClient::send_request(http::Request request,
                                                       std::string path) const {
-  request = with_identity(std::move(request), std::move(path));
+  request = complete_request(std::move(request), std::move(path));
   BufferedExchange exchange;
   co_await handler_.handle(std::move(request), exchange);
   co_return exchange.document();

@@ -28,8 +28,8 @@ class LoopbackClient {
       std::string path, std::vector<std::pair<std::string, std::string>> query) const;
 
  private:
-  http::Request with_identity(http::Request request, std::string path) const;
-  Task<Result<api::Value>> send(http::Method method, std::string name, std::string path,
+  http::Request complete_request(http::Request request, std::string path) const;
+  Task<Result<api::Value>> send(http::Method method, std::string method_name, std::string path,
                                 api::Value body) const;
   Task<Result<api::Value>> send_request(http::Request request, std::string path) const;
 

@@ -32,7 +32,7 @@ void Mux::mount(std::string prefix, http::Handler* handler) {
   });
 }
 
-// No coroutine itself: its frame would stand for as long as a watch lasts.
+// Not a coroutine, because its frame would stay allocated for the whole duration of a watch.
 Task<void> Mux::handle(http::Request request, http::Exchange& exchange) {
   http::Handler* handler = handler_of(request);
   if (handler == nullptr) return reject(&exchange, check_ ? check_() : Result<void>());

@@ -52,7 +52,7 @@ http::TlsServerOptions api_tls(const membership::Identity& identity) {
 http::TlsClientOptions node_client_tls(const membership::Identity& identity) {
   http::TlsClientOptions tls;
   tls.ca_pem = identity.ca_pem;
-  tls.identity = membership::tls_identity(identity.node_api_user);
+  tls.identity = membership::tls_identity(identity.kubelet_client);
   return tls;
 }
 
@@ -65,9 +65,9 @@ class Server {
                      options_.data_dir, options_.node_name),
         env_(supervision_.env()),
         api_env_(component_env(env_, "apiserver")),
-        core_(api_env_.executor),
-        parts_(env_.executor),
-        ended_(env_.executor),
+        core_tasks_(api_env_.executor),
+        component_tasks_(env_.executor),
+        stop_signal_(env_.executor),
         shutdown_timer_(env_.executor) {
     process::publish_process(metrics_);
   }
@@ -86,14 +86,14 @@ class Server {
       log::info("server", "skiff is ready",
                 {{"server", server_url()}, {"kubeconfig", options_.kubeconfig()}});
       loop_latency_.emplace(metrics_);  // excludes the slow iterations during startup
-      while (!stop_requested_) co_await ended_.wait();
+      while (!stop_requested_) co_await stop_signal_.wait();
       log::info("server", "stopping; pods keep running");
       if (address_lost_) *exit_code = process::kRestartExitCode;
     }
     shutdown_timer_.cancel();  // pods have their own grace periods
     supervision_.stop_restarting();
     if (worker_) co_await worker_->kill_pods();
-    limit_shutdown();
+    start_shutdown_timer();
     co_await stop();
     shutdown_timer_.cancel();
   }
@@ -133,7 +133,7 @@ class Server {
     SKIFF_CO_TRY(identity_,
                  with_advice(membership::load_or_create_identity(env_, options_, service_ip_)));
     SKIFF_CO_TRY(encryption_, membership::Encryption::open(env_, options_));
-    SKIFF_CO_CHECK(co_await open());
+    SKIFF_CO_CHECK(co_await open_store());
     if (options_.cluster_reset) co_return Result<void>();
     mux_.explain_unavailability([this] { return membership_->check(); });
     co_await membership_->wait_for_state(store_.get());
@@ -166,7 +166,7 @@ class Server {
   }
 
   void choose_node_ip() {
-    chose_address_ = options_.node_ip.empty() && runs_network();
+    node_ip_detected_ = options_.node_ip.empty() && runs_network();
     agent::find_node_addresses(options_, ranges_.cluster, "skiff0");
     if (!options_.node_ip.empty()) return;
     if (!runs_network() || options_.pod_network == "cni") {
@@ -188,8 +188,8 @@ class Server {
   Result<void> check_cluster_range() const {
     for (const Prefix& range : ranges_.cluster.list) {
       const bool v6 = range.address.v6;
-      const bool good = range.length >= 8 && range.length <= (v6 ? 126 : 30);
-      if (good || !runs_network()) continue;
+      const bool valid = range.length >= 8 && range.length <= (v6 ? 126 : 30);
+      if (valid || !runs_network()) continue;
       return Error{Code::bad_request,
                    "--cluster-cidr " + range.to_string() + ": expected a prefix from /8 to " +
                        (v6 ? "/126, such as fd00:42::/56" : "/30, such as 10.42.0.0/16")};
@@ -213,7 +213,7 @@ class Server {
   }
 
   // Peers must be connected before the replicated store can open.
-  Task<Result<void>> open() {
+  Task<Result<void>> open_store() {
     SKIFF_CO_TRY(http::Handler * peers, membership_->connect(identity_));
     if (peers) {
       mux_.mount(std::string(raft::kRaftPath), peers);
@@ -261,7 +261,7 @@ class Server {
       if (other.id() == token_options.signing_key.public_key().id()) continue;
       token_options.older_keys.push_back(other);
     }
-    token_options.issuer = options_.given.service_account_issuer;
+    token_options.issuer = options_.provided.service_account_issuer;
     if (token_options.issuer.empty()) {
       token_options.issuer = "https://kubernetes.default.svc." + options_.cluster_domain;
     }
@@ -274,10 +274,10 @@ class Server {
     SKIFF_CO_TRY(auto registry_settings, registry_options());
     registry_ =
         std::make_unique<registry::Registry>(api_env_, *store_, std::move(registry_settings));
-    SKIFF_CO_CHECK(co_await registry_->start(core_));
+    SKIFF_CO_CHECK(co_await registry_->start(core_tasks_));
     if (!options_.fork && !options_.api_only) {
-      SKIFF_CO_CHECK(
-          co_await membership::reserve_server_name(registry_.get(), &core_, &options_, &identity_));
+      SKIFF_CO_CHECK(co_await membership::reserve_server_name(registry_.get(), &core_tasks_,
+                                                              &options_, &identity_));
     }
 
     tunnels_ =
@@ -311,7 +311,7 @@ class Server {
     }
     api_ = std::make_unique<apiserver::ApiServer>(api_env_, *registry_, tokens_.get(),
                                                   std::move(api_options));
-    membership_->know(*registry_);
+    membership_->set_registry(*registry_);
     cluster_api_ = std::make_unique<ClusterApi>(env_, options_, identity_, *registry_, *encryption_,
                                                 *membership_);
     cluster_api_->set_warnings([this] { return warnings(); });
@@ -324,14 +324,14 @@ class Server {
     shared_tokens_ = std::make_unique<membership::SharedTokens>(
         env_, options_, *registry_, identity_.ca_pem, identity_.cluster_id);
     mux_.mount(membership::SharedTokens::kPath, shared_tokens_.get());
-    supervise(env_, "shared-tokens", core_, [this](TaskGroup& group) {
+    supervise(env_, "shared-tokens", core_tasks_, [this](TaskGroup& group) {
       group.spawn("pre-shared tokens", shared_tokens_->reconcile());
     });
     api_->mount(membership::kTunnelPath, tunnels_.get());
     zpages_ = process::apiserver_zpages(&clock_, &options_);
     for (const char* path : {"/flagz", "/statusz"}) api_->mount(path, zpages_.get());
     mux_.mount("/", api_.get());
-    supervise(env_, "apiserver", core_, [this](TaskGroup& group) {
+    supervise(env_, "apiserver", core_tasks_, [this](TaskGroup& group) {
       access_->start(group);
       api_->start(group);
     });
@@ -364,7 +364,7 @@ class Server {
   Task<Result<void>> start_components() {
     supervision_client_ = std::make_unique<registry::DirectClient>(
         *registry_, registry::master_user("skiff:supervisor"));
-    supervision_.start(parts_, *supervision_client_, false);
+    supervision_.start(component_tasks_, *supervision_client_, false);
     leader_ = std::make_unique<Leader>(env_, *registry_, *api_, options_, scheduler_,
                                        feature_controllers_, identity_, membership_->election());
     leader_->start();
@@ -373,12 +373,12 @@ class Server {
         *registry_, *api_, registry::node_user(options_.node_name), own_node);
     worker_ = std::make_unique<agent::Worker>(env_, options_, ranges_, start_failover());
     SKIFF_CO_CHECK(co_await worker_->make(identity_));
-    SKIFF_CO_CHECK(co_await worker_->start(parts_));
+    SKIFF_CO_CHECK(co_await worker_->start(component_tasks_));
     start_maintenance();
     for (const auto& feature : options_.features) {
-      SKIFF_CO_CHECK(feature->start_server(feature_context(), parts_));
+      SKIFF_CO_CHECK(feature->start_server(feature_context(), component_tasks_));
     }
-    supervise(env_, "memory-trimming", parts_, [this](TaskGroup& group) {
+    supervise(env_, "memory-trimming", component_tasks_, [this](TaskGroup& group) {
       group.spawn("trim memory", process::trim_memory(&clock_));
       group.spawn("huge pages", process::use_huge_pages(env_));
     });
@@ -390,39 +390,40 @@ class Server {
     if (!membership_->shared()) return *node_client_;
     failover_ = std::make_unique<FailoverClient>(env_, *node_client_, *registry_, *api_,
                                                  options_.own_url(), identity_);
-    supervise(env_, "node-failover", parts_,
+    supervise(env_, "node-failover", component_tasks_,
               [this](TaskGroup& group) { group.spawn("node failover", failover_->run()); });
     return *failover_;
   }
 
   void start_maintenance() {
-    supervise(env_, "membership", core_,
-              [this](TaskGroup& group) { membership_->start(group, [this] { end(); }); });
-    supervise(env_, "encryption", core_, [this](TaskGroup& group) {
-      encryption_->start(group, *store_, [this] { return membership_->settled(); });
+    supervise(env_, "membership", core_tasks_,
+              [this](TaskGroup& group) { membership_->start(group, [this] { request_stop(); }); });
+    supervise(env_, "encryption", core_tasks_, [this](TaskGroup& group) {
+      encryption_->start(group, *store_, [this] { return membership_->old_entries_compacted(); });
     });
-    supervise(env_, "certificates", core_, [this](TaskGroup& group) {
-      group.spawn("certificates", membership::rotate_identity(
-                                      env_, options_, service_ip_, identity_.renew_at,
-                                      [this](const membership::Identity& fresh) { adopt(fresh); }));
+    supervise(env_, "certificates", core_tasks_, [this](TaskGroup& group) {
+      group.spawn("certificates",
+                  membership::rotate_identity(
+                      env_, options_, service_ip_, identity_.renew_at,
+                      [this](const membership::Identity& fresh) { apply_identity(fresh); }));
     });
     if (has_database()) {
-      supervise(env_, "disk-reserve", parts_, [this](TaskGroup& group) {
+      supervise(env_, "disk-reserve", component_tasks_, [this](TaskGroup& group) {
         group.spawn("disk reserve", process::restore_reserve(env_, options_.data_dir));
       });
     }
-    if (!chose_address_) return;
-    supervise(env_, "node-address", core_,
+    if (!node_ip_detected_) return;
+    supervise(env_, "node-address", core_tasks_,
               [this](TaskGroup& group) { group.spawn("own address", watch_address()); });
   }
 
   // Only new connections use the new certificates.
-  void adopt(const membership::Identity& fresh) {
+  void apply_identity(const membership::Identity& fresh) {
     identity_ = fresh;
-    const auto warn_on_failure = [](const char* who, const Result<void>& ok) {
+    const auto warn_on_failure = [](const char* component, const Result<void>& ok) {
       if (!ok)
         log::error("server", "failed to load the renewed certificate",
-                   {{"component", who}, {"error", ok.error()}});
+                   {{"component", component}, {"error", ok.error()}});
     };
     warn_on_failure("API server", https_->set_tls(api_tls(fresh)));
     api_->set_kubelet_tls(node_client_tls(fresh));
@@ -433,13 +434,13 @@ class Server {
     worker_->set_identity(fresh);
   }
 
-  void end() {
+  void request_stop() {
     stop_requested_ = true;
-    ended_.notify_all();
+    stop_signal_.notify_all();
   }
 
-  // Certificates, endpoints, routes and statuses speak of the node's address. Pods notice nothing
-  // of a new start, and it leaves none of them behind.
+  // Certificates, endpoints, routes and statuses contain the node's address. A restart updates them
+  // all, and does not affect pods.
   Task<void> watch_address() {
     // A single server falls back to the bridge's address, unless it has that already: the bridge
     // may take long to appear. A server with peers keeps its address while it has no other.
@@ -448,29 +449,29 @@ class Server {
     log::info("server", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
     address_lost_ = true;
     if (stop_signals_) stop_signals_->clear();  // a signal now ends the process instead
-    end();
+    request_stop();
   }
 
   // Until this is called, a signal ends the process at once, which may be waiting for a quorum.
   void handle_signals() {
     stop_signals_.emplace(env_.executor, SIGINT, SIGTERM);
     reload_signals_.emplace(env_.executor, SIGHUP);
-    supervise(env_, "signals", core_, [this](TaskGroup& group) {
+    supervise(env_, "signals", core_tasks_, [this](TaskGroup& group) {
       if (stop_signals_) group.spawn("stop", wait_for_signal());
       group.spawn("reload", reload_on_signal());
     });
   }
 
-  void limit_shutdown() {
+  void start_shutdown_timer() {
     process::exit_if_stuck(&shutdown_timer_,
                            [this] { return std::string(stopping_) + ": " + running_tasks(); });
   }
 
   Task<void> wait_for_signal() {
     co_await stop_signals_->async_wait(asio::use_awaitable);
-    stop_signals_.reset();                 // a second signal ends the process at once
-    if (!loop_latency_) limit_shutdown();  // the rest of the startup comes first
-    end();
+    stop_signals_.reset();                       // a second signal ends the process at once
+    if (!loop_latency_) start_shutdown_timer();  // the rest of the startup comes first
+    request_stop();
   }
 
   Task<void> reload_on_signal() {
@@ -485,7 +486,7 @@ class Server {
 
   std::string running_tasks() const {
     std::string out;
-    for (const TaskGroup* group : {&parts_, &core_}) {
+    for (const TaskGroup* group : {&component_tasks_, &core_tasks_}) {
       for (const std::string& name : group->names()) out += (out.empty() ? "" : ", ") + name;
     }
     return out;
@@ -501,7 +502,7 @@ class Server {
     stopping_ = "etcd leader election";
     if (membership_) co_await membership_->leave_election();
     stopping_ = "node components";
-    co_await process::stop_all(&parts_, &clock_);
+    co_await process::stop_all(&component_tasks_, &clock_);
     stopping_ = "the container runtime";
     if (worker_) co_await worker_->stop();
     worker_.reset();
@@ -513,7 +514,7 @@ class Server {
     if (listening_) co_await https_->stop(2s);
     https_.reset();
     stopping_ = "API server components";
-    co_await process::stop_all(&core_, &clock_);
+    co_await process::stop_all(&core_tasks_, &clock_);
     cluster_api_.reset();
     api_.reset();
     for (const auto& feature : options_.features) feature->stop_server();
@@ -539,14 +540,14 @@ class Server {
   process::Supervision supervision_;
   Env env_;
   Env api_env_;
-  TaskGroup core_;   // registry, store and certificate maintenance
-  TaskGroup parts_;  // everything that stands on the API
-  Signal ended_;
+  TaskGroup core_tasks_;       // registry, store and certificate maintenance
+  TaskGroup component_tasks_;  // everything that uses the API
+  Signal stop_signal_;
   asio::steady_timer shutdown_timer_;
   std::optional<asio::signal_set> stop_signals_, reload_signals_;
   bool stop_requested_ = false;
   bool listening_ = false;
-  bool chose_address_ = false;  // the node IP was autodetected
+  bool node_ip_detected_ = false;  // the node IP was autodetected
   bool address_lost_ = false;
   const char* stopping_ = "the startup";  // the part that stop() waits for
   agent::WorkerCidrs ranges_;

@@ -12,9 +12,9 @@
 namespace skiff::membership {
 
 // Returns, sorted, the `addresses` (https://HOST:PORT) usable as endpoints of default/kubernetes.
-// An Endpoints subset has one port, so only those with the port of `own` qualify.
+// An Endpoints subset has one port, so only those with the port of `own_url` qualify.
 std::vector<std::string> usable_endpoints(std::vector<std::string> addresses,
-                                          const std::string& own);
+                                          const std::string& own_url);
 
 // Returns the servers in an EndpointSlice of default/kubernetes as https://HOST:PORT.
 std::vector<std::string> endpoint_urls(const api::Object& slice);
@@ -26,9 +26,10 @@ class ApiServerEndpoints {
  public:
   static constexpr Duration kSyncPeriod = std::chrono::seconds(1);
 
-  // `registry` and `peers`, which reaches the other servers, outlive this. `own` is this server.
-  ApiServerEndpoints(registry::Registry& registry, http::Client& peers, std::string own)
-      : registry_(registry), peers_(peers), own_(std::move(own)) {}
+  // `registry` and `peers`, which reaches the other servers, outlive this. `own_url` is this
+  // server.
+  ApiServerEndpoints(registry::Registry& registry, http::Client& peers, std::string own_url)
+      : registry_(registry), peers_(peers), own_url_(std::move(own_url)) {}
 
   // Probes `members` (https://HOST:PORT) and updates the endpoints. Removing one closes its
   // clients' connections, so that takes two consecutive failures. Call every kSyncPeriod.
@@ -38,7 +39,7 @@ class ApiServerEndpoints {
  private:
   registry::Registry& registry_;
   http::Client& peers_;
-  std::string own_;
+  std::string own_url_;
   std::set<std::string> failed_;  // in the previous probe
   bool written_ = false;
 };

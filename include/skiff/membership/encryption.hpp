@@ -60,7 +60,7 @@ class Encryption {
 
   std::shared_ptr<const store::Encryptor> encryptor() const { return encryptor_; }
   // Returns generated keys, for joining servers; "" if the user supplied the keys.
-  std::string own_keys() const;
+  std::string generated_keys() const;
   // Returns the keys for an encrypted snapshot, or "" if they come from a command, since those must
   // never be written to disk.
   std::string keys_for_snapshot() const;
@@ -78,7 +78,7 @@ class Encryption {
   api::Value status() const;
 
  private:
-  enum class Source : std::uint8_t { file, command, made };
+  enum class Source : std::uint8_t { file, command, generated };
   struct Progress {
     std::string encrypted_with;    // the key that all covered objects on this disk use
     std::string kinds;             // the resources covered at that time
@@ -88,17 +88,17 @@ class Encryption {
              std::shared_ptr<KeyEncryptor> encryptor, Progress progress);
   static Result<Progress> read_progress(const std::string& path);
   Result<void> write_progress() const;
-  bool due() const;
-  void trigger();
+  bool needs_rewrite() const;
+  void schedule_rewrite();
   Task<void> rewrite();
   Task<bool> rewrite_page(std::string prefix, std::string* from);
-  Task<void> retire();
+  Task<void> retire_old_keys();
   std::string public_origin() const;  // for API responses
 
   Env env_;
   std::string directory_;
-  std::string kinds_;   // as given, joined by commas
-  std::string origin_;  // file or command
+  std::string resources_;  // as given, joined by commas
+  std::string origin_;     // file or command
   Source source_;
   std::shared_ptr<KeyEncryptor> encryptor_;
   Progress progress_;
@@ -108,7 +108,7 @@ class Encryption {
   bool rewriting_ = false;
   bool rewrite_pending_ = false;
   bool retiring_ = false;
-  std::size_t done_ = 0;
+  std::size_t rewritten_ = 0;
   std::size_t total_ = 0;
 };
 

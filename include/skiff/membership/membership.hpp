@@ -66,7 +66,7 @@ class ClusterMembership {
   // a damaged one is repaired.
   virtual Task<void> wait_for_state(store::Store* store);
   // `registry` outlives the tasks of start() and all requests.
-  void know(registry::Registry& registry) noexcept { registry_ = &registry; }
+  void set_registry(registry::Registry& registry) noexcept { registry_ = &registry; }
   // `removed` is called once if this server is removed from the cluster.
   virtual void start(TaskGroup& /*group*/, std::function<void()> /*removed*/) {}
 
@@ -83,8 +83,8 @@ class ClusterMembership {
   // Applies renewed certificates to connections between servers.
   virtual Result<void> set_identity(const Identity& /*identity*/) { return {}; }
   // Whether log entries written before the first call are gone, so that old keys are not needed.
-  virtual bool settled() { return true; }
-  virtual Task<Result<void>> admit(ServerRecord role) = 0;
+  virtual bool old_entries_compacted() { return true; }
+  virtual Task<Result<void>> admit(ServerRecord record) = 0;
   virtual Task<Result<void>> remove(std::string name) = 0;
   // {"quorum": BOOL, "servers": [...], "datastore": TEXT}, as seen by this server.
   virtual Task<api::Value> report() = 0;

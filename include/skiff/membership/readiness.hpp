@@ -10,8 +10,8 @@
 namespace skiff::membership {
 
 struct Readiness {
-  enum class State : std::uint8_t { silent, not_ready, ready };
-  State state = State::silent;
+  enum class State : std::uint8_t { unreachable, not_ready, ready };
+  State state = State::unreachable;
   std::string cause;  // one line; empty if ready
 
   bool ready() const noexcept { return state == State::ready; }
@@ -22,7 +22,7 @@ struct ReadinessQuery {
   // is no reason for a client of the API to leave a server.
   bool components = false;
   bool through_proxy = false;  // honor HTTPS_PROXY
-  // End as soon as one server is ready. Those that have not answered by then count as silent.
+  // End as soon as one server is ready. Those that have not answered by then count as unreachable.
   bool first_ready = false;
 };
 

@@ -52,8 +52,8 @@ class TunnelServer final : public http::Handler {
 
   std::string node_of(const http::Request& request) const;
   Task<bool> reachable(std::string name, std::string peer);
-  // Removes the site when its node has disconnected or has become directly reachable.
-  Task<void> monitor(std::string name, std::shared_ptr<TunneledNode> site);
+  // Removes the node's entry when the node has disconnected or has become directly reachable.
+  Task<void> monitor(std::string name, std::shared_ptr<TunneledNode> tunneled);
   Task<void> accept_all(std::shared_ptr<Listener> listener);
   Task<void> remove_when_unused(std::shared_ptr<Listener> listener);
   // Pairs `connection` with one that the node has opened.
@@ -61,7 +61,7 @@ class TunnelServer final : public http::Handler {
 
   Env env_;
   registry::Registry& registry_;
-  std::map<std::string, std::shared_ptr<TunneledNode>> sites_;  // by node
+  std::map<std::string, std::shared_ptr<TunneledNode>> nodes_;  // by node
   // By node and target.
   std::map<std::pair<std::string, std::string>, std::shared_ptr<Listener>> listeners_;
   bool stopped_ = false;

@@ -18,9 +18,9 @@ class CrashHistory {
   explicit CrashHistory(const std::string& data_dir) : directory_(data_dir + "/crashes") {}
 
   // Where the crash handler writes.
-  std::string latest_report() const { return directory_ + "/latest.txt"; }
+  std::string latest_report_path() const { return directory_ + "/latest.txt"; }
   // Removing this file lifts every quarantine at the next start.
-  std::string counts_file() const { return directory_ + "/quarantine.json"; }
+  std::string counts_path() const { return directory_ + "/quarantine.json"; }
 
   // Counts the previous process's crash, if it left a report, and renames the report after `now`.
   // Returns the report's path, or "". Call once at startup.

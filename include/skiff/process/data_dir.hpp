@@ -33,7 +33,7 @@ Result<void> check_not_lost(const std::string& path);
 
 // Moves the files of the database, which must not be open, to DATA_DIR/damaged/N and returns that
 // directory. The first two databases are kept; later ones replace the third.
-Result<std::string> set_database_aside(const std::string& data_dir);
+Result<std::string> archive_damaged_database(const std::string& data_dir);
 
 // Appends to `error` how to recover the server's state.
 Error with_recovery_advice(Error error, const ServerOptions& options);

@@ -89,7 +89,7 @@ struct ServerOptions {
   bool fork = false;
   // Not a flag: run only the API server, like kube-apiserver (skiff envtest).
   bool api_only = false;
-  ProvidedIdentity given;
+  ProvidedIdentity provided;
   // Not a flag: run only a node (skiff agent). Few flags apply, and the cluster CIDRs come from the
   // server.
   bool agent = false;

@@ -58,7 +58,7 @@ int reexec();
 
 // Installs the crash handler and starts the watchdog for the calling thread's event loop. Reports
 // an invalid setting on stderr and returns null.
-std::unique_ptr<Watchdog> watch_process(const std::string& data_dir);
+std::unique_ptr<Watchdog> start_watchdog(const std::string& data_dir);
 
 // Runs `Part` as the process's main component and returns the exit code.
 template <class Part>
@@ -73,7 +73,7 @@ int run_process(ServerOptions options) {
     const OffloadPool workers(MemoryMonitor::limit() < (2ULL << 30U) ? 2 : 4);
     asio::io_context io(1);
     Part part(io, std::move(options));
-    const std::unique_ptr<Watchdog> watchdog = watch_process(data_dir);
+    const std::unique_ptr<Watchdog> watchdog = start_watchdog(data_dir);
     if (!watchdog) return 1;
     run_to_completion(io, part.run(&exit_code));
   }

@@ -110,13 +110,13 @@ void add_api_flags(cli::Flags& f, ApiFlags& a, process::ServerOptions& o) {
         "serving certificate (default: apiserver.crt in --cert-dir)");
   f.add("tls-private-key-file", &a.key, "FILE",
         "serving private key (default: apiserver.key in --cert-dir)");
-  f.add("client-ca-file", &o.given.client_ca, "FILE",
+  f.add("client-ca-file", &o.provided.client_ca, "FILE",
         "CA bundle that verifies client certificates");
   f.add("service-cluster-ip-range", &o.service_cidr, "CIDR", "Service IP range");
   f.add("service-node-port-range", &o.node_ports, "MIN-MAX", "port range for NodePort Services");
-  f.add("service-account-issuer", &o.given.service_account_issuer, "URL",
+  f.add("service-account-issuer", &o.provided.service_account_issuer, "URL",
         "issuer (iss claim) of ServiceAccount tokens");
-  f.add("service-account-signing-key-file", &o.given.service_account_key, "FILE",
+  f.add("service-account-signing-key-file", &o.provided.service_account_key, "FILE",
         "private key that signs ServiceAccount tokens");
   f.add("service-account-key-file", &a.verify_with, "FILE",
         "key that verifies ServiceAccount tokens");
@@ -267,9 +267,10 @@ int kube_apiserver_main(std::vector<std::string> args) {
   Result<void> good = check_flags(a);
   if (good) good = choose_store(a, o);
   if (!good) return fail_program("kube-apiserver", good.error().message);
-  o.given.certificate = a.certificate.empty() ? a.cert_dir + "/apiserver.crt" : a.certificate;
-  o.given.key = a.key.empty() ? a.cert_dir + "/apiserver.key" : a.key;
-  if (::access(o.given.certificate.c_str(), R_OK) != 0) o.given.certificate.clear();  // our own
+  o.provided.certificate = a.certificate.empty() ? a.cert_dir + "/apiserver.crt" : a.certificate;
+  o.provided.key = a.key.empty() ? a.cert_dir + "/apiserver.key" : a.key;
+  if (::access(o.provided.certificate.c_str(), R_OK) != 0)
+    o.provided.certificate.clear();  // our own
   o.api_only = true;
   o.disable = {"scheduler", "kubelet", "network", "proxy", "dns", "helm"};
   o.node_name = "envtest";

@@ -13,7 +13,7 @@ namespace skiff::sim {
 void AccessChecker::check_credentials() {
   const membership::Identity& server = cluster_.identity;
   check_certificate("the API server's serving certificate", server.server);
-  check_certificate("the API server's client certificate", server.node_api_user);
+  check_certificate("the API server's client certificate", server.kubelet_client);
   check_certificate("the administrator's certificate", server.admin);
   for (const auto& machine : cluster_.machines) {
     const std::string& name = machine->clock.name();

@@ -60,7 +60,7 @@ apiserver::Options HttpsServer::api_options() {
   options.tunnel_endpoint = [this](const std::string& node, const std::string& target) {
     return tunnels_.local_endpoint(node, target);
   };
-  options.kubelet_tls = client_tls(identity_, identity_.node_api_user);
+  options.kubelet_tls = client_tls(identity_, identity_.kubelet_client);
   return options;
 }
 
@@ -75,7 +75,7 @@ http::ServerOptions HttpsServer::http_options() const {
 void HttpsServer::adopt(const membership::Identity& fresh) {
   identity_ = fresh;
   server_.set_tls(serving_tls(fresh)).value();
-  api_.set_kubelet_tls(client_tls(fresh, fresh.node_api_user));
+  api_.set_kubelet_tls(client_tls(fresh, fresh.kubelet_client));
 }
 
 }  // namespace skiff::sim

@@ -70,7 +70,7 @@ TEST_CASE("encryption keys are generated once and are private") {
   const auto again = Encryption::open(loop.env, options);
   REQUIRE(ok(again));
   CHECK((*again)->encryptor()->open("/core/secrets/a/b", encrypted).value() == "value");
-  CHECK((*again)->own_keys() == (*first)->own_keys());
+  CHECK((*again)->generated_keys() == (*first)->generated_keys());
 }
 
 TEST_CASE("missing or invalid keys produce a one-line error and no changes") {

@@ -112,18 +112,18 @@ TEST_CASE("servers of one cluster must agree on its CIDRs") {
 
 TEST_CASE("a server's identity is persisted and corruption is reported") {
   const Directory directory;
-  CHECK(Membership::read(directory.path).error().code == Code::not_found);
-  const Membership m{"alpha", 12345678901234567890ULL, true, false, false};
+  CHECK(RaftMemberState::read(directory.path).error().code == Code::not_found);
+  const RaftMemberState m{"alpha", 12345678901234567890ULL, true, false, false};
   REQUIRE(ok(m.write(directory.path)));
-  const auto again = Membership::read(directory.path);
+  const auto again = RaftMemberState::read(directory.path);
   REQUIRE(ok(again));
   CHECK(again->name == "alpha");
   CHECK(again->id == m.id);
-  CHECK(again->joins);
+  CHECK(again->joined_existing);
   CHECK_FALSE(again->removed);
   for (const char* text : {"", "{", "{}", "[]", R"({"name":"a","id":"none"})"}) {
     REQUIRE(ok(files::write_private(directory.path + "/server.json", text)));
-    const auto damaged = Membership::read(directory.path);
+    const auto damaged = RaftMemberState::read(directory.path);
     REQUIRE_FALSE(damaged.has_value());
     CHECK(damaged.error().message.find("server.json is corrupt") != std::string::npos);
   }
@@ -131,7 +131,7 @@ TEST_CASE("a server's identity is persisted and corruption is reported") {
 
 TEST_CASE("cluster flags are checked against the data directory") {
   struct Row {
-    Membership known;
+    RaftMemberState known;
     bool cluster_reset;
     const char* server;
     const char* message;
