@@ -545,7 +545,7 @@ Task<Result<void>> ManifestController::update_addon(const ManifestFile* file, Ou
   events_.event(**written, good ? "Normal" : "Warning", good ? "AppliedManifest" : outcome.reason,
                 what + file->path + detail);
   log::write(
-      good ? log::Level::info : log::Level::warn, "app",
+      good ? log::Level::info : log::Level::warn, "manifests",
       good ? "manifest applied" : "failed to apply manifest",
       {{"file", file->path}, {"objects", outcome.objects.size()}, {"error", outcome.message}});
   co_return Result<void>();
