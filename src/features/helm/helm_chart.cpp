@@ -76,7 +76,7 @@ class HelmController final : public controllers::LoopController {
  private:
   Task<void> begin(TaskGroup* group);
   Task<Result<void>> create_crds();
-  Task<HelmSecrets> secrets_of(const api::Object* chart, const Value* config);
+  Task<HelmSecrets> secrets_of(const api::Object* chart, HelmChartConfig config);
   Task<Result<ObjectPtr>> with_static_content(ObjectPtr chart);
   Task<Result<Outcome>> install(ObjectPtr chart);
   Task<Result<Outcome>> uninstall(ObjectPtr chart);
@@ -134,17 +134,17 @@ Task<Result<Outcome>> HelmController::reconcile(NamespacedName key) {
           "there is no HelmChart traefik, and the built-in ingress proxy does not read Traefik's "
           "values");
   }
-  if (!chart || !helm_unmanaged(chart->root()).empty()) co_return outcome;
+  if (!chart || !helm_unmanaged(view_of(*chart)).empty()) co_return outcome;
   if (chart->deleting()) co_return co_await uninstall(chart);
-  if (!api::ObjectView(chart->root()).has_finalizer(kFinalizer)) {
+  if (!view_of(*chart).has_finalizer(kFinalizer)) {
     co_return co_await set_finalizer(chart, true);
   }
   co_return co_await install(chart);
 }
 
-Task<HelmSecrets> HelmController::secrets_of(const api::Object* chart, const Value* config) {
+Task<HelmSecrets> HelmController::secrets_of(const api::Object* chart, HelmChartConfig config) {
   HelmSecrets out;
-  const std::vector<std::string> names = helm_watched_secrets(chart->root(), *config);
+  const std::vector<std::string> names = helm_watched_secrets(view_of(*chart), config);
   for (const std::string& name : names) {
     const Ref at = resources::kSecrets.at(chart->ns(), name);
     const auto secret = co_await context_.client->get(at);
@@ -157,25 +157,24 @@ Task<HelmSecrets> HelmController::secrets_of(const api::Object* chart, const Val
 Task<Result<ObjectPtr>> HelmController::with_static_content(ObjectPtr chart) {
   constexpr std::string_view kPrefix = "https://%{KUBERNETES_API}%/static/";
   constexpr std::size_t kMaxBytes = 750 * 1024;  // 1 MiB in base64, the limit of a ConfigMap
-  const Value& spec = (*chart)["spec"];
-  const std::string& url = spec["chart"].as_string();
-  if (!url.starts_with(kPrefix) || !spec["chartContent"].as_string().empty()) co_return chart;
+  const auto spec = view_of(*chart).spec();
+  const std::string& url = spec.chart();
+  if (!url.starts_with(kPrefix) || !spec.chart_content().empty()) co_return chart;
   if (url.find("/..") != std::string::npos) co_return bad_request("the chart URL contains \"..\"");
   const std::string path = settings_.static_dir + "/" + url.substr(kPrefix.size());
   auto read = [path] { return files::read(path); };
   SKIFF_CO_TRY(const std::string archive, co_await context_.env.blocking->run(std::move(read)));
   if (archive.size() > kMaxBytes) co_return bad_request(path + " is larger than 750 KiB");
   Value next = chart->root();
-  next.member("spec").set("chartContent", base64_encode(archive));
+  api::edit<HelmChart>(next).spec().set_chart_content(base64_encode(archive));
   co_return api::Object::make(std::move(next));
 }
 
 Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
   Outcome outcome;
-  const ObjectPtr config = configs_.get(chart->key());
-  const Value none;
-  const Value& overrides = config ? config->root() : none;
-  const HelmSecrets secrets = co_await secrets_of(chart.get(), &overrides);
+  const Ptr<HelmChartConfig> config(configs_.get(chart->key()));
+  const HelmChartConfig overrides = *config;
+  const HelmSecrets secrets = co_await secrets_of(chart.get(), overrides);
   const Result<ObjectPtr> complete = co_await with_static_content(chart);
   if (!complete) {
     event(*chart, "Warning", "ChartUnavailable", complete.error().message);
@@ -183,7 +182,7 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
     co_return outcome;
   }
   HelmInstall plan = plan_install(**complete, overrides, secrets, settings_);
-  const Ptr<Job> job = jobs_.get(chart->ns(), install_job_name(chart->root()));
+  const Ptr<Job> job = jobs_.get(chart->ns(), install_job_name(view_of(*chart)));
   if (job && !belongs_to(*job.object(), *chart)) {
     event(*chart, "Warning", "JobConflict",
           "the Job " + job->name() + " does not belong to this HelmChart; delete or rename it");
@@ -204,22 +203,20 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
   if (!job) {
     SKIFF_CO_CHECK(co_await create_job(chart, std::move(plan), &outcome));
     event(*chart, "Normal", "ApplyJob",
-          "Applying HelmChart using Job " + chart->ns() + "/" + install_job_name(chart->root()));
-    if (!helm_is_privileged(chart->root())) {
+          "Applying HelmChart using Job " + chart->ns() + "/" + install_job_name(view_of(*chart)));
+    if (!helm_is_privileged(view_of(*chart))) {
       event(*chart, "Normal", "NoDefaultPermissions",
             "Outside kube-system, the Job has only the permissions that you grant to "
             "ServiceAccount " +
-                chart->ns() + ":" + helm_account_name(chart->root()));
+                chart->ns() + ":" + helm_account_name(view_of(*chart)));
     }
   }
-  Value status = helm_status(chart->root(), *job);
-  const std::string failed = api::find_condition(status, "Failed")["status"].as_string();
-  if (failed == "True" &&
-      api::find_condition((*chart)["status"], "Failed")["status"].as_string() != failed) {
-    event(*chart, "Warning", "JobFailed",
-          api::find_condition(status, "Failed")["message"].as_string());
+  auto status = helm_status(view_of(*chart), *job);
+  if (api::has_true_condition(*status, "Failed") &&
+      !api::is_condition_true(view_of(*chart), "Failed")) {
+    event(*chart, "Warning", "JobFailed", api::find_condition(*status, "Failed").message());
   }
-  SKIFF_CO_CHECK(co_await store_status(charts_, chart, std::move(status), &outcome));
+  SKIFF_CO_CHECK(co_await store_status(charts_, chart, std::move(status).release(), &outcome));
   if (!secrets.empty() || *complete != chart) outcome.requeue_after = kSecretPollPeriod;
   co_return outcome;
 }
@@ -256,9 +253,9 @@ Task<Result<void>> HelmController::create_job(ObjectPtr chart, HelmInstall plan,
 
 // helm keeps a Secret (or ConfigMap) for each revision of a release.
 Task<Result<bool>> HelmController::is_released(const api::Object* chart) {
-  const bool maps = (*chart)["spec"]["driver"].as_string() == "configmap";
+  const bool maps = view_of(*chart).spec().driver() == "configmap";
   const Ref& kind = maps ? resources::kConfigMaps : resources::kSecrets;
-  const Ref at = kind.in(helm_target_namespace(chart->root()));
+  const Ref at = kind.in(helm_target_namespace(view_of(*chart)));
   client::ListOptions options;
   options.label_selector = "owner=helm,name=" + chart->name();
   options.limit = 1;
@@ -268,10 +265,10 @@ Task<Result<bool>> HelmController::is_released(const api::Object* chart) {
 
 Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
   Outcome outcome;
-  if (!api::ObjectView(chart->root()).has_finalizer(kFinalizer)) {
+  if (!view_of(*chart).has_finalizer(kFinalizer)) {
     co_return outcome;
   }
-  const Ptr<Job> installing = jobs_.get(chart->ns(), install_job_name(chart->root()));
+  const Ptr<Job> installing = jobs_.get(chart->ns(), install_job_name(view_of(*chart)));
   if (installing && belongs_to(*installing.object(), *chart)) {
     if (installing->deleting()) co_return outcome;
     client::DeleteOptions options;
@@ -282,7 +279,7 @@ Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
     outcome.removed(jobs_.untyped(), *installing.object());
     co_return outcome;
   }
-  const Ptr<Job> job = jobs_.get(chart->ns(), uninstall_job_name(chart->root()));
+  const Ptr<Job> job = jobs_.get(chart->ns(), uninstall_job_name(view_of(*chart)));
   const bool done = api::is_condition_true(*job, "Complete");
   SKIFF_CO_TRY(const bool released, co_await is_released(chart.get()));
   if (done || (!job && !released)) {
@@ -296,18 +293,18 @@ Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
   if (!created && has_cause(created.error(), "NamespaceTerminating"))
     co_return co_await set_finalizer(chart, false);
   if (!created) co_return created.error();
-  event(
-      *chart, "Normal", "RemoveJob",
-      "Uninstalling HelmChart using Job " + chart->ns() + "/" + uninstall_job_name(chart->root()));
+  event(*chart, "Normal", "RemoveJob",
+        "Uninstalling HelmChart using Job " + chart->ns() + "/" +
+            uninstall_job_name(view_of(*chart)));
   co_return outcome;
 }
 
 Task<Result<void>> HelmController::clean_up(const api::Object* chart) {
-  const Value& root = chart->root();
+  const HelmChart view = view_of(*chart);
   std::vector<Ref> all;
-  all.push_back(resources::kJobs.at(chart->ns(), uninstall_job_name(root)));
-  all.push_back(resources::kServiceAccounts.at(chart->ns(), helm_account_name(root)));
-  if (helm_is_privileged(root)) all.push_back(kBindings.at("", helm_binding_name(root)));
+  all.push_back(resources::kJobs.at(chart->ns(), uninstall_job_name(view)));
+  all.push_back(resources::kServiceAccounts.at(chart->ns(), helm_account_name(view)));
+  if (helm_is_privileged(view)) all.push_back(kBindings.at("", helm_binding_name(view)));
   client::DeleteOptions options;
   options.propagation_policy = "Background";
   for (const Ref& at : all) {

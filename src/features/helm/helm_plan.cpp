@@ -16,18 +16,14 @@ namespace {
 namespace corev1 = api::corev1;
 using api::Document;
 using api::Editor;
+using api::helmv1::HelmChartSpec;
 
 constexpr const char* kUnmanaged = "helmcharts.helm.cattle.io/unmanaged";
 constexpr const char* kManagedBy = "helmcharts.cattle.io/managed-by";
 constexpr const char* kValuesType = "helmcharts.helm.cattle.io/values";
 
-const std::string& text(const Value& spec, const char* field) { return spec[field].as_string(); }
-
-std::string name_of(const Value& chart) { return api::ObjectView(chart).name(); }
-std::string ns_of(const Value& chart) { return api::ObjectView(chart).ns(); }
-
-std::string values_name(const Value& chart) { return "chart-values-" + name_of(chart); }
-std::string content_name(const Value& chart) { return "chart-content-" + name_of(chart); }
+std::string values_name(HelmChart chart) { return "chart-values-" + chart.name(); }
+std::string content_name(HelmChart chart) { return "chart-content-" + chart.name(); }
 
 // Uninstall objects have no owner, because the chart's deletion may be waiting for its dependents.
 template <class T>
@@ -64,18 +60,18 @@ bool is_typed(const Value& value) {
   return word == "true" || word == "false" || word == "null";
 }
 
-std::vector<std::string> install_arguments(const Value& spec) {
+std::vector<std::string> install_arguments(HelmChartSpec spec) {
   std::vector<std::string> args{"install"};
   const auto add = [&](const char* flag, const std::string& value) {
     args.push_back(flag);
     if (!value.empty()) args.push_back(value);
   };
-  if (!text(spec, "targetNamespace").empty()) add("--namespace", text(spec, "targetNamespace"));
-  if (spec["createNamespace"].as_bool()) add("--create-namespace", "");
-  if (spec["takeOwnership"].as_bool()) add("--take-ownership", "");
-  if (!text(spec, "version").empty()) add("--version", text(spec, "version"));
+  if (!spec.target_namespace().empty()) add("--namespace", spec.target_namespace());
+  if (spec.create_namespace()) add("--create-namespace", "");
+  if (spec.take_ownership()) add("--take-ownership", "");
+  if (!spec.version().empty()) add("--version", spec.version());
   std::vector<std::pair<std::string, const Value*>> set;
-  for (const api::Member& m : spec["set"].members()) set.emplace_back(m.name, &m.value);
+  for (const api::Member& m : spec.set().members()) set.emplace_back(m.name, &m.value);
   std::sort(set.begin(), set.end());
   for (const auto& [key, value] : set) {
     const std::string plain =
@@ -89,35 +85,34 @@ std::vector<std::string> install_arguments(const Value& spec) {
   return args;
 }
 
-void add_environment(api::ListEditor<corev1::EnvVar> env, const Value& chart, const Value& config,
+std::string bool_text(bool value) { return value ? "true" : "false"; }
+
+std::string value_or(const std::string& value, const std::string& fallback) {
+  return value.empty() ? fallback : value;
+}
+
+void add_environment(api::ListEditor<corev1::EnvVar> env, HelmChart chart, HelmChartConfig config,
                      const HelmSettings& settings) {
-  const Value& spec = chart["spec"];
-  const auto flag = [&](const char* field) {
-    return std::string(spec[field].as_bool() ? "true" : "false");
-  };
-  const auto chosen = [&](const char* field, const char* fallback) {
-    const std::string& own = text(config["spec"], field);
-    if (!own.empty()) return own;
-    return text(spec, field).empty() ? std::string(fallback) : text(spec, field);
-  };
-  std::string reference = text(spec, "chart");
-  if (!text(spec, "repo").empty()) reference = name_of(chart) + "/" + reference;
+  const HelmChartSpec spec = chart.spec();
+  const auto overrides = config.spec();
+  std::string reference = spec.chart();
+  if (!spec.repo().empty()) reference = chart.name() + "/" + reference;
   const auto add = [&](const std::string& name, const std::string& value) {
     env.add().set_name(name).set_value(value);
   };
-  add("NAME", name_of(chart));
-  add("VERSION", text(spec, "version"));
-  add("REPO", text(spec, "repo"));
-  add("HELM_DRIVER", chosen("driver", "secret"));
-  add("CHART_NAMESPACE", ns_of(chart));
+  add("NAME", chart.name());
+  add("VERSION", spec.version());
+  add("REPO", spec.repo());
+  add("HELM_DRIVER", value_or(spec.driver(), "secret"));
+  add("CHART_NAMESPACE", chart.ns());
   add("CHART", reference);
-  add("HELM_VERSION", text(spec, "helmVersion"));
+  add("HELM_VERSION", spec.helm_version());
   add("TARGET_NAMESPACE", helm_target_namespace(chart));
-  add("AUTH_PASS_CREDENTIALS", flag("authPassCredentials"));
-  add("INSECURE_SKIP_TLS_VERIFY", flag("insecureSkipTLSVerify"));
-  add("PLAIN_HTTP", flag("plainHTTP"));
-  if (!text(spec, "timeout").empty()) add("TIMEOUT", text(spec, "timeout"));
-  if (spec["bootstrap"].as_bool()) {
+  add("AUTH_PASS_CREDENTIALS", bool_text(spec.auth_pass_credentials()));
+  add("INSECURE_SKIP_TLS_VERIFY", bool_text(spec.insecure_skip_tls_verify()));
+  add("PLAIN_HTTP", bool_text(spec.plain_http()));
+  if (!spec.timeout().empty()) add("TIMEOUT", spec.timeout());
+  if (spec.bootstrap()) {
     // The chart may provide the Service proxy, so the Job cannot use the cluster IP.
     env.add()
         .set_name("KUBERNETES_SERVICE_HOST")
@@ -127,15 +122,15 @@ void add_environment(api::ListEditor<corev1::EnvVar> env, const Value& chart, co
     add("KUBERNETES_SERVICE_PORT", std::to_string(settings.api_port));
     add("BOOTSTRAP", "true");
   }
-  add("FAILURE_POLICY", chosen("failurePolicy", "reinstall"));
-  add("SERVER_SIDE", chosen("serverSide", "auto"));
-  const Value& forced = config["spec"]["forceConflicts"];
-  const bool force = forced.is_null() ? spec["forceConflicts"].as_bool() : forced.as_bool();
-  add("FORCE_CONFLICTS", force ? "true" : "false");
+  add("FAILURE_POLICY",
+      value_or(overrides.failure_policy(), value_or(spec.failure_policy(), "reinstall")));
+  add("SERVER_SIDE", value_or(overrides.server_side(), value_or(spec.server_side(), "auto")));
+  add("FORCE_CONFLICTS", bool_text(overrides.has_force_conflicts() ? overrides.force_conflicts()
+                                                                   : spec.force_conflicts()));
 }
 
 // The Job's default pod template, before the HelmChart's overrides.
-Document<corev1::PodTemplateSpec> pod_template(const Value& chart, const HelmSettings& settings) {
+Document<corev1::PodTemplateSpec> pod_template(HelmChart chart, const HelmSettings& settings) {
   static const Value base = *api::parse_yaml(R"(
 metadata: {annotations: {}}
 spec:
@@ -176,23 +171,19 @@ nodeAffinity:
     nodeSelectorTerms:
     - matchExpressions: [{key: node-role.kubernetes.io/control-plane, operator: Exists}]
 )");
-  const Value& spec = chart["spec"];
+  const HelmChartSpec spec = chart.spec();
   Document<corev1::PodTemplateSpec> out(base);
-  out.edit().metadata().labels().set(kHelmChartLabel, name_of(chart));
+  out.edit().metadata().labels().set(kHelmChartLabel, chart.name());
   const auto pod = out.edit().spec().set_service_account_name(helm_account_name(chart));
-  const std::string& image = text(spec, "jobImage");
-  helm_container(pod).set_image(image.empty() ? settings.job_image : image);
-  if (spec["bootstrap"].as_bool()) {
+  helm_container(pod).set_image(value_or(spec.job_image(), settings.job_image));
+  if (spec.bootstrap()) {
     pod.set_host_network(true);
     pod.set_tolerations(api::ListView<corev1::Toleration>(bootstrap_tolerations));
     pod.set_affinity(corev1::Affinity(bootstrap_affinity));
   }
-  if (const Value& context = spec["podSecurityContext"]; context.is_object()) {
-    pod.set_security_context(corev1::PodSecurityContext(context));
-  }
-  if (const Value& context = spec["securityContext"]; context.is_object()) {
-    helm_container(pod).set_security_context(corev1::SecurityContext(context));
-  }
+  if (spec.has_pod_security_context()) pod.set_security_context(spec.pod_security_context());
+  if (spec.has_security_context())
+    helm_container(pod).set_security_context(spec.security_context());
   return out;
 }
 
@@ -203,11 +194,11 @@ Editor<corev1::Volume> add_volume(Editor<corev1::PodSpec> pod, const char* name,
 }
 
 // Mounts the credentials and CAs that the chart's repository needs.
-void add_credentials(Editor<corev1::PodSpec> pod, const Value& spec) {
-  if (const std::string& auth = text(spec["authSecret"], "name"); !auth.empty()) {
+void add_credentials(Editor<corev1::PodSpec> pod, HelmChartSpec spec) {
+  if (const std::string& auth = spec.auth_secret().name(); !auth.empty()) {
     add_volume(pod, "auth", "/auth").secret().set_secret_name(auth);
   }
-  if (const std::string& docker = text(spec["dockerRegistrySecret"], "name"); !docker.empty()) {
+  if (const std::string& docker = spec.docker_registry_secret().name(); !docker.empty()) {
     const auto secret = add_volume(pod, "dockerconfig", "/home/klipper-helm/.docker").secret();
     secret.set_secret_name(docker)
         .items()
@@ -215,7 +206,7 @@ void add_credentials(Editor<corev1::PodSpec> pod, const Value& spec) {
         .set_key(".dockerconfigjson")
         .set_path("config.json");
   }
-  if (const std::string& ca = text(spec["repoCAConfigMap"], "name"); !ca.empty()) {
+  if (const std::string& ca = spec.repo_ca_config_map().name(); !ca.empty()) {
     add_volume(pod, "ca-files", "/ca-files").config_map().set_name(ca);
   }
 }
@@ -225,7 +216,7 @@ void add_credentials(Editor<corev1::PodSpec> pod, const Value& spec) {
 class Values {
  public:
   explicit Values(const api::Object& chart)
-      : secret_(owned_object<corev1::Secret>(chart, values_name(chart.root()))) {
+      : secret_(owned_object<corev1::Secret>(chart, values_name(view_of(chart)))) {
     // The empty map and list are part of the hash.
     const Value no_data = Value::object();
     secret_.edit().set_type(kValuesType).set_data(api::MapView<std::string>(no_data));
@@ -233,29 +224,28 @@ class Values {
   }
 
   // `level`: "0" for the chart, "1" for its config.
-  void add(const Value& spec, const char* level, const char* kind) {
+  template <class Spec>
+  void add(Spec spec, const char* level, const char* kind) {
     const std::string prefix = std::string("values-") + level + "-";
     const std::string owner = kind;
-    if (!text(spec, "valuesContent").empty()) {
+    if (!spec.values_content().empty()) {
       put(owner + "ValuesContent", prefix + "000-" + owner + "-ValuesContent.yaml",
-          text(spec, "valuesContent"));
+          spec.values_content());
     }
-    if (!spec["values"].empty()) {
-      put(owner + "Values", prefix + "001-" + owner + "-Values.yaml", api::to_yaml(spec["values"]));
+    if (!spec.values().empty()) {
+      put(owner + "Values", prefix + "001-" + owner + "-Values.yaml", api::to_yaml(spec.values()));
     }
     std::size_t number = 1;
-    for (const Value& secret : spec["valuesSecrets"].items()) {
-      if (secret["keys"].empty() || secret["name"].as_string() == secret_->name()) continue;
-      const auto source = volume_.edit().sources().add().secret().set_name(text(secret, "name"));
-      for (const Value& key : secret["keys"].items()) {
+    for (const auto secret : spec.values_secrets()) {
+      if (secret.keys().empty() || secret.name() == secret_->name()) continue;
+      const auto source = volume_.edit().sources().add().secret().set_name(secret.name());
+      for (const std::string& key : secret.keys()) {
         std::string index = std::to_string(++number);
         index.insert(0, 3 - std::min<std::size_t>(index.size(), 3), '0');
-        source.items()
-            .add()
-            .set_key(key.as_string())
-            .set_path(prefix + index + "-" + owner + "-ValuesSecret.yaml");
+        source.items().add().set_key(key).set_path(prefix + index + "-" + owner +
+                                                   "-ValuesSecret.yaml");
       }
-      if (secret["ignoreUpdates"].as_bool()) source.set_optional(true);
+      if (secret.ignore_updates()) source.set_optional(true);
     }
   }
   void put(const std::string& key, const std::string& path, const std::string& content) {
@@ -299,7 +289,8 @@ void add_proxy(api::ListEditor<corev1::EnvVar> env, const HelmSettings& settings
 // `hash` holds the other inputs, and receives the hash of all of them.
 Document<api::batchv1::Job> job_of(const api::Object& chart, const std::string& name,
                                    Document<corev1::PodTemplateSpec> pod, std::string* hash) {
-  const Value& backoff_limit = chart["spec"]["backOffLimit"];
+  const HelmChartSpec spec = view_of(chart).spec();
+  const Value backoff_limit = spec.has_back_off_limit() ? Value(spec.back_off_limit()) : Value();
   controllers::append_canonical_json(*hash, pod.json());
   controllers::append_canonical_json(*hash, backoff_limit);
   *hash = "SHA256=" + pki::sha256_hex(*hash);
@@ -312,12 +303,12 @@ Document<api::batchv1::Job> job_of(const api::Object& chart, const std::string& 
 
 // The Job's ServiceAccount, and its ClusterRoleBinding if it gets one.
 std::vector<Value> account_of(const api::Object& chart) {
-  const std::string account = helm_account_name(chart.root());
+  const std::string account = helm_account_name(view_of(chart));
   std::vector<Value> out;
   out.push_back(owned_object<corev1::ServiceAccount>(chart, account).release());
-  if (!helm_is_privileged(chart.root())) return out;
+  if (!helm_is_privileged(view_of(chart))) return out;
   Document<api::rbacv1::ClusterRoleBinding> binding;
-  const auto metadata = binding.edit().metadata().set_name(helm_binding_name(chart.root()));
+  const auto metadata = binding.edit().metadata().set_name(helm_binding_name(view_of(chart)));
   metadata.labels().set(kHelmChartLabel, chart.name());
   const auto role = binding.edit().role_ref().set_api_group("rbac.authorization.k8s.io");
   role.set_kind("ClusterRole").set_name(kPrivilegedRole);
@@ -333,60 +324,57 @@ std::vector<Value> account_of(const api::Object& chart) {
 
 }  // namespace
 
-std::string install_job_name(const Value& chart) { return "helm-install-" + name_of(chart); }
-std::string uninstall_job_name(const Value& chart) { return "helm-delete-" + name_of(chart); }
-std::string helm_account_name(const Value& chart) { return "helm-" + name_of(chart); }
-bool helm_is_privileged(const Value& chart) { return ns_of(chart) == kPrivilegedNamespace; }
-std::string helm_binding_name(const Value& chart) {
-  return "helm-" + ns_of(chart) + "-" + name_of(chart);
-}
-std::string helm_target_namespace(const Value& chart) {
-  const std::string& target = text(chart["spec"], "targetNamespace");
-  return target.empty() ? ns_of(chart) : target;
+std::string install_job_name(HelmChart chart) { return "helm-install-" + chart.name(); }
+std::string uninstall_job_name(HelmChart chart) { return "helm-delete-" + chart.name(); }
+std::string helm_account_name(HelmChart chart) { return "helm-" + chart.name(); }
+bool helm_is_privileged(HelmChart chart) { return chart.ns() == kPrivilegedNamespace; }
+std::string helm_binding_name(HelmChart chart) { return "helm-" + chart.ns() + "-" + chart.name(); }
+std::string helm_target_namespace(HelmChart chart) {
+  return value_or(chart.spec().target_namespace(), chart.ns());
 }
 
-std::string helm_unmanaged(const Value& chart) {
-  const Value& spec = chart["spec"];
-  const auto annotations = api::ObjectView(chart).annotations();
+std::string helm_unmanaged(HelmChart chart) {
+  const HelmChartSpec spec = chart.spec();
+  const auto annotations = chart.annotations();
   if (annotations.contains(kUnmanaged)) return "it is annotated as unmanaged";
   const std::string& manager = annotations[kManagedBy];
   if (!manager.empty() && manager != kHelmController) return manager + " manages it";
-  if (text(spec, "chart").empty() && text(spec, "chartContent").empty()) {
+  if (spec.chart().empty() && spec.chart_content().empty()) {
     return "it specifies no chart";
   }
   return "";
 }
 
-std::vector<std::string> helm_watched_secrets(const Value& chart, const Value& config) {
+std::vector<std::string> helm_watched_secrets(HelmChart chart, HelmChartConfig config) {
   std::vector<std::string> out;
-  for (const Value* one : {&chart, &config}) {
-    for (const Value& secret : (*one)["spec"]["valuesSecrets"].items()) {
-      const std::string& name = secret["name"].as_string();
-      if (!secret["ignoreUpdates"].as_bool() && !name.empty()) out.push_back(name);
+  for (const auto secrets : {chart.spec().values_secrets(), config.spec().values_secrets()}) {
+    for (const auto secret : secrets) {
+      const std::string& name = secret.name();
+      if (!secret.ignore_updates() && !name.empty()) out.push_back(name);
     }
   }
   return out;
 }
 
-HelmInstall plan_install(const api::Object& chart, const Value& config, const HelmSecrets& secrets,
-                         const HelmSettings& settings) {
-  const Value& root = chart.root();
-  const Value& spec = root["spec"];
+HelmInstall plan_install(const api::Object& chart, HelmChartConfig config,
+                         const HelmSecrets& secrets, const HelmSettings& settings) {
+  const HelmChart view = view_of(chart);
+  const HelmChartSpec spec = view.spec();
   HelmInstall out;
   Values values(chart);
   values.add(spec, "0", "HelmChart");
-  values.add(config["spec"], "1", "HelmChartConfig");
-  if (!text(spec, "repoCA").empty()) values.put("RepoCA", "ca-file.pem", text(spec, "repoCA"));
+  values.add(config.spec(), "1", "HelmChartConfig");
+  if (!spec.repo_ca().empty()) values.put("RepoCA", "ca-file.pem", spec.repo_ca());
 
-  auto content = owned_object<corev1::ConfigMap>(chart, content_name(root));
-  if (const std::string& archive = text(spec, "chartContent"); !archive.empty()) {
+  auto content = owned_object<corev1::ConfigMap>(chart, content_name(view));
+  if (const std::string& archive = spec.chart_content(); !archive.empty()) {
     content.edit().data().set(chart.name() + ".tgz.base64", archive);
   }
-  Document<corev1::PodTemplateSpec> pod = pod_template(root, settings);
+  Document<corev1::PodTemplateSpec> pod = pod_template(view, settings);
   const auto pod_spec = pod.edit().spec();
-  add_environment(helm_container(pod_spec).set_args(install_arguments(spec)).env(), root, config,
+  add_environment(helm_container(pod_spec).set_args(install_arguments(spec)).env(), view, config,
                   settings);
-  add_proxy(helm_container(pod_spec).env(), settings, helm_is_privileged(root) ? &values : nullptr);
+  add_proxy(helm_container(pod_spec).env(), settings, helm_is_privileged(view) ? &values : nullptr);
   add_credentials(pod_spec, spec);
   add_volume(pod_spec, "values", "/config").set_projected(values.volume());
   add_volume(pod_spec, "content", "/chart").config_map().set_name(content->name());
@@ -398,37 +386,38 @@ HelmInstall plan_install(const api::Object& chart, const Value& config, const He
   out.needed = account_of(chart);
   out.needed.push_back(values.secret().json());
   out.needed.push_back(std::move(content).release());
-  out.job = job_of(chart, install_job_name(root), std::move(pod), &out.hash);
+  out.job = job_of(chart, install_job_name(view), std::move(pod), &out.hash);
   return out;
 }
 
 HelmInstall plan_uninstall(const api::Object& chart, const HelmSettings& settings) {
   HelmInstall out;
-  const Value none;
-  Document<corev1::PodTemplateSpec> pod = pod_template(chart.root(), settings);
+  Document<corev1::PodTemplateSpec> pod = pod_template(view_of(chart), settings);
   const auto container = helm_container(pod.edit().spec());
   container.args().add("delete");
-  add_environment(container.env(), chart.root(), none, settings);
+  add_environment(container.env(), view_of(chart), api::absent<HelmChartConfig>(), settings);
   add_proxy(container.env(), settings, nullptr);
   out.needed = account_of(chart);
-  out.job = job_of(chart, uninstall_job_name(chart.root()), std::move(pod), &out.hash);
+  out.job = job_of(chart, uninstall_job_name(view_of(chart)), std::move(pod), &out.hash);
   return out;
 }
 
-Value helm_status(const Value& chart, api::batchv1::Job job) {
+Document<api::helmv1::HelmChartStatus> helm_status(HelmChart chart, api::batchv1::Job job) {
   const std::string name = install_job_name(chart);
-  Value created = Value::object({{"type", "JobCreated"}, {"status", "True"}});
-  created.set("reason", "Job created");
-  created.set("message", "Applying HelmChart using Job " + ns_of(chart) + "/" + name);
-  Value failed = Value::object({{"type", "Failed"}, {"status", "False"}});
+  Document<api::helmv1::HelmChartStatus> status;
+  const auto conditions = status.edit().set_job_name(name).conditions();
+  conditions.add()
+      .set_type("JobCreated")
+      .set_status("True")
+      .set_reason("Job created")
+      .set_message("Applying HelmChart using Job " + chart.ns() + "/" + name);
+  const auto failed = conditions.add().set_type("Failed").set_status("False");
   const auto failure = api::find_condition(job.status(), "Failed");
   if (failure.status() == "True") {
-    failed.set("status", "True");
-    failed.set("reason", "Job failed");
-    failed.set("message", "Job " + ns_of(chart) + "/" + name + " failed: " + failure.message());
+    failed.set_status("True")
+        .set_reason("Job failed")
+        .set_message("Job " + chart.ns() + "/" + name + " failed: " + failure.message());
   }
-  Value status = Value::object({{"jobName", name}});
-  status.set("conditions", Value::array({std::move(created), std::move(failed)}));
   return status;
 }
 

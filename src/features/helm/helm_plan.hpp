@@ -9,11 +9,16 @@
 
 #include "helm.hpp"
 #include "skiff/api/editors/batch.hpp"
+#include "skiff/api/editors/helm.hpp"
 
 namespace skiff::helm {
 
 using api::ObjectPtr;
 using api::Value;
+using api::helmv1::HelmChart;
+using api::helmv1::HelmChartConfig;
+
+inline HelmChart view_of(const api::Object& chart) { return HelmChart(chart.root()); }
 
 inline constexpr const char* kHelmHash = "helmcharts.helm.cattle.io/configHash";
 inline constexpr const char* kHelmChartLabel = "helmcharts.helm.cattle.io/chart";
@@ -28,27 +33,27 @@ struct HelmInstall {
 };
 
 // Returns "" if this controller manages the chart, else the reason why not.
-std::string helm_unmanaged(const Value& chart);
+std::string helm_unmanaged(HelmChart chart);
 // Names of Secrets whose changes are to reach the release.
-std::vector<std::string> helm_watched_secrets(const Value& chart, const Value& config);
+std::vector<std::string> helm_watched_secrets(HelmChart chart, HelmChartConfig config);
 
-// `config`: the HelmChartConfig of the same name, or null.
-HelmInstall plan_install(const api::Object& chart, const Value& config, const HelmSecrets& secrets,
-                         const HelmSettings& settings);
+// `config`: the HelmChartConfig of the same name, which need not be set.
+HelmInstall plan_install(const api::Object& chart, HelmChartConfig config,
+                         const HelmSecrets& secrets, const HelmSettings& settings);
 // Returns the uninstall Job of a terminating chart, with its dependencies.
 HelmInstall plan_uninstall(const api::Object& chart, const HelmSettings& settings);
 
-std::string install_job_name(const Value& chart);
-std::string uninstall_job_name(const Value& chart);
-std::string helm_account_name(const Value& chart);
+std::string install_job_name(HelmChart chart);
+std::string uninstall_job_name(HelmChart chart);
+std::string helm_account_name(HelmChart chart);
 // Whether the Job gets a ClusterRoleBinding (permissions.hpp).
-bool helm_is_privileged(const Value& chart);
+bool helm_is_privileged(HelmChart chart);
 // The name of the Job's ClusterRoleBinding, which the garbage collector cannot clean up.
-std::string helm_binding_name(const Value& chart);
-std::string helm_target_namespace(const Value& chart);
+std::string helm_binding_name(HelmChart chart);
+std::string helm_target_namespace(HelmChart chart);
 
 // Returns the chart's status. `job` is not set if it has not been created yet.
-Value helm_status(const Value& chart, api::batchv1::Job job);
+api::Document<api::helmv1::HelmChartStatus> helm_status(HelmChart chart, api::batchv1::Job job);
 
 inline constexpr const char* kHelmController = "helm-controller";
 

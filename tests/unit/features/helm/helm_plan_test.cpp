@@ -17,6 +17,7 @@ api::ObjectPtr chart(const std::string& spec, const std::string& metadata = "") 
       metadata + "}\nspec:\n" + spec));
 }
 
+const HelmChartConfig kNoConfig = api::absent<HelmChartConfig>();
 const HelmSettings kSettings{"example/helm:1", {{"HTTP_PROXY", "http://proxy"}}};
 
 const Value& container(const HelmInstall& plan) {
@@ -46,11 +47,11 @@ TEST_CASE("a proxy's password is only in a Secret of kube-system") {
   elsewhere.member("metadata").set("namespace", "shop");
   const auto tenant = api::Object::make(std::move(elsewhere));
 
-  const HelmInstall trusted = plan_install(*system, Value(), {}, settings);
+  const HelmInstall trusted = plan_install(*system, kNoConfig, {}, settings);
   CHECK(api::to_json(trusted.job.json()).find("canary") == std::string::npos);
   CHECK(needed(trusted, "Secret")["data"]["HTTPS_PROXY"].as_string() == base64_encode(url));
   for (const HelmInstall& plan :
-       {plan_install(*tenant, Value(), {}, settings), plan_uninstall(*tenant, settings),
+       {plan_install(*tenant, kNoConfig, {}, settings), plan_uninstall(*tenant, settings),
         plan_uninstall(*system, settings)}) {
     CHECK(variable(plan, "HTTPS_PROXY") == "http://proxy:3128");
     CHECK(needed(plan, "Secret")["data"].empty());
@@ -63,7 +64,7 @@ TEST_CASE("a HelmChart produces the Job that its image expects") {
       "  targetNamespace: monitoring\n  createNamespace: true\n"
       "  set: {b: 3, a: \"x,y\", live: \"true\"}\n"
       "  valuesContent: |\n    image: {tag: master}\n");
-  const HelmInstall plan = plan_install(*c, Value(), {}, kSettings);
+  const HelmInstall plan = plan_install(*c, kNoConfig, {}, kSettings);
   CHECK(api::to_json(container(plan)["args"]) ==
         R"(["install","--namespace","monitoring","--create-namespace","--version","1.2.3",)"
         R"("--set-string","a=x\\,y","--set","b=3","--set","live=true"])");
@@ -84,7 +85,7 @@ TEST_CASE("HelmChartConfig values and failure policy override the chart's") {
   const Value config = *api::parse_yaml(
       "spec: {valuesContent: 'a: 2', values: {b: 1}, failurePolicy: abort, valuesSecrets: [{name: "
       "s, keys: [k1, k2]}]}");
-  const HelmInstall plan = plan_install(*c, config, {}, kSettings);
+  const HelmInstall plan = plan_install(*c, HelmChartConfig(config), {}, kSettings);
   CHECK(variable(plan, "FAILURE_POLICY") == "abort");
   std::vector<std::string> paths;
   for (const Value& volume : plan.job.json()["spec"]["template"]["spec"]["volumes"].items()) {
@@ -101,7 +102,7 @@ TEST_CASE("HelmChartConfig values and failure policy override the chart's") {
 
 TEST_CASE("only release-relevant fields change a HelmChart's hash") {
   const auto hash = [](const std::string& spec, const std::string& metadata = "") {
-    return plan_install(*chart(spec, metadata), Value(), {}, kSettings).hash;
+    return plan_install(*chart(spec, metadata), kNoConfig, {}, kSettings).hash;
   };
   const std::string one = hash("  chart: x\n");
   CHECK(one == hash("  chart: x\n", ", labels: {a: b}, resourceVersion: \"7\""));
@@ -114,7 +115,7 @@ TEST_CASE("only release-relevant fields change a HelmChart's hash") {
   }
   const api::Ptr<api::corev1::Secret> secret(
       api::Object::make(*api::parse_yaml("data: {a: QQ==}")));
-  CHECK(one != plan_install(*chart("  chart: x\n"), Value(), {secret}, kSettings).hash);
+  CHECK(one != plan_install(*chart("  chart: x\n"), kNoConfig, {secret}, kSettings).hash);
 }
 
 TEST_CASE("uninstall Jobs have no owner, so that foreground deletion cannot deadlock") {
@@ -126,33 +127,30 @@ TEST_CASE("uninstall Jobs have no owner, so that foreground deletion cannot dead
 }
 
 TEST_CASE("HelmCharts managed by another controller are skipped") {
-  CHECK(helm_unmanaged(chart("  chart: x\n")->root()).empty());
-  CHECK(helm_unmanaged(chart("  chart: x\n",
-                             ", annotations: {helmcharts.cattle.io/managed-by: "
-                             "helm-controller}")
-                           ->root())
+  CHECK(helm_unmanaged(view_of(*chart("  chart: x\n"))).empty());
+  CHECK(helm_unmanaged(view_of(*chart("  chart: x\n",
+                                      ", annotations: {helmcharts.cattle.io/managed-by: "
+                                      "helm-controller}")))
             .empty());
-  CHECK_FALSE(helm_unmanaged(chart("  repo: x\n")->root()).empty());
-  CHECK_FALSE(helm_unmanaged(chart("  chart: x\n",
-                                   ", annotations: {helmcharts.helm.cattle.io/"
-                                   "unmanaged: \"\"}")
-                                 ->root())
+  CHECK_FALSE(helm_unmanaged(view_of(*chart("  repo: x\n"))).empty());
+  CHECK_FALSE(helm_unmanaged(view_of(*chart("  chart: x\n",
+                                            ", annotations: {helmcharts.helm.cattle.io/"
+                                            "unmanaged: \"\"}")))
                   .empty());
-  CHECK_FALSE(helm_unmanaged(chart("  chart: x\n",
-                                   ", annotations: {helmcharts.cattle.io/managed-by: "
-                                   "other}")
-                                 ->root())
+  CHECK_FALSE(helm_unmanaged(view_of(*chart("  chart: x\n",
+                                            ", annotations: {helmcharts.cattle.io/managed-by: "
+                                            "other}")))
                   .empty());
 }
 
 TEST_CASE("a failed Job shows in the chart's status") {
   const auto c = chart("  chart: x\n");
-  CHECK(api::find_condition(helm_status(c->root(), api::absent<api::batchv1::Job>()),
+  CHECK(api::find_condition(helm_status(view_of(*c), api::absent<api::batchv1::Job>()).json(),
                             "Failed")["status"]
             .as_string() == "False");
   const Value job = *api::parse_yaml(
       "status: {conditions: [{type: Failed, status: \"True\", message: too often}]}");
-  const Value status = helm_status(c->root(), api::batchv1::Job(job));
+  const Value status = helm_status(view_of(*c), api::batchv1::Job(job)).release();
   CHECK(api::find_condition(status, "Failed")["status"].as_string() == "True");
   CHECK(api::find_condition(status, "Failed")["message"].as_string().ends_with("too often"));
 }
