@@ -177,15 +177,17 @@ ManifestObject ManifestObject::of(const Value& document) {
   return {object.api_version(), object.kind(), object.ns(), object.name()};
 }
 
-ManifestObject ManifestObject::from_record(const Value& record) {
-  return {record["apiVersion"].as_string(), record["kind"].as_string(),
-          record["namespace"].as_string(), record["name"].as_string()};
+ManifestObject ManifestObject::from_reference(api::k3sv1::ObjectReference reference) {
+  return {reference.api_version(), reference.kind(), reference.namespace_(), reference.name()};
 }
 
-Value ManifestObject::to_record() const {
-  Value out = Value::object({{"apiVersion", api_version}, {"kind", kind}});
-  if (!ns.empty()) out.set("namespace", ns);
-  out.set("name", name);
+api::Document<api::k3sv1::ObjectReference> ManifestObject::to_reference() const {
+  api::Document<api::k3sv1::ObjectReference> out;
+  out.edit()
+      .set_api_version(api_version)
+      .set_kind(kind)
+      .set_namespace(api::omit_empty(ns))
+      .set_name(name);
   return out;
 }
 

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/api/value.hpp"
+#include "skiff/api/editors/k3s.hpp"
 
 namespace skiff::manifests {
 
@@ -43,8 +43,8 @@ struct ManifestObject {
   std::string name;
 
   static ManifestObject of(const api::Value& document);
-  static ManifestObject from_record(const api::Value& record);
-  api::Value to_record() const;
+  static ManifestObject from_reference(api::k3sv1::ObjectReference reference);
+  api::Document<api::k3sv1::ObjectReference> to_reference() const;
   // Identifies the object independently of its API version.
   std::string identity() const;
   std::string to_string() const;  // "Deployment default/web"

@@ -13,11 +13,10 @@ namespace {
 
 using api::ObjectPtr;
 using api::Value;
+using api::k3sv1::Addon;
 
 constexpr const char* kManager = "skiff-manifests";
 constexpr const char* kPrune = "skiff.io/prune";
-constexpr const char* kObjects = "objects";
-constexpr const char* kRemovedObjects = "removedObjects";
 constexpr const char* kNamespace = "kube-system";
 const client::Ref kAddons{"k3s.cattle.io", "v1", "addons", kNamespace};
 
@@ -72,16 +71,6 @@ bool is_applied_by_us(const registry::ItemPtr& item) {
                    return !found;
                  });
   return found;
-}
-
-const Value& applied_condition(const Value& addon) {
-  return addon["status"]["conditions"][std::size_t{0}];
-}
-
-Value records_of(const std::vector<ManifestObject>& objects) {
-  Value list = Value::array();
-  for (const ManifestObject& object : objects) list.push_back(object.to_record());
-  return list;
 }
 
 std::string names_of(const std::vector<ManifestObject>& objects) {
@@ -236,7 +225,7 @@ Task<Result<void>> ManifestController::read_addons() {
   const client::ListOptions all;
   SKIFF_CO_TRY(const client::List list, co_await client_.list(kAddons, all));
   addons_.clear();
-  for (const ObjectPtr& addon : list.items) addons_.emplace(addon->name(), addon);
+  for (const ObjectPtr& addon : list.items) addons_.emplace(addon->name(), api::Ptr<Addon>(addon));
   co_return Result<void>();
 }
 
@@ -254,13 +243,11 @@ ManifestObject ManifestController::with_namespace(ManifestObject object) const {
   return object;
 }
 
-ManifestController::Objects ManifestController::recorded(const std::string& addon,
-                                                         std::string_view list) const {
+ManifestController::Objects ManifestController::objects_of(
+    api::ListView<api::k3sv1::ObjectReference> references) const {
   Objects out;
-  const auto known = addons_.find(addon);
-  if (known == addons_.end()) return out;
-  for (const Value& record : (*known->second)["status"][list].items()) {
-    out.push_back(with_namespace(ManifestObject::from_record(record)));
+  for (const auto reference : references) {
+    out.push_back(with_namespace(ManifestObject::from_reference(reference)));
   }
   return out;
 }
@@ -272,9 +259,9 @@ Task<Result<void>> ManifestController::sync_file(const ManifestFile* file) {
   const bool known = version.done && addon != addons_.end();
   Outcome outcome;
   // The Addon may be that of a missing file with the same name, whose objects stay.
-  if (addon != addons_.end() && (*addon->second)["spec"]["source"].as_string() == file->path) {
-    outcome.objects = recorded(file->name, kObjects);
-    outcome.removed = recorded(file->name, kRemovedObjects);
+  if (addon != addons_.end() && addon->second->spec().source() == file->path) {
+    outcome.objects = objects_of(addon->second->status().objects());
+    outcome.removed = objects_of(addon->second->status().removed_objects());
   }
   if (!version.usable()) {
     if (known) co_return Result<void>();
@@ -422,7 +409,7 @@ Task<Result<bool>> ManifestController::prune(ManifestObject object) {
   // It may be in a file that is skipped or missing, or on another server.
   for (const auto& [name, addon] : addons_) {
     if (versions_.contains(name)) continue;
-    for (const ManifestObject& other : recorded(name, kObjects)) {
+    for (const ManifestObject& other : objects_of(addon->status().objects())) {
       if (other.identity() == object.identity()) co_return false;
     }
   }
@@ -482,8 +469,10 @@ Task<Result<bool>> ManifestController::sync_missing_file(std::string name) {
   if (known == addons_.end()) co_return true;
   ManifestFile file;
   file.name = name;
-  file.path = (*known->second)["spec"]["source"].as_string();
-  Outcome outcome{recorded(name, kObjects), recorded(name, kRemovedObjects), "ManifestMissing", ""};
+  const api::Ptr<Addon> addon = known->second;
+  file.path = addon->spec().source();
+  Outcome outcome{objects_of(addon->status().objects()),
+                  objects_of(addon->status().removed_objects()), "ManifestMissing", ""};
   Objects objects = outcome.objects;
   objects.insert(objects.end(), outcome.removed.begin(), outcome.removed.end());
   auto find = find_leftovers(std::move(objects));
@@ -504,46 +493,44 @@ Task<Result<bool>> ManifestController::sync_missing_file(std::string name) {
 // Writes the Addon, and an Event where something has changed.
 Task<Result<void>> ManifestController::update_addon(const ManifestFile* file, Outcome outcome) {
   const auto known = addons_.find(file->name);
-  const Value none;
-  const Value& before = known == addons_.end() ? none : known->second->root();
+  const api::Ptr<Addon> before = known == addons_.end() ? api::Ptr<Addon>() : known->second;
   const bool good = outcome.reason.empty();
-  Value condition = Value::object({{"type", "Applied"}, {"status", good ? "True" : "False"}});
-  condition.set("reason", good ? "AppliedManifest" : outcome.reason);
-  condition.set("message", outcome.message);
-  const Value& last = applied_condition(before);
-  const bool same_status = last["status"] == condition["status"];
-  condition.set("lastTransitionTime", api::transition_time(last, good ? "True" : "False",
-                                                           format_time(env_.clock->wall())));
-  using api::metav1::PartialObjectMetadata;
-  Value next;
-  const auto header =
-      api::edit<PartialObjectMetadata>(next).set_api_version("k3s.cattle.io/v1").set_kind("Addon");
-  header.set_metadata(PartialObjectMetadata(before).metadata());
-  header.metadata().set_name(file->name).set_namespace(kNamespace);
-  next.set("spec", Value::object({{"source", file->path}, {"checksum", file->checksum}}));
-  const bool changed = !(last["message"] == condition["message"]) || !same_status ||
-                       !(before["spec"] == next["spec"]);
-  Value& status = next.member("status");
-  status.set("conditions", Value::array({std::move(condition)}));
-  status.set(kObjects, records_of(outcome.objects));
-  if (!outcome.removed.empty()) status.set(kRemovedObjects, records_of(outcome.removed));
-  if (before["spec"] == next["spec"] && before["status"] == next["status"]) {
-    co_return Result<void>();
-  }
-  const client::Ref at = before.is_null() ? kAddons : kAddons.at(kNamespace, file->name);
+  const char* applied = good ? "True" : "False";
+  const std::string reason = good ? "AppliedManifest" : outcome.reason;
+  const auto last = before->status().conditions()[0];
+  api::Document<Addon> next;
+  const auto addon = next.edit().set_api_version("k3s.cattle.io/v1").set_kind("Addon");
+  addon.set_metadata(before->metadata()).metadata().set_name(file->name).set_namespace(kNamespace);
+  addon.spec().set_source(file->path).set_checksum(file->checksum);
+  const auto status = addon.status();
+  status.conditions()
+      .add()
+      .set_type("Applied")
+      .set_status(applied)
+      .set_reason(reason)
+      .set_message(outcome.message)
+      .set_last_transition_time(
+          api::transition_time(last.json(), applied, format_time(env_.clock->wall())));
+  status.objects().reset();
+  for (const ManifestObject& object : outcome.objects) status.objects().add(object.to_reference());
+  for (const ManifestObject& object : outcome.removed)
+    status.removed_objects().add(object.to_reference());
+  const bool same_spec = before->spec() == next->spec();
+  if (same_spec && before->status() == next->status()) co_return Result<void>();
+  const bool changed = !same_spec || last.status() != applied || last.message() != outcome.message;
+  const client::Ref at = !before ? kAddons : kAddons.at(kNamespace, file->name);
   Result<ObjectPtr> written = Error{};
-  if (before.is_null()) {
-    written = co_await client_.create(at, std::move(next));
+  if (!before) {
+    written = co_await client_.create(at, std::move(next).release());
   } else {
-    written = co_await client_.update(at, std::move(next));
+    written = co_await client_.update(at, std::move(next).release());
   }
   if (!written) co_return written.error();
-  addons_.insert_or_assign(file->name, *written);
+  addons_.insert_or_assign(file->name, api::Ptr<Addon>(*written));
   if (!changed) co_return Result<void>();
   const std::string what = good ? "Applied manifest at " : "Manifest at ";
   const std::string detail = outcome.message.empty() ? "" : ": " + outcome.message;
-  events_.event(**written, good ? "Normal" : "Warning", good ? "AppliedManifest" : outcome.reason,
-                what + file->path + detail);
+  events_.event(**written, good ? "Normal" : "Warning", reason, what + file->path + detail);
   log::write(
       good ? log::Level::info : log::Level::warn, "manifests",
       good ? "manifest applied" : "failed to apply manifest",

@@ -75,8 +75,8 @@ class ManifestController {
   api::ResourcePtr resource_of(const ManifestObject& object) const;
   // Sets the namespace to "default" or clears it, according to the kind's scope.
   ManifestObject with_namespace(ManifestObject object) const;
-  // Returns a list in an Addon's status.
-  Objects recorded(const std::string& addon, std::string_view list) const;
+  // Converts a list in an Addon's status.
+  Objects objects_of(api::ListView<api::k3sv1::ObjectReference> references) const;
 
   Env env_;
   registry::Registry& registry_;
@@ -84,10 +84,10 @@ class ManifestController {
   registry::DirectClient direct_;
   client::Client& client_ = direct_;
   client::EventRecorder events_;
-  std::map<std::string, api::ObjectPtr> addons_;  // by name
-  std::map<std::string, Version> versions_;       // of the files that are there, by name
-  std::set<std::string> wanted_;                  // identities of their objects
-  TimePoint changed_at_;                          // when a file last changed, came or went
+  std::map<std::string, api::Ptr<api::k3sv1::Addon>> addons_;  // by name
+  std::map<std::string, Version> versions_;  // of the files that are there, by name
+  std::set<std::string> wanted_;             // identities of their objects
+  TimePoint changed_at_;                     // when a file last changed, came or went
   bool defined_ = false;
 };
 
