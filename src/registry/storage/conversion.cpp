@@ -2,6 +2,8 @@
 
 #include "skiff/api/codec.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/api/editors/autoscaling.hpp"
+#include "skiff/api/editors/autoscaling_v2.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/memory.hpp"
 #include "skiff/registry/registry.hpp"
@@ -13,7 +15,10 @@
 namespace skiff::registry {
 namespace {
 
+namespace autoscalingv2 = api::autoscalingv2;
 using api::Value;
+using AutoscalerV1 = api::autoscalingv1::HorizontalPodAutoscaler;
+using AutoscalerV2 = autoscalingv2::HorizontalPodAutoscaler;
 
 void rename(Value& object, std::string_view from, std::string_view to) {
   Value* found = object.find(from);
@@ -40,6 +45,8 @@ constexpr std::string_view kCurrentMetricsAnnotation =
 constexpr std::string_view kBehaviorAnnotation = "autoscaling.alpha.kubernetes.io/behavior";
 constexpr std::string_view kConditionsAnnotation = "autoscaling.alpha.kubernetes.io/conditions";
 
+// How v1 names the fields of a metric source in its annotations. Those hold unvalidated JSON of ten
+// types that the API does not serve, so their members are renamed without being interpreted.
 struct MetricForm {
   std::string_view source;    // "pods"
   std::string_view selector;  // v1 name of metric.selector
@@ -109,73 +116,63 @@ Value metric_from_v1(const Value& metric, const std::string& side) {
   return out;
 }
 
-bool is_cpu_utilization(const Value& metric) {
-  const Value& r = metric["resource"];
-  return metric["type"].as_string() == "Resource" && r["name"].as_string() == "cpu" &&
-         r["target"].has("averageUtilization");
+bool has_cpu_utilization_target(autoscalingv2::MetricSpec metric) {
+  return metric.type() == autoscalingv2::MetricSourceType::kResource &&
+         metric.resource().name() == "cpu" && metric.resource().target().has_average_utilization();
 }
 
-void annotate(Value& doc, std::string_view name, const Value& what) {
-  doc.member("metadata").member("annotations").set(name, api::to_json(what));
-}
-
+// Both editors work on the same document: one removes fields of v2, and the other adds those of v1.
 void autoscaler_to_v1(Value& doc) {
-  Value& spec = doc.member("spec");
+  const api::Document<AutoscalerV2> original(doc);
+  const auto v1 = api::edit<AutoscalerV1>(doc);
+  const auto v2 = api::edit<AutoscalerV2>(doc);
+  const auto annotate = [&](std::string_view name, const Value& content) {
+    v1.metadata().annotations().set(name, api::to_json(content));
+  };
   Value others = Value::array();
-  for (const Value& metric : spec["metrics"].items()) {
-    if (is_cpu_utilization(metric) && !spec.has("targetCPUUtilizationPercentage")) {
-      spec.set("targetCPUUtilizationPercentage",
-               metric["resource"]["target"]["averageUtilization"]);
+  for (const auto metric : original->spec().metrics()) {
+    if (has_cpu_utilization_target(metric) &&
+        !v1.view().spec().has_target_cpu_utilization_percentage()) {
+      v1.spec().set_target_cpu_utilization_percentage(
+          metric.resource().target().average_utilization());
     } else {
-      others.push_back(metric_to_v1(metric, "target"));
+      others.push_back(metric_to_v1(metric.json(), "target"));
     }
   }
-  spec.erase("metrics");
-  if (!others.empty()) annotate(doc, kMetricsAnnotation, others);
-  if (const Value* behavior = spec.find("behavior")) {
-    const Value copy = *behavior;
-    spec.erase("behavior");
-    annotate(doc, kBehaviorAnnotation, copy);
+  v2.spec().clear_metrics();
+  v2.spec().clear_behavior();
+  if (!others.empty()) annotate(kMetricsAnnotation, others);
+  if (original->spec().has_behavior())
+    annotate(kBehaviorAnnotation, original->spec().behavior().json());
+
+  const auto status = original->status();
+  if (!status.is_set()) return;
+  const auto cpu = status.current_metrics().find_if([](autoscalingv2::MetricStatus metric) {
+    return metric.resource().name() == "cpu" &&
+           metric.resource().current().has_average_utilization();
+  });
+  if (cpu.is_set()) {
+    v1.status().set_current_cpu_utilization_percentage(
+        cpu.resource().current().average_utilization());
   }
-  Value* status = doc.find("status");
-  if (!status) return;
-  for (const Value& metric : (*status)["currentMetrics"].items()) {
-    const Value& current = metric["resource"]["current"];
-    if (metric["resource"]["name"].as_string() == "cpu" && current.has("averageUtilization")) {
-      status->set("currentCPUUtilizationPercentage", current["averageUtilization"]);
-      break;
-    }
-  }
+  v2.status().clear_current_metrics();
+  v2.status().clear_conditions();
+  v1.status().set_current_replicas(status.current_replicas());  // v1 does not omit 0
   Value current_metrics = Value::array();
-  for (const Value& metric : (*status)["currentMetrics"].items()) {
-    current_metrics.push_back(metric_to_v1(metric, "current"));
+  for (const auto metric : status.current_metrics()) {
+    current_metrics.push_back(metric_to_v1(metric.json(), "current"));
   }
-  status->erase("currentMetrics");
-  if (!status->has("currentReplicas")) status->set("currentReplicas", 0);
-  const Value conditions = (*status)["conditions"];
-  status->erase("conditions");
-  if (!current_metrics.empty()) annotate(doc, kCurrentMetricsAnnotation, current_metrics);
-  if (!conditions.empty()) annotate(doc, kConditionsAnnotation, conditions);
+  if (!current_metrics.empty()) annotate(kCurrentMetricsAnnotation, current_metrics);
+  if (!status.conditions().empty()) annotate(kConditionsAnnotation, status.conditions().json());
 }
 
-// Takes the annotation away and returns what it held; null when absent or unreadable.
+// Removes the annotation and returns its parsed content, or null if it is absent or not JSON.
 Value take_annotation(Value& doc, std::string_view name) {
-  Value* metadata = doc.find("metadata");
-  Value* notes = metadata ? metadata->find("annotations") : nullptr;
-  if (!notes || !notes->has(name)) return {};
-  auto parsed = api::parse_json((*notes)[name].as_string());
-  notes->erase(name);
-  if (notes->empty()) metadata->erase("annotations");
+  const auto annotations = api::ObjectView(doc).annotations();
+  if (!annotations.contains(name)) return {};
+  auto parsed = api::parse_json(annotations[name]);
+  api::edit<AutoscalerV1>(doc).metadata().annotations().erase(name);
   return parsed ? std::move(*parsed) : Value();
-}
-
-// Decodes the content of an annotation as the v2 field that it stands for. Returns null if it has
-// the wrong shape: upstream ignores such an annotation, and storing it would break typed clients.
-Value decode_as_v2(std::string_view section, std::string_view field, Value content) {
-  const api::Resource& v2 = *api::find_resource("autoscaling", "v2", "horizontalpodautoscalers");
-  Value doc = Value::object();
-  doc.member(section).set(field, std::move(content));
-  return api::decode(*v2.type, doc, nullptr) ? doc[section][field] : Value();
 }
 
 Value take_metrics(Value& doc, std::string_view annotation, const std::string& side) {
@@ -185,47 +182,71 @@ Value take_metrics(Value& doc, std::string_view annotation, const std::string& s
   return metrics;
 }
 
+// Decodes the content of an annotation as the v2 field that `set_field` stores it in. The result is
+// null if the content has the wrong shape: upstream ignores such an annotation, and storing it
+// would break typed clients.
+template <class SetField>
+api::Document<AutoscalerV2> decode_as_v2(const Value& content, const SetField& set_field) {
+  const api::Resource& v2 = *api::find_resource("autoscaling", "v2", "horizontalpodautoscalers");
+  Value doc;
+  set_field(api::edit<AutoscalerV2>(doc), content);
+  return api::Document<AutoscalerV2>(api::decode(*v2.type, doc, nullptr) ? std::move(doc)
+                                                                         : Value());
+}
+
 void autoscaler_from_v1(Value& doc) {
-  const Value others =
-      decode_as_v2("spec", "metrics", take_metrics(doc, kMetricsAnnotation, "target"));
-  Value current_metrics = decode_as_v2("status", "currentMetrics",
-                                       take_metrics(doc, kCurrentMetricsAnnotation, "current"));
-  Value behavior = decode_as_v2("spec", "behavior", take_annotation(doc, kBehaviorAnnotation));
-  Value conditions =
-      decode_as_v2("status", "conditions", take_annotation(doc, kConditionsAnnotation));
-  Value& spec = doc.member("spec");
-  Value metrics = Value::array();
-  if (const Value* cpu = spec.find("targetCPUUtilizationPercentage")) {
-    Value target = Value::object({{"type", "Utilization"}, {"averageUtilization", *cpu}});
-    Value resource = Value::object({{"name", "cpu"}});
-    resource.set("target", std::move(target));
-    Value& metric = metrics.push_back(Value::object({{"type", "Resource"}}));
-    metric.set("resource", std::move(resource));
+  using namespace autoscalingv2;
+  const auto with_metrics = decode_as_v2(
+      take_metrics(doc, kMetricsAnnotation, "target"),
+      [](auto hpa, const Value& v) { hpa.spec().set_metrics(api::ListView<MetricSpec>(v)); });
+  const auto with_current_metrics = decode_as_v2(
+      take_metrics(doc, kCurrentMetricsAnnotation, "current"), [](auto hpa, const Value& v) {
+        hpa.status().set_current_metrics(api::ListView<MetricStatus>(v));
+      });
+  const auto with_behavior =
+      decode_as_v2(take_annotation(doc, kBehaviorAnnotation), [](auto hpa, const Value& v) {
+        hpa.spec().set_behavior(HorizontalPodAutoscalerBehavior(v));
+      });
+  const auto with_conditions =
+      decode_as_v2(take_annotation(doc, kConditionsAnnotation), [](auto hpa, const Value& v) {
+        hpa.status().set_conditions(api::ListView<HorizontalPodAutoscalerCondition>(v));
+      });
+  const auto v1 = api::edit<AutoscalerV1>(doc);
+  const auto v2 = api::edit<AutoscalerV2>(doc);
+
+  if (v1.view().spec().has_target_cpu_utilization_percentage()) {
+    const std::int64_t percentage = v1.view().spec().target_cpu_utilization_percentage();
+    const auto cpu =
+        v2.spec().metrics().add().set_type(MetricSourceType::kResource).resource().set_name("cpu");
+    cpu.target().set_type(MetricTargetType::kUtilization).set_average_utilization(percentage);
   }
-  spec.erase("targetCPUUtilizationPercentage");
-  for (const Value& metric : others.items()) metrics.push_back(metric);
-  if (!metrics.empty()) spec.set("metrics", std::move(metrics));
-  if (behavior.is_object()) spec.set("behavior", std::move(behavior));
-  if (Value* status = doc.find("status")) {
-    if (const Value cpu = (*status)["currentCPUUtilizationPercentage"]; !cpu.is_null()) {
-      Value resource = Value::object({{"name", "cpu"}});
-      resource.set("current", Value::object({{"averageUtilization", cpu}}));
-      status->set("currentMetrics",
-                  Value::array({Value::object({{"type", "Resource"}, {"resource", resource}})}));
-    }
-    // The annotation includes the CPU utilization.
-    if (!current_metrics.empty()) status->set("currentMetrics", std::move(current_metrics));
-    status->erase("currentCPUUtilizationPercentage");
-    if ((*status)["currentReplicas"].as_int() == 0) status->erase("currentReplicas");
-    if (conditions.is_array()) status->set("conditions", std::move(conditions));
+  v1.spec().clear_target_cpu_utilization_percentage();
+  for (const auto metric : with_metrics->spec().metrics()) v2.spec().metrics().add(metric);
+  if (with_behavior->spec().has_behavior())
+    v2.spec().set_behavior(with_behavior->spec().behavior());
+
+  if (!v1.view().status().is_set()) return;
+  // The annotation includes the CPU utilization.
+  if (const auto metrics = with_current_metrics->status().current_metrics(); !metrics.empty()) {
+    v2.status().set_current_metrics(metrics);
+  } else if (v1.view().status().has_current_cpu_utilization_percentage()) {
+    const std::int64_t percentage = v1.view().status().current_cpu_utilization_percentage();
+    const auto cpu =
+        v2.status().current_metrics().add().set_type("Resource").resource().set_name("cpu");
+    cpu.current().set_average_utilization(percentage);
+  }
+  v1.status().clear_current_cpu_utilization_percentage();
+  if (v1.view().status().current_replicas() == 0) v1.status().clear_current_replicas();
+  if (const auto conditions = with_conditions->status().conditions(); conditions.is_set()) {
+    v2.status().set_conditions(conditions);
   }
 }
 
 void set_type(Value& doc, const api::Resource& resource) {
-  doc.set("kind", resource.kind);
-  doc.set(
-      "apiVersion",
-      api::GroupVersion{std::string(resource.group), std::string(resource.version)}.to_string());
+  const api::GroupVersion version{std::string(resource.group), std::string(resource.version)};
+  api::edit<api::metav1::PartialObjectMetadata>(doc)
+      .set_kind(resource.kind)
+      .set_api_version(version.to_string());
 }
 
 // Whether a custom object can be shown as it was written: in this version, and with every default.
