@@ -73,6 +73,8 @@ TYPED_ONLY = (
     "membership/apiserver_endpoints.",
     "membership/tunnel_server.",
     "features/simulated/",
+    "features/helm/",
+    "diagnostics/support_bundle.",
     "diagnostics/workloads.",
     "backup/fork_nodes.",
     "ingress/config/",
