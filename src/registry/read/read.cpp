@@ -4,7 +4,10 @@
 #include "read/continue_token.hpp"
 #include "read/selection.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/api/editors/autoscaling.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/api/views/apps.hpp"
+#include "skiff/api/views/core.hpp"
 #include "skiff/base/memory.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/registry/past_reads.hpp"
@@ -396,33 +399,33 @@ const Value& value_at(const Value& root, const std::vector<std::string>& path) {
 ItemPtr scale_of(const api::Resource& resource, const ItemPtr& item) {
   const ObjectPtr object = object_of(item);
   const Value& from = object->root();
-  Value metadata = Value::object();
-  for (const std::string_view name :
-       {"name", "namespace", "uid", "resourceVersion", "creationTimestamp"}) {
-    if (const Value* v = from["metadata"].find(name)) metadata.set(name, *v);
-  }
+  const api::appsv1::Deployment workload(from);  // all built-in kinds have these fields
   std::string selector;
-  std::int64_t wanted = from["spec"]["replicas"].as_int();
-  std::int64_t there = from["status"]["replicas"].as_int();
+  std::int64_t desired = workload.spec().replicas();
+  std::int64_t current = workload.status().replicas();
   if (resource.custom) {
-    wanted = value_at(from, resource.custom->spec_replicas).as_int();
-    there = value_at(from, resource.custom->status_replicas).as_int();
+    desired = value_at(from, resource.custom->spec_replicas).as_int();
+    current = value_at(from, resource.custom->status_replicas).as_int();
     if (!resource.custom->label_selector.empty()) {
       selector = value_at(from, resource.custom->label_selector).as_string();
     }
-  } else if (resource.group.empty()) {  // ReplicationController
-    selector = api::LabelSelector::from_map(from["spec"]["selector"]).to_string();
-  } else if (const auto parsed = api::LabelSelector::from(from["spec"]["selector"])) {
+  } else if (resource.group.empty()) {
+    const auto labels = api::corev1::ReplicationController(from).spec().selector();
+    selector = api::LabelSelector::from_map(labels.json()).to_string();
+  } else if (auto parsed = api::LabelSelector::from(workload.spec().selector().json())) {
     selector = parsed->to_string();
   }
-  Value spec = Value::object();
-  if (wanted != 0) spec.set("replicas", wanted);
-  Value status = Value::object({{"replicas", there}});
-  if (!selector.empty()) status.set("selector", std::move(selector));
-  Value scale = Value::object({{"kind", "Scale"}, {"apiVersion", "autoscaling/v1"}});
-  scale.set("metadata", std::move(metadata));
-  scale.set("spec", std::move(spec));
-  scale.set("status", std::move(status));
+  Value scale;
+  const auto out = api::edit<api::autoscalingv1::Scale>(scale).set_kind("Scale").set_api_version(
+      "autoscaling/v1");
+  out.metadata()
+      .set_name(api::omit_empty(workload.name()))
+      .set_namespace(api::omit_empty(workload.ns()))
+      .set_uid(api::omit_empty(workload.uid()))
+      .set_resource_version(api::omit_empty(workload.resource_version()))
+      .set_creation_timestamp(api::omit_empty(workload.metadata().creation_timestamp()));
+  out.spec().set_replicas(api::omit_empty(desired));
+  out.status().set_replicas(current).set_selector(api::omit_empty(std::move(selector)));
   return make_item(item->key, api::to_json(scale), item->created, item->modified);
 }
 

@@ -3,6 +3,7 @@
 #include "core/errors.hpp"
 #include "read/continue_token.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/api/views/core.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/registry/scan.hpp"
 #include "storage/keys.hpp"
@@ -252,7 +253,8 @@ std::optional<std::pair<std::string, std::string>> Selection::attribute() const 
 store::Attributes attributes_of(const api::Resource& stored, const api::Value& root) {
   store::Attributes out;
   const bool on_nodes = stored.is("", "pods") || stored.is("resource.k8s.io", "resourceslices");
-  if (on_nodes) out.emplace_back(kNodeName, root["spec"]["nodeName"].as_string());
+  // A ResourceSlice has this field at the same path.
+  if (on_nodes) out.emplace_back(kNodeName, api::corev1::Pod(root).spec().node_name());
   return out;
 }
 

@@ -3,6 +3,7 @@
 #include "read/current_kind.hpp"
 #include "read/read.hpp"
 #include "read/selection.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/registry/past_reads.hpp"
 #include "storage/conversion.hpp"
 #include "storage/encode.hpp"
@@ -114,15 +115,14 @@ class SelectingWatcher final : public Watcher {
 
   ItemPtr make_bookmark(bool initial_end) {
     const api::Resource& served = *served_.get();
-    Value metadata = Value::object(
-        {{"resourceVersion", std::to_string(known_)}, {"creationTimestamp", nullptr}});
-    if (initial_end) {
-      metadata.set("annotations", Value::object({{kInitialEventsEnd, "true"}}));
-    }
-    Value doc = Value::object({{"kind", served.kind}});
-    doc.set("apiVersion",
+    Value doc;
+    const auto object = api::edit<api::metav1::PartialObjectMetadata>(doc);
+    object.set_kind(served.kind)
+        .set_api_version(
             api::GroupVersion{std::string(served.group), std::string(served.version)}.to_string());
-    doc.set("metadata", std::move(metadata));
+    const auto metadata = object.metadata().set_resource_version(std::to_string(known_));
+    metadata.json().set("creationTimestamp", nullptr);  // editors cannot write an explicit null
+    if (initial_end) metadata.annotations().set(kInitialEventsEnd, "true");
     return make_item("", api::to_json(doc), 0, known_);
   }
 

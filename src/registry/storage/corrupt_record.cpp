@@ -7,6 +7,7 @@
 #include <set>
 
 #include "skiff/api/codec.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/registry/scan.hpp"
 #include "storage/encode.hpp"
 #include "storage/keys.hpp"
@@ -70,17 +71,16 @@ store::ItemPtr salvage_record(const api::Resource& resource, const store::Item& 
   api::Value doc = api::Value::object();
   parse_intact_members(item.value, doc);
   if (!api::decode(*resource.type, doc, nullptr)) doc = api::Value::object();
-  doc.set("kind", resource.kind);
-  if (!doc.has("apiVersion")) {
+  const auto object = api::edit<api::metav1::PartialObjectMetadata>(doc).set_kind(resource.kind);
+  if (object.view().api_version().empty()) {
     const api::GroupVersion version{std::string(resource.group), std::string(resource.version)};
-    doc.set("apiVersion", version.to_string());
+    object.set_api_version(version.to_string());
   }
-  api::Value& metadata = doc.member("metadata");
-  metadata.set("name", keys::name_of(item.key));
-  if (resource.namespaced) metadata.set("namespace", keys::namespace_of(item.key));
-  metadata.member("annotations")
-      .set("skiff.io/corrupt-record",
-           "failed to decode the stored object: fields may be missing; replace or delete it");
+  const auto metadata = object.metadata().set_name(keys::name_of(item.key));
+  if (resource.namespaced) metadata.set_namespace(keys::namespace_of(item.key));
+  metadata.annotations().set(
+      "skiff.io/corrupt-record",
+      "failed to decode the stored object: fields may be missing; replace or delete it");
   Encoded encoded = encode(doc);
   encoded.json.insert(encoded.slot, std::to_string(item.modified));
   return make_item(item.key, std::move(encoded.json), item.created, item.modified);

@@ -32,7 +32,8 @@ class ServedVersions final : public api::KindVersions {
   }
   Value convert(const Value& doc, std::string_view api_version) const override {
     Value out = doc;
-    if (const auto from = find(doc["apiVersion"].as_string())) to_stored(*from, out);
+    if (const auto from = find(api::metav1::PartialObjectMetadata(doc).api_version()))
+      to_stored(*from, out);
     if (const auto to = find(api_version)) to_served(*to, out);
     return out;
   }

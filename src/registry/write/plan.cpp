@@ -26,7 +26,8 @@ bool is_binding(const api::Resource& r) { return r.is("", "bindings"); }
 // `Deployment in version "v1" cannot be handled as a Deployment: ...`
 std::string cannot_handle(const Target& target, const Value& doc, std::string_view reason) {
   const std::string_view kind = target.resource->kind;
-  const std::string_view given = doc["kind"].as_string().empty() ? kind : doc["kind"].as_string();
+  std::string_view given = api::metav1::PartialObjectMetadata(doc).kind();
+  if (given.empty()) given = kind;
   return std::string(given) + " in version \"" + std::string(target.resource->version) +
          "\" cannot be handled as a " + std::string(kind) + ": " + std::string(reason);
 }
@@ -56,29 +57,29 @@ Result<void> report_unknown(const Target& target, const Value& doc,
 
 Result<void> check_kind(const Target& target, Value& doc, std::string_view kind,
                         std::string_view api_version) {
-  const std::string& given_version = doc["apiVersion"].as_string();
+  const auto object = api::edit<api::metav1::PartialObjectMetadata>(doc);
+  const std::string& given_version = object.view().api_version();
   if (!given_version.empty() && given_version != api_version) {
     return bad_request("the API version in the data (" + given_version +
                        ") does not match the expected API version (" + std::string(api_version) +
                        ")");
   }
-  const std::string& given_kind = doc["kind"].as_string();
+  const std::string& given_kind = object.view().kind();
   if (!given_kind.empty() && given_kind != kind) {
     return bad_request(cannot_handle(
         target, doc, "the kind in the data (" + given_kind + ") does not match the expected kind"));
   }
-  if (given_kind.empty()) doc.set("kind", kind);
-  if (given_version.empty()) doc.set("apiVersion", api_version);
+  if (given_kind.empty()) object.set_kind(kind);
+  if (given_version.empty()) object.set_api_version(api_version);
   return {};
 }
 
 // Returns whether there were any.
-bool drop_repeated_owners(Value& metadata) {
-  if (metadata["ownerReferences"].size() < 2) return false;
+bool drop_repeated_owners(Value& doc) {
+  if (api::object_meta(doc).owner_references().size() < 2) return false;
   std::set<std::string> seen;
-  return std::erase_if(metadata.member("ownerReferences").mutable_items(), [&](const Value& owner) {
-           return !seen.insert(api::to_json(owner)).second;
-         }) > 0;
+  return edit_metadata(doc).owner_references().erase_if(
+      [&](auto owner) { return !seen.insert(api::to_json(owner.json())).second; });
 }
 
 api::FieldErrors validate_document(const Target& target, const Value& doc, const Value* old) {
@@ -172,7 +173,7 @@ Result<void> read_document(const Target& target, const api::Type& type, Value& d
   const Result<void> ok = offload([&]() -> Result<void> {
     SKIFF_CHECK(strategic ? api::decode_patched(type, doc, &unknown)
                           : api::decode(type, doc, &unknown));
-    if (Value* metadata = doc.find("metadata")) repeated_owners = drop_repeated_owners(*metadata);
+    repeated_owners = drop_repeated_owners(doc);
     return {};
   });
   if (!ok) {

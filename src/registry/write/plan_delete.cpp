@@ -189,19 +189,20 @@ Result<DeleteOptions> parse_delete_options(const Value& document) {
   DeleteOptions out;
   if (document.is_null()) return out;
   if (!document.is_object()) return bad_request("DeleteOptions must be a JSON object");
-  const std::string& kind = document["kind"].as_string();
+  const api::metav1::DeleteOptions options(document);
+  const std::string& kind = options.kind();
   if (!kind.empty() && kind != "DeleteOptions") {
     return bad_request("the body of a delete must be DeleteOptions, not " + kind);
   }
-  if (document["gracePeriodSeconds"].is_int()) {
-    out.grace_period_seconds = document["gracePeriodSeconds"].as_int();
-  }
-  out.dry_run = !document["dryRun"].empty();
-  out.uid = document["preconditions"]["uid"].as_string();
-  out.resource_version = document["preconditions"]["resourceVersion"].as_string();
-  out.propagation_policy = document["propagationPolicy"].as_string();
-  api::FieldErrors problems;
+  // The document is not decoded, and a view would read a value of the wrong type as 0 or false.
+  const Value& grace_period = document["gracePeriodSeconds"];
   const Value& orphan = document["orphanDependents"];
+  if (grace_period.is_int()) out.grace_period_seconds = grace_period.as_int();
+  out.dry_run = !options.dry_run().json().empty();
+  out.uid = options.preconditions().uid();
+  out.resource_version = options.preconditions().resource_version();
+  out.propagation_policy = options.propagation_policy().str();
+  api::FieldErrors problems;
   if (orphan.is_bool() && !out.propagation_policy.empty()) {
     problems.invalid("propagationPolicy", out.propagation_policy,
                      "orphanDependents and deletionPropagation cannot be both set");

@@ -95,7 +95,7 @@ bool changes_storage_version(const Call& call, const Plan& plan) {
   if (!call.resource.custom || call.resource.custom->stored != &call.resource) return false;
   const auto stored = call.core.store.get(plan.replaces->key);
   return stored && !scan::equals(scan::find((*stored)->value, {"apiVersion"}),
-                                 plan.document["apiVersion"].as_string());
+                                 api::metav1::PartialObjectMetadata(plan.document).api_version());
 }
 
 // Whether the write changes nothing. If so, sets plan.response.
