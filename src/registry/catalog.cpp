@@ -21,7 +21,7 @@ bool Catalog::serves(const api::Resource* built_in) const {
 }
 
 void Catalog::apply(const store::Item& item, bool erased) {
-  const bool was_there = definitions_.erase(item.key) != 0;
+  const bool existed = definitions_.erase(item.key) != 0;
   std::vector<api::ResourcePtr> served;
   if (!erased) {
     auto parsed = api::parse_json(item.value, {.max_bytes = SIZE_MAX});
@@ -33,7 +33,7 @@ void Catalog::apply(const store::Item& item, bool erased) {
       served = api::compile_crd(*parsed, definition);
     }
   }
-  if (!was_there && served.empty()) return;
+  if (!existed && served.empty()) return;
   ++generation_;
   if (!served.empty()) definitions_.emplace(item.key, std::move(served));
 }
@@ -98,7 +98,7 @@ api::ResourcePtr Catalog::stored(std::string_view group, std::string_view plural
   return any ? any.sibling(any->custom->stored) : any;
 }
 
-std::vector<api::ResourcePtr> Catalog::same_objects(const api::Resource& resource) {
+std::vector<api::ResourcePtr> Catalog::equivalent_resources(const api::Resource& resource) {
   if (!resource.custom && resource.storage_version.empty()) return {};
   std::vector<api::ResourcePtr> out = resource.custom ? custom() : all();
   std::erase_if(out, [&](const api::ResourcePtr& r) {

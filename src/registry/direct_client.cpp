@@ -202,7 +202,7 @@ Task<Result<ObjectPtr>> DirectClient::remove(client::Ref ref, DeleteOptions opti
 
 Task<std::vector<Result<ObjectPtr>>> DirectClient::batch(std::vector<client::Write> writes) {
   std::vector<Result<ObjectPtr>> results(writes.size(), Error{Code::internal, "not written"});
-  std::vector<Registry::Write> wanted;
+  std::vector<Registry::Write> requests;
   std::vector<std::size_t> indices;
   for (std::size_t i = 0; i < writes.size(); ++i) {
     client::Write& w = writes[i];
@@ -215,13 +215,13 @@ Task<std::vector<Result<ObjectPtr>>> DirectClient::batch(std::vector<client::Wri
     Registry::Write write;
     static_cast<api::WriteRequest&>(write) = std::move(w);
     write.target = std::move(*target);
-    wanted.push_back(std::move(write));
+    requests.push_back(std::move(write));
     indices.push_back(i);
   }
   WriteContext c = context();
-  auto verdicts = co_await registry_.batch(std::move(wanted), std::move(c));
+  auto written = co_await registry_.batch(std::move(requests), std::move(c));
   for (std::size_t i = 0; i < indices.size(); ++i) {
-    results[indices[i]] = to_object(std::move(verdicts[i]));
+    results[indices[i]] = to_object(std::move(written[i]));
   }
   co_return results;
 }

@@ -48,8 +48,8 @@ void adopt_services(Core& core) {
   }
 }
 
-// Schedules the expiry of stored Events by their timestamps, except those younger than `at_least`.
-void adopt_events(Core& core, Duration at_least = Duration::zero()) {
+// Schedules the expiry of stored Events by their timestamps, except those younger than `min_age`.
+void schedule_event_expiry(Core& core, Duration min_age = Duration::zero()) {
   const WallTime now = core.env.clock->wall();
   for (const ItemPtr& item : core.all("", "events", "")) {
     std::optional<WallTime> last;
@@ -63,7 +63,7 @@ void adopt_events(Core& core, Duration at_least = Duration::zero()) {
     }
     // An Event from the future, after the clock was set back, counts as new.
     const Duration age = last && *last < now ? Duration(now - *last) : Duration::zero();
-    if (age < at_least) continue;
+    if (age < min_age) continue;
     core.expiry.schedule(
         *item, std::clamp(core.options.event_ttl - age, Duration::zero(), core.options.event_ttl));
   }
@@ -71,7 +71,7 @@ void adopt_events(Core& core, Duration at_least = Duration::zero()) {
 
 // Writes the bootstrap objects as soon as the store accepts writes.
 Task<void> write_bootstrap_later(Core* core) {
-  constexpr Duration kRetry = 1s;
+  constexpr Duration kRetryDelay = 1s;
   for (;;) {
     while (core->store.leader_role() == store::LeaderRole::none) {
       co_await core->store.leader_changed();
@@ -79,7 +79,7 @@ Task<void> write_bootstrap_later(Core* core) {
     const Result<void> written = co_await write_bootstrap(core);
     if (written) break;
     log::warn("registry", "failed to create bootstrap objects", {{"error", written.error()}});
-    co_await core->env.clock->sleep_for(kRetry);
+    co_await core->env.clock->sleep_for(kRetryDelay);
   }
   if (core->options.shared) co_await adopt_allocations(core);
 }
@@ -90,7 +90,7 @@ Task<void> adopt_peer_events(Core* core) {
     while (core->store.leader_role() != store::LeaderRole::here) {
       co_await core->store.leader_changed();
     }
-    adopt_events(*core);
+    schedule_event_expiry(*core);
     while (core->store.leader_role() == store::LeaderRole::here) {
       co_await core->store.leader_changed();
     }
@@ -104,7 +104,7 @@ Task<void> adopt_overdue_events(Core* core) {
   const Duration lifetime = core->options.event_ttl;
   for (;;) {
     co_await core->env.clock->sleep_for(lifetime / 4);
-    adopt_events(*core, lifetime + kOverdue);
+    schedule_event_expiry(*core, lifetime + kOverdue);
   }
 }
 
@@ -115,7 +115,7 @@ void spawn_restarting(Core* core, TaskGroup* group, const char* name, Task<void>
 
 Task<void> expire_events(Core* core) { return core->expiry.run(&core->store); }
 
-Task<Result<void>> begin(Core* core, TaskGroup* group) {
+Task<Result<void>> start_replication_and_bootstrap(Core* core, TaskGroup* group) {
   if (core->options.shared) {
     spawn_restarting(core, group, "registry: services", watch_services);
     spawn_restarting(core, group, "registry: allocations", repair_allocations);
@@ -144,8 +144,8 @@ Task<Result<void>> Registry::start(TaskGroup& group) {
   connect_admission(*s.core, s.admission);
   adopt_ranges(*s.core);
   adopt_services(*s.core);
-  adopt_events(*s.core);
-  SKIFF_CO_CHECK(co_await begin(s.core.get(), &group));
+  schedule_event_expiry(*s.core);
+  SKIFF_CO_CHECK(co_await start_replication_and_bootstrap(s.core.get(), &group));
   spawn_restarting(s.core.get(), &group, "registry: service ranges", watch_ranges);
   spawn_restarting(s.core.get(), &group, "registry: addresses", watch_addresses);
   spawn_restarting(s.core.get(), &group, "event expiry", expire_events);
@@ -209,10 +209,10 @@ Task<Result<Written>> Registry::remove(Target target, DeleteOptions options, Wri
   return write_one(state_->core.get(), std::move(write), std::move(context));
 }
 
-Task<Result<Listing>> Registry::remove_collection(Target target, ListOptions which,
+Task<Result<Listing>> Registry::remove_collection(Target target, ListOptions selectors,
                                                   DeleteOptions options, WriteContext context) {
   context.dry_run = context.dry_run || options.dry_run;
-  return remove_matching(state_->core.get(), std::move(target), std::move(which),
+  return remove_matching(state_->core.get(), std::move(target), std::move(selectors),
                          std::move(options), std::move(context));
 }
 

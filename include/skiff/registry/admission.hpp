@@ -42,12 +42,12 @@ struct AdmissionRequest {
 class ReinvocationState {
  public:
   int round() const { return round_; }
-  bool is_due(const std::string& who) const {
-    const auto at = changes_seen_.find(who);
+  bool should_run(const std::string& hook) const {
+    const auto at = changes_seen_.find(hook);
     return round_ == 0 || (at != changes_seen_.end() && at->second != changes_);
   }
   void record_change() { ++changes_; }
-  void should_reinvoke(const std::string& who) { changes_seen_[who] = changes_; }
+  void request_reinvocation(const std::string& hook) { changes_seen_[hook] = changes_; }
   // False: there is no further round.
   bool next() { return ++round_ == 1 && changes_ > 0; }
 

@@ -30,7 +30,7 @@ class Catalog {
   // Looks up the storage version.
   api::ResourcePtr stored(std::string_view group, std::string_view plural);
   // The other versions and groups in which the same objects are served.
-  std::vector<api::ResourcePtr> same_objects(const api::Resource& resource);
+  std::vector<api::ResourcePtr> equivalent_resources(const api::Resource& resource);
   // Built-in kinds first, in discovery's order; custom ones by group.
   std::vector<api::ResourcePtr> all();
   std::vector<api::ResourcePtr> custom();

@@ -6,6 +6,6 @@
 namespace skiff::registry {
 
 // Returns true if DELETE responds with the deleted object rather than a Status.
-bool returns_object(const api::Resource& resource);
+bool delete_returns_object(const api::Resource& resource);
 
 }  // namespace skiff::registry

@@ -17,10 +17,10 @@ std::string_view find(std::string_view json, std::initializer_list<std::string_v
 // Calls `each(raw_name, raw_value)` for the members of a raw object until it returns false. The
 // name is a string token, for text() or equals(). True if the end of the object was reached.
 template <class F>
-bool members(std::string_view object, F&& each);
+bool members(std::string_view object, F&& visit);
 // Calls `each(raw_value)` for the elements of a raw array until it returns false.
 template <class F>
-void elements(std::string_view array, F&& each);
+void elements(std::string_view array, F&& visit);
 
 // The text of a raw token: strings unescaped, other scalars as they stand, "" for null and absent.
 std::string text(std::string_view raw);
@@ -32,7 +32,7 @@ std::int64_t integer(std::string_view raw, std::int64_t fallback = 0);
 std::size_t skip(std::string_view json, std::size_t at);
 
 template <class F>
-bool members(std::string_view object, F&& each) {
+bool members(std::string_view object, F&& visit) {
   if (object.size() < 2 || object[0] != '{') return false;
   if (object == "{}") return true;
   std::size_t at = 1;
@@ -42,7 +42,7 @@ bool members(std::string_view object, F&& each) {
     const std::string_view name = object.substr(at, name_end - at);
     const std::size_t value = name_end + 1;  // past ':'
     const std::size_t value_end = skip(object, value);
-    if (!each(name, object.substr(value, value_end - value))) return false;
+    if (!visit(name, object.substr(value, value_end - value))) return false;
     const std::string_view rest = object.substr(value_end);
     if (!rest.starts_with(',')) return rest == "}";
     at = value_end + 1;
@@ -51,12 +51,12 @@ bool members(std::string_view object, F&& each) {
 }
 
 template <class F>
-void elements(std::string_view array, F&& each) {
+void elements(std::string_view array, F&& visit) {
   if (array.size() < 3 || array[0] != '[') return;
   std::size_t at = 1;
   while (at < array.size()) {
     const std::size_t end = skip(array, at);
-    if (!each(array.substr(at, end - at))) return;
+    if (!visit(array.substr(at, end - at))) return;
     at = end + 1;
   }
 }

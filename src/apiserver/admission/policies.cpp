@@ -310,7 +310,7 @@ Task<Result<void>> Policies::mutate(const AdmissionRequest* request, Reinvocatio
   AdmissionPace pace(registry_.pacer());
   for (const Bound& bound : all) {
     const std::string who = bound.title() + (bound.params ? bound.params->uid() : "");
-    if (!rounds->is_due(who)) continue;
+    if (!rounds->should_run(who)) continue;
     co_await pace.account_copies(request);
     SKIFF_CO_TRY(VersionedAttributes shown,
                  co_await converter_.versioned_attributes(bound.requested_resource, request));
@@ -325,7 +325,7 @@ Task<Result<void>> Policies::mutate(const AdmissionRequest* request, Reinvocatio
       SKIFF_CO_CHECK(co_await converter_.convert_back(std::move(shown), request));
       rounds->record_change();
     }
-    if (bound.policy->reinvoke_if_needed) rounds->should_reinvoke(who);
+    if (bound.policy->reinvoke_if_needed) rounds->request_reinvocation(who);
   }
   co_return Result<void>();
 }

@@ -194,7 +194,7 @@ Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, Reinvocatio
   const std::vector<WebhookPtr> hooks = rules_.mutating();
   for (std::size_t i = 0; i < hooks.size(); ++i) {
     const std::string who = "webhook/" + hooks[i]->configuration + "/" + hooks[i]->name;
-    if (!rounds->is_due(who)) continue;
+    if (!rounds->should_run(who)) continue;
     WebhookCall q{hooks[i], request, true, rounds->round(), i};
     Result<void> verdict = co_await call_webhook(&q);
     if (verdict) {
@@ -206,7 +206,7 @@ Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, Reinvocatio
       Value note = q.audit_annotation();
       api::edit<admissionv1::WebhookAuditAnnotation>(note).set_mutated(q.changed);
       q.annotate("mutation", api::to_json(note));
-      if (q.hook->reinvoke_if_needed) rounds->should_reinvoke(who);
+      if (q.hook->reinvoke_if_needed) rounds->request_reinvocation(who);
     }
     SKIFF_CO_CHECK(verdict);
   }

@@ -107,7 +107,7 @@ api::ResourcePtr WriteMatcher::first_match(const std::vector<WriteRule>& list, O
   };
   if (any(*target.resource)) return target.resource;
   if (!equivalent || list.empty()) return {};
-  for (const api::ResourcePtr& other : catalog.same_objects(*target.resource)) {
+  for (const api::ResourcePtr& other : catalog.equivalent_resources(*target.resource)) {
     if (any(*other)) return other;
   }
   return {};

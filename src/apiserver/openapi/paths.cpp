@@ -171,8 +171,8 @@ Value response_schema(Dialect dialect, const api::Resource& r, const Operation& 
     return reference(dialect, list ? std::string(list->name)
                                    : api::definition_name(r.group, r.version, r.custom->list_kind));
   }
-  const bool gone =
-      op.action == "deletecollection" || (op.action == "delete" && !registry::returns_object(r));
+  const bool gone = op.action == "deletecollection" ||
+                    (op.action == "delete" && !registry::delete_returns_object(r));
   return reference(dialect, gone ? kStatus : type->name);
 }
 

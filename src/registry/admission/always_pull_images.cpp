@@ -43,7 +43,7 @@ void pull_always(Value& pod, const Value* old) {
 
 Result<void> check_pull_policies(const Call& call, const Value& pod, const Value* old) {
   if (!adds_images(pod, old)) return {};
-  const auto refuse = [&](const std::string& field, corev1::PullPolicy policy) {
+  const auto reject = [&](const std::string& field, corev1::PullPolicy policy) {
     return errors::forbidden(
         call.resource, api::object_meta(pod).name(),
         field + ": Unsupported value: \"" + policy.str() + "\": supported values: \"Always\"");
@@ -56,7 +56,7 @@ Result<void> check_pull_policies(const Call& call, const Value& pod, const Value
     for (std::size_t i = 0; i < containers.size(); ++i) {
       const auto policy = containers[i].image_pull_policy();
       if (policy == corev1::PullPolicy::kAlways) continue;
-      return refuse("spec." + std::string(list) + '[' + std::to_string(i) + "].imagePullPolicy",
+      return reject("spec." + std::string(list) + '[' + std::to_string(i) + "].imagePullPolicy",
                     policy);
     }
   }
@@ -64,7 +64,7 @@ Result<void> check_pull_policies(const Call& call, const Value& pod, const Value
   for (std::size_t i = 0; i < volumes.size(); ++i) {
     const auto image = volumes[i].image();
     if (!image.is_set() || image.pull_policy() == corev1::PullPolicy::kAlways) continue;
-    return refuse("spec.volumes[" + std::to_string(i) + "].image.pullPolicy", image.pull_policy());
+    return reject("spec.volumes[" + std::to_string(i) + "].image.pullPolicy", image.pull_policy());
   }
   return {};
 }

@@ -17,9 +17,9 @@ namespace storagev1 = api::storagev1;
 
 using api::Quantity;
 
-Quantity amount(const api::ResourceList& of, std::string_view name) {
-  const auto at = of.find(name);
-  return at == of.end() ? Quantity() : at->second;
+Quantity amount(const api::ResourceList& amounts, std::string_view name) {
+  const auto at = amounts.find(name);
+  return at == amounts.end() ? Quantity() : at->second;
 }
 
 Error reject(const Call& call, const Value& doc, std::string_view reason) {
@@ -56,7 +56,7 @@ Result<void> pvc_resize(const Call& call, const Value& doc, const Value& old) {
                 "provisions the pvc must support resize");
 }
 
-Error refuse_resize(const Call& call, const Value& pod, const std::string& reason,
+Error reject_resize(const Call& call, const Value& pod, const std::string& reason,
                     std::string_view cause) {
   Error error = reject(call, pod, reason);
   auto details = std::make_shared<ErrorDetails>(*error.details);
@@ -75,29 +75,29 @@ Result<void> pod_resize(const Call& call, const Value& pod, const Value& old) {
   const ObjectPtr node = object_of(item);
   const std::string_view os = api::object_meta(node->root()).labels()["kubernetes.io/os"];
   if (!os.empty() && os != "linux") {
-    return refuse_resize(call, pod,
+    return reject_resize(call, pod,
                          "pod resize is only supported on linux nodes, node \"" + name +
                              "\" is \"" + std::string(os) + '"',
                          "UnsupportedPlatform");
   }
   const api::ResourceList wanted = api::pod_requests(pod);
-  const api::ResourceList there =
+  const api::ResourceList allocatable =
       api::amounts_of(corev1::Node(node->root()).status().allocatable().json());
   std::string missing;
   const auto compare = [&](std::string_view resource, bool milli) {
     const Quantity requested = amount(wanted, resource);
-    const Quantity given = amount(there, resource);
-    if (!(requested > given)) return;
+    const Quantity available = amount(allocatable, resource);
+    if (!(requested > available)) return;
     const auto number = [&](const Quantity& q) {
       return std::to_string(milli ? q.milli_value() : q.value());
     };
     missing += (missing.empty() ? "" : "; ") + std::string(resource) +
-               ", requested: " + number(requested) + ", allocatable: " + number(given);
+               ", requested: " + number(requested) + ", allocatable: " + number(available);
   };
   compare("cpu", true);
   compare("memory", false);
   if (missing.empty()) return {};
-  return refuse_resize(call, pod, "node didn't have enough allocatable resources: " + missing,
+  return reject_resize(call, pod, "node didn't have enough allocatable resources: " + missing,
                        "NodeCapacity");
 }
 

@@ -56,9 +56,9 @@ EventRateLimiter::EventRateLimiter(const std::vector<EventLimit>& limits) {
 bool EventRateLimiter::Buckets::take(const std::string& key, TimePoint now) {
   if (!by_key.find(key)) by_key[key] = {limit.burst, now};
   Bucket& bucket = by_key[key];
-  const std::chrono::duration<double> since = now - bucket.filled;
+  const std::chrono::duration<double> since = now - bucket.refilled_at;
   bucket.tokens = std::min(limit.burst, bucket.tokens + since.count() * limit.per_second);
-  bucket.filled = now;
+  bucket.refilled_at = now;
   if (bucket.tokens < 1) return false;
   bucket.tokens -= 1;
   return true;
@@ -68,16 +68,16 @@ Result<void> EventRateLimiter::admit(const AdmissionRequest& request, TimePoint 
   const api::Resource& kind = *request.resource;
   const bool event = request.object && kind.is("", "events");
   if (limits_.empty() || !event || request.context->dry_run) return {};
-  std::string refused;
+  std::string exceeded;
   for (Buckets& buckets : limits_) {
     const std::string key = key_of(buckets.limit.type, request);
     if (buckets.take(key, now)) continue;
-    if (!refused.empty()) refused += ", ";
-    refused +=
+    if (!exceeded.empty()) exceeded += ", ";
+    exceeded +=
         "limit reached on type " + std::string(name_of(buckets.limit.type)) + " for key " + key;
   }
-  if (refused.empty()) return {};
-  return Error{Code::too_many_requests, refused};
+  if (exceeded.empty()) return {};
+  return Error{Code::too_many_requests, exceeded};
 }
 
 }  // namespace skiff::registry

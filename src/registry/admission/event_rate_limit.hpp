@@ -1,13 +1,13 @@
 // The EventRateLimit admission plugin: limits Event writes globally or per writer.
 #pragma once
 
+#include <deque>
 #include <string>
 #include <vector>
-#include <deque>
 
 #include "skiff/base/clock.hpp"
-#include "skiff/registry/admission_settings.hpp"
 #include "skiff/base/lru_map.hpp"
+#include "skiff/registry/admission_settings.hpp"
 
 namespace skiff::registry {
 
@@ -24,7 +24,7 @@ class EventRateLimiter {
  private:
   struct Bucket {
     double tokens = 0;
-    TimePoint filled{};
+    TimePoint refilled_at{};
   };
   struct Buckets {
     EventLimit limit;

@@ -16,7 +16,7 @@ namespace corev1 = api::corev1;
 using api::Quantity;
 using api::ResourceList;
 
-constexpr std::string_view kNote = "kubernetes.io/limit-ranger";
+constexpr std::string_view kLimitRangerAnnotation = "kubernetes.io/limit-ranger";
 
 // Adds the defaults that are absent from `current` to `target`, and returns their names.
 std::vector<std::string> add_missing_defaults(api::MapEditor<Value> target,
@@ -33,10 +33,10 @@ std::vector<std::string> add_missing_defaults(api::MapEditor<Value> target,
 
 void apply_defaults_of(Value& pod, corev1::LimitRangeItem limit) {
   if (limit.default_request().empty() && limit.default_().empty()) return;
-  std::vector<std::string> notes;
+  std::vector<std::string> changes;
   const auto spec = api::edit<corev1::Pod>(pod).spec();
-  for (const auto& [containers, word] : {std::pair(spec.containers(), "container"),
-                                         std::pair(spec.init_containers(), "init container")}) {
+  for (const auto& [containers, label] : {std::pair(spec.containers(), "container"),
+                                          std::pair(spec.init_containers(), "init container")}) {
     for (const auto c : containers.items()) {
       const std::string name = c.view().name();
       const auto resources = c.resources();
@@ -45,14 +45,15 @@ void apply_defaults_of(Value& pod, corev1::LimitRangeItem limit) {
       const auto limits =
           add_missing_defaults(resources.limits(), resources.view().limits(), limit.default_());
       if (!requests.empty()) {
-        notes.push_back(join(requests, ", ") + " request for " + word + " " + name);
+        changes.push_back(join(requests, ", ") + " request for " + label + " " + name);
       }
-      if (!limits.empty()) notes.push_back(join(limits, ", ") + " limit for " + word + " " + name);
+      if (!limits.empty())
+        changes.push_back(join(limits, ", ") + " limit for " + label + " " + name);
     }
   }
-  if (notes.empty()) return;
+  if (changes.empty()) return;
   api::edit<corev1::Pod>(pod).metadata().annotations().set(
-      kNote, "LimitRanger plugin set: " + join(notes, "; "));
+      kLimitRangerAnnotation, "LimitRanger plugin set: " + join(changes, "; "));
 }
 
 // Checks one set of requests and limits against one item of a LimitRange.
@@ -72,18 +73,18 @@ class LimitChecker {
   }
 
  private:
-  static std::optional<Quantity> of(const ResourceList& from, std::string_view name) {
+  static std::optional<Quantity> find_amount(const ResourceList& from, std::string_view name) {
     const auto at = from.find(name);
     if (at == from.end()) return std::nullopt;
     return at->second;
   }
-  std::string rule(std::string_view word, const std::string& name, const Quantity& bound) const {
-    return std::string(word) + " " + name + " usage per " + type_ + " is " + bound.to_string();
+  std::string rule(std::string_view label, const std::string& name, const Quantity& bound) const {
+    return std::string(label) + " " + name + " usage per " + type_ + " is " + bound.to_string();
   }
   void minimum(const std::string& name, const Quantity& bound, const ResourceList& requests,
                const ResourceList& limits) {
-    const auto request = of(requests, name);
-    const auto limit = of(limits, name);
+    const auto request = find_amount(requests, name);
+    const auto limit = find_amount(limits, name);
     const std::string text = rule("minimum", name, bound);
     if (!request) {
       rejections_.push_back(text + ".  No request is specified");
@@ -95,8 +96,8 @@ class LimitChecker {
   }
   void maximum(const std::string& name, const Quantity& bound, const ResourceList& requests,
                const ResourceList& limits) {
-    const auto request = of(requests, name);
-    const auto limit = of(limits, name);
+    const auto request = find_amount(requests, name);
+    const auto limit = find_amount(limits, name);
     const std::string text = rule("maximum", name, bound);
     const bool needs_limit = type_ != "PersistentVolumeClaim";
     if (!limit && needs_limit) {
@@ -109,8 +110,8 @@ class LimitChecker {
   }
   void ratio(const std::string& name, const Quantity& bound, const ResourceList& requests,
              const ResourceList& limits) {
-    const auto request = of(requests, name);
-    const auto limit = of(limits, name);
+    const auto request = find_amount(requests, name);
+    const auto limit = find_amount(limits, name);
     const std::string text =
         name + " max limit to request ratio per " + type_ + " is " + bound.to_string();
     if (!request || request->zero()) {
@@ -118,10 +119,10 @@ class LimitChecker {
     } else if (!limit || limit->zero()) {
       rejections_.push_back(text + ", but no limit is specified or limit is 0");
     } else {
-      const double have =
+      const double actual =
           static_cast<double>(limit->milli_value()) / static_cast<double>(request->milli_value());
-      if (have * 1000.0 > static_cast<double>(bound.milli_value())) {
-        rejections_.push_back(text + ", but provided ratio is " + std::to_string(have));
+      if (actual * 1000.0 > static_cast<double>(bound.milli_value())) {
+        rejections_.push_back(text + ", but provided ratio is " + std::to_string(actual));
       }
     }
   }

@@ -12,7 +12,7 @@ namespace {
 
 namespace corev1 = api::corev1;
 
-constexpr const char* kMark = "kubernetes.io/enforce-mountable-secrets";
+constexpr const char* kEnforceAnnotation = "kubernetes.io/enforce-mountable-secrets";
 
 std::set<std::string_view> secret_names(auto references) {
   std::set<std::string_view> out;
@@ -20,40 +20,43 @@ std::set<std::string_view> secret_names(auto references) {
   return out;
 }
 
-// Complains of the first secret that the account does not lend.
+// Reports the first Secret that the ServiceAccount does not list.
 class SecretChecker {
  public:
   explicit SecretChecker(corev1::ServiceAccount account)
       : name_(account.metadata().name()),
         secrets_(secret_names(account.secrets())),
-        pulls_(secret_names(account.image_pull_secrets())) {}
+        pull_secrets_(secret_names(account.image_pull_secrets())) {}
 
-  void volumes(corev1::PodSpec spec) {
+  void check_volumes(corev1::PodSpec spec) {
     for (const auto v : spec.volumes()) {
-      if (v.has_secret()) want(v.secret().secret_name(), "volume with secret.secretName");
+      if (v.has_secret()) check_secret(v.secret().secret_name(), "volume with secret.secretName");
       for (const auto source : v.projected().sources()) {
-        if (source.has_secret()) want(source.secret().name(), "volume with a projected secret");
+        if (source.has_secret())
+          check_secret(source.secret().name(), "volume with a projected secret");
       }
     }
   }
-  void containers(api::ListView<corev1::Container> list, const std::string& word) {
+  void check_containers(api::ListView<corev1::Container> list, const std::string& description) {
     for (const auto c : list) {
-      const std::string who = word + " " + c.name();
+      const std::string container = description + " " + c.name();
       for (const auto e : c.env()) {
         const auto reference = e.value_from().secret_key_ref();
         if (!reference.is_set()) continue;
-        want(reference.name(), who + " with envVar " + e.name() + " referencing secret.secretName");
+        check_secret(reference.name(),
+                     container + " with envVar " + e.name() + " referencing secret.secretName");
       }
       for (const auto e : c.env_from()) {
         if (!e.has_secret_ref()) continue;
-        want(e.secret_ref().name(), who + " with envFrom referencing secret.secretName");
+        check_secret(e.secret_ref().name(),
+                     container + " with envFrom referencing secret.secretName");
       }
     }
   }
-  void pulls(corev1::PodSpec spec) {
+  void check_pull_secrets(corev1::PodSpec spec) {
     const auto all = spec.image_pull_secrets();
     for (std::size_t i = 0; i < all.size() && problem_.empty(); ++i) {
-      if (pulls_.contains(all[i].name())) continue;
+      if (pull_secrets_.contains(all[i].name())) continue;
       problem_ = "imagePullSecrets[" + std::to_string(i) + "].name=\"" + all[i].name() +
                  "\" is not allowed because service account " + name_ +
                  " does not reference that imagePullSecret";
@@ -62,14 +65,14 @@ class SecretChecker {
   const std::string& problem() const { return problem_; }
 
  private:
-  void want(const std::string& secret, const std::string& what) {
+  void check_secret(const std::string& secret, const std::string& what) {
     if (!problem_.empty() || secrets_.contains(secret)) return;
     problem_ = what + "=\"" + secret + "\" is not allowed because service account " + name_ +
                " does not reference that secret";
   }
 
   std::string name_;
-  std::set<std::string_view> secrets_, pulls_;
+  std::set<std::string_view> secrets_, pull_secrets_;
   std::string problem_;
 };
 
@@ -79,17 +82,17 @@ Result<void> mountable_secrets(const Call& call, const Value& pod, bool only_eph
   const auto spec = corev1::Pod(pod).spec();
   const std::string& name = spec.service_account_name();
   const ItemPtr item = call.core.find_for(call.context, "serviceaccounts", call.target.ns, name);
-  if (!item || item->value.find(kMark) == std::string::npos) return {};
+  if (!item || item->value.find(kEnforceAnnotation) == std::string::npos) return {};
   const ObjectPtr account = object_of(item);
-  if (api::object_meta(account->root()).annotations()[kMark] != "true") return {};
+  if (api::object_meta(account->root()).annotations()[kEnforceAnnotation] != "true") return {};
   SecretChecker checker{corev1::ServiceAccount(account->root())};
   if (only_ephemeral) {
-    checker.containers(api::ephemeral_containers(spec), "ephemeral container");
+    checker.check_containers(api::ephemeral_containers(spec), "ephemeral container");
   } else {
-    checker.volumes(spec);
-    checker.containers(spec.init_containers(), "init container");
-    checker.containers(spec.containers(), "container");
-    checker.pulls(spec);
+    checker.check_volumes(spec);
+    checker.check_containers(spec.init_containers(), "init container");
+    checker.check_containers(spec.containers(), "container");
+    checker.check_pull_secrets(spec);
   }
   if (checker.problem().empty()) return {};
   return errors::forbidden(call.resource, api::object_meta(pod).name(), checker.problem());

@@ -118,14 +118,14 @@ Result<Value> tolerations_of(const Value& annotations, const char* name, const V
 
 // Names with a domain that is not Kubernetes' own: "example.com/gpu".
 bool is_extended(std::string_view resource) {
-  const bool own = resource.find('/') == std::string_view::npos ||
-                   resource.find("kubernetes.io/") != std::string_view::npos;
-  return !own && !resource.starts_with("requests.");
+  const bool native = resource.find('/') == std::string_view::npos ||
+                      resource.find("kubernetes.io/") != std::string_view::npos;
+  return !native && !resource.starts_with("requests.");
 }
 
 }  // namespace
 
-Result<void> restrict_nodes(const Call& call, Value& pod) {
+Result<void> apply_node_selector(const Call& call, Value& pod) {
   const Value annotations = annotations_of_namespace(call);
   const std::string text = annotations.has(kNodeSelector)
                                ? annotations[kNodeSelector].as_string()
@@ -190,7 +190,7 @@ Result<void> check_tolerations(const Call& call, const Value& pod) {
 
 // Nodes with an extended resource can be tainted with its name, to reserve them for pods that
 // request it.
-void tolerate_devices(Value& pod) {
+void tolerate_extended_resources(Value& pod) {
   std::set<std::string> devices;
   const auto spec = corev1::Pod(pod).spec();
   for (const auto list : {spec.containers(), spec.init_containers()}) {

@@ -25,7 +25,7 @@ bool is_nodes(const api::Resource& r) { return r.is("", "nodes"); }
 bool is_services(const api::Resource& r) { return r.is("", "services"); }
 bool is_claims(const api::Resource& r) { return r.is("", "persistentvolumeclaims"); }
 bool is_ingresses(const api::Resource& r) { return r.is("networking.k8s.io", "ingresses"); }
-bool is_limited(const api::Resource& r) { return is_pods(r) || is_claims(r); }
+bool has_limit_ranges(const api::Resource& r) { return is_pods(r) || is_claims(r); }
 bool has_priority(const api::Resource& r) {
   return is_pods(r) || r.is("scheduling.k8s.io", "priorityclasses");
 }
@@ -61,7 +61,7 @@ Result<void> recheck_namespace(Call& call, const AdmissionRequest& request) {
 Result<void> validate_node_selector(Call& call, const AdmissionRequest& request) {
   if (request.operation != Operation::create || !call.target.subresource.empty()) return {};
   Value pod = *request.object;
-  return restrict_nodes(call, pod);
+  return apply_node_selector(call, pod);
 }
 
 Result<void> validate_tolerations(Call& call, const AdmissionRequest& request) {
@@ -110,16 +110,17 @@ constexpr Steps kSteps[] = {
     {Plugin::namespace_exists, any_kind, check_namespace_of_new<require_namespace>,
      recheck_namespace<require_namespace>},
     {Plugin::limit_pod_hard_anti_affinity_topology, is_pods, limit_anti_affinity, nullptr},
-    {Plugin::limit_ranger, is_limited, apply_limit_ranges, check_resized_limits},
+    {Plugin::limit_ranger, has_limit_ranges, apply_limit_ranges, check_resized_limits},
     {Plugin::service_account, is_pods, on_create<service_account>, validate_secrets},
     {Plugin::taint_nodes_by_condition, is_nodes, on_create<taint_unready_node>, nullptr},
     {Plugin::always_pull_images, is_pods, set_pull_policies, validate_pull_policies},
     {Plugin::pod_security, any_kind, nullptr, pod_security},
-    {Plugin::pod_node_selector, is_pods, on_create<restrict_nodes>, validate_node_selector},
+    {Plugin::pod_node_selector, is_pods, on_create<apply_node_selector>, validate_node_selector},
     {Plugin::priority, has_priority, apply_priority, nullptr},
     {Plugin::default_toleration_seconds, is_pods, on_every_write<default_tolerations>, nullptr},
     {Plugin::pod_toleration_restriction, is_pods, restrict_tolerations, validate_tolerations},
-    {Plugin::extended_resource_toleration, is_pods, on_every_write<tolerate_devices>, nullptr},
+    {Plugin::extended_resource_toleration, is_pods, on_every_write<tolerate_extended_resources>,
+     nullptr},
     {Plugin::default_storage_class, is_claims, on_create<default_storage_class>, nullptr},
     {Plugin::storage_object_in_use_protection, is_storage, on_create<protect_storage>, nullptr},
     {Plugin::persistent_volume_claim_resize, is_claims, nullptr, check_claim_resize},
@@ -203,10 +204,10 @@ class DefaultAccountWait final : public AdmissionPlugin {
   Task<Result<void>> prepare(std::vector<const Registry::Write*> writes,
                              WriteContext* context) override {
     constexpr int kAttempts = 400;
-    constexpr Duration kPause = 5ms;
+    constexpr Duration kPollPeriod = 5ms;
     const auto waits = [&](const Registry::Write* w) { return needs_preparation(*w, *context); };
     for (int i = 0; i < kAttempts && std::ranges::any_of(writes, waits); ++i) {
-      co_await core_.env.clock->sleep_for(kPause);
+      co_await core_.env.clock->sleep_for(kPollPeriod);
     }
     co_return Result<void>();
   }

@@ -22,7 +22,7 @@ constexpr std::string_view kRootCertificates = "kube-root-ca.crt";
 // The value that upstream uses. The kubelet renews a token after 80% of its lifetime.
 constexpr std::int64_t kTokenSeconds = 3607;
 constexpr std::int64_t kTolerationSeconds = 300;
-constexpr std::int64_t kSharedMode = 0644;
+constexpr std::int64_t kTokenVolumeMode = 0644;
 
 const std::string& pod_name(const Value& pod) { return api::object_meta(pod).name(); }
 
@@ -40,7 +40,7 @@ void add_token_volume(api::Editor<corev1::PodSpec> spec, const std::string& name
   config_map.items().add().set_key("ca.crt").set_path("ca.crt");
   const auto namespace_file = sources.add().downward_api().items().add().set_path("namespace");
   namespace_file.field_ref().set_api_version("v1").set_field_path("metadata.namespace");
-  projected.set_default_mode(kSharedMode);
+  projected.set_default_mode(kTokenVolumeMode);
 }
 
 void mount_token(Call& call, Value& pod) {
@@ -164,9 +164,9 @@ void default_tolerations(Value& pod) {
        {"node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"}) {
     bool tolerated = false;
     for (const auto t : spec.view().tolerations()) {
-      const std::string& have = t.key();
+      const std::string& tolerated_key = t.key();
       const auto effect = t.effect();
-      tolerated = tolerated || ((have == key || have.empty()) &&
+      tolerated = tolerated || ((tolerated_key == key || tolerated_key.empty()) &&
                                 (effect == corev1::TaintEffect::kNoExecute || effect.empty()));
     }
     if (tolerated) continue;

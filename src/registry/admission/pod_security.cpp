@@ -98,10 +98,10 @@ void warn_about_pods(const Call& call, const std::string& ns, const Policy& poli
             "\" violate the new PodSecurity enforce level \"" + rules::to_string(policy) + '"');
   std::vector<std::string> warnings;
   for (const auto& [what, pods] : names) {
-    std::string who = pods.front();
-    if (pods.size() == 2) who += " (and 1 other pod)";
-    if (pods.size() > 2) who += " (and " + std::to_string(pods.size() - 1) + " other pods)";
-    warnings.push_back(who + ": " + what);
+    std::string subject = pods.front();
+    if (pods.size() == 2) subject += " (and 1 other pod)";
+    if (pods.size() > 2) subject += " (and " + std::to_string(pods.size() - 1) + " other pods)";
+    warnings.push_back(subject + ": " + what);
   }
   std::sort(warnings.begin(), warnings.end());
   for (std::string& w : warnings) call.warn(std::move(w));
@@ -111,23 +111,23 @@ Result<void> check_namespace(const Call& call, const AdmissionRequest& request) 
   const auto now = api::object_meta(*request.object);
   const auto before = api::object_meta(request.old);
   api::FieldErrors errors;
-  api::FieldErrors known;
+  api::FieldErrors old_errors;
   const Policies& defaults = call.core.options.admission->pod_security;
   const Policies policies = rules::policies_of(now.labels().json(), &errors, defaults);
-  const Policies old = rules::policies_of(before.labels().json(), &known, defaults);
+  const Policies old = rules::policies_of(before.labels().json(), &old_errors, defaults);
   const std::string& name = now.name();
   const auto same = [](const Cause& a, const Cause& b) {
     return a.field == b.field && a.message == b.message;
   };
-  // Labels that were wrong already do not stand in the way of other changes.
+  // Labels that were already invalid do not block other changes.
   if (errors.full() || !std::equal(errors.causes().begin(), errors.causes().end(),
-                                   known.causes().begin(), known.causes().end(), same)) {
+                                   old_errors.causes().begin(), old_errors.causes().end(), same)) {
     if (!errors.empty()) return errors.to_error("", "Namespace", name);
   }
   const bool relaxed =
       policies.enforce.minor == old.enforce.minor && policies.enforce.level <= old.enforce.level;
-  const bool newly = request.old && !(policies.enforce == old.enforce) && !relaxed;
-  if (newly && policies.enforce.level != Level::privileged) {
+  const bool enforcement_changed = request.old && !(policies.enforce == old.enforce) && !relaxed;
+  if (enforcement_changed && policies.enforce.level != Level::privileged) {
     warn_about_pods(call, name, policies.enforce);
   }
   return {};
@@ -161,15 +161,16 @@ Result<void> pod_security(Call& call, const AdmissionRequest& request) {
   }
   const bool pod = core && resource.kind == "Pod" && corev1::Pod(*request.object).spec().is_set() &&
                    (subresource.empty() || subresource == "ephemeralcontainers");
-  const Value* created = subresource.empty() ? template_of(resource, *request.object) : nullptr;
-  if (!pod && !created) return {};
+  const Value* pod_template =
+      subresource.empty() ? template_of(resource, *request.object) : nullptr;
+  if (!pod && !pod_template) return {};
   if (pod && request.old && !changes_containers(*request.object, *request.old)) return {};
   const ItemPtr ns = call.core.find_for(call.context, "namespaces", "", request.target->ns);
   const Policies& defaults = call.core.options.admission->pod_security;
   // Fast path: most namespaces have no Pod Security labels, so avoid parsing them.
   if (!ns || (ns->value.find(kLabels) == std::string::npos && is_privileged_policy(defaults)))
     return {};
-  const Value& subject = pod ? *request.object : *created;
+  const Value& subject = pod ? *request.object : *pod_template;
   if (is_exempt(call, subject)) return {};
   const Policies policies = rules::policies_of(
       api::object_meta(object_of(ns)->root()).labels().json(), nullptr, defaults);

@@ -44,8 +44,8 @@ Result<void> set_placement(const Call& call, nodev1::Scheduling scheduling, Valu
     spec.node_selector().set(m.name, m.value.as_string());
   }
   for (const auto t : scheduling.tolerations()) {
-    const auto have = spec.view().tolerations().json().items();
-    if (std::find(have.begin(), have.end(), t.json()) == have.end()) {
+    const auto existing = spec.view().tolerations().json().items();
+    if (std::find(existing.begin(), existing.end(), t.json()) == existing.end()) {
       spec.tolerations().add(t);
     }
   }

@@ -16,13 +16,13 @@ namespace configv1 = api::configv1;
 
 using api::Value;
 
-struct Row {
+struct PluginInfo {
   std::string_view name;
-  bool on;
+  bool enabled;
 };
 
 // In the order of Plugin. A row without a name cannot be disabled.
-constexpr std::array<Row, static_cast<std::size_t>(Plugin::count_)> kPlugins{{
+constexpr std::array<PluginInfo, static_cast<std::size_t>(Plugin::count_)> kPlugins{{
     {"AlwaysAdmit", false},
     {"NamespaceAutoProvision", false},
     {"NamespaceLifecycle", true},
@@ -70,7 +70,7 @@ constexpr std::string_view kInactivePlugins[] = {"ClusterTrustBundleAttest", "Jo
 
 std::string all_names() {
   std::vector<std::string> names;
-  for (const Row& row : kPlugins) {
+  for (const PluginInfo& row : kPlugins) {
     if (!row.name.empty()) names.emplace_back(row.name);
   }
   std::ranges::sort(names);
@@ -78,21 +78,22 @@ std::string all_names() {
 }
 
 Result<std::size_t> index_of(std::string_view name, std::string_view flag) {
-  const auto at = std::find_if(kPlugins.begin(), kPlugins.end(),
-                               [&](const Row& row) { return !name.empty() && row.name == name; });
+  const auto at = std::find_if(kPlugins.begin(), kPlugins.end(), [&](const PluginInfo& row) {
+    return !name.empty() && row.name == name;
+  });
   if (at != kPlugins.end()) return static_cast<std::size_t>(at - kPlugins.begin());
   return bad_request(std::string(flag) + ": unknown admission plugin " + std::string(name) +
                      "; available plugins: " + all_names());
 }
 
-Result<void> set_enabled(const std::vector<std::string>& names, bool on, std::string_view flag,
+Result<void> set_enabled(const std::vector<std::string>& names, bool enabled, std::string_view flag,
                          AdmissionSettings& out) {
   for (const std::string& name : names) {
     if (std::find(std::begin(kInactivePlugins), std::end(kInactivePlugins), name) !=
         std::end(kInactivePlugins))
       continue;
     SKIFF_TRY(const std::size_t index, index_of(name, flag));
-    out.plugins.set(index, on);
+    out.plugins.set(index, enabled);
   }
   return {};
 }
@@ -185,7 +186,7 @@ Result<void> read_plugin(configv1::AdmissionPluginConfiguration entry, Admission
 }  // namespace
 
 AdmissionSettings::AdmissionSettings() {
-  for (std::size_t i = 0; i < kPlugins.size(); ++i) plugins.set(i, kPlugins[i].on);
+  for (std::size_t i = 0; i < kPlugins.size(); ++i) plugins.set(i, kPlugins[i].enabled);
 }
 
 Result<AdmissionSettings> admission_settings(const std::vector<std::string>& enable,

@@ -17,10 +17,10 @@ Result<void> runtime_class(Call& call, Value& pod);
 void default_tolerations(Value& pod);
 // Placement constraints from the pod's namespace and requests.
 Result<void> limit_anti_affinity(Call& call, Value& pod, const Value* old);
-Result<void> restrict_nodes(const Call& call, Value& pod);
+Result<void> apply_node_selector(const Call& call, Value& pod);
 Result<void> restrict_tolerations(Call& call, Value& pod, const Value* old);
 Result<void> check_tolerations(const Call& call, const Value& pod);  // against the allowed ones
-void tolerate_devices(Value& pod);
+void tolerate_extended_resources(Value& pod);
 // Copies the node's zone and region to the labels of a Pod or Binding.
 void copy_topology(const Core& core, std::string_view node, Value& doc);
 // `old` is null for a new pod.

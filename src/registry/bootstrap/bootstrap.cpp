@@ -91,7 +91,7 @@ Value service_cidr(const Core& core) {
 }
 
 // Pods cannot be sent to a loopback address: validation refuses such endpoints.
-bool is_reachable(const std::string& address) {
+bool is_valid_endpoint(const std::string& address) {
   return !address.empty() && !address.starts_with("127.") && address != "::1";
 }
 
@@ -119,11 +119,11 @@ void add_roles(const Core& core, std::vector<Write>& writes) {
     const api::metav1::PartialObjectMetadata object(role);
     // Node permissions follow the needs of node components. Earlier versions bound this role to all
     // nodes.
-    const bool of_nodes = object.name() == "system:node";
+    const bool is_node_role = object.name() == "system:node";
     const api::Resource* resource = api::find_kind(kGroup, "v1", object.kind());
     const ItemPtr existing = core.find(kGroup, resource->plural, object.ns(), object.name());
-    if (!existing || of_nodes) {
-      add(core, writes, std::move(role), of_nodes);
+    if (!existing || is_node_role) {
+      add(core, writes, std::move(role), is_node_role);
       continue;
     }
     Value doc = object_of(existing)->root();
@@ -138,12 +138,12 @@ std::vector<Write> bootstrap_writes(const Core& core) {
   }
   add(core, writes, kubernetes_service(core));
   add(core, writes, service_cidr(core));
-  if (is_reachable(core.options.advertise_address)) {
+  if (is_valid_endpoint(core.options.advertise_address)) {
     // With high availability, the first server writes its own address and the leader maintains the
     // list.
-    const bool only_one = !core.options.shared;
-    add(core, writes, kubernetes_endpoints(core), only_one);
-    add(core, writes, kubernetes_slice(core), only_one);
+    const bool single_server = !core.options.shared;
+    add(core, writes, kubernetes_endpoints(core), single_server);
+    add(core, writes, kubernetes_slice(core), single_server);
   }
   add(core, writes,
       priority_class(
@@ -189,7 +189,7 @@ Task<void> ensure_kubernetes_service(Core* core) {
     if (events->back().type != store::Event::Type::erase) continue;
     // The delete releases the address shortly after the event, so wait for that write to finish.
     std::vector<std::string> keys{events->back().item->key};
-    { const KeyLocks::Guard turn = co_await core->locks.lock(std::move(keys)); }
+    { const KeyLocks::Guard lock = co_await core->locks.lock(std::move(keys)); }
     if (auto ok = co_await write_bootstrap(core); !ok) {
       log::warn("registry", "failed to restore the kubernetes Service", {{"error", ok.error()}});
     }

@@ -5,7 +5,7 @@
 namespace skiff::registry {
 namespace {
 
-constexpr Duration kGather = 30s;  // batches deletions
+constexpr Duration kBatchDelay = 30s;  // batches deletions
 constexpr std::size_t kMaxPerCommit = 1000;
 
 }  // namespace
@@ -15,7 +15,7 @@ void EventExpiry::schedule(const store::Item& item, Duration lifetime) {
   if (entries_.size() == 1) changed_.notify_all();
 }
 
-std::vector<store::Op> EventExpiry::due(store::Store& store) {
+std::vector<store::Op> EventExpiry::take_expired(store::Store& store) {
   static const store::Author author = std::make_shared<const std::string>("system:apiserver");
   std::vector<store::Op> ops;
   const TimePoint now = env_.clock->now();
@@ -24,7 +24,7 @@ std::vector<store::Op> EventExpiry::due(store::Store& store) {
     entries_.pop();
     const auto item = store.get(entry.key);
     if (!item || (*item)->modified != entry.modified) continue;  // deleted or updated
-    Encoded last = reopen((*item)->value);
+    Encoded last = without_revision((*item)->value);
     store::Op op;
     op.type = store::Op::Type::erase;
     op.key = entry.key;
@@ -47,10 +47,10 @@ Task<void> EventExpiry::run(store::Store* store) {
     }
     const TimePoint deadline = entries_.top().deadline;
     if (deadline > env_.clock->now()) {
-      co_await env_.clock->sleep_until(deadline + kGather);
+      co_await env_.clock->sleep_until(deadline + kBatchDelay);
       continue;
     }
-    std::vector<store::Op> ops = due(*store);
+    std::vector<store::Op> ops = take_expired(*store);
     if (!ops.empty()) co_await store->commit(std::move(ops));
   }
 }

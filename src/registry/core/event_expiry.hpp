@@ -28,7 +28,7 @@ class EventExpiry {
       return std::tie(deadline, modified) > std::tie(other.deadline, other.modified);
     }
   };
-  std::vector<store::Op> due(store::Store& store);
+  std::vector<store::Op> take_expired(store::Store& store);
 
   Env env_;
   Signal changed_;

@@ -1,4 +1,5 @@
-// Per-key write locks, so that each write is computed from the version it replaces.
+// Per-key write locks, so that each write is computed from the version it replaces. Unlike
+// KeyedMutex, one call locks several keys.
 #pragma once
 
 #include <memory>

@@ -17,7 +17,7 @@ using api::ResourceList;
 // retaining old objects.
 constexpr std::size_t kMaxPending = 1000;
 
-Quantity of(const ResourceList& amounts, const std::string& name) {
+Quantity amount_of(const ResourceList& amounts, const std::string& name) {
   const auto at = amounts.find(name);
   return at == amounts.end() ? Quantity() : at->second;
 }
@@ -27,12 +27,12 @@ bool has_extended(const ResourceList& amounts) {
                              [](const auto& entry) { return api::is_extended_quota(entry.first); });
 }
 
-// "cpu=1,pods=2" for the names in `which`.
-std::string format_amounts(const ResourceList& amounts, const ResourceList& which) {
+// "cpu=1,pods=2" for the names in `names`.
+std::string format_amounts(const ResourceList& amounts, const ResourceList& names) {
   std::string out;
-  for (const auto& [name, ignored] : which) {
+  for (const auto& [name, ignored] : names) {
     if (!out.empty()) out += ',';
-    out += name + '=' + of(amounts, name).to_string();
+    out += name + '=' + amount_of(amounts, name).to_string();
   }
   return out;
 }
@@ -60,99 +60,101 @@ void QuotaUsage::Account::release(std::string_view key) {
   reserved.erase(at);
 }
 
-QuotaUsage::Page& QuotaUsage::page_of(const Core& core, const std::string& ns,
-                                      const api::Resource& resource,
-                                      const std::vector<ItemPtr>& quotas) {
+QuotaUsage::KindUsage& QuotaUsage::usage_of(const Core& core, const std::string& ns,
+                                            const api::Resource& resource,
+                                            const std::vector<ItemPtr>& quotas) {
   const std::string prefix = keys::of(resource, ns, "");
-  if (!pages_.contains(prefix)) {
+  if (!kind_usages_.contains(prefix)) {
     // Forget the namespaces that no longer have quotas.
-    std::erase_if(pages_, [&](const auto& entry) {
+    std::erase_if(kind_usages_, [&](const auto& entry) {
       return core.all("", "resourcequotas", keys::namespace_of(entry.first)).empty();
     });
-    pages_[prefix].kind = {std::string(resource.group), std::string(resource.plural)};
-    pages_[prefix].range = store::Range::prefix(prefix);
+    kind_usages_[prefix].kind = {std::string(resource.group), std::string(resource.plural)};
+    kind_usages_[prefix].range = store::Range::prefix(prefix);
   }
-  Page& page = pages_[prefix];
-  follow(page);
-  update_accounts(page, quotas);
-  return page;
+  KindUsage& usage = kind_usages_[prefix];
+  apply_changes(usage);
+  update_accounts(usage, quotas);
+  return usage;
 }
 
-// Counts every object of the page, for one account or for all.
-void QuotaUsage::recount(Page& page, Account* only) {
-  const auto objects = store_.range(page.range);
+// Counts every object of the kind, for one account or for all.
+void QuotaUsage::recount(KindUsage& usage, Account* only) {
+  const auto objects = store_.range(usage.range);
   if (!objects) return;
-  if (!page.watch || only == nullptr) {
+  if (!usage.watch || only == nullptr) {
     store::WatchOptions options;
-    options.range = page.range;
+    options.range = usage.range;
     options.after = objects->revision;
     options.max_pending = kMaxPending;
     auto watch = store_.watch(std::move(options));
     if (!watch) return;
-    page.watch = std::move(*watch);
+    usage.watch = std::move(*watch);
   }
-  for (auto& [name, account] : page.accounts) {
+  for (auto& [name, account] : usage.accounts) {
     if (only != nullptr && only != &account) continue;
     account.tally = api::QuotaTally(account.tally.spec());
-    if (!account.tally.kinds().contains(page.kind)) continue;
+    if (!account.tally.kinds().contains(usage.kind)) continue;
     for (const ItemPtr& item : objects->items) {
-      account.tally.change(page.kind, nullptr, &object_of(item)->root());
+      account.tally.change(usage.kind, nullptr, &object_of(item)->root());
     }
   }
 }
 
 // Applies the changes committed since the last call.
-void QuotaUsage::follow(Page& page) {
-  if (!page.watch) return;
-  const auto events = page.watch->poll();
+void QuotaUsage::apply_changes(KindUsage& usage) {
+  if (!usage.watch) return;
+  const auto events = usage.watch->poll();
   if (!events) {
-    recount(page, nullptr);
+    recount(usage, nullptr);
     return;
   }
   for (const store::Event& event : *events) {
     const ObjectPtr before = event.previous ? object_of(event.previous) : nullptr;
     const bool erased = event.type == store::Event::Type::erase;
     const ObjectPtr after = erased ? nullptr : object_of(event.item);
-    for (auto& [name, account] : page.accounts) {
-      account.tally.change(page.kind, before ? &before->root() : nullptr,
+    for (auto& [name, account] : usage.accounts) {
+      account.tally.change(usage.kind, before ? &before->root() : nullptr,
                            after ? &after->root() : nullptr);
       account.release(event.item->key);
     }
   }
 }
 
-void QuotaUsage::update_accounts(Page& page, const std::vector<ItemPtr>& quotas) {
+void QuotaUsage::update_accounts(KindUsage& usage, const std::vector<ItemPtr>& quotas) {
   std::set<std::string_view> names;
   for (const ItemPtr& item : quotas) {
     const std::string_view name = *names.insert(keys::name_of(item->key)).first;
     const ObjectPtr quota = object_of(item);
     const Value& spec = corev1::ResourceQuota(quota->root()).spec().json();
-    auto at = page.accounts.find(name);
-    if (at != page.accounts.end() && at->second.tally.spec() == spec) continue;
-    if (at == page.accounts.end()) at = page.accounts.try_emplace(std::string(name)).first;
+    auto at = usage.accounts.find(name);
+    if (at != usage.accounts.end() && at->second.tally.spec() == spec) continue;
+    if (at == usage.accounts.end()) at = usage.accounts.try_emplace(std::string(name)).first;
     Account& account = at->second;
     account.tally = api::QuotaTally(spec);
-    if (account.tally.kinds().contains(page.kind)) recount(page, &account);
+    if (account.tally.kinds().contains(usage.kind)) recount(usage, &account);
   }
-  if (names.size() == page.accounts.size()) return;
-  std::erase_if(page.accounts, [&](const auto& entry) { return !names.contains(entry.first); });
+  if (names.size() == usage.accounts.size()) return;
+  std::erase_if(usage.accounts, [&](const auto& entry) { return !names.contains(entry.first); });
 }
 
 Result<void> QuotaUsage::check(const QuotaRequest& request, const std::string& quota,
-                               const Account& account, const ResourceList& wanted,
-                               ResourceList taken) {
+                               const Account& account, const ResourceList& requested,
+                               ResourceList used) {
   const ResourceList hard =
       api::amounts_of(corev1::ResourceQuotaSpec(account.tally.spec()).hard().json());
-  api::add(taken, account.tally.used());
+  api::add(used, account.tally.used());
   ResourceList exceeded;
-  for (const auto& [resource, quantity] : wanted) {
-    if (of(taken, resource) + quantity > of(hard, resource)) exceeded.emplace(resource, quantity);
+  for (const auto& [resource, quantity] : requested) {
+    if (amount_of(used, resource) + quantity > amount_of(hard, resource))
+      exceeded.emplace(resource, quantity);
   }
   if (exceeded.empty()) return {};
-  return errors::forbidden(
-      request.resource, api::object_meta(request.doc).name(),
-      "exceeded quota: " + quota + ", requested: " + format_amounts(wanted, exceeded) + ", used: " +
-          format_amounts(taken, exceeded) + ", limited: " + format_amounts(hard, exceeded));
+  return errors::forbidden(request.resource, api::object_meta(request.doc).name(),
+                           "exceeded quota: " + quota +
+                               ", requested: " + format_amounts(requested, exceeded) +
+                               ", used: " + format_amounts(used, exceeded) +
+                               ", limited: " + format_amounts(hard, exceeded));
 }
 
 QuotaUsage::ExtendedUsage QuotaUsage::extended_usage(const Core& core, const QuotaRequest& request,
@@ -164,14 +166,14 @@ QuotaUsage::ExtendedUsage QuotaUsage::extended_usage(const Core& core, const Quo
       !(request.resource.is("", "pods") && has_extended(api::quota_usage({"", "pods"}, doc))))
     return {};
   ExtendedUsage out;
-  out.pods = &page_of(core, request.ns, *api::storage_resource("", "pods"), quotas);
+  out.pods = &usage_of(core, request.ns, *api::storage_resource("", "pods"), quotas);
   if (std::ranges::none_of(out.pods->accounts, [](const auto& entry) {
         return has_extended(entry.second.tally.used());
       }))
     return {};
   out.other =
       claim ? out.pods
-            : &page_of(core, request.ns, *api::storage_resource(kGroup, "resourceclaims"), quotas);
+            : &usage_of(core, request.ns, *api::storage_resource(kGroup, "resourceclaims"), quotas);
   const auto objects = [&](std::string_view plural, std::string_view ns) {
     std::vector<ObjectPtr> out;
     for (const ItemPtr& item : core.all(kGroup, plural, ns)) out.push_back(object_of(item));
@@ -189,48 +191,49 @@ QuotaUsage::ExtendedUsage QuotaUsage::extended_usage(const Core& core, const Quo
                 [&](const ObjectPtr& c) { return c->name() == api::object_meta(doc).name(); });
   claims.push_back(api::Object::make(doc));
   for (const auto& [name, count] : api::claimed_extended_resources(claims, classes, find_pod)) {
-    if (count > of(out.claimed, name)) out.added[name] = count - of(out.claimed, name);
+    if (count > amount_of(out.claimed, name))
+      out.added[name] = count - amount_of(out.claimed, name);
   }
   return out;
 }
 
 ResourceList QuotaUsage::ExtendedUsage::apply(const std::string& quota,
-                                              ResourceList& wanted) const {
-  ResourceList taken;
-  if (other == nullptr) return taken;
+                                              ResourceList& requested) const {
+  ResourceList used;
+  if (other == nullptr) return used;
   const Account& account = other->accounts.at(quota);
   for (const auto& [name, ignored] : pods->accounts.at(quota).tally.used()) {
     if (!api::is_extended_quota(name)) continue;
-    if (added.contains(name)) wanted[name] = added.at(name);
-    taken[name] = of(claimed, name) + of(account.tally.used(), name);
+    if (added.contains(name)) requested[name] = added.at(name);
+    used[name] = amount_of(claimed, name) + amount_of(account.tally.used(), name);
   }
-  return taken;
+  return used;
 }
 
 Result<QuotaCharges> QuotaUsage::evaluate(const Core& core, const QuotaRequest& request,
                                           const std::vector<ItemPtr>& quotas,
                                           const QuotaCharges* in_flight) {
-  Page& page = page_of(core, request.ns, request.resource, quotas);
+  KindUsage& usage = usage_of(core, request.ns, request.resource, quotas);
   const ExtendedUsage extended = extended_usage(core, request, quotas);
   QuotaCharges charges;
-  for (auto& [name, account] : page.accounts) {
+  for (auto& [name, account] : usage.accounts) {
     account.tally.forget_stuck(core.env.clock->wall());
     if (request.resource.is("", "pods") && request.old == nullptr) {
       SKIFF_CHECK(check_specified(request, name, account.tally));
     }
-    ResourceList wanted = account.tally.increase(page.kind, request.old, &request.doc);
-    ResourceList taken = extended.apply(name, wanted);
-    if (wanted.empty()) continue;
+    ResourceList requested = account.tally.increase(usage.kind, request.old, &request.doc);
+    ResourceList used = extended.apply(name, requested);
+    if (requested.empty()) continue;
     if (in_flight == nullptr) {
-      for (auto& [resource, quantity] : taken) {
-        quantity += of(extended.other->accounts.at(name).total_reserved, resource);
+      for (auto& [resource, quantity] : used) {
+        quantity += amount_of(extended.other->accounts.at(name).total_reserved, resource);
       }
-      api::add(taken, account.total_reserved);
+      api::add(used, account.total_reserved);
     } else if (const auto at = in_flight->find(name); at != in_flight->end()) {
-      api::add(taken, at->second);
+      api::add(used, at->second);
     }
-    SKIFF_CHECK(check(request, name, account, wanted, std::move(taken)));
-    charges.emplace(name, std::move(wanted));
+    SKIFF_CHECK(check(request, name, account, requested, std::move(used)));
+    charges.emplace(name, std::move(requested));
   }
   return charges;
 }
@@ -244,17 +247,17 @@ Result<void> QuotaUsage::recheck(const Core& core, const QuotaRequest& request,
 
 Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
   const api::Resource& resource = call.resource;
-  const std::string& part = call.target.subresource;
+  const std::string& subresource = call.target.subresource;
   const bool deletes_quota = request.object == nullptr && resource.is("", "resourcequotas");
   if (deletes_quota && call.core.all("", "resourcequotas", call.target.ns).size() == 1) {
-    // Nothing would read these pages again, and their watches would keep old objects in memory.
-    std::erase_if(pages_, [&](const auto& entry) {
+    // Nothing would read these entries again, and their watches would keep old objects in memory.
+    std::erase_if(kind_usages_, [&](const auto& entry) {
       return keys::namespace_of(entry.first) == call.target.ns;
     });
   }
   const bool event = resource.is("", "events") || resource.is("events.k8s.io", "events");
   if (request.object == nullptr || !resource.namespaced || event) return {};
-  if (!part.empty() && part != "resize") return {};
+  if (!subresource.empty() && subresource != "resize") return {};
   const std::string& ns = call.target.ns;
   const std::vector<ItemPtr> quotas = call.core.all("", "resourcequotas", ns);
   if (quotas.empty()) {
@@ -266,13 +269,13 @@ Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
   if (charges.empty()) return {};
   const std::string prefix = keys::of(resource, ns, "");
   const std::string key = prefix + api::object_meta(write.doc).name();
-  Page& page = pages_.at(prefix);
-  for (const auto& [name, wanted] : charges) page.accounts.at(name).reserve(key, wanted);
+  KindUsage& usage = kind_usages_.at(prefix);
+  for (const auto& [name, requested] : charges) usage.accounts.at(name).reserve(key, requested);
   call.reservations.charge(std::move(charges));
-  // A write that happened is among the changes of the next follow().
+  // A write that happened is among the changes of the next apply_changes().
   const auto release = [this, prefix, key] {
-    const auto at = pages_.find(prefix);
-    if (at == pages_.end()) return;
+    const auto at = kind_usages_.find(prefix);
+    if (at == kind_usages_.end()) return;
     for (auto& [name, account] : at->second.accounts) account.release(key);
   };
   call.reservations.on_commit(release);

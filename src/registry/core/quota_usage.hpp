@@ -34,7 +34,7 @@ class QuotaUsage {
  public:
   explicit QuotaUsage(store::Store& store) : store_(store) {}
 
-  // Rejects a write that exceeds a quota; otherwise reserves its usage until the write settles.
+  // Rejects a write that exceeds a quota; otherwise reserves its usage until the write ends.
   // Namespaces without quotas are not tracked.
   Result<void> admit(Call& call, const AdmissionRequest& request);
   // Checks the write again, against the committed usage plus `in_flight`. Reserves nothing.
@@ -53,42 +53,44 @@ class QuotaUsage {
     void release(std::string_view key);
   };
   // One kind of one namespace.
-  struct Page {
+  struct KindUsage {
     api::GroupResource kind;
     store::Range range;
     std::unique_ptr<store::Watch> watch;                   // null while no quota is about this kind
     std::map<std::string, Account, std::less<>> accounts;  // by the quota's name
   };
 
-  // Returns the page, brought up to date with the store and with `quotas`.
-  Page& page_of(const Core& core, const std::string& ns, const api::Resource& resource,
-                const std::vector<store::ItemPtr>& quotas);
-  void update_accounts(Page& page, const std::vector<store::ItemPtr>& quotas);
+  // Returns the usage, brought up to date with the store and with `quotas`.
+  KindUsage& usage_of(const Core& core, const std::string& ns, const api::Resource& resource,
+                      const std::vector<store::ItemPtr>& quotas);
+  void update_accounts(KindUsage& usage, const std::vector<store::ItemPtr>& quotas);
   // Extended resources are shared by pods and ResourceClaims.
   struct ExtendedUsage {
-    const Page* other = nullptr;  // of the kind that is not written; null if no quota is concerned
-    const Page* pods = nullptr;
+    const KindUsage* other =
+        nullptr;  // of the kind that is not written; null if no quota is concerned
+    const KindUsage* pods = nullptr;
     api::ResourceList claimed;  // by the namespace's claims
     api::ResourceList added;    // by the claim that is written
 
-    // Adds to `wanted` what the write takes of this quota, and returns the committed usage that the
-    // page of the written kind does not count.
-    api::ResourceList apply(const std::string& quota, api::ResourceList& wanted) const;
+    // Adds to `requested` what the write takes of this quota, and returns the committed usage that
+    // the KindUsage of the written kind does not count.
+    api::ResourceList apply(const std::string& quota, api::ResourceList& requested) const;
   };
   ExtendedUsage extended_usage(const Core& core, const QuotaRequest& request,
                                const std::vector<store::ItemPtr>& quotas);
-  // Returns what the write would use. If `in_flight` is null, this server's promises are counted.
+  // Returns what the write would use. If `in_flight` is null, this server's reservations are
+  // counted.
   Result<QuotaCharges> evaluate(const Core& core, const QuotaRequest& request,
                                 const std::vector<store::ItemPtr>& quotas,
                                 const QuotaCharges* in_flight);
-  void follow(Page& page);
-  void recount(Page& page, Account* only);
+  void apply_changes(KindUsage& usage);
+  void recount(KindUsage& usage, Account* only);
   static Result<void> check(const QuotaRequest& request, const std::string& quota,
-                            const Account& account, const api::ResourceList& wanted,
-                            api::ResourceList taken);
+                            const Account& account, const api::ResourceList& requested,
+                            api::ResourceList used);
 
   store::Store& store_;
-  std::map<std::string, Page, std::less<>> pages_;  // by the prefix of their keys
+  std::map<std::string, KindUsage, std::less<>> kind_usages_;  // by the prefix of their keys
 };
 
 }  // namespace skiff::registry

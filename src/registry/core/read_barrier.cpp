@@ -52,11 +52,11 @@ Task<void> ReadBarrier::run_rounds() {
   }
 }
 
-Task<Result<void>> ReadBarrier::confirm(TimePoint give_up) {
+Task<Result<void>> ReadBarrier::confirm(TimePoint deadline) {
   for (;;) {
     const Result<store::Revision> reached = co_await store_->barrier();
     if (reached) co_return Result<void>();
-    if (env_.clock->now() >= give_up) co_return reached.error();
+    if (env_.clock->now() >= deadline) co_return reached.error();
     co_await env_.clock->sleep_for(kBarrierRetry);
   }
 }

@@ -27,7 +27,7 @@ class ReadBarrier {
     Signal ended;
   };
   Task<void> run_rounds();
-  Task<Result<void>> confirm(TimePoint give_up);
+  Task<Result<void>> confirm(TimePoint deadline);
 
   Env env_;
   store::Store* store_;

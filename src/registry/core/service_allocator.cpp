@@ -92,12 +92,13 @@ Result<ServiceAllocator> ServiceAllocator::make(Random& random, std::string_view
     if (comma == std::string_view::npos) break;
     cidrs.remove_prefix(comma + 1);
   }
-  out.own_ = out.pools_.size();
+  out.configured_pools_ = out.pools_.size();
   return out;
 }
 
 void ServiceAllocator::set_ranges(const std::vector<std::string>& cidrs) {
-  std::vector<Pool> pools(pools_.begin(), pools_.begin() + static_cast<std::ptrdiff_t>(own_));
+  std::vector<Pool> pools(pools_.begin(),
+                          pools_.begin() + static_cast<std::ptrdiff_t>(configured_pools_));
   for (const std::string& cidr : cidrs) {
     auto fresh = parse_pool(cidr);
     if (!fresh) continue;
@@ -127,7 +128,7 @@ void ServiceAllocator::reserve(std::string_view address, bool reserved) {
   }
 }
 
-void ServiceAllocator::mark(std::string_view address, bool taken) {
+void ServiceAllocator::set_used(std::string_view address, bool taken) {
   for (Pool& p : pools_) {
     const auto offset = offset_of(p, address);
     if (!offset) continue;
@@ -209,7 +210,7 @@ Result<std::string> ServiceAllocator::next_ip(IpFamily family) {
   for (const Pool& p : pools_) {
     if (p.family != family) continue;
     if (auto address = choose(p)) {
-      mark(*address, true);
+      set_used(*address, true);
       return std::move(*address);
     }
   }
@@ -239,7 +240,7 @@ Result<void> ServiceAllocator::claim_ip(std::string_view text) {
       if (p.used.contains(*offset) || reserved_.contains(text)) {
         return Error{Code::already_exists, "provided IP is already allocated"};
       }
-      mark(text, true);
+      set_used(text, true);
       return {};
     }
     if (std::exchange(first, false)) rejection = offset.error();
@@ -247,7 +248,7 @@ Result<void> ServiceAllocator::claim_ip(std::string_view text) {
   return rejection;
 }
 
-void ServiceAllocator::release_ip(std::string_view text) { mark(text, false); }
+void ServiceAllocator::release_ip(std::string_view text) { set_used(text, false); }
 
 std::string ServiceAllocator::first_ip() const { return address_at(pools_.front(), 1); }
 

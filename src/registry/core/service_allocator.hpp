@@ -58,7 +58,7 @@ class ServiceAllocator {
   };
   Pool* pool(IpFamily family);  // the first
   // Ranges may overlap: what is taken is taken in all.
-  void mark(std::string_view address, bool taken);
+  void set_used(std::string_view address, bool taken);
   static Result<std::uint64_t> usable_offset(const Pool& pool, std::string_view address);
   std::optional<std::string> choose(const Pool& pool) const;
   static std::string address_at(const Pool& pool, std::uint64_t offset);
@@ -67,7 +67,7 @@ class ServiceAllocator {
 
   Random* random_ = nullptr;
   std::vector<Pool> pools_;
-  std::size_t own_ = 0;  // the first ones, which are always there
+  std::size_t configured_pools_ = 0;  // the first ones, from --service-cidr
   std::set<std::string, std::less<>> reserved_;
   std::vector<IpFamily> order_;
   int port_min_ = 0;

@@ -25,7 +25,7 @@ std::optional<std::string> unhex(std::string_view text) {
 std::string ContinueToken::encode() const {
   std::string out(kVersion);
   out += '.' + std::to_string(revision) + '.' + std::to_string(remaining) + '.';
-  return out + std::to_string(begun) + '.' + to_hex(after);
+  return out + std::to_string(started_at) + '.' + to_hex(after);
 }
 
 Result<ContinueToken> ContinueToken::decode(std::string_view text) {
@@ -40,13 +40,13 @@ Result<ContinueToken> ContinueToken::decode(std::string_view text) {
   }
   const auto revision = parse_integer(parts[1]);
   const auto remaining = parse_integer(parts[2]);
-  const auto begun = parse_integer(parts[3]);
+  const auto started_at = parse_integer(parts[3]);
   auto after = unhex(parts[4]);
-  if (parts[0] != kVersion || !revision || !remaining || !begun || !after || *revision < -1 ||
+  if (parts[0] != kVersion || !revision || !remaining || !started_at || !after || *revision < -1 ||
       *revision == 0) {
     return bad;
   }
-  return ContinueToken{*revision, std::move(*after), *remaining, *begun};
+  return ContinueToken{*revision, std::move(*after), *remaining, *started_at};
 }
 
 }  // namespace skiff::registry

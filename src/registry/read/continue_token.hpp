@@ -15,7 +15,7 @@ struct ContinueToken {
   store::Revision revision = 0;  // -1: the newest, a list that need not be consistent
   std::string after;             // the key of the last item returned, below the resource's prefix
   std::int64_t remaining = -1;   // how many were left when it was made; -1: not counted
-  std::int64_t begun = 0;        // when the first page was read, in seconds since 1970
+  std::int64_t started_at = 0;   // when the first page was read, in seconds since 1970
 
   std::string encode() const;
   static Result<ContinueToken> decode(std::string_view text);

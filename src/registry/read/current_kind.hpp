@@ -8,21 +8,21 @@ namespace skiff::registry {
 class CurrentKind {
  public:
   CurrentKind(Catalog& catalog, const api::ResourcePtr& kind)
-      : catalog_(catalog), first_(kind), now_(kind) {}
+      : catalog_(catalog), initial_(kind), current_(kind) {}
 
   // Returns the current resource, or the last one if it is no longer served.
   const api::ResourcePtr& get() {
-    if (!now_->custom || generation_ == catalog_.generation()) return now_;
+    if (!current_->custom || generation_ == catalog_.generation()) return current_;
     generation_ = catalog_.generation();
-    if (auto found = catalog_.find(now_->group, now_->version, now_->plural))
-      now_ = std::move(found);
-    return now_;
+    if (auto found = catalog_.find(current_->group, current_->version, current_->plural))
+      current_ = std::move(found);
+    return current_;
   }
 
  private:
   Catalog& catalog_;
-  api::ResourcePtr first_;  // the watch's selection points into it
-  api::ResourcePtr now_;
+  api::ResourcePtr initial_;  // the watch's selection points into it
+  api::ResourcePtr current_;
   std::uint64_t generation_ = 0;
 };
 

@@ -50,13 +50,13 @@ class ConvertingWatcher final : public Watcher {
     if (e.type == Type::bookmark) return out.push_back(std::move(e));
     const std::string key = e.item->key;
     const bool matches = selection_.matches(*e.item);
-    const bool before = hidden_.erase(key) == 0 && e.type != Type::added;
+    const bool before = unmatched_.erase(key) == 0 && e.type != Type::added;
     if (e.type == Type::deleted) {
       if (!before) return;
     } else if (matches) {
       e.type = before ? Type::modified : Type::added;
     } else {
-      hidden_.insert(key);
+      unmatched_.insert(key);
       if (!before) return;
       e.type = Type::deleted;
     }
@@ -67,7 +67,7 @@ class ConvertingWatcher final : public Watcher {
   CurrentKind served_;
   Selection selection_;
   std::unique_ptr<Watcher> events_;
-  std::set<std::string> hidden_;
+  std::set<std::string> unmatched_;
 };
 
 }  // namespace

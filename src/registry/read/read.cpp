@@ -49,7 +49,7 @@ struct ReadPoint {
   Revision at = 0;  // 0: newest
   std::string after;
   std::int64_t remaining = -1;
-  std::int64_t begun = 0;  // when the first page was read, in seconds since 1970
+  std::int64_t started_at = 0;  // when the first page was read, in seconds since 1970
   bool continued = false;
 };
 
@@ -89,18 +89,18 @@ bool is_exact(const ListOptions& o, Revision requested) {
 Result<ReadPoint> read_point_of(const Core& core, const ListOptions& o) {
   SKIFF_CHECK(check_match(o));
   ReadPoint point;
-  point.begun =
+  point.started_at =
       std::chrono::floor<std::chrono::seconds>(core.env.clock->wall()).time_since_epoch().count();
   if (!o.continue_token.empty()) {
     if (!o.resource_version.empty() && o.resource_version != "0") {
       return bad_request("specifying resource version is not allowed when using continue");
     }
     SKIFF_TRY(ContinueToken token, ContinueToken::decode(o.continue_token));
-    const bool old = point.begun - token.begun > kTokenSeconds;
+    const bool old = point.started_at - token.started_at > kTokenSeconds;
     if (token.revision > 0 && (old || token.revision < core.store.compacted())) {
       return stale_continue(token);
     }
-    if (token.revision > 0) point.begun = token.begun;
+    if (token.revision > 0) point.started_at = token.started_at;
     point.at = std::max<Revision>(token.revision, 0);
     point.after = std::move(token.after);
     point.remaining = token.remaining;
@@ -119,7 +119,8 @@ Result<ReadPoint> read_point_of(const Core& core, const ListOptions& o) {
 
 // Adds up to `limit` matching objects to `out` (0: no limit). Returns true if keys may remain.
 Result<bool> collect_matches(const Core& core, const Selection& selection, store::Range range,
-                             std::size_t limit, Revision at, Listing& out, std::size_t& left) {
+                             std::size_t limit, Revision at, Listing& out,
+                             std::size_t& remaining_keys) {
   const bool everything = selection.everything();
   while (true) {
     const std::size_t chunk = limit == 0 ? 0 : everything ? limit : std::max(limit, kScanChunk);
@@ -128,7 +129,7 @@ Result<bool> collect_matches(const Core& core, const Selection& selection, store
     at = page.revision;  // later chunks read the same state
     if (everything) {
       out.items = std::move(page.items);
-      left = page.remaining;
+      remaining_keys = page.remaining;
       return page.more;
     }
     for (std::size_t i = 0; i < page.items.size(); ++i) {
@@ -245,17 +246,17 @@ Task<Result<ItemPtr>> read_one_at(const Core* core, Target target, ListOptions o
 namespace {
 
 // The state of a list request.
-struct Reading {
+struct ListState {
   Selection selection;
   ReadPoint point;
   store::Range range;
   std::string prefix;
   std::size_t limit = 0;
   Listing out;
-  std::size_t left = 0;  // keys beyond the limit, where the store counts them
+  std::size_t remaining_keys = 0;  // keys beyond the limit, where the store counts them
 };
 
-Result<Reading> begin_list(const Core& core, const Target& target, const ListOptions& options) {
+Result<ListState> begin_list(const Core& core, const Target& target, const ListOptions& options) {
   const api::Resource& served = *target.resource;
   SKIFF_TRY(Selection selection,
             Selection::make(served, options.label_selector, options.field_selector));
@@ -267,17 +268,17 @@ Result<Reading> begin_list(const Core& core, const Target& target, const ListOpt
     const std::string from = prefix + point.after + '\0';
     if (from > range.begin) range.begin = from;
   }
-  return Reading{std::move(selection),
-                 std::move(point),
-                 std::move(range),
-                 std::move(prefix),
-                 static_cast<std::size_t>(std::max<std::int64_t>(options.limit, 0)),
-                 {},
-                 0};
+  return ListState{std::move(selection),
+                   std::move(point),
+                   std::move(range),
+                   std::move(prefix),
+                   static_cast<std::size_t>(std::max<std::int64_t>(options.limit, 0)),
+                   {},
+                   0};
 }
 
 // Returns true if it removed objects.
-bool shorten_page(Reading& r) {
+bool shorten_page(ListState& r) {
   if (r.limit == 0) return false;
   std::vector<ItemPtr>& items = r.out.items;
   const std::size_t max_bytes = max_page_bytes();
@@ -286,12 +287,13 @@ bool shorten_page(Reading& r) {
     bytes += items[kept]->value.size();
   }
   const std::size_t removed = items.size() - kept;
-  if (r.left > 0 || r.point.at == 0) r.left += removed;  // otherwise the store has not counted
+  if (r.remaining_keys > 0 || r.point.at == 0)
+    r.remaining_keys += removed;  // otherwise the store has not counted
   items.resize(kept);
   return removed > 0;
 }
 
-Result<Listing> finish_list(Reading& r, const Result<bool>& more) {
+Result<Listing> finish_list(ListState& r, const Result<bool>& more) {
   if (!more) {
     if (more.error().code != Code::expired) return more.error();
     if (r.point.continued) return stale_continue({r.point.at, r.point.after, -1, 0});
@@ -301,11 +303,12 @@ Result<Listing> finish_list(Reading& r, const Result<bool>& more) {
   const bool shortened = shorten_page(r);
   if ((*more || shortened) && !out.items.empty()) {
     ContinueToken token{out.revision, out.items.back()->key.substr(r.prefix.size()), -1,
-                        r.point.begun};
+                        r.point.started_at};
     if (r.selection.everything()) {
       // An older revision is not counted by the store; the first page's count serves the rest.
-      const auto shown = static_cast<std::int64_t>(out.items.size());
-      token.remaining = r.left > 0 ? static_cast<std::int64_t>(r.left) : r.point.remaining - shown;
+      const auto returned = static_cast<std::int64_t>(out.items.size());
+      token.remaining = r.remaining_keys > 0 ? static_cast<std::int64_t>(r.remaining_keys)
+                                             : r.point.remaining - returned;
       if (token.remaining > 0) out.remaining = token.remaining;
     }
     out.continue_token = token.encode();
@@ -314,7 +317,7 @@ Result<Listing> finish_list(Reading& r, const Result<bool>& more) {
 }
 
 // About what testing the selector against the first objects of a list costs, in the unit of Pacer.
-std::size_t selection_work(const Core& core, const Reading& r) {
+std::size_t selection_work(const Core& core, const ListState& r) {
   if (r.selection.everything()) return 0;
   const Result<store::Page> page = core.store.range(r.range, kScanChunk);
   std::size_t work = 0;
@@ -324,10 +327,10 @@ std::size_t selection_work(const Core& core, const Reading& r) {
   return work;
 }
 
-// Like collect_matches(), for a list with a selector, whose first kScanChunk objects have been paid
-// for. If those do not fill the page, it holds on to all others before it first yields, so that
-// neither writes nor compaction can affect the result.
-Task<Result<bool>> collect_paced(const Core* core, Reading* r) {
+// Like collect_matches(), for a list with a selector, whose first kScanChunk objects have been
+// charged to the Pacer. If those do not fill the page, it takes references to all others before it
+// first yields, so that neither writes nor compaction can affect the result.
+Task<Result<bool>> collect_paced(const Core* core, ListState* r) {
   Revision at = r->point.at;
   for (const std::size_t chunk : {kScanChunk, std::size_t{0}}) {
     SKIFF_CO_TRY(const store::Page page, core->store.range(r->range, chunk, at));
@@ -350,22 +353,24 @@ Task<Result<bool>> collect_paced(const Core* core, Reading* r) {
 }  // namespace
 
 Result<Listing> read_list(const Core& core, const Target& target, const ListOptions& options) {
-  SKIFF_TRY(Reading r, begin_list(core, target, options));
-  const auto more = collect_matches(core, r.selection, r.range, r.limit, r.point.at, r.out, r.left);
+  SKIFF_TRY(ListState r, begin_list(core, target, options));
+  const auto more =
+      collect_matches(core, r.selection, r.range, r.limit, r.point.at, r.out, r.remaining_keys);
   SKIFF_TRY(Listing listing, finish_list(r, more));
   for (ItemPtr& item : listing.items) item = checked_item(*target.resource, item);
   return listing;
 }
 
 Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions options) {
-  SKIFF_CO_TRY(Reading r, begin_list(*core, target, options));
+  SKIFF_CO_TRY(ListState r, begin_list(*core, target, options));
   std::size_t work = selection_work(*core, r);
   if (work >= Pacer::kMinWork) co_await core->pacer.take_turn(std::exchange(work, 0));
   Result<bool> more = false;
   if (r.point.at != 0 && r.point.at < core->store.window()) {
     more = co_await collect_from_log(core, &r.selection, r.range, r.limit, r.point.at, &r.out);
   } else if (r.selection.everything()) {
-    more = collect_matches(*core, r.selection, r.range, r.limit, r.point.at, r.out, r.left);
+    more =
+        collect_matches(*core, r.selection, r.range, r.limit, r.point.at, r.out, r.remaining_keys);
   } else {
     more = co_await collect_paced(core, &r);
   }

@@ -20,9 +20,9 @@ struct Selectable {
   std::string_view plural;
   std::string_view label;
   std::array<std::string_view, 3> path;
-  std::string_view absent = "";
+  std::string_view default_value = "";
   // A top-level field that is read when the first is absent.
-  std::string_view instead = "";
+  std::string_view fallback_field = "";
 };
 
 constexpr Selectable kSelectable[] = {
@@ -73,11 +73,11 @@ constexpr Selectable kSelectable[] = {
 };
 
 const Selectable* find_selectable(const api::Resource& served, std::string_view label,
-                                  bool& has_own) {
+                                  bool& has_selectable_fields) {
   const Selectable* found = nullptr;
   for (const Selectable& s : kSelectable) {
     if (s.group != served.group || s.plural != served.plural) continue;
-    has_own = true;
+    has_selectable_fields = true;
     if (s.label == label) found = &s;
   }
   return found;
@@ -112,10 +112,10 @@ bool requirement_matches(const api::LabelSelector::Requirement& r, std::string_v
     case Operator::greater:
     case Operator::less: {
       if (raw.empty() || r.values.empty()) return false;
-      const auto have = parse_integer(scan::text(raw));
-      const auto want = parse_integer(r.values.front());
-      if (!have || !want) return false;
-      return r.op == Operator::greater ? *have > *want : *have < *want;
+      const auto actual = parse_integer(scan::text(raw));
+      const auto bound = parse_integer(r.values.front());
+      if (!actual || !bound) return false;
+      return r.op == Operator::greater ? *actual > *bound : *actual < *bound;
     }
   }
   return false;
@@ -151,20 +151,20 @@ Result<Selection> Selection::make(const api::Resource& served, std::string_view 
     test.label = r.field;
     test.value = r.value;
     test.equal = r.equal;
-    bool has_own = false;
+    bool has_selectable_fields = false;
     if (r.field == "metadata.name") {
       test.path = {"metadata", "name"};
     } else if (r.field == "metadata.namespace" && served.namespaced) {
       test.path = {"metadata", "namespace"};
     } else if (const auto* own = find_custom(served, r.field)) {
       test.path.assign(own->path.begin(), own->path.end());
-    } else if (const Selectable* found = find_selectable(served, r.field, has_own)) {
+    } else if (const Selectable* found = find_selectable(served, r.field, has_selectable_fields)) {
       for (const std::string_view step : found->path) {
         if (!step.empty()) test.path.push_back(step);
       }
-      test.absent = found->absent;
-      test.instead = found->instead;
-    } else if (has_own || served.custom) {
+      test.default_value = found->default_value;
+      test.fallback_field = found->fallback_field;
+    } else if (has_selectable_fields || served.custom) {
       return bad_request("field label not supported: " + r.field);
     } else {
       return bad_request("\"" + r.field +
@@ -207,9 +207,11 @@ bool Selection::fields_match(std::string_view json) const {
     if (label == nullptr || *label != test.label) {
       label = &test.label;
       raw = scan::find(json, test.path);
-      if (raw.empty() && !test.instead.empty()) raw = scan::find(json, {test.instead});
+      if (raw.empty() && !test.fallback_field.empty())
+        raw = scan::find(json, {test.fallback_field});
     }
-    const bool same = raw.empty() ? test.absent == test.value : scan::equals(raw, test.value);
+    const bool same =
+        raw.empty() ? test.default_value == test.value : scan::equals(raw, test.value);
     if (same != test.equal) return false;
   }
   return true;

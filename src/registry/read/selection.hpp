@@ -32,8 +32,8 @@ class Selection {
  private:
   struct FieldTest {
     std::vector<std::string_view> path;
-    std::string_view absent;   // what a missing field reads as
-    std::string_view instead;  // a top-level field that counts when the first is missing
+    std::string_view default_value;   // what a missing field reads as
+    std::string_view fallback_field;  // a top-level field that counts when the first is missing
     std::string label;
     std::string value;
     bool equal = true;

@@ -13,7 +13,7 @@ namespace skiff::registry {
 namespace {
 
 constexpr std::size_t kInitialChunk = 500;
-constexpr std::size_t kMaxPortionWork = 512 * 1024;
+constexpr std::size_t kMaxBatchWork = 512 * 1024;
 constexpr std::string_view kInitialEventsEnd = "k8s.io/initial-events-end";
 
 using Type = WatchEvent::Type;
@@ -22,25 +22,25 @@ class SelectingWatcher final : public Watcher {
  public:
   SelectingWatcher(Pacer& pacer, CurrentKind served, Selection selection,
                    std::unique_ptr<store::Watch> events, std::vector<ItemPtr> initial,
-                   Revision known, bool bookmarks, bool mark_initial)
+                   Revision known, bool bookmarks, bool initial_bookmark)
       : pacer_(pacer),
         served_(std::move(served)),
         selection_(std::move(selection)),
         events_(std::move(events)),
         initial_(std::move(initial)),
-        known_(known),
+        sent_revision_(known),
         bookmarks_(bookmarks),
-        mark_initial_(mark_initial) {}
+        initial_bookmark_pending_(initial_bookmark) {}
 
   Task<Result<std::vector<WatchEvent>>> next() override {
     std::vector<WatchEvent> out;
     while (out.empty()) {
-      if (!has_backlog() && !mark_initial_) {
+      if (!has_backlog() && !initial_bookmark_pending_) {
         SKIFF_CO_TRY(pending_, co_await events_->next());
       }
-      const auto [count, work] = next_portion();
+      const auto [count, work] = next_batch();
       if (work >= Pacer::kMinWork) co_await pacer_.take_turn(work);
-      if (!initial_.empty() || mark_initial_) {
+      if (!initial_.empty() || initial_bookmark_pending_) {
         take_initial(count, out);
       } else {
         take_pending(count, out);
@@ -51,8 +51,8 @@ class SelectingWatcher final : public Watcher {
 
   ItemPtr bookmark() override {
     const Revision progress = events_->progress();
-    if (!bookmarks_ || has_backlog() || progress <= known_) return nullptr;
-    known_ = progress;
+    if (!bookmarks_ || has_backlog() || progress <= sent_revision_) return nullptr;
+    sent_revision_ = progress;
     return make_bookmark(false);
   }
 
@@ -60,12 +60,12 @@ class SelectingWatcher final : public Watcher {
   bool has_backlog() const { return !initial_.empty() || !pending_.empty(); }
 
   // How many objects or events to select and convert next, and how much work that is.
-  std::pair<std::size_t, std::size_t> next_portion() {
+  std::pair<std::size_t, std::size_t> next_batch() {
     const std::size_t left = initial_.empty() ? pending_.size() - next_
                                               : std::min(initial_.size() - next_, kInitialChunk);
     const api::Resource& served = *served_.get();
     std::size_t count = 0, work = 0;
-    for (; count < left && work < kMaxPortionWork; ++count) {
+    for (; count < left && work < kMaxBatchWork; ++count) {
       const std::size_t i = next_ + count;
       const store::Item& item = *(initial_.empty() ? pending_[i].item : initial_[i]);
       work += conversion_work(served, item);
@@ -85,7 +85,8 @@ class SelectingWatcher final : public Watcher {
     if (next_ < initial_.size()) return;
     initial_ = std::vector<ItemPtr>();
     next_ = 0;
-    if (std::exchange(mark_initial_, false)) out.push_back({Type::bookmark, make_bookmark(true)});
+    if (std::exchange(initial_bookmark_pending_, false))
+      out.push_back({Type::bookmark, make_bookmark(true)});
   }
 
   void take_pending(std::size_t count, std::vector<WatchEvent>& out) {
@@ -96,11 +97,11 @@ class SelectingWatcher final : public Watcher {
   }
 
   void translate(const store::Event& e, std::vector<WatchEvent>& out) {
-    if (e.revision() <= known_) return;  // the client knows this already
+    if (e.revision() <= sent_revision_) return;  // the client knows this already
     const bool before = e.previous && selection_.matches(*e.previous);
     const bool now = e.type == store::Event::Type::put && selection_.matches(*e.item);
     if (!before && !now) return;
-    known_ = e.revision();
+    sent_revision_ = e.revision();
     if (now) {
       out.push_back({before ? Type::modified : Type::added, served_item(*served_.get(), e.item)});
       return;
@@ -120,10 +121,10 @@ class SelectingWatcher final : public Watcher {
     object.set_kind(served.kind)
         .set_api_version(
             api::GroupVersion{std::string(served.group), std::string(served.version)}.to_string());
-    const auto metadata = object.metadata().set_resource_version(std::to_string(known_));
+    const auto metadata = object.metadata().set_resource_version(std::to_string(sent_revision_));
     metadata.json().set("creationTimestamp", nullptr);  // editors cannot write an explicit null
     if (initial_end) metadata.annotations().set(kInitialEventsEnd, "true");
-    return make_item("", api::to_json(doc), 0, known_);
+    return make_item("", api::to_json(doc), 0, sent_revision_);
   }
 
   Pacer& pacer_;
@@ -133,13 +134,13 @@ class SelectingWatcher final : public Watcher {
   std::vector<ItemPtr> initial_;
   std::vector<store::Event> pending_;  // taken from `events_` once `initial_` is empty
   std::size_t next_ = 0;               // index into whichever of the two is not empty
-  Revision known_;                     // the client has seen everything up to here
+  Revision sent_revision_;             // the client has seen everything up to here
   bool bookmarks_;
-  bool mark_initial_;
+  bool initial_bookmark_pending_;
 };
 
 Result<void> check_options(const ListOptions& o) {
-  const auto refuse = [](std::string field, std::string reason) {
+  const auto reject = [](std::string field, std::string reason) {
     api::FieldErrors errors;
     errors.forbidden(std::move(field), std::move(reason));
     return errors.to_error("meta.k8s.io", "ListOptions", "");
@@ -147,11 +148,11 @@ Result<void> check_options(const ListOptions& o) {
   const std::string& match = o.resource_version_match;
   if (o.send_initial_events) {
     if (match != "NotOlderThan") {
-      return refuse("resourceVersionMatch",
+      return reject("resourceVersionMatch",
                     "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan");
     }
   } else if (!match.empty()) {
-    return refuse("resourceVersionMatch",
+    return reject("resourceVersionMatch",
                   "resourceVersionMatch is forbidden for watch unless sendInitialEvents is "
                   "provided");
   }
@@ -183,31 +184,31 @@ Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
   SKIFF_TRY(const Revision requested, parse_revision(options.resource_version));
   const bool list_first = sends_initial_events(options, requested);
 
-  store::WatchOptions wanted;
-  wanted.range = selection.range(served, target.ns);
-  wanted.attribute = selection.attribute();
+  store::WatchOptions watch_options;
+  watch_options.range = selection.range(served, target.ns);
+  watch_options.attribute = selection.attribute();
   std::vector<ItemPtr> initial;
   Revision known = requested;
   const Revision newest = core.store.revision();
   if (list_first) {
     if (requested > newest) return errors::future_revision(requested, newest);
-    SKIFF_TRY(store::Page page, core.store.range(wanted.range));
+    SKIFF_TRY(store::Page page, core.store.range(watch_options.range));
     known = page.revision;
     initial = std::move(page.items);
   } else if (requested == 0) {
     known = newest;
   }
   // Wait for a future revision, and skip the events before it.
-  wanted.after = std::min(known, newest);
-  auto events = core.store.watch(std::move(wanted));
+  watch_options.after = std::min(known, newest);
+  auto events = core.store.watch(std::move(watch_options));
   if (!events) {
     if (events.error().code != Code::expired) return events.error();
     return watch_expired(requested, core.store.compacted());
   }
-  const bool mark = options.send_initial_events.value_or(false) && options.bookmarks;
+  const bool initial_bookmark = options.send_initial_events.value_or(false) && options.bookmarks;
   return std::unique_ptr<Watcher>(std::make_unique<SelectingWatcher>(
       core.pacer, CurrentKind(core.catalog, target.resource), std::move(selection),
-      std::move(*events), std::move(initial), known, options.bookmarks, mark));
+      std::move(*events), std::move(initial), known, options.bookmarks, initial_bookmark));
 }
 
 }  // namespace skiff::registry

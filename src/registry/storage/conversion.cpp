@@ -52,9 +52,9 @@ struct MetricForm {
   std::string_view selector;  // v1 name of metric.selector
   bool has_value;             // besides an average
 
-  // `side` is the v2 member with the amounts: "target" in a spec, "current" in a status.
-  std::string average(const std::string& side) const {
-    return source == "object" ? "averageValue" : side + "AverageValue";
+  // `member_name` is the v2 member with the amounts: "target" in a spec, "current" in a status.
+  std::string average(const std::string& member_name) const {
+    return source == "object" ? "averageValue" : member_name + "AverageValue";
   }
 };
 constexpr MetricForm kMetricForms[] = {
@@ -62,12 +62,12 @@ constexpr MetricForm kMetricForms[] = {
     {"object", "selector", true}, {"external", "metricSelector", true},
 };
 
-Value metric_to_v1(const Value& metric, const std::string& side) {
+Value metric_to_v1(const Value& metric, const std::string& member_name) {
   Value out = Value::object({{"type", metric["type"]}});
   for (const MetricForm& form : kMetricForms) {
     const Value& source = metric[form.source];
     if (!source.is_object()) continue;
-    const Value& amounts = source[side];
+    const Value& amounts = source[member_name];
     Value v = Value::object();
     for (const std::string_view same : {"name", "container"}) {
       if (source.has(same)) v.set(same, source[same]);
@@ -77,17 +77,17 @@ Value metric_to_v1(const Value& metric, const std::string& side) {
       v.set("metricName", m["name"]);
       if (m.has("selector")) v.set(form.selector, m["selector"]);
     }
-    if (form.has_value && amounts.has("value")) v.set(side + "Value", amounts["value"]);
-    if (amounts.has("averageValue")) v.set(form.average(side), amounts["averageValue"]);
+    if (form.has_value && amounts.has("value")) v.set(member_name + "Value", amounts["value"]);
+    if (amounts.has("averageValue")) v.set(form.average(member_name), amounts["averageValue"]);
     if (amounts.has("averageUtilization")) {
-      v.set(side + "AverageUtilization", amounts["averageUtilization"]);
+      v.set(member_name + "AverageUtilization", amounts["averageUtilization"]);
     }
     out.set(form.source, std::move(v));
   }
   return out;
 }
 
-Value metric_from_v1(const Value& metric, const std::string& side) {
+Value metric_from_v1(const Value& metric, const std::string& member_name) {
   Value out = Value::object({{"type", metric["type"]}});
   for (const MetricForm& form : kMetricForms) {
     const Value& source = metric[form.source];
@@ -104,13 +104,13 @@ Value metric_from_v1(const Value& metric, const std::string& side) {
     }
     const auto copy = [&](const std::string& from, const char* to, const char* type) {
       if (!source.has(from)) return;
-      if (side == "target") amounts.set("type", type);
+      if (member_name == "target") amounts.set("type", type);
       amounts.set(to, source[from]);
     };
-    if (form.has_value) copy(side + "Value", "value", "Value");
-    copy(form.average(side), "averageValue", "AverageValue");
-    copy(side + "AverageUtilization", "averageUtilization", "Utilization");
-    v.set(side, std::move(amounts));
+    if (form.has_value) copy(member_name + "Value", "value", "Value");
+    copy(form.average(member_name), "averageValue", "AverageValue");
+    copy(member_name + "AverageUtilization", "averageUtilization", "Utilization");
+    v.set(member_name, std::move(amounts));
     out.set(form.source, std::move(v));
   }
   return out;
@@ -175,10 +175,11 @@ Value take_annotation(Value& doc, std::string_view name) {
   return parsed ? std::move(*parsed) : Value();
 }
 
-Value take_metrics(Value& doc, std::string_view annotation, const std::string& side) {
+Value take_metrics(Value& doc, std::string_view annotation, const std::string& member_name) {
   const Value annotated = take_annotation(doc, annotation);
   Value metrics = Value::array();
-  for (const Value& metric : annotated.items()) metrics.push_back(metric_from_v1(metric, side));
+  for (const Value& metric : annotated.items())
+    metrics.push_back(metric_from_v1(metric, member_name));
   return metrics;
 }
 

@@ -36,13 +36,13 @@ bool has_corrupt_top_level(std::string_view json) {
   static constexpr std::string_view kTypical[] = {R"("kind")", R"("apiVersion")", R"("metadata")",
                                                   R"("spec")", R"("status")"};
   const auto* next = std::begin(kTypical);
-  const bool usual = scan::members(json, [&](std::string_view name, std::string_view) {
+  const bool typical = scan::members(json, [&](std::string_view name, std::string_view) {
     next = std::find(next, std::end(kTypical), name);
     if (next == std::end(kTypical)) return false;
     ++next;
     return true;
   });
-  if (usual) return false;
+  if (typical) return false;
   api::Value doc = api::Value::object();
   return !parse_intact_members(json, doc);
 }

@@ -88,7 +88,7 @@ std::string_view managed_fields_of(const store::Item& item) {
   return scan::find(item.value, {"metadata", "managedFields"});
 }
 
-Encoded reopen(std::string_view json) {
+Encoded without_revision(std::string_view json) {
   Encoded out;
   const auto [at, length] = revision_at(json);
   out.json.reserve(json.size() - length);

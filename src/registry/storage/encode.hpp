@@ -1,5 +1,5 @@
 // Objects are encoded once: kind, apiVersion and metadata first (so that looking for a label reads
-// little), with a gap where the store writes the revision.
+// little), with an empty slot where the store writes the revision.
 #pragma once
 
 #include <string>
@@ -15,15 +15,15 @@ struct Encoded {
   std::uint32_t slot = store::kNoSlot;
 };
 
-// Any metadata.resourceVersion in `root` is left out in favour of the gap. `managed_fields`: what
+// Any metadata.resourceVersion in `root` is left out in favor of the slot. `managed_fields`: what
 // documents leave out, as JSON, or "".
 Encoded encode(const api::Value& root, std::string_view managed_fields = {});
 
 // metadata.managedFields of a stored object as JSON; "" when there is none.
 std::string_view managed_fields_of(const store::Item& item);
 
-// The bytes of an encoded object with the gap in the place of its revision.
-Encoded reopen(std::string_view json);
+// The bytes of an encoded object with an empty slot instead of its revision.
+Encoded without_revision(std::string_view json);
 
 // The bytes with another revision: what a watcher is shown when an object leaves its selection.
 std::string with_revision(std::string_view json, store::Revision revision);

@@ -43,14 +43,14 @@ std::string of(std::string_view group, std::string_view plural, std::string_view
 }
 
 std::string of(const api::Resource& resource, std::string_view ns, std::string_view name) {
-  const api::Resource& kept = stored(resource);
-  return of(kept.group, kept.plural, resource.namespaced ? ns : std::string_view(), name);
+  const api::Resource& storage = stored(resource);
+  return of(storage.group, storage.plural, resource.namespaced ? ns : std::string_view(), name);
 }
 
 std::string collection(const api::Resource& resource) {
-  const api::Resource& kept = stored(resource);
+  const api::Resource& storage = stored(resource);
   std::string key;
-  append_collection(key, kept.group, kept.plural);
+  append_collection(key, storage.group, storage.plural);
   return key;
 }
 

@@ -62,14 +62,14 @@ void check_template(Call& call, const Value& doc, const Value* old, api::FieldEr
 
 // Removes the status entries of deallocated devices.
 void claim_status(Call&, Value& doc, const Value& old) {
-  std::set<std::string> gone;
+  std::set<std::string> deallocated;
   for (const auto r : ResourceClaim(old).status().allocation().devices().results())
-    gone.insert(key_of(r));
+    deallocated.insert(key_of(r));
   for (const auto r : ResourceClaim(doc).status().allocation().devices().results())
-    gone.erase(key_of(r));
-  if (gone.empty() || ResourceClaim(doc).status().devices().empty()) return;
+    deallocated.erase(key_of(r));
+  if (deallocated.empty() || ResourceClaim(doc).status().devices().empty()) return;
   api::edit<ResourceClaim>(doc).status().devices().erase_if(
-      [&](auto device) { return gone.contains(key_of(device)); });
+      [&](auto device) { return deallocated.contains(key_of(device)); });
 }
 
 // Sets timeAdded on device taints.

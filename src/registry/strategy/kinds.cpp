@@ -19,10 +19,10 @@ void set_name_label(Value& ns) {
 
 // Keeps podCIDR and podCIDRs[0] consistent. podCIDR takes precedence.
 void normalize_pod_cidrs(api::Editor<corev1::Node> node) {
-  const std::string one = node.view().spec().pod_cidr();
+  const std::string primary = node.view().spec().pod_cidr();
   const std::string first = node.view().spec().pod_cidrs()[0];
-  if (!one.empty() && one != first) node.spec().set_pod_cidrs(std::vector{one});
-  if (one.empty() && !first.empty()) node.spec().set_pod_cidr(first);
+  if (!primary.empty() && primary != first) node.spec().set_pod_cidrs(std::vector{primary});
+  if (primary.empty() && !first.empty()) node.spec().set_pod_cidr(first);
 }
 
 // Keeps dataSource and dataSourceRef consistent, because provisioners read either. dataSource
@@ -34,16 +34,17 @@ void normalize_data_source(Call& call, api::Editor<corev1::PersistentVolumeClaim
     call.warn("spec.dataSourceRef was dropped: sources in other namespaces are not supported");
     spec.clear_data_source_ref();
   }
-  if (const auto newer = given.data_source_ref(); newer.is_set()) {
-    if (!given.has_data_source() && newer.namespace_().empty()) {
-      spec.set_data_source(corev1::TypedLocalObjectReference(newer.json()));
+  if (const auto source_ref = given.data_source_ref(); source_ref.is_set()) {
+    if (!given.has_data_source() && source_ref.namespace_().empty()) {
+      spec.set_data_source(corev1::TypedLocalObjectReference(source_ref.json()));
     }
     return;
   }
-  const auto older = given.data_source();
-  const std::string what = older.api_group() + "/" + older.kind();
-  if (what == "/PersistentVolumeClaim" || what == "snapshot.storage.k8s.io/VolumeSnapshot") {
-    spec.set_data_source_ref(corev1::TypedObjectReference(older.json()));
+  const auto source = given.data_source();
+  const std::string group_kind = source.api_group() + "/" + source.kind();
+  if (group_kind == "/PersistentVolumeClaim" ||
+      group_kind == "snapshot.storage.k8s.io/VolumeSnapshot") {
+    spec.set_data_source_ref(corev1::TypedObjectReference(source.json()));
   } else {
     spec.clear_data_source();
   }

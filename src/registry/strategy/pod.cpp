@@ -101,8 +101,8 @@ void keep_token(api::Editor<corev1::PodSpec> spec, corev1::PodSpec old) {
   std::string name;
   for (const auto v : old.volumes()) {
     if (!v.name().starts_with(kTokenVolume)) continue;
-    const auto have = spec.view().volumes().json().items();
-    if (std::find(have.begin(), have.end(), v.json()) != have.end()) return;
+    const auto existing = spec.view().volumes().json().items();
+    if (std::find(existing.begin(), existing.end(), v.json()) != existing.end()) return;
     name = v.name();
     spec.volumes().add(v);
   }
@@ -121,7 +121,7 @@ void keep_token(api::Editor<corev1::PodSpec> spec, corev1::PodSpec old) {
 
 // Copies what admission added at creation into an update that lacks it, so that a Pod can be
 // replaced from its original manifest.
-void keep_added(Value& pod, const Value& old) {
+void keep_admission_fields(Value& pod, const Value& old) {
   const auto spec = api::edit<corev1::Pod>(pod).spec();
   const corev1::PodSpec now = spec.view(), before = corev1::Pod(old).spec();
   if (now.service_account_name().empty() && !before.service_account_name().empty())
@@ -183,18 +183,18 @@ void on_status(Call&, Value& doc, const Value& old) {
   edit_metadata(doc).set_owner_references(if_set(api::object_meta(old).owner_references()));
   const auto status = api::edit<Pod>(doc).status();
   // Keep podIP and podIPs[0] consistent. podIP takes precedence.
-  const std::string one = status.view().pod_ip(), first = status.view().pod_ips()[0].ip();
-  if (one.empty() && !first.empty()) status.set_pod_ip(first);
-  if (!one.empty() && one != first) {
+  const std::string primary = status.view().pod_ip(), first = status.view().pod_ips()[0].ip();
+  if (primary.empty() && !first.empty()) status.set_pod_ip(first);
+  if (!primary.empty() && primary != first) {
     status.pod_ips().reset();
-    status.pod_ips().add().set_ip(one);
+    status.pod_ips().add().set_ip(primary);
   }
   const std::string& qos = Pod(old).status().qos_class();
   if (status.view().qos_class().empty() && !qos.empty()) status.set_qos_class(qos);
 }
 
 void before_admission(Call&, Value& doc, const Value* old) {
-  if (old) keep_added(doc, *old);
+  if (old) keep_admission_fields(doc, *old);
 }
 
 std::int64_t grace_period(const Value& doc, std::optional<std::int64_t> requested) {

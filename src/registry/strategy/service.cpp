@@ -33,8 +33,8 @@ bool needs_health_check_port(Spec spec) {
 }
 
 // The Service that is being written.
-struct Draft {
-  Draft(Call& call_, Value& doc)
+struct ServiceWrite {
+  ServiceWrite(Call& call_, Value& doc)
       : call(call_),
         name(Service(doc).name()),
         edit(api::edit<Service>(doc).spec()),
@@ -54,7 +54,7 @@ struct Draft {
 };
 
 // Keeps clusterIP and clusterIPs[0] consistent on an update.
-void normalize_cluster_ips(const Draft& d, Spec old) {
+void normalize_cluster_ips(const ServiceWrite& d, Spec old) {
   const std::string ip = d.spec.cluster_ip();
   if (ip != old.cluster_ip() && d.spec.cluster_ips() == old.cluster_ips()) {
     // The caller knows only the old field.
@@ -78,7 +78,7 @@ bool keeps_families(Spec spec, Spec old) {
 }
 
 // The secondary cluster IP and family are released only by a change to SingleStack.
-Result<void> release_secondary(const Draft& d, Spec old) {
+Result<void> release_secondary(const ServiceWrite& d, Spec old) {
   const Spec spec = d.spec;
   if (spec.ip_family_policy() == IPFamilyPolicy::kSingleStack) {
     const auto is_kept = [](Strings now, Strings before) {
@@ -103,7 +103,7 @@ Result<void> release_secondary(const Draft& d, Spec old) {
 }
 
 // Determines the Service's families and writes them to its spec. `old` is unset if it had none.
-Result<std::vector<IpFamily>> init_ip_families(const Draft& d, Spec old) {
+Result<std::vector<IpFamily>> init_ip_families(const ServiceWrite& d, Spec old) {
   const Spec spec = d.spec;
   const std::vector<IpFamily>& available = d.call.core.services.families();
   const auto is_available = [&](IpFamily family) {
@@ -158,19 +158,20 @@ Result<std::vector<IpFamily>> init_ip_families(const Draft& d, Spec old) {
   return families;
 }
 
-Result<std::string> allocate_ip(const Draft& d, const std::string& wanted, IpFamily family) {
+Result<std::string> allocate_ip(const ServiceWrite& d, const std::string& requested,
+                                IpFamily family) {
   Call& call = d.call;
   ServiceAllocator& allocator = call.core.services;
-  std::string ip = wanted;
-  if (wanted.empty()) {
+  std::string ip = requested;
+  if (requested.empty()) {
     auto next = allocator.next_ip(family);
     if (!next) {
       return errors::internal("failed to allocate a serviceIP: " + next.error().message);
     }
     ip = std::move(*next);
-  } else if (const auto claimed = allocator.claim_ip(wanted); !claimed) {
+  } else if (const auto claimed = allocator.claim_ip(requested); !claimed) {
     return d.reject("spec.clusterIPs", d.spec.cluster_ips().json(),
-                    "failed to allocate IP " + wanted + ": " + claimed.error().message);
+                    "failed to allocate IP " + requested + ": " + claimed.error().message);
   }
   call.reservations.on_abort([&allocator, ip] { allocator.release_ip(ip); });
   call.reservations.take("ip/" + ip);
@@ -183,18 +184,18 @@ Result<std::string> allocate_ip(const Draft& d, const std::string& wanted, IpFam
 }
 
 // Allocates an address for each family, except those that are `held` already.
-Result<void> allocate_cluster_ips(const Draft& d, const std::vector<IpFamily>& families,
+Result<void> allocate_cluster_ips(const ServiceWrite& d, const std::vector<IpFamily>& families,
                                   Strings held) {
-  const Strings wanted = d.spec.cluster_ips();
-  if (wanted[0] != d.spec.cluster_ip()) {
-    return d.reject("spec.clusterIPs", wanted.json(), "first value must match `clusterIP`");
+  const Strings requested = d.spec.cluster_ips();
+  if (requested[0] != d.spec.cluster_ip()) {
+    return d.reject("spec.clusterIPs", requested.json(), "first value must match `clusterIP`");
   }
   if (is_headless(d.spec)) return {};
   std::vector<std::string> ips;
   for (std::size_t i = 0; i < families.size(); ++i) {
-    std::string& ip = ips.emplace_back(wanted[i]);
+    std::string& ip = ips.emplace_back(requested[i]);
     if (!ip.empty() && held.contains(ip)) continue;
-    SKIFF_TRY(ip, allocate_ip(d, wanted[i], families[i]));
+    SKIFF_TRY(ip, allocate_ip(d, requested[i], families[i]));
   }
   d.edit.set_cluster_ip(ips.front()).set_cluster_ips(ips);
   return {};
@@ -212,16 +213,16 @@ std::set<int> held_node_ports(Spec spec) {
   return may_have_node_ports(spec) ? named_node_ports(spec) : std::set<int>();
 }
 
-Result<int> allocate_port(const Draft& d, std::string_view field, int wanted) {
+Result<int> allocate_port(const ServiceWrite& d, std::string_view field, int requested) {
   Call& call = d.call;
   ServiceAllocator& allocator = call.core.services;
-  int port = wanted;
-  if (wanted == 0) {
+  int port = requested;
+  if (requested == 0) {
     const auto next = allocator.next_port();
     if (!next) return errors::internal("failed to allocate a nodePort: " + next.error().message);
     port = *next;
-  } else if (const auto claimed = allocator.claim_port(wanted); !claimed) {
-    return d.reject(field, wanted, claimed.error().message);
+  } else if (const auto claimed = allocator.claim_port(requested); !claimed) {
+    return d.reject(field, requested, claimed.error().message);
   }
   call.reservations.on_abort([&allocator, port] { allocator.release_port(port); });
   call.reservations.take("port/" + std::to_string(port));
@@ -229,32 +230,33 @@ Result<int> allocate_port(const Draft& d, std::string_view field, int wanted) {
 }
 
 // Ports with the same number, such as for TCP and UDP, share a node port.
-Result<void> allocate_node_ports(const Draft& d, std::set<int> held) {
+Result<void> allocate_node_ports(const ServiceWrite& d, std::set<int> held) {
   if (!may_have_node_ports(d.spec)) return {};
   std::map<std::int64_t, int> by_port;
   const auto ports = d.edit.ports().items();
   for (std::size_t i = 0; i < ports.size(); ++i) {
     const std::int64_t number = ports[i].view().port();
-    int wanted = static_cast<int>(ports[i].view().node_port());
-    if (wanted == 0 && !needs_node_ports(d.spec)) continue;
-    if (wanted == 0 && by_port.contains(number)) wanted = by_port[number];
-    if (wanted == 0 || !held.contains(wanted)) {
-      SKIFF_TRY(wanted, allocate_port(d, "spec.ports[" + std::to_string(i) + "].nodePort", wanted));
-      held.insert(wanted);
+    int requested = static_cast<int>(ports[i].view().node_port());
+    if (requested == 0 && !needs_node_ports(d.spec)) continue;
+    if (requested == 0 && by_port.contains(number)) requested = by_port[number];
+    if (requested == 0 || !held.contains(requested)) {
+      SKIFF_TRY(requested,
+                allocate_port(d, "spec.ports[" + std::to_string(i) + "].nodePort", requested));
+      held.insert(requested);
     }
-    by_port.emplace(number, wanted);
-    ports[i].set_node_port(wanted);
+    by_port.emplace(number, requested);
+    ports[i].set_node_port(requested);
   }
   if (!needs_health_check_port(d.spec)) return {};
-  const int wanted = static_cast<int>(d.spec.health_check_node_port());
-  if (wanted != 0 && held.contains(wanted)) return {};
-  SKIFF_TRY(const int port, allocate_port(d, "spec.healthCheckNodePort", wanted));
+  const int requested = static_cast<int>(d.spec.health_check_node_port());
+  if (requested != 0 && held.contains(requested)) return {};
+  SKIFF_TRY(const int port, allocate_port(d, "spec.healthCheckNodePort", requested));
   d.edit.set_health_check_node_port(port);
   return {};
 }
 
 // Keeps previously allocated values that the update omits.
-void keep_allocated(const Draft& d, Spec old) {
+void keep_allocated(const ServiceWrite& d, Spec old) {
   const Spec spec = d.spec;
   if (!is_external_name(spec) && !is_external_name(old)) {
     if (spec.cluster_ip().empty()) {
@@ -282,7 +284,7 @@ void keep_allocated(const Draft& d, Spec old) {
 }
 
 // On a type change, clears the fields specific to the old type, unless the update changed them too.
-void drop_type_dependent(const Draft& d, Spec old) {
+void drop_type_dependent(const ServiceWrite& d, Spec old) {
   const Spec spec = d.spec;
   const SpecEditor edit = d.edit;
   const auto same = [&](auto field) { return (spec.*field)() == (old.*field)(); };
@@ -339,7 +341,7 @@ std::vector<std::string> held_ips(Spec spec) {
 }  // namespace
 
 Result<void> on_create(Call& call, Value& doc) {
-  const Draft d(call, doc);
+  const ServiceWrite d(call, doc);
   if (is_external_name(d.spec)) return {};
   if (!d.spec.cluster_ip().empty() && d.spec.cluster_ips().empty()) {
     d.edit.set_cluster_ips(std::vector{d.spec.cluster_ip()});
@@ -355,7 +357,7 @@ Result<void> on_update(Call& call, Value& doc, const Value& old_doc) {
     api::edit<Service>(doc).status().set_load_balancer(
         api::Document<api::corev1::LoadBalancerStatus>());
   }
-  const Draft d(call, doc);
+  const ServiceWrite d(call, doc);
   drop_type_dependent(d, old);
   keep_allocated(d, old);
   if (!is_external_name(d.spec)) {
@@ -386,7 +388,7 @@ std::vector<std::string> allocations(const Value& service) {
   return out;
 }
 
-void disown(Core& core, const Value& service) {
+void release_allocations(Core& core, const Value& service) {
   const Spec spec = Service(service).spec();
   for (const std::string& ip : held_ips(spec)) core.services.release_ip(ip);
   for (const int port : held_node_ports(spec)) core.services.release_port(port);

@@ -32,8 +32,8 @@ struct Strategy {
   bool orphans_by_default = false;
   // DELETE without a propagation policy gets a warning (Job).
   bool warns_of_orphans = false;
-  // Marked for deletion, then emptied by a controller before it goes (Namespace).
-  bool empties_first = false;
+  // Marked for deletion, then emptied by a controller before it is removed (Namespace).
+  bool deletes_contents_first = false;
   // Objects expire after Options::event_ttl (Event).
   bool expires = false;
   // If false, the garbage collector's finalizers are ignored (Events).
@@ -99,7 +99,7 @@ Result<void> on_update(Call& call, Value& doc, const Value& old);
 void on_erase(Call& call, const Value& last);
 // Marks the addresses and ports of a stored Service as allocated, or as free.
 void adopt(Core& core, const Value& service);
-void disown(Core& core, const Value& service);
+void release_allocations(Core& core, const Value& service);
 // The same as names: "ip/10.96.0.7", "port/30080" (allocations.hpp).
 std::vector<std::string> allocations(const Value& service);
 }  // namespace services

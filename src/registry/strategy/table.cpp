@@ -106,7 +106,7 @@ void add_core(std::vector<Strategy>& rows) {
   ns.on_create = kinds::namespace_create;
   ns.on_update = kinds::namespace_update;
   ns.check_delete = kinds::check_namespace_delete;
-  ns.empties_first = true;
+  ns.deletes_contents_first = true;
   rows.push_back(ns);
 
   Strategy node = row("", "nodes");
@@ -297,7 +297,7 @@ void add_finalizer(Value& doc, std::string_view finalizer) {
   if (!finalizers.view().contains(finalizer)) finalizers.add(finalizer);
 }
 
-bool returns_object(const api::Resource& resource) {
+bool delete_returns_object(const api::Resource& resource) {
   return strategy_of(keys::stored(resource)).returns_deleted;
 }
 

@@ -13,17 +13,17 @@ namespace {
 
 constexpr std::string_view kPrefix = "/skiff/allocations/";
 constexpr Duration kFirstRepairDelay = 1min;
-constexpr Duration kPollPeriod = 1h;
-// A write that takes longer than this between key and Service, clocks that differ included, does
-// not happen: requests end after a minute.
-constexpr Duration kOld = 15min;
+constexpr Duration kRepairPeriod = 1h;
+// Far longer than the time between writing a key and its Service, even with clock skew: requests
+// end after a minute.
+constexpr Duration kMinLeakAge = 15min;
 
 store::Author author() {
   static const store::Author name = std::make_shared<const std::string>("system:apiserver");
   return name;
 }
 
-store::Op put(const Core& core, const std::string& name, const std::string& owner) {
+store::Op reserve_op(const Core& core, const std::string& name, const std::string& owner) {
   const Value value = Value::object({{"owner", owner}, {"time", core.now()}});
   store::Op op;
   op.key = std::string(kPrefix) + name;
@@ -33,7 +33,7 @@ store::Op put(const Core& core, const std::string& name, const std::string& owne
   return op;
 }
 
-store::Op erase(std::string_view key, std::optional<Revision> expect) {
+store::Op release_op(std::string_view key, std::optional<Revision> expect) {
   store::Op op;
   op.type = store::Op::Type::erase;
   op.key = key;
@@ -56,18 +56,18 @@ void rebuild_allocator(Core& core) {
 
 Task<Result<void>> take_allocations(Core* core, std::vector<std::string> taken, std::string owner) {
   std::vector<store::Op> ops;
-  for (const std::string& name : taken) ops.push_back(put(*core, name, owner));
-  const auto verdicts = co_await core->store.commit(std::move(ops));
-  std::vector<std::string> got;
+  for (const std::string& name : taken) ops.push_back(reserve_op(*core, name, owner));
+  const auto results = co_await core->store.commit(std::move(ops));
+  std::vector<std::string> reserved;
   Result<void> result;
-  for (std::size_t i = 0; i < verdicts.size(); ++i) {
-    if (verdicts[i]) {
-      got.push_back(std::move(taken[i]));
+  for (std::size_t i = 0; i < results.size(); ++i) {
+    if (results[i]) {
+      reserved.push_back(std::move(taken[i]));
     } else {
-      result = verdicts[i].error();
+      result = results[i].error();
     }
   }
-  if (!result && !got.empty()) co_await drop_allocations(core, std::move(got));
+  if (!result && !reserved.empty()) co_await drop_allocations(core, std::move(reserved));
   co_return result;
 }
 
@@ -75,11 +75,11 @@ void record_taken(Core& core, const std::vector<std::string>& names) {
   for (const std::string& name : names) {
     if (!core.store.get(std::string(kPrefix) + name)) continue;
     const std::size_t slash = name.find('/');
-    const std::string what = name.substr(slash + 1);
+    const std::string value = name.substr(slash + 1);
     if (name.starts_with("port/")) {
-      (void)core.services.claim_port(std::atoi(what.c_str()));
+      (void)core.services.claim_port(std::atoi(value.c_str()));
     } else {
-      (void)core.services.claim_ip(what);
+      (void)core.services.claim_ip(value);
     }
   }
 }
@@ -87,7 +87,7 @@ void record_taken(Core& core, const std::vector<std::string>& names) {
 Task<void> drop_allocations(Core* core, std::vector<std::string> names) {
   std::vector<store::Op> ops;
   for (const std::string& name : names) {
-    ops.push_back(erase(std::string(kPrefix) + name, std::nullopt));
+    ops.push_back(release_op(std::string(kPrefix) + name, std::nullopt));
   }
   // The repair loop handles allocations that cannot be released now.
   if (!ops.empty()) co_await core->store.commit(std::move(ops));
@@ -96,10 +96,10 @@ Task<void> drop_allocations(Core* core, std::vector<std::string> names) {
 Task<Result<void>> erase_items(Core* core, std::vector<ItemPtr> items) {
   if (items.empty()) co_return Result<void>();
   std::vector<store::Op> ops;
-  for (const ItemPtr& item : items) ops.push_back(erase(item->key, item->modified));
-  const auto verdicts = co_await core->store.commit(std::move(ops));
-  for (const Result<ItemPtr>& verdict : verdicts) {
-    if (!verdict && verdict.error().code != Code::not_found) co_return verdict.error();
+  for (const ItemPtr& item : items) ops.push_back(release_op(item->key, item->modified));
+  const auto results = co_await core->store.commit(std::move(ops));
+  for (const Result<ItemPtr>& result : results) {
+    if (!result && result.error().code != Code::not_found) co_return result.error();
   }
   co_return Result<void>();
 }
@@ -110,7 +110,7 @@ Task<void> adopt_allocations(Core* core) {
     const std::string owner(keys::tail(item->key));
     for (const std::string& name : services::allocations(object_of(item)->root())) {
       if (core->store.get(std::string(kPrefix) + name)) continue;
-      ops.push_back(put(*core, name, owner));
+      ops.push_back(reserve_op(*core, name, owner));
     }
   }
   if (!ops.empty()) co_await core->store.commit(std::move(ops));
@@ -194,7 +194,7 @@ Task<void> watch_services(Core* core) {
       if (!events && events.error().code == Code::expired) break;
       if (!events) co_return;  // the store was closed
       for (const store::Event& e : *events) {
-        if (e.previous) services::disown(*core, object_of(e.previous)->root());
+        if (e.previous) services::release_allocations(*core, object_of(e.previous)->root());
         if (e.type == store::Event::Type::put) services::adopt(*core, object_of(e.item)->root());
       }
     }
@@ -216,7 +216,7 @@ std::vector<ItemPtr> leaked_allocations(const Core& core) {
     if (used.contains(item->key.substr(kPrefix.size()))) return true;
     const auto document = api::parse_json(item->value);
     const auto since = parse_time(document ? (*document)["time"].as_string() : "");
-    return since && now - *since <= kOld;
+    return since && now - *since <= kMinLeakAge;
   });
   return items;
 }
@@ -224,15 +224,15 @@ std::vector<ItemPtr> leaked_allocations(const Core& core) {
 }  // namespace
 
 Task<void> repair_allocations(Core* core) {
-  for (Duration pause = kFirstRepairDelay;; pause = kPollPeriod) {
-    const Revision before_pause = core->store.revision();
-    co_await core->env.clock->sleep_for(pause);
+  for (Duration delay = kFirstRepairDelay;; delay = kRepairPeriod) {
+    const Revision revision_before_delay = core->store.revision();
+    co_await core->env.clock->sleep_for(delay);
     // In an outdated copy, an allocation may lack its Service.
     if (!co_await core->barrier.wait()) continue;
     std::vector<ItemPtr> leaked = leaked_allocations(*core);
     const store::Page quota = core->store.range(store::Range::prefix(kQuotaReservations)).value();
     for (const ItemPtr& item : quota.items) {
-      if (item->modified <= before_pause) leaked.push_back(item);
+      if (item->modified <= revision_before_delay) leaked.push_back(item);
     }
     const std::size_t count = leaked.size();
     const Result<void> erased = co_await erase_items(core, std::move(leaked));

@@ -9,16 +9,16 @@
 
 namespace skiff::registry {
 
-struct Job {
+struct PendingWrite {
   enum class Stage : std::uint8_t {
     waiting,      // for its first or next attempt
     selected,     // for the current round
     planned,      // to be committed in the current round
-    unconfirmed,  // `result` rests on a copy that may be behind
+    unconfirmed,  // `result` comes from a copy that may be behind
     done,
   };
 
-  explicit Job(Write&& w) : write(std::move(w)) {}
+  explicit PendingWrite(Write&& w) : write(std::move(w)) {}
 
   Write write;
   Stage stage = Stage::waiting;
@@ -29,9 +29,9 @@ struct Job {
   std::optional<Revision> admitted_at;
   Revision charged_pod = 0;  // see Plan
   Plan plan;
-  std::string key;                              // of the planned object
-  std::optional<Result<ItemPtr>> verdict;       // of the commit, or of a failed step before it
-  std::vector<std::string> unused_allocations;  // to delete after the commit
+  std::string key;                               // of the planned object
+  std::optional<Result<ItemPtr>> commit_result;  // of the commit, or of a failed step before it
+  std::vector<std::string> unused_allocations;   // to delete after the commit
   Result<Written> result = Error{Code::internal, "not written"};
 };
 
@@ -47,7 +47,7 @@ struct Batch {
   bool current;
   std::vector<const AdmissionPlugin*> prepared;  // whose prepare() has been called
   KeyLocks::Guard locks;  // of the current round; released after the jobs' reservations
-  std::vector<Job> jobs;
+  std::vector<PendingWrite> jobs;
 };
 using BatchPtr = std::shared_ptr<Batch>;
 
@@ -56,12 +56,12 @@ using BatchPtr = std::shared_ptr<Batch>;
 bool needs_external_admission(const Core& core, const Write& write);
 // Drafts, admits and validates the job's write into job->plan. `keys` are those of batch->locks,
 // which are released while webhooks are called.
-Task<Result<void>> prepare(Batch* batch, Job* job, const std::vector<std::string>* keys);
+Task<Result<void>> prepare(Batch* batch, PendingWrite* job, const std::vector<std::string>* keys);
 
 // commit.cpp
 
-// Commits the planned jobs together, gives each a verdict, and settles their reservations. If the
-// caller is cancelled, whatever has to follow the commit is still done.
+// Commits the planned jobs together, records each result, and commits or aborts their reservations.
+// If the caller is cancelled, whatever has to follow the commit is still done.
 Task<void> commit_round(const BatchPtr& batch);
 
 }  // namespace skiff::registry

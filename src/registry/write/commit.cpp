@@ -16,10 +16,12 @@ namespace {
 
 using QuotaReservations = std::map<std::string, QuotaReservation>;  // by namespace
 
-bool is_undecided(const Job& job) { return job.stage == Job::Stage::planned && !job.verdict; }
+bool is_undecided(const PendingWrite& job) {
+  return job.stage == PendingWrite::Stage::planned && !job.commit_result;
+}
 
-void refuse(Job& job, Error error) {
-  job.verdict.emplace(std::move(error));
+void reject(PendingWrite& job, Error error) {
+  job.commit_result.emplace(std::move(error));
   job.plan.reservations.abort();
 }
 
@@ -39,32 +41,32 @@ void set_author_and_term(const Batch& batch, std::vector<store::Op>& ops) {
   }
 }
 
-bool expires(const Job& job) {
+bool expires(const PendingWrite& job) {
   return !job.plan.removed && strategy_of(keys::stored(*job.write.target.resource)).expires;
 }
 
 // Frees the document of a write unless a retry is likely to need it. That is much faster before the
 // commit, while it is in the CPU's cache, and the next write reuses the memory.
 void drop_document(const Core& core, const Write& write, Plan& plan) {
-  const bool starts_over =
+  const bool replans =
       core.options.shared || write.type == Write::Type::patch || write.type == Write::Type::remove;
   const bool conditional = write.type == Write::Type::update &&
                            plan.operation == Operation::update && plan.has_precondition;
   // A local store rejects the creation of a key only because it exists, never as a conflict.
-  const bool creates = !starts_over && write.type == Write::Type::create &&
+  const bool creates = !replans && write.type == Write::Type::create &&
                        plan.operation == Operation::create && plan.is_object;
   if (creates && plan.name_generated) plan.encoded = plan.ops.front().value;
-  if (starts_over || conditional || creates) plan.document = {};
+  if (replans || conditional || creates) plan.document = {};
 }
 
-// Leaves each plan with as many Ops as it had, which tells whose verdicts are whose.
+// Leaves each plan with as many Ops as it had, which tells which results belong to it.
 std::vector<store::Op> take_ops(Batch& batch) {
   const Result<void> leads = check_leadership(batch.context);
   std::vector<store::Op> ops;
-  for (Job& job : batch.jobs) {
+  for (PendingWrite& job : batch.jobs) {
     if (!is_undecided(job)) continue;
     if (!leads) {
-      refuse(job, leads.error());
+      reject(job, leads.error());
       continue;
     }
     drop_document(*batch.core, job.write, job.plan);
@@ -75,37 +77,37 @@ std::vector<store::Op> take_ops(Batch& batch) {
   return ops;
 }
 
-void record_verdict(Core& core, Job& job, Result<ItemPtr> verdict) {
+void record_commit_result(Core& core, PendingWrite& job, Result<ItemPtr> commit_result) {
   Reservations& reservations = job.plan.reservations;
-  if (verdict) {
+  if (commit_result) {
     reservations.commit();
     if (core.options.shared) job.unused_allocations = reservations.released();
-    if (expires(job)) core.expiry.schedule(**verdict, core.options.event_ttl);
+    if (expires(job)) core.expiry.schedule(**commit_result, core.options.event_ttl);
   } else {
     reservations.abort();
     // If the outcome is unknown, the repair loop releases unused allocations later.
-    if (verdict.error().code == Code::unavailable) job.unused_allocations.clear();
+    if (commit_result.error().code == Code::unavailable) job.unused_allocations.clear();
   }
-  job.verdict.emplace(std::move(verdict));
+  job.commit_result.emplace(std::move(commit_result));
 }
 
 Task<void> commit_objects(Batch* batch) {
   std::vector<store::Op> ops = take_ops(*batch);
   if (ops.empty()) co_return;
-  std::vector<Result<ItemPtr>> verdicts = co_await batch->core->store.commit(std::move(ops));
+  std::vector<Result<ItemPtr>> results = co_await batch->core->store.commit(std::move(ops));
   std::size_t first = 0;
-  for (Job& job : batch->jobs) {
+  for (PendingWrite& job : batch->jobs) {
     if (!is_undecided(job)) continue;
-    record_verdict(*batch->core, job, std::move(verdicts[first]));
+    record_commit_result(*batch->core, job, std::move(results[first]));
     first += job.plan.ops.size();
   }
 }
 
-bool uses_quota(const Job& job) {
+bool uses_quota(const PendingWrite& job) {
   return is_undecided(job) && !job.plan.reservations.charges().empty();
 }
 
-Task<void> confirm_quota(Job* job, QuotaReservation* reservation) {
+Task<void> confirm_quota(PendingWrite* job, QuotaReservation* reservation) {
   Plan& plan = job->plan;
   const Target& target = job->write.target;
   ObjectPtr before;
@@ -117,12 +119,12 @@ Task<void> confirm_quota(Job* job, QuotaReservation* reservation) {
   if (guard) {
     plan.reservations.require(std::move(*guard));
   } else {
-    refuse(*job, guard.error());
+    reject(*job, guard.error());
   }
 }
 
 Task<void> reserve_quota(Batch* batch, QuotaReservations* reservations) {
-  for (const Job& job : batch->jobs) {
+  for (const PendingWrite& job : batch->jobs) {
     if (!uses_quota(job)) continue;
     const std::string& ns = job.write.target.ns;
     reservations->try_emplace(ns, *batch->core, ns)
@@ -131,41 +133,42 @@ Task<void> reserve_quota(Batch* batch, QuotaReservations* reservations) {
   for (auto& entry : *reservations) {
     Task<Result<void>> storing = entry.second.store(batch->core->authors.of(batch->context));
     const Result<void> stored = co_await std::move(storing);
-    for (Job& job : batch->jobs) {
+    for (PendingWrite& job : batch->jobs) {
       if (!uses_quota(job) || job.write.target.ns != entry.first) continue;
       if (stored) {
         co_await confirm_quota(&job, &entry.second);
       } else {
-        refuse(job, stored.error());
+        reject(job, stored.error());
       }
     }
   }
 }
 
 // The Ops of one commit succeed or fail separately, and another server may have changed the budget.
-Task<Result<void>> charge_disruption_budget(Batch* batch, Job* job) {
+Task<Result<void>> charge_disruption_budget(Batch* batch, PendingWrite* job) {
   SKIFF_CO_CHECK(check_leadership(batch->context));
   std::vector<store::Op> ops;
   ops.push_back(std::move(job->plan.ops.back()));
   job->plan.ops.pop_back();
   set_author_and_term(*batch, ops);
-  const auto verdicts = co_await batch->core->store.commit(std::move(ops));
-  if (!verdicts.front()) co_return verdicts.front().error();
+  const auto results = co_await batch->core->store.commit(std::move(ops));
+  if (!results.front()) co_return results.front().error();
   job->charged_pod = job->plan.replaces->created;
   co_return Result<void>();
 }
 
-Task<void> allocate(Core* core, Job* job) {
+Task<void> allocate(Core* core, PendingWrite* job) {
   std::vector<std::string> names = job->plan.reservations.taken();
   Task<Result<void>> taking = take_allocations(core, names, std::string(keys::tail(job->key)));
-  const Result<void> took = co_await std::move(taking);
-  if (took) {
+  const Result<void> allocated = co_await std::move(taking);
+  if (allocated) {
     job->unused_allocations = std::move(names);
     co_return;
   }
   // It is an address or port that exists already, not the Service.
-  const bool lost = took.error().code == Code::already_exists;
-  refuse(*job, lost ? Error{Code::conflict, took.error().message} : took.error());
+  const bool taken_by_other = allocated.error().code == Code::already_exists;
+  reject(*job,
+         taken_by_other ? Error{Code::conflict, allocated.error().message} : allocated.error());
   record_taken(*core, names);
 }
 
@@ -173,16 +176,16 @@ Task<void> commit_shared(Batch* batch) {
   Core* core = batch->core;
   QuotaReservations quota;
   co_await reserve_quota(batch, &quota);
-  for (Job& job : batch->jobs) {
+  for (PendingWrite& job : batch->jobs) {
     if (is_undecided(job) && job.plan.ops.size() > 1) {
       const Result<void> charged = co_await charge_disruption_budget(batch, &job);
-      if (!charged) refuse(job, charged.error());
+      if (!charged) reject(job, charged.error());
     }
     if (is_undecided(job) && !job.plan.reservations.taken().empty()) co_await allocate(core, &job);
   }
   co_await commit_objects(batch);
   std::vector<std::string> unused;
-  for (Job& job : batch->jobs) {
+  for (PendingWrite& job : batch->jobs) {
     for (std::string& name : job.unused_allocations) unused.push_back(std::move(name));
     job.unused_allocations.clear();
   }
@@ -225,7 +228,7 @@ Task<void> commit_in_own_task(BatchPtr batch) {
 
 // The store completes an Op whether or not its caller still waits, so most writes need no task.
 Task<void> commit_round(const BatchPtr& batch) {
-  const bool has_further_steps = std::ranges::any_of(batch->jobs, [](const Job& job) {
+  const bool has_further_steps = std::ranges::any_of(batch->jobs, [](const PendingWrite& job) {
     return is_undecided(job) &&
            (job.plan.reservations.is_pending() || job.plan.ops.size() > 1 || expires(job));
   });

@@ -22,7 +22,7 @@ class ServedVersions final : public api::KindVersions {
  public:
   ServedVersions(Catalog& catalog, const api::ResourcePtr& served) : served_(*served) {
     if (!served->custom) return;
-    custom_ = catalog.same_objects(*served);
+    custom_ = catalog.equivalent_resources(*served);
     custom_.push_back(served);
   }
 
@@ -64,7 +64,7 @@ std::vector<std::string_view> ignored_fields(const api::Resource& r, std::string
   }
   std::vector<std::string_view> out{"spec"};
   if (requests) out.push_back("status.conditions");
-  if (status_keeps_metadata(r)) out.push_back("metadata");
+  if (status_preserves_metadata(r)) out.push_back("metadata");
   if (r.is("apps", "deployments")) out.push_back("metadata.labels");
   if (r.is("", "pods")) {
     out.push_back("metadata.deletionTimestamp");
@@ -94,8 +94,8 @@ bool replaces_builtin(const api::Resource& r, const Value* live, const Value& co
 }
 
 // An api::FieldWrite with the data that it points to.
-struct Writer {
-  Writer(const Core& core, const Target& target, const WriteContext& context)
+struct FieldWriteState {
+  FieldWriteState(const Core& core, const Target& target, const WriteContext& context)
       : api_version(api_version_of(*target.resource)),
         now(core.now()),
         ignored(ignored_fields(*target.resource, target.subresource)),
@@ -110,8 +110,8 @@ struct Writer {
     write.keep_given = context.keep_managed_fields;
     write.versions = &versions;
   }
-  Writer(const Writer&) = delete;
-  Writer& operator=(const Writer&) = delete;
+  FieldWriteState(const FieldWriteState&) = delete;
+  FieldWriteState& operator=(const FieldWriteState&) = delete;
 
   std::string api_version;
   std::string now;
@@ -144,7 +144,7 @@ class Live {
 
 }  // namespace
 
-bool status_keeps_metadata(const api::Resource& r) {
+bool status_preserves_metadata(const api::Resource& r) {
   return r.group == "resource.k8s.io" || r.group == "storage.k8s.io" ||
          r.group == "flowcontrol.apiserver.k8s.io" || r.group == "apiregistration.k8s.io" ||
          r.is("networking.k8s.io", "servicecidrs") || r.group == "admissionregistration.k8s.io" ||
@@ -162,7 +162,7 @@ Value take_managed_fields(Value& doc) {
 
 Result<void> track_fields(const Core& core, const Target& target, const WriteContext& context,
                           const Value& given, Plan& plan) {
-  const Writer writer(core, target, context);
+  const FieldWriteState writer(core, target, context);
   const std::string_view before =
       plan.replaces ? managed_fields_of(*plan.replaces) : std::string_view();
   Live live(*target.resource, plan.replaces);
@@ -174,7 +174,7 @@ Result<void> track_fields(const Core& core, const Target& target, const WriteCon
 
 Result<void> apply_configuration(const Core& core, const Target& target,
                                  const WriteContext& context, const Value& config, Plan& plan) {
-  const Writer writer(core, target, context);
+  const FieldWriteState writer(core, target, context);
   const std::string_view before =
       plan.replaces ? managed_fields_of(*plan.replaces) : std::string_view();
   const std::string& uid = api::object_meta(config).uid();

@@ -24,6 +24,6 @@ Result<void> apply_configuration(const Core& core, const Target& target,
 std::string_view managed_fields_after(const Plan& plan);
 
 // Returns true if status updates of this resource cannot change metadata either.
-bool status_keeps_metadata(const api::Resource& r);
+bool status_preserves_metadata(const api::Resource& r);
 
 }  // namespace skiff::registry

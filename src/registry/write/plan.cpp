@@ -108,7 +108,7 @@ api::FieldErrors validate_document(const Target& target, const Value& doc, const
 }
 
 // Whether the namespace is too small to be the cause of a memory shortage.
-bool holds_little(const Core& core, const std::string& ns, std::size_t added_bytes) {
+bool is_small_namespace(const Core& core, const std::string& ns, std::size_t added_bytes) {
   constexpr std::size_t kPage = 64;
   Budget bytes(std::min<std::size_t>(MemoryMonitor::limit() / 128, 8U << 20U));
   if (!bytes.spend(added_bytes)) return false;
@@ -129,7 +129,7 @@ bool holds_little(const Core& core, const std::string& ns, std::size_t added_byt
 
 // While memory is low, only these may be stored: updates that leave an object about as large as it
 // was or small, what nodes and servers need to stay in the cluster and, until another eighth of the
-// memory is used, objects in namespaces that hold little.
+// memory is used, objects in small namespaces.
 bool allowed_in_low_memory(const Call& call, const store::Op& op, const Plan& plan) {
   constexpr std::size_t kSmallBytes = 16 * 1024, kMaxGrowthBytes = 1024;
   if (plan.dry_run || !call.context.user) return true;
@@ -140,7 +140,8 @@ bool allowed_in_low_memory(const Call& call, const store::Op& op, const Plan& pl
   }
   const api::Resource& r = call.resource;
   const bool has_reserve = MemoryMonitor::available() > MemoryMonitor::limit() / 8;
-  if (has_reserve && r.namespaced && holds_little(call.core, call.target.ns, size)) return true;
+  if (has_reserve && r.namespaced && is_small_namespace(call.core, call.target.ns, size))
+    return true;
   const bool system = call.target.ns == "kube-system" || call.target.ns == "kube-node-lease";
   return size <= kSmallBytes && ((system && r.is("coordination.k8s.io", "leases")) ||
                                  r.is("", "nodes") || r.group == "certificates.k8s.io");

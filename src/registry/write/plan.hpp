@@ -36,7 +36,7 @@ struct Plan {
   // Whether `document` is the object itself. Otherwise it is a request about it: a Scale, a
   // Binding.
   bool is_object = true;
-  // The second half of the work, chosen by the first.
+  // The second phase of the work, chosen by the first.
   Result<void> (*finish)(Call& call, const Write& write, Plan& plan) = nullptr;
   // The caller specified a resourceVersion, so a conflict is returned rather than retried.
   bool has_precondition = false;
@@ -65,14 +65,14 @@ struct Plan {
 // The keys that a write must lock while it is planned and committed. None: it can only create.
 std::vector<std::string> keys_to_lock(const Core& core, const Write& write);
 
-// The two halves. draft() may consume write.object; put plan.document back before drafting the same
+// The two phases. draft() may consume write.object; put plan.document back before drafting the same
 // write again.
 Result<void> draft(Core& core, Write& write, const WriteContext& context, Plan& plan);
 Result<void> finish(Core& core, const Write& write, const WriteContext& context, Plan& plan);
 // The plan as admission sees it.
 AdmissionRequest admission_request(const Write& write, const WriteContext& context, Plan& plan);
 
-// The first half by file; each sets plan.finish.
+// The first phase by file; each sets plan.finish.
 Result<void> draft_create(Core& core, Write& write, const WriteContext& context, Plan& plan);
 // Like the above, from plan.document. Also used when an apply or PUT creates the object.
 Result<void> draft_new(Core& core, Target& target, const WriteContext& context, Plan& plan);

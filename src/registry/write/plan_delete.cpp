@@ -106,7 +106,7 @@ void defer_deletion(Call& call, Value doc, Plan& plan) {
 // Marks a namespace as Terminating. The controller empties it and then removes the finalizer.
 // Returns false for another kind, or if nothing keeps the namespace any longer.
 bool defer_namespace_deletion(Call& call, const DeleteOptions& options, Value& doc, Plan& plan) {
-  if (!strategy_of(call.resource).empties_first) return false;
+  if (!strategy_of(call.resource).deletes_contents_first) return false;
   const auto ns = api::edit<api::corev1::Namespace>(doc);
   if (!ns.view().deleting()) {
     ns.metadata().set_deletion_timestamp(call.core.now());
@@ -136,9 +136,10 @@ Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options
   }
   set_collector_finalizers(strategy, options.propagation_policy, doc);
   const auto metadata = api::object_meta(doc);
-  const bool held = !metadata.finalizers().empty();
-  if (graceful == Graceful::no && held) mark_deleted(call, doc);
-  if (held || (graceful == Graceful::updated && metadata.deletion_grace_period_seconds() > 0)) {
+  const bool has_finalizers = !metadata.finalizers().empty();
+  if (graceful == Graceful::no && has_finalizers) mark_deleted(call, doc);
+  if (has_finalizers ||
+      (graceful == Graceful::updated && metadata.deletion_grace_period_seconds() > 0)) {
     defer_deletion(call, std::move(doc), plan);
     return {};
   }

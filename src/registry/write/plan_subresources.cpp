@@ -75,16 +75,16 @@ Result<void> bind_token(const Core& core, const Target& target,
                        "\" to pod running with different serviceaccount name.");
   }
   claims.node_name = pod.node_name();
-  if (const ItemPtr on = core.find("", "nodes", "", claims.node_name)) {
-    claims.node_uid = object_of(on)->uid();
+  if (const ItemPtr node_item = core.find("", "nodes", "", claims.node_name)) {
+    claims.node_uid = object_of(node_item)->uid();
   }
   return {};
 }
 
 // Returns the path of the replica count in the object behind a Scale.
 const std::vector<std::string>& replicas_path(const api::Resource& resource) {
-  static const std::vector<std::string> kTypical = {"spec", "replicas"};
-  return resource.custom ? resource.custom->spec_replicas : kTypical;
+  static const std::vector<std::string> kBuiltInPath = {"spec", "replicas"};
+  return resource.custom ? resource.custom->spec_replicas : kBuiltInPath;
 }
 
 }  // namespace

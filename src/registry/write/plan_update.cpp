@@ -19,23 +19,23 @@ namespace skiff::registry {
 namespace {
 
 // Members that are neither system data nor status.
-bool is_own_data(std::string_view member) {
+bool is_spec_member(std::string_view member) {
   return member != "metadata" && member != "status" && member != "kind" && member != "apiVersion";
 }
 
-bool own_data_differs(const Value& a, const Value& b) {
+bool spec_differs(const Value& a, const Value& b) {
   for (const api::Member& m : a.members()) {
-    if (is_own_data(m.name) && !(m.value == b[m.name])) return true;
+    if (is_spec_member(m.name) && !(m.value == b[m.name])) return true;
   }
   for (const api::Member& m : b.members()) {
-    if (is_own_data(m.name) && !a.has(m.name)) return true;
+    if (is_spec_member(m.name) && !a.has(m.name)) return true;
   }
   return false;
 }
 
 void keep(Value& doc, const Value& old, std::string_view member) {
-  if (const Value* was = old.find(member)) {
-    doc.set(member, *was);
+  if (const Value* previous = old.find(member)) {
+    doc.set(member, *previous);
   } else {
     doc.erase(member);
   }
@@ -45,12 +45,12 @@ void keep(Value& doc, const Value& old, std::string_view member) {
 // to change its grace period.
 void keep_system_fields(Value& doc, const Value& old) {
   Value& metadata = doc.member("metadata");
-  const Value& was = old["metadata"];
+  const Value& previous = old["metadata"];
   for (const std::string_view name : {"uid", "creationTimestamp", "generation", "resourceVersion"})
-    keep(metadata, was, name);
-  if (was.has("deletionTimestamp")) keep(metadata, was, "deletionTimestamp");
+    keep(metadata, previous, name);
+  if (previous.has("deletionTimestamp")) keep(metadata, previous, "deletionTimestamp");
   if (!metadata.has("deletionGracePeriodSeconds"))
-    keep(metadata, was, "deletionGracePeriodSeconds");
+    keep(metadata, previous, "deletionGracePeriodSeconds");
 }
 
 Result<void> check_name(const Target& target, const Value& doc) {
@@ -66,7 +66,7 @@ Result<void> check_name(const Target& target, const Value& doc) {
 
 void update_generation(const Strategy& strategy, Value& doc, const Value& old) {
   if (!strategy.has_generation && !strategy.raises_generation) return;
-  const bool changed = own_data_differs(doc, old);
+  const bool changed = spec_differs(doc, old);
   if (strategy.raises_generation ? strategy.raises_generation(doc, old, changed) : changed)
     edit_metadata(doc).set_generation(api::object_meta(old).generation() + 1);
 }
@@ -184,11 +184,11 @@ void take_spec_part(Value& doc, const Value& old, std::string_view subresource) 
 void check_ephemeral(api::corev1::Pod pod, api::corev1::Pod old, api::FieldErrors& problems) {
   std::map<std::string_view, api::corev1::EphemeralContainer> now;
   for (const auto c : pod.spec().ephemeral_containers()) now.emplace(c.name(), c);
-  for (const auto was : old.spec().ephemeral_containers()) {
-    const auto at = now.find(was.name());
-    if (at != now.end() && at->second == was) continue;
-    problems.forbidden("spec.ephemeralContainers", "existing ephemeral containers \"" + was.name() +
-                                                       "\" may not be " +
+  for (const auto previous : old.spec().ephemeral_containers()) {
+    const auto at = now.find(previous.name());
+    if (at != now.end() && at->second == previous) continue;
+    problems.forbidden("spec.ephemeralContainers", "existing ephemeral containers \"" +
+                                                       previous.name() + "\" may not be " +
                                                        (at == now.end() ? "removed" : "changed"));
   }
 }
@@ -217,7 +217,7 @@ Result<void> finish_subresource(Call& call, const Write&, Plan& plan) {
   } else {  // status and approval
     preserve_all_except(doc, old, "status");
     if (call.resource.custom) keep(doc, old, "metadata");
-    if (status_keeps_metadata(call.resource)) {
+    if (status_preserves_metadata(call.resource)) {
       for (const char* part :
            {"labels", "annotations", "finalizers", "ownerReferences", "deletionTimestamp"})
         keep(doc.member("metadata"), old["metadata"], part);
@@ -308,11 +308,11 @@ Result<void> replace(Call& call, Plan& plan) {
   const Value& doc = plan.document;
   const auto metadata = api::object_meta(doc);
   const store::Item& item = *plan.replaces;
-  const bool held =
-      !metadata.finalizers().empty() ||
-      (strategy.empties_first && !api::corev1::Namespace(doc).spec().finalizers().empty()) ||
-      metadata.deletion_grace_period_seconds() != 0;
-  if (metadata.has_deletion_timestamp() && !held) {
+  const bool deletion_blocked = !metadata.finalizers().empty() ||
+                                (strategy.deletes_contents_first &&
+                                 !api::corev1::Namespace(doc).spec().finalizers().empty()) ||
+                                metadata.deletion_grace_period_seconds() != 0;
+  if (metadata.has_deletion_timestamp() && !deletion_blocked) {
     if (strategy.on_erase) strategy.on_erase(call, doc);
     plan.ops.push_back(erase_op(call.resource, item, doc));
     plan.removed = true;
@@ -431,8 +431,9 @@ Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, 
     return errors::not_found(served, target.name);
   } else {
     const bool scale = target.subresource == "scale";
-    const ObjectPtr shown = object_of(scale ? scale_of(served, plan.replaces) : plan.replaces);
-    const Value& before = shown->root();
+    const ObjectPtr served_object =
+        object_of(scale ? scale_of(served, plan.replaces) : plan.replaces);
+    const Value& before = served_object->root();
     SKIFF_CHECK(offload([&] { return patch_document(target, *type, write, before, plan); }));
   }
   Value& doc = plan.document;

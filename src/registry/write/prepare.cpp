@@ -82,18 +82,18 @@ std::size_t size_of_work(const Core& core, const Write& write) {
   return amplifies ? std::max(bytes, kLargeWriteBytes) : bytes;
 }
 
-// Runs one or both halves of a plan, offloading their expensive steps if the write is large.
-enum class Half : std::uint8_t { draft, finish, both };
-Result<void> run_halves(Half half, Core& core, Write& write, const WriteContext& context,
+// Runs one or both phases of a plan, offloading their expensive steps if the write is large.
+enum class Phase : std::uint8_t { draft, finish, both };
+Result<void> run_phases(Phase phase, Core& core, Write& write, const WriteContext& context,
                         Plan& plan) {
-  if (half != Half::finish) SKIFF_CHECK(draft(core, write, context, plan));
-  return half == Half::draft ? Result<void>() : finish(core, write, context, plan);
+  if (phase != Phase::finish) SKIFF_CHECK(draft(core, write, context, plan));
+  return phase == Phase::draft ? Result<void>() : finish(core, write, context, plan);
 }
 
-Task<Result<void>> offload_halves(Half half, Core* core, Write* write, const WriteContext* context,
-                                  Plan* plan) {
+Task<Result<void>> offload_phases(Phase phase, Core* core, Write* write,
+                                  const WriteContext* context, Plan* plan) {
   return run_offloading(context->user ? tenant_of(context->user->name) : std::string(),
-                        [=] { return run_halves(half, *core, *write, *context, *plan); });
+                        [=] { return run_phases(phase, *core, *write, *context, *plan); });
 }
 
 Result<void> check_no_version(const Plan& plan) {
@@ -110,7 +110,7 @@ Task<Result<void>> prepare_with_admission(Core* core, Write* write, const WriteC
   SKIFF_CO_CHECK(co_await convert_replaced(core, write, plan));
   const bool large = size_of_work(*core, *write) >= kLargeWriteBytes;
   if (large) {
-    SKIFF_CO_CHECK(co_await offload_halves(Half::draft, core, write, context, plan));
+    SKIFF_CO_CHECK(co_await offload_phases(Phase::draft, core, write, context, plan));
   } else {
     SKIFF_CO_CHECK(draft(*core, *write, *context, *plan));
   }
@@ -118,7 +118,7 @@ Task<Result<void>> prepare_with_admission(Core* core, Write* write, const WriteC
   SKIFF_CO_CHECK(co_await run_mutating_admission(core, write, context, plan));
   if (!keys->empty()) *guard = co_await core->locks.lock(*keys);
   if (large || plan->document.footprint() >= kLargeWriteBytes) {
-    SKIFF_CO_CHECK(co_await offload_halves(Half::finish, core, write, context, plan));
+    SKIFF_CO_CHECK(co_await offload_phases(Phase::finish, core, write, context, plan));
   } else {
     SKIFF_CO_CHECK(finish(*core, *write, *context, *plan));
   }
@@ -133,10 +133,10 @@ Task<Result<void>> prepare_write(Core* core, Write* write, const WriteContext* c
                                  Plan* plan) {
   const std::size_t bytes = size_of_work(*core, *write);
   if (bytes >= kLargeWriteBytes) {
-    SKIFF_CO_CHECK(co_await offload_halves(Half::both, core, write, context, plan));
+    SKIFF_CO_CHECK(co_await offload_phases(Phase::both, core, write, context, plan));
   } else {
     if (core->work.add(bytes)) co_await yield();
-    SKIFF_CO_CHECK(run_halves(Half::both, *core, *write, *context, *plan));
+    SKIFF_CO_CHECK(run_phases(Phase::both, *core, *write, *context, *plan));
   }
   if (plan->validation.suspended) {
     SKIFF_CO_CHECK(co_await resume_validation(core, write, context, plan));
@@ -171,7 +171,7 @@ bool needs_external_admission(const Core& core, const Write& write) {
 }
 
 // Not a coroutine itself: every write passes here, and a frame is an allocation.
-Task<Result<void>> prepare(Batch* batch, Job* job, const std::vector<std::string>* keys) {
+Task<Result<void>> prepare(Batch* batch, PendingWrite* job, const std::vector<std::string>* keys) {
   Core* core = batch->core;
   Write& write = job->write;
   job->plan.charged_pod = job->charged_pod;

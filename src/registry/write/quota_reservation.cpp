@@ -1,7 +1,7 @@
 #include "write/quota_reservation.hpp"
 
-#include "write/allocations.hpp"
 #include "skiff/base/backoff.hpp"
+#include "write/allocations.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -30,9 +30,9 @@ Task<Result<void>> QuotaReservation::store(store::Author author) {
   ops[0].value = api::to_json(value);
   ops[0].expect = 0;
   ops[0].author = std::move(author);
-  const auto verdicts = co_await core_.store.commit(std::move(ops));
-  if (!verdicts[0]) co_return annotate(verdicts[0].error(), "failed to reserve quota");
-  revision_ = (*verdicts[0])->modified;
+  const auto results = co_await core_.store.commit(std::move(ops));
+  if (!results[0]) co_return annotate(results[0].error(), "failed to reserve quota");
+  revision_ = (*results[0])->modified;
   co_return Result<void>();
 }
 

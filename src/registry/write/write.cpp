@@ -16,20 +16,20 @@
 namespace skiff::registry {
 namespace {
 
-using Stage = Job::Stage;
+using Stage = PendingWrite::Stage;
 
 // On a single server, only a webhook or event expiry can win a race against a write: rare. Other
 // servers do so whenever they write the same object.
 constexpr int kMaxAttempts = 16;
 constexpr int kMaxSharedAttempts = 256;
-constexpr Duration kRaceWait = 2ms;
+constexpr Duration kConflictDelay = 2ms;
 
 Written write_result(const Target& target, const Plan& plan, const ItemPtr& item) {
   Written out;
   out.item = plan.render ? plan.render(target, item) : served_item(*target.resource, item);
   out.created = plan.created;
   out.removed = plan.removed;
-  out.returns_status = plan.removed && !returns_object(*target.resource);
+  out.returns_status = plan.removed && !delete_returns_object(*target.resource);
   return out;
 }
 
@@ -52,7 +52,7 @@ Written uncommitted(const Target& target, const Plan& plan) {
 }
 
 // Translates the store's error into upstream's message.
-Error to_api_error(const Core& core, const Job& job, const Error& error) {
+Error to_api_error(const Core& core, const PendingWrite& job, const Error& error) {
   const api::Resource& served = *job.write.target.resource;
   const std::string name(keys::name_of(job.key));
   switch (error.code) {
@@ -113,22 +113,23 @@ bool depends_on_state(const Error& error) {
 
 // With several servers, the store may have rejected a plan that was made from an outdated copy. It
 // has caught up since, so the next plan either succeeds or finds the true reason.
-bool should_plan_again(const Job& job, const Error& error) {
+bool should_plan_again(const PendingWrite& job, const Error& error) {
   if (error.code != Code::already_exists) return depends_on_state(error);
   return job.plan.name_generated || job.write.type != Write::Type::create;
 }
 
-void restore_request(Job& job) {
+void restore_request(PendingWrite& job) {
   if (job.write.type != Write::Type::patch) job.write.object = std::move(job.original);
   job.stage = Stage::waiting;
 }
 
 bool any_at(const Batch& batch, Stage stage) {
-  return std::ranges::any_of(batch.jobs, [&](const Job& job) { return job.stage == stage; });
+  return std::ranges::any_of(batch.jobs,
+                             [&](const PendingWrite& job) { return job.stage == stage; });
 }
 
 void fail_remaining(Batch& batch, const Error& error) {
-  for (Job& job : batch.jobs) {
+  for (PendingWrite& job : batch.jobs) {
     if (job.stage != Stage::done) job.result = error;
     job.stage = Stage::done;
   }
@@ -147,7 +148,7 @@ Error no_quorum() {
 
 bool needs_barrier(const Batch& batch) {
   if (batch.current) return false;
-  return std::ranges::any_of(batch.jobs, [&](const Job& job) {
+  return std::ranges::any_of(batch.jobs, [&](const PendingWrite& job) {
     if (job.stage != Stage::waiting) return job.stage == Stage::unconfirmed;
     // A dry run and a token request never commit. The commit of an eviction would not notice a
     // disruption budget that this server has not seen yet.
@@ -172,7 +173,7 @@ Task<void> catch_up(Batch* batch) {
     const Result<void> allowed = co_await recheck();
     if (!allowed) fail_remaining(*batch, allowed.error());
   }
-  for (Job& job : batch->jobs) {
+  for (PendingWrite& job : batch->jobs) {
     if (job.stage != Stage::unconfirmed) continue;
     if (job.admitted_at == batch->core->store.revision()) {
       job.stage = Stage::done;
@@ -188,7 +189,7 @@ Task<void> catch_up(Batch* batch) {
 std::vector<const Write*> unprepared_writes(const Batch& batch, AdmissionPlugin& plugin) {
   std::vector<const Write*> writes;
   if (std::ranges::count(batch.prepared, &plugin) > 0) return writes;
-  for (const Job& job : batch.jobs) {
+  for (const PendingWrite& job : batch.jobs) {
     if (job.stage == Stage::waiting && plugin.needs_preparation(job.write, batch.context)) {
       writes.push_back(&job.write);
     }
@@ -230,7 +231,7 @@ std::string key_of_new(const Write& write) {
 std::vector<std::string> select_round(Batch& batch) {
   std::vector<std::string> locked;
   std::set<std::string> seen;
-  for (Job& job : batch.jobs) {
+  for (PendingWrite& job : batch.jobs) {
     if (job.stage != Stage::waiting) continue;
     std::vector<std::string> keys = keys_to_lock(*batch.core, job.write);
     if (batch.jobs.size() == 1) {
@@ -238,11 +239,12 @@ std::vector<std::string> select_round(Batch& batch) {
       return keys;
     }
     std::string created = key_of_new(job.write);
-    const bool clash = seen.contains(created) ||
-                       std::ranges::any_of(keys, [&](const auto& k) { return seen.contains(k); });
-    if (!clash) job.stage = Stage::selected;
+    const bool conflicts = seen.contains(created) || std::ranges::any_of(keys, [&](const auto& k) {
+                             return seen.contains(k);
+                           });
+    if (!conflicts) job.stage = Stage::selected;
     for (std::string& k : keys) {
-      if (seen.insert(k).second && !clash) locked.push_back(std::move(k));
+      if (seen.insert(k).second && !conflicts) locked.push_back(std::move(k));
     }
     if (!created.empty()) seen.insert(std::move(created));
   }
@@ -250,7 +252,7 @@ std::vector<std::string> select_round(Batch& batch) {
 }
 
 // The one place where a write is answered without a commit.
-void end_planning(const Batch& batch, Job& job, const Result<void>& ready) {
+void end_planning(const Batch& batch, PendingWrite& job, const Result<void>& ready) {
   if (ready && !job.plan.ops.empty() && !job.plan.dry_run) {
     job.key = job.plan.ops.front().key;
     job.stage = Stage::planned;
@@ -265,26 +267,26 @@ void end_planning(const Batch& batch, Job& job, const Result<void>& ready) {
   job.plan = Plan();
 }
 
-// Turns a verdict into the job's result, or into another attempt.
-void conclude(Batch& batch, Job& job) {
+// Turns a commit result into the job's result, or into another attempt.
+void finish_attempt(Batch& batch, PendingWrite& job) {
   const Core& core = *batch.core;
   job.stage = Stage::done;
-  if (!job.verdict) {
+  if (!job.commit_result) {
     job.result = errors::internal("the commit was interrupted, and its outcome is not known");
     return;
   }
-  const Result<ItemPtr>& verdict = *job.verdict;
+  const Result<ItemPtr>& commit_result = *job.commit_result;
   // The store returns these only when the local copy has caught up with them.
-  if (verdict || depends_on_state(verdict.error())) batch.current = true;
-  if (verdict) {
-    job.result = write_result(job.write.target, job.plan, *verdict);
+  if (commit_result || depends_on_state(commit_result.error())) batch.current = true;
+  if (commit_result) {
+    job.result = write_result(job.write.target, job.plan, *commit_result);
     return;
   }
-  job.result = to_api_error(core, job, verdict.error());
+  job.result = to_api_error(core, job, commit_result.error());
   if (++job.attempts == (core.options.shared ? kMaxSharedAttempts : kMaxAttempts)) return;
   if (core.options.shared) {
-    if (should_plan_again(job, verdict.error())) restore_request(job);
-  } else if (should_retry(job.write, job.plan, verdict.error())) {
+    if (should_plan_again(job, commit_result.error())) restore_request(job);
+  } else if (should_retry(job.write, job.plan, commit_result.error())) {
     job.stage = Stage::waiting;
   }
 }
@@ -292,16 +294,16 @@ void conclude(Batch& batch, Job& job) {
 // Returns how long to wait before the next round.
 Duration end_round(Batch& batch) {
   int attempts = 0;
-  for (Job& job : batch.jobs) {
+  for (PendingWrite& job : batch.jobs) {
     if (job.stage != Stage::planned) continue;
-    conclude(batch, job);
+    finish_attempt(batch, job);
     if (job.stage == Stage::waiting) attempts = std::max(attempts, job.attempts);
-    job.verdict.reset();
+    job.commit_result.reset();
     job.plan = Plan();
   }
   batch.locks = {};
   // The write that won may not be durable yet, which takes long on a slow disk.
-  return attempts == 0 ? Duration::zero() : kRaceWait * (1 + attempts / 8);
+  return attempts == 0 ? Duration::zero() : kConflictDelay * (1 + attempts / 8);
 }
 
 Task<void> run_batch(BatchPtr batch) {
@@ -313,7 +315,7 @@ Task<void> run_batch(BatchPtr batch) {
     if (needs_preparation(*batch)) co_await prepare_admission(batch.get());
     const std::vector<std::string> keys = select_round(*batch);
     if (!keys.empty()) batch->locks = co_await core->locks.lock(keys);
-    for (Job& job : batch->jobs) {
+    for (PendingWrite& job : batch->jobs) {
       if (job.stage != Stage::selected) continue;
       Result<void> ready;
       try {
@@ -324,8 +326,8 @@ Task<void> run_batch(BatchPtr batch) {
       end_planning(*batch, job, ready);
     }
     if (any_at(*batch, Stage::planned)) co_await commit_round(batch);
-    const Duration pause = end_round(*batch);
-    if (pause > Duration::zero()) co_await core->env.clock->sleep_for(pause);
+    const Duration delay = end_round(*batch);
+    if (delay > Duration::zero()) co_await core->env.clock->sleep_for(delay);
   }
 }
 
@@ -339,14 +341,14 @@ Task<Result<Written>> only_result(BatchPtr batch) {
 Task<std::vector<Result<Written>>> write_concurrently(Core* core, std::vector<Write> writes,
                                                       WriteContext context) {
   std::map<std::string, BatchPtr> by_object;
-  std::vector<std::pair<const Batch*, std::size_t>> places;
+  std::vector<std::pair<const Batch*, std::size_t>> positions;
   for (Write& write : writes) {
     const std::vector<std::string> keys = keys_to_lock(*core, write);
     std::string key = keys.empty() ? key_of_new(write) : keys.front();
-    if (key.empty()) key = std::to_string(places.size());
+    if (key.empty()) key = std::to_string(positions.size());
     BatchPtr& batch = by_object[std::move(key)];
     if (!batch) batch = std::make_shared<Batch>(core, WriteContext(context));
-    places.emplace_back(batch.get(), batch->jobs.size());
+    positions.emplace_back(batch.get(), batch->jobs.size());
     batch->jobs.emplace_back(std::move(write));
   }
   TaskGroup group(core->env.executor);
@@ -355,7 +357,7 @@ Task<std::vector<Result<Written>>> write_concurrently(Core* core, std::vector<Wr
   }
   co_await wait_for_all(&group);
   std::vector<Result<Written>> results;
-  for (const auto& [batch, index] : places) results.push_back(batch->jobs[index].result);
+  for (const auto& [batch, index] : positions) results.push_back(batch->jobs[index].result);
   co_return results;
 }
 
@@ -380,11 +382,11 @@ Task<std::vector<Result<Written>>> write_many(Core* core, std::vector<Write> wri
   co_await run_batch(batch);
   std::vector<Result<Written>> results;
   results.reserve(batch->jobs.size());
-  for (Job& job : batch->jobs) results.push_back(std::move(job.result));
+  for (PendingWrite& job : batch->jobs) results.push_back(std::move(job.result));
   co_return results;
 }
 
-Task<Result<Listing>> remove_matching(Core* core, Target target, ListOptions which,
+Task<Result<Listing>> remove_matching(Core* core, Target target, ListOptions selectors,
                                       DeleteOptions options, WriteContext context) {
   if (!target.resource->allows(api::kDeleteCollection)) {
     co_return errors::method_not_allowed(*target.resource, "deletecollection");
@@ -396,9 +398,9 @@ Task<Result<Listing>> remove_matching(Core* core, Target target, ListOptions whi
   }
   Listing listing;
   if (converts_by_webhook(*target.resource)) {
-    SKIFF_CO_TRY(listing, co_await list_converted(core, target, which));
+    SKIFF_CO_TRY(listing, co_await list_converted(core, target, selectors));
   } else {
-    SKIFF_CO_TRY(listing, co_await read_list_at(core, target, which));
+    SKIFF_CO_TRY(listing, co_await read_list_at(core, target, selectors));
   }
   // A deletion copies its object several times, so a large collection is deleted in batches.
   constexpr std::size_t kBatchBytes = 4U << 20U;

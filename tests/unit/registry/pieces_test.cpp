@@ -49,7 +49,7 @@ TEST_CASE("objects are encoded with a gap for the revision") {
   std::string stored = e.json;
   stored.insert(e.slot, "42");
   CHECK(parse(stored)["metadata"]["resourceVersion"].as_string() == "42");
-  const Encoded again = reopen(stored);
+  const Encoded again = without_revision(stored);
   CHECK(again.json == e.json);
   CHECK(again.slot == e.slot);
   CHECK(parse(with_revision(stored, 1234))["metadata"]["resourceVersion"].as_string() == "1234");
@@ -79,7 +79,7 @@ TEST_CASE("continue tokens round-trip, and invalid ones are rejected") {
   CHECK(back->revision == 77);
   CHECK(back->after == token.after);
   CHECK(back->remaining == 12);
-  CHECK(back->begun == 1700000000);
+  CHECK(back->started_at == 1700000000);
   for (const char* bad : {"", "x", "s2", "s2.1.2", "s1.1.2.3.00", "s2.x.2.3.00", "s2.1.2.3.0",
                           "s2.1.2.3.zz", "s2.0.2.3.00", "s2.-7.2.3.00", "s2.1.2.x.00"}) {
     INFO(bad);
