@@ -15,9 +15,9 @@ Task<Result<scheduler::Explanation>> explain_pod(Env env, client::HttpClient* cl
                                                  api::NamespacedName pod);
 
 // "default/web is on node-1; placed now, it would go to node-2"
-std::string verdict_of(const scheduler::Explanation& explanation, const api::NamespacedName& pod);
+std::string summary_of(const scheduler::Explanation& explanation, const api::NamespacedName& pod);
 
-// The verdict and each node's result, as `skiff why -o json` prints them.
-api::Value document_of(const scheduler::Explanation& explanation, const api::NamespacedName& pod);
+// The summary and each node's result, as `skiff why -o json` prints them.
+api::Value to_document(const scheduler::Explanation& explanation, const api::NamespacedName& pod);
 
 }  // namespace skiff::diagnostics

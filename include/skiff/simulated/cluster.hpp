@@ -35,9 +35,9 @@ struct ClusterOptions {
   controllers::Options controllers;   // enabled controllers and their settings
   std::uint64_t seed = 1;
   bool real_time = false;
-  // Wraps a component's API client, for fault injection. `who` is "scheduler", a controller's
+  // Wraps a component's API client, for fault injection. `component` is "scheduler", a controller's
   // ServiceAccount ("deployment-controller"), or "" for the client that they share for reads.
-  std::function<std::unique_ptr<client::Client>(client::Client& api, const std::string& who)>
+  std::function<std::unique_ptr<client::Client>(client::Client& api, const std::string& component)>
       wrap_client;
 };
 
@@ -63,10 +63,10 @@ class Cluster {
   template <class T>
   T run(Task<T> task) {
     std::optional<T> out;
-    finish(keep(std::move(task), &out));
+    run_to_completion(store_result(std::move(task), &out));
     return std::move(*out);
   }
-  void run(Task<void> task) { finish(std::move(task)); }
+  void run(Task<void> task) { run_to_completion(std::move(task)); }
 
   // Applies every document of a YAML stream, as `kubectl apply --server-side` does. Waits until
   // CRDs in the stream are served. Stops at the first error, which names the object.
@@ -76,10 +76,10 @@ class Cluster {
 
  private:
   template <class T>
-  static Task<void> keep(Task<T> task, std::optional<T>* out) {
+  static Task<void> store_result(Task<T> task, std::optional<T>* out) {
     out->emplace(co_await std::move(task));
   }
-  void finish(Task<void> task);
+  void run_to_completion(Task<void> task);
   struct State;
   std::unique_ptr<State> state_;
 };

@@ -18,8 +18,8 @@ namespace skiff::simulated {
 
 // A range of durations. Each pod gets a deterministic value in it.
 struct DurationRange {
-  Duration least{};
-  Duration most{};
+  Duration min{};
+  Duration max{};
 };
 
 // The simulated lifecycle of the pods that this rule selects.

@@ -78,7 +78,7 @@ class DashboardBackend {
     SKIFF_CO_TRY(scheduler::Options options, process::load_scheduler_options(scheduler_config_));
     SKIFF_CO_TRY(const scheduler::Explanation e,
                  co_await diagnostics::explain_pod(env_, client_, std::move(options), pod));
-    co_return diagnostics::document_of(e, pod);
+    co_return diagnostics::to_document(e, pod);
   }
 
   Task<Result<Value>> diagnosis(Value request) {

@@ -25,12 +25,12 @@
 namespace skiff::diagnostics {
 namespace {
 
-sys::Finding finding(const char* what, const Result<void>& result, const char* lost) {
+sys::Finding finding(const char* what, const Result<void>& result, const char* impact) {
   sys::Finding f;
   f.what = what;
   f.ok = result.has_value();
   f.detail = result ? "works" : result.error().message;
-  if (!result) f.advice = lost;
+  if (!result) f.advice = impact;
   return f;
 }
 
@@ -81,7 +81,7 @@ void print_writes(const std::string& data_dir) {
                 data_dir.c_str());
     return;
   }
-  constexpr std::size_t kShown = 8;
+  constexpr std::size_t kMaxRows = 8;
   const store::WriteSummary& writes = *summary;
   std::printf("\nThe server has written %s to its database since it started",
               format_bytes(writes.bytes).c_str());
@@ -93,8 +93,8 @@ void print_writes(const std::string& data_dir) {
   std::uint64_t rest = 0;
   for (std::size_t i = 0; i < writes.records.size(); ++i) {
     const auto& [what, bytes] = writes.records[i];
-    if (i < kShown) std::printf("  %-40s %s\n", what.c_str(), format_bytes(bytes).c_str());
-    if (i >= kShown) rest += bytes;
+    if (i < kMaxRows) std::printf("  %-40s %s\n", what.c_str(), format_bytes(bytes).c_str());
+    if (i >= kMaxRows) rest += bytes;
   }
   if (rest > 0) std::printf("  %-40s %s\n", "other", format_bytes(rest).c_str());
 }

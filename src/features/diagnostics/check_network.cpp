@@ -69,14 +69,14 @@ Task<Result<void>> read(client::Client* client, Cluster* cluster) {
   co_return Result<void>();
 }
 
-struct CheckCounts {
+struct CheckResults {
   bool json = false;
-  std::size_t bad = 0;
+  std::size_t failures = 0;
   Value checks = Value::array();
   void report(bool ok, const std::string& text) {
     if (!json) std::printf("%-5s %s\n", ok ? "ok" : "MISS", cli::one_line(text).c_str());
     checks.push_back(Value::object({{"result", ok ? "pass" : "fail"}, {"detail", text}}));
-    if (!ok) ++bad;
+    if (!ok) ++failures;
   }
 };
 
@@ -114,7 +114,7 @@ std::string failure_of(const Cluster& cluster, corev1::Service service) {
   return std::to_string(pods) + " pods match, and none is ready";
 }
 
-void report_ingress(const Cluster& cluster, networkingv1::Ingress ingress, CheckCounts& tally) {
+void report_ingress(const Cluster& cluster, networkingv1::Ingress ingress, CheckResults& results) {
   std::string failure;
   for (const auto rule : ingress.spec().rules()) {
     for (const auto path : rule.http().paths()) {
@@ -144,46 +144,48 @@ void report_ingress(const Cluster& cluster, networkingv1::Ingress ingress, Check
     };
     failure = skiff::ingress::unsupported_with_backends(ingress, service_of).rejection_message();
   }
-  const std::string who = "Ingress " + ingress.key().to_string();
-  tally.report(failure.empty(),
-               failure.empty() ? who + " has ready backends" : who + ": " + failure);
+  const std::string subject = "Ingress " + ingress.key().to_string();
+  results.report(failure.empty(),
+                 failure.empty() ? subject + " has ready backends" : subject + ": " + failure);
 }
 
-void report_encryption(const Cluster& cluster, CheckCounts& tally) {
+void report_encryption(const Cluster& cluster, CheckResults& results) {
   const auto encrypts = [](const auto& node) {
     return node->annotations().contains(network::kKeyAnnotation);
   };
   if (std::ranges::none_of(cluster.nodes, encrypts)) return;
   for (const auto& node : cluster.nodes) {
-    tally.report(encrypts(node),
-                 "node " + node->name() +
-                     (encrypts(node) ? " encrypts pod traffic to other nodes"
-                                     : " cannot reach nodes that use WireGuard; start "
-                                       "it with --pod-network wireguard"));
+    results.report(encrypts(node),
+                   "node " + node->name() +
+                       (encrypts(node) ? " encrypts pod traffic to other nodes"
+                                       : " cannot reach nodes that use WireGuard; start "
+                                         "it with --pod-network wireguard"));
   }
 }
 
-void report_cluster(const Cluster& cluster, CheckCounts& tally) {
+void report_cluster(const Cluster& cluster, CheckResults& results) {
   for (const auto& node : cluster.nodes) {
     const std::string& range = node->spec().pod_cidr();
-    tally.report(
+    results.report(
         !range.empty(),
         "node " + node->name() + (range.empty() ? " has no pod CIDR" : " has pod CIDR " + range));
     if (node->annotations()["skiff.io/service-proxy"] == "userspace") {
-      tally.report(true, "node " + node->name() +
-                             " uses the userspace Service proxy: client IPs are not preserved");
+      results.report(true, "node " + node->name() +
+                               " uses the userspace Service proxy: client IPs are not preserved");
     }
   }
-  report_encryption(cluster, tally);
+  report_encryption(cluster, results);
   for (const auto& service : cluster.services) {
     const std::string reason = failure_of(cluster, *service);
-    const std::string who = "Service " + service->key().to_string();
-    tally.report(reason.empty(), reason.empty() ? who + " has endpoints" : who + ": " + reason);
-    const bool waits = service->spec().type() == corev1::ServiceType::kLoadBalancer &&
-                       service->status().load_balancer().ingress().empty();
-    if (waits) tally.report(false, who + " has no external address yet; see kubectl describe");
+    const std::string subject = "Service " + service->key().to_string();
+    results.report(reason.empty(),
+                   reason.empty() ? subject + " has endpoints" : subject + ": " + reason);
+    const bool pending = service->spec().type() == corev1::ServiceType::kLoadBalancer &&
+                         service->status().load_balancer().ingress().empty();
+    if (pending)
+      results.report(false, subject + " has no external address yet; see kubectl describe");
   }
-  for (const auto& ingress : cluster.ingresses) report_ingress(cluster, *ingress, tally);
+  for (const auto& ingress : cluster.ingresses) report_ingress(cluster, *ingress, results);
 }
 
 // "namespace/name:port"; the namespace may be left out.
@@ -220,12 +222,12 @@ std::uint16_t target_port(corev1::Service service, corev1::Pod pod, std::uint16_
 }
 
 void report_path(const Cluster& cluster, const std::string& from, const std::string& to,
-                 CheckCounts& tally) {
+                 CheckResults& results) {
   const EndpointRef source(from), destination(to);
   const auto sender = find_object(cluster.pods, source.ns, source.name);
   if (!sender && from != "outside") {
-    return tally.report(false,
-                        "there is no pod " + from + "; use \"outside\" for an external client");
+    return results.report(false,
+                          "there is no pod " + from + "; use \"outside\" for an external client");
   }
   const auto service = find_object(cluster.services, destination.ns, destination.name);
   Objects<corev1::Pod> targets;
@@ -233,11 +235,11 @@ void report_path(const Cluster& cluster, const std::string& from, const std::str
     targets = selected_pods(cluster, *service);
     const std::string reason = failure_of(cluster, *service);
     if (!reason.empty())
-      tally.report(false, "Service " + service->key().to_string() + ": " + reason);
+      results.report(false, "Service " + service->key().to_string() + ": " + reason);
   } else if (const auto pod = find_object(cluster.pods, destination.ns, destination.name)) {
     targets.push_back(pod);
   } else {
-    return tally.report(false, "there is neither a Service nor a pod " + to);
+    return results.report(false, "there is neither a Service nor a pod " + to);
   }
   const network::NamespaceLabels labels_of = [&](const std::string& ns) {
     return find_object(cluster.namespaces, "", ns)->labels();
@@ -246,35 +248,36 @@ void report_path(const Cluster& cluster, const std::string& from, const std::str
     network::Connection c{sender, pod, destination.port};
     if (service) c.port = target_port(*service, *pod, destination.port);
     const std::string reason = network::denial_reason(c, cluster.policies, labels_of);
-    const std::string way = from + " to " + pod->key().to_string();
-    tally.report(reason.empty(),
-                 reason.empty() ? way + ": not blocked by any NetworkPolicy" : way + ": " + reason);
+    const std::string path = from + " to " + pod->key().to_string();
+    results.report(reason.empty(), reason.empty() ? path + ": not blocked by any NetworkPolicy"
+                                                  : path + ": " + reason);
   }
 }
 
-Task<void> check(Env env, cli::ClusterSelector selector, std::vector<std::string> way, bool json,
-                 int* exit_code) {
+Task<void> check(Env env, cli::ClusterSelector selector, std::vector<std::string> endpoints,
+                 bool json, int* exit_code) {
   auto access = co_await cli::load_access(env, selector);
   Cluster cluster;
-  Result<void> known = access ? Result<void>() : Result<void>(access.error());
+  Result<void> loaded = access ? Result<void>() : Result<void>(access.error());
   if (access) {
     client::HttpClient client(env, std::move(*access));
-    known = co_await read(&client, &cluster);
+    loaded = co_await read(&client, &cluster);
   }
-  if (!known) {
-    std::fprintf(stderr, "skiff check network: %s\n", known.error().message.c_str());
+  if (!loaded) {
+    std::fprintf(stderr, "skiff check network: %s\n", loaded.error().message.c_str());
     *exit_code = 1;
     co_return;
   }
-  CheckCounts tally;
-  tally.json = json;
-  if (way.empty()) {
-    report_cluster(cluster, tally);
+  CheckResults results;
+  results.json = json;
+  if (endpoints.empty()) {
+    report_cluster(cluster, results);
   } else {
-    report_path(cluster, way[0], way[1], tally);
+    report_path(cluster, endpoints[0], endpoints[1], results);
   }
-  if (json) cli::print_json(Value::object({{"ok", tally.bad == 0}, {"checks", tally.checks}}));
-  if (tally.bad > 0) *exit_code = 1;
+  if (json)
+    cli::print_json(Value::object({{"ok", results.failures == 0}, {"checks", results.checks}}));
+  if (results.failures > 0) *exit_code = 1;
 }
 
 }  // namespace
@@ -292,15 +295,15 @@ int check_network_main(std::vector<std::string> args) {
     std::fprintf(stderr, "skiff check network: %s\n", valid.error().message.c_str());
     return 1;
   }
-  const bool wrong = !rest->empty() && rest->size() != 2;
-  if (help || wrong) {
+  const bool bad_usage = !rest->empty() && rest->size() != 2;
+  if (help || bad_usage) {
     std::fprintf(
-        wrong ? stderr : stdout,
+        bad_usage ? stderr : stdout,
         "usage: skiff check network            find problems with nodes, Services and Ingresses\n"
         "       skiff check network FROM TO    check whether a pod (or \"outside\") may reach a\n"
         "                                      pod or Service: NAMESPACE/NAME[:PORT]\n\n%s",
         flags.help().c_str());
-    return wrong ? 1 : 0;
+    return bad_usage ? 1 : 0;
   }
   int exit_code = 0;
   run_standalone([&](Env env) { return check(env, selector, *rest, output.json(), &exit_code); });

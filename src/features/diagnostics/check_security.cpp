@@ -20,10 +20,10 @@ namespace {
 
 using api::Value;
 
-enum class CheckStatus : std::uint8_t { pass, fail, none, manual };
+enum class CheckStatus : std::uint8_t { pass, fail, not_applicable, manual };
 
 struct Finding {
-  CheckStatus verdict = CheckStatus::fail;
+  CheckStatus status = CheckStatus::fail;
   std::string detail;
 };
 
@@ -37,21 +37,22 @@ struct Probe {
 
 using Check = Task<Finding> (*)(const Probe* probe);
 
-struct Row {
+struct Control {
   const char* id;
   const char* title;
   Check check;              // null: `reason` explains why there is no check
   const char* reason = "";  // starts with "?" if a manual check is needed
 };
 
-Finding evaluate(bool good, std::string detail) {
-  return {good ? CheckStatus::pass : CheckStatus::fail, std::move(detail)};
+Finding evaluate(bool passed, std::string detail) {
+  return {passed ? CheckStatus::pass : CheckStatus::fail, std::move(detail)};
 }
 
 // Checks that only the owner, which must be root or skiff's user, has access to the file.
 Finding check_file(const std::string& path, mode_t limit) {
   struct stat info {};
-  if (::stat(path.c_str(), &info) != 0) return {CheckStatus::none, path + " does not exist"};
+  if (::stat(path.c_str(), &info) != 0)
+    return {CheckStatus::not_applicable, path + " does not exist"};
   const mode_t mode = info.st_mode & 0777U;
   char text[8];
   std::snprintf(text, sizeof text, "%04o", mode);
@@ -64,7 +65,7 @@ Task<Finding> admin_config(const Probe* p) {
 }
 Task<Finding> ca_key(const Probe* p) { co_return check_file(p->data_dir + "/pki/ca.key", 0600); }
 Task<Finding> pki_directory(const Probe* p) { co_return check_file(p->data_dir + "/pki", 0700); }
-Task<Finding> audit_file(const Probe* p) {
+Task<Finding> audit_logging(const Probe* p) {
   const bool on = p->metrics.find("apiserver_audit_event_total") != std::string::npos;
   co_return evaluate(
       on, on ? "audit logging is enabled" : "audit logging is disabled by --audit-log-path none");
@@ -97,7 +98,8 @@ Task<Finding> anonymous_api(const Probe* p) {
 
 Task<Finding> anonymous_kubelet(const Probe* p) {
   const int status = co_await request_anonymously(p->env, "https://" + host_of(p) + ":10250/pods");
-  if (status == 0) co_return Finding{CheckStatus::none, "no kubelet is listening on port 10250"};
+  if (status == 0)
+    co_return Finding{CheckStatus::not_applicable, "no kubelet is listening on port 10250"};
   co_return evaluate(status == 401 || status == 403,
                      "an anonymous request returns " + std::to_string(status));
 }
@@ -147,9 +149,9 @@ Task<Finding> nodes_restricted(const Probe* p) {
 
 Task<Finding> secrets_encrypted(const Probe* p) {
   const std::string& kinds = p->encryption["kinds"].as_string();
-  const bool good = kinds.find("secrets") != std::string::npos;
-  co_return evaluate(
-      good, good ? kinds + " encrypted at rest, AES-256-GCM" : "Secrets are stored unencrypted");
+  const bool passed = kinds.find("secrets") != std::string::npos;
+  co_return evaluate(passed, passed ? kinds + " encrypted at rest, AES-256-GCM"
+                                    : "Secrets are stored unencrypted");
 }
 
 // Objects cannot be created in a missing namespace, and a pod needs its ServiceAccount.
@@ -170,7 +172,7 @@ constexpr const char* kOneProcess =
 constexpr const char* kNoEtcd =
     "state is stored in DATA_DIR/state.db, which is not exposed on any port";
 
-const Row kRows[] = {
+const Control kControls[] = {
     {"1.1.1-8", "Control plane manifests are owned by root", nullptr, kNoManifest},
     {"1.1.9-10", "Pod network configuration is owned by root", nullptr,
      "there are no configuration files"},
@@ -191,7 +193,7 @@ const Row kRows[] = {
     {"1.2.11", "Images are always pulled", nullptr, "? recommended if tenants share nodes"},
     {"1.2.12-13", "ServiceAccount and namespace admission is enabled", namespace_admission_enabled},
     {"1.2.15", "No profiling", profiling},
-    {"1.2.16-19", "Audit logs are written, rotated and retained", audit_file},
+    {"1.2.16-19", "Audit logs are written, rotated and retained", audit_logging},
     {"1.2.20", "Requests time out", nullptr, "after a minute, unless they are streams"},
     {"1.2.21-22", "ServiceAccount tokens are revocable and use their own key", nullptr,
      "the ServiceAccount is looked up for each request"},
@@ -203,7 +205,7 @@ const Row kRows[] = {
     {"2.1-7", "etcd", nullptr, kNoEtcd},
     {"3.1.1-3", "Users do not rely on client certificates", nullptr,
      "? OpenID Connect: --oidc-issuer-url or --authentication-config"},
-    {"3.2.1-2", "There is an audit policy", audit_file},
+    {"3.2.1-2", "There is an audit policy", audit_logging},
     {"4.1.1-10", "Kubelet file permissions are restricted", pki_directory},
     {"4.2.1-3", "The kubelet authenticates and authorizes requests", anonymous_kubelet},
     {"4.2.4", "The kubelet has no read-only port", read_only_port},
@@ -211,14 +213,14 @@ const Row kRows[] = {
      "certificates rotate automatically; the default seccomp profile is enabled"},
 };
 
-Task<Finding> run_check(const Row* row, const Probe* probe) {
-  if (row->check != nullptr) co_return co_await row->check(probe);
-  const std::string reason = row->reason;
+Task<Finding> run_check(const Control* control, const Probe* probe) {
+  if (control->check != nullptr) co_return co_await control->check(probe);
+  const std::string reason = control->reason;
   if (reason.starts_with("? ")) co_return Finding{CheckStatus::manual, reason.substr(2)};
-  co_return Finding{CheckStatus::none, reason};
+  co_return Finding{CheckStatus::not_applicable, reason};
 }
 
-Task<Result<void>> check_rows(Env env, std::string data_dir, bool json) {
+Task<Result<void>> check_controls(Env env, std::string data_dir, bool json) {
   SKIFF_CO_TRY(const auto client, co_await cli::connect_server(env, data_dir));
   Probe probe{env, data_dir, client.get(), "", Value()};
   http::ClientRequest request;
@@ -230,20 +232,23 @@ Task<Result<void>> check_rows(Env env, std::string data_dir, bool json) {
   if (encryption) probe.encryption = *encryption;
   std::size_t failed = 0;
   Value checks = Value::array();
-  for (const Row& row : kRows) {
-    const Finding finding = co_await run_check(&row, &probe);
-    const char* word = finding.verdict == CheckStatus::pass   ? "ok"
-                       : finding.verdict == CheckStatus::fail ? "FAIL"
-                       : finding.verdict == CheckStatus::none ? "-"
-                                                              : "CHECK";
-    if (finding.verdict == CheckStatus::fail) ++failed;
-    const char* result = finding.verdict == CheckStatus::pass   ? "pass"
-                         : finding.verdict == CheckStatus::fail ? "fail"
-                         : finding.verdict == CheckStatus::none ? "notApplicable"
-                                                                : "manual";
-    checks.push_back(Value::object(
-        {{"id", row.id}, {"name", row.title}, {"result", result}, {"detail", finding.detail}}));
-    if (!json) std::printf("%-5s %-17s %s: %s\n", word, row.id, row.title, finding.detail.c_str());
+  for (const Control& control : kControls) {
+    const Finding finding = co_await run_check(&control, &probe);
+    const char* label = finding.status == CheckStatus::pass             ? "ok"
+                        : finding.status == CheckStatus::fail           ? "FAIL"
+                        : finding.status == CheckStatus::not_applicable ? "-"
+                                                                        : "CHECK";
+    if (finding.status == CheckStatus::fail) ++failed;
+    const char* result = finding.status == CheckStatus::pass             ? "pass"
+                         : finding.status == CheckStatus::fail           ? "fail"
+                         : finding.status == CheckStatus::not_applicable ? "notApplicable"
+                                                                         : "manual";
+    checks.push_back(Value::object({{"id", control.id},
+                                    {"name", control.title},
+                                    {"result", result},
+                                    {"detail", finding.detail}}));
+    if (!json)
+      std::printf("%-5s %-17s %s: %s\n", label, control.id, control.title, finding.detail.c_str());
   }
   if (json) cli::print_json(Value::object({{"ok", failed == 0}, {"checks", checks}}));
   if (!json)
@@ -258,7 +263,7 @@ Task<Result<void>> check_rows(Env env, std::string data_dir, bool json) {
 
 int check_security(const std::string& data_dir, bool json) {
   return cli::run_command("check security",
-                          [&](Env env) { return check_rows(env, data_dir, json); });
+                          [&](Env env) { return check_controls(env, data_dir, json); });
 }
 
 }  // namespace skiff::diagnostics

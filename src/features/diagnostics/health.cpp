@@ -99,12 +99,12 @@ void check_server(const Value& server, Health& out) {
         {failure.as_string(),
          "the server retries automatically; skiff snapshot ls lists existing snapshots"});
   }
-  constexpr std::int64_t kNoticed = 250;
+  constexpr std::int64_t kSlowIterationMs = 250;
   // A long event loop iteration delays all requests.
-  const std::int64_t turn = server["longestTurnMs"].as_int();
-  if (turn < kNoticed) return;
+  const std::int64_t longest_ms = server["longestTurnMs"].as_int();
+  if (longest_ms < kSlowIterationMs) return;
   out.warnings.push_back({"server " + server["servedBy"].as_string() +
-                              " blocked its event loop for " + std::to_string(turn) +
+                              " blocked its event loop for " + std::to_string(longest_ms) +
                               " ms within the last minute, delaying responses",
                           "check the machine's load: the server needs up to one full CPU"});
 }
@@ -124,7 +124,7 @@ void add_moved_ports(Node node, Health& out) {
   }
 }
 
-std::string counted(std::size_t n, const char* what) {
+std::string count_text(std::size_t n, const char* what) {
   return std::to_string(n) + " " + what + (n == 1 ? "" : "s");
 }
 
@@ -165,7 +165,7 @@ Health cluster_health(const Value& server, const Value& nodes, const Workloads& 
     ready += api::is_ready(node) ? 1U : 0U;
     add_moved_ports(node, out);
   }
-  out.nodes = counted(api::corev1::NodeList(nodes).items().size(), "node") + ", " +
+  out.nodes = count_text(api::corev1::NodeList(nodes).items().size(), "node") + ", " +
               std::to_string(ready) + " ready";
   std::map<std::string, std::size_t> phases;
   for (const auto pod : pods) {
@@ -177,7 +177,7 @@ Health cluster_health(const Value& server, const Value& nodes, const Workloads& 
   for (const std::string& message : workloads.unreadable) {
     out.warnings.push_back({cli::one_line(message), "use credentials that can list them"});
   }
-  out.pods = counted(pods.size(), "pod");
+  out.pods = count_text(pods.size(), "pod");
   const char* separator = ": ";
   for (const auto& [phase, count] : phases) {
     out.pods += std::exchange(separator, ", ") + std::to_string(count) + " " + phase;

@@ -5,6 +5,7 @@
 #include <filesystem>
 
 #include "commands.hpp"
+#include "skiff/api/views/k3s.hpp"
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/cli/output_flag.hpp"
@@ -20,7 +21,7 @@ namespace {
 struct StatusArguments {
   cli::ClusterSelector cluster;
   cli::OutputFlag output;
-  std::vector<std::string> words;
+  std::vector<std::string> positional;
 };
 
 // Prints one line, whatever the arguments contain.
@@ -74,13 +75,12 @@ Task<void> print_manifests(client::HttpClient* client) {
   const auto list = co_await client->list(addons, all);
   if (!list || list->items.empty()) co_return;
   std::printf("\n%-20s %-8s %-8s %s\n", "MANIFEST", "APPLIED", "OBJECTS", "SOURCE");
-  for (const client::ObjectPtr& addon : list->items) {
-    const api::Value& status = (*addon)["status"];
-    const api::Value& applied = status["conditions"][std::size_t{0}];
-    print_line("{:<20} {:<8} {:<8} {}", addon->name(), applied["status"].as_string(),
-               status["objects"].size(), (*addon)["spec"]["source"].as_string());
-    const std::string& message = applied["message"].as_string();
-    if (!message.empty()) print_line("  {}", message);
+  for (const client::ObjectPtr& item : list->items) {
+    const api::k3sv1::Addon addon(item->root());
+    const auto applied = addon.status().conditions()[0];
+    print_line("{:<20} {:<8} {:<8} {}", addon.name(), applied.status(),
+               addon.status().objects().size(), addon.spec().source());
+    if (!applied.message().empty()) print_line("  {}", applied.message());
   }
 }
 
@@ -140,8 +140,8 @@ api::Value describe_health(const Result<Health>& health) {
 }
 
 // An agent's credentials give access only to its own Node.
-Task<Result<void>> show_agent_status(Env env, StatusArguments requested, std::string name) {
-  SKIFF_CO_TRY(const auto client, co_await cli::connect_member(env, requested.cluster));
+Task<Result<void>> show_agent_status(Env env, StatusArguments arguments, std::string name) {
+  SKIFF_CO_TRY(const auto client, co_await cli::connect_member(env, arguments.cluster));
   const client::Ref ref = client::resources::kNodes.at("", name);
   const auto node = co_await client->get(ref);
   if (!node && node.error().code == Code::not_found) {
@@ -159,20 +159,20 @@ Task<Result<void>> show_agent_status(Env env, StatusArguments requested, std::st
   co_return Result<void>();
 }
 
-Task<Result<void>> show_cluster_status(Env env, StatusArguments requested) {
-  SKIFF_CO_TRY(const auto client, co_await cli::connect_member(env, requested.cluster));
+Task<Result<void>> show_cluster_status(Env env, StatusArguments arguments) {
+  SKIFF_CO_TRY(const auto client, co_await cli::connect_member(env, arguments.cluster));
   SKIFF_CO_TRY(api::Value status,
                co_await cli::send_request(client.get(), http::Method::get, "/skiff/v1/status"));
   // The address that a local cluster's server reports exists only inside the cluster.
-  if (const auto target = requested.cluster.select();
+  if (const auto target = arguments.cluster.select();
       target && (target->local || target->of_root)) {
     for (api::Value& s : status.member("servers").mutable_items()) {
       s.set("address", client->access().server);
     }
   }
-  const bool json = requested.output.json();
+  const bool json = arguments.output.json();
   Result<Health> health = unavailable("the datastore has no quorum");
-  const std::string flags = requested.cluster.as_flags();
+  const std::string flags = arguments.cluster.as_flags();
   const bool readable = status["quorum"].as_bool() && status["ready"].as_bool(true);
   if (readable) {
     health = co_await read_health(env, client.get(), &status, flags);
@@ -191,52 +191,53 @@ Task<Result<void>> show_cluster_status(Env env, StatusArguments requested) {
   co_return Result<void>();
 }
 
-Task<Result<void>> show_status(Env env, StatusArguments requested) {
-  SKIFF_CO_CHECK(requested.output.check());
-  if (!requested.words.empty()) SKIFF_CO_CHECK(requested.cluster.set_name(requested.words[0]));
-  const Result<cli::ClusterTarget> selected = requested.cluster.select();
-  const Result<cli::ClusterTarget> own = requested.cluster.select_data_dir();
+Task<Result<void>> show_status(Env env, StatusArguments arguments) {
+  SKIFF_CO_CHECK(arguments.output.check());
+  if (!arguments.positional.empty())
+    SKIFF_CO_CHECK(arguments.cluster.set_name(arguments.positional[0]));
+  const Result<cli::ClusterTarget> selected = arguments.cluster.select();
+  const Result<cli::ClusterTarget> own = arguments.cluster.select_data_dir();
   const std::string data_dir = own && !own->local ? own->data_dir : "";
   std::error_code ec;
-  Result<void> shown;
-  if (selected && !selected->data_dir.empty() && !requested.output.json() &&
+  Result<void> result;
+  if (selected && !selected->data_dir.empty() && !arguments.output.json() &&
       std::filesystem::exists(selected->data_dir + "/agent.json", ec)) {
     const std::string name = process::NodeRecord::read(selected->data_dir).node_name;
-    shown = co_await show_agent_status(env, requested, name);
+    result = co_await show_agent_status(env, arguments, name);
   } else {
-    shown = co_await show_cluster_status(env, requested);
+    result = co_await show_cluster_status(env, arguments);
   }
   const std::string cause = data_dir.empty() ? "" : process::last_start_error(data_dir);
   // A server that answers is running, whatever happened to another process.
   const bool is_agent = std::filesystem::exists(data_dir + "/agent.json", ec);
-  if (cause.empty() || (shown && !is_agent)) co_return shown;
+  if (cause.empty() || (result && !is_agent)) co_return result;
   co_return unavailable(cause);
 }
 
 }  // namespace
 
 int status_main(std::vector<std::string> args) {
-  StatusArguments requested;
+  StatusArguments arguments;
   bool help = false;
   cli::Flags flags;
-  requested.cluster.add_flags(flags);
+  arguments.cluster.add_flags(flags);
   flags.add("help", &help, "", "show this help", 'h');
-  requested.output.add_to(flags);
-  auto words = flags.parse(args);
-  if (!words) {
-    std::fprintf(stderr, "skiff status: %s\n", words.error().message.c_str());
+  arguments.output.add_to(flags);
+  auto positional = flags.parse(args);
+  if (!positional) {
+    std::fprintf(stderr, "skiff status: %s\n", positional.error().message.c_str());
     return 1;
   }
-  if (help || words->size() > 1) {
+  if (help || positional->size() > 1) {
     std::fprintf(help ? stdout : stderr,
                  "usage: skiff status [NAME]      show cluster health, with a remedy for each "
                  "warning\n\nFlags:\n%s",
                  flags.help().c_str());
     return help ? 0 : 1;
   }
-  requested.words = std::move(*words);
+  arguments.positional = std::move(*positional);
   return cli::run_command("status",
-                          [&](Env env) { return show_status(env, std::move(requested)); });
+                          [&](Env env) { return show_status(env, std::move(arguments)); });
 }
 
 }  // namespace skiff::diagnostics

@@ -46,7 +46,7 @@ class Bundle {
   explicit Bundle(int fd) : archive_(archive_write_new()) {
     archive_write_add_filter_gzip(archive_);
     archive_write_set_format_pax_restricted(archive_);
-    good_ = archive_write_open_fd(archive_, fd) == ARCHIVE_OK;
+    ok_ = archive_write_open_fd(archive_, fd) == ARCHIVE_OK;
   }
   ~Bundle() { archive_write_free(archive_); }
   Bundle(const Bundle&) = delete;
@@ -58,14 +58,14 @@ class Bundle {
     archive_entry_set_size(entry, static_cast<la_int64_t>(text.size()));
     archive_entry_set_filetype(entry, AE_IFREG);
     archive_entry_set_perm(entry, 0600);
-    good_ = good_ && archive_write_header(archive_, entry) == ARCHIVE_OK &&
-            archive_write_data(archive_, text.data(), text.size()) ==
-                static_cast<la_ssize_t>(text.size());
+    ok_ = ok_ && archive_write_header(archive_, entry) == ARCHIVE_OK &&
+          archive_write_data(archive_, text.data(), text.size()) ==
+              static_cast<la_ssize_t>(text.size());
     archive_entry_free(entry);
   }
   Result<void> close() {
-    good_ = archive_write_close(archive_) == ARCHIVE_OK && good_;
-    if (good_) return {};
+    ok_ = archive_write_close(archive_) == ARCHIVE_OK && ok_;
+    if (ok_) return {};
     const char* reason = archive_error_string(archive_);
     return Error{Code::unavailable,
                  reason != nullptr ? reason : "failed to write the support bundle"};
@@ -73,7 +73,7 @@ class Bundle {
 
  private:
   archive* archive_;
-  bool good_ = true;
+  bool ok_ = true;
 };
 
 // "/apis/apps/v1/deployments" -> "apps-v1-deployments"
@@ -88,7 +88,7 @@ std::string name_of(std::string path) {
   return path;
 }
 
-std::string machine() {
+std::string host_checks() {
   std::string out;
   for (const sys::Finding& f : sys::check_host()) {
     out += (f.ok ? "ok    " : "MISS  ") + f.what + ": " + f.detail + '\n';
@@ -107,7 +107,7 @@ std::string journal() {
   return "unavailable: " + result.error().message + "\n";
 }
 
-Task<std::string> text_at(client::HttpClient* client, std::string path) {
+Task<std::string> get_text(client::HttpClient* client, std::string path) {
   http::ClientRequest request;
   request.url = std::move(path);
   request.timeout = 30s;
@@ -115,20 +115,20 @@ Task<std::string> text_at(client::HttpClient* client, std::string path) {
   co_return response ? response->body : "unavailable: " + response.error().message + "\n";
 }
 
-Task<Result<void>> collect(Env env, SupportArguments requested) {
-  SKIFF_CO_CHECK(requested.cluster.select());
+Task<Result<void>> collect(Env env, SupportArguments arguments) {
+  SKIFF_CO_CHECK(arguments.cluster.select());
   // It has the cluster's objects and the service's log, which other local users may not read.
   const UniqueFd file(
-      ::open(requested.output.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
-  if (!file) co_return errno_error(errno, "failed to create " + requested.output);
+      ::open(arguments.output.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
+  if (!file) co_return errno_error(errno, "failed to create " + arguments.output);
   Bundle bundle(file.get());
-  bundle.add("machine.txt", machine());
+  bundle.add("machine.txt", host_checks());
   bundle.add("journal.txt", journal());
   // The bundle is most useful when the server is down, so continue without it.
-  const auto client = co_await cli::connect_remote(env, requested.cluster);
+  const auto client = co_await cli::connect_remote(env, arguments.cluster);
   if (client) {
     for (const char* path : kTexts) {
-      const std::string text = co_await text_at(client->get(), path);
+      const std::string text = co_await get_text(client->get(), path);
       bundle.add(name_of(path) + ".txt", text);
     }
     for (const char* path : kDocuments) {
@@ -146,19 +146,19 @@ Task<Result<void>> collect(Env env, SupportArguments requested) {
       "The bundle contains node and workload state, metrics and logs. Secrets, ConfigMaps, "
       "environment\n"
       "variable values, arguments and annotations are omitted. Review it before you share it.\n",
-      requested.output.c_str());
+      arguments.output.c_str());
   co_return Result<void>();
 }
 
 }  // namespace
 
 int support_main(std::vector<std::string> args) {
-  SupportArguments requested;
-  requested.output = "skiff-support.tar.gz";
+  SupportArguments arguments;
+  arguments.output = "skiff-support.tar.gz";
   bool help = false;
   cli::Flags flags;
-  requested.cluster.add_flags(flags);
-  flags.add("output", &requested.output, "FILE", "output file (default skiff-support.tar.gz)", 'o');
+  arguments.cluster.add_flags(flags);
+  flags.add("output", &arguments.output, "FILE", "output file (default skiff-support.tar.gz)", 'o');
   flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
   if (!rest || !rest->empty() || help) {
@@ -168,7 +168,7 @@ int support_main(std::vector<std::string> args) {
                  flags.help().c_str());
     return help ? 0 : 1;
   }
-  return cli::run_command("support", [requested](Env env) { return collect(env, requested); });
+  return cli::run_command("support", [arguments](Env env) { return collect(env, arguments); });
 }
 
 }  // namespace skiff::diagnostics

@@ -42,7 +42,7 @@ std::string scores_text(const NodeReport& node) {
 }
 
 void print(const Explanation& e, const api::NamespacedName& pod) {
-  fmt::print("{} ({}).\n\n", cli::one_line(verdict_of(e, pod)), e.scheduler);
+  fmt::print("{} ({}).\n\n", cli::one_line(summary_of(e, pod)), e.scheduler);
   std::size_t width = 4;
   for (const NodeReport& node : e.nodes) width = std::max(width, node.node.size());
   fmt::print("{:<{}}  {:<5}  {}\n", "NODE", width, "SCORE", "WHY");
@@ -62,23 +62,24 @@ void print(const Explanation& e, const api::NamespacedName& pod) {
   }
 }
 
-Task<Result<void>> run_why(Env env, WhyArguments q) {
-  SKIFF_CO_CHECK(q.output.check());
-  SKIFF_CO_TRY(scheduler::Options options, process::load_scheduler_options(q.scheduler_config));
-  auto access = co_await cli::load_access(env, q.cluster);
+Task<Result<void>> run_why(Env env, WhyArguments arguments) {
+  SKIFF_CO_CHECK(arguments.output.check());
+  SKIFF_CO_TRY(scheduler::Options options,
+               process::load_scheduler_options(arguments.scheduler_config));
+  auto access = co_await cli::load_access(env, arguments.cluster);
   if (!access) co_return access.error();
-  if (q.pod.ns.empty()) q.pod.ns = access->ns.empty() ? "default" : access->ns;
+  if (arguments.pod.ns.empty()) arguments.pod.ns = access->ns.empty() ? "default" : access->ns;
   client::HttpClient client(env, std::move(*access));
   SKIFF_CO_TRY(const Explanation explanation,
-               co_await explain_pod(env, &client, std::move(options), q.pod));
-  if (q.output.json()) cli::print_json(document_of(explanation, q.pod));
-  if (!q.output.json()) print(explanation, q.pod);
+               co_await explain_pod(env, &client, std::move(options), arguments.pod));
+  if (arguments.output.json()) cli::print_json(to_document(explanation, arguments.pod));
+  if (!arguments.output.json()) print(explanation, arguments.pod);
   co_return Result<void>();
 }
 
 }  // namespace
 
-std::string verdict_of(const Explanation& e, const api::NamespacedName& pod) {
+std::string summary_of(const Explanation& e, const api::NamespacedName& pod) {
   if (!e.gated_reason.empty())
     return pod.to_string() + " is blocked from scheduling: " + e.gated_reason;
   const auto best = std::ranges::max_element(e.nodes, {}, [](const NodeReport& node) {
@@ -90,7 +91,7 @@ std::string verdict_of(const Explanation& e, const api::NamespacedName& pod) {
   return pod.to_string() + " is on " + e.node + "; if recreated now, it " + now;
 }
 
-Value document_of(const scheduler::Explanation& e, const api::NamespacedName& pod) {
+Value to_document(const scheduler::Explanation& e, const api::NamespacedName& pod) {
   Value nodes = Value::array();
   for (const scheduler::NodeReport& node : e.nodes) {
     Value one = Value::object({{"node", node.node}, {"total", node.total}});
@@ -108,7 +109,7 @@ Value document_of(const scheduler::Explanation& e, const api::NamespacedName& po
     }
     nodes.push_back(std::move(one));
   }
-  Value out = Value::object({{"verdict", verdict_of(e, pod)}, {"scheduler", e.scheduler}});
+  Value out = Value::object({{"verdict", summary_of(e, pod)}, {"scheduler", e.scheduler}});
   out.set("node", e.node);
   out.set("heldBy", e.gated_reason);
   out.set("nodes", std::move(nodes));
@@ -132,13 +133,13 @@ Task<Result<Explanation>> explain_pod(Env env, client::HttpClient* client,
 }
 
 int why_main(std::vector<std::string> args) {
-  WhyArguments q;
+  WhyArguments arguments;
   bool help = false;
   cli::Flags flags;
-  flags.add("namespace", &q.pod.ns, "NS", "the pod's namespace", 'n');
-  q.cluster.add_flags(flags);
-  q.output.add_to(flags);
-  flags.add("scheduler-config", &q.scheduler_config, "FILE",
+  flags.add("namespace", &arguments.pod.ns, "NS", "the pod's namespace", 'n');
+  arguments.cluster.add_flags(flags);
+  arguments.output.add_to(flags);
+  flags.add("scheduler-config", &arguments.scheduler_config, "FILE",
             "KubeSchedulerConfiguration file that the server uses, if any");
   flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
@@ -154,8 +155,8 @@ int why_main(std::vector<std::string> args) {
                  flags.help().c_str());
     return help ? 0 : 1;
   }
-  q.pod.name = rest->front();
-  return cli::run_command("why", [&](Env env) { return run_why(env, std::move(q)); });
+  arguments.pod.name = rest->front();
+  return cli::run_command("why", [&](Env env) { return run_why(env, std::move(arguments)); });
 }
 
 }  // namespace skiff::diagnostics

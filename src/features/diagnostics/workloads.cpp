@@ -19,7 +19,7 @@ using api::Value;
 namespace corev1 = api::corev1;
 
 // A pod may take this long to start, to become ready or to stop before that counts as a problem.
-constexpr std::chrono::seconds kSettleTime = 30s;
+constexpr std::chrono::seconds kTransitionTime = 30s;
 // A container that has crashed counts as broken until it has run for this long.
 constexpr std::chrono::seconds kRecoveryTime = 2min;
 
@@ -41,8 +41,8 @@ std::string pull_failure_cause(const std::string& message) {
 
 class Diagnosis {
  public:
-  explicit Diagnosis(const Workloads& workloads) : in_(workloads) {
-    for (const auto event : corev1::EventList(in_.events).items()) {
+  explicit Diagnosis(const Workloads& workloads) : workloads_(workloads) {
+    for (const auto event : corev1::EventList(workloads_.events).items()) {
       const Value*& latest = warnings_[event.involved_object().uid()];
       if (latest == nullptr || corev1::Event(*latest).last_timestamp() <= event.last_timestamp()) {
         latest = &event.json();
@@ -57,7 +57,7 @@ class Diagnosis {
   std::vector<WorkloadProblem> run() {
     check_pods();
     check_controllers();
-    for (const auto claim : corev1::PersistentVolumeClaimList(in_.claims).items()) {
+    for (const auto claim : corev1::PersistentVolumeClaimList(workloads_.claims).items()) {
       const auto missing = api::find_condition(claim.status(), wellknown::local_path::kDataMissing);
       if (missing.is_set()) {
         add("", "persistentvolumeclaims", "pvc", claim.metadata(),
@@ -70,13 +70,13 @@ class Diagnosis {
       add("", "persistentvolumeclaims", "pvc", claim.metadata(),
           {phase, "has no volume: " + (phase == "Lost" ? "it was deleted" : event.message())});
     }
-    return std::move(out_);
+    return std::move(problems_);
   }
 
  private:
   bool older_than(const std::string& time, std::chrono::seconds age) const {
     const auto parsed = parse_clamped_time(time);
-    return parsed && in_.now - *parsed > age;
+    return parsed && workloads_.now - *parsed > age;
   }
 
   corev1::Event warning_of(api::metav1::ObjectMeta object) const {
@@ -97,16 +97,16 @@ class Diagnosis {
     return "";
   }
 
-  static std::string address_of(api::metav1::ObjectMeta object) {
+  static std::string kubectl_arguments(api::metav1::ObjectMeta object) {
     return "-n " + cli::shell_word(object.namespace_()) + " " + cli::shell_word(object.name());
   }
 
   void add(const char* group, const char* resource, const std::string& kind,
            api::metav1::ObjectMeta object, Symptom symptom) {
     if (symptom.advice.empty()) {
-      symptom.advice = "skiff kubectl describe " + kind + " " + address_of(object);
+      symptom.advice = "skiff kubectl describe " + kind + " " + kubectl_arguments(object);
     }
-    out_.push_back(
+    problems_.push_back(
         {group, resource, object.namespace_(), object.name(), symptom.reason,
          cli::one_line(kind + " " + object.namespace_() + "/" + object.name() + " " + symptom.text),
          cli::one_line(symptom.advice)});
@@ -127,15 +127,16 @@ class Diagnosis {
                            !older_than(c.state().running().started_at(), kRecoveryTime) &&
                            (c.restart_count() > 1 || exit.reason() == "OOMKilled");
     if (reason == "CrashLoopBackOff" || (terminated && exit.exit_code() != 0) || restarted) {
-      const std::string who = (init ? "init container " : "container ") + c.name();
+      const std::string container = (init ? "init container " : "container ") + c.name();
       if (exit.reason() == "OOMKilled") {
-        return Symptom{"OOMKilled", "ran out of memory: " + who + " was OOMKilled",
+        return Symptom{"OOMKilled", "ran out of memory: " + container + " was OOMKilled",
                        "raise its memory limit; skiff kubectl describe pod " +
-                           address_of(pod.metadata()) + " shows the current one"};
+                           kubectl_arguments(pod.metadata()) + " shows the current one"};
       }
       const bool loops = !terminated || c.restart_count() > 0;
       std::string text = loops ? "is in CrashLoopBackOff" : "failed";
-      if (exit.is_set()) text += fmt::format(": {} exited with code {}", who, exit.exit_code());
+      if (exit.is_set())
+        text += fmt::format(": {} exited with code {}", container, exit.exit_code());
       if (exit.reason() == "StartError") return Symptom{"StartError", text + ": " + exit.message()};
       // A container that fails by itself also fails its probes, but not with these exit codes.
       const bool stopped = exit.exit_code() == 0 || exit.exit_code() > 128;
@@ -143,7 +144,7 @@ class Diagnosis {
       if (!probe.empty()) text += " after: " + probe;
       return Symptom{loops ? "CrashLoopBackOff" : "Error", text,
                      fmt::format("skiff kubectl logs {}{}{}", restarted ? "-p " : "",
-                                 address_of(pod.metadata()),
+                                 kubectl_arguments(pod.metadata()),
                                  c.name().empty() ? "" : " -c " + cli::shell_word(c.name()))};
     }
     if (reason == "ErrImagePull" || reason == "ImagePullBackOff" || reason == "ErrImageNeverPull" ||
@@ -165,7 +166,7 @@ class Diagnosis {
     const corev1::Event event = warning_of(pod.metadata());
     const std::string cause = event.is_set() ? ": " + event.message() : "";
     if (pod.metadata().has_deletion_timestamp()) {
-      if (!older_than(pod.metadata().deletion_timestamp(), kSettleTime)) return {};
+      if (!older_than(pod.metadata().deletion_timestamp(), kTransitionTime)) return {};
       return Symptom{"Terminating", "is still terminating after its grace period"};
     }
     if (status.phase() == "Succeeded") return {};
@@ -183,10 +184,10 @@ class Diagnosis {
       const std::string& message = scheduled.message();
       return Symptom{"Unschedulable",
                      "is unschedulable: " + message.substr(0, message.find(" preemption: ")),
-                     "skiff why " + address_of(pod.metadata())};
+                     "skiff why " + kubectl_arguments(pod.metadata())};
     }
     if (api::is_ready(pod)) return {};
-    const bool late = older_than(pod.metadata().creation_timestamp(), kSettleTime);
+    const bool late = older_than(pod.metadata().creation_timestamp(), kTransitionTime);
     if (status.phase() == "Pending") {
       const bool blocked = event.is_set() && event.reason().starts_with("Failed") &&
                            event.reason() != "FailedScheduling";
@@ -199,8 +200,8 @@ class Diagnosis {
   }
 
   void check_pods() {
-    std::map<std::string, std::pair<std::size_t, int>> groups;  // index in out_, further pods
-    for (const auto pod : corev1::PodList(in_.pods).items()) {
+    std::map<std::string, std::pair<std::size_t, int>> groups;  // index in problems_, further pods
+    for (const auto pod : corev1::PodList(workloads_.pods).items()) {
       const auto owner = pod.metadata().owner_references()[0];
       // A Job retries its failed pods, and reports when it gives up.
       if (owner.kind() == "Job" && pod.status().phase() == "Failed") continue;
@@ -208,7 +209,7 @@ class Diagnosis {
       if (!symptom) continue;
       if (owner.is_set()) {
         const auto [group, first] =
-            groups.try_emplace(owner.uid() + symptom->reason, out_.size(), 0);
+            groups.try_emplace(owner.uid() + symptom->reason, problems_.size(), 0);
         group->second.second += first ? 0 : 1;
         if (!first) continue;
       }
@@ -216,12 +217,13 @@ class Diagnosis {
     }
     for (const auto& [key, group] : groups) {
       if (group.second == 0) continue;
-      out_[group.first].what += fmt::format(" (and {} more of the same workload)", group.second);
+      problems_[group.first].what +=
+          fmt::format(" (and {} more of the same workload)", group.second);
     }
   }
 
   void check_controllers() {
-    for (const auto set : api::appsv1::ReplicaSetList(in_.replica_sets).items()) {
+    for (const auto set : api::appsv1::ReplicaSetList(workloads_.replica_sets).items()) {
       if (!api::is_condition_true(set, "ReplicaFailure")) continue;
       const auto failure = api::find_condition(set.status(), "ReplicaFailure");
       const auto owner = set.metadata().owner_references()[0];
@@ -236,17 +238,17 @@ class Diagnosis {
       add(group, resource, kind, object,
           {"FailedCreate", "cannot create pods: " + event.message()});
     };
-    for (const auto set : api::appsv1::StatefulSetList(in_.stateful_sets).items()) {
+    for (const auto set : api::appsv1::StatefulSetList(workloads_.stateful_sets).items()) {
       check_creation("apps", "statefulsets", "statefulset", set.metadata(),
                      set.status().replicas() < set.spec().replicas());
     }
-    for (const auto set : api::appsv1::DaemonSetList(in_.daemon_sets).items()) {
+    for (const auto set : api::appsv1::DaemonSetList(workloads_.daemon_sets).items()) {
       const auto status = set.status();
       check_creation("apps", "daemonsets", "daemonset", set.metadata(),
                      status.current_number_scheduled() < status.desired_number_scheduled() ||
                          status.observed_generation() < set.metadata().generation());
     }
-    for (const auto job : api::batchv1::JobList(in_.jobs).items()) {
+    for (const auto job : api::batchv1::JobList(workloads_.jobs).items()) {
       if (api::is_condition_true(job, "Failed")) {
         const auto failed = api::find_condition(job.status(), "Failed");
         add("batch", "jobs", "job", job.metadata(),
@@ -260,10 +262,10 @@ class Diagnosis {
     }
   }
 
-  const Workloads& in_;
+  const Workloads& workloads_;
   std::map<std::string, const Value*> warnings_;  // the latest warning Event by object UID
   std::multimap<std::string, corev1::Event> failed_probes_;  // Events by pod UID
-  std::vector<WorkloadProblem> out_;
+  std::vector<WorkloadProblem> problems_;
 };
 
 }  // namespace

@@ -73,13 +73,13 @@ struct ApiFlags {
   std::string cert_dir = "/var/run/kubernetes";
   std::string certificate;
   std::string key;
-  std::string verify_with;  // --service-account-key-file: the public half of the signing key
+  std::string verification_key;  // --service-account-key-file: the public half of the signing key
   std::string feature_gates;
   std::string ignored;
   bool help = false;
 };
 
-// Flags that suites pass and that change nothing a test could see here.
+// Flags that test suites pass, and that have no observable effect here.
 constexpr const char* kIgnored[] = {"advertise-address",
                                     "allow-privileged",
                                     "anonymous-auth",
@@ -118,7 +118,7 @@ void add_api_flags(cli::Flags& f, ApiFlags& a, process::ServerOptions& o) {
         "issuer (iss claim) of ServiceAccount tokens");
   f.add("service-account-signing-key-file", &o.provided.service_account_key, "FILE",
         "private key that signs ServiceAccount tokens");
-  f.add("service-account-key-file", &a.verify_with, "FILE",
+  f.add("service-account-key-file", &a.verification_key, "FILE",
         "key that verifies ServiceAccount tokens");
   f.add("feature-gates", &a.feature_gates, "NAME=BOOL,...",
         "feature gates cannot be switched; a warning names those that differ from the default");
@@ -140,7 +140,7 @@ Result<void> check_flags(const ApiFlags& a) {
   return {};
 }
 
-// The directory that our own etcd keeps for us; empty: it is a real one.
+// Returns the data directory of skiff's fake etcd, or "" for a real etcd.
 Task<std::string> query_etcd(Env env, std::string url) {
   http::Client client(env);
   http::ClientRequest request;
@@ -264,9 +264,9 @@ int kube_apiserver_main(std::vector<std::string> args) {
     std::printf("skiff envtest's kube-apiserver\n\n%s", flags.help().c_str());
     return 0;
   }
-  Result<void> good = check_flags(a);
-  if (good) good = choose_store(a, o);
-  if (!good) return fail_program("kube-apiserver", good.error().message);
+  Result<void> valid = check_flags(a);
+  if (valid) valid = choose_store(a, o);
+  if (!valid) return fail_program("kube-apiserver", valid.error().message);
   o.provided.certificate = a.certificate.empty() ? a.cert_dir + "/apiserver.crt" : a.certificate;
   o.provided.key = a.key.empty() ? a.cert_dir + "/apiserver.key" : a.key;
   if (::access(o.provided.certificate.c_str(), R_OK) != 0)

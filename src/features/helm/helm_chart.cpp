@@ -29,8 +29,8 @@ const Ref kConfigs{"helm.cattle.io", "v1", "helmchartconfigs"};
 const Ref kBindings{"rbac.authorization.k8s.io", "v1", "clusterrolebindings"};
 
 constexpr const char* kFinalizer = "helmcharts.helm.cattle.io/uninstall";
-constexpr Duration kInitialWait = 50ms;  // for the kinds to be served
-constexpr Duration kMaxWait = 10s;
+constexpr Duration kInitialRetryDelay = 50ms;  // for the kinds to be served
+constexpr Duration kMaxRetryDelay = 10s;
 constexpr Duration kSecretPollPeriod = 60s;
 
 // Whether the controller, or that of k3s, created `object` for a chart of this name.
@@ -48,15 +48,15 @@ class HelmController final : public controllers::LoopController {
   HelmController(controllers::Context context, HelmSettings settings)
       : LoopController(context),
         settings_(std::move(settings)),
-        own_(context.env, *context.client),
-        charts_(own_.get(kCharts)),
-        configs_(own_.get(kConfigs)),
+        crd_informers_(context.env, *context.client),
+        charts_(crd_informers_.get(kCharts)),
+        configs_(crd_informers_.get(kConfigs)),
         jobs_(*context.client, informer(resources::kJobs)) {}
 
   std::string_view name() const override { return "helm"; }
 
   // Its CRDs must be established, by the CRD controller, before they can be watched.
-  void start(TaskGroup& group) override { group.spawn("helm kinds", begin(&group)); }
+  void start(TaskGroup& group) override { group.spawn("helm kinds", start_when_served(&group)); }
 
   void watch(WorkQueue& queue) override {
     const auto enqueue = [&queue](const ObjectPtr& previous, const ObjectPtr& current) {
@@ -74,19 +74,19 @@ class HelmController final : public controllers::LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  Task<void> begin(TaskGroup* group);
+  Task<void> start_when_served(TaskGroup* group);
   Task<Result<void>> create_crds();
   Task<HelmSecrets> secrets_of(const api::Object* chart, HelmChartConfig config);
   Task<Result<ObjectPtr>> with_static_content(ObjectPtr chart);
   Task<Result<Outcome>> install(ObjectPtr chart);
   Task<Result<Outcome>> uninstall(ObjectPtr chart);
-  Task<Result<bool>> is_released(const api::Object* chart);
+  Task<Result<bool>> has_release(const api::Object* chart);
   Task<Result<void>> create_job(ObjectPtr chart, HelmInstall plan, Outcome* outcome);
   Task<Result<Outcome>> set_finalizer(ObjectPtr chart, bool desired);
   Task<Result<void>> clean_up(const api::Object* chart);
 
   HelmSettings settings_;
-  client::InformerFactory own_;
+  client::InformerFactory crd_informers_;
   Informer& charts_;
   Informer& configs_;
   client::CachedResource<Job> jobs_;
@@ -95,33 +95,33 @@ class HelmController final : public controllers::LoopController {
 Task<Result<void>> HelmController::create_crds() {
   std::vector<Value> definitions = helm_definitions();
   for (Value& definition : definitions) {
-    const Ref& all = resources::kCustomResourceDefinitions;
-    const Ref at = all.at("", api::ObjectView(definition).name());
+    const Ref& crds = resources::kCustomResourceDefinitions;
+    const Ref at = crds.at("", api::ObjectView(definition).name());
     const auto present = co_await context_.client->get(at);
     if (present) continue;
     if (present.error().code != Code::not_found) co_return present.error();
-    const auto created = co_await create(all, std::move(definition));
+    const auto created = co_await create(crds, std::move(definition));
     if (!created && created.error().code != Code::already_exists) co_return created.error();
   }
-  client::ListOptions one;
-  one.limit = 1;
+  client::ListOptions first_page;
+  first_page.limit = 1;
   for (const Ref* kind : {&kCharts, &kConfigs}) {
-    const auto served = co_await context_.client->list(*kind, one);
+    const auto served = co_await context_.client->list(*kind, first_page);
     if (!served) co_return served.error();
   }
   co_return Result<void>();
 }
 
-Task<void> HelmController::begin(TaskGroup* group) {
+Task<void> HelmController::start_when_served(TaskGroup* group) {
   co_await context_.informers->wait_synced();
-  for (Backoff backoff(kInitialWait, kMaxWait);;) {
+  for (Backoff backoff(kInitialRetryDelay, kMaxRetryDelay);;) {
     const Result<void> defined = co_await create_crds();
     if (defined) break;
     co_await context_.env.clock->sleep_for(backoff.next());
   }
   if (co_await stop_requested()) co_return;
-  client::run_reconciler(context_.env, *group, *this, own_);
-  own_.start(*group);
+  client::run_reconciler(context_.env, *group, *this, crd_informers_);
+  crd_informers_.start(*group);
 }
 
 Task<Result<Outcome>> HelmController::reconcile(NamespacedName key) {
@@ -134,7 +134,7 @@ Task<Result<Outcome>> HelmController::reconcile(NamespacedName key) {
           "there is no HelmChart traefik, and the built-in ingress proxy does not read Traefik's "
           "values");
   }
-  if (!chart || !helm_unmanaged(view_of(*chart)).empty()) co_return outcome;
+  if (!chart || !unmanaged_reason(view_of(*chart)).empty()) co_return outcome;
   if (chart->deleting()) co_return co_await uninstall(chart);
   if (!view_of(*chart).has_finalizer(kFinalizer)) {
     co_return co_await set_finalizer(chart, true);
@@ -175,18 +175,18 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
   const Ptr<HelmChartConfig> config(configs_.get(chart->key()));
   const HelmChartConfig overrides = *config;
   const HelmSecrets secrets = co_await secrets_of(chart.get(), overrides);
-  const Result<ObjectPtr> complete = co_await with_static_content(chart);
-  if (!complete) {
-    event(*chart, "Warning", "ChartUnavailable", complete.error().message);
-    outcome.requeue_after = kMaxWait;
+  const Result<ObjectPtr> resolved = co_await with_static_content(chart);
+  if (!resolved) {
+    event(*chart, "Warning", "ChartUnavailable", resolved.error().message);
+    outcome.requeue_after = kMaxRetryDelay;
     co_return outcome;
   }
-  HelmInstall plan = plan_install(**complete, overrides, secrets, settings_);
+  HelmInstall plan = plan_install(**resolved, overrides, secrets, settings_);
   const Ptr<Job> job = jobs_.get(chart->ns(), install_job_name(view_of(*chart)));
   if (job && !belongs_to(*job.object(), *chart)) {
     event(*chart, "Warning", "JobConflict",
           "the Job " + job->name() + " does not belong to this HelmChart; delete or rename it");
-    outcome.requeue_after = kMaxWait;
+    outcome.requeue_after = kMaxRetryDelay;
     co_return outcome;
   }
   if (job && !job->deleting() && job->annotations()[kHelmHash] != plan.hash) {
@@ -217,7 +217,7 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
     event(*chart, "Warning", "JobFailed", api::find_condition(*status, "Failed").message());
   }
   SKIFF_CO_CHECK(co_await store_status(charts_, chart, std::move(status).release(), &outcome));
-  if (!secrets.empty() || *complete != chart) outcome.requeue_after = kSecretPollPeriod;
+  if (!secrets.empty() || *resolved != chart) outcome.requeue_after = kSecretPollPeriod;
   co_return outcome;
 }
 
@@ -225,19 +225,19 @@ Task<Result<void>> HelmController::create_job(ObjectPtr chart, HelmInstall plan,
   client::WriteOptions options;
   options.field_manager = kHelmController;
   options.force = true;
-  for (Value& object : plan.needed) {
+  for (Value& object : plan.dependencies) {
     const api::metav1::PartialObjectMetadata header(object);
     const std::string& kind = header.kind();
-    const Ref* all = kind == "ServiceAccount" ? &resources::kServiceAccounts
-                     : kind == "Secret"       ? &resources::kSecrets
-                     : kind == "ConfigMap"    ? &resources::kConfigMaps
-                                              : &kBindings;
-    const Ref at = all->at(header.key());
+    const Ref* collection = kind == "ServiceAccount" ? &resources::kServiceAccounts
+                            : kind == "Secret"       ? &resources::kSecrets
+                            : kind == "ConfigMap"    ? &resources::kConfigMaps
+                                                     : &kBindings;
+    const Ref at = collection->at(header.key());
     const auto present = co_await context_.client->get(at);
     if (!present && present.error().code != Code::not_found) co_return present.error();
     if (present && !belongs_to(**present, *chart)) {
       // An administrator may prepare the account and its permissions.
-      if (all == &resources::kServiceAccounts || all == &kBindings) continue;
+      if (collection == &resources::kServiceAccounts || collection == &kBindings) continue;
       const std::string message =
           "the " + kind + " " + at.name + " does not belong to this HelmChart; delete or rename it";
       event(*chart, "Warning", kind + "Conflict", message);
@@ -252,9 +252,9 @@ Task<Result<void>> HelmController::create_job(ObjectPtr chart, HelmInstall plan,
 }
 
 // helm keeps a Secret (or ConfigMap) for each revision of a release.
-Task<Result<bool>> HelmController::is_released(const api::Object* chart) {
-  const bool maps = view_of(*chart).spec().driver() == "configmap";
-  const Ref& kind = maps ? resources::kConfigMaps : resources::kSecrets;
+Task<Result<bool>> HelmController::has_release(const api::Object* chart) {
+  const bool uses_config_maps = view_of(*chart).spec().driver() == "configmap";
+  const Ref& kind = uses_config_maps ? resources::kConfigMaps : resources::kSecrets;
   const Ref at = kind.in(helm_target_namespace(view_of(*chart)));
   client::ListOptions options;
   options.label_selector = "owner=helm,name=" + chart->name();
@@ -281,7 +281,7 @@ Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
   }
   const Ptr<Job> job = jobs_.get(chart->ns(), uninstall_job_name(view_of(*chart)));
   const bool done = api::is_condition_true(*job, "Complete");
-  SKIFF_CO_TRY(const bool released, co_await is_released(chart.get()));
+  SKIFF_CO_TRY(const bool released, co_await has_release(chart.get()));
   if (done || (!job && !released)) {
     SKIFF_CO_CHECK(co_await clean_up(chart.get()));
     co_return co_await set_finalizer(chart, false);
@@ -301,13 +301,13 @@ Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
 
 Task<Result<void>> HelmController::clean_up(const api::Object* chart) {
   const HelmChart view = view_of(*chart);
-  std::vector<Ref> all;
-  all.push_back(resources::kJobs.at(chart->ns(), uninstall_job_name(view)));
-  all.push_back(resources::kServiceAccounts.at(chart->ns(), helm_account_name(view)));
-  if (helm_is_privileged(view)) all.push_back(kBindings.at("", helm_binding_name(view)));
+  std::vector<Ref> refs;
+  refs.push_back(resources::kJobs.at(chart->ns(), uninstall_job_name(view)));
+  refs.push_back(resources::kServiceAccounts.at(chart->ns(), helm_account_name(view)));
+  if (helm_is_privileged(view)) refs.push_back(kBindings.at("", helm_binding_name(view)));
   client::DeleteOptions options;
   options.propagation_policy = "Background";
-  for (const Ref& at : all) {
+  for (const Ref& at : refs) {
     const auto present = co_await context_.client->get(at);
     if (!present && present.error().code != Code::not_found) co_return present.error();
     if (!present || !belongs_to(**present, *chart)) continue;

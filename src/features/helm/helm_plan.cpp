@@ -56,8 +56,8 @@ std::string escape_commas(const std::string& value) {
 // Helm parses numbers, booleans and null as typed values, and everything else as strings.
 bool is_typed(const Value& value) {
   if (value.is_int()) return true;
-  const std::string word = lower(value.as_string());
-  return word == "true" || word == "false" || word == "null";
+  const std::string text = lower(value.as_string());
+  return text == "true" || text == "false" || text == "null";
 }
 
 std::vector<std::string> install_arguments(HelmChartSpec spec) {
@@ -254,7 +254,8 @@ class Values {
   }
 
   // Returns a reference for a variable. The key is not mounted.
-  Document<corev1::SecretKeySelector> hide(const std::string& key, const std::string& value) {
+  Document<corev1::SecretKeySelector> add_unmounted(const std::string& key,
+                                                    const std::string& value) {
     secret_.edit().data().set(key, base64_encode(value));
     Document<corev1::SecretKeySelector> reference;
     reference.edit().set_name(secret_->name()).set_key(key);
@@ -278,7 +279,7 @@ void add_proxy(api::ListEditor<corev1::EnvVar> env, const HelmSettings& settings
     if (at == std::string::npos) {
       variable.set_value(url);
     } else if (secret != nullptr) {
-      variable.value_from().set_secret_key_ref(*secret->hide(name, url));
+      variable.value_from().set_secret_key_ref(*secret->add_unmounted(name, url));
     } else {
       const std::size_t scheme = url.find("://");
       variable.set_value(url.substr(0, scheme < at ? scheme + 3 : 0) + url.substr(at + 1));
@@ -287,8 +288,8 @@ void add_proxy(api::ListEditor<corev1::EnvVar> env, const HelmSettings& settings
 }
 
 // `hash` holds the other inputs, and receives the hash of all of them.
-Document<api::batchv1::Job> job_of(const api::Object& chart, const std::string& name,
-                                   Document<corev1::PodTemplateSpec> pod, std::string* hash) {
+Document<api::batchv1::Job> make_job(const api::Object& chart, const std::string& name,
+                                     Document<corev1::PodTemplateSpec> pod, std::string* hash) {
   const HelmChartSpec spec = view_of(chart).spec();
   const Value backoff_limit = spec.has_back_off_limit() ? Value(spec.back_off_limit()) : Value();
   controllers::append_canonical_json(*hash, pod.json());
@@ -302,7 +303,7 @@ Document<api::batchv1::Job> job_of(const api::Object& chart, const std::string& 
 }
 
 // The Job's ServiceAccount, and its ClusterRoleBinding if it gets one.
-std::vector<Value> account_of(const api::Object& chart) {
+std::vector<Value> account_objects(const api::Object& chart) {
   const std::string account = helm_account_name(view_of(chart));
   std::vector<Value> out;
   out.push_back(owned_object<corev1::ServiceAccount>(chart, account).release());
@@ -333,7 +334,7 @@ std::string helm_target_namespace(HelmChart chart) {
   return value_or(chart.spec().target_namespace(), chart.ns());
 }
 
-std::string helm_unmanaged(HelmChart chart) {
+std::string unmanaged_reason(HelmChart chart) {
   const HelmChartSpec spec = chart.spec();
   const auto annotations = chart.annotations();
   if (annotations.contains(kUnmanaged)) return "it is annotated as unmanaged";
@@ -383,10 +384,10 @@ HelmInstall plan_install(const api::Object& chart, HelmChartConfig config,
   controllers::append_canonical_json(out.hash, content->data().json());
   for (const auto& secret : secrets)
     controllers::append_canonical_json(out.hash, secret->data().json());
-  out.needed = account_of(chart);
-  out.needed.push_back(values.secret().json());
-  out.needed.push_back(std::move(content).release());
-  out.job = job_of(chart, install_job_name(view), std::move(pod), &out.hash);
+  out.dependencies = account_objects(chart);
+  out.dependencies.push_back(values.secret().json());
+  out.dependencies.push_back(std::move(content).release());
+  out.job = make_job(chart, install_job_name(view), std::move(pod), &out.hash);
   return out;
 }
 
@@ -397,8 +398,8 @@ HelmInstall plan_uninstall(const api::Object& chart, const HelmSettings& setting
   container.args().add("delete");
   add_environment(container.env(), view_of(chart), api::absent<HelmChartConfig>(), settings);
   add_proxy(container.env(), settings, nullptr);
-  out.needed = account_of(chart);
-  out.job = job_of(chart, uninstall_job_name(view_of(chart)), std::move(pod), &out.hash);
+  out.dependencies = account_objects(chart);
+  out.job = make_job(chart, uninstall_job_name(view_of(chart)), std::move(pod), &out.hash);
   return out;
 }
 

@@ -27,13 +27,14 @@ inline constexpr const char* kHelmChartLabel = "helmcharts.helm.cattle.io/chart"
 using HelmSecrets = std::vector<api::Ptr<api::corev1::Secret>>;
 
 struct HelmInstall {
-  std::string hash;           // hash of all of helm's inputs
-  std::vector<Value> needed;  // the Job's dependencies: values, chart, ServiceAccount and RBAC
+  std::string hash;  // hash of all of helm's inputs
+  std::vector<Value>
+      dependencies;  // the Job's dependencies: values, chart, ServiceAccount and RBAC
   api::Document<api::batchv1::Job> job;
 };
 
 // Returns "" if this controller manages the chart, else the reason why not.
-std::string helm_unmanaged(HelmChart chart);
+std::string unmanaged_reason(HelmChart chart);
 // Names of Secrets whose changes are to reach the release.
 std::vector<std::string> helm_watched_secrets(HelmChart chart, HelmChartConfig config);
 

@@ -22,13 +22,14 @@ namespace fs = std::filesystem;
 using api::Value;
 using api::metav1::PartialObjectMetadata;
 
-constexpr std::size_t kMaxFile = 32U << 20U;  // definitions of a large operator have several MB
+constexpr std::size_t kMaxFileBytes = 32U
+                                      << 20U;  // definitions of a large operator have several MB
 constexpr std::size_t kMaxFiles = 5000;
 constexpr std::string_view kSkip = ".skip";
 
 bool is_manifest(const fs::path& path) {
-  const std::string end = path.extension();
-  return end == ".yaml" || end == ".yml" || end == ".json";
+  const std::string extension = path.extension();
+  return extension == ".yaml" || extension == ".yml" || extension == ".json";
 }
 
 // "My_App.v2.yaml" is the Addon "my-app".
@@ -36,8 +37,8 @@ std::string addon_name(const fs::path& path) {
   std::string name = lower(path.filename().string());
   name.erase(std::min(name.find('.'), name.size()));
   for (char& c : name) {
-    const bool good = (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9');
-    if (!good) c = '-';
+    const bool ok = (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9');
+    if (!ok) c = '-';
   }
   return std::string(trim(name, "-"));
 }
@@ -62,15 +63,15 @@ ManifestFile read_one(const fs::path& path) {
   ManifestFile file;
   file.path = path.string();
   std::error_code ec;
-  if (fs::file_size(path, ec) > kMaxFile && !ec) {
-    file.problem = "larger than " + std::to_string(kMaxFile >> 20U) + " MB";
+  if (fs::file_size(path, ec) > kMaxFileBytes && !ec) {
+    file.read_error = "larger than " + std::to_string(kMaxFileBytes >> 20U) + " MB";
     return file;
   }
   const Result<UniqueFd> lease = exclude_writers(path);
   Result<std::string> text =
       lease ? files::read(path.string()) : Result<std::string>(lease.error());
   if (!text) {
-    file.problem = text.error().message;
+    file.read_error = text.error().message;
     return file;
   }
   file.text = std::move(*text);
@@ -126,15 +127,15 @@ ManifestFiles read_manifests(const std::vector<std::string>& directories) {
     out.directories.push_back(directory);
     const auto options = fs::directory_options::follow_directory_symlink |
                          fs::directory_options::skip_permission_denied;
-    fs::recursive_directory_iterator each(directory, options, ec);
-    for (; !ec && each != fs::recursive_directory_iterator(); each.increment(ec)) {
-      const fs::path& path = each->path();
+    fs::recursive_directory_iterator entry(directory, options, ec);
+    for (; !ec && entry != fs::recursive_directory_iterator(); entry.increment(ec)) {
+      const fs::path& path = entry->path();
       const std::string name = path.filename().string();
       std::error_code ignored;
-      out.has_links |= each->is_symlink(ignored);
+      out.has_links |= entry->is_symlink(ignored);
       if (name.starts_with('.')) {
-        if (each->is_directory(ignored)) each.disable_recursion_pending();
-      } else if (each->is_directory(ignored)) {
+        if (entry->is_directory(ignored)) entry.disable_recursion_pending();
+      } else if (entry->is_directory(ignored)) {
         out.directories.push_back(path.string());
       } else if (name.ends_with(kSkip)) {
         skipped.insert(path.string().substr(0, path.string().size() - kSkip.size()));
@@ -160,7 +161,7 @@ ManifestFiles read_manifests(const std::vector<std::string>& directories) {
 
 Result<std::vector<Value>> parse_manifest(std::string_view text) {
   api::ParseLimits limits;
-  limits.max_bytes = kMaxFile;
+  limits.max_bytes = kMaxFileBytes;
   SKIFF_TRY(std::vector<Value> documents, api::parse_yaml_stream(text, limits));
   std::vector<Value> out;
   for (std::size_t i = 0; i < documents.size(); ++i) {

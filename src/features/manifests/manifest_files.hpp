@@ -16,8 +16,8 @@ struct ManifestFile {
   std::string name;
   std::string path;
   std::string text;
-  std::string checksum;  // SHA-256 of the text, in hex
-  std::string problem;   // why it cannot be read; "" if it was
+  std::string checksum;    // SHA-256 of the text, in hex
+  std::string read_error;  // why it cannot be read; "" if it was
 };
 
 struct ManifestFiles {

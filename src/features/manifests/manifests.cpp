@@ -20,7 +20,7 @@ constexpr const char* kPrune = "skiff.io/prune";
 constexpr const char* kNamespace = "kube-system";
 const client::Ref kAddons{"k3s.cattle.io", "v1", "addons", kNamespace};
 
-constexpr Duration kSettleDelay = 50ms;  // editors write in several steps
+constexpr Duration kDebounceDelay = 50ms;  // editors write in several steps
 constexpr Duration kInitialRetry = 200ms;
 constexpr Duration kResyncPeriod = 15s;  // as in k3s
 constexpr Duration kPruneDelay = 30s;    // for which no file may have changed
@@ -106,23 +106,23 @@ Task<void> ManifestController::run() {
   Backoff backoff(kInitialRetry, kResyncPeriod);
   for (;;) {
     auto read = [directories = options_.directories] { return read_manifests(directories); };
-    ManifestFiles seen = co_await env_.blocking->run(std::move(read));
-    const bool watching = watcher.watch(seen.directories);
+    ManifestFiles scan_result = co_await env_.blocking->run(std::move(read));
+    const bool watching = watcher.watch(scan_result.directories);
     // Rescan to find files that were created in a new directory before it was watched.
-    if (seen.directories != watched) {
-      watched = seen.directories;
+    if (scan_result.directories != watched) {
+      watched = scan_result.directories;
       continue;
     }
-    const bool missing = seen.directories.size() < options_.directories.size();
-    const bool must_poll = seen.has_links || missing || !watching;
-    const bool settled = co_await sync_files(std::move(seen));
+    const bool missing = scan_result.directories.size() < options_.directories.size();
+    const bool must_poll = scan_result.has_links || missing || !watching;
+    const bool in_sync = co_await sync_files(std::move(scan_result));
     std::optional<Duration> limit;
     if (must_poll) limit = kPollPeriod;
     if (!addons_.empty()) limit = kResyncPeriod;
-    if (!settled) limit = backoff.next();
-    if (settled) backoff.reset();
+    if (!in_sync) limit = backoff.next();
+    if (in_sync) backoff.reset();
     const bool changed = co_await watcher.changed(limit);
-    if (changed) co_await env_.clock->sleep_for(kSettleDelay);
+    if (changed) co_await env_.clock->sleep_for(kDebounceDelay);
   }
 }
 
@@ -134,16 +134,16 @@ Task<void> ManifestController::save_record(const ManifestRecord* record) {
               {{"error", written.error()}});
 }
 
-Task<bool> ManifestController::sync_files(ManifestFiles seen) {
+Task<bool> ManifestController::sync_files(ManifestFiles scan_result) {
   auto read = [path = options_.record] { return ManifestRecord::read(path); };
   const ManifestRecord before = co_await env_.blocking->run(std::move(read));
-  const std::vector<std::string> removed = removed_manifests(before, seen);
-  if (seen.files.empty() && removed.empty()) {
+  const std::vector<std::string> removed = removed_manifests(before, scan_result);
+  if (scan_result.files.empty() && removed.empty()) {
     addons_.clear();
     versions_.clear();
     co_return true;
   }
-  Result<void> ready = co_await define_addons();
+  Result<void> ready = co_await create_addon_crd();
   if (ready) ready = co_await read_addons();
   if (!ready) {
     log::debug("manifests", "manifests cannot be applied yet", {{"error", ready.error()}});
@@ -151,20 +151,20 @@ Task<bool> ManifestController::sync_files(ManifestFiles seen) {
   }
   // Record the files before applying them, so that they are known after a crash.
   ManifestRecord record = before;
-  for (const ManifestFile& file : seen.files) record.applied[file.name] = file.path;
+  for (const ManifestFile& file : scan_result.files) record.applied[file.name] = file.path;
   if (!(record == before)) co_await save_record(&record);
 
   const ManifestRecord applying = record;
 
-  update_versions(seen);
-  bool settled = true;
-  for (const ManifestFile& file : seen.files) {
+  update_versions(scan_result);
+  bool in_sync = true;
+  for (const ManifestFile& file : scan_result.files) {
     const Result<void> synced = co_await sync_file(&file);
     if (!synced) {
       log::warn("manifests", "failed to sync a manifest",
                 {{"file", file.path}, {"error", synced.error()}});
     }
-    settled = settled && synced && versions_.at(file.name).done;
+    in_sync = in_sync && synced && versions_.at(file.name).done;
   }
   for (const std::string& name : removed) {
     const Result<bool> gone = co_await sync_missing_file(name);
@@ -172,41 +172,41 @@ Task<bool> ManifestController::sync_files(ManifestFiles seen) {
     if (gone) continue;
     log::warn("manifests", "failed to update the Addon of a missing manifest",
               {{"addon", name}, {"error", gone.error()}});
-    settled = false;
+    in_sync = false;
   }
   if (!(record == applying)) co_await save_record(&record);
-  co_return settled;
+  co_return in_sync;
 }
 
-void ManifestController::update_versions(const ManifestFiles& seen) {
+void ManifestController::update_versions(const ManifestFiles& scan_result) {
   auto earlier = std::exchange(versions_, {});
-  wanted_.clear();
-  for (const ManifestFile& file : seen.files) {
+  desired_.clear();
+  for (const ManifestFile& file : scan_result.files) {
     Version& version = versions_[file.name];
     auto known = earlier.extract(file.name);
     if (known && known.mapped().checksum == file.checksum &&
-        known.mapped().problem == file.problem) {
+        known.mapped().read_error == file.read_error) {
       version = std::move(known.mapped());
     } else {
       changed_at_ = env_.clock->now();
       version.checksum = file.checksum;
-      version.problem = file.problem;
-      if (!file.problem.empty()) continue;
+      version.read_error = file.read_error;
+      if (!file.read_error.empty()) continue;
       const auto documents = parse_manifest(file.text);
-      if (!documents) version.invalid = documents.error().message;
+      if (!documents) version.parse_error = documents.error().message;
       if (!documents) continue;
       for (const Value& document : *documents)
         version.objects.push_back(ManifestObject::of(document));
     }
     for (const ManifestObject& object : version.objects)
-      wanted_.insert(with_namespace(object).identity());
+      desired_.insert(with_namespace(object).identity());
   }
   if (!earlier.empty()) changed_at_ = env_.clock->now();
 }
 
 // The Addon CRD is created on demand, because most clusters have no manifests.
-Task<Result<void>> ManifestController::define_addons() {
-  if (defined_) co_return Result<void>();
+Task<Result<void>> ManifestController::create_addon_crd() {
+  if (crd_created_) co_return Result<void>();
   if (!registry_.catalog().find("k3s.cattle.io", "v1", "addons")) {
     Value definition = *api::parse_yaml(kDefinition);
     const client::Ref at = client::resources::kCustomResourceDefinitions;
@@ -217,7 +217,7 @@ Task<Result<void>> ManifestController::define_addons() {
       co_return Error{Code::unavailable, "the Addon CRD is not established yet"};
     }
   }
-  defined_ = true;
+  crd_created_ = true;
   co_return Result<void>();
 }
 
@@ -265,8 +265,8 @@ Task<Result<void>> ManifestController::sync_file(const ManifestFile* file) {
   }
   if (!version.usable()) {
     if (known) co_return Result<void>();
-    outcome.reason = version.problem.empty() ? "ParseManifestFailed" : "ReadManifestFailed";
-    outcome.message = version.problem + version.invalid;
+    outcome.reason = version.read_error.empty() ? "ParseManifestFailed" : "ReadManifestFailed";
+    outcome.message = version.read_error + version.parse_error;
     SKIFF_CO_CHECK(co_await update_addon(file, std::move(outcome)));
     version.done = true;
     co_return Result<void>();
@@ -291,10 +291,10 @@ Task<Result<void>> ManifestController::sync_file(const ManifestFile* file) {
   const bool prunes =
       outcome.reason.empty() && env_.clock->now() - changed_at_ >= kPruneDelay &&
       std::ranges::all_of(versions_, [](const auto& v) { return v.second.usable(); });
-  auto find = find_leftovers(std::move(earlier));
-  SKIFF_CO_TRY(const Objects leftovers, co_await std::move(find));
+  auto find = find_removed(std::move(earlier));
+  SKIFF_CO_TRY(const Objects still_present, co_await std::move(find));
   outcome.removed.clear();
-  for (const ManifestObject& object : leftovers) {
+  for (const ManifestObject& object : still_present) {
     Result<bool> deleted = false;
     if (prunes) deleted = co_await prune(object);
     if (!deleted || !*deleted) outcome.removed.push_back(object);
@@ -344,7 +344,7 @@ Task<ManifestController::Outcome> ManifestController::apply_objects(std::vector<
   for (Value& document : documents) {
     const ManifestObject object = with_namespace(ManifestObject::of(document));
     out.objects.push_back(object);
-    wanted_.insert(object.identity());  // its kind may have been unknown a moment ago
+    desired_.insert(object.identity());  // its kind may have been unknown a moment ago
     if (!only.empty() && !only.contains(object.identity())) continue;
     const Result<void> applied = co_await apply_object(std::move(document), &warnings);
     if (applied) continue;
@@ -393,10 +393,10 @@ Task<Result<void>> ManifestController::apply_object(Value document,
   co_return Result<void>();
 }
 
-Task<Result<ManifestController::Objects>> ManifestController::find_leftovers(Objects objects) {
+Task<Result<ManifestController::Objects>> ManifestController::find_removed(Objects objects) {
   Objects out;
   for (const ManifestObject& object : objects) {
-    if (wanted_.contains(object.identity())) continue;
+    if (desired_.contains(object.identity())) continue;
     SKIFF_CO_TRY(const registry::ItemPtr item, co_await fetch(object));
     if (item && is_applied_by_us(item)) out.push_back(object);
   }
@@ -475,10 +475,10 @@ Task<Result<bool>> ManifestController::sync_missing_file(std::string name) {
                   objects_of(addon->status().removed_objects()), "ManifestMissing", ""};
   Objects objects = outcome.objects;
   objects.insert(objects.end(), outcome.removed.begin(), outcome.removed.end());
-  auto find = find_leftovers(std::move(objects));
-  SKIFF_CO_TRY(const Objects leftovers, co_await std::move(find));
-  if (!leftovers.empty()) {
-    outcome.message = "the file is missing; not deleted: " + names_of(leftovers);
+  auto find = find_removed(std::move(objects));
+  SKIFF_CO_TRY(const Objects still_present, co_await std::move(find));
+  if (!still_present.empty()) {
+    outcome.message = "the file is missing; not deleted: " + names_of(still_present);
     SKIFF_CO_CHECK(co_await update_addon(&file, std::move(outcome)));
     co_return false;
   }
@@ -494,9 +494,9 @@ Task<Result<bool>> ManifestController::sync_missing_file(std::string name) {
 Task<Result<void>> ManifestController::update_addon(const ManifestFile* file, Outcome outcome) {
   const auto known = addons_.find(file->name);
   const api::Ptr<Addon> before = known == addons_.end() ? api::Ptr<Addon>() : known->second;
-  const bool good = outcome.reason.empty();
-  const char* applied = good ? "True" : "False";
-  const std::string reason = good ? "AppliedManifest" : outcome.reason;
+  const bool ok = outcome.reason.empty();
+  const char* applied = ok ? "True" : "False";
+  const std::string reason = ok ? "AppliedManifest" : outcome.reason;
   const auto last = before->status().conditions()[0];
   api::Document<Addon> next;
   const auto addon = next.edit().set_api_version("k3s.cattle.io/v1").set_kind("Addon");
@@ -528,12 +528,12 @@ Task<Result<void>> ManifestController::update_addon(const ManifestFile* file, Ou
   if (!written) co_return written.error();
   addons_.insert_or_assign(file->name, api::Ptr<Addon>(*written));
   if (!changed) co_return Result<void>();
-  const std::string what = good ? "Applied manifest at " : "Manifest at ";
+  const std::string what = ok ? "Applied manifest at " : "Manifest at ";
   const std::string detail = outcome.message.empty() ? "" : ": " + outcome.message;
-  events_.event(**written, good ? "Normal" : "Warning", reason, what + file->path + detail);
+  events_.event(**written, ok ? "Normal" : "Warning", reason, what + file->path + detail);
   log::write(
-      good ? log::Level::info : log::Level::warn, "manifests",
-      good ? "manifest applied" : "failed to apply manifest",
+      ok ? log::Level::info : log::Level::warn, "manifests",
+      ok ? "manifest applied" : "failed to apply manifest",
       {{"file", file->path}, {"objects", outcome.objects.size()}, {"error", outcome.message}});
   co_return Result<void>();
 }

@@ -29,9 +29,9 @@ class ManifestController {
   ManifestController(Env env, registry::Registry& registry, Options options);
 
   void start(TaskGroup& group);
-  // Reconciles the cluster with `seen`. Returns false after a retryable failure. Called by tests
-  // and by the task that start() spawns.
-  Task<bool> sync_files(ManifestFiles seen);
+  // Reconciles the cluster with `scan_result`. Returns false after a retryable failure. Called by
+  // tests and by the task that start() spawns.
+  Task<bool> sync_files(ManifestFiles scan_result);
 
  private:
   using Objects = std::vector<ManifestObject>;
@@ -44,18 +44,18 @@ class ManifestController {
   // One version of a file.
   struct Version {
     std::string checksum;
-    std::string problem;  // why it cannot be read
-    std::string invalid;  // why it cannot be parsed
-    Objects objects;      // not yet with_namespace()
-    bool done = false;    // applied, or found unusable, and its Addon says so
+    std::string read_error;   // why it cannot be read
+    std::string parse_error;  // why it cannot be parsed
+    Objects objects;          // not yet with_namespace()
+    bool done = false;        // applied, or found unusable, and its Addon says so
     std::string warnings;
-    bool usable() const { return problem.empty() && invalid.empty(); }
+    bool usable() const { return read_error.empty() && parse_error.empty(); }
   };
   Task<void> run();
   Task<void> save_record(const ManifestRecord* record);
-  Task<Result<void>> define_addons();
+  Task<Result<void>> create_addon_crd();
   Task<Result<void>> read_addons();
-  void update_versions(const ManifestFiles& seen);
+  void update_versions(const ManifestFiles& scan_result);
   Task<Result<void>> sync_file(const ManifestFile* file);
   // Returns the identities of the objects that should be created again.
   Task<Result<std::set<std::string>>> find_missing(Objects objects);
@@ -65,7 +65,7 @@ class ManifestController {
   // Returns null if the object or its kind does not exist.
   Task<Result<registry::ItemPtr>> fetch(ManifestObject object);
   // Returns those of `objects` that exist and are in none of this server's usable files.
-  Task<Result<Objects>> find_leftovers(Objects objects);
+  Task<Result<Objects>> find_removed(Objects objects);
   // Deletes the object if that is allowed. Returns whether it is deleted.
   Task<Result<bool>> prune(ManifestObject object);
   Task<Result<bool>> owns_storage(std::string uid);
@@ -86,9 +86,9 @@ class ManifestController {
   client::EventRecorder events_;
   std::map<std::string, api::Ptr<api::k3sv1::Addon>> addons_;  // by name
   std::map<std::string, Version> versions_;  // of the files that are there, by name
-  std::set<std::string> wanted_;             // identities of their objects
+  std::set<std::string> desired_;            // identities of their objects
   TimePoint changed_at_;                     // when a file last changed, came or went
-  bool defined_ = false;
+  bool crd_created_ = false;
 };
 
 }  // namespace skiff::manifests

@@ -26,10 +26,10 @@ struct Cluster::State {
     Components(const Env& env, client::Client& api, const ClusterOptions& options)
         : api(api), options(options), informers(env, client_of("")) {}
 
-    client::Client& client_of(const std::string& who) {
+    client::Client& client_of(const std::string& component) {
       if (!options.wrap_client) return api;
-      std::unique_ptr<client::Client>& client = clients[who];
-      if (!client) client = options.wrap_client(api, who);
+      std::unique_ptr<client::Client>& client = clients[component];
+      if (!client) client = options.wrap_client(api, component);
       return *client;
     }
 
@@ -50,7 +50,7 @@ struct Cluster::State {
         api_tasks(env.executor),
         component_tasks(env.executor),
         node_tasks(env.executor),
-        own_tasks(env.executor) {}
+        user_tasks(env.executor) {}
 
   // Runs one handler. Virtual time advances when no handler is ready.
   void step() {
@@ -63,7 +63,7 @@ struct Cluster::State {
     }
   }
 
-  void finish(Task<void> task) {
+  void run_to_completion(Task<void> task) {
     bool done = false;
     asio::co_spawn(io, std::move(task), [&](std::exception_ptr error) {
       done = true;
@@ -72,9 +72,9 @@ struct Cluster::State {
     while (!done) step();
   }
 
-  Task<void> set_at(TimePoint end, bool* over) {
+  Task<void> set_at(TimePoint end, bool* expired) {
     co_await env.clock->sleep_until(end);
-    *over = true;
+    *expired = true;
   }
 
   Task<void> boot() {
@@ -91,17 +91,17 @@ struct Cluster::State {
   Task<void> close() { co_await store->close(); }
 
   void start_components() {
-    parts = std::make_unique<Components>(env, *client, options);
+    components = std::make_unique<Components>(env, *client, options);
     const auto client_of = [this](const std::string& account) -> client::Client& {
-      return parts->client_of(account);
+      return components->client_of(account);
     };
-    parts->controllers = std::make_unique<controllers::Controllers>(
-        env, client_of, parts->informers, options.controllers);
-    parts->scheduler = std::make_unique<scheduler::Scheduler>(env, parts->client_of("scheduler"),
-                                                              parts->informers, options.scheduler);
-    parts->informers.start(component_tasks);
-    parts->controllers->start(component_tasks);
-    parts->scheduler->start(component_tasks);
+    components->controllers = std::make_unique<controllers::Controllers>(
+        env, client_of, components->informers, options.controllers);
+    components->scheduler = std::make_unique<scheduler::Scheduler>(
+        env, components->client_of("scheduler"), components->informers, options.scheduler);
+    components->informers.start(component_tasks);
+    components->controllers->start(component_tasks);
+    components->scheduler->start(component_tasks);
   }
 
   // Nodes simulate separate hosts, so they keep running when the control plane restarts.
@@ -138,11 +138,11 @@ struct Cluster::State {
     } else if (ref.ns.empty()) {
       ref.ns = "default";
     }
-    client::WriteOptions how;
-    how.field_manager = kApplyFieldManager;
-    how.force = true;
+    client::WriteOptions write_options;
+    write_options.field_manager = kApplyFieldManager;
+    write_options.force = true;
     const auto done = co_await client->patch(std::move(ref), api::PatchType::apply,
-                                             std::move(document), std::move(how));
+                                             std::move(document), std::move(write_options));
     if (!done) co_return annotate(done.error(), what);
     co_return Result<void>();
   }
@@ -173,31 +173,31 @@ struct Cluster::State {
   std::unique_ptr<registry::DirectClient> client;
   std::unique_ptr<client::InformerFactory> node_informers;
   std::unique_ptr<simulated::Nodes> nodes;
-  std::unique_ptr<Components> parts;
+  std::unique_ptr<Components> components;
   TaskGroup api_tasks;
   TaskGroup component_tasks;
   TaskGroup node_tasks;
-  TaskGroup own_tasks;
+  TaskGroup user_tasks;
 };
 
 Cluster::Cluster(ClusterOptions options) : state_(std::make_unique<State>(std::move(options))) {
-  state_->finish(state_->boot());
+  state_->run_to_completion(state_->boot());
   state_->start_nodes();
   state_->start_components();
 }
 
 Cluster::~Cluster() {
   State& s = *state_;
-  for (TaskGroup* group : {&s.own_tasks, &s.component_tasks, &s.node_tasks, &s.api_tasks}) {
-    s.finish(s.stop(group));
+  for (TaskGroup* group : {&s.user_tasks, &s.component_tasks, &s.node_tasks, &s.api_tasks}) {
+    s.run_to_completion(s.stop(group));
   }
-  s.parts.reset();
-  s.finish(s.close());
+  s.components.reset();
+  s.run_to_completion(s.close());
 }
 
 const Env& Cluster::env() const noexcept { return state_->env; }
 client::Client& Cluster::client() noexcept { return *state_->client; }
-TaskGroup& Cluster::tasks() noexcept { return state_->own_tasks; }
+TaskGroup& Cluster::tasks() noexcept { return state_->user_tasks; }
 
 void Cluster::run_for(Duration duration) {
   run_until([] { return false; }, duration);
@@ -205,19 +205,19 @@ void Cluster::run_for(Duration duration) {
 
 bool Cluster::run_until(const std::function<bool()>& done, Duration limit) {
   State& s = *state_;
-  bool over = false;
+  bool expired = false;
   TaskGroup timer(s.env.executor);
-  timer.spawn("the limit", s.set_at(s.env.clock->now() + limit, &over));
-  bool there = done();
-  while (!there && !over) {
+  timer.spawn("the limit", s.set_at(s.env.clock->now() + limit, &expired));
+  bool satisfied = done();
+  while (!satisfied && !expired) {
     s.step();
-    there = done();
+    satisfied = done();
   }
-  s.finish(s.stop(&timer));
-  return there;
+  s.run_to_completion(s.stop(&timer));
+  return satisfied;
 }
 
-void Cluster::finish(Task<void> task) { state_->finish(std::move(task)); }
+void Cluster::run_to_completion(Task<void> task) { state_->run_to_completion(std::move(task)); }
 
 Result<void> Cluster::apply(std::string_view yaml) {
   SKIFF_TRY(std::vector<api::Value> documents, api::parse_yaml_stream(yaml));
@@ -226,8 +226,8 @@ Result<void> Cluster::apply(std::string_view yaml) {
 
 void Cluster::restart_controllers() {
   State& s = *state_;
-  s.finish(s.stop(&s.component_tasks));
-  s.parts.reset();
+  s.run_to_completion(s.stop(&s.component_tasks));
+  s.components.reset();
   s.start_components();
 }
 

@@ -18,14 +18,14 @@ using corev1::ContainerState;
 using corev1::Pod;
 using corev1::PodStatus;
 
-constexpr Duration kJobRuns = 1s;
+constexpr Duration kJobRunTime = 1s;
 constexpr Duration kInitialBackOff = 10s;  // as a kubelet's, doubling
 constexpr Duration kMaxBackOff = 5min;
 constexpr int kTerminated = 143;  // ended by SIGTERM
 
 // A pseudo-random number that depends only on the arguments.
-std::uint64_t pod_hash(Pod pod, std::string_view purpose, std::int64_t round) {
-  const std::uint64_t hash = fnv1a_64(pod.uid() + std::string(purpose) + std::to_string(round));
+std::uint64_t pod_hash(Pod pod, std::string_view purpose, std::int64_t attempt) {
+  const std::uint64_t hash = fnv1a_64(pod.uid() + std::string(purpose) + std::to_string(attempt));
   return hash ^ (hash >> 32U);
 }
 
@@ -33,10 +33,10 @@ std::string time_after(WallTime now, Duration after) {
   return format_time(now + std::chrono::duration_cast<WallTime::duration>(after));
 }
 
-Duration pick(const DurationRange& span, Pod pod, std::string_view purpose, std::int64_t round) {
-  const auto width = static_cast<std::uint64_t>((span.most - span.least).count());
-  if (width == 0) return span.least;
-  return span.least + Duration(pod_hash(pod, purpose, round) % (width + 1));
+Duration pick(const DurationRange& span, Pod pod, std::string_view purpose, std::int64_t attempt) {
+  const auto width = static_cast<std::uint64_t>((span.max - span.min).count());
+  if (width == 0) return span.min;
+  return span.min + Duration(pod_hash(pod, purpose, attempt) % (width + 1));
 }
 
 bool is_job_pod(Pod pod) {
@@ -170,12 +170,12 @@ Duration time_left(Duration span, const std::string& begin, WallTime now) {
 std::optional<Step> end_of_run(Pod pod, const Rule& rule, const std::string& running_since,
                                WallTime now) {
   std::optional<DurationRange> runs = rule.runs;
-  if (!runs && is_job_pod(pod)) runs = DurationRange{kJobRuns, kJobRuns};
+  if (!runs && is_job_pod(pod)) runs = DurationRange{kJobRunTime, kJobRunTime};
   if (!runs) return std::nullopt;
-  const std::int64_t round = first_container(pod).restart_count();
-  const Duration after = time_left(pick(*runs, pod, "runs", round), running_since, now);
+  const std::int64_t attempt = first_container(pod).restart_count();
+  const Duration after = time_left(pick(*runs, pod, "runs", attempt), running_since, now);
   constexpr std::uint64_t kParts = 1'000'000;
-  const auto drawn = static_cast<double>(pod_hash(pod, "fails", round) % kParts) / kParts;
+  const auto drawn = static_cast<double>(pod_hash(pod, "fails", attempt) % kParts) / kParts;
   const int code = drawn < rule.fails ? 1 : rule.exit_code;
   return Step{after, false, exited_status(pod, code, time_after(now, after))};
 }
@@ -193,8 +193,8 @@ Step end_of_deleted(Pod pod, WallTime now) {
 const Rule& rule_for(const std::vector<Rule>& rules, Pod pod) {
   static const Rule default_rule;
   for (const Rule& rule : rules) {
-    const bool in = rule.ns.empty() || rule.ns == pod.ns();
-    if (in && rule.selector.matches(pod.labels().json())) return rule;
+    const bool in_namespace = rule.ns.empty() || rule.ns == pod.ns();
+    if (in_namespace && rule.selector.matches(pod.labels().json())) return rule;
   }
   return default_rule;
 }

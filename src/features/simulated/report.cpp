@@ -33,24 +33,24 @@ std::string escaped(std::string_view text) {
 
 struct Line {
   const char* name;
-  const char* colour;  // defined by the report's CSS
+  const char* color;  // defined by the report's CSS
   std::function<double(const SimSample&)> value;
 };
 
 constexpr double kWidth = 760;
 constexpr double kHeight = 180;
 
-std::string chart(const SimReport& report, const char* title, const char* unit, double least_top,
+std::string chart(const SimReport& report, const char* title, const char* unit, double min_top,
                   const std::vector<Line>& lines) {
-  double top = least_top;
+  double top = min_top;
   for (const SimSample& s : report.samples) {
     for (const Line& line : lines) top = std::max(top, line.value(s));
   }
-  const double whole = std::max<double>(static_cast<double>(report.scenario.lasts.count()), 1);
+  const double whole = std::max<double>(static_cast<double>(report.scenario.duration.count()), 1);
   const auto x = [&](Duration at) { return static_cast<double>(at.count()) / whole * kWidth; };
   std::string out = fmt::format("<figure><figcaption>{}", title);
   for (const Line& line : lines) {
-    out += fmt::format(" <span class=\"{}\">{}</span>", line.colour, line.name);
+    out += fmt::format(" <span class=\"{}\">{}</span>", line.color, line.name);
   }
   out += fmt::format(
       "</figcaption><svg viewBox=\"-44 -8 {} {}\"><text x=\"-6\" y=\"4\">{:.0f}{}</text>"
@@ -67,12 +67,12 @@ std::string chart(const SimReport& report, const char* title, const char* unit, 
       path += fmt::format("{}{:.1f} {:.1f}", path.empty() ? 'M' : 'L', x(s.at),
                           kHeight - line.value(s) / top * kHeight);
     }
-    out += fmt::format("<path class=\"line {}\" d=\"{}\"/>", line.colour, path);
+    out += fmt::format("<path class=\"line {}\" d=\"{}\"/>", line.color, path);
   }
   constexpr int kMarks = 4;
   for (int i = 1; i <= kMarks; ++i) {
     out += fmt::format("<text x=\"{:.0f}\" y=\"{}\">{}</text>", kWidth * i / kMarks, kHeight + 16,
-                       duration_text(report.scenario.lasts * i / kMarks));
+                       duration_text(report.scenario.duration * i / kMarks));
   }
   return out + "</svg></figure>\n";
 }
@@ -107,8 +107,8 @@ td { border-top: 1px solid #8884; padding: 6px 12px 6px 0; vertical-align: top }
 
 std::string headline(const SimReport& r) {
   return fmt::format("{} nodes for {}, simulated in {:.1f} s. Seed {}, outcome {}.",
-                     r.scenario.nodes, duration_text(r.scenario.lasts), r.seconds, r.scenario.seed,
-                     r.state);
+                     r.scenario.nodes, duration_text(r.scenario.duration), r.seconds,
+                     r.scenario.seed, r.checksum);
 }
 
 }  // namespace

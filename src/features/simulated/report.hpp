@@ -32,7 +32,7 @@ struct SimReport {
   SimScenario scenario;
   std::vector<SimSample> samples;
   std::vector<SimProblem> problems;  // the most frequent first
-  std::string state;                 // checksum of all pod placements; deterministic per seed
+  std::string checksum;              // checksum of all pod placements; deterministic per seed
   double seconds = 0;                // elapsed time
 };
 

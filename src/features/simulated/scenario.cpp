@@ -58,7 +58,7 @@ Result<void> read_field(std::string_view name, const Value& value,
   } else if (name == "seed") {
     out.seed = static_cast<std::uint64_t>(value.as_int());
   } else if (name == "lasts") {
-    SKIFF_TRY(out.lasts, api::parse_go_duration(value.as_string()));
+    SKIFF_TRY(out.duration, api::parse_go_duration(value.as_string()));
   } else if (name == "manifests") {
     for (const Value& file : value.items()) {
       SimEvent& event = out.events.emplace_back();

@@ -20,7 +20,7 @@ struct SimEvent {
 struct SimScenario {
   std::int64_t nodes = 10;
   std::uint64_t seed = 1;
-  Duration lasts = std::chrono::minutes(10);
+  Duration duration = std::chrono::minutes(10);
   std::vector<simulated::Rule> pods;
   std::vector<SimEvent> events;  // by time
 };

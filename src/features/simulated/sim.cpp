@@ -35,7 +35,7 @@ struct Amount {
   }
 };
 
-double share(const Quantity& part, const Quantity& whole) {
+double fraction(const Quantity& part, const Quantity& whole) {
   const auto all = static_cast<double>(whole.milli_value());
   return all == 0 ? 0 : static_cast<double>(part.milli_value()) / all;
 }
@@ -77,12 +77,12 @@ SimSample take_sample(Cluster& cluster, Duration at) {
       requested.add(api::pod_requests(pod->json()));
     }
   }
-  out.cpu = share(requested.cpu, allocatable.cpu);
-  out.memory = share(requested.memory, allocatable.memory);
+  out.cpu = fraction(requested.cpu, allocatable.cpu);
+  out.memory = fraction(requested.memory, allocatable.memory);
   return out;
 }
 
-std::vector<SimProblem> problems(Cluster& cluster) {
+std::vector<SimProblem> count_warnings(Cluster& cluster) {
   std::map<std::string, SimProblem> by_reason;
   for (const auto& event : list_all<Event>(cluster)) {
     if (event->type() != "Warning") continue;
@@ -128,8 +128,8 @@ Result<void> apply_event(Cluster& cluster, const SimEvent& event) {
 }
 
 Result<SimReport> run_scenario(const std::string& name, SimScenario scenario) {
-  const RealClock watch;
-  const TimePoint began = watch.now();
+  const RealClock real_clock;
+  const TimePoint began = real_clock.now();
   ClusterOptions options;
   options.nodes = scenario.nodes;
   options.pods = scenario.pods;
@@ -143,7 +143,7 @@ Result<SimReport> run_scenario(const std::string& name, SimScenario scenario) {
   out.name = name;
   auto next = scenario.events.begin();
   for (int i = 0; i <= kSamples; ++i) {
-    const Duration at = scenario.lasts * i / kSamples;
+    const Duration at = scenario.duration * i / kSamples;
     for (; next != scenario.events.end() && next->at <= at; ++next) {
       run_to(next->at);
       const Result<void> done = apply_event(cluster, *next);
@@ -152,10 +152,10 @@ Result<SimReport> run_scenario(const std::string& name, SimScenario scenario) {
     run_to(at);
     out.samples.push_back(take_sample(cluster, at));
   }
-  out.problems = problems(cluster);
-  out.state = checksum(cluster);
+  out.problems = count_warnings(cluster);
+  out.checksum = checksum(cluster);
   out.scenario = std::move(scenario);
-  out.seconds = std::chrono::duration<double>(watch.now() - began).count();
+  out.seconds = std::chrono::duration<double>(real_clock.now() - began).count();
   return out;
 }
 

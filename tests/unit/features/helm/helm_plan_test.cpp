@@ -31,9 +31,9 @@ std::string variable(const HelmInstall& plan, const std::string& name) {
   return "-";
 }
 
-const Value& needed(const HelmInstall& plan, const std::string& kind) {
+const Value& dependencies(const HelmInstall& plan, const std::string& kind) {
   static const Value none;
-  for (const Value& v : plan.needed) {
+  for (const Value& v : plan.dependencies) {
     if (v["kind"].as_string() == kind) return v;
   }
   return none;
@@ -49,12 +49,12 @@ TEST_CASE("a proxy's password is only in a Secret of kube-system") {
 
   const HelmInstall trusted = plan_install(*system, kNoConfig, {}, settings);
   CHECK(api::to_json(trusted.job.json()).find("canary") == std::string::npos);
-  CHECK(needed(trusted, "Secret")["data"]["HTTPS_PROXY"].as_string() == base64_encode(url));
+  CHECK(dependencies(trusted, "Secret")["data"]["HTTPS_PROXY"].as_string() == base64_encode(url));
   for (const HelmInstall& plan :
        {plan_install(*tenant, kNoConfig, {}, settings), plan_uninstall(*tenant, settings),
         plan_uninstall(*system, settings)}) {
     CHECK(variable(plan, "HTTPS_PROXY") == "http://proxy:3128");
-    CHECK(needed(plan, "Secret")["data"].empty());
+    CHECK(dependencies(plan, "Secret")["data"].empty());
   }
 }
 
@@ -73,9 +73,9 @@ TEST_CASE("a HelmChart produces the Job that its image expects") {
   CHECK(variable(plan, "TARGET_NAMESPACE") == "monitoring");
   CHECK(variable(plan, "FAILURE_POLICY") == "reinstall");
   CHECK(variable(plan, "HTTP_PROXY") == "http://proxy");
-  const Value& values = needed(plan, "Secret")["data"];
+  const Value& values = dependencies(plan, "Secret")["data"];
   CHECK(*base64_decode(values["HelmChartValuesContent"].as_string()) == "image: {tag: master}\n");
-  CHECK(needed(plan, "ClusterRoleBinding")["subjects"][std::size_t{0}]["name"].as_string() ==
+  CHECK(dependencies(plan, "ClusterRoleBinding")["subjects"][std::size_t{0}]["name"].as_string() ==
         "helm-web");
   CHECK(plan.job.json()["metadata"]["name"].as_string() == "helm-install-web");
 }
@@ -123,23 +123,23 @@ TEST_CASE("uninstall Jobs have no owner, so that foreground deletion cannot dead
   const HelmInstall plan = plan_uninstall(*c, kSettings);
   CHECK(api::to_json(container(plan)["args"]) == R"(["delete"])");
   CHECK_FALSE(plan.job.json()["metadata"].has("ownerReferences"));
-  CHECK_FALSE(needed(plan, "ServiceAccount")["metadata"].has("ownerReferences"));
+  CHECK_FALSE(dependencies(plan, "ServiceAccount")["metadata"].has("ownerReferences"));
 }
 
 TEST_CASE("HelmCharts managed by another controller are skipped") {
-  CHECK(helm_unmanaged(view_of(*chart("  chart: x\n"))).empty());
-  CHECK(helm_unmanaged(view_of(*chart("  chart: x\n",
-                                      ", annotations: {helmcharts.cattle.io/managed-by: "
-                                      "helm-controller}")))
+  CHECK(unmanaged_reason(view_of(*chart("  chart: x\n"))).empty());
+  CHECK(unmanaged_reason(view_of(*chart("  chart: x\n",
+                                        ", annotations: {helmcharts.cattle.io/managed-by: "
+                                        "helm-controller}")))
             .empty());
-  CHECK_FALSE(helm_unmanaged(view_of(*chart("  repo: x\n"))).empty());
-  CHECK_FALSE(helm_unmanaged(view_of(*chart("  chart: x\n",
-                                            ", annotations: {helmcharts.helm.cattle.io/"
-                                            "unmanaged: \"\"}")))
+  CHECK_FALSE(unmanaged_reason(view_of(*chart("  repo: x\n"))).empty());
+  CHECK_FALSE(unmanaged_reason(view_of(*chart("  chart: x\n",
+                                              ", annotations: {helmcharts.helm.cattle.io/"
+                                              "unmanaged: \"\"}")))
                   .empty());
-  CHECK_FALSE(helm_unmanaged(view_of(*chart("  chart: x\n",
-                                            ", annotations: {helmcharts.cattle.io/managed-by: "
-                                            "other}")))
+  CHECK_FALSE(unmanaged_reason(view_of(*chart("  chart: x\n",
+                                              ", annotations: {helmcharts.cattle.io/managed-by: "
+                                              "other}")))
                   .empty());
 }
 
