@@ -31,13 +31,13 @@ Task<Result<std::unique_ptr<Audit>>> make_audit(Env env, AuditSettings settings)
   if (!settings.log_path.empty()) {
     SKIFF_CO_TRY(log, AuditLogBackend::open(env, settings));
   }
-  std::unique_ptr<AuditWebhookBackend> sender;
+  std::unique_ptr<AuditWebhookBackend> webhook;
   if (!settings.webhook_config.empty()) {
     auto access = co_await client::load_kubeconfig(env, settings.webhook_config);
     if (!access) co_return annotate(access.error(), "--audit-webhook-config-file");
-    sender = std::make_unique<AuditWebhookBackend>(env, std::move(*access));
+    webhook = std::make_unique<AuditWebhookBackend>(env, std::move(*access));
   }
-  co_return std::make_unique<Audit>(env, std::move(policy), std::move(log), std::move(sender));
+  co_return std::make_unique<Audit>(env, std::move(policy), std::move(log), std::move(webhook));
 }
 
 }  // namespace
@@ -57,8 +57,8 @@ Task<Result<std::unique_ptr<Access>>> Access::make(Env env, AccessSettings setti
 }
 
 void Access::start(TaskGroup& group) {
-  AuditWebhookBackend* sender = state_->audit ? state_->audit->sender() : nullptr;
-  if (sender) group.spawn("audit webhook", sender->run());
+  AuditWebhookBackend* webhook = state_->audit ? state_->audit->webhook() : nullptr;
+  if (webhook) group.spawn("audit webhook", webhook->run());
 }
 
 }  // namespace skiff::apiserver

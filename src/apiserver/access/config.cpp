@@ -186,16 +186,16 @@ Task<Result<void>> read_authorization(Access::State* state, AuthorizationSetting
 }
 
 Task<Result<registry::UserPtr>> Access::State::authenticate(std::string token) {
-  constexpr Duration kKeep = 10s;  // same as for ServiceAccount tokens
+  constexpr Duration kTokenCacheTtl = 10s;  // same as for ServiceAccount tokens
   const Error unauthorized_error{Code::unauthorized, "Unauthorized"};
-  if (const auto* known = known_tokens.find(token, env.clock->now())) co_return *known;
+  if (const auto* known = token_cache.find(token, env.clock->now())) co_return *known;
   const auto parsed = ParsedToken::parse(token);
   const std::string issuer = parsed ? parsed->claims["iss"].as_string() : "";
   Result<registry::User> user = unauthorized_error;
-  for (const auto& one : issuers) {
-    if (!parsed || one->url() != issuer) continue;
+  for (const auto& jwt_issuer : issuers) {
+    if (!parsed || jwt_issuer->url() != issuer) continue;
     std::string copy = token;
-    user = co_await one->authenticate(std::move(copy));
+    user = co_await jwt_issuer->authenticate(std::move(copy));
     if (!user) log::info("apiserver", "token rejected", {{"error", user.error()}});
   }
   if (!user && tokens) {
@@ -205,7 +205,7 @@ Task<Result<registry::UserPtr>> Access::State::authenticate(std::string token) {
   if (!user || user->name.empty()) co_return unauthorized_error;
   user->groups.emplace_back("system:authenticated");
   registry::UserPtr out = std::make_shared<const registry::User>(std::move(*user));
-  known_tokens.add(token, env.clock->now() + kKeep, out);
+  token_cache.add(token, env.clock->now() + kTokenCacheTtl, out);
   co_return out;
 }
 

@@ -27,7 +27,7 @@ struct Access::State {
   std::unique_ptr<Audit> audit;  // null: auditing is off
   std::vector<std::unique_ptr<JwtIssuer>> issuers;
   std::unique_ptr<TokenWebhook> tokens;
-  ResponseCache<registry::UserPtr> known_tokens;
+  ResponseCache<registry::UserPtr> token_cache;
   std::vector<Authorizer::Member> authorizers;  // in the configured order
 };
 

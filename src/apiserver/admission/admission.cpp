@@ -109,13 +109,13 @@ Result<void> admit_csr_signing(AccessChecks& checks, const AdmissionRequest& req
 
 // Updates to garbage collection fields grant no permissions.
 bool changes_only_gc_fields(const AdmissionRequest& request) {
-  const auto rest = [](Value doc) {
+  const auto without_gc_fields = [](Value doc) {
     const auto metadata = api::edit<metav1::PartialObjectMetadata>(doc).metadata();
     metadata.clear_owner_references();
     metadata.clear_finalizers();
     return doc;
   };
-  return request.old && rest(*request.object) == rest(*request.old);
+  return request.old && without_gc_fields(*request.object) == without_gc_fields(*request.old);
 }
 
 // Returns the owner references on which this write sets blockOwnerDeletion.
@@ -133,7 +133,7 @@ std::vector<metav1::OwnerReference> newly_blocked(const AdmissionRequest& reques
 }
 
 // OwnerReferencesPermissionEnforcement: an owner reference lets the garbage collector delete the
-// object, and may keep its owner from going.
+// object, and may block its owner's deletion.
 Result<void> admit_owners(registry::Catalog& catalog, AccessChecks& checks,
                           const AdmissionRequest& request) {
   if (!request.object) return {};
@@ -161,10 +161,10 @@ Result<void> admit_owners(registry::Catalog& catalog, AccessChecks& checks,
     const std::string group = slash == std::string::npos ? "" : version.substr(0, slash);
     const api::ResourcePtr kind = catalog.find_kind(
         group, slash == std::string::npos ? version : version.substr(slash + 1), owner.kind());
-    const std::string what = version + ' ' + owner.kind();
+    const std::string owner_type = version + ' ' + owner.kind();
     if (!kind) {
       return reject(request,
-                    "cannot set blockOwnerDeletion in this case because there is no " + what);
+                    "cannot set blockOwnerDeletion in this case because there is no " + owner_type);
     }
     const Attributes a{.verb = "update",
                        .group = group,
@@ -266,7 +266,7 @@ class HooksPlugin final : public registry::AdmissionPlugin {
   HooksPlugin(Hooks& hooks, Phase phase) : hooks_(hooks), phase_(phase) {}
 
   bool has_hooks(registry::Operation operation, const registry::Target& target) override {
-    return hooks_.any(operation, target);
+    return hooks_.may_match(operation, target);
   }
   Task<Result<void>> mutate_async(const AdmissionRequest* request,
                                   ReinvocationState* rounds) override {
@@ -347,7 +347,7 @@ std::vector<registry::PluginEntry> ServerAdmission::plugins() {
 
 Task<Result<std::vector<Value>>> ServerAdmission::convert(api::ResourcePtr to,
                                                           std::vector<Value> documents) {
-  return converter_.by_webhook(std::move(to), std::move(documents));
+  return converter_.convert_with_webhook(std::move(to), std::move(documents));
 }
 
 }  // namespace skiff::apiserver

@@ -58,19 +58,21 @@ Value options_of(const AdmissionRequest& request, std::string_view kind) {
   const auto options = api::edit<metav1::CreateOptions>(out);
   options.set_kind(kind).set_api_version("meta.k8s.io/v1");
   if (request.dry_run()) options.dry_run().add("All");
-  const api::DeleteOptions* how = request.delete_options;
-  if (!how) {
+  const api::DeleteOptions* delete_options = request.delete_options;
+  if (!delete_options) {
     if (!request.context->manager.empty()) options.set_field_manager(request.context->manager);
     return out;
   }
   const auto deletion = api::edit<metav1::DeleteOptions>(out);
-  if (how->grace_period_seconds) deletion.set_grace_period_seconds(*how->grace_period_seconds);
-  if (!how->propagation_policy.empty()) {
-    deletion.set_propagation_policy(metav1::DeletionPropagation::Constant{how->propagation_policy});
+  if (delete_options->grace_period_seconds)
+    deletion.set_grace_period_seconds(*delete_options->grace_period_seconds);
+  if (!delete_options->propagation_policy.empty()) {
+    deletion.set_propagation_policy(
+        metav1::DeletionPropagation::Constant{delete_options->propagation_policy});
   }
-  if (!how->uid.empty()) deletion.preconditions().set_uid(how->uid);
-  if (!how->resource_version.empty())
-    deletion.preconditions().set_resource_version(how->resource_version);
+  if (!delete_options->uid.empty()) deletion.preconditions().set_uid(delete_options->uid);
+  if (!delete_options->resource_version.empty())
+    deletion.preconditions().set_resource_version(delete_options->resource_version);
   return out;
 }
 
@@ -138,27 +140,27 @@ api::ObjectPtr namespace_of(registry::Registry& registry, const AdmissionRequest
   return ns ? registry::object_of(ns) : nullptr;
 }
 
-Task<void> AdmissionPace::account(std::size_t work) {
+Task<void> AdmissionPacer::account(std::size_t work) {
   work_ += work;
   if (work_ >= Pacer::kMinWork) co_await pacer_.take_turn(std::exchange(work_, 0));
 }
 
-Task<void> AdmissionPace::account_copies(const AdmissionRequest* request) {
+Task<void> AdmissionPacer::account_copies(const AdmissionRequest* request) {
   constexpr std::size_t kCopiedBytesPerUnit = 8;
   const auto size = [](const Value* document) { return document ? document->footprint() : 0; };
   return account((size(request->object) + size(request->old)) / kCopiedBytesPerUnit);
 }
 
 RequestExpressions::RequestExpressions(registry::Registry& registry, Authorizer& authorizer,
-                                       const VersionedAttributes& shown,
-                                       const AdmissionRequest& request, AdmissionPace& pace)
+                                       const VersionedAttributes& versioned,
+                                       const AdmissionRequest& request, AdmissionPacer& pacer)
     : user_(request.context->user),
-      pace_(pace),
+      pacer_(pacer),
       checks_(authorizer),
-      request_(request_document(*shown.requested_resource, request)),
+      request_(request_document(*versioned.requested_resource, request)),
       namespace_(namespace_of(registry, request)) {
-  set("object", &shown.object);
-  set("oldObject", &shown.old);
+  set("object", &versioned.object);
+  set("oldObject", &versioned.old);
   set("request", &request_);
   set("namespaceObject", namespace_ ? &namespace_->root() : nullptr);
   const registry::Target& target = *request.target;
@@ -167,45 +169,45 @@ RequestExpressions::RequestExpressions(registry::Registry& registry, Authorizer&
   bindings_.request.subresource = target.subresource;
   bindings_.request.ns = target.ns;
   bindings_.request.name = request.name();
-  bindings_.authorizer = [this](const api::cel::AccessRequest& q) {
-    const auto known = decisions_.find(key_of(q));
-    if (known == decisions_.end()) throw Undecided{q};
+  bindings_.authorizer = [this](const api::cel::AccessRequest& check) {
+    const auto known = decisions_.find(key_of(check));
+    if (known == decisions_.end()) throw Undecided{check};
     return known->second;
   };
 }
 
-RequestExpressions::AccessKey RequestExpressions::key_of(const api::cel::AccessRequest& q) {
-  return {q.verb, q.path, q.group,          q.resource,       q.subresource,
-          q.ns,   q.name, q.field_selector, q.label_selector, q.user};
+RequestExpressions::AccessKey RequestExpressions::key_of(const api::cel::AccessRequest& check) {
+  return {check.verb, check.path, check.group,          check.resource,       check.subresource,
+          check.ns,   check.name, check.field_selector, check.label_selector, check.user};
 }
 
-bool RequestExpressions::allows(const api::cel::AccessRequest& q) {
+bool RequestExpressions::allows(const api::cel::AccessRequest& check) {
   Attributes a;
-  a.verb = q.verb;
-  a.is_resource = q.path.empty();
-  a.path = q.path;
-  a.group = q.group;
-  a.resource = q.resource;
-  a.subresource = q.subresource;
-  a.ns = q.ns;
-  a.name = q.name;
-  a.narrow(q.label_selector, q.field_selector);
-  if (q.user.empty()) return checks_.allows(*user_, a);
+  a.verb = check.verb;
+  a.is_resource = check.path.empty();
+  a.path = check.path;
+  a.group = check.group;
+  a.resource = check.resource;
+  a.subresource = check.subresource;
+  a.ns = check.ns;
+  a.name = check.name;
+  a.narrow(check.label_selector, check.field_selector);
+  if (check.user.empty()) return checks_.allows(*user_, a);
   User account;
-  account.name = q.user;
-  const std::string ns = q.user.substr(q.user.find(':', 7) + 1);
+  account.name = check.user;
+  const std::string ns = check.user.substr(check.user.find(':', 7) + 1);
   account.groups = {"system:serviceaccounts", "system:authenticated",
                     "system:serviceaccounts:" + ns.substr(0, ns.find(':'))};
   return checks_.allows(account, a);
 }
 
-Task<void> RequestExpressions::decide(api::cel::AccessRequest q) {
-  bool allowed = allows(q);
+Task<void> RequestExpressions::decide(api::cel::AccessRequest check) {
+  bool allowed = allows(check);
   while (checks_.pending()) {
     co_await checks_.resolve();
-    allowed = allows(q);
+    allowed = allows(check);
   }
-  decisions_.emplace(key_of(q), allowed);
+  decisions_.emplace(key_of(check), allowed);
 }
 
 Task<void> RequestExpressions::run(std::function<void()> step) {
@@ -214,7 +216,7 @@ Task<void> RequestExpressions::run(std::function<void()> step) {
     constexpr std::size_t kWorkPerPacerUnit = 32, kOverhead = 64;
     LoopAllowance allowance;
     expensive_ = !allowance.attempt(std::ref(step));
-    co_await pace_.account(kOverhead + allowance.spent() / kWorkPerPacerUnit);
+    co_await pacer_.account(kOverhead + allowance.spent() / kWorkPerPacerUnit);
     if (!expensive_) co_return;
   }
   std::function<Result<void>()> offloaded = [&step] { return offload(std::ref(step)); };
@@ -231,9 +233,9 @@ Task<Result<Value>> RequestExpressions::evaluate_with_decisions(const api::cel::
     std::optional<api::cel::AccessRequest> undecided;
     std::function<void()> step = [&] {
       try {
-        std::uint64_t left = budget_;
-        value = program->evaluate(bindings_, left);
-        budget_ = left;
+        std::uint64_t remaining = budget_;
+        value = program->evaluate(bindings_, remaining);
+        budget_ = remaining;
       } catch (Undecided& stop) {
         undecided = std::move(stop.request);
       }
@@ -266,10 +268,10 @@ Task<Result<Value>> RequestExpressions::evaluate(const api::cel::Program* progra
 Task<Result<bool>> RequestExpressions::all_match(const std::vector<api::cel::Program>* conditions) {
   std::optional<Error> failure;
   for (const api::cel::Program& c : *conditions) {
-    const auto verdict = co_await evaluate(&c);
-    if (!verdict) {
-      failure = verdict.error();
-    } else if (!verdict->as_bool()) {
+    const auto matched = co_await evaluate(&c);
+    if (!matched) {
+      failure = matched.error();
+    } else if (!matched->as_bool()) {
       co_return false;
     }
   }

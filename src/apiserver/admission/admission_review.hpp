@@ -36,9 +36,9 @@ api::ObjectPtr namespace_of(registry::Registry& registry,
                             const registry::AdmissionRequest& request);
 
 // Spreads the admission of one request over iterations of the event loop.
-class AdmissionPace {
+class AdmissionPacer {
  public:
-  explicit AdmissionPace(Pacer& pacer) : pacer_(pacer) {}
+  explicit AdmissionPacer(Pacer& pacer) : pacer_(pacer) {}
 
   // Waits for a turn once enough `work`, in the unit of Pacer, has accumulated.
   Task<void> account(std::size_t work);
@@ -50,13 +50,13 @@ class AdmissionPace {
   std::size_t work_ = 0;  // that `pacer_` has not seen yet
 };
 
-// The CEL evaluation context for an admission request. `shown` and `pace` must outlive it. Runs one
-// operation at a time.
+// The CEL evaluation context for an admission request. `versioned` and `pacer` must outlive it.
+// Runs one operation at a time.
 class RequestExpressions {
  public:
   RequestExpressions(registry::Registry& registry, Authorizer& authorizer,
-                     const VersionedAttributes& shown, const registry::AdmissionRequest& request,
-                     AdmissionPace& pace);
+                     const VersionedAttributes& versioned,
+                     const registry::AdmissionRequest& request, AdmissionPacer& pacer);
   RequestExpressions(const RequestExpressions&) = delete;
   RequestExpressions& operator=(const RequestExpressions&) = delete;
 
@@ -88,13 +88,13 @@ class RequestExpressions {
   struct Undecided {
     api::cel::AccessRequest request;
   };
-  static AccessKey key_of(const api::cel::AccessRequest& q);
-  bool allows(const api::cel::AccessRequest& q);
-  Task<void> decide(api::cel::AccessRequest q);
+  static AccessKey key_of(const api::cel::AccessRequest& check);
+  bool allows(const api::cel::AccessRequest& check);
+  Task<void> decide(api::cel::AccessRequest check);
   Task<Result<api::Value>> evaluate_with_decisions(const api::cel::Program* program);
 
   registry::UserPtr user_;
-  AdmissionPace& pace_;
+  AdmissionPacer& pacer_;
   bool expensive_ = false;  // the remaining steps go to a worker without a first attempt
   Result<void> status_;
   AccessChecks checks_;

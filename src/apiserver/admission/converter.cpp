@@ -24,9 +24,9 @@ std::string api_version_of(const api::Resource& r) {
 
 // `metadata` is what the document had when it was sent.
 Result<void> restore_and_validate(const api::Resource& to, Value metadata, Value& doc) {
-  const std::string wanted = api_version_of(to);
-  if (doc["apiVersion"].as_string() != wanted) {
-    return conversion_error(fmt::format("invalid groupVersion (expected {}, received {})", wanted,
+  const std::string expected = api_version_of(to);
+  if (doc["apiVersion"].as_string() != expected) {
+    return conversion_error(fmt::format("invalid groupVersion (expected {}, received {})", expected,
                                         doc["apiVersion"].as_string()));
   }
   if (doc["kind"].as_string() != to.kind) {
@@ -34,9 +34,10 @@ Result<void> restore_and_validate(const api::Resource& to, Value metadata, Value
         fmt::format("invalid kind (expected {}, received {})", to.kind, doc["kind"].as_string()));
   }
   for (const char* field : {"name", "namespace", "uid"}) {
-    const std::string &was = metadata[field].as_string(), &is = doc["metadata"][field].as_string();
-    if (was != is)
-      return conversion_error(fmt::format("must have the same {}: {} != {}", field, was, is));
+    const std::string &before = metadata[field].as_string(),
+                      &after = doc["metadata"][field].as_string();
+    if (before != after)
+      return conversion_error(fmt::format("must have the same {}: {} != {}", field, before, after));
   }
   for (const char* field : {"labels", "annotations"}) metadata.set(field, doc["metadata"][field]);
   doc.set("metadata", std::move(metadata));
@@ -79,12 +80,13 @@ Result<std::vector<Value>> converted_objects(Value reply, const std::string& uid
 
 }  // namespace
 
-Task<Result<std::vector<Value>>> Converter::by_webhook(api::ResourcePtr to,
-                                                       std::vector<Value> documents) {
+Task<Result<std::vector<Value>>> Converter::convert_with_webhook(api::ResourcePtr to,
+                                                                 std::vector<Value> documents) {
   constexpr Duration kTimeout = 30s;
   const auto webhook = webhook_of(*to);
-  const std::string what = fmt::format("conversion webhook for {}, Kind={} failed: ",
-                                       documents.front()["apiVersion"].as_string(), to->kind);
+  const std::string error_prefix = fmt::format(
+      "conversion webhook for {}, Kind={} failed: ", documents.front()["apiVersion"].as_string(),
+      to->kind);
   const std::string uid = env_.random->uuid();
   std::vector<Value> metadata;
   metadata.reserve(documents.size());
@@ -99,9 +101,9 @@ Task<Result<std::vector<Value>>> Converter::by_webhook(api::ResourcePtr to,
   request.set("objects", Value::array(std::move(documents)));
   auto response =
       co_await client_.call(webhook.client_config().json(), std::move(review), kTimeout);
-  if (!response) co_return conversion_error(what + response.error().message);
+  if (!response) co_return conversion_error(error_prefix + response.error().message);
   auto converted = converted_objects(std::move(*response), uid, *to, std::move(metadata));
-  if (!converted) co_return conversion_error(what + converted.error().message);
+  if (!converted) co_return conversion_error(error_prefix + converted.error().message);
   co_return converted;
 }
 
@@ -114,7 +116,7 @@ Task<Result<void>> Converter::convert(const api::Resource* from, api::ResourcePt
     co_return Result<void>();
   }
   std::vector<Value> one(1, *document);
-  SKIFF_CO_TRY(one, co_await by_webhook(to, std::move(one)));
+  SKIFF_CO_TRY(one, co_await convert_with_webhook(to, std::move(one)));
   *document = std::move(one.front());
   co_return Result<void>();
 }
@@ -130,12 +132,12 @@ Task<Result<VersionedAttributes>> Converter::versioned_attributes(
   co_return out;
 }
 
-Task<Result<void>> Converter::convert_back(VersionedAttributes shown,
+Task<Result<void>> Converter::convert_back(VersionedAttributes versioned,
                                            const AdmissionRequest* request) {
   // The target's resource keeps the stored version of its kind alive.
   SKIFF_CO_CHECK(
-      co_await convert(shown.requested_resource.get(), request->resource, &shown.object));
-  *request->object = std::move(shown.object);
+      co_await convert(versioned.requested_resource.get(), request->resource, &versioned.object));
+  *request->object = std::move(versioned.object);
   co_return Result<void>();
 }
 

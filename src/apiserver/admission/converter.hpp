@@ -13,14 +13,14 @@ class Converter {
 
   // Converts with the webhook, then prunes and defaults. In metadata, the webhook may change only
   // labels and annotations.
-  Task<Result<std::vector<api::Value>>> by_webhook(api::ResourcePtr to,
-                                                   std::vector<api::Value> documents);
+  Task<Result<std::vector<api::Value>>> convert_with_webhook(api::ResourcePtr to,
+                                                             std::vector<api::Value> documents);
 
   // Converts the request's objects to the version `requested`.
   Task<Result<VersionedAttributes>> versioned_attributes(api::ResourcePtr requested,
                                                          const registry::AdmissionRequest* request);
   // Converts the mutated object back and stores it in the request.
-  Task<Result<void>> convert_back(VersionedAttributes shown,
+  Task<Result<void>> convert_back(VersionedAttributes versioned,
                                   const registry::AdmissionRequest* request);
 
  private:

@@ -39,10 +39,10 @@ Task<Result<void>> admit_node_certificate(registry::Registry* registry, const st
   const bool for_nodes = signer == kNodeClientSigner || signer == kNodeServingSigner;
   if (!for_nodes && signer != kUserClientSigner) co_return Result<void>();
   SKIFF_CO_TRY(const std::string pem, base64_decode(csr.spec().request()));
-  SKIFF_CO_TRY(const pki::SigningRequest wanted, pki::SigningRequest::from_pem(pem));
+  SKIFF_CO_TRY(const pki::SigningRequest parsed, pki::SigningRequest::from_pem(pem));
   registry::User subject;
-  subject.name = wanted.subject.common_name;
-  subject.groups = wanted.subject.organizations;
+  subject.name = parsed.subject.common_name;
+  subject.groups = parsed.subject.organizations;
   const std::string name = NodeAuthorizer::node_of(subject);
 
   registry::User requester;
@@ -59,15 +59,15 @@ Task<Result<void>> admit_node_certificate(registry::Registry* registry, const st
   NodeBindings bindings(*registry);
   if (signer == kNodeServingSigner) {
     if (!creates || requesting_node.empty()) co_return Result<void>();  // needs manual approval
-    co_return bindings.check_serving_names(name, wanted.dns_names, wanted.ip_addresses);
+    co_return bindings.check_serving_names(name, parsed.dns_names, parsed.ip_addresses);
   }
   // Requests that are approved automatically bind the name when they are created, so that the
   // machine learns of a refusal. All others bind it when they are approved.
-  const bool joins = std::ranges::count(requester.groups, "system:bootstrappers") > 0;
-  const bool automatic = for_nodes && (joins || requesting_node == name);
+  const bool is_bootstrapping = std::ranges::count(requester.groups, "system:bootstrappers") > 0;
+  const bool automatic = for_nodes && (is_bootstrapping || requesting_node == name);
   const bool approved = !api::find_condition(csr.status().json(), "Approved").is_null();
   if (request->dry_run() || (automatic ? !creates : !approved)) co_return Result<void>();
-  SKIFF_CO_TRY(const pki::PublicKey key, pki::PublicKey::from_pem(wanted.public_key_pem));
+  SKIFF_CO_TRY(const pki::PublicKey key, pki::PublicKey::from_pem(parsed.public_key_pem));
   const std::string key_id = key.id();
   if (automatic && requesting_node == name) {
     const std::string current = certificate_key_of(*request->context->user);

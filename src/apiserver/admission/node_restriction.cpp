@@ -27,7 +27,7 @@ std::string claim_name_of(corev1::Pod pod, corev1::Volume volume) {
   return volume.persistent_volume_claim().claim_name();
 }
 
-Error refused(const AdmissionRequest& r, const std::string& reason) {
+Error forbidden(const AdmissionRequest& r, const std::string& reason) {
   return rejection(r, Code::forbidden, reason);
 }
 
@@ -54,7 +54,7 @@ bool may_label(std::string_view name) {
   return std::find(std::begin(kNames), std::end(kNames), name) != std::end(kNames);
 }
 
-Result<void> admit_labels(const AdmissionRequest& r, bool of_server) {
+Result<void> admit_labels(const AdmissionRequest& r, bool is_server_node) {
   constexpr std::string_view kServerRole = "node-role.kubernetes.io/control-plane";
   const auto now = api::object_meta(*r.object).labels();
   const auto before = api::object_meta(r.old).labels();
@@ -62,21 +62,21 @@ Result<void> admit_labels(const AdmissionRequest& r, bool of_server) {
     for (const api::Member& m : list.members()) {
       const std::string name{std::string_view(m.name)};
       if (may_label(name) || now.json()[name] == before.json()[name]) continue;
-      if (of_server && name == kServerRole) continue;
-      return refused(r, "a node may not change its label " + name);
+      if (is_server_node && name == kServerRole) continue;
+      return forbidden(r, "a node may not change its label " + name);
     }
   }
   return {};
 }
 
-Result<void> admit_node(const std::string& node, const AdmissionRequest& r, bool of_server) {
-  if (!r.object) return refused(r, "a node may not delete nodes");
+Result<void> admit_node(const std::string& node, const AdmissionRequest& r, bool is_server_node) {
+  if (!r.object) return forbidden(r, "a node may not delete nodes");
   if (api::object_meta(*r.object).name() != node) {
-    return refused(r, "node \"" + node + "\" may not modify other nodes");
+    return forbidden(r, "node \"" + node + "\" may not modify other nodes");
   }
   if (r.old && corev1::Node(*r.old).spec().taints().json() !=
                    corev1::Node(*r.object).spec().taints().json()) {
-    return refused(r, "a node may not change its taints");
+    return forbidden(r, "a node may not change its taints");
   }
   // The other nodes would route the traffic for that range to it.
   const auto has_cidr = [](const Value& object) {
@@ -84,35 +84,35 @@ Result<void> admit_node(const std::string& node, const AdmissionRequest& r, bool
     return !spec.pod_cidr().empty() || !spec.pod_cidrs().empty();
   };
   if (has_cidr(*r.object) && !(r.old && has_cidr(*r.old))) {  // immutable once it is set
-    return refused(r, "a node may not choose its pod CIDR");
+    return forbidden(r, "a node may not choose its pod CIDR");
   }
   // A dangling owner reference would let a node have itself deleted and so shed its taints.
   const auto owners = api::object_meta(r.old).owner_references();
   const auto wanted = api::object_meta(*r.object).owner_references();
   if (owners.json() != wanted.json() && !(owners.empty() && wanted.empty())) {
-    return refused(r, "a node may not change its owner references");
+    return forbidden(r, "a node may not change its owner references");
   }
-  return admit_labels(r, of_server);
+  return admit_labels(r, is_server_node);
 }
 
 // Nodes may create only mirror pods.
 Result<void> admit_new_pod(const std::string& node, const AdmissionRequest& r) {
   const Value& pod = *r.object;
   if (!api::object_meta(pod).annotations().contains("kubernetes.io/config.mirror")) {
-    return refused(r, "a node may only create mirror pods");
+    return forbidden(r, "a node may only create mirror pods");
   }
   if (corev1::Pod(pod).spec().node_name() != node) {
-    return refused(r, "a node may only create pods for itself");
+    return forbidden(r, "a node may only create pods for itself");
   }
   for (const auto owner : api::object_meta(pod).owner_references()) {
     if (owner.kind() != "Node" || owner.name() != node)
-      return refused(r, "a mirror pod may only be owned by its node");
+      return forbidden(r, "a mirror pod may only be owned by its node");
   }
-  // A claim from a template appears in used_by() only once a controller has created it.
-  if (!used_by(pod).empty() || !corev1::Pod(pod).spec().resource_claims().empty()) {
-    return refused(r,
-                   "a mirror pod may not reference Secrets, ConfigMaps, ServiceAccounts, PVCs or "
-                   "ResourceClaims");
+  // A claim from a template appears in referenced_objects() only once a controller has created it.
+  if (!referenced_objects(pod).empty() || !corev1::Pod(pod).spec().resource_claims().empty()) {
+    return forbidden(r,
+                     "a mirror pod may not reference Secrets, ConfigMaps, ServiceAccounts, PVCs or "
+                     "ResourceClaims");
   }
   return {};
 }
@@ -122,18 +122,19 @@ Result<void> admit_pod(const std::string& node, const AdmissionRequest& r) {
   if (!r.old) return admit_new_pod(node, r);
   const corev1::Pod old(*r.old);
   if (old.spec().node_name() != node)
-    return refused(r, "node \"" + node + "\" may only modify pods that are bound to it");
+    return forbidden(r, "node \"" + node + "\" may only modify pods that are bound to it");
   if (!r.object) return {};
   const corev1::Pod updated(*r.object);
-  // By labels it could draw a Service's clients to its pod, by claims read those of others.
+  // Labels could attract a Service's traffic to its pod, and claims would let it read those of
+  // others.
   if (updated.metadata().labels().json() != old.metadata().labels().json())
-    return refused(r, "a node may not change the labels of a pod");
+    return forbidden(r, "a node may not change the labels of a pod");
   const auto now = updated.status();
   const auto before = old.status();
   if (now.resource_claim_statuses().json() != before.resource_claim_statuses().json() ||
       now.extended_resource_claim_status().json() !=
           before.extended_resource_claim_status().json()) {
-    return refused(r, "a node may not change the ResourceClaims of a pod");
+    return forbidden(r, "a node may not change the ResourceClaims of a pod");
   }
   return {};
 }
@@ -147,7 +148,7 @@ Result<void> admit_storage(const AdmissionRequest& r) {
   const bool reports_directory = r.target->resource->is("", "persistentvolumes") &&
                                  (!annotations.contains(kDirectory) ||
                                   annotations[kDirectory] == wellknown::local_path::kMissing);
-  const auto rest = [&](Value doc) {
+  const auto without_allowed_changes = [&](Value doc) {
     const auto claim = api::edit<corev1::PersistentVolumeClaim>(doc);
     if (reports_directory) claim.metadata().annotations().set(kDirectory, std::string());
     if (r.target->subresource.empty()) claim.metadata().clear_finalizers();
@@ -158,10 +159,11 @@ Result<void> admit_storage(const AdmissionRequest& r) {
     status.clear_allocated_resource_statuses();
     return doc;
   };
-  if (rest(*r.object) == rest(*r.old)) return {};
-  return refused(r,
-                 "a node may only update the resize status of a PVC, or the finalizers of a volume "
-                 "and the state of its directory");
+  if (without_allowed_changes(*r.object) == without_allowed_changes(*r.old)) return {};
+  return forbidden(
+      r,
+      "a node may only update the resize status of a PVC, or the finalizers of a volume "
+      "and the state of its directory");
 }
 
 // The name of the CSI driver that mounts `volume`, or "".
@@ -197,9 +199,9 @@ Result<void> admit_token(store::Store& store, AccessChecks& checks, const std::s
   const auto item = store.get("/core/pods/" + r.target->ns + "/" + bound.name());
   const api::ObjectPtr pod = item ? registry::object_of(*item) : nullptr;
   if (bound.kind() != "Pod" || !pod || corev1::Pod(pod->root()).spec().node_name() != node) {
-    return refused(r, "a node may only request tokens that are bound to one of its pods");
+    return forbidden(r, "a node may only request tokens that are bound to one of its pods");
   }
-  if (spec.audiences().size() > 1) return refused(r, "a node may request at most one audience");
+  if (spec.audiences().size() > 1) return forbidden(r, "a node may request at most one audience");
   const std::string& audience = spec.audiences()[0];
   if (needs_audience(store, corev1::Pod(pod->root()), audience)) return {};
   const Attributes a{.verb = "request-serviceaccounts-token-audience",
@@ -207,8 +209,8 @@ Result<void> admit_token(store::Store& store, AccessChecks& checks, const std::s
                      .ns = r.target->ns,
                      .name = r.target->name};
   if (checks.allows(*r.context->user, a)) return {};
-  return refused(r, "audience \"" + audience + "\" not found in pod spec volume; to allow it, " +
-                        "grant the node the verb " + a.verb + " on the audience");
+  return forbidden(r, "audience \"" + audience + "\" not found in pod spec volume; to allow it, " +
+                          "grant the node the verb " + a.verb + " on the audience");
 }
 
 void add(std::vector<std::string>& out, std::string_view kind, const std::string& ns,
@@ -250,7 +252,7 @@ void add_volume(std::vector<std::string>& out, const std::string& ns, const Valu
 
 }  // namespace
 
-std::vector<std::string> used_by(const Value& pod) {
+std::vector<std::string> referenced_objects(const Value& pod) {
   std::vector<std::string> out;
   const std::string& ns = api::object_meta(pod).namespace_();
   const auto spec = corev1::Pod(pod).spec();
@@ -273,9 +275,9 @@ std::vector<std::string> used_by(const Value& pod) {
 
 Result<void> NodeAuthorizer::check_write(store::Store& store, AccessChecks& checks,
                                          const std::string& node, const AdmissionRequest& r,
-                                         bool of_server) {
+                                         bool is_server_node) {
   const api::Resource& kind = *r.resource;
-  if (kind.is("", "nodes")) return admit_node(node, r, of_server);
+  if (kind.is("", "nodes")) return admit_node(node, r, is_server_node);
   if (kind.is("", "pods")) return admit_pod(node, r);
   if (kind.group.empty() && kind.plural.starts_with("persistentvolume")) return admit_storage(r);
   if (kind.group.empty() && r.target->subresource == "token") {
@@ -283,14 +285,14 @@ Result<void> NodeAuthorizer::check_write(store::Store& store, AccessChecks& chec
   }
   if (!r.object) return {};
   const Value& object = *r.object;
-  const bool named_alike =
+  const bool named_after_node =
       kind.is("coordination.k8s.io", "leases") || kind.is("storage.k8s.io", "csinodes");
-  if (named_alike && api::object_meta(object).name() != node) {
-    return refused(r, "node \"" + node + "\" may only modify the object with its own name");
+  if (named_after_node && api::object_meta(object).name() != node) {
+    return forbidden(r, "node \"" + node + "\" may only modify the object with its own name");
   }
   const bool slice = kind.is("resource.k8s.io", "resourceslices");
   if (slice && resourcev1::ResourceSlice(object).spec().node_name() != node) {
-    return refused(r, "node \"" + node + "\" may only modify its own ResourceSlices");
+    return forbidden(r, "node \"" + node + "\" may only modify its own ResourceSlices");
   }
   return {};
 }

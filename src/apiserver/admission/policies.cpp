@@ -70,18 +70,18 @@ Result<Value> patched_unless_test_fails(const Value& object, const Value& patch)
   return annotate(done.error(), "JSON Patch");
 }
 
-Result<Value> mutated(const VersionedAttributes& shown, Value change, bool json_patch) {
-  if (json_patch) return patched_unless_test_fails(shown.object, change);
-  Value next = shown.object;
+Result<Value> mutated(const VersionedAttributes& versioned, Value change, bool json_patch) {
+  if (json_patch) return patched_unless_test_fails(versioned.object, change);
+  Value next = versioned.object;
   if (!change.is_object())
     return Error{Code::invalid, "type mismatch: an apply configuration must be an Object"};
   api::edit<metav1::PartialObjectMetadata>(change)
       .set_api_version(metav1::PartialObjectMetadata(next).api_version())
       .set_kind(metav1::PartialObjectMetadata(next).kind());
   api::FieldWrite write;
-  write.type = shown.requested_resource->type;
+  write.type = versioned.requested_resource->type;
   write.kind = metav1::PartialObjectMetadata(next).kind();
-  for (const api::Subresource& sub : shown.requested_resource->subresources) {
+  for (const api::Subresource& sub : versioned.requested_resource->subresources) {
     if (sub.type && sub.kind == write.kind) write.type = sub.type;
   }
   write.api_version = metav1::PartialObjectMetadata(next).api_version();
@@ -92,13 +92,13 @@ Result<Value> mutated(const VersionedAttributes& shown, Value change, bool json_
 }
 
 // Changes nothing if a LoopAllowance stops it.
-Result<void> apply_mutation(VersionedAttributes& shown, const Value& change, bool json_patch) {
+Result<void> apply_mutation(VersionedAttributes& versioned, const Value& change, bool json_patch) {
   constexpr std::size_t kWorkPerByte = 4;
   const bool amplifies = std::ranges::any_of(change.items(), is_operation("copy"));
-  LoopAllowance::charge(amplifies ? SIZE_MAX
-                                  : kWorkPerByte * (shown.object.footprint() + change.footprint()));
-  SKIFF_TRY(Value next, mutated(shown, change, json_patch));
-  return shown.accept_mutation(std::move(next));
+  LoopAllowance::charge(
+      amplifies ? SIZE_MAX : kWorkPerByte * (versioned.object.footprint() + change.footprint()));
+  SKIFF_TRY(Value next, mutated(versioned, change, json_patch));
+  return versioned.accept_mutation(std::move(next));
 }
 
 }  // namespace
@@ -194,7 +194,7 @@ void Policies::refresh() {
   rules_.catch_up(clear, [&](const store::Item& item, bool erased) { apply(item, erased); });
 }
 
-bool Policies::any(registry::Operation operation, const registry::Target& target) {
+bool Policies::may_match(registry::Operation operation, const registry::Target& target) {
   refresh();
   if (bindings_.empty() || !target.resource || is_exempt_from_admission(*target.resource))
     return false;
@@ -250,20 +250,20 @@ Result<std::vector<api::ObjectPtr>> Policies::parameters(const Policy& policy,
   return out;
 }
 
-std::string Policies::Bound::title() const {
+std::string Policies::BoundPolicy::description() const {
   return (policy->mutating ? "policy '" : "ValidatingAdmissionPolicy '") + policy->name +
          "' with binding '" + binding->name + "'";
 }
 
-Error Policies::Bound::denial(const AdmissionRequest& request, Code code,
-                              const std::string& reason) const {
-  return rejection(request, code, title() + " denied request: " + reason);
+Error Policies::BoundPolicy::denial(const AdmissionRequest& request, Code code,
+                                    const std::string& reason) const {
+  return rejection(request, code, description() + " denied request: " + reason);
 }
 
-Result<std::vector<Policies::Bound>> Policies::bound_to(const AdmissionRequest& request,
-                                                        bool mutating) {
+Result<std::vector<Policies::BoundPolicy>> Policies::matching_policies(
+    const AdmissionRequest& request, bool mutating) {
   refresh();
-  std::vector<Bound> out;
+  std::vector<BoundPolicy> out;
   for (const auto& [policy_key, policy] : policies_) {
     if (policy->mutating != mutating) continue;
     const api::ResourcePtr requested = policy->matched_resource(registry_, request);
@@ -273,7 +273,7 @@ Result<std::vector<Policies::Bound>> Policies::bound_to(const AdmissionRequest& 
       if (!binding->matched_resource(registry_, request)) continue;
       const auto params = parameters(*policy, *binding, request);
       if (!params && policy->fails_closed)
-        return Bound{policy, binding}.denial(request, Code::invalid, params.error().message);
+        return BoundPolicy{policy, binding}.denial(request, Code::invalid, params.error().message);
       if (!params) continue;
       for (const api::ObjectPtr& p : *params) out.push_back({policy, binding, requested, p});
     }
@@ -281,19 +281,22 @@ Result<std::vector<Policies::Bound>> Policies::bound_to(const AdmissionRequest& 
   return out;
 }
 
-Task<Result<bool>> Policies::mutate_by(const Bound* bound, VersionedAttributes* shown,
-                                       RequestExpressions* expressions) {
+Task<Result<bool>> Policies::apply_mutations(const BoundPolicy* bound,
+                                             VersionedAttributes* versioned,
+                                             RequestExpressions* expressions) {
   const Policy& policy = *bound->policy;
   expressions->set("params", bound->params ? &bound->params->root() : nullptr);
   expressions->set_variables(policy.variables);
-  SKIFF_CO_TRY(const bool wanted, co_await expressions->all_match(&policy.conditions));
-  if (!wanted) co_return false;
+  SKIFF_CO_TRY(const bool matches, co_await expressions->all_match(&policy.conditions));
+  if (!matches) co_return false;
   for (const Mutation& m : policy.mutations) {
     expressions->set_variables(policy.variables);  // the mutation before has changed the object
     const Result<Value> change = co_await expressions->evaluate(&m.program);
     Result<void> done;
     if (change) {
-      std::function<void()> step = [&] { done = apply_mutation(*shown, *change, m.json_patch); };
+      std::function<void()> step = [&] {
+        done = apply_mutation(*versioned, *change, m.json_patch);
+      };
       Task<void> applying = expressions->run(std::move(step));
       co_await std::move(applying);
     } else {
@@ -306,26 +309,26 @@ Task<Result<bool>> Policies::mutate_by(const Bound* bound, VersionedAttributes* 
 
 Task<Result<void>> Policies::mutate(const AdmissionRequest* request, ReinvocationState* rounds) {
   if (!request->object) co_return Result<void>();
-  SKIFF_CO_TRY(const std::vector<Bound> all, bound_to(*request, true));
-  AdmissionPace pace(registry_.pacer());
-  for (const Bound& bound : all) {
-    const std::string who = bound.title() + (bound.params ? bound.params->uid() : "");
-    if (!rounds->should_run(who)) continue;
-    co_await pace.account_copies(request);
-    SKIFF_CO_TRY(VersionedAttributes shown,
+  SKIFF_CO_TRY(const std::vector<BoundPolicy> all, matching_policies(*request, true));
+  AdmissionPacer pacer(registry_.pacer());
+  for (const BoundPolicy& bound : all) {
+    const std::string id = bound.description() + (bound.params ? bound.params->uid() : "");
+    if (!rounds->should_run(id)) continue;
+    co_await pacer.account_copies(request);
+    SKIFF_CO_TRY(VersionedAttributes versioned,
                  co_await converter_.versioned_attributes(bound.requested_resource, request));
-    const Value before = shown.object;
-    RequestExpressions expressions(registry_, authorizer_, shown, *request, pace);
-    const Result<bool> applied = co_await mutate_by(&bound, &shown, &expressions);
+    const Value before = versioned.object;
+    RequestExpressions expressions(registry_, authorizer_, versioned, *request, pacer);
+    const Result<bool> applied = co_await apply_mutations(&bound, &versioned, &expressions);
     SKIFF_CO_CHECK(expressions.status());
     if (!applied && bound.policy->fails_closed)
       co_return bound.denial(*request, Code::invalid, applied.error().message);
     if (!applied || !*applied) continue;
-    if (shown.object != before) {
-      SKIFF_CO_CHECK(co_await converter_.convert_back(std::move(shown), request));
+    if (versioned.object != before) {
+      SKIFF_CO_CHECK(co_await converter_.convert_back(std::move(versioned), request));
       rounds->record_change();
     }
-    if (bound.policy->reinvoke_if_needed) rounds->request_reinvocation(who);
+    if (bound.policy->reinvoke_if_needed) rounds->request_reinvocation(id);
   }
   co_return Result<void>();
 }
@@ -333,18 +336,17 @@ Task<Result<void>> Policies::mutate(const AdmissionRequest* request, Reinvocatio
 // The combined decisions of all validating policies for one request.
 struct Policies::PolicyDecisions {
   const AdmissionRequest& request;
-  Result<void> verdict;  // the first denial
-  Value failures;        // of bindings with the action Audit
+  Result<void> result;  // the first denial
+  Value failures;       // of bindings with the action Audit
   std::map<std::string, std::vector<std::string>> annotations;
 
-  void fail(const Bound& bound, std::size_t index, Code code, const std::string& reason) {
+  void fail(const BoundPolicy& bound, std::size_t index, Code code, const std::string& reason) {
     using admissionregistrationv1::ValidationAction;
     const api::ListView<ValidationAction> actions(bound.binding->actions);
     for (const auto action : actions) {
-      if (action == ValidationAction::kDeny && verdict)
-        verdict = bound.denial(request, code, reason);
+      if (action == ValidationAction::kDeny && result) result = bound.denial(request, code, reason);
       if (action == ValidationAction::kWarn)
-        request.context->warn("Validation failed for " + bound.title() + ": " + reason);
+        request.context->warn("Validation failed for " + bound.description() + ": " + reason);
       if (action != ValidationAction::kAudit) continue;
       api::edit<api::admissionv1::ValidationFailure>(failures.push_back(Value()))
           .set_message(reason)
@@ -372,22 +374,22 @@ struct Policies::PolicyDecisions {
   }
 };
 
-Task<void> Policies::validate_by(const Bound* bound, RequestExpressions* expressions,
-                                 PolicyDecisions* findings) {
+Task<void> Policies::run_validations(const BoundPolicy* bound, RequestExpressions* expressions,
+                                     PolicyDecisions* decisions) {
   const Policy& policy = *bound->policy;
-  const auto broken = [&](std::size_t index, const Error& error) {
-    if (policy.fails_closed) findings->fail(*bound, index, Code::invalid, error.message);
+  const auto on_error = [&](std::size_t index, const Error& error) {
+    if (policy.fails_closed) decisions->fail(*bound, index, Code::invalid, error.message);
   };
   expressions->set("params", bound->params ? &bound->params->root() : nullptr);
   expressions->set_variables(policy.variables);
-  const auto wanted = co_await expressions->all_match(&policy.conditions);
-  if (!wanted) broken(0, wanted.error());
-  if (!wanted || !*wanted) co_return;
+  const auto matches = co_await expressions->all_match(&policy.conditions);
+  if (!matches) on_error(0, matches.error());
+  if (!matches || !*matches) co_return;
   for (std::size_t i = 0; i < policy.validations.size(); ++i) {
     const Validation& v = policy.validations[i];
-    const auto verdict = co_await expressions->evaluate(&v.program);
-    if (!verdict) broken(i, verdict.error());
-    if (!verdict || verdict->as_bool()) continue;
+    const auto valid = co_await expressions->evaluate(&v.program);
+    if (!valid) on_error(i, valid.error());
+    if (!valid || valid->as_bool()) continue;
     std::string reason;
     if (v.message_program) {
       const auto message = co_await expressions->evaluate(&*v.message_program);
@@ -395,35 +397,35 @@ Task<void> Policies::validate_by(const Bound* bound, RequestExpressions* express
     }
     if (reason.empty()) reason = trim(v.message);
     if (reason.empty()) reason = "failed expression: " + std::string(trim(v.program.text()));
-    findings->fail(*bound, i, code_of_reason(v.reason), reason);
+    decisions->fail(*bound, i, code_of_reason(v.reason), reason);
   }
   for (const api::cel::Variable& annotation : policy.audit_annotations) {
     const auto value = co_await expressions->evaluate(&annotation.program);
     if (value) {
-      findings->annotate(policy.name + "/" + annotation.name, value->as_string());
-    } else if (policy.fails_closed && findings->verdict) {
-      findings->verdict = bound->denial(findings->request, Code::invalid, value.error().message);
+      decisions->annotate(policy.name + "/" + annotation.name, value->as_string());
+    } else if (policy.fails_closed && decisions->result) {
+      decisions->result = bound->denial(decisions->request, Code::invalid, value.error().message);
     }
   }
 }
 
 Task<Result<void>> Policies::validate(const AdmissionRequest* request) {
-  SKIFF_CO_TRY(const std::vector<Bound> all, bound_to(*request, false));
-  PolicyDecisions findings{*request};
-  VersionedAttributes shown;
-  AdmissionPace pace(registry_.pacer());
-  for (const Bound& bound : all) {
-    if (shown.requested_resource.get() != bound.requested_resource.get()) {
-      co_await pace.account_copies(request);
-      SKIFF_CO_TRY(shown,
+  SKIFF_CO_TRY(const std::vector<BoundPolicy> all, matching_policies(*request, false));
+  PolicyDecisions decisions{*request};
+  VersionedAttributes versioned;
+  AdmissionPacer pacer(registry_.pacer());
+  for (const BoundPolicy& bound : all) {
+    if (versioned.requested_resource.get() != bound.requested_resource.get()) {
+      co_await pacer.account_copies(request);
+      SKIFF_CO_TRY(versioned,
                    co_await converter_.versioned_attributes(bound.requested_resource, request));
     }
-    RequestExpressions expressions(registry_, authorizer_, shown, *request, pace);
-    co_await validate_by(&bound, &expressions, &findings);
+    RequestExpressions expressions(registry_, authorizer_, versioned, *request, pacer);
+    co_await run_validations(&bound, &expressions, &decisions);
     SKIFF_CO_CHECK(expressions.status());
   }
-  findings.publish();
-  co_return findings.verdict;
+  decisions.publish();
+  co_return decisions.result;
 }
 
 }  // namespace skiff::apiserver

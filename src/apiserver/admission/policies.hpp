@@ -22,7 +22,7 @@ class Policies {
         converter_(converter),
         rules_(registry.store(), kAdmissionRules) {}
 
-  bool any(registry::Operation operation, const registry::Target& target);
+  bool may_match(registry::Operation operation, const registry::Target& target);
   // One round. Both suspend only for a conversion or authorization webhook, or after much work.
   Task<Result<void>> mutate(const registry::AdmissionRequest* request, ReinvocationState* rounds);
   Task<Result<void>> validate(const registry::AdmissionRequest* request);
@@ -59,13 +59,13 @@ class Policies {
     api::Value actions;  // validationActions
   };
   // A policy that matches a write, with one binding and one parameter object.
-  struct Bound {
+  struct BoundPolicy {
     std::shared_ptr<const Policy> policy;
     std::shared_ptr<const Binding> binding;
     api::ResourcePtr requested_resource;
     api::ObjectPtr params;
 
-    std::string title() const;  // as messages name it
+    std::string description() const;  // as messages name it
     Error denial(const registry::AdmissionRequest& request, Code code,
                  const std::string& reason) const;
   };
@@ -74,14 +74,16 @@ class Policies {
   void refresh();
   void apply(const store::Item& item, bool erased);
   static Policy compile(const api::Value& doc, bool mutating);
-  Result<std::vector<Bound>> bound_to(const registry::AdmissionRequest& request, bool mutating);
+  Result<std::vector<BoundPolicy>> matching_policies(const registry::AdmissionRequest& request,
+                                                     bool mutating);
   Result<std::vector<api::ObjectPtr>> parameters(const Policy& policy, const Binding& binding,
                                                  const registry::AdmissionRequest& request) const;
   // False: its conditions do not hold.
-  static Task<Result<bool>> mutate_by(const Bound* bound, VersionedAttributes* shown,
-                                      RequestExpressions* expressions);
-  static Task<void> validate_by(const Bound* bound, RequestExpressions* expressions,
-                                PolicyDecisions* findings);
+  static Task<Result<bool>> apply_mutations(const BoundPolicy* bound,
+                                            VersionedAttributes* versioned,
+                                            RequestExpressions* expressions);
+  static Task<void> run_validations(const BoundPolicy* bound, RequestExpressions* expressions,
+                                    PolicyDecisions* decisions);
 
   registry::Registry& registry_;
   Authorizer& authorizer_;

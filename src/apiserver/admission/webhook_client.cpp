@@ -93,8 +93,8 @@ Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration tim
   co_return std::move(*parsed);
 }
 
-std::string review_version(const Value& understood) {
-  for (const Value& version : understood.items()) {
+std::string review_version(const Value& versions) {
+  for (const Value& version : versions.items()) {
     if (version.as_string() == "v1" || version.as_string() == "v1beta1") return version.as_string();
   }
   return "v1";

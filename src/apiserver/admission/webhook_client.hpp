@@ -41,6 +41,6 @@ class WebhookClient {
 };
 
 // Returns the webhook's first review version that skiff supports: "v1" or "v1beta1".
-std::string review_version(const api::Value& understood);
+std::string review_version(const api::Value& versions);
 
 }  // namespace skiff::apiserver

@@ -28,8 +28,8 @@ WebhookPtr compile(admissionregistrationv1::MutatingWebhook hook,
   out->reinvoke_if_needed =
       hook.reinvocation_policy() == admissionregistrationv1::ReinvocationPolicyType::kIfNeeded;
   const auto effects = hook.side_effects();
-  out->dry_run = effects == admissionregistrationv1::SideEffectClass::kNone ||
-                 effects == admissionregistrationv1::SideEffectClass::kNoneOnDryRun;
+  out->supports_dry_run = effects == admissionregistrationv1::SideEffectClass::kNone ||
+                          effects == admissionregistrationv1::SideEffectClass::kNoneOnDryRun;
   out->timeout = std::chrono::seconds(hook.has_timeout_seconds() ? hook.timeout_seconds() : 10);
   out->client = hook.client_config().json();
   out->review_version = review_version(hook.admission_review_versions().json());
@@ -61,7 +61,7 @@ void WebhookRules::refresh() {
   rules_.catch_up(clear, [&](const store::Item& item, bool erased) { apply(item, erased); });
 }
 
-bool WebhookRules::any(Operation operation, const registry::Target& target) {
+bool WebhookRules::may_match(Operation operation, const registry::Target& target) {
   refresh();
   if (by_key_.empty() || !target.resource || is_exempt_from_admission(*target.resource))
     return false;

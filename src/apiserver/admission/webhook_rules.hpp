@@ -18,7 +18,7 @@ struct Webhook : WriteMatcher {
   std::string configuration;
   bool fails_closed = true;         // failurePolicy
   bool reinvoke_if_needed = false;  // reinvocationPolicy IfNeeded
-  bool dry_run = false;             // has no side effects on dry runs
+  bool supports_dry_run = false;    // has no side effects on dry runs
   Duration timeout = std::chrono::seconds(10);
   api::Value client;  // clientConfig
   std::string review_version;
@@ -33,7 +33,7 @@ class WebhookRules {
       : registry_(registry), rules_(registry.store(), kAdmissionRules) {}
 
   // Whether any webhook's rules match; selectors are looked at when the object is known.
-  bool any(registry::Operation operation, const registry::Target& target);
+  bool may_match(registry::Operation operation, const registry::Target& target);
   // In the order of their configurations' names.
   std::vector<WebhookPtr> mutating();
   std::vector<WebhookPtr> validating();

@@ -19,8 +19,8 @@ class Webhooks {
         client_(client),
         converter_(converter) {}
 
-  bool any(registry::Operation operation, const registry::Target& target) {
-    return rules_.any(operation, target);
+  bool may_match(registry::Operation operation, const registry::Target& target) {
+    return rules_.may_match(operation, target);
   }
   // Calls the mutating webhooks in sequence for one round; each sees the earlier mutations.
   Task<Result<void>> mutate(const registry::AdmissionRequest* request, ReinvocationState* rounds);
@@ -30,7 +30,7 @@ class Webhooks {
  private:
   struct WebhookCall;
   Task<Result<void>> call_webhook(WebhookCall* request);
-  Task<void> call_into(WebhookCall* request, Result<void>* verdict);
+  Task<void> call_into(WebhookCall* request, Result<void>* result);
   Task<Result<void>> apply_response_patch(WebhookCall* request);
 
   Env env_;

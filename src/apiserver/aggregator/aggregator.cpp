@@ -13,14 +13,14 @@ using api::Value;
 using api::apiregistrationv1::APIService;
 using api::apiregistrationv1::APIServiceSpec;
 
-constexpr Duration kAvailabilityTimeout = 5s;
+constexpr Duration kRequestTimeout = 5s;
 constexpr std::string_view kOwnGroup = "apiregistration.k8s.io";
 
 bool is_available(const Value& doc) { return api::is_condition_true(doc, "Available"); }
 
 }  // namespace
 
-std::shared_ptr<http::Client> Aggregator::connect(const Value& document) const {
+std::shared_ptr<http::Client> Aggregator::make_client(const Value& document) const {
   const APIServiceSpec spec(document);
   const auto service = spec.service();
   http::ClientOptions options;
@@ -56,9 +56,9 @@ void Aggregator::apply(const store::Item& item, bool erased) {
   next->version = spec.version();
   next->group_priority = static_cast<int>(spec.group_priority_minimum());
   next->version_priority = static_cast<int>(spec.version_priority());
-  const bool own = next->group.empty() || next->group == kOwnGroup;
-  if (spec.has_service() && !own) {
-    next->client = same_spec ? old->client : connect(next->spec);
+  const bool is_local = next->group.empty() || next->group == kOwnGroup;
+  if (spec.has_service() && !is_local) {
+    next->client = same_spec ? old->client : make_client(next->spec);
     ++remotes_;
   }
   by_name_.insert_or_assign(name, std::move(next));
@@ -114,7 +114,7 @@ Task<Result<http::ClientResponse>> Aggregator::send_request(ApiServicePtr servic
   SKIFF_CO_TRY(const std::string url, url_of(*service));
   http::ClientRequest request;
   request.url = url + path;
-  request.timeout = kAvailabilityTimeout;
+  request.timeout = kRequestTimeout;
   request.headers.add("Accept", std::move(accept));
   request.headers.add("X-Remote-User", "system:kube-aggregator");
   request.headers.add("X-Remote-Group", "system:masters");
@@ -126,7 +126,7 @@ void Aggregator::set_front_proxy(http::TlsIdentity identity) {
   for (auto& [name, service] : by_name_) {
     if (!service->client) continue;
     auto next = std::make_shared<ApiService>(*service);
-    next->client = connect(next->spec);
+    next->client = make_client(next->spec);
     service = std::move(next);
   }
 }

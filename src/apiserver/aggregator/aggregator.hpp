@@ -57,7 +57,7 @@ class Aggregator {
  private:
   void refresh();
   void apply(const store::Item& item, bool erased);
-  std::shared_ptr<http::Client> connect(const api::Value& spec) const;
+  std::shared_ptr<http::Client> make_client(const api::Value& spec) const;
 
   Env env_;
   registry::Registry& registry_;

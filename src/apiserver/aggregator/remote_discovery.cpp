@@ -13,7 +13,7 @@ using api::Value;
 
 constexpr std::size_t kMaxDocument = 32U << 20U;
 constexpr Duration kCacheTtl = 1min;
-constexpr Duration kRetry = 2s;
+constexpr Duration kRetryDelay = 2s;
 constexpr const char* kAccept =
     "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,"
     "application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList";
@@ -77,12 +77,12 @@ Value RemoteDiscovery::version(const ApiService& service) const {
 
 Task<Result<Value>> RemoteDiscovery::fetch(ApiServicePtr service) {
   if (!service->available) co_return Error{Code::unavailable, "the APIService is not available"};
-  auto whole = co_await aggregator_.send_request(service, "/apis", kAccept);
-  if (!whole) co_return whole.error();
+  auto all_groups = co_await aggregator_.send_request(service, "/apis", kAccept);
+  if (!all_groups) co_return all_groups.error();
   const bool aggregated =
-      whole->headers.get("Content-Type").find("apidiscovery.k8s.io") != std::string_view::npos;
-  if (whole->status == 200 && aggregated) {
-    SKIFF_CO_TRY(const Value document, api::parse_json(whole->body));
+      all_groups->headers.get("Content-Type").find("apidiscovery.k8s.io") != std::string_view::npos;
+  if (all_groups->status == 200 && aggregated) {
+    SKIFF_CO_TRY(const Value document, api::parse_json(all_groups->body));
     const Value& found = version_in(document, *service);
     if (!found.is_null()) co_return Value(found);
   }
@@ -142,7 +142,7 @@ std::string RemoteDiscovery::openapi_hash(const ApiService& service) const {
 }
 
 Task<void> RemoteDiscovery::refresh_one(ApiServicePtr service) {
-  const std::uint64_t fetched_from = aggregator_.generation();
+  const std::uint64_t aggregator_generation = aggregator_.generation();
   auto found = co_await fetch(service);
   const std::string reason = found ? "" : found.error().message;
   if (std::exchange(by_name_[service->name].logged_error, reason) != reason && !found) {
@@ -160,8 +160,8 @@ Task<void> RemoteDiscovery::refresh_one(ApiServicePtr service) {
     known.openapi_hash = std::move(hash);
   }
   known.current = current;
-  known.fetched_from = fetched_from;
-  known.until = env_.clock->now() + (current ? kCacheTtl : kRetry);
+  known.aggregator_generation = aggregator_generation;
+  known.expires = env_.clock->now() + (current ? kCacheTtl : kRetryDelay);
 }
 
 Task<void> RemoteDiscovery::refresh() {
@@ -174,9 +174,9 @@ Task<void> RemoteDiscovery::refresh() {
   TaskGroup group(env_.executor);
   for (const ApiServicePtr& service : services) {
     const CacheEntry& known = by_name_[service->name];
-    const bool good =
-        known.fetched_from == aggregator_.generation() && env_.clock->now() < known.until;
-    if (!good)
+    const bool fresh = known.aggregator_generation == aggregator_.generation() &&
+                       env_.clock->now() < known.expires;
+    if (!fresh)
       group.spawn("discovery of " + service->name,
                   contain(env_, "apiserver", service->name, refresh_one(service)));
   }

@@ -29,9 +29,9 @@ class RemoteDiscovery {
     api::Value version;  // null if never fetched
     std::string openapi_hash;
     bool current = false;
-    std::string logged_error;        // last logged error, to avoid repeats
-    std::uint64_t fetched_from = 0;  // generation of the aggregator
-    TimePoint until{};               // expiry time
+    std::string logged_error;                 // last logged error, to avoid repeats
+    std::uint64_t aggregator_generation = 0;  // generation of the aggregator
+    TimePoint expires{};                      // expiry time
   };
   Task<void> refresh_one(ApiServicePtr service);
   Task<Result<api::Value>> fetch(ApiServicePtr service);

@@ -102,36 +102,36 @@ Value document_of(std::string_view type, std::string_view body) {
 
 }  // namespace
 
-AuditEntry::AuditEntry(Audit& audit, AuditPolicy::AuditDecision verdict,
-                       const AuditedRequest& about)
+AuditEntry::AuditEntry(Audit& audit, AuditPolicy::AuditDecision decision,
+                       const AuditedRequest& audited)
     : audit_(audit),
-      verdict_(verdict),
-      tenant_(about.user ? registry::tenant_of(about.user->name) : "") {
-  const http::Request& request = *about.request;
+      decision_(decision),
+      tenant_(audited.user ? registry::tenant_of(audited.user->name) : "") {
+  const http::Request& request = *audited.request;
   fields_.reserve(kTypicalEventBytes);
   fields_ = R"({"kind":"Event","apiVersion":"audit.k8s.io/v1")";
-  append_event_field(fields_, "level", name_of(verdict.level));
-  append_event_field(fields_, "auditID", about.id);
+  append_event_field(fields_, "level", name_of(decision.level));
+  append_event_field(fields_, "auditID", audited.id);
   stage_offset_ = fields_.size();
   append_event_field(fields_, "requestURI", request.target);
-  append_event_field(fields_, "verb", about.info->verb);
-  append_event_document(fields_, "user", about.user ? user_info(*about.user) : Value::object());
-  if (about.impersonated) {
-    append_event_document(fields_, "impersonatedUser", user_info(*about.impersonated));
+  append_event_field(fields_, "verb", audited.info->verb);
+  append_event_document(fields_, "user", audited.user ? user_info(*audited.user) : Value::object());
+  if (audited.impersonated) {
+    append_event_document(fields_, "impersonatedUser", user_info(*audited.impersonated));
   }
   append_source_addresses(fields_, request);
   const std::string_view agent = request.headers.get("User-Agent").substr(0, kMaxAgent);
   if (!agent.empty() && api::is_utf8(agent)) append_event_field(fields_, "userAgent", agent);
-  if (about.info->is_resource) append_object_reference(fields_, *about.info);
+  if (audited.info->is_resource) append_object_reference(fields_, *audited.info);
   const std::string now = format_micro_time(audit_.env_.clock->wall());
   append_event_field(fields_, "requestReceivedTimestamp", now);
   received();
-  if (about.user) {
-    annotations_.emplace("authorization.k8s.io/decision", about.allowed ? "allow" : "forbid");
-    annotations_.emplace("authorization.k8s.io/reason", about.reason);
+  if (audited.user) {
+    annotations_.emplace("authorization.k8s.io/decision", audited.allowed ? "allow" : "forbid");
+    annotations_.emplace("authorization.k8s.io/reason", audited.reason);
   }
   has_request_object_ =
-      verdict.level >= AuditLevel::request && about.info->is_resource && !request.body.empty();
+      decision.level >= AuditLevel::request && audited.info->is_resource && !request.body.empty();
 }
 
 Task<void> AuditEntry::capture_request(const http::Request* request, std::string flow) {
@@ -155,14 +155,14 @@ Task<void> AuditEntry::capture_request(const http::Request* request, std::string
 void AuditEntry::set_body(std::string_view field, const Result<void>& parsed, Value body) {
   if (!parsed) annotations_["audit.k8s.io/truncated"] = "true";
   if (!parsed || body.is_null()) return;
-  if (verdict_.omit_managed_fields) strip_managed_fields(body);
+  if (decision_.omit_managed_fields) strip_managed_fields(body);
   append_event_document(fields_, field, body);
 }
 
 void AuditEntry::received() { emit(AuditStage::request_received); }
 
 void AuditEntry::emit(AuditStage stage) {
-  if (verdict_.omits(stage)) return;
+  if (decision_.omits(stage)) return;
   std::string line;
   line.reserve(fields_.size() + kTypicalEventBytes / 2);
   line.append(fields_, 0, stage_offset_);
@@ -173,7 +173,7 @@ void AuditEntry::emit(AuditStage stage) {
   bool annotated = false;
   for (const auto& [key, value] : annotations_) {
     // A patch reveals object contents, which the Metadata level must not log.
-    if (key.starts_with("patch.webhook.") && verdict_.level < AuditLevel::request) continue;
+    if (key.starts_with("patch.webhook.") && decision_.level < AuditLevel::request) continue;
     line += std::exchange(annotated, true) ? "," : R"(,"annotations":{)";
     append_event_text(line, key);
     line += ':';
@@ -198,10 +198,10 @@ void AuditEntry::capture_status(const http::Response& response) {
   status_ += '}';
 }
 
-void AuditEntry::responded(const http::Response& response, bool whole) {
+void AuditEntry::responded(const http::Response& response, bool with_body) {
   capture_status(response);
-  if (!whole) return emit(AuditStage::response_started);
-  if (verdict_.level == AuditLevel::request_response) {
+  if (!with_body) return emit(AuditStage::response_started);
+  if (decision_.level == AuditLevel::request_response) {
     Value object;
     const Result<void> parsed = offload([&]() -> Result<void> {
       if (http::total_size(response.body) > kMaxResponseBytes) return Error{Code::too_large, ""};
@@ -220,25 +220,25 @@ void AuditEntry::completed() {
 }
 
 Audit::Audit(Env env, AuditPolicy policy, std::unique_ptr<AuditLogBackend> log,
-             std::unique_ptr<AuditWebhookBackend> sender)
-    : env_(env), policy_(std::move(policy)), log_(std::move(log)), sender_(std::move(sender)) {
+             std::unique_ptr<AuditWebhookBackend> webhook)
+    : env_(env), policy_(std::move(policy)), log_(std::move(log)), webhook_(std::move(webhook)) {
   if (env_.metrics) {
     events_ =
         &env_.metrics->counter("apiserver_audit_event_total", "Number of audit events generated.");
   }
 }
 
-std::unique_ptr<AuditEntry> Audit::begin(const AuditedRequest& about) {
+std::unique_ptr<AuditEntry> Audit::begin(const AuditedRequest& audited) {
   static const registry::User anonymous;
-  const auto verdict = policy_.evaluate(about.user ? *about.user : anonymous, *about.info);
-  if (verdict.level == AuditLevel::none) return nullptr;
-  return std::make_unique<AuditEntry>(*this, verdict, about);
+  const auto decision = policy_.evaluate(audited.user ? *audited.user : anonymous, *audited.info);
+  if (decision.level == AuditLevel::none) return nullptr;
+  return std::make_unique<AuditEntry>(*this, decision, audited);
 }
 
 void Audit::record(std::string line, std::string_view tenant) {
   if (events_) events_->add();
   if (log_) log_->write(line);
-  if (sender_) sender_->send(std::move(line), tenant);
+  if (webhook_) webhook_->send(std::move(line), tenant);
 }
 
 void AuditedExchange::respond(http::Response response) {

@@ -25,14 +25,15 @@ struct AuditedRequest {
 // The audit events of one request. Lives until the response is complete.
 class AuditEntry {
  public:
-  AuditEntry(class Audit& audit, AuditPolicy::AuditDecision verdict, const AuditedRequest& about);
+  AuditEntry(class Audit& audit, AuditPolicy::AuditDecision decision,
+             const AuditedRequest& audited);
 
   void received();
   // Records the request body if the level asks for it. A large one is parsed on a worker thread.
   Task<void> capture_request(const http::Request* request, std::string flow);
   registry::AuditAnnotations& annotations() noexcept { return annotations_; }
-  // Records the response header and, if `whole`, the body.
-  void responded(const http::Response& response, bool whole);
+  // Records the response header and, if `with_body`, the body.
+  void responded(const http::Response& response, bool with_body);
   void completed();
 
  private:
@@ -41,7 +42,7 @@ class AuditEntry {
   void set_body(std::string_view field, const Result<void>& parsed, api::Value body);
 
   class Audit& audit_;
-  AuditPolicy::AuditDecision verdict_;
+  AuditPolicy::AuditDecision decision_;
   std::string tenant_;            // of the authenticated user; "" if there is none
   std::string fields_;            // what all stages have in common, as an unclosed JSON object
   std::size_t stage_offset_ = 0;  // where the stage belongs in `fields_`
@@ -55,11 +56,11 @@ class Audit {
  public:
   // Either may be null.
   Audit(Env env, AuditPolicy policy, std::unique_ptr<AuditLogBackend> log,
-        std::unique_ptr<AuditWebhookBackend> sender);
+        std::unique_ptr<AuditWebhookBackend> webhook);
 
   // Returns null if the request is not audited.
-  std::unique_ptr<AuditEntry> begin(const AuditedRequest& about);
-  AuditWebhookBackend* sender() const noexcept { return sender_.get(); }
+  std::unique_ptr<AuditEntry> begin(const AuditedRequest& audited);
+  AuditWebhookBackend* webhook() const noexcept { return webhook_.get(); }
 
  private:
   friend class AuditEntry;
@@ -68,7 +69,7 @@ class Audit {
   Env env_;
   AuditPolicy policy_;
   std::unique_ptr<AuditLogBackend> log_;
-  std::unique_ptr<AuditWebhookBackend> sender_;
+  std::unique_ptr<AuditWebhookBackend> webhook_;
   metrics::Counter* events_ = nullptr;
 };
 

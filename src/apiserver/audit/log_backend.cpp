@@ -84,10 +84,10 @@ struct AuditLogBackend::File {
     std::vector<std::string> kept;
     std::size_t left = backups.size();
     for (const std::string& name : backups) {
-      const bool many = settings.max_backups > 0 && left-- > std::size_t(settings.max_backups);
-      const bool old = settings.max_age > 0 && clock->wall() - *rotation_time(name) >
-                                                   std::chrono::hours(24 * settings.max_age);
-      if (!(many || old) || !fs::remove(directory / name, ec)) kept.push_back(name);
+      const bool too_many = settings.max_backups > 0 && left-- > std::size_t(settings.max_backups);
+      const bool too_old = settings.max_age > 0 && clock->wall() - *rotation_time(name) >
+                                                       std::chrono::hours(24 * settings.max_age);
+      if (!(too_many || too_old) || !fs::remove(directory / name, ec)) kept.push_back(name);
     }
     return files::write_created(list, kept);
   }

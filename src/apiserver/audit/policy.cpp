@@ -45,17 +45,18 @@ bool resource_matches(const std::vector<std::string>& wanted, const RequestInfo&
     return text.size() == first.size() + 1 + second.size() && text[first.size()] == '/' &&
            text.starts_with(first) && text.ends_with(second);
   };
-  return std::any_of(wanted.begin(), wanted.end(), [&](std::string_view one) {
-    if (one == "*" || joins(one, r.resource, "*")) return true;
-    if (r.subresource.empty()) return one == r.resource;
-    return joins(one, r.resource, r.subresource) || joins(one, "*", r.subresource);
+  return std::any_of(wanted.begin(), wanted.end(), [&](std::string_view entry) {
+    if (entry == "*" || joins(entry, r.resource, "*")) return true;
+    if (r.subresource.empty()) return entry == r.resource;
+    return joins(entry, r.resource, r.subresource) || joins(entry, "*", r.subresource);
   });
 }
 
 bool url_matches(const std::vector<std::string>& wanted, std::string_view path) {
-  return std::any_of(wanted.begin(), wanted.end(), [&](const std::string& one) {
-    if (one == "*" || one == path) return true;
-    return one.ends_with('*') && path.starts_with(std::string_view(one).substr(0, one.size() - 1));
+  return std::any_of(wanted.begin(), wanted.end(), [&](const std::string& entry) {
+    if (entry == "*" || entry == path) return true;
+    return entry.ends_with('*') &&
+           path.starts_with(std::string_view(entry).substr(0, entry.size() - 1));
   });
 }
 
@@ -105,17 +106,17 @@ std::string_view name_of(AuditStage stage) noexcept {
 }
 
 Result<AuditPolicy::Rule> AuditPolicy::parse_rule(const Value& document, std::uint8_t omitted,
-                                                  bool managed) {
+                                                  bool omit_managed_fields) {
   Rule rule;
   const auto level = std::find(kLevels.begin(), kLevels.end(), document["level"].as_string());
   if (level == kLevels.end()) {
     return invalid_policy("level \"" + document["level"].as_string() +
                           "\": expected None, Metadata, Request or RequestResponse");
   }
-  rule.verdict.level = static_cast<AuditLevel>(level - kLevels.begin());
+  rule.decision.level = static_cast<AuditLevel>(level - kLevels.begin());
   SKIFF_TRY(const std::uint8_t own, read_stages(document["omitStages"]));
-  rule.verdict.omitted = own | omitted;
-  rule.verdict.omit_managed_fields = document["omitManagedFields"].as_bool(managed);
+  rule.decision.omitted = own | omitted;
+  rule.decision.omit_managed_fields = document["omitManagedFields"].as_bool(omit_managed_fields);
   rule.users = strings(document["users"]);
   rule.groups = strings(document["userGroups"]);
   rule.verbs = strings(document["verbs"]);
@@ -133,9 +134,9 @@ Result<AuditPolicy::Rule> AuditPolicy::parse_rule(const Value& document, std::ui
   }
   for (const std::string& url : rule.urls) {
     const std::size_t star = url.find('*');
-    const bool good = url == "*" || (url.starts_with('/') &&
-                                     (star == std::string::npos || star == url.size() - 1));
-    if (!good)
+    const bool valid = url == "*" || (url.starts_with('/') &&
+                                      (star == std::string::npos || star == url.size() - 1));
+    if (!valid)
       return invalid_policy("nonResourceURL \"" + url +
                             "\": must start with / and may only have * at the end");
   }
@@ -149,11 +150,11 @@ Result<AuditPolicy> AuditPolicy::parse(const Value& document) {
   }
   if (document["rules"].empty()) return invalid_policy("at least one rule is required");
   SKIFF_TRY(const std::uint8_t omitted, read_stages(document["omitStages"]));
-  const bool managed = document["omitManagedFields"].as_bool();
+  const bool omit_managed_fields = document["omitManagedFields"].as_bool();
   AuditPolicy out;
   for (const Value& rule : document["rules"].items()) {
-    SKIFF_TRY(Rule one, parse_rule(rule, omitted, managed));
-    out.rules_.push_back(std::move(one));
+    SKIFF_TRY(Rule entry, parse_rule(rule, omitted, omit_managed_fields));
+    out.rules_.push_back(std::move(entry));
   }
   return out;
 }
@@ -169,17 +170,18 @@ bool AuditPolicy::Rule::matches(const registry::User& user, const RequestInfo& r
   if (!r.is_resource) return false;
   if (!namespaces.empty() && !has(namespaces, r.ns)) return false;
   if (resources.empty()) return true;
-  return std::any_of(resources.begin(), resources.end(), [&](const Resources& one) {
-    if (one.group != r.group && one.group != "*") return false;
-    if (one.resources.empty()) return true;
-    return resource_matches(one.resources, r) && (one.names.empty() || has(one.names, r.name));
+  return std::any_of(resources.begin(), resources.end(), [&](const Resources& entry) {
+    if (entry.group != r.group && entry.group != "*") return false;
+    if (entry.resources.empty()) return true;
+    return resource_matches(entry.resources, r) &&
+           (entry.names.empty() || has(entry.names, r.name));
   });
 }
 
 AuditPolicy::AuditDecision AuditPolicy::evaluate(const registry::User& user,
                                                  const RequestInfo& request) const {
   for (const Rule& rule : rules_) {
-    if (rule.matches(user, request)) return rule.verdict;
+    if (rule.matches(user, request)) return rule.decision;
   }
   return {};
 }

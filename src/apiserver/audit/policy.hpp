@@ -50,7 +50,7 @@ class AuditPolicy {
     std::vector<std::string> namespaces;
     std::vector<Resources> resources;
     std::vector<std::string> urls;
-    AuditDecision verdict;
+    AuditDecision decision;
     bool matches(const registry::User& user, const RequestInfo& request) const;
   };
   static Result<Rule> parse_rule(const api::Value& document, std::uint8_t omitted, bool managed);

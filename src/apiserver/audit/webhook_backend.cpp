@@ -1,12 +1,12 @@
 #include "audit/webhook_backend.hpp"
 
-#include "skiff/base/text.hpp"
 #include "skiff/base/backoff.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::apiserver {
 namespace {
 
-constexpr std::size_t kMaxWaiting = 10'000;  // events; upstream's buffer
+constexpr std::size_t kMaxQueued = 10'000;  // events; upstream's buffer
 constexpr std::size_t kMaxInBatch = 400;
 constexpr Duration kBatchWait = 1s;
 constexpr Duration kInitialRetry = 1s;
@@ -19,7 +19,7 @@ AuditWebhookBackend::AuditWebhookBackend(Env env, client::ClusterAccess access)
     : env_(env),
       client_(env, access),
       url_(access.server),
-      buffer_(kMaxWaiting, Shares::WhenLargest::refuse),
+      buffer_(kMaxQueued, Shares::WhenLargest::refuse),
       arrived_(env.executor) {
   if (env_.metrics) {
     lost_ =
@@ -34,18 +34,18 @@ void AuditWebhookBackend::send(std::string event, std::string_view tenant) {
     if (lost_) lost_->add();
     return;
   }
-  const auto at = waiting_.insert(waiting_.end(), Waiting{std::move(event), std::move(lease)});
+  const auto at = queue_.insert(queue_.end(), QueuedEvent{std::move(event), std::move(lease)});
   at->lease.on_revoked([this, at] {
     if (lost_) lost_->add();
-    waiting_.erase(at);
+    queue_.erase(at);
   });
-  if (waiting_.size() == 1) arrived_.notify_all();
+  if (queue_.size() == 1) arrived_.notify_all();
 }
 
 std::vector<std::string> AuditWebhookBackend::take_batch() {
   std::vector<std::string> batch;
-  for (; !waiting_.empty() && batch.size() < kMaxInBatch; waiting_.pop_front()) {
-    batch.push_back(std::move(waiting_.front().event));
+  for (; !queue_.empty() && batch.size() < kMaxInBatch; queue_.pop_front()) {
+    batch.push_back(std::move(queue_.front().event));
   }
   return batch;
 }
@@ -70,8 +70,8 @@ Task<bool> AuditWebhookBackend::deliver(std::string body) {
 
 Task<void> AuditWebhookBackend::run() {
   for (;;) {
-    while (waiting_.empty()) co_await arrived_.wait();
-    if (waiting_.size() < kMaxInBatch) co_await env_.clock->sleep_for(kBatchWait);
+    while (queue_.empty()) co_await arrived_.wait();
+    if (queue_.size() < kMaxInBatch) co_await env_.clock->sleep_for(kBatchWait);
     const std::vector<std::string> batch = take_batch();
     std::string body =
         R"({"kind":"EventList","apiVersion":"audit.k8s.io/v1","metadata":{},"items":[)";

@@ -24,7 +24,7 @@ class AuditWebhookBackend {
   Task<void> run();
 
  private:
-  struct Waiting {
+  struct QueuedEvent {
     std::string event;
     Shares::Lease lease;
   };
@@ -34,7 +34,7 @@ class AuditWebhookBackend {
   KubeconfigWebhook client_;
   std::string url_;
   Shares buffer_;
-  std::list<Waiting> waiting_;  // oldest first
+  std::list<QueuedEvent> queue_;  // oldest first
   Signal arrived_;
   metrics::Counter* lost_ = nullptr;
 };

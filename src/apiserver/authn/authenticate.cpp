@@ -11,7 +11,7 @@ namespace skiff::apiserver {
 namespace {
 
 constexpr std::size_t kMaxCached = 4096;
-constexpr Duration kTokenCache = 10s;
+constexpr Duration kTokenCacheTtl = 10s;
 constexpr std::string_view kAuthenticated = "system:authenticated";
 constexpr std::string_view kBootstrappers = "system:bootstrappers";
 
@@ -20,14 +20,14 @@ Error unauthorized() { return {Code::unauthorized, "Unauthorized"}; }
 bool is_bearer(std::string_view header) { return iequals(header.substr(0, 7), "bearer "); }
 
 // "Authenticating with Bootstrap Tokens" of the Kubernetes documentation: ID.SECRET.
-constexpr std::size_t kTokenId = 6;
-constexpr std::size_t kTokenSecret = 16;
+constexpr std::size_t kTokenIdLength = 6;
+constexpr std::size_t kTokenSecretLength = 16;
 
 bool is_bootstrap_token(std::string_view text) {
-  constexpr std::string_view kWord = "abcdefghijklmnopqrstuvwxyz0123456789";
-  return text.size() == kTokenId + 1 + kTokenSecret && text[kTokenId] == '.' &&
-         text.substr(0, kTokenId).find_first_not_of(kWord) == std::string_view::npos &&
-         text.substr(kTokenId + 1).find_first_not_of(kWord) == std::string_view::npos;
+  constexpr std::string_view kAlphabet = "abcdefghijklmnopqrstuvwxyz0123456789";
+  return text.size() == kTokenIdLength + 1 + kTokenSecretLength && text[kTokenIdLength] == '.' &&
+         text.substr(0, kTokenIdLength).find_first_not_of(kAlphabet) == std::string_view::npos &&
+         text.substr(kTokenIdLength + 1).find_first_not_of(kAlphabet) == std::string_view::npos;
 }
 
 }  // namespace
@@ -92,7 +92,7 @@ Result<UserPtr> Authenticator::from_certificate(const http::ClientCertificate& c
 }
 
 // A token is valid only while its ServiceAccount and bound object exist.
-Result<void> Authenticator::still_exists(const ServiceAccountTokens::Verified& v) const {
+Result<void> Authenticator::check_objects_exist(const ServiceAccountTokens::Verified& v) const {
   const auto uid_of = [&](std::string_view plural, const std::string& ns,
                           const std::string& name) -> std::string {
     const auto item = registry_.get({api::find_resource("", "v1", plural), ns, name, ""});
@@ -114,7 +114,7 @@ Result<void> Authenticator::still_exists(const ServiceAccountTokens::Verified& v
 
 // Not cached, so deleting the Secret revokes the token immediately.
 Result<UserPtr> Authenticator::from_bootstrap_token(std::string_view token) const {
-  const std::string id(token.substr(0, kTokenId));
+  const std::string id(token.substr(0, kTokenIdLength));
   const auto item = registry_.get(
       {api::find_resource("", "v1", "secrets"), "kube-system", "bootstrap-token-" + id, ""});
   if (!item) return unauthorized();
@@ -124,10 +124,11 @@ Result<UserPtr> Authenticator::from_bootstrap_token(std::string_view token) cons
     return text ? *text : std::string();
   };
   const bool kind = api::corev1::Secret(secret->root()).type() == "bootstrap.kubernetes.io/token";
-  const bool good = kind && !secret->deleting() && field("token-id") == id &&
-                    pki::constant_time_equal(field("token-secret"), token.substr(kTokenId + 1)) &&
-                    field("usage-bootstrap-authentication") == "true";
-  if (!good) return unauthorized();
+  const bool valid =
+      kind && !secret->deleting() && field("token-id") == id &&
+      pki::constant_time_equal(field("token-secret"), token.substr(kTokenIdLength + 1)) &&
+      field("usage-bootstrap-authentication") == "true";
+  if (!valid) return unauthorized();
   if (const std::string expiration = field("expiration"); !expiration.empty()) {
     const auto end = parse_time(expiration);
     if (!end || *end <= env_.clock->wall()) return unauthorized();
@@ -135,11 +136,11 @@ Result<UserPtr> Authenticator::from_bootstrap_token(std::string_view token) cons
   auto user = std::make_shared<User>();
   user->name = "system:bootstrap:" + id;
   user->groups = {std::string(kBootstrappers)};
-  // Others than those below system:bootstrappers: are not a token's to give.
-  std::string more = field("auth-extra-groups");
-  for (std::size_t at = 0; at < more.size();) {
-    const std::size_t end = std::min(more.find(',', at), more.size());
-    std::string group = more.substr(at, end - at);
+  // A token may grant only groups with the prefix system:bootstrappers:.
+  std::string extra_groups = field("auth-extra-groups");
+  for (std::size_t at = 0; at < extra_groups.size();) {
+    const std::size_t end = std::min(extra_groups.find(',', at), extra_groups.size());
+    std::string group = extra_groups.substr(at, end - at);
     if (!group.starts_with(std::string(kBootstrappers) + ":")) return unauthorized();
     user->groups.push_back(std::move(group));
     at = end + 1;
@@ -155,18 +156,18 @@ Result<UserPtr> Authenticator::from_token(std::string_view token) {
   if (is_bootstrap_token(token)) return from_bootstrap_token(token);
   if (!tokens_) return unauthorized();
   std::string key(token);
-  const auto known = known_tokens_.find(key);
-  if (known != known_tokens_.end() && known->second.until > env_.clock->now()) {
-    SKIFF_CHECK(still_exists(known->second.verified));
+  const auto known = token_cache_.find(key);
+  if (known != token_cache_.end() && known->second.expires > env_.clock->now()) {
+    SKIFF_CHECK(check_objects_exist(known->second.verified));
     return known->second.user;
   }
   auto verified = tokens_->verify(token, {});
   if (!verified) return unauthorized();
-  SKIFF_CHECK(still_exists(*verified));
+  SKIFF_CHECK(check_objects_exist(*verified));
   auto user = std::make_shared<const User>(verified->user);
-  if (known_tokens_.size() >= kMaxCached) known_tokens_.clear();
-  known_tokens_.insert_or_assign(
-      std::move(key), CacheEntry{std::move(*verified), user, env_.clock->now() + kTokenCache});
+  if (token_cache_.size() >= kMaxCached) token_cache_.clear();
+  token_cache_.insert_or_assign(
+      std::move(key), CacheEntry{std::move(*verified), user, env_.clock->now() + kTokenCacheTtl});
   return UserPtr(std::move(user));
 }
 
@@ -175,7 +176,7 @@ Result<UserPtr> Authenticator::check_token(std::string_view token,
   if (audiences.empty()) return from_token(token);
   if (!tokens_) return unauthorized();
   SKIFF_TRY(ServiceAccountTokens::Verified verified, tokens_->verify(token, audiences));
-  SKIFF_CHECK(still_exists(verified));
+  SKIFF_CHECK(check_objects_exist(verified));
   audiences = verified.audiences;
   return UserPtr(std::make_shared<const User>(std::move(verified.user)));
 }

@@ -36,7 +36,7 @@ class Authenticator {
   struct CacheEntry {
     ServiceAccountTokens::Verified verified;
     UserPtr user;
-    TimePoint until;
+    TimePoint expires;
   };
   struct CertificateUser {
     UserPtr user;
@@ -47,7 +47,7 @@ class Authenticator {
   Result<UserPtr> from_certificate(const http::ClientCertificate& certificate);
   Result<UserPtr> from_token(std::string_view token);
   Result<UserPtr> from_bootstrap_token(std::string_view token) const;
-  Result<void> still_exists(const ServiceAccountTokens::Verified& v) const;
+  Result<void> check_objects_exist(const ServiceAccountTokens::Verified& v) const;
 
   Env env_;
   registry::Registry& registry_;
@@ -55,7 +55,7 @@ class Authenticator {
   std::vector<std::pair<std::string, UserPtr>> static_tokens_;
   // Checking a signature costs more than the rest of a request; both caches are bounded.
   std::unordered_map<std::string, CertificateUser> certificates_;  // by DER
-  std::unordered_map<std::string, CacheEntry> known_tokens_;
+  std::unordered_map<std::string, CacheEntry> token_cache_;
 };
 
 }  // namespace skiff::apiserver

@@ -23,8 +23,8 @@ Result<Value> evaluate(const Program& program, const char* variable, const Value
   return program.evaluate(bindings);
 }
 
-// A text, or a list of texts; nothing and null are none.
-Result<std::vector<std::string>> texts(const Value& value, const std::string& what) {
+// Reads a string or a list of strings. Null and empty strings yield no entries.
+Result<std::vector<std::string>> string_list(const Value& value, const std::string& what) {
   std::vector<std::string> out;
   if (value.is_null()) return out;
   if (value.is_string()) {
@@ -32,9 +32,9 @@ Result<std::vector<std::string>> texts(const Value& value, const std::string& wh
     return out;
   }
   if (!value.is_array()) return oidc_error(what + " is neither a string nor a list of strings");
-  for (const Value& one : value.items()) {
-    if (!one.is_string()) return oidc_error(what + " contains a value that is not a string");
-    if (!one.as_string().empty()) out.push_back(one.as_string());
+  for (const Value& item : value.items()) {
+    if (!item.is_string()) return oidc_error(what + " contains a value that is not a string");
+    if (!item.as_string().empty()) out.push_back(item.as_string());
   }
   return out;
 }
@@ -83,18 +83,18 @@ Result<std::vector<ClaimRules::Rule>> ClaimRules::parse_rules(const Value& rules
                                                               const char* variable) {
   std::vector<Rule> out;
   for (std::size_t i = 0; i < rules.size(); ++i) {
-    const Value& one = rules[i];
-    const std::string place = field + "[" + std::to_string(i) + "]";
+    const Value& item = rules[i];
+    const std::string path = field + "[" + std::to_string(i) + "]";
     Rule rule;
-    rule.claim = one["claim"].as_string();
-    rule.value = one["requiredValue"].as_string();
-    rule.text = one["expression"].as_string();
-    rule.message = one["message"].as_string();
+    rule.claim = item["claim"].as_string();
+    rule.value = item["requiredValue"].as_string();
+    rule.text = item["expression"].as_string();
+    rule.message = item["message"].as_string();
     if (rule.claim.empty() == rule.text.empty()) {
-      return invalid_config(place, "exactly one of claim and expression is required");
+      return invalid_config(path, "exactly one of claim and expression is required");
     }
     if (!rule.text.empty()) {
-      SKIFF_TRY(rule.expression, compile(rule.text, place + ".expression", variable));
+      SKIFF_TRY(rule.expression, compile(rule.text, path + ".expression", variable));
     }
     out.push_back(std::move(rule));
   }
@@ -155,9 +155,9 @@ Result<void> ClaimRules::check(const std::vector<Rule>& rules, const char* varia
       }
       continue;
     }
-    const auto verdict = evaluate(*rule.expression, variable, document);
-    if (!verdict) return oidc_error("validation expression failed: " + verdict.error().message);
-    if (verdict->as_bool()) continue;
+    const auto valid = evaluate(*rule.expression, variable, document);
+    if (!valid) return oidc_error("validation expression failed: " + valid.error().message);
+    if (valid->as_bool()) continue;
     return oidc_error(rule.message.empty() ? "validation expression '" + rule.text + "' failed"
                                            : rule.message);
   }
@@ -186,10 +186,10 @@ Result<std::vector<std::string>> ClaimRules::groups(const Value& claims) const {
   if (groups_.expression) {
     const auto found = evaluate(*groups_.expression, "claims", claims);
     if (!found) return oidc_error("group expression: " + found.error().message);
-    return texts(*found, "the group expression's result");
+    return string_list(*found, "the group expression's result");
   }
   if (groups_.claim.empty()) return std::vector<std::string>();
-  SKIFF_TRY(auto out, texts(claims[groups_.claim], "claim " + groups_.claim));
+  SKIFF_TRY(auto out, string_list(claims[groups_.claim], "claim " + groups_.claim));
   for (std::string& group : out) group.insert(0, groups_.prefix);
   return out;
 }
@@ -211,7 +211,7 @@ Result<registry::User> ClaimRules::user_of(const Value& claims) const {
   for (const auto& [key, program] : extra_) {
     const auto value = evaluate(program, "claims", claims);
     if (!value) return oidc_error("extra " + key + ": " + value.error().message);
-    SKIFF_TRY(auto list, texts(*value, "extra " + key));
+    SKIFF_TRY(auto list, string_list(*value, "extra " + key));
     if (!list.empty()) user.extra.emplace_back(key, std::move(list));
   }
   SKIFF_CHECK(check(claim_rules_, "claims", claims));

@@ -3,10 +3,10 @@
 #include <algorithm>
 
 #include "skiff/base/log.hpp"
+#include "skiff/base/scope_exit.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/proxy.hpp"
 #include "skiff/pki/keys.hpp"
-#include "skiff/base/scope_exit.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -33,7 +33,7 @@ Result<pki::VerificationKey> key_of(const Value& key) {
   return Error{Code::invalid, "unsupported key type"};
 }
 
-Result<Value> part(std::string_view text) {
+Result<Value> decode_part(std::string_view text) {
   SKIFF_TRY(const std::string json, base64url_decode(text));
   return api::parse_json(json, {.max_bytes = kMaxToken, .max_depth = 32});
 }
@@ -57,12 +57,12 @@ Result<std::vector<JsonWebKey>> parse_key_set(std::string_view json) {
 Result<ParsedToken> ParsedToken::parse(std::string_view token) {
   const std::size_t first = token.find('.');
   const std::size_t last = token.rfind('.');
-  const bool three = first != std::string_view::npos && first != last &&
-                     token.find('.', first + 1) == last && token.size() <= kMaxToken;
-  if (!three) return oidc_error("not a signed JSON Web Token");
+  const bool has_three_parts = first != std::string_view::npos && first != last &&
+                               token.find('.', first + 1) == last && token.size() <= kMaxToken;
+  if (!has_three_parts) return oidc_error("not a signed JSON Web Token");
   ParsedToken out;
-  SKIFF_TRY(out.header, part(token.substr(0, first)));
-  SKIFF_TRY(out.claims, part(token.substr(first + 1, last - first - 1)));
+  SKIFF_TRY(out.header, decode_part(token.substr(0, first)));
+  SKIFF_TRY(out.claims, decode_part(token.substr(first + 1, last - first - 1)));
   SKIFF_TRY(out.signature, base64url_decode(token.substr(last + 1)));
   out.message = token.substr(0, last);
   if (!out.header.is_object() || !out.claims.is_object()) return oidc_error("malformed token");
@@ -71,7 +71,9 @@ Result<ParsedToken> ParsedToken::parse(std::string_view token) {
 
 Result<std::unique_ptr<JwtIssuer>> JwtIssuer::make(Env env, const Value& document,
                                                    std::vector<std::string> algorithms) {
-  const auto wrong = [](const std::string& reason) { return Error{Code::bad_request, reason}; };
+  const auto config_error = [](const std::string& reason) {
+    return Error{Code::bad_request, reason};
+  };
   SKIFF_TRY(ClaimRules rules, ClaimRules::parse(document));
   std::unique_ptr<JwtIssuer> out(new JwtIssuer(env, std::move(rules)));
   const Value& issuer = document["issuer"];
@@ -84,19 +86,19 @@ Result<std::unique_ptr<JwtIssuer>> JwtIssuer::make(Env env, const Value& documen
   }
   for (const std::string* url : {&out->url_, &out->discovery_url_}) {
     if (!url->starts_with("https://") || !http::Url::parse(*url)) {
-      return wrong("issuer.url \"" + *url + "\": expected an https:// URL");
+      return config_error("issuer.url \"" + *url + "\": expected an https:// URL");
     }
   }
   for (const Value& audience : issuer["audiences"].items()) {
     out->audiences_.push_back(audience.as_string());
   }
-  if (out->audiences_.empty()) return wrong("issuer.audiences: at least one is required");
+  if (out->audiences_.empty()) return config_error("issuer.audiences: at least one is required");
   if (out->audiences_.size() > 1 && issuer["audienceMatchPolicy"].as_string() != "MatchAny") {
-    return wrong("issuer.audienceMatchPolicy: must be MatchAny for multiple audiences");
+    return config_error("issuer.audienceMatchPolicy: must be MatchAny for multiple audiences");
   }
   for (const std::string& name : algorithms) {
     if (!pki::is_signing_algorithm(name)) {
-      return wrong("signing algorithm \"" + name + "\" is not supported");
+      return config_error("signing algorithm \"" + name + "\" is not supported");
     }
   }
   out->algorithms_ = std::move(algorithms);
@@ -155,13 +157,13 @@ Task<Result<registry::User>> JwtIssuer::authenticate(std::string text) {
 Task<void> JwtIssuer::refresh() {
   if (fetching_) co_return co_await fetched_.wait();
   const TimePoint now = env_.clock->now();
-  if (last_fetch_ && now - *last_fetch_ < kRefetch) co_return;
+  if (last_fetch_ && now - *last_fetch_ < kMinRefetchInterval) co_return;
   last_fetch_ = now;
   fetching_ = true;
   const ScopeExit done([this] {
- fetching_ = false;
- fetched_.notify_all();
- });
+    fetching_ = false;
+    fetched_.notify_all();
+  });
   const Result<void> fetched = co_await fetch();
   if (!fetched) {
     log::warn("apiserver", "failed to fetch the OIDC issuer's keys",

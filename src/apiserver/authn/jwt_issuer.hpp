@@ -2,7 +2,7 @@
 // configuration; "OpenID Connect Tokens").
 //
 // Signing keys are fetched through the provider's discovery document on first use, and again when a
-// token uses an unknown key, at most once per kRefetch.
+// token uses an unknown key, at most once per kMinRefetchInterval.
 #pragma once
 
 #include <memory>
@@ -76,7 +76,7 @@ class ClaimRules {
 
 class JwtIssuer {
  public:
-  static constexpr Duration kRefetch = 10s;
+  static constexpr Duration kMinRefetchInterval = 10s;
 
   // `document` is an entry of `jwt`; `algorithms` those its tokens may be signed with.
   static Result<std::unique_ptr<JwtIssuer>> make(Env env, const api::Value& document,

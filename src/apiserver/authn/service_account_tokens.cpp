@@ -24,7 +24,7 @@ std::int64_t seconds(WallTime t) {
   return std::chrono::duration_cast<std::chrono::seconds>(t.time_since_epoch()).count();
 }
 
-Error refused(std::string reason) { return {Code::unauthorized, std::move(reason)}; }
+Error token_error(std::string reason) { return {Code::unauthorized, std::move(reason)}; }
 
 std::vector<std::string> audiences_of(const Value& aud) {
   std::vector<std::string> out;
@@ -41,7 +41,7 @@ Value reference(const std::string& name, const std::string& uid) {
 Result<Value> payload(std::string_view token) {
   const auto first = token.find('.');
   const auto second = first == std::string_view::npos ? first : token.find('.', first + 1);
-  if (second == std::string_view::npos) return refused("the token is not a JSON Web Token");
+  if (second == std::string_view::npos) return token_error("the token is not a JSON Web Token");
   SKIFF_TRY(const std::string json, base64url_decode(token.substr(first + 1, second - first - 1)));
   return api::parse_json(json);
 }
@@ -120,12 +120,13 @@ Result<ServiceAccountTokens::Verified> ServiceAccountTokens::verify(
   SKIFF_TRY(const pki::VerifiedToken verified, pki::verify_token(token, state_->keys));
   SKIFF_TRY(const Value claims, api::parse_json(verified.claims_json));
   if (claims["iss"].as_string() != state_->options.issuer) {
-    return refused("the token has an unknown issuer");
+    return token_error("the token has an unknown issuer");
   }
   const std::int64_t now = seconds(state_->env.clock->wall());
-  if (claims["exp"].as_int() <= now - kLeeway) return refused("service account token has expired");
+  if (claims["exp"].as_int() <= now - kLeeway)
+    return token_error("service account token has expired");
   if (claims["nbf"].as_int() > now + kLeeway) {
-    return refused("service account token is not valid yet");
+    return token_error("service account token is not valid yet");
   }
   Verified out;
   const auto& wanted = audiences.empty() ? state_->options.audiences : audiences;
@@ -133,14 +134,14 @@ Result<ServiceAccountTokens::Verified> ServiceAccountTokens::verify(
   for (const std::string& a : audiences_of(claims["aud"])) {
     if (accepted.contains(a)) out.audiences.push_back(a);
   }
-  if (out.audiences.empty()) return refused("token audiences do not match this server");
+  if (out.audiences.empty()) return token_error("token audiences do not match this server");
   const Value& bound = claims["kubernetes.io"];
   out.ns = bound["namespace"].as_string();
   out.name = bound["serviceaccount"]["name"].as_string();
   out.uid = bound["serviceaccount"]["uid"].as_string();
   if (out.ns.empty() || out.name.empty() ||
       claims["sub"].as_string() != std::string(kSubject) + out.ns + ":" + out.name) {
-    return refused("the token does not identify a service account");
+    return token_error("the token does not identify a service account");
   }
   for (const auto& [kind, member] :
        {std::pair("Pod", "pod"), std::pair("Secret", "secret"), std::pair("Node", "node")}) {

@@ -125,9 +125,9 @@ std::optional<Decision> AccessWebhook::precheck(const Value& spec) const {
   bindings.documents.emplace("request", &spec);
   bool failed = false;
   for (const api::cel::Program& condition : options_.conditions) {
-    const auto verdict = condition.evaluate(bindings);
-    if (!verdict) failed = true;
-    if (verdict && !verdict->as_bool()) return Decision::no_opinion;
+    const auto matched = condition.evaluate(bindings);
+    if (!matched) failed = true;
+    if (matched && !matched->as_bool()) return Decision::no_opinion;
   }
   if (!failed) return std::nullopt;
   return options_.deny_on_error ? Decision::deny : Decision::no_opinion;

@@ -22,9 +22,9 @@ class ResponseCache {
     const auto at = responses_.find(key);
     return at != responses_.end() && now < at->second.first ? &at->second.second : nullptr;
   }
-  void add(const std::string& key, TimePoint until, T response) {
+  void add(const std::string& key, TimePoint expires, T response) {
     if (responses_.size() >= kMax) responses_.clear();
-    responses_.insert_or_assign(key, std::pair(until, std::move(response)));
+    responses_.insert_or_assign(key, std::pair(expires, std::move(response)));
   }
 
  private:
@@ -64,7 +64,7 @@ class AccessWebhook {
   Task<Authorization> call(const User* user, const Attributes* a);
 
  private:
-  // Empty: it has no say in this.
+  // Evaluates the match conditions. Empty if the webhook must be called.
   std::optional<Decision> precheck(const api::Value& spec) const;
   Task<Result<api::Value>> call_webhook(api::Value spec);
 

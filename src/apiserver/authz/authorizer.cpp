@@ -132,7 +132,7 @@ Result<void> Authorizer::check_escalation(AccessChecks& checks, const User& user
   } else {
     if (checks.allows(user, a)) return {};
     granted = PolicyRule::parse(rbacv1::Role(doc).rules());
-    // It may gather the rules of any role there is.
+    // It can aggregate the rules of any role.
     if (rbacv1::ClusterRole(doc).has_aggregation_rule()) granted = {kEverything, kEveryUrl};
   }
   const auto owned = rbac_.rules_for(user, ns);

@@ -52,10 +52,10 @@ std::string NodeAuthorizer::node_of(const registry::User& user) {
   return member ? user.name.substr(kUserPrefix.size()) : "";
 }
 
-void NodeAuthorizer::apply(Uses& uses, const store::Item& pod, bool erased) {
+void NodeAuthorizer::apply(NodeReferences& uses, const store::Item& pod, bool erased) {
   if (const auto old = uses.by_pod.find(pod.key); old != uses.by_pod.end()) {
-    for (const std::string& what : old->second) {
-      const auto at = uses.count.find(what);
+    for (const std::string& reference : old->second) {
+      const auto at = uses.count.find(reference);
       if (--at->second == 0) uses.count.erase(at);
     }
     uses.by_pod.erase(old);
@@ -63,19 +63,20 @@ void NodeAuthorizer::apply(Uses& uses, const store::Item& pod, bool erased) {
   if (erased) return;
   const auto parsed = api::parse_json(pod.value);
   if (!parsed) return;
-  std::vector<std::string> now = used_by(*parsed);
-  for (const std::string& what : now) ++uses.count[what];
+  std::vector<std::string> now = referenced_objects(*parsed);
+  for (const std::string& reference : now) ++uses.count[reference];
   uses.by_pod.emplace(pod.key, std::move(now));
 }
 
-void NodeAuthorizer::reload(const std::string& node, Uses& uses) {
-  uses = Uses();
+void NodeAuthorizer::reload(const std::string& node, NodeReferences& uses) {
+  uses = NodeReferences();
   const auto page = store_.range(store::Range::prefix(kPods));
   if (!page) return;
   const std::pair<std::string, std::string> wanted(kNodeName, node);
   for (const store::ItemPtr& item : page->items) {
-    const auto& has = item->attributes;
-    if (std::find(has.begin(), has.end(), wanted) != has.end()) apply(uses, *item, false);
+    const auto& attributes = item->attributes;
+    if (std::find(attributes.begin(), attributes.end(), wanted) != attributes.end())
+      apply(uses, *item, false);
   }
   store::WatchOptions options;
   options.range = store::Range::prefix(kPods);
@@ -85,8 +86,8 @@ void NodeAuthorizer::reload(const std::string& node, Uses& uses) {
   if (changes) uses.changes = std::move(*changes);
 }
 
-NodeAuthorizer::Uses& NodeAuthorizer::refresh(const std::string& node) {
-  Uses& uses = nodes_[node];
+NodeAuthorizer::NodeReferences& NodeAuthorizer::refresh(const std::string& node) {
+  NodeReferences& uses = nodes_[node];
   const auto events = uses.changes ? uses.changes->poll() : Error{Code::expired, ""};
   if (!events) {
     reload(node, uses);
@@ -132,11 +133,12 @@ bool NodeAuthorizer::is_volume_secret(const std::string& node, const std::string
                                       const std::string& name) {
   constexpr std::string_view kClaims = "persistentvolumeclaims/";
   if (ns.empty() || name.empty()) return false;
-  for (const auto& [what, count] : refresh(node).count) {
-    if (!what.starts_with(kClaims)) continue;
-    const std::size_t slash = what.find('/', kClaims.size());
-    const api::ObjectPtr volume = bound_volume(
-        store_, what.substr(kClaims.size(), slash - kClaims.size()), what.substr(slash + 1));
+  for (const auto& [reference, count] : refresh(node).count) {
+    if (!reference.starts_with(kClaims)) continue;
+    const std::size_t slash = reference.find('/', kClaims.size());
+    const api::ObjectPtr volume =
+        bound_volume(store_, reference.substr(kClaims.size(), slash - kClaims.size()),
+                     reference.substr(slash + 1));
     if (!volume) continue;
     const auto csi = corev1::PersistentVolume(volume->root()).spec().csi();
     for (const auto ref : {csi.node_publish_secret_ref(), csi.node_stage_secret_ref(),

@@ -34,23 +34,23 @@ class NodeAuthorizer {
   // Returns true if the requested object is related to `node`. A role must already allow the kind.
   bool is_related(const std::string& node, const Attributes& a);
 
-  // Checks that `node` may make this change. `of_server` means that it is this server's own node,
-  // which may label itself as such.
+  // Checks that `node` may make this change. `is_server_node` means that it is this server's own
+  // node, which may label itself as such.
   static Result<void> check_write(store::Store& store, AccessChecks& checks,
                                   const std::string& node,
-                                  const registry::AdmissionRequest& request, bool of_server);
+                                  const registry::AdmissionRequest& request, bool is_server_node);
 
  private:
   // The pods of one node and the objects they use ("secrets/NAMESPACE/NAME"). Built on first use,
   // then updated from the store's changes.
-  struct Uses {
+  struct NodeReferences {
     std::unique_ptr<store::Watch> changes;
     std::unordered_map<std::string, std::vector<std::string>> by_pod;  // by the pod's key
     std::unordered_map<std::string, std::size_t> count;
   };
-  Uses& refresh(const std::string& node);
-  void reload(const std::string& node, Uses& uses);
-  static void apply(Uses& uses, const store::Item& pod, bool erased);
+  NodeReferences& refresh(const std::string& node);
+  void reload(const std::string& node, NodeReferences& uses);
+  static void apply(NodeReferences& uses, const store::Item& pod, bool erased);
   bool uses(const std::string& node, std::string_view kind, const std::string& ns,
             const std::string& name);
   bool is_own_pod(const std::string& node, const Attributes& a) const;
@@ -62,7 +62,7 @@ class NodeAuthorizer {
 
   store::Store& store_;
   std::vector<NodeSecretRule> secret_rules_;
-  std::unordered_map<std::string, Uses> nodes_;
+  std::unordered_map<std::string, NodeReferences> nodes_;
 };
 
 // The PersistentVolume that is bound to the claim, or null. Both must name each other, because a
@@ -71,6 +71,6 @@ api::ObjectPtr bound_volume(const store::Store& store, const std::string& ns,
                             const std::string& claim);
 
 // Everything a pod refers to in its namespace: "secrets/NS/NAME", "serviceaccounts/NS/NAME", ...
-std::vector<std::string> used_by(const api::Value& pod);
+std::vector<std::string> referenced_objects(const api::Value& pod);
 
 }  // namespace skiff::apiserver

@@ -38,10 +38,11 @@ std::string node_of(resourcev1::AllocationResult allocation) {
   const auto terms = allocation.node_selector().node_selector_terms();
   const auto fields = terms[kFirst].match_fields();
   const auto nodes = fields[kFirst].values();
-  const bool one = terms.size() == 1 && terms[kFirst].match_expressions().empty() &&
-                   fields.size() == 1 && nodes.size() == 1 &&
-                   fields[kFirst].key() == "metadata.name" && fields[kFirst].operator_() == "In";
-  return one ? nodes[kFirst] : "";
+  const bool single_node = terms.size() == 1 && terms[kFirst].match_expressions().empty() &&
+                           fields.size() == 1 && nodes.size() == 1 &&
+                           fields[kFirst].key() == "metadata.name" &&
+                           fields[kFirst].operator_() == "In";
+  return single_node ? nodes[kFirst] : "";
 }
 
 // Returns true if the user's token is bound to a pod on `node`.
@@ -68,9 +69,9 @@ std::set<std::string> changed_drivers(DeviceStatuses now, DeviceStatuses before)
 
 Result<void> admit_claim_status(AccessChecks& checks, const registry::AdmissionRequest& request) {
   const api::Resource& kind = *request.resource;
-  const bool concerns = kind.is("resource.k8s.io", "resourceclaims") && request.old &&
-                        request.object && request.target->subresource == "status";
-  if (!concerns) return {};
+  const bool applies = kind.is("resource.k8s.io", "resourceclaims") && request.old &&
+                       request.object && request.target->subresource == "status";
+  if (!applies) return {};
   const User& user = *request.context->user;
   const auto now = resourcev1::ResourceClaim(*request.object).status();
   const auto before = resourcev1::ResourceClaim(*request.old).status();
@@ -91,12 +92,13 @@ Result<void> admit_claim_status(AccessChecks& checks, const registry::AdmissionR
       verbs.insert(verbs.begin(), {"associated-node:update", "associated-node:patch"});
     }
     for (const std::string& driver : changed_drivers(now.devices(), before.devices())) {
-      const std::string no = rejection(checks, user, verbs, "driver", request.target->ns, driver);
-      if (no.empty()) continue;
+      const std::string denial =
+          rejection(checks, user, verbs, "driver", request.target->ns, driver);
+      if (denial.empty()) continue;
       errors.forbidden("status.devices",
                        "changing status.devices requires resource=\"resourceclaims/driver\", "
                        "verb=\"" +
-                           verbs.front() + "\" permission: " + no);
+                           verbs.front() + "\" permission: " + denial);
     }
   }
   if (errors.empty()) return {};

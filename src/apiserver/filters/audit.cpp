@@ -13,15 +13,15 @@ std::unique_ptr<AuditEntry> begin_audit(Access* access, const Context& c,
                                         const Result<void>& allowed) {
   Audit* audit = access ? access->state().audit.get() : nullptr;
   if (!audit) return nullptr;
-  AuditedRequest about;
-  about.request = &c.request;
-  about.info = &c.info;
-  about.user = c.real_user.get();
-  if (c.user && c.user != c.real_user) about.impersonated = c.user.get();
-  about.id = c.audit_id;
-  about.allowed = allowed.has_value();
-  about.reason = c.reason;
-  return audit->begin(about);
+  AuditedRequest audited;
+  audited.request = &c.request;
+  audited.info = &c.info;
+  audited.user = c.real_user.get();
+  if (c.user && c.user != c.real_user) audited.impersonated = c.user.get();
+  audited.id = c.audit_id;
+  audited.allowed = allowed.has_value();
+  audited.reason = c.reason;
+  return audit->begin(audited);
 }
 
 }  // namespace skiff::apiserver

@@ -70,7 +70,7 @@ http::Authentication AuthenticationFilter::check_header(const http::Request& hea
   if (authenticator_.may_be_valid_elsewhere(token)) return unknown;
   if (!access_) return failed;
   Access::State& external = access_->state();
-  if (external.known_tokens.find(token, env_.clock->now()) != nullptr) return succeeded;
+  if (external.token_cache.find(token, env_.clock->now()) != nullptr) return succeeded;
   return external.issuers.empty() && !external.tokens ? failed : unknown;
 }
 
@@ -78,7 +78,7 @@ std::string AuthenticationFilter::tenant_of(const http::Request& header) {
   const Result<UserPtr> local = authenticator_.authenticate(header);
   UserPtr user = local ? *local : nullptr;
   if (!user && access_) {
-    const auto* known = access_->state().known_tokens.find(bearer_token(header), env_.clock->now());
+    const auto* known = access_->state().token_cache.find(bearer_token(header), env_.clock->now());
     if (known != nullptr) user = *known;
   }
   return user ? registry::tenant_of(user->name) : "";

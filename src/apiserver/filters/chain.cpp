@@ -125,8 +125,8 @@ Task<void> FilterChain::dispatch_audited(std::unique_ptr<Context> context, http:
       &context->request, context->real_user ? context->real_user->name : std::string());
   co_await std::move(capturing);
   context->audit = &entry->annotations();
-  AuditedExchange through(*exchange, *entry);
-  co_await dispatch(std::move(context), &through, std::move(allowed));
+  AuditedExchange audited_exchange(*exchange, *entry);
+  co_await dispatch(std::move(context), &audited_exchange, std::move(allowed));
 }
 
 Task<void> FilterChain::dispatch(std::unique_ptr<Context> context, http::Exchange* exchange,

@@ -70,25 +70,27 @@ bool runs_on(const User& user, const std::string& node) {
 
 // Constrained impersonation (KEP-5284) needs two permissions: to impersonate that type of identity,
 // and to make this request while doing so.
-bool allowed_for_request(AccessChecks& checks, const User& real, const User& wanted,
+bool allowed_for_request(AccessChecks& checks, const User& real, const User& impersonated,
                          std::vector<Attributes> grants, const Attributes& request) {
-  const auto may_as = [&](const std::string& sort) {
+  const auto may_impersonate = [&](const std::string& mode) {
     Attributes action = request;
-    action.verb = "impersonate-on:" + sort + ":" + request.verb;
+    action.verb = "impersonate-on:" + mode + ":" + request.verb;
     return checks.allows(real, action) && std::ranges::all_of(grants, [&](Attributes a) {
-             a.verb = "impersonate:" + sort;
+             a.verb = "impersonate:" + mode;
              a.group = kGroup;
              return !a.name.empty() && checks.allows(real, a);
            });
   };
   const bool only_a_name = grants.size() == 1;
-  if (wanted.name.starts_with(kAccount)) return only_a_name && may_as("serviceaccount");
-  if (!wanted.name.starts_with(kNode))
-    return !has(wanted.groups, "system:masters") && may_as("user-info");
+  if (impersonated.name.starts_with(kAccount))
+    return only_a_name && may_impersonate("serviceaccount");
+  if (!impersonated.name.starts_with(kNode))
+    return !has(impersonated.groups, "system:masters") && may_impersonate("user-info");
   if (!only_a_name) return false;
-  const std::string node = wanted.name.substr(kNode.size());
+  const std::string node = impersonated.name.substr(kNode.size());
   grants.front() = {.resource = "nodes", .name = node};
-  return may_as("arbitrary-node") || (runs_on(real, node) && may_as("associated-node"));
+  return may_impersonate("arbitrary-node") ||
+         (runs_on(real, node) && may_impersonate("associated-node"));
 }
 
 }  // namespace
@@ -120,9 +122,9 @@ Result<UserPtr> impersonate(const Context& c, AccessChecks& checks) {
     user->groups = {"system:serviceaccounts", "system:serviceaccounts:" + grants.front().ns};
   }
   const bool anonymous = user->name == "system:anonymous";
-  const char* everyone = anonymous ? "system:unauthenticated" : "system:authenticated";
-  if (!has(user->groups, everyone) && !has(user->groups, "system:unauthenticated")) {
-    user->groups.emplace_back(everyone);
+  const char* implicit_group = anonymous ? "system:unauthenticated" : "system:authenticated";
+  if (!has(user->groups, implicit_group) && !has(user->groups, "system:unauthenticated")) {
+    user->groups.emplace_back(implicit_group);
   }
   return UserPtr(std::move(user));
 }

@@ -28,10 +28,10 @@ std::vector<std::size_t> FairQueues::hand(std::uint64_t flow) const {
   return cards;
 }
 
-bool FairQueues::push(QueuedRequest* one, bool force) {
+bool FairQueues::push(QueuedRequest* request, bool force) {
   std::size_t best = 0;
   bool first = true;
-  for (const std::size_t q : hand(one->flow)) {
+  for (const std::size_t q : hand(request->flow)) {
     if (first || queues_[q].seats < queues_[best].seats) best = q;
     first = false;
   }
@@ -39,9 +39,9 @@ bool FairQueues::push(QueuedRequest* one, bool force) {
   if (queue.waiting.size() >= shape_.length && !force) return false;
   // A queue that was idle has no claim on the time that has passed.
   if (queue.waiting.empty()) queue.start = std::max(queue.start, now_);
-  one->queue = best;
-  queue.waiting.push_back(one);
-  queue.seats += one->seats;
+  request->queue = best;
+  queue.waiting.push_back(request);
+  queue.seats += request->seats;
   ++size_;
   return true;
 }
@@ -69,20 +69,20 @@ QueuedRequest* FairQueues::next() const {
 void FairQueues::pop() {
   last_ = next_queue();
   Queue& queue = queues_[last_];
-  const QueuedRequest* one = queue.waiting.front();
+  const QueuedRequest* request = queue.waiting.front();
   queue.waiting.pop_front();
   now_ = std::max(now_, queue.start);
-  queue.start += one->seats;
-  queue.seats -= one->seats;
+  queue.start += request->seats;
+  queue.seats -= request->seats;
   --size_;
 }
 
-void FairQueues::remove(QueuedRequest* one) {
-  Queue& queue = queues_[one->queue];
-  const auto at = std::find(queue.waiting.begin(), queue.waiting.end(), one);
+void FairQueues::remove(QueuedRequest* request) {
+  Queue& queue = queues_[request->queue];
+  const auto at = std::find(queue.waiting.begin(), queue.waiting.end(), request);
   if (at == queue.waiting.end()) return;
   queue.waiting.erase(at);
-  queue.seats -= one->seats;
+  queue.seats -= request->seats;
   --size_;
 }
 

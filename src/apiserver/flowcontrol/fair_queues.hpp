@@ -28,13 +28,13 @@ class FairQueues {
   explicit FairQueues(Shape shape);
 
   // Adds to the flow's shortest queue. Returns false if that is full and `force` is not set.
-  bool push(QueuedRequest* one, bool force = false);
+  bool push(QueuedRequest* request, bool force = false);
   // Returns the next request without removing it, or null if none is queued.
   QueuedRequest* next() const;
   // Removes next() and charges its flow.
   void pop();
   // Removes a request that stopped waiting.
-  void remove(QueuedRequest* one);
+  void remove(QueuedRequest* request);
 
   std::size_t size() const noexcept { return size_; }
   bool empty() const noexcept { return size_ == 0; }
