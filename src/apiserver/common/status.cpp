@@ -1,31 +1,29 @@
 #include "common/status.hpp"
 
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/api/value.hpp"
 
 namespace skiff::apiserver {
 namespace {
 
-using api::Value;
-
 // The cause in which the registry returns the replacement for an expired continue token.
 constexpr std::string_view kContinueCause = "Continue";
 
-Value details_of(const ErrorDetails& d) {
-  Value out = Value::object();
-  if (!d.name.empty()) out.set("name", d.name);
-  if (!d.group.empty()) out.set("group", d.group);
-  if (!d.kind.empty()) out.set("kind", d.kind);
-  if (!d.uid.empty()) out.set("uid", d.uid);
+api::Document<api::metav1::StatusDetails> details_of(const ErrorDetails& d) {
+  using api::omit_empty;
+  api::Document<api::metav1::StatusDetails> details;
+  const auto out = details.edit().set_name(omit_empty(d.name)).set_group(omit_empty(d.group));
+  out.set_kind(omit_empty(d.kind)).set_uid(omit_empty(d.uid));
   for (const Cause& c : d.causes) {
     if (c.reason == kContinueCause) continue;
-    Value cause;
-    if (!c.reason.empty()) cause.set("reason", c.reason);
-    cause.set("message", c.message);
-    if (!c.field.empty()) cause.set("field", c.field);
-    out.member("causes").push_back(std::move(cause));
+    out.causes()
+        .add()
+        .set_reason(omit_empty(c.reason))
+        .set_message(c.message)
+        .set_field(omit_empty(c.field));
   }
-  if (d.retry_after_seconds > 0) out.set("retryAfterSeconds", d.retry_after_seconds);
-  return out;
+  if (d.retry_after_seconds > 0) out.set_retry_after_seconds(d.retry_after_seconds);
+  return details;
 }
 
 }  // namespace
@@ -108,22 +106,20 @@ std::string_view reason_of(Code code) noexcept {
 }
 
 std::string status_json(const Error& error) {
-  Value doc = Value::object({{"kind", "Status"}, {"apiVersion", "v1"}});
-  Value metadata = Value::object();
+  api::Value doc;
+  const auto status = api::edit<api::metav1::Status>(doc).set_kind("Status").set_api_version("v1");
+  const auto metadata = status.metadata();
   if (error.details) {
     for (const Cause& c : error.details->causes) {
-      if (c.reason == kContinueCause) metadata.set("continue", c.message);
+      if (c.reason == kContinueCause) metadata.set_continue(c.message);
     }
   }
-  doc.set("metadata", std::move(metadata));
-  doc.set("status", "Failure");
-  doc.set("message", error.message);
-  doc.set("reason", reason_of(error.code));
+  status.set_status("Failure").set_message(error.message).set_reason(reason_of(error.code));
   if (error.details) {
-    Value details = details_of(*error.details);
-    if (!details.empty()) doc.set("details", std::move(details));
+    auto details = details_of(*error.details);
+    if (!details.json().empty()) status.set_details(std::move(details));
   }
-  doc.set("code", http_status(error.code));
+  status.set_code(http_status(error.code));
   return api::to_json(doc);
 }
 

@@ -2,6 +2,7 @@
 
 #include "handlers/encoding.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/http/query_flag.hpp"
 #include "skiff/registry/past_reads.hpp"
 #include "skiff/registry/scan.hpp"
@@ -135,14 +136,13 @@ http::Response removed_status(const api::Resource& resource, const registry::Ite
   const auto field = [&](std::string_view name) {
     return registry::scan::text(registry::scan::find(item->value, {"metadata", name}));
   };
-  Value details = Value::object({{"name", field("name")}});
-  if (!resource.group.empty()) details.set("group", resource.group);
-  details.set("kind", resource.plural);
-  details.set("uid", field("uid"));
-  Value doc = Value::object({{"kind", "Status"}, {"apiVersion", "v1"}});
-  doc.set("metadata", Value::object());
-  doc.set("status", "Success");
-  doc.set("details", std::move(details));
+  api::Value doc;
+  const auto status = api::edit<api::metav1::Status>(doc).set_kind("Status").set_api_version("v1");
+  status.metadata();  // clients expect the field
+  const auto details = status.set_status("Success").details().set_name(field("name"));
+  details.set_group(api::omit_empty(resource.group))
+      .set_kind(resource.plural)
+      .set_uid(field("uid"));
   http::Buffers body;
   body.emplace_back(api::to_json(doc) + "\n");
   return http::Response::make(200, "application/json", std::move(body));
