@@ -48,7 +48,7 @@ struct ApiServer::State {
   Discovery discovery{registry.catalog(), aggregator, remote_discovery};
   OpenApi openapi{registry.catalog(), aggregator, remote_discovery, options.git_version};
   KubeletClient kubelets{env, registry, options};
-  Usage usage{env, registry, kubelets};
+  UsageCollector usage{env, registry, kubelets};
   RequestMetrics request_metrics{env};
 
   HealthHandler health{env, registry.store(), options.checks};

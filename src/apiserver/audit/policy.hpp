@@ -53,7 +53,8 @@ class AuditPolicy {
     AuditDecision decision;
     bool matches(const registry::User& user, const RequestInfo& request) const;
   };
-  static Result<Rule> parse_rule(const api::Value& document, std::uint8_t omitted, bool managed);
+  static Result<Rule> parse_rule(const api::Value& document, std::uint8_t omitted,
+                                 bool omit_managed_fields);
   std::vector<Rule> rules_;
 };
 

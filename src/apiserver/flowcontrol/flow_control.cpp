@@ -14,13 +14,13 @@ constexpr std::string_view kSchemas = "/flowcontrol.apiserver.k8s.io/flowschemas
 constexpr const char* kCatchAll = "catch-all";
 constexpr std::size_t kBytesPerSeat = 100'000;
 constexpr int kMaxSeats = 10;
-// A turn of the loop that lasts longer than this has too much in it.
+// An event loop iteration that takes longer than this indicates overload.
 constexpr Duration kSlowIteration = 10ms;
 constexpr int kStartsPerLatencyCheck = 16;  // requests
-constexpr int kUnlimitedSeats = 1 << 12;    // at this size, the allowance is lifted
+constexpr int kMaxAllowance = 1 << 12;      // at this size, the allowance is lifted
 
-int percent(int of, int percent) {
-  return static_cast<int>(std::lround(static_cast<double>(of) * percent / 100));
+int percent(int total, int percent) {
+  return static_cast<int>(std::lround(static_cast<double>(total) * percent / 100));
 }
 
 }  // namespace
@@ -73,7 +73,7 @@ void Seats::divide(int total, std::vector<PriorityLevel*> levels) {
   }
 }
 
-// One that has nothing under way may always begin, however wide it is.
+// A level without requests in flight may always start one, however many seats that needs.
 bool Seats::available(const PriorityLevel& level, int seats) const {
   if (level.exempt || level.in_use == 0) return true;
   const int wanted = level.in_use + seats;
@@ -90,30 +90,30 @@ void Seats::take(PriorityLevel& level, int seats) {
 
 void Seats::release(PriorityLevel& level, int seats) { take(level, -seats); }
 
-// One that waits. Lives in the frame of enter().
+// A queued request. Lives in the frame of enter().
 struct FlowControl::Ticket : QueuedRequest {
-  Ticket(Executor executor, const Schema* s) : schema(s), called(executor) {}
+  Ticket(Executor executor, const Schema* s) : schema(s), dispatched(executor) {}
   const Schema* schema;
-  Signal called;
-  bool admitted = false;  // has its seat
-  bool seated = false;    // and has said so to whoever gives it back
+  Signal dispatched;
+  bool admitted = false;          // has its seat
+  bool seat_transferred = false;  // a Seat object now releases it
 };
 
-// Counts one that waits, and puts everything right when the wait is cancelled.
-class FlowControl::Waits {
+// Counts a queued request. If the wait is cancelled, dequeues it or releases its seat.
+class FlowControl::WaitGuard {
  public:
-  Waits(FlowControl* self, Ticket* ticket) : self_(self), ticket_(ticket) {
+  WaitGuard(FlowControl* self, Ticket* ticket) : self_(self), ticket_(ticket) {
     ++self_->waiting_;
     if (ticket_->schema->queued) ticket_->schema->queued->add(1);
   }
-  Waits(const Waits&) = delete;
-  Waits& operator=(const Waits&) = delete;
-  ~Waits() {
+  WaitGuard(const WaitGuard&) = delete;
+  WaitGuard& operator=(const WaitGuard&) = delete;
+  ~WaitGuard() {
     --self_->waiting_;
     if (ticket_->schema->queued) ticket_->schema->queued->add(-1);
     if (!ticket_->admitted) {
       ticket_->schema->level->waiting->remove(ticket_);
-    } else if (!ticket_->seated) {
+    } else if (!ticket_->seat_transferred) {
       self_->leave(*ticket_->schema, ticket_->seats);
     }
   }
@@ -146,17 +146,17 @@ void FlowControl::rebuild() {
   const auto add = [&](PriorityLevel&& level) {
     const std::string name = level.name;
     const auto before = levels_.find(name);
-    std::shared_ptr<PriorityLevel> keeps = before == levels_.end() ? nullptr : before->second;
-    if (!keeps) {
+    std::shared_ptr<PriorityLevel> existing = before == levels_.end() ? nullptr : before->second;
+    if (!existing) {
       levels.emplace(name, std::make_shared<PriorityLevel>(std::move(level)));
       return;
     }
-    const bool same_queues = keeps->waiting->shape() == level.waiting->shape();
-    if (same_queues || !keeps->waiting->empty()) level.waiting = std::move(keeps->waiting);
-    level.in_use = keeps->in_use;
-    level.turns = keeps->turns;
-    *keeps = std::move(level);
-    levels.emplace(name, std::move(keeps));
+    const bool same_queues = existing->waiting->shape() == level.waiting->shape();
+    if (same_queues || !existing->waiting->empty()) level.waiting = std::move(existing->waiting);
+    level.in_use = existing->in_use;
+    level.virtual_time = existing->virtual_time;
+    *existing = std::move(level);
+    levels.emplace(name, std::move(existing));
   };
   std::vector<FlowSchema> schemas;
   for (const auto& [key, doc] : documents_) {
@@ -166,7 +166,7 @@ void FlowControl::rebuild() {
       add(PriorityLevel::parse(doc));
     }
   }
-  // There is always one for everybody, also in the moment before the defaults are written.
+  // The catch-all level always exists, even before the defaults are written.
   if (!levels.contains(kCatchAll)) {
     PriorityLevel level;
     level.name = kCatchAll;
@@ -248,8 +248,8 @@ void FlowControl::begin(const Schema& schema, int seats) {
 FlowControl::Seat FlowControl::try_enter(const SchemaPtr& schema, int seats) {
   PriorityLevel& level = *schema->level;
   if (!level.exempt) {
-    const bool turn = !level.queues || allowance_ == 0 || started_ < allowance_;
-    if (!turn || !level.waiting->empty() || !seats_.available(level, seats)) return {};
+    const bool within_allowance = !level.queues || allowance_ == 0 || started_ < allowance_;
+    if (!within_allowance || !level.waiting->empty() || !seats_.available(level, seats)) return {};
   }
   begin(*schema, seats);
   return Seat(this, schema, seats);
@@ -278,18 +278,19 @@ Task<Result<FlowControl::Seat>> FlowControl::enter(SchemaPtr schema, std::uint64
   ticket.seats = seats;
   // The queue length applies only while the level has no seat, because a wait for the event loop is
   // short.
-  const bool only_time = seats_.available(*level, seats);
-  if (!level->waiting->push(&ticket, only_time)) co_return reject(*schema, "queue-full");
-  if (level->waiting->size() == 1) level->turns = std::max(level->turns, turns_);
-  const Waits waits(this, &ticket);
-  const auto called = [](Ticket* t) -> Task<void> {
-    while (!t->admitted) co_await t->called.wait();
+  const bool has_seat = seats_.available(*level, seats);
+  if (!level->waiting->push(&ticket, has_seat)) co_return reject(*schema, "queue-full");
+  if (level->waiting->size() == 1)
+    level->virtual_time = std::max(level->virtual_time, virtual_time_);
+  const WaitGuard guard(this, &ticket);
+  const auto wait_for_dispatch = [](Ticket* t) -> Task<void> {
+    while (!t->admitted) co_await t->dispatched.wait();
   };
-  Task<void> turn = called(&ticket);
+  Task<void> admission = wait_for_dispatch(&ticket);
   Task<void> wait_timeout = env_.clock->sleep_for(options_.wait_timeout);
-  co_await race(std::move(turn), std::move(wait_timeout));
+  co_await race(std::move(admission), std::move(wait_timeout));
   if (!ticket.admitted) co_return reject(*schema, "time-out");
-  ticket.seated = true;
+  ticket.seat_transferred = true;
   co_return Seat(this, schema, seats);
 }
 
@@ -303,22 +304,22 @@ void FlowControl::leave(const Schema& schema, int seats) {
 PriorityLevel* FlowControl::next_level() {
   PriorityLevel* best = nullptr;
   for (const auto& [name, level] : levels_) {
-    const QueuedRequest* one = level->waiting->next();
-    if (!one || !seats_.available(*level, one->seats)) continue;
-    if (!best || level->turns < best->turns) best = level.get();
+    const QueuedRequest* next = level->waiting->next();
+    if (!next || !seats_.available(*level, next->seats)) continue;
+    if (!best || level->virtual_time < best->virtual_time) best = level.get();
   }
   return best;
 }
 
 void FlowControl::admit(PriorityLevel& level) {
-  constexpr std::int64_t kTurn = 1'000'000;
+  constexpr std::int64_t kTimePerSeat = 1'000'000;
   auto* ticket = static_cast<Ticket*>(level.waiting->next());
   level.waiting->pop();
-  turns_ = level.turns;
-  level.turns += kTurn * ticket->seats / std::max(level.shares, 1);
+  virtual_time_ = level.virtual_time;
+  level.virtual_time += kTimePerSeat * ticket->seats / std::max(level.shares, 1);
   ticket->admitted = true;
   begin(*ticket->schema, ticket->seats);
-  ticket->called.notify_all();
+  ticket->dispatched.notify_all();
 }
 
 void FlowControl::dispatch() {
@@ -332,15 +333,15 @@ void FlowControl::dispatch() {
 int FlowControl::seats_of_list(const Schema& schema, const std::string& resource) const {
   const auto at = list_bytes_.find(resource);
   if (at == list_bytes_.end()) return 1;
-  const int wide = static_cast<int>(std::min<std::size_t>(at->second / kBytesPerSeat, kMaxSeats));
-  return std::clamp(wide, 1, std::max(schema.level->nominal / 6, 1));
+  const int seats = static_cast<int>(std::min<std::size_t>(at->second / kBytesPerSeat, kMaxSeats));
+  return std::clamp(seats, 1, std::max(schema.level->nominal / 6, 1));
 }
 
 void FlowControl::record_list(const std::string& resource, std::size_t bytes) {
   list_bytes_[resource] = bytes;
 }
 
-// A turn is all that runs while this task goes once through the loop's queue.
+// An iteration is everything that runs while this task passes once through the loop's queue.
 Task<void> FlowControl::pace() {
   for (;;) {
     while (allowance_ == 0 && started_ < kStartsPerLatencyCheck) co_await check_latency_.wait();
@@ -348,11 +349,11 @@ Task<void> FlowControl::pace() {
     dispatch();
     const TimePoint before = env_.clock->now();
     co_await yield();
-    const Duration turn = env_.clock->now() - before;
-    if (turn > kSlowIteration) {
-      allowance_ = std::max(1, static_cast<int>(started_ * (kSlowIteration / 2) / turn));
+    const Duration iteration = env_.clock->now() - before;
+    if (iteration > kSlowIteration) {
+      allowance_ = std::max(1, static_cast<int>(started_ * (kSlowIteration / 2) / iteration));
     } else {
-      allowance_ = allowance_ >= kUnlimitedSeats ? 0 : allowance_ * 2;
+      allowance_ = allowance_ >= kMaxAllowance ? 0 : allowance_ * 2;
     }
     if (allowance_ == 0) dispatch();
   }

@@ -36,7 +36,8 @@ struct PriorityLevel {
 
   bool configured = false;  // false once deleted; kept until its last request ends
   int in_use = 0;
-  std::int64_t turns = 0;  // share-weighted dispatches under contention; the lowest goes next
+  std::int64_t virtual_time =
+      0;  // share-weighted dispatches under contention; the lowest goes next
   std::unique_ptr<FairQueues> waiting;
 
   static PriorityLevel parse(const api::Value& doc);
@@ -117,7 +118,7 @@ class FlowControl {
 
  private:
   struct Ticket;
-  class Waits;
+  class WaitGuard;
   void refresh();
   void apply(const store::Item& item, bool erased);
   void rebuild();
@@ -141,10 +142,10 @@ class FlowControl {
       list_bytes_;  // bytes of the last list, by resource
 
   std::size_t waiting_ = 0;
-  std::int64_t turns_ = 0;  // of the level that was last served
-  int started_ = 0;         // requests started since the last latency check
-  int allowance_ = 0;       // requests that may start per iteration; 0: no limit
-  Signal check_latency_;    // wakes the latency check after many requests
+  std::int64_t virtual_time_ = 0;  // of the level that was last served
+  int started_ = 0;                // requests started since the last latency check
+  int allowance_ = 0;              // requests that may start per iteration; 0: no limit
+  Signal check_latency_;           // wakes the latency check after many requests
 };
 
 }  // namespace skiff::apiserver

@@ -14,7 +14,7 @@ namespace {
 constexpr std::size_t kMaxErrorBytes = 64 * 1024;
 
 // The request's options as the kubelet wants them.
-http::Query node_query(const http::Query& q, std::string_view subresource) {
+http::Query kubelet_query(const http::Query& q, std::string_view subresource) {
   http::Query out;
   if (subresource == "portforward") {
     for (const std::string_view ports : q.all("ports")) out.add("port", std::string(ports));
@@ -22,8 +22,8 @@ http::Query node_query(const http::Query& q, std::string_view subresource) {
   }
   constexpr std::pair<std::string_view, std::string_view> kFlags[] = {
       {"stdin", "input"}, {"stdout", "output"}, {"stderr", "error"}, {"tty", "tty"}};
-  for (const auto& [name, at_node] : kFlags) {
-    if (http::is_on(q, name)) out.add(std::string(at_node), "1");
+  for (const auto& [name, kubelet_name] : kFlags) {
+    if (http::is_on(q, name)) out.add(std::string(kubelet_name), "1");
   }
   for (const std::string_view part : q.all("command")) out.add("command", std::string(part));
   return out;
@@ -89,7 +89,7 @@ Result<KubeletClient::Endpoint> ConnectHandler::endpoint_for(const Context& c) c
     path = "/" + sub + path + "/" + container;
   }
   SKIFF_TRY(KubeletClient::Endpoint kubelet, kubelets_.for_pod(*pod));
-  kubelet.url += path + "?" + node_query(q, sub).to_string();
+  kubelet.url += path + "?" + kubelet_query(q, sub).to_string();
   return kubelet;
 }
 

@@ -58,7 +58,7 @@ struct Version {
   std::string name;
   int priority = 0;
   std::vector<const api::Resource*> resources;
-  Value elsewhere;  // an aggregated server's APIVersionDiscovery; null if local
+  Value remote;  // an aggregated server's APIVersionDiscovery; null if local
 };
 
 struct Group {
@@ -131,11 +131,11 @@ std::string group_version(std::string_view group, std::string_view version) {
 
 // Tells clients whether two resources share storage.
 std::string storage_hash(const api::Resource& r) {
-  const bool elsewhere = !r.storage_version.empty();
-  const std::string_view group = elsewhere ? r.storage_group : r.group;
-  const std::string_view version = r.custom    ? r.custom->stored->version
-                                   : elsewhere ? r.storage_version
-                                               : r.version;
+  const bool stored_as_other = !r.storage_version.empty();
+  const std::string_view group = stored_as_other ? r.storage_group : r.group;
+  const std::string_view version = r.custom          ? r.custom->stored->version
+                                   : stored_as_other ? r.storage_version
+                                                     : r.version;
   const std::string text =
       std::string(group) + "/" + std::string(version) + "/" + std::string(r.kind);
   return base64_encode(pki::sha256(text).substr(0, 8));
@@ -182,11 +182,11 @@ Value version_entry(std::string_view group, std::string_view version) {
   return Value::object({{"groupVersion", group_version(group, version)}, {"version", version}});
 }
 
-Value legacy_group(const Group& g, bool alone) {
+Value legacy_group(const Group& g, bool top_level) {
   Value versions = Value::array();
   for (const Version& v : g.versions) versions.push_back(version_entry(g.name, v.name));
   Value out = Value::object();
-  if (alone) {
+  if (top_level) {
     out.set("kind", "APIGroup");
     out.set("apiVersion", "v1");
   }
@@ -224,8 +224,8 @@ Value aggregated_resource(const api::Resource& r) {
 Value aggregated_group(const Group& g) {
   Value versions = Value::array();
   for (const Version& v : g.versions) {
-    if (!v.elsewhere.is_null()) {
-      versions.push_back(v.elsewhere);
+    if (!v.remote.is_null()) {
+      versions.push_back(v.remote);
       continue;
     }
     Value list = Value::array();
@@ -287,7 +287,7 @@ void Discovery::refresh() {
   }
   for (const ApiServicePtr& other : aggregator_.remotes()) {
     const std::pair priority(other->group_priority, other->version_priority);
-    version_of(all, other->group, other->version, priority).elsewhere = remote_.version(*other);
+    version_of(all, other->group, other->version, priority).remote = remote_.version(*other);
   }
   sort(all);
   const auto add = [](auto& into, std::string path, const Value& doc) {
@@ -307,7 +307,7 @@ void Discovery::refresh() {
       add(documents_, base, legacy_group(g, true));
     }
     for (const Version& v : g.versions) {
-      if (!v.elsewhere.is_null()) continue;  // served by an aggregated API server
+      if (!v.remote.is_null()) continue;  // served by an aggregated API server
       add(documents_, base + "/" + v.name, legacy_list(g.name, v.name, v.resources));
     }
   }

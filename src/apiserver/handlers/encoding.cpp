@@ -34,9 +34,10 @@ Task<Result<http::Buffers>> encode_objects(const Context* c, ResponseFormat form
     return {};
   };
   // A CRD may have any number of expensive columns.
-  const bool columns = form.shape == Shape::table && format.resource && format.resource->custom;
-  Task<Result<void>> running =
-      run_step(c, columns || bytes > kLargeResponseBytes, StepOutput::response, std::move(step));
+  const bool has_custom_columns =
+      form.shape == Shape::table && format.resource && format.resource->custom;
+  Task<Result<void>> running = run_step(c, has_custom_columns || bytes > kLargeResponseBytes,
+                                        StepOutput::response, std::move(step));
   const Result<void> done = co_await std::move(running);
   if (!done) co_return done.error();
   co_return body;
@@ -81,34 +82,34 @@ Result<api::Value> parse_body(const http::Request& request, std::string_view kin
 }
 
 Result<ResponseFormat> response_format(const Context& c, WallTime now) {
-  ResponseFormat p;
-  SKIFF_TRY(p.form, negotiate(c.request, true, protobuf::supports_resource(*c.resource)));
-  SKIFF_TRY(p.include, parse_include(c.request.query.get("includeObject")));
-  p.resource = c.resource;
+  ResponseFormat format;
+  SKIFF_TRY(format.form, negotiate(c.request, true, protobuf::supports_resource(*c.resource)));
+  SKIFF_TRY(format.include, parse_include(c.request.query.get("includeObject")));
+  format.resource = c.resource;
   if (const api::Subresource* sub = c.resource->subresource(c.info.subresource)) {
     // A Scale or Eviction has no columns of the object it belongs to.
     if (sub->kind == "Scale") {
-      p.resource = scale_kind();
+      format.resource = scale_kind();
     } else if (sub->kind != c.resource->kind) {
-      p.resource = {};
+      format.resource = {};
     }
   }
-  p.now = now;
-  return p;
+  format.now = now;
+  return format;
 }
 
 Result<http::Response> computed_response(const Context& c, const registry::Listing& listing,
                                          WallTime now) {
-  SKIFF_TRY(const ResponseFormat p, response_format(c, now));
+  SKIFF_TRY(const ResponseFormat format, response_format(c, now));
   http::Buffers body;
   if (c.info.name.empty()) {
-    SKIFF_TRY(body, encode_body(p, listing));
+    SKIFF_TRY(body, encode_body(format, listing));
   } else if (listing.items.empty()) {
     return registry::not_found_error(*c.resource, c.info.name);
   } else {
-    SKIFF_TRY(body, encode_body(p, listing.items.front()));
+    SKIFF_TRY(body, encode_body(format, listing.items.front()));
   }
-  return http::Response::make(200, p.form.content_type(), std::move(body));
+  return http::Response::make(200, format.form.content_type(), std::move(body));
 }
 
 }  // namespace skiff::apiserver

@@ -84,9 +84,9 @@ Task<http::Response> HealthHandler::serve(const Context* c, std::string_view kin
       ok = false;
     }
   }
-  const std::string verdict = std::string(kind) + " check " + (ok ? "passed" : "failed") + "\n";
-  if (!ok) co_return http::Response::text(500, text + verdict);
-  co_return http::Response::text(200, c->request.query.has("verbose") ? text + verdict : "ok");
+  const std::string summary = std::string(kind) + " check " + (ok ? "passed" : "failed") + "\n";
+  if (!ok) co_return http::Response::text(500, text + summary);
+  co_return http::Response::text(200, c->request.query.has("verbose") ? text + summary : "ok");
 }
 
 }  // namespace skiff::apiserver

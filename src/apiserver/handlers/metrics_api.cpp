@@ -16,9 +16,9 @@ Task<Result<http::Response>> MetricsApiHandler::serve(Context* c) {
   const bool nodes = !c->resource->namespaced;
   std::vector<api::Value> found;
   if (nodes) {
-    found = co_await usage_.of_nodes(std::move(name));
+    found = co_await usage_.list_node_metrics(std::move(name));
   } else {
-    found = co_await usage_.of_pods(std::move(ns), std::move(name));
+    found = co_await usage_.list_pod_metrics(std::move(ns), std::move(name));
   }
   registry::Listing listing;
   listing.revision = store_.revision();

@@ -8,7 +8,7 @@ namespace skiff::apiserver {
 
 class MetricsApiHandler {
  public:
-  MetricsApiHandler(Env env, const store::Store& store, Usage& usage)
+  MetricsApiHandler(Env env, const store::Store& store, UsageCollector& usage)
       : env_(env), store_(store), usage_(usage) {}
 
   Task<Result<http::Response>> serve(Context* c);  // get, list
@@ -16,7 +16,7 @@ class MetricsApiHandler {
  private:
   Env env_;
   const store::Store& store_;
-  Usage& usage_;
+  UsageCollector& usage_;
 };
 
 }  // namespace skiff::apiserver

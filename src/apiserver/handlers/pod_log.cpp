@@ -38,7 +38,7 @@ Result<void> check_parameters(const http::Query& q) {
 }
 
 // Log chunks are sent raw or as base64. An initial empty message signals readiness.
-constexpr http::Subprotocol kForms[] = {
+constexpr http::Subprotocol kSubprotocols[] = {
     {"", false, false}, {"binary.k8s.io", false, false}, {"base64.binary.k8s.io", true, false}};
 
 Task<void> send_messages(http::ResponseStream* log, http::WebSocket* socket, bool base64) {
@@ -59,9 +59,10 @@ Task<void> send_messages(http::ResponseStream* log, http::WebSocket* socket, boo
 
 Task<Result<void>> PodLogHandler::serve_websocket(Context* c, http::ResponseStream* log,
                                                   http::Exchange* exchange) {
-  SKIFF_CO_TRY(const http::Subprotocol form, http::choose_subprotocol(c->request, kForms));
+  SKIFF_CO_TRY(const http::Subprotocol subprotocol,
+               http::choose_subprotocol(c->request, kSubprotocols));
   auto socket = co_await http::WebSocket::accept(env_, std::move(c->request), exchange,
-                                                 std::string(form.protocol));
+                                                 std::string(subprotocol.protocol));
   if (!socket) co_return socket.error();
   // The client is expected to send only a close frame.
   auto listen = [](http::WebSocket* from) -> Task<void> {
@@ -70,7 +71,7 @@ Task<Result<void>> PodLogHandler::serve_websocket(Context* c, http::ResponseStre
     }
   };
   auto listening = listen(socket->get());
-  auto sending = send_messages(log, socket->get(), form.base64);
+  auto sending = send_messages(log, socket->get(), subprotocol.base64);
   co_await race(std::move(listening), std::move(sending));
   co_return Result<void>();
 }
@@ -90,13 +91,13 @@ Task<Result<void>> PodLogHandler::serve(Context* c, http::Exchange* exchange) {
   }
   SKIFF_CO_TRY(const KubeletClient::Endpoint kubelet, kubelets_.for_pod(*pod));
   const std::string& base = kubelet.url;
-  http::Query passed;
+  http::Query forwarded;
   for (const std::string_view name : kParameters) {
-    if (const std::string* value = q.find(name)) passed.add(std::string(name), *value);
+    if (const std::string* value = q.find(name)) forwarded.add(std::string(name), *value);
   }
   http::ClientRequest request;
   request.url = base + "/containerLogs/" + c->info.ns + "/" + c->info.name + "/" + container;
-  if (!passed.empty()) request.url += "?" + passed.to_string();
+  if (!forwarded.empty()) request.url += "?" + forwarded.to_string();
   request.headers.add("Audit-ID", c->audit_id);
   auto stream = co_await kubelet.client->stream(std::move(request));
   if (!stream) {

@@ -101,11 +101,11 @@ std::optional<Value> usage_between(const UsageSample& before, const UsageSample&
                         {"memory", std::to_string(after.memory_bytes / kKibi) + "Ki"}});
 }
 
-bool Usage::is_fresh(const Node& node) const {
+bool UsageCollector::is_fresh(const Node& node) const {
   return node.latest && env_.clock->wall() - node.latest->node.at < kCacheTtl;
 }
 
-Task<void> Usage::read(std::string name) {
+Task<void> UsageCollector::read(std::string name) {
   const auto kubelet = kubelets_.for_node(name);
   if (!kubelet) co_return;  // the node is deleted or has no address yet
   http::ClientRequest request;
@@ -126,7 +126,7 @@ Task<void> Usage::read(std::string name) {
   node.before = std::exchange(node.latest, NodeSample::parse(*summary, env_.clock->wall()));
 }
 
-Task<void> Usage::refresh(std::vector<std::string> names) {
+Task<void> UsageCollector::refresh(std::vector<std::string> names) {
   if (!kubelets_.enabled()) co_return;
   const WallTime now = env_.clock->wall();
   std::erase_if(by_name_, [&](const auto& entry) {
@@ -146,19 +146,19 @@ Task<void> Usage::refresh(std::vector<std::string> names) {
   }
 }
 
-Task<std::vector<Value>> Usage::of_nodes(std::string name) {
-  std::map<std::string, ObjectPtr> wanted;
+Task<std::vector<Value>> UsageCollector::list_node_metrics(std::string name) {
+  std::map<std::string, ObjectPtr> selected;
   const auto listing = registry_.list({api::find_resource("", "v1", "nodes"), "", "", ""}, {});
   std::vector<std::string> names;
   for (const auto& item : listing ? listing->items : std::vector<registry::ItemPtr>()) {
     const ObjectPtr node = registry::object_of(item);
     if (!name.empty() && node->name() != name) continue;
     names.push_back(node->name());
-    wanted[node->name()] = node;
+    selected[node->name()] = node;
   }
   co_await refresh(std::move(names));
   std::vector<Value> out;
-  for (const auto& [node_name, node] : wanted) {
+  for (const auto& [node_name, node] : selected) {
     const Node& known = by_name_[node_name];
     if (!known.before || !known.latest) continue;
     const UsageSample& before = known.before->node;
@@ -173,7 +173,7 @@ Task<std::vector<Value>> Usage::of_nodes(std::string name) {
   co_return out;
 }
 
-Task<std::vector<Value>> Usage::of_pods(std::string ns, std::string name) {
+Task<std::vector<Value>> UsageCollector::list_pod_metrics(std::string ns, std::string name) {
   const auto listing = registry_.list({api::find_resource("", "v1", "pods"), ns, "", ""}, {});
   std::vector<ObjectPtr> pods;
   std::set<std::string> names;

@@ -33,16 +33,16 @@ struct NodeSample {
 // newer or the counter was reset.
 std::optional<api::Value> usage_between(const UsageSample& before, const UsageSample& after);
 
-class Usage {
+class UsageCollector {
  public:
   // `registry` and `kubelets` must outlive this object.
-  Usage(Env env, registry::Registry& registry, const KubeletClient& kubelets)
+  UsageCollector(Env env, registry::Registry& registry, const KubeletClient& kubelets)
       : env_(env), registry_(registry), kubelets_(kubelets) {}
 
   // NodeMetrics and PodMetrics documents, omitting those without two samples. `name` "" for all,
   // `ns` "" for every namespace.
-  Task<std::vector<api::Value>> of_nodes(std::string name);
-  Task<std::vector<api::Value>> of_pods(std::string ns, std::string name);
+  Task<std::vector<api::Value>> list_node_metrics(std::string name);
+  Task<std::vector<api::Value>> list_pod_metrics(std::string ns, std::string name);
 
  private:
   struct Node {

@@ -19,16 +19,16 @@ Error options_error(std::string_view kind, const api::FieldErrors& problems) {
 }
 
 Result<bool> parse_dry_run(const http::Query& query, std::string_view kind) {
-  bool dry = false;
+  bool dry_run = false;
   for (const std::string_view value : query.all("dryRun")) {
     if (value != "All") {
       api::FieldErrors problems;
       problems.not_supported("dryRun", Value::array({value}), {"All"});
       return options_error(kind, problems);
     }
-    dry = true;
+    dry_run = true;
   }
-  return dry;
+  return dry_run;
 }
 
 // Printable, as Go's unicode.IsPrint sees ASCII; beyond it everything counts as printable.
@@ -107,11 +107,11 @@ Result<api::PatchType> patch_type(const http::Request& request) {
 }
 
 // Reads the options specific to server-side apply (meta/v1 PatchOptions).
-Result<bool> read_force(const http::Query& query, bool applies) {
+Result<bool> read_force(const http::Query& query, bool is_apply) {
   api::FieldErrors problems;
-  if (applies && query.get("fieldManager").empty()) {
+  if (is_apply && query.get("fieldManager").empty()) {
     problems.required("fieldManager", "is required for apply patch");
-  } else if (!applies && query.has("force")) {
+  } else if (!is_apply && query.has("force")) {
     problems.forbidden("force", "may not be specified for non-apply patch");
   }
   if (!problems.empty()) return options_error("PatchOptions", problems);
@@ -120,14 +120,14 @@ Result<bool> read_force(const http::Query& query, bool applies) {
 
 Result<Value> parse_patch(const http::Request& request, api::PatchType type,
                           std::vector<std::string>& duplicates) {
-  const bool applies = type == api::PatchType::apply;
-  auto parsed = applies ? api::parse_yaml(request.body, {}, &duplicates)
-                        : api::parse_json(request.body, {}, &duplicates);
+  const bool is_apply = type == api::PatchType::apply;
+  auto parsed = is_apply ? api::parse_yaml(request.body, {}, &duplicates)
+                         : api::parse_json(request.body, {}, &duplicates);
   if (!parsed) {
-    return annotate(parsed.error(), applies ? "error decoding YAML" : "error decoding patch");
+    return annotate(parsed.error(), is_apply ? "error decoding YAML" : "error decoding patch");
   }
   for (std::string& d : duplicates) {
-    d = applies ? "yaml: unmarshal errors:\n  " + d : "duplicate field \"" + d + "\"";
+    d = is_apply ? "yaml: unmarshal errors:\n  " + d : "duplicate field \"" + d + "\"";
   }
   return parsed;
 }
@@ -184,7 +184,7 @@ Result<registry::WriteContext> write_context(Context& c, std::string_view option
 }  // namespace
 
 Task<Result<http::Response>> ResourceHandler::read(Context* c) {
-  SKIFF_CO_TRY(const ResponseFormat p, response_format(*c, env_.clock->wall()));
+  SKIFF_CO_TRY(const ResponseFormat format, response_format(*c, env_.clock->wall()));
   SKIFF_CO_TRY(const registry::ListOptions options, read_options(c->request.query));
   const store::Revision past =
       c->info.name.empty() ? registry::list_revision(options) : registry::get_revision(options);
@@ -195,7 +195,7 @@ Task<Result<http::Response>> ResourceHandler::read(Context* c) {
     if (!c->resource->allows(api::kList)) co_return method_not_allowed();
     SKIFF_CO_TRY(registry::Listing listing,
                  co_await registry_.fetch_list(std::move(target), options, kCaughtUp));
-    Task<Result<http::Buffers>> encoding = encode_response(c, p, std::move(listing));
+    Task<Result<http::Buffers>> encoding = encode_response(c, format, std::move(listing));
     SKIFF_CO_TRY(body, co_await std::move(encoding));
   } else {
     const api::Subresource* sub = c->resource->subresource(c->info.subresource);
@@ -204,18 +204,18 @@ Task<Result<http::Response>> ResourceHandler::read(Context* c) {
     if (!allowed) co_return method_not_allowed();
     SKIFF_CO_TRY(const registry::ItemPtr item,
                  co_await registry_.fetch(std::move(target), options, kCaughtUp));
-    Task<Result<http::Buffers>> encoding = encode_response(c, p, item);
+    Task<Result<http::Buffers>> encoding = encode_response(c, format, item);
     SKIFF_CO_TRY(body, co_await std::move(encoding));
   }
-  co_return http::Response::make(200, p.form.content_type(), std::move(body));
+  co_return http::Response::make(200, format.form.content_type(), std::move(body));
 }
 
 Task<Result<http::Response>> ResourceHandler::respond(Context* c, registry::Written written) const {
-  SKIFF_CO_TRY(ResponseFormat p, response_format(*c, env_.clock->wall()));
+  SKIFF_CO_TRY(ResponseFormat format, response_format(*c, env_.clock->wall()));
   if (registry::scan::equals(registry::scan::find(written.item->value, {"kind"}), "Status")) {
-    p.form.shape = Shape::object;
+    format.form.shape = Shape::object;
   }
-  Task<Result<http::Buffers>> encoding = encode_response(c, p, written.item);
+  Task<Result<http::Buffers>> encoding = encode_response(c, format, written.item);
   Result<http::Buffers> body = co_await std::move(encoding);
   // The write has happened, so the client must not get a status that makes it try again.
   if (!body && body.error().code != Code::not_acceptable) {
@@ -223,7 +223,7 @@ Task<Result<http::Response>> ResourceHandler::respond(Context* c, registry::Writ
                     "the write succeeded, but its response failed: " + body.error().message};
   }
   if (!body) co_return body.error();
-  co_return http::Response::make(written.created ? 201 : 200, p.form.content_type(),
+  co_return http::Response::make(written.created ? 201 : 200, format.form.content_type(),
                                  std::move(*body));
 }
 
@@ -249,8 +249,8 @@ Task<Result<http::Response>> ResourceHandler::write(Context* c) {
   };
   if (patch) {
     SKIFF_CO_TRY(type, patch_type(c->request));
-    const bool applies = type == api::PatchType::apply;
-    SKIFF_CO_TRY(context.force, read_force(c->request.query, applies));
+    const bool is_apply = type == api::PatchType::apply;
+    SKIFF_CO_TRY(context.force, read_force(c->request.query, is_apply));
   }
   Task<Result<void>> parsing = process_body(c, [&]() -> Result<void> {
     SKIFF_TRY(document, patch
@@ -277,7 +277,7 @@ Task<Result<http::Response>> ResourceHandler::write(Context* c) {
 Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
   // A collection of one namespace can be deleted, not that of all.
   if (c->resource->namespaced && c->info.ns.empty()) co_return method_not_allowed();
-  SKIFF_CO_TRY(const ResponseFormat p, response_format(*c, env_.clock->wall()));
+  SKIFF_CO_TRY(const ResponseFormat format, response_format(*c, env_.clock->wall()));
   registry::WriteContext context;
   SKIFF_CO_TRY(context, write_context(*c, "DeleteOptions"));
   registry::DeleteOptions options;
@@ -295,18 +295,18 @@ Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
     Task<Result<http::Response>> responding = respond(c, std::move(*written));
     co_return co_await std::move(responding);
   }
-  registry::ListOptions which;
-  SKIFF_CO_TRY(which, read_options(c->request.query));
+  registry::ListOptions selectors;
+  SKIFF_CO_TRY(selectors, read_options(c->request.query));
   // The response contains the objects as they were listed.
-  if (const store::Revision past = registry::list_revision(which)) {
-    SKIFF_CO_CHECK(co_await history_access_.check_read(c, past, &which));
+  if (const store::Revision past = registry::list_revision(selectors)) {
+    SKIFF_CO_CHECK(co_await history_access_.check_read(c, past, &selectors));
   }
-  auto listing = co_await registry_.remove_collection(std::move(target), std::move(which),
+  auto listing = co_await registry_.remove_collection(std::move(target), std::move(selectors),
                                                       std::move(options), std::move(context));
   if (!listing) co_return listing.error();
-  Task<Result<http::Buffers>> encoding = encode_response(c, p, std::move(*listing));
+  Task<Result<http::Buffers>> encoding = encode_response(c, format, std::move(*listing));
   SKIFF_CO_TRY(http::Buffers body, co_await std::move(encoding));
-  co_return http::Response::make(200, p.form.content_type(), std::move(body));
+  co_return http::Response::make(200, format.form.content_type(), std::move(body));
 }
 
 }  // namespace skiff::apiserver

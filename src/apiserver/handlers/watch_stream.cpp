@@ -14,13 +14,13 @@ namespace {
 
 using registry::WatchEvent;
 
-constexpr Duration kMaxWatch = std::chrono::hours(24);
-// A watch gathers events where there are fewer than one each millisecond.
+constexpr Duration kMaxWatchDuration = std::chrono::hours(24);
+// A watch batches events only while there is less than one per kBusyEventInterval.
 constexpr Duration kInitialDelay = std::chrono::milliseconds(1);
-constexpr Duration kEach = std::chrono::milliseconds(1);
-constexpr std::size_t kMany = 8;                   // minimum sample for a rate estimate
+constexpr Duration kBusyEventInterval = std::chrono::milliseconds(1);
+constexpr std::size_t kMinEventsForRate = 8;       // minimum sample for a rate estimate
 constexpr std::size_t kMaxPartBytes = 512 * 1024;  // of objects encoded in one loop iteration
-constexpr Duration kBusy = std::chrono::seconds(1);
+constexpr Duration kBusyPeriod = std::chrono::seconds(1);
 constexpr Duration kMaxWithoutLeader = std::chrono::seconds(3);  // longer than an election
 
 std::string_view event_prefix(WatchEvent::Type type) {
@@ -39,8 +39,8 @@ std::string_view event_prefix(WatchEvent::Type type) {
 
 // The type alone, as protobuf's events have it.
 std::string_view name_of(WatchEvent::Type type) {
-  constexpr std::size_t kBefore = sizeof(R"({"type":")") - 1;
-  const std::string_view text = event_prefix(type).substr(kBefore);
+  constexpr std::size_t kPrefixLength = sizeof(R"({"type":")") - 1;
+  const std::string_view text = event_prefix(type).substr(kPrefixLength);
   return text.substr(0, text.find('"'));
 }
 
@@ -64,32 +64,32 @@ class WatchSession {
  public:
   // `socket` is null if the events go to the response body.
   WatchSession(const Env& env, http::Exchange& exchange, std::unique_ptr<WatchSocket> socket,
-               Result<std::unique_ptr<registry::Watcher>> watcher,
-               const ResponseFormat& presentation, Duration bookmark_interval, TimePoint end,
-               WatchThrottle& pace, EventCache& protobuf_events, Pacer& pacer)
+               Result<std::unique_ptr<registry::Watcher>> watcher, const ResponseFormat& format,
+               Duration bookmark_interval, TimePoint end, WatchThrottle& throttle,
+               EventCache& protobuf_events, Pacer& pacer)
       : clock_(*env.clock),
         exchange_(exchange),
         socket_(std::move(socket)),
         watcher_(watcher ? std::move(*watcher) : nullptr),
         expired_(watcher ? nullptr : std::make_unique<Error>(watcher.error())),
-        response_format_(presentation),
+        response_format_(format),
         bookmark_interval_(bookmark_interval),
         end_(end),
         write_mutex_(env.executor),
-        pace_(pace),
+        throttle_(throttle),
         protobuf_events_(protobuf_events),
         pacer_(pacer),
-        spread_(static_cast<std::uint32_t>(env.random->below(512))) {}
+        jitter_(static_cast<std::uint32_t>(env.random->below(512))) {}
 
   ~WatchSession() {
-    if (members_) members_->erase(this);
+    if (sessions_) sessions_->erase(this);
   }
 
-  // Keeps this in `members` while it exists, and enables stop(). Call before run().
-  void join(std::unordered_set<WatchSession*>& members, const Executor& executor) {
+  // Keeps this in `sessions` while it exists, and enables stop(). Call before run().
+  void register_in(std::unordered_set<WatchSession*>& sessions, const Executor& executor) {
     stopped_ = std::make_unique<Signal>(executor);
-    members_ = &members;
-    members.insert(this);
+    sessions_ = &sessions;
+    sessions.insert(this);
   }
   // Ends the watch as its timeout would, so that the client resumes without listing again.
   void stop() {
@@ -104,7 +104,7 @@ class WatchSession {
     if (expired_) {
       co_await write(error_event(response_format_.form, *expired_));
     } else {
-      co_await race(pump(), keep());
+      co_await race(send_events(), send_bookmarks_until_end());
     }
     // A cancelled write has cut off the stream in the middle of an event.
     if (write_incomplete_ && !socket_) exchange_.abort();
@@ -133,9 +133,9 @@ class WatchSession {
             encode_as(form, encode_watch_event(response_format_, event, false));
         return protobuf::write_event(name_of(event.type), http::join(object));
       };
-      const bool whole = form.shape == Shape::object;
-      out.push_back(whole ? protobuf_events_.get(event.item, event.type, make)
-                          : http::Buffer(make()));
+      const bool full_object = form.shape == Shape::object;
+      out.push_back(full_object ? protobuf_events_.get(event.item, event.type, make)
+                                : http::Buffer(make()));
       return;
     }
     out.push_back(http::Buffer::literal(event_prefix(event.type)));
@@ -154,7 +154,7 @@ class WatchSession {
     return form.shape == Shape::object && shared ? 0 : bytes;
   }
 
-  Task<void> pump() {
+  Task<void> send_events() {
     while (true) {
       Result<std::vector<WatchEvent>> events = co_await watcher_->next();
       if (!events) {
@@ -182,26 +182,27 @@ class WatchSession {
         bytes = 0;
         if (!last) co_await yield();
       }
-      co_await gather(events->size());
+      co_await wait_to_batch(events->size());
     }
   }
 
   // Batches events with a gradually growing delay. Busy watches are exempt, because large batches
   // would overwhelm the client and remove backpressure from writers. The delay has 25% jitter.
-  Task<void> gather(std::size_t just_sent) {
+  Task<void> wait_to_batch(std::size_t just_sent) {
     const TimePoint now = clock_.now();
-    const Duration limit = pace_.sent(now, slice_);
-    if (just_sent >= kMany && static_cast<int>(just_sent) * kEach > pause_)
-      busy_until_ = now + kBusy;
+    const Duration limit = throttle_.sent(now, slice_);
+    if (just_sent >= kMinEventsForRate &&
+        static_cast<int>(just_sent) * kBusyEventInterval > batch_delay_)
+      busy_until_ = now + kBusyPeriod;
     if (limit == Duration::zero() || now < busy_until_) {
-      pause_ = Duration::zero();
+      batch_delay_ = Duration::zero();
       co_return;
     }
-    pause_ = std::min(limit, std::max(kInitialDelay, 2 * pause_));
-    co_await clock_.sleep_for(pause_ * (768 + spread_) / 1024);
+    batch_delay_ = std::min(limit, std::max(kInitialDelay, 2 * batch_delay_));
+    co_await clock_.sleep_for(batch_delay_ * (768 + jitter_) / 1024);
   }
 
-  Task<void> keep() {
+  Task<void> send_bookmarks_until_end() {
     while (true) {
       const TimePoint next = std::min(end_, clock_.now() + bookmark_interval_);
       if (stopped_) {
@@ -209,17 +210,17 @@ class WatchSession {
       } else {
         co_await clock_.sleep_until(next);
       }
-      const bool over = clock_.now() >= end_;
+      const bool expired = clock_.now() >= end_;
       // Bookmarks are unnecessary while events are being sent.
       if (!write_mutex_.locked() && !unsent_) {
-        if (const registry::ItemPtr mark = watcher_->bookmark()) {
+        if (const registry::ItemPtr bookmark_item = watcher_->bookmark()) {
           http::Buffers part;
-          append(part, {WatchEvent::Type::bookmark, mark});
+          append(part, {WatchEvent::Type::bookmark, bookmark_item});
           const bool sent = co_await write(std::move(part));
           if (!sent) co_return;
         }
       }
-      if (!over) continue;
+      if (!expired) continue;
       ending_ = true;
       const Mutex::Lock lock = co_await write_mutex_.lock();  // waits for a write in progress
       co_return;
@@ -235,15 +236,15 @@ class WatchSession {
   Duration bookmark_interval_;
   TimePoint end_;
   Mutex write_mutex_;
-  std::unique_ptr<Signal> stopped_;  // see join()
-  std::unordered_set<WatchSession*>* members_ = nullptr;
-  WatchThrottle& pace_;
+  std::unique_ptr<Signal> stopped_;  // see register_in()
+  std::unordered_set<WatchSession*>* sessions_ = nullptr;
+  WatchThrottle& throttle_;
   EventCache& protobuf_events_;
   Pacer& pacer_;
-  Duration pause_{};
+  Duration batch_delay_{};
   TimePoint busy_until_{};
-  std::uint32_t slice_ = 0;   // the pace's
-  std::uint32_t spread_ = 0;  // below 512
+  std::uint32_t slice_ = 0;   // see WatchThrottle::sent()
+  std::uint32_t jitter_ = 0;  // below 512
   bool write_incomplete_ = false;
   bool unsent_ = false;  // events were taken from the watcher that a bookmark must not overtake
   bool ending_ = false;  // no more writes begin, or a busy watch would never time out
@@ -261,7 +262,7 @@ struct WatchRequest {
   Duration timeout;
 };
 
-Result<WatchRequest> parse_options(const Context& c, Duration usual, Random& random) {
+Result<WatchRequest> parse_options(const Context& c, Duration default_timeout, Random& random) {
   const http::Query& q = c.request.query;
   WatchRequest w;
   w.options.resource_version = q.get("resourceVersion");
@@ -282,8 +283,8 @@ Result<WatchRequest> parse_options(const Context& c, Duration usual, Random& ran
   if (q.has("sendInitialEvents"))
     w.options.send_initial_events = http::is_on(q, "sendInitialEvents");
   // Add jitter, so that watches started together do not reconnect together.
-  const auto spread = static_cast<std::uint64_t>(std::max<Duration>(usual, 1ns).count());
-  w.timeout = usual + Duration(static_cast<std::int64_t>(random.below(spread)));
+  const auto spread = static_cast<std::uint64_t>(std::max<Duration>(default_timeout, 1ns).count());
+  w.timeout = default_timeout + Duration(static_cast<std::int64_t>(random.below(spread)));
   if (const std::string* text = q.find("timeoutSeconds")) {
     std::int64_t seconds = 0;
     const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), seconds);
@@ -293,7 +294,7 @@ Result<WatchRequest> parse_options(const Context& c, Duration usual, Random& ran
     }
     if (seconds > 0) {
       w.timeout = std::min<Duration>(std::chrono::seconds(std::min<std::int64_t>(seconds, 86'400)),
-                                     kMaxWatch);
+                                     kMaxWatchDuration);
     }
   }
   return w;
@@ -307,30 +308,30 @@ Task<Result<std::shared_ptr<WatchSession>>> WatchHandler::begin(Context* c,
     co_return Error{Code::method_not_allowed,
                     "the server does not allow this method on the requested resource"};
   }
-  SKIFF_CO_TRY(ResponseFormat p, response_format(*c, env_.clock->wall()));
-  const bool protobuf = p.form.encoding == Encoding::protobuf;
-  if (p.form.encoding == Encoding::yaml) {
+  SKIFF_CO_TRY(ResponseFormat format, response_format(*c, env_.clock->wall()));
+  const bool protobuf = format.form.encoding == Encoding::protobuf;
+  if (format.form.encoding == Encoding::yaml) {
     co_return Error{Code::not_acceptable,
                     "only the following media types are accepted for watches: application/json, "
                     "application/vnd.kubernetes.protobuf"};
   }
-  SKIFF_CO_TRY(const WatchRequest wanted, parse_options(*c, default_timeout_, *env_.random));
+  SKIFF_CO_TRY(const WatchRequest request, parse_options(*c, default_timeout_, *env_.random));
   const bool requires_leader = registry_.options().shared && !allows_stale(c->request);
   if (requires_leader && registry_.store().leader_role() == store::LeaderRole::none) {
     SKIFF_CO_CHECK(co_await registry_.catch_up());
   }
-  const TimePoint end = env_.clock->now() + wanted.timeout;
+  const TimePoint end = env_.clock->now() + request.timeout;
   registry::Target target = target_of(*c);
   target.name.clear();
   Result<void> allowed;
-  if (const store::Revision past = registry::watch_revision(wanted.options)) {
+  if (const store::Revision past = registry::watch_revision(request.options)) {
     allowed = co_await history_access_.check_watch(c, past);
   }
-  auto watcher = allowed ? registry_.watch(target, wanted.options) : allowed.error();
+  auto watcher = allowed ? registry_.watch(target, request.options) : allowed.error();
   if (!watcher && watcher.error().code != Code::expired) co_return watcher.error();
   std::unique_ptr<WatchSocket> socket;
   if (http::is_websocket_request(c->request)) {
-    SKIFF_CO_TRY(socket, co_await WatchSocket::accept(env_, c, exchange, p.form.encoding));
+    SKIFF_CO_TRY(socket, co_await WatchSocket::accept(env_, c, exchange, format.form.encoding));
   } else {
     http::Response head = http::Response::make(
         200, protobuf ? "application/vnd.kubernetes.protobuf;stream=watch" : "application/json",
@@ -340,9 +341,9 @@ Task<Result<std::shared_ptr<WatchSession>>> WatchHandler::begin(Context* c,
     SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
   }
   auto session = std::make_shared<WatchSession>(env_, *exchange, std::move(socket),
-                                                std::move(watcher), p, bookmark_interval_, end,
+                                                std::move(watcher), format, bookmark_interval_, end,
                                                 throttle_, protobuf_events_, registry_.pacer());
-  if (requires_leader) session->join(requiring_leader_, env_.executor);
+  if (requires_leader) session->register_in(requiring_leader_, env_.executor);
   co_return session;
 }
 

@@ -48,8 +48,8 @@ void for_each_child(Value& schema, const std::function<void(Value&)>& f) {
 void reduce_to_v2(Value& schema) {
   for (const std::string_view name : {"allOf", "anyOf", "oneOf", "not"}) schema.erase(name);
   const bool nullable = schema["nullable"].as_bool();
-  const bool keeps = schema[kPreserveUnknown].as_bool();
-  if (nullable || keeps) {
+  const bool preserves_unknown = schema[kPreserveUnknown].as_bool();
+  if (nullable || preserves_unknown) {
     for (const std::string_view name : {"items", "properties"}) schema.erase(name);
     if (nullable || schema["type"].as_string() == "object") schema.erase("type");
     schema.erase("nullable");
@@ -72,8 +72,9 @@ void add_embedded_headers(Dialect dialect, Value& schema) {
   add_header(dialect, schema.member("properties"), kObjectMeta);
   Value& required = schema.member("required");
   for (const std::string_view name : {"kind", "apiVersion"}) {
-    const auto have = required.items();
-    if (std::find(have.begin(), have.end(), Value(name)) == have.end()) required.push_back(name);
+    const auto existing = required.items();
+    if (std::find(existing.begin(), existing.end(), Value(name)) == existing.end())
+      required.push_back(name);
   }
 }
 

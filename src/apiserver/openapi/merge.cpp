@@ -11,10 +11,10 @@ using Names = std::map<std::string, std::string, std::less<>>;  // old to new
 
 constexpr std::string_view kDefinitions = "#/definitions/";
 
-// Calls `each` with every reference to a definition. Documents are as deep as the parser lets
+// Calls `visit` with every reference to a definition. Documents are as deep as the parser lets
 // through, so this does not recurse.
 template <class Each>
-void for_each_reference(Value& root, Each&& each) {
+void for_each_reference(Value& root, Each&& visit) {
   std::vector<Value*> todo{&root};
   while (!todo.empty()) {
     Value* here = todo.back();
@@ -25,7 +25,7 @@ void for_each_reference(Value& root, Each&& each) {
       for (api::Member& m : here->mutable_members()) {
         const bool reference = m.name == "$ref" && m.value.as_string().starts_with(kDefinitions);
         if (reference) {
-          each(m.value);
+          visit(m.value);
         } else {
           todo.push_back(&m.value);
         }
@@ -76,8 +76,8 @@ void merge(Value& document, Value other) {
   }
   Names renamed;
   for (const std::string& name : needed) {
-    const Value* there = ours.find(name);
-    const bool same = !there || *there == theirs[name];
+    const Value* existing = ours.find(name);
+    const bool same = !existing || *existing == theirs[name];
     if (!same) renamed.emplace(name, unique_name(ours, theirs, name));
   }
   const auto rename = [&](Value& reference) {

@@ -84,8 +84,8 @@ Value v2_document(const std::vector<api::ResourcePtr>& resources, const std::str
 std::vector<api::ResourcePtr> OpenApi::resources_below(std::string_view path) {
   std::vector<api::ResourcePtr> out = catalog_.all();
   std::erase_if(out, [&](const api::ResourcePtr& r) {
-    const bool elsewhere = aggregator_.remote(r->group, r->version) != nullptr;
-    return elsewhere || (!path.empty() && path_of(*r) != path);
+    const bool is_remote = aggregator_.remote(r->group, r->version) != nullptr;
+    return is_remote || (!path.empty() && path_of(*r) != path);
   });
   return out;
 }

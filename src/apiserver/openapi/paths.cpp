@@ -22,10 +22,10 @@ constexpr Operation kItemOperations[] = {{"get", "get", api::kGet},
                                          {"put", "put", api::kUpdate},
                                          {"patch", "patch", api::kPatch},
                                          {"delete", "delete", api::kDelete}};
-constexpr Operation kSub[] = {{"get", "get", api::kGet},
-                              {"post", "post", api::kCreate},
-                              {"put", "put", api::kUpdate},
-                              {"patch", "patch", api::kPatch}};
+constexpr Operation kSubresourceOperations[] = {{"get", "get", api::kGet},
+                                                {"post", "post", api::kCreate},
+                                                {"put", "put", api::kUpdate},
+                                                {"patch", "patch", api::kPatch}};
 
 // Subresources that join the client to a pod, a node or a service.
 constexpr Operation kConnect[] = {{"get", "connect", api::kGet},
@@ -133,7 +133,7 @@ Value media(Dialect dialect, std::string_view type) {
 // `schema` describes the response body.
 void add_responses(Dialect dialect, Value& operation, std::string_view action,
                    const Value& schema) {
-  const bool makes = action == "post";
+  const bool creates = action == "post";
   const auto response = [&](std::string_view description) {
     Value out = Value::object({{"description", description}});
     if (dialect == Dialect::v2) {
@@ -153,8 +153,8 @@ void add_responses(Dialect dialect, Value& operation, std::string_view action,
     return out;
   };
   Value responses = Value::object({{"200", response("OK")}});
-  if (makes || action == "put" || action == "patch") responses.set("201", response("Created"));
-  if (makes || action == "delete") responses.set("202", response("Accepted"));
+  if (creates || action == "put" || action == "patch") responses.set("201", response("Created"));
+  if (creates || action == "delete") responses.set("202", response("Accepted"));
   responses.set("401", Value::object({{"description", "Unauthorized"}}));
   operation.set("responses", std::move(responses));
 }
@@ -171,9 +171,9 @@ Value response_schema(Dialect dialect, const api::Resource& r, const Operation& 
     return reference(dialect, list ? std::string(list->name)
                                    : api::definition_name(r.group, r.version, r.custom->list_kind));
   }
-  const bool gone = op.action == "deletecollection" ||
-                    (op.action == "delete" && !registry::delete_returns_object(r));
-  return reference(dialect, gone ? kStatus : type->name);
+  const bool returns_status = op.action == "deletecollection" ||
+                              (op.action == "delete" && !registry::delete_returns_object(r));
+  return reference(dialect, returns_status ? kStatus : type->name);
 }
 
 // The supported patch types. kubectl checks them before applying, because custom resources do not
@@ -218,14 +218,14 @@ void add_body(Dialect dialect, Value& operation, const Operation& op, const api:
 
 std::string capitalized(std::string_view text) {
   std::string out;
-  bool up = true;
+  bool capitalize = true;
   for (const char c : text) {
     if (c == '.' || c == '-' || c == '/') {
-      up = true;
+      capitalize = true;
       continue;
     }
-    out += up && c >= 'a' && c <= 'z' ? static_cast<char>(c - 'a' + 'A') : c;
-    up = false;
+    out += capitalize && c >= 'a' && c <= 'z' ? static_cast<char>(c - 'a' + 'A') : c;
+    capitalize = false;
   }
   return out;
 }
@@ -282,19 +282,19 @@ Value operation(Dialect dialect, const api::Resource& r, const Operation& op,
 }
 
 Value path_item(Dialect dialect, const api::Resource& r, std::span<const Operation> operations,
-                std::uint16_t verbs, const api::Subresource* sub, bool named, bool everywhere) {
+                std::uint16_t verbs, const api::Subresource* sub, bool named, bool all_namespaces) {
   Value out = Value::object();
   for (const Operation& op : operations) {
-    if ((verbs & op.verb) == 0 || (everywhere && op.verb != api::kList)) continue;
-    out.set(op.method, operation(dialect, r, op, sub, everywhere));
+    if ((verbs & op.verb) == 0 || (all_namespaces && op.verb != api::kList)) continue;
+    out.set(op.method, operation(dialect, r, op, sub, all_namespaces));
   }
   if (out.empty()) return out;
   Value parameters = Value::array();
   if (named) {
-    const std::string whose = "name of the " + std::string(sub ? sub->kind : r.kind);
-    parameters.push_back(parameter(dialect, "name", "path", "string", whose));
+    const std::string description = "name of the " + std::string(sub ? sub->kind : r.kind);
+    parameters.push_back(parameter(dialect, "name", "path", "string", description));
   }
-  if (r.namespaced && !everywhere) {
+  if (r.namespaced && !all_namespaces) {
     parameters.push_back(
         parameter(dialect, "namespace", "path", "string", "namespace of the object"));
   }
@@ -326,7 +326,7 @@ Value paths(Dialect dialect, std::span<const api::ResourcePtr> resources) {
     add(base + "/{name}", path_item(dialect, r, kItemOperations, r.verbs, nullptr, true, false));
     for (const api::Subresource& s : r.subresources) {
       add(base + "/{name}/" + std::string(s.name),
-          s.type ? path_item(dialect, r, kSub, s.verbs, &s, true, false)
+          s.type ? path_item(dialect, r, kSubresourceOperations, s.verbs, &s, true, false)
                  : path_item(dialect, r, kConnect, s.verbs, &s, true, false));
     }
   }

@@ -17,7 +17,7 @@ enum class Form : std::uint8_t {
   number,
   any,            // any JSON, as text (which is YAML, too)
   message,        // also a list of them
-  named,          // an object whose members are messages of one sort
+  named,          // an object whose members are messages of one type
   schema_or_flag  // additionalProperties
 };
 
@@ -29,8 +29,8 @@ struct Row {
   std::uint32_t number;
   Form form = Form::text;
   const Message* message = nullptr;
-  std::uint32_t inside = 0;  // the value sits in a message of its own, in this field
-  std::uint32_t value = 0;   // of named: the same for each member
+  std::uint32_t wrapper_field = 0;  // the value sits in a message of its own, in this field
+  std::uint32_t value = 0;          // of named: the same for each member
 };
 
 struct Message {
@@ -134,8 +134,8 @@ class DocumentWriter {
 
  private:
   void member(const Row& row, const Value& v) {
-    if (row.inside == 0) return values(row, row.number, v);
-    out_.message(row.number, [&] { values(row, row.inside, v); });
+    if (row.wrapper_field == 0) return values(row, row.number, v);
+    out_.message(row.number, [&] { values(row, row.wrapper_field, v); });
   }
 
   void values(const Row& row, std::uint32_t number, const Value& v) {
@@ -184,7 +184,7 @@ class DocumentWriter {
     out_.message(number, [&] { out_.bytes(2, api::to_json(v)); });
   }
 
-  // Which message a parameter is depends on where it stands in the request.
+  // Which message a parameter is depends on its location in the request.
   void parameter(std::uint32_t number, const Value& v) {
     const std::string& in = v["in"].as_string();
     out_.message(number, [&] {

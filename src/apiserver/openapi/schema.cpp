@@ -135,8 +135,9 @@ void add_kind(KindsByType& into, const Type* type, std::string_view group, std::
   if (!type) return;
   Value gvk = Value::object({{"group", group}, {"kind", kind}, {"version", version}});
   Value& list = into[type];
-  const auto have = list.items();
-  if (std::find(have.begin(), have.end(), gvk) == have.end()) list.push_back(std::move(gvk));
+  const auto existing = list.items();
+  if (std::find(existing.begin(), existing.end(), gvk) == existing.end())
+    list.push_back(std::move(gvk));
 }
 
 const KindsByType& kinds_by_type() {

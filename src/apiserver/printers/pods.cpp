@@ -36,7 +36,8 @@ struct Summary {
 };
 
 // Returns false if the pod is still waiting for this init container.
-bool record_init(corev1::Pod pod, std::size_t index, corev1::ContainerStatus status, Summary& s) {
+bool summarize_init_container(corev1::Pod pod, std::size_t index, corev1::ContainerStatus status,
+                              Summary& s) {
   const auto inits = pod.spec().init_containers();
   const bool sidecar =
       api::is_sidecar(inits.find_if([&](auto c) { return c.name() == status.name(); }));
@@ -59,7 +60,7 @@ bool record_init(corev1::Pod pod, std::size_t index, corev1::ContainerStatus sta
   return false;
 }
 
-void record_containers(corev1::Pod pod, Summary& s) {
+void summarize_containers(corev1::Pod pod, Summary& s) {
   s.restarts = s.sidecar_restarts;
   bool running = false;
   const auto statuses = pod.status().container_statuses();
@@ -88,9 +89,9 @@ Summary summarize(corev1::Pod pod) {
   bool initializing = false;
   const auto inits = status.init_container_statuses();
   for (std::size_t i = 0; i < inits.size() && !initializing; ++i) {
-    initializing = !record_init(pod, i, inits[i], s);
+    initializing = !summarize_init_container(pod, i, inits[i], s);
   }
-  if (!initializing || api::is_condition_true(pod, "Initialized")) record_containers(pod, s);
+  if (!initializing || api::is_condition_true(pod, "Initialized")) summarize_containers(pod, s);
   if (pod.deleting() && status.reason() == "NodeLost") {
     s.reason = "Unknown";
   } else if (pod.deleting() && !api::is_pod_terminal(pod)) {

@@ -6,7 +6,7 @@ namespace skiff::apiserver {
 namespace {
 
 // Longer pages go to the client as they are.
-constexpr std::size_t kMaxPage = 4 * 1024 * 1024;
+constexpr std::size_t kMaxBufferedBytes = 4 * 1024 * 1024;
 
 Error unreachable(const Error& reason) {
   return {Code::unavailable, "error trying to reach service: " + reason.message};
@@ -32,22 +32,23 @@ Task<void> send_body(http::BodyReader* from, http::RequestStream* to, Signal* ne
   co_await never->wait();
 }
 
-Task<void> handle_upload(http::RequestStream* upload, HeadOf head_of, ProxyLocation place,
-                         http::Exchange* exchange, Result<void>* done) {
+Task<void> relay_upload_response(http::RequestStream* upload, MakeResponseHeader make_header,
+                                 ProxyLocation location, http::Exchange* exchange,
+                                 Result<void>* done) {
   const Result<void> responded = co_await upload->responded();
   if (!responded) {
     *done = unreachable(responded.error());
     co_return;
   }
-  http::Response head = head_of(*upload);
-  *done = co_await send_response(upload, std::move(head), std::move(place), exchange);
+  http::Response head = make_header(*upload);
+  *done = co_await send_response(upload, std::move(head), std::move(location), exchange);
 }
 
 }  // namespace
 
 Task<Result<void>> forward_upload(Executor executor, http::Client* client,
-                                  http::ClientRequest request, HeadOf head_of, ProxyLocation place,
-                                  http::Exchange* exchange) {
+                                  http::ClientRequest request, MakeResponseHeader make_header,
+                                  ProxyLocation location, http::Exchange* exchange) {
   const auto length = parse_integer<std::size_t>(request.headers.get("Content-Length"));
   auto upload = co_await http::begin_request(client, std::move(request), length);
   if (!upload) co_return unreachable(upload.error());
@@ -55,35 +56,35 @@ Task<Result<void>> forward_upload(Executor executor, http::Client* client,
   Result<void> done;
   Signal never(executor);
   auto sending = send_body(body, upload->get(), &never, &done);
-  auto responding =
-      handle_upload(upload->get(), std::move(head_of), std::move(place), exchange, &done);
+  auto responding = relay_upload_response(upload->get(), std::move(make_header),
+                                          std::move(location), exchange, &done);
   co_await race(std::move(responding), std::move(sending));
   if (!done && exchange->responded()) exchange->abort();
   co_return done;
 }
 
 Task<Result<void>> send_response(http::ResponseStream* response, http::Response head,
-                                 ProxyLocation place, http::Exchange* exchange) {
-  const bool page = !place.prefix.empty() &&
-                    head.headers.get("Content-Type").starts_with("text/html") &&
-                    !head.headers.has("Content-Encoding");
+                                 ProxyLocation location, http::Exchange* exchange) {
+  const bool is_html = !location.prefix.empty() &&
+                       head.headers.get("Content-Type").starts_with("text/html") &&
+                       !head.headers.has("Content-Encoding");
   const auto length = parse_integer<std::size_t>(response->headers().get("Content-Length"));
-  const bool gather = page || (length && *length <= kMaxPage);
-  std::string first;
-  bool whole = false;
+  const bool buffers = is_html || (length && *length <= kMaxBufferedBytes);
+  std::string buffered;
+  bool complete = false;
   do {
     auto part = co_await response->read();
     if (!part) co_return part.error();
-    whole = part->empty();
-    first += *part;
-  } while (gather && !whole && first.size() < kMaxPage);
-  if (whole) {
-    if (page) first = rewrite_html(first, place);
-    head.body.emplace_back(std::move(first));
+    complete = part->empty();
+    buffered += *part;
+  } while (buffers && !complete && buffered.size() < kMaxBufferedBytes);
+  if (complete) {
+    if (is_html) buffered = rewrite_html(buffered, location);
+    head.body.emplace_back(std::move(buffered));
     exchange->respond(std::move(head));
     co_return Result<void>();
   }
-  head.body.emplace_back(std::move(first));
+  head.body.emplace_back(std::move(buffered));
   SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
   co_return co_await http::send_rest(response, exchange);
 }

@@ -9,18 +9,18 @@
 
 namespace skiff::apiserver {
 
-// Responds with `head` and the body of `response`. Rewrites links in HTML unless `place.prefix` is
-// empty. All pointers must outlive the call.
+// Responds with `head` and the body of `response`. Rewrites links in HTML unless `location.prefix`
+// is empty. All pointers must outlive the call.
 Task<Result<void>> send_response(http::ResponseStream* response, http::Response head,
-                                 ProxyLocation place, http::Exchange* exchange);
+                                 ProxyLocation location, http::Exchange* exchange);
 
 // Builds the client's response header from the backend's.
-using HeadOf = std::function<http::Response(const http::ResponseStream& response)>;
+using MakeResponseHeader = std::function<http::Response(const http::ResponseStream& response)>;
 
 // Streams the request body from `exchange` to the backend and the response back, possibly
 // concurrently. All pointers must outlive the call.
 Task<Result<void>> forward_upload(Executor executor, http::Client* client,
-                                  http::ClientRequest request, HeadOf head_of, ProxyLocation place,
-                                  http::Exchange* exchange);
+                                  http::ClientRequest request, MakeResponseHeader make_header,
+                                  ProxyLocation location, http::Exchange* exchange);
 
 }  // namespace skiff::apiserver

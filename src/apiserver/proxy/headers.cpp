@@ -17,15 +17,15 @@ bool is_one_of(std::string_view name, std::initializer_list<std::string_view> na
 http::Headers forwarded_request_headers(const http::Request& request) {
   http::Headers out;
   for (const http::Headers::Field& f : http::end_to_end_headers(request.headers)) {
-    const bool ours =
+    const bool reserved =
         is_one_of(f.name, {"authorization", "proxy", "x-forwarded-uri", "x-forwarded-for"}) ||
         http::header_name_starts_with(f.name, "impersonate-") ||
         http::header_name_starts_with(f.name, "x-remote-");
-    if (!ours) out.add(f.name, f.value);
+    if (!reserved) out.add(f.name, f.value);
   }
-  std::string through(request.headers.get("X-Forwarded-For"));
-  if (!through.empty()) through += ", ";
-  out.add("X-Forwarded-For", through + request.connection->peer_address);
+  std::string forwarded_for(request.headers.get("X-Forwarded-For"));
+  if (!forwarded_for.empty()) forwarded_for += ", ";
+  out.add("X-Forwarded-For", forwarded_for + request.connection->peer_address);
   if (http::is_upgrade_request(request)) {
     out.add("Upgrade", std::string(request.headers.get("Upgrade")));
   }
@@ -39,11 +39,11 @@ http::Response forwarded_response_headers(const http::ResponseStream& response) 
   out.patient = true;
   for (const http::Headers::Field& f : http::end_to_end_headers(response.headers())) {
     // The API server controls the CORS headers.
-    const bool ours =
+    const bool reserved =
         is_one_of(f.name, {"date", "audit-id", "access-control-allow-credentials",
                            "access-control-allow-headers", "access-control-allow-methods",
                            "access-control-allow-origin"});
-    if (!ours) out.headers.add(f.name, f.value);
+    if (!reserved) out.headers.add(f.name, f.value);
   }
   return out;
 }

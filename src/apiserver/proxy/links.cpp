@@ -20,9 +20,10 @@ bool is_link(std::string_view attribute) {
 bool is_letter(char c) { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z'); }
 
 // Copies a page piece by piece.
-class Page {
+class HtmlRewriter {
  public:
-  Page(std::string_view html, const ProxyLocation& place) : rest_(html), place_(place) {
+  HtmlRewriter(std::string_view html, const ProxyLocation& location)
+      : rest_(html), location_(location) {
     out_.reserve(html.size() + html.size() / 16);
   }
 
@@ -77,19 +78,19 @@ class Page {
     if (quoted) copy(1);
     const std::size_t size = quoted ? rest_.find(quote) : rest_.find_first_of(" \t\r\n\f>");
     const std::string_view value = rest_.substr(0, size);
-    out_ += link ? rewrite_url(value, place_) : std::string(value);
+    out_ += link ? rewrite_url(value, location_) : std::string(value);
     rest_.remove_prefix(value.size());
     if (quoted) copy(1);
   }
 
   std::string_view rest_;
-  const ProxyLocation& place_;
+  const ProxyLocation& location_;
   std::string out_;
 };
 
 }  // namespace
 
-std::string rewrite_url(std::string_view url, const ProxyLocation& place) {
+std::string rewrite_url(std::string_view url, const ProxyLocation& location) {
   std::string_view path = url;
   std::string_view origin;
   const std::size_t scheme = url.find("://");
@@ -98,19 +99,19 @@ std::string rewrite_url(std::string_view url, const ProxyLocation& place) {
     const std::size_t host = absolute ? scheme + 3 : 2;
     const std::size_t end = std::min(url.find_first_of("/?#", host), url.size());
     const std::string_view name = url.substr(host, end - host);
-    if (name != place.backend && name != place.host) return std::string(url);
-    if (name == place.host) origin = url.substr(0, end);
+    if (name != location.backend && name != location.host) return std::string(url);
+    if (name == location.host) origin = url.substr(0, end);
     path = url.substr(end);
   }
-  // Relative to the page: right already.
+  // A link relative to the page needs no change.
   if (!path.starts_with('/')) return std::string(url);
   std::string out(origin);
-  if (!path.starts_with(place.prefix)) out += place.prefix;
+  if (!path.starts_with(location.prefix)) out += location.prefix;
   return out.append(path);
 }
 
-std::string rewrite_html(std::string_view html, const ProxyLocation& place) {
-  return Page(html, place).rewrite();
+std::string rewrite_html(std::string_view html, const ProxyLocation& location) {
+  return HtmlRewriter(html, location).rewrite();
 }
 
 }  // namespace skiff::apiserver

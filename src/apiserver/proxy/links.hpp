@@ -14,9 +14,9 @@ struct ProxyLocation {
 };
 
 // Rewrites a backend link to go through the proxy. Other links are unchanged.
-std::string rewrite_url(std::string_view url, const ProxyLocation& place);
+std::string rewrite_url(std::string_view url, const ProxyLocation& location);
 
 // Rewrites all links in the page's tags.
-std::string rewrite_html(std::string_view html, const ProxyLocation& place);
+std::string rewrite_html(std::string_view html, const ProxyLocation& location);
 
 }  // namespace skiff::apiserver

@@ -185,16 +185,16 @@ Task<Result<void>> ProxyHandler::serve(std::unique_ptr<Context>* context,
   std::string rest(target.substr(length));
   const http::Method method = c.request.method;
   const bool upgrade = http::is_upgrade_request(c.request);
-  ProxyLocation place;
-  place.prefix = target.substr(0, length);
-  place.backend = base->substr(base->find("://") + 3);
-  place.host = c.request.headers.get("Host");
+  ProxyLocation location;
+  location.prefix = target.substr(0, length);
+  location.backend = base->substr(base->find("://") + 3);
+  location.host = c.request.headers.get("Host");
   if (!rest.starts_with('/')) {
     rest.insert(0, "/");
     // Relative links only work below a path that ends with a slash.
     if (!upgrade && (method == http::Method::get || method == http::Method::head)) {
       http::Response moved = http::Response::text(301, "");
-      moved.headers.add("Location", place.prefix + rest);
+      moved.headers.add("Location", location.prefix + rest);
       finish_response(c, moved);
       exchange->respond(std::move(moved));
       co_return Result<void>();
@@ -206,11 +206,11 @@ Task<Result<void>> ProxyHandler::serve(std::unique_ptr<Context>* context,
   request.headers = forwarded_request_headers(c.request);
   request.headers.erase("Accept-Encoding");  // links in compressed pages could not be changed
   request.headers.set("Audit-ID", c.audit_id);
-  request.headers.add("X-Forwarded-Uri", place.prefix + rest.substr(0, rest.find('?')));
-  const HeadOf head_of = [&](const http::ResponseStream& response) {
+  request.headers.add("X-Forwarded-Uri", location.prefix + rest.substr(0, rest.find('?')));
+  const MakeResponseHeader make_header = [&](const http::ResponseStream& response) {
     http::Response head = forwarded_response_headers(response);
     if (const std::string* moved = head.headers.find("Location")) {
-      head.headers.set("Location", rewrite_url(*moved, place));
+      head.headers.set("Location", rewrite_url(*moved, location));
     }
     finish_response(c, head);
     return head;
@@ -219,9 +219,9 @@ Task<Result<void>> ProxyHandler::serve(std::unique_ptr<Context>* context,
   if (body != nullptr && body->body_follows()) {
     const std::string_view length = c.request.headers.get("Content-Length");
     if (!length.empty()) request.headers.add("Content-Length", std::string(length));
-    auto passing =
-        forward_upload(env_.executor, client, std::move(request), head_of, place, exchange);
-    co_return co_await std::move(passing);
+    auto forwarding =
+        forward_upload(env_.executor, client, std::move(request), make_header, location, exchange);
+    co_return co_await std::move(forwarding);
   }
   request.body = std::move(c.request.body);
   request.timeout = kTimeout;
@@ -233,8 +233,8 @@ Task<Result<void>> ProxyHandler::serve(std::unique_ptr<Context>* context,
   if ((*response)->status() == 101) {
     co_return co_await join_upgrade(env_.clock, context, std::move(*response), exchange);
   }
-  http::Response head = head_of(**response);
-  co_return co_await send_response(response->get(), std::move(head), std::move(place), exchange);
+  http::Response head = make_header(**response);
+  co_return co_await send_response(response->get(), std::move(head), std::move(location), exchange);
 }
 
 bool streams_request_body(const http::Request& header) {

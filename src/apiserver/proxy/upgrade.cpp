@@ -24,10 +24,10 @@ Task<Result<void>> join_upgrade(Clock* clock, std::unique_ptr<Context>* context,
   exchange->set_read_ahead(kRelayBytes);
   auto client = co_await exchange->upgrade(upgrade_headers(response->headers()));
   if (!client) co_return client.error();
-  const std::unique_ptr<http::ByteStream> node = response->upgraded();
+  const std::unique_ptr<http::ByteStream> backend = response->upgraded();
   response.reset();
   context->reset();  // this may last for days
-  co_await http::join(clock, *client, node.get());
+  co_await http::join(clock, *client, backend.get());
   co_return Result<void>();
 }
 

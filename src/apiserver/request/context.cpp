@@ -8,7 +8,7 @@
 namespace skiff::apiserver {
 namespace {
 
-// RFC 7234 section 5.5: 299 is a warning that lasts.
+// RFC 7234 section 5.5: 299 is "Miscellaneous Persistent Warning".
 std::string warning_header(std::string_view text) {
   std::string out = "299 - \"";
   for (const char c : text) {
@@ -21,13 +21,13 @@ std::string warning_header(std::string_view text) {
 
 // Each once. Beyond 4 KB in all they are cut to 256 bytes each, and the last ones left out.
 void add_warnings(const std::vector<std::string>& warnings, http::Headers& headers) {
-  constexpr std::size_t kAll = 4096, kEach = 256;
-  std::size_t wanted = 0, written = 0;
-  std::set<std::string_view> left(warnings.begin(), warnings.end());
-  for (const std::string_view text : left) wanted += text.size();
+  constexpr std::size_t kMaxTotalBytes = 4096, kMaxBytesEach = 256;
+  std::size_t total = 0, written = 0;
+  std::set<std::string_view> pending(warnings.begin(), warnings.end());
+  for (const std::string_view text : pending) total += text.size();
   for (std::string_view text : warnings) {
-    if (left.erase(text) == 0 || text.empty() || written >= kAll) continue;
-    if (wanted > kAll) text = text.substr(0, kEach);
+    if (pending.erase(text) == 0 || text.empty() || written >= kMaxTotalBytes) continue;
+    if (total > kMaxTotalBytes) text = text.substr(0, kMaxBytesEach);
     while (!api::is_utf8(text)) text.remove_suffix(1);
     written += text.size();
     headers.add("Warning", warning_header(text));
@@ -36,10 +36,10 @@ void add_warnings(const std::vector<std::string>& warnings, http::Headers& heade
 
 // Logs the response with its audit ID: internal errors as warnings, all others at debug level.
 void record_response(const Context& c, const http::Response& response) {
-  constexpr int kOurs = 500;
+  constexpr int kInternalError = 500;
   // A response that has no body yet is being proxied. Every agent polls the health endpoints.
   const bool failed =
-      response.status == kOurs && !response.body.empty() && !is_public_path(c.info.path);
+      response.status == kInternalError && !response.body.empty() && !is_public_path(c.info.path);
   const log::Level level = failed ? log::Level::warn : log::Level::debug;
   if (!log::enabled(level)) return;
   // The body is a Status, or plain text from a kubelet.
@@ -74,9 +74,9 @@ Attributes attributes_of(const Context& c) {
   a.name = c.info.name;
   a.path = c.info.path;
   // A WebSocket starts with a GET, but read permission must not grant access to a pod (KEP-4006).
-  const bool enters =
+  const bool enters_pod =
       a.subresource == "exec" || a.subresource == "attach" || a.subresource == "portforward";
-  if (enters && a.group.empty() && a.resource == "pods") a.verb = "create";
+  if (enters_pod && a.group.empty() && a.resource == "pods") a.verb = "create";
   a.narrow(c.request.query.get("labelSelector"), c.request.query.get("fieldSelector"));
   return a;
 }

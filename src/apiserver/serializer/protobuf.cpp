@@ -26,7 +26,7 @@ using Reader = ProtobufReader;
 using Token = Reader::Token;
 using Wire = Reader::Wire;
 
-// The first field `number` of a small message; an absent one reads as zero.
+// The last field `number` of a small message; an absent one reads as zero.
 Result<Token> member(std::string_view message, std::uint32_t number) {
   Reader reader(message);
   Token found;

@@ -74,12 +74,12 @@ void append_columns(std::string& out, const api::Resource& resource) {
   out += "],";
 }
 
-void append_row(std::string& out, const ResponseFormat& p, const ItemPtr& item) {
+void append_row(std::string& out, const ResponseFormat& format, const ItemPtr& item) {
   // The decoded object that readers share belongs to the event loop.
   const api::ObjectPtr object =
       is_on_worker() ? api::Object::wrap(item, item->value) : registry::object_of(item);
-  Cells cells = cells_of(*p.resource, object->root(), p.now);
-  cells.resize(columns_of(*p.resource).size());
+  Cells cells = cells_of(*format.resource, object->root(), format.now);
+  cells.resize(columns_of(*format.resource).size());
   out += R"({"cells":[)";
   for (std::size_t i = 0; i < cells.size(); ++i) {
     if (i != 0) out += ',';
@@ -87,37 +87,37 @@ void append_row(std::string& out, const ResponseFormat& p, const ItemPtr& item) 
     api::append_json(out, cells[i]);
   }
   out += ']';
-  if (p.include != IncludeObject::none) {
+  if (format.include != IncludeObject::none) {
     out += R"(,"object":)";
-    if (p.include == IncludeObject::object) {
+    if (format.include == IncludeObject::object) {
       charge_output(item->value.size());
       out += item->value;
     } else {
-      append_partial(out, p.form, item->value);
+      append_partial(out, format.form, item->value);
     }
   }
   out += '}';
 }
 
-std::string table(const ResponseFormat& p, std::string_view metadata,
-                  const std::vector<ItemPtr>& items, bool columns) {
-  std::string out = list_prefix("Table", p.form.meta_version, metadata);
+std::string table(const ResponseFormat& format, std::string_view metadata,
+                  const std::vector<ItemPtr>& items, bool with_columns) {
+  std::string out = list_prefix("Table", format.form.meta_version, metadata);
   out += ',';
-  if (columns) append_columns(out, *p.resource);
-  if (!columns) out += R"("columnDefinitions":null,)";
+  if (with_columns) append_columns(out, *format.resource);
+  if (!with_columns) out += R"("columnDefinitions":null,)";
   out += R"("rows":[)";
   for (std::size_t i = 0; i < items.size(); ++i) {
     if (i != 0) out += ',';
-    append_row(out, p, items[i]);
+    append_row(out, format, items[i]);
   }
   out += "]}";
   return out;
 }
 
-std::string object_table(const ResponseFormat& p, const ItemPtr& item, bool columns) {
+std::string object_table(const ResponseFormat& format, const ItemPtr& item, bool with_columns) {
   const std::string revision = scan::text(scan::find(item->value, {"metadata", "resourceVersion"}));
   const std::string metadata = api::to_json(Value::object({{"resourceVersion", revision}}));
-  return table(p, metadata, {item}, columns);
+  return table(format, metadata, {item}, with_columns);
 }
 
 http::Buffers owned_buffers(std::string text) {
@@ -138,8 +138,8 @@ http::Buffers with_newline(http::Buffers body) {
   return body;
 }
 
-std::string_view without_kind(std::string_view object, std::string_view opening) {
-  return object.starts_with(opening) ? object.substr(opening.size()) : object.substr(1);
+std::string_view without_kind(std::string_view object, std::string_view type_prefix) {
+  return object.starts_with(type_prefix) ? object.substr(type_prefix.size()) : object.substr(1);
 }
 
 Error wrong_shape() {
@@ -167,17 +167,17 @@ http::Buffers encode_as(const Form& form, http::Buffers json) {
   return owned_buffers(api::to_json(*parsed, 2) + "\n");
 }
 
-Result<http::Buffers> encode_body(const ResponseFormat& p, const ItemPtr& item) {
-  switch (p.form.shape) {
+Result<http::Buffers> encode_body(const ResponseFormat& format, const ItemPtr& item) {
+  switch (format.form.shape) {
     case Shape::object:
-      return encode_as(p.form, with_newline(shared_buffers(item)));
+      return encode_as(format.form, with_newline(shared_buffers(item)));
     case Shape::table:
-      if (!p.resource) return wrong_shape();
-      return encode_as(p.form, owned_buffers(object_table(p, item, true)));
+      if (!format.resource) return wrong_shape();
+      return encode_as(format.form, owned_buffers(object_table(format, item, true)));
     case Shape::partial: {
       std::string out;
-      append_partial(out, p.form, item->value);
-      return encode_as(p.form, owned_buffers(std::move(out)));
+      append_partial(out, format.form, item->value);
+      return encode_as(format.form, owned_buffers(std::move(out)));
     }
     case Shape::partial_list:
       return wrong_shape();
@@ -188,13 +188,13 @@ Result<http::Buffers> encode_body(const ResponseFormat& p, const ItemPtr& item) 
 namespace {
 
 // Object by object, so that a long list is never in memory as one document.
-http::Buffers protobuf_list(const ResponseFormat& p, const registry::Listing& listing,
+http::Buffers protobuf_list(const ResponseFormat& format, const registry::Listing& listing,
                             std::string_view metadata) {
-  const bool partial = p.form.shape != Shape::object;
+  const bool partial = format.form.shape != Shape::object;
   const std::string api_version =
-      partial ? std::string(p.form.meta_version) : api_version_of(*p.resource);
-  const std::string kind = partial ? "PartialObjectMetadata" : std::string(p.resource->kind);
-  const api::Type* type = partial ? protobuf::type_of(api_version, kind) : p.resource->type;
+      partial ? std::string(format.form.meta_version) : api_version_of(*format.resource);
+  const std::string kind = partial ? "PartialObjectMetadata" : std::string(format.resource->kind);
+  const api::Type* type = partial ? protobuf::type_of(api_version, kind) : format.resource->type;
   std::vector<std::string> items;
   items.reserve(listing.items.size());
   for (const ItemPtr& item : listing.items) {
@@ -209,50 +209,51 @@ http::Buffers protobuf_list(const ResponseFormat& p, const registry::Listing& li
 
 }  // namespace
 
-Result<http::Buffers> encode_body(const ResponseFormat& p, const registry::Listing& listing) {
+Result<http::Buffers> encode_body(const ResponseFormat& format, const registry::Listing& listing) {
   const std::string metadata = list_metadata(listing);
-  if (p.form.encoding == Encoding::protobuf) return protobuf_list(p, listing, metadata);
-  if (p.form.shape == Shape::table) {
-    return encode_as(p.form, owned_buffers(table(p, metadata, listing.items, true)));
+  if (format.form.encoding == Encoding::protobuf) return protobuf_list(format, listing, metadata);
+  if (format.form.shape == Shape::table) {
+    return encode_as(format.form, owned_buffers(table(format, metadata, listing.items, true)));
   }
-  if (p.form.shape == Shape::partial_list || p.form.shape == Shape::partial) {
-    std::string out = list_prefix("PartialObjectMetadataList", p.form.meta_version, metadata);
+  if (format.form.shape == Shape::partial_list || format.form.shape == Shape::partial) {
+    std::string out = list_prefix("PartialObjectMetadataList", format.form.meta_version, metadata);
     out += R"(,"items":[)";
     for (std::size_t i = 0; i < listing.items.size(); ++i) {
       if (i != 0) out += ',';
-      append_partial(out, p.form, listing.items[i]->value);
+      append_partial(out, format.form, listing.items[i]->value);
     }
     out += "]}";
-    return encode_as(p.form, owned_buffers(std::move(out)));
+    return encode_as(format.form, owned_buffers(std::move(out)));
   }
   http::Buffers out;
   out.reserve(2 * listing.items.size() + 2);
-  out.emplace_back(list_prefix(list_kind(*p.resource), api_version_of(*p.resource), metadata) +
-                   R"(,"items":[)");
-  const std::string opening = type_meta_prefix(*p.resource);
+  out.emplace_back(
+      list_prefix(list_kind(*format.resource), api_version_of(*format.resource), metadata) +
+      R"(,"items":[)");
+  const std::string type_prefix = type_meta_prefix(*format.resource);
   for (std::size_t i = 0; i < listing.items.size(); ++i) {
     out.push_back(http::Buffer::literal(i == 0 ? "{" : ",{"));
-    out.emplace_back(listing.items[i], without_kind(listing.items[i]->value, opening));
+    out.emplace_back(listing.items[i], without_kind(listing.items[i]->value, type_prefix));
   }
   out.push_back(http::Buffer::literal("]}\n"));
-  return encode_as(p.form, std::move(out));
+  return encode_as(format.form, std::move(out));
 }
 
-http::Buffers encode_watch_event(const ResponseFormat& p, const registry::WatchEvent& event,
-                                 bool columns) {
+http::Buffers encode_watch_event(const ResponseFormat& format, const registry::WatchEvent& event,
+                                 bool with_columns) {
   const bool bookmark = event.type == registry::WatchEvent::Type::bookmark;
-  if (p.form.shape == Shape::table) {
-    if (!bookmark) return owned_buffers(object_table(p, event.item, columns));
+  if (format.form.shape == Shape::table) {
+    if (!bookmark) return owned_buffers(object_table(format, event.item, with_columns));
     // A bookmark's object may not be printable: only its version counts.
     const std::string_view metadata = scan::find(event.item->value, {"metadata"});
-    std::string out = list_prefix("Table", p.form.meta_version, metadata);
+    std::string out = list_prefix("Table", format.form.meta_version, metadata);
     out += R"(,"columnDefinitions":null,"rows":[{"cells":null,"object":)";
-    append_partial(out, p.form, event.item->value);
+    append_partial(out, format.form, event.item->value);
     return owned_buffers(out + "}]}");
   }
-  if (p.form.shape == Shape::object) return shared_buffers(event.item);
+  if (format.form.shape == Shape::object) return shared_buffers(event.item);
   std::string out;
-  append_partial(out, p.form, event.item->value);
+  append_partial(out, format.form, event.item->value);
   return owned_buffers(std::move(out));
 }
 

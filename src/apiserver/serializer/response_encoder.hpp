@@ -18,12 +18,12 @@ struct ResponseFormat {
 };
 
 // Fails with not_acceptable if the shape does not fit, such as a list shape for an object.
-Result<http::Buffers> encode_body(const ResponseFormat& p, const registry::ItemPtr& item);
-Result<http::Buffers> encode_body(const ResponseFormat& p, const registry::Listing& listing);
+Result<http::Buffers> encode_body(const ResponseFormat& format, const registry::ItemPtr& item);
+Result<http::Buffers> encode_body(const ResponseFormat& format, const registry::Listing& listing);
 
-// One watched object; `columns`: a Table names its columns (once per stream is enough).
-http::Buffers encode_watch_event(const ResponseFormat& p, const registry::WatchEvent& event,
-                                 bool columns);
+// One watched object; `with_columns`: a Table names its columns (once per stream is enough).
+http::Buffers encode_watch_event(const ResponseFormat& format, const registry::WatchEvent& event,
+                                 bool with_columns);
 
 // JSON bytes as they are, or as YAML, or indented.
 http::Buffers encode_as(const Form& form, http::Buffers json);

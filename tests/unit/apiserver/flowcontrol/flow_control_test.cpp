@@ -116,9 +116,9 @@ TEST_CASE("a flow with a thousand requests does not keep others waiting") {
   CHECK(queued == 6 * 50);
   QueuedRequest one{.flow = 987654321};
   REQUIRE(queues.push(&one));
-  int turns = 1;
-  for (; queues.next() != &one; ++turns) queues.pop();
-  CHECK(turns <= 7);  // each queue of the greedy flow had one at most
+  int virtual_time = 1;
+  for (; queues.next() != &one; ++virtual_time) queues.pop();
+  CHECK(virtual_time <= 7);  // each queue of the greedy flow had one at most
   queues.remove(&one);
   while (!queues.empty()) queues.pop();
   CHECK(queues.next() == nullptr);
