@@ -21,9 +21,9 @@ union Control {
 };
 
 ssize_t send_some(int socket, std::string_view bytes, int fd) {
-  iovec part{const_cast<char*>(bytes.data()), bytes.size()};
+  iovec buffer{const_cast<char*>(bytes.data()), bytes.size()};
   msghdr message{};
-  message.msg_iov = &part;
+  message.msg_iov = &buffer;
   message.msg_iovlen = 1;
   Control control{};
   if (fd >= 0) {
@@ -39,9 +39,9 @@ ssize_t send_some(int socket, std::string_view bytes, int fd) {
 }
 
 ssize_t receive_some(int socket, char* into, std::size_t size, int* fd) {
-  iovec part{into, size};
+  iovec buffer{into, size};
   msghdr message{};
-  message.msg_iov = &part;
+  message.msg_iov = &buffer;
   message.msg_iovlen = 1;
   Control control{};
   message.msg_control = control.bytes;
@@ -61,12 +61,12 @@ Task<Result<void>> FrameSocket::send(api::Value value, int fd) {
   api::append_json(text, value);
   const auto size = static_cast<std::uint32_t>(text.size() - 4);
   std::memcpy(text.data(), &size, sizeof size);
-  std::string_view left = text;
-  while (!left.empty()) {
-    const ssize_t n = send_some(socket_.native_handle(), left, fd);
+  std::string_view remaining = text;
+  while (!remaining.empty()) {
+    const ssize_t n = send_some(socket_.native_handle(), remaining, fd);
     if (n > 0) {
-      left.remove_prefix(static_cast<std::size_t>(n));
-      fd = -1;  // it went with the first byte
+      remaining.remove_prefix(static_cast<std::size_t>(n));
+      fd = -1;  // the descriptor is sent with the first byte
     } else if (errno == EAGAIN) {
       boost::system::error_code ec;
       co_await socket_.async_wait(asio::posix::descriptor_base::wait_write,
@@ -81,14 +81,15 @@ Task<Result<void>> FrameSocket::send(api::Value value, int fd) {
 
 Task<Result<void>> FrameSocket::read(std::string* into, std::size_t size, int* fd) {
   while (into->size() < size) {
-    const std::size_t had = into->size();
-    into->resize(std::min(size, had + kReadBytes));
+    const std::size_t offset = into->size();
+    into->resize(std::min(size, offset + kReadBytes));
     const ssize_t n =
-        receive_some(socket_.native_handle(), into->data() + had, into->size() - had, fd);
-    const int number = n < 0 ? errno : 0;
-    into->resize(had + static_cast<std::size_t>(std::max<ssize_t>(n, 0)));
-    if (n == 0 || (n < 0 && number != EAGAIN && number != EINTR)) co_return peer_exited();
-    if (number != EAGAIN) continue;
+        receive_some(socket_.native_handle(), into->data() + offset, into->size() - offset, fd);
+    const int error_number = n < 0 ? errno : 0;
+    into->resize(offset + static_cast<std::size_t>(std::max<ssize_t>(n, 0)));
+    if (n == 0 || (n < 0 && error_number != EAGAIN && error_number != EINTR))
+      co_return peer_exited();
+    if (error_number != EAGAIN) continue;
     boost::system::error_code ec;
     co_await socket_.async_wait(asio::posix::descriptor_base::wait_read,
                                 asio::redirect_error(asio::use_awaitable, ec));

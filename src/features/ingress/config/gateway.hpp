@@ -32,7 +32,7 @@ struct GatewayInputs {
   // False for an ExternalName Service, which could bypass ReferenceGrants (CVE-2021-25740).
   std::function<bool(const NamespacedName& service)> has_service;
   // Returns the error in a Secret's certificate, or "" if it is valid.
-  std::function<std::string(const NamespacedName& secret)> certificate_problem;
+  std::function<std::string(const NamespacedName& secret)> certificate_error;
 };
 
 // A status condition without timestamps.

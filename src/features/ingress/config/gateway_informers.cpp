@@ -32,7 +32,7 @@ GatewayInputs GatewayInformers::inputs() const {
     const Ptr<corev1::Service> service = cache.get(key);
     return service && service->spec().type() != corev1::ServiceType::kExternalName;
   };
-  out.certificate_problem = [](const api::NamespacedName&) { return std::string(); };
+  out.certificate_error = [](const api::NamespacedName&) { return std::string(); };
   return out;
 }
 

@@ -42,10 +42,10 @@ Activity::View activity_of(api::ObjectView object, std::string_view resource) {
 std::size_t size_per_host(GatewayRoute route) {
   std::size_t bytes = 0;
   for (const auto rule : route.spec().rules()) {
-    const std::size_t each = kRouteBytes + rule.filters().json().footprint() +
-                             rule.backend_refs().json().footprint() / 2;
+    const std::size_t bytes_per_match = kRouteBytes + rule.filters().json().footprint() +
+                                        rule.backend_refs().json().footprint() / 2;
     bytes += rule.matches().json().footprint() / 2 +
-             std::max<std::size_t>(rule.matches().size(), 1) * each;
+             std::max<std::size_t>(rule.matches().size(), 1) * bytes_per_match;
   }
   return bytes;
 }
@@ -192,11 +192,11 @@ class Planner {
     l.serves = false;
     l.refuses = true;
     if (l.host().empty()) return;
-    Route& rest = plan_.routes.emplace_back();
-    rest.name = "gateway/" + l.gateway.key().to_string();
-    rest.ports = {l.port};
-    rest.host = l.host();
-    rest.multi_label_wildcard = rest.refused = true;
+    Route& catch_all = plan_.routes.emplace_back();
+    catch_all.name = "gateway/" + l.gateway.key().to_string();
+    catch_all.ports = {l.port};
+    catch_all.host = l.host();
+    catch_all.multi_label_wildcard = catch_all.refused = true;
   }
 
   Condition evaluate_references(Listener& l) {
@@ -225,7 +225,7 @@ class Planner {
         return {"ResolvedRefs", false, "RefNotPermitted",
                 "No ReferenceGrant in " + secret.ns + " allows the Secret " + secret.name};
       }
-      const std::string problem = inputs_.certificate_problem(secret);
+      const std::string problem = inputs_.certificate_error(secret);
       if (!problem.empty()) {
         return {"ResolvedRefs", false, "InvalidCertificateRef",
                 "Secret " + secret.to_string() + ": " + problem};
@@ -256,7 +256,7 @@ class Planner {
     Attachments attachments;
     std::vector<ParentResult> parents;
     std::vector<std::string> patterns;
-    std::string excess;  // why the route is not served
+    std::string limit_error;  // why the route is not served
   };
 
   Task<void> add_route(GatewayRoute route) {
@@ -272,7 +272,7 @@ class Planner {
         verdict = co_await std::move(checking);
       }
       if (pattern_budget_.spend(route.ns(), [&] { return verdict.cost; })) continue;
-      attached.excess = "The regular expressions of the namespace's routes are too expensive";
+      attached.limit_error = "The regular expressions of the namespace's routes are too expensive";
       break;
     }
     isolate(view, [&] { serve_route(route, std::move(attached)); });
@@ -281,7 +281,7 @@ class Planner {
   AttachedRoute attach_route(GatewayRoute route) {
     const Condition refs = evaluate_backends(route);
     AttachedRoute out;
-    auto& [attachments, parents, patterns, excess] = out;
+    auto& [attachments, parents, patterns, limit_error] = out;
     for (const auto parent : route.spec().parent_refs()) {
       if (!is_kind(parent, kGatewayGroup, "Gateway")) continue;
       const NamespacedName key = target_of(parent, route.ns());
@@ -292,7 +292,7 @@ class Planner {
     std::size_t hosts = 0;
     for (const auto& attachment : attachments) hosts += attachment.second.size();
     if (hosts > 0 && !budget_.take(route.ns(), hosts * size_per_host(route))) {
-      excess = "The namespace has too many combinations of listeners, hostnames and matches";
+      limit_error = "The namespace has too many combinations of listeners, hostnames and matches";
     } else if (hosts > 0) {
       patterns = patterns_of_route(route);
     }
@@ -300,11 +300,11 @@ class Planner {
   }
 
   void serve_route(GatewayRoute route, AttachedRoute attached) {
-    auto& [attachments, parents, patterns, excess] = attached;
-    if (!excess.empty()) attachments.clear();
+    auto& [attachments, parents, patterns, limit_error] = attached;
+    if (!limit_error.empty()) attachments.clear();
     for (ParentResult& parent : parents) {
-      if (excess.empty() || !parent.conditions.front().status) continue;
-      parent.conditions.front() = {"Accepted", false, "UnsupportedValue", excess};
+      if (limit_error.empty() || !parent.conditions.front().status) continue;
+      parent.conditions.front() = {"Accepted", false, "UnsupportedValue", limit_error};
     }
     const auto usable = [&](gatewayv1::BackendObjectReference b) {
       return evaluate_backend(route, b).status;

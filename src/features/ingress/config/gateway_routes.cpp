@@ -45,12 +45,12 @@ std::string backend_pool(gatewayv1::BackendObjectReference backend, const std::s
 Mirror mirror_of(gatewayv1::HTTPRequestMirrorFilter filter, const std::string& ns) {
   Mirror out{backend_pool(filter.backend_ref(), ns)};
   if (filter.has_percent()) {
-    out.part = static_cast<std::uint32_t>(filter.percent());
-    out.whole = 100;
+    out.numerator = static_cast<std::uint32_t>(filter.percent());
+    out.denominator = 100;
   }
   if (const auto fraction = filter.fraction(); fraction.is_set()) {
-    out.part = static_cast<std::uint32_t>(fraction.numerator());
-    out.whole =
+    out.numerator = static_cast<std::uint32_t>(fraction.numerator());
+    out.denominator =
         fraction.has_denominator() ? static_cast<std::uint32_t>(fraction.denominator()) : 100;
   }
   return out;
@@ -125,14 +125,14 @@ void apply_grpc_match(gatewayv1::GRPCRouteMatch match, Route& route) {
 }
 
 std::uint32_t timeout_of(gatewayv1::HTTPRouteTimeouts timeouts) {
-  // That of one try is never the longer of the two.
-  auto limit = api::parse_go_duration(timeouts.backend_request());
-  const auto whole = api::parse_go_duration(timeouts.request());
-  if (whole && (!limit || limit->count() == 0)) limit = whole;
-  if (!limit) return 0;
+  // The Gateway API does not allow backendRequest to be longer than request.
+  auto timeout = api::parse_go_duration(timeouts.backend_request());
+  const auto request_timeout = api::parse_go_duration(timeouts.request());
+  if (request_timeout && (!timeout || timeout->count() == 0)) timeout = request_timeout;
+  if (!timeout) return 0;
   // The Gateway API defines zero as no timeout, or else the longest possible one: 49 days here.
   constexpr std::int64_t kMaxTimeout = std::numeric_limits<std::uint32_t>::max();
-  const std::int64_t ms = std::chrono::duration_cast<std::chrono::milliseconds>(*limit).count();
+  const std::int64_t ms = std::chrono::duration_cast<std::chrono::milliseconds>(*timeout).count();
   return static_cast<std::uint32_t>(ms <= 0 ? kMaxTimeout : std::min(ms, kMaxTimeout));
 }
 

@@ -31,10 +31,11 @@ struct WeightedBackend {
   bool operator==(const WeightedBackend&) const = default;
 };
 
-// A backend that gets a copy of `part` out of every `whole` requests. Its responses are ignored.
+// A backend that gets a copy of `numerator` out of every `denominator` requests. Its responses are
+// ignored.
 struct Mirror {
   std::string pool;
-  std::uint32_t part = 1, whole = 1;
+  std::uint32_t numerator = 1, denominator = 1;
   bool operator==(const Mirror&) const = default;
 };
 

@@ -133,7 +133,8 @@ Value to_value(const Route& route) {
   out.set("backends", std::move(backends));
   Value mirrors = Value::array();
   for (const Mirror& m : route.mirrors) {
-    mirrors.push_back(Value::object({{"pool", m.pool}, {"part", m.part}, {"whole", m.whole}}));
+    mirrors.push_back(Value::object(
+        {{"pool", m.pool}, {"numerator", m.numerator}, {"denominator", m.denominator}}));
   }
   out.set("mirrors", std::move(mirrors));
   if (route.redirect) out.set("redirect", to_value(*route.redirect));
@@ -156,8 +157,9 @@ Route route_from(const Value& value) {
   route.header_patterns = fields_from(value["headerPatterns"]);
   route.query_patterns = fields_from(value["queryPatterns"]);
   for (const Value& m : value["mirrors"].items()) {
-    route.mirrors.push_back({m["pool"].as_string(), static_cast<std::uint32_t>(m["part"].as_int()),
-                             static_cast<std::uint32_t>(m["whole"].as_int())});
+    route.mirrors.push_back({m["pool"].as_string(),
+                             static_cast<std::uint32_t>(m["numerator"].as_int()),
+                             static_cast<std::uint32_t>(m["denominator"].as_int())});
   }
   for (const Value& backend : value["backends"].items())
     route.backends.push_back(backend_from(backend));

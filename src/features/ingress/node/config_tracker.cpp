@@ -26,20 +26,20 @@ template <class T>
 void add_differences(const char* key, const std::map<std::string, T>& wanted,
                      std::map<std::string, T>& sent, std::vector<Value>& updates,
                      std::vector<Value>& removals) {
-  Value fresh = Value::object(), gone = Value::object();
+  Value changed = Value::object(), removed = Value::object();
   for (const auto& [name, entry] : wanted) {
     const auto previous = sent.find(name);
     if (previous != sent.end() && previous->second == entry) continue;
-    fresh.set(name, to_value(entry));
+    changed.set(name, to_value(entry));
     sent.insert_or_assign(name, entry);
   }
   std::erase_if(sent, [&](const auto& entry) {
     if (wanted.contains(entry.first)) return false;
-    gone.set(entry.first, Value());
+    removed.set(entry.first, Value());
     return true;
   });
-  if (!fresh.empty()) updates.push_back(Value::object({{key, std::move(fresh)}}));
-  if (!gone.empty()) removals.push_back(Value::object({{key, std::move(gone)}}));
+  if (!changed.empty()) updates.push_back(Value::object({{key, std::move(changed)}}));
+  if (!removed.empty()) removals.push_back(Value::object({{key, std::move(removed)}}));
 }
 
 std::set<std::string> pools_of(const std::vector<Route>& routes) {

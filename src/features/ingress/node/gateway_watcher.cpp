@@ -31,10 +31,10 @@ GatewayWatcher::GatewayWatcher(Env env, client::Client& client, client::Informer
 
 Task<void> GatewayWatcher::run(TaskGroup* group) {
   Backoff backoff(1s, 1min);
-  client::ListOptions one;
-  one.limit = 1;
+  client::ListOptions first_page;
+  first_page.limit = 1;
   for (;;) {
-    const auto listed = co_await client_.list(gateway_resource("gateways"), one);
+    const auto listed = co_await client_.list(gateway_resource("gateways"), first_page);
     if (listed) break;
     co_await env_.clock->sleep_for(backoff.next());
   }

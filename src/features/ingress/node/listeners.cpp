@@ -12,7 +12,7 @@ namespace {
 
 constexpr int kBacklog = 4096;
 
-// IPv6's "every address" takes IPv4 as well.
+// The IPv6 wildcard address also accepts IPv4 connections.
 sockaddr_in6 to_socket_address(const std::string& address, std::uint16_t port) {
   sockaddr_in6 out{};
   out.sin6_family = AF_INET6;
@@ -35,9 +35,9 @@ int listen_on_all_ipv4(std::uint16_t port) {
       ::listen(fd, kBacklog) == 0) {
     return fd;
   }
-  const int number = errno;
+  const int error_number = errno;
   ::close(fd);
-  return -number;
+  return -error_number;
 }
 
 int listen_on(const std::string& address, std::uint16_t port) {
@@ -46,14 +46,14 @@ int listen_on(const std::string& address, std::uint16_t port) {
   const int on = 1, off = 0;
   ::setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
   ::setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof off);
-  const sockaddr_in6 where = to_socket_address(address, port);
-  if (::bind(fd, reinterpret_cast<const sockaddr*>(&where), sizeof where) == 0 &&
+  const sockaddr_in6 socket_address = to_socket_address(address, port);
+  if (::bind(fd, reinterpret_cast<const sockaddr*>(&socket_address), sizeof socket_address) == 0 &&
       ::listen(fd, kBacklog) == 0) {
     return fd;
   }
-  const int number = errno;
+  const int error_number = errno;
   ::close(fd);
-  return -number;
+  return -error_number;
 }
 
 }  // namespace

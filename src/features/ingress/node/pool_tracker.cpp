@@ -101,9 +101,9 @@ Pool PoolTracker::look_up(const std::string& name) {
     if (through_name) {
       const std::string host(trim(source.service.name, "."));
       if (pool.server_name.empty()) pool.server_name = host;
-      const std::optional<NamespacedName> inside = service_named(host);
-      source.service = inside.value_or(NamespacedName{ns, host});
-      if (inside) source.kind = PoolSource::Kind::service;
+      const std::optional<NamespacedName> cluster_service = service_named(host);
+      source.service = cluster_service.value_or(NamespacedName{ns, host});
+      if (cluster_service) source.kind = PoolSource::Kind::service;
     }
     dependents_[{source.kind, source.service}].insert(name);
     if (source.kind == PoolSource::Kind::host) {

@@ -11,14 +11,14 @@
 
 namespace skiff::ingress {
 
-struct Process::Watched {
-  Watched(const Executor& executor, pid_t p, int pidfd) : pid(p), end(executor, pidfd) {}
+struct Process::Child {
+  Child(const Executor& executor, pid_t p, int fd) : pid(p), pidfd(executor, fd) {}
   pid_t pid;
-  asio::posix::stream_descriptor end;  // readable when the process has ended
-  Ended ended;
+  asio::posix::stream_descriptor pidfd;  // readable when the process has ended
+  ExitHandler on_exit;
 };
 
-Result<std::unique_ptr<Process>> Process::start(Env env, TaskGroup& group, Ended ended) {
+Result<std::unique_ptr<Process>> Process::start(Env env, TaskGroup& group, ExitHandler on_exit) {
   int pair[2];
   if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0) {
     return errno_error(errno, "failed to start the proxy");
@@ -31,23 +31,23 @@ Result<std::unique_ptr<Process>> Process::start(Env env, TaskGroup& group, Ended
     ::close(pair[0]);
     return pid ? errno_error(-pidfd, "failed to watch the proxy") : pid.error();
   }
-  auto watched = std::make_shared<Watched>(env.executor, *pid, pidfd);
-  watched->ended = std::move(ended);
-  group.spawn("ingress proxy", wait(watched));
-  return std::unique_ptr<Process>(new Process(env, pair[0], std::move(watched)));
+  auto child = std::make_shared<Child>(env.executor, *pid, pidfd);
+  child->on_exit = std::move(on_exit);
+  group.spawn("ingress proxy", wait(child));
+  return std::unique_ptr<Process>(new Process(env, pair[0], std::move(child)));
 }
 
-Process::~Process() { watched_->ended = nullptr; }
+Process::~Process() { child_->on_exit = nullptr; }
 
-Task<void> Process::wait(std::shared_ptr<Watched> watched) {
+Task<void> Process::wait(std::shared_ptr<Child> child) {
   boost::system::error_code ec;
-  co_await watched->end.async_wait(asio::posix::descriptor_base::wait_read,
+  co_await child->pidfd.async_wait(asio::posix::descriptor_base::wait_read,
                                    asio::redirect_error(asio::use_awaitable, ec));
   if (ec) co_return;
   int status = 0;
-  ::waitpid(watched->pid, &status, WNOHANG);
-  if (!watched->ended) co_return;
-  watched->ended(WIFSIGNALED(status) ? "signal " + std::to_string(WTERMSIG(status))
+  ::waitpid(child->pid, &status, WNOHANG);
+  if (!child->on_exit) co_return;
+  child->on_exit(WIFSIGNALED(status) ? "signal " + std::to_string(WTERMSIG(status))
                                      : "exit code " + std::to_string(WEXITSTATUS(status)));
 }
 

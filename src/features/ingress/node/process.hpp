@@ -11,11 +11,11 @@ namespace skiff::ingress {
 
 class Process {
  public:
-  using Ended = std::function<void(const std::string& how)>;
+  using ExitHandler = std::function<void(const std::string& cause)>;
 
-  // Starts it. `ended` is called once with how it has ended, such as "exit code 1", unless this was
-  // destroyed before. The task that waits for that lives in `group`, and outlives this.
-  static Result<std::unique_ptr<Process>> start(Env env, TaskGroup& group, Ended ended);
+  // Starts the proxy. `on_exit` is called once with the cause, such as "exit code 1", unless this
+  // object was destroyed before. The task that waits for the exit runs in `group` and outlives it.
+  static Result<std::unique_ptr<Process>> start(Env env, TaskGroup& group, ExitHandler on_exit);
   // Notifies the process to shut down.
   ~Process();
 
@@ -24,13 +24,13 @@ class Process {
   }
 
  private:
-  struct Watched;
-  Process(Env env, int socket, std::shared_ptr<Watched> watched)
-      : socket_(env.executor, socket), watched_(std::move(watched)) {}
-  static Task<void> wait(std::shared_ptr<Watched> watched);
+  struct Child;
+  Process(Env env, int socket, std::shared_ptr<Child> child)
+      : socket_(env.executor, socket), child_(std::move(child)) {}
+  static Task<void> wait(std::shared_ptr<Child> child);
 
   FrameSocket socket_;
-  std::shared_ptr<Watched> watched_;
+  std::shared_ptr<Child> child_;
 };
 
 }  // namespace skiff::ingress

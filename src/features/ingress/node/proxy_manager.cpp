@@ -18,7 +18,7 @@ namespace skiff::ingress {
 namespace {
 
 constexpr Duration kDebounce = 10ms;
-constexpr Duration kRetry = 1s;
+constexpr Duration kRetryDelay = 1s;
 constexpr Duration kStableRun = 1min;  // of a restarted proxy
 constexpr Duration kLogCheckPeriod = 60s;
 constexpr off_t kMaxLogBytes = 64 * 1024 * 1024;
@@ -63,7 +63,7 @@ struct ProxyManager::State {
                     {{"error", synced.error()}});
         }
         logged_error = synced.error().message;
-        co_await race(wait_for_exit(), env.clock->sleep_for(kRetry));
+        co_await race(wait_for_exit(), env.clock->sleep_for(kRetryDelay));
         continue;
       }
       logged_error.clear();
@@ -95,20 +95,22 @@ struct ProxyManager::State {
 
   // One exit is repaired at once, while the ports stay open. If the proxy does not stay up, this
   // fails the component, so that supervision backs off and reports it.
-  void on_exit(const std::string& how) {
+  void on_exit(const std::string& cause) {
     const TimePoint now = env.clock->now();
     const std::optional<TimePoint> previous = std::exchange(last_exit, now);
     if (previous && now - *previous < kStableRun) {
-      throw std::runtime_error("the ingress proxy keeps exiting (" + how + "); see the node's log");
+      throw std::runtime_error("the ingress proxy keeps exiting (" + cause +
+                               "); see the node's log");
     }
-    log::error("ingress", "ingress proxy exited; restarting", {{"cause", how}});
+    log::error("ingress", "ingress proxy exited; restarting", {{"cause", cause}});
     proxy_exited = true;
     wakeup.notify_all();
   }
 
   void start_proxy() {
     process.reset();
-    auto started = Process::start(env, *group, [this](const std::string& how) { on_exit(how); });
+    auto started =
+        Process::start(env, *group, [this](const std::string& cause) { on_exit(cause); });
     if (!started) throw std::runtime_error(started.error().message);
     process = std::move(*started);
     proxy_exited = false;
@@ -121,8 +123,8 @@ struct ProxyManager::State {
   Task<Result<void>> serve_ports() {
     const std::map<std::uint16_t, bool> wanted = config.ports();  // a copy: it may change meanwhile
     for (const auto& [port, tls] : std::map(served)) {
-      const auto still = wanted.find(port);
-      if (still != wanted.end() && still->second == tls) continue;
+      const auto desired = wanted.find(port);
+      if (desired != wanted.end() && desired->second == tls) continue;
       api::Value frame = api::Value::object({{"close", port}});
       SKIFF_CO_CHECK(co_await process->send(std::move(frame)));
       listeners.close(port);
@@ -133,7 +135,7 @@ struct ProxyManager::State {
       if (served.contains(port)) continue;
       const Result<int> socket = listeners.open(port);
       if (!socket) {
-        problem = socket.error();  // the others are served all the same
+        problem = socket.error();  // the other ports are still served
         continue;
       }
       api::Value frame = api::Value::object({{"listen", port}, {"tls", tls}});

@@ -86,9 +86,9 @@ void SecretWatcher::track(const std::set<NamespacedName>& wanted, TaskGroup& gro
 
 Ptr<corev1::Secret> SecretWatcher::get(const NamespacedName& key, bool* synced) const {
   const auto found = tracked_.find(key);
-  const bool there = found != tracked_.end();
-  if (synced != nullptr) *synced = there && found->second->synced;
-  return Ptr<corev1::Secret>(there ? found->second->secret : nullptr);
+  const bool is_tracked = found != tracked_.end();
+  if (synced != nullptr) *synced = is_tracked && found->second->synced;
+  return Ptr<corev1::Secret>(is_tracked ? found->second->secret : nullptr);
 }
 
 }  // namespace skiff::ingress

@@ -35,7 +35,8 @@ void AccessLog::write_to(int fd) {
 
 void AccessLog::add(const AccessLogEntry& entry) {
   if (!fd_) return;
-  const double seconds = std::chrono::duration<double>(env_.clock->now() - entry.begun).count();
+  const double seconds =
+      std::chrono::duration<double>(env_.clock->now() - entry.started_at).count();
   lines_ += fmt::format(
       "{} - - [{}] \"{} {} HTTP/{}\" {} {} \"{}\" \"{}\" {:.3f} {} {} {}\n", or_dash(entry.peer),
       format_time(env_.clock->wall()), escape_for_log(entry.method), escape_for_log(entry.target),

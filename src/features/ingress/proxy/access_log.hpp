@@ -17,7 +17,7 @@ struct AccessLogEntry {
   int status = 0;
   std::uint64_t bytes = 0;
   std::string route, endpoint;
-  TimePoint begun{};
+  TimePoint started_at{};
 };
 
 class AccessLog {

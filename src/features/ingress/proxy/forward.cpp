@@ -13,7 +13,7 @@
 namespace skiff::ingress {
 namespace {
 
-constexpr std::size_t kMaxTried = 4;       // endpoints for one request
+constexpr std::size_t kMaxAttempts = 4;    // endpoints for one request
 constexpr std::size_t kMaxMirrored = 200;  // mirrored requests in flight
 constexpr Duration kTimeout = 120s;        // time to first response byte
 // Requests and responses below this size are buffered instead of streamed.
@@ -30,7 +30,7 @@ bool is_grpc(const http::Request& request) {
 }
 
 // The responses that need neither a policy nor a backend.
-Verdict answer_from_route(const http::Request& request, const Route* route) {
+Verdict direct_response_of(const http::Request& request, const Route* route) {
   if (route == nullptr) {
     return DirectResponse{404, "No Ingress or Gateway serves this host and path."};
   }
@@ -140,7 +140,7 @@ void Forwarder::respond(RequestState* state, DirectResponse direct) {
 Task<void> Forwarder::handle(http::Request request, http::Exchange& exchange) {
   RequestState state;
   state.exchange = &exchange;
-  state.log_entry.begun = env_.clock->now();
+  state.log_entry.started_at = env_.clock->now();
   state.log_entry.peer = request.connection->peer_address;
   state.log_entry.method = request.method_name;
   state.log_entry.target = request.target;
@@ -166,7 +166,7 @@ Task<void> Forwarder::forward(RequestState* state) {
   if (route != nullptr) state->log_entry.route = route->name;
   state->admission.request = &state->request;
   state->admission.route = route;
-  Verdict verdict = answer_from_route(state->request, route);
+  Verdict verdict = direct_response_of(state->request, route);
   if (!verdict && (route->restricted || !route->policy.empty())) {
     verdict = co_await access_.admit(&state->admission);
   }
@@ -206,7 +206,7 @@ Verdict Forwarder::choose_destination(RequestState& state) {
 
 Task<void> Forwarder::try_endpoints(RequestState* state) {
   std::set<std::string> tried;
-  while (!state->responded && tried.size() < kMaxTried) {
+  while (!state->responded && tried.size() < kMaxAttempts) {
     EndpointPtr endpoint;
     if (tried.empty()) endpoint = pinned_endpoint(state->admission, backends_, *state->pool);
     if (!endpoint) endpoint = backends_.pick(*state->pool, tried);
@@ -231,8 +231,8 @@ Task<void> Forwarder::try_endpoints(RequestState* state) {
 // Sends a copy of the request to each mirror. Large requests are not mirrored.
 void Forwarder::mirror(const RequestState& state) {
   for (const Mirror& m : state.route->mirrors) {
-    if (state.body != nullptr || m.whole == 0) continue;
-    if (env_.random->below(m.whole) >= m.part) continue;
+    if (state.body != nullptr || m.denominator == 0) continue;
+    if (env_.random->below(m.denominator) >= m.numerator) continue;
     const EndpointPtr endpoint = backends_.pick(m.pool, {});
     if (!endpoint) continue;
     Shares::Lease lease = mirror_slots_.acquire(state.route->ns());
@@ -334,10 +334,11 @@ Task<void> Forwarder::stream_request(RequestState* state, EndpointPtr endpoint) 
     co_return;
   }
   http::RequestStream* to = stream->get();
-  Task<void> passing = race(relay_upload_response(state, &*stream), upload(state, to));
+  Task<void> relaying = race(relay_upload_response(state, &*stream), upload(state, to));
   auto* client = dynamic_cast<http::Http2Stream*>(state->exchange);
-  Task<void> whole = client ? race(std::move(passing), client->abandoned()) : std::move(passing);
-  co_await std::move(whole);
+  Task<void> exchange =
+      client ? race(std::move(relaying), client->abandoned()) : std::move(relaying);
+  co_await std::move(exchange);
   if (!state->exchange->responded()) reject(state, 400, "The request was canceled.");
 }
 
@@ -345,19 +346,19 @@ Task<void> Forwarder::stream_request(RequestState* state, EndpointPtr endpoint) 
 // the exchange.
 Task<void> Forwarder::upload(RequestState* state, http::RequestStream* to) {
   for (std::uint64_t bytes = 0;;) {
-    Result<std::string> part = std::exchange(state->request.body, std::string());
-    if (part->empty() && state->body != nullptr) part = co_await state->body->read_body();
-    if (!part) {
+    Result<std::string> chunk = std::exchange(state->request.body, std::string());
+    if (chunk->empty() && state->body != nullptr) chunk = co_await state->body->read_body();
+    if (!chunk) {
       if (!state->responded) reject(state, 400, "The request body is incomplete.");
       co_return;
     }
-    bytes += part->size();
+    bytes += chunk->size();
     if (Verdict too_large = check_body_size(state->policy(), bytes)) {
       if (state->responded) co_return state->exchange->abort();
       co_return respond(state, std::move(*too_large));
     }
-    const bool last = part->empty();
-    Task<Result<void>> sending = last ? to->finish() : to->write(std::move(*part));
+    const bool last = chunk->empty();
+    Task<Result<void>> sending = last ? to->finish() : to->write(std::move(*chunk));
     auto limited =
         within_seconds(*env_.clock, state->backend_settings().send_timeout, std::move(sending));
     const Result<void> written = co_await std::move(limited);
@@ -370,10 +371,10 @@ Task<void> Forwarder::upload(RequestState* state, http::RequestStream* to) {
 }
 
 Task<void> Forwarder::enforce_timeout(RequestState* state) {
-  // A call of gRPC brings its own deadline, and a stream may be silent for hours.
-  const bool endless =
+  // A gRPC call has its own deadline, and a stream may be silent for hours.
+  const bool is_grpc_call =
       is_grpc(state->request) && dynamic_cast<http::Http2Stream*>(state->exchange) != nullptr;
-  if (state->route->timeout != 0 || !endless) {
+  if (state->route->timeout != 0 || !is_grpc_call) {
     co_await env_.clock->sleep_for(timeout_of(*state->route));
     if (!state->responded) co_return reject_backend_error(state, {Code::timeout, ""});
   }
@@ -410,10 +411,10 @@ Task<void> Forwarder::relay(RequestState* state, http::ResponseStream* reply) {
   const bool bodiless = response.status == 204 || response.status == 304 ||
                         state->request.method == http::Method::head;
   // gRPC reports its status in trailers, or in a header that ends the stream.
-  const bool whole = state->h2c ? !state->allows_trailers
-                                : response.length && *response.length <= kMaxBufferedBytes;
+  const bool buffered = state->h2c ? !state->allows_trailers
+                                   : response.length && *response.length <= kMaxBufferedBytes;
   const std::uint32_t read_timeout = state->backend_settings().read_timeout;
-  if (bodiless || whole) {
+  if (bodiless || buffered) {
     auto reading = within_seconds(*env_.clock, read_timeout, reply->read_all(kMaxBufferedBytes));
     auto body = co_await std::move(reading);
     if (!body) {
@@ -429,12 +430,12 @@ Task<void> Forwarder::relay(RequestState* state, http::ResponseStream* reply) {
   Result<void> written = co_await state->exchange->start(std::move(response));
   while (written) {
     auto reading = within_seconds(*env_.clock, read_timeout, reply->read());
-    auto part = co_await std::move(reading);
-    if (!part) state->exchange->abort();
-    if (!part || part->empty()) co_return;
-    state->log_entry.bytes += part->size();
+    auto chunk = co_await std::move(reading);
+    if (!chunk) state->exchange->abort();
+    if (!chunk || chunk->empty()) co_return;
+    state->log_entry.bytes += chunk->size();
     http::Buffers out;
-    out.emplace_back(std::move(*part));
+    out.emplace_back(std::move(*chunk));
     written = co_await state->exchange->write(std::move(out));
   }
 }

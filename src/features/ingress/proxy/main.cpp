@@ -116,10 +116,10 @@ class Proxy {
     if (open) listeners_[port] = {tls, std::move(server)};
   }
 
-  static void log_listen_result(std::uint16_t port, const Result<void>& done) {
-    if (done) return;
+  static void log_listen_result(std::uint16_t port, const Result<void>& result) {
+    if (result) return;
     log::error("ingress", "failed to serve ingress port",
-               {{"port", port}, {"error", done.error()}});
+               {{"port", port}, {"error", result.error()}});
   }
 
   RealClock clock_;

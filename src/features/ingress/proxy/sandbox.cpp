@@ -19,7 +19,7 @@
 namespace skiff::ingress {
 namespace {
 
-// Sockets that are there, memory, time, waiting.
+// System calls for existing sockets, memory, time and waiting.
 constexpr std::string_view kAllowed =
     "read write readv writev recvmsg sendmsg recvfrom sendto recvmmsg sendmmsg connect "
     "accept4 accept getsockopt setsockopt getsockname getpeername shutdown close fcntl ioctl "
@@ -53,7 +53,7 @@ sys::SeccompProfile profile() {
   out.rules.push_back(allow({"socket"}, {equals(0, AF_INET6)}));
   // For abort(). Without a user of its own, the proxy could otherwise signal the node.
   out.rules.push_back(allow({"tgkill"}, {equals(0, static_cast<std::uint64_t>(::getpid()))}));
-  // Memory is never code.
+  // Memory cannot be made executable.
   out.rules.push_back(allow({"mmap", "mprotect"}, {without(2, PROT_EXEC)}));
   // Libraries that open configuration files get an error instead of being killed.
   sys::SeccompRule missing = allow({"open", "openat", "openat2", "stat", "newfstatat", "statx",
@@ -64,7 +64,7 @@ sys::SeccompProfile profile() {
   return out;
 }
 
-Result<void> done(int result, const char* what) {
+Result<void> check_syscall(int result, const char* what) {
   if (result == 0) return {};
   return errno_error(result < 0 ? -result : result, what);
 }
@@ -73,24 +73,27 @@ Result<void> done(int result, const char* what) {
 
 Result<void> enter_sandbox(const std::function<void()>& start_threads) {
   sys::System& system = sys::real_system();
-  // Compiling the filter takes files; being ruled by it needs none.
+  // Compiling the filter needs file descriptors; loading it does not.
   SKIFF_TRY(const sys::SeccompProgram program, sys::compile_seccomp(profile()));
   // In a rootless cluster without enough subordinate IDs, UID 0 is an ordinary user of the host.
   const sys::UserRange users = sys::user_range();
   if (::geteuid() == 0 && (users.everybody || users.count > sys::kIngressProxyUid)) {
-    SKIFF_CHECK(done(system.set_groups(nullptr, 0), "failed to drop supplementary groups"));
-    SKIFF_CHECK(done(system.set_gid(sys::kIngressProxyUid), "failed to set the proxy's GID"));
-    SKIFF_CHECK(done(system.set_uid(sys::kIngressProxyUid), "failed to set the proxy's UID"));
+    SKIFF_CHECK(
+        check_syscall(system.set_groups(nullptr, 0), "failed to drop supplementary groups"));
+    SKIFF_CHECK(
+        check_syscall(system.set_gid(sys::kIngressProxyUid), "failed to set the proxy's GID"));
+    SKIFF_CHECK(
+        check_syscall(system.set_uid(sys::kIngressProxyUid), "failed to set the proxy's UID"));
   }
-  SKIFF_CHECK(done(system.set_capabilities(0, 0, 0), "failed to drop capabilities"));
-  SKIFF_CHECK(done(system.prctl(PR_SET_NO_NEW_PRIVS, 1, 0), "PR_SET_NO_NEW_PRIVS"));
-  SKIFF_CHECK(done(system.prctl(PR_SET_DUMPABLE, 0, 0), "PR_SET_DUMPABLE"));
+  SKIFF_CHECK(check_syscall(system.set_capabilities(0, 0, 0), "failed to drop capabilities"));
+  SKIFF_CHECK(check_syscall(system.prctl(PR_SET_NO_NEW_PRIVS, 1, 0), "PR_SET_NO_NEW_PRIVS"));
+  SKIFF_CHECK(check_syscall(system.prctl(PR_SET_DUMPABLE, 0, 0), "PR_SET_DUMPABLE"));
   start_threads();
   sock_fprog filter{};
   filter.len = static_cast<unsigned short>(program->size());
   filter.filter = reinterpret_cast<sock_filter*>(const_cast<std::uint64_t*>(program->data()));
-  return done(system.load_seccomp(filter, SECCOMP_FILTER_FLAG_TSYNC),
-              "failed to load the seccomp filter");
+  return check_syscall(system.load_seccomp(filter, SECCOMP_FILTER_FLAG_TSYNC),
+                       "failed to load the seccomp filter");
 }
 
 }  // namespace skiff::ingress

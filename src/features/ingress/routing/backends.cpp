@@ -53,14 +53,15 @@ EndpointPtr Backends::pick(const std::string& pool, const std::set<std::string>&
     return std::pair(&from[env_.random->below(from.size())],
                      &from[env_.random->below(from.size())]);
   };
-  const auto less_loaded = [](std::pair<const EndpointPtr*, const EndpointPtr*> two) {
-    return (*two.second)->active < (*two.first)->active ? *two.second : *two.first;
+  const auto less_loaded = [](std::pair<const EndpointPtr*, const EndpointPtr*> candidates) {
+    return (*candidates.second)->active < (*candidates.first)->active ? *candidates.second
+                                                                      : *candidates.first;
   };
   // Usually any endpoint will do, and the cost must not grow with the size of the pool.
   if (tried.empty()) {
-    const auto two = draw(found->second);
-    if ((*two.first)->ejected_until <= now && (*two.second)->ejected_until <= now)
-      return less_loaded(two);
+    const auto candidates = draw(found->second);
+    if ((*candidates.first)->ejected_until <= now && (*candidates.second)->ejected_until <= now)
+      return less_loaded(candidates);
   }
   std::vector<EndpointPtr> healthy, ejected;
   for (const EndpointPtr& endpoint : found->second) {

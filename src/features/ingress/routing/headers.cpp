@@ -186,8 +186,8 @@ std::string redirect_url(const http::Request& request, const Route& route) {
   if (port == 0 && to.scheme.empty()) port = request.connection->local_port;
   std::string url = scheme + "://";
   url += to.host.empty() ? host_name(request.headers.get("Host")) : to.host;
-  const std::uint16_t usual = scheme == "https" ? 443 : 80;
-  if (port != 0 && port != usual) url += ":" + std::to_string(port);
+  const std::uint16_t default_port = scheme == "https" ? 443 : 80;
+  if (port != 0 && port != default_port) url += ":" + std::to_string(port);
   const std::string path = normalize_path(request.path);
   url +=
       http::percent_encode(to.path ? apply_path_change(path, route, *to.path) : path, kKeptInPaths);

@@ -84,9 +84,9 @@ class GatewayController final : public controllers::LoopController {
 };
 
 Task<bool> GatewayController::is_served(client::Ref ref) const {
-  client::ListOptions one;
-  one.limit = 1;
-  const auto listed = co_await context_.client->list(std::move(ref), std::move(one));
+  client::ListOptions first_page;
+  first_page.limit = 1;
+  const auto listed = co_await context_.client->list(std::move(ref), std::move(first_page));
   co_return listed.has_value();
 }
 
@@ -119,13 +119,13 @@ Task<void> GatewayController::install_crds_and_run(TaskGroup* group) {
   constexpr Backoff kRetries(200ms, 1min);
   const std::vector<Document<Crd>> crds = gateway_crds();
   for (const Document<Crd>& crd : crds) {
-    Result<void> done = co_await install(crd);
-    for (Backoff backoff = kRetries; !done && !is_rejection(done.error());) {
+    Result<void> installed = co_await install(crd);
+    for (Backoff backoff = kRetries; !installed && !is_rejection(installed.error());) {
       co_await context_.env.clock->sleep_for(backoff.next());
-      done = co_await install(crd);
+      installed = co_await install(crd);
     }
-    if (!done) {
-      log::warn("controllers", "failed to install Gateway API CRD", {{"error", done.error()}});
+    if (!installed) {
+      log::warn("controllers", "failed to install Gateway API CRD", {{"error", installed.error()}});
     }
   }
   const std::vector<client::Ref> needed = {
@@ -147,7 +147,7 @@ Task<void> GatewayController::install_crds_and_run(TaskGroup* group) {
 
 GatewayInputs GatewayController::current_inputs() const {
   GatewayInputs inputs = informers_.inputs();
-  inputs.certificate_problem = [this](const NamespacedName& key) {
+  inputs.certificate_error = [this](const NamespacedName& key) {
     const auto found = certificate_errors_.find(key);
     return found == certificate_errors_.end() ? std::string() : found->second;
   };
