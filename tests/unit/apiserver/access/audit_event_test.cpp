@@ -64,7 +64,7 @@ TEST_CASE("one tenant cannot push another's events out of the webhook's buffer")
   request_by("jane");
   request_by("system:serviceaccount:flood:last");
   std::size_t all = 0, of_jane = 0;
-  for (std::vector<std::string> batch; !(batch = audit.sender()->take_batch()).empty();) {
+  for (std::vector<std::string> batch; !(batch = audit.webhook()->take_batch()).empty();) {
     all += batch.size();
     for (const std::string& event : batch) of_jane += event.find("jane") != std::string::npos;
   }
