@@ -85,19 +85,19 @@ class Clients {
   std::unique_ptr<client::HttpClient> http_;
 };
 
-using Story = Task<void> (*)(Client* client, std::string* notified);
+using Scenario = Task<void> (*)(Client* client, std::string* transcript);
 
-// Runs `story` in process and over HTTP, and checks that both transcripts are identical.
-std::string told_by_both(const registry::User& user, Story prepare, Story story) {
-  std::string notified[2];
+// Runs `scenario` in process and over HTTP, and checks that both transcripts are identical.
+std::string run_with_both_clients(const registry::User& user, Scenario prepare, Scenario scenario) {
+  std::string transcript[2];
   for (int i = 0; i < 2; ++i) {
     Clients clients(user);
     std::string ignored;
     if (prepare != nullptr) clients.run(prepare(&clients.master(), &ignored));
-    clients.run(story(i == 0 ? &clients.direct() : &clients.http(), &notified[i]));
+    clients.run(scenario(i == 0 ? &clients.direct() : &clients.http(), &transcript[i]));
   }
-  CHECK(notified[0] == notified[1]);
-  return notified[0];
+  CHECK(transcript[0] == transcript[1]);
+  return transcript[0];
 }
 
 Value config_map(std::string_view name, std::string_view value) {
@@ -110,40 +110,40 @@ Value changed_data(std::string_view value) {
   return Value::object({{"data", Value::object({{"k", value}})}});
 }
 
-void report(std::string& notified, const Result<api::ObjectPtr>& result) {
+void report(std::string& transcript, const Result<api::ObjectPtr>& result) {
   if (!result) {
-    notified += result.error().message + "\n";
+    transcript += result.error().message + "\n";
     return;
   }
-  notified += (*result)->name() + " " + api::to_json((**result)["data"]) + "\n";
+  transcript += (*result)->name() + " " + api::to_json((**result)["data"]) + "\n";
 }
 
-Task<void> one_by_one(Client* client, std::string* notified) {
+Task<void> single_writes(Client* client, std::string* transcript) {
   const client::Ref maps = resources::kConfigMaps.in("default");
   const client::Ref map = resources::kConfigMaps.at("default", "a");
-  report(*notified, co_await client->create(maps, config_map("a", "1")));
-  report(*notified, co_await client->create(maps, config_map("a", "2")));
-  report(*notified, co_await client->update(resources::kConfigMaps, config_map("a", "3")));
-  report(*notified, co_await client->patch(map, api::PatchType::merge, changed_data("4")));
-  report(*notified, co_await client->get(map));
-  client::DeleteOptions trial;
-  trial.dry_run = true;
-  const auto tried = co_await client->remove(map, trial);
-  *notified += tried ? "would be removed\n" : "kept\n";
-  client::DeleteOptions other;
-  other.uid = "another";
-  const auto kept = co_await client->remove(map, other);
-  *notified += kept ? "removed\n" : "kept\n";
+  report(*transcript, co_await client->create(maps, config_map("a", "1")));
+  report(*transcript, co_await client->create(maps, config_map("a", "2")));
+  report(*transcript, co_await client->update(resources::kConfigMaps, config_map("a", "3")));
+  report(*transcript, co_await client->patch(map, api::PatchType::merge, changed_data("4")));
+  report(*transcript, co_await client->get(map));
+  client::DeleteOptions dry_run;
+  dry_run.dry_run = true;
+  const auto dry_run_result = co_await client->remove(map, dry_run);
+  *transcript += dry_run_result ? "would be removed\n" : "kept\n";
+  client::DeleteOptions wrong_uid;
+  wrong_uid.uid = "another";
+  const auto kept = co_await client->remove(map, wrong_uid);
+  *transcript += kept ? "removed\n" : "kept\n";
   client::ListOptions options;
   options.field_selector = "metadata.name=a";
   const auto list = co_await client->list(maps, options);
-  *notified += std::to_string(list ? list->items.size() : 0) + " listed\n";
+  *transcript += std::to_string(list ? list->items.size() : 0) + " listed\n";
   const auto removed = co_await client->remove(map);
-  *notified += removed ? "removed\n" : "kept\n";
-  report(*notified, co_await client->get(map));
+  *transcript += removed ? "removed\n" : "kept\n";
+  report(*transcript, co_await client->get(map));
 }
 
-Task<void> batches(Client* client, std::string* notified) {
+Task<void> batches(Client* client, std::string* transcript) {
   std::vector<Write> writes;
   for (int i = 0; i < 40; ++i) {
     for (const char* name : {"a", "b", "c"}) {
@@ -161,14 +161,14 @@ Task<void> batches(Client* client, std::string* notified) {
   writes.push_back(std::move(last));
   const auto results = co_await client->batch(std::move(writes));
   for (const auto& result : results) {
-    if (!result) report(*notified, result);
+    if (!result) report(*transcript, result);
   }
   for (const char* name : {"a", "b", "c"}) {
-    report(*notified, co_await client->get(resources::kConfigMaps.at("default", name)));
+    report(*transcript, co_await client->get(resources::kConfigMaps.at("default", name)));
   }
 }
 
-Task<void> watched(Client* client, std::string* notified) {
+Task<void> watch_events(Client* client, std::string* transcript) {
   const client::Ref maps = resources::kConfigMaps.in("default");
   client::ListOptions options;
   options.field_selector = "metadata.name=a";
@@ -183,14 +183,14 @@ Task<void> watched(Client* client, std::string* notified) {
     const auto events = co_await (*stream)->next();
     for (const client::WatchEvent& e : *events) {
       if (e.type == client::WatchEvent::Type::bookmark) continue;
-      *notified += std::to_string(static_cast<int>(e.type)) + " " + e.object->name() + " " +
-                   api::to_json((*e.object)["data"]) + "\n";
+      *transcript += std::to_string(static_cast<int>(e.type)) + " " + e.object->name() + " " +
+                     api::to_json((*e.object)["data"]) + "\n";
       ++seen;
     }
   }
 }
 
-Task<void> two_nodes(Client* client, std::string* /*told*/) {
+Task<void> two_nodes(Client* client, std::string* /*transcript*/) {
   for (const char* name : {"a", "b"}) {
     Value node = Value::object({{"metadata", Value::object({{"name", name}})}});
     co_await client->create(resources::kNodes, std::move(node));
@@ -200,24 +200,24 @@ Task<void> two_nodes(Client* client, std::string* /*told*/) {
   co_await client->create(resources::kSecrets.in("default"), std::move(secret));
 }
 
-Task<void> as_node_a(Client* client, std::string* notified) {
+Task<void> as_node_a(Client* client, std::string* transcript) {
   Value labels = Value::object({{"metadata", Value::object({{"labels", Value::object()}})}});
   labels.member("metadata").member("labels").set("zone", "z");
   for (const char* name : {"a", "b"}) {
-    report(*notified, co_await client->patch(resources::kNodes.at("", name), api::PatchType::merge,
-                                             Value(labels)));
+    report(*transcript, co_await client->patch(resources::kNodes.at("", name),
+                                               api::PatchType::merge, Value(labels)));
   }
-  report(*notified, co_await client->get(resources::kSecrets.at("default", "secret")));
+  report(*transcript, co_await client->get(resources::kSecrets.at("default", "secret")));
   const auto all = co_await client->list(resources::kSecrets, client::ListOptions());
-  *notified += all ? "every secret is listed\n" : all.error().message + "\n";
-  report(*notified,
+  *transcript += all ? "every secret is listed\n" : all.error().message + "\n";
+  report(*transcript,
          co_await client->create(resources::kConfigMaps.in("default"), config_map("a", "1")));
 }
 
 }  // namespace
 
 TEST_CASE("a component's individual writes") {
-  CHECK(told_by_both(registry::master_user("test"), nullptr, one_by_one) ==
+  CHECK(run_with_both_clients(registry::master_user("test"), nullptr, single_writes) ==
         R"(a {"k":"1"}
 configmaps "a" already exists
 a {"k":"3"}
@@ -232,21 +232,22 @@ configmaps "a" not found
 }
 
 TEST_CASE("a batch keeps the order of writes to one object") {
-  CHECK(told_by_both(registry::master_user("test"), nullptr, batches) == R"(a {"k":"39"}
+  CHECK(run_with_both_clients(registry::master_user("test"), nullptr, batches) == R"(a {"k":"39"}
 configmaps "b" not found
 c {"k":"39"}
 )");
 }
 
 TEST_CASE("a watch delivers events in order") {
-  CHECK(told_by_both(registry::master_user("test"), nullptr, watched) == R"(0 a {"k":"1"}
+  CHECK(run_with_both_clients(registry::master_user("test"), nullptr, watch_events) ==
+        R"(0 a {"k":"1"}
 1 a {"k":"2"}
 2 a {"k":"2"}
 )");
 }
 
 TEST_CASE("a node has the same permissions in process and over HTTP") {
-  CHECK(told_by_both(registry::node_user("a"), two_nodes, as_node_a) ==
+  CHECK(run_with_both_clients(registry::node_user("a"), two_nodes, as_node_a) ==
         R"(a null
 nodes "b" is forbidden: User "system:node:a" cannot patch resource "nodes" in API group "" at the cluster scope
 secrets "secret" is forbidden: User "system:node:a" cannot get resource "secrets" in API group "" in the namespace "default"

@@ -62,7 +62,7 @@ const char* const kTypes[] = {
     "application/strategic-merge-patch+json",
 };
 
-std::string damage(std::string text, Random& random) {
+std::string mutate(std::string text, Random& random) {
   static const std::string_view pieces[] = {"null", "{}",   "[]", "\"\"", "-1",   "1e400", "{",
                                             "]",    "\\u0", ":",  ",",    "\xff", "true",  "0"};
   const std::uint64_t times = random.below(4);
@@ -95,16 +95,16 @@ TEST_CASE("malformed requests get a response") {
   SeededRandom random(11);
   for (int i = 0; i < kRounds; ++i) {
     Call call = kSamples[random.below(std::size(kSamples))];
-    call.body = damage(std::move(call.body), random);
+    call.body = mutate(std::move(call.body), random);
     call.headers.add("Content-Type", kTypes[random.below(std::size(kTypes))]);
     if (random.below(3) == 0) {
-      // Percent escapes must stay whole: refusing broken ones is the HTTP server's business.
-      std::string target = damage(call.target, random);
-      const auto request = target.find('?');
-      const bool whole = http::percent_decode(target.substr(0, request)).has_value() &&
-                         (request == std::string::npos ||
-                          http::Query::parse(target.substr(request + 1)).has_value());
-      if (whole && target.find("watch") == std::string::npos && target.starts_with("/")) {
+      // Percent escapes must stay valid: the HTTP server rejects the others.
+      std::string target = mutate(call.target, random);
+      const auto query_start = target.find('?');
+      const bool well_formed = http::percent_decode(target.substr(0, query_start)).has_value() &&
+                               (query_start == std::string::npos ||
+                                http::Query::parse(target.substr(query_start + 1)).has_value());
+      if (well_formed && target.find("watch") == std::string::npos && target.starts_with("/")) {
         call.target = std::move(target);
       }
     }
@@ -112,7 +112,7 @@ TEST_CASE("malformed requests get a response") {
     const Recorder response = cluster.send_request(std::move(call));
     INFO(response.body.substr(0, 500));
     REQUIRE(response.status >= 200);
-    // 504: a revision still to come.
+    // 504: a future revision.
     REQUIRE((response.status < 500 || response.status == 504));
   }
   CHECK(cluster.get("/api/v1/namespaces/default").status == 200);

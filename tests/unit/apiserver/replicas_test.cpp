@@ -9,12 +9,12 @@
 namespace skiff::test {
 namespace {
 
-const std::string kSpace = "/api/v1/namespaces/default";
-const std::string kMaps = kSpace + "/configmaps";
-const std::string kPods = kSpace + "/pods";
-const std::string kQuotas = kSpace + "/resourcequotas";
-const std::string kAccounts = kSpace + "/serviceaccounts";
-const std::string kGrants = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
+const std::string kNamespace = "/api/v1/namespaces/default";
+const std::string kMaps = kNamespace + "/configmaps";
+const std::string kPods = kNamespace + "/pods";
+const std::string kQuotas = kNamespace + "/resourcequotas";
+const std::string kAccounts = kNamespace + "/serviceaccounts";
+const std::string kRoleBindings = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
 const std::string kBudgets = "/apis/policy/v1/namespaces/default/poddisruptionbudgets";
 const std::string kCrds = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const std::string kWidgets = "/apis/example.com/v1/namespaces/default/widgets";
@@ -29,7 +29,7 @@ std::string pod(const std::string& name) {
   return named(name, R"("spec":{"nodeName":"n","containers":[{"name":"c","image":"x"}]})");
 }
 
-std::string grant(const std::string& subject) {
+std::string role_binding(const std::string& subject) {
   return named("grant", R"("roleRef":{"kind":"ClusterRole","name":"cluster-admin"},"subjects":[)" +
                             subject + "]");
 }
@@ -39,8 +39,8 @@ const std::string kJane = R"({"kind":"User","name":"jane"})";
 
 api::Value json(const Recorder& response) { return api::parse_json(response.body).value(); }
 
-// On the leader.
-Recorder must(Replicas& r, std::string method, std::string path, std::string body = "") {
+// Requires that the request succeeds.
+Recorder send_to_leader(Replicas& r, std::string method, std::string path, std::string body = "") {
   Recorder response =
       r.send(0, Replicas::call(std::move(method), std::move(path), std::move(body)));
   INFO(response.body);
@@ -49,16 +49,17 @@ Recorder must(Replicas& r, std::string method, std::string path, std::string bod
 }
 
 void make_running_pod(Replicas& r, const std::string& name) {
-  must(r, "POST", kPods, pod(name));
-  must(r, "PATCH", kPods + "/" + name + "/status",
-       R"({"status":{"phase":"Running","conditions":[{"type":"Ready","status":"True"}]}})");
+  send_to_leader(r, "POST", kPods, pod(name));
+  send_to_leader(
+      r, "PATCH", kPods + "/" + name + "/status",
+      R"({"status":{"phase":"Running","conditions":[{"type":"Ready","status":"True"}]}})");
 }
 
 void make_budget(Replicas& r, int allowed) {
-  must(r, "POST", kBudgets, named("b", R"("spec":{"minAvailable":2,"selector":{}})"));
-  must(r, "PATCH", kBudgets + "/b/status",
-       R"({"status":{"observedGeneration":1,"disruptionsAllowed":)" + std::to_string(allowed) +
-           "}}");
+  send_to_leader(r, "POST", kBudgets, named("b", R"("spec":{"minAvailable":2,"selector":{}})"));
+  send_to_leader(r, "PATCH", kBudgets + "/b/status",
+                 R"({"status":{"observedGeneration":1,"disruptionsAllowed":)" +
+                     std::to_string(allowed) + "}}");
 }
 
 std::string widget_versions(const std::string& properties) {
@@ -68,25 +69,27 @@ std::string widget_versions(const std::string& properties) {
 }
 
 void make_widgets(Replicas& r) {
-  must(r, "POST", kCrds,
-       named("widgets.example.com",
-             R"("spec":{"group":"example.com",
+  send_to_leader(r, "POST", kCrds,
+                 named("widgets.example.com",
+                       R"("spec":{"group":"example.com",
       "scope":"Namespaced","names":{"plural":"widgets","kind":"Widget"},)" +
-                 widget_versions(R"("size":{"type":"integer","maximum":1})") + "}"));
-  must(r, "PATCH", kCrds + "/widgets.example.com/status", R"({"status":{
+                           widget_versions(R"("size":{"type":"integer","maximum":1})") + "}"));
+  send_to_leader(r, "PATCH", kCrds + "/widgets.example.com/status", R"({"status":{
       "acceptedNames":{"plural":"widgets","kind":"Widget"},
       "conditions":[{"type":"Established","status":"True"}]}})");
 }
 
 std::string token_of_new_account(Replicas& r) {
-  must(r, "POST", kAccounts, named("s"));
-  must(r, "POST", kGrants, grant(R"({"kind":"ServiceAccount","name":"s","namespace":"default"})"));
-  return json(must(r, "POST", kAccounts + "/s/token", R"({"spec":{}})"))["status"]["token"]
+  send_to_leader(r, "POST", kAccounts, named("s"));
+  send_to_leader(r, "POST", kRoleBindings,
+                 role_binding(R"({"kind":"ServiceAccount","name":"s","namespace":"default"})"));
+  return json(
+             send_to_leader(r, "POST", kAccounts + "/s/token", R"({"spec":{}})"))["status"]["token"]
       .as_string();
 }
 
-// Posts to all servers at once, and counts the statuses.
-std::map<int, int> at_once(Replicas& r, const std::vector<Call>& calls) {
+// Spreads the calls over all servers, and counts the statuses.
+std::map<int, int> send_concurrently(Replicas& r, const std::vector<Call>& calls) {
   std::vector<Recorder> responses(calls.size());
   TaskGroup group(r.env.executor);
   for (std::size_t i = 0; i < calls.size(); ++i) {
@@ -105,7 +108,7 @@ std::size_t keys_below(Replicas& r, std::string_view prefix) {
 TEST_CASE("a lagging server answers writes as the leader would") {
   Replicas r;
   const std::string one = kMaps + "/c";
-  must(r, "POST", kMaps, named("c", data("old")));
+  send_to_leader(r, "POST", kMaps, named("c", data("old")));
   SECTION("delete") { CHECK(r.status(1, "DELETE", one) == 200); }
   SECTION("update") { CHECK(r.status(1, "PUT", one, named("c", data("new"))) == 200); }
   SECTION("dry run") { CHECK(r.status(1, "POST", kMaps + "?dryRun=All", named("c")) == 409); }
@@ -115,40 +118,42 @@ TEST_CASE("a lagging server answers writes as the leader would") {
   }
   SECTION("a patch that changes nothing in the outdated copy") {
     r.replicate();
-    must(r, "PATCH", one, "{" + data("new") + "}");
+    send_to_leader(r, "PATCH", one, "{" + data("new") + "}");
     CHECK(r.status(1, "PATCH", one, "{" + data("old") + "}") == 200);
-    CHECK(json(must(r, "GET", one))["data"]["v"].as_string() == "old");
+    CHECK(json(send_to_leader(r, "GET", one))["data"]["v"].as_string() == "old");
   }
   SECTION("a precondition that only the newest version meets") {
     r.replicate();
-    CHECK(r.status(1, "PUT", one, must(r, "PATCH", one, "{" + data("new") + "}").body) == 200);
+    CHECK(r.status(1, "PUT", one, send_to_leader(r, "PATCH", one, "{" + data("new") + "}").body) ==
+          200);
   }
   SECTION("an apply to an object that was just deleted") {
     r.replicate();
-    must(r, "DELETE", one);
+    send_to_leader(r, "DELETE", one);
     Call apply = Replicas::call("PATCH", one + "?fieldManager=m&force=true");
     apply.body = named("c", R"("apiVersion":"v1","kind":"ConfigMap",)" + data("new"));
     apply.headers.add("Content-Type", "application/apply-patch+yaml");
     CHECK(r.send(1, apply).status == 201);
   }
   SECTION("a node port that was just released") {
-    must(r, "POST", kSpace + "/services", named("one", kNodePort));
+    send_to_leader(r, "POST", kNamespace + "/services", named("one", kNodePort));
     r.replicate();
-    must(r, "DELETE", kSpace + "/services/one");
-    CHECK(r.status(1, "POST", kSpace + "/services", named("two", kNodePort)) == 201);
+    send_to_leader(r, "DELETE", kNamespace + "/services/one");
+    CHECK(r.status(1, "POST", kNamespace + "/services", named("two", kNodePort)) == 201);
   }
   SECTION("the next page of a list") {
-    must(r, "POST", kMaps, named("d"));
+    send_to_leader(r, "POST", kMaps, named("d"));
     const std::string token =
-        json(must(r, "GET", kMaps + "?limit=1"))["metadata"]["continue"].as_string();
+        json(send_to_leader(r, "GET", kMaps + "?limit=1"))["metadata"]["continue"].as_string();
     CHECK(r.status(1, "GET", kMaps + "?limit=1&continue=" + token) == 200);
   }
 }
 
 TEST_CASE("a lagging server finds the objects of subresources") {
   Replicas r;
-  must(r, "POST", kAccounts, named("default"));
-  must(r, "POST", kPods, named("p", R"("spec":{"containers":[{"name":"c","image":"x"}]})"));
+  send_to_leader(r, "POST", kAccounts, named("default"));
+  send_to_leader(r, "POST", kPods,
+                 named("p", R"("spec":{"containers":[{"name":"c","image":"x"}]})"));
   const std::string p = kPods + "/p";
   SECTION("token") {
     CHECK(r.status(1, "POST", kAccounts + "/default/token", R"({"spec":{}})") == 201);
@@ -168,7 +173,7 @@ TEST_CASE("a lagging server finds the objects of subresources") {
 
 TEST_CASE("a lagging server authenticates and authorizes as the leader would") {
   Replicas r;
-  must(r, "POST", kMaps, named("c"));
+  send_to_leader(r, "POST", kMaps, named("c"));
   SECTION("a new token") {
     const std::string token = token_of_new_account(r);
     CHECK(r.status(1, "POST", kMaps, named("d"), token) == 201);
@@ -177,12 +182,12 @@ TEST_CASE("a lagging server authenticates and authorizes as the leader would") {
   SECTION("a revoked token") {
     const std::string token = token_of_new_account(r);
     r.replicate();
-    must(r, "DELETE", kAccounts + "/s");
+    send_to_leader(r, "DELETE", kAccounts + "/s");
     CHECK(r.status(1, "GET", kMaps + "?resourceVersion=0", "", token) == 401);
     CHECK(r.status(2, "PATCH", kMaps + "/c", "{}", token) == 401);  // would return the object
   }
   SECTION("a new role") {
-    must(r, "POST", kGrants, grant(kJane));
+    send_to_leader(r, "POST", kRoleBindings, role_binding(kJane));
     CHECK(r.status(1, "POST", kMaps, named("d"), "jane") == 201);
     const Call review =
         Replicas::call("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews",
@@ -190,7 +195,7 @@ TEST_CASE("a lagging server authenticates and authorizes as the leader would") {
     CHECK(json(r.send(2, review, "jane"))["status"]["allowed"].as_bool());
   }
   SECTION("a new role, in process") {
-    must(r, "POST", kGrants, grant(kJane));
+    send_to_leader(r, "POST", kRoleBindings, role_binding(kJane));
     registry::DirectClient jane(r.registry(1), registry::component_user("jane"));
     r.run([](client::Client* client) -> Task<void> {
       const client::Ref ref = client::resources::kConfigMaps.at("default", "c");
@@ -210,57 +215,59 @@ TEST_CASE("a lagging server uses the current CRD") {
   }
   SECTION("a new schema") {
     r.replicate();
-    must(r, "PATCH", kCrds + "/widgets.example.com",
-         R"({"spec":{)" +
-             widget_versions(R"("size":{"type":"integer"},"color":{"type":"string"})") + "}}");
+    send_to_leader(r, "PATCH", kCrds + "/widgets.example.com",
+                   R"({"spec":{)" +
+                       widget_versions(R"("size":{"type":"integer"},"color":{"type":"string"})") +
+                       "}}");
     const Call create = Replicas::call("POST", kWidgets, named("w", type + R"("color":"red")"));
     CHECK(json(r.send(1, create))["color"].as_string() == "red");
     CHECK(r.status(2, "POST", kWidgets, named("large", type + R"("size":2)")) == 201);
   }
   SECTION("one that is being deleted") {
     r.replicate();
-    must(r, "DELETE", kCrds + "/widgets.example.com");
+    send_to_leader(r, "DELETE", kCrds + "/widgets.example.com");
     CHECK(r.status(1, "POST", kWidgets, named("w", type + R"("size":1)")) == 405);
   }
 }
 
 TEST_CASE("a lagging server applies limits that it has not seen yet") {
   Replicas r;
-  must(r, "POST", kAccounts, named("default"));
-  must(r, "POST", "/api/v1/namespaces", named("other"));
+  send_to_leader(r, "POST", kAccounts, named("default"));
+  send_to_leader(r, "POST", "/api/v1/namespaces", named("other"));
   make_running_pod(r, "running");
   r.replicate();
   SECTION("a deleted namespace") {
-    must(r, "DELETE", "/api/v1/namespaces/other");
+    send_to_leader(r, "DELETE", "/api/v1/namespaces/other");
     CHECK(r.status(1, "POST", "/api/v1/namespaces/other/configmaps", named("c")) == 403);
   }
   SECTION("Pod Security") {
-    must(r, "PATCH", kSpace,
-         R"({"metadata":{"labels":{"pod-security.kubernetes.io/enforce":"restricted"}}})");
+    send_to_leader(
+        r, "PATCH", kNamespace,
+        R"({"metadata":{"labels":{"pod-security.kubernetes.io/enforce":"restricted"}}})");
     CHECK(r.status(1, "POST", kPods, pod("p")) == 403);
   }
   SECTION("a quota") {
-    must(r, "POST", kQuotas, named("q", R"("spec":{"hard":{"pods":"2"}})"));
+    send_to_leader(r, "POST", kQuotas, named("q", R"("spec":{"hard":{"pods":"2"}})"));
     CHECK(r.status(2, "POST", kPods, pod("fits")) == 201);
     r.replicate();
-    must(r, "PATCH", kQuotas + "/q", R"({"spec":{"hard":{"pods":"3"}}})");
+    send_to_leader(r, "PATCH", kQuotas + "/q", R"({"spec":{"hard":{"pods":"3"}}})");
     CHECK(r.status(1, "POST", kPods, pod("raised")) == 201);
     CHECK(r.status(2, "POST", kPods, pod("p")) == 403);
   }
   SECTION("a first quota") {
-    must(r, "POST", kQuotas, named("q", R"("spec":{"hard":{"pods":"1"}})"));
+    send_to_leader(r, "POST", kQuotas, named("q", R"("spec":{"hard":{"pods":"1"}})"));
     CHECK(r.status(1, "POST", kPods, pod("p")) == 403);
   }
   SECTION("a first LimitRange") {
-    must(r, "POST", kSpace + "/limitranges",
-         named("l", R"("spec":{"limits":[{"type":"Pod","max":{"cpu":"1"}}]})"));
+    send_to_leader(r, "POST", kNamespace + "/limitranges",
+                   named("l", R"("spec":{"limits":[{"type":"Pod","max":{"cpu":"1"}}]})"));
     CHECK(r.status(1, "POST", kPods, pod("p")) == 403);
   }
   SECTION("an IPAddress") {
-    must(r, "POST", "/apis/networking.k8s.io/v1/ipaddresses",
-         named("10.96.0.77", R"("spec":{"parentRef":{"resource":"things","name":"t"}})"));
+    send_to_leader(r, "POST", "/apis/networking.k8s.io/v1/ipaddresses",
+                   named("10.96.0.77", R"("spec":{"parentRef":{"resource":"things","name":"t"}})"));
     const std::string spec = R"("spec":{"clusterIP":"10.96.0.77","ports":[{"port":80}]})";
-    CHECK(r.status(1, "POST", kSpace + "/services", named("s", spec)) == 422);
+    CHECK(r.status(1, "POST", kNamespace + "/services", named("s", spec)) == 422);
   }
   SECTION("a disruption budget") {
     make_budget(r, 0);
@@ -278,21 +285,21 @@ TEST_CASE("successful writes pass no read barrier, and concurrent reads share th
   CHECK(r.shared->barriers == 0);
   CHECK(r.status(1, "GET", kMaps) == 200);
   CHECK(r.shared->barriers == 1);
-  CHECK(at_once(r, std::vector<Call>(60, Replicas::call("GET", kMaps)))[200] == 60);
+  CHECK(send_concurrently(r, std::vector<Call>(60, Replicas::call("GET", kMaps)))[200] == 60);
   CHECK(r.shared->barriers < 30);
 }
 
 TEST_CASE("quotas and disruption budgets hold across servers") {
   Replicas r(GENERATE(range(1U, 9U)));
-  must(r, "POST", kAccounts, named("default"));
+  send_to_leader(r, "POST", kAccounts, named("default"));
   for (const char* name : {"a", "b", "c"}) make_running_pod(r, name);
-  must(r, "POST", kQuotas, named("q", R"("spec":{"hard":{"pods":"8"}})"));
+  send_to_leader(r, "POST", kQuotas, named("q", R"("spec":{"hard":{"pods":"8"}})"));
   make_budget(r, 1);
   r.replicate();
   std::vector<Call> calls;
   for (int i = 0; i < 24; ++i)
     calls.push_back(Replicas::call("POST", kPods, pod("p" + std::to_string(i))));
-  CHECK(at_once(r, calls) == std::map<int, int>{{201, 5}, {403, 19}});
+  CHECK(send_concurrently(r, calls) == std::map<int, int>{{201, 5}, {403, 19}});
   CHECK(keys_below(r, "/core/pods/") == 8);
   CHECK(keys_below(r, "/skiff/quota-reservations/") == 0);
 
@@ -300,8 +307,8 @@ TEST_CASE("quotas and disruption budgets hold across servers") {
   for (const std::string name : {"a", "b", "c"}) {
     calls.push_back(Replicas::call("POST", kPods + "/" + name + "/eviction", named(name)));
   }
-  CHECK(at_once(r, calls) == std::map<int, int>{{201, 1}, {429, 2}});
-  const api::Value pods = json(must(r, "GET", kPods));
+  CHECK(send_concurrently(r, calls) == std::map<int, int>{{201, 1}, {429, 2}});
+  const api::Value pods = json(send_to_leader(r, "GET", kPods));
   CHECK(std::ranges::count_if(pods["items"].items(), [](const api::Value& p) {
           return p["metadata"].has("deletionTimestamp");
         }) == 1);
@@ -309,7 +316,7 @@ TEST_CASE("quotas and disruption budgets hold across servers") {
 
 TEST_CASE("the quota reservation of a server that is cut off is taken over") {
   Replicas r;
-  must(r, "POST", kQuotas, named("q", R"("spec":{"hard":{"configmaps":"1"}})"));
+  send_to_leader(r, "POST", kQuotas, named("q", R"("spec":{"hard":{"configmaps":"1"}})"));
   r.replicate();
   Recorder interrupted;
   TaskGroup group(r.env.executor);
@@ -365,7 +372,7 @@ TEST_CASE("random requests to lagging servers match a single map") {
 TEST_CASE("without a quorum, only a request for the local copy gets it") {
   Replicas r;
   const std::string one = kMaps + "/c";
-  must(r, "POST", kMaps, named("c"));
+  send_to_leader(r, "POST", kMaps, named("c"));
   const std::string token = token_of_new_account(r);
   Call allow_stale = Replicas::call("GET", one);
   allow_stale.headers.add("Skiff-Allow-Stale", "true");
@@ -374,7 +381,7 @@ TEST_CASE("without a quorum, only a request for the local copy gets it") {
   CHECK_FALSE(current.headers.has("Skiff-Stale"));
 
   r.log(1).cut = true;
-  must(r, "DELETE", kAccounts + "/s");
+  send_to_leader(r, "DELETE", kAccounts + "/s");
   for (const std::string& path : {one, kMaps, kMaps + "?watch=1", kPods + "/p/log", kWidgets}) {
     INFO(path);
     CHECK(r.status(1, "GET", path) == 503);
@@ -444,7 +451,7 @@ TEST_CASE("a server without a leader ends its watches and refuses to resume them
 
 TEST_CASE("writes without a quorum fail at once") {
   Replicas r;
-  must(r, "POST", kMaps, named("c"));
+  send_to_leader(r, "POST", kMaps, named("c"));
   r.replicate();
   r.log(1).cut = true;
   const store::Revision revision = r.store(0).revision();
@@ -462,7 +469,7 @@ TEST_CASE("writes without a quorum fail at once") {
   CHECK(r.status(1, "DELETE", kMaps + "/c") == 200);
 }
 
-// Holds each write in validating admission, after ResourceQuota, until `open` is set.
+// Holds each write in validating admission, after ResourceQuota, until `released` is set.
 class SlowAdmission final : public registry::Admission, public registry::AdmissionPlugin {
  public:
   explicit SlowAdmission(Clock& clock) : clock_(clock) {}
@@ -481,13 +488,13 @@ class SlowAdmission final : public registry::Admission, public registry::Admissi
   }
   Task<Result<void>> validate_async(const registry::AdmissionRequest*) override {
     ++calls;
-    while (!open) co_await clock_.sleep_for(1s);
-    co_return verdict;
+    while (!released) co_await clock_.sleep_for(1s);
+    co_return result;
   }
 
-  bool open = false;
+  bool released = false;
   int calls = 0;
-  Result<void> verdict;
+  Result<void> result;
 
  private:
   Clock& clock_;
@@ -496,12 +503,12 @@ class SlowAdmission final : public registry::Admission, public registry::Admissi
 TEST_CASE("a webhook that refuses is asked again only if the server was behind") {
   Replicas r;
   SlowAdmission admission(r.clock);
-  admission.open = true;
-  admission.verdict = Error{Code::forbidden, "refused"};
+  admission.released = true;
+  admission.result = Error{Code::forbidden, "refused"};
   r.registry(1).set_admission(&admission);
   CHECK(r.status(1, "POST", kMaps, named("c")) == 403);
   CHECK(admission.calls == 1);
-  must(r, "POST", kMaps, named("d"));
+  send_to_leader(r, "POST", kMaps, named("d"));
   CHECK(r.status(1, "POST", kMaps, named("c")) == 403);
   CHECK(admission.calls == 3);
 }
@@ -521,7 +528,7 @@ Task<void> create_service(client::Client* client, std::optional<Code>* error) {
 
 TEST_CASE("a write that is cancelled or deposed leaves nothing reserved") {
   Replicas r;
-  must(r, "POST", kQuotas, named("q", R"("spec":{"hard":{"services.nodeports":"1"}})"));
+  send_to_leader(r, "POST", kQuotas, named("q", R"("spec":{"hard":{"services.nodeports":"1"}})"));
   r.replicate();
   SlowAdmission admission(r.clock);
   r.registry(1).set_admission(&admission);
@@ -539,23 +546,23 @@ TEST_CASE("a write that is cancelled or deposed leaves nothing reserved") {
   }
   SECTION("deposed during admission") {
     leadership->held = false;
-    admission.open = true;
+    admission.released = true;
     r.run(group.join());
     CHECK(error == Code::unavailable);
   }
   SECTION("cancelled during its commit, which is completed") {
-    admission.open = true;
+    admission.released = true;
     r.clock.run_for(r.io, 1s);
     REQUIRE(keys_below(r, "/skiff/quota-reservations/") == 1);
     group.cancel();
     r.run(group.join());
     r.run(r.clock.sleep_for(1s));
-    must(r, "DELETE", kSpace + "/services/first");
+    send_to_leader(r, "DELETE", kNamespace + "/services/first");
   }
-  admission.open = true;
+  admission.released = true;
   CHECK(keys_below(r, "/core/services/default/first") == 0);
   CHECK(keys_below(r, "/skiff/quota-reservations/") == 0);
-  CHECK(r.status(1, "POST", kSpace + "/services", named("second", kNodePort)) == 201);
+  CHECK(r.status(1, "POST", kNamespace + "/services", named("second", kNodePort)) == 201);
 }
 
 }  // namespace

@@ -31,25 +31,25 @@ inline std::string trim_line(const std::string& text) {
 // metadata.annotations["a.b/c"], items[0].spec
 inline const api::Value& at_path(const api::Value& root, std::string_view path) {
   static const api::Value none;
-  const api::Value* here = &root;
-  while (!path.empty() && here) {
+  const api::Value* current = &root;
+  while (!path.empty() && current) {
     if (path.front() == '.') path.remove_prefix(1);
     if (path.starts_with("[\"")) {
       const auto end = path.find("\"]");
-      here = here->find(path.substr(2, end - 2));
+      current = current->find(path.substr(2, end - 2));
       path.remove_prefix(end + 2);
     } else if (path.front() == '[') {
       const auto end = path.find(']');
       const std::size_t index = std::stoul(std::string(path.substr(1, end - 1)));
-      here = index < here->size() ? &here->items()[index] : nullptr;
+      current = index < current->size() ? &current->items()[index] : nullptr;
       path.remove_prefix(end + 1);
     } else {
       const auto end = path.find_first_of(".[");
-      here = here->find(path.substr(0, end));
+      current = current->find(path.substr(0, end));
       path.remove_prefix(end == std::string_view::npos ? path.size() : end);
     }
   }
-  return here ? *here : none;
+  return current ? *current : none;
 }
 
 class Script {
@@ -75,9 +75,9 @@ class Script {
 
  private:
   bool next(std::string& line) {
-    if (!held_.empty()) {
-      line = std::move(held_);
-      held_.clear();
+    if (!lookahead_.empty()) {
+      line = std::move(lookahead_);
+      lookahead_.clear();
       return true;
     }
     while (std::getline(in_, line)) {
@@ -88,7 +88,7 @@ class Script {
     return false;
   }
   std::string substitute(std::string line) const {
-    for (const auto& [name, value] : names_) {
+    for (const auto& [name, value] : variables_) {
       for (auto at = line.find("$" + name); at != std::string::npos; at = line.find("$" + name)) {
         line.replace(at, name.size() + 1, value);
       }
@@ -123,7 +123,7 @@ class Script {
     const api::Value document = parsed ? *parsed : api::Value(response.body);
     while (next(line)) {
       if (std::string_view(">@+").find(line[0]) != std::string_view::npos && line[1] == ' ') {
-        held_ = line;
+        lookahead_ = line;
         return;
       }
       expect(document, response, line);
@@ -151,7 +151,7 @@ class Script {
     } else if (rest.starts_with("# ")) {
       CHECK(have.size() == std::stoul(rest.substr(2)));
     } else if (rest.starts_with("-> ")) {
-      names_[rest.substr(3)] = have.is_string() ? have.as_string() : api::to_json(have);
+      variables_[rest.substr(3)] = have.is_string() ? have.as_string() : api::to_json(have);
     } else {
       FAIL("unknown expectation");
     }
@@ -164,9 +164,9 @@ class Script {
   Cluster cluster_;
   std::ifstream in_;
   int line_ = 0;
-  std::string held_;
+  std::string lookahead_;
   std::string user_ = "admin";
-  std::map<std::string, std::string, std::greater<>> names_;  // $rv2 before $rv
+  std::map<std::string, std::string, std::greater<>> variables_;  // $rv2 before $rv
   api::Value body_;
 };
 

@@ -72,7 +72,7 @@ TEST_CASE("two permitted patches cannot combine into an RBAC escalation") {
   create(kRoles, R"({"metadata":{"name":"shared"},"rules":[
       {"apiGroups":[""],"resources":["pods"],"verbs":["get"]}]})");
 
-  // Both are worked out before either is committed.
+  // Both are admitted before either is committed.
   Recorder one;
   Recorder two;
   TaskGroup both(c.io().get_executor());

@@ -52,12 +52,12 @@ TEST_CASE("a mismatched key and certificate are reissued") {
   const Directory directory;
   const process::ServerOptions options = options_in(directory);
   const Identity first = load(loop, options);
-  // A renewal that was cut short: the key is the new one, the certificate the old.
+  // An interrupted renewal: the key is the new one, the certificate the old.
   SeededRandom other(9);
   const std::string key = pki::PrivateKey::generate(other).to_pem();
   REQUIRE(ok(files::write_private(directory.path + "/pki/server.key", key)));
-  const Identity mended = load(loop, options);
-  CHECK(serial(mended.server) != serial(first.server));
+  const Identity reissued = load(loop, options);
+  CHECK(serial(reissued.server) != serial(first.server));
   std::filesystem::remove(directory.path + "/pki/admin.crt");
   CHECK(serial(load(loop, options).admin) != serial(first.admin));
   // The CA is not regenerated, because that would invalidate the certificates it issued.

@@ -36,9 +36,9 @@ store::ItemPtr put(Loop& loop, store::Store& store, const std::string& key) {
   op.attributes = {{"metadata.name", "s"}};
   std::vector<store::Op> ops;
   ops.push_back(std::move(op));
-  auto verdicts = finish(loop, store.commit(std::move(ops)));
-  REQUIRE(ok(verdicts.front()));
-  return *verdicts.front();
+  auto results = finish(loop, store.commit(std::move(ops)));
+  REQUIRE(ok(results.front()));
+  return *results.front();
 }
 
 void close(Loop& loop, store::Store& store) { CHECK(ok(finish(loop, store.close()))); }
@@ -116,9 +116,9 @@ TEST_CASE("touching an object changes nothing but its revision") {
   const store::ItemPtr before = put(loop, *store, "/core/secrets/a/s");
   std::vector<store::Op> ops;
   ops.push_back(rewrite_op(*before));
-  const auto verdicts = finish(loop, store->commit(std::move(ops)));
-  REQUIRE(ok(verdicts.front()));
-  const store::ItemPtr after = *verdicts.front();
+  const auto results = finish(loop, store->commit(std::move(ops)));
+  REQUIRE(ok(results.front()));
+  const store::ItemPtr after = *results.front();
   CHECK(after->modified > before->modified);
   CHECK(after->attributes == before->attributes);
   CHECK(after->value == R"({"kind":"Secret","metadata":{"name":"s","resourceVersion":")" +
@@ -142,10 +142,10 @@ TEST_CASE("key rotation re-encrypts all covered objects and retires the old key"
   auto opened = Encryption::open(loop.env, options_in(directory));
   REQUIRE(ok(opened));
   const std::unique_ptr<Encryption> encryption = std::move(*opened);
-  bool free = false;
+  bool compacted = false;
   {
     Tasks tasks(loop);
-    encryption->start(tasks.group, *store, [&] { return free; });
+    encryption->start(tasks.group, *store, [&] { return compacted; });
     loop.run(5s);
     CHECK(encryption->status()["done"].as_bool());
     const std::string first = encryption->status()["encrypting"].as_string();
@@ -154,7 +154,7 @@ TEST_CASE("key rotation re-encrypts all covered objects and retires the old key"
     const std::string key = pki::EncryptionKeys::generate(loop.random).to_text();
     REQUIRE(ok(finish(loop, encryption->add_key(key, false))));
     loop.run(5s);
-    CHECK(store->revision() == rewritten);  // it can be read with, no more
+    CHECK(store->revision() == rewritten);  // the key is only used to decrypt
     REQUIRE(ok(finish(loop, encryption->add_key(key, true))));
     loop.run(5s);
     CHECK(encryption->status()["encrypting"].as_string() != first);
@@ -171,7 +171,7 @@ TEST_CASE("key rotation re-encrypts all covered objects and retires the old key"
     REQUIRE(ok(finish(loop, store->compact(store->revision()))));
     loop.run(std::chrono::hours(1));
     CHECK(encryption->status()["keys"].items().size() == 2);
-    free = true;
+    compacted = true;
     loop.run(std::chrono::hours(1));
     CHECK(encryption->status()["keys"].items().size() == 1);
   }

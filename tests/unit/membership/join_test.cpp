@@ -66,7 +66,7 @@ TEST_CASE("a join token is valid with its secret until it expires") {
   CHECK(late.error().message.starts_with("the token has expired"));
   CHECK_FALSE(check_token(api::Value(), token.secret, now).has_value());
   CHECK_FALSE(check_token(api::Value(), "", now).has_value());
-  // A token that kubeadm made for nodes lets no server in.
+  // A kubeadm bootstrap token cannot join a server.
   secret.member("data").erase("usage-skiff-join-server");
   CHECK_FALSE(check_token(secret, token.secret, now).has_value());
   secret = token_secret(token, now + std::chrono::hours(24), "test");
@@ -99,11 +99,11 @@ TEST_CASE("excessive clock skew is reported on join") {
 }
 
 TEST_CASE("servers of one cluster must agree on its CIDRs") {
-  process::ServerOptions here;
+  process::ServerOptions local;
   process::ServerOptions cluster;
-  CHECK(ok(check_settings(cluster_settings(here), cluster_settings(cluster))));
+  CHECK(ok(check_settings(cluster_settings(local), cluster_settings(cluster))));
   cluster.service_cidr = "10.96.0.0/16";
-  const auto differs = check_settings(cluster_settings(here), cluster_settings(cluster));
+  const auto differs = check_settings(cluster_settings(local), cluster_settings(cluster));
   REQUIRE_FALSE(differs.has_value());
   CHECK(differs.error().message ==
         "this cluster was started with --service-cidr 10.96.0.0/16, and this server "
@@ -123,15 +123,15 @@ TEST_CASE("a server's identity is persisted and corruption is reported") {
   CHECK_FALSE(again->removed);
   for (const char* text : {"", "{", "{}", "[]", R"({"name":"a","id":"none"})"}) {
     REQUIRE(ok(files::write_private(directory.path + "/server.json", text)));
-    const auto damaged = RaftMemberState::read(directory.path);
-    REQUIRE_FALSE(damaged.has_value());
-    CHECK(damaged.error().message.find("server.json is corrupt") != std::string::npos);
+    const auto corrupt = RaftMemberState::read(directory.path);
+    REQUIRE_FALSE(corrupt.has_value());
+    CHECK(corrupt.error().message.find("server.json is corrupt") != std::string::npos);
   }
 }
 
 TEST_CASE("cluster flags are checked against the data directory") {
   struct Row {
-    RaftMemberState known;
+    RaftMemberState state;
     bool cluster_reset;
     const char* server;
     const char* message;
@@ -150,7 +150,7 @@ TEST_CASE("cluster flags are checked against the data directory") {
   for (const Row& row : rows) {
     Loop loop;
     const Directory directory;
-    if (row.known.id != 0) REQUIRE(ok(row.known.write(directory.path)));
+    if (row.state.id != 0) REQUIRE(ok(row.state.write(directory.path)));
     process::ServerOptions options;
     options.data_dir = directory.path;
     options.node_name = "n";
@@ -161,7 +161,7 @@ TEST_CASE("cluster flags are checked against the data directory") {
     REQUIRE_FALSE(refused.has_value());
     CHECK(refused.error().message.starts_with(row.message));
   }
-  // A directory that is a cluster already joins none.
+  // A server whose data directory already holds a cluster cannot join another.
   Loop loop;
   const Directory directory;
   REQUIRE(ok(files::write_private(directory.path + "/state.db", "x")));

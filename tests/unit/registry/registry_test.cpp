@@ -37,7 +37,7 @@ class Listener {
   }
   std::string take() {
     fixture_.settle();
-    return std::exchange(told_, "");
+    return std::exchange(events_, "");
   }
 
  private:
@@ -45,12 +45,12 @@ class Listener {
     while (true) {
       auto events = co_await stream_->next();
       if (!events) {
-        told_ += "END ";
+        events_ += "END ";
         co_return;
       }
       for (const WatchEvent& e : *events) {
-        const char* words[] = {"ADDED", "MODIFIED", "DELETED", "BOOKMARK"};
-        told_ += std::string(words[static_cast<int>(e.type)]) + " " + e.object->name() + ";";
+        const char* type_names[] = {"ADDED", "MODIFIED", "DELETED", "BOOKMARK"};
+        events_ += std::string(type_names[static_cast<int>(e.type)]) + " " + e.object->name() + ";";
         last = e.object;
       }
     }
@@ -58,7 +58,7 @@ class Listener {
   Fixture& fixture_;
   TaskGroup group_;
   std::unique_ptr<client::WatchStream> stream_;
-  std::string told_;
+  std::string events_;
 
  public:
   client::ObjectPtr last;
@@ -181,7 +181,7 @@ TEST_CASE("a watch resumes from a revision") {
   options.resource_version = first->resource_version();
   Listener listener(f, kMaps, options);
   CHECK(listener.take() == "ADDED b;");
-  options.resource_version = "100000";  // yet to come
+  options.resource_version = "100000";  // a future revision
   Listener late(f, kMaps, options);
   f.create(kMaps, R"({"metadata":{"name":"c"}})").value();
   CHECK(late.take().empty());
@@ -202,9 +202,9 @@ TEST_CASE("a watch list ends its initial events with a bookmark") {
   REQUIRE(events.size() == 2);
   CHECK(events[0].type == registry::WatchEvent::Type::added);
   CHECK(events[1].type == registry::WatchEvent::Type::bookmark);
-  const auto mark = registry::object_of(events[1].item);
-  CHECK(mark->annotations()["k8s.io/initial-events-end"].as_string() == "true");
-  CHECK(mark->resource_version() == std::to_string(f.store->revision()));
+  const auto bookmark = registry::object_of(events[1].item);
+  CHECK(bookmark->annotations()["k8s.io/initial-events-end"].as_string() == "true");
+  CHECK(bookmark->resource_version() == std::to_string(f.store->revision()));
   CHECK((*watcher)->bookmark() == nullptr);
   // An unrelated write advances the revision, which causes a bookmark.
   f.create(kNamespaces, R"({"metadata":{"name":"n"}})").value();
@@ -235,7 +235,7 @@ TEST_CASE("a compacted continue token returns 410 with a new token") {
   options.continue_token = expired.error().details->causes.front().message;
   options.limit = 0;
   const auto rest = f.run(f.client->list(kMaps, options)).value();
-  CHECK(rest.items.size() == 3);  // b, c and the new d: no longer of one moment
+  CHECK(rest.items.size() == 3);  // b, c and the new d: no longer a consistent snapshot
 
   client::ListOptions old;
   old.resource_version = page.resource_version;

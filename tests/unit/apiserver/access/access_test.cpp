@@ -70,10 +70,10 @@ rules:
   CHECK(level(policy, request("get", "secrets"), {"robots"}) == "None");
   CHECK(level(policy, request("list", "secrets"), {"robots"}) == "Metadata");
   registry::User user;
-  const auto verdict = policy.evaluate(user, request("get", "secrets"));
-  CHECK(verdict.omits(AuditStage::request_received));
-  CHECK(verdict.omits(AuditStage::response_started));
-  CHECK_FALSE(verdict.omits(AuditStage::response_complete));
+  const auto decision = policy.evaluate(user, request("get", "secrets"));
+  CHECK(decision.omits(AuditStage::request_received));
+  CHECK(decision.omits(AuditStage::response_started));
+  CHECK_FALSE(decision.omits(AuditStage::response_complete));
 }
 
 TEST_CASE("invalid audit policies are rejected") {

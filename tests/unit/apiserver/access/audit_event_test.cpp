@@ -15,7 +15,7 @@ namespace {
 using api::Value;
 
 // Returns the events that `stages` causes. Each must be one line of JSON without repeated names.
-std::vector<Value> events_of(AuditLevel level, const AuditedRequest& about,
+std::vector<Value> events_of(AuditLevel level, const AuditedRequest& audited,
                              const std::function<void(AuditEntry&)>& stages) {
   test::Loop loop;
   AuditSettings settings;
@@ -23,7 +23,7 @@ std::vector<Value> events_of(AuditLevel level, const AuditedRequest& about,
       std::filesystem::temp_directory_path() / ("skiff-audit-" + std::to_string(::getpid()));
   {
     Audit audit(loop.env, {}, AuditLogBackend::open(loop.env, settings).value(), nullptr);
-    AuditEntry entry(audit, {.level = level}, about);
+    AuditEntry entry(audit, {.level = level}, audited);
     stages(entry);
   }
   std::istringstream lines(files::read(settings.log_path).value());
@@ -111,8 +111,8 @@ TEST_CASE("no text from a client can add fields or lines to the audit log") {
 TEST_CASE("each audit stage has what is known by then, as far as the level allows") {
   const http::Request request;
   const RequestInfo info;
-  const AuditedRequest about{&request, &info};
-  const auto streamed = events_of(AuditLevel::metadata, about, [](AuditEntry& entry) {
+  const AuditedRequest audited{&request, &info};
+  const auto streamed = events_of(AuditLevel::metadata, audited, [](AuditEntry& entry) {
     entry.annotations()["patch.webhook.admission.k8s.io/round_0_index_0"] = "secret";
     entry.responded(response_with(200, ""), false);
     entry.completed();
@@ -126,13 +126,13 @@ TEST_CASE("each audit stage has what is known by then, as far as the level allow
   CHECK(streamed[2]["sourceIPs"] == Value::array());
   CHECK_FALSE(streamed[2].has("annotations"));
 
-  const auto whole = events_of(AuditLevel::request_response, about, [](AuditEntry& entry) {
+  const auto with_bodies = events_of(AuditLevel::request_response, audited, [](AuditEntry& entry) {
     entry.annotations()["patch.webhook.admission.k8s.io/round_0_index_0"] = "shown";
     entry.responded(response_with(200, R"({"kind":"Pod"})"), true);
   });
-  REQUIRE(whole.size() == 2);
-  CHECK(whole[1]["responseObject"]["kind"] == Value("Pod"));
-  CHECK(whole[1]["annotations"].size() == 1);
+  REQUIRE(with_bodies.size() == 2);
+  CHECK(with_bodies[1]["responseObject"]["kind"] == Value("Pod"));
+  CHECK(with_bodies[1]["annotations"].size() == 1);
 }
 
 }  // namespace skiff::apiserver

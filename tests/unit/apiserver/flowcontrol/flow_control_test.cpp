@@ -116,9 +116,9 @@ TEST_CASE("a flow with a thousand requests does not keep others waiting") {
   CHECK(queued == 6 * 50);
   QueuedRequest one{.flow = 987654321};
   REQUIRE(queues.push(&one));
-  int virtual_time = 1;
-  for (; queues.next() != &one; ++virtual_time) queues.pop();
-  CHECK(virtual_time <= 7);  // each queue of the greedy flow had one at most
+  int position = 1;
+  for (; queues.next() != &one; ++position) queues.pop();
+  CHECK(position <= 7);  // each queue of the greedy flow had one at most
   queues.remove(&one);
   while (!queues.empty()) queues.pop();
   CHECK(queues.next() == nullptr);
@@ -167,10 +167,10 @@ TEST_CASE("every priority level always gets its guaranteed seats") {
       if (l.in_use < l.guaranteed) REQUIRE(free);
       if (free) seats.take(l, 1);
       int used = 0;
-      int there = 0;
+      int nominal = 0;
       for (const PriorityLevel& each : levels) used += each.in_use;
-      for (const PriorityLevel& each : levels) there += each.nominal;
-      REQUIRE(used <= there + static_cast<int>(levels.size()));  // each may always have one
+      for (const PriorityLevel& each : levels) nominal += each.nominal;
+      REQUIRE(used <= nominal + static_cast<int>(levels.size()));  // each may always have one
     }
   }
 }
@@ -197,13 +197,13 @@ TEST_CASE("a queued request waits for a seat until it times out") {
   CHECK_FALSE(flow.try_enter(all, 1));
   int entered = 0;
   int refused = 0;
-  const auto ask = [&]() -> Task<void> {
+  const auto enter = [&]() -> Task<void> {
     const auto seat = co_await flow.enter(all, 1, 1);
     ++(seat ? entered : refused);
   };
   TaskGroup group(cluster.env().executor);
-  group.spawn("second", ask());
-  group.spawn("third", ask());
+  group.spawn("second", enter());
+  group.spawn("third", enter());
   cluster.advance(1s);
   CHECK(refused == 1);  // the queue was full
   first = FlowControl::Seat();
@@ -211,7 +211,7 @@ TEST_CASE("a queued request waits for a seat until it times out") {
   CHECK(entered == 1);
   first = flow.try_enter(all, 1);
   REQUIRE(first);
-  group.spawn("fourth", ask());
+  group.spawn("fourth", enter());
   cluster.advance(20s);
   CHECK(refused == 2);
   cluster.run(group.join());

@@ -33,10 +33,10 @@ TEST_CASE("kubelet summaries are parsed") {
     "memory":{"workingSetBytes":6}},"pods":[{"podRef":{"name":"p","namespace":"n"},
     "containers":[{"name":"c","cpu":{"usageCoreNanoSeconds":7},"memory":{"workingSetBytes":8}}]},
     {"podRef":{"name":"q","namespace":"n"}}]})");
-  const NodeSample reading = NodeSample::parse(*summary, WallTime());
-  CHECK(reading.node.cpu_nanoseconds == 5);
-  CHECK(reading.node.memory_bytes == 6);
-  CHECK(reading.pods.size() == 2);
-  CHECK(reading.pods.at("n/p").at("c").cpu_nanoseconds == 7);
-  CHECK(reading.pods.at("n/p").at("c").memory_bytes == 8);
+  const NodeSample sample = NodeSample::parse(*summary, WallTime());
+  CHECK(sample.node.cpu_nanoseconds == 5);
+  CHECK(sample.node.memory_bytes == 6);
+  CHECK(sample.pods.size() == 2);
+  CHECK(sample.pods.at("n/p").at("c").cpu_nanoseconds == 7);
+  CHECK(sample.pods.at("n/p").at("c").memory_bytes == 8);
 }

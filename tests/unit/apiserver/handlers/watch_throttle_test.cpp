@@ -9,10 +9,10 @@ namespace {
 using std::chrono::milliseconds;
 
 // Each of `watches` sends once at `now`. Returns the delay given to the last one.
-Duration all_send(WatchThrottle& pace, std::vector<std::uint32_t>& slices, TimePoint now) {
-  Duration pause{};
-  for (std::uint32_t& slice : slices) pause = pace.sent(now, slice);
-  return pause;
+Duration all_send(WatchThrottle& throttle, std::vector<std::uint32_t>& slices, TimePoint now) {
+  Duration delay{};
+  for (std::uint32_t& slice : slices) delay = throttle.sent(now, slice);
+  return delay;
 }
 
 }  // namespace
@@ -20,7 +20,7 @@ Duration all_send(WatchThrottle& pace, std::vector<std::uint32_t>& slices, TimeP
 TEST_CASE("watch batching grows with the number of watchers") {
   struct Row {
     std::size_t watches;
-    Duration pause;
+    Duration delay;
   };
   const Row rows[] = {{1, {}},
                       {49, {}},
@@ -30,25 +30,25 @@ TEST_CASE("watch batching grows with the number of watchers") {
                       {100'000, milliseconds(100)}};
   for (const Row& row : rows) {
     INFO(row.watches);
-    WatchThrottle pace;
+    WatchThrottle throttle;
     std::vector<std::uint32_t> slices(row.watches);
     TimePoint now{std::chrono::seconds(5)};
-    CHECK(all_send(pace, slices, now) == row.pause);
+    CHECK(all_send(throttle, slices, now) == row.delay);
     // A watch that sends again is counted once.
-    CHECK(all_send(pace, slices, now + milliseconds(30)) == row.pause);
+    CHECK(all_send(throttle, slices, now + milliseconds(30)) == row.delay);
   }
 }
 
 TEST_CASE("the watcher count used for batching decays") {
-  WatchThrottle pace;
-  std::vector<std::uint32_t> crowd(1000);
+  WatchThrottle throttle;
+  std::vector<std::uint32_t> many(1000);
   std::uint32_t one = 0;
   const TimePoint now{std::chrono::seconds(5)};
-  CHECK(all_send(pace, crowd, now) == milliseconds(20));
-  CHECK(pace.sent(now + milliseconds(110), one) == milliseconds(20));
-  CHECK(pace.sent(now + milliseconds(220), one) == Duration::zero());
-  CHECK(all_send(pace, crowd, now + milliseconds(430)) == milliseconds(20));
-  CHECK(pace.sent(now + std::chrono::hours(1), one) == Duration::zero());
+  CHECK(all_send(throttle, many, now) == milliseconds(20));
+  CHECK(throttle.sent(now + milliseconds(110), one) == milliseconds(20));
+  CHECK(throttle.sent(now + milliseconds(220), one) == Duration::zero());
+  CHECK(all_send(throttle, many, now + milliseconds(430)) == milliseconds(20));
+  CHECK(throttle.sent(now + std::chrono::hours(1), one) == Duration::zero());
 }
 
 }  // namespace skiff::apiserver

@@ -24,15 +24,15 @@ class Filler {
  public:
   Value object(const Type& type) {
     Value out = Value::object();
-    int& open = open_[&type];  // schemas hold schemas: two levels of them say enough
-    if (open == 2) return out;
-    ++open;
+    int& depth = depths_[&type];  // limits recursive types to two levels
+    if (depth == 2) return out;
+    ++depth;
     for (const Field& f : type.fields) {
       // Protobuf carries kind and apiVersion only in the envelope, not in nested objects.
       if (f.number == 0 && (f.name == "kind" || f.name == "apiVersion")) continue;
       out.set(f.name, field(f));
     }
-    --open;
+    --depth;
     return out;
   }
 
@@ -86,12 +86,12 @@ class Filler {
     return {};
   }
 
-  std::map<const Type*, int> open_;
+  std::map<const Type*, int> depths_;
   std::int64_t count_ = 0;
 };
 
 // Fields behind feature gates that v1.36 has switched off: an API server drops them.
-bool is_switched_off(std::string_view unknown) {
+bool is_gated_off(std::string_view unknown) {
   static constexpr std::string_view kFields[] = {"schedulingGroup",
                                                  "nodeAllocatableResourceClaimStatuses",
                                                  "nodeAllocatableResourceMappings",
@@ -143,28 +143,28 @@ TEST_CASE("protobuf encoding matches Kubernetes' libraries", "[.files]") {
   int files = 0;
   for (const auto& entry : std::filesystem::directory_iterator(directory)) {
     if (entry.path().extension() != ".pb") continue;
-    Value wanted =
+    Value expected =
         api::parse_json(read(std::filesystem::path(entry.path()).replace_extension(".json")))
             .value();
     const Type* type =
-        protobuf::type_of(wanted["apiVersion"].as_string(), wanted["kind"].as_string());
+        protobuf::type_of(expected["apiVersion"].as_string(), expected["kind"].as_string());
     if (type == nullptr) continue;  // an alpha or a beta kind
     ++files;
     INFO(entry.path().filename().string());
     std::vector<std::string> unknown;
-    REQUIRE(api::decode(*type, wanted, &unknown).has_value());
-    std::erase_if(unknown, is_switched_off);
+    REQUIRE(api::decode(*type, expected, &unknown).has_value());
+    std::erase_if(unknown, is_gated_off);
     CHECK(unknown == std::vector<std::string>());
     auto doc = protobuf::parse_body(read(entry.path()));
     INFO((doc ? "" : doc.error().message));
     REQUIRE(doc.has_value());
     REQUIRE(api::decode(*type, *doc, nullptr).has_value());
-    INFO(api::test::difference(api::to_json(wanted), api::to_json(*doc)));
-    CHECK(api::to_json(*doc) == api::to_json(wanted));
-    auto back = protobuf::parse_body(protobuf::write_body(*type, wanted));
+    INFO(api::test::difference(api::to_json(expected), api::to_json(*doc)));
+    CHECK(api::to_json(*doc) == api::to_json(expected));
+    auto back = protobuf::parse_body(protobuf::write_body(*type, expected));
     REQUIRE(back.has_value());
     REQUIRE(api::decode(*type, *back, nullptr).has_value());
-    CHECK(api::to_json(*back) == api::to_json(wanted));
+    CHECK(api::to_json(*back) == api::to_json(expected));
   }
   CHECK(files > 50);
 }

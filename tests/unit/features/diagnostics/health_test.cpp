@@ -8,28 +8,28 @@ using namespace skiff::diagnostics;
 
 namespace {
 
-Health of(const char* nodes, const char* pods) {
+Health health_of(const char* nodes, const char* pods) {
   return cluster_health(api::Value(), *api::parse_yaml(nodes), {.pods = *api::parse_yaml(pods)});
 }
 
 }  // namespace
 
 TEST_CASE("a healthy cluster has a summary and no warnings") {
-  const Health h =
-      of(R"(items: [{metadata: {name: a}, status: {conditions: [{type: Ready, status: "True"}]}}])",
-         R"(items: [{status: {phase: Running}}, {status: {phase: Succeeded}}])");
+  const Health h = health_of(
+      R"(items: [{metadata: {name: a}, status: {conditions: [{type: Ready, status: "True"}]}}])",
+      R"(items: [{status: {phase: Running}}, {status: {phase: Succeeded}}])");
   CHECK(h.nodes == "1 node, 1 ready");
   CHECK(h.pods == "2 pods: 1 running, 1 succeeded");
   CHECK(h.warnings.empty());
 }
 
 TEST_CASE("each warning has a remedy") {
-  const Health h = of(R"(
+  const Health h = health_of(R"(
 items:
 - {metadata: {name: a}, status: {conditions: [{type: Ready, status: Unknown, message: silent}]}}
 - {metadata: {name: b}, spec: {unschedulable: true}, status: {conditions: [{type: Ready, status: "True"}]}}
 )",
-                      R"(
+                             R"(
 items:
 - metadata: {name: p, namespace: x}
   status: {phase: Running, containerStatuses: [{state: {waiting: {reason: CrashLoopBackOff}}}]}
@@ -54,7 +54,7 @@ TEST_CASE("a container that restarted with its node has not crashed") {
     const std::string pods = R"(items: [{status: {phase: Running, containerStatuses: [{
       restartCount: 3, state: {running: {}}, lastState: {terminated: {exitCode: 137, reason: )" +
                              reason + "}}}]}}]";
-    return of("items: []", pods.c_str()).warnings.size();
+    return health_of("items: []", pods.c_str()).warnings.size();
   };
   CHECK(warnings("ContainerStatusUnknown") == 0);
   CHECK(warnings("Error") == 1);
@@ -62,13 +62,14 @@ TEST_CASE("a container that restarted with its node has not crashed") {
 
 TEST_CASE("a blocked event loop is reported") {
   const api::Value none;
-  const auto turn = [&](int ms) {
+  const auto warnings_after_stall = [&](int ms) {
     const api::Value server = api::Value::object({{"servedBy", "a"}, {"longestTurnMs", ms}});
     return cluster_health(server, none, {}).warnings;
   };
-  CHECK(turn(40).empty());
-  REQUIRE(turn(900).size() == 1);
-  CHECK(turn(900)[0].what.starts_with("server a blocked its event loop for 900 ms"));
+  CHECK(warnings_after_stall(40).empty());
+  REQUIRE(warnings_after_stall(900).size() == 1);
+  CHECK(
+      warnings_after_stall(900)[0].what.starts_with("server a blocked its event loop for 900 ms"));
 }
 
 TEST_CASE("the number of warnings is limited") {
@@ -78,18 +79,18 @@ TEST_CASE("the number of warnings is limited") {
         "- {metadata: {name: p, namespace: x}, status: {containerStatuses: [{state: {waiting: "
         "{reason: CrashLoopBackOff}}}]}}\n";
   }
-  const Health h = of("items: []", pods.c_str());
+  const Health h = health_of("items: []", pods.c_str());
   CHECK(h.warnings.size() == kMaxWarnings);
   CHECK(h.warnings.back().what == "and 31 more");
 }
 
 TEST_CASE("API data adds no lines to warnings and no words to their commands") {
-  const Health h = of(R"(
+  const Health h = health_of(R"(
 items:
 - metadata: {name: a, annotations: {skiff.io/problems: '[{"what": "x\ny", "advice": "x\ry"}]'}}
   status: {conditions: [{type: Ready, status: Unknown, message: "silent\n! forged"}]}
 )",
-                      R"(
+                             R"(
 items:
 - metadata: {name: p, namespace: x}
   status: {containerStatuses: [{image: "a';b $(c)\nd", state: {waiting: {reason: ErrImagePull, message: "e\nf"}}}]}

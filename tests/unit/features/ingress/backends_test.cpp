@@ -20,9 +20,9 @@ struct Outcome {
   }
 };
 
-struct Waiting {
-  Waiting() { tasks.group.spawn("timeouts", timeouts.run()); }
-  ~Waiting() {
+struct TimeoutFixture {
+  TimeoutFixture() { tasks.group.spawn("timeouts", timeouts.run()); }
+  ~TimeoutFixture() {
     tasks.group.cancel();
     loop.run();
   }
@@ -67,7 +67,7 @@ struct Waiting {
 }  // namespace
 
 TEST_CASE("each request times out at its own deadline") {
-  Waiting w;
+  TimeoutFixture w;
   const Outcome& late = w.start(1h, 10s);
   const Outcome& early = w.start(1h, 1s);
   const Outcome& in_time = w.start(400ms, 500ms);
@@ -88,7 +88,7 @@ TEST_CASE("each request times out at its own deadline") {
 }
 
 TEST_CASE("cancelling a request cancels its call to the backend") {
-  Waiting w;
+  TimeoutFixture w;
   Outcome outcome;
   {
     test::Tasks caller(w.loop);
@@ -101,7 +101,7 @@ TEST_CASE("cancelling a request cancels its call to the backend") {
 }
 
 TEST_CASE("a waiting request fails once its endpoint stops accepting connections") {
-  Waiting w;
+  TimeoutFixture w;
   asio::ip::tcp::acceptor listener(w.loop.io, {asio::ip::address_v4::loopback(), 0});
   const auto endpoint = std::make_shared<Endpoint>();
   endpoint->authority = "127.0.0.1:" + std::to_string(listener.local_endpoint().port());

@@ -84,13 +84,13 @@ TEST_CASE("routes can match on method, headers and query parameters") {
   version.headers = {{"x-version", "2"}};
   Route post = route("post", "", "/");
   post.method = "POST";
-  Route asks = route("asks", "", "/");
-  asks.query = {{"beta", "1"}};
-  const Router router({plain, version, post, asks});
+  Route by_query = route("by query", "", "/");
+  by_query.query = {{"beta", "1"}};
+  const Router router({plain, version, post, by_query});
   http::Request r = request("a", "/");
   CHECK(found(router, r) == "plain");
   r.query.add("beta", "1");
-  CHECK(found(router, r) == "asks");
+  CHECK(found(router, r) == "by query");
   r.headers.add("X-Version", "2");
   CHECK(found(router, r) == "version");
   r.method_name = "POST";
@@ -127,9 +127,9 @@ TEST_CASE("hop-by-hop headers are not forwarded") {
   CHECK(headers.get("X-Real-IP") == "192.0.2.7");
   CHECK(headers.get("X-Forwarded-Proto") == "http");
   CHECK(headers.get("X-Set") == "s");
-  for (const char* gone : {"X-Secret", "Transfer-Encoding", "Connection", "Accept"}) {
-    CAPTURE(gone);
-    CHECK(!headers.has(gone));
+  for (const char* removed : {"X-Secret", "Transfer-Encoding", "Connection", "Accept"}) {
+    CAPTURE(removed);
+    CHECK(!headers.has(removed));
   }
 }
 
@@ -183,9 +183,9 @@ TEST_CASE("regular expressions are for whole paths and values") {
   header.header_patterns = {{"version", "v[12]"}};
   Route query = route("query", "", "/a");
   query.query_patterns = {{"color", "gr(e|a)y"}};
-  Route nonsense = route("nonsense", "", "/([");
-  nonsense.pattern = true;
-  const Router router({path, header, query, nonsense});
+  Route invalid = route("invalid", "", "/([");
+  invalid.pattern = true;
+  const Router router({path, header, query, invalid});
   CHECK(found(router, request("x", "/v12/cart")) == "path");
   CHECK(found(router, request("x", "/old/v12/cart")).empty());
   CHECK(found(router, request("x", "/([")).empty());

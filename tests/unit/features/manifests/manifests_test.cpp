@@ -13,7 +13,8 @@ namespace {
 namespace fs = std::filesystem;
 using client::resources::kConfigMaps;
 
-std::string map(const std::string& name, const std::string& value, const std::string& ns = "") {
+std::string config_map(const std::string& name, const std::string& value,
+                       const std::string& ns = "") {
   return "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: " + name +
          (ns.empty() ? "" : ", namespace: " + ns) + "}\ndata: {a: \"" + value + "\"}\n---\n";
 }
@@ -30,9 +31,9 @@ std::string prunable_map(const std::string& name) {
 constexpr const char* kClaimSpec =
     "spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}";
 
-class Bench {
+class Fixture {
  public:
-  Bench() : informers(cluster.env(), cluster.client()) {
+  Fixture() : informers(cluster.env(), cluster.client()) {
     controllers::Options options;
     for (const std::string_view name : controllers::Controllers::names()) {
       if (name != "customresourcedefinition") options.disabled.emplace(name);
@@ -47,12 +48,12 @@ class Bench {
     fs::create_directories(directory.path + "/m");
     restart();
   }
-  ~Bench() {
+  ~Fixture() {
     group.cancel();
     cluster.run(group.join());
   }
-  Bench(const Bench&) = delete;
-  Bench& operator=(const Bench&) = delete;
+  Fixture(const Fixture&) = delete;
+  Fixture& operator=(const Fixture&) = delete;
 
   // A new process over the same directory and store.
   void restart() {
@@ -106,8 +107,8 @@ class Bench {
 };
 
 TEST_CASE("manifests are applied and updated, and delete nothing unasked") {
-  Bench b;
-  b.write("My_App.yaml", map("one", "1") + map("two", "2", "kube-system"));
+  Fixture b;
+  b.write("My_App.yaml", config_map("one", "1") + config_map("two", "2", "kube-system"));
   REQUIRE(b.sync_files());
   CHECK(b.value("one") == "1");
   CHECK(b.value("two", "kube-system") == "2");
@@ -115,7 +116,7 @@ TEST_CASE("manifests are applied and updated, and delete nothing unasked") {
   CHECK(addon["status"]["conditions"][std::size_t{0}]["status"].as_string() == "True");
   CHECK(addon["status"]["objects"].size() == 2);
 
-  b.write("My_App.yaml", map("one", "changed"));
+  b.write("My_App.yaml", config_map("one", "changed"));
   b.sync_for_long();
   CHECK(b.value("one") == "changed");
   CHECK(b.value("two", "kube-system") == "2");
@@ -133,10 +134,10 @@ TEST_CASE("manifests are applied and updated, and delete nothing unasked") {
 }
 
 TEST_CASE("a manifest's object is pruned on request, once all files are valid and unchanged") {
-  Bench b;
-  b.write("a.yaml", map("stays", "1") + prunable_map("goes"));
+  Fixture b;
+  b.write("a.yaml", config_map("stays", "1") + prunable_map("goes"));
   REQUIRE(b.sync_files());
-  b.write("a.yaml", map("stays", "1"));
+  b.write("a.yaml", config_map("stays", "1"));
   REQUIRE(b.sync_files());
   b.cluster.advance(20s);
   REQUIRE(b.sync_files());
@@ -152,19 +153,19 @@ TEST_CASE("a manifest's object is pruned on request, once all files are valid an
 }
 
 TEST_CASE("a manifest that is missing, empty, invalid or being written prunes nothing") {
-  Bench b;
-  const std::string whole = prunable_map("one") + prunable_map("two");
+  Fixture b;
+  const std::string complete = prunable_map("one") + prunable_map("two");
   const auto check_intact = [&] {
     b.sync_for_long();
     b.restart();
     b.sync_for_long();
     CHECK(b.value("one") + b.value("two") == "11");
     CHECK(b.condition("a", "status") == "False");
-    b.write("a.yaml", whole);
+    b.write("a.yaml", complete);
     REQUIRE(b.sync_files());
     CHECK(b.condition("a", "status") == "True");
   };
-  b.write("a.yaml", whole);
+  b.write("a.yaml", complete);
   REQUIRE(b.sync_files());
   for (const std::string& text :
        {std::string(), std::string("# to do\n---\n"), std::string(99, '\0'),
@@ -181,7 +182,7 @@ TEST_CASE("a manifest that is missing, empty, invalid or being written prunes no
 }
 
 TEST_CASE("manifests with the same name do not prune each other") {
-  Bench b;
+  Fixture b;
   b.write("app.a.yaml", prunable_map("a"));
   b.write("app.b.yaml", prunable_map("b"));
   b.sync_for_long();
@@ -192,11 +193,11 @@ TEST_CASE("manifests with the same name do not prune each other") {
 
 TEST_CASE("manifests never prune what holds data or owns it") {
   using namespace client::resources;
-  Bench b;
+  Fixture b;
   const std::string definition =
       "spec: {group: x.example, scope: Namespaced, names: {plural: dbs, kind: Db}, versions: "
       "[{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]}";
-  b.write("a.yaml", map("stays", "1") + prunable_map("goes") + prunable_map("owner") +
+  b.write("a.yaml", config_map("stays", "1") + prunable_map("goes") + prunable_map("owner") +
                         prunable("Namespace", "shop") +
                         prunable("PersistentVolumeClaim", "data", kClaimSpec) +
                         prunable("PersistentVolume", "disk",
@@ -221,7 +222,7 @@ TEST_CASE("manifests never prune what holds data or owns it") {
   create_owned(kConfigMaps, "metadata: {name: between}", "owner");
   create_owned(kPersistentVolumeClaims, std::string("metadata: {name: owned}\n") + kClaimSpec,
                "between");
-  b.write("a.yaml", map("stays", "1"));
+  b.write("a.yaml", config_map("stays", "1"));
   b.sync_for_long();
   CHECK(b.value("goes") == "-");
   CHECK(b.value("owner") == "1");
@@ -233,10 +234,10 @@ TEST_CASE("manifests never prune what holds data or owns it") {
 }
 
 TEST_CASE("a manifest's missing objects are created again, and edits of the others stay") {
-  Bench b;
+  Fixture b;
   b.write(
       "a.yaml",
-      map("deleted", "1") + map("edited", "1") +
+      config_map("deleted", "1") + config_map("edited", "1") +
           prunable(
               "Job", "once",
               "spec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}",
@@ -260,12 +261,12 @@ TEST_CASE("a manifest's missing objects are created again, and edits of the othe
 }
 
 TEST_CASE("an object that moves to another file stays the same object") {
-  Bench b;
-  b.write("a.yaml", map("kept", "1"));
+  Fixture b;
+  b.write("a.yaml", config_map("kept", "1"));
   REQUIRE(b.sync_files());
   const auto before = b.cluster.run(b.cluster.client().get(kConfigMaps.at("default", "kept")));
   b.remove("a.yaml");
-  b.write("b.yaml", map("kept", "2"));
+  b.write("b.yaml", config_map("kept", "2"));
   REQUIRE(b.sync_files());
   const auto after = b.cluster.run(b.cluster.client().get(kConfigMaps.at("default", "kept")));
   REQUIRE(after.has_value());
@@ -274,10 +275,10 @@ TEST_CASE("an object that moves to another file stays the same object") {
 }
 
 TEST_CASE("an invalid manifest prunes nothing and reports the error") {
-  Bench b;
-  b.write("a.yaml", map("one", "1") + map("two", "1"));
+  Fixture b;
+  b.write("a.yaml", config_map("one", "1") + config_map("two", "1"));
   REQUIRE(b.sync_files());
-  b.write("a.yaml", map("one", "2") + "apiVersion: v1\nkind: [");
+  b.write("a.yaml", config_map("one", "2") + "apiVersion: v1\nkind: [");
   REQUIRE(b.sync_files());  // trying again would not help
   CHECK(b.value("one") == "1");
   CHECK(b.value("two") == "1");
@@ -287,21 +288,21 @@ TEST_CASE("an invalid manifest prunes nothing and reports the error") {
 }
 
 TEST_CASE("CRDs and namespaces are applied first, and skipped files are ignored") {
-  Bench b;
-  b.write("z.yaml", map("inside", "1", "shop") +
+  Fixture b;
+  b.write("z.yaml", config_map("inside", "1", "shop") +
                         "apiVersion: v1\nkind: Namespace\n"
                         "metadata: {name: shop}\n");
   REQUIRE(b.sync_files());
   CHECK(b.value("inside", "shop") == "1");
   b.write("z.yaml.skip", "");
-  b.write("z.yaml", map("other", "1"));
+  b.write("z.yaml", config_map("other", "1"));
   REQUIRE(b.sync_files());
   CHECK(b.value("inside", "shop") == "1");
   CHECK(b.value("other") == "-");
 }
 
 TEST_CASE("an object recreated by a user is not pruned") {
-  Bench b;
+  Fixture b;
   b.write("a.yaml", prunable_map("one"));
   REQUIRE(b.sync_files());
   const client::Ref at = kConfigMaps.at("default", "one");
@@ -310,7 +311,7 @@ TEST_CASE("an object recreated by a user is not pruned") {
       "metadata: {name: one, annotations: {skiff.io/prune: 'true'}}\ndata: {a: mine}");
   REQUIRE(
       b.cluster.run(b.cluster.client().create(kConfigMaps.in("default"), mine, {})).has_value());
-  b.write("a.yaml", map("other", "1"));
+  b.write("a.yaml", config_map("other", "1"));
   b.sync_for_long();
   CHECK(b.value("one") == "mine");
 }

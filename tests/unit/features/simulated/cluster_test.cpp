@@ -26,7 +26,7 @@ std::int64_t available(simulated::Cluster& cluster) {
   return web ? (**web)["status"]["availableReplicas"].as_int() : -1;
 }
 
-std::vector<std::string> places(simulated::Cluster& cluster) {
+std::vector<std::string> placements(simulated::Cluster& cluster) {
   const auto pods = cluster.run(cluster.client().list(kPods, {}));
   std::vector<std::string> out;
   for (const api::ObjectPtr& pod : pods->items) {
@@ -68,11 +68,11 @@ class Unreliable final : public client::Client {
 
  private:
   Task<Result<api::ObjectPtr>> lossy(Task<Result<api::ObjectPtr>> write) {
-    const int turn = ++count_ % 10;
+    const int position = ++count_ % 10;
     const Error lost{Code::unavailable, "the connection broke"};
-    if (turn == 3) co_return lost;
+    if (position == 3) co_return lost;
     auto result = co_await std::move(write);
-    if (turn == 7) co_return lost;
+    if (position == 7) co_return lost;
     co_return result;
   }
   client::Client& api_;
@@ -100,7 +100,7 @@ TEST_CASE("the same seed gives the same cluster") {
     simulated::Cluster cluster(std::move(options));
     REQUIRE(cluster.apply(kWeb).has_value());
     cluster.run_for(30s);
-    return places(cluster);
+    return placements(cluster);
   };
   const auto first = run(7);
   CHECK(first.size() == 20);
@@ -123,7 +123,7 @@ TEST_CASE("controllers converge despite lost writes and restarts") {
       cluster.restart_controllers();
     }
     CHECK(cluster.run_until([&] { return available(cluster) == 20; }, 10min));
-    CHECK(places(cluster).size() == 20);
+    CHECK(placements(cluster).size() == 20);
   }
 }
 

@@ -16,8 +16,8 @@ Value parse(std::string_view json) { return api::parse_json(json).value(); }
 
 bool succeeds(const Result<ObjectPtr>& result) { return result.has_value(); }
 
-struct World {
-  explicit World(simulated::Options options)
+struct Fixture {
+  explicit Fixture(simulated::Options options)
       : client(loop.env),
         informers(loop.env, client),
         nodes(loop.env, client, informers, options),
@@ -26,9 +26,11 @@ struct World {
     nodes.start(tasks.group);
     loop.run();
   }
-  void bind(const std::string& name, const std::string& more, const std::string& node = "sim-0") {
+  void bind(const std::string& name, const std::string& extra_spec,
+            const std::string& node = "sim-0") {
     const std::string json = R"({"metadata":{"name":")" + name + R"("},"spec":{"nodeName":")" +
-                             node + R"(","containers":[{"name":"c","image":"i"}])" + more + "}}";
+                             node + R"(","containers":[{"name":"c","image":"i"}])" + extra_spec +
+                             "}}";
     REQUIRE(succeeds(client.create_now(kPods.in("default"), parse(json))));
     loop.run();
   }
@@ -45,7 +47,7 @@ struct World {
   Tasks tasks;
 };
 
-simulated::Options with(std::int64_t nodes, std::string_view rules = R"({"pods":[]})") {
+simulated::Options options_with(std::int64_t nodes, std::string_view rules = R"({"pods":[]})") {
   simulated::Options out;
   out.nodes = nodes;
   out.rules = simulated::parse_rules(parse(rules)).value();
@@ -55,7 +57,7 @@ simulated::Options with(std::int64_t nodes, std::string_view rules = R"({"pods":
 }  // namespace
 
 TEST_CASE("simulated nodes become ready and run pods") {
-  World w(with(3));
+  Fixture w(options_with(3));
   REQUIRE(w.client.all(kNodes).size() == 3);
   w.bind("a", "");
   w.bind("b", "");
@@ -70,7 +72,7 @@ TEST_CASE("simulated nodes become ready and run pods") {
 }
 
 TEST_CASE("pods of other nodes are left alone") {
-  World w(with(1));
+  Fixture w(options_with(1));
   REQUIRE(succeeds(w.client.create_now(kNodes, parse(R"({"metadata":{"name":"real"}})"))));
   w.bind("a", "", "real");
   CHECK(w.phase("a").empty());
@@ -82,7 +84,8 @@ TEST_CASE("pods of other nodes are left alone") {
 }
 
 TEST_CASE("rules say when pods start, end and fail") {
-  World w(with(1, R"({"pods":[{"selector":"app=batch","starts":"2s","runs":"10s","exitCode":3},
+  Fixture w(
+      options_with(1, R"({"pods":[{"selector":"app=batch","starts":"2s","runs":"10s","exitCode":3},
                               {"namespace":"default","runs":"1m-2m"}]})"));
   w.bind("once", R"(,"restartPolicy":"Never")");
   w.loop.run(3min);

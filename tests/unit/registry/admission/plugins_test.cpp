@@ -17,37 +17,41 @@ using client::resources::kServices;
 
 using Names = std::vector<std::string>;
 
-registry::Options with(const Names& on, const Names& off = {}, std::string_view config = "null") {
+registry::Options options_with(const Names& enabled, const Names& disabled = {},
+                               std::string_view config = "null") {
   registry::Options options;
-  const auto settings = registry::admission_settings(on, off, parse(config));
+  const auto settings = registry::admission_settings(enabled, disabled, parse(config));
   if (!settings) FAIL(settings.error().message);
   options.admission = std::make_shared<const registry::AdmissionSettings>(*settings);
   return options;
 }
 
-std::string rejection(const Names& on, const Names& off, std::string_view config = "null") {
-  const auto settings = registry::admission_settings(on, off, parse(config));
+std::string rejection(const Names& enabled, const Names& disabled,
+                      std::string_view config = "null") {
+  const auto settings = registry::admission_settings(enabled, disabled, parse(config));
   return settings ? "" : settings.error().message;
 }
 
-std::string said(const Result<ObjectPtr>& result) { return result ? "" : result.error().message; }
+std::string error_of(const Result<ObjectPtr>& result) {
+  return result ? "" : result.error().message;
+}
 
 std::string pod(std::string_view spec = "", std::string_view name = "p") {
   return R"({"metadata":{"name":")" + std::string(name) + R"("},"spec":{)" + std::string(spec) +
          (spec.empty() ? "" : ",") + R"("containers":[{"name":"c","image":"i:1"}]}})";
 }
 
-void give_account(Fixture& f, const std::string& ns = "default") {
-  REQUIRE(said(f.create(kServiceAccounts.in(ns), R"({"metadata":{"name":"default"}})")) == "");
+void create_default_account(Fixture& f, const std::string& ns = "default") {
+  REQUIRE(error_of(f.create(kServiceAccounts.in(ns), R"({"metadata":{"name":"default"}})")) == "");
 }
 
 void annotate_default(Fixture& f, const char* name, const std::string& value) {
-  const Value note = Value::object({{name, value}});
-  const Value change = Value::object({{"metadata", Value::object({{"annotations", note}})}});
+  const Value annotations = Value::object({{name, value}});
+  const Value change = Value::object({{"metadata", Value::object({{"annotations", annotations}})}});
   const client::WriteOptions options;
   const auto done =
       f.run(f.client->patch(kNamespaces.at("", "default"), api::PatchType::merge, change, options));
-  REQUIRE(said(done) == "");
+  REQUIRE(error_of(done) == "");
 }
 
 const client::Ref kDefaultPods = kPods.in("default");
@@ -67,46 +71,46 @@ TEST_CASE("names of plugins are checked") {
 }
 
 TEST_CASE("pods need no ServiceAccount if its admission plugin is disabled") {
-  Fixture f(with({}, {"ServiceAccount"}));
-  CHECK(said(f.create(kDefaultPods, pod())) == "");
+  Fixture f(options_with({}, {"ServiceAccount"}));
+  CHECK(error_of(f.create(kDefaultPods, pod())) == "");
 }
 
 TEST_CASE("images are always pulled") {
-  Fixture f(with({"AlwaysPullImages"}));
-  give_account(f);
+  Fixture f(options_with({"AlwaysPullImages"}));
+  create_default_account(f);
   const auto created = f.create(kDefaultPods, pod());
-  REQUIRE(said(created) == "");
+  REQUIRE(error_of(created) == "");
   CHECK((**created)["spec"]["containers"][std::size_t{0}]["imagePullPolicy"].as_string() ==
         "Always");
 }
 
 TEST_CASE("a namespace's node selector is added to its pods") {
-  Fixture f(with({"PodNodeSelector"}, {}, R"({"kind":"AdmissionConfiguration","plugins":[
+  Fixture f(options_with({"PodNodeSelector"}, {}, R"({"kind":"AdmissionConfiguration","plugins":[
       {"name":"PodNodeSelector","configuration":{"podNodeSelectorPluginConfig":{
         "clusterDefaultNodeSelector":"pool=all","default":"pool=all,pool2=x,env=test"}}}]})"));
-  give_account(f);
+  create_default_account(f);
   const auto created = f.create(kDefaultPods, pod());
-  REQUIRE(said(created) == "");
+  REQUIRE(error_of(created) == "");
   CHECK((**created)["spec"]["nodeSelector"]["pool"].as_string() == "all");
-  CHECK(said(f.create(kDefaultPods, pod(R"("nodeSelector":{"pool":"mine"})", "q"))) ==
+  CHECK(error_of(f.create(kDefaultPods, pod(R"("nodeSelector":{"pool":"mine"})", "q"))) ==
         "pods \"q\" is forbidden: pod node label selector conflicts with its namespace node label "
         "selector");
-  CHECK(said(f.create(kDefaultPods, pod(R"("nodeSelector":{"other":"a"})", "q"))) ==
+  CHECK(error_of(f.create(kDefaultPods, pod(R"("nodeSelector":{"other":"a"})", "q"))) ==
         "pods \"q\" is forbidden: pod node label selector labels conflict with its namespace "
         "whitelist");
   annotate_default(f, "scheduler.alpha.kubernetes.io/node-selector", "env=test");
   const auto second = f.create(kDefaultPods, pod("", "r"));
-  REQUIRE(said(second) == "");
+  REQUIRE(error_of(second) == "");
   CHECK((**second)["spec"]["nodeSelector"] == parse(R"({"env":"test"})"));
 }
 
 TEST_CASE("a namespace restricts its pods' tolerations") {
-  Fixture f(with({"PodTolerationRestriction"}));
-  give_account(f);
+  Fixture f(options_with({"PodTolerationRestriction"}));
+  create_default_account(f);
   annotate_default(f, "scheduler.alpha.kubernetes.io/defaultTolerations",
                    R"([{"key":"team","operator":"Exists"}])");
   const auto created = f.create(kDefaultPods, pod());
-  REQUIRE(said(created) == "");
+  REQUIRE(error_of(created) == "");
   const auto tolerations = (**created)["spec"]["tolerations"].items();
   CHECK(std::any_of(tolerations.begin(), tolerations.end(),
                     [](const Value& t) { return t["key"].as_string() == "team"; }));
@@ -114,23 +118,23 @@ TEST_CASE("a namespace restricts its pods' tolerations") {
                    R"([{"key":"team","operator":"Exists"},
                        {"key":"node.kubernetes.io/not-ready","operator":"Exists"},
                        {"key":"node.kubernetes.io/unreachable","operator":"Exists"}])");
-  CHECK(said(f.create(kDefaultPods, pod("", "q"))) == "");
-  CHECK(said(f.create(kDefaultPods, pod(R"("tolerations":[{"operator":"Exists"}])", "r"))) ==
+  CHECK(error_of(f.create(kDefaultPods, pod("", "q"))) == "");
+  CHECK(error_of(f.create(kDefaultPods, pod(R"("tolerations":[{"operator":"Exists"}])", "r"))) ==
         "pods \"r\" is forbidden: pod tolerations (possibly merged with namespace default "
         "tolerations) conflict with its namespace whitelist");
 }
 
 TEST_CASE("external IPs of Services can be denied") {
-  Fixture f(with({"DenyServiceExternalIPs"}));
+  Fixture f(options_with({"DenyServiceExternalIPs"}));
   const std::string service = R"({"metadata":{"name":"s"},"spec":{"ports":[{"port":80}])";
-  CHECK(said(f.create(kServices.in("default"), service + R"(,"externalIPs":["1.2.3.4"]}})")) ==
+  CHECK(error_of(f.create(kServices.in("default"), service + R"(,"externalIPs":["1.2.3.4"]}})")) ==
         "services \"s\" is forbidden: Use of external IPs is denied by admission control");
-  CHECK(said(f.create(kServices.in("default"), service + "}}")) == "");
+  CHECK(error_of(f.create(kServices.in("default"), service + "}}")) == "");
 }
 
 TEST_CASE("a ServiceAccount can restrict the Secrets that its pods use") {
   Fixture f;
-  REQUIRE(said(f.create(kServiceAccounts.in("default"), R"({"metadata":{"name":"default",
+  REQUIRE(error_of(f.create(kServiceAccounts.in("default"), R"({"metadata":{"name":"default",
       "annotations":{"kubernetes.io/enforce-mountable-secrets":"true"}},
       "secrets":[{"name":"mine"}]})")) == "");
   const auto volume = [](const std::string& source) {
@@ -138,26 +142,27 @@ TEST_CASE("a ServiceAccount can restrict the Secrets that its pods use") {
   };
   const std::string end =
       " is not allowed because service account default does not reference that secret";
-  CHECK(said(f.create(kDefaultPods, volume(R"("secret":{"secretName":"other"})"))) ==
+  CHECK(error_of(f.create(kDefaultPods, volume(R"("secret":{"secretName":"other"})"))) ==
         "pods \"p\" is forbidden: volume with secret.secretName=\"other\"" + end);
-  CHECK(said(f.create(kDefaultPods,
-                      volume(R"("projected":{"sources":[{"secret":{"name":"other"}}]})"))) != "");
+  CHECK(error_of(f.create(kDefaultPods,
+                          volume(R"("projected":{"sources":[{"secret":{"name":"other"}}]})"))) !=
+        "");
   CHECK(
-      said(f.create(kDefaultPods, R"({"metadata":{"name":"p"},"spec":{"containers":[{"name":"c",
+      error_of(f.create(kDefaultPods, R"({"metadata":{"name":"p"},"spec":{"containers":[{"name":"c",
       "image":"i","envFrom":[{"secretRef":{"name":"other"}}]}]}})")) ==
       "pods \"p\" is forbidden: container c with envFrom referencing secret.secretName=\"other\"" +
           end);
-  CHECK(said(f.create(kDefaultPods, volume(R"("secret":{"secretName":"mine"})"))) == "");
+  CHECK(error_of(f.create(kDefaultPods, volume(R"("secret":{"secretName":"mine"})"))) == "");
 }
 
 TEST_CASE("Events are rate-limited") {
-  Fixture f(with({"EventRateLimit"}, {}, R"({"kind":"AdmissionConfiguration","plugins":[
+  Fixture f(options_with({"EventRateLimit"}, {}, R"({"kind":"AdmissionConfiguration","plugins":[
       {"name":"EventRateLimit","configuration":{"limits":[
         {"type":"Namespace","qps":1,"burst":2,"cacheSize":1}]}}]})"));
   const auto write = [&](const std::string& ns, int i) {
-    return said(f.create(kEvents.in(ns), R"({"metadata":{"name":"e)" + std::to_string(i) +
-                                             R"("},"involvedObject":{"namespace":")" + ns +
-                                             R"("}})"));
+    return error_of(f.create(kEvents.in(ns), R"({"metadata":{"name":"e)" + std::to_string(i) +
+                                                 R"("},"involvedObject":{"namespace":")" + ns +
+                                                 R"("}})"));
   };
   CHECK(write("default", 1) == "");
   CHECK(write("default", 2) == "");
@@ -171,47 +176,49 @@ TEST_CASE("Events are rate-limited") {
 }
 
 TEST_CASE("a namespace is created automatically on first use") {
-  Fixture f(with({"NamespaceAutoProvision"}));
-  CHECK(said(f.create(kServiceAccounts.in("fresh"), R"({"metadata":{"name":"a"}})")) == "");
+  Fixture f(options_with({"NamespaceAutoProvision"}));
+  CHECK(error_of(f.create(kServiceAccounts.in("fresh"), R"({"metadata":{"name":"a"}})")) == "");
   CHECK(f.get(kNamespaces.at("", "fresh")).has_value());
 }
 
 TEST_CASE("Pod Security defaults apply to namespaces without labels") {
-  Fixture f(with({}, {}, R"({"kind":"AdmissionConfiguration","plugins":[{"name":"PodSecurity",
+  Fixture f(
+      options_with({}, {}, R"({"kind":"AdmissionConfiguration","plugins":[{"name":"PodSecurity",
       "configuration":{"defaults":{"enforce":"baseline","enforce-version":"latest"},
         "exemptions":{"namespaces":["kube-system"]}}}]})"));
-  give_account(f);
-  give_account(f, "kube-system");
+  create_default_account(f);
+  create_default_account(f, "kube-system");
   const std::string host = pod(R"("hostNetwork":true)");
-  CHECK(said(f.create(kDefaultPods, host)).find("violates PodSecurity \"baseline:latest\"") !=
+  CHECK(error_of(f.create(kDefaultPods, host)).find("violates PodSecurity \"baseline:latest\"") !=
         std::string::npos);
-  CHECK(said(f.create(kPods.in("kube-system"), host)) == "");
-  CHECK(said(f.create(kDefaultPods, pod())) == "");
+  CHECK(error_of(f.create(kPods.in("kube-system"), host)) == "");
+  CHECK(error_of(f.create(kDefaultPods, pod())) == "");
 }
 
 TEST_CASE("new nodes are tainted not-ready, and pods get topology labels") {
   Fixture f;
-  give_account(f);
+  create_default_account(f);
   const auto node = f.create(kNodes, R"({"metadata":{"name":"n","labels":{
       "topology.kubernetes.io/zone":"z1"}}})");
-  REQUIRE(said(node) == "");
+  REQUIRE(error_of(node) == "");
   CHECK((**node)["spec"]["taints"] ==
         parse(R"([{"key":"node.kubernetes.io/not-ready","effect":"NoSchedule"}])"));
   const auto placed = f.create(kDefaultPods, pod(R"("nodeName":"n")"));
-  REQUIRE(said(placed) == "");
+  REQUIRE(error_of(placed) == "");
   CHECK((*placed)->metadata()["labels"]["topology.kubernetes.io/zone"].as_string() == "z1");
 }
 
 TEST_CASE("only bound PVCs of expandable classes can be resized") {
   Fixture f;
   const client::Ref claims = kPersistentVolumeClaims.in("default");
-  REQUIRE(said(f.create(claims, R"({"metadata":{"name":"c"},"spec":{"accessModes":["ReadWriteOnce"],
+  REQUIRE(
+      error_of(f.create(claims, R"({"metadata":{"name":"c"},"spec":{"accessModes":["ReadWriteOnce"],
       "resources":{"requests":{"storage":"1Gi"}}}})")) == "");
   const Value more = parse(R"({"spec":{"resources":{"requests":{"storage":"2Gi"}}}})");
   const client::WriteOptions options;
   const auto grown = f.run(f.client->patch(kPersistentVolumeClaims.at("default", "c"),
                                            api::PatchType::merge, more, options));
-  CHECK(said(grown) != "");
+  CHECK(error_of(grown) != "");
 }
 
 }  // namespace skiff::test

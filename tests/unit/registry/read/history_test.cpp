@@ -36,7 +36,7 @@ TEST_CASE("exact reads return past states, or 410 after compaction") {
   CHECK(gone.error().message == "The resourceVersion for the provided list is too old.");
 }
 
-Task<Result<registry::ItemPtr>> nothing_at_all() { co_return registry::ItemPtr(); }
+Task<Result<registry::ItemPtr>> empty_task() { co_return registry::ItemPtr(); }
 
 // How many turns of the loop `task` takes.
 int turns(Past& p, Task<Result<registry::ItemPtr>> task) {
@@ -56,7 +56,7 @@ TEST_CASE("a fresh read on a single server waits for nothing") {
   Past p;
   p.make("c", "alice");
   const Target one{&maps(), "default", "c", ""};
-  CHECK(turns(p, p.registry->fetch(one, {})) == turns(p, nothing_at_all()));
+  CHECK(turns(p, p.registry->fetch(one, {})) == turns(p, empty_task()));
 }
 
 TEST_CASE("the author of many writes is one string") {

@@ -14,30 +14,30 @@ class Past : public Fixture {
  public:
   registry::WriteContext by(std::string user, std::string manager) {
     registry::WriteContext c;
-    registry::User who;
-    who.name = std::move(user);
-    c.user = std::make_shared<registry::User>(std::move(who));
+    registry::User author;
+    author.name = std::move(user);
+    c.user = std::make_shared<registry::User>(std::move(author));
     c.manager = std::move(manager);
     return c;
   }
   store::Revision make(const std::string& name, const std::string& user) {
     Value doc = parse(R"({"metadata":{"name":")" + name + R"("},"data":{"a":"x"}})");
     Target t{&maps(), "default", "", ""};
-    auto done = run(registry->create(t, std::move(doc), by(user, "tool")));
-    return done.value().item->modified;
+    auto written = run(registry->create(t, std::move(doc), by(user, "tool")));
+    return written.value().item->modified;
   }
   store::Revision change(const std::string& name, const std::string& value,
                          const std::string& user) {
     Target t{&maps(), "default", name, ""};
     Value patch = parse(R"({"data":{"a":")" + value + R"("}})");
-    auto done = run(registry->patch(t, api::PatchType::merge, std::move(patch), by(user, "")));
-    return done.value().item->modified;
+    auto written = run(registry->patch(t, api::PatchType::merge, std::move(patch), by(user, "")));
+    return written.value().item->modified;
   }
   store::Revision remove(const std::string& name) {
     Target t{&maps(), "default", name, ""};
-    registry::DeleteOptions how;
-    auto done = run(registry->remove(t, how, by("carol", "kubectl")));
-    return done.value().item->modified;
+    registry::DeleteOptions options;
+    auto written = run(registry->remove(t, options, by("carol", "kubectl")));
+    return written.value().item->modified;
   }
   static std::string value_of(const registry::ItemPtr& item) {
     return item ? registry::scan::text(registry::scan::find(item->value, {"data", "a"})) : "-";

@@ -12,7 +12,7 @@ using namespace skiff::test;
 
 namespace {
 
-struct Pair {
+struct TwoServers {
   asio::io_context io;
   VirtualClock clock;
   SeededRandom random{1};
@@ -40,7 +40,7 @@ struct Pair {
     }
   }
 
-  Task<void> make(int server, int number) {
+  Task<void> create_service(int server, int number) {
     Value doc = parse(R"({"apiVersion":"v1","kind":"Service","metadata":{},
                           "spec":{"type":"NodePort","ports":[{"port":80}]}})");
     doc.member("metadata").set("name", "s" + std::to_string(number));
@@ -64,53 +64,54 @@ struct Pair {
 }  // namespace
 
 TEST_CASE("two servers never allocate the same node port") {
-  Pair pair;
-  pair.group.spawn("boot", pair.boot());
-  pair.run(1s);
-  REQUIRE(pair.servers.size() == 2);
+  TwoServers fixture;
+  fixture.group.spawn("boot", fixture.boot());
+  fixture.run(1s);
+  REQUIRE(fixture.servers.size() == 2);
   for (int i = 0; i < 10; ++i) {
-    pair.group.spawn("make", pair.make(i % 2, i));
+    fixture.group.spawn("make", fixture.create_service(i % 2, i));
   }
-  pair.run(5s);
-  CHECK(pair.rejections.empty());
-  CHECK(std::set<int>(pair.ports.begin(), pair.ports.end()).size() == 10);
+  fixture.run(5s);
+  CHECK(fixture.rejections.empty());
+  CHECK(std::set<int>(fixture.ports.begin(), fixture.ports.end()).size() == 10);
   // Both servers report that the range is exhausted. A value released on one is available on the
   // other.
-  pair.group.spawn("make", pair.make(0, 10));
-  pair.run(5s);
-  CHECK(pair.rejections.size() == 1);
-  const auto remove = [](Pair* p) -> Task<void> {
+  fixture.group.spawn("make", fixture.create_service(0, 10));
+  fixture.run(5s);
+  CHECK(fixture.rejections.size() == 1);
+  const auto remove = [](TwoServers* p) -> Task<void> {
     registry::Target target{api::find_resource("", "v1", "services"), "default", "s3", ""};
     registry::WriteContext context;
     context.user = std::make_shared<registry::User>(registry::User{.name = "test"});
     registry::DeleteOptions options;
     const auto gone =
         co_await p->servers[1]->remove(std::move(target), std::move(options), std::move(context));
-    SKIFF_ASSERT(gone, "the service goes");
+    SKIFF_ASSERT(gone, "the Service is deleted");
   };
-  pair.group.spawn("remove", remove(&pair));
-  pair.run(5s);
-  pair.group.spawn("make", pair.make(0, 11));
-  pair.run(5s);
-  CAPTURE(pair.rejections);
-  CHECK(pair.rejections.size() == 1);
-  CHECK(pair.ports.size() == 11);
+  fixture.group.spawn("remove", remove(&fixture));
+  fixture.run(5s);
+  fixture.group.spawn("make", fixture.create_service(0, 11));
+  fixture.run(5s);
+  CAPTURE(fixture.rejections);
+  CHECK(fixture.rejections.size() == 1);
+  CHECK(fixture.ports.size() == 11);
   // There is exactly one key per allocation: ten ports and eleven addresses.
-  const auto keys = pair.store->range(store::Range::prefix("/skiff/allocations/"));
+  const auto keys = fixture.store->range(store::Range::prefix("/skiff/allocations/"));
   REQUIRE(keys.has_value());
   CHECK(keys->items.size() == 21);
-  pair.first.cancel();
-  pair.group.cancel();
-  pair.run(1s);
-  pair.group.spawn("close", [](Pair* p) -> Task<void> { (void)co_await p->store->close(); }(&pair));
-  pair.run(1s);
+  fixture.first.cancel();
+  fixture.group.cancel();
+  fixture.run(1s);
+  fixture.group.spawn(
+      "close", [](TwoServers* p) -> Task<void> { (void)co_await p->store->close(); }(&fixture));
+  fixture.run(1s);
 }
 
 TEST_CASE("Events written by a stopped server still expire") {
-  Pair pair;
-  pair.group.spawn("boot", pair.boot());
-  pair.run(1s);
-  const auto note = [](Pair* p, std::size_t server) -> Task<void> {
+  TwoServers fixture;
+  fixture.group.spawn("boot", fixture.boot());
+  fixture.run(1s);
+  const auto create_event = [](TwoServers* p, std::size_t server) -> Task<void> {
     Value doc = parse(R"({"apiVersion":"v1","kind":"Event","metadata":{},"reason":"Tested",
                           "involvedObject":{"kind":"Pod","namespace":"default","name":"p"}})");
     doc.member("metadata").set("name", "e" + std::to_string(server));
@@ -119,22 +120,23 @@ TEST_CASE("Events written by a stopped server still expire") {
     context.user = std::make_shared<registry::User>(registry::User{.name = "test"});
     auto written =
         co_await p->servers[server]->create(std::move(target), std::move(doc), std::move(context));
-    SKIFF_ASSERT(written, "the Event is made");
+    SKIFF_ASSERT(written, "the Event is created");
   };
-  pair.group.spawn("note", note(&pair, 0));
-  pair.run(1s);
-  pair.first.cancel();
-  pair.run(30min);
-  pair.group.spawn("note", note(&pair, 1));
-  pair.run(1s);
+  fixture.group.spawn("note", create_event(&fixture, 0));
+  fixture.run(1s);
+  fixture.first.cancel();
+  fixture.run(30min);
+  fixture.group.spawn("note", create_event(&fixture, 1));
+  fixture.run(1s);
   const auto events = [&] {
-    return pair.store->range(store::Range::prefix("/core/events/")).value().items.size();
+    return fixture.store->range(store::Range::prefix("/core/events/")).value().items.size();
   };
   CHECK(events() == 2);
-  pair.run(90min);
+  fixture.run(90min);
   CHECK(events() == 0);
-  pair.group.cancel();
-  pair.run(1s);
-  pair.group.spawn("close", [](Pair* p) -> Task<void> { (void)co_await p->store->close(); }(&pair));
-  pair.run(1s);
+  fixture.group.cancel();
+  fixture.run(1s);
+  fixture.group.spawn(
+      "close", [](TwoServers* p) -> Task<void> { (void)co_await p->store->close(); }(&fixture));
+  fixture.run(1s);
 }
