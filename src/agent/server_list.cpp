@@ -174,7 +174,7 @@ Task<bool> ServerList::choose_ready(http::Client* http) {
   std::vector<membership::Readiness> current =
       co_await membership::probe_servers(http, current_only, query);
   if (current[0].ready()) co_return true;
-  const bool responds = current[0].state != membership::Readiness::State::silent;
+  const bool responds = current[0].state != membership::Readiness::State::unreachable;
   const std::vector<membership::Readiness> results =
       co_await membership::probe_servers(http, others, query);
   const auto ready = std::ranges::find_if(results, &membership::Readiness::ready);

@@ -23,10 +23,10 @@ volatile bool fault_continues = true;  // NOLINT: keeps the compiler from removi
   if (fault == "exception") throw std::runtime_error("injected exception");
   if (fault == "crash") __builtin_trap();
   if (fault == "overflow") inject_stack_overflow();
-  std::list<std::string> hoard;
+  std::list<std::string> allocations;
   while (fault_continues && fault == "allocate") {
     // At about the rate at which documents are built.
-    for (char& c : hoard.emplace_back(4096, 'x')) c = fault_continues ? 'y' : c;
+    for (char& c : allocations.emplace_back(4096, 'x')) c = fault_continues ? 'y' : c;
   }
   while (fault_continues && (fault == "spin" || fault == "sleep")) {
     if (fault == "sleep") ::pause();
@@ -64,9 +64,10 @@ Task<void> inject_on_signal(Supervisor* supervisor, std::string path) {
         co_await std::move(injecting);
       }
       if (kind != "throw" || supervisor->inject_exception(line)) continue;
-      log::warn("app", "failed to inject an exception: no such component", {{"component", line}});
+      log::warn("process", "failed to inject an exception: no such component",
+                {{"component", line}});
     }
-    log::warn("app", "faults loaded", {{"count", lines.size()}});
+    log::warn("process", "faults loaded", {{"count", lines.size()}});
   }
 }
 
@@ -75,7 +76,7 @@ Task<void> inject_on_signal(Supervisor* supervisor, std::string path) {
 void start_fault_injection(Supervisor* supervisor, TaskGroup& group) {
   const char* path = std::getenv("SKIFF_TEST_FAULTS");
   if (path == nullptr) return;
-  log::warn("app", "fault injection is enabled", {{"path", path}});
+  log::warn("process", "fault injection is enabled", {{"path", path}});
   load_faults(supervisor, path);
   group.spawn("fault injection", inject_on_signal(supervisor, path));
 }

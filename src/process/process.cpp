@@ -108,8 +108,8 @@ Task<void> use_huge_pages(Env env) {
   }
 }
 
-std::unique_ptr<Watchdog> watch_process(const std::string& data_dir) {
-  install_crash_handler(CrashHistory(data_dir).latest_report(), SKIFF_VERSION);
+std::unique_ptr<Watchdog> start_watchdog(const std::string& data_dir) {
+  install_crash_handler(CrashHistory(data_dir).latest_report_path(), SKIFF_VERSION);
   auto options = watchdog_options();
   if (options) options->memory_limit = sys::MemoryLimitReader();
   if (options) return std::make_unique<Watchdog>(std::move(*options));
@@ -118,9 +118,9 @@ std::unique_ptr<Watchdog> watch_process(const std::string& data_dir) {
 }
 
 int reexec() {
-  std::vector<std::string> words = original_command_line();
+  std::vector<std::string> args = original_command_line();
   std::vector<char*> argv;
-  for (std::string& word : words) argv.push_back(word.data());
+  for (std::string& word : args) argv.push_back(word.data());
   argv.push_back(nullptr);
   ::execv("/proc/self/exe", argv.data());
   std::fprintf(stderr, "skiff: failed to restart: %s\n", sys::error_text(errno));
@@ -148,7 +148,7 @@ void exit_if_stuck(asio::steady_timer* timer, std::function<std::string()> waits
   timer->expires_after(12s);
   timer->async_wait([waits_for = std::move(waits_for)](boost::system::error_code ec) {
     if (ec) return;
-    log::error("app", "graceful shutdown timed out, exiting now; no acknowledged write is lost",
+    log::error("process", "graceful shutdown timed out, exiting now; no acknowledged write is lost",
                {{"waiting_for", waits_for()}});
     std::_Exit(1);
   });

@@ -75,6 +75,8 @@ TYPED_ONLY = (
     "membership/apiserver_endpoints.",
     "membership/tunnel_server.",
     "features/simulated/",
+    "features/helm/",
+    "diagnostics/support_bundle.",
     "diagnostics/workloads.",
     "backup/fork_nodes.",
     "client/endpoints.",

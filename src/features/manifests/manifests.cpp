@@ -13,15 +13,14 @@ namespace {
 
 using api::ObjectPtr;
 using api::Value;
+using api::k3sv1::Addon;
 
 constexpr const char* kManager = "skiff-manifests";
 constexpr const char* kPrune = "skiff.io/prune";
-constexpr const char* kObjects = "objects";
-constexpr const char* kRemovedObjects = "removedObjects";
 constexpr const char* kNamespace = "kube-system";
 const client::Ref kAddons{"k3s.cattle.io", "v1", "addons", kNamespace};
 
-constexpr Duration kSettleDelay = 50ms;  // editors write in several steps
+constexpr Duration kDebounceDelay = 50ms;  // editors write in several steps
 constexpr Duration kInitialRetry = 200ms;
 constexpr Duration kResyncPeriod = 15s;  // as in k3s
 constexpr Duration kPruneDelay = 30s;    // for which no file may have changed
@@ -74,16 +73,6 @@ bool is_applied_by_us(const registry::ItemPtr& item) {
   return found;
 }
 
-const Value& applied_condition(const Value& addon) {
-  return addon["status"]["conditions"][std::size_t{0}];
-}
-
-Value records_of(const std::vector<ManifestObject>& objects) {
-  Value list = Value::array();
-  for (const ManifestObject& object : objects) list.push_back(object.to_record());
-  return list;
-}
-
 std::string names_of(const std::vector<ManifestObject>& objects) {
   const std::size_t more = objects.size() - 1;
   return objects.front().to_string() + (more == 0 ? "" : " and " + std::to_string(more) + " more");
@@ -117,23 +106,23 @@ Task<void> ManifestController::run() {
   Backoff backoff(kInitialRetry, kResyncPeriod);
   for (;;) {
     auto read = [directories = options_.directories] { return read_manifests(directories); };
-    ManifestFiles seen = co_await env_.blocking->run(std::move(read));
-    const bool watching = watcher.watch(seen.directories);
+    ManifestFiles scan_result = co_await env_.blocking->run(std::move(read));
+    const bool watching = watcher.watch(scan_result.directories);
     // Rescan to find files that were created in a new directory before it was watched.
-    if (seen.directories != watched) {
-      watched = seen.directories;
+    if (scan_result.directories != watched) {
+      watched = scan_result.directories;
       continue;
     }
-    const bool missing = seen.directories.size() < options_.directories.size();
-    const bool must_poll = seen.has_links || missing || !watching;
-    const bool settled = co_await sync_files(std::move(seen));
+    const bool missing = scan_result.directories.size() < options_.directories.size();
+    const bool must_poll = scan_result.has_links || missing || !watching;
+    const bool in_sync = co_await sync_files(std::move(scan_result));
     std::optional<Duration> limit;
     if (must_poll) limit = kPollPeriod;
     if (!addons_.empty()) limit = kResyncPeriod;
-    if (!settled) limit = backoff.next();
-    if (settled) backoff.reset();
+    if (!in_sync) limit = backoff.next();
+    if (in_sync) backoff.reset();
     const bool changed = co_await watcher.changed(limit);
-    if (changed) co_await env_.clock->sleep_for(kSettleDelay);
+    if (changed) co_await env_.clock->sleep_for(kDebounceDelay);
   }
 }
 
@@ -141,82 +130,83 @@ Task<void> ManifestController::save_record(const ManifestRecord* record) {
   auto write = [path = options_.record, copy = *record] { return copy.write(path); };
   const Result<void> written = co_await env_.blocking->run(std::move(write));
   if (!written)
-    log::warn("app", "failed to save the list of applied manifests", {{"error", written.error()}});
+    log::warn("manifests", "failed to save the list of applied manifests",
+              {{"error", written.error()}});
 }
 
-Task<bool> ManifestController::sync_files(ManifestFiles seen) {
+Task<bool> ManifestController::sync_files(ManifestFiles scan_result) {
   auto read = [path = options_.record] { return ManifestRecord::read(path); };
   const ManifestRecord before = co_await env_.blocking->run(std::move(read));
-  const std::vector<std::string> removed = removed_manifests(before, seen);
-  if (seen.files.empty() && removed.empty()) {
+  const std::vector<std::string> removed = removed_manifests(before, scan_result);
+  if (scan_result.files.empty() && removed.empty()) {
     addons_.clear();
     versions_.clear();
     co_return true;
   }
-  Result<void> ready = co_await define_addons();
+  Result<void> ready = co_await create_addon_crd();
   if (ready) ready = co_await read_addons();
   if (!ready) {
-    log::debug("app", "manifests cannot be applied yet", {{"error", ready.error()}});
+    log::debug("manifests", "manifests cannot be applied yet", {{"error", ready.error()}});
     co_return false;
   }
   // Record the files before applying them, so that they are known after a crash.
   ManifestRecord record = before;
-  for (const ManifestFile& file : seen.files) record.applied[file.name] = file.path;
+  for (const ManifestFile& file : scan_result.files) record.applied[file.name] = file.path;
   if (!(record == before)) co_await save_record(&record);
 
   const ManifestRecord applying = record;
 
-  update_versions(seen);
-  bool settled = true;
-  for (const ManifestFile& file : seen.files) {
+  update_versions(scan_result);
+  bool in_sync = true;
+  for (const ManifestFile& file : scan_result.files) {
     const Result<void> synced = co_await sync_file(&file);
     if (!synced) {
-      log::warn("app", "failed to sync a manifest",
+      log::warn("manifests", "failed to sync a manifest",
                 {{"file", file.path}, {"error", synced.error()}});
     }
-    settled = settled && synced && versions_.at(file.name).done;
+    in_sync = in_sync && synced && versions_.at(file.name).done;
   }
   for (const std::string& name : removed) {
     const Result<bool> gone = co_await sync_missing_file(name);
     if (gone && *gone) record.applied.erase(name);
     if (gone) continue;
-    log::warn("app", "failed to update the Addon of a missing manifest",
+    log::warn("manifests", "failed to update the Addon of a missing manifest",
               {{"addon", name}, {"error", gone.error()}});
-    settled = false;
+    in_sync = false;
   }
   if (!(record == applying)) co_await save_record(&record);
-  co_return settled;
+  co_return in_sync;
 }
 
-void ManifestController::update_versions(const ManifestFiles& seen) {
+void ManifestController::update_versions(const ManifestFiles& scan_result) {
   auto earlier = std::exchange(versions_, {});
-  wanted_.clear();
-  for (const ManifestFile& file : seen.files) {
+  desired_.clear();
+  for (const ManifestFile& file : scan_result.files) {
     Version& version = versions_[file.name];
     auto known = earlier.extract(file.name);
     if (known && known.mapped().checksum == file.checksum &&
-        known.mapped().problem == file.problem) {
+        known.mapped().read_error == file.read_error) {
       version = std::move(known.mapped());
     } else {
       changed_at_ = env_.clock->now();
       version.checksum = file.checksum;
-      version.problem = file.problem;
-      if (!file.problem.empty()) continue;
+      version.read_error = file.read_error;
+      if (!file.read_error.empty()) continue;
       const auto documents = parse_manifest(file.text);
-      if (!documents) version.invalid = documents.error().message;
+      if (!documents) version.parse_error = documents.error().message;
       if (!documents) continue;
       for (const Value& document : *documents)
         version.objects.push_back(ManifestObject::of(document));
     }
     for (const ManifestObject& object : version.objects)
-      wanted_.insert(with_namespace(object).identity());
+      desired_.insert(with_namespace(object).identity());
   }
   if (!earlier.empty()) changed_at_ = env_.clock->now();
 }
 
 // The Addon CRD is created on demand, because most clusters have no manifests.
-Task<Result<void>> ManifestController::define_addons() {
-  if (defined_) co_return Result<void>();
+Task<Result<void>> ManifestController::create_addon_crd() {
+  if (crd_created_) co_return Result<void>();
   if (!registry_.catalog().find("k3s.cattle.io", "v1", "addons")) {
     Value definition = *api::parse_yaml(kDefinition);
     const client::Ref at = client::resources::kCustomResourceDefinitions;
@@ -227,7 +217,7 @@ Task<Result<void>> ManifestController::define_addons() {
       co_return Error{Code::unavailable, "the Addon CRD is not established yet"};
     }
   }
-  defined_ = true;
+  crd_created_ = true;
   co_return Result<void>();
 }
 
@@ -235,7 +225,7 @@ Task<Result<void>> ManifestController::read_addons() {
   const client::ListOptions all;
   SKIFF_CO_TRY(const client::List list, co_await client_.list(kAddons, all));
   addons_.clear();
-  for (const ObjectPtr& addon : list.items) addons_.emplace(addon->name(), addon);
+  for (const ObjectPtr& addon : list.items) addons_.emplace(addon->name(), api::Ptr<Addon>(addon));
   co_return Result<void>();
 }
 
@@ -253,13 +243,11 @@ ManifestObject ManifestController::with_namespace(ManifestObject object) const {
   return object;
 }
 
-ManifestController::Objects ManifestController::recorded(const std::string& addon,
-                                                         std::string_view list) const {
+ManifestController::Objects ManifestController::objects_of(
+    api::ListView<api::k3sv1::ObjectReference> references) const {
   Objects out;
-  const auto known = addons_.find(addon);
-  if (known == addons_.end()) return out;
-  for (const Value& record : (*known->second)["status"][list].items()) {
-    out.push_back(with_namespace(ManifestObject::from_record(record)));
+  for (const auto reference : references) {
+    out.push_back(with_namespace(ManifestObject::from_reference(reference)));
   }
   return out;
 }
@@ -271,14 +259,14 @@ Task<Result<void>> ManifestController::sync_file(const ManifestFile* file) {
   const bool known = version.done && addon != addons_.end();
   Outcome outcome;
   // The Addon may be that of a missing file with the same name, whose objects stay.
-  if (addon != addons_.end() && (*addon->second)["spec"]["source"].as_string() == file->path) {
-    outcome.objects = recorded(file->name, kObjects);
-    outcome.removed = recorded(file->name, kRemovedObjects);
+  if (addon != addons_.end() && addon->second->spec().source() == file->path) {
+    outcome.objects = objects_of(addon->second->status().objects());
+    outcome.removed = objects_of(addon->second->status().removed_objects());
   }
   if (!version.usable()) {
     if (known) co_return Result<void>();
-    outcome.reason = version.problem.empty() ? "ParseManifestFailed" : "ReadManifestFailed";
-    outcome.message = version.problem + version.invalid;
+    outcome.reason = version.read_error.empty() ? "ParseManifestFailed" : "ReadManifestFailed";
+    outcome.message = version.read_error + version.parse_error;
     SKIFF_CO_CHECK(co_await update_addon(file, std::move(outcome)));
     version.done = true;
     co_return Result<void>();
@@ -303,10 +291,10 @@ Task<Result<void>> ManifestController::sync_file(const ManifestFile* file) {
   const bool prunes =
       outcome.reason.empty() && env_.clock->now() - changed_at_ >= kPruneDelay &&
       std::ranges::all_of(versions_, [](const auto& v) { return v.second.usable(); });
-  auto find = find_leftovers(std::move(earlier));
-  SKIFF_CO_TRY(const Objects leftovers, co_await std::move(find));
+  auto find = find_removed(std::move(earlier));
+  SKIFF_CO_TRY(const Objects still_present, co_await std::move(find));
   outcome.removed.clear();
-  for (const ManifestObject& object : leftovers) {
+  for (const ManifestObject& object : still_present) {
     Result<bool> deleted = false;
     if (prunes) deleted = co_await prune(object);
     if (!deleted || !*deleted) outcome.removed.push_back(object);
@@ -342,7 +330,7 @@ Task<Result<std::set<std::string>>> ManifestController::find_missing(Objects obj
     if (resource && (resource->is("batch", "jobs") || resource->is("", "pods"))) continue;
     SKIFF_CO_TRY(const registry::ItemPtr item, co_await fetch(object));
     if (item) continue;
-    log::info("app", "an object of a manifest is missing", {{"object", object.to_string()}});
+    log::info("manifests", "an object of a manifest is missing", {{"object", object.to_string()}});
     out.insert(object.identity());
   }
   co_return out;
@@ -356,7 +344,7 @@ Task<ManifestController::Outcome> ManifestController::apply_objects(std::vector<
   for (Value& document : documents) {
     const ManifestObject object = with_namespace(ManifestObject::of(document));
     out.objects.push_back(object);
-    wanted_.insert(object.identity());  // its kind may have been unknown a moment ago
+    desired_.insert(object.identity());  // its kind may have been unknown a moment ago
     if (!only.empty() && !only.contains(object.identity())) continue;
     const Result<void> applied = co_await apply_object(std::move(document), &warnings);
     if (applied) continue;
@@ -405,10 +393,10 @@ Task<Result<void>> ManifestController::apply_object(Value document,
   co_return Result<void>();
 }
 
-Task<Result<ManifestController::Objects>> ManifestController::find_leftovers(Objects objects) {
+Task<Result<ManifestController::Objects>> ManifestController::find_removed(Objects objects) {
   Objects out;
   for (const ManifestObject& object : objects) {
-    if (wanted_.contains(object.identity())) continue;
+    if (desired_.contains(object.identity())) continue;
     SKIFF_CO_TRY(const registry::ItemPtr item, co_await fetch(object));
     if (item && is_applied_by_us(item)) out.push_back(object);
   }
@@ -421,7 +409,7 @@ Task<Result<bool>> ManifestController::prune(ManifestObject object) {
   // It may be in a file that is skipped or missing, or on another server.
   for (const auto& [name, addon] : addons_) {
     if (versions_.contains(name)) continue;
-    for (const ManifestObject& other : recorded(name, kObjects)) {
+    for (const ManifestObject& other : objects_of(addon->status().objects())) {
       if (other.identity() == object.identity()) co_return false;
     }
   }
@@ -443,7 +431,7 @@ Task<Result<bool>> ManifestController::prune(ManifestObject object) {
                        ""};
   const auto removed = co_await client_.remove(at, options);
   if (!removed && removed.error().code != Code::not_found) co_return removed.error();
-  log::info("app", "deleted object that was removed from its manifest",
+  log::info("manifests", "deleted object that was removed from its manifest",
             {{"object", object.to_string()}});
   co_return true;
 }
@@ -481,14 +469,16 @@ Task<Result<bool>> ManifestController::sync_missing_file(std::string name) {
   if (known == addons_.end()) co_return true;
   ManifestFile file;
   file.name = name;
-  file.path = (*known->second)["spec"]["source"].as_string();
-  Outcome outcome{recorded(name, kObjects), recorded(name, kRemovedObjects), "ManifestMissing", ""};
+  const api::Ptr<Addon> addon = known->second;
+  file.path = addon->spec().source();
+  Outcome outcome{objects_of(addon->status().objects()),
+                  objects_of(addon->status().removed_objects()), "ManifestMissing", ""};
   Objects objects = outcome.objects;
   objects.insert(objects.end(), outcome.removed.begin(), outcome.removed.end());
-  auto find = find_leftovers(std::move(objects));
-  SKIFF_CO_TRY(const Objects leftovers, co_await std::move(find));
-  if (!leftovers.empty()) {
-    outcome.message = "the file is missing; not deleted: " + names_of(leftovers);
+  auto find = find_removed(std::move(objects));
+  SKIFF_CO_TRY(const Objects still_present, co_await std::move(find));
+  if (!still_present.empty()) {
+    outcome.message = "the file is missing; not deleted: " + names_of(still_present);
     SKIFF_CO_CHECK(co_await update_addon(&file, std::move(outcome)));
     co_return false;
   }
@@ -496,56 +486,54 @@ Task<Result<bool>> ManifestController::sync_missing_file(std::string name) {
   const auto removed = co_await client_.remove(at);
   if (!removed && removed.error().code != Code::not_found) co_return removed.error();
   addons_.erase(name);
-  log::info("app", "manifest removed", {{"file", file.path}});
+  log::info("manifests", "manifest removed", {{"file", file.path}});
   co_return true;
 }
 
 // Writes the Addon, and an Event where something has changed.
 Task<Result<void>> ManifestController::update_addon(const ManifestFile* file, Outcome outcome) {
   const auto known = addons_.find(file->name);
-  const Value none;
-  const Value& before = known == addons_.end() ? none : known->second->root();
-  const bool good = outcome.reason.empty();
-  Value condition = Value::object({{"type", "Applied"}, {"status", good ? "True" : "False"}});
-  condition.set("reason", good ? "AppliedManifest" : outcome.reason);
-  condition.set("message", outcome.message);
-  const Value& last = applied_condition(before);
-  const bool same_status = last["status"] == condition["status"];
-  condition.set("lastTransitionTime", api::transition_time(last, good ? "True" : "False",
-                                                           format_time(env_.clock->wall())));
-  using api::metav1::PartialObjectMetadata;
-  Value next;
-  const auto header =
-      api::edit<PartialObjectMetadata>(next).set_api_version("k3s.cattle.io/v1").set_kind("Addon");
-  header.set_metadata(PartialObjectMetadata(before).metadata());
-  header.metadata().set_name(file->name).set_namespace(kNamespace);
-  next.set("spec", Value::object({{"source", file->path}, {"checksum", file->checksum}}));
-  const bool changed = !(last["message"] == condition["message"]) || !same_status ||
-                       !(before["spec"] == next["spec"]);
-  Value& status = next.member("status");
-  status.set("conditions", Value::array({std::move(condition)}));
-  status.set(kObjects, records_of(outcome.objects));
-  if (!outcome.removed.empty()) status.set(kRemovedObjects, records_of(outcome.removed));
-  if (before["spec"] == next["spec"] && before["status"] == next["status"]) {
-    co_return Result<void>();
-  }
-  const client::Ref at = before.is_null() ? kAddons : kAddons.at(kNamespace, file->name);
+  const api::Ptr<Addon> before = known == addons_.end() ? api::Ptr<Addon>() : known->second;
+  const bool ok = outcome.reason.empty();
+  const char* applied = ok ? "True" : "False";
+  const std::string reason = ok ? "AppliedManifest" : outcome.reason;
+  const auto last = before->status().conditions()[0];
+  api::Document<Addon> next;
+  const auto addon = next.edit().set_api_version("k3s.cattle.io/v1").set_kind("Addon");
+  addon.set_metadata(before->metadata()).metadata().set_name(file->name).set_namespace(kNamespace);
+  addon.spec().set_source(file->path).set_checksum(file->checksum);
+  const auto status = addon.status();
+  status.conditions()
+      .add()
+      .set_type("Applied")
+      .set_status(applied)
+      .set_reason(reason)
+      .set_message(outcome.message)
+      .set_last_transition_time(
+          api::transition_time(last.json(), applied, format_time(env_.clock->wall())));
+  status.objects().reset();
+  for (const ManifestObject& object : outcome.objects) status.objects().add(object.to_reference());
+  for (const ManifestObject& object : outcome.removed)
+    status.removed_objects().add(object.to_reference());
+  const bool same_spec = before->spec() == next->spec();
+  if (same_spec && before->status() == next->status()) co_return Result<void>();
+  const bool changed = !same_spec || last.status() != applied || last.message() != outcome.message;
+  const client::Ref at = !before ? kAddons : kAddons.at(kNamespace, file->name);
   Result<ObjectPtr> written = Error{};
-  if (before.is_null()) {
-    written = co_await client_.create(at, std::move(next));
+  if (!before) {
+    written = co_await client_.create(at, std::move(next).release());
   } else {
-    written = co_await client_.update(at, std::move(next));
+    written = co_await client_.update(at, std::move(next).release());
   }
   if (!written) co_return written.error();
-  addons_.insert_or_assign(file->name, *written);
+  addons_.insert_or_assign(file->name, api::Ptr<Addon>(*written));
   if (!changed) co_return Result<void>();
-  const std::string what = good ? "Applied manifest at " : "Manifest at ";
+  const std::string what = ok ? "Applied manifest at " : "Manifest at ";
   const std::string detail = outcome.message.empty() ? "" : ": " + outcome.message;
-  events_.event(**written, good ? "Normal" : "Warning", good ? "AppliedManifest" : outcome.reason,
-                what + file->path + detail);
+  events_.event(**written, ok ? "Normal" : "Warning", reason, what + file->path + detail);
   log::write(
-      good ? log::Level::info : log::Level::warn, "app",
-      good ? "manifest applied" : "failed to apply manifest",
+      ok ? log::Level::info : log::Level::warn, "manifests",
+      ok ? "manifest applied" : "failed to apply manifest",
       {{"file", file->path}, {"objects", outcome.objects.size()}, {"error", outcome.message}});
   co_return Result<void>();
 }

@@ -106,7 +106,7 @@ void defer_deletion(Call& call, Value doc, Plan& plan) {
 // Marks a namespace as Terminating. The controller empties it and then removes the finalizer.
 // Returns false for another kind, or if nothing keeps the namespace any longer.
 bool defer_namespace_deletion(Call& call, const DeleteOptions& options, Value& doc, Plan& plan) {
-  if (!strategy_of(call.resource).empties_first) return false;
+  if (!strategy_of(call.resource).deletes_contents_first) return false;
   const auto ns = api::edit<api::corev1::Namespace>(doc);
   if (!ns.view().deleting()) {
     ns.metadata().set_deletion_timestamp(call.core.now());
@@ -136,9 +136,10 @@ Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options
   }
   set_collector_finalizers(strategy, options.propagation_policy, doc);
   const auto metadata = api::object_meta(doc);
-  const bool held = !metadata.finalizers().empty();
-  if (graceful == Graceful::no && held) mark_deleted(call, doc);
-  if (held || (graceful == Graceful::updated && metadata.deletion_grace_period_seconds() > 0)) {
+  const bool has_finalizers = !metadata.finalizers().empty();
+  if (graceful == Graceful::no && has_finalizers) mark_deleted(call, doc);
+  if (has_finalizers ||
+      (graceful == Graceful::updated && metadata.deletion_grace_period_seconds() > 0)) {
     defer_deletion(call, std::move(doc), plan);
     return {};
   }
@@ -189,19 +190,20 @@ Result<DeleteOptions> parse_delete_options(const Value& document) {
   DeleteOptions out;
   if (document.is_null()) return out;
   if (!document.is_object()) return bad_request("DeleteOptions must be a JSON object");
-  const std::string& kind = document["kind"].as_string();
+  const api::metav1::DeleteOptions options(document);
+  const std::string& kind = options.kind();
   if (!kind.empty() && kind != "DeleteOptions") {
     return bad_request("the body of a delete must be DeleteOptions, not " + kind);
   }
-  if (document["gracePeriodSeconds"].is_int()) {
-    out.grace_period_seconds = document["gracePeriodSeconds"].as_int();
-  }
-  out.dry_run = !document["dryRun"].empty();
-  out.uid = document["preconditions"]["uid"].as_string();
-  out.resource_version = document["preconditions"]["resourceVersion"].as_string();
-  out.propagation_policy = document["propagationPolicy"].as_string();
-  api::FieldErrors problems;
+  // The document is not decoded, and a view would read a value of the wrong type as 0 or false.
+  const Value& grace_period = document["gracePeriodSeconds"];
   const Value& orphan = document["orphanDependents"];
+  if (grace_period.is_int()) out.grace_period_seconds = grace_period.as_int();
+  out.dry_run = !options.dry_run().json().empty();
+  out.uid = options.preconditions().uid();
+  out.resource_version = options.preconditions().resource_version();
+  out.propagation_policy = options.propagation_policy().str();
+  api::FieldErrors problems;
   if (orphan.is_bool() && !out.propagation_policy.empty()) {
     problems.invalid("propagationPolicy", out.propagation_policy,
                      "orphanDependents and deletionPropagation cannot be both set");
