@@ -3,6 +3,13 @@
 #include <filesystem>
 #include <sstream>
 
+#include "skiff/api/editors/apps.hpp"
+#include "skiff/api/editors/batch.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/editors/networking.hpp"
+#include "skiff/api/editors/policy.hpp"
+#include "skiff/api/editors/rbac.hpp"
+#include "skiff/api/editors/scheduling.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
@@ -11,18 +18,19 @@ namespace skiff::kubectl {
 namespace {
 
 namespace fs = std::filesystem;
+namespace corev1 = api::corev1;
+namespace rbacv1 = api::rbacv1;
+using api::Document;
+using api::omit_empty;
 using api::Value;
+using StringMap = api::MapView<std::string>;
 
-Value head(const char* version, const char* kind, const std::string& name) {
-  Value v = Value::object({{"apiVersion", version}, {"kind", kind}});
-  v.member("metadata").set("name", name);
-  return v;
-}
-
-Value strings(const std::vector<std::string>& words) {
-  Value out = Value::array();
-  for (const std::string& w : words) out.push_back(w);
-  return out;
+// Below, calls such as `edit.status();` add the empty structs that upstream prints.
+template <class T>
+Document<T> new_object(const std::string& name) {
+  Document<T> object;
+  object.edit().metadata().set_name(name);
+  return object;
 }
 
 // A flag that may be repeated, and may have commas.
@@ -82,34 +90,35 @@ Result<std::map<std::string, std::string>> read_data(const Options& o) {
 }
 
 Result<Value> config_map(const std::string& name, const Request& r) {
-  Value v = head("v1", "ConfigMap", name);
+  auto object = new_object<corev1::ConfigMap>(name);
   SKIFF_TRY(const auto data, read_data(r.options));
   for (const auto& [key, value] : data) {
     if (api::is_utf8(value)) {
-      v.member("data").set(key, value);
+      object.edit().data().set(key, value);
     } else {
-      v.member("binaryData").set(key, base64_encode(value));
+      object.edit().binary_data().set(key, base64_encode(value));
     }
   }
-  return v;
+  return object.json();
 }
 
 Result<Value> secret(const std::string& sort, const std::string& name, const Request& r) {
   const Options& o = r.options;
-  Value v = head("v1", "Secret", name);
+  auto object = new_object<corev1::Secret>(name);
+  const auto edit = object.edit();
   if (sort == "generic") {
     SKIFF_TRY(const auto data, read_data(o));
-    for (const auto& [key, value] : data) v.member("data").set(key, base64_encode(value));
-    if (!o.text("type").empty()) v.set("type", o.text("type"));
-    return v;
+    for (const auto& [key, value] : data) edit.data().set(key, base64_encode(value));
+    edit.set_type(omit_empty(o.text("type")));
+    return object.json();
   }
   if (sort == "tls") {
     SKIFF_TRY(const std::string cert, read_file(o.text("cert")));
     SKIFF_TRY(const std::string key, read_file(o.text("key")));
-    v.member("data").set("tls.crt", base64_encode(cert));
-    v.member("data").set("tls.key", base64_encode(key));
-    v.set("type", "kubernetes.io/tls");
-    return v;
+    edit.data().set("tls.crt", base64_encode(cert));
+    edit.data().set("tls.key", base64_encode(key));
+    edit.set_type("kubernetes.io/tls");
+    return object.json();
   }
   if (sort != "docker-registry")
     return bad_request("expected create secret generic|tls|docker-registry NAME");
@@ -121,9 +130,9 @@ Result<Value> secret(const std::string& sort, const std::string& name, const Req
   login.set("auth", base64_encode(user + ":" + password));
   Value config = Value::object();
   config.member("auths").set(server, std::move(login));
-  v.member("data").set(".dockerconfigjson", base64_encode(api::to_json(config)));
-  v.set("type", "kubernetes.io/dockerconfigjson");
-  return v;
+  edit.data().set(".dockerconfigjson", base64_encode(api::to_json(config)));
+  edit.set_type("kubernetes.io/dockerconfigjson");
+  return object.json();
 }
 
 Result<Value> deployment(const std::string& name, const Request& r) {
@@ -133,66 +142,58 @@ Result<Value> deployment(const std::string& name, const Request& r) {
   if (images.size() > 1 && !r.after_dashes.empty()) {
     return bad_request("cannot specify multiple --image options and command");
   }
-  Value v = head("apps/v1", "Deployment", name);
-  const Value labels = Value::object({{"app", name}});
-  v.member("metadata").set("labels", labels);
-  Value& spec = v.member("spec");
-  spec.set("replicas", std::max<std::int64_t>(r.replicas, r.replicas < 0 ? 1 : 0));
-  spec.member("selector").set("matchLabels", labels);
-  spec.set("strategy", Value::object());
-  spec.member("template").member("metadata").set("labels", labels);
-  Value containers = Value::array();
+  auto object = new_object<api::appsv1::Deployment>(name);
+  object.edit().metadata().labels().set("app", name);
+  const auto spec = object.edit().spec();
+  spec.set_replicas(r.replicas < 0 ? 1 : r.replicas);
+  spec.selector().match_labels().set("app", name);
+  spec.strategy();
+  spec.template_().metadata().labels().set("app", name);
+  const auto containers = spec.template_().spec().containers();
   for (const std::string& image : images) {
-    Value c = Value::object({{"image", image}, {"name", container_name(image)}});
-    if (!r.after_dashes.empty()) c.set("command", strings(r.after_dashes));
-    if (o.number("port") > 0 && containers.empty()) {
-      c.set("ports", Value::array({Value::object({{"containerPort", o.number("port")}})}));
-    }
-    c.set("resources", Value::object());
-    containers.push_back(std::move(c));
+    const bool first = containers.view().empty();
+    const auto container = containers.add().set_image(image).set_name(container_name(image));
+    if (!r.after_dashes.empty()) container.set_command(r.after_dashes);
+    if (o.number("port") > 0 && first) container.ports().add().set_container_port(o.number("port"));
+    container.resources();
   }
-  spec.member("template").member("spec").set("containers", std::move(containers));
-  v.set("status", Value::object());
-  return v;
+  object.edit().status();
+  return object.json();
 }
 
-Value job_spec(const std::string& name, const Request& r) {
-  const std::string image = r.options.list("image").empty() ? "" : r.options.list("image")[0];
-  Value c = Value::object({{"image", image}, {"name", name}, {"resources", Value::object()}});
-  if (!r.after_dashes.empty()) c.set("command", strings(r.after_dashes));
-  Value spec = Value::object();
-  Value& pod = spec.member("template");
-  pod.set("metadata", Value::object());
-  pod.member("spec").set("containers", Value::array({std::move(c)}));
-  return spec;
+// Requires --image.
+void fill_job_spec(api::Editor<api::batchv1::JobSpec> spec, const std::string& name,
+                   const Request& r, corev1::RestartPolicy::Constant restart_policy) {
+  spec.template_().metadata();
+  const auto pod = spec.template_().spec();
+  const auto container =
+      pod.containers().add().set_image(r.options.list("image")[0]).set_name(name);
+  container.resources();
+  if (!r.after_dashes.empty()) container.set_command(r.after_dashes);
+  pod.set_restart_policy(restart_policy);
 }
 
 Result<Value> job(const std::string& name, const Request& r) {
   if (r.options.list("image").empty())
     return bad_request("either --image or --from must be specified");
-  Value v = head("batch/v1", "Job", name);
-  v.set("spec", job_spec(name, r));
-  v.member("spec").member("template").member("spec").set("restartPolicy", "Never");
-  v.set("status", Value::object());
-  return v;
+  auto object = new_object<api::batchv1::Job>(name);
+  fill_job_spec(object.edit().spec(), name, r, corev1::RestartPolicy::kNever);
+  object.edit().status();
+  return object.json();
 }
 
 Result<Value> cron_job(const std::string& name, const Request& r) {
   if (r.options.list("image").empty()) return bad_request("--image must be specified");
   if (r.options.text("schedule").empty()) return bad_request("--schedule must be specified");
-  Value v = head("batch/v1", "CronJob", name);
-  Value& spec = v.member("spec");
-  spec.member("jobTemplate").member("metadata").set("name", name);
-  spec.member("jobTemplate").set("spec", job_spec(name, r));
-  const std::string& restart = r.options.text("restart");
-  spec.member("jobTemplate")
-      .member("spec")
-      .member("template")
-      .member("spec")
-      .set("restartPolicy", restart.empty() ? "OnFailure" : restart);
-  spec.set("schedule", r.options.text("schedule"));
-  v.set("status", Value::object());
-  return v;
+  auto object = new_object<api::batchv1::CronJob>(name);
+  const auto spec = object.edit().spec();
+  spec.job_template().metadata().set_name(name);
+  const corev1::RestartPolicy::Constant restart{r.options.text("restart")};
+  fill_job_spec(spec.job_template().spec(), name, r,
+                restart.text.empty() ? corev1::RestartPolicy::kOnFailure : restart);
+  spec.set_schedule(r.options.text("schedule"));
+  object.edit().status();
+  return object.json();
 }
 
 // --tcp=80:8080,443
@@ -207,40 +208,30 @@ Result<Value> service(const std::string& sort, const std::string& name, const Re
   }
   if (type.empty())
     return bad_request("expected create service clusterip|nodeport|loadbalancer|externalname NAME");
-  const Value labels = Value::object({{"app", name}});
-  Value v = head("v1", "Service", name);
-  v.member("metadata").set("labels", labels);
-  Value& spec = v.member("spec");
-  if (type == "ExternalName") spec.set("externalName", r.options.text("external-name"));
-  Value ports = Value::array();
+  auto object = new_object<corev1::Service>(name);
+  object.edit().metadata().labels().set("app", name);
+  const auto spec = object.edit().spec();
+  if (type == "ExternalName") spec.set_external_name(r.options.text("external-name"));
   for (const std::string& pair : flag_values(r.options.list("tcp"))) {
     const std::size_t colon = pair.find(':');
-    const std::int64_t port = std::atoll(pair.c_str());
-    if (port < 1 || port > 65535) return bad_request("invalid port: " + pair);
-    Value p = Value::object();
-    std::string title = pair;
-    std::replace(title.begin(), title.end(), ':', '-');
-    p.set("name", title);
-    const std::int64_t own = r.options.number("node-port");
-    if (own > 0) p.set("nodePort", own);
-    p.set("port", port);
-    p.set("protocol", "TCP");
-    const std::string target = colon == std::string::npos ? pair : pair.substr(colon + 1);
-    const bool numeric = target.find_first_not_of("0123456789") == std::string::npos;
-    p.set("targetPort", numeric ? Value(std::atoll(target.c_str())) : Value(target));
-    ports.push_back(std::move(p));
+    const std::int64_t number = std::atoll(pair.c_str());
+    if (number < 1 || number > 65535) return bad_request("invalid port: " + pair);
+    std::string port_name = pair;
+    std::replace(port_name.begin(), port_name.end(), ':', '-');
+    const auto port = spec.ports().add().set_name(port_name);
+    if (r.options.number("node-port") > 0) port.set_node_port(r.options.number("node-port"));
+    port.set_port(number).set_protocol(corev1::Protocol::kTCP);
+    port.set_target_port(int_or_string(colon == std::string::npos ? pair : pair.substr(colon + 1)));
   }
-  if (!ports.empty()) spec.set("ports", std::move(ports));
-  spec.set("selector", labels);
-  spec.set("type", type);
-  const std::string& address = r.options.text("clusterip");
-  if (!address.empty()) spec.set("clusterIP", address);
-  v.set("status", Value::object({{"loadBalancer", Value::object()}}));
-  return v;
+  spec.selector().set("app", name);
+  spec.set_type(corev1::ServiceType::Constant{type});
+  spec.set_cluster_ip(omit_empty(r.options.text("clusterip")));
+  object.edit().status().load_balancer();
+  return object.json();
 }
 
 // --verb=get,list --resource=pods,deployments.apps/scale: one rule for each API group.
-Result<Value> rules(const Request& r) {
+Result<Value> role(const char* kind, const std::string& name, const Request& r) {
   const auto verbs = flag_values(r.options.list("verb"));
   if (verbs.empty()) return bad_request("at least one verb must be specified");
   std::map<std::string, std::vector<std::string>> by_group;
@@ -248,114 +239,97 @@ Result<Value> rules(const Request& r) {
     const std::size_t slash = given.find('/');
     const auto named = parse_names({given.substr(0, slash)});
     if (!named) return named.error();
-    const api::Resource& kind = *named->front().resource;
-    by_group[std::string(kind.group)].push_back(
-        std::string(kind.plural) + (slash == std::string::npos ? "" : given.substr(slash)));
+    const api::Resource& resource = *named->front().resource;
+    by_group[std::string(resource.group)].push_back(
+        std::string(resource.plural) + (slash == std::string::npos ? "" : given.substr(slash)));
   }
-  Value out = Value::array();
+  auto object = new_object<rbacv1::Role>(name);
+  const auto rules = object.edit().set_kind(kind).rules();
   for (const auto& [group, resources] : by_group) {
-    Value rule = Value::object({{"apiGroups", Value::array({group})}});
+    const auto rule = rules.add();
+    rule.api_groups().add(group);
     if (!r.options.list("resource-name").empty()) {
-      rule.set("resourceNames", strings(flag_values(r.options.list("resource-name"))));
+      rule.set_resource_names(flag_values(r.options.list("resource-name")));
     }
-    rule.set("resources", strings(resources));
-    rule.set("verbs", strings(verbs));
-    out.push_back(std::move(rule));
+    rule.set_resources(resources).set_verbs(verbs);
   }
   const auto urls = flag_values(r.options.list("non-resource-url"));
-  if (!urls.empty()) {
-    out.push_back(Value::object({{"nonResourceURLs", strings(urls)}, {"verbs", strings(verbs)}}));
-  }
-  if (out.empty()) return bad_request("at least one resource must be specified");
-  return out;
-}
-
-Result<Value> role(const char* kind, const std::string& name, const Request& r) {
-  Value v = head("rbac.authorization.k8s.io/v1", kind, name);
-  SKIFF_TRY(Value all, rules(r));
-  v.set("rules", std::move(all));
-  return v;
+  if (!urls.empty()) rules.add().set_non_resource_urls(urls).set_verbs(verbs);
+  if (rules.view().empty()) return bad_request("at least one resource must be specified");
+  return object.json();
 }
 
 Result<Value> binding(const char* kind, const std::string& name, const Request& r) {
   constexpr const char* kGroup = "rbac.authorization.k8s.io";
-  Value v = head("rbac.authorization.k8s.io/v1", kind, name);
-  const bool whole = !r.options.text("clusterrole").empty();
-  const std::string& to = r.options.text(whole ? "clusterrole" : "role");
-  if (to.empty()) return bad_request("exactly one of clusterrole or role must be specified");
-  v.set("roleRef",
-        Value::object(
-            {{"apiGroup", kGroup}, {"kind", whole ? "ClusterRole" : "Role"}, {"name", to}}));
-  Value subjects = Value::array();
-  for (const auto& [flag, who] : {std::pair{"user", "User"}, std::pair{"group", "Group"}}) {
-    for (const std::string& one : flag_values(r.options.list(flag))) {
-      subjects.push_back(Value::object({{"apiGroup", kGroup}, {"kind", who}, {"name", one}}));
+  const bool cluster_role = !r.options.text("clusterrole").empty();
+  const std::string& role_name = r.options.text(cluster_role ? "clusterrole" : "role");
+  if (role_name.empty()) return bad_request("exactly one of clusterrole or role must be specified");
+  auto object = new_object<rbacv1::RoleBinding>(name);
+  const auto role_ref = object.edit().set_kind(kind).role_ref();
+  role_ref.set_api_group(kGroup)
+      .set_kind(cluster_role ? "ClusterRole" : "Role")
+      .set_name(role_name);
+  const auto subjects = object.edit().subjects();
+  for (const auto& [flag, subject_kind] :
+       {std::pair{"user", "User"}, std::pair{"group", "Group"}}) {
+    for (const std::string& subject : flag_values(r.options.list(flag))) {
+      subjects.add().set_api_group(kGroup).set_kind(subject_kind).set_name(subject);
     }
   }
   for (const std::string& account : flag_values(r.options.list("serviceaccount"))) {
     const std::size_t colon = account.find(':');
     if (colon == std::string::npos) return bad_request("serviceaccount must be <namespace>:<name>");
-    subjects.push_back(Value::object({{"kind", "ServiceAccount"},
-                                      {"name", account.substr(colon + 1)},
-                                      {"namespace", account.substr(0, colon)}}));
+    const auto subject = subjects.add().set_kind("ServiceAccount");
+    subject.set_name(account.substr(colon + 1)).set_namespace(account.substr(0, colon));
   }
-  if (!subjects.empty()) v.set("subjects", std::move(subjects));
-  return v;
+  return object.json();
 }
 
 Result<Value> quota(const std::string& name, const Request& r) {
-  Value v = head("v1", "ResourceQuota", name);
-  SKIFF_TRY(Value hard, parse_labels(r.options.text("hard")));
-  v.member("spec").set("hard", std::move(hard));
-  v.set("status", Value::object());
-  return v;
+  auto object = new_object<corev1::ResourceQuota>(name);
+  SKIFF_TRY(const Value hard, parse_labels(r.options.text("hard")));
+  object.edit().spec().set_hard(api::MapView<Value>(hard));
+  object.edit().status();
+  return object.json();
 }
 
 Result<Value> budget(const std::string& name, const Request& r) {
-  Value v = head("policy/v1", "PodDisruptionBudget", name);
-  Value& spec = v.member("spec");
-  for (const auto& [flag, field] : {std::pair{"max-unavailable", "maxUnavailable"},
-                                    std::pair{"min-available", "minAvailable"}}) {
-    const std::string& text = r.options.text(flag);
-    if (text.empty()) continue;
-    const bool numeric = text.find_first_not_of("0123456789") == std::string::npos;
-    spec.set(field, numeric ? Value(std::atoll(text.c_str())) : Value(text));
+  auto object = new_object<api::policyv1::PodDisruptionBudget>(name);
+  const auto spec = object.edit().spec();
+  if (const std::string& text = r.options.text("max-unavailable"); !text.empty()) {
+    spec.set_max_unavailable(int_or_string(text));
   }
-  SKIFF_TRY(Value labels, parse_labels(r.selector));
-  spec.member("selector").set("matchLabels", std::move(labels));
-  v.set("status", Value::object({{"currentHealthy", 0},
-                                 {"desiredHealthy", 0},
-                                 {"disruptionsAllowed", 0},
-                                 {"expectedPods", 0}}));
-  return v;
+  if (const std::string& text = r.options.text("min-available"); !text.empty()) {
+    spec.set_min_available(int_or_string(text));
+  }
+  SKIFF_TRY(const Value labels, parse_labels(r.selector));
+  spec.selector().set_match_labels(StringMap(labels));
+  const auto status = object.edit().status();
+  status.set_current_healthy(0).set_desired_healthy(0).set_disruptions_allowed(0).set_expected_pods(
+      0);
+  return object.json();
 }
 
 Result<Value> priority_class(const std::string& name, const Request& r) {
-  Value v = head("scheduling.k8s.io/v1", "PriorityClass", name);
-  v.set("value", r.options.number("value"));
-  if (r.options.on("global-default")) v.set("globalDefault", true);
-  if (!r.options.text("description").empty()) v.set("description", r.options.text("description"));
-  const std::string& policy = r.options.text("preemption-policy");
-  v.set("preemptionPolicy", policy.empty() ? "PreemptLowerPriority" : policy);
-  return v;
-}
-
-// The item of `list` whose `key` is `value`, which is added if there is none. "" is left out.
-Value& item_with(Value& list, const char* key, const std::string& value) {
-  if (!list.is_array()) list = Value::array();
-  for (Value& item : list.mutable_items()) {
-    if (std::as_const(item)[key].as_string() == value) return item;
-  }
-  return list.push_back(value.empty() ? Value::object() : Value::object({{key, value}}));
+  using Policy = corev1::PreemptionPolicy;
+  const Policy::Constant policy{r.options.text("preemption-policy")};
+  auto object = new_object<api::schedulingv1::PriorityClass>(name);
+  object.edit()
+      .set_value(r.options.number("value"))
+      .set_global_default(omit_empty(r.options.on("global-default")))
+      .set_description(omit_empty(r.options.text("description")))
+      .set_preemption_policy(policy.text.empty() ? Policy::kPreemptLowerPriority : policy);
+  return object.json();
 }
 
 // A path that ends with * is a prefix.
 Result<Value> ingress(const std::string& name, const Request& r) {
   if (r.options.list("rule").empty()) return bad_request("an ingress needs a --rule");
-  Value v = head("networking.k8s.io/v1", "Ingress", name);
-  v.set("status", Value::object({{"loadBalancer", Value::object()}}));
-  Value& spec = v.member("spec");
-  if (!r.options.text("class").empty()) spec.set("ingressClassName", r.options.text("class"));
+  using api::networkingv1::PathType;
+  auto object = new_object<api::networkingv1::Ingress>(name);
+  object.edit().status().load_balancer();
+  const auto spec =
+      object.edit().spec().set_ingress_class_name(omit_empty(r.options.text("class")));
   for (const std::string& rule : r.options.list("rule")) {
     std::istringstream in(rule);
     std::string host, path, service, port, tls, secret;
@@ -372,29 +346,33 @@ Result<Value> ingress(const std::string& name, const Request& r) {
     }
     const bool prefix = path.ends_with('*');
     if (prefix) path.pop_back();
-    Value way = Value::object({{"path", "/" + path}, {"pathType", prefix ? "Prefix" : "Exact"}});
-    Value& to = way.member("backend").set("service", Value::object({{"name", service}}));
-    const bool numeric = port.find_first_not_of("0123456789") == std::string::npos;
-    to.member("port").set(numeric ? "number" : "name",
-                          numeric ? Value(std::atoll(port.c_str())) : Value(port));
-    item_with(spec.member("rules"), "host", host).member("http").member("paths").push_back(way);
+    auto host_rule = spec.rules().find_if([&](auto other) { return other.host() == host; });
+    if (!host_rule) host_rule = spec.rules().add().set_host(omit_empty(host));
+    const auto http_path = host_rule->http().paths().add().set_path("/" + path);
+    http_path.set_path_type(prefix ? PathType::kPrefix : PathType::kExact);
+    const auto backend_port = http_path.backend().service().set_name(service).port();
+    if (const Value number = int_or_string(port); number.is_int()) {
+      backend_port.set_number(number.as_int());
+    } else {
+      backend_port.set_name(port);
+    }
     if (tls.empty()) continue;
-    Value& certificate = item_with(spec.member("tls"), "secretName", secret);
-    const auto hosts = std::as_const(certificate)["hosts"].items();
-    const bool known = host.empty() || std::ranges::find(hosts, Value(host)) != hosts.end();
-    if (!known) certificate.member("hosts").push_back(host);
+    auto entry = spec.tls().find_if([&](auto other) { return other.secret_name() == secret; });
+    if (!entry) entry = spec.tls().add().set_secret_name(omit_empty(secret));
+    if (!host.empty() && !entry->view().hosts().contains(host)) entry->hosts().add(host);
   }
-  return v;
+  return object.json();
 }
 
 Result<Value> named(const std::string& type, const std::string& name, const Request& r) {
   if (type == "namespace" || type == "ns") {
-    Value v = head("v1", "Namespace", name);
-    v.set("spec", Value::object());
-    v.set("status", Value::object());
-    return v;
+    auto object = new_object<corev1::Namespace>(name);
+    object.edit().spec();
+    object.edit().status();
+    return object.json();
   }
-  if (type == "serviceaccount" || type == "sa") return head("v1", "ServiceAccount", name);
+  if (type == "serviceaccount" || type == "sa")
+    return new_object<corev1::ServiceAccount>(name).json();
   if (type == "configmap" || type == "cm") return config_map(name, r);
   if (type == "deployment" || type == "deploy") return deployment(name, r);
   if (type == "ingress" || type == "ing") return ingress(name, r);
@@ -420,6 +398,17 @@ std::string container_name(const std::string& image) {
     if (c == '.' || c == '_') c = '-';
   }
   return name;
+}
+
+StringMap selector_labels(const Value& object) {
+  // All workloads but ReplicationControllers have the selector of a Deployment.
+  const StringMap labels = api::appsv1::Deployment(object).spec().selector().match_labels();
+  return labels.is_set() ? labels : corev1::Service(object).spec().selector();
+}
+
+Value int_or_string(const std::string& text) {
+  const bool numeric = text.find_first_not_of("0123456789") == std::string::npos;
+  return numeric ? Value(std::atoll(text.c_str())) : Value(text);
 }
 
 Result<Value> parse_labels(const std::string& text) {

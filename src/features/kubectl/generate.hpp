@@ -4,6 +4,7 @@
 #include <string>
 #include <vector>
 
+#include "skiff/api/view.hpp"
 #include "skiff/kubectl/session.hpp"
 
 namespace skiff::kubectl {
@@ -14,6 +15,10 @@ Result<api::Value> generate(const std::vector<std::string>& words, const Request
 
 // A container name for an image: "registry/web.site:1" is "web-site".
 std::string container_name(const std::string& image);
+// The labels by which a workload or a Service selects its pods; they point into `object`.
+api::MapView<std::string> selector_labels(const api::Value& object);
+// An IntOrString: a number if `text` has only digits.
+api::Value int_or_string(const std::string& text);
 // "a=b,c=d" as an object.
 Result<api::Value> parse_labels(const std::string& text);
 

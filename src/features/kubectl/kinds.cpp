@@ -1,6 +1,7 @@
 // Uses API discovery to resolve kinds without a built-in schema, such as custom resources.
 #include "kinds.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/api/views/meta.hpp"
 #include "skiff/kubectl/session.hpp"
 
 namespace skiff::kubectl {
@@ -127,20 +128,21 @@ Task<Result<std::vector<Value>>> find_manifests(Session* s) {
   // For expose, --selector is the Service's.
   SKIFF_CO_TRY(const auto selector,
                api::LabelSelector::parse(r.verb == "expose" ? "" : r.selector));
-  std::erase_if(documents,
-                [&](const Value& d) { return !selector.matches(d["metadata"]["labels"]); });
+  std::erase_if(documents, [&](const Value& d) {
+    return !selector.matches(api::ObjectView(d).labels().json());
+  });
   std::vector<Value> out;
   for (Value& document : documents) {
     if (resource_of(document) == nullptr) SKIFF_CO_CHECK(co_await discover_kinds(s));
     const Resource* resource = resource_of(document);
-    const std::string& ns = document["metadata"]["namespace"].as_string();
+    const api::metav1::PartialObjectMetadata object(document);
+    const std::string& ns = object.ns();
     if (resource == nullptr) {
       // The others may include its CRD, so that a second attempt succeeds.
       s->complain(bad_request(fmt::format(
           "resource mapping not found for name: \"{}\" namespace: \"{}\": no matches for kind "
           "\"{}\" in version \"{}\"\nensure CRDs are installed first",
-          document["metadata"]["name"].as_string(), ns, document["kind"].as_string(),
-          document["apiVersion"].as_string())));
+          object.name(), ns, object.kind(), object.api_version())));
     } else if (resource->namespaced && !ns.empty() && !r.ns.empty() && ns != r.ns) {
       s->complain(bad_request(fmt::format(
           "the namespace from the provided object \"{0}\" does not match the namespace \"{1}\". "

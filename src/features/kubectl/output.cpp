@@ -4,6 +4,7 @@
 
 #include "gotemplate/template.hpp"
 #include "skiff/api/json_path.hpp"
+#include "skiff/api/view.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/terminal.hpp"
 #include "skiff/kubectl/session.hpp"
@@ -306,7 +307,7 @@ Result<std::string> render(const std::string& format, const Value& given, bool m
     std::string out;
     for (const Value& item : items_of(document, document)) {
       const api::Resource* r = resource_of(item);
-      if (r != nullptr) out += display_name(*r, item["metadata"]["name"].as_string()) + "\n";
+      if (r != nullptr) out += display_name(*r, api::ObjectView(item).name()) + "\n";
     }
     return out;
   }

@@ -11,6 +11,7 @@
 
 #include "errors.hpp"
 #include "skiff/api/schedule.hpp"
+#include "skiff/api/views/meta.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 
@@ -20,6 +21,7 @@ namespace {
 namespace fs = std::filesystem;
 using api::Resource;
 using api::Value;
+using api::metav1::TypeMeta;
 
 // Whether `word` ("po", "pods", "Deployment", "deployments.apps", "deployments.v1.apps") means this
 // resource.
@@ -83,7 +85,7 @@ Result<void> read_stream(const std::string& name, const std::string& text,
   auto documents = api::parse_yaml_stream(text, {kMaxManifestBytes, 1000});
   if (!documents) return annotate(documents.error(), "error parsing " + name);
   for (Value& d : *documents) {
-    if (d["kind"].as_string() == "List") {
+    if (TypeMeta(d).kind() == "List") {
       for (const Value& item : d["items"].items()) out.push_back(item);
     } else {
       out.push_back(std::move(d));
@@ -190,9 +192,9 @@ std::string display_name(const Resource& r, std::string_view name) {
 }
 
 const Resource* resource_of(const Value& object) {
-  const auto gv = api::GroupVersion::parse(object["apiVersion"].as_string());
+  const auto gv = api::GroupVersion::parse(TypeMeta(object).api_version());
   if (!gv) return nullptr;
-  const std::string& kind = object["kind"].as_string();
+  const std::string& kind = TypeMeta(object).kind();
   for (const Resource& r : discovered_kinds()) {
     if (r.group == gv->group && r.version == gv->version && r.kind == kind) return &r;
   }
@@ -215,7 +217,7 @@ Result<std::vector<Value>> read_manifests(const std::vector<std::string>& files,
   }
   if (out.empty()) return bad_request("no objects passed to apply");
   for (const Value& object : out) {
-    if (object["kind"].as_string().empty())
+    if (TypeMeta(object).kind().empty())
       return bad_request("Object 'Kind' is missing in '" + api::to_json(object) + "'");
   }
   return out;

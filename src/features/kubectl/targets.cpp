@@ -2,6 +2,7 @@
 #include <cstdio>
 
 #include "output.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/base/terminal.hpp"
 #include "skiff/kubectl/session.hpp"
 
@@ -38,8 +39,8 @@ const std::vector<std::string>& Options::list(std::string_view name) const {
 }
 
 client::Ref ref_for(const Session& s, const api::Resource& r, const Value& object) {
-  client::Ref ref = s.ref_of(r, object["metadata"]["name"].as_string());
-  const std::string& ns = object["metadata"]["namespace"].as_string();
+  client::Ref ref = s.ref_of(r, api::ObjectView(object).name());
+  const std::string& ns = api::ObjectView(object).ns();
   if (r.namespaced) ref.ns = ns.empty() ? s.ns : ns;
   return ref;
 }
@@ -106,8 +107,7 @@ void report(Session& s, const api::Resource& r, const Value& object, const std::
     }
   } else {
     const std::string& dry = s.request.dry_run;
-    std::printf("%s %s%s\n", display_name(r, object["metadata"]["name"].as_string()).c_str(),
-                done.c_str(),
+    std::printf("%s %s%s\n", display_name(r, api::ObjectView(object).name()).c_str(), done.c_str(),
                 dry == "server"   ? " (server dry run)"
                 : dry == "client" ? " (dry run)"
                                   : "");
@@ -161,9 +161,8 @@ Task<Result<Value>> write_object(Session* s, http::Method method, client::Ref re
 
 Task<Result<void>> create_and_print(Session* s, Value object, std::string done) {
   const api::Resource& r = *resource_of(object);
-  if (r.namespaced && !s->request.ns.empty() &&
-      object["metadata"]["namespace"].as_string().empty()) {
-    object.member("metadata").set("namespace", s->request.ns);
+  if (r.namespaced && !s->request.ns.empty() && api::ObjectView(object).ns().empty()) {
+    api::edit<api::metav1::PartialObjectMetadata>(object).metadata().set_namespace(s->request.ns);
   }
   if (s->request.options.on("save-config")) object = with_last_applied(*s, std::move(object));
   if (!is_client_dry_run(*s)) {

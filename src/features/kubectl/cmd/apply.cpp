@@ -3,6 +3,7 @@
 
 #include "errors.hpp"
 #include "output.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/api/patch.hpp"
 #include "verbs.hpp"
 
@@ -11,6 +12,7 @@ namespace {
 
 using api::ObjectPtr;
 using api::Value;
+using api::metav1::PartialObjectMetadata;
 
 constexpr const char* kLastApplied = "kubectl.kubernetes.io/last-applied-configuration";
 
@@ -44,18 +46,20 @@ Task<Result<Applied>> server_side_apply(Session* s, client::Ref ref, Value objec
 // The text is what kubectl writes, so that neither program sees a change in the other's annotation.
 // `diff` leaves the annotation as it is.
 Value with_last_applied(const Session& s, Value object) {
-  Value& metadata = object.member("metadata");
-  if (metadata["annotations"].is_null()) metadata.set("annotations", Value::object());
-  Value& annotations = metadata.member("annotations");
-  annotations.erase(kLastApplied);
-  if (s.request.verb != "diff") annotations.set(kLastApplied, go_json(object) + "\n");
+  const auto metadata = api::edit<PartialObjectMetadata>(object).metadata();
+  metadata.annotations().erase(kLastApplied);
+  // As in kubectl, the recorded object always has the map, even if it is empty.
+  const Value empty = Value::object();
+  if (!metadata.view().annotations().is_set())
+    metadata.set_annotations(api::MapView<std::string>(empty));
+  if (s.request.verb != "diff") metadata.annotations().set(kLastApplied, go_json(object) + "\n");
   return object;
 }
 
 Task<Result<Applied>> apply_one(Session* s, Value object) {
   const api::Resource& r = *resource_of(object);
-  if (r.namespaced && object["metadata"]["namespace"].as_string().empty()) {
-    object.member("metadata").set("namespace", s->ns);
+  if (r.namespaced && api::ObjectView(object).ns().empty()) {
+    api::edit<PartialObjectMetadata>(object).metadata().set_namespace(s->ns);
   }
   const client::Ref ref = ref_for(*s, r, object);
   if (s->request.options.on("server-side")) {
@@ -87,7 +91,7 @@ Task<Result<Applied>> apply_one(Session* s, Value object) {
       r.type == nullptr ? "application/merge-patch+json" : "application/strategic-merge-patch+json";
   SKIFF_CO_TRY(out.object,
                co_await write_object(s, http::Method::patch, ref, std::move(patch), options, type));
-  if (out.object["metadata"]["resourceVersion"] == (**live)["metadata"]["resourceVersion"]) {
+  if (api::ObjectView(out.object).resource_version() == (*live)->resource_version()) {
     out.what = "unchanged";
   }
   co_return out;

@@ -3,27 +3,36 @@
 
 #include "errors.hpp"
 #include "generate.hpp"
+#include "skiff/api/editors/apps.hpp"
+#include "skiff/api/editors/authentication.hpp"
+#include "skiff/api/editors/autoscaling_v2.hpp"
+#include "skiff/api/editors/batch.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::kubectl {
 namespace {
 
+namespace corev1 = api::corev1;
+using api::Document;
+using api::omit_empty;
 using api::Value;
+using StringMap = api::MapView<std::string>;
 
-// `create token ACCOUNT` prints a token and makes no object.
+// `create token ACCOUNT` prints a token and creates no object.
 Task<Result<int>> create_token(Session* s, std::string account) {
-  Value request = Value::object({{"apiVersion", "authentication.k8s.io/v1"},
-                                 {"kind", "TokenRequest"},
-                                 {"spec", Value::object()}});
-  const std::string& span = s->request.options.text("duration");
-  if (!span.empty()) {
-    SKIFF_CO_TRY(const Duration d, parse_duration(span));
-    request.member("spec").set("expirationSeconds",
-                               std::chrono::duration_cast<std::chrono::seconds>(d).count());
+  using api::authenticationv1::TokenRequest;
+  Value request;
+  const auto edit = api::edit<TokenRequest>(request);
+  const auto spec =
+      edit.set_api_version("authentication.k8s.io/v1").set_kind("TokenRequest").spec();
+  if (const std::string& duration = s->request.options.text("duration"); !duration.empty()) {
+    SKIFF_CO_TRY(const Duration lifetime, parse_duration(duration));
+    spec.set_expiration_seconds(std::chrono::duration_cast<std::chrono::seconds>(lifetime).count());
   }
   const client::Ref ref = client::resources::kServiceAccounts.at(s->ns, account).sub("token");
   SKIFF_CO_TRY(const auto created, co_await s->client.create(ref, std::move(request)));
-  std::printf("%s\n", (*created)["status"]["token"].as_string().c_str());
+  std::printf("%s\n", TokenRequest(created->root()).status().token().c_str());
   co_return 0;
 }
 
@@ -33,61 +42,45 @@ Task<Result<Value>> job_from_cron_job(Session* s, std::string name) {
   if (found.size() != 1 || !found[0].resource->is("batch", "cronjobs")) {
     co_return bad_request("--from must be cronjob/NAME");
   }
-  const api::Object& cron = *found[0].object;
-  Value job = cron["spec"]["jobTemplate"];
-  job.set("apiVersion", "batch/v1");
-  job.set("kind", "Job");
-  Value& metadata = job.member("metadata");
-  metadata.set("name", name);
-  metadata.member("annotations").set("cronjob.kubernetes.io/instantiate", "manual");
-  metadata.member("ownerReferences")
-      .push_back(Value::object({{"apiVersion", "batch/v1"},
-                                {"controller", true},
-                                {"kind", "CronJob"},
-                                {"name", cron.name()},
-                                {"uid", cron.uid()}}));
+  const api::batchv1::CronJob cron(found[0].object->root());
+  Value job = cron.spec().job_template().json();
+  const auto metadata =
+      api::edit<api::batchv1::Job>(job).set_api_version("batch/v1").set_kind("Job").metadata();
+  metadata.set_name(name).annotations().set("cronjob.kubernetes.io/instantiate", "manual");
+  const auto owner = metadata.owner_references().add().set_api_version("batch/v1");
+  owner.set_controller(true).set_kind("CronJob").set_name(cron.name()).set_uid(cron.uid());
   co_return job;
 }
 
-Value run_pod(const std::string& name, const Request& r, const std::string& image) {
+Document<corev1::Pod> generate_pod(const std::string& name, const Request& r,
+                                   const std::string& image) {
   const Options& o = r.options;
-  Value labels = Value::object({{"run", name}});
-  Value c = Value::object();
-  const auto words = [](const std::vector<std::string>& list) {
-    Value out = Value::array();
-    for (const std::string& word : list) out.push_back(word);
-    return out;
-  };
-  std::vector<std::string> given(r.words.begin() + 1, r.words.end());
-  given.insert(given.end(), r.after_dashes.begin(), r.after_dashes.end());
-  if (!given.empty()) c.set(o.on("command") ? "command" : "args", words(given));
-  for (const std::string& pair : o.list("env")) {
-    const std::size_t equals = pair.find('=');
-    c.member("env").push_back(
-        Value::object({{"name", pair.substr(0, equals)},
-                       {"value", equals == std::string::npos ? "" : pair.substr(equals + 1)}}));
+  Document<corev1::Pod> pod;
+  pod.edit().metadata().labels().set("run", name);
+  pod.edit().metadata().set_name(name);
+  const auto spec = pod.edit().spec();
+  const auto container = spec.containers().add();
+  std::vector<std::string> command(r.words.begin() + 1, r.words.end());
+  command.insert(command.end(), r.after_dashes.begin(), r.after_dashes.end());
+  if (!command.empty() && o.on("command")) container.set_command(command);
+  if (!command.empty() && !o.on("command")) container.set_args(command);
+  for (std::string_view pair : o.list("env")) {
+    const std::string_view key = next_token(pair, '=');
+    container.env().add().set_name(key).set_value(pair);
   }
-  c.set("image", image);
-  if (!o.text("image-pull-policy").empty()) c.set("imagePullPolicy", o.text("image-pull-policy"));
-  c.set("name", name);
-  if (o.number("port") > 0) {
-    c.set("ports", Value::array({Value::object({{"containerPort", o.number("port")}})}));
+  container.set_image(image);
+  if (const std::string& policy = o.text("image-pull-policy"); !policy.empty()) {
+    container.set_image_pull_policy(corev1::PullPolicy::Constant{policy});
   }
-  c.set("resources", Value::object());
-  if (o.on("stdin")) {
-    c.set("stdin", true);
-    c.set("stdinOnce", true);
-  }
-  if (o.on("tty")) c.set("tty", true);
-  Value pod = Value::object({{"apiVersion", "v1"}, {"kind", "Pod"}});
-  pod.member("metadata").set("labels", std::move(labels));
-  pod.member("metadata").set("name", name);
-  Value& spec = pod.member("spec");
-  spec.set("containers", Value::array({std::move(c)}));
-  spec.set("dnsPolicy", "ClusterFirst");
-  const std::string& restart = o.text("restart");
-  spec.set("restartPolicy", restart.empty() ? "Always" : restart);
-  pod.set("status", Value::object());
+  container.set_name(name);
+  if (o.number("port") > 0) container.ports().add().set_container_port(o.number("port"));
+  container.resources();  // upstream prints it, and the status, empty
+  if (o.on("stdin")) container.set_stdin(true).set_stdin_once(true);
+  if (o.on("tty")) container.set_tty(true);
+  const corev1::RestartPolicy::Constant restart{o.text("restart")};
+  spec.set_dns_policy(corev1::DNSPolicy::kClusterFirst);
+  spec.set_restart_policy(restart.text.empty() ? corev1::RestartPolicy::kAlways : restart);
+  pod.edit().status();
   return pod;
 }
 
@@ -95,12 +88,11 @@ Value run_pod(const std::string& name, const Request& r, const std::string& imag
 Task<Result<int>> after_the_end(Session* s, client::Ref ref, Error rejection) {
   for (const TimePoint limit = s->env.clock->now() + 5s; s->env.clock->now() < limit;) {
     SKIFF_CO_TRY(const auto pod, co_await s->client.get(ref));
-    const Value& status = (*pod)["status"]["containerStatuses"][std::size_t{0}];
-    const Value& end =
-        status[status["state"].has("terminated") ? "state" : "lastState"]["terminated"];
-    if (end.is_object()) {
+    const auto status = corev1::Pod(pod->root()).status().container_statuses()[0];
+    const auto state = status.state().has_terminated() ? status.state() : status.last_state();
+    if (state.has_terminated()) {
       SKIFF_CO_CHECK(co_await run_logs(s));
-      co_return static_cast<int>(end["exitCode"].as_int());
+      co_return static_cast<int>(state.terminated().exit_code());
     }
     co_await s->env.clock->sleep_for(50ms);
   }
@@ -112,7 +104,7 @@ Task<Result<int>> attach_to_pod(Session* s, std::string name) {
   const client::Ref ref = client::resources::kPods.at(s->ns, name);
   for (;;) {
     SKIFF_CO_TRY(const auto pod, co_await s->client.get(ref));
-    if ((*pod)["status"]["phase"].as_string() != "Pending") break;
+    if (corev1::Pod(pod->root()).status().phase() != "Pending") break;
     co_await s->env.clock->sleep_for(50ms);
   }
   s->request.words = {name};
@@ -127,48 +119,37 @@ Task<Result<int>> attach_to_pod(Session* s, std::string name) {
   co_return done;
 }
 
-Value labels_selected(const Value& object) {
-  const Value& selector = object["spec"]["selector"];
-  if (selector.has("matchLabels")) return selector["matchLabels"];
-  if (object["kind"].as_string() == "Pod") return object["metadata"]["labels"];
-  return selector;
-}
-
-// The ports a Service of `object` has when none are named.
+// The ports and protocols that a Service for `object` has by default.
 std::vector<std::pair<std::int64_t, std::string>> ports_of(const Value& object) {
   std::vector<std::pair<std::int64_t, std::string>> out;
-  for (const Value& port : object["spec"]["ports"].items()) {
-    out.emplace_back(port["port"].as_int(), port["protocol"].as_string_or("TCP"));
-  }
-  const bool pod = object["kind"].as_string() == "Pod";
-  const Value& spec = pod ? object["spec"] : object["spec"]["template"]["spec"];
-  for (const Value& container : spec["containers"].items()) {
-    for (const Value& port : container["ports"].items()) {
-      out.emplace_back(port["containerPort"].as_int(), port["protocol"].as_string_or("TCP"));
-    }
+  const auto add = [&](std::int64_t port, corev1::Protocol protocol) {
+    out.emplace_back(port, protocol.empty() ? "TCP" : protocol.str());
+  };
+  for (const auto port : corev1::Service(object).spec().ports()) add(port.port(), port.protocol());
+  const corev1::Pod pod(object);
+  const auto spec =
+      pod.kind() == "Pod" ? pod.spec() : api::appsv1::Deployment(object).spec().template_().spec();
+  for (const auto container : spec.containers()) {
+    for (const auto port : container.ports()) add(port.container_port(), port.protocol());
   }
   return out;
 }
 
 Result<Value> service_for(const Value& object, const Request& r) {
   const Options& o = r.options;
-  Value selector = labels_selected(object);
+  const api::metav1::PartialObjectMetadata exposed(object);
+  Value selector = (exposed.kind() == "Pod" ? exposed.labels() : selector_labels(object)).json();
   if (!r.selector.empty()) {
     SKIFF_TRY(selector, parse_labels(r.selector));
   }
   if (selector.empty()) {
     return bad_request("couldn't retrieve selectors via --selector flag or introspection: the " +
-                       object["kind"].as_string() + " has no labels and cannot be exposed");
+                       exposed.kind() + " has no labels and cannot be exposed");
   }
-  const std::string& given = o.text("name");
-  const std::string name = given.empty() ? object["metadata"]["name"].as_string() : given;
-  Value v = Value::object({{"apiVersion", "v1"}, {"kind", "Service"}});
-  Value labels = object["metadata"]["labels"];
+  Value labels = exposed.labels().json();
   if (!o.text("labels").empty()) {
     SKIFF_TRY(labels, parse_labels(o.text("labels")));
   }
-  if (!labels.empty()) v.member("metadata").set("labels", std::move(labels));
-  v.member("metadata").set("name", name);
   auto ports = ports_of(object);
   if (o.number("port") > 0) {
     const std::string protocol = ports.empty() ? "TCP" : ports[0].second;
@@ -177,38 +158,40 @@ Result<Value> service_for(const Value& object, const Request& r) {
   if (ports.empty() && o.text("cluster-ip") != "None") {
     return bad_request("couldn't find port via --port flag or introspection");
   }
-  Value list = Value::array();
-  for (const auto& [port, protocol] : ports) {
-    Value p = Value::object();
-    if (ports.size() > 1) p.set("name", "port-" + std::to_string(list.size() + 1));
-    p.set("port", port);
-    p.set("protocol", o.text("protocol").empty() ? protocol : o.text("protocol"));
+  Document<corev1::Service> service;
+  if (!labels.empty()) service.edit().metadata().set_labels(StringMap(labels));
+  service.edit().metadata().set_name(o.text("name").empty() ? exposed.name() : o.text("name"));
+  const auto spec = service.edit().spec().set_cluster_ip(omit_empty(o.text("cluster-ip")));
+  for (const auto& [number, protocol] : ports) {
+    const auto port = spec.ports().add();
+    if (ports.size() > 1) port.set_name("port-" + std::to_string(spec.view().ports().size()));
+    const std::string& given = o.text("protocol");
+    port.set_port(number).set_protocol(
+        corev1::Protocol::Constant{given.empty() ? protocol : given});
     const std::string& target = o.text("target-port");
-    const bool numeric = target.find_first_not_of("0123456789") == std::string::npos;
-    p.set("targetPort", target.empty() ? Value(port)
-                        : numeric      ? Value(std::atoll(target.c_str()))
-                                       : Value(target));
-    list.push_back(std::move(p));
+    port.set_target_port(target.empty() ? Value(number) : int_or_string(target));
   }
-  Value& spec = v.member("spec");
-  if (!o.text("cluster-ip").empty()) spec.set("clusterIP", o.text("cluster-ip"));
-  if (!list.empty()) spec.set("ports", std::move(list));
-  spec.set("selector", std::move(selector));
-  if (!o.text("session-affinity").empty()) spec.set("sessionAffinity", o.text("session-affinity"));
-  if (!o.text("type").empty()) spec.set("type", o.text("type"));
-  v.set("status", Value::object({{"loadBalancer", Value::object()}}));
-  return v;
+  spec.set_selector(StringMap(selector));
+  if (const std::string& affinity = o.text("session-affinity"); !affinity.empty()) {
+    spec.set_session_affinity(corev1::ServiceAffinity::Constant{affinity});
+  }
+  if (!o.text("type").empty()) spec.set_type(corev1::ServiceType::Constant{o.text("type")});
+  service.edit().status().load_balancer();  // upstream prints it empty
+  return service.json();
 }
 
 // `goal` is a percentage of the request, or a quantity, by default in millicores or MiB.
-Value resource_metric(std::string_view name, std::string goal) {
+void set_resource_metric(api::Editor<api::autoscalingv2::MetricSpec> metric, std::string_view name,
+                         std::string goal) {
+  using api::autoscalingv2::MetricTargetType;
   if (parse_integer(goal)) goal += name == "cpu" ? "m" : "Mi";
-  Value target = Value::object({{"averageValue", goal}, {"type", "AverageValue"}});
+  metric.set_type(api::autoscalingv2::MetricSourceType::kResource);
+  const auto target = metric.resource().set_name(name).target();
   if (const auto percent = parse_integer(trim(goal, "%"))) {
-    target = Value::object({{"averageUtilization", *percent}, {"type", "Utilization"}});
+    target.set_average_utilization(*percent).set_type(MetricTargetType::kUtilization);
+  } else {
+    target.set_average_value(Value(goal)).set_type(MetricTargetType::kAverageValue);
   }
-  return Value::object(
-      {{"type", "Resource"}, {"resource", Value::object({{"name", name}, {"target", target}})}});
 }
 
 }  // namespace
@@ -262,14 +245,15 @@ Task<Result<int>> run_run(Session* s) {
   if (s->request.words.empty()) co_return bad_request("NAME is required for run");
   if (images.empty()) co_return bad_request("required flag(s) \"image\" not set");
   const std::string name = s->request.words[0];
-  Value pod = run_pod(name, s->request, images[0]);
+  Value pod = generate_pod(name, s->request, images[0]).release();
+  const auto metadata = api::edit<corev1::Pod>(pod).metadata();
   if (!s->request.options.text("labels").empty()) {
-    SKIFF_CO_TRY(Value labels, parse_labels(s->request.options.text("labels")));
-    pod.member("metadata").set("labels", std::move(labels));
+    SKIFF_CO_TRY(const Value labels, parse_labels(s->request.options.text("labels")));
+    metadata.set_labels(StringMap(labels));
   }
   for (std::string_view pair : s->request.options.list("annotations")) {
     const std::string_view key = next_token(pair, '=');
-    pod.member("metadata").member("annotations").set(key, pair);
+    metadata.annotations().set(key, pair);
   }
   if (const std::string& overrides = s->request.options.text("overrides"); !overrides.empty()) {
     SKIFF_CO_TRY(const Value patch, api::parse_json(overrides));
@@ -317,22 +301,20 @@ Task<Result<int>> run_autoscale(Session* s) {
   }
   SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.words));
   for (const Target& t : targets) {
-    Value v =
-        Value::object({{"apiVersion", "autoscaling/v2"}, {"kind", "HorizontalPodAutoscaler"}});
+    Document<api::autoscalingv2::HorizontalPodAutoscaler> autoscaler;
     const std::string& name = o.text("name");
-    v.member("metadata").set("name", name.empty() ? t.ref.name : name);
-    Value& spec = v.member("spec");
-    spec.set("maxReplicas", o.number("max"));
+    autoscaler.edit().metadata().set_name(name.empty() ? t.ref.name : name);
+    const auto spec = autoscaler.edit().spec().set_max_replicas(o.number("max"));
     const std::string cpu =
         o.number("cpu-percent") > 0 ? std::to_string(o.number("cpu-percent")) + "%" : o.text("cpu");
-    if (!cpu.empty()) spec.member("metrics").push_back(resource_metric("cpu", cpu));
+    if (!cpu.empty()) set_resource_metric(spec.metrics().add(), "cpu", cpu);
     if (!o.text("memory").empty())
-      spec.member("metrics").push_back(resource_metric("memory", o.text("memory")));
-    if (o.number("min") > 0) spec.set("minReplicas", o.number("min"));
-    spec.set("scaleTargetRef", Value::object({{"apiVersion", t.object->api_version()},
-                                              {"kind", t.object->kind()},
-                                              {"name", t.ref.name}}));
-    SKIFF_CO_CHECK(co_await create_and_print(s, std::move(v), "autoscaled"));
+      set_resource_metric(spec.metrics().add(), "memory", o.text("memory"));
+    if (o.number("min") > 0) spec.set_min_replicas(o.number("min"));
+    const auto target = spec.scale_target_ref().set_api_version(t.object->api_version());
+    target.set_kind(t.object->kind()).set_name(t.ref.name);
+    Value object = std::move(autoscaler).release();
+    SKIFF_CO_CHECK(co_await create_and_print(s, std::move(object), "autoscaled"));
   }
   co_return 0;
 }

@@ -1,7 +1,9 @@
 // kubectl drain: cordons a node and evicts its pods.
 #include <cstdio>
 
+#include "skiff/api/editors/policy.hpp"
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
@@ -10,12 +12,8 @@ namespace {
 using api::ObjectPtr;
 using api::Value;
 
-bool finished(const ObjectPtr& pod) { return api::is_pod_terminal(pod->root()); }
-
-bool has_local_data(const ObjectPtr& pod) {
-  const auto volumes = (*pod)["spec"]["volumes"].items();
-  return std::any_of(volumes.begin(), volumes.end(),
-                     [](const Value& v) { return v.has("emptyDir"); });
+bool has_local_storage(api::corev1::Pod pod) {
+  return std::ranges::any_of(pod.spec().volumes(), &api::corev1::Volume::has_empty_dir);
 }
 
 struct Choice {
@@ -33,8 +31,10 @@ Choice choose(const std::vector<ObjectPtr>& pods, const Options& options) {
   };
   for (const ObjectPtr& pod : pods) {
     if (pod->annotations().has("kubernetes.io/config.mirror")) continue;
-    const Value* owner = api::controller_of(pod->root());
-    if (owner != nullptr && (*owner)["kind"].as_string() == "DaemonSet" && !finished(pod)) {
+    const api::corev1::Pod view(pod->root());
+    const auto owner = api::controller_of(view);
+    const bool finished = api::is_pod_terminal(view);
+    if (owner.kind() == "DaemonSet" && !finished) {
       if (options.on("ignore-daemonsets")) {
         out.ignored += (out.ignored.empty() ? "" : ", ") + pod->ns() + "/" + pod->name();
       } else {
@@ -42,9 +42,9 @@ Choice choose(const std::vector<ObjectPtr>& pods, const Options& options) {
       }
       continue;
     }
-    if (owner == nullptr && !finished(pod) && !options.on("force")) {
+    if (!owner.is_set() && !finished && !options.on("force")) {
       refuse("cannot delete Pods that declare no controller (use --force to override)", pod);
-    } else if (has_local_data(pod) && !finished(pod) && !options.on("delete-emptydir-data")) {
+    } else if (has_local_storage(view) && !finished && !options.on("delete-emptydir-data")) {
       refuse("cannot delete Pods with local storage (use --delete-emptydir-data to override)", pod);
     } else {
       out.evicted.push_back(pod);
@@ -59,11 +59,12 @@ Task<Result<void>> evict(Session* s, ObjectPtr pod, TimePoint end) {
   std::printf("evicting pod %s/%s\n", pod->ns().c_str(), pod->name().c_str());
   std::fflush(stdout);
   for (;;) {
-    Value eviction = Value::object({{"apiVersion", "policy/v1"}, {"kind", "Eviction"}});
-    eviction.member("metadata").set("name", pod->name());
-    eviction.member("metadata").set("namespace", pod->ns());
+    Value eviction;
+    const auto edit = api::edit<api::policyv1::Eviction>(eviction);
+    edit.set_api_version("policy/v1").set_kind("Eviction");
+    edit.metadata().set_name(pod->name()).set_namespace(pod->ns());
     if (s->request.grace_period >= 0) {
-      eviction.member("deleteOptions").set("gracePeriodSeconds", s->request.grace_period);
+      edit.delete_options().set_grace_period_seconds(s->request.grace_period);
     }
     const auto done = co_await s->client.create(ref.sub("eviction"), std::move(eviction));
     if (done || done.error().code == Code::not_found) break;

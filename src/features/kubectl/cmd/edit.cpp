@@ -8,6 +8,7 @@
 #include <fstream>
 
 #include "output.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/base/files.hpp"
 #include "verbs.hpp"
@@ -60,8 +61,8 @@ std::string editor() {
 std::string file_name(const api::Resource& r, const Value& object) {
   std::string out = r.group.empty() ? "" : std::string(r.group) + ".";
   out += std::string(r.version) + "." + std::string(r.kind) + ".";
-  out += object["metadata"]["namespace"].as_string() + ".";
-  return out + object["metadata"]["name"].as_string();
+  out += api::ObjectView(object).ns() + ".";
+  return out + api::ObjectView(object).name();
 }
 
 Task<Result<void>> edit_one(Session* s, Target target) {
@@ -87,18 +88,20 @@ Task<Result<void>> edit_one(Session* s, Target target) {
 
 // Replaces the values of a Secret, so that a diff shows only which of them change.
 void mask_secret(Value& before, Value& after) {
-  const Value old_data = before["data"];
-  const Value new_data = after["data"];
-  for (Value* secret : {&before, &after}) {
+  using api::corev1::Secret;
+  const Value old_data = Secret(before).data().json();
+  const Value new_data = Secret(after).data().json();
+  for (Value* object : {&before, &after}) {
+    if (object->is_null()) continue;
+    const auto secret = api::edit<Secret>(*object);
     // This annotation contains the data too.
     constexpr const char* kApplied = "kubectl.kubernetes.io/last-applied-configuration";
-    if ((*secret)["metadata"]["annotations"].has(kApplied)) {
-      secret->member("metadata").member("annotations").set(kApplied, "***");
-    }
-    if (!(*secret)["data"].is_object()) continue;
-    for (auto& [key, value] : secret->member("data").mutable_members()) {
+    if (secret.view().annotations().contains(kApplied))
+      secret.metadata().annotations().set(kApplied, "***");
+    const bool is_before = object == &before;
+    for (const auto& [key, value] : (is_before ? old_data : new_data).members()) {
       const bool changes = old_data.has(key) && new_data.has(key) && old_data[key] != new_data[key];
-      value = !changes ? "***" : secret == &before ? "*** (before)" : "*** (after)";
+      secret.data().set(key, !changes ? "***" : is_before ? "*** (before)" : "*** (after)");
     }
   }
 }
@@ -129,7 +132,6 @@ Task<Result<int>> run_patch(Session* s) {
     if (!part.empty()) t.ref.subresource = part;
     if (t.resource->type == nullptr && type == api::PatchType::strategic)
       type = api::PatchType::merge;
-    const std::string before = t.object->resource_version();
     Value copy = patch;
     SKIFF_CO_CHECK(co_await patch_and_print(s, t, type, std::move(copy), "patched"));
   }
@@ -157,9 +159,11 @@ Task<Result<int>> run_replace(Session* s) {
     Value fresh = object;
     if (s->request.options.on("save-config")) fresh = with_last_applied(*s, std::move(fresh));
     if (s->request.dry_run != "client") {
-      if (!fresh["metadata"].has("resourceVersion")) {  // some kinds insist on one
+      // Some kinds require a resourceVersion. An empty one in the manifest is sent as it is.
+      if (!fresh["metadata"].has("resourceVersion")) {
         SKIFF_CO_TRY(const auto there, co_await s->client.get(ref));
-        fresh.member("metadata").set("resourceVersion", there->resource_version());
+        api::edit<api::metav1::PartialObjectMetadata>(fresh).metadata().set_resource_version(
+            there->resource_version());
       }
       const client::WriteOptions options = write_options(*s);
       SKIFF_CO_TRY(fresh,

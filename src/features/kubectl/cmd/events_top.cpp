@@ -2,55 +2,48 @@
 #include <algorithm>
 #include <cstdio>
 
+#include "describe/description.hpp"
 #include "kinds.hpp"
 #include "output.hpp"
-#include "skiff/api/age.hpp"
 #include "skiff/api/quantity.hpp"
+#include "skiff/api/views/metrics.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
 namespace {
 
+namespace metricsv1beta1 = api::metricsv1beta1;
 using api::ObjectPtr;
 using api::Quantity;
 using api::Value;
+using api::corev1::Event;
 
 // --- events
 
-std::string last_seen(const Value& e) {
-  for (const Value* v : {&e["series"]["lastObservedTime"], &e["lastTimestamp"], &e["eventTime"]}) {
-    if (!v->as_string().empty()) return v->as_string();
+std::string last_seen(Event event) {
+  for (const std::string* time :
+       {&event.series().last_observed_time(), &event.last_timestamp(), &event.event_time()}) {
+    if (!time->empty()) return *time;
   }
-  return e["metadata"]["creationTimestamp"].as_string();
+  return event.metadata().creation_timestamp();
 }
 
-std::string interval(const Value& e, WallTime now) {
-  const Value& first = e["eventTime"].as_string().empty() ? e["firstTimestamp"] : e["eventTime"];
-  const std::string since = api::age_of(first, now);
-  const Value& series = e["series"];
-  const std::int64_t count = series.is_null() ? e["count"].as_int() : series["count"].as_int();
-  if (series.is_null() && count < 2) return since;
-  const Value& last = series.is_null() ? e["lastTimestamp"] : series["lastObservedTime"];
-  return api::age_of(last, now) + " (x" + std::to_string(count) + " over " + since + ")";
-}
-
-Row event_row(const Session& s, const Value& e) {
+Row event_row(const Session& s, Event event) {
   Row row;
-  if (s.request.all_namespaces) row.push_back(e["metadata"]["namespace"].as_string());
-  const Value& about = e["involvedObject"];
-  std::string message = e["message"].as_string();
+  if (s.request.all_namespaces) row.push_back(event.ns());
+  std::string message = event.message();
   while (!message.empty() && message.back() == '\n') message.pop_back();
-  row.push_back(interval(e, s.env.clock->wall()));
-  row.push_back(e["type"].as_string());
-  row.push_back(e["reason"].as_string());
-  row.push_back(about["kind"].as_string() + "/" + about["name"].as_string());
+  row.push_back(event_age(event, s.env.clock->wall()));
+  row.push_back(event.type());
+  row.push_back(event.reason());
+  row.push_back(event.involved_object().kind() + "/" + event.involved_object().name());
   row.push_back(std::move(message));
   return row;
 }
 
-bool is_wanted(const Value& event, const std::vector<std::string>& types) {
+bool matches_types(Event event, const std::vector<std::string>& types) {
   return types.empty() || std::any_of(types.begin(), types.end(), [&](const std::string& type) {
-           return type.find(event["type"].as_string()) != std::string::npos;
+           return type.find(event.type()) != std::string::npos;
          });
 }
 
@@ -59,7 +52,7 @@ bool is_wanted(const Value& event, const std::vector<std::string>& types) {
 std::string cores(const Quantity& q) { return std::to_string(q.milli_value()) + "m"; }
 std::string mebibytes(const Quantity& q) { return std::to_string(q.value() >> 20) + "Mi"; }
 
-Quantity amount(const Value& map, const char* name) {
+Quantity amount(api::MapView<Value> map, const char* name) {
   const auto q = Quantity::parse(map[name].as_string());
   return q ? *q : Quantity();
 }
@@ -91,8 +84,11 @@ Task<Result<Value>> fetch_metrics(Session* s, std::string path) {
   co_return api::parse_json(response.body, {1U << 28U, 1000});
 }
 
-std::span<const Value> items_of(const Value& v) {
-  return v["items"].is_array() ? v["items"].items() : std::span(&v, 1);
+// The items of a `List`, or the response itself if it is a single object.
+template <class List>
+std::span<const Value> items_of(const Value& response) {
+  const Value& items = List(response).items().json();
+  return items.is_array() ? items.items() : std::span(&response, 1);
 }
 
 Task<Result<int>> top_nodes(Session* s, std::string name) {
@@ -101,10 +97,9 @@ Task<Result<int>> top_nodes(Session* s, std::string name) {
   const client::ListOptions all;
   SKIFF_CO_TRY(const auto nodes, co_await s->client.list(client::resources::kNodes, all));
   std::vector<Used> used;
-  for (const Value& m : items_of(metrics)) {
-    used.push_back({{m["metadata"]["name"].as_string()},
-                    amount(m["usage"], "cpu"),
-                    amount(m["usage"], "memory")});
+  for (const Value& item : items_of<metricsv1beta1::NodeMetricsList>(metrics)) {
+    const metricsv1beta1::NodeMetrics node(item);
+    used.push_back({{node.name()}, amount(node.usage(), "cpu"), amount(node.usage(), "memory")});
   }
   sort_used(used, s->request.options.text("sort-by"));
   std::vector<Row> rows;
@@ -112,9 +107,10 @@ Task<Result<int>> top_nodes(Session* s, std::string name) {
     rows.push_back({"NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)", ""});
   }
   for (const Used& u : used) {
-    Value capacity;
+    auto capacity = api::absent<api::MapView<Value>>();
     for (const ObjectPtr& node : nodes.items) {
-      if (node->name() == u.names[0]) capacity = (*node)["status"]["allocatable"];
+      if (node->name() == u.names[0])
+        capacity = api::corev1::Node(node->root()).status().allocatable();
     }
     const auto percent = [](const Quantity& part, const Quantity& whole) {
       const double share = whole.zero() ? 0 : part.as_double() / whole.as_double() * 100;
@@ -133,15 +129,16 @@ Task<Result<int>> top_pods(Session* s, std::string name) {
   SKIFF_CO_TRY(const Value metrics, co_await fetch_metrics(s, path));
   const bool containers = s->request.options.on("containers");
   std::vector<Used> used;
-  for (const Value& m : items_of(metrics)) {
+  for (const Value& item : items_of<metricsv1beta1::PodMetricsList>(metrics)) {
+    const metricsv1beta1::PodMetrics m(item);
     Used pod;
-    if (s->request.all_namespaces) pod.names.push_back(m["metadata"]["namespace"].as_string());
-    pod.names.push_back(m["metadata"]["name"].as_string());
-    for (const Value& c : m["containers"].items()) {
+    if (s->request.all_namespaces) pod.names.push_back(m.ns());
+    pod.names.push_back(m.name());
+    for (const auto c : m.containers()) {
       Used one = pod;
-      one.names.push_back(c["name"].as_string());
-      one.cpu = amount(c["usage"], "cpu");
-      one.memory = amount(c["usage"], "memory");
+      one.names.push_back(c.name());
+      one.cpu = amount(c.usage(), "cpu");
+      one.memory = amount(c.usage(), "memory");
       if (containers) used.push_back(one);
       pod.cpu += one.cpu;
       pod.memory += one.memory;
@@ -187,10 +184,10 @@ Task<Result<int>> run_events(Session* s) {
   SKIFF_CO_TRY(const auto list, co_await s->client.list(ref, options));
   std::vector<ObjectPtr> events;
   for (const ObjectPtr& e : list.items) {
-    if (is_wanted(e->root(), s->request.options.list("types"))) events.push_back(e);
+    if (matches_types(Event(e->root()), s->request.options.list("types"))) events.push_back(e);
   }
   std::stable_sort(events.begin(), events.end(), [](const ObjectPtr& a, const ObjectPtr& b) {
-    return last_seen(a->root()) < last_seen(b->root());
+    return last_seen(Event(a->root())) < last_seen(Event(b->root()));
   });
   if (events.empty() && !s->request.watch) {
     std::fprintf(
@@ -206,7 +203,7 @@ Task<Result<int>> run_events(Session* s) {
     for (const char* t : {"LAST SEEN", "TYPE", "REASON", "OBJECT", "MESSAGE"})
       header.emplace_back(t);
   }
-  for (const ObjectPtr& e : events) rows.push_back(event_row(*s, e->root()));
+  for (const ObjectPtr& e : events) rows.push_back(event_row(*s, Event(e->root())));
   std::vector<std::size_t> widths;
   std::fputs(columns(rows, &widths).c_str(), stdout);
   std::fflush(stdout);
@@ -218,10 +215,10 @@ Task<Result<int>> run_events(Session* s) {
     for (const client::WatchEvent& event : fresh) {
       if (event.type == client::WatchEvent::Type::bookmark ||
           event.type == client::WatchEvent::Type::deleted ||
-          !is_wanted(event.object->root(), s->request.options.list("types"))) {
+          !matches_types(Event(event.object->root()), s->request.options.list("types"))) {
         continue;
       }
-      std::vector<Row> one(1, event_row(*s, event.object->root()));
+      std::vector<Row> one(1, event_row(*s, Event(event.object->root())));
       std::fputs(columns(one, &widths).c_str(), stdout);
     }
     std::fflush(stdout);

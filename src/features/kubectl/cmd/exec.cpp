@@ -11,6 +11,7 @@
 #include <cstdio>
 
 #include "channel_client.hpp"
+#include "skiff/api/views/meta.hpp"
 #include "skiff/base/terminal.hpp"
 #include "streams.hpp"
 
@@ -69,15 +70,17 @@ Task<void> send_input(ChannelClient* channels, Input* input) {
 
 // Extracts the exit code from the final Status message.
 Result<int> exit_code_of(const std::string& text, bool quiet) {
-  const auto status = api::parse_json(text);
-  if (!status || (*status)["status"].as_string() == "Success") return 0;
-  for (const Value& cause : (*status)["details"]["causes"].items()) {
-    if (cause["reason"].as_string() != "ExitCode") continue;
-    const std::string& code = cause["message"].as_string();
+  const auto document = api::parse_json(text);
+  if (!document) return 0;
+  const api::metav1::Status status(*document);
+  if (status.status() == "Success") return 0;
+  for (const auto cause : status.details().causes()) {
+    if (cause.reason() != "ExitCode") continue;
+    const std::string& code = cause.message();
     if (!quiet) std::fprintf(stderr, "command terminated with exit code %s\n", code.c_str());
     return std::atoi(code.c_str());
   }
-  return Error{Code::internal, (*status)["message"].as_string()};
+  return Error{Code::internal, status.message()};
 }
 
 Task<Result<int>> copy_output(ChannelClient* channels, Output* out) {

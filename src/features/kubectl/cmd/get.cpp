@@ -2,6 +2,7 @@
 #include <cstdio>
 
 #include "output.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/api/json_path.hpp"
 #include "skiff/base/terminal.hpp"
 #include "skiff/base/text.hpp"
@@ -11,6 +12,8 @@ namespace skiff::kubectl {
 namespace {
 
 using api::Value;
+using api::metav1::Table;
+using api::metav1::WatchEvent;
 
 constexpr const char* kTable = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
 
@@ -29,10 +32,10 @@ std::string cell_text(const Value& cell) {
   return cell.as_string().substr(0, line_end) + (line_end == std::string::npos ? "" : "...");
 }
 
-std::string labels_text(const Value& labels) {
+std::string labels_text(api::MapView<std::string> labels) {
   std::string out;
-  for (const auto& [k, v] : labels.members()) {
-    out += (out.empty() ? "" : ",") + std::string(k) + "=" + v.as_string();
+  for (const auto [key, value] : labels) {
+    out += (out.empty() ? "" : ",") + std::string(key) + "=" + value;
   }
   return out.empty() ? "<none>" : out;
 }
@@ -50,34 +53,34 @@ std::vector<std::string> label_columns(const Request& r) {
   return out;
 }
 
-std::vector<Row> rows_of(const Value& table, const Request& r, const api::Resource& resource,
+std::vector<Row> rows_of(Table table, const Request& r, const api::Resource& resource,
                          const std::string& prefix, bool with_header) {
   const bool with_namespace = r.all_namespaces && resource.namespaced;
   std::vector<std::size_t> shown;
   const std::vector<std::string> labels = label_columns(r);
   Row header;
   if (with_namespace) header.emplace_back("NAMESPACE");
-  const auto definitions = table["columnDefinitions"].items();
+  const auto definitions = table.column_definitions();
   for (std::size_t i = 0; i < definitions.size(); ++i) {
-    if (definitions[i]["priority"].as_int() > 0 && r.output != "wide") continue;
+    if (definitions[i].priority() > 0 && r.output != "wide") continue;
     shown.push_back(i);
-    header.push_back(upper(definitions[i]["name"].as_string()));
+    header.push_back(upper(definitions[i].name()));
   }
   for (const std::string& label : labels)
     header.push_back(upper(label.substr(label.rfind('/') + 1)));
   if (r.show_labels) header.emplace_back("LABELS");
   std::vector<Row> rows;
   if (with_header) rows.push_back(std::move(header));
-  for (const Value& row : table["rows"].items()) {
-    const Value& metadata = row["object"]["metadata"];
+  for (const auto row : table.rows()) {
+    const api::ObjectView object(row.object());
     Row out;
-    if (with_namespace) out.push_back(metadata["namespace"].as_string());
+    if (with_namespace) out.push_back(object.ns());
     for (const std::size_t i : shown) {
-      std::string text = cell_text(row["cells"][i]);
+      std::string text = cell_text(row.cells()[i]);
       out.push_back(i == 0 ? prefix + text : text);
     }
-    for (const std::string& label : labels) out.push_back(metadata["labels"][label].as_string());
-    if (r.show_labels) out.push_back(labels_text(metadata["labels"]));
+    for (const std::string& label : labels) out.push_back(object.labels()[label]);
+    if (r.show_labels) out.push_back(labels_text(object.labels()));
     rows.push_back(std::move(out));
   }
   return rows;
@@ -113,14 +116,14 @@ bool comes_before(const Value& a, const Value& b) {
 }
 
 // --sort-by: of the rows of a table, or of the items of a list.
-Result<void> sort_by(const std::string& given, std::vector<Value>& all, const char* inside) {
+Result<void> sort_by(const std::string& given, std::vector<Value>& all, bool table_rows) {
   if (given.empty()) return {};
   std::string text = given;
   if (text.starts_with('{') && text.ends_with('}')) text = text.substr(1, text.size() - 2);
   if (!text.starts_with('.')) text.insert(0, ".");
   SKIFF_TRY(const auto path, api::JsonPath::parse(text));
   const auto key = [&](const Value& v) {
-    const auto found = path.find(inside != nullptr ? v[inside] : v);
+    const auto found = path.find(table_rows ? api::metav1::TableRow(v).object() : v);
     return found.empty() ? Value() : *found.front();
   };
   std::stable_sort(all.begin(), all.end(),
@@ -156,14 +159,13 @@ Task<Result<int>> print_documents(Session* s, std::vector<Named> names) {
       items.push_back(std::move(*document));
       continue;
     }
-    const std::string version = (*document)["apiVersion"].as_string();
+    const std::string version = api::metav1::TypeMeta(*document).api_version();
     for (Value item : (*document)["items"].items()) {
-      item.set("apiVersion", version);
-      item.set("kind", n.resource->kind);
+      api::edit<api::metav1::TypeMeta>(item).set_api_version(version).set_kind(n.resource->kind);
       items.push_back(std::move(item));
     }
   }
-  SKIFF_CO_CHECK(sort_by(s->request.options.text("sort-by"), items, nullptr));
+  SKIFF_CO_CHECK(sort_by(s->request.options.text("sort-by"), items, false));
   const bool alone = names.size() == 1 && !names[0].name.empty();
   if (alone && items.empty()) co_return exit_code;
   Value shown = Value::object({{"apiVersion", "v1"}, {"kind", "List"}});
@@ -190,25 +192,27 @@ struct WatchOutput {
 
 void print_event(Session* s, const api::Resource& resource, Value event, WatchOutput* out) {
   const Request& r = s->request;
-  const std::string type = event["type"].as_string();
+  const std::string type = WatchEvent(event).type();
   Value& object = event.member("object");
-  const Value& definitions = object["columnDefinitions"];
-  if (!definitions.empty()) out->column_definitions = definitions;
+  const auto definitions = Table(object).column_definitions();
+  if (!definitions.empty()) out->column_definitions = definitions.json();
   if (type == "BOOKMARK" || std::exchange(out->skips_next, false)) return;
   const bool events = r.options.on("output-watch-events");
   const bool first = !std::exchange(out->started, true);
   const bool header = first && !r.no_headers;
   if (prints_documents(r.output)) {
     const bool managed = r.options.on("show-managed-fields");
-    if (!managed) object.member("metadata").erase("managedFields");
+    if (!managed)
+      api::edit<api::metav1::PartialObjectMetadata>(object).metadata().clear_managed_fields();
     const bool whole = events && r.output != "name";
     const auto text = render(r.output, whole ? event : object, managed, header);
     if (!text) return s->complain(text.error());
     if (r.output == "yaml" && !first) std::puts("---");
     write_data(*text);
   } else {
-    object.set("columnDefinitions", out->column_definitions);
-    std::vector<Row> rows = rows_of(object, r, resource, "", header);
+    api::edit<Table>(object).set_column_definitions(
+        api::ListView<api::metav1::TableColumnDefinition>(out->column_definitions));
+    std::vector<Row> rows = rows_of(Table(object), r, resource, "", header);
     for (std::size_t i = 0; events && i < rows.size(); ++i) {
       rows[i].insert(rows[i].begin(), header && i == 0 ? "EVENT" : type);
     }
@@ -245,8 +249,10 @@ Task<Result<int>> watch_changes(Session* s, Named named, std::string revision, W
           api::parse_json(std::string_view(buffer).substr(0, end), {1U << 28U, 1000});
       buffer.erase(0, end + 1);
       if (!event) co_return event.error();
-      if ((*event)["type"] == "ERROR") co_return client::error_from_status((*event)["object"]);
-      if (!(*event)["object"]["metadata"].is_object()) co_return bad_request("invalid watch event");
+      const WatchEvent view(*event);
+      if (view.type() == "ERROR") co_return client::error_from_status(view.object());
+      if (!api::metav1::PartialObjectMetadata(view.object()).metadata().json().is_object())
+        co_return bad_request("invalid watch event");
       print_event(s, *named.resource, *event, &out);
     }
   }
@@ -286,17 +292,17 @@ Task<Result<Printed>> print_tables(Session* s, std::vector<Named> names) {
       out.exit_code = 1;
       continue;
     }
-    out.revision = (*table)["metadata"]["resourceVersion"].as_string();
-    if ((*table)["rows"].empty()) continue;
+    out.revision = Table(*table).metadata().resource_version();
+    if (Table(*table).rows().empty()) continue;
     const std::string& by = s->request.options.text("sort-by");
-    SKIFF_CO_CHECK(sort_by(by, table->member("rows").mutable_items(), "object"));
+    SKIFF_CO_CHECK(sort_by(by, table->member("rows").mutable_items(), true));
     const bool header = !s->request.no_headers && n.resource != last;
     if (last != nullptr && n.resource != last) {
       flush();
       if (!s->request.no_headers) std::printf("\n");
     }
     const std::string prefix = many_kinds ? display_name(*n.resource, "") : "";
-    std::ranges::move(rows_of(*table, s->request, *n.resource, prefix, header),
+    std::ranges::move(rows_of(Table(*table), s->request, *n.resource, prefix, header),
                       std::back_inserter(rows));
     last = n.resource;
     ++out.tables;
@@ -318,7 +324,7 @@ Task<Result<int>> print_and_watch(Session* s, Named named) {
     out.skips_next = only_changes && !absent;
   } else if (only_changes) {
     SKIFF_CO_TRY(const Value current, co_await fetch(s, named, kTable));
-    revision = current["metadata"]["resourceVersion"].as_string();
+    revision = Table(current).metadata().resource_version();
   } else if (!prints_documents(r.output) && !r.options.on("output-watch-events")) {
     const std::vector<Named> names(1, named);
     SKIFF_CO_TRY(const Printed printed, co_await print_tables(s, names));

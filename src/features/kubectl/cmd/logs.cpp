@@ -1,7 +1,9 @@
 // kubectl logs.
 #include <cstdio>
 
+#include "generate.hpp"
 #include "kinds.hpp"
+#include "skiff/api/views/core.hpp"
 #include "skiff/base/terminal.hpp"
 #include "streams.hpp"
 
@@ -9,7 +11,6 @@ namespace skiff::kubectl {
 namespace {
 
 using api::ObjectPtr;
-using api::Value;
 
 Result<std::string> log_query(const Request& r) {
   http::Query query;
@@ -40,10 +41,8 @@ Task<Result<std::string>> find_pod(Session* s, std::string word) {
   if (n.resource->is("", "pods")) co_return n.name;
   SKIFF_CO_TRY(const ObjectPtr object, co_await s->client.get(s->ref_of(*n.resource, n.name)));
   std::string selector;
-  const Value& spec = (*object)["spec"]["selector"];
-  const Value& labels = spec.has("matchLabels") ? spec["matchLabels"] : spec;
-  for (const auto& [k, v] : labels.members()) {
-    selector += (selector.empty() ? "" : ",") + std::string(k) + "=" + v.as_string();
+  for (const auto [key, value] : selector_labels(object->root())) {
+    selector += (selector.empty() ? "" : ",") + std::string(key) + "=" + value;
   }
   client::ListOptions options;
   options.label_selector = selector;
@@ -67,15 +66,14 @@ Task<Result<void>> choose_container(Session* s, std::string pod) {
   }
   if (!found) co_return found.error();
   if (!s->request.container.empty()) co_return Result<void>();
-  const ObjectPtr& object = *found;
-  const auto containers = (*object)["spec"]["containers"].items();
+  const api::corev1::Pod object((*found)->root());
+  const auto containers = object.spec().containers();
   if (containers.size() < 2) co_return Result<void>();
-  const std::string& request =
-      object->annotations()["kubectl.kubernetes.io/default-container"].as_string();
-  s->request.container = request.empty() ? containers[0]["name"].as_string() : request;
+  const std::string& request = object.annotations()["kubectl.kubernetes.io/default-container"];
+  s->request.container = request.empty() ? containers[0].name() : request;
   if (!request.empty()) co_return Result<void>();
   std::string all;
-  for (const Value& c : containers) all += (all.empty() ? "" : ", ") + c["name"].as_string();
+  for (const auto c : containers) all += (all.empty() ? "" : ", ") + c.name();
   std::fprintf(stderr, "Defaulted container \"%s\" out of: %s\n", s->request.container.c_str(),
                all.c_str());
   co_return Result<void>();
@@ -143,10 +141,11 @@ Task<Result<std::vector<Source>>> find_sources(Session* s) {
   }
   std::vector<Source> out;
   for (const ObjectPtr& pod : pods) {
-    for (const char* list : {"initContainers", "containers"}) {
-      for (const Value& c : (*pod)["spec"][list].items()) {
-        const std::string& name = c["name"].as_string();
-        const bool first = (*pod)["spec"]["containers"][std::size_t{0}]["name"].as_string() == name;
+    const auto spec = api::corev1::Pod(pod->root()).spec();
+    for (const auto list : {spec.init_containers(), spec.containers()}) {
+      for (const auto container : list) {
+        const std::string& name = container.name();
+        const bool first = spec.containers()[0].name() == name;
         if (all || (s->request.container.empty() ? first : s->request.container == name)) {
           out.push_back({pod->name(), name});
         }

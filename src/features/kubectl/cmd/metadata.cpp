@@ -1,6 +1,7 @@
 // kubectl label, annotate, taint, cordon and uncordon.
 #include <cstdio>
 
+#include "skiff/api/editors/core.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
@@ -88,8 +89,11 @@ Result<Value> parse_taint(const std::string& key, const std::string& rest) {
   if (effect != "NoSchedule" && effect != "PreferNoSchedule" && effect != "NoExecute") {
     return bad_request("invalid taint effect: " + effect + ", unsupported taint effect");
   }
-  Value taint = Value::object({{"effect", effect}, {"key", key}});
-  if (colon > 0) taint.set("value", rest.substr(0, colon));
+  Value taint;
+  api::edit<api::corev1::Taint>(taint)
+      .set_effect(api::corev1::TaintEffect::Constant{effect})
+      .set_key(key)
+      .set_value(api::omit_empty(rest.substr(0, colon)));
   return taint;
 }
 
@@ -113,7 +117,7 @@ Result<std::vector<TaintChange>> parse_taints(std::vector<std::string>& words) {
       const std::size_t end = std::min(equals, colon);
       const std::string rest = word.substr(equals == std::string::npos ? colon : equals + 1);
       SKIFF_TRY(Value taint, parse_taint(word.substr(0, end), rest));
-      std::string effect = taint["effect"].as_string();
+      std::string effect = api::corev1::Taint(taint).effect().str();
       out.push_back({word.substr(0, end), std::move(effect), std::move(taint)});
     } else {
       names.push_back(word);
@@ -133,7 +137,7 @@ Task<Result<int>> set_schedulable(Session* s, bool wanted) {
   SKIFF_CO_TRY(const auto nodes, co_await find_targets(s, words));
   const std::string word = wanted ? "uncordoned" : "cordoned";
   for (const Target& node : nodes) {
-    if (!(*node.object)["spec"]["unschedulable"].as_bool() == wanted) {
+    if (api::corev1::Node(node.object->root()).spec().unschedulable() != wanted) {
       std::printf("node/%s already %s\n", node.ref.name.c_str(), word.c_str());
       continue;
     }
@@ -162,13 +166,16 @@ Task<Result<int>> run_taint(Session* s) {
   SKIFF_CO_TRY(const auto nodes, co_await find_targets(s, words));
   for (const Target& node : nodes) {
     std::vector<Value> taints;
-    for (const Value& t : (*node.object)["spec"]["taints"].items()) taints.push_back(t);
+    for (const auto taint : api::corev1::Node(node.object->root()).spec().taints()) {
+      taints.push_back(taint.json());
+    }
     bool added = false;
     bool modified = false;
     for (const TaintChange& change : changes) {
-      const auto same = [&](const Value& t) {
-        return t["key"].as_string() == change.key &&
-               (change.effect.empty() || t["effect"].as_string() == change.effect);
+      const auto same = [&](const Value& value) {
+        const api::corev1::Taint taint(value);
+        return taint.key() == change.key &&
+               (change.effect.empty() || taint.effect().str() == change.effect);
       };
       const bool there = std::any_of(taints.begin(), taints.end(), same);
       if (!there && change.taint.is_null()) {

@@ -13,6 +13,7 @@
 namespace skiff::kubectl {
 namespace {
 
+namespace corev1 = api::corev1;
 using api::Value;
 using asio::ip::tcp;
 
@@ -25,30 +26,27 @@ struct PortMapping {
 };
 
 // A number, or the name of a container's port; a Service's port is where it leads to.
-Result<std::uint16_t> find_port(const std::string& text, const Value& pod, const Value& service) {
+Result<std::uint16_t> find_port(const std::string& text, corev1::Pod pod, corev1::Service service) {
   std::string wanted = text;
-  for (const Value& port : service["spec"]["ports"].items()) {
-    if (std::to_string(port["port"].as_int()) != text && port["name"].as_string() != text) continue;
-    const Value& target = port["targetPort"];
-    wanted = target.is_string() ? target.as_string()
-                                : std::to_string(target.as_int(port["port"].as_int()));
+  for (const auto port : service.spec().ports()) {
+    if (std::to_string(port.port()) != text && port.name() != text) continue;
+    const Value& target = port.target_port();
+    wanted = target.is_string() ? target.as_string() : std::to_string(target.as_int(port.port()));
   }
   if (wanted.find_first_not_of("0123456789") == std::string::npos && !wanted.empty()) {
     const int number = std::atoi(wanted.c_str());
     if (number >= 1 && number <= 65535) return static_cast<std::uint16_t>(number);
   }
-  for (const Value& container : pod["spec"]["containers"].items()) {
-    for (const Value& port : container["ports"].items()) {
-      if (port["name"].as_string() == wanted) {
-        return static_cast<std::uint16_t>(port["containerPort"].as_int());
-      }
+  for (const auto container : pod.spec().containers()) {
+    for (const auto port : container.ports()) {
+      if (port.name() == wanted) return static_cast<std::uint16_t>(port.container_port());
     }
   }
   return bad_request("invalid port format '" + text + "'");
 }
 
-Result<PortMapping> parse_port_mapping(const std::string& text, const Value& pod,
-                                       const Value& service) {
+Result<PortMapping> parse_port_mapping(const std::string& text, corev1::Pod pod,
+                                       corev1::Service service) {
   const std::size_t colon = text.find(':');
   PortMapping mapping;
   SKIFF_TRY(mapping.remote,
@@ -138,13 +136,13 @@ Task<Result<std::unique_ptr<ChannelClient>>> connect_to_target(Session* s, Forwa
       target.service ? client::resources::kServices : client::resources::kPods;
   const client::Ref ref = kind.at(target.ns, target.name);
   SKIFF_CO_TRY(client::ObjectPtr pod, co_await s->client.get(ref));
-  Value service;
+  api::Ptr<corev1::Service> service;
   if (target.service) {
-    service = pod->root();
+    service = api::Ptr<corev1::Service>(pod);
     SKIFF_CO_TRY(pod, co_await ready_pod_of(s, pod));
   }
   SKIFF_CO_TRY(const std::uint16_t port,
-               find_port(std::to_string(target.port), pod->root(), service));
+               find_port(std::to_string(target.port), corev1::Pod(pod->root()), *service));
   const client::Ref stream = client::resources::kPods.at(pod->key()).sub("portforward");
   auto opening = ChannelClient::open(s, client::path_of(stream) + "?ports=" + std::to_string(port),
                                      "v4.channel.k8s.io");
@@ -179,12 +177,12 @@ Task<Result<int>> run_port_forward(Session* s) {
   const std::string what = words[0];
   SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, what));
   SKIFF_CO_TRY(const auto object, co_await s->client.get(client::resources::kPods.at(s->ns, pod)));
-  Value service;
+  api::Ptr<corev1::Service> service;
   if (what.starts_with("svc/") || what.starts_with("service/") || what.starts_with("services/")) {
     const std::string name = what.substr(what.find('/') + 1);
     SKIFF_CO_TRY(const auto found,
                  co_await s->client.get(client::resources::kServices.at(s->ns, name)));
-    service = found->root();
+    service = api::Ptr<corev1::Service>(found);
   }
   std::vector<std::unique_ptr<tcp::acceptor>> acceptors;
   TaskGroup tasks(s->env.executor);
@@ -194,7 +192,7 @@ Task<Result<int>> run_port_forward(Session* s) {
       requested.empty() || requested == "localhost" ? "127.0.0.1" : requested;
   Result<void> good;
   for (std::size_t i = 1; i < words.size() && good; ++i) {
-    auto mapping = parse_port_mapping(words[i], object->root(), service);
+    auto mapping = parse_port_mapping(words[i], corev1::Pod(object->root()), *service);
     if (!mapping) {
       good = mapping.error();
       break;

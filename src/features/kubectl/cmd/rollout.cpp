@@ -3,12 +3,16 @@
 #include <set>
 
 #include "describe/description.hpp"
+#include "skiff/api/editors/apps.hpp"
+#include "skiff/api/editors/autoscaling.hpp"
 #include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
 namespace {
 
+namespace appsv1 = api::appsv1;
 using api::ObjectPtr;
 using api::Value;
 using client::resources::kReplicaSets;
@@ -22,18 +26,17 @@ struct Progress {
   bool done = false;
 };
 
-Result<Progress> progress_of_deployment(const api::Object& d) {
-  const Value& status = d["status"];
+Result<Progress> progress_of_deployment(appsv1::Deployment d) {
+  const auto status = d.status();
   const std::string& name = d.name();
-  const Value& progressing = api::find_condition(status, "Progressing");
-  if (progressing["reason"].as_string() == "ProgressDeadlineExceeded") {
+  if (api::find_condition(status, "Progressing").reason() == "ProgressDeadlineExceeded") {
     return bad_request("deployment \"" + name + "\" exceeded its progress deadline");
   }
   const std::string waiting = "Waiting for deployment \"" + name + "\" rollout to finish: ";
-  const std::int64_t wanted = d["spec"]["replicas"].as_int(1);
-  const std::int64_t updated = status["updatedReplicas"].as_int();
-  const std::int64_t all = status["replicas"].as_int();
-  const std::int64_t available = status["availableReplicas"].as_int();
+  const std::int64_t wanted = d.spec().has_replicas() ? d.spec().replicas() : 1;
+  const std::int64_t updated = status.updated_replicas();
+  const std::int64_t all = status.replicas();
+  const std::int64_t available = status.available_replicas();
   if (updated < wanted) {
     return Progress{waiting + std::to_string(updated) + " out of " + std::to_string(wanted) +
                         " new replicas have been updated...",
@@ -52,12 +55,12 @@ Result<Progress> progress_of_deployment(const api::Object& d) {
   return Progress{"deployment \"" + name + "\" successfully rolled out", true};
 }
 
-Progress progress_of_daemon_set(const api::Object& d) {
-  const Value& status = d["status"];
+Progress progress_of_daemon_set(appsv1::DaemonSet d) {
+  const auto status = d.status();
   const std::string waiting = "Waiting for daemon set \"" + d.name() + "\" rollout to finish: ";
-  const std::int64_t wanted = status["desiredNumberScheduled"].as_int();
-  const std::int64_t updated = status["updatedNumberScheduled"].as_int();
-  const std::int64_t available = status["numberAvailable"].as_int();
+  const std::int64_t wanted = status.desired_number_scheduled();
+  const std::int64_t updated = status.updated_number_scheduled();
+  const std::int64_t available = status.number_available();
   if (updated < wanted) {
     return {waiting + std::to_string(updated) + " out of " + std::to_string(wanted) +
                 " new pods have been updated...",
@@ -71,48 +74,55 @@ Progress progress_of_daemon_set(const api::Object& d) {
   return {"daemon set \"" + d.name() + "\" successfully rolled out", true};
 }
 
-Progress progress_of_stateful_set(const api::Object& d) {
-  const Value& status = d["status"];
-  const std::int64_t wanted = d["spec"]["replicas"].as_int(1);
-  const std::int64_t ready = status["readyReplicas"].as_int();
-  const std::int64_t updated = status["updatedReplicas"].as_int();
-  const std::string& revision = status["updateRevision"].as_string();
+Progress progress_of_stateful_set(appsv1::StatefulSet d) {
+  const auto status = d.status();
+  const std::int64_t wanted = d.spec().has_replicas() ? d.spec().replicas() : 1;
+  const std::int64_t ready = status.ready_replicas();
+  const std::int64_t updated = status.updated_replicas();
+  const std::string& revision = status.update_revision();
   if (ready < wanted) {
     return {"Waiting for " + std::to_string(wanted - ready) + " pods to be ready...", false};
   }
-  const std::int64_t kept = d["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_int();
-  if (d["spec"]["updateStrategy"]["rollingUpdate"].has("partition")) {
-    if (updated < wanted - kept) {
+  if (const auto rolling = d.spec().update_strategy().rolling_update(); rolling.has_partition()) {
+    const std::int64_t partition = rolling.partition();
+    if (updated < wanted - partition) {
       return {"Waiting for partitioned roll out to finish: " + std::to_string(updated) +
-                  " out of " + std::to_string(wanted - kept) + " new pods have been updated...",
+                  " out of " + std::to_string(wanted - partition) +
+                  " new pods have been updated...",
               false};
     }
     return {"partitioned roll out complete: " + std::to_string(updated) +
                 " new pods have been updated...",
             true};
   }
-  if (revision != status["currentRevision"].as_string()) {
+  if (revision != status.current_revision()) {
     return {"waiting for statefulset rolling update to complete " + std::to_string(updated) +
                 " pods at revision " + revision + "...",
             false};
   }
-  return {"statefulset rolling update complete " +
-              std::to_string(status["currentReplicas"].as_int()) + " pods at revision " + revision +
-              "...",
+  return {"statefulset rolling update complete " + std::to_string(status.current_replicas()) +
+              " pods at revision " + revision + "...",
           true};
 }
 
-Result<Progress> progress_of(const api::Object& d) {
-  const std::string& kind = d.kind();
-  if (d["status"]["observedGeneration"].as_int() < d.generation()) {
-    const char* what = kind == "DaemonSet"     ? "daemon set"
-                       : kind == "StatefulSet" ? "statefulset"
-                                               : "deployment";
-    return Progress{std::string("Waiting for ") + what + " spec update to be observed...", false};
+Result<Progress> progress_of(const api::Object& workload) {
+  const auto unobserved = [](auto view) {
+    return view.status().observed_generation() < view.generation();
+  };
+  const auto waiting = [](const std::string& kind) {
+    return Progress{"Waiting for " + kind + " spec update to be observed...", false};
+  };
+  if (workload.kind() == "DaemonSet") {
+    const appsv1::DaemonSet set(workload.root());
+    return unobserved(set) ? waiting("daemon set") : progress_of_daemon_set(set);
   }
-  if (kind == "DaemonSet") return progress_of_daemon_set(d);
-  if (kind == "StatefulSet") return progress_of_stateful_set(d);
-  return progress_of_deployment(d);
+  if (workload.kind() == "StatefulSet") {
+    const appsv1::StatefulSet set(workload.root());
+    return unobserved(set) ? waiting("statefulset") : progress_of_stateful_set(set);
+  }
+  const appsv1::Deployment deployment(workload.root());
+  if (unobserved(deployment)) return waiting("deployment");
+  return progress_of_deployment(deployment);
 }
 
 Task<Result<int>> status(Session* s, Named named) {
@@ -139,22 +149,32 @@ using RolloutRevision = std::map<std::int64_t, ObjectPtr>;
 Task<Result<RolloutRevision>> revisions_of(Session* s, ObjectPtr workload) {
   const client::ListOptions all;
   client::Ref ref = kReplicaSets.in(s->ns);
-  if (workload->kind() != "Deployment") ref.resource = "controllerrevisions";
+  const bool is_deployment = workload->kind() == "Deployment";
+  if (!is_deployment) ref.resource = "controllerrevisions";
   SKIFF_CO_TRY(const auto list, co_await s->client.list(ref, all));
   RolloutRevision out;
   for (const ObjectPtr& one : list.items) {
-    const Value* owner = api::controller_of(one->root());
-    if (owner == nullptr || (*owner)["uid"].as_string() != workload->uid()) continue;
-    out[(*one)["revision"].as_int(std::atoll(one->annotations()[kRevision].as_string().c_str()))] =
-        one;
+    const api::ObjectView view(one->root());
+    const auto owner = api::controller_of(view);
+    if (!owner.is_set() || owner.uid() != workload->uid()) continue;
+    const std::int64_t number = is_deployment ? std::atoll(view.annotations()[kRevision].c_str())
+                                              : appsv1::ControllerRevision(one->root()).revision();
+    out[number] = one;
   }
   co_return out;
 }
 
-Value template_of(const api::Object& past) {
-  Value out = (past.root().has("data") ? past["data"] : past.root())["spec"]["template"];
+// The data of a ControllerRevision is a patch with the template at the same path as in a
+// ReplicaSet.
+api::corev1::PodTemplateSpec template_of(const api::Object& revision) {
+  const Value& data = appsv1::ControllerRevision(revision.root()).data();
+  return appsv1::ReplicaSet(data.is_null() ? revision.root() : data).spec().template_();
+}
+
+Value template_to_restore(const api::Object& revision) {
+  Value out = template_of(revision).json();
   out.erase("$patch");
-  if (Value* labels = out.member("metadata").find("labels")) labels->erase("pod-template-hash");
+  api::edit<api::corev1::PodTemplateSpec>(out).metadata().labels().erase("pod-template-hash");
   return out;
 }
 
@@ -163,9 +183,8 @@ Task<Result<int>> history(Session* s, Named named) {
   SKIFF_CO_TRY(const RolloutRevision past, co_await revisions_of(s, d));
   if (const std::int64_t wanted = s->request.options.number("revision"); wanted != 0) {
     if (!past.contains(wanted)) co_return bad_request("unable to find the specified revision");
-    const api::Object& one = *past.at(wanted);
     Description out;
-    describe_template(out, (one.root().has("data") ? one["data"] : one.root())["spec"]["template"]);
+    describe_template(out, template_of(*past.at(wanted)));
     fmt::print("{} with revision #{}\n{}\n", display_name(*named.resource, named.name), wanted,
                out.take());
     co_return 0;
@@ -194,7 +213,7 @@ Task<Result<int>> rollout_undo(Session* s, Named named) {
   Value operation = Value::object();
   operation.set("op", "replace");
   operation.set("path", "/spec/template");
-  operation.set("value", template_of(*target->second));
+  operation.set("value", template_to_restore(*target->second));
   Value operations = Value::array();
   operations.push_back(std::move(operation));
   if (s->request.dry_run != "client") {
@@ -212,11 +231,9 @@ Task<Result<int>> patch_rollout(Session* s, Named named, std::string what) {
   if (dry) co_return bad_request("rollout " + what + " does not support --dry-run");
   Value patch = Value::object();
   if (what == "restart") {
-    patch.member("spec")
-        .member("template")
-        .member("metadata")
-        .member("annotations")
-        .set("kubectl.kubernetes.io/restartedAt", format_time(s->env.clock->wall()));
+    const auto metadata = api::edit<appsv1::Deployment>(patch).spec().template_().metadata();
+    metadata.annotations().set("kubectl.kubernetes.io/restartedAt",
+                               format_time(s->env.clock->wall()));
   } else {
     patch.member("spec").set("paused", what == "pause" ? Value(true) : Value());
   }
@@ -271,13 +288,14 @@ Task<Result<int>> run_scale(Session* s) {
   SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.words));
   const std::int64_t current = s->request.options.number("current-replicas");
   for (const Target& t : targets) {
-    const std::int64_t now = (*t.object)["spec"]["replicas"].as_int();
+    // The built-in kinds that can be scaled have this field where a Scale has it.
+    const std::int64_t now = api::autoscalingv1::Scale(t.object->root()).spec().replicas();
     if (current >= 0 && current != now) {
       co_return bad_request("Expected replicas to be " + std::to_string(current) + ", was " +
                             std::to_string(now));
     }
     Value patch = Value::object();
-    patch.member("spec").set("replicas", s->request.replicas);
+    api::edit<api::autoscalingv1::Scale>(patch).spec().set_replicas(s->request.replicas);
     if (s->request.dry_run != "client") {
       const client::Ref ref = t.ref.sub("scale");
       const client::WriteOptions options = write_options(*s);

@@ -3,6 +3,8 @@
 
 #include "kinds.hpp"
 #include "output.hpp"
+#include "skiff/api/editors/authentication.hpp"
+#include "skiff/api/editors/authorization.hpp"
 #include "skiff/base/text.hpp"
 #include "verbs.hpp"
 
@@ -20,16 +22,16 @@ Task<Result<Value>> send_request(Session* s, std::string path) {
 Task<Result<std::vector<std::string>>> versions(Session* s) {
   std::vector<std::string> out = {"v1"};
   SKIFF_CO_TRY(const Value groups, co_await send_request(s, "/apis"));
-  for (const Value& group : groups["groups"].items()) {
-    for (const Value& v : group["versions"].items()) out.push_back(v["groupVersion"].as_string());
+  for (const auto group : api::metav1::APIGroupList(groups).groups()) {
+    for (const auto version : group.versions()) out.push_back(version.group_version());
   }
   std::sort(out.begin(), out.end());
   co_return out;
 }
 
-std::string joined(const Value& list) {
+std::string joined(api::ListView<std::string> list) {
   std::string out;
-  for (const Value& word : list.items()) out += (out.empty() ? "" : ",") + word.as_string();
+  for (const std::string& word : list) out += (out.empty() ? "" : ",") + word;
   return out;
 }
 
@@ -53,11 +55,11 @@ Task<Result<int>> can_i(Session* s, std::vector<std::string> words) {
   if (words.size() < 2)
     co_return bad_request(
         "you must specify two or three arguments: verb, resource, and optional resourceName");
-  Value review = Value::object(
-      {{"apiVersion", "authorization.k8s.io/v1"}, {"kind", "SelfSubjectAccessReview"}});
-  Value& spec = review.member("spec");
+  using api::authorizationv1::SelfSubjectAccessReview;
+  Value review = api::Document<SelfSubjectAccessReview>().release();
+  const auto spec = api::edit<SelfSubjectAccessReview>(review).spec();
   if (words[1].starts_with('/')) {
-    spec.set("nonResourceAttributes", Value::object({{"path", words[1]}, {"verb", words[0]}}));
+    spec.non_resource_attributes().set_path(words[1]).set_verb(words[0]);
   } else {
     const std::size_t slash = words[1].find('/');
     std::string resource = words[1].substr(0, slash);
@@ -66,26 +68,25 @@ Task<Result<int>> can_i(Session* s, std::vector<std::string> words) {
       resource = std::string(names->front().resource->plural);
       group = std::string(names->front().resource->group);
     }
-    Value requested = Value::object({{"verb", words[0]}, {"resource", resource}, {"group", group}});
-    if (!s->request.all_namespaces) requested.set("namespace", s->ns);
-    if (slash != std::string::npos) requested.set("name", words[1].substr(slash + 1));
-    if (words.size() > 2) requested.set("name", words[2]);
-    const std::string& part = s->request.options.text("subresource");
-    if (!part.empty()) requested.set("subresource", part);
-    spec.set("resourceAttributes", std::move(requested));
+    const auto attributes = spec.resource_attributes();
+    attributes.set_verb(words[0]).set_resource(resource).set_group(group);
+    if (!s->request.all_namespaces) attributes.set_namespace(s->ns);
+    if (slash != std::string::npos) attributes.set_name(words[1].substr(slash + 1));
+    if (words.size() > 2) attributes.set_name(words[2]);
+    attributes.set_subresource(api::omit_empty(s->request.options.text("subresource")));
   }
   const client::Ref ref{"authorization.k8s.io", "v1", "selfsubjectaccessreviews"};
   SKIFF_CO_TRY(const auto response, co_await create_review(s, ref, std::move(review)));
-  const bool allowed = response["status"]["allowed"].as_bool();
-  const std::string& reason = response["status"]["reason"].as_string();
+  const bool allowed = SelfSubjectAccessReview(response).status().allowed();
+  const std::string& reason = SelfSubjectAccessReview(response).status().reason();
   std::printf("%s%s\n", allowed ? "yes" : "no",
               !allowed && !reason.empty() ? (" - " + reason).c_str() : "");
   co_return allowed ? 0 : 1;
 }
 
 Task<Result<int>> who_am_i(Session* s) {
-  Value review =
-      Value::object({{"apiVersion", "authentication.k8s.io/v1"}, {"kind", "SelfSubjectReview"}});
+  using api::authenticationv1::SelfSubjectReview;
+  Value review = api::Document<SelfSubjectReview>().release();
   const client::Ref ref{"authentication.k8s.io", "v1", "selfsubjectreviews"};
   SKIFF_CO_TRY(const auto response, co_await create_review(s, ref, std::move(review)));
   if (!s->request.output.empty()) {
@@ -93,14 +94,14 @@ Task<Result<int>> who_am_i(Session* s) {
     std::fputs(text.c_str(), stdout);
     co_return 0;
   }
-  const Value& user = response["status"]["userInfo"];
-  std::vector<Row> rows = {{"ATTRIBUTE", "VALUE"}, {"Username", user["username"].as_string()}};
-  std::string groups = joined(user["groups"]);
+  const auto user = SelfSubjectReview(response).status().user_info();
+  std::vector<Row> rows = {{"ATTRIBUTE", "VALUE"}, {"Username", user.username()}};
+  std::string groups = joined(user.groups());
   for (std::size_t at = 0; (at = groups.find(',', at)) != std::string::npos; at += 2) {
     groups.replace(at, 1, " ");
   }
   if (!groups.empty()) rows.push_back({"Groups", "[" + groups + "]"});
-  for (const auto& [key, value] : user["extra"].members()) {
+  for (const auto [key, value] : user.extra()) {
     rows.push_back({"Extra: " + std::string(key), "[" + joined(value) + "]"});
   }
   std::fputs(columns(rows).c_str(), stdout);
@@ -120,8 +121,8 @@ Task<Result<int>> run_api_resources(Session* s) {
   const Options& o = s->request.options;
   SKIFF_CO_TRY(const Value groups, co_await send_request(s, "/apis"));
   std::vector<std::string> preferred = {"v1"};
-  for (const Value& group : groups["groups"].items()) {
-    preferred.push_back(group["preferredVersion"]["groupVersion"].as_string());
+  for (const auto group : api::metav1::APIGroupList(groups).groups()) {
+    preferred.push_back(group.preferred_version().group_version());
   }
   std::vector<std::pair<std::string, Row>> found;  // sorted by group, then name
   for (const std::string& version : preferred) {
@@ -131,25 +132,22 @@ Task<Result<int>> run_api_resources(Session* s) {
     const std::string group = version == "v1" ? "" : version.substr(0, version.find('/'));
     const std::string& only = o.text("api-group");
     if (!only.empty() && only != group) continue;
-    for (const Value& r : (*list)["resources"].items()) {
-      const std::string& name = r["name"].as_string();
-      const bool namespaced = r["namespaced"].as_bool();
+    for (const auto r : api::metav1::APIResourceList(*list).resources()) {
+      const std::string& name = r.name();
+      const bool namespaced = r.namespaced();
       const std::string& request = o.text("namespaced");
-      if (name.find('/') != std::string::npos || r["verbs"].empty()) continue;
+      if (name.find('/') != std::string::npos || r.verbs().empty()) continue;
       if (!request.empty() && (request == "true") != namespaced) continue;
-      const auto lacks = [&](std::string_view verb) {
-        return std::ranges::count(r["verbs"].items(), Value(verb)) == 0;
-      };
+      const auto lacks = [&](std::string_view verb) { return !r.verbs().contains(verb); };
       if (std::ranges::any_of(split_nonempty(o.text("verbs"), ","), lacks)) continue;
       if (s->request.output == "name") {
         found.emplace_back(group + " " + name, Row{name + (group.empty() ? "" : "." + group)});
         continue;
       }
-      Row row = {name, joined(r["shortNames"]), version, namespaced ? "true" : "false",
-                 r["kind"].as_string()};
+      Row row = {name, joined(r.short_names()), version, namespaced ? "true" : "false", r.kind()};
       if (wide) {
-        row.push_back(joined(r["verbs"]));
-        row.push_back(joined(r["categories"]));
+        row.push_back(joined(r.verbs()));
+        row.push_back(joined(r.categories()));
       }
       found.emplace_back(group + " " + name, std::move(row));
     }

@@ -2,31 +2,36 @@
 #include <cstdio>
 
 #include "generate.hpp"
+#include "skiff/api/editors/apps.hpp"
+#include "skiff/api/editors/batch.hpp"
+#include "skiff/api/editors/core.hpp"
 
 namespace skiff::kubectl {
 namespace {
 
+namespace corev1 = api::corev1;
 using api::Value;
+using PodSpecPatch = api::Document<corev1::PodSpec>;
 
-// Returns the path of the pod spec in an object of this kind.
-std::vector<std::string> path_to_pod(const Value& object) {
-  const std::string& kind = object["kind"].as_string();
-  if (kind == "Pod") return {"spec"};
-  if (kind == "CronJob") return {"spec", "jobTemplate", "spec", "template", "spec"};
-  return {"spec", "template", "spec"};
+// Other workloads than CronJobs have their pod template where a Deployment has it.
+corev1::PodSpec pod_spec_of(const api::Object& object) {
+  const Value& root = object.root();
+  if (object.kind() == "Pod") return corev1::Pod(root).spec();
+  if (object.kind() != "CronJob") return api::appsv1::Deployment(root).spec().template_().spec();
+  return api::batchv1::CronJob(root).spec().job_template().spec().template_().spec();
 }
 
-const Value& pod_of(const Value& object) {
-  const Value* at = &object;
-  for (const std::string& name : path_to_pod(object)) at = &(*at)[name];
-  return *at;
-}
-
-Value patch_of(const Value& object, Value pod) {
-  Value patch = Value::object();
-  Value* at = &patch;
-  for (const std::string& name : path_to_pod(object)) at = &at->member(name);
-  *at = std::move(pod);
+// The patch for `object` that applies `spec` to its pod spec.
+Value patch_of(const api::Object& object, const PodSpecPatch& spec) {
+  Value patch;
+  if (object.kind() == "Pod") {
+    api::edit<corev1::Pod>(patch).set_spec(*spec);
+  } else if (object.kind() == "CronJob") {
+    api::edit<api::batchv1::CronJob>(patch).spec().job_template().spec().template_().set_spec(
+        *spec);
+  } else {
+    api::edit<api::appsv1::Deployment>(patch).spec().template_().set_spec(*spec);
+  }
   return patch;
 }
 
@@ -45,21 +50,21 @@ Words parse_arguments(const std::vector<std::string>& words) {
   return out;
 }
 
-// A strategic patch of the containers; null when nothing would change.
-Result<Value> change_images(const Value& object, const std::vector<std::string>& changes) {
-  const Value& pod = pod_of(object);
-  Value patch = Value::object();
+// A strategic merge patch; empty if nothing would change.
+Result<PodSpecPatch> change_images(corev1::PodSpec pod, const std::vector<std::string>& changes) {
+  PodSpecPatch patch;
   for (const std::string& change : changes) {
     const std::size_t equals = change.find('=');
     const std::string name = change.substr(0, equals);
     const std::string image = change.substr(equals + 1);
     bool found = false;
-    for (const char* list : {"initContainers", "containers"}) {
-      for (const Value& c : pod[list].items()) {
-        if (name != "*" && c["name"].as_string() != name) continue;
+    for (const auto& [containers, patches] :
+         {std::pair(pod.init_containers(), patch.edit().init_containers()),
+          std::pair(pod.containers(), patch.edit().containers())}) {
+      for (const auto container : containers) {
+        if (name != "*" && container.name() != name) continue;
         found = true;
-        if (c["image"].as_string() == image) continue;
-        patch.member(list).push_back(Value::object({{"name", c["name"]}, {"image", image}}));
+        if (container.image() != image) patches.add().set_name(container.name()).set_image(image);
       }
     }
     if (!found) return bad_request("unable to find container named \"" + name + "\"");
@@ -67,58 +72,57 @@ Result<Value> change_images(const Value& object, const std::vector<std::string>&
   return patch;
 }
 
-bool is_chosen(const Value& container, const Request& r) {
-  return r.container.empty() || r.container == "*" || container["name"].as_string() == r.container;
+bool is_selected(corev1::Container container, const Request& r) {
+  return r.container.empty() || r.container == "*" || container.name() == r.container;
 }
 
-Result<Value> change_environment(const Value& object, const std::vector<std::string>& changes,
-                                 const Request& r) {
-  Value patch = Value::object();
-  for (const Value& c : pod_of(object)["containers"].items()) {
-    if (!is_chosen(c, r)) continue;
-    Value env = Value::array();
+PodSpecPatch change_environment(corev1::PodSpec pod, const std::vector<std::string>& changes,
+                                const Request& r) {
+  PodSpecPatch patch;
+  for (const auto container : pod.containers()) {
+    if (!is_selected(container, r)) continue;
+    const auto env = patch.edit().containers().add().set_name(container.name()).env();
     for (const std::string& change : changes) {
       const std::size_t equals = change.find('=');
+      const auto variable = env.add();
       if (equals == std::string::npos) {
-        const std::string name = change.substr(0, change.size() - 1);
-        env.push_back(Value::object({{"$patch", "delete"}, {"name", name}}));
+        variable.json().set("$patch", "delete");
+        variable.set_name(change.substr(0, change.size() - 1));
       } else {
-        env.push_back(Value::object(
-            {{"name", change.substr(0, equals)}, {"value", change.substr(equals + 1)}}));
+        variable.set_name(change.substr(0, equals)).set_value(change.substr(equals + 1));
       }
     }
-    patch.member("containers")
-        .push_back(Value::object({{"name", c["name"]}, {"env", std::move(env)}}));
   }
   return patch;
 }
 
-Result<Value> change_resources(const Value& object, const Request& r) {
-  Value resources = Value::object();
-  for (const char* what : {"limits", "requests"}) {
-    const std::string& text = r.options.text(what);
-    if (text.empty()) continue;
-    SKIFF_TRY(Value amounts, parse_labels(text));
-    resources.set(what, std::move(amounts));
+Result<PodSpecPatch> change_resources(corev1::PodSpec pod, const Request& r) {
+  api::Document<corev1::ResourceRequirements> resources;
+  if (const std::string& text = r.options.text("limits"); !text.empty()) {
+    SKIFF_TRY(const Value limits, parse_labels(text));
+    resources.edit().set_limits(api::MapView<Value>(limits));
   }
-  if (resources.empty())
+  if (const std::string& text = r.options.text("requests"); !text.empty()) {
+    SKIFF_TRY(const Value requests, parse_labels(text));
+    resources.edit().set_requests(api::MapView<Value>(requests));
+  }
+  if (resources.json().empty())
     return bad_request(
         "you must specify an update to requests or limits (in the form of --requests/--limits)");
-  Value patch = Value::object();
-  for (const Value& c : pod_of(object)["containers"].items()) {
-    if (!is_chosen(c, r)) continue;
-    patch.member("containers")
-        .push_back(Value::object({{"name", c["name"]}, {"resources", resources}}));
+  PodSpecPatch patch;
+  for (const auto container : pod.containers()) {
+    if (!is_selected(container, r)) continue;
+    patch.edit().containers().add().set_name(container.name()).set_resources(*resources);
   }
   return patch;
 }
 
 void list_environment(const Target& t) {
-  for (const Value& c : pod_of(t.object->root())["containers"].items()) {
+  for (const auto container : pod_spec_of(*t.object).containers()) {
     std::printf("# %s %s, container %s\n", std::string(t.resource->kind).c_str(),
-                t.ref.name.c_str(), c["name"].as_string().c_str());
-    for (const Value& e : c["env"].items()) {
-      std::printf("%s=%s\n", e["name"].as_string().c_str(), e["value"].as_string().c_str());
+                t.ref.name.c_str(), container.name().c_str());
+    for (const auto variable : container.env()) {
+      std::printf("%s=%s\n", variable.name().c_str(), variable.value().c_str());
     }
   }
 }
@@ -145,21 +149,22 @@ Task<Result<int>> run_set(Session* s) {
   }
   SKIFF_CO_TRY(const auto targets, co_await find_targets(s, given.names));
   for (const Target& t : targets) {
-    const Value& object = t.object->root();
+    const corev1::PodSpec current = pod_spec_of(*t.object);
     if (what == "env" && (s->request.options.on("list") || given.changes.empty())) {
       list_environment(t);
       continue;
     }
-    Result<Value> pod = Value::object({{"serviceAccountName", account}});
-    if (what == "image") pod = change_images(object, given.changes);
-    if (what == "env") pod = change_environment(object, given.changes, s->request);
-    if (what == "resources") pod = change_resources(object, s->request);
+    Result<PodSpecPatch> pod = PodSpecPatch();
+    pod->edit().set_service_account_name(account);
+    if (what == "image") pod = change_images(current, given.changes);
+    if (what == "env") pod = change_environment(current, given.changes, s->request);
+    if (what == "resources") pod = change_resources(current, s->request);
     if (!pod) co_return pod.error();
-    if (pod->empty()) continue;  // it is so already
+    if (pod->json().empty()) continue;
     const std::string done = what == "resources" ? "resource requirements updated"
                              : account.empty()   ? what + " updated"
                                                  : "serviceaccount updated";
-    Value patch = patch_of(object, std::move(*pod));
+    Value patch = patch_of(*t.object, *pod);
     SKIFF_CO_CHECK(
         co_await patch_and_print(s, t, api::PatchType::strategic, std::move(patch), done));
   }

@@ -2,6 +2,7 @@
 #include <cstdio>
 
 #include "output.hpp"
+#include "skiff/api/views/common.hpp"
 #include "skiff/base/text.hpp"
 #include "verbs.hpp"
 
@@ -60,12 +61,13 @@ bool holds(const Condition& c, const Value& object) {
     const auto text = fill_template(c.name, object);
     return text && (c.any ? !text->empty() : *text == c.value);
   }
-  const std::int64_t generation = object["metadata"]["generation"].as_int();
-  for (const Value& have : object["status"]["conditions"].items()) {
-    if (!iequals(have["type"].as_string(), c.name)) continue;
-    const Value& observed = have["observedGeneration"];
-    if (observed.is_int() && observed.as_int() < generation) return false;
-    return iequals(have["status"].as_string(), c.value);
+  const api::commonv1::Object view(object);
+  for (const auto condition : view.status().conditions()) {
+    if (!iequals(condition.type(), c.name)) continue;
+    // The view does not tell an absent field from 0, which a custom resource may have.
+    const Value& observed = condition.json()["observedGeneration"];
+    if (observed.is_int() && observed.as_int() < view.generation()) return false;
+    return iequals(condition.status(), c.value);
   }
   return false;
 }

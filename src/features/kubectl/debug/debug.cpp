@@ -85,7 +85,7 @@ void apply_profile(ContainerEditor container, const std::string& profile, bool o
     const auto context = container.security_context();
     context.set_run_as_non_root(true).set_allow_privilege_escalation(false);
     context.capabilities().drop().add("ALL");
-    context.seccomp_profile().json().set("type", "RuntimeDefault");
+    context.seccomp_profile().set_type(corev1::SeccompProfileType::kRuntimeDefault);
   }
 }
 
@@ -94,7 +94,7 @@ Result<void> configure(ContainerEditor container, const Request& r, bool on_node
   const Options& o = r.options;
   if (!o.text("image").empty()) container.set_image(o.text("image"));
   if (const std::string& policy = o.text("image-pull-policy"); !policy.empty()) {
-    container.json().set("imagePullPolicy", policy);
+    container.set_image_pull_policy(corev1::PullPolicy::Constant{policy});
   }
   if (!r.after_dashes.empty() && o.on("arguments-only")) {
     container.set_args(r.after_dashes);
@@ -169,8 +169,8 @@ Result<DebugPlan> plan_on_node(const Session& s, const std::string& node) {
   const auto pod = api::edit<corev1::Pod>(plan.pod);
   pod.metadata().set_name(name).labels().set("app.kubernetes.io/managed-by", "kubectl-debug");
   const auto spec = pod.spec();
-  spec.set_node_name(node).json().set("restartPolicy", "Never");
-  spec.tolerations().add().json().set("operator", "Exists");
+  spec.set_node_name(node).set_restart_policy(corev1::RestartPolicy::kNever);
+  spec.tolerations().add().set_operator(corev1::TolerationOperator::kExists);
   const bool mounts_root = profile == "general" || profile == "sysadmin";
   if (mounts_root) spec.volumes().add().set_name("host-root").host_path().set_path("/");
   if (mounts_root || profile == "netadmin") {
@@ -236,8 +236,7 @@ Task<Result<int>> debug_target(Session* s, Target target) {
   client::Ref ref = client::resources::kPods.in(on_node ? s->ns : target.ref.ns);
   const client::WriteOptions options = write_options(*s);
   if (on_node || copies) {
-    plan.pod.set("apiVersion", "v1");
-    plan.pod.set("kind", "Pod");
+    api::edit<corev1::Pod>(plan.pod).set_api_version("v1").set_kind("Pod");
     SKIFF_CO_TRY(const auto created, co_await s->client.create(ref, std::move(plan.pod), options));
     ref.name = created->name();
   } else {

@@ -3,9 +3,7 @@
 #include <set>
 
 #include "describe/description.hpp"
-#include "skiff/api/views/core.hpp"
-#include "skiff/api/views/rbac.hpp"
-#include "skiff/api/views/storage.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::kubectl {
@@ -14,13 +12,6 @@ namespace {
 namespace corev1 = api::corev1;
 using api::Value;
 
-// "[a b]"
-std::string bracketed(const Value& list) {
-  std::vector<std::string> words;
-  for (const Value& word : list.items()) words.push_back(word.as_string());
-  return "[" + join(words, " ") + "]";
-}
-
 // One value on each line.
 void value_lines(Description& out, const char* label, const std::vector<std::string>& values) {
   out.field(0, label, values.empty() ? "<none>" : join(values, "\n\t"));
@@ -28,13 +19,13 @@ void value_lines(Description& out, const char* label, const std::vector<std::str
 
 void quota_usage(Description& out, int level, corev1::ResourceQuota quota) {
   std::vector<std::string> scopes;
-  for (const Value& scope : quota.spec().scopes().json().items()) scopes.push_back(text_of(scope));
+  for (const auto scope : quota.spec().scopes()) scopes.push_back(scope.str());
   if (!scopes.empty()) out.field(level, "Scopes", join(scopes, ", "));
   out.line(level, "Resource\tUsed\tHard");
   out.line(level, level == 0 ? "--------\t----\t----" : "--------\t---\t---");
-  for (const auto& [name, hard] : sorted_members(quota.status().hard().json())) {
+  for (const auto& [name, hard] : sorted_entries(quota.status().hard())) {
     const std::string_view used = quota.status().used()[name].as_string_or("0");
-    out.line(level, fmt::format("{}\t{}\t{}", name, used, text_of(*hard)));
+    out.line(level, fmt::format("{}\t{}\t{}", name, used, text_of(hard)));
   }
 }
 
@@ -46,20 +37,22 @@ void limit_rows(Description& out, corev1::LimitRangeItem item) {
     for (const api::Member& member : column.members()) resources.insert(member.name);
   }
   for (const std::string& resource : resources) {
-    std::string row = " " + item.json()["type"].as_string() + "\t" + resource;
+    std::string row = " " + item.type() + "\t" + resource;
     for (const auto column : columns) row.append("\t").append(column[resource].as_string_or("-"));
     out.line(0, row);
   }
 }
 
-std::string access_modes(const Value& modes) {
-  constexpr std::pair<const char*, const char*> kShort[] = {{"ReadWriteOnce", "RWO"},
-                                                            {"ReadOnlyMany", "ROX"},
-                                                            {"ReadWriteMany", "RWX"},
-                                                            {"ReadWriteOncePod", "RWOP"}};
+std::string access_modes(api::ListView<corev1::PersistentVolumeAccessMode> modes) {
+  using Mode = corev1::PersistentVolumeAccessMode;
+  constexpr std::pair<Mode::Constant, const char*> kAbbreviations[] = {
+      {Mode::kReadWriteOnce, "RWO"},
+      {Mode::kReadOnlyMany, "ROX"},
+      {Mode::kReadWriteMany, "RWX"},
+      {Mode::kReadWriteOncePod, "RWOP"}};
   std::vector<std::string> out;
-  for (const auto& [name, abbreviation] : kShort) {
-    if (std::ranges::count(modes.items(), Value(name)) != 0) out.emplace_back(abbreviation);
+  for (const auto& [mode, abbreviation] : kAbbreviations) {
+    if (modes.contains(mode)) out.emplace_back(abbreviation);
   }
   return join(out, ",");
 }
@@ -76,61 +69,55 @@ std::vector<RuleTarget> rule_rows(api::rbacv1::PolicyRule rule) {
         out.push_back({group, resource, name, ""});
     }
   }
-  for (const Value& url : rule.json()["nonResourceURLs"].items()) {
-    out.push_back({"", "", "", url.as_string()});
-  }
+  for (const std::string& url : rule.non_resource_urls()) out.push_back({"", "", "", url});
   return out;
 }
 
 }  // namespace
 
-void describe_namespace(Description& out, const Value& object, const std::vector<Value>& quotas,
-                        const std::vector<Value>& limit_ranges) {
-  const corev1::Namespace ns(object);
-  out.field(0, "Name", ns.metadata().name());
-  describe_labels(out, object);
+void describe_namespace(Description& out, corev1::Namespace ns,
+                        const Objects<corev1::ResourceQuota>& quotas,
+                        const Objects<corev1::LimitRange>& limit_ranges) {
+  out.field(0, "Name", ns.name());
+  describe_labels(out, ns);
   out.field(0, "Status", ns.status().phase());
   if (!ns.status().conditions().empty()) {
     out.line(0, "Conditions:\n  Type\tStatus\tLastTransitionTime\tReason\tMessage");
     out.line(1, "----\t------\t------------------\t------\t-------");
   }
-  for (const Value& c : ns.status().conditions().json().items()) {
-    out.line(1, fmt::format("{}\t{}\t{}\t{}\t{}", c["type"].as_string(), c["status"].as_string(),
-                            long_time(c["lastTransitionTime"]), c["reason"].as_string(),
-                            c["message"].as_string()));
+  for (const auto c : ns.status().conditions()) {
+    out.line(1, fmt::format("{}\t{}\t{}\t{}\t{}", c.type(), c.status(),
+                            long_time(c.last_transition_time()), c.reason(), c.message()));
   }
   out.line(0, quotas.empty() ? "\nNo resource quota." : "\nResource Quotas");
-  for (const Value& item : quotas) {
-    const corev1::ResourceQuota quota(item);
-    out.field(1, "Name", quota.metadata().name());
-    quota_usage(out, 1, quota);
+  for (const auto& quota : quotas) {
+    out.field(1, "Name", quota->name());
+    quota_usage(out, 1, *quota);
   }
   out.line(0, limit_ranges.empty() ? "\nNo LimitRange resource." : "\nResource Limits");
   if (limit_ranges.empty()) return;
   out.line(0, " Type\tResource\tMin\tMax\tDefault Request\tDefault Limit\tMax Limit/Request Ratio");
   out.line(0, " ----\t--------\t---\t---\t---------------\t-------------\t-----------------------");
-  for (const Value& range : limit_ranges) {
-    for (const auto item : corev1::LimitRange(range).spec().limits()) limit_rows(out, item);
+  for (const auto& range : limit_ranges) {
+    for (const auto item : range->spec().limits()) limit_rows(out, item);
   }
 }
 
-void describe_quota(Description& out, const Value& object) {
-  describe_name(out, object);
-  quota_usage(out, 0, corev1::ResourceQuota(object));
+void describe_quota(Description& out, corev1::ResourceQuota quota) {
+  describe_name(out, quota);
+  quota_usage(out, 0, quota);
 }
 
-void describe_claim(Description& out, const Value& object, const std::vector<Value>& pods) {
-  const corev1::PersistentVolumeClaim claim(object);
+void describe_claim(Description& out, corev1::PersistentVolumeClaim claim, const Pods& pods) {
   const auto status = claim.status();
-  describe_name(out, object);
+  describe_name(out, claim);
   out.field(0, "StorageClass", claim.spec().storage_class_name());
-  out.field(0, "Status",
-            claim.metadata().has_deletion_timestamp() ? "Terminating" : status.phase());
+  out.field(0, "Status", claim.deleting() ? "Terminating" : status.phase());
   out.field(0, "Volume", claim.spec().volume_name());
-  describe_labels(out, object);
-  out.field(0, "Finalizers", bracketed(claim.metadata().finalizers().json()));
+  describe_labels(out, claim);
+  out.field(0, "Finalizers", "[" + join(api::to_vector(claim.metadata().finalizers()), " ") + "]");
   out.field(0, "Capacity", status.capacity()["storage"].as_string());
-  out.field(0, "Access Modes", access_modes(status.access_modes().json()));
+  out.field(0, "Access Modes", access_modes(status.access_modes()));
   out.field(0, "VolumeMode", claim.spec().volume_mode().str());
   if (const auto source = claim.spec().data_source(); source.is_set()) {
     out.line(0, "DataSource:");
@@ -139,28 +126,25 @@ void describe_claim(Description& out, const Value& object, const std::vector<Val
     out.field(1, "Name", source.name());
   }
   std::vector<std::string> users;
-  for (const Value& item : pods) {
-    const corev1::Pod pod(item);
-    const auto uses = [&](corev1::Volume volume) {
-      const std::string& name = claim.metadata().name();
-      return volume.persistent_volume_claim().claim_name() == name ||
-             (volume.has_ephemeral() && pod.metadata().name() + "-" + volume.name() == name);
+  for (const auto& pod : pods) {
+    const auto uses_claim = [&](corev1::Volume volume) {
+      return volume.persistent_volume_claim().claim_name() == claim.name() ||
+             (volume.has_ephemeral() && pod->name() + "-" + volume.name() == claim.name());
     };
-    if (std::ranges::any_of(pod.spec().volumes(), uses)) users.push_back(pod.metadata().name());
+    if (std::ranges::any_of(pod->spec().volumes(), uses_claim)) users.push_back(pod->name());
   }
   value_lines(out, "Used By", users);
-  describe_conditions(out, status.json());
+  describe_conditions(out, claim);
 }
 
-void describe_storage_class(Description& out, const Value& object) {
-  const api::storagev1::StorageClass storage(object);
-  const auto annotations = storage.metadata().annotations();
-  out.field(0, "Name", storage.metadata().name());
+void describe_storage_class(Description& out, api::storagev1::StorageClass storage) {
+  const auto annotations = storage.annotations();
+  out.field(0, "Name", storage.name());
   out.field(0, "IsDefaultClass",
             annotations["storageclass.kubernetes.io/is-default-class"] == "true" ? "Yes" : "No");
-  out.field(0, "Annotations", joined_labels(annotations.json()));
+  out.field(0, "Annotations", joined_labels(annotations));
   out.field(0, "Provisioner", storage.provisioner());
-  out.field(0, "Parameters", joined_labels(storage.parameters().json()));
+  out.field(0, "Parameters", joined_labels(storage.parameters()));
   out.field(0, "AllowVolumeExpansion",
             !storage.has_allow_volume_expansion() ? "<unset>"
             : storage.allow_volume_expansion()    ? "True"
@@ -174,20 +158,19 @@ void describe_storage_class(Description& out, const Value& object) {
   }
 }
 
-void describe_service_account(Description& out, const Value& object) {
-  describe_name(out, object);
-  describe_labels(out, object);
+void describe_service_account(Description& out, corev1::ServiceAccount account) {
+  describe_name(out, account);
+  describe_labels(out, account);
   std::vector<std::string> names;
-  for (const auto secret : corev1::ServiceAccount(object).image_pull_secrets()) {
+  for (const auto secret : account.image_pull_secrets()) {
     names.push_back(secret.name());
   }
   value_lines(out, "Image pull secrets", names);
 }
 
-void describe_role(Description& out, const Value& object) {
-  const api::rbacv1::Role role(object);
-  out.field(0, "Name", role.metadata().name());
-  describe_labels(out, object);
+void describe_role(Description& out, api::rbacv1::Role role) {
+  out.field(0, "Name", role.name());
+  describe_labels(out, role);
   std::map<RuleTarget, std::vector<std::string>> verbs;
   for (const auto rule : role.rules()) {
     for (const auto& row : rule_rows(rule)) {
@@ -208,10 +191,9 @@ void describe_role(Description& out, const Value& object) {
   for (const auto& [key, row] : rows) out.line(1, row);
 }
 
-void describe_role_binding(Description& out, const Value& object) {
-  const api::rbacv1::RoleBinding binding(object);
-  out.field(0, "Name", binding.metadata().name());
-  describe_labels(out, object);
+void describe_role_binding(Description& out, api::rbacv1::RoleBinding binding) {
+  out.field(0, "Name", binding.name());
+  describe_labels(out, binding);
   out.line(0, "Role:");
   out.field(1, "Kind", binding.role_ref().kind());
   out.field(1, "Name", binding.role_ref().name());

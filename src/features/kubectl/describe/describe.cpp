@@ -6,14 +6,18 @@
 
 #include "describe/description.hpp"
 #include "output.hpp"
-#include "skiff/api/age.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/client/resource.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
 namespace {
 
+namespace appsv1 = api::appsv1;
+namespace corev1 = api::corev1;
 using api::ObjectPtr;
 using api::Value;
+using api::discoveryv1::EndpointSlice;
 
 // "podCIDR" -> "Pod CIDR"; names with other characters than letters stay as they are.
 std::string title(std::string_view name) {
@@ -49,174 +53,159 @@ bool is_shown_before(std::string_view path) {
 }
 
 void fields(Description& out, int level, const Value& object, const std::string& path) {
-  for (const auto& [name, value] : sorted_members(object)) {
+  for (const auto& [name, value] : sorted_entries(api::MapView<Value>(object))) {
     const std::string below = path + "." + name;
     if (is_shown_before(below)) continue;
-    if (value->is_object()) {
+    if (value.is_object()) {
       out.line(level, title(name) + ":");
-      fields(out, level + 1, *value, below);
-    } else if (value->is_array()) {
+      fields(out, level + 1, value, below);
+    } else if (value.is_array()) {
       out.line(level, title(name) + ":");
-      for (const Value& item : value->items()) {
+      for (const Value& item : value.items()) {
         if (item.is_object()) fields(out, level + 1, item, below);
         if (!item.is_object()) out.line(level + 1, text_of(item));
       }
     } else {
-      out.field(level, title(name), value->is_null() ? "<nil>" : text_of(*value));
+      out.field(level, title(name), value.is_null() ? "<nil>" : text_of(value));
     }
   }
 }
 
-Task<Result<std::vector<Value>>> listed(Session* s, client::Ref ref, client::ListOptions options) {
-  SKIFF_CO_TRY(auto list, co_await s->client.list(std::move(ref), std::move(options)));
-  std::vector<Value> out;
-  for (const ObjectPtr& object : list.items) out.push_back(object->root());
-  co_return out;
+// An empty `ns` means all namespaces.
+template <class T>
+Task<Result<Objects<T>>> list_objects(Session* s, std::string ns, client::ListOptions options) {
+  const client::Resource<T> resource(s->client);
+  SKIFF_CO_TRY(auto list, co_await resource.list(ns, options));
+  co_return std::move(list.items);
 }
 
-// Pods or ReplicaSets that `owner` made.
-Task<Result<std::vector<Value>>> made_by(Session* s, client::Ref ref, ObjectPtr owner) {
+// The pods or ReplicaSets that `owner`, a workload of the kind `Owner`, controls.
+template <class T, class Owner>
+Task<Result<Objects<T>>> list_controlled(Session* s, Owner owner) {
   client::ListOptions options;
-  options.label_selector = selector_text((*owner)["spec"]["selector"]);
-  SKIFF_CO_TRY(auto all, co_await listed(s, std::move(ref), std::move(options)));
-  std::erase_if(all, [&](const Value& object) {
-    const Value* controller = api::controller_of(object);
-    return controller == nullptr || (*controller)["uid"].as_string() != owner->uid();
+  options.label_selector = selector_text(owner.spec().selector());
+  SKIFF_CO_TRY(auto objects, co_await list_objects<T>(s, owner.ns(), options));
+  std::erase_if(objects, [&](const api::Ptr<T>& object) {
+    const auto controller = api::controller_of(*object);
+    return !controller.is_set() || controller.uid() != owner.uid();
   });
-  co_return all;
+  co_return objects;
 }
 
-// A node's pods that have not ended, and its lease.
-Task<Result<void>> node(Session* s, ObjectPtr object, Description* out) {
+Task<Result<void>> fetch_and_describe_node(Session* s, corev1::Node node, Description* out) {
   client::ListOptions options;
   options.field_selector =
-      "spec.nodeName=" + object->name() + ",status.phase!=Succeeded,status.phase!=Failed";
-  SKIFF_CO_TRY(const auto pods, co_await listed(s, client::resources::kPods, std::move(options)));
-  client::Ref ref = client::resources::kLeases.at("kube-node-lease", object->name());
-  const auto lease = co_await s->client.get(std::move(ref));
-  const Value none;
-  describe_node(*out, object->root(), lease ? (*lease)->root() : none, pods, s->env.clock->wall());
+      "spec.nodeName=" + node.name() + ",status.phase!=Succeeded,status.phase!=Failed";
+  const std::string all_namespaces;
+  SKIFF_CO_TRY(const Pods pods, co_await list_objects<corev1::Pod>(s, all_namespaces, options));
+  client::Ref ref = client::resources::kLeases.at("kube-node-lease", node.name());
+  const auto found = co_await s->client.get(std::move(ref));
+  const api::Ptr<api::coordinationv1::Lease> lease(found ? *found : ObjectPtr());
+  describe_node(*out, node, *lease, pods, s->env.clock->wall());
   co_return Result<void>();
 }
 
-Task<Result<void>> service(Session* s, ObjectPtr object, Description* out) {
-  client::ListOptions options;
-  options.label_selector = "kubernetes.io/service-name=" + object->name();
-  client::Ref ref = client::resources::kEndpointSlices.in(object->ns());
-  SKIFF_CO_TRY(const auto slices, co_await listed(s, std::move(ref), std::move(options)));
-  describe_service(*out, object->root(), slices);
-  co_return Result<void>();
+template <class T, void (*Describe)(Description&, T)>
+void describe_as(Description& out, const Value& object) {
+  Describe(out, T(object));
 }
 
 // The kinds that are described without related objects.
 constexpr std::pair<std::string_view, void (*)(Description&, const Value&)> kSelfContained[] = {
-    {"v1/ConfigMap", describe_config_map},
-    {"v1/Secret", describe_secret},
-    {"v1/ResourceQuota", describe_quota},
-    {"v1/ServiceAccount", describe_service_account},
-    {"batch/v1/Job", describe_job},
-    {"batch/v1/CronJob", describe_cron_job},
-    {"storage.k8s.io/v1/StorageClass", describe_storage_class},
-    {"rbac.authorization.k8s.io/v1/Role", describe_role},
-    {"rbac.authorization.k8s.io/v1/ClusterRole", describe_role},
-    {"rbac.authorization.k8s.io/v1/RoleBinding", describe_role_binding},
-    {"rbac.authorization.k8s.io/v1/ClusterRoleBinding", describe_role_binding},
+    {"v1/ConfigMap", describe_as<corev1::ConfigMap, describe_config_map>},
+    {"v1/Secret", describe_as<corev1::Secret, describe_secret>},
+    {"v1/ResourceQuota", describe_as<corev1::ResourceQuota, describe_quota>},
+    {"v1/ServiceAccount", describe_as<corev1::ServiceAccount, describe_service_account>},
+    {"batch/v1/Job", describe_as<api::batchv1::Job, describe_job>},
+    {"batch/v1/CronJob", describe_as<api::batchv1::CronJob, describe_cron_job>},
+    {"storage.k8s.io/v1/StorageClass",
+     describe_as<api::storagev1::StorageClass, describe_storage_class>},
+    {"rbac.authorization.k8s.io/v1/Role", describe_as<api::rbacv1::Role, describe_role>},
+    {"rbac.authorization.k8s.io/v1/ClusterRole", describe_as<api::rbacv1::Role, describe_role>},
+    {"rbac.authorization.k8s.io/v1/RoleBinding",
+     describe_as<api::rbacv1::RoleBinding, describe_role_binding>},
+    {"rbac.authorization.k8s.io/v1/ClusterRoleBinding",
+     describe_as<api::rbacv1::RoleBinding, describe_role_binding>},
 };
-
-Task<Result<void>> namespace_with_limits(Session* s, ObjectPtr object, Description* out) {
-  const client::ListOptions all;
-  client::Ref ref = client::resources::kResourceQuotas.in(object->name());
-  SKIFF_CO_TRY(const auto quotas, co_await listed(s, ref, all));
-  ref.resource = "limitranges";
-  SKIFF_CO_TRY(const auto ranges, co_await listed(s, ref, all));
-  describe_namespace(*out, object->root(), quotas, ranges);
-  co_return Result<void>();
-}
 
 Task<Result<void>> describe_kind(Session* s, ObjectPtr object, Description* out) {
   const std::string kind = object->api_version() + "/" + object->kind();
   const Value& root = object->root();
-  if (kind == "v1/Node") co_return co_await node(s, object, out);
-  if (kind == "v1/Service") co_return co_await service(s, object, out);
-  if (kind == "v1/Namespace") co_return co_await namespace_with_limits(s, object, out);
   for (const auto& [name, describe] : kSelfContained) {
     if (kind != name) continue;
     describe(*out, root);
     co_return Result<void>();
   }
-  if (kind == "apps/v1/Deployment") {
-    client::Ref ref = client::resources::kReplicaSets.in(object->ns());
-    SKIFF_CO_TRY(const auto sets, co_await made_by(s, std::move(ref), object));
-    describe_deployment(*out, root, sets);
-  } else if (kind == "apps/v1/ReplicaSet" || kind == "apps/v1/DaemonSet" ||
-             kind == "apps/v1/StatefulSet") {
-    client::Ref ref = client::resources::kPods.in(object->ns());
-    SKIFF_CO_TRY(const auto pods, co_await made_by(s, std::move(ref), object));
-    if (object->kind() == "ReplicaSet") describe_replica_set(*out, root, pods);
-    if (object->kind() == "DaemonSet") describe_daemon_set(*out, root, pods);
-    if (object->kind() == "StatefulSet") describe_stateful_set(*out, root, pods);
+  const std::string ns = kind == "v1/Namespace" ? object->name() : object->ns();
+  client::ListOptions options;
+  if (kind == "v1/Node") {
+    const corev1::Node node(root);
+    SKIFF_CO_CHECK(co_await fetch_and_describe_node(s, node, out));
+  } else if (kind == "v1/Service") {
+    options.label_selector = "kubernetes.io/service-name=" + object->name();
+    SKIFF_CO_TRY(const auto slices, co_await list_objects<EndpointSlice>(s, ns, options));
+    describe_service(*out, corev1::Service(root), slices);
+  } else if (kind == "v1/Namespace") {
+    SKIFF_CO_TRY(const auto quotas, co_await list_objects<corev1::ResourceQuota>(s, ns, options));
+    SKIFF_CO_TRY(const auto ranges, co_await list_objects<corev1::LimitRange>(s, ns, options));
+    describe_namespace(*out, corev1::Namespace(root), quotas, ranges);
+  } else if (kind == "apps/v1/Deployment") {
+    const appsv1::Deployment deployment(root);
+    SKIFF_CO_TRY(const auto sets, co_await list_controlled<appsv1::ReplicaSet>(s, deployment));
+    describe_deployment(*out, deployment, sets);
+  } else if (kind == "apps/v1/ReplicaSet") {
+    const appsv1::ReplicaSet set(root);
+    SKIFF_CO_TRY(const Pods pods, co_await list_controlled<corev1::Pod>(s, set));
+    describe_replica_set(*out, set, pods);
+  } else if (kind == "apps/v1/DaemonSet") {
+    const appsv1::DaemonSet set(root);
+    SKIFF_CO_TRY(const Pods pods, co_await list_controlled<corev1::Pod>(s, set));
+    describe_daemon_set(*out, set, pods);
+  } else if (kind == "apps/v1/StatefulSet") {
+    const appsv1::StatefulSet set(root);
+    SKIFF_CO_TRY(const Pods pods, co_await list_controlled<corev1::Pod>(s, set));
+    describe_stateful_set(*out, set, pods);
   } else if (kind == "v1/PersistentVolumeClaim") {
-    const client::ListOptions all;
-    client::Ref ref = client::resources::kPods.in(object->ns());
-    SKIFF_CO_TRY(const auto pods, co_await listed(s, ref, all));
-    describe_claim(*out, root, pods);
+    SKIFF_CO_TRY(const Pods pods, co_await list_objects<corev1::Pod>(s, ns, options));
+    describe_claim(*out, corev1::PersistentVolumeClaim(root), pods);
   } else if (kind == "networking.k8s.io/v1/Ingress") {
-    const client::ListOptions all;
-    client::Ref ref = client::resources::kServices.in(object->ns());
-    SKIFF_CO_TRY(const auto services, co_await listed(s, ref, all));
-    ref = client::resources::kEndpointSlices.in(object->ns());
-    SKIFF_CO_TRY(const auto slices, co_await listed(s, ref, all));
-    describe_ingress(*out, root, services, slices);
+    SKIFF_CO_TRY(const auto services, co_await list_objects<corev1::Service>(s, ns, options));
+    SKIFF_CO_TRY(const auto slices, co_await list_objects<EndpointSlice>(s, ns, options));
+    describe_ingress(*out, api::networkingv1::Ingress(root), services, slices);
   } else if (kind == "v1/Pod") {
-    describe_pod(*out, root, s->env.clock->wall());
+    describe_pod(*out, corev1::Pod(root), s->env.clock->wall());
   } else {
     describe_any(*out, root);
   }
   co_return Result<void>();
 }
 
-std::string interval(const Value& event, WallTime now) {
-  const Value& micro = event["eventTime"];
-  const std::string since = api::age_of(micro.is_null() ? event["firstTimestamp"] : micro, now);
-  const Value& series = event["series"];
-  const std::int64_t count =
-      series.is_object() ? series["count"].as_int() : event["count"].as_int();
-  if (!series.is_object() && count < 2) return since;
-  const Value& last = series.is_object() ? series["lastObservedTime"] : event["lastTimestamp"];
-  return fmt::format("{} (x{} over {})", api::age_of(last, now), count, since);
-}
-
 Task<Result<void>> add_events(Session* s, ObjectPtr object, Description* out) {
   client::ListOptions options;
   options.field_selector = "involvedObject.uid=" + object->uid();
-  // A node's events may be about its name alone.
+  // The events of a node may refer to it by name only.
   if (object->kind() == "Node") options.field_selector = "involvedObject.name=" + object->name();
-  const std::string ns = object->ns().empty() ? "" : object->ns();
-  client::Ref ref = client::resources::kEvents.in(ns);
-  SKIFF_CO_TRY(auto events, co_await listed(s, std::move(ref), std::move(options)));
+  SKIFF_CO_TRY(auto events, co_await list_objects<corev1::Event>(s, object->ns(), options));
   if (events.empty()) {
     out->line(0, "Events:\t<none>");
     co_return Result<void>();
   }
   out->end_section();
-  const auto last_seen = [](const Value& e) {
-    const std::string& last = e["lastTimestamp"].as_string();
-    return last.empty() ? e["eventTime"].as_string() : last;
-  };
-  std::stable_sort(events.begin(), events.end(),
-                   [&](const Value& a, const Value& b) { return last_seen(a) < last_seen(b); });
+  std::ranges::stable_sort(events, {}, [](const api::Ptr<corev1::Event>& event) {
+    return event->last_timestamp().empty() ? event->event_time() : event->last_timestamp();
+  });
   out->line(0, "Events:");
   out->line(1, "Type\tReason\tAge\tFrom\tMessage");
   out->line(1, "----\t------\t----\t----\t-------");
-  for (const Value& e : events) {
-    const std::string& component = e["source"]["component"].as_string();
-    std::string_view message = e["message"].as_string();
+  for (const auto& event : events) {
+    const std::string& component = event->source().component();
+    std::string_view message = event->message();
     while (message.ends_with('\n')) message.remove_suffix(1);
-    const std::string& part = e["involvedObject"]["fieldPath"].as_string();
-    out->line(1, fmt::format("{}\t{}\t{}\t{}\t{}", e["type"].as_string(), e["reason"].as_string(),
-                             interval(e, s->env.clock->wall()),
-                             component.empty() ? e["reportingComponent"].as_string() : component,
-                             part + (part.empty() ? "" : ": ") + std::string(message)));
+    const std::string& path = event->involved_object().field_path();
+    out->line(1, fmt::format("{}\t{}\t{}\t{}\t{}", event->type(), event->reason(),
+                             event_age(*event, s->env.clock->wall()),
+                             component.empty() ? event->reporting_component() : component,
+                             path + (path.empty() ? "" : ": ") + std::string(message)));
   }
   co_return Result<void>();
 }
@@ -249,8 +238,8 @@ Task<Result<std::vector<ObjectPtr>>> by_name_or_prefix(Session* s, Named named) 
 }  // namespace
 
 void describe_any(Description& out, const Value& object) {
-  describe_name(out, object);
-  describe_labels(out, object);
+  describe_name(out, api::ObjectView(object));
+  describe_labels(out, api::ObjectView(object));
   fields(out, 0, object, "");
 }
 

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <ctime>
 
+#include "skiff/api/age.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::kubectl {
@@ -75,21 +76,21 @@ void Description::field(int level, std::string_view label, std::string_view valu
   line(level, fmt::format("{}:\t{}", label, value));
 }
 
-void Description::labels(int level, std::string_view label, const Value& map) {
+void Description::labels(int level, std::string_view label, api::MapView<std::string> map) {
   std::string title = std::string(label) + ":";
-  for (const auto& [name, value] : sorted_members(map)) {
-    line(level, fmt::format("{}\t{}={}", title, name, value->as_string()));
+  for (const auto& [name, value] : sorted_entries(map)) {
+    line(level, fmt::format("{}\t{}={}", title, name, value));
     title.clear();
   }
   if (!title.empty()) line(level, title + "\t<none>");
 }
 
-void Description::annotations(int level, std::string_view label, const Value& map) {
+void Description::annotations(int level, std::string_view label, api::MapView<std::string> map) {
   constexpr std::size_t kWidest = 140;
   std::string title = std::string(label) + ":";
-  for (const auto& [name, value] : sorted_members(map)) {
+  for (const auto& [name, value] : sorted_entries(map)) {
     if (name == "kubectl.kubernetes.io/last-applied-configuration") continue;
-    std::string_view text = value->as_string();
+    std::string_view text = value;
     if (text.ends_with('\n')) text.remove_suffix(1);
     if (text.size() + name.size() + 2 <= kWidest && text.find('\n') == std::string_view::npos) {
       line(level, fmt::format("{}\t{}: {}", title, name, text));
@@ -114,45 +115,36 @@ std::string Description::take() {
   return std::move(done_);
 }
 
-std::vector<std::pair<std::string, const Value*>> sorted_members(const Value& map) {
-  std::vector<std::pair<std::string, const Value*>> out;
-  for (const api::Member& m : map.members()) out.emplace_back(m.name, &m.value);
-  std::sort(out.begin(), out.end(), [](const auto& a, const auto& b) { return a.first < b.first; });
-  return out;
-}
-
-std::string joined_labels(const Value& map) {
+std::string joined_labels(api::MapView<std::string> map) {
   std::string out;
-  for (const auto& [name, value] : sorted_members(map)) {
-    out += (out.empty() ? "" : ",") + name + "=" + value->as_string();
+  for (const auto& [name, value] : sorted_entries(map)) {
+    out += (out.empty() ? "" : ",") + name + "=" + value;
   }
   return out.empty() ? "<none>" : out;
 }
 
-std::string selector_text(const Value& selector) {
+std::string selector_text(api::metav1::LabelSelector selector) {
   std::vector<std::string> parts;
-  for (const auto& [name, value] : sorted_members(selector["matchLabels"])) {
-    parts.push_back(name + "=" + value->as_string());
+  for (const auto [name, value] : selector.match_labels()) {
+    parts.push_back(std::string(name) + "=" + value);
   }
-  for (const Value& e : selector["matchExpressions"].items()) {
-    const std::string& key = e["key"].as_string();
-    const std::string& op = e["operator"].as_string();
+  for (const auto expression : selector.match_expressions()) {
+    const std::string& key = expression.key();
+    const std::string& op = expression.operator_();
     std::string values;
-    for (const Value& v : e["values"].items())
-      values += (values.empty() ? "" : ",") + v.as_string();
+    for (const std::string& value : expression.values())
+      values += (values.empty() ? "" : ",") + value;
     if (op == "Exists") parts.push_back(key);
     if (op == "DoesNotExist") parts.push_back("!" + key);
     if (op == "In") parts.push_back(key + " in (" + values + ")");
     if (op == "NotIn") parts.push_back(key + " notin (" + values + ")");
   }
   std::sort(parts.begin(), parts.end());
-  std::string out;
-  for (const std::string& part : parts) out += (out.empty() ? "" : ",") + part;
-  return out.empty() ? "<none>" : out;
+  return parts.empty() ? "<none>" : join(parts, ",");
 }
 
-std::string long_time(const Value& timestamp) {
-  const auto at = parse_time(timestamp.as_string());
+std::string long_time(const std::string& timestamp) {
+  const auto at = parse_time(timestamp);
   if (!at) return "<unset>";
   const std::time_t seconds =
       std::chrono::duration_cast<std::chrono::seconds>(at->time_since_epoch()).count();
@@ -165,6 +157,17 @@ std::string long_time(const Value& timestamp) {
 
 std::string text_of(const Value& scalar) {
   return scalar.is_string() ? scalar.as_string() : api::to_json(scalar);
+}
+
+std::string event_age(api::corev1::Event event, WallTime now) {
+  const std::string& first =
+      event.event_time().empty() ? event.first_timestamp() : event.event_time();
+  const std::string age = api::age_of(first, now);
+  const auto series = event.series();
+  const std::int64_t count = series.is_set() ? series.count() : event.count();
+  if (!series.is_set() && count < 2) return age;
+  const std::string& last = series.is_set() ? series.last_observed_time() : event.last_timestamp();
+  return fmt::format("{} (x{} over {})", api::age_of(last, now), count, age);
 }
 
 }  // namespace skiff::kubectl

@@ -4,48 +4,46 @@
 #include <algorithm>
 
 #include "describe/description.hpp"
-#include "skiff/api/object.hpp"
-#include "skiff/api/views/core.hpp"
-#include "skiff/api/views/networking.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/views/common.hpp"
 
 namespace skiff::kubectl {
 namespace {
 
-using api::Value;
+namespace appsv1 = api::appsv1;
+namespace corev1 = api::corev1;
 
-void head(Description& out, const Value& object) {
+void describe_metadata(Description& out, api::ObjectView object) {
   describe_name(out, object);
   describe_labels(out, object);
 }
 
-const std::string& revision_of(const Value& object) {
-  return object["metadata"]["annotations"]["deployment.kubernetes.io/revision"].as_string();
+const std::string& revision_of(api::ObjectView object) {
+  return object.annotations()["deployment.kubernetes.io/revision"];
 }
 
-std::string replica_text(const std::vector<const Value*>& sets) {
+std::string replica_text(const Objects<appsv1::ReplicaSet>& sets) {
   std::string out;
-  for (const Value* set : sets) {
-    out += fmt::format("{}{} ({}/{} replicas created)", out.empty() ? "" : ", ",
-                       (*set)["metadata"]["name"].as_string(),
-                       (*set)["status"]["replicas"].as_int(), (*set)["spec"]["replicas"].as_int());
+  for (const auto& set : sets) {
+    out += fmt::format("{}{} ({}/{} replicas created)", out.empty() ? "" : ", ", set->name(),
+                       set->status().replicas(), set->spec().replicas());
   }
   return out.empty() ? "<none>" : out;
 }
 
 // "10.42.0.2:8080,10.42.0.3:8080 + 2 more..." of the slices' port with this name.
-std::string endpoint_text(const std::vector<Value>& slices, const std::string& port_name) {
+std::string endpoint_text(const EndpointSlices& slices, const std::string& port_name) {
   constexpr std::size_t kShown = 3;
   if (slices.empty()) return "<none>";
   std::vector<std::string> found;
-  for (const Value& slice : slices) {
-    for (const Value& port : slice["ports"].items()) {
-      if (port["name"].as_string() != port_name) continue;
-      for (const Value& endpoint : slice["endpoints"].items()) {
-        if (!endpoint["conditions"]["ready"].as_bool(true)) continue;
-        for (const Value& address : endpoint["addresses"].items()) {
-          const bool v6 = slice["addressType"].as_string() == "IPv6";
-          const std::string host = v6 ? "[" + address.as_string() + "]" : address.as_string();
-          found.push_back(fmt::format("{}:{}", host, port["port"].as_int()));
+  for (const auto& slice : slices) {
+    const bool ipv6 = slice->address_type() == api::discoveryv1::AddressType::kIPv6;
+    for (const auto port : slice->ports()) {
+      if (port.name() != port_name) continue;
+      for (const auto endpoint : slice->endpoints()) {
+        if (endpoint.conditions().has_ready() && !endpoint.conditions().ready()) continue;
+        for (const std::string& address : endpoint.addresses()) {
+          found.push_back(fmt::format("{}:{}", ipv6 ? "[" + address + "]" : address, port.port()));
         }
       }
     }
@@ -58,53 +56,47 @@ std::string endpoint_text(const std::vector<Value>& slices, const std::string& p
   return out;
 }
 
-std::string joined(const Value& list) {
+std::string joined(api::ListView<std::string> list) {
   std::string out;
-  for (const Value& item : list.items()) out += (out.empty() ? "" : ",") + item.as_string();
+  for (const std::string& item : list) out += (out.empty() ? "" : ",") + item;
   return out;
 }
 
-void service_addresses(Description& out, const Value& object) {
-  const Value& spec = object["spec"];
-  if (spec.has("ipFamilyPolicy")) {
-    out.field(0, "IP Family Policy", spec["ipFamilyPolicy"].as_string());
+void service_addresses(Description& out, corev1::Service service) {
+  const auto spec = service.spec();
+  if (spec.has_ip_family_policy()) out.field(0, "IP Family Policy", spec.ip_family_policy().str());
+  out.field(0, "IP Families", spec.ip_families().empty() ? "<none>" : joined(spec.ip_families()));
+  out.field(0, "IP", spec.cluster_ip());
+  out.field(0, "IPs", spec.cluster_ips().empty() ? "<none>" : joined(spec.cluster_ips()));
+  if (!spec.external_ips().empty()) out.field(0, "External IPs", joined(spec.external_ips()));
+  if (!spec.load_balancer_ip().empty()) {
+    out.field(0, "Desired LoadBalancer IP", spec.load_balancer_ip());
   }
-  out.field(0, "IP Families", spec["ipFamilies"].empty() ? "<none>" : joined(spec["ipFamilies"]));
-  out.field(0, "IP", spec["clusterIP"].as_string());
-  out.field(0, "IPs", spec["clusterIPs"].empty() ? "<none>" : joined(spec["clusterIPs"]));
-  if (!spec["externalIPs"].empty()) out.field(0, "External IPs", joined(spec["externalIPs"]));
-  if (spec.has("loadBalancerIP")) {
-    out.field(0, "Desired LoadBalancer IP", spec["loadBalancerIP"].as_string());
-  }
-  if (const std::string& name = spec["externalName"].as_string(); !name.empty()) {
-    out.field(0, "External Name", name);
-  }
+  if (!spec.external_name().empty()) out.field(0, "External Name", spec.external_name());
   std::string ingress;
-  for (const Value& i : object["status"]["loadBalancer"]["ingress"].items()) {
-    const std::string& ip = i["ip"].as_string();
-    const std::string& mode = i["ipMode"].as_string();
-    ingress += (ingress.empty() ? "" : ", ") + (ip.empty() ? i["hostname"].as_string() : ip);
-    if (!mode.empty()) ingress += " (" + mode + ")";
+  for (const auto entry : service.status().load_balancer().ingress()) {
+    ingress += (ingress.empty() ? "" : ", ") + (entry.ip().empty() ? entry.hostname() : entry.ip());
+    if (!entry.ip_mode().empty()) ingress += " (" + entry.ip_mode().str() + ")";
   }
   if (!ingress.empty()) out.field(0, "LoadBalancer Ingress", ingress);
 }
 
 // "web:80 (10.42.0.2:8080)"
 std::string backend_text(api::networkingv1::IngressBackend backend,
-                         const std::vector<Value>& services, const std::vector<Value>& slices) {
+                         const Objects<corev1::Service>& services, const EndpointSlices& slices) {
   if (!backend.has_service()) return backend.resource().kind() + "/" + backend.resource().name();
   const std::string& name = backend.service().name();
   const auto wanted = backend.service().port();
   const std::string text =
       name + ":" + (wanted.name().empty() ? std::to_string(wanted.number()) : wanted.name());
-  const auto service = std::ranges::find_if(
-      services, [&](const Value& s) { return api::corev1::Service(s).metadata().name() == name; });
+  const auto service =
+      std::ranges::find_if(services, [&](const auto& s) { return s->name() == name; });
   if (service == services.end()) return text + " (<error: services \"" + name + "\" not found>)";
-  std::vector<Value> own;
-  std::ranges::copy_if(slices, std::back_inserter(own), [&](const Value& slice) {
-    return slice["metadata"]["labels"]["kubernetes.io/service-name"].as_string() == name;
+  EndpointSlices own;
+  std::ranges::copy_if(slices, std::back_inserter(own), [&](const auto& slice) {
+    return slice->labels()["kubernetes.io/service-name"] == name;
   });
-  for (const auto port : api::corev1::Service(*service).spec().ports()) {
+  for (const auto port : (*service)->spec().ports()) {
     const bool same =
         wanted.name().empty() ? port.port() == wanted.number() : port.name() == wanted.name();
     if (same) return text + " (" + endpoint_text(own, port.name()) + ")";
@@ -114,133 +106,122 @@ std::string backend_text(api::networkingv1::IngressBackend backend,
 
 }  // namespace
 
-void describe_name(Description& out, const Value& object) {
-  out.field(0, "Name", object["metadata"]["name"].as_string());
-  out.field(0, "Namespace", object["metadata"]["namespace"].as_string());
+void describe_name(Description& out, api::ObjectView object) {
+  out.field(0, "Name", object.name());
+  out.field(0, "Namespace", object.ns());
 }
 
-void describe_labels(Description& out, const Value& object) {
-  out.labels(0, "Labels", object["metadata"]["labels"]);
-  out.annotations(0, "Annotations", object["metadata"]["annotations"]);
+void describe_labels(Description& out, api::ObjectView object) {
+  out.labels(0, "Labels", object.labels());
+  out.annotations(0, "Annotations", object.annotations());
 }
 
-void describe_controller(Description& out, const Value& object) {
-  const Value* owner = api::controller_of(object);
-  if (owner == nullptr) return;
-  out.field(0, "Controlled By", (*owner)["kind"].as_string() + "/" + (*owner)["name"].as_string());
+void describe_controller(Description& out, api::ObjectView object) {
+  const auto owner = api::controller_of(object);
+  if (owner.is_set()) out.field(0, "Controlled By", owner.kind() + "/" + owner.name());
 }
 
-void describe_conditions(Description& out, const Value& status) {
-  if (status["conditions"].empty()) return;
+void describe_conditions(Description& out, api::ObjectView object) {
+  const auto conditions = api::commonv1::Object(object.json()).status().conditions();
+  if (conditions.empty()) return;
   out.line(0, "Conditions:");
   out.line(1, "Type\tStatus\tReason");
   out.line(1, "----\t------\t------");
-  for (const Value& c : status["conditions"].items()) {
-    out.line(1, fmt::format("{} \t{}\t{}", c["type"].as_string(), c["status"].as_string(),
-                            c["reason"].as_string()));
+  for (const auto c : conditions) {
+    out.line(1, fmt::format("{} \t{}\t{}", c.type(), c.status(), c.reason()));
   }
 }
 
-void describe_pod_phases(Description& out, const std::vector<Value>& pods) {
-  const auto in = [&](const char* phase) {
-    return std::count_if(pods.begin(), pods.end(), [&](const Value& pod) {
-      return pod["status"]["phase"].as_string() == phase;
-    });
+void describe_pod_phases(Description& out, const Pods& pods) {
+  const auto count = [&](const char* phase) {
+    return std::ranges::count_if(pods,
+                                 [&](const auto& pod) { return pod->status().phase() == phase; });
   };
   out.field(0, "Pods Status",
-            fmt::format("{} Running / {} Waiting / {} Succeeded / {} Failed", in("Running"),
-                        in("Pending"), in("Succeeded"), in("Failed")));
+            fmt::format("{} Running / {} Waiting / {} Succeeded / {} Failed", count("Running"),
+                        count("Pending"), count("Succeeded"), count("Failed")));
 }
 
-void describe_deployment(Description& out, const Value& object,
-                         const std::vector<Value>& replica_sets) {
-  const Value& metadata = object["metadata"];
-  const Value& spec = object["spec"];
-  const Value& status = object["status"];
-  out.field(0, "Name", metadata["name"].as_string());
-  out.field(0, "Namespace", metadata["namespace"].as_string());
-  out.field(0, "CreationTimestamp", long_time(metadata["creationTimestamp"]));
-  out.labels(0, "Labels", metadata["labels"]);
-  out.annotations(0, "Annotations", metadata["annotations"]);
-  out.field(0, "Selector", selector_text(spec["selector"]));
-  out.field(0, "Replicas",
-            fmt::format("{} desired | {} updated | {} total | {} available | {} unavailable",
-                        spec["replicas"].as_int(1), status["updatedReplicas"].as_int(),
-                        status["replicas"].as_int(), status["availableReplicas"].as_int(),
-                        status["unavailableReplicas"].as_int()));
-  out.field(0, "StrategyType", spec["strategy"]["type"].as_string());
-  out.field(0, "MinReadySeconds", std::to_string(spec["minReadySeconds"].as_int()));
-  if (const Value& rolling = spec["strategy"]["rollingUpdate"]; rolling.is_object()) {
+void describe_deployment(Description& out, appsv1::Deployment deployment,
+                         const Objects<appsv1::ReplicaSet>& replica_sets) {
+  const auto spec = deployment.spec();
+  const auto status = deployment.status();
+  describe_name(out, deployment);
+  out.field(0, "CreationTimestamp", long_time(deployment.metadata().creation_timestamp()));
+  describe_labels(out, deployment);
+  out.field(0, "Selector", selector_text(spec.selector()));
+  out.field(
+      0, "Replicas",
+      fmt::format("{} desired | {} updated | {} total | {} available | {} unavailable",
+                  spec.has_replicas() ? spec.replicas() : 1, status.updated_replicas(),
+                  status.replicas(), status.available_replicas(), status.unavailable_replicas()));
+  out.field(0, "StrategyType", spec.strategy().type().str());
+  out.field(0, "MinReadySeconds", std::to_string(spec.min_ready_seconds()));
+  if (const auto rolling = spec.strategy().rolling_update(); rolling.is_set()) {
     out.field(0, "RollingUpdateStrategy",
-              fmt::format("{} max unavailable, {} max surge", text_of(rolling["maxUnavailable"]),
-                          text_of(rolling["maxSurge"])));
+              fmt::format("{} max unavailable, {} max surge", text_of(rolling.max_unavailable()),
+                          text_of(rolling.max_surge())));
   }
-  describe_template(out, spec["template"]);
-  describe_conditions(out, status);
-  std::vector<const Value*> old;
-  std::vector<const Value*> current;
-  for (const Value& set : replica_sets) {
-    const bool is_new = revision_of(set) == revision_of(object);
-    if (is_new) current.push_back(&set);
-    if (!is_new) old.push_back(&set);
+  describe_template(out, spec.template_());
+  describe_conditions(out, deployment);
+  Objects<appsv1::ReplicaSet> old_sets;
+  Objects<appsv1::ReplicaSet> new_sets;
+  for (const auto& set : replica_sets) {
+    (revision_of(*set) == revision_of(deployment) ? new_sets : old_sets).push_back(set);
   }
-  out.field(0, "OldReplicaSets", replica_text(old));
-  out.field(0, "NewReplicaSet", replica_text(current));
+  out.field(0, "OldReplicaSets", replica_text(old_sets));
+  out.field(0, "NewReplicaSet", replica_text(new_sets));
 }
 
-void describe_replica_set(Description& out, const Value& object, const std::vector<Value>& pods) {
-  describe_name(out, object);
-  out.field(0, "Selector", selector_text(object["spec"]["selector"]));
-  describe_labels(out, object);
-  describe_controller(out, object);
+void describe_replica_set(Description& out, appsv1::ReplicaSet set, const Pods& pods) {
+  describe_name(out, set);
+  out.field(0, "Selector", selector_text(set.spec().selector()));
+  describe_labels(out, set);
+  describe_controller(out, set);
   out.field(0, "Replicas",
-            fmt::format("{} current / {} desired", object["status"]["replicas"].as_int(),
-                        object["spec"]["replicas"].as_int()));
+            fmt::format("{} current / {} desired", set.status().replicas(), set.spec().replicas()));
   describe_pod_phases(out, pods);
-  describe_template(out, object["spec"]["template"]);
-  describe_conditions(out, object["status"]);
+  describe_template(out, set.spec().template_());
+  describe_conditions(out, set);
 }
 
-void describe_service(Description& out, const Value& object, const std::vector<Value>& slices) {
-  const Value& spec = object["spec"];
-  head(out, object);
-  out.field(0, "Selector", joined_labels(spec["selector"]));
-  out.field(0, "Type", spec["type"].as_string());
-  service_addresses(out, object);
-  for (const Value& port : spec["ports"].items()) {
-    const std::string& name = port["name"].as_string();
-    const std::string shown = name.empty() ? "<unset>" : name;
-    const std::string& protocol = port["protocol"].as_string();
-    out.field(0, "Port", fmt::format("{}\t{}/{}", shown, port["port"].as_int(), protocol));
-    out.field(0, "TargetPort", text_of(port["targetPort"]) + "/" + protocol);
-    if (port["nodePort"].as_int() != 0) {
-      out.field(0, "NodePort",
-                fmt::format("{}\t{}/{}", shown, port["nodePort"].as_int(), protocol));
+void describe_service(Description& out, corev1::Service service, const EndpointSlices& slices) {
+  const auto spec = service.spec();
+  describe_metadata(out, service);
+  out.field(0, "Selector", joined_labels(spec.selector()));
+  out.field(0, "Type", spec.type().str());
+  service_addresses(out, service);
+  for (const auto port : spec.ports()) {
+    const std::string name = port.name().empty() ? "<unset>" : port.name();
+    const std::string& protocol = port.protocol().str();
+    out.field(0, "Port", fmt::format("{}\t{}/{}", name, port.port(), protocol));
+    out.field(0, "TargetPort", text_of(port.target_port()) + "/" + protocol);
+    if (port.node_port() != 0) {
+      out.field(0, "NodePort", fmt::format("{}\t{}/{}", name, port.node_port(), protocol));
     }
-    out.field(0, "Endpoints", endpoint_text(slices, name));
+    out.field(0, "Endpoints", endpoint_text(slices, port.name()));
   }
-  out.field(0, "Session Affinity", spec["sessionAffinity"].as_string());
-  if (spec.has("externalTrafficPolicy")) {
-    out.field(0, "External Traffic Policy", spec["externalTrafficPolicy"].as_string());
+  out.field(0, "Session Affinity", spec.session_affinity().str());
+  if (spec.external_traffic_policy().is_set()) {
+    out.field(0, "External Traffic Policy", spec.external_traffic_policy().str());
   }
-  if (spec.has("internalTrafficPolicy")) {
-    out.field(0, "Internal Traffic Policy", spec["internalTrafficPolicy"].as_string());
+  if (spec.has_internal_traffic_policy()) {
+    out.field(0, "Internal Traffic Policy", spec.internal_traffic_policy().str());
   }
-  if (spec["healthCheckNodePort"].as_int() != 0) {
-    out.field(0, "HealthCheck NodePort", text_of(spec["healthCheckNodePort"]));
+  if (spec.health_check_node_port() != 0) {
+    out.field(0, "HealthCheck NodePort", std::to_string(spec.health_check_node_port()));
   }
-  if (!spec["loadBalancerSourceRanges"].empty()) {
-    out.field(0, "LoadBalancer Source Ranges", joined(spec["loadBalancerSourceRanges"]));
+  if (!spec.load_balancer_source_ranges().empty()) {
+    out.field(0, "LoadBalancer Source Ranges", joined(spec.load_balancer_source_ranges()));
   }
 }
 
-void describe_ingress(Description& out, const Value& object, const std::vector<Value>& services,
-                      const std::vector<Value>& slices) {
-  const api::networkingv1::Ingress ingress(object);
+void describe_ingress(Description& out, api::networkingv1::Ingress ingress,
+                      const Objects<corev1::Service>& services, const EndpointSlices& slices) {
   const auto spec = ingress.spec();
-  out.field(0, "Name", ingress.metadata().name());
-  out.labels(0, "Labels", object["metadata"]["labels"]);
-  out.field(0, "Namespace", ingress.metadata().namespace_());
+  out.field(0, "Name", ingress.name());
+  out.labels(0, "Labels", ingress.labels());
+  out.field(0, "Namespace", ingress.ns());
   std::string addresses;
   for (const auto entry : ingress.status().load_balancer().ingress()) {
     addresses +=
@@ -256,8 +237,7 @@ void describe_ingress(Description& out, const Value& object, const std::vector<V
   if (!spec.tls().empty()) out.line(0, "TLS:");
   for (const auto tls : spec.tls()) {
     const std::string& secret = tls.secret_name();
-    out.line(1, (secret.empty() ? "SNI routes " : secret + " terminates ") +
-                    joined(tls.json()["hosts"]));
+    out.line(1, (secret.empty() ? "SNI routes " : secret + " terminates ") + joined(tls.hosts()));
   }
   out.line(0, "Rules:");
   out.line(1, "Host\tPath\tBackends");
@@ -269,27 +249,26 @@ void describe_ingress(Description& out, const Value& object, const std::vector<V
     }
   }
   if (spec.rules().empty()) out.line(1, "*\t*\t" + fallback);
-  out.annotations(0, "Annotations", object["metadata"]["annotations"]);
+  out.annotations(0, "Annotations", ingress.annotations());
 }
 
-void describe_config_map(Description& out, const Value& object) {
-  head(out, object);
+void describe_config_map(Description& out, corev1::ConfigMap config_map) {
+  describe_metadata(out, config_map);
   out.line(0, "\nData\n====");
-  for (const auto& [name, value] : sorted_members(object["data"])) {
-    out.line(0, name + ":\n----\n" + value->as_string() + "\n");
+  for (const auto& [name, value] : sorted_entries(config_map.data())) {
+    out.line(0, name + ":\n----\n" + value + "\n");
   }
   out.line(0, "\nBinaryData\n====");
-  for (const auto& [name, value] : sorted_members(object["binaryData"])) {
-    out.line(0, fmt::format("{}: {} bytes", name, value->as_string().size() / 4 * 3));
+  for (const auto& [name, value] : sorted_entries(config_map.binary_data())) {
+    out.line(0, fmt::format("{}: {} bytes", name, value.size() / 4 * 3));
   }
   out.line(0, "");
 }
 
-void describe_secret(Description& out, const Value& object) {
-  head(out, object);
-  out.line(0, "\nType:\t" + object["type"].as_string() + "\n\nData\n====");
-  for (const auto& [name, value] : sorted_members(object["data"])) {
-    const std::string& text = value->as_string();
+void describe_secret(Description& out, corev1::Secret secret) {
+  describe_metadata(out, secret);
+  out.line(0, "\nType:\t" + secret.type() + "\n\nData\n====");
+  for (const auto& [name, text] : sorted_entries(secret.data())) {
     const auto padding = static_cast<std::size_t>(std::count(text.begin(), text.end(), '='));
     out.field(0, name, fmt::format("{} bytes", text.size() / 4 * 3 - padding));
   }

@@ -3,14 +3,16 @@
 
 #include "describe/description.hpp"
 #include "skiff/api/age.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::kubectl {
 namespace {
 
+namespace corev1 = api::corev1;
 using api::Quantity;
-using api::Value;
 
 Quantity amount(const api::ResourceList& amounts, std::string_view resource) {
   const auto found = amounts.find(resource);
@@ -24,80 +26,81 @@ std::string share(const Quantity& part, const Quantity& whole) {
   return fmt::format("{} ({}%)", part.to_string(), percent);
 }
 
-std::string roles_of(const Value& labels) {
+std::string roles_of(api::MapView<std::string> labels) {
   constexpr std::string_view kRole = "node-role.kubernetes.io/";
   std::string out;
-  for (const auto& [name, value] : sorted_members(labels)) {
+  for (const auto& [name, value] : sorted_entries(labels)) {
     if (name.starts_with(kRole)) out += (out.empty() ? "" : ",") + name.substr(kRole.size());
   }
   return out.empty() ? "<none>" : out;
 }
 
-void taints(Description& out, const Value& list) {
+void describe_taints(Description& out, api::ListView<corev1::Taint> taints) {
   std::string title = "Taints:";
-  for (const Value& t : list.items()) {
-    const std::string& value = t["value"].as_string();
-    out.line(0, fmt::format("{}\t{}{}:{}", title, t["key"].as_string(),
-                            value.empty() ? "" : "=" + value, t["effect"].as_string()));
+  for (const auto taint : taints) {
+    out.line(0,
+             fmt::format("{}\t{}{}:{}", title, taint.key(),
+                         taint.value().empty() ? "" : "=" + taint.value(), taint.effect().str()));
     title.clear();
   }
   if (!title.empty()) out.line(0, title + "\t<none>");
 }
 
-void condition_table(Description& out, const Value& conditions) {
+void condition_table(Description& out, api::ListView<corev1::NodeCondition> conditions) {
   if (conditions.empty()) return;
   out.line(0, "Conditions:");
   out.line(1, "Type\tStatus\tLastHeartbeatTime\tLastTransitionTime\tReason\tMessage");
   out.line(1, "----\t------\t-----------------\t------------------\t------\t-------");
-  for (const Value& c : conditions.items()) {
-    out.line(1, fmt::format("{} \t{} \t{} \t{} \t{} \t{}", c["type"].as_string(),
-                            c["status"].as_string(), long_time(c["lastHeartbeatTime"]),
-                            long_time(c["lastTransitionTime"]), c["reason"].as_string(),
-                            c["message"].as_string()));
+  for (const auto c : conditions) {
+    out.line(1, fmt::format("{} \t{} \t{} \t{} \t{} \t{}", c.type(), c.status(),
+                            long_time(c.last_heartbeat_time()), long_time(c.last_transition_time()),
+                            c.reason(), c.message()));
   }
 }
 
-void system_info(Description& out, const Value& info) {
-  struct Field {
-    const char* label;
-    const char* name;
-  };
+void describe_resources(Description& out, const char* label, api::MapView<api::Value> resources) {
+  if (resources.empty()) return;
+  out.line(0, std::string(label) + ":");
+  for (const auto& [name, quantity] : sorted_entries(resources))
+    out.field(1, name, text_of(quantity));
+}
+
+void system_info(Description& out, corev1::NodeSystemInfo info) {
   out.line(0, "System Info:");
-  for (const Field& f : {Field{"Machine ID", "machineID"}, Field{"System UUID", "systemUUID"},
-                         Field{"Boot ID", "bootID"}, Field{"Kernel Version", "kernelVersion"},
-                         Field{"OS Image", "osImage"}, Field{"Operating System", "operatingSystem"},
-                         Field{"Architecture", "architecture"},
-                         Field{"Container Runtime Version", "containerRuntimeVersion"},
-                         Field{"Kubelet Version", "kubeletVersion"}}) {
-    out.field(1, f.label, info[f.name].as_string());
-  }
+  out.field(1, "Machine ID", info.machine_id());
+  out.field(1, "System UUID", info.system_uuid());
+  out.field(1, "Boot ID", info.boot_id());
+  out.field(1, "Kernel Version", info.kernel_version());
+  out.field(1, "OS Image", info.os_image());
+  out.field(1, "Operating System", info.operating_system());
+  out.field(1, "Architecture", info.architecture());
+  out.field(1, "Container Runtime Version", info.container_runtime_version());
+  out.field(1, "Kubelet Version", info.kubelet_version());
 }
 
-void pod_table(Description& out, const std::vector<Value>& pods, const api::ResourceList& whole,
-               WallTime now) {
+void pod_table(Description& out, const Pods& pods, const api::ResourceList& whole, WallTime now) {
   out.line(0, fmt::format("Non-terminated Pods:\t({} in total)", pods.size()));
   out.line(1, "Namespace\tName\t\tCPU Requests\tCPU Limits\tMemory Requests\tMemory Limits\tAge");
   out.line(1, "---------\t----\t\t------------\t----------\t---------------\t-------------\t---");
-  for (const Value& pod : pods) {
-    const api::ResourceList requests = api::pod_requests(pod);
-    const api::ResourceList limits = api::pod_limits(pod);
+  for (const auto& pod : pods) {
+    const api::ResourceList requests = api::pod_requests(pod->json());
+    const api::ResourceList limits = api::pod_limits(pod->json());
     const auto cell = [&](const api::ResourceList& amounts, const char* resource) {
       return share(amount(amounts, resource), amount(whole, resource));
     };
-    const Value& metadata = pod["metadata"];
-    out.line(1, fmt::format("{}\t{}\t\t{}\t{}\t{}\t{}\t{}", metadata["namespace"].as_string(),
-                            metadata["name"].as_string(), cell(requests, "cpu"),
-                            cell(limits, "cpu"), cell(requests, "memory"), cell(limits, "memory"),
-                            api::age_of(metadata["creationTimestamp"], now)));
+    out.line(1, fmt::format("{}\t{}\t\t{}\t{}\t{}\t{}\t{}", pod->ns(), pod->name(),
+                            cell(requests, "cpu"), cell(limits, "cpu"), cell(requests, "memory"),
+                            cell(limits, "memory"),
+                            api::age_of(pod->metadata().creation_timestamp(), now)));
   }
 }
 
-void allocated(Description& out, const std::vector<Value>& pods, const api::ResourceList& whole) {
+void allocated(Description& out, const Pods& pods, const api::ResourceList& whole) {
   api::ResourceList requests;
   api::ResourceList limits;
-  for (const Value& pod : pods) {
-    api::add(requests, api::pod_requests(pod));
-    api::add(limits, api::pod_limits(pod));
+  for (const auto& pod : pods) {
+    api::add(requests, api::pod_requests(pod->json()));
+    api::add(limits, api::pod_limits(pod->json()));
   }
   out.line(0, "Allocated resources:");
   out.line(1, "(Total limits may be over 100 percent, i.e., overcommitted.)");
@@ -121,49 +124,34 @@ void allocated(Description& out, const std::vector<Value>& pods, const api::Reso
 
 }  // namespace
 
-void describe_node(Description& out, const Value& node, const Value& lease,
-                   const std::vector<Value>& pods, WallTime now) {
-  const Value& metadata = node["metadata"];
-  const Value& spec = node["spec"];
-  const Value& status = node["status"];
-  out.field(0, "Name", metadata["name"].as_string());
-  out.field(0, "Roles", roles_of(metadata["labels"]));
-  out.labels(0, "Labels", metadata["labels"]);
-  out.annotations(0, "Annotations", metadata["annotations"]);
-  out.field(0, "CreationTimestamp", long_time(metadata["creationTimestamp"]));
-  taints(out, spec["taints"]);
-  out.field(0, "Unschedulable", spec["unschedulable"].as_bool() ? "true" : "false");
-  if (lease.is_object()) {
+void describe_node(Description& out, corev1::Node node, api::coordinationv1::Lease lease,
+                   const Pods& pods, WallTime now) {
+  const auto spec = node.spec();
+  const auto status = node.status();
+  out.field(0, "Name", node.name());
+  out.field(0, "Roles", roles_of(node.labels()));
+  describe_labels(out, node);
+  out.field(0, "CreationTimestamp", long_time(node.metadata().creation_timestamp()));
+  describe_taints(out, spec.taints());
+  out.field(0, "Unschedulable", spec.unschedulable() ? "true" : "false");
+  if (lease.is_set()) {
     out.line(0, "Lease:");
-    const std::string& holder = lease["spec"]["holderIdentity"].as_string();
+    const std::string& holder = lease.spec().holder_identity();
     out.field(1, "HolderIdentity", holder.empty() ? "<unset>" : holder);
-    out.field(1, "AcquireTime", long_time(lease["spec"]["acquireTime"]));
-    out.field(1, "RenewTime", long_time(lease["spec"]["renewTime"]));
+    out.field(1, "AcquireTime", long_time(lease.spec().acquire_time()));
+    out.field(1, "RenewTime", long_time(lease.spec().renew_time()));
   }
-  condition_table(out, status["conditions"]);
+  condition_table(out, status.conditions());
   out.line(0, "Addresses:");
-  for (const Value& a : status["addresses"].items()) {
-    out.field(1, a["type"].as_string(), a["address"].as_string());
-  }
-  for (const auto& [label, name] :
-       {std::pair("Capacity", "capacity"), std::pair("Allocatable", "allocatable")}) {
-    if (status[name].empty()) continue;
-    out.line(0, std::string(label) + ":");
-    for (const auto& [resource, value] : sorted_members(status[name])) {
-      out.field(1, resource, text_of(*value));
-    }
-  }
-  system_info(out, status["nodeInfo"]);
-  if (spec.has("podCIDR")) out.field(0, "PodCIDR", spec["podCIDR"].as_string());
-  if (!spec["podCIDRs"].empty()) {
-    std::string ranges;
-    for (const Value& r : spec["podCIDRs"].items()) {
-      ranges += (ranges.empty() ? "" : ",") + r.as_string();
-    }
-    out.field(0, "PodCIDRs", ranges);
-  }
-  if (spec.has("providerID")) out.field(0, "ProviderID", spec["providerID"].as_string());
-  const api::ResourceList whole = api::amounts_of(status["allocatable"]);
+  for (const auto address : status.addresses()) out.field(1, address.type(), address.address());
+  describe_resources(out, "Capacity", status.capacity());
+  describe_resources(out, "Allocatable", status.allocatable());
+  system_info(out, status.node_info());
+  if (!spec.pod_cidr().empty()) out.field(0, "PodCIDR", spec.pod_cidr());
+  if (!spec.pod_cidrs().empty())
+    out.field(0, "PodCIDRs", join(api::to_vector(spec.pod_cidrs()), ","));
+  if (!spec.provider_id().empty()) out.field(0, "ProviderID", spec.provider_id());
+  const api::ResourceList whole = api::amounts_of(status.allocatable().json());
   pod_table(out, pods, whole, now);
   allocated(out, pods, whole);
 }

@@ -5,426 +5,365 @@
 
 #include "describe/description.hpp"
 #include "skiff/api/age.hpp"
-#include "skiff/api/object.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::kubectl {
 namespace {
 
+namespace corev1 = api::corev1;
 using api::Value;
 
-const char* truth(bool b) { return b ? "True" : "False"; }
+const char* bool_text(bool value) { return value ? "true" : "false"; }
 
-// In a template everything is one space further to the right than in a pod.
-std::string shifted(bool is_template, std::string_view text) {
-  return std::string(is_template ? " " : "") + std::string(text);
+std::string or_default(const std::string& text, const char* fallback) {
+  return text.empty() ? fallback : text;
 }
 
-void ports(Description& out, const Value& container) {
-  std::string inside;
-  std::string outside;
-  for (const Value& p : container["ports"].items()) {
-    std::string suffix = "/" + std::string(p["protocol"].as_string_or("TCP"));
-    if (const std::string& name = p["name"].as_string(); !name.empty()) suffix += " (" + name + ")";
-    const char* comma = inside.empty() ? "" : ", ";
-    inside += fmt::format("{}{}{}", comma, p["containerPort"].as_int(), suffix);
-    outside += fmt::format("{}{}{}", comma, p["hostPort"].as_int(), suffix);
+void field_if_set(Description& out, int level, const char* label, const std::string& value) {
+  if (!value.empty()) out.field(level, label, value);
+}
+
+// In a template, the names of containers and volumes are indented by one more space.
+void name_heading(Description& out, const std::string& name, bool is_template) {
+  out.line(1, (is_template ? " " : "") + name + ":");
+}
+
+void describe_ports(Description& out, corev1::Container container) {
+  std::vector<std::string> container_ports;
+  std::vector<std::string> host_ports;
+  for (const auto port : container.ports()) {
+    std::string suffix = "/" + or_default(port.protocol().str(), "TCP");
+    if (!port.name().empty()) suffix += " (" + port.name() + ")";
+    container_ports.push_back(std::to_string(port.container_port()) + suffix);
+    host_ports.push_back(std::to_string(port.host_port()) + suffix);
   }
-  const bool several = container["ports"].size() > 1;
-  out.field(2, several ? "Ports" : "Port", inside.empty() ? "<none>" : inside);
-  out.field(2, several ? "Host Ports" : "Host Port", outside.empty() ? "<none>" : outside);
+  const bool several = container.ports().size() > 1;
+  out.field(2, several ? "Ports" : "Port", or_default(join(container_ports, ", "), "<none>"));
+  out.field(2, several ? "Host Ports" : "Host Port", or_default(join(host_ports, ", "), "<none>"));
 }
 
-void words(Description& out, const char* label, const Value& list) {
-  if (list.empty()) return;
+void describe_arguments(Description& out, const char* label, api::ListView<std::string> arguments) {
+  if (arguments.empty()) return;
   out.line(2, std::string(label) + ":");
-  for (const Value& word : list.items()) {
-    for (std::string_view rest = word.as_string();;) {
-      const std::size_t end = rest.find('\n');
-      out.line(3, rest.substr(0, end));
-      if (end == std::string_view::npos) break;
-      rest.remove_prefix(end + 1);
-    }
+  for (const std::string& argument : arguments) {
+    for (const std::string_view line : split(argument, '\n')) out.line(3, line);
   }
 }
 
-void state(Description& out, const char* label, const Value& state) {
-  if (const Value& running = state["running"]; running.is_object()) {
+void describe_state(Description& out, const char* label, corev1::ContainerState state) {
+  if (state.has_running()) {
     out.field(2, label, "Running");
-    out.field(3, "Started", long_time(running["startedAt"]));
+    out.field(3, "Started", long_time(state.running().started_at()));
     return;
   }
-  const Value& ended = state["terminated"];
-  const Value& now = ended.is_object() ? ended : state["waiting"];
-  out.field(2, label, ended.is_object() ? "Terminated" : "Waiting");
-  if (const std::string& reason = now["reason"].as_string(); !reason.empty()) {
-    out.field(3, "Reason", reason);
+  if (!state.has_terminated()) {
+    out.field(2, label, "Waiting");
+    field_if_set(out, 3, "Reason", state.waiting().reason());
+    return;
   }
-  if (!ended.is_object()) return;
-  if (const std::string& message = ended["message"].as_string(); !message.empty()) {
-    out.field(3, "Message", message);
-  }
-  out.field(3, "Exit Code", std::to_string(ended["exitCode"].as_int()));
-  if (ended["signal"].as_int() > 0) {
-    out.field(3, "Signal", std::to_string(ended["signal"].as_int()));
-  }
-  out.field(3, "Started", long_time(ended["startedAt"]));
-  out.field(3, "Finished", long_time(ended["finishedAt"]));
+  const auto terminated = state.terminated();
+  out.field(2, label, "Terminated");
+  field_if_set(out, 3, "Reason", terminated.reason());
+  field_if_set(out, 3, "Message", terminated.message());
+  out.field(3, "Exit Code", std::to_string(terminated.exit_code()));
+  if (terminated.signal() > 0) out.field(3, "Signal", std::to_string(terminated.signal()));
+  out.field(3, "Started", long_time(terminated.started_at()));
+  out.field(3, "Finished", long_time(terminated.finished_at()));
 }
 
-void quantities(Description& out, const char* label, const Value& map) {
-  if (map.empty()) return;
+void describe_quantities(Description& out, const char* label, api::MapView<Value> resources) {
+  if (resources.empty()) return;
   out.line(2, std::string(label) + ":");
-  for (const auto& [name, value] : sorted_members(map)) out.field(3, name, text_of(*value));
+  for (const auto& [name, quantity] : sorted_entries(resources))
+    out.field(3, name, text_of(quantity));
 }
 
-std::string probe_text(const Value& probe) {
-  std::string what = "unknown";
-  if (const Value& http = probe["httpGet"]; http.is_object()) {
-    what = fmt::format("http-get {}://{}:{}{}", lower(http["scheme"].as_string_or("HTTP")),
-                       http["host"].as_string(), text_of(http["port"]),
-                       http["path"].as_string_or("/"));
-  } else if (const Value& tcp = probe["tcpSocket"]; tcp.is_object()) {
-    what = fmt::format("tcp-socket {}:{}", tcp["host"].as_string(), text_of(tcp["port"]));
-  } else if (const Value& grpc = probe["grpc"]; grpc.is_object()) {
-    what = fmt::format("grpc <pod>:{} {}", grpc["port"].as_int(), grpc["service"].as_string());
-  } else if (const Value& exec = probe["exec"]; exec.is_object()) {
+void describe_probe(Description& out, const char* label, corev1::Probe probe) {
+  if (!probe.is_set()) return;
+  std::string handler = "unknown";
+  if (const auto http = probe.http_get(); http.is_set()) {
+    handler = fmt::format("http-get {}://{}:{}{}", lower(or_default(http.scheme().str(), "HTTP")),
+                          http.host(), text_of(http.port()), or_default(http.path(), "/"));
+  } else if (const auto tcp = probe.tcp_socket(); tcp.is_set()) {
+    handler = fmt::format("tcp-socket {}:{}", tcp.host(), text_of(tcp.port()));
+  } else if (probe.has_grpc()) {
+    handler = fmt::format("grpc <pod>:{} {}", probe.grpc().port(), probe.grpc().service());
+  } else if (probe.has_exec()) {
     std::string command;
-    for (const Value& word : exec["command"].items()) {
-      command += (command.empty() ? "" : " ") + word.as_string();
+    for (const std::string& argument : probe.exec().command()) {
+      command += (command.empty() ? "" : " ") + argument;
     }
-    what = "exec [" + command + "]";
+    handler = "exec [" + command + "]";
   }
-  return fmt::format("{} delay={}s timeout={}s period={}s #success={} #failure={}", what,
-                     probe["initialDelaySeconds"].as_int(), probe["timeoutSeconds"].as_int(),
-                     probe["periodSeconds"].as_int(), probe["successThreshold"].as_int(),
-                     probe["failureThreshold"].as_int());
+  out.field(
+      2, label,
+      fmt::format("{} delay={}s timeout={}s period={}s #success={} #failure={}", handler,
+                  probe.initial_delay_seconds(), probe.timeout_seconds(), probe.period_seconds(),
+                  probe.success_threshold(), probe.failure_threshold()));
 }
 
 // Resolves a downward API field path, such as "metadata.name" or "status.podIP".
-std::string field_of(const Value& pod, const std::string& path) {
-  const Value* at = &pod;
-  for (std::string_view rest = path; !rest.empty();) {
-    const std::size_t end = std::min(rest.find('.'), rest.size());
-    at = &(*at)[rest.substr(0, end)];
-    rest.remove_prefix(std::min(end + 1, rest.size()));
-  }
-  return at->is_string() ? at->as_string() : "";
+std::string resolve_field_path(corev1::Pod pod, const std::string& path) {
+  const Value* value = &pod.json();
+  for (std::string_view rest = path; !rest.empty();) value = &(*value)[next_token(rest, '.')];
+  return value->as_string();
 }
 
-void variable(Description& out, const Value& e, const Value& pod) {
-  const std::string& name = e["name"].as_string();
-  const Value& from = e["valueFrom"];
-  if (const Value& field = from["fieldRef"]; field.is_object()) {
-    const std::string& path = field["fieldPath"].as_string();
+void describe_env_var(Description& out, corev1::EnvVar variable, corev1::Pod pod) {
+  const std::string& name = variable.name();
+  const auto source = variable.value_from();
+  const auto describe_key = [&](auto selector, const char* origin) {
     out.field(3, name,
-              fmt::format("{} ({}:{})", field_of(pod, path), field["apiVersion"].as_string_or("v1"),
-                          path));
-  } else if (const Value& resource = from["resourceFieldRef"]; resource.is_object()) {
-    out.field(3, name, fmt::format("({})", resource["resource"].as_string()));
-  } else if (from.is_object()) {
-    const bool secret = from.has("secretKeyRef");
-    const Value& key = from[secret ? "secretKeyRef" : "configMapKeyRef"];
+              fmt::format("<set to the key '{}' {} '{}'>\tOptional: {}", selector.key(), origin,
+                          selector.name(), selector.optional()));
+  };
+  if (const auto field = source.field_ref(); field.is_set()) {
     out.field(3, name,
-              fmt::format("<set to the key '{}' {} '{}'>\tOptional: {}", key["key"].as_string(),
-                          secret ? "in secret" : "of config map", key["name"].as_string(),
-                          key["optional"].as_bool()));
+              fmt::format("{} ({}:{})", resolve_field_path(pod, field.field_path()),
+                          or_default(field.api_version(), "v1"), field.field_path()));
+  } else if (source.has_resource_field_ref()) {
+    out.field(3, name, fmt::format("({})", source.resource_field_ref().resource()));
+  } else if (source.has_secret_key_ref()) {
+    describe_key(source.secret_key_ref(), "in secret");
+  } else if (source.is_set()) {
+    describe_key(source.config_map_key_ref(), "of config map");
   } else {
     std::string label = name + ":";
-    for (std::string_view rest = e["value"].as_string();;) {
-      const std::size_t end = rest.find('\n');
-      out.line(3, label + "\t" + std::string(rest.substr(0, end)));
+    for (const std::string_view line : split(variable.value(), '\n')) {
+      out.line(3, label + "\t" + std::string(line));
       label.clear();
-      if (end == std::string_view::npos) break;
-      rest.remove_prefix(end + 1);
     }
   }
 }
 
-void environment(Description& out, const Value& container, const Value& pod) {
-  if (const Value& sources = container["envFrom"]; !sources.empty()) {
-    out.line(2, "Environment Variables from:");
-    for (const Value& source : sources.items()) {
-      const bool secret = source.has("secretRef");
-      const Value& from = source[secret ? "secretRef" : "configMapRef"];
-      const std::string& prefix = source["prefix"].as_string();
-      out.line(3, fmt::format("{}\t{}{}\tOptional: {}", from["name"].as_string(),
-                              secret ? "Secret" : "ConfigMap",
-                              prefix.empty() ? "" : " with prefix '" + prefix + "'",
-                              from["optional"].as_bool()));
-    }
+void describe_environment(Description& out, corev1::Container container, corev1::Pod pod) {
+  if (!container.env_from().empty()) out.line(2, "Environment Variables from:");
+  for (const auto source : container.env_from()) {
+    const bool secret = source.has_secret_ref();
+    out.line(3, fmt::format(
+                    "{}\t{}{}\tOptional: {}",
+                    secret ? source.secret_ref().name() : source.config_map_ref().name(),
+                    secret ? "Secret" : "ConfigMap",
+                    source.prefix().empty() ? "" : " with prefix '" + source.prefix() + "'",
+                    secret ? source.secret_ref().optional() : source.config_map_ref().optional()));
   }
-  out.line(2, container["env"].empty() ? "Environment:\t<none>" : "Environment:");
-  for (const Value& e : container["env"].items()) variable(out, e, pod);
+  out.line(2, container.env().empty() ? "Environment:\t<none>" : "Environment:");
+  for (const auto variable : container.env()) describe_env_var(out, variable, pod);
 }
 
-void mounts(Description& out, const Value& container) {
+void describe_mounts(Description& out, corev1::Container container) {
   std::vector<std::string> lines;
-  for (const Value& m : container["volumeMounts"].items()) {
-    std::string flags = m["readOnly"].as_bool() ? "ro" : "rw";
-    if (const std::string& path = m["subPath"].as_string(); !path.empty()) {
-      flags += ",path=\"" + path + "\"";
-    }
-    lines.push_back(
-        fmt::format("{} from {} ({})", m["mountPath"].as_string(), m["name"].as_string(), flags));
+  for (const auto mount : container.volume_mounts()) {
+    std::string flags = mount.read_only() ? "ro" : "rw";
+    if (!mount.sub_path().empty()) flags += ",path=\"" + mount.sub_path() + "\"";
+    lines.push_back(fmt::format("{} from {} ({})", mount.mount_path(), mount.name(), flags));
   }
   std::sort(lines.begin(), lines.end());
   out.line(2, lines.empty() ? "Mounts:\t<none>" : "Mounts:");
   for (const std::string& line : lines) out.line(3, line);
-  if (container["volumeDevices"].empty()) return;
-  out.line(2, "Devices:");
-  for (const Value& d : container["volumeDevices"].items()) {
-    out.line(3, d["devicePath"].as_string() + " from " + d["name"].as_string());
+  if (!container.volume_devices().empty()) out.line(2, "Devices:");
+  for (const auto device : container.volume_devices()) {
+    out.line(3, device.device_path() + " from " + device.name());
   }
 }
 
-void container(Description& out, const Value& c, const Value* status, const Value& pod) {
-  if (status != nullptr) out.field(2, "Container ID", (*status)["containerID"].as_string());
-  out.field(2, "Image", c["image"].as_string());
-  if (status != nullptr) out.field(2, "Image ID", (*status)["imageID"].as_string());
-  ports(out, c);
-  if (const std::string& type = c["securityContext"]["seccompProfile"]["type"].as_string();
-      !type.empty()) {
-    out.field(2, "SeccompProfile", type);
+// `status` may be absent.
+void describe_container(Description& out, corev1::Container container,
+                        corev1::ContainerStatus status, corev1::Pod pod) {
+  if (status.is_set()) out.field(2, "Container ID", status.container_id());
+  out.field(2, "Image", container.image());
+  if (status.is_set()) out.field(2, "Image ID", status.image_id());
+  describe_ports(out, container);
+  field_if_set(out, 2, "SeccompProfile",
+               container.security_context().seccomp_profile().type().str());
+  describe_arguments(out, "Command", container.command());
+  describe_arguments(out, "Args", container.args());
+  if (status.is_set()) {
+    describe_state(out, "State", status.state());
+    if (status.last_state().has_terminated())
+      describe_state(out, "Last State", status.last_state());
+    out.field(2, "Ready", status.ready() ? "True" : "False");
+    out.field(2, "Restart Count", std::to_string(status.restart_count()));
   }
-  words(out, "Command", c["command"]);
-  words(out, "Args", c["args"]);
-  if (status != nullptr) {
-    state(out, "State", (*status)["state"]);
-    if ((*status)["lastState"].has("terminated")) {
-      state(out, "Last State", (*status)["lastState"]);
+  describe_quantities(out, "Limits", container.resources().limits());
+  describe_quantities(out, "Requests", container.resources().requests());
+  describe_probe(out, "Liveness", container.liveness_probe());
+  describe_probe(out, "Readiness", container.readiness_probe());
+  describe_probe(out, "Startup", container.startup_probe());
+  describe_environment(out, container, pod);
+  describe_mounts(out, container);
+}
+
+void describe_containers(Description& out, corev1::Pod pod, bool is_template) {
+  const auto describe_list = [&](const char* heading, api::ListView<corev1::Container> containers,
+                                 api::ListView<corev1::ContainerStatus> statuses) {
+    if (!containers.empty()) out.line(is_template ? 1 : 0, heading);
+    for (const auto container : containers) {
+      auto status = api::absent<corev1::ContainerStatus>();
+      for (const auto candidate : statuses) {
+        if (candidate.name() == container.name()) status = candidate;
+      }
+      name_heading(out, container.name(), is_template);
+      describe_container(out, container, status, pod);
     }
-    out.field(2, "Ready", truth((*status)["ready"].as_bool()));
-    out.field(2, "Restart Count", std::to_string((*status)["restartCount"].as_int()));
-  }
-  quantities(out, "Limits", c["resources"]["limits"]);
-  quantities(out, "Requests", c["resources"]["requests"]);
-  for (const auto& [label, name] :
-       {std::pair("Liveness", "livenessProbe"), std::pair("Readiness", "readinessProbe"),
-        std::pair("Startup", "startupProbe")}) {
-    if (c.has(name)) out.field(2, label, probe_text(c[name]));
-  }
-  environment(out, c, pod);
-  mounts(out, c);
+  };
+  const auto spec = pod.spec();
+  describe_list("Init Containers:", spec.init_containers(), pod.status().init_container_statuses());
+  describe_list("Containers:", spec.containers(), pod.status().container_statuses());
+  describe_list("Ephemeral Containers:", api::ephemeral_containers(spec),
+                pod.status().ephemeral_container_statuses());
 }
 
-void projected(Description& out, const Value& sources) {
-  for (const Value& s : sources.items()) {
-    if (s.has("secret")) {
-      out.field(2, "SecretName", s["secret"]["name"].as_string());
-      out.field(2, "Optional", text_of(s["secret"]["optional"]));
-    } else if (s.has("downwardAPI")) {
-      out.field(2, "DownwardAPI", "true");
-    } else if (s.has("configMap")) {
-      const Value& map = s["configMap"];
-      out.field(2, "ConfigMapName", map["name"].as_string());
-      out.field(2, "Optional", map["optional"].as_bool() ? "true" : "false");
-    } else if (s.has("serviceAccountToken")) {
-      out.field(2, "TokenExpirationSeconds",
-                text_of(s["serviceAccountToken"]["expirationSeconds"]));
-    }
+void describe_projection(Description& out, corev1::VolumeProjection source) {
+  if (const auto secret = source.secret(); secret.is_set()) {
+    out.field(2, "SecretName", secret.name());
+    out.field(2, "Optional", secret.has_optional() ? bool_text(secret.optional()) : "null");
+  } else if (source.has_downward_api()) {
+    out.field(2, "DownwardAPI", "true");
+  } else if (source.has_config_map()) {
+    out.field(2, "ConfigMapName", source.config_map().name());
+    out.field(2, "Optional", bool_text(source.config_map().optional()));
+  } else if (const auto token = source.service_account_token(); token.is_set()) {
+    out.field(2, "TokenExpirationSeconds",
+              token.has_expiration_seconds() ? std::to_string(token.expiration_seconds()) : "null");
   }
 }
 
-void volume(Description& out, const Value& v) {
+void describe_volume(Description& out, corev1::Volume volume) {
   const auto type = [&](const char* text) { out.field(2, "Type", text); };
-  const auto optional = [](const Value& source) { return truth(source["optional"].as_bool()); };
-  if (const Value& empty = v["emptyDir"]; empty.is_object()) {
+  if (const auto empty_dir = volume.empty_dir(); empty_dir.is_set()) {
     type("EmptyDir (a temporary directory that shares a pod's lifetime)");
-    out.field(2, "Medium", empty["medium"].as_string());
-    out.field(2, "SizeLimit", empty.has("sizeLimit") ? text_of(empty["sizeLimit"]) : "<unset>");
-  } else if (const Value& host = v["hostPath"]; host.is_object()) {
+    out.field(2, "Medium", empty_dir.medium());
+    out.field(2, "SizeLimit",
+              empty_dir.has_size_limit() ? text_of(empty_dir.size_limit()) : "<unset>");
+  } else if (volume.has_host_path()) {
     type("HostPath (bare host directory volume)");
-    out.field(2, "Path", host["path"].as_string());
-    out.field(2, "HostPathType", host["type"].as_string());
-  } else if (const Value& map = v["configMap"]; map.is_object()) {
+    out.field(2, "Path", volume.host_path().path());
+    out.field(2, "HostPathType", volume.host_path().type().str());
+  } else if (volume.has_config_map()) {
     type("ConfigMap (a volume populated by a ConfigMap)");
-    out.field(2, "Name", map["name"].as_string());
-    out.field(2, "Optional", lower(optional(map)));
-  } else if (const Value& secret = v["secret"]; secret.is_object()) {
+    out.field(2, "Name", volume.config_map().name());
+    out.field(2, "Optional", bool_text(volume.config_map().optional()));
+  } else if (volume.has_secret()) {
     type("Secret (a volume populated by a Secret)");
-    out.field(2, "SecretName", secret["secretName"].as_string());
-    out.field(2, "Optional", lower(optional(secret)));
-  } else if (const Value& claim = v["persistentVolumeClaim"]; claim.is_object()) {
+    out.field(2, "SecretName", volume.secret().secret_name());
+    out.field(2, "Optional", bool_text(volume.secret().optional()));
+  } else if (const auto claim = volume.persistent_volume_claim(); claim.is_set()) {
     type("PersistentVolumeClaim (a reference to a PersistentVolumeClaim in the same namespace)");
-    out.field(2, "ClaimName", claim["claimName"].as_string());
-    out.field(2, "ReadOnly", lower(truth(claim["readOnly"].as_bool())));
-  } else if (v.has("projected")) {
+    out.field(2, "ClaimName", claim.claim_name());
+    out.field(2, "ReadOnly", bool_text(claim.read_only()));
+  } else if (volume.has_projected()) {
     type("Projected (a volume that contains injected data from multiple sources)");
-    projected(out, v["projected"]["sources"]);
+    for (const auto source : volume.projected().sources()) describe_projection(out, source);
   } else {
-    for (const api::Member& m : v.members()) {
-      if (m.name == "name") continue;
-      out.field(2, "Type", m.name);
-      for (const api::Member& part : m.value.members()) {
-        out.field(2, part.name, text_of(part.value));
+    // Any other source is printed field by field.
+    for (const api::Member& source : volume.json().members()) {
+      if (source.name == "name") continue;
+      out.field(2, "Type", source.name);
+      for (const api::Member& field : source.value.members()) {
+        out.field(2, field.name, text_of(field.value));
       }
     }
   }
 }
 
-std::string toleration_text(const Value& t) {
-  std::string out = t["key"].as_string();
-  if (const std::string& value = t["value"].as_string(); !value.empty()) out += "=" + value;
-  if (const std::string& effect = t["effect"].as_string(); !effect.empty()) out += ":" + effect;
-  if (t["operator"].as_string() == "Exists" && t["value"].as_string().empty()) {
+void describe_volumes(Description& out, corev1::PodSpec spec, bool is_template) {
+  out.line(is_template ? 1 : 0, spec.volumes().empty() ? "Volumes:\t<none>" : "Volumes:");
+  for (const auto volume : spec.volumes()) {
+    name_heading(out, volume.name(), is_template);
+    describe_volume(out, volume);
+  }
+}
+
+std::string toleration_text(corev1::Toleration toleration) {
+  std::string out = toleration.key();
+  if (!toleration.value().empty()) out += "=" + toleration.value();
+  if (!toleration.effect().empty()) out += ":" + toleration.effect().str();
+  if (toleration.operator_() == corev1::TolerationOperator::kExists && toleration.value().empty()) {
     out += out.empty() ? "op=Exists" : " op=Exists";
   }
-  if (t.has("tolerationSeconds")) {
-    out += fmt::format(" for {}s", t["tolerationSeconds"].as_int());
+  if (toleration.has_toleration_seconds()) {
+    out += fmt::format(" for {}s", toleration.toleration_seconds());
   }
   return out;
 }
 
-void status_of(Description& out, const Value& pod, WallTime now) {
-  const Value& status = pod["status"];
-  const Value& deleted = pod["metadata"]["deletionTimestamp"];
-  if (deleted.is_null()) {
-    out.field(0, "Status", status["phase"].as_string());
-  } else {
-    out.field(0, "Status", "Terminating (lasts " + api::age_of(deleted, now) + ")");
-    out.field(0, "Termination Grace Period",
-              std::to_string(pod["metadata"]["deletionGracePeriodSeconds"].as_int()) + "s");
+void describe_tolerations(Description& out, int level, corev1::PodSpec spec) {
+  std::multimap<std::string, std::string> by_key;
+  for (const auto toleration : spec.tolerations()) {
+    by_key.emplace(toleration.key(), toleration_text(toleration));
   }
-  for (const auto& [label, name] :
-       {std::pair("Reason", "reason"), std::pair("Message", "message")}) {
-    if (const std::string& text = status[name].as_string(); !text.empty()) {
-      out.field(0, label, text);
-    }
-  }
-}
-
-void place_of(Description& out, const Value& pod) {
-  const Value& spec = pod["spec"];
-  if (spec.has("priority")) out.field(0, "Priority", text_of(spec["priority"]));
-  for (const auto& [label, name] : {std::pair("Priority Class Name", "priorityClassName"),
-                                    std::pair("Runtime Class Name", "runtimeClassName"),
-                                    std::pair("Service Account", "serviceAccountName")}) {
-    if (const std::string& text = spec[name].as_string(); !text.empty()) {
-      out.field(0, label, text);
-    }
-  }
-  const std::string& node = spec["nodeName"].as_string();
-  out.field(0, "Node", node.empty() ? "<none>" : node + "/" + pod["status"]["hostIP"].as_string());
-  if (pod["status"].has("startTime")) {
-    out.field(0, "Start Time", long_time(pod["status"]["startTime"]));
-  }
-}
-
-void addresses_of(Description& out, const Value& pod) {
-  const Value& status = pod["status"];
-  out.field(0, "IP", status["podIP"].as_string());
-  out.line(0, status["podIPs"].empty() ? "IPs:\t<none>" : "IPs:");
-  for (const Value& ip : status["podIPs"].items()) out.field(1, "IP", ip["ip"].as_string());
-}
-
-}  // namespace
-
-void describe_containers(Description& out, const Value& pod, bool is_template) {
-  struct List {
-    const char* label;
-    const char* containers;
-    const char* statuses;
-  };
-  for (const List& list :
-       {List{"Init Containers", "initContainers", "initContainerStatuses"},
-        List{"Containers", "containers", "containerStatuses"},
-        List{"Ephemeral Containers", "ephemeralContainers", "ephemeralContainerStatuses"}}) {
-    const Value& containers = pod["spec"][list.containers];
-    if (containers.empty()) continue;
-    out.line(is_template ? 1 : 0, std::string(list.label) + ":");
-    for (const Value& c : containers.items()) {
-      const Value* status = nullptr;
-      for (const Value& s : pod["status"][list.statuses].items()) {
-        if (s["name"].as_string() == c["name"].as_string()) status = &s;
-      }
-      out.line(1, shifted(is_template, c["name"].as_string()) + ":");
-      container(out, c, status, pod);
-    }
-  }
-}
-
-void describe_volumes(Description& out, const Value& spec, bool is_template) {
-  const int level = is_template ? 1 : 0;
-  const Value& volumes = spec["volumes"];
-  out.line(level, volumes.empty() ? "Volumes:\t<none>" : "Volumes:");
-  for (const Value& v : volumes.items()) {
-    out.line(1, shifted(is_template, v["name"].as_string()) + ":");
-    volume(out, v);
-  }
-}
-
-void describe_tolerations(Description& out, int level, const Value& tolerations) {
-  std::vector<std::pair<std::string, std::string>> sorted;
-  for (const Value& t : tolerations.items()) {
-    sorted.emplace_back(t["key"].as_string(), toleration_text(t));
-  }
-  std::stable_sort(sorted.begin(), sorted.end(),
-                   [](const auto& a, const auto& b) { return a.first < b.first; });
   std::string title = "Tolerations:";
-  for (const auto& [key, text] : sorted) {
+  for (const auto& [key, text] : by_key) {
     out.line(level, title + "\t" + text);
     title.clear();
   }
   if (!title.empty()) out.line(level, title + "\t<none>");
 }
 
-void describe_template(Description& out, const Value& pod_template) {
-  out.line(0, "Pod Template:");
-  const Value& metadata = pod_template["metadata"];
-  out.labels(1, "Labels", metadata["labels"]);
-  if (!metadata["annotations"].empty()) {
-    out.annotations(1, "Annotations", metadata["annotations"]);
+void describe_phase(Description& out, corev1::Pod pod, WallTime now) {
+  const auto metadata = pod.metadata();
+  if (pod.deleting()) {
+    out.field(0, "Status",
+              "Terminating (lasts " + api::age_of(metadata.deletion_timestamp(), now) + ")");
+    out.field(0, "Termination Grace Period",
+              std::to_string(metadata.deletion_grace_period_seconds()) + "s");
+  } else {
+    out.field(0, "Status", pod.status().phase());
   }
-  const Value& spec = pod_template["spec"];
-  if (const std::string& account = spec["serviceAccountName"].as_string(); !account.empty()) {
-    out.field(1, "Service Account", account);
-  }
-  describe_containers(out, pod_template, true);
-  describe_volumes(out, spec, true);
-  if (const std::string& priority = spec["priorityClassName"].as_string(); !priority.empty()) {
-    out.field(1, "Priority Class Name", priority);
-  }
-  out.labels(1, "Node-Selectors", spec["nodeSelector"]);
-  describe_tolerations(out, 1, spec["tolerations"]);
+  field_if_set(out, 0, "Reason", pod.status().reason());
+  field_if_set(out, 0, "Message", pod.status().message());
 }
 
-void describe_pod(Description& out, const Value& pod, WallTime now) {
-  const Value& metadata = pod["metadata"];
-  const Value& status = pod["status"];
-  out.field(0, "Name", metadata["name"].as_string());
-  out.field(0, "Namespace", metadata["namespace"].as_string());
-  place_of(out, pod);
-  out.labels(0, "Labels", metadata["labels"]);
-  out.annotations(0, "Annotations", metadata["annotations"]);
-  status_of(out, pod, now);
-  if (const std::string& type =
-          pod["spec"]["securityContext"]["seccompProfile"]["type"].as_string();
-      !type.empty()) {
-    out.field(0, "SeccompProfile", type);
+}  // namespace
+
+void describe_template(Description& out, corev1::PodTemplateSpec pod_template) {
+  const auto spec = pod_template.spec();
+  out.line(0, "Pod Template:");
+  out.labels(1, "Labels", pod_template.labels());
+  if (!pod_template.annotations().empty()) {
+    out.annotations(1, "Annotations", pod_template.annotations());
   }
-  addresses_of(out, pod);
-  if (const Value* owner = api::controller_of(pod)) {
-    out.field(0, "Controlled By",
-              (*owner)["kind"].as_string() + "/" + (*owner)["name"].as_string());
-  }
-  if (const std::string& node = status["nominatedNodeName"].as_string(); !node.empty()) {
-    out.field(0, "NominatedNodeName", node);
-  }
+  field_if_set(out, 1, "Service Account", spec.service_account_name());
+  describe_containers(out, corev1::Pod(pod_template.json()), true);  // a pod without a status
+  describe_volumes(out, spec, true);
+  field_if_set(out, 1, "Priority Class Name", spec.priority_class_name());
+  out.labels(1, "Node-Selectors", spec.node_selector());
+  describe_tolerations(out, 1, spec);
+}
+
+void describe_pod(Description& out, corev1::Pod pod, WallTime now) {
+  const auto spec = pod.spec();
+  const auto status = pod.status();
+  describe_name(out, pod);
+  if (spec.has_priority()) out.field(0, "Priority", std::to_string(spec.priority()));
+  field_if_set(out, 0, "Priority Class Name", spec.priority_class_name());
+  field_if_set(out, 0, "Runtime Class Name", spec.runtime_class_name());
+  field_if_set(out, 0, "Service Account", spec.service_account_name());
+  out.field(0, "Node",
+            spec.node_name().empty() ? "<none>" : spec.node_name() + "/" + status.host_ip());
+  if (status.has_start_time()) out.field(0, "Start Time", long_time(status.start_time()));
+  describe_labels(out, pod);
+  describe_phase(out, pod, now);
+  field_if_set(out, 0, "SeccompProfile", spec.security_context().seccomp_profile().type().str());
+  out.field(0, "IP", status.pod_ip());
+  out.line(0, status.pod_ips().empty() ? "IPs:\t<none>" : "IPs:");
+  for (const auto address : status.pod_ips()) out.field(1, "IP", address.ip());
+  describe_controller(out, pod);
+  field_if_set(out, 0, "NominatedNodeName", status.nominated_node_name());
   describe_containers(out, pod, false);
-  if (!status["conditions"].empty()) {
+  if (!status.conditions().empty()) {
     out.line(0, "Conditions:");
     out.line(1, "Type\tStatus");
-    for (const Value& c : status["conditions"].items()) {
-      out.line(1, fmt::format("{} \t{} ", c["type"].as_string(), c["status"].as_string()));
+    for (const auto condition : status.conditions()) {
+      out.line(1, fmt::format("{} \t{} ", condition.type(), condition.status()));
     }
   }
-  describe_volumes(out, pod["spec"], false);
-  if (const std::string& qos = status["qosClass"].as_string(); !qos.empty()) {
-    out.field(0, "QoS Class", qos);
-  }
-  out.labels(0, "Node-Selectors", pod["spec"]["nodeSelector"]);
-  describe_tolerations(out, 0, pod["spec"]["tolerations"]);
+  describe_volumes(out, spec, false);
+  field_if_set(out, 0, "QoS Class", status.qos_class());
+  out.labels(0, "Node-Selectors", spec.node_selector());
+  describe_tolerations(out, 0, spec);
 }
 
 }  // namespace skiff::kubectl

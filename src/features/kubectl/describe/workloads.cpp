@@ -2,14 +2,10 @@
 #include "describe/description.hpp"
 #include "skiff/api/age.hpp"
 #include "skiff/api/patch.hpp"
-#include "skiff/api/views/apps.hpp"
-#include "skiff/api/views/batch.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::kubectl {
 namespace {
-
-using api::Value;
 
 std::string number_or_unset(bool is_set, std::int64_t number, const char* unit = "") {
   return is_set ? std::to_string(number) + unit : "<unset>";
@@ -17,11 +13,10 @@ std::string number_or_unset(bool is_set, std::int64_t number, const char* unit =
 
 void job_progress(Description& out, api::batchv1::Job job) {
   const auto status = job.status();
-  const Value& times = status.json();
-  const auto start = parse_time(times["startTime"].as_string());
-  const auto end = parse_time(times["completionTime"].as_string());
-  if (start) out.field(0, "Start Time", long_time(times["startTime"]));
-  if (end) out.field(0, "Completed At", long_time(times["completionTime"]));
+  const auto start = parse_time(status.start_time());
+  const auto end = parse_time(status.completion_time());
+  if (start) out.field(0, "Start Time", long_time(status.start_time()));
+  if (end) out.field(0, "Completed At", long_time(status.completion_time()));
   if (start && end) out.field(0, "Duration", api::human_duration(*end - *start));
   if (job.spec().has_active_deadline_seconds()) {
     out.field(0, "Active Deadline Seconds",
@@ -31,7 +26,7 @@ void job_progress(Description& out, api::batchv1::Job job) {
             fmt::format("{} Active {}/ {} Succeeded / {} Failed", status.active(),
                         status.has_ready() ? fmt::format("({} Ready) ", status.ready()) : "",
                         status.succeeded(), status.failed()));
-  if (job.spec().completion_mode().str() == "Indexed") {
+  if (job.spec().completion_mode() == api::batchv1::CompletionMode::kIndexed) {
     const std::string& indexes = status.completed_indexes();
     out.field(0, "Completed Indexes", indexes.empty() ? "<none>" : indexes);
   }
@@ -39,13 +34,12 @@ void job_progress(Description& out, api::batchv1::Job job) {
 
 }  // namespace
 
-void describe_job(Description& out, const Value& object) {
-  const api::batchv1::Job job(object);
+void describe_job(Description& out, api::batchv1::Job job) {
   const auto spec = job.spec();
-  describe_name(out, object);
-  out.field(0, "Selector", selector_text(spec.selector().json()));
-  describe_labels(out, object);
-  describe_controller(out, object);
+  describe_name(out, job);
+  out.field(0, "Selector", selector_text(spec.selector()));
+  describe_labels(out, job);
+  describe_controller(out, job);
   out.field(0, "Parallelism", std::to_string(spec.parallelism()));
   out.field(0, "Completions", number_or_unset(spec.has_completions(), spec.completions()));
   out.field(0, "Completion Mode", spec.completion_mode().str());
@@ -55,14 +49,13 @@ void describe_job(Description& out, const Value& object) {
     out.field(0, "TTL Seconds After Finished", std::to_string(spec.ttl_seconds_after_finished()));
   }
   job_progress(out, job);
-  describe_template(out, spec.template_().json());
+  describe_template(out, spec.template_());
 }
 
-void describe_cron_job(Description& out, const Value& object) {
-  const api::batchv1::CronJob cron(object);
+void describe_cron_job(Description& out, api::batchv1::CronJob cron) {
   const auto spec = cron.spec();
-  describe_name(out, object);
-  describe_labels(out, object);
+  describe_name(out, cron);
+  describe_labels(out, cron);
   out.field(0, "Schedule", spec.schedule());
   out.field(0, "Concurrency Policy", spec.concurrency_policy().str());
   out.field(0, "Suspend", spec.suspend() ? "True" : "False");
@@ -74,26 +67,24 @@ void describe_cron_job(Description& out, const Value& object) {
       0, "Starting Deadline Seconds",
       number_or_unset(spec.has_starting_deadline_seconds(), spec.starting_deadline_seconds(), "s"));
   const auto job = spec.job_template().spec();
-  out.field(0, "Selector", job.has_selector() ? selector_text(job.selector().json()) : "<unset>");
+  out.field(0, "Selector", job.has_selector() ? selector_text(job.selector()) : "<unset>");
   out.field(0, "Parallelism", number_or_unset(job.has_parallelism(), job.parallelism()));
   out.field(0, "Completions", number_or_unset(job.has_completions(), job.completions()));
   if (job.has_active_deadline_seconds()) {
     out.field(0, "Active Deadline Seconds", fmt::format("{}s", job.active_deadline_seconds()));
   }
-  describe_template(out, job.template_().json());
-  out.field(0, "Last Schedule Time", long_time(cron.status().json()["lastScheduleTime"]));
+  describe_template(out, job.template_());
+  out.field(0, "Last Schedule Time", long_time(cron.status().last_schedule_time()));
   std::vector<std::string> active;
   for (const auto reference : cron.status().active()) active.push_back(reference.name());
   out.field(0, "Active Jobs", active.empty() ? "<none>" : join(active, ", "));
 }
 
-void describe_daemon_set(Description& out, const Value& object, const std::vector<Value>& pods) {
-  const api::appsv1::DaemonSet set(object);
-  describe_name(out, object);
-  out.field(0, "Selector", selector_text(set.spec().selector().json()));
-  out.field(0, "Node-Selector",
-            joined_labels(set.spec().template_().spec().node_selector().json()));
-  describe_labels(out, object);
+void describe_daemon_set(Description& out, api::appsv1::DaemonSet set, const Pods& pods) {
+  describe_name(out, set);
+  out.field(0, "Selector", selector_text(set.spec().selector()));
+  out.field(0, "Node-Selector", joined_labels(set.spec().template_().spec().node_selector()));
+  describe_labels(out, set);
   const auto status = set.status();
   const std::pair<const char*, std::int64_t> counts[] = {
       {"Desired Number of Nodes Scheduled", status.desired_number_scheduled()},
@@ -103,16 +94,15 @@ void describe_daemon_set(Description& out, const Value& object, const std::vecto
       {"Number of Nodes Misscheduled", status.number_misscheduled()}};
   for (const auto& [label, count] : counts) out.line(0, fmt::format("{}: {}", label, count));
   describe_pod_phases(out, pods);
-  describe_template(out, set.spec().template_().json());
+  describe_template(out, set.spec().template_());
 }
 
-void describe_stateful_set(Description& out, const Value& object, const std::vector<Value>& pods) {
-  const api::appsv1::StatefulSet set(object);
+void describe_stateful_set(Description& out, api::appsv1::StatefulSet set, const Pods& pods) {
   const auto spec = set.spec();
-  describe_name(out, object);
-  out.field(0, "CreationTimestamp", long_time(object["metadata"]["creationTimestamp"]));
-  out.field(0, "Selector", selector_text(spec.selector().json()));
-  describe_labels(out, object);
+  describe_name(out, set);
+  out.field(0, "CreationTimestamp", long_time(set.metadata().creation_timestamp()));
+  out.field(0, "Selector", selector_text(spec.selector()));
+  describe_labels(out, set);
   out.field(0, "Replicas",
             fmt::format("{} desired | {} total", spec.replicas(), set.status().replicas()));
   out.field(0, "Update Strategy", spec.update_strategy().type());
@@ -123,13 +113,13 @@ void describe_stateful_set(Description& out, const Value& object, const std::vec
     }
   }
   describe_pod_phases(out, pods);
-  describe_template(out, spec.template_().json());
+  describe_template(out, spec.template_());
   out.line(0, spec.volume_claim_templates().empty() ? "Volume Claims:\t<none>" : "Volume Claims:");
   for (const auto claim : spec.volume_claim_templates()) {
     out.field(1, "Name", claim.metadata().name());
     out.field(1, "StorageClass", claim.spec().storage_class_name());
-    out.labels(1, "Labels", claim.metadata().labels().json());
-    out.labels(1, "Annotations", claim.metadata().annotations().json());
+    out.labels(1, "Labels", claim.metadata().labels());
+    out.labels(1, "Annotations", claim.metadata().annotations());
     out.field(1, "Capacity", text_of(claim.spec().resources().requests()["storage"]));
     out.field(1, "Access Modes", api::go_text(claim.spec().access_modes().json()));
   }

@@ -7,6 +7,7 @@
 using skiff::api::Value;
 using skiff::kubectl::align;
 using skiff::kubectl::Description;
+using StringMap = skiff::api::MapView<std::string>;
 
 TEST_CASE("describe aligns columns") {
   CHECK(align("a:\t1\nlong:\t2\n") == "a:     1\nlong:  2\n");
@@ -21,11 +22,11 @@ TEST_CASE("describe aligns columns") {
 TEST_CASE("describe lists labels, shortens annotations and omits last-applied") {
   Description out;
   const Value labels = Value::object({{"b", "2"}, {"a", "1"}});
-  out.labels(0, "Labels", labels);
+  out.labels(0, "Labels", StringMap(labels));
   Value annotations = Value::object({{"kubectl.kubernetes.io/last-applied-configuration", "{}"}});
   annotations.set("note", std::string(200, 'x'));
-  out.annotations(0, "Annotations", annotations);
-  out.labels(0, "Node-Selectors", Value());
+  out.annotations(0, "Annotations", StringMap(annotations));
+  out.labels(0, "Node-Selectors", skiff::api::absent<StringMap>());
   CHECK(out.take() ==
         "Labels:          a=1\n"
         "                 b=2\n"
