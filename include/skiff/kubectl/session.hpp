@@ -104,6 +104,7 @@ class Session {
   Task<Result<http::ClientResponse>> get(std::string path, std::string accept);
 };
 
+// The `kind` of the error's details is the type as it was given.
 inline constexpr ErrorReason kUnknownResourceType{"UnknownResourceType"};
 // "deploy", "deployments.apps", "deployment/web", "po,svc", "all". bad_request worded as kubectl
 // words it.

@@ -79,12 +79,10 @@ std::vector<std::string> known_words() {
   return out;
 }
 
-// `the server doesn't have a resource type "deploymnet"` gets a guess.
+// Suggests a similar name for an unknown resource type.
 Error guess(Error error) {
   if (error.reason != kUnknownResourceType) return error;
-  const std::size_t begin = error.message.find('"') + 1;
-  const std::string word = error.message.substr(begin, error.message.rfind('"') - begin);
-  const std::string meant = cli::nearest(word, known_words());
+  const std::string meant = cli::nearest(error.details->kind, known_words());
   if (!meant.empty()) error.message += "\n\nDid you mean this?\n\t" + meant;
   return error;
 }

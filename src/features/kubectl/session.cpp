@@ -70,8 +70,9 @@ Result<void> add_resources(const std::string& list, const std::string& name,
     }
     const Resource* r = resolve_kind(word);
     if (r == nullptr) {
-      return make_error(Code::bad_request, kUnknownResourceType,
-                        "the server doesn't have a resource type \"" + word + "\"");
+      return Error{Code::bad_request, "the server doesn't have a resource type \"" + word + "\"",
+                   std::make_shared<ErrorDetails>(ErrorDetails{.kind = word}),
+                   kUnknownResourceType};
     }
     out.push_back({r, name});
   }
