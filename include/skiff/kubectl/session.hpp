@@ -3,6 +3,7 @@
 #pragma once
 
 #include <deque>
+#include <functional>
 #include <map>
 #include <memory>
 #include <optional>
@@ -164,7 +165,7 @@ Result<Duration> parse_duration(std::string_view text);
 
 using Verb = Task<Result<int>> (*)(Session*);
 // Connects as `request` says and runs `verb`; the exit code, with errors printed.
-int run_verb(Request request, Verb verb);
+int run_verb(Request request, const std::function<Task<Result<int>>(Session*)>& verb);
 
 using EntryPoint = int (*)(std::vector<std::string> args, ClusterResolver resolver);
 // Runs `main` as a subcommand of skiff, with access to the invoking user's local clusters.

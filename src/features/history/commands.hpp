@@ -15,8 +15,22 @@ using kubectl::Session;
 int history_main(std::vector<std::string> args, ClusterResolver resolver);
 int undo_main(std::vector<std::string> args, ClusterResolver resolver);
 
-Task<Result<int>> run_history(Session* session);
-Task<Result<int>> run_undo(Session* session);
+// The flags of each command, except those that select the cluster and the namespace.
+struct HistoryOptions {
+  std::string output;       // "" or "diff", "yaml", "json"
+  std::int64_t limit = 20;  // 0: all changes
+  bool show_all = false;    // also changes to status and system metadata, and those by controllers
+};
+struct UndoOptions {
+  std::int64_t to_revision = 0;  // 0: before the last change
+  bool dry_run = false;          // server-side
+  bool allow_empty_volumes = false;
+  bool partial = false;     // continue if some objects cannot be restored
+  bool assume_yes = false;  // do not ask before deleting PersistentVolumeClaims
+};
+
+Task<Result<int>> run_history(Session* session, HistoryOptions options);
+Task<Result<int>> run_undo(Session* session, UndoOptions options);
 
 // The one object that TYPE NAME or TYPE/NAME in `words` names; with `kind_alone` also TYPE.
 Result<Named> parse_one(const std::vector<std::string>& words, bool kind_alone);

@@ -28,54 +28,34 @@ constexpr const char* kUndoUsage =
     "An undo is a new write and can itself be undone. skiff history shows the revisions.\n\n"
     "Flags:\n";
 
-int own_main(const std::string& verb, std::vector<std::string> args, ClusterResolver resolver) {
-  Request request;
-  request.resolver = resolver;
-  request.verb = verb;
+// The flags that both commands have. They write to `request`.
+cli::Flags connection_flags(Request& request) {
+  cli::Flags flags;
+  flags.add("kubeconfig", &request.kubeconfig, "FILE",
+            "kubeconfig file (default: $KUBECONFIG, then skiff's own, then ~/.kube/config)");
+  flags.add("data-dir", &request.data_dir, "DIR",
+            "use the kubeconfig in this server data directory", 'd');
+  flags.add("cluster", &request.cluster, "NAME", "local cluster to use");
+  flags.add("context", &request.context, "NAME", "kubeconfig context to use");
+  flags.add("namespace", &request.ns, "NS",
+            "namespace to use (default: from the kubeconfig context)", 'n');
+  return flags;
+}
+
+// Adds --help to `flags` and parses `args`. Returns the exit code if the command is not to be run.
+std::optional<int> parse_command_line(cli::Flags& flags, const std::vector<std::string>& args,
+                                      const char* usage, Request& request) {
   bool help = false;
-  cli::Flags f;
-  f.add("kubeconfig", &request.kubeconfig, "FILE",
-        "kubeconfig file (default: $KUBECONFIG, then skiff's own, then ~/.kube/config)");
-  f.add("data-dir", &request.data_dir, "DIR", "use the kubeconfig in this server data directory",
-        'd');
-  f.add("cluster", &request.cluster, "NAME", "local cluster to use");
-  f.add("context", &request.context, "NAME", "kubeconfig context to use");
-  f.add("namespace", &request.ns, "NS", "namespace to use (default: from the kubeconfig context)",
-        'n');
-  if (verb == "history") {
-    f.add("all-namespaces", &request.all_namespaces, "", "show the resource type in all namespaces",
-          'A');
-    f.add("output", &request.output, "FORMAT", "output format: diff (default), yaml or json", 'o');
-    f.add("limit", request.options.add_number("limit", 20), "N",
-          "number of most recent changes to show; 0 for all (default 20)");
-    f.add("all", request.options.add_switch("all"), "",
-          "include changes to status and system metadata, and changes by controllers and nodes");
-  } else {
-    f.add("to-revision", &request.to_revision, "N",
-          "revision to roll back to (default: the one before the last change)");
-    f.add("allow-empty-volumes", &request.force, "",
-          "recreate PersistentVolumeClaims even if their data cannot be restored");
-    f.add("partial", request.options.add_switch("partial"), "",
-          "roll back a namespace even if some of its objects cannot be restored");
-    f.add("yes", request.options.add_switch("yes"), "",
-          "do not ask before deleting PersistentVolumeClaims", 'y');
-    f.add("dry-run", &request.all, "",
-          "print the changes and validate them on the server without applying them");
-  }
-  f.add("help", &help, "", "show this help", 'h');
-  auto words = f.parse(args);
+  flags.add("help", &help, "", "show this help", 'h');
+  auto words = flags.parse(args);
   if (!words) {
     std::fprintf(stderr, "error: %s\n", words.error().message.c_str());
     return 1;
   }
   request.words = std::move(*words);
-  const bool empty = request.words.empty() && request.ns.empty();
-  if (help || empty) {
-    const char* usage = verb == "history" ? kHistoryUsage : kUndoUsage;
-    std::fputs((usage + f.help()).c_str(), help ? stdout : stderr);
-    return help ? 0 : 1;
-  }
-  return run_verb(std::move(request), verb == "history" ? run_history : run_undo);
+  if (!help && (!request.words.empty() || !request.ns.empty())) return std::nullopt;
+  std::fputs((usage + flags.help()).c_str(), help ? stdout : stderr);
+  return help ? 0 : 1;
 }
 
 // "2026-11-24T10:00:00.123456Z" as "2026-11-24 10:00:00".
@@ -114,19 +94,19 @@ std::string name_of(const Change& c, bool with_namespace) {
   return name;
 }
 
-void print_diffs(const History& h, const Request& r) {
+void print_diffs(const History& h, const Request& r, const HistoryOptions& options) {
   std::size_t hidden = 0;
   std::int64_t printed = 0;
   std::vector<std::string> blocks;
   // For a whole namespace, changes by controllers would outnumber changes by users.
   const bool people_only =
-      !r.options.on("all") && r.words.empty() && !std::ranges::all_of(h.changes, by_component);
+      !options.show_all && r.words.empty() && !std::ranges::all_of(h.changes, by_component);
   for (auto c = h.changes.rbegin(); c != h.changes.rend(); ++c) {
-    if (r.options.number("limit") > 0 && printed == r.options.number("limit")) break;
+    if (options.limit > 0 && printed == options.limit) break;
     const bool deletes = c->verb == "modified" && c->object["metadata"].has("deletionTimestamp") &&
                          !c->previous.is_null() &&
                          !c->previous["metadata"].has("deletionTimestamp");
-    std::string text = deletes ? " " : changes_text(*c, r.options.on("all"));
+    std::string text = deletes ? " " : changes_text(*c, options.show_all);
     if (text.empty() || (people_only && by_component(*c))) {
       ++hidden;
       continue;
@@ -149,11 +129,10 @@ void print_diffs(const History& h, const Request& r) {
   }
 }
 
-void print_documents(const History& h, const Request& r) {
+void print_documents(const History& h, const HistoryOptions& options) {
   Value list = Value::array();
-  const std::size_t limit = r.options.number("limit") > 0
-                                ? static_cast<std::size_t>(r.options.number("limit"))
-                                : h.changes.size();
+  const std::size_t limit =
+      options.limit > 0 ? static_cast<std::size_t>(options.limit) : h.changes.size();
   const std::size_t first = h.changes.size() - std::min(limit, h.changes.size());
   for (std::size_t i = first; i < h.changes.size(); ++i) {
     const Change& c = h.changes[i];
@@ -163,8 +142,8 @@ void print_documents(const History& h, const Request& r) {
     list.push_back(std::move(one));
   }
   std::printf("%s%s",
-              r.output == "json" ? api::to_json(list, 4).c_str() : api::to_yaml(list).c_str(),
-              r.output == "json" ? "\n" : "");
+              options.output == "json" ? api::to_json(list, 4).c_str() : api::to_yaml(list).c_str(),
+              options.output == "json" ? "\n" : "");
 }
 
 Error nothing_found(const Session& s, const Named& named, std::int64_t compacted) {
@@ -192,11 +171,41 @@ bool by_component(const Change& c) {
 }
 
 int history_main(std::vector<std::string> args, ClusterResolver resolver) {
-  return own_main("history", std::move(args), resolver);
+  Request request;
+  request.verb = "history";
+  request.resolver = resolver;
+  HistoryOptions options;
+  cli::Flags flags = connection_flags(request);
+  flags.add("all-namespaces", &request.all_namespaces, "",
+            "show the resource type in all namespaces", 'A');
+  flags.add("output", &options.output, "FORMAT", "output format: diff (default), yaml or json",
+            'o');
+  flags.add("limit", &options.limit, "N",
+            "number of most recent changes to show; 0 for all (default 20)");
+  flags.add("all", &options.show_all, "",
+            "include changes to status and system metadata, and changes by controllers and nodes");
+  if (const auto code = parse_command_line(flags, args, kHistoryUsage, request)) return *code;
+  return kubectl::run_verb(std::move(request), [&](Session* s) { return run_history(s, options); });
 }
 
 int undo_main(std::vector<std::string> args, ClusterResolver resolver) {
-  return own_main("undo", std::move(args), resolver);
+  Request request;
+  request.verb = "undo";
+  request.resolver = resolver;
+  UndoOptions options;
+  cli::Flags flags = connection_flags(request);
+  flags.add("to-revision", &options.to_revision, "N",
+            "revision to roll back to (default: the one before the last change)");
+  flags.add("allow-empty-volumes", &options.allow_empty_volumes, "",
+            "recreate PersistentVolumeClaims even if their data cannot be restored");
+  flags.add("partial", &options.partial, "",
+            "roll back a namespace even if some of its objects cannot be restored");
+  flags.add("yes", &options.assume_yes, "", "do not ask before deleting PersistentVolumeClaims",
+            'y');
+  flags.add("dry-run", &options.dry_run, "",
+            "print the changes and validate them on the server without applying them");
+  if (const auto code = parse_command_line(flags, args, kUndoUsage, request)) return *code;
+  return kubectl::run_verb(std::move(request), [&](Session* s) { return run_undo(s, options); });
 }
 
 Result<Named> parse_one(const std::vector<std::string>& words, bool kind_alone) {
@@ -262,23 +271,22 @@ Task<Result<History>> fetch_history(Session* s, Named named, std::int64_t limit)
   co_return out;
 }
 
-Task<Result<int>> run_history(Session* s) {
+Task<Result<int>> run_history(Session* s, HistoryOptions options) {
   const Request& r = s->request;
-  const bool documents = r.output == "json" || r.output == "yaml";
-  if (!documents && !r.output.empty() && r.output != "diff") {
-    co_return Error{Code::bad_request, "unknown output \"" + r.output + "\": diff, yaml or json"};
+  const bool documents = options.output == "json" || options.output == "yaml";
+  if (!documents && !options.output.empty() && options.output != "diff") {
+    co_return Error{Code::bad_request,
+                    "unknown output \"" + options.output + "\": diff, yaml or json"};
   }
-  if (r.options.number("limit") < 0)
-    co_return Error{Code::bad_request, "--limit: expected 0 or more"};
+  if (options.limit < 0) co_return Error{Code::bad_request, "--limit: expected 0 or more"};
   Named named;
   if (!r.words.empty()) {
     SKIFF_CO_CHECK(co_await find_names(s, r.words));  // discovers custom resources
     SKIFF_CO_TRY(named, parse_one(r.words, true));
   }
   // Changes are filtered on the client, so request more than the limit.
-  const std::int64_t requested = documents
-                                     ? r.options.number("limit")
-                                     : r.options.number("limit") * (r.words.empty() ? 100 : 10);
+  const std::int64_t requested =
+      documents ? options.limit : options.limit * (r.words.empty() ? 100 : 10);
   SKIFF_CO_TRY(History h, co_await fetch_history(s, named, requested));
   if (r.words.empty()) {
     // The Namespace object is cluster-scoped, so the user may lack permission for its history.
@@ -291,9 +299,9 @@ Task<Result<int>> run_history(Session* s) {
   }
   if (h.changes.empty()) co_return nothing_found(*s, named, h.compacted);
   if (documents) {
-    print_documents(h, r);
+    print_documents(h, options);
   } else {
-    print_diffs(h, r);
+    print_diffs(h, r, options);
   }
   co_return 0;
 }

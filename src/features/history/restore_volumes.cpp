@@ -77,7 +77,7 @@ Task<Result<std::string>> plan_volume(Session* s, RestoreStep* step) {
   co_return std::string();
 }
 
-Task<Result<void>> rebind_volume(Session* s, const RestoreStep* step) {
+Task<Result<void>> rebind_volume(Session* s, const RestoreStep* step, bool dry_run) {
   const std::string name = PersistentVolumeClaim(step->document).spec().volume_name();
   if (!recreates_claim(*step) || name.empty()) co_return Result<void>();
   const client::Ref ref = client::resources::kPersistentVolumes.at("", name);
@@ -89,7 +89,7 @@ Task<Result<void>> rebind_volume(Session* s, const RestoreStep* step) {
   next.member("spec").member("claimRef").erase("uid");
   next.member("spec").member("claimRef").erase("resourceVersion");
   client::WriteOptions options;
-  options.dry_run = s->request.all;
+  options.dry_run = dry_run;
   const auto written = co_await s->client.update(ref, std::move(next), options);
   co_return written ? Result<void>() : written.error();
 }

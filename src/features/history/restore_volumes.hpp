@@ -12,6 +12,6 @@ Task<Result<std::string>> plan_volume(Session* session, RestoreStep* step);
 
 // Makes the released PersistentVolume that the planned PVC names available to it. Call before the
 // PVC is created. Does nothing for other steps.
-Task<Result<void>> rebind_volume(Session* session, const RestoreStep* step);
+Task<Result<void>> rebind_volume(Session* session, const RestoreStep* step, bool dry_run);
 
 }  // namespace skiff::history

@@ -18,7 +18,7 @@ bool names_field(const Error& error, std::string_view field) {
 
 Task<Result<void>> recreate(Session* s, const RestoreStep* step, client::Ref ref,
                             client::WriteOptions options) {
-  SKIFF_CO_CHECK(co_await rebind_volume(s, step));
+  SKIFF_CO_CHECK(co_await rebind_volume(s, step, options.dry_run));
   client::Ref place = ref;
   place.name.clear();
   Value document = step->document;
@@ -86,12 +86,14 @@ Task<Result<void>> write_over(Session* s, const RestoreStep* step, client::Ref r
 
 }  // namespace
 
-Task<Result<void>> perform(Session* s, const RestoreStep* step, std::int64_t trial) {
+Task<Result<void>> perform(Session* s, const RestoreStep* step, bool dry_run,
+                           std::int64_t dry_run_revision) {
   client::Ref ref = s->ref_of(*step->resource, step->name);
   ref.ns = step->resource->namespaced ? step->ns : "";
   client::WriteOptions options;
-  options.dry_run = s->request.all;
-  options.field_manager = trial > 0 ? undo_trial_manager(trial) : std::string(kUndoManager);
+  options.dry_run = dry_run;
+  options.field_manager =
+      dry_run_revision > 0 ? undo_trial_manager(dry_run_revision) : std::string(kUndoManager);
   Result<void> done;
   if (step->type == RestoreStep::Type::create) {
     done = co_await recreate(s, step, ref, options);

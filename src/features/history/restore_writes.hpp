@@ -6,7 +6,9 @@
 
 namespace skiff::history {
 
-// With `trial`, the revision that is restored, this is a dry run that does not need the namespace.
-Task<Result<void>> perform(Session* session, const RestoreStep* step, std::int64_t trial = 0);
+// With a `dry_run_revision`, the revision that is being restored, a dry run does not need the
+// object's namespace or ServiceAccount to exist.
+Task<Result<void>> perform(Session* session, const RestoreStep* step, bool dry_run,
+                           std::int64_t dry_run_revision = 0);
 
 }  // namespace skiff::history

@@ -53,7 +53,7 @@ const Change* change_to_undo(const History& h) {
   return fallback;
 }
 
-void emit(const Session& s, const RestoreStep& step, UndoReport* report) {
+void emit(const RestoreStep& step, bool dry_run, UndoReport* report) {
   const char* verb = step.type == RestoreStep::Type::create   ? "recreated"
                      : step.type == RestoreStep::Type::update ? "restored"
                                                               : "deleted";
@@ -62,7 +62,7 @@ void emit(const Session& s, const RestoreStep& step, UndoReport* report) {
       (step.document["spec"].has("volumeName") ||
        step.document["metadata"]["annotations"].has(wellknown::local_path::kRestoreFrom));
   report->text += display_name(*step.resource, step.name) + " " + verb +
-                  (with_data ? " with its data" : "") + (s.request.all ? " (dry run)\n" : "\n");
+                  (with_data ? " with its data" : "") + (dry_run ? " (dry run)\n" : "\n");
   ++report->changes;
   if (step.type != RestoreStep::Type::update) return;
   const bool secret = step.resource->is("", "secrets");
@@ -74,8 +74,8 @@ void emit(const Session& s, const RestoreStep& step, UndoReport* report) {
 
 // Finds the data of the PVCs that `steps` recreate. Fails before anything is written if some of it
 // is lost, unless the user has accepted that.
-Task<Result<void>> plan_volumes(Session* s, std::span<RestoreStep> steps, const Omissions* omitted,
-                                UndoReport* report) {
+Task<Result<void>> plan_volumes(Session* s, UndoOptions options, std::span<RestoreStep> steps,
+                                const Omissions* omitted, UndoReport* report) {
   std::string losses;
   for (const std::string& name : omitted->replaced_claims) {
     losses += "the data of persistentvolumeclaim/" + name +
@@ -87,7 +87,7 @@ Task<Result<void>> plan_volumes(Session* s, std::span<RestoreStep> steps, const 
     losses += "the data of " + display_name(*step.resource, step.name) +
               " cannot be restored: " + reason + "\n";
   }
-  if (!losses.empty() && !s->request.force && !s->request.all) {
+  if (!losses.empty() && !options.allow_empty_volumes && !options.dry_run) {
     co_return Error{Code::bad_request,
                     losses +
                         "Nothing was changed. To continue with empty volumes, run "
@@ -116,14 +116,15 @@ Task<Result<Dated>> deleted_namespace(Session* s, std::int64_t revision) {
   co_return Dated{&r, std::move(was)};
 }
 
-Task<Result<void>> recreate_namespace(Session* s, const Dated* was, UndoReport* report) {
+Task<Result<void>> recreate_namespace(Session* s, UndoOptions options, const Dated* was,
+                                      UndoReport* report) {
   RestoreStep step;
   step.type = RestoreStep::Type::create;
   step.resource = was->resource;
   step.name = s->ns;
   step.document = recreated(*was->resource, was->object);
-  SKIFF_CO_CHECK(co_await perform(s, &step));
-  emit(*s, step, report);
+  SKIFF_CO_CHECK(co_await perform(s, &step, options.dry_run));
+  emit(step, options.dry_run, report);
   co_return Result<void>();
 }
 
@@ -160,7 +161,7 @@ Task<std::string> deleted_definitions(Session* s, std::int64_t revision) {
 // The dry run of one of `steps`. Whether the user may bind a Role is known only once it exists.
 Task<Result<void>> try_step(Session* s, const RestoreStep* step, std::span<RestoreStep> steps,
                             std::int64_t revision) {
-  const Result<void> tried = co_await perform(s, step, revision);
+  const Result<void> tried = co_await perform(s, step, /*dry_run=*/true, revision);
   if (tried || !has_cause(tried.error(), "RoleNotFound")) co_return tried;
   const auto creates_role = [step](const RestoreStep& other) {
     return other.type == RestoreStep::Type::create &&
@@ -173,19 +174,18 @@ Task<Result<void>> try_step(Session* s, const RestoreStep* step, std::span<Resto
 
 // Fails before anything is written if the undo would be incomplete, unless the user accepts that.
 // `problems` are the lines about what is already known to be missing.
-Task<Result<void>> check_plan(Session* s, std::span<RestoreStep> steps, std::int64_t trial,
-                              std::string problems, UndoReport* report) {
-  if (s->request.all || s->request.options.on("partial")) {
+Task<Result<void>> check_plan(Session* s, UndoOptions options, std::span<RestoreStep> steps,
+                              std::int64_t dry_run_revision, std::string problems,
+                              UndoReport* report) {
+  if (options.dry_run || options.partial) {
     if (!problems.empty()) report->text += "warning: " + problems;
     co_return Result<void>();
   }
-  s->request.all = true;
   for (const RestoreStep& step : steps) {
-    const Result<void> tried = co_await try_step(s, &step, steps, trial);
+    const Result<void> tried = co_await try_step(s, &step, steps, dry_run_revision);
     if (tried || tried.error().code == Code::conflict) continue;
     problems += tried.error().message + "\n";
   }
-  s->request.all = false;
   if (problems.empty()) co_return Result<void>();
   co_return Error{
       Code::bad_request,
@@ -194,8 +194,8 @@ Task<Result<void>> check_plan(Session* s, std::span<RestoreStep> steps, std::int
 }
 
 // Asks before claims are deleted. Their volumes go with them.
-Result<void> confirm_removals(const Session& s, std::span<const RestoreStep> steps) {
-  if (s.request.all || s.request.options.on("yes")) return {};
+Result<void> confirm_removals(UndoOptions options, std::span<const RestoreStep> steps) {
+  if (options.dry_run || options.assume_yes) return {};
   std::vector<std::string> claims;
   for (const RestoreStep& step : steps) {
     if (step.type == RestoreStep::Type::remove && step.resource->is("", "persistentvolumeclaims")) {
@@ -231,18 +231,18 @@ std::string omissions_text(const Omissions& omitted, std::int64_t revision) {
 }
 
 // A failure is reported, and does not stop the other steps. Returns the number of failures.
-Task<std::size_t> perform_all(Session* s, std::span<RestoreStep> steps, std::int64_t trial,
-                              UndoReport* report) {
+Task<std::size_t> perform_all(Session* s, UndoOptions options, std::span<RestoreStep> steps,
+                              std::int64_t dry_run_revision, UndoReport* report) {
   std::size_t failed = 0;
   for (const RestoreStep& step : steps) {
     Result<void> done;
-    if (s->request.all) {
-      done = co_await try_step(s, &step, steps, trial);
+    if (options.dry_run) {
+      done = co_await try_step(s, &step, steps, dry_run_revision);
     } else {
-      done = co_await perform(s, &step);
+      done = co_await perform(s, &step, options.dry_run);
     }
     if (done) {
-      emit(*s, step, report);
+      emit(step, options.dry_run, report);
     } else {
       report->rejections.push_back(done.error().message);
       ++failed;
@@ -251,8 +251,8 @@ Task<std::size_t> perform_all(Session* s, std::span<RestoreStep> steps, std::int
   co_return failed;
 }
 
-Task<void> report_owners(Session* s, const Dated* was, UndoReport* report) {
-  if (s->request.all) co_return;  // the owners may not exist yet
+Task<void> report_owners(Session* s, UndoOptions options, const Dated* was, UndoReport* report) {
+  if (options.dry_run) co_return;  // the owners may not exist yet
   const Result<std::string> lines = co_await restore_owners(s, was);
   if (lines) {
     report->text += *lines;
@@ -264,10 +264,11 @@ Task<void> report_owners(Session* s, const Dated* was, UndoReport* report) {
 }
 
 // The same for all that the plan has restored or found unchanged.
-Task<void> report_all_owners(Session* s, const std::vector<Dated>* was, const Omissions* omitted,
-                             UndoReport* report) {
+Task<void> report_all_owners(Session* s, UndoOptions options, const std::vector<Dated>* was,
+                             const Omissions* omitted, UndoReport* report) {
   for (const Dated& d : *was) {
-    if (!is_derived(d) && !omitted->objects.contains(&d)) co_await report_owners(s, &d, report);
+    if (!is_derived(d) && !omitted->objects.contains(&d))
+      co_await report_owners(s, options, &d, report);
   }
 }
 
@@ -294,10 +295,11 @@ struct EarlierState {
   std::int64_t revision = 0;
 };
 
-Task<Result<EarlierState>> find_earlier_state(Session* s, Named named, bool exists) {
+Task<Result<EarlierState>> find_earlier_state(Session* s, Named named, std::int64_t to,
+                                              bool exists) {
   const api::Resource& r = *named.resource;
   const std::string name = display_name(r, named.name);
-  if (const std::int64_t to = s->request.to_revision; to > 0) {
+  if (to > 0) {
     const std::string path = client::path_of(s->ref_of(r, named.name)) + exactly(to);
     Result<Value> old = co_await read_document(s, path);
     if (!old && old.error().code == Code::expired) co_return co_await unreadable_revision(s, to);
@@ -326,8 +328,8 @@ Task<Result<EarlierState>> find_earlier_state(Session* s, Named named, bool exis
 }
 
 // Recreates a deleted object, and what the garbage collector deleted with it.
-Task<Result<void>> undo_deletion(Session* s, RestoreStep own, const EarlierState* earlier,
-                                 UndoReport* report) {
+Task<Result<void>> undo_deletion(Session* s, UndoOptions options, RestoreStep own,
+                                 const EarlierState* earlier, UndoReport* report) {
   const api::Resource& r = *own.resource;
   const UndoScope scope = r.namespaced ? UndoScope::session_namespace : UndoScope::everything;
   auto finding = find_dependents(s, api::object_meta(own.before).uid(), scope, earlier->revision);
@@ -336,20 +338,20 @@ Task<Result<void>> undo_deletion(Session* s, RestoreStep own, const EarlierState
   steps.push_back(std::move(own));
   const std::span<RestoreStep> all(steps);
   const Omissions omitted = find_omissions(dependents.deleted, dependents.replacements);
-  SKIFF_CO_CHECK(co_await plan_volumes(s, all, &omitted, report));
+  SKIFF_CO_CHECK(co_await plan_volumes(s, options, all, &omitted, report));
   report->text += dependents.warnings + omissions_text(omitted, earlier->revision);
   if (steps.size() > 1) {
-    auto checking = check_plan(s, all, 0, "", report);
+    auto checking = check_plan(s, options, all, 0, "", report);
     SKIFF_CO_CHECK(co_await std::move(checking));
-    SKIFF_CO_CHECK(confirm_removals(*s, all));
-    co_await perform_all(s, all, 0, report);
+    SKIFF_CO_CHECK(confirm_removals(options, all));
+    co_await perform_all(s, options, all, 0, report);
   } else {
-    SKIFF_CO_CHECK(co_await perform(s, &steps.back()));
-    emit(*s, steps.back(), report);
+    SKIFF_CO_CHECK(co_await perform(s, &steps.back(), options.dry_run));
+    emit(steps.back(), options.dry_run, report);
   }
-  co_await report_owners(s, &earlier->was, report);
-  co_await report_all_owners(s, &dependents.deleted, &omitted, report);
-  co_await report_all_owners(s, &dependents.surviving, &omitted, report);
+  co_await report_owners(s, options, &earlier->was, report);
+  co_await report_all_owners(s, options, &dependents.deleted, &omitted, report);
+  co_await report_all_owners(s, options, &dependents.surviving, &omitted, report);
   if (r.is("apiextensions.k8s.io", "customresourcedefinitions")) {
     report->text +=
         "its custom resources are not recreated; undo them or their namespaces with "
@@ -359,12 +361,13 @@ Task<Result<void>> undo_deletion(Session* s, RestoreStep own, const EarlierState
   co_return Result<void>();
 }
 
-Task<Result<void>> undo_one(Session* s, Named named, UndoReport* report) {
+Task<Result<void>> undo_one(Session* s, UndoOptions options, Named named, UndoReport* report) {
   const api::Resource& r = *named.resource;
   const std::string name = display_name(r, named.name);
   const std::string path = client::path_of(s->ref_of(r, named.name));
   SKIFF_CO_TRY(const Value now, co_await read_document(s, path));
-  SKIFF_CO_TRY(const EarlierState earlier, co_await find_earlier_state(s, named, !now.is_null()));
+  SKIFF_CO_TRY(const EarlierState earlier,
+               co_await find_earlier_state(s, named, options.to_revision, !now.is_null()));
   if (now["metadata"].has("deletionTimestamp")) {
     co_return bad_request(name + " is being deleted; retry once the deletion completes");
   }
@@ -377,7 +380,7 @@ Task<Result<void>> undo_one(Session* s, Named named, UndoReport* report) {
   step.document = now.is_null() ? recreated(r, was) : restored(r, was, now);
   step.before = now.is_null() ? was : now;
   if (now.is_null()) {
-    auto undoing = undo_deletion(s, std::move(step), &earlier, report);
+    auto undoing = undo_deletion(s, options, std::move(step), &earlier, report);
     co_return co_await std::move(undoing);
   }
   const std::vector<Dated> before(1, earlier.was);
@@ -387,14 +390,14 @@ Task<Result<void>> undo_one(Session* s, Named named, UndoReport* report) {
     co_return Result<void>();
   }
   const std::span<RestoreStep> steps(&step, 1);
-  SKIFF_CO_CHECK(co_await plan_volumes(s, steps, &omitted, report));
-  SKIFF_CO_CHECK(co_await perform(s, &step));
-  emit(*s, step, report);
+  SKIFF_CO_CHECK(co_await plan_volumes(s, options, steps, &omitted, report));
+  SKIFF_CO_CHECK(co_await perform(s, &step, options.dry_run));
+  emit(step, options.dry_run, report);
   co_return Result<void>();
 }
 
-Task<Result<void>> undo_namespace(Session* s, UndoReport* report) {
-  std::int64_t to = s->request.to_revision;
+Task<Result<void>> undo_namespace(Session* s, UndoOptions options, UndoReport* report) {
+  std::int64_t to = options.to_revision;
   if (to == 0) {
     SKIFF_CO_TRY(to, co_await revision_before_deletion(s));
   }
@@ -421,34 +424,35 @@ Task<Result<void>> undo_namespace(Session* s, UndoReport* report) {
   postpone_limits(steps);
   const std::span<RestoreStep> all(steps);
   const Omissions omitted = find_omissions(was.objects, now.objects);
-  SKIFF_CO_CHECK(co_await plan_volumes(s, all, &omitted, report));
+  SKIFF_CO_CHECK(co_await plan_volumes(s, options, all, &omitted, report));
   const std::string undefined = co_await deleted_definitions(s, to);
-  SKIFF_CO_CHECK(co_await check_plan(s, all, to, undefined, report));
-  SKIFF_CO_CHECK(confirm_removals(*s, all));
+  SKIFF_CO_CHECK(co_await check_plan(s, options, all, to, undefined, report));
+  SKIFF_CO_CHECK(confirm_removals(options, all));
   report->text += was.warnings + omissions_text(omitted, to);
-  if (deleted.resource != nullptr) SKIFF_CO_CHECK(co_await recreate_namespace(s, &deleted, report));
+  if (deleted.resource != nullptr)
+    SKIFF_CO_CHECK(co_await recreate_namespace(s, options, &deleted, report));
   const std::size_t written = report->text.size();
-  const std::size_t failed = co_await perform_all(s, all, to, report);
-  if (deleted.resource != nullptr) co_await report_owners(s, &deleted, report);
-  co_await report_all_owners(s, &was.objects, &omitted, report);
+  const std::size_t failed = co_await perform_all(s, options, all, to, report);
+  if (deleted.resource != nullptr) co_await report_owners(s, options, &deleted, report);
+  co_await report_all_owners(s, options, &was.objects, &omitted, report);
   if (deleted.resource == nullptr && report->text.size() == written && report->rejections.empty()) {
     report->text += "namespace " + s->ns + " unchanged\n";
     co_return Result<void>();
   }
   report->text += "namespace " + s->ns + ": " + std::to_string(steps.size() - failed) + " changes" +
-                  (s->request.all ? " would be made, " : " made, ") +
+                  (options.dry_run ? " would be made, " : " made, ") +
                   std::to_string(report->rejections.size()) + " failed\n";
   co_return Result<void>();
 }
 
-Task<Result<UndoReport>> undo_requested(Session* s) {
-  if (s->request.to_revision < 0) {
+Task<Result<UndoReport>> undo_requested(Session* s, UndoOptions options) {
+  if (options.to_revision < 0) {
     co_return Error{Code::bad_request,
                     "--to-revision: expected a revision number from skiff history"};
   }
   UndoReport report;
   if (s->request.words.empty()) {
-    SKIFF_CO_CHECK(co_await undo_namespace(s, &report));
+    SKIFF_CO_CHECK(co_await undo_namespace(s, options, &report));
   } else {
     SKIFF_CO_CHECK(co_await find_names(s, s->request.words));  // discovers custom resources
     SKIFF_CO_TRY(const Named named, parse_one(s->request.words, false));
@@ -458,17 +462,17 @@ Task<Result<UndoReport>> undo_requested(Session* s) {
       SKIFF_CO_TRY(deleted, co_await revision_before_deletion(s));
     }
     // A deleted namespace comes back with its contents, which later revisions already lack.
-    if (deleted > 0) s->request.to_revision = std::min(s->request.to_revision, deleted);
-    if (deleted > 0) SKIFF_CO_CHECK(co_await undo_namespace(s, &report));
-    if (deleted == 0) SKIFF_CO_CHECK(co_await undo_one(s, named, &report));
+    if (deleted > 0) options.to_revision = std::min(options.to_revision, deleted);
+    if (deleted > 0) SKIFF_CO_CHECK(co_await undo_namespace(s, options, &report));
+    if (deleted == 0) SKIFF_CO_CHECK(co_await undo_one(s, options, named, &report));
   }
   co_return report;
 }
 
 }  // namespace
 
-Task<Result<int>> run_undo(Session* s) {
-  SKIFF_CO_TRY(const UndoReport report, co_await undo_requested(s));
+Task<Result<int>> run_undo(Session* s, UndoOptions options) {
+  SKIFF_CO_TRY(const UndoReport report, co_await undo_requested(s, options));
   for (const std::string& rejection : report.rejections) {
     std::fprintf(stderr, "error: %s\n", rejection.c_str());
   }
@@ -480,13 +484,14 @@ Task<Result<UndoReport>> undo(Env env, client::ClusterAccess access, UndoRequest
   Request request;
   request.verb = "undo";
   request.ns = query.ns;
-  request.to_revision = query.to_revision;
-  request.all = query.dry_run;
-  *request.options.add_switch("partial") = true;
-  *request.options.add_switch("yes") = true;  // the caller has shown a dry run
+  UndoOptions options;
+  options.to_revision = query.to_revision;
+  options.dry_run = query.dry_run;
+  options.partial = true;
+  options.assume_yes = true;  // the caller has shown a dry run
   if (!query.resource.empty()) request.words = {query.resource, query.name};
   Session session(env, std::move(access), std::move(request));
-  co_return co_await undo_requested(&session);
+  co_return co_await undo_requested(&session, options);
 }
 
 }  // namespace skiff::history

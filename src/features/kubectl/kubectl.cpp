@@ -157,7 +157,8 @@ Task<Result<client::ClusterAccess>> find_access(Env env, const Request* r) {
   co_return co_await client::load_kubeconfig(env, path, flags.context);
 }
 
-Task<void> run(Env env, Request request, Verb verb, int* exit_code) {
+Task<void> run(Env env, Request request, std::function<Task<Result<int>>(Session*)> verb,
+               int* exit_code) {
   auto access = co_await find_access(env, &request);
   Result<int> result = 1;
   const int failure = request.verb == "diff" ? 2 : 1;  // for diff, 1 means that something differs
@@ -233,7 +234,7 @@ int kubectl_main(std::vector<std::string> args, ClusterResolver resolver) {
   return script.empty() ? 1 : 0;
 }
 
-int run_verb(Request request, Verb verb) {
+int run_verb(Request request, const std::function<Task<Result<int>>(Session*)>& verb) {
   int exit_code = 1;
   run_standalone([&](Env env) { return run(env, std::move(request), verb, &exit_code); });
   return exit_code;
