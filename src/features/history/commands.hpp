@@ -47,6 +47,8 @@ struct Change {
 };
 // Returns true for changes by system components, which derive from user changes.
 bool by_component(const Change& change);
+// Whether the change set the deletionTimestamp.
+bool starts_deletion(const Change& change);
 struct History {
   std::vector<Change> changes;  // oldest first
   std::int64_t revision = 0;

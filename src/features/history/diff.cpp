@@ -3,6 +3,8 @@
 #include <array>
 #include <set>
 
+#include "skiff/api/editors/common.hpp"
+
 namespace skiff::history {
 namespace {
 
@@ -144,12 +146,13 @@ std::string diff_text(const std::vector<Difference>& differences, bool secret) {
 }
 
 Value strip_volatile(Value document) {
-  document.erase("status");
-  Value& metadata = document.member("metadata");
-  for (const std::string_view name :
-       {"managedFields", "resourceVersion", "generation", "selfLink"}) {
-    metadata.erase(name);
-  }
+  const auto object = api::edit<api::commonv1::Object>(document);
+  object.clear_status();
+  const auto metadata = object.metadata();
+  metadata.clear_managed_fields();
+  metadata.clear_resource_version();
+  metadata.clear_generation();
+  metadata.clear_self_link();
   return document;
 }
 

@@ -3,6 +3,7 @@
 
 #include "commands.hpp"
 #include "diff.hpp"
+#include "skiff/api/view.hpp"
 #include "skiff/cli/flags.hpp"
 
 namespace skiff::history {
@@ -64,11 +65,12 @@ std::string short_time(const std::string& time) {
   return time.substr(0, 10) + " " + time.substr(11, 8);
 }
 
-// Formats a change, without status and system metadata unless `all`. Returns "" if nothing remains.
-std::string changes_text(const Change& c, bool all) {
+// Formats the diff of a change, without status and system metadata unless `all`. Returns "" for a
+// change that is listed without a diff, and nullopt if nothing else changed.
+std::optional<std::string> changes_text(const Change& c, bool all) {
   const bool secret = c.resource->is("", "secrets");
   const Value after = all ? c.object : strip_volatile(c.object);
-  if (c.verb == "deleted" || c.verb == "kept") return " ";
+  if (c.verb == "deleted" || c.verb == "kept") return "";
   if (c.verb == "created") {
     // Show a new object as a diff against an empty one.
     Value fresh = Value::object();
@@ -79,17 +81,19 @@ std::string changes_text(const Change& c, bool all) {
     }
     const Value nothing = Value::object();
     const auto found = differences(nothing, fresh);
-    return found.empty() ? " " : diff_text(found, secret);
+    return diff_text(found, secret);
   }
   if (c.previous.is_null()) return "  (the previous version has been compacted)\n";
   const Value before = all ? c.previous : strip_volatile(c.previous);
-  return diff_text(differences(before, after), secret);
+  const auto found = differences(before, after);
+  if (found.empty()) return std::nullopt;
+  return diff_text(found, secret);
 }
 
 std::string name_of(const Change& c, bool with_namespace) {
-  const Value& metadata = c.object["metadata"];
-  std::string name = display_name(*c.resource, metadata["name"].as_string());
-  const std::string& ns = metadata["namespace"].as_string();
+  const api::ObjectView object(c.object);
+  std::string name = display_name(*c.resource, object.name());
+  const std::string& ns = object.ns();
   if (with_namespace && !ns.empty()) name += " in " + ns;
   return name;
 }
@@ -103,22 +107,19 @@ void print_diffs(const History& h, const Request& r, const HistoryOptions& optio
       !options.show_all && r.words.empty() && !std::ranges::all_of(h.changes, by_component);
   for (auto c = h.changes.rbegin(); c != h.changes.rend(); ++c) {
     if (options.limit > 0 && printed == options.limit) break;
-    const bool deletes = c->verb == "modified" && c->object["metadata"].has("deletionTimestamp") &&
-                         !c->previous.is_null() &&
-                         !c->previous["metadata"].has("deletionTimestamp");
-    std::string text = deletes ? " " : changes_text(*c, options.show_all);
-    if (text.empty() || (people_only && by_component(*c))) {
+    const bool deletes = c->verb == "modified" && starts_deletion(*c);
+    const auto text = deletes ? std::optional(std::string()) : changes_text(*c, options.show_all);
+    if (!text || (people_only && by_component(*c))) {
       ++hidden;
       continue;
     }
-    if (text == " ") text.clear();
     ++printed;
     std::string head = "revision " + std::to_string(c->revision) + "  " + short_time(c->time);
     head += "  " + (c->author.empty() ? std::string("(unknown author)") : c->author) + "  ";
     head += c->verb == "kept" ? "last changed before the retained history: "
             : deletes         ? "requested the deletion of "
                               : c->verb + " ";
-    blocks.push_back(head + name_of(*c, r.all_namespaces) + "\n" + text);
+    blocks.push_back(head + name_of(*c, r.all_namespaces) + "\n" + *text);
   }
   for (auto block = blocks.rbegin(); block != blocks.rend(); ++block) {
     std::fputs(block->c_str(), stdout);
@@ -161,6 +162,11 @@ Error nothing_found(const Session& s, const Named& named, std::int64_t compacted
 }
 
 }  // namespace
+
+bool starts_deletion(const Change& c) {
+  return api::ObjectView(c.object).deleting() && !c.previous.is_null() &&
+         !api::ObjectView(c.previous).deleting();
+}
 
 bool by_component(const Change& c) {
   static constexpr std::string_view kComponents[] = {
@@ -256,10 +262,9 @@ Task<Result<History>> fetch_history(Session* s, Named named, std::int64_t limit)
     }
     if (c.resource == nullptr) continue;  // its CRD has been deleted
     c.object = v["object"];
-    const Value& metadata = c.object["metadata"];
+    const api::ObjectView object(c.object);
     const std::string key = std::string(c.resource->group) + "/" + std::string(c.resource->plural) +
-                            "/" + metadata["namespace"].as_string() + "/" +
-                            metadata["name"].as_string();
+                            "/" + object.ns() + "/" + object.name();
     if (const Value* previous = v.find("previous")) {
       c.previous = *previous;
     } else if (const auto found = last.find(key); found != last.end() && c.verb != "created") {

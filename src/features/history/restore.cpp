@@ -7,13 +7,19 @@
 #include <set>
 
 #include "diff.hpp"
+#include "skiff/api/editors/batch.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/api/views/apps.hpp"
 #include "skiff/wellknown/local_path.hpp"
 
 namespace skiff::history {
 namespace {
 
+namespace corev1 = api::corev1;
+using api::ObjectView;
+using api::omit_empty;
 using api::Resource;
 using api::Value;
 
@@ -32,9 +38,6 @@ constexpr std::array<std::string_view, 11> kFirst = {
     "resourcequotas", "limitranges",     "serviceaccounts",     "secrets",
     "configmaps",     "roles",           "rolebindings",        "persistentvolumeclaims",
     "services",       "networkpolicies", "poddisruptionbudgets"};
-// Server-allocated Service fields. Differences in them are not user changes.
-constexpr std::array<std::string_view, 4> kServiceGiven = {"clusterIP", "clusterIPs", "ipFamilies",
-                                                           "ipFamilyPolicy"};
 
 bool is(const Resource& r, std::string_view group, std::string_view plural) {
   return r.group == group && r.plural == plural;
@@ -58,30 +61,74 @@ bool is_controllers(std::string_view annotation) {
          annotation == wellknown::local_path::kRestoreFrom;
 }
 
+api::Editor<api::metav1::ObjectMeta> edit_metadata(Value& object) {
+  return api::edit<api::metav1::PartialObjectMetadata>(object).metadata();
+}
+
+// For a setter: copies `field`, or clears the destination if `field` is absent.
+template <class T>
+std::optional<T> if_set(T field) {
+  if (!field.is_set()) return std::nullopt;
+  return field;
+}
+
 // Replaces the controller-managed annotations of `doc` with those of `now`.
 void keep_controllers_annotations(Value& doc, const Value& now) {
-  Value merged = Value::object();
-  for (const api::Member& m : doc["metadata"]["annotations"].members()) {
-    if (!is_controllers(m.name)) merged.set(m.name, m.value);
+  Value merged;
+  for (const auto [key, value] : ObjectView(doc).annotations()) {
+    if (!is_controllers(key)) merged.set(key, value);
   }
-  for (const api::Member& m : now["metadata"]["annotations"].members()) {
-    if (is_controllers(m.name)) merged.set(m.name, m.value);
+  for (const auto [key, value] : ObjectView(now).annotations()) {
+    if (is_controllers(key)) merged.set(key, value);
   }
-  Value& metadata = doc.member("metadata");
-  if (merged.members().empty()) {
-    metadata.erase("annotations");
-  } else {
-    metadata.set("annotations", std::move(merged));
+  edit_metadata(doc).set_annotations(if_set(api::MapView<std::string>(merged)));
+}
+
+// Replaces the metadata that identifies one lifetime of an object with that of `now`, which may be
+// null. With the UID of a deleted owner, the object would be garbage collected
+// (restore_owners.hpp).
+void copy_identity(Value& doc, const Value& now) {
+  const auto current = api::object_meta(now);
+  const auto metadata = edit_metadata(doc);
+  metadata.clear_deletion_timestamp();
+  metadata.clear_deletion_grace_period_seconds();
+  metadata.set_uid(omit_empty(current.uid()))
+      .set_resource_version(omit_empty(current.resource_version()))
+      .set_creation_timestamp(omit_empty(current.creation_timestamp()))
+      .set_owner_references(if_set(current.owner_references()));
+}
+
+// The same for the node of a pod and the volume of a claim.
+void copy_binding(const Resource& r, Value& doc, const Value& now) {
+  if (is(r, "", "pods")) {
+    api::edit<corev1::Pod>(doc).spec().set_node_name(
+        omit_empty(corev1::Pod(now).spec().node_name()));
+  } else if (is(r, "", "persistentvolumeclaims")) {
+    using Claim = corev1::PersistentVolumeClaim;
+    api::edit<Claim>(doc).spec().set_volume_name(omit_empty(Claim(now).spec().volume_name()));
   }
 }
 
-void take_over(Value& doc, const Value& now, std::string_view section, std::string_view field) {
-  Value& part = doc.member(section);
-  if (!part.is_object()) return;
-  if (const Value* v = now[section].find(field)) {
-    part.set(field, *v);
+// The same for the fields of a Service that the server allocates.
+void copy_cluster_ips(Value& doc, const Value& now) {
+  const auto current = corev1::Service(now).spec();
+  api::edit<corev1::Service>(doc)
+      .spec()
+      .set_cluster_ip(omit_empty(current.cluster_ip()))
+      .set_cluster_ips(if_set(current.cluster_ips()))
+      .set_ip_families(if_set(current.ip_families()))
+      .set_ip_family_policy(if_set(current.ip_family_policy()));
+}
+
+// The same for the token in the data of a Secret. A Secret without data gets no token.
+void copy_token(Value& doc, const Value& now) {
+  constexpr const char* kToken = "token";
+  Value& data = doc.member("data");
+  if (!data.is_object()) return;
+  if (const auto current = corev1::Secret(now).data(); current.contains(kToken)) {
+    data.set(kToken, current[kToken]);
   } else {
-    part.erase(field);
+    data.erase(kToken);
   }
 }
 
@@ -94,37 +141,31 @@ bool is_token_secret(const Resource& r, const Value& doc) {
 
 // The status is not restored, so it keeps the managers of `now`.
 void restore_managers(Value& doc, const Value& was, const Value& now) {
-  Value entries = Value::array();
+  const auto entries = edit_metadata(doc).managed_fields();
+  entries.reset();
   for (const auto entry : api::object_meta(was).managed_fields()) {
-    if (entry.subresource() != "status") entries.push_back(entry.json());
+    if (entry.subresource() != "status") entries.add(entry);
   }
   for (const auto entry : api::object_meta(now).managed_fields()) {
-    if (entry.subresource() == "status") entries.push_back(entry.json());
+    if (entry.subresource() == "status") entries.add(entry);
   }
-  if (entries.empty()) entries.push_back(Value::object());  // the API's way to say "none"
-  doc.member("metadata").set("managedFields", std::move(entries));
+  if (entries.view().empty()) entries.add();  // one empty entry means that there are no managers
 }
 
 bool has_address(const Value& service) {
-  return service["spec"]["type"].as_string() != "ExternalName" &&
-         service["spec"]["clusterIP"].as_string() != "None";
+  const auto spec = corev1::Service(service).spec();
+  return spec.type() != corev1::ServiceType::kExternalName && spec.cluster_ip() != "None";
 }
 
-// Both documents as far as an undo cares.
+// `doc` without the fields that an undo does not restore.
 Value comparable(const Resource& r, const Value& doc) {
+  const Value none;
   Value out = strip_volatile(doc);
-  keep_controllers_annotations(out, Value::object());
-  Value& metadata = out.member("metadata");
-  for (const std::string_view name : {"uid", "creationTimestamp", "deletionTimestamp",
-                                      "deletionGracePeriodSeconds", "ownerReferences"}) {
-    metadata.erase(name);
-  }
-  if (is(r, "", "services") && has_address(doc)) {
-    for (const std::string_view f : kServiceGiven) out.member("spec").erase(f);
-  }
-  if (is(r, "", "pods")) out.member("spec").erase("nodeName");
-  if (is(r, "", "persistentvolumeclaims")) out.member("spec").erase("volumeName");
-  if (is_token_secret(r, doc)) out.member("data").erase("token");
+  keep_controllers_annotations(out, none);
+  copy_identity(out, none);
+  if (is(r, "", "services") && has_address(doc)) copy_cluster_ips(out, none);
+  copy_binding(r, out, none);
+  if (is_token_secret(r, doc)) copy_token(out, none);
   return out;
 }
 
@@ -138,8 +179,8 @@ RestoreStep step_for(RestoreStep::Type type, const Dated& d) {
   RestoreStep s;
   s.type = type;
   s.resource = d.resource;
-  s.name = d.object["metadata"]["name"].as_string();
-  s.ns = d.object["metadata"]["namespace"].as_string();
+  s.name = ObjectView(d.object).name();
+  s.ns = ObjectView(d.object).ns();
   return s;
 }
 
@@ -147,46 +188,31 @@ RestoreStep step_for(RestoreStep::Type type, const Dated& d) {
 
 Value restored(const Resource& r, const Value& was, const Value& now) {
   Value doc = strip_volatile(was);
-  Value& metadata = doc.member("metadata");
-  metadata.erase("deletionTimestamp");
-  metadata.erase("deletionGracePeriodSeconds");
-  take_over(doc, now, "metadata", "uid");
-  take_over(doc, now, "metadata", "resourceVersion");
-  take_over(doc, now, "metadata", "creationTimestamp");
-  take_over(doc, now, "metadata", "ownerReferences");
+  copy_identity(doc, now);
   keep_controllers_annotations(doc, now);
-  if (is(r, "", "services") && has_address(was) && has_address(now)) {
-    for (const std::string_view f : kServiceGiven) take_over(doc, now, "spec", f);
-  }
-  if (is(r, "", "pods")) take_over(doc, now, "spec", "nodeName");
-  if (is(r, "", "persistentvolumeclaims")) take_over(doc, now, "spec", "volumeName");
-  if (is_token_secret(r, was)) take_over(doc, now, "data", "token");
+  if (is(r, "", "services") && has_address(was) && has_address(now)) copy_cluster_ips(doc, now);
+  copy_binding(r, doc, now);
+  if (is_token_secret(r, was)) copy_token(doc, now);
   restore_managers(doc, was, now);
   if (const Value* status = now.find("status")) doc.set("status", *status);
   return doc;
 }
 
 Value recreated(const Resource& r, const Value& was) {
+  const Value none;
   Value doc = strip_volatile(was);
-  Value& metadata = doc.member("metadata");
-  for (const std::string_view name :
-       {"uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds",
-        // With the UID of a deleted owner, it would be garbage collected (restore_owners.hpp).
-        "ownerReferences"}) {
-    metadata.erase(name);
-  }
-  const Value none = Value::object();
+  copy_identity(doc, none);
   keep_controllers_annotations(doc, none);
   restore_managers(doc, was, none);
-  if (is_token_secret(r, was)) doc.member("data").erase("token");
-  if (is(r, "", "pods")) doc.member("spec").erase("nodeName");
-  if (is(r, "", "persistentvolumeclaims")) doc.member("spec").erase("volumeName");
-  if (is(r, "batch", "jobs") && !doc["spec"]["manualSelector"].as_bool()) {
+  if (is_token_secret(r, was)) copy_token(doc, none);
+  copy_binding(r, doc, none);
+  if (is(r, "batch", "jobs") && !api::batchv1::Job(doc).spec().manual_selector()) {
     // The server generates these from the new UID.
-    doc.member("spec").erase("selector");
-    Value& labels = doc.member("spec").member("template").member("metadata").member("labels");
-    for (const char* name : {"controller-uid", "batch.kubernetes.io/controller-uid"})
-      labels.erase(name);
+    const auto spec = api::edit<api::batchv1::Job>(doc).spec();
+    spec.clear_selector();
+    const auto labels = spec.template_().metadata().labels();
+    labels.erase("controller-uid");
+    labels.erase("batch.kubernetes.io/controller-uid");
   }
   return doc;
 }
@@ -217,7 +243,8 @@ bool is_finished(const Dated& d) {
 // A controller would recreate its PVC, but with an empty volume.
 bool had_data(const Dated& d) {
   return is(*d.resource, "", "persistentvolumeclaims") &&
-         !d.object["spec"]["volumeName"].as_string().empty() && !is_ephemeral_claim(d);
+         !corev1::PersistentVolumeClaim(d.object).spec().volume_name().empty() &&
+         !is_ephemeral_claim(d);
 }
 
 // StatefulSet PVCs (TEMPLATE-SET-ORDINAL) have no owner by default, so that data outlives the set.
@@ -227,15 +254,14 @@ class StatefulClaims {
   void add(const std::vector<Dated>& objects) {
     for (const Dated& d : objects) {
       if (!is(*d.resource, "apps", "statefulsets")) continue;
-      for (const Value& claim : d.object["spec"]["volumeClaimTemplates"].items()) {
-        prefixes_.insert(claim["metadata"]["name"].as_string() + "-" +
-                         d.object["metadata"]["name"].as_string() + "-");
+      for (const auto claim : api::appsv1::StatefulSet(d.object).spec().volume_claim_templates()) {
+        prefixes_.insert(claim.name() + "-" + ObjectView(d.object).name() + "-");
       }
     }
   }
   bool contains(const Dated& d) const {
     if (!is(*d.resource, "", "persistentvolumeclaims")) return false;
-    const std::string& name = d.object["metadata"]["name"].as_string();
+    const std::string& name = ObjectView(d.object).name();
     return prefixes_.contains(name.substr(0, name.find_last_not_of("0123456789") + 1));
   }
 
@@ -284,9 +310,7 @@ class Comparison {
   }
 
  private:
-  static bool is_terminating(const Dated& d) {
-    return d.object["metadata"].has("deletionTimestamp");
-  }
+  static bool is_terminating(const Dated& d) { return ObjectView(d.object).deleting(); }
 
   StatefulClaims claims_;
   std::map<std::string, const Dated*> current_;
@@ -389,8 +413,8 @@ std::vector<RestoreStep> plan_restore(const std::vector<Dated>& was,
     if (matched.contains(&d) || comparison.is_managed(d)) continue;
     RestoreStep s = step_for(RestoreStep::Type::remove, d);
     s.document = d.object;
-    s.uid = d.object["metadata"]["uid"].as_string();
-    s.revision = d.object["metadata"]["resourceVersion"].as_string();
+    s.uid = ObjectView(d.object).uid();
+    s.revision = ObjectView(d.object).resource_version();
     removals.push_back(std::move(s));
   }
   const auto before = [](const RestoreStep& a, const RestoreStep& b) {

@@ -1,5 +1,6 @@
 #include "restore_owners.hpp"
 
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/base/text.hpp"
 #include "undo_admission.hpp"
@@ -8,18 +9,20 @@ namespace skiff::history {
 namespace {
 
 using api::metav1::OwnerReference;
+using api::metav1::PartialObjectMetadata;
 
 // managedFields identify an owner reference by its UID.
 void rename_managed_owner(api::Value& object, const std::string& from, const std::string& to) {
   const auto key = [](const std::string& uid) { return R"(k:{"uid":")" + uid + R"("})"; };
-  api::Value* entries = object.member("metadata").find("managedFields");
-  if (entries == nullptr) return;
-  for (api::Value& entry : entries->mutable_items()) {
-    api::Value owned = entry["fieldsV1"]["f:metadata"]["f:ownerReferences"][key(from)];
+  for (const auto entry :
+       api::edit<PartialObjectMetadata>(object).metadata().managed_fields().items()) {
+    api::Value fields = entry.view().fields_v1();
+    api::Value owned = fields["f:metadata"]["f:ownerReferences"][key(from)];
     if (owned.is_null()) continue;
-    api::Value& owners = entry.member("fieldsV1").member("f:metadata").member("f:ownerReferences");
+    api::Value& owners = fields.member("f:metadata").member("f:ownerReferences");
     owners.erase(key(from));
     owners.set(key(to), std::move(owned));
+    entry.set_fields_v1(std::move(fields));
   }
 }
 
@@ -38,21 +41,21 @@ Task<Result<std::string>> add_owner(Session* s, const Dated* was, OwnerReference
   const std::string owner_name =
       kind != nullptr ? display_name(*kind, old.name()) : old.kind() + " " + old.name();
   const std::string uid = api::object_meta(owner).uid();
-  std::vector<api::Value> references;
   bool other_controller = false;
   for (const OwnerReference current : api::object_meta(*object).owner_references()) {
     if (current.uid() == uid) co_return std::string();
     if (current.uid() == old.uid()) continue;
     other_controller = other_controller || (current.controller() && old.controller());
-    references.push_back(current.json());
   }
   const std::string failure = "warning: " + name + " is no longer owned by " + owner_name;
   if (owner.is_null()) co_return failure + ", which does not exist\n";
-  if (owner["metadata"].has("deletionTimestamp")) co_return failure + ", which is being deleted\n";
+  if (api::ObjectView(owner).deleting()) co_return failure + ", which is being deleted\n";
   if (other_controller) co_return failure + ", because it has another controller\n";
-  references.push_back(old.json());
-  references.back().set("uid", uid);
-  object->member("metadata").set("ownerReferences", api::Value::array(std::move(references)));
+  api::Document<OwnerReference> reference(old);
+  reference.edit().set_uid(uid);
+  const auto references = api::edit<PartialObjectMetadata>(*object).metadata().owner_references();
+  references.erase_if([&](OwnerReference current) { return current.uid() == old.uid(); });
+  references.add(std::move(reference));
   rename_managed_owner(*object, old.uid(), uid);
   co_return name + " is owned by " + owner_name + " again\n";
 }
@@ -74,7 +77,7 @@ Task<Result<Dependents>> find_dependents(Session* s, std::string owner_uid, Undo
     const Named named{d.resource, meta.name(), meta.namespace_()};
     std::string path = client::path_of(s->ref_of(named));
     SKIFF_CO_TRY(api::Value now, co_await read_document(s, std::move(path)));
-    if (now["metadata"].has("deletionTimestamp") && !is_derived(d)) {
+    if (api::ObjectView(now).deleting() && !is_derived(d)) {
       co_return bad_request("its dependent " + display_name(*d.resource, meta.name()) +
                             " is being deleted; retry once the deletion completes");
     }

@@ -2,6 +2,9 @@
 
 #include <set>
 
+#include "skiff/api/editors/meta.hpp"
+#include "skiff/api/views/apiextensions.hpp"
+
 namespace skiff::history {
 namespace {
 
@@ -34,10 +37,9 @@ Task<Result<std::vector<const api::Resource*>>> restorable_kinds(Session* s, Und
   for (const api::Resource& r : kubectl::discovered_kinds()) {
     if (!crds || !counts(r)) continue;
     const std::string name = qualified_plural(r);
-    const auto defines = [&](const api::Value& crd) {
-      return crd["metadata"]["name"].as_string() == name;
-    };
-    if (std::ranges::any_of((*crds)["items"].items(), defines)) {
+    const auto defines = [&](api::ObjectView crd) { return crd.name() == name; };
+    if (std::ranges::any_of(api::apiextensionsv1::CustomResourceDefinitionList(*crds).items(),
+                            defines)) {
       kinds.push_back(&r);
     } else {
       *warnings += "warning: " + name + " are not restored: an aggregated API has no history\n";
@@ -76,8 +78,8 @@ Task<Result<ObjectSet>> read_objects(Session* s, UndoScope scope, std::int64_t r
     }
     for (const api::Value& item : (*list)["items"].items()) {
       Dated d{kind, item};
-      d.object.set("apiVersion", (*list)["apiVersion"]);
-      d.object.set("kind", kind->kind);
+      const auto type = api::edit<api::metav1::TypeMeta>(d.object);
+      type.set_api_version(api::metav1::TypeMeta(*list).api_version()).set_kind(kind->kind);
       out.objects.push_back(std::move(d));
     }
   }

@@ -1,6 +1,6 @@
 #include "restore_volumes.hpp"
 
-#include "skiff/api/views/core.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/wellknown/local_path.hpp"
 
 namespace skiff::history {
@@ -19,7 +19,8 @@ bool recreates_claim(const RestoreStep& step) {
 
 bool is_being_reclaimed(const api::Object& volume) {
   const auto spec = PersistentVolume(volume.root()).spec();
-  return volume.deleting() || (spec.persistent_volume_reclaim_policy().str() == "Delete" &&
+  return volume.deleting() || (spec.persistent_volume_reclaim_policy() ==
+                                   api::corev1::PersistentVolumeReclaimPolicy::kDelete &&
                                !spec.claim_ref().uid().empty());
 }
 
@@ -52,7 +53,8 @@ Task<Result<std::string>> use_retained_data(Session* s, RestoreStep* step) {
   if (std::ranges::count(retained.items(), Value(step->ns + "_" + volume)) == 0) {
     co_return "node " + node + " no longer has the data of volume " + volume;
   }
-  Value& annotations = step->document.member("metadata").member("annotations");
+  const auto annotations =
+      api::edit<PersistentVolumeClaim>(step->document).metadata().annotations();
   annotations.set(kSelectedNode, node);
   annotations.set(wellknown::local_path::kRestoreFrom, volume);
   co_return std::string();
@@ -73,7 +75,7 @@ Task<Result<std::string>> plan_volume(Session* s, RestoreStep* step) {
   if (is_being_reclaimed(**volume)) {
     co_return "volume " + name + " is still being deleted; check that its node is running";
   }
-  step->document.member("spec").set("volumeName", name);
+  api::edit<PersistentVolumeClaim>(step->document).spec().set_volume_name(name);
   co_return std::string();
 }
 
@@ -86,8 +88,9 @@ Task<Result<void>> rebind_volume(Session* s, const RestoreStep* step, bool dry_r
   if (owner.namespace_() != step->ns || owner.name() != step->name) co_return Result<void>();
   // Without a UID, the reference reserves the volume for the next claim of that name.
   Value next = volume->root();
-  next.member("spec").member("claimRef").erase("uid");
-  next.member("spec").member("claimRef").erase("resourceVersion");
+  const auto claim_ref = api::edit<PersistentVolume>(next).spec().claim_ref();
+  claim_ref.clear_uid();
+  claim_ref.clear_resource_version();
   client::WriteOptions options;
   options.dry_run = dry_run;
   const auto written = co_await s->client.update(ref, std::move(next), options);

@@ -2,6 +2,7 @@
 
 #include "restore_reads.hpp"
 #include "restore_volumes.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "undo_admission.hpp"
 
 namespace skiff::history {
@@ -27,11 +28,12 @@ Task<Result<void>> recreate(Session* s, const RestoreStep* step, client::Ref ref
   for (int attempt = 0; attempt < 2 && !done && done.error().code == Code::invalid; ++attempt) {
     // If an address or node port is now in use, let the cluster allocate another.
     if (names_field(done.error(), "clusterIP")) {
-      other.member("spec").erase("clusterIP");
-      other.member("spec").erase("clusterIPs");
+      const auto spec = api::edit<api::corev1::Service>(other).spec();
+      spec.clear_cluster_ip();
+      spec.clear_cluster_ips();
     } else if (names_field(done.error(), "nodePort")) {
-      for (Value& port : other.member("spec").member("ports").mutable_items())
-        port.erase("nodePort");
+      const auto spec = api::edit<api::corev1::Service>(other).spec();
+      for (const auto port : spec.ports().items()) port.clear_node_port();
     } else {
       break;
     }
@@ -68,7 +70,7 @@ Task<Result<void>> write_over(Session* s, const RestoreStep* step, client::Ref r
       client::DeleteOptions gone;
       gone.propagation_policy = "Background";
       gone.uid = step->uid;
-      gone.resource_version = now["metadata"]["resourceVersion"].as_string();
+      gone.resource_version = api::ObjectView(now).resource_version();
       gone.dry_run = options.dry_run;
       done = co_await s->client.remove(ref, gone);
     } else {
@@ -78,7 +80,7 @@ Task<Result<void>> write_over(Session* s, const RestoreStep* step, client::Ref r
     if (done) co_return Result<void>();
     if (done.error().code != Code::conflict || attempt == kMaxUndoAttempts) co_return done.error();
     SKIFF_CO_TRY(now, co_await read_document(s, client::path_of(ref)));
-    const bool same = now["metadata"]["uid"] == seen["metadata"]["uid"] &&
+    const bool same = api::ObjectView(now).uid() == api::ObjectView(seen).uid() &&
                       equal_ignoring_volatile(*step->resource, seen, now);
     if (!same) co_return done.error();
   }

@@ -7,6 +7,8 @@
 #include "restore_volumes.hpp"
 #include "restore_writes.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/api/views/apiextensions.hpp"
+#include "skiff/api/views/rbac.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/confirm.hpp"
 #include "skiff/history/undo.hpp"
@@ -15,6 +17,7 @@
 namespace skiff::history {
 namespace {
 
+using api::ObjectView;
 using api::Value;
 
 std::string compacted_error(std::int64_t revision, std::int64_t compacted) {
@@ -43,10 +46,8 @@ const Change* change_to_undo(const History& h) {
     const bool noise = c->verb == "modified" && !c->previous.is_null() &&
                        equal_ignoring_volatile(*c->resource, c->previous, c->object);
     // A deletion that waits for finalizers is a modification, followed by a controller's deletion.
-    const bool deletes = c->object["metadata"].has("deletionTimestamp") && !c->previous.is_null() &&
-                         !c->previous["metadata"].has("deletionTimestamp");
-    if (deletes) return &*c;
-    if (noise || c->previous["metadata"].has("deletionTimestamp")) continue;
+    if (starts_deletion(*c)) return &*c;
+    if (noise || ObjectView(c->previous).deleting()) continue;
     if (!by_component(*c) || h.changes.back().verb == "deleted") return &*c;
     if (fallback == nullptr) fallback = &*c;
   }
@@ -57,10 +58,11 @@ void emit(const RestoreStep& step, bool dry_run, UndoReport* report) {
   const char* verb = step.type == RestoreStep::Type::create   ? "recreated"
                      : step.type == RestoreStep::Type::update ? "restored"
                                                               : "deleted";
-  const bool with_data =
-      step.type == RestoreStep::Type::create && step.resource->is("", "persistentvolumeclaims") &&
-      (step.document["spec"].has("volumeName") ||
-       step.document["metadata"]["annotations"].has(wellknown::local_path::kRestoreFrom));
+  const api::corev1::PersistentVolumeClaim claim(step.document);
+  const bool with_data = step.type == RestoreStep::Type::create &&
+                         step.resource->is("", "persistentvolumeclaims") &&
+                         (!claim.spec().volume_name().empty() ||
+                          claim.annotations().contains(wellknown::local_path::kRestoreFrom));
   report->text += display_name(*step.resource, step.name) + " " + verb +
                   (with_data ? " with its data" : "") + (dry_run ? " (dry run)\n" : "\n");
   ++report->changes;
@@ -102,7 +104,7 @@ Task<Result<Dated>> deleted_namespace(Session* s, std::int64_t revision) {
   const api::Resource& r = *api::find_resource("", "v1", "namespaces");
   const std::string path = client::path_of(s->ref_of(r, s->ns));
   SKIFF_CO_TRY(const Value now, co_await read_document(s, path));
-  if (now["metadata"].has("deletionTimestamp")) {
+  if (ObjectView(now).deleting()) {
     co_return bad_request("namespace " + s->ns +
                           " is being deleted; retry once the deletion completes");
   }
@@ -147,13 +149,13 @@ Task<std::string> deleted_definitions(Session* s, std::int64_t revision) {
   const Result<Value> was = co_await read_document(s, earlier);
   std::string out;
   if (!was || !now) co_return out;  // read_objects() reports this
-  for (const Value& crd : (*was)["items"].items()) {
-    const Value& name = crd["metadata"]["name"];
-    const auto same = [&](const Value& other) { return other["metadata"]["name"] == name; };
-    if (crd["spec"]["scope"].as_string() != "Namespaced") continue;
-    if (std::ranges::any_of((*now)["items"].items(), same)) continue;
-    out += name.as_string() + " cannot be restored, if there were any: first run skiff undo crd " +
-           name.as_string() + "\n";
+  using api::apiextensionsv1::CustomResourceDefinitionList;
+  for (const auto crd : CustomResourceDefinitionList(*was).items()) {
+    const std::string& name = crd.name();
+    const auto same = [&](ObjectView other) { return other.name() == name; };
+    if (crd.spec().scope() != api::apiextensionsv1::ResourceScope::kNamespaced) continue;
+    if (std::ranges::any_of(CustomResourceDefinitionList(*now).items(), same)) continue;
+    out += name + " cannot be restored, if there were any: first run skiff undo crd " + name + "\n";
   }
   co_return out;
 }
@@ -166,7 +168,7 @@ Task<Result<void>> try_step(Session* s, const RestoreStep* step, std::span<Resto
   const auto creates_role = [step](const RestoreStep& other) {
     return other.type == RestoreStep::Type::create &&
            other.resource->is("rbac.authorization.k8s.io", "roles") &&
-           other.name == step->document["roleRef"]["name"].as_string();
+           other.name == api::rbacv1::RoleBinding(step->document).role_ref().name();
   };
   if (std::ranges::any_of(steps, creates_role)) co_return Result<void>();
   co_return tried;
@@ -368,7 +370,7 @@ Task<Result<void>> undo_one(Session* s, UndoOptions options, Named named, UndoRe
   SKIFF_CO_TRY(const Value now, co_await read_document(s, path));
   SKIFF_CO_TRY(const EarlierState earlier,
                co_await find_earlier_state(s, named, options.to_revision, !now.is_null()));
-  if (now["metadata"].has("deletionTimestamp")) {
+  if (ObjectView(now).deleting()) {
     co_return bad_request(name + " is being deleted; retry once the deletion completes");
   }
   const Value& was = earlier.was.object;
