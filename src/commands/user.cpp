@@ -2,7 +2,8 @@
 #include <algorithm>
 #include <cstdio>
 
-#include "skiff/api/views/rbac.hpp"
+#include "skiff/api/editors/certificates.hpp"
+#include "skiff/api/editors/rbac.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/connection.hpp"
@@ -17,6 +18,8 @@ namespace skiff::commands {
 namespace {
 
 using api::Value;
+using api::certificatesv1::CertificateSigningRequest;
+using api::rbacv1::RoleBinding;
 using client::Ref;
 
 const Ref kRequests{"certificates.k8s.io", "v1", "certificatesigningrequests"};
@@ -53,16 +56,11 @@ Task<Result<ClientPtr>> connect(Env env, UserArguments requested) {
   return cli::connect_remote(env, std::move(requested.cluster));
 }
 
-// The role, as bindings refer to it.
-Task<Result<Value>> find_role(client::HttpClient* client, UserArguments requested) {
-  Value ref = Value::object({{"apiGroup", "rbac.authorization.k8s.io"}});
+// Returns the kind of the requested role: Role or ClusterRole.
+Task<Result<std::string>> find_role_kind(client::HttpClient* client, UserArguments requested) {
   if (!requested.ns.empty()) {
     const auto own = co_await client->get(kRoles.at(requested.ns, requested.role));
-    if (own) {
-      ref.set("kind", "Role");
-      ref.set("name", requested.role);
-      co_return ref;
-    }
+    if (own) co_return std::string("Role");
   }
   const auto found = co_await client->get(kClusterRoles.at("", requested.role));
   if (!found && found.error().code == Code::not_found) {
@@ -71,21 +69,20 @@ Task<Result<Value>> find_role(client::HttpClient* client, UserArguments requeste
                         "; the built-in roles are view, edit, admin and cluster-admin"};
   }
   if (!found) co_return found.error();
-  ref.set("kind", "ClusterRole");
-  ref.set("name", requested.role);
-  co_return ref;
+  co_return std::string("ClusterRole");
 }
 
-Task<Result<void>> bind(client::HttpClient* client, UserArguments requested, Value role) {
+Task<Result<void>> bind(client::HttpClient* client, UserArguments requested,
+                        std::string role_kind) {
+  constexpr const char* kGroup = "rbac.authorization.k8s.io";
   const std::string& user = requested.words[1];
   const bool everywhere = requested.ns.empty();
-  Value subject =
-      Value::object({{"apiGroup", "rbac.authorization.k8s.io"}, {"kind", "User"}, {"name", user}});
-  Value binding = Value::object({{"apiVersion", "rbac.authorization.k8s.io/v1"}});
-  binding.set("kind", everywhere ? "ClusterRoleBinding" : "RoleBinding");
-  binding.set("metadata", Value::object({{"name", prefix_of(user) + requested.role}}));
-  binding.set("subjects", Value::array({std::move(subject)}));
-  binding.set("roleRef", std::move(role));
+  Value binding = api::Document<RoleBinding>().release();
+  const auto edit = api::edit<RoleBinding>(binding);
+  if (everywhere) edit.set_kind("ClusterRoleBinding");
+  edit.metadata().set_name(prefix_of(user) + requested.role);
+  edit.subjects().add().set_api_group(kGroup).set_kind("User").set_name(user);
+  edit.role_ref().set_api_group(kGroup).set_kind(role_kind).set_name(requested.role);
   const Ref at = everywhere ? kClusterBindings : kBindings.in(requested.ns);
   const auto created = co_await client->create(at, std::move(binding));
   if (!created && created.error().code != Code::already_exists) co_return created.error();
@@ -98,33 +95,31 @@ Task<Result<pki::KeyPair>> issue_certificate(Env env, client::HttpClient* client
   const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
   const pki::Subject subject{requested.words[1], requested.groups};
   const std::string csr = pki::make_signing_request(key, subject);
-  Value spec = Value::object({{"request", base64_encode(csr)}});
-  spec.set("signerName", "kubernetes.io/kube-apiserver-client");
-  spec.set("usages", Value::array({"client auth"}));
-  spec.set("expirationSeconds", std::chrono::duration_cast<std::chrono::seconds>(life).count());
-  Value request = Value::object(
-      {{"apiVersion", "certificates.k8s.io/v1"}, {"kind", "CertificateSigningRequest"}});
-  request.set("metadata", Value::object({{"generateName", "skiff-user-"}}));
-  request.set("spec", std::move(spec));
+  Value request = api::Document<CertificateSigningRequest>().release();
+  const auto edit = api::edit<CertificateSigningRequest>(request);
+  edit.metadata().set_generate_name("skiff-user-");
+  const auto spec = edit.spec().set_request(base64_encode(csr));
+  spec.set_signer_name("kubernetes.io/kube-apiserver-client");
+  spec.usages().add(api::certificatesv1::KeyUsage::kClientAuth);
+  spec.set_expiration_seconds(std::chrono::duration_cast<std::chrono::seconds>(life).count());
   SKIFF_CO_TRY(client::ObjectPtr created, co_await client->create(kRequests, std::move(request)));
   const Ref at = kRequests.at("", created->name());
   Value approved = created->root();
-  Value condition = Value::object({{"type", "Approved"}, {"status", "True"}});
-  condition.set("reason", "SkiffUserAdd");
-  condition.set("message", "skiff user add was run by an administrator");
-  approved.member("status").set("conditions", Value::array({std::move(condition)}));
+  const auto conditions = api::edit<CertificateSigningRequest>(approved).status().conditions();
+  conditions.reset();
+  const auto condition = conditions.add().set_type("Approved").set_status("True");
+  condition.set_reason("SkiffUserAdd").set_message("skiff user add was run by an administrator");
   const Ref approval = at.sub("approval");
   SKIFF_CO_CHECK(co_await client->update(approval, std::move(approved)));
   constexpr Duration kTimeout = 30s;
   const TimePoint end = env.clock->now() + kTimeout;
   for (Backoff backoff(20ms, kTimeout);;) {
     SKIFF_CO_TRY(created, co_await client->get(at));
-    for (const Value& c : (*created)["status"]["conditions"].items()) {
-      if (c["type"].as_string() == "Failed") {
-        co_return Error{Code::forbidden, c["message"].as_string()};
-      }
+    const auto status = CertificateSigningRequest(created->root()).status();
+    for (const auto c : status.conditions()) {
+      if (c.type() == "Failed") co_return Error{Code::forbidden, c.message()};
     }
-    const std::string& certificate = (*created)["status"]["certificate"].as_string();
+    const std::string& certificate = status.certificate();
     if (!certificate.empty()) {
       SKIFF_CO_TRY(std::string pem, base64_decode(certificate));
       co_return pki::KeyPair{std::move(pem), key.to_pem()};
@@ -151,10 +146,10 @@ Task<Result<void>> add(Env env, UserArguments requested) {
     co_return Error{Code::bad_request, "names that begin with system: are reserved"};
   }
   SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, requested));
-  SKIFF_CO_TRY(Value role, co_await find_role(client.get(), requested));
+  SKIFF_CO_TRY(const std::string role_kind, co_await find_role_kind(client.get(), requested));
   SKIFF_CO_TRY(const pki::KeyPair pair,
                co_await issue_certificate(env, client.get(), requested, *life));
-  SKIFF_CO_CHECK(co_await bind(client.get(), requested, std::move(role)));
+  SKIFF_CO_CHECK(co_await bind(client.get(), requested, role_kind));
   const std::string server = requested.server.empty() ? client->access().server : requested.server;
   std::string text =
       membership::make_kubeconfig(client->access().tls.ca_pem, requested.words[1], pair, server);
@@ -192,7 +187,7 @@ Task<Result<void>> remove(Env env, UserArguments requested) {
   SKIFF_CO_TRY(auto found, co_await bindings(client.get(), std::move(prefix)));
   // The prefix of "oidc" also matches the bindings of "oidc:bob".
   std::erase_if(found, [&](const auto& entry) {
-    const auto subjects = api::rbacv1::RoleBinding(entry.second->root()).subjects();
+    const auto subjects = RoleBinding(entry.second->root()).subjects();
     return subjects[0].name() != requested.words[1];
   });
   if (found.empty()) {
@@ -216,8 +211,10 @@ Task<Result<void>> list_users(Env env, UserArguments requested) {
   SKIFF_CO_TRY(const auto found, co_await bindings(client.get(), std::move(prefix)));
   Value items = Value::array();
   for (const auto& [kind, binding] : found) {
-    items.push_back(Value::object({{"user", (*binding)["subjects"][std::size_t{0}]["name"]},
-                                   {"role", (*binding)["roleRef"]["name"]},
+    const RoleBinding view(binding->root());
+    const auto subject = view.subjects()[0];
+    items.push_back(Value::object({{"user", subject.is_set() ? Value(subject.name()) : Value()},
+                                   {"role", view.role_ref().name()},
                                    {"namespace", binding->ns()}}));
   }
   if (requested.output.json()) {
