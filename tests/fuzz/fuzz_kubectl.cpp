@@ -10,7 +10,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   const std::string_view text(reinterpret_cast<const char*>(data), size);
   static const api::Value object =
       *api::parse_json(R"({"items":[{"metadata":{"name":"a"}},{"b":[1,2]}],"c":"x"})");
-  if (size < 4096) (void)fill_template(std::string(text), object);
+  if (size < 4096) (void)execute_jsonpath(std::string(text), object);
   if (size < 4096) (void)gotemplate::check(text);
   return 0;
 }

@@ -23,14 +23,14 @@ class Options {
   std::string* add_text(std::string name, std::string value) {
     return &(texts_[std::move(name)] = std::move(value));
   }
-  bool* add_switch(std::string name, bool on = false) { return &(switches_[std::move(name)] = on); }
+  bool* add_switch(std::string name, bool value) { return &(switches_[std::move(name)] = value); }
   std::int64_t* add_number(std::string name, std::int64_t value) {
     return &(numbers_[std::move(name)] = value);
   }
   cli::Repeated* add_list(std::string name) { return &lists_[std::move(name)]; }
 
   const std::string& text(std::string_view name) const;  // "" when the verb has no such flag
-  bool on(std::string_view name) const;
+  bool enabled(std::string_view name) const;
   std::int64_t number(std::string_view name) const;
   const std::vector<std::string>& list(std::string_view name) const;
 
@@ -43,9 +43,8 @@ class Options {
 
 struct Request {
   std::string verb;
-  std::vector<std::string> words;         // positional arguments
+  std::vector<std::string> arguments;     // positional arguments
   std::vector<std::string> after_dashes;  // arguments after "--"
-  bool dashes = false;
   Options options;
   std::string kubeconfig;
   std::string context;
@@ -81,7 +80,7 @@ struct Request {
 };
 
 // A resource or object named on the command line.
-struct Named {
+struct NamedResource {
   const api::Resource* resource = nullptr;
   std::string name;     // "" for all of them
   std::string ns = "";  // of an object from a file; "" for the session's
@@ -95,24 +94,25 @@ class Session {
   client::HttpClient client;
   Request request;
   std::string ns;
-  bool failed = false;  // set by complain()
+  bool failed = false;  // set by report_error()
 
   // Prints an error after which the command continues, and makes its exit code nonzero.
-  void complain(const Error& error);
+  void report_error(const Error& error);
   client::Ref ref_of(const api::Resource& resource, std::string name = "") const;
-  client::Ref ref_of(const Named& named) const;
+  client::Ref ref_of(const NamedResource& named) const;
   // GETs with an Accept header. An HTTP error status is returned as a response.
   Task<Result<http::ClientResponse>> get(std::string path, std::string accept);
 };
 
 // The `kind` of the error's details is the type as it was given.
 inline constexpr ErrorReason kUnknownResourceType{"UnknownResourceType"};
-// "deploy", "deployments.apps", "deployment/web", "po,svc", "all". bad_request worded as kubectl
-// words it.
-Result<std::vector<Named>> parse_names(const std::vector<std::string>& words);
-// The same, asking the server about kinds this program does not know by itself.
-Task<Result<std::vector<Named>>> find_names(Session* session, std::vector<std::string> words);
-// `deployment.apps/web`, as kubectl names what it did.
+// "deploy", "deployments.apps", "deployment/web", "po,svc", "all". Fails with bad_request and
+// kubectl's message.
+Result<std::vector<NamedResource>> parse_names(const std::vector<std::string>& arguments);
+// The same, with API discovery for types that are not built in.
+Task<Result<std::vector<NamedResource>>> find_names(Session* session,
+                                                    std::vector<std::string> arguments);
+// `deployment.apps/web`, as in kubectl's messages.
 std::string display_name(const api::Resource& resource, std::string_view name);
 // Documents of files, directories, or standard input ("-").
 Result<std::vector<api::Value>> read_manifests(const std::vector<std::string>& files,
@@ -120,7 +120,7 @@ Result<std::vector<api::Value>> read_manifests(const std::vector<std::string>& f
 // The documents of -f or -k. Those of kinds that the server lacks are reported and left out.
 Task<Result<std::vector<api::Value>>> find_manifests(Session* session);
 // The objects that -f, -k or the positional arguments name.
-Task<Result<std::vector<Named>>> find_requested(Session* session);
+Task<Result<std::vector<NamedResource>>> find_requested(Session* session);
 const api::Resource* resource_of(const api::Value& object);
 // Returns a reference to `object` in its own namespace, or else in the session's.
 client::Ref ref_for(const Session& session, const api::Resource& resource,
@@ -128,20 +128,21 @@ client::Ref ref_for(const Session& session, const api::Resource& resource,
 
 // Kinds found by discovery (discover_kinds), with static lifetime.
 const std::deque<api::Resource>& discovered_kinds();
-// Asks the server for all kinds it has, once.
+// Runs API discovery, once per process.
 Task<Result<void>> discover_kinds(Session* session);
 
-// An object that a command is to do something with.
+// An object that a command acts on.
 struct Target {
   const api::Resource* resource = nullptr;
   client::Ref ref;
   client::ObjectPtr object;
 };
-// The objects that `words`, files, --all and the selectors name, as they are now.
-Task<Result<std::vector<Target>>> find_targets(Session* session, std::vector<std::string> words);
+// The objects that `arguments`, files, --all and the selectors name, as they are now.
+Task<Result<std::vector<Target>>> find_targets(Session* session,
+                                               std::vector<std::string> arguments);
 // Patches, honoring --dry-run, and prints the result: "pod/x labeled", or the object with -o.
 Task<Result<void>> patch_and_print(Session* session, Target target, api::PatchType type,
-                                   api::Value patch, std::string done);
+                                   api::Value patch, std::string operation);
 // Sends `body` to `ref`, honoring --validate, and prints the server's warnings. Returns the stored
 // object. Unlike the client's own calls, this can ask the server to reject unknown fields.
 Task<Result<api::Value>> write_object(Session* session, http::Method method, client::Ref ref,
@@ -150,21 +151,22 @@ Task<Result<api::Value>> write_object(Session* session, http::Method method, cli
 // Adds the last-applied-configuration annotation, which the next apply compares with.
 api::Value with_last_applied(const Session& session, api::Value object);
 // Creates, honoring --dry-run, and prints the result.
-Task<Result<void>> create_and_print(Session* session, api::Value object, std::string done);
+Task<Result<void>> create_and_print(Session* session, api::Value object, std::string operation);
 // The result of applying one document: created, configured or unchanged.
 struct Applied {
-  std::string what;
+  std::string operation;
   api::Value object;
 };
 Task<Result<Applied>> apply_one(Session* session, api::Value object);
-void report(Session& session, const api::Resource& resource, const api::Value& object,
-            const std::string& done);
+// Prints "pod/x OPERATION", or the object with -o.
+void print_result(Session& session, const api::Resource& resource, const api::Value& object,
+                  const std::string& operation);
 client::WriteOptions write_options(const Session& session);
 // "30s", "5m", "1h30m".
 Result<Duration> parse_duration(std::string_view text);
 
 using Verb = Task<Result<int>> (*)(Session*);
-// Connects as `request` says and runs `verb`; the exit code, with errors printed.
+// Runs `verb` against the cluster that `request` selects. Prints errors and returns the exit code.
 int run_verb(Request request, const std::function<Task<Result<int>>(Session*)>& verb);
 
 using EntryPoint = int (*)(std::vector<std::string> args, ClusterResolver resolver);

@@ -8,7 +8,7 @@ namespace skiff::history {
 
 using kubectl::ClusterResolver;
 using kubectl::display_name;
-using kubectl::Named;
+using kubectl::NamedResource;
 using kubectl::Request;
 using kubectl::Session;
 
@@ -32,8 +32,8 @@ struct UndoOptions {
 Task<Result<int>> run_history(Session* session, HistoryOptions options);
 Task<Result<int>> run_undo(Session* session, UndoOptions options);
 
-// The one object that TYPE NAME or TYPE/NAME in `words` names; with `kind_alone` also TYPE.
-Result<Named> parse_one(const std::vector<std::string>& words, bool kind_alone);
+// The one object that TYPE NAME or TYPE/NAME in `arguments` names; with `kind_alone` also TYPE.
+Result<NamedResource> parse_one(const std::vector<std::string>& arguments, bool kind_alone);
 
 // One change as /skiff/v1/history reports it.
 struct Change {
@@ -55,6 +55,6 @@ struct History {
   std::int64_t compacted = 0;  // oldest revision that can be read
 };
 // `named.resource` null: everything in the session's namespace.
-Task<Result<History>> fetch_history(Session* session, Named named, std::int64_t limit);
+Task<Result<History>> fetch_history(Session* session, NamedResource named, std::int64_t limit);
 
 }  // namespace skiff::history

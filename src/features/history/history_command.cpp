@@ -48,13 +48,13 @@ std::optional<int> parse_command_line(cli::Flags& flags, const std::vector<std::
                                       const char* usage, Request& request) {
   bool help = false;
   flags.add("help", &help, "", "show this help", 'h');
-  auto words = flags.parse(args);
-  if (!words) {
-    std::fprintf(stderr, "error: %s\n", words.error().message.c_str());
+  auto arguments = flags.parse(args);
+  if (!arguments) {
+    std::fprintf(stderr, "error: %s\n", arguments.error().message.c_str());
     return 1;
   }
-  request.words = std::move(*words);
-  if (!help && (!request.words.empty() || !request.ns.empty())) return std::nullopt;
+  request.arguments = std::move(*arguments);
+  if (!help && (!request.arguments.empty() || !request.ns.empty())) return std::nullopt;
   std::fputs((usage + flags.help()).c_str(), help ? stdout : stderr);
   return help ? 0 : 1;
 }
@@ -104,7 +104,7 @@ void print_diffs(const History& h, const Request& r, const HistoryOptions& optio
   std::vector<std::string> blocks;
   // For a whole namespace, changes by controllers would outnumber changes by users.
   const bool people_only =
-      !options.show_all && r.words.empty() && !std::ranges::all_of(h.changes, by_component);
+      !options.show_all && r.arguments.empty() && !std::ranges::all_of(h.changes, by_component);
   for (auto c = h.changes.rbegin(); c != h.changes.rend(); ++c) {
     if (options.limit > 0 && printed == options.limit) break;
     const bool deletes = c->verb == "modified" && starts_deletion(*c);
@@ -147,7 +147,7 @@ void print_documents(const History& h, const HistoryOptions& options) {
               options.output == "json" ? "\n" : "");
 }
 
-Error nothing_found(const Session& s, const Named& named, std::int64_t compacted) {
+Error nothing_found(const Session& s, const NamedResource& named, std::int64_t compacted) {
   const std::string kept = "revision " + std::to_string(compacted) + " onward";
   if (named.resource == nullptr) {
     return {Code::not_found, "nothing changed in namespace " + s.ns + " from " + kept};
@@ -214,14 +214,14 @@ int undo_main(std::vector<std::string> args, ClusterResolver resolver) {
   return kubectl::run_verb(std::move(request), [&](Session* s) { return run_undo(s, options); });
 }
 
-Result<Named> parse_one(const std::vector<std::string>& words, bool kind_alone) {
-  SKIFF_TRY(const std::vector<Named> names, kubectl::parse_names(words));
+Result<NamedResource> parse_one(const std::vector<std::string>& arguments, bool kind_alone) {
+  SKIFF_TRY(const std::vector<NamedResource> names, kubectl::parse_names(arguments));
   const bool one = names.size() == 1 && (kind_alone || !names[0].name.empty());
   if (!one) return Error{Code::bad_request, "specify one object: TYPE NAME or TYPE/NAME"};
   return names[0];
 }
 
-Task<Result<History>> fetch_history(Session* s, Named named, std::int64_t limit) {
+Task<Result<History>> fetch_history(Session* s, NamedResource named, std::int64_t limit) {
   http::Query query;
   if (named.resource != nullptr) {
     query.add("group", std::string(named.resource->group));
@@ -284,18 +284,18 @@ Task<Result<int>> run_history(Session* s, HistoryOptions options) {
                     "unknown output \"" + options.output + "\": diff, yaml or json"};
   }
   if (options.limit < 0) co_return Error{Code::bad_request, "--limit: expected 0 or more"};
-  Named named;
-  if (!r.words.empty()) {
-    SKIFF_CO_CHECK(co_await find_names(s, r.words));  // discovers custom resources
-    SKIFF_CO_TRY(named, parse_one(r.words, true));
+  NamedResource named;
+  if (!r.arguments.empty()) {
+    SKIFF_CO_CHECK(co_await find_names(s, r.arguments));  // discovers custom resources
+    SKIFF_CO_TRY(named, parse_one(r.arguments, true));
   }
   // Changes are filtered on the client, so request more than the limit.
   const std::int64_t requested =
-      documents ? options.limit : options.limit * (r.words.empty() ? 100 : 10);
+      documents ? options.limit : options.limit * (r.arguments.empty() ? 100 : 10);
   SKIFF_CO_TRY(History h, co_await fetch_history(s, named, requested));
-  if (r.words.empty()) {
+  if (r.arguments.empty()) {
     // The Namespace object is cluster-scoped, so the user may lack permission for its history.
-    const Named itself{api::find_resource("", "v1", "namespaces"), s->ns};
+    const NamedResource itself{api::find_resource("", "v1", "namespaces"), s->ns};
     const Result<History> own = co_await fetch_history(s, itself, requested);
     for (const Change& c : own ? own->changes : std::vector<Change>()) {
       if (c.verb != "kept") h.changes.push_back(c);

@@ -33,7 +33,7 @@ Task<Result<std::string>> add_owner(Session* s, const Dated* was, OwnerReference
   const api::Resource* kind = kubectl::resource_of(old.json());
   api::Value owner;
   if (kind != nullptr) {
-    const Named named{kind, old.name(), api::object_meta(was->object).namespace_()};
+    const NamedResource named{kind, old.name(), api::object_meta(was->object).namespace_()};
     std::string path = client::path_of(s->ref_of(named));
     SKIFF_CO_TRY(owner, co_await read_document(s, std::move(path)));
   }
@@ -74,7 +74,7 @@ Task<Result<Dependents>> find_dependents(Session* s, std::string owner_uid, Undo
   std::vector<Dated> dependents = dependents_of(owner_uid, was.objects);
   for (Dated& d : dependents) {
     const auto meta = api::object_meta(d.object);
-    const Named named{d.resource, meta.name(), meta.namespace_()};
+    const NamedResource named{d.resource, meta.name(), meta.namespace_()};
     std::string path = client::path_of(s->ref_of(named));
     SKIFF_CO_TRY(api::Value now, co_await read_document(s, std::move(path)));
     if (api::ObjectView(now).deleting() && !is_derived(d)) {
@@ -95,7 +95,7 @@ Task<Result<std::string>> restore_owners(Session* s, const Dated* was) {
   const auto meta = api::object_meta(was->object);
   if (meta.owner_references().empty()) co_return std::string();
   SKIFF_CO_CHECK(co_await discover_kinds(s));
-  const Named named{was->resource, meta.name(), meta.namespace_()};
+  const NamedResource named{was->resource, meta.name(), meta.namespace_()};
   const client::Ref ref = s->ref_of(named);
   const std::string path = client::path_of(ref);
   client::WriteOptions options;

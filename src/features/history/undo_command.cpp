@@ -133,7 +133,7 @@ Task<Result<void>> recreate_namespace(Session* s, UndoOptions options, const Dat
 // Returns the last revision before the deletion of the session's namespace began, or 0 if the
 // namespace exists or its deletion is not in the history.
 Task<Result<std::int64_t>> revision_before_deletion(Session* s) {
-  const Named named{api::find_resource("", "v1", "namespaces"), s->ns};
+  const NamedResource named{api::find_resource("", "v1", "namespaces"), s->ns};
   SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, 0));
   if (h.changes.empty() || h.changes.back().verb != "deleted") co_return 0;
   const Change* deletion = change_to_undo(h);
@@ -275,7 +275,7 @@ Task<void> report_all_owners(Session* s, UndoOptions options, const std::vector<
 }
 
 // Explains why undo does not revert the creation of an object at `revision`.
-Error creation_error(const Named& named, History h, std::int64_t revision) {
+Error creation_error(const NamedResource& named, History h, std::int64_t revision) {
   const api::Resource& r = *named.resource;
   const std::string name = display_name(r, named.name);
   while (!h.changes.empty() && h.changes.back().verb != "deleted") h.changes.pop_back();
@@ -297,7 +297,7 @@ struct EarlierState {
   std::int64_t revision = 0;
 };
 
-Task<Result<EarlierState>> find_earlier_state(Session* s, Named named, std::int64_t to,
+Task<Result<EarlierState>> find_earlier_state(Session* s, NamedResource named, std::int64_t to,
                                               bool exists) {
   const api::Resource& r = *named.resource;
   const std::string name = display_name(r, named.name);
@@ -363,7 +363,8 @@ Task<Result<void>> undo_deletion(Session* s, UndoOptions options, RestoreStep ow
   co_return Result<void>();
 }
 
-Task<Result<void>> undo_one(Session* s, UndoOptions options, Named named, UndoReport* report) {
+Task<Result<void>> undo_one(Session* s, UndoOptions options, NamedResource named,
+                            UndoReport* report) {
   const api::Resource& r = *named.resource;
   const std::string name = display_name(r, named.name);
   const std::string path = client::path_of(s->ref_of(r, named.name));
@@ -453,11 +454,11 @@ Task<Result<UndoReport>> undo_requested(Session* s, UndoOptions options) {
                     "--to-revision: expected a revision number from skiff history"};
   }
   UndoReport report;
-  if (s->request.words.empty()) {
+  if (s->request.arguments.empty()) {
     SKIFF_CO_CHECK(co_await undo_namespace(s, options, &report));
   } else {
-    SKIFF_CO_CHECK(co_await find_names(s, s->request.words));  // discovers custom resources
-    SKIFF_CO_TRY(const Named named, parse_one(s->request.words, false));
+    SKIFF_CO_CHECK(co_await find_names(s, s->request.arguments));  // discovers custom resources
+    SKIFF_CO_TRY(const NamedResource named, parse_one(s->request.arguments, false));
     std::int64_t deleted = 0;
     if (named.resource->is("", "namespaces")) {
       s->ns = named.name;
@@ -491,7 +492,7 @@ Task<Result<UndoReport>> undo(Env env, client::ClusterAccess access, UndoRequest
   options.dry_run = query.dry_run;
   options.partial = true;
   options.assume_yes = true;  // the caller has shown a dry run
-  if (!query.resource.empty()) request.words = {query.resource, query.name};
+  if (!query.resource.empty()) request.arguments = {query.resource, query.name};
   Session session(env, std::move(access), std::move(request));
   co_return co_await undo_requested(&session, options);
 }

@@ -43,22 +43,22 @@ Task<Result<std::unique_ptr<ChannelClient>>> ChannelClient::open(Session* s, std
   co_return std::unique_ptr<ChannelClient>(new ChannelClient(std::move(state)));
 }
 
-Task<Result<std::optional<ChannelClient::Piece>>> ChannelClient::next() {
+Task<Result<std::optional<ChannelClient::Chunk>>> ChannelClient::next() {
   for (;;) {
     const auto read = co_await state_->socket->read_some(state_->buffer);
-    if (!read && read.error().code == Code::canceled) co_return std::optional<Piece>();
+    if (!read && read.error().code == Code::canceled) co_return std::optional<Chunk>();
     if (!read) co_return read.error();
     std::string_view bytes(state_->buffer.data(), read->size);
     if (state_->channel < 0 && !bytes.empty()) {
       state_->channel = static_cast<unsigned char>(bytes.front());
       bytes.remove_prefix(1);
     }
-    Piece piece;
-    piece.channel = state_->channel;
-    piece.bytes = bytes;
+    Chunk chunk;
+    chunk.channel = state_->channel;
+    chunk.bytes = bytes;
     if (read->last) state_->channel = -1;
     if (bytes.empty()) continue;
-    co_return std::optional(std::move(piece));
+    co_return std::optional(std::move(chunk));
   }
 }
 
@@ -74,7 +74,7 @@ Task<Result<void>> ChannelClient::write(int channel, std::string bytes) {
   co_return co_await send(std::move(bytes));
 }
 
-Task<Result<void>> ChannelClient::finish(int channel) {
+Task<Result<void>> ChannelClient::half_close(int channel) {
   std::string message = {static_cast<char>(255), static_cast<char>(channel)};
   co_return co_await send(std::move(message));
 }

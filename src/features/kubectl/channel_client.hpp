@@ -17,16 +17,16 @@ class ChannelClient {
                                                            std::string protocol);
   ~ChannelClient();
 
-  struct Piece {
+  struct Chunk {
     int channel = 0;
     std::string bytes;
   };
   // Returns the next data, or nullopt after the server's close frame. Only one task may read.
-  Task<Result<std::optional<Piece>>> next();
+  Task<Result<std::optional<Chunk>>> next();
   // May be called by any number of tasks.
   Task<Result<void>> write(int channel, std::string bytes);
   // Half-closes `channel` (protocol v5).
-  Task<Result<void>> finish(int channel);
+  Task<Result<void>> half_close(int channel);
   void close();
 
  private:

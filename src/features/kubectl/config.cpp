@@ -43,7 +43,7 @@ bool minify(Value& config, std::string name) {
 
 int print_contexts(const Value& config, const Request& r) {
   const std::string& current = config["current-context"].as_string();
-  const std::vector<std::string> names(r.words.begin() + 1, r.words.end());
+  const std::vector<std::string> names(r.arguments.begin() + 1, r.arguments.end());
   for (const std::string& name : names) {
     if (find_named(config["contexts"], name) == nullptr)
       return fail("context " + name + " not found");
@@ -59,15 +59,15 @@ int print_contexts(const Value& config, const Request& r) {
       rows.push_back({name});
       continue;
     }
-    const Value& body = c["context"];
-    rows.push_back({name == current ? "*" : "", name, body["cluster"].as_string(),
-                    body["user"].as_string(), body["namespace"].as_string()});
+    const Value& fields = c["context"];
+    rows.push_back({name == current ? "*" : "", name, fields["cluster"].as_string(),
+                    fields["user"].as_string(), fields["namespace"].as_string()});
   }
   std::sort(rows.begin() + (rows.empty() || r.output == "name" || r.no_headers ? 0 : 1), rows.end(),
             [&](const Row& a, const Row& b) {
               return a[a.size() > 1 ? 1 : 0] < b[b.size() > 1 ? 1 : 0];
             });
-  std::fputs(columns(rows).c_str(), stdout);
+  std::fputs(format_table(rows).c_str(), stdout);
   return 0;
 }
 
@@ -75,15 +75,15 @@ int print_contexts(const Value& config, const Request& r) {
 Value redacted(Value config) {
   for (Value& user : config.member("users").mutable_items()) {
     for (const char* key : {"client-key-data", "client-certificate-data", "token", "password"}) {
-      Value& body = user.member("user");
-      if (!body.has(key)) continue;
-      body.set(key, std::string(key).ends_with("data") ? "DATA+OMITTED" : "REDACTED");
+      Value& fields = user.member("user");
+      if (!fields.has(key)) continue;
+      fields.set(key, std::string(key).ends_with("data") ? "DATA+OMITTED" : "REDACTED");
     }
   }
   for (Value& cluster : config.member("clusters").mutable_items()) {
-    Value& body = cluster.member("cluster");
-    if (body.has("certificate-authority-data")) {
-      body.set("certificate-authority-data", "DATA+OMITTED");
+    Value& fields = cluster.member("cluster");
+    if (fields.has("certificate-authority-data")) {
+      fields.set("certificate-authority-data", "DATA+OMITTED");
     }
   }
   return config;
@@ -92,21 +92,21 @@ Value redacted(Value config) {
 // set-context NAME|--current --namespace=NS
 int set_context(const std::string& path, const Value& config, const Request& r,
                 bool namespace_given) {
-  if (r.options.on("current") == (r.words.size() == 2))
+  if (r.options.enabled("current") == (r.arguments.size() == 2))
     return fail("specify either a context name or --current");
   const std::string name =
-      r.options.on("current") ? config["current-context"].as_string() : r.words[1];
+      r.options.enabled("current") ? config["current-context"].as_string() : r.arguments[1];
   if (find_named(config["contexts"], name) == nullptr) {
     return fail("no context exists with the name: \"" + name + "\"");
   }
-  const auto done = cli::change_kubeconfig(path, [&](Value& c) {
+  const auto result = cli::change_kubeconfig(path, [&](Value& c) {
     if (!namespace_given) return false;
-    for (Value& one : c.member("contexts").mutable_items()) {
-      if (one["name"].as_string() == name) one.member("context").set("namespace", r.ns);
+    for (Value& entry : c.member("contexts").mutable_items()) {
+      if (entry["name"].as_string() == name) entry.member("context").set("namespace", r.ns);
     }
     return true;
   });
-  if (!done) return fail(done.error().message);
+  if (!result) return fail(result.error().message);
   std::printf("Context \"%s\" modified.\n", name.c_str());
   return 0;
 }
@@ -122,39 +122,39 @@ int config_main(const Request& request, bool namespace_given) {
   if (!text) return fail(text.error().message);
   auto config = api::parse_yaml(*text);
   if (!config) return fail(config.error().message);
-  const std::string what = request.words.empty() ? "" : request.words[0];
-  if (what == "get-contexts") return print_contexts(*config, request);
-  if (what == "current-context") {
+  const std::string subcommand = request.arguments.empty() ? "" : request.arguments[0];
+  if (subcommand == "get-contexts") return print_contexts(*config, request);
+  if (subcommand == "current-context") {
     const std::string& current = (*config)["current-context"].as_string();
     if (current.empty()) return fail("current-context is not set");
     std::printf("%s\n", current.c_str());
     return 0;
   }
-  if (what == "view") {
-    const bool raw = request.options.on("raw");
-    if (request.options.on("minify") && !minify(*config, request.context)) {
+  if (subcommand == "view") {
+    const bool raw = request.options.enabled("raw");
+    if (request.options.enabled("minify") && !minify(*config, request.context)) {
       return fail("the context to minify does not exist");
     }
-    const auto shown =
+    const auto output =
         render(request.output.empty() ? "yaml" : request.output, raw ? *config : redacted(*config));
-    if (!shown) return fail(shown.error().message);
-    std::fputs(shown->c_str(), stdout);
+    if (!output) return fail(output.error().message);
+    std::fputs(output->c_str(), stdout);
     return 0;
   }
-  if ((what == "use-context" || what == "use") && request.words.size() == 2) {
-    const std::string& name = request.words[1];
+  if ((subcommand == "use-context" || subcommand == "use") && request.arguments.size() == 2) {
+    const std::string& name = request.arguments[1];
     if (find_named((*config)["contexts"], name) == nullptr) {
       return fail("no context exists with the name: \"" + name + "\"");
     }
-    const auto done = cli::change_kubeconfig(path, [&](Value& c) {
+    const auto result = cli::change_kubeconfig(path, [&](Value& c) {
       c.set("current-context", name);
       return true;
     });
-    if (!done) return fail(done.error().message);
+    if (!result) return fail(result.error().message);
     std::printf("Switched to context \"%s\".\n", name.c_str());
     return 0;
   }
-  if (what == "set-context") return set_context(path, *config, request, namespace_given);
+  if (subcommand == "set-context") return set_context(path, *config, request, namespace_given);
   return fail("expected config get-contexts, current-context, use-context, set-context or view");
 }
 

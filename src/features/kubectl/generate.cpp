@@ -38,7 +38,7 @@ std::vector<std::string> flag_values(const std::vector<std::string>& values) {
   std::vector<std::string> out;
   for (const std::string& value : values) {
     std::stringstream in(value);
-    for (std::string word; std::getline(in, word, ',');) out.push_back(word);
+    for (std::string item; std::getline(in, item, ',');) out.push_back(item);
   }
   return out;
 }
@@ -102,17 +102,17 @@ Result<Value> config_map(const std::string& name, const Request& r) {
   return object.json();
 }
 
-Result<Value> secret(const std::string& sort, const std::string& name, const Request& r) {
+Result<Value> secret(const std::string& subtype, const std::string& name, const Request& r) {
   const Options& o = r.options;
   auto object = new_object<corev1::Secret>(name);
   const auto edit = object.edit();
-  if (sort == "generic") {
+  if (subtype == "generic") {
     SKIFF_TRY(const auto data, read_data(o));
     for (const auto& [key, value] : data) edit.data().set(key, base64_encode(value));
     edit.set_type(omit_empty(o.text("type")));
     return object.json();
   }
-  if (sort == "tls") {
+  if (subtype == "tls") {
     SKIFF_TRY(const std::string cert, read_file(o.text("cert")));
     SKIFF_TRY(const std::string key, read_file(o.text("key")));
     edit.data().set("tls.crt", base64_encode(cert));
@@ -120,7 +120,7 @@ Result<Value> secret(const std::string& sort, const std::string& name, const Req
     edit.set_type("kubernetes.io/tls");
     return object.json();
   }
-  if (sort != "docker-registry")
+  if (subtype != "docker-registry")
     return bad_request("expected create secret generic|tls|docker-registry NAME");
   const std::string server = o.text("docker-server");
   const std::string user = o.text("docker-username");
@@ -197,14 +197,14 @@ Result<Value> cron_job(const std::string& name, const Request& r) {
 }
 
 // --tcp=80:8080,443
-Result<Value> service(const std::string& sort, const std::string& name, const Request& r) {
+Result<Value> service(const std::string& subtype, const std::string& name, const Request& r) {
   constexpr std::pair<const char*, const char*> kTypes[] = {{"clusterip", "ClusterIP"},
                                                             {"nodeport", "NodePort"},
                                                             {"loadbalancer", "LoadBalancer"},
                                                             {"externalname", "ExternalName"}};
   std::string type;
-  for (const auto& [word, meaning] : kTypes) {
-    if (sort == word) type = meaning;
+  for (const auto& [subtype_name, service_type] : kTypes) {
+    if (subtype == subtype_name) type = service_type;
   }
   if (type.empty())
     return bad_request("expected create service clusterip|nodeport|loadbalancer|externalname NAME");
@@ -259,7 +259,7 @@ Result<Value> role(const char* kind, const std::string& name, const Request& r) 
   return object.json();
 }
 
-Result<Value> binding(const char* kind, const std::string& name, const Request& r) {
+Result<Value> role_binding(const char* kind, const std::string& name, const Request& r) {
   constexpr const char* kGroup = "rbac.authorization.k8s.io";
   const bool cluster_role = !r.options.text("clusterrole").empty();
   const std::string& role_name = r.options.text(cluster_role ? "clusterrole" : "role");
@@ -293,7 +293,7 @@ Result<Value> quota(const std::string& name, const Request& r) {
   return object.json();
 }
 
-Result<Value> budget(const std::string& name, const Request& r) {
+Result<Value> disruption_budget(const std::string& name, const Request& r) {
   auto object = new_object<api::policyv1::PodDisruptionBudget>(name);
   const auto spec = object.edit().spec();
   if (const std::string& text = r.options.text("max-unavailable"); !text.empty()) {
@@ -316,7 +316,7 @@ Result<Value> priority_class(const std::string& name, const Request& r) {
   auto object = new_object<api::schedulingv1::PriorityClass>(name);
   object.edit()
       .set_value(r.options.number("value"))
-      .set_global_default(omit_empty(r.options.on("global-default")))
+      .set_global_default(omit_empty(r.options.enabled("global-default")))
       .set_description(omit_empty(r.options.text("description")))
       .set_preemption_policy(policy.text.empty() ? Policy::kPreemptLowerPriority : policy);
   return object.json();
@@ -364,7 +364,7 @@ Result<Value> ingress(const std::string& name, const Request& r) {
   return object.json();
 }
 
-Result<Value> named(const std::string& type, const std::string& name, const Request& r) {
+Result<Value> generate_named(const std::string& type, const std::string& name, const Request& r) {
   if (type == "namespace" || type == "ns") {
     auto object = new_object<corev1::Namespace>(name);
     object.edit().spec();
@@ -380,10 +380,10 @@ Result<Value> named(const std::string& type, const std::string& name, const Requ
   if (type == "cronjob" || type == "cj") return cron_job(name, r);
   if (type == "role") return role("Role", name, r);
   if (type == "clusterrole") return role("ClusterRole", name, r);
-  if (type == "rolebinding") return binding("RoleBinding", name, r);
-  if (type == "clusterrolebinding") return binding("ClusterRoleBinding", name, r);
+  if (type == "rolebinding") return role_binding("RoleBinding", name, r);
+  if (type == "clusterrolebinding") return role_binding("ClusterRoleBinding", name, r);
   if (type == "quota" || type == "resourcequota") return quota(name, r);
-  if (type == "poddisruptionbudget" || type == "pdb") return budget(name, r);
+  if (type == "poddisruptionbudget" || type == "pdb") return disruption_budget(name, r);
   if (type == "priorityclass" || type == "pc") return priority_class(name, r);
   return bad_request("creating a " + type +
                      " from flags is not supported; use kubectl create -f, or the full kubectl");
@@ -423,18 +423,19 @@ Result<Value> parse_labels(const std::string& text) {
   return out;
 }
 
-Result<Value> generate(const std::vector<std::string>& words, const Request& r) {
-  if (words.empty()) return bad_request("must specify one of -f and -k");
-  const std::string& type = words[0];
-  const bool two = type == "secret" || type == "service" || type == "svc";
-  const std::size_t wanted = two ? 3 : 2;
-  if (words.size() != wanted) {
-    return bad_request("exactly one NAME is required, got " +
-                       std::to_string(words.size() + 1 < wanted ? 0 : words.size() + 1 - wanted));
+Result<Value> generate(const std::vector<std::string>& arguments, const Request& r) {
+  if (arguments.empty()) return bad_request("must specify one of -f and -k");
+  const std::string& type = arguments[0];
+  const bool has_subtype = type == "secret" || type == "service" || type == "svc";
+  const std::size_t expected = has_subtype ? 3 : 2;
+  if (arguments.size() != expected) {
+    return bad_request(
+        "exactly one NAME is required, got " +
+        std::to_string(arguments.size() + 1 < expected ? 0 : arguments.size() + 1 - expected));
   }
-  if (type == "secret") return secret(words[1], words[2], r);
-  if (two) return service(words[1], words[2], r);
-  return named(type, words[1], r);
+  if (type == "secret") return secret(arguments[1], arguments[2], r);
+  if (has_subtype) return service(arguments[1], arguments[2], r);
+  return generate_named(type, arguments[1], r);
 }
 
 }  // namespace skiff::kubectl

@@ -9,9 +9,9 @@
 
 namespace skiff::kubectl {
 
-// `words` are the arguments of `create`: a type and usually a name. Includes the empty fields that
-// upstream prints. Reads files named by flags. Fails with bad_request in kubectl's wording.
-Result<api::Value> generate(const std::vector<std::string>& words, const Request& request);
+// `arguments` are the arguments of `create`: a type and usually a name. Includes the empty fields
+// that upstream prints. Reads files named by flags. Fails with bad_request in kubectl's wording.
+Result<api::Value> generate(const std::vector<std::string>& arguments, const Request& request);
 
 // A container name for an image: "registry/web.site:1" is "web-site".
 std::string container_name(const std::string& image);

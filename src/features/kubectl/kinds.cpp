@@ -10,28 +10,28 @@ namespace {
 using api::Resource;
 using api::Value;
 
-// Keeps the texts that resources refer to.
-struct Words {
+// Owns the strings that the discovered resources point to.
+struct StringPool {
   std::deque<std::string> texts;
   std::deque<std::vector<std::string_view>> lists;
 
-  std::string_view keep(const Value& text) { return texts.emplace_back(text.as_string()); }
-  std::span<const std::string_view> keep_list(const Value& list) {
+  std::string_view intern(const Value& text) { return texts.emplace_back(text.as_string()); }
+  std::span<const std::string_view> intern_list(const Value& list) {
     auto& out = lists.emplace_back();
-    for (const Value& word : list.items()) out.push_back(keep(word));
+    for (const Value& item : list.items()) out.push_back(intern(item));
     return out;
   }
 };
 
 struct DiscoveryCache {
-  Words words;
+  StringPool strings;
   std::deque<Resource> kinds;
   bool fetched = false;
 };
 
-DiscoveryCache& learned() {
-  static DiscoveryCache all;
-  return all;
+DiscoveryCache& discovery_cache() {
+  static DiscoveryCache cache;
+  return cache;
 }
 
 std::uint16_t verbs_of(const Value& list) {
@@ -41,38 +41,38 @@ std::uint16_t verbs_of(const Value& list) {
       {"update", api::kUpdate}, {"patch", api::kPatch},
       {"delete", api::kDelete}, {"deletecollection", api::kDeleteCollection}};
   std::uint16_t verbs = 0;
-  for (const Value& word : list.items()) {
+  for (const Value& item : list.items()) {
     for (const auto& [name, verb] : kVerbs) {
-      if (word.as_string() == name) verbs |= verb;
+      if (item.as_string() == name) verbs |= verb;
     }
   }
   return verbs;
 }
 
-void learn(const Value& group, const Value& version, const Value& found) {
-  DiscoveryCache& all = learned();
+void add_discovered_kind(const Value& group, const Value& version, const Value& resource) {
+  DiscoveryCache& cache = discovery_cache();
   Resource r;
-  r.group = all.words.keep(group["metadata"]["name"]);
-  r.version = all.words.keep(version["version"]);
-  r.plural = all.words.keep(found["resource"]);
+  r.group = cache.strings.intern(group["metadata"]["name"]);
+  r.version = cache.strings.intern(version["version"]);
+  r.plural = cache.strings.intern(resource["resource"]);
   if (api::find_resource(r.group, r.version, r.plural) != nullptr) return;
-  r.singular = all.words.keep(found["singularResource"]);
-  r.kind = all.words.keep(found["responseKind"]["kind"]);
-  r.namespaced = found["scope"].as_string() == "Namespaced";
-  r.short_names = all.words.keep_list(found["shortNames"]);
-  r.categories = all.words.keep_list(found["categories"]);
-  r.verbs = verbs_of(found["verbs"]);
+  r.singular = cache.strings.intern(resource["singularResource"]);
+  r.kind = cache.strings.intern(resource["responseKind"]["kind"]);
+  r.namespaced = resource["scope"].as_string() == "Namespaced";
+  r.short_names = cache.strings.intern_list(resource["shortNames"]);
+  r.categories = cache.strings.intern_list(resource["categories"]);
+  r.verbs = verbs_of(resource["verbs"]);
   r.storage_group = r.group;
   r.storage_version = r.version;
-  all.kinds.push_back(r);
+  cache.kinds.push_back(r);
 }
 
-std::vector<std::string> known_words() {
+std::vector<std::string> known_type_names() {
   std::vector<std::string> out;
   const auto add = [&](const Resource& r) {
     out.emplace_back(r.plural);
     out.emplace_back(r.singular);
-    for (const std::string_view word : r.short_names) out.emplace_back(word);
+    for (const std::string_view name : r.short_names) out.emplace_back(name);
   };
   for (const Resource& r : api::resources()) add(r);
   for (const Resource& r : discovered_kinds()) add(r);
@@ -80,44 +80,46 @@ std::vector<std::string> known_words() {
 }
 
 // Suggests a similar name for an unknown resource type.
-Error guess(Error error) {
+Error with_suggestion(Error error) {
   if (error.reason != kUnknownResourceType) return error;
-  const std::string meant = cli::nearest(error.details->kind, known_words());
-  if (!meant.empty()) error.message += "\n\nDid you mean this?\n\t" + meant;
+  const std::string suggestion = cli::nearest(error.details->kind, known_type_names());
+  if (!suggestion.empty()) error.message += "\n\nDid you mean this?\n\t" + suggestion;
   return error;
 }
 
 }  // namespace
 
-const std::deque<Resource>& discovered_kinds() { return learned().kinds; }
+const std::deque<Resource>& discovered_kinds() { return discovery_cache().kinds; }
 
 Task<Result<void>> discover_kinds(Session* s) {
-  if (learned().fetched) co_return Result<void>();
-  learned().fetched = true;
+  if (discovery_cache().fetched) co_return Result<void>();
+  discovery_cache().fetched = true;
   const std::string accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
   SKIFF_CO_TRY(const auto response, co_await s->get("/apis", accept));
   if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
   SKIFF_CO_TRY(const Value groups, api::parse_json(response.body, {1U << 28U, 1000}));
   for (const Value& group : groups["items"].items()) {
     for (const Value& version : group["versions"].items()) {
-      for (const Value& found : version["resources"].items()) learn(group, version, found);
+      for (const Value& resource : version["resources"].items())
+        add_discovered_kind(group, version, resource);
     }
   }
   co_return Result<void>();
 }
 
-Task<Result<std::vector<Named>>> find_names(Session* s, std::vector<std::string> words) {
-  auto names = parse_names(words);
+Task<Result<std::vector<NamedResource>>> find_names(Session* s,
+                                                    std::vector<std::string> arguments) {
+  auto names = parse_names(arguments);
   const bool unknown = !names && names.error().reason == kUnknownResourceType;
   if (!unknown) co_return names;
   SKIFF_CO_CHECK(co_await discover_kinds(s));
-  names = parse_names(words);
-  if (!names) co_return guess(names.error());
+  names = parse_names(arguments);
+  if (!names) co_return with_suggestion(names.error());
   co_return names;
 }
 
-Task<Result<std::vector<Named>>> find_name(Session* s, std::string word) {
-  return find_names(s, std::vector<std::string>(1, word));
+Task<Result<std::vector<NamedResource>>> find_name(Session* s, std::string argument) {
+  return find_names(s, std::vector<std::string>(1, argument));
 }
 
 Task<Result<std::vector<Value>>> find_manifests(Session* s) {
@@ -137,12 +139,12 @@ Task<Result<std::vector<Value>>> find_manifests(Session* s) {
     const std::string& ns = object.ns();
     if (resource == nullptr) {
       // The others may include its CRD, so that a second attempt succeeds.
-      s->complain(bad_request(fmt::format(
+      s->report_error(bad_request(fmt::format(
           "resource mapping not found for name: \"{}\" namespace: \"{}\": no matches for kind "
           "\"{}\" in version \"{}\"\nensure CRDs are installed first",
           object.name(), ns, object.kind(), object.api_version())));
     } else if (resource->namespaced && !ns.empty() && !r.ns.empty() && ns != r.ns) {
-      s->complain(bad_request(fmt::format(
+      s->report_error(bad_request(fmt::format(
           "the namespace from the provided object \"{0}\" does not match the namespace \"{1}\". "
           "You must pass '--namespace={0}' to perform this operation.",
           ns, r.ns)));
@@ -154,10 +156,10 @@ Task<Result<std::vector<Value>>> find_manifests(Session* s) {
   co_return out;
 }
 
-Task<Result<std::vector<Named>>> find_requested(Session* s) {
-  if (s->request.files.empty()) co_return co_await find_names(s, s->request.words);
+Task<Result<std::vector<NamedResource>>> find_requested(Session* s) {
+  if (s->request.files.empty()) co_return co_await find_names(s, s->request.arguments);
   SKIFF_CO_TRY(const auto documents, co_await find_manifests(s));
-  std::vector<Named> out;
+  std::vector<NamedResource> out;
   for (const Value& document : documents) {
     const client::Ref ref = ref_for(*s, *resource_of(document), document);
     if (ref.name.empty()) co_return bad_request("resource name may not be empty");

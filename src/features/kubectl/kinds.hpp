@@ -6,6 +6,6 @@
 namespace skiff::kubectl {
 
 // Like find_names(), for one argument such as "pods" or "deploy/web".
-Task<Result<std::vector<Named>>> find_name(Session* session, std::string word);
+Task<Result<std::vector<NamedResource>>> find_name(Session* session, std::string argument);
 
 }  // namespace skiff::kubectl

@@ -22,29 +22,30 @@ std::vector<std::string>::iterator find_verb(std::vector<std::string>& args) {
   if (args.empty() || args.front().rfind('-', 0) != 0) return args.begin();
   return std::find_if(args.begin(), args.end(), [](const std::string& arg) {
     return std::any_of(verbs().begin(), verbs().end(),
-                       [&](const Entry& e) { return arg == e.name; });
+                       [&](const VerbEntry& e) { return arg == e.name; });
   });
 }
 
-std::string help(const cli::Flags& flags) {
+std::string help_text(const cli::Flags& flags) {
   std::string out = "usage: skiff kubectl VERB [ARGUMENTS] [FLAGS]\n\n";
-  for (const Entry& e : verbs()) out += std::string("  ") + e.usage + "\n";
+  for (const VerbEntry& e : verbs()) out += std::string("  ") + e.usage + "\n";
   return out + "\nFlags:\n" + flags.help();
 }
 
 int unknown_verb(const std::string& verb) {
-  constexpr std::string_view kUpstreams[] = {"alpha", "certificate", "kuberc", "options", "plugin"};
-  if (std::ranges::find(kUpstreams, verb) != std::end(kUpstreams)) {
+  constexpr std::string_view kUnsupportedVerbs[] = {"alpha", "certificate", "kuberc", "options",
+                                                    "plugin"};
+  if (std::ranges::find(kUnsupportedVerbs, verb) != std::end(kUnsupportedVerbs)) {
     std::fprintf(stderr, "error: skiff kubectl does not support \"%s\"; use the full kubectl\n",
                  verb.c_str());
     return 1;
   }
   std::vector<std::string> known;
-  for (const Entry& e : verbs()) known.emplace_back(e.name);
-  const std::string meant = cli::nearest(verb, known);
+  for (const VerbEntry& e : verbs()) known.emplace_back(e.name);
+  const std::string suggestion = cli::nearest(verb, known);
   std::fprintf(stderr, "error: unknown command \"%s\" for \"kubectl\"\n", verb.c_str());
-  if (!meant.empty()) {
-    std::fprintf(stderr, "\nDid you mean this?\n\t%s\n", meant.c_str());
+  if (!suggestion.empty()) {
+    std::fprintf(stderr, "\nDid you mean this?\n\t%s\n", suggestion.c_str());
   } else {
     std::fprintf(
         stderr,
@@ -76,14 +77,15 @@ Result<void> check_arguments(const Request& r) {
   constexpr std::string_view kFilesOrNames[] = {"autoscale", "create", "delete", "describe",
                                                 "edit",      "expose", "get",    "patch",
                                                 "scale",     "wait"};
-  if (r.words.empty()) return {};
+  if (r.arguments.empty()) return {};
   for (const auto& [command, limit] : kLimits) {
-    if (command != r.verb && command != r.verb + " " + r.words[0]) continue;
-    if (r.words.size() > limit)
-      return bad_request("unexpected argument \"" + r.words[limit] + "\"");
+    if (command != r.verb && command != r.verb + " " + r.arguments[0]) continue;
+    if (r.arguments.size() > limit)
+      return bad_request("unexpected argument \"" + r.arguments[limit] + "\"");
   }
   if (!r.files.empty() && std::ranges::count(kFilesOrNames, r.verb) != 0) {
-    return bad_request("unexpected argument \"" + r.words[0] + "\": it cannot be combined with -f");
+    return bad_request("unexpected argument \"" + r.arguments[0] +
+                       "\": it cannot be combined with -f");
   }
   return {};
 }
@@ -110,8 +112,8 @@ Result<void> prepare(Request& r) {
   return check_arguments(r);
 }
 
-// Reads the words before the cursor. Returns false if the next one is not a verb, type or name.
-bool prepare_completion(Request& r, std::span<const std::string> words) {
+// Reads the arguments before the cursor. Returns false if the next one is not a verb, type or name.
+bool prepare_completion(Request& r, std::span<const std::string> args) {
   std::string unused;
   const std::map<std::string_view, std::string*> flags = {{"-n", &r.ns},
                                                           {"--namespace", &r.ns},
@@ -126,18 +128,18 @@ bool prepare_completion(Request& r, std::span<const std::string> words) {
                                                           {"-l", &unused},
                                                           {"-c", &unused}};
   std::string* value = nullptr;  // of the flag before this word
-  for (const std::string& word : words) {
-    if (word == "=") continue;  // Bash splits --flag=value into three words
-    const bool follows = word == "-f" && std::ranges::count(r.words, "logs") != 0;
+  for (const std::string& argument : args) {
+    if (argument == "=") continue;  // Bash splits --flag=value into three words
+    const bool is_follow_flag = argument == "-f" && std::ranges::count(r.arguments, "logs") != 0;
     if (value != nullptr) {
-      *std::exchange(value, nullptr) = word;
-    } else if (flags.contains(word) && !follows) {
-      value = flags.at(word);
+      *std::exchange(value, nullptr) = argument;
+    } else if (flags.contains(argument) && !is_follow_flag) {
+      value = flags.at(argument);
     } else {
-      r.words.push_back(word);
+      r.arguments.push_back(argument);
     }
   }
-  if (value == &r.ns) r.words = {"get", "namespaces"};
+  if (value == &r.ns) r.arguments = {"get", "namespaces"};
   return value == nullptr || value == &r.ns;
 }
 
@@ -161,11 +163,12 @@ Task<void> run(Env env, Request request, std::function<Task<Result<int>>(Session
                int* exit_code) {
   auto access = co_await find_access(env, &request);
   Result<int> result = 1;
-  const int failure = request.verb == "diff" ? 2 : 1;  // for diff, 1 means that something differs
+  const int failure_code =
+      request.verb == "diff" ? 2 : 1;  // for diff, 1 means that something differs
   if (access) {
     Session session(env, std::move(*access), std::move(request));
     result = co_await verb(&session);
-    if (result && session.failed) result = failure;
+    if (result && session.failed) result = failure_code;
   } else {
     result = access.error();
   }
@@ -174,7 +177,7 @@ Task<void> run(Env env, Request request, std::function<Task<Result<int>>(Session
     co_return;
   }
   std::fprintf(stderr, "%s\n", error_line(result.error()).c_str());
-  *exit_code = failure;
+  *exit_code = failure_code;
 }
 
 }  // namespace
@@ -183,11 +186,10 @@ int kubectl_main(std::vector<std::string> args, ClusterResolver resolver) {
   Request request;
   request.resolver = resolver;
   bool show_help = false;
-  const auto dashes = std::find(args.begin(), args.end(), "--");
-  if (dashes != args.end()) {
-    request.dashes = true;
-    request.after_dashes.assign(dashes + 1, args.end());
-    args.erase(dashes, args.end());
+  const auto separator = std::find(args.begin(), args.end(), "--");
+  if (separator != args.end()) {
+    request.after_dashes.assign(separator + 1, args.end());
+    args.erase(separator, args.end());
   }
   if (!args.empty() && args.front() == "__complete") {
     if (!prepare_completion(request, std::span(args).subspan(1))) return 0;
@@ -198,8 +200,8 @@ int kubectl_main(std::vector<std::string> args, ClusterResolver resolver) {
     args.erase(verb);
   }
   if (request.verb == "kustomize") return print_failure(kustomize_unavailable());
-  const Entry* entry = nullptr;
-  for (const Entry& e : verbs()) {
+  const VerbEntry* entry = nullptr;
+  for (const VerbEntry& e : verbs()) {
     if (request.verb == e.name) entry = &e;
   }
   if (entry == nullptr && !request.verb.empty() && !request.verb.starts_with('-')) {
@@ -207,28 +209,29 @@ int kubectl_main(std::vector<std::string> args, ClusterResolver resolver) {
   }
   cli::Flags flags;
   add_flags(flags, request, &show_help);
-  auto words = flags.parse(args);
-  if (!words) return print_failure(words.error());
+  auto arguments = flags.parse(args);
+  if (!arguments) return print_failure(arguments.error());
   if (show_help || entry == nullptr) {
-    std::fputs(help(flags).c_str(), show_help ? stdout : stderr);
+    std::fputs(help_text(flags).c_str(), show_help ? stdout : stderr);
     return show_help ? 0 : 1;
   }
-  request.words = std::move(*words);
+  request.arguments = std::move(*arguments);
   // For verbs that take no command line, "--" only ends the flags.
   if (request.verb != "exec" && request.verb != "run" && request.verb != "create" &&
       request.verb != "debug") {
-    request.words.insert(request.words.end(), request.after_dashes.begin(),
-                         request.after_dashes.end());
+    request.arguments.insert(request.arguments.end(), request.after_dashes.begin(),
+                             request.after_dashes.end());
   }
   if (const auto prepared = prepare(request); !prepared) return print_failure(prepared.error());
-  if (request.options.on("client")) {
+  if (request.options.enabled("client")) {
     if (!request.output.empty())
       return print_failure(bad_request("--client has no output formats"));
     return std::puts("Client Version: skiff") < 0 ? 1 : 0;
   }
   if (entry->run != nullptr) return run_verb(std::move(request), entry->run);
   if (request.verb == "config") return config_main(request, flags.given("namespace"));
-  const std::string script = completion_script(request.words.empty() ? "" : request.words[0]);
+  const std::string script =
+      completion_script(request.arguments.empty() ? "" : request.arguments[0]);
   std::fputs(script.empty() ? "expected completion bash|zsh|fish\n" : script.c_str(),
              script.empty() ? stderr : stdout);
   return script.empty() ? 1 : 0;

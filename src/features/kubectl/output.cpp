@@ -15,11 +15,11 @@ namespace {
 using api::JsonPath;
 using api::Value;
 
-// Go prints the members of objects it has no type for by name, and escapes HTML.
-Value sorted(const Value& v) {
+// Go prints the keys of maps in sorted order.
+Value with_sorted_keys(const Value& v) {
   if (v.is_array()) {
     Value out = Value::array();
-    for (const Value& item : v.items()) out.push_back(sorted(item));
+    for (const Value& item : v.items()) out.push_back(with_sorted_keys(item));
     return out;
   }
   if (!v.is_object()) return v;
@@ -28,7 +28,7 @@ Value sorted(const Value& v) {
   std::sort(members.begin(), members.end(),
             [](const api::Member* a, const api::Member* b) { return a->name < b->name; });
   Value out = Value::object();
-  for (const api::Member* m : members) out.set(m->name, sorted(m->value));
+  for (const api::Member* m : members) out.set(m->name, with_sorted_keys(m->value));
   return out;
 }
 
@@ -39,70 +39,70 @@ void drop_managed_fields(Value& document) {
   }
 }
 
-std::string plain(const Value& v) {
-  return v.is_string() ? v.as_string() : api::to_json(sorted(v));
+std::string value_text(const Value& v) {
+  return v.is_string() ? v.as_string() : api::to_json(with_sorted_keys(v));
 }
 
-// One piece of a template: text, a path, or a loop over what a path finds.
-struct Piece {
+// Literal text, a path, or a loop over the matches of a path.
+struct TemplateNode {
   std::string text;
   std::optional<JsonPath> path;
-  bool absolute = false;  // $: from the document's top, also in a loop
-  bool whole = false;     // {@}: the current element
-  std::vector<Piece> body;
+  bool absolute = false;    // $: from the document's root, also in a loop
+  bool is_current = false;  // {@}: the current element
+  std::vector<TemplateNode> body;
   bool loop = false;
 };
 
-class TemplateParser {
+class JsonPathParser {
  public:
-  explicit TemplateParser(const std::string& text) : text_(text) {}
+  explicit JsonPathParser(const std::string& text) : text_(text) {}
 
-  Result<std::vector<Piece>> parse(bool in_loop = false) {
-    std::vector<Piece> out;
-    while (at_ < text_.size()) {
-      if (text_[at_] != '{') {
-        const std::size_t end = std::min(text_.find('{', at_), text_.size());
-        out.push_back(literal(text_.substr(at_, end - at_)));
-        at_ = end;
+  Result<std::vector<TemplateNode>> parse(bool in_loop = false) {
+    std::vector<TemplateNode> out;
+    while (position_ < text_.size()) {
+      if (text_[position_] != '{') {
+        const std::size_t end = std::min(text_.find('{', position_), text_.size());
+        out.push_back(literal(text_.substr(position_, end - position_)));
+        position_ = end;
         continue;
       }
-      SKIFF_TRY(const std::string inside, take_braces());
-      if (inside == "end") {
+      SKIFF_TRY(const std::string action, take_action());
+      if (action == "end") {
         if (!in_loop)
           return bad_request("error parsing jsonpath " + text_ + ", not in range, nothing to end");
         return out;
       }
-      SKIFF_TRY(Piece piece, read(inside));
-      out.push_back(std::move(piece));
+      SKIFF_TRY(TemplateNode node, parse_action(action));
+      out.push_back(std::move(node));
     }
     if (in_loop) return bad_request("error parsing jsonpath " + text_ + ", unclosed action");
     return out;
   }
 
  private:
-  static Piece literal(std::string text) {
-    Piece piece;
-    piece.text = std::move(text);
-    return piece;
+  static TemplateNode literal(std::string text) {
+    TemplateNode node;
+    node.text = std::move(text);
+    return node;
   }
 
   // Returns the text between { and }, allowing for quoted braces.
-  Result<std::string> take_braces() {
+  Result<std::string> take_action() {
     char quote = 0;
-    const std::size_t begin = ++at_;
-    for (; at_ < text_.size(); ++at_) {
-      const char c = text_[at_];
+    const std::size_t begin = ++position_;
+    for (; position_ < text_.size(); ++position_) {
+      const char c = text_[position_];
       if (quote != 0 && c == '\\') {
-        ++at_;
+        ++position_;
       } else if (quote != 0) {
         if (c == quote) quote = 0;
       } else if (c == '"' || c == '\'') {
         quote = c;
       } else if (c == '}') {
-        std::string inside = text_.substr(begin, at_++ - begin);
-        const std::size_t first = inside.find_first_not_of(' ');
-        const std::size_t last = inside.find_last_not_of(' ');
-        return first == std::string::npos ? "" : inside.substr(first, last - first + 1);
+        std::string action = text_.substr(begin, position_++ - begin);
+        const std::size_t first = action.find_first_not_of(' ');
+        const std::size_t last = action.find_last_not_of(' ');
+        return first == std::string::npos ? "" : action.substr(first, last - first + 1);
       }
     }
     return bad_request("error parsing jsonpath " + text_ + ", unclosed action");
@@ -121,62 +121,64 @@ class TemplateParser {
     return out;
   }
 
-  Result<Piece> read(const std::string& inside) {
-    if (inside.size() > 1 && (inside[0] == '"' || inside[0] == '\'') &&
-        inside.find(inside[0], 1) == inside.size() - 1) {
-      return literal(unquote(inside));
+  Result<TemplateNode> parse_action(const std::string& action) {
+    if (action.size() > 1 && (action[0] == '"' || action[0] == '\'') &&
+        action.find(action[0], 1) == action.size() - 1) {
+      return literal(unquote(action));
     }
-    Piece piece;
-    std::string path = inside;
+    TemplateNode node;
+    std::string path = action;
     if (path.starts_with("range ")) {
-      piece.loop = true;
+      node.loop = true;
       path = path.substr(path.find_first_not_of(' ', 6));
-      SKIFF_TRY(piece.body, parse(true));
+      SKIFF_TRY(node.body, parse(true));
     }
-    piece.absolute = path.starts_with('$');
+    node.absolute = path.starts_with('$');
     if (path.starts_with('$') || path.starts_with('@')) path.erase(0, 1);
-    piece.whole = path.empty() || path == ".";
-    if (!piece.whole) {
+    node.is_current = path.empty() || path == ".";
+    if (!node.is_current) {
       auto parsed = JsonPath::parse(path);
       if (!parsed)
         return bad_request("error parsing jsonpath " + text_ + ", " + parsed.error().message);
-      piece.path = std::move(*parsed);
+      node.path = std::move(*parsed);
     }
-    return piece;
+    return node;
   }
 
   const std::string& text_;
-  std::size_t at_ = 0;
+  std::size_t position_ = 0;
 };
 
-void fill(const std::vector<Piece>& pieces, const Value& top, const Value& here, std::string& out) {
-  for (const Piece& piece : pieces) {
-    if (!piece.path && !piece.whole) {
-      out += piece.text;
+void execute_nodes(const std::vector<TemplateNode>& nodes, const Value& root, const Value& current,
+                   std::string& out) {
+  for (const TemplateNode& node : nodes) {
+    if (!node.path && !node.is_current) {
+      out += node.text;
       continue;
     }
-    const Value& from = piece.absolute ? top : here;
-    const auto found = piece.whole ? std::vector<const Value*>{&from} : piece.path->find(from);
+    const Value& from = node.absolute ? root : current;
+    const auto found = node.is_current ? std::vector<const Value*>{&from} : node.path->find(from);
     bool first = true;
     for (const Value* v : found) {
-      if (piece.loop) {
-        fill(piece.body, top, *v, out);
+      if (node.loop) {
+        execute_nodes(node.body, root, *v, out);
         continue;
       }
       if (!first) out += ' ';
       first = false;
-      out += plain(*v);
+      out += value_text(*v);
     }
   }
 }
 
-std::span<const Value> items_of(const Value& document, const Value& alone) {
-  return document["items"].is_array() ? document["items"].items() : std::span(&alone, 1);
+// The items of a List, or else the document itself.
+std::span<const Value> items_of(const Value& document) {
+  return document["items"].is_array() ? document["items"].items() : std::span(&document, 1);
 }
 
 // NAME:.metadata.name,IMAGE:.spec.containers[*].image
 Result<std::string> custom_columns(const std::string& spec, const Value& document, bool headers) {
-  std::vector<std::pair<std::string, JsonPath>> wanted;
+  std::vector<std::pair<std::string, JsonPath>> columns;
   std::vector<std::string> parts;
   int depth = 0;
   std::string part;
@@ -188,47 +190,47 @@ Result<std::string> custom_columns(const std::string& spec, const Value& documen
       part += c;
     }
   }
-  for (const std::string& one : parts) {
-    const std::size_t colon = one.find(':');
-    if (colon == std::string::npos || colon == 0 || colon + 1 == one.size()) {
-      return bad_request("unexpected custom-columns spec: " + one +
+  for (const std::string& column : parts) {
+    const std::size_t colon = column.find(':');
+    if (colon == std::string::npos || colon == 0 || colon + 1 == column.size()) {
+      return bad_request("unexpected custom-columns spec: " + column +
                          ", expected <header>:<json-path-expr>");
     }
-    std::string path = one.substr(colon + 1);
+    std::string path = column.substr(colon + 1);
     if (path.starts_with('{')) path = path.substr(1, path.size() - 2);
     if (!path.starts_with('.') && !path.starts_with('[')) path.insert(0, ".");
     SKIFF_TRY(auto parsed, JsonPath::parse(path));
-    wanted.emplace_back(one.substr(0, colon), std::move(parsed));
+    columns.emplace_back(column.substr(0, colon), std::move(parsed));
   }
   std::vector<Row> rows;
   if (headers) {
     Row& header = rows.emplace_back();
-    for (const auto& [name, path] : wanted) header.push_back(name);
+    for (const auto& [name, path] : columns) header.push_back(name);
   }
-  for (const Value& item : items_of(document, document)) {
+  for (const Value& item : items_of(document)) {
     Row& row = rows.emplace_back();
-    for (const auto& [name, path] : wanted) {
+    for (const auto& [name, path] : columns) {
       std::string text;
-      for (const Value* v : path.find(item)) text += (text.empty() ? "" : ",") + plain(*v);
+      for (const Value* v : path.find(item)) text += (text.empty() ? "" : ",") + value_text(*v);
       row.push_back(text.empty() ? "<none>" : text);
     }
   }
-  return columns(rows);
+  return format_table(rows);
 }
 
 }  // namespace
 
-std::string columns(const std::vector<Row>& cells, std::vector<std::size_t>* remembered) {
+std::string format_table(const std::vector<Row>& cells, std::vector<std::size_t>* saved_widths) {
   constexpr std::size_t kGap = 3;
-  constexpr std::size_t kNarrowest = 6;
+  constexpr std::size_t kMinWidth = 6;
   std::vector<Row> rows = cells;
   for (Row& row : rows) {
     for (std::string& cell : row) cell = escape_controls(cell);  // this changes their widths
   }
-  std::vector<std::size_t> own;
-  std::vector<std::size_t>& widths = remembered != nullptr ? *remembered : own;
+  std::vector<std::size_t> local_widths;
+  std::vector<std::size_t>& widths = saved_widths != nullptr ? *saved_widths : local_widths;
   for (const Row& row : rows) {
-    widths.resize(std::max(widths.size(), row.size()), kNarrowest);
+    widths.resize(std::max(widths.size(), row.size()), kMinWidth);
     for (std::size_t i = 0; i < row.size(); ++i) {
       widths[i] = std::max(widths[i], row[i].size() + kGap);
     }
@@ -252,7 +254,7 @@ std::string go_json(const Value& value, int indent) {
                                                                         {"&", "\\u0026"},
                                                                         {"\u2028", "\\u2028"},
                                                                         {"\u2029", "\\u2029"}};
-  const std::string json = api::to_json(sorted(value), indent);
+  const std::string json = api::to_json(with_sorted_keys(value), indent);
   std::string out;
   for (std::string_view rest = json; !rest.empty();) {
     const auto* escape =
@@ -283,21 +285,21 @@ Result<std::string> resolve_format(const std::string& output, const std::string&
   }
   if (argument.empty()) return bad_request("template format specified but no template given");
   if (name == "go-template") SKIFF_CHECK(gotemplate::check(argument));
-  if (name == "jsonpath") SKIFF_CHECK(TemplateParser(argument).parse());
+  if (name == "jsonpath") SKIFF_CHECK(JsonPathParser(argument).parse());
   return name + "=" + argument;
 }
 
-Result<std::string> fill_template(const std::string& text, const Value& document) {
-  SKIFF_TRY(const auto pieces, TemplateParser(text).parse());
+Result<std::string> execute_jsonpath(const std::string& text, const Value& document) {
+  SKIFF_TRY(const auto nodes, JsonPathParser(text).parse());
   std::string out;
-  fill(pieces, document, document, out);
+  execute_nodes(nodes, document, document, out);
   return out;
 }
 
-Result<std::string> render(const std::string& format, const Value& given, bool managed,
+Result<std::string> render(const std::string& format, const Value& given, bool show_managed_fields,
                            bool headers) {
   Value document = given;
-  if (!managed && (format == "json" || format == "yaml")) drop_managed_fields(document);
+  if (!show_managed_fields && (format == "json" || format == "yaml")) drop_managed_fields(document);
   const std::size_t equals = format.find('=');
   const std::string name = format.substr(0, equals);
   const std::string argument = equals == std::string::npos ? "" : format.substr(equals + 1);
@@ -305,7 +307,7 @@ Result<std::string> render(const std::string& format, const Value& given, bool m
   if (name == "yaml") return api::to_yaml(document);
   if (name == "name") {
     std::string out;
-    for (const Value& item : items_of(document, document)) {
+    for (const Value& item : items_of(document)) {
       const api::Resource* r = resource_of(item);
       if (r != nullptr) out += display_name(*r, api::ObjectView(item).name()) + "\n";
     }
@@ -316,7 +318,7 @@ Result<std::string> render(const std::string& format, const Value& given, bool m
                            ? "template format specified but no template given"
                            : "custom-columns format specified but no custom columns given");
   }
-  if (name == "jsonpath") return fill_template(argument, document);
+  if (name == "jsonpath") return execute_jsonpath(argument, document);
   if (name == "go-template") return gotemplate::execute(argument, document);
   if (name == "custom-columns") return custom_columns(argument, document, headers);
   return bad_request("unable to match a printer suitable for the output format \"" + name +

@@ -10,25 +10,25 @@ namespace skiff::kubectl {
 
 using Row = std::vector<std::string>;
 
-// Columns as kubectl aligns them: three spaces apart, none narrower than six. `widths` is what they
-// had before and grows, for rows that follow later.
-std::string columns(const std::vector<Row>& rows, std::vector<std::size_t>* widths = nullptr);
+// Aligns columns as kubectl does: three spaces apart, and at least six wide. `widths` carries the
+// column widths from one call to the next, and only grows.
+std::string format_table(const std::vector<Row>& rows, std::vector<std::size_t>* widths = nullptr);
 
 // Whether -o asks for documents, and not for a table.
 bool prints_documents(const std::string& format);
 // Returns the format for render() from -o and --template, and reads the files of the -file formats.
 // Fails if the format or its template is invalid.
 Result<std::string> resolve_format(const std::string& output, const std::string& template_flag);
-// `document` (an object, or a List) as `format` has it: json, yaml, name, jsonpath=TEMPLATE,
-// go-template=TEMPLATE, custom-columns=NAME:PATH,... JSON and YAML leave managed fields out unless
-// `managed`. bad_request, in kubectl's words, for what is no format.
+// Formats `document` (an object, or a List) as json, yaml, name, jsonpath=TEMPLATE,
+// go-template=TEMPLATE or custom-columns=NAME:PATH,... JSON and YAML omit managedFields unless
+// `show_managed_fields`. Fails with bad_request and kubectl's message for an unknown format.
 Result<std::string> render(const std::string& format, const api::Value& document,
-                           bool managed = false, bool headers = true);
+                           bool show_managed_fields = false, bool headers = true);
 
 // JSON as Go writes maps: with sorted members and escaped HTML characters.
 std::string go_json(const api::Value& value, int indent = 0);
 
 // kubectl's templates (documentation, "JSONPath Support"): text, {.paths}, {range}...{end}.
-Result<std::string> fill_template(const std::string& text, const api::Value& document);
+Result<std::string> execute_jsonpath(const std::string& text, const api::Value& document);
 
 }  // namespace skiff::kubectl

@@ -23,28 +23,29 @@ using api::Resource;
 using api::Value;
 using api::metav1::TypeMeta;
 
-// Whether `word` ("po", "pods", "Deployment", "deployments.apps", "deployments.v1.apps") means this
-// resource.
-bool is_meant(const Resource& r, const std::string& word) {
-  const std::size_t dot = word.find('.');
-  const std::string first = lower(word.substr(0, dot));
+// Whether `type_name` ("po", "pods", "Deployment", "deployments.apps", "deployments.v1.apps") means
+// this resource.
+bool matches_type_name(const Resource& r, const std::string& type_name) {
+  const std::size_t dot = type_name.find('.');
+  const std::string name = lower(type_name.substr(0, dot));
   if (dot != std::string::npos) {
-    const std::string rest = word.substr(dot + 1);
-    const std::string full = std::string(r.version) + "." + std::string(r.group);
-    if (rest != r.group && rest != full && rest != r.version) return false;
+    const std::string qualifier = type_name.substr(dot + 1);
+    const std::string version_and_group = std::string(r.version) + "." + std::string(r.group);
+    if (qualifier != r.group && qualifier != version_and_group && qualifier != r.version)
+      return false;
   }
-  const auto& shorts = r.short_names;
-  return first == r.plural || first == r.singular || first == lower(r.kind) ||
-         std::find(shorts.begin(), shorts.end(), first) != shorts.end();
+  const auto& short_names = r.short_names;
+  return name == r.plural || name == r.singular || name == lower(r.kind) ||
+         std::find(short_names.begin(), short_names.end(), name) != short_names.end();
 }
 
-const Resource* resolve_kind(const std::string& word) {
+const Resource* resolve_kind(const std::string& type_name) {
   const Resource* found = nullptr;
   for (const Resource& r : discovered_kinds()) {
-    if (is_meant(r, word)) return &r;
+    if (matches_type_name(r, type_name)) return &r;
   }
   for (const Resource& r : api::resources()) {
-    if (!is_meant(r, word)) continue;
+    if (!matches_type_name(r, type_name)) continue;
     // If two groups serve one kind, prefer its storage group.
     if (found == nullptr || (r.group == r.storage_group && r.version == r.storage_version &&
                              found->group != found->storage_group)) {
@@ -55,24 +56,24 @@ const Resource* resolve_kind(const std::string& word) {
 }
 
 Result<void> add_resources(const std::string& list, const std::string& name,
-                           std::vector<Named>& out) {
-  std::stringstream words(list);
-  for (std::string word; std::getline(words, word, ',');) {
-    if (word == "all") {
+                           std::vector<NamedResource>& out) {
+  std::stringstream type_names(list);
+  for (std::string type_name; std::getline(type_names, type_name, ',');) {
+    if (type_name == "all") {
       for (const Resource& r : api::resources()) {
-        const bool in =
+        const bool in_category =
             std::find(r.categories.begin(), r.categories.end(), "all") != r.categories.end();
-        if (in && r.group == r.storage_group && r.version == r.storage_version) {
+        if (in_category && r.group == r.storage_group && r.version == r.storage_version) {
           out.push_back({&r, name});
         }
       }
       continue;
     }
-    const Resource* r = resolve_kind(word);
+    const Resource* r = resolve_kind(type_name);
     if (r == nullptr) {
-      return Error{Code::bad_request, "the server doesn't have a resource type \"" + word + "\"",
-                   std::make_shared<ErrorDetails>(ErrorDetails{.kind = word}),
-                   kUnknownResourceType};
+      return Error{
+          Code::bad_request, "the server doesn't have a resource type \"" + type_name + "\"",
+          std::make_shared<ErrorDetails>(ErrorDetails{.kind = type_name}), kUnknownResourceType};
     }
     out.push_back({r, name});
   }
@@ -142,13 +143,13 @@ client::Ref Session::ref_of(const Resource& r, std::string name) const {
   return ref;
 }
 
-client::Ref Session::ref_of(const Named& named) const {
+client::Ref Session::ref_of(const NamedResource& named) const {
   client::Ref ref = ref_of(*named.resource, named.name);
   if (named.resource->namespaced && !named.ns.empty()) ref.ns = named.ns;
   return ref;
 }
 
-void Session::complain(const Error& error) {
+void Session::report_error(const Error& error) {
   std::fprintf(stderr, "%s\n", error_line(error).c_str());
   failed = true;
 }
@@ -160,29 +161,29 @@ Task<Result<http::ClientResponse>> Session::get(std::string path, std::string ac
   co_return co_await client.request(std::move(get));
 }
 
-Result<std::vector<Named>> parse_names(const std::vector<std::string>& words) {
-  std::vector<Named> out;
-  if (words.empty()) return out;
-  const bool slashes = words[0].find('/') != std::string::npos;
-  if (slashes) {
-    for (const std::string& word : words) {
-      const std::size_t slash = word.find('/');
-      if (slash == std::string::npos || slash + 1 == word.size()) {
+Result<std::vector<NamedResource>> parse_names(const std::vector<std::string>& arguments) {
+  std::vector<NamedResource> out;
+  if (arguments.empty()) return out;
+  const bool has_slash = arguments[0].find('/') != std::string::npos;
+  if (has_slash) {
+    for (const std::string& argument : arguments) {
+      const std::size_t slash = argument.find('/');
+      if (slash == std::string::npos || slash + 1 == argument.size()) {
         return bad_request(
             "there is no need to specify a resource type as a separate argument when passing "
             "arguments in resource/name form (e.g. 'kubectl get resource/<resource_name>' "
             "instead of 'kubectl get resource resource/<resource_name>'");
       }
-      SKIFF_CHECK(add_resources(word.substr(0, slash), word.substr(slash + 1), out));
+      SKIFF_CHECK(add_resources(argument.substr(0, slash), argument.substr(slash + 1), out));
     }
     return out;
   }
-  if (words.size() == 1) {
-    SKIFF_CHECK(add_resources(words[0], "", out));
+  if (arguments.size() == 1) {
+    SKIFF_CHECK(add_resources(arguments[0], "", out));
     return out;
   }
-  for (std::size_t i = 1; i < words.size(); ++i)
-    SKIFF_CHECK(add_resources(words[0], words[i], out));
+  for (std::size_t i = 1; i < arguments.size(); ++i)
+    SKIFF_CHECK(add_resources(arguments[0], arguments[i], out));
   return out;
 }
 

@@ -10,7 +10,7 @@
 
 namespace skiff::kubectl {
 
-// Standard input, or what `source` gives until that is empty.
+// Standard input, or the strings that `source` returns until one is empty.
 class Input {
  public:
   explicit Input(Executor executor);
@@ -24,12 +24,12 @@ class Input {
   asio::posix::stream_descriptor descriptor_;
   std::function<std::string()> source_;
   int flags_ = 0;
-  bool plain_ = false;
+  bool is_regular_file_ = false;
 };
 
-// The destination of the command's standard output; this process's if `text` is empty.
+// The destination of the command's standard output; this process's if `sink` is empty.
 struct Output {
-  std::function<Result<void>(std::string_view)> text;
+  std::function<Result<void>(std::string_view)> sink;
   bool quiet = false;  // do not print the exit status
   bool raw = true;     // false: escape control characters in what is printed
 };
@@ -38,8 +38,8 @@ struct Output {
 Task<Result<int>> run_in_pod(Session* session, std::string pod, std::vector<std::string> command,
                              Input* input, Output* output);
 
-// The pod that "web-1", "pod/web-1" or "deployment/web" means; of several the first that is ready.
-Task<Result<std::string>> find_pod(Session* session, std::string word);
+// The pod that "web-1", "pod/web-1" or "deployment/web" refers to; of several, the first by name.
+Task<Result<std::string>> find_pod(Session* session, std::string argument);
 
 // Sets request.container to the default container if none was named.
 Task<Result<void>> choose_container(Session* session, std::string pod);

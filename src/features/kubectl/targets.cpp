@@ -22,7 +22,7 @@ const std::string& Options::text(std::string_view name) const {
   return it != texts_.end() ? it->second : none;
 }
 
-bool Options::on(std::string_view name) const {
+bool Options::enabled(std::string_view name) const {
   const auto it = switches_.find(name);
   return it != switches_.end() && it->second;
 }
@@ -53,11 +53,11 @@ client::WriteOptions write_options(const Session& s) {
   return options;
 }
 
-Task<Result<std::vector<Target>>> find_targets(Session* s, std::vector<std::string> words) {
+Task<Result<std::vector<Target>>> find_targets(Session* s, std::vector<std::string> arguments) {
   std::vector<Target> out;
   if (!s->request.files.empty()) {
     // cordon and drain pass the type themselves.
-    if (!words.empty() && words.back() != "nodes")
+    if (!arguments.empty() && arguments.back() != "nodes")
       co_return bad_request("resource names cannot be combined with -f");
     SKIFF_CO_TRY(const auto documents, co_await find_manifests(s));
     for (const Value& document : documents) {
@@ -68,12 +68,12 @@ Task<Result<std::vector<Target>>> find_targets(Session* s, std::vector<std::stri
     }
     co_return out;
   }
-  SKIFF_CO_TRY(const auto names, co_await find_names(s, std::move(words)));
+  SKIFF_CO_TRY(const auto names, co_await find_names(s, std::move(arguments)));
   if (names.empty()) {
     co_return Error{Code::bad_request,
                     "You must provide one or more resources by argument or filename."};
   }
-  for (const Named& n : names) {
+  for (const NamedResource& n : names) {
     if (!n.name.empty()) {
       client::Ref ref = s->ref_of(*n.resource, n.name);
       SKIFF_CO_TRY(ObjectPtr object, co_await s->client.get(ref));
@@ -96,27 +96,29 @@ Task<Result<std::vector<Target>>> find_targets(Session* s, std::vector<std::stri
   co_return out;
 }
 
-void report(Session& s, const api::Resource& r, const Value& object, const std::string& done) {
+void print_result(Session& s, const api::Resource& r, const Value& object,
+                  const std::string& operation) {
   const std::string& format = s.request.output;
   if (!format.empty()) {
-    const auto text = render(format, object, s.request.options.on("show-managed-fields"));
+    const auto text = render(format, object, s.request.options.enabled("show-managed-fields"));
     if (text) {
       write_data(*text);
     } else {
-      s.complain(text.error());
+      s.report_error(text.error());
     }
   } else {
-    const std::string& dry = s.request.dry_run;
-    std::printf("%s %s%s\n", display_name(r, api::ObjectView(object).name()).c_str(), done.c_str(),
-                dry == "server"   ? " (server dry run)"
-                : dry == "client" ? " (dry run)"
-                                  : "");
+    const std::string& dry_run = s.request.dry_run;
+    std::printf("%s %s%s\n", display_name(r, api::ObjectView(object).name()).c_str(),
+                operation.c_str(),
+                dry_run == "server"   ? " (server dry run)"
+                : dry_run == "client" ? " (dry run)"
+                                      : "");
   }
   std::fflush(stdout);
 }
 
 Task<Result<void>> patch_and_print(Session* s, Target target, api::PatchType type, Value patch,
-                                   std::string done) {
+                                   std::string operation) {
   Value after;
   if (is_client_dry_run(*s)) {
     after = target.object->root();
@@ -127,12 +129,12 @@ Task<Result<void>> patch_and_print(Session* s, Target target, api::PatchType typ
     }
   } else {
     const client::WriteOptions options = write_options(*s);
-    SKIFF_CO_TRY(const ObjectPtr now,
+    SKIFF_CO_TRY(const ObjectPtr patched,
                  co_await s->client.patch(target.ref, type, std::move(patch), options));
-    after = now->root();
+    after = patched->root();
   }
-  if (done == "patched" && after == target.object->root()) done += " (no change)";
-  report(*s, *target.resource, after, done);
+  if (operation == "patched" && after == target.object->root()) operation += " (no change)";
+  print_result(*s, *target.resource, after, operation);
   co_return Result<void>();
 }
 
@@ -159,12 +161,12 @@ Task<Result<Value>> write_object(Session* s, http::Method method, client::Ref re
   co_return api::parse_json(response.body, {1U << 28U, 1000});
 }
 
-Task<Result<void>> create_and_print(Session* s, Value object, std::string done) {
+Task<Result<void>> create_and_print(Session* s, Value object, std::string operation) {
   const api::Resource& r = *resource_of(object);
   if (r.namespaced && !s->request.ns.empty() && api::ObjectView(object).ns().empty()) {
     api::edit<api::metav1::PartialObjectMetadata>(object).metadata().set_namespace(s->request.ns);
   }
-  if (s->request.options.on("save-config")) object = with_last_applied(*s, std::move(object));
+  if (s->request.options.enabled("save-config")) object = with_last_applied(*s, std::move(object));
   if (!is_client_dry_run(*s)) {
     client::Ref ref = ref_for(*s, r, object);
     ref.name.clear();
@@ -173,7 +175,7 @@ Task<Result<void>> create_and_print(Session* s, Value object, std::string done) 
     SKIFF_CO_TRY(object,
                  co_await write_object(s, http::Method::post, ref, std::move(object), options));
   }
-  report(*s, r, object, done);
+  print_result(*s, r, object, operation);
   co_return Result<void>();
 }
 

@@ -7,12 +7,12 @@
 
 namespace skiff::kubectl {
 
-struct Entry {
+struct VerbEntry {
   const char* name;
   Verb run;  // null: needs no server
   const char* usage;
 };
-std::span<const Entry> verbs();
+std::span<const VerbEntry> verbs();
 
 // The verbs; each returns the exit code or an error to be printed.
 Task<Result<int>> run_get(Session* session);

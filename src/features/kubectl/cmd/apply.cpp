@@ -17,27 +17,27 @@ using api::metav1::PartialObjectMetadata;
 constexpr const char* kLastApplied = "kubectl.kubernetes.io/last-applied-configuration";
 
 // Computes the three-way patch for `live`, preserving fields set by others.
-Result<Value> changes(const Session& s, const api::Resource& r, const Value& wanted,
-                      const api::Object& live) {
-  const std::string& before = live.annotations()[kLastApplied].as_string();
+Result<Value> three_way_patch(const Session& s, const api::Resource& r, const Value& modified,
+                              const api::Object& live) {
+  const std::string& last_applied = live.annotations()[kLastApplied].as_string();
   Value original = Value::object();
-  if (!before.empty()) {
-    SKIFF_TRY(original, api::parse_json(before));
+  if (!last_applied.empty()) {
+    SKIFF_TRY(original, api::parse_json(last_applied));
     original = with_last_applied(s, std::move(original));
   }
-  if (r.type == nullptr) return api::merge_three_way(original, wanted, live.root());
-  return api::strategic_three_way(*r.type, original, wanted, live.root());
+  if (r.type == nullptr) return api::merge_three_way(original, modified, live.root());
+  return api::strategic_three_way(*r.type, original, modified, live.root());
 }
 
 Task<Result<Applied>> server_side_apply(Session* s, client::Ref ref, Value object) {
   client::WriteOptions options = write_options(*s);
   if (s->request.options.text("field-manager").empty()) options.field_manager = "kubectl";
-  options.force = s->request.options.on("force-conflicts");
-  SKIFF_CO_TRY(Value now, co_await write_object(s, http::Method::patch, ref, std::move(object),
-                                                options, "application/apply-patch+yaml"));
+  options.force = s->request.options.enabled("force-conflicts");
+  SKIFF_CO_TRY(Value applied, co_await write_object(s, http::Method::patch, ref, std::move(object),
+                                                    options, "application/apply-patch+yaml"));
   Applied out;
-  out.what = "serverside-applied";
-  out.object = std::move(now);
+  out.operation = "serverside-applied";
+  out.object = std::move(applied);
   co_return out;
 }
 
@@ -62,7 +62,7 @@ Task<Result<Applied>> apply_one(Session* s, Value object) {
     api::edit<PartialObjectMetadata>(object).metadata().set_namespace(s->ns);
   }
   const client::Ref ref = ref_for(*s, r, object);
-  if (s->request.options.on("server-side")) {
+  if (s->request.options.enabled("server-side")) {
     co_return co_await server_side_apply(s, ref, std::move(object));
   }
   client::WriteOptions options = write_options(*s);
@@ -75,7 +75,7 @@ Task<Result<Applied>> apply_one(Session* s, Value object) {
   const Result<ObjectPtr> live = co_await s->client.get(ref);
   if (!live) {
     if (live.error().code != Code::not_found) co_return live.error();
-    out.what = "created";
+    out.operation = "created";
     if (is_client_dry_run) co_return out;
     client::Ref collection = ref;
     collection.name.clear();
@@ -83,16 +83,16 @@ Task<Result<Applied>> apply_one(Session* s, Value object) {
                  co_await write_object(s, http::Method::post, collection, out.object, options));
     co_return out;
   }
-  SKIFF_CO_TRY(Value patch, changes(*s, r, out.object, **live));
+  SKIFF_CO_TRY(Value patch, three_way_patch(*s, r, out.object, **live));
   out.object = (*live)->root();
-  out.what = patch.empty() ? "unchanged" : "configured";
+  out.operation = patch.empty() ? "unchanged" : "configured";
   if (patch.empty() || is_client_dry_run) co_return out;
   const char* type =
       r.type == nullptr ? "application/merge-patch+json" : "application/strategic-merge-patch+json";
   SKIFF_CO_TRY(out.object,
                co_await write_object(s, http::Method::patch, ref, std::move(patch), options, type));
   if (api::ObjectView(out.object).resource_version() == (*live)->resource_version()) {
-    out.what = "unchanged";
+    out.operation = "unchanged";
   }
   co_return out;
 }
@@ -103,21 +103,21 @@ const char* dry_run_suffix(const Request& r) {
   return r.dry_run == "server" ? " (server dry run)" : r.dry_run == "client" ? " (dry run)" : "";
 }
 
-Task<Result<void>> wait_deleted(Session* s, client::Ref ref, std::string uid) {
+Task<Result<void>> wait_for_deletion(Session* s, client::Ref ref, std::string uid) {
   for (;;) {
-    const Result<ObjectPtr> now = co_await s->client.get(ref);
-    if (!now) {
-      if (now.error().code == Code::not_found) co_return Result<void>();
-      co_return now.error();
+    const Result<ObjectPtr> current = co_await s->client.get(ref);
+    if (!current) {
+      if (current.error().code == Code::not_found) co_return Result<void>();
+      co_return current.error();
     }
-    if ((*now)->uid() != uid) co_return Result<void>();
+    if ((*current)->uid() != uid) co_return Result<void>();
     co_await s->env.clock->sleep_for(100ms);
   }
 }
 
 Task<Result<void>> delete_one(Session* s, const api::Resource* r, client::Ref ref) {
   client::DeleteOptions options;
-  if (s->request.options.on("now")) options.grace_period_seconds = 1;
+  if (s->request.options.enabled("now")) options.grace_period_seconds = 1;
   if (s->request.grace_period >= 0) options.grace_period_seconds = s->request.grace_period;
   if (s->request.force) options.grace_period_seconds = 0;
   const std::string& cascade = s->request.options.text("cascade");
@@ -126,13 +126,13 @@ Task<Result<void>> delete_one(Session* s, const api::Resource* r, client::Ref re
                                                          : "Background";
   options.dry_run = s->request.dry_run == "server";
   const bool is_client_dry_run = s->request.dry_run == "client";
-  Result<ObjectPtr> gone = ObjectPtr();
+  Result<ObjectPtr> deleted = ObjectPtr();
   if (is_client_dry_run) {
-    gone = co_await s->client.get(ref);
+    deleted = co_await s->client.get(ref);
   } else {
-    gone = co_await s->client.remove(ref, options);
+    deleted = co_await s->client.remove(ref, options);
   }
-  if (!gone) co_return gone.error();
+  if (!deleted) co_return deleted.error();
   if (s->request.output == "name") {
     std::printf("%s\n", display_name(*r, ref.name).c_str());
     co_return Result<void>();
@@ -144,8 +144,8 @@ Task<Result<void>> delete_one(Session* s, const api::Resource* r, client::Ref re
   std::fflush(stdout);
   if (!s->request.wait || options.dry_run || is_client_dry_run || s->request.force)
     co_return Result<void>();
-  const std::string uid = (*gone)->uid();
-  co_return co_await wait_deleted(s, ref, uid);
+  const std::string uid = (*deleted)->uid();
+  co_return co_await wait_for_deletion(s, ref, uid);
 }
 
 }  // namespace
@@ -156,11 +156,11 @@ Task<Result<int>> run_apply(Session* s) {
   int exit_code = 0;
   for (Value& object : objects) {
     const api::Resource& r = *resource_of(object);
-    const auto done = co_await apply_one(s, std::move(object));
-    if (done) {
-      report(*s, r, done->object, done->what);
+    const auto result = co_await apply_one(s, std::move(object));
+    if (result) {
+      print_result(*s, r, result->object, result->operation);
     } else {
-      std::fprintf(stderr, "%s\n", error_line(done.error()).c_str());
+      std::fprintf(stderr, "%s\n", error_line(result.error()).c_str());
       exit_code = 1;
     }
   }
@@ -176,12 +176,12 @@ Task<Result<int>> run_delete(Session* s) {
       targets.emplace_back(r, ref_for(*s, *r, object));
     }
   } else {
-    SKIFF_CO_TRY(const auto names, co_await find_names(s, s->request.words));
+    SKIFF_CO_TRY(const auto names, co_await find_names(s, s->request.arguments));
     if (names.empty()) {
       co_return Error{Code::bad_request,
                       "You must provide one or more resources by argument or filename."};
     }
-    for (const Named& n : names) {
+    for (const NamedResource& n : names) {
       if (!n.name.empty()) {
         targets.emplace_back(n.resource, s->ref_of(*n.resource, n.name));
         continue;
@@ -205,9 +205,9 @@ Task<Result<int>> run_delete(Session* s) {
   }
   int exit_code = 0;
   for (const auto& [resource, ref] : targets) {
-    const Result<void> done = co_await delete_one(s, resource, ref);
-    if (done || (s->request.ignore_not_found && done.error().code == Code::not_found)) continue;
-    std::fprintf(stderr, "%s\n", error_line(done.error()).c_str());
+    const Result<void> result = co_await delete_one(s, resource, ref);
+    if (result || (s->request.ignore_not_found && result.error().code == Code::not_found)) continue;
+    std::fprintf(stderr, "%s\n", error_line(result.error()).c_str());
     exit_code = 1;
   }
   if (targets.empty()) std::printf("No resources found\n");

@@ -36,21 +36,22 @@ FileSpec parse_file_spec(const std::string& text) {
   return out;
 }
 
-std::string base_of(std::string path) {
+std::string base_name(std::string path) {
   while (path.size() > 1 && path.ends_with('/')) path.pop_back();
   return path.substr(path.rfind('/') + 1);
 }
 
-Task<Result<int>> copy_in(Session* s, std::string from, FileSpec to) {
+Task<Result<int>> copy_to_pod(Session* s, std::string from, FileSpec to) {
   std::error_code ec;
   if (!fs::exists(from, ec)) co_return bad_request(from + " doesn't exist in local filesystem");
   Output quiet{.quiet = true, .raw = false};
   const std::vector<std::string> test = {"test", "-d", to.path};
-  const auto directory = co_await run_in_pod(s, to.pod, test, nullptr, &quiet);
-  if (!directory) co_return directory.error();
-  if (*directory == 0 || to.path.ends_with('/')) to.path += "/" + base_of(fs::absolute(from, ec));
+  const auto test_exit_code = co_await run_in_pod(s, to.pod, test, nullptr, &quiet);
+  if (!test_exit_code) co_return test_exit_code.error();
+  if (*test_exit_code == 0 || to.path.ends_with('/'))
+    to.path += "/" + base_name(fs::absolute(from, ec));
   const std::size_t slash = to.path.rfind('/');
-  const std::string above = slash == std::string::npos ? "." : to.path.substr(0, slash + 1);
+  const std::string parent = slash == std::string::npos ? "." : to.path.substr(0, slash + 1);
   ArchivePacker packer(from, to.path.substr(slash + 1));
   Result<std::string> packed = std::string();
   Input input(s->env.executor, [&] {
@@ -58,7 +59,7 @@ Task<Result<int>> copy_in(Session* s, std::string from, FileSpec to) {
     return packed ? *packed : std::string();
   });
   Output output{.raw = false};
-  const std::vector<std::string> unpack = {"tar", "-xmf", "-", "-C", above};
+  const std::vector<std::string> unpack = {"tar", "-xmf", "-", "-C", parent};
   const Result<int> code = co_await run_in_pod(s, to.pod, unpack, &input, &output);
   if (!packed) co_return packed.error();
   co_return code;
@@ -74,12 +75,12 @@ Task<void> extract_in_pool(Env env, int fd, std::string source, fs::path target,
   co_await env.blocking->run(work);
 }
 
-Task<Result<int>> copy_out(Session* s, FileSpec from, std::string to) {
+Task<Result<int>> copy_from_pod(Session* s, FileSpec from, std::string to) {
   // The base name becomes part of the target, so it must not be ".." or empty.
-  if (base_of(from.path) == ".." || base_of(from.path).empty()) from.path += "/.";
+  if (base_name(from.path) == ".." || base_name(from.path).empty()) from.path += "/.";
   fs::path target = to;
   std::error_code ec;
-  if (to.ends_with('/') || fs::is_directory(to, ec)) target /= base_of(from.path);
+  if (to.ends_with('/') || fs::is_directory(to, ec)) target /= base_name(from.path);
   // libarchive pulls its input, so it runs on another thread and reads from a socket.
   int sockets[2];
   if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, sockets) != 0) {
@@ -89,7 +90,7 @@ Task<Result<int>> copy_out(Session* s, FileSpec from, std::string to) {
   TaskGroup group(s->env.executor);
   group.spawn("extract", extract_in_pool(s->env, sockets[0], from.path, target, &extracted));
   Output output{.raw = false};
-  output.text = [fd = sockets[1]](std::string_view bytes) -> Result<void> {
+  output.sink = [fd = sockets[1]](std::string_view bytes) -> Result<void> {
     while (!bytes.empty()) {
       const ssize_t n = ::send(fd, bytes.data(), bytes.size(), MSG_NOSIGNAL);
       if (n < 0 && errno != EINTR) return errno_error(errno, "failed to extract the archive");
@@ -108,18 +109,19 @@ Task<Result<int>> copy_out(Session* s, FileSpec from, std::string to) {
 }  // namespace
 
 Task<Result<int>> run_cp(Session* s) {
-  if (s->request.words.size() != 2) co_return bad_request("source and destination are required");
-  const FileSpec from = parse_file_spec(s->request.words[0]);
-  const FileSpec to = parse_file_spec(s->request.words[1]);
+  if (s->request.arguments.size() != 2)
+    co_return bad_request("source and destination are required");
+  const FileSpec from = parse_file_spec(s->request.arguments[0]);
+  const FileSpec to = parse_file_spec(s->request.arguments[1]);
   if (from.pod.empty() == to.pod.empty()) {
     co_return bad_request("one of src or dest must be a local file specification");
   }
-  const FileSpec& there = from.pod.empty() ? to : from;
+  const FileSpec& remote = from.pod.empty() ? to : from;
   if (from.path.empty() || to.path.empty()) co_return bad_request("filepath can not be empty");
-  if (!there.ns.empty()) s->ns = there.ns;
-  SKIFF_CO_CHECK(co_await choose_container(s, there.pod));
-  if (from.pod.empty()) co_return co_await copy_in(s, from.path, to);
-  co_return co_await copy_out(s, from, to.path);
+  if (!remote.ns.empty()) s->ns = remote.ns;
+  SKIFF_CO_CHECK(co_await choose_container(s, remote.pod));
+  if (from.pod.empty()) co_return co_await copy_to_pod(s, from.path, to);
+  co_return co_await copy_from_pod(s, from, to.path);
 }
 
 }  // namespace skiff::kubectl

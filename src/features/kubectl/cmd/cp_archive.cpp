@@ -17,9 +17,9 @@ namespace fs = std::filesystem;
 
 constexpr std::int64_t kCopyChunkBytes = 64 * 1024;
 
-Error archive_error(archive* a, const std::string& what) {
+Error archive_error(archive* a, const std::string& context) {
   const char* cause = archive_error_string(a);
-  return {Code::invalid, what + ": " + (cause != nullptr ? cause : "damaged archive")};
+  return {Code::invalid, context + ": " + (cause != nullptr ? cause : "damaged archive")};
 }
 
 // Omits the root, "." and empty components, so that none can make a joined path absolute.
@@ -50,29 +50,30 @@ Result<int> open_directory(const fs::path& base, const fs::path& relative) {
 }
 
 Result<void> extract_file(archive* a, int directory, const fs::path& relative, mode_t mode) {
-  const std::string what = "failed to write " + relative.string();
+  const std::string context = "failed to write " + relative.string();
   const fs::path name = relative.filename();
   struct stat existing {};
   if (::fstatat(directory, name.c_str(), &existing, AT_SYMLINK_NOFOLLOW) == 0) {
     const bool regular = S_ISREG(existing.st_mode);
     // Only the user may choose a device or FIFO, by naming it as the target.
     if (S_ISLNK(existing.st_mode) || (!regular && relative.has_parent_path())) {
-      return Error{Code::invalid, what + ": it exists and is not a regular file"};
+      return Error{Code::invalid, context + ": it exists and is not a regular file"};
     }
     // Writing in place would change the file's other hard links, or keep its setuid bit.
     const bool replace = existing.st_nlink > 1 || (existing.st_mode & (S_ISUID | S_ISGID)) != 0;
     if (regular && replace && ::unlinkat(directory, name.c_str(), 0) != 0) {
-      return errno_error(errno, what);
+      return errno_error(errno, context);
     }
   }
   const int fd = ::openat(directory, name.c_str(),
                           O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, mode & 0777U);
-  if (fd < 0) return errno_error(errno, what);
+  if (fd < 0) return errno_error(errno, context);
   const int status = archive_read_data_into_fd(a, fd);
-  if (::close(fd) != 0) return errno_error(errno, what);
+  if (::close(fd) != 0) return errno_error(errno, context);
   if (status == ARCHIVE_OK) return {};
   const int error = archive_errno(a);
-  return error == ENOSPC || error == EDQUOT ? errno_error(error, what) : archive_error(a, what);
+  return error == ENOSPC || error == EDQUOT ? errno_error(error, context)
+                                            : archive_error(a, context);
 }
 
 Result<void> extract_entry(archive* a, archive_entry* entry, const std::vector<std::string>& prefix,
@@ -96,10 +97,10 @@ Result<void> extract_entry(archive* a, archive_entry* entry, const std::vector<s
   const fs::path base = target.has_parent_path() ? target.parent_path() : ".";
   SKIFF_TRY(const int directory,
             open_directory(base, is_directory ? relative : relative.parent_path()));
-  Result<void> done;
-  if (!is_directory) done = extract_file(a, directory, relative, archive_entry_perm(entry));
+  Result<void> result;
+  if (!is_directory) result = extract_file(a, directory, relative, archive_entry_perm(entry));
   ::close(directory);
-  return done;
+  return result;
 }
 
 }  // namespace
@@ -156,10 +157,10 @@ Result<void> ArchivePacker::write_header() {
   const auto [path, name] = std::move(pending_.back());
   pending_.pop_back();
   current_ = path;
-  const std::string what = "failed to read " + path.string();
+  const std::string context = "failed to read " + path.string();
   struct stat st {};
   if (::fstatat(AT_FDCWD, path.c_str(), &st, is_root ? 0 : AT_SYMLINK_NOFOLLOW) != 0) {
-    return errno_error(errno, what);
+    return errno_error(errno, context);
   }
   const std::unique_ptr<archive_entry, void (*)(archive_entry*)> entry(archive_entry_new(),
                                                                        archive_entry_free);
@@ -172,13 +173,13 @@ Result<void> ArchivePacker::write_header() {
     archive_entry_set_symlink(entry.get(), fs::read_symlink(path, ec).c_str());
   } else if (S_ISREG(st.st_mode)) {
     file_ = std::ifstream(path, std::ios::binary);
-    if (!file_) return errno_error(errno, what);
+    if (!file_) return errno_error(errno, context);
     remaining_ = st.st_size;
   } else {
     std::fprintf(stderr, "warning: skipping special file: \"%s\"\n", path.c_str());
     return {};
   }
-  if (ec) return errno_error(ec.value(), what);
+  if (ec) return errno_error(ec.value(), context);
   archive_entry_set_pathname(entry.get(), name.c_str());
   archive_entry_set_mode(entry.get(), st.st_mode);
   archive_entry_set_size(entry.get(), remaining_);

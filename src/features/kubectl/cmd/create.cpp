@@ -60,10 +60,10 @@ Document<corev1::Pod> generate_pod(const std::string& name, const Request& r,
   pod.edit().metadata().set_name(name);
   const auto spec = pod.edit().spec();
   const auto container = spec.containers().add();
-  std::vector<std::string> command(r.words.begin() + 1, r.words.end());
+  std::vector<std::string> command(r.arguments.begin() + 1, r.arguments.end());
   command.insert(command.end(), r.after_dashes.begin(), r.after_dashes.end());
-  if (!command.empty() && o.on("command")) container.set_command(command);
-  if (!command.empty() && !o.on("command")) container.set_args(command);
+  if (!command.empty() && o.enabled("command")) container.set_command(command);
+  if (!command.empty() && !o.enabled("command")) container.set_args(command);
   for (std::string_view pair : o.list("env")) {
     const std::string_view key = next_token(pair, '=');
     container.env().add().set_name(key).set_value(pair);
@@ -75,8 +75,8 @@ Document<corev1::Pod> generate_pod(const std::string& name, const Request& r,
   container.set_name(name);
   if (o.number("port") > 0) container.ports().add().set_container_port(o.number("port"));
   container.resources();  // upstream prints it, and the status, empty
-  if (o.on("stdin")) container.set_stdin(true).set_stdin_once(true);
-  if (o.on("tty")) container.set_tty(true);
+  if (o.enabled("stdin")) container.set_stdin(true).set_stdin_once(true);
+  if (o.enabled("tty")) container.set_tty(true);
   const corev1::RestartPolicy::Constant restart{o.text("restart")};
   spec.set_dns_policy(corev1::DNSPolicy::kClusterFirst);
   spec.set_restart_policy(restart.text.empty() ? corev1::RestartPolicy::kAlways : restart);
@@ -85,8 +85,8 @@ Document<corev1::Pod> generate_pod(const std::string& name, const Request& r,
 }
 
 // Fetches the output and exit code of a command that exited before attach.
-Task<Result<int>> after_the_end(Session* s, client::Ref ref, Error rejection) {
-  for (const TimePoint limit = s->env.clock->now() + 5s; s->env.clock->now() < limit;) {
+Task<Result<int>> print_final_output(Session* s, client::Ref ref, Error attach_error) {
+  for (const TimePoint deadline = s->env.clock->now() + 5s; s->env.clock->now() < deadline;) {
     SKIFF_CO_TRY(const auto pod, co_await s->client.get(ref));
     const auto status = corev1::Pod(pod->root()).status().container_statuses()[0];
     const auto state = status.state().has_terminated() ? status.state() : status.last_state();
@@ -96,10 +96,10 @@ Task<Result<int>> after_the_end(Session* s, client::Ref ref, Error rejection) {
     }
     co_await s->env.clock->sleep_for(50ms);
   }
-  co_return rejection;
+  co_return attach_error;
 }
 
-// With -i: waits for the pod, joins its terminal, and with --rm removes it.
+// With -i: waits for the pod, attaches to it, and with --rm deletes it.
 Task<Result<int>> attach_to_pod(Session* s, std::string name) {
   const client::Ref ref = client::resources::kPods.at(s->ns, name);
   for (;;) {
@@ -107,16 +107,16 @@ Task<Result<int>> attach_to_pod(Session* s, std::string name) {
     if (corev1::Pod(pod->root()).status().phase() != "Pending") break;
     co_await s->env.clock->sleep_for(50ms);
   }
-  s->request.words = {name};
-  auto done = co_await run_attach(s);
-  if (!done) done = co_await after_the_end(s, ref, done.error());
-  if (s->request.options.on("rm")) {
-    client::DeleteOptions gone;
-    gone.grace_period_seconds = 0;
-    SKIFF_CO_CHECK(co_await s->client.remove(ref, gone));
+  s->request.arguments = {name};
+  auto result = co_await run_attach(s);
+  if (!result) result = co_await print_final_output(s, ref, result.error());
+  if (s->request.options.enabled("rm")) {
+    client::DeleteOptions options;
+    options.grace_period_seconds = 0;
+    SKIFF_CO_CHECK(co_await s->client.remove(ref, options));
     std::printf("pod \"%s\" deleted from %s namespace\n", name.c_str(), s->ns.c_str());
   }
-  co_return done;
+  co_return result;
 }
 
 // The ports and protocols that a Service for `object` has by default.
@@ -197,44 +197,46 @@ void set_resource_metric(api::Editor<api::autoscalingv2::MetricSpec> metric, std
 }  // namespace
 
 // kubectl formats server errors differently for objects generated from flags.
-Error refused(const Error& e, const std::vector<std::string>& words) {
-  if (words.empty() || words[0] == "namespace" || words[0] == "ns" || words[0].ends_with("role")) {
+Error create_error(const Error& e, const std::vector<std::string>& arguments) {
+  if (arguments.empty() || arguments[0] == "namespace" || arguments[0] == "ns" ||
+      arguments[0].ends_with("role")) {
     return e;
   }
-  std::string what = words[0] + ":";
-  if (words[0] == "secret") what = "secret";
-  if (words[0] == "poddisruptionbudget") what = "poddisruptionbudgets:";
-  if (words[0] == "service" && words.size() > 1) {
+  std::string subject = arguments[0] + ":";
+  if (arguments[0] == "secret") subject = "secret";
+  if (arguments[0] == "poddisruptionbudget") subject = "poddisruptionbudgets:";
+  if (arguments[0] == "service" && arguments.size() > 1) {
     constexpr std::pair<const char*, const char*> kTypes[] = {{"clusterip", "ClusterIP"},
                                                               {"nodeport", "NodePort"},
                                                               {"loadbalancer", "LoadBalancer"},
                                                               {"externalname", "ExternalName"}};
-    for (const auto& [word, type] : kTypes) {
-      if (words[1] == word) what = std::string(type) + " service:";
+    for (const auto& [subtype, type] : kTypes) {
+      if (arguments[1] == subtype) subject = std::string(type) + " service:";
     }
   }
-  return bad_request("failed to create " + what + " " + e.message);
+  return bad_request("failed to create " + subject + " " + e.message);
 }
 
 Task<Result<int>> run_create(Session* s) {
-  const auto& words = s->request.words;
-  if (words.size() == 2 && words[0] == "token") co_return co_await create_token(s, words[1]);
+  const auto& arguments = s->request.arguments;
+  if (arguments.size() == 2 && arguments[0] == "token")
+    co_return co_await create_token(s, arguments[1]);
   std::vector<Value> objects;
-  if (words.size() == 2 && words[0] == "job" && !s->request.options.text("from").empty()) {
-    SKIFF_CO_TRY(Value created, co_await job_from_cron_job(s, words[1]));
-    objects.push_back(std::move(created));
+  if (arguments.size() == 2 && arguments[0] == "job" && !s->request.options.text("from").empty()) {
+    SKIFF_CO_TRY(Value generated, co_await job_from_cron_job(s, arguments[1]));
+    objects.push_back(std::move(generated));
   } else if (s->request.files.empty()) {
-    SKIFF_CO_TRY(Value created, generate(words, s->request));
-    objects.push_back(std::move(created));
+    SKIFF_CO_TRY(Value generated, generate(arguments, s->request));
+    objects.push_back(std::move(generated));
   } else {
     SKIFF_CO_TRY(objects, co_await find_manifests(s));
   }
   int exit_code = 0;
   for (Value& object : objects) {
-    const auto done = co_await create_and_print(s, std::move(object), "created");
-    if (done) continue;
-    if (objects.size() == 1) co_return refused(done.error(), words);
-    std::fprintf(stderr, "%s\n", error_line(done.error()).c_str());
+    const auto result = co_await create_and_print(s, std::move(object), "created");
+    if (result) continue;
+    if (objects.size() == 1) co_return create_error(result.error(), arguments);
+    std::fprintf(stderr, "%s\n", error_line(result.error()).c_str());
     exit_code = 1;
   }
   co_return exit_code;
@@ -242,9 +244,9 @@ Task<Result<int>> run_create(Session* s) {
 
 Task<Result<int>> run_run(Session* s) {
   const auto& images = s->request.options.list("image");
-  if (s->request.words.empty()) co_return bad_request("NAME is required for run");
+  if (s->request.arguments.empty()) co_return bad_request("NAME is required for run");
   if (images.empty()) co_return bad_request("required flag(s) \"image\" not set");
-  const std::string name = s->request.words[0];
+  const std::string name = s->request.arguments[0];
   Value pod = generate_pod(name, s->request, images[0]).release();
   const auto metadata = api::edit<corev1::Pod>(pod).metadata();
   if (!s->request.options.text("labels").empty()) {
@@ -260,8 +262,8 @@ Task<Result<int>> run_run(Session* s) {
     api::merge_patch(pod, patch);
     if (resource_of(pod) == nullptr) co_return bad_request("--overrides must be a patch for a pod");
   }
-  const bool joins = s->request.options.on("stdin") && s->request.dry_run == "none";
-  if (!joins) {
+  const bool attaches = s->request.options.enabled("stdin") && s->request.dry_run == "none";
+  if (!attaches) {
     SKIFF_CO_CHECK(co_await create_and_print(s, std::move(pod), "created"));
     co_return 0;
   }
@@ -270,14 +272,14 @@ Task<Result<int>> run_run(Session* s) {
 }
 
 Task<Result<int>> run_expose(Session* s) {
-  SKIFF_CO_TRY(const auto names, co_await find_names(s, s->request.words));
+  SKIFF_CO_TRY(const auto names, co_await find_names(s, s->request.arguments));
   std::vector<Value> objects;
   if (!s->request.files.empty()) {
     const std::vector<std::string> none;
     SKIFF_CO_TRY(const auto targets, co_await find_targets(s, none));
     for (const Target& t : targets) objects.push_back(t.object->root());
   }
-  for (const Named& n : names) {
+  for (const NamedResource& n : names) {
     if (n.name.empty())
       co_return bad_request("resource(s) were provided, but no name was specified");
     SKIFF_CO_TRY(const auto object, co_await s->client.get(s->ref_of(*n.resource, n.name)));
@@ -299,7 +301,7 @@ Task<Result<int>> run_autoscale(Session* s) {
     co_return bad_request("--max=MAXPODS is required and must be at least 1, max: " +
                           std::to_string(o.number("max")));
   }
-  SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.words));
+  SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.arguments));
   for (const Target& t : targets) {
     Document<api::autoscalingv2::HorizontalPodAutoscaler> autoscaler;
     const std::string& name = o.text("name");

@@ -16,17 +16,17 @@ bool has_local_storage(api::corev1::Pod pod) {
   return std::ranges::any_of(pod.spec().volumes(), &api::corev1::Volume::has_empty_dir);
 }
 
-struct Choice {
-  std::vector<ObjectPtr> evicted;
-  std::string ignored;                         // "ns/a, ns/b": managed by DaemonSets
-  std::map<std::string, std::string> refused;  // why -> which
+struct PodSelection {
+  std::vector<ObjectPtr> to_evict;
+  std::string ignored;                          // "ns/a, ns/b": managed by DaemonSets
+  std::map<std::string, std::string> blocking;  // pod names by reason
 };
 
-// Which of a node's pods go, as kubectl's filters have it.
-Choice choose(const std::vector<ObjectPtr>& pods, const Options& options) {
-  Choice out;
-  const auto refuse = [&](const char* reason, const ObjectPtr& pod) {
-    std::string& list = out.refused[reason];
+// Applies kubectl's drain filters to the pods of a node.
+PodSelection select_pods(const std::vector<ObjectPtr>& pods, const Options& options) {
+  PodSelection out;
+  const auto block = [&](const char* reason, const ObjectPtr& pod) {
+    std::string& list = out.blocking[reason];
     list += (list.empty() ? "" : ", ") + pod->ns() + "/" + pod->name();
   };
   for (const ObjectPtr& pod : pods) {
@@ -35,25 +35,25 @@ Choice choose(const std::vector<ObjectPtr>& pods, const Options& options) {
     const auto owner = api::controller_of(view);
     const bool finished = api::is_pod_terminal(view);
     if (owner.kind() == "DaemonSet" && !finished) {
-      if (options.on("ignore-daemonsets")) {
+      if (options.enabled("ignore-daemonsets")) {
         out.ignored += (out.ignored.empty() ? "" : ", ") + pod->ns() + "/" + pod->name();
       } else {
-        refuse("cannot delete DaemonSet-managed Pods (use --ignore-daemonsets to ignore)", pod);
+        block("cannot delete DaemonSet-managed Pods (use --ignore-daemonsets to ignore)", pod);
       }
       continue;
     }
-    if (!owner.is_set() && !finished && !options.on("force")) {
-      refuse("cannot delete Pods that declare no controller (use --force to override)", pod);
-    } else if (has_local_storage(view) && !finished && !options.on("delete-emptydir-data")) {
-      refuse("cannot delete Pods with local storage (use --delete-emptydir-data to override)", pod);
+    if (!owner.is_set() && !finished && !options.enabled("force")) {
+      block("cannot delete Pods that declare no controller (use --force to override)", pod);
+    } else if (has_local_storage(view) && !finished && !options.enabled("delete-emptydir-data")) {
+      block("cannot delete Pods with local storage (use --delete-emptydir-data to override)", pod);
     } else {
-      out.evicted.push_back(pod);
+      out.to_evict.push_back(pod);
     }
   }
   return out;
 }
 
-Task<Result<void>> evict(Session* s, ObjectPtr pod, TimePoint end) {
+Task<Result<void>> evict(Session* s, ObjectPtr pod, TimePoint deadline) {
   constexpr Duration kEvictionRetryDelay = 5s;
   const client::Ref ref = client::resources::kPods.at(pod->ns(), pod->name());
   std::printf("evicting pod %s/%s\n", pod->ns().c_str(), pod->name().c_str());
@@ -66,20 +66,20 @@ Task<Result<void>> evict(Session* s, ObjectPtr pod, TimePoint end) {
     if (s->request.grace_period >= 0) {
       edit.delete_options().set_grace_period_seconds(s->request.grace_period);
     }
-    const auto done = co_await s->client.create(ref.sub("eviction"), std::move(eviction));
-    if (done || done.error().code == Code::not_found) break;
-    if (done.error().code != Code::too_many_requests) co_return done.error();
+    const auto result = co_await s->client.create(ref.sub("eviction"), std::move(eviction));
+    if (result || result.error().code == Code::not_found) break;
+    if (result.error().code != Code::too_many_requests) co_return result.error();
     std::fprintf(stderr, "error when evicting pods/\"%s\" -n \"%s\" (will retry after 5s): %s\n",
-                 pod->name().c_str(), pod->ns().c_str(), done.error().message.c_str());
-    if (s->env.clock->now() + kEvictionRetryDelay > end)
+                 pod->name().c_str(), pod->ns().c_str(), result.error().message.c_str());
+    if (s->env.clock->now() + kEvictionRetryDelay > deadline)
       co_return bad_request("drain did not complete within the timeout");
     co_await s->env.clock->sleep_for(kEvictionRetryDelay);
   }
   for (;;) {
-    const auto now = co_await s->client.get(ref);
-    if (!now && now.error().code == Code::not_found) break;
-    if (now && (*now)->uid() != pod->uid()) break;
-    if (s->env.clock->now() > end)
+    const auto current = co_await s->client.get(ref);
+    if (!current && current.error().code == Code::not_found) break;
+    if (current && (*current)->uid() != pod->uid()) break;
+    if (s->env.clock->now() > deadline)
       co_return bad_request("drain did not complete within the timeout");
     co_await s->env.clock->sleep_for(100ms);
   }
@@ -88,54 +88,57 @@ Task<Result<void>> evict(Session* s, ObjectPtr pod, TimePoint end) {
   co_return Result<void>();
 }
 
-Task<Result<void>> drain_one(Session* s, std::string node, TimePoint end) {
+Task<Result<void>> drain_node(Session* s, std::string node, TimePoint deadline) {
   client::ListOptions options;
   options.field_selector = "spec.nodeName=" + node;
   options.label_selector = s->request.options.text("pod-selector");
   SKIFF_CO_TRY(const auto pods, co_await s->client.list(client::resources::kPods, options));
-  const Choice choice = choose(pods.items, s->request.options);
-  if (!choice.refused.empty()) {
+  const PodSelection selection = select_pods(pods.items, s->request.options);
+  if (!selection.blocking.empty()) {
     std::string cause;
-    for (const auto& [reason, which] : choice.refused) {
-      cause += (cause.empty() ? "" : ", ") + reason + ": " + which;
+    for (const auto& [reason, pod_names] : selection.blocking) {
+      cause += (cause.empty() ? "" : ", ") + reason + ": " + pod_names;
     }
     co_return bad_request("unable to drain node \"" + node + "\" due to error: " + cause);
   }
-  if (!choice.ignored.empty()) {
-    std::fprintf(stderr, "Warning: ignoring DaemonSet-managed Pods: %s\n", choice.ignored.c_str());
+  if (!selection.ignored.empty()) {
+    std::fprintf(stderr, "Warning: ignoring DaemonSet-managed Pods: %s\n",
+                 selection.ignored.c_str());
   }
   if (s->request.dry_run != "none") {
-    for (const ObjectPtr& pod : choice.evicted) {
+    for (const ObjectPtr& pod : selection.to_evict) {
       std::printf("evicting pod %s/%s (%s)\n", pod->ns().c_str(), pod->name().c_str(),
                   s->request.dry_run == "server" ? "server dry run" : "dry run");
     }
     co_return Result<void>();
   }
   TaskGroup group(s->env.executor);
-  Result<void> all;
-  for (const ObjectPtr& pod : choice.evicted) {
-    auto one = [](Session* session, ObjectPtr p, TimePoint until, Result<void>* out) -> Task<void> {
-      const Result<void> done = co_await evict(session, p, until);
-      if (!done) *out = done;
+  Result<void> outcome;
+  for (const ObjectPtr& pod : selection.to_evict) {
+    auto evict_and_record = [](Session* session, ObjectPtr p, TimePoint end_time,
+                               Result<void>* out) -> Task<void> {
+      const Result<void> result = co_await evict(session, p, end_time);
+      if (!result) *out = result;
     };
-    group.spawn("evict", one(s, pod, end, &all));
+    group.spawn("evict", evict_and_record(s, pod, deadline, &outcome));
   }
   co_await group.join();
-  co_return all;
+  co_return outcome;
 }
 
 }  // namespace
 
 Task<Result<int>> run_drain(Session* s) {
-  SKIFF_CO_TRY(const Duration limit, parse_duration(s->request.timeout));
-  const TimePoint end = limit > Duration(0) ? s->env.clock->now() + limit : TimePoint::max() - 1h;
+  SKIFF_CO_TRY(const Duration timeout, parse_duration(s->request.timeout));
+  const TimePoint deadline =
+      timeout > Duration(0) ? s->env.clock->now() + timeout : TimePoint::max() - 1h;
   SKIFF_CO_CHECK(co_await run_cordon(s));
-  std::vector<std::string> words = {"nodes"};
-  words.insert(words.end(), s->request.words.begin(), s->request.words.end());
-  SKIFF_CO_TRY(const auto nodes, co_await find_targets(s, words));
+  std::vector<std::string> arguments = {"nodes"};
+  arguments.insert(arguments.end(), s->request.arguments.begin(), s->request.arguments.end());
+  SKIFF_CO_TRY(const auto nodes, co_await find_targets(s, arguments));
   for (const Target& node : nodes) {
-    SKIFF_CO_CHECK(co_await drain_one(s, node.ref.name, end));
-    report(*s, *node.resource, node.object->root(), "drained");
+    SKIFF_CO_CHECK(co_await drain_node(s, node.ref.name, deadline));
+    print_result(*s, *node.resource, node.object->root(), "drained");
   }
   co_return 0;
 }

@@ -20,28 +20,28 @@ namespace fs = std::filesystem;
 using api::Value;
 
 // A temporary directory that is removed when the command ends.
-class TempFile {
+class TempDirectory {
  public:
-  explicit TempFile(const std::string& name) {
+  explicit TempDirectory(const std::string& name) {
     std::error_code ec;
     path_ = fs::temp_directory_path(ec).string() + "/" + name + "-XXXXXX";
     if (::mkdtemp(path_.data()) == nullptr) path_.clear();
   }
-  ~TempFile() {
+  ~TempDirectory() {
     std::error_code ec;
     if (!path_.empty()) fs::remove_all(path_, ec);
   }
-  TempFile(const TempFile&) = delete;
-  TempFile& operator=(const TempFile&) = delete;
+  TempDirectory(const TempDirectory&) = delete;
+  TempDirectory& operator=(const TempDirectory&) = delete;
   const std::string& path() const { return path_; }
 
  private:
   std::string path_;
 };
 
-std::string quoted(const std::string& word) {
+std::string shell_quote(const std::string& text) {
   std::string out = "'";
-  for (const char c : word) out += c == '\'' ? std::string("'\\''") : std::string(1, c);
+  for (const char c : text) out += c == '\'' ? std::string("'\\''") : std::string(1, c);
   return out + "'";
 }
 
@@ -67,22 +67,22 @@ std::string file_name(const api::Resource& r, const Value& object) {
 
 Task<Result<void>> edit_one(Session* s, Target target) {
   const std::string before = render("yaml", target.object->root()).value();
-  const TempFile scratch("kubectl-edit");
-  if (scratch.path().empty()) co_return bad_request("failed to create a temporary directory");
-  const std::string file = scratch.path() + "/" + target.ref.name + ".yaml";
+  const TempDirectory directory("kubectl-edit");
+  if (directory.path().empty()) co_return bad_request("failed to create a temporary directory");
+  const std::string file = directory.path() + "/" + target.ref.name + ".yaml";
   std::ofstream(file) << "# Please edit the object below. Lines beginning with a '#' will be "
                          "ignored,\n# and an empty file will abort the edit.\n#\n"
                       << before;
-  if (run_shell(editor() + " " + quoted(file)) != 0)
+  if (run_shell(editor() + " " + shell_quote(file)) != 0)
     co_return bad_request("the editor failed: " + editor());
   SKIFF_CO_TRY(const std::string text, files::read(file));
   SKIFF_CO_TRY(const Value old, api::parse_yaml(before));
-  SKIFF_CO_TRY(const Value wanted, api::parse_yaml(text));
-  if (wanted.is_null() || wanted == old) {
+  SKIFF_CO_TRY(const Value edited, api::parse_yaml(text));
+  if (edited.is_null() || edited == old) {
     std::printf("Edit cancelled, no changes made.\n");
     co_return Result<void>();
   }
-  Value patch = api::create_merge_patch(old, wanted);
+  Value patch = api::create_merge_patch(old, edited);
   co_return co_await patch_and_print(s, target, api::PatchType::merge, std::move(patch), "edited");
 }
 
@@ -95,9 +95,10 @@ void mask_secret(Value& before, Value& after) {
     if (object->is_null()) continue;
     const auto secret = api::edit<Secret>(*object);
     // This annotation contains the data too.
-    constexpr const char* kApplied = "kubectl.kubernetes.io/last-applied-configuration";
-    if (secret.view().annotations().contains(kApplied))
-      secret.metadata().annotations().set(kApplied, "***");
+    constexpr const char* kLastAppliedAnnotation =
+        "kubectl.kubernetes.io/last-applied-configuration";
+    if (secret.view().annotations().contains(kLastAppliedAnnotation))
+      secret.metadata().annotations().set(kLastAppliedAnnotation, "***");
     const bool is_before = object == &before;
     for (const auto& [key, value] : (is_before ? old_data : new_data).members()) {
       const bool changes = old_data.has(key) && new_data.has(key) && old_data[key] != new_data[key];
@@ -126,10 +127,10 @@ Task<Result<int>> run_patch(Session* s) {
         "must specify --patch or --patch-file containing the contents of the patch");
   SKIFF_CO_TRY(auto type, patch_type(s->request.options.text("type")));
   SKIFF_CO_TRY(const Value patch, api::parse_yaml(text));
-  SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.words));
+  SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.arguments));
   for (Target t : targets) {
-    const std::string& part = s->request.options.text("subresource");
-    if (!part.empty()) t.ref.subresource = part;
+    const std::string& subresource = s->request.options.text("subresource");
+    if (!subresource.empty()) t.ref.subresource = subresource;
     if (t.resource->type == nullptr && type == api::PatchType::strategic)
       type = api::PatchType::merge;
     Value copy = patch;
@@ -148,34 +149,36 @@ Task<Result<int>> run_replace(Session* s) {
       co_return bad_request("--dry-run can not be used when --force is set");
     }
     if (s->request.force) {
-      client::DeleteOptions now;
-      now.grace_period_seconds = 0;
-      const auto gone = co_await s->client.remove(ref, now);
-      if (!gone && gone.error().code != Code::not_found) co_return gone.error();
-      Value fresh = object;
-      SKIFF_CO_CHECK(co_await create_and_print(s, std::move(fresh), "replaced"));
+      client::DeleteOptions options;
+      options.grace_period_seconds = 0;
+      const auto deleted = co_await s->client.remove(ref, options);
+      if (!deleted && deleted.error().code != Code::not_found) co_return deleted.error();
+      Value replacement = object;
+      SKIFF_CO_CHECK(co_await create_and_print(s, std::move(replacement), "replaced"));
       continue;
     }
-    Value fresh = object;
-    if (s->request.options.on("save-config")) fresh = with_last_applied(*s, std::move(fresh));
+    Value replacement = object;
+    if (s->request.options.enabled("save-config"))
+      replacement = with_last_applied(*s, std::move(replacement));
     if (s->request.dry_run != "client") {
       // Some kinds require a resourceVersion. An empty one in the manifest is sent as it is.
-      if (!fresh["metadata"].has("resourceVersion")) {
-        SKIFF_CO_TRY(const auto there, co_await s->client.get(ref));
-        api::edit<api::metav1::PartialObjectMetadata>(fresh).metadata().set_resource_version(
-            there->resource_version());
+      if (!replacement["metadata"].has("resourceVersion")) {
+        SKIFF_CO_TRY(const auto live, co_await s->client.get(ref));
+        api::edit<api::metav1::PartialObjectMetadata>(replacement)
+            .metadata()
+            .set_resource_version(live->resource_version());
       }
       const client::WriteOptions options = write_options(*s);
-      SKIFF_CO_TRY(fresh,
-                   co_await write_object(s, http::Method::put, ref, std::move(fresh), options));
+      SKIFF_CO_TRY(replacement, co_await write_object(s, http::Method::put, ref,
+                                                      std::move(replacement), options));
     }
-    report(*s, r, fresh, "replaced");
+    print_result(*s, r, replacement, "replaced");
   }
   co_return 0;
 }
 
 Task<Result<int>> run_edit(Session* s) {
-  SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.words));
+  SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.arguments));
   for (const Target& t : targets) SKIFF_CO_CHECK(co_await edit_one(s, t));
   co_return 0;
 }
@@ -183,27 +186,27 @@ Task<Result<int>> run_edit(Session* s) {
 Task<Result<int>> run_diff(Session* s) {
   if (s->request.files.empty()) co_return bad_request("must specify one of -f and -k");
   SKIFF_CO_TRY(std::vector<Value> objects, co_await find_manifests(s));
-  const TempFile live("LIVE");
-  const TempFile merged("MERGED");
+  const TempDirectory live("LIVE");
+  const TempDirectory merged("MERGED");
   if (live.path().empty() || merged.path().empty())
     co_return bad_request("failed to create a temporary directory");
   s->request.dry_run = "server";
   for (Value& object : objects) {
     const api::Resource& r = *resource_of(object);
-    const auto now = co_await s->client.get(ref_for(*s, r, object));
-    if (!now && now.error().code != Code::not_found) co_return now.error();
-    SKIFF_CO_TRY(Applied then, co_await apply_one(s, std::move(object)));
-    const std::string name = "/" + file_name(r, then.object);
-    Value before = now ? (*now)->root() : Value();
-    if (r.is("", "secrets") && !s->request.options.on("show-secrets"))
-      mask_secret(before, then.object);
-    if (now) std::ofstream(live.path() + name) << render("yaml", before).value();
-    std::ofstream(merged.path() + name) << render("yaml", then.object).value();
+    const auto current = co_await s->client.get(ref_for(*s, r, object));
+    if (!current && current.error().code != Code::not_found) co_return current.error();
+    SKIFF_CO_TRY(Applied applied, co_await apply_one(s, std::move(object)));
+    const std::string name = "/" + file_name(r, applied.object);
+    Value before = current ? (*current)->root() : Value();
+    if (r.is("", "secrets") && !s->request.options.enabled("show-secrets"))
+      mask_secret(before, applied.object);
+    if (current) std::ofstream(live.path() + name) << render("yaml", before).value();
+    std::ofstream(merged.path() + name) << render("yaml", applied.object).value();
   }
-  const char* own = std::getenv("KUBECTL_EXTERNAL_DIFF");
-  const std::string program = own != nullptr && *own != '\0' ? own : "diff -u -N";
+  const char* external = std::getenv("KUBECTL_EXTERNAL_DIFF");
+  const std::string program = external != nullptr && *external != '\0' ? external : "diff -u -N";
   std::fflush(stdout);
-  co_return run_shell(program + " " + quoted(live.path()) + " " + quoted(merged.path()));
+  co_return run_shell(program + " " + shell_quote(live.path()) + " " + shell_quote(merged.path()));
 }
 
 }  // namespace skiff::kubectl

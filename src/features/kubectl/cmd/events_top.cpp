@@ -49,22 +49,22 @@ bool matches_types(Event event, const std::vector<std::string>& types) {
 
 // --- top
 
-std::string cores(const Quantity& q) { return std::to_string(q.milli_value()) + "m"; }
+std::string millicores(const Quantity& q) { return std::to_string(q.milli_value()) + "m"; }
 std::string mebibytes(const Quantity& q) { return std::to_string(q.value() >> 20) + "Mi"; }
 
-Quantity amount(api::MapView<Value> map, const char* name) {
+Quantity quantity_of(api::MapView<Value> map, const char* name) {
   const auto q = Quantity::parse(map[name].as_string());
   return q ? *q : Quantity();
 }
 
-struct Used {
+struct ResourceUsage {
   Row names;
   Quantity cpu;
   Quantity memory;
 };
 
-void sort_used(std::vector<Used>& all, const std::string& by) {
-  std::stable_sort(all.begin(), all.end(), [&](const Used& a, const Used& b) {
+void sort_usages(std::vector<ResourceUsage>& all, const std::string& by) {
+  std::stable_sort(all.begin(), all.end(), [&](const ResourceUsage& a, const ResourceUsage& b) {
     if (by == "cpu") return a.cpu > b.cpu;
     if (by == "memory") return a.memory > b.memory;
     return a.names < b.names;
@@ -96,30 +96,32 @@ Task<Result<int>> top_nodes(Session* s, std::string name) {
   SKIFF_CO_TRY(const Value metrics, co_await fetch_metrics(s, path));
   const client::ListOptions all;
   SKIFF_CO_TRY(const auto nodes, co_await s->client.list(client::resources::kNodes, all));
-  std::vector<Used> used;
+  std::vector<ResourceUsage> usages;
   for (const Value& item : items_of<metricsv1beta1::NodeMetricsList>(metrics)) {
     const metricsv1beta1::NodeMetrics node(item);
-    used.push_back({{node.name()}, amount(node.usage(), "cpu"), amount(node.usage(), "memory")});
+    usages.push_back(
+        {{node.name()}, quantity_of(node.usage(), "cpu"), quantity_of(node.usage(), "memory")});
   }
-  sort_used(used, s->request.options.text("sort-by"));
+  sort_usages(usages, s->request.options.text("sort-by"));
   std::vector<Row> rows;
   if (!s->request.no_headers) {
     rows.push_back({"NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)", ""});
   }
-  for (const Used& u : used) {
-    auto capacity = api::absent<api::MapView<Value>>();
+  for (const ResourceUsage& u : usages) {
+    auto allocatable = api::absent<api::MapView<Value>>();
     for (const ObjectPtr& node : nodes.items) {
       if (node->name() == u.names[0])
-        capacity = api::corev1::Node(node->root()).status().allocatable();
+        allocatable = api::corev1::Node(node->root()).status().allocatable();
     }
     const auto percent = [](const Quantity& part, const Quantity& whole) {
       const double share = whole.zero() ? 0 : part.as_double() / whole.as_double() * 100;
       return std::to_string(static_cast<std::int64_t>(share)) + "%";
     };
-    rows.push_back({u.names[0], cores(u.cpu), percent(u.cpu, amount(capacity, "cpu")),
-                    mebibytes(u.memory), percent(u.memory, amount(capacity, "memory")), ""});
+    rows.push_back({u.names[0], millicores(u.cpu), percent(u.cpu, quantity_of(allocatable, "cpu")),
+                    mebibytes(u.memory), percent(u.memory, quantity_of(allocatable, "memory")),
+                    ""});
   }
-  std::fputs(columns(rows).c_str(), stdout);
+  std::fputs(format_table(rows).c_str(), stdout);
   co_return 0;
 }
 
@@ -127,30 +129,30 @@ Task<Result<int>> top_pods(Session* s, std::string name) {
   std::string path = s->request.all_namespaces ? "pods" : "namespaces/" + s->ns + "/pods";
   if (!name.empty()) path += "/" + name;
   SKIFF_CO_TRY(const Value metrics, co_await fetch_metrics(s, path));
-  const bool containers = s->request.options.on("containers");
-  std::vector<Used> used;
+  const bool containers = s->request.options.enabled("containers");
+  std::vector<ResourceUsage> usages;
   for (const Value& item : items_of<metricsv1beta1::PodMetricsList>(metrics)) {
     const metricsv1beta1::PodMetrics m(item);
-    Used pod;
+    ResourceUsage pod;
     if (s->request.all_namespaces) pod.names.push_back(m.ns());
     pod.names.push_back(m.name());
     for (const auto c : m.containers()) {
-      Used one = pod;
-      one.names.push_back(c.name());
-      one.cpu = amount(c.usage(), "cpu");
-      one.memory = amount(c.usage(), "memory");
-      if (containers) used.push_back(one);
-      pod.cpu += one.cpu;
-      pod.memory += one.memory;
+      ResourceUsage container = pod;
+      container.names.push_back(c.name());
+      container.cpu = quantity_of(c.usage(), "cpu");
+      container.memory = quantity_of(c.usage(), "memory");
+      if (containers) usages.push_back(container);
+      pod.cpu += container.cpu;
+      pod.memory += container.memory;
     }
-    if (!containers) used.push_back(std::move(pod));
+    if (!containers) usages.push_back(std::move(pod));
   }
-  if (used.empty()) {
+  if (usages.empty()) {
     std::fprintf(stderr, "No resources found%s\n",
                  s->request.all_namespaces ? "" : (" in " + s->ns + " namespace.").c_str());
     co_return 0;
   }
-  sort_used(used, s->request.options.text("sort-by"));
+  sort_usages(usages, s->request.options.text("sort-by"));
   std::vector<Row> rows;
   if (!s->request.no_headers) {
     Row& header = rows.emplace_back();
@@ -159,14 +161,14 @@ Task<Result<int>> top_pods(Session* s, std::string name) {
     for (const char* title : {"NAME", "CPU(cores)", "MEMORY(bytes)", ""})
       header.emplace_back(title);
   }
-  for (Used& u : used) {
+  for (ResourceUsage& u : usages) {
     Row row = std::move(u.names);
-    row.push_back(cores(u.cpu));
+    row.push_back(millicores(u.cpu));
     row.push_back(mebibytes(u.memory));
     row.emplace_back();  // kubectl's lines end with the column's gap
     rows.push_back(std::move(row));
   }
-  std::fputs(columns(rows).c_str(), stdout);
+  std::fputs(format_table(rows).c_str(), stdout);
   co_return 0;
 }
 
@@ -174,9 +176,9 @@ Task<Result<int>> top_pods(Session* s, std::string name) {
 
 Task<Result<int>> run_events(Session* s) {
   client::ListOptions options;
-  const std::string& about = s->request.options.text("for");
-  if (!about.empty()) {
-    SKIFF_CO_TRY(const auto names, co_await find_name(s, about));
+  const std::string& involved_object = s->request.options.text("for");
+  if (!involved_object.empty()) {
+    SKIFF_CO_TRY(const auto names, co_await find_name(s, involved_object));
     options.field_selector = "involvedObject.kind=" + std::string(names[0].resource->kind) +
                              ",involvedObject.name=" + names[0].name;
   }
@@ -205,32 +207,32 @@ Task<Result<int>> run_events(Session* s) {
   }
   for (const ObjectPtr& e : events) rows.push_back(event_row(*s, Event(e->root())));
   std::vector<std::size_t> widths;
-  std::fputs(columns(rows, &widths).c_str(), stdout);
+  std::fputs(format_table(rows, &widths).c_str(), stdout);
   std::fflush(stdout);
   if (!s->request.watch) co_return 0;
   options.resource_version = list.resource_version;
   SKIFF_CO_TRY(auto stream, co_await s->client.watch(ref, options));
   for (;;) {
-    SKIFF_CO_TRY(const auto fresh, co_await stream->next());
-    for (const client::WatchEvent& event : fresh) {
+    SKIFF_CO_TRY(const auto changes, co_await stream->next());
+    for (const client::WatchEvent& event : changes) {
       if (event.type == client::WatchEvent::Type::bookmark ||
           event.type == client::WatchEvent::Type::deleted ||
           !matches_types(Event(event.object->root()), s->request.options.list("types"))) {
         continue;
       }
-      std::vector<Row> one(1, event_row(*s, Event(event.object->root())));
-      std::fputs(columns(one, &widths).c_str(), stdout);
+      std::vector<Row> row(1, event_row(*s, Event(event.object->root())));
+      std::fputs(format_table(row, &widths).c_str(), stdout);
     }
     std::fflush(stdout);
   }
 }
 
 Task<Result<int>> run_top(Session* s) {
-  const auto& words = s->request.words;
-  const std::string what = words.empty() ? "" : words[0];
-  const std::string name = words.size() > 1 ? words[1] : "";
-  if (what == "node" || what == "nodes" || what == "no") co_return co_await top_nodes(s, name);
-  if (what == "pod" || what == "pods" || what == "po") co_return co_await top_pods(s, name);
+  const auto& arguments = s->request.arguments;
+  const std::string type = arguments.empty() ? "" : arguments[0];
+  const std::string name = arguments.size() > 1 ? arguments[1] : "";
+  if (type == "node" || type == "nodes" || type == "no") co_return co_await top_nodes(s, name);
+  if (type == "pod" || type == "pods" || type == "po") co_return co_await top_pods(s, name);
   co_return Error{Code::bad_request, "expected top node|pod [NAME]"};
 }
 

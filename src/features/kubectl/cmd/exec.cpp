@@ -29,24 +29,24 @@ constexpr int kResize = 4;
 // Puts the terminal in raw mode, so that every key reaches the remote process.
 class RawTerminal {
  public:
-  explicit RawTerminal(bool wanted) {
-    if (!wanted || ::tcgetattr(STDIN_FILENO, &before_) != 0) return;
-    termios raw = before_;
+  explicit RawTerminal(bool enable) {
+    if (!enable || ::tcgetattr(STDIN_FILENO, &saved_) != 0) return;
+    termios raw = saved_;
     ::cfmakeraw(&raw);
     changed_ = ::tcsetattr(STDIN_FILENO, TCSANOW, &raw) == 0;
   }
   ~RawTerminal() {
-    if (changed_) ::tcsetattr(STDIN_FILENO, TCSANOW, &before_);
+    if (changed_) ::tcsetattr(STDIN_FILENO, TCSANOW, &saved_);
   }
   RawTerminal(const RawTerminal&) = delete;
   RawTerminal& operator=(const RawTerminal&) = delete;
 
  private:
-  termios before_{};
+  termios saved_{};
   bool changed_ = false;
 };
 
-Task<void> send_size(ChannelClient* channels, Executor executor) {
+Task<void> send_terminal_size(ChannelClient* channels, Executor executor) {
   asio::signal_set resized(executor, SIGWINCH);
   for (;;) {
     winsize size{};
@@ -65,7 +65,7 @@ Task<void> send_input(ChannelClient* channels, Input* input) {
     if (bytes.empty()) break;
     if (!co_await channels->write(kStdin, std::move(bytes))) co_return;
   }
-  (void)co_await channels->finish(kStdin);
+  (void)co_await channels->half_close(kStdin);
 }
 
 // Extracts the exit code from the final Status message.
@@ -86,17 +86,17 @@ Result<int> exit_code_of(const std::string& text, bool quiet) {
 Task<Result<int>> copy_output(ChannelClient* channels, Output* out) {
   std::string status;
   for (;;) {
-    SKIFF_CO_TRY(auto piece, co_await channels->next());
-    if (!piece) break;
-    if (piece->channel == kStatus) status += piece->bytes;
-    const bool errors = piece->channel == kStderr;
-    if (!errors && piece->channel != kStdout) continue;
-    if (out->text && !errors) {
-      SKIFF_CO_CHECK(out->text(piece->bytes));
+    SKIFF_CO_TRY(auto chunk, co_await channels->next());
+    if (!chunk) break;
+    if (chunk->channel == kStatus) status += chunk->bytes;
+    const bool is_stderr = chunk->channel == kStderr;
+    if (!is_stderr && chunk->channel != kStdout) continue;
+    if (out->sink && !is_stderr) {
+      SKIFF_CO_CHECK(out->sink(chunk->bytes));
       continue;
     }
-    write_unescaped(errors ? stderr : stdout,
-                    out->raw ? piece->bytes : escape_controls(piece->bytes));
+    write_unescaped(is_stderr ? stderr : stdout,
+                    out->raw ? chunk->bytes : escape_controls(chunk->bytes));
   }
   if (status.empty()) co_return 0;
   co_return exit_code_of(status, out->quiet);
@@ -107,15 +107,15 @@ struct Streams {
   bool terminal = false;
 };
 
-Task<Result<int>> join_streams(Session* s, std::string path, Streams streams, Input* input,
-                               Output* output) {
+Task<Result<int>> run_streams(Session* s, std::string path, Streams streams, Input* input,
+                              Output* output) {
   SKIFF_CO_TRY(const auto channels,
                co_await ChannelClient::open(s, std::move(path), "v5.channel.k8s.io"));
   TaskGroup group(s->env.executor);
   Result<int> code = 0;
   {
     const RawTerminal raw(streams.terminal && ::isatty(STDIN_FILENO) == 1);
-    if (streams.terminal) group.spawn("size", send_size(channels.get(), s->env.executor));
+    if (streams.terminal) group.spawn("size", send_terminal_size(channels.get(), s->env.executor));
     if (streams.input) group.spawn("input", send_input(channels.get(), input));
     code = co_await copy_output(channels.get(), output);
   }
@@ -140,8 +140,8 @@ http::Query query_for(const Session& s, Streams streams) {
 
 Streams requested_streams(const Session& s) {
   Streams out;
-  out.input = s.request.options.on("stdin");
-  out.terminal = s.request.options.on("tty");
+  out.input = s.request.options.enabled("stdin");
+  out.terminal = s.request.options.enabled("tty");
   if (out.terminal && ::isatty(STDIN_FILENO) != 1) {
     std::fprintf(stderr,
                  "Unable to use a TTY - input is not a terminal or the right kind of file\n");
@@ -153,14 +153,14 @@ Streams requested_streams(const Session& s) {
 }  // namespace
 
 Input::Input(Executor executor) : descriptor_(executor) {
-  const int own = ::dup(STDIN_FILENO);
-  if (own < 0) return;
-  flags_ = ::fcntl(own, F_GETFL);
+  const int fd = ::dup(STDIN_FILENO);
+  if (fd < 0) return;
+  flags_ = ::fcntl(fd, F_GETFL);
   boost::system::error_code ec;
-  descriptor_.assign(own, ec);  // a regular file cannot be waited for, and need not be
+  descriptor_.assign(fd, ec);  // a regular file cannot be waited for, and need not be
   if (!ec) return;
-  ::close(own);
-  plain_ = true;
+  ::close(fd);
+  is_regular_file_ = true;
 }
 
 Input::Input(Executor executor, std::function<std::string()> source)
@@ -174,7 +174,7 @@ Input::~Input() {
 Task<std::string> Input::read() {
   std::string buffer(32 * 1024, '\0');
   if (source_) co_return source_();
-  if (plain_) {
+  if (is_regular_file_) {
     const ssize_t n = ::read(STDIN_FILENO, buffer.data(), buffer.size());
     buffer.resize(n > 0 ? static_cast<std::size_t>(n) : 0);
     co_return buffer;
@@ -192,44 +192,44 @@ Task<Result<int>> run_in_pod(Session* s, std::string pod, std::vector<std::strin
   Streams streams;
   streams.input = input != nullptr;
   http::Query query = query_for(*s, streams);
-  for (const std::string& word : command) query.add("command", word);
+  for (const std::string& argument : command) query.add("command", argument);
   const std::string path = client::path_of(client::resources::kPods.at(s->ns, pod).sub("exec"));
-  co_return co_await join_streams(s, path + "?" + query.to_string(), streams, input, output);
+  co_return co_await run_streams(s, path + "?" + query.to_string(), streams, input, output);
 }
 
 Task<Result<int>> run_exec(Session* s) {
   std::vector<std::string> command = s->request.after_dashes;
-  if (s->request.words.empty()) {
+  if (s->request.arguments.empty()) {
     co_return Error{Code::bad_request, "pod or type/name must be specified"};
   }
-  if (s->request.words.size() > 1 || command.empty()) {
+  if (s->request.arguments.size() > 1 || command.empty()) {
     co_return Error{Code::bad_request,
                     "exec [POD] [COMMAND] is not supported anymore. Use exec [POD] -- [COMMAND] "
                     "instead"};
   }
-  SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, s->request.words[0]));
+  SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, s->request.arguments[0]));
   SKIFF_CO_CHECK(co_await choose_container(s, pod));
   const Streams streams = requested_streams(*s);
   http::Query query = query_for(*s, streams);
-  for (const std::string& word : command) query.add("command", word);
+  for (const std::string& argument : command) query.add("command", argument);
   const std::string path = client::path_of(client::resources::kPods.at(s->ns, pod).sub("exec"));
   Input input(s->env.executor);
   Output output;
-  co_return co_await join_streams(s, path + "?" + query.to_string(), streams, &input, &output);
+  co_return co_await run_streams(s, path + "?" + query.to_string(), streams, &input, &output);
 }
 
 Task<Result<int>> run_attach(Session* s) {
-  if (s->request.words.empty()) {
+  if (s->request.arguments.empty()) {
     co_return Error{Code::bad_request, "at least 1 argument is required for attach"};
   }
-  SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, s->request.words[0]));
+  SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, s->request.arguments[0]));
   SKIFF_CO_CHECK(co_await choose_container(s, pod));
   const Streams streams = requested_streams(*s);
   const http::Query query = query_for(*s, streams);
   const std::string path = client::path_of(client::resources::kPods.at(s->ns, pod).sub("attach"));
   Input input(s->env.executor);
   Output output;
-  co_return co_await join_streams(s, path + "?" + query.to_string(), streams, &input, &output);
+  co_return co_await run_streams(s, path + "?" + query.to_string(), streams, &input, &output);
 }
 
 }  // namespace skiff::kubectl

@@ -11,13 +11,13 @@ namespace {
 using api::Value;
 
 // Lines of at most `width` columns, each after `indent` spaces.
-std::string wrapped(const std::string& text, std::size_t width, std::size_t indent) {
+std::string wrap_text(const std::string& text, std::size_t width, std::size_t indent) {
   std::string out;
   std::istringstream lines(text);
   for (std::string line; std::getline(lines, line);) {
-    std::istringstream words(line);
+    std::istringstream tokens(line);
     std::string row;
-    for (std::string word; words >> word;) {
+    for (std::string word; tokens >> word;) {
       if (!row.empty() && row.size() + 1 + word.size() > width) {
         out += std::string(indent, ' ') + row + "\n";
         row.clear();
@@ -57,10 +57,10 @@ class Explainer {
     return schema;
   }
 
-  const Value& inner(const Value& schema) const {
+  const Value& element_schema(const Value& schema) const {
     const Value& s = resolve(schema);
-    if (s.has("items")) return inner(s["items"]);
-    if (s["additionalProperties"].is_object()) return inner(s["additionalProperties"]);
+    if (s.has("items")) return element_schema(s["items"]);
+    if (s["additionalProperties"].is_object()) return element_schema(s["additionalProperties"]);
     return s;
   }
 
@@ -73,8 +73,8 @@ class Explainer {
       return type_of(schema["allOf"][std::size_t{0}]);
     }
     if (const Value* ref = schema.find("$ref")) {
-      const Value& to = resolve(schema);
-      const std::string& type = to["type"].as_string();
+      const Value& resolved = resolve(schema);
+      const std::string& type = resolved["type"].as_string();
       if (!type.empty() && type != "object") return type;
       const std::string& path = ref->as_string();
       return path.substr(path.rfind('.') + 1);
@@ -85,7 +85,7 @@ class Explainer {
 
   std::string fields(const Value& schema, std::size_t level, bool recursive,
                      std::vector<const Value*>& seen) const {
-    const Value& s = inner(schema);
+    const Value& s = element_schema(schema);
     if (std::find(seen.begin(), seen.end(), &s) != seen.end()) return "";
     seen.push_back(&s);
     std::vector<const api::Member*> members;
@@ -99,13 +99,13 @@ class Explainer {
       for (const Value& required : s["required"].items()) {
         if (required.as_string() == m->name) out += " -required-";
       }
-      out += enums(m->value, indent) + "\n";
+      out += enum_text(m->value, indent) + "\n";
       if (recursive) {
         out += fields(m->value, level + 1, true, seen);
         continue;
       }
       const std::string& text = m->value["description"].as_string();
-      out += wrapped(text.empty() ? "<no description>" : text, 78 - indent, indent + 2) + "\n";
+      out += wrap_text(text.empty() ? "<no description>" : text, 78 - indent, indent + 2) + "\n";
     }
     seen.pop_back();
     return out;
@@ -114,7 +114,7 @@ class Explainer {
   std::string description(const Value& schema) const {
     std::string out = schema["description"].as_string();
     if (!out.empty()) out += "\n";
-    const Value& s = inner(schema);
+    const Value& s = element_schema(schema);
     if (&s != &schema && !s["description"].as_string().empty()) {
       out += s["description"].as_string() + "\n";
     }
@@ -122,13 +122,13 @@ class Explainer {
   }
 
  private:
-  static std::string enums(const Value& schema, std::size_t indent) {
-    constexpr std::size_t kShown = 4;
+  static std::string enum_text(const Value& schema, std::size_t indent) {
+    constexpr std::size_t kMaxValues = 4;
     const auto all = schema["enum"].items();
     if (all.empty()) return "";
     std::string out = "\n" + std::string(indent, ' ') + "enum: ";
     for (std::size_t i = 0; i < all.size(); ++i) {
-      if (i == kShown) return out + ", ....";
+      if (i == kMaxValues) return out + ", ....";
       const std::string& word = all[i].as_string();
       out += (i == 0 ? "" : ", ") + (word.empty() ? std::string("\"\"") : word);
     }
@@ -141,11 +141,11 @@ class Explainer {
 }  // namespace
 
 Task<Result<int>> run_explain(Session* s) {
-  if (s->request.words.size() != 1) {
+  if (s->request.arguments.size() != 1) {
     co_return bad_request("You must specify the type of resource to explain.");
   }
   std::vector<std::string> path;
-  std::istringstream parts(s->request.words[0]);
+  std::istringstream parts(s->request.arguments[0]);
   for (std::string part; std::getline(parts, part, '.');) path.push_back(part);
   const auto names = co_await find_name(s, path[0]);
   if (!names) {  // kubectl prints this one without "error: "
@@ -166,16 +166,18 @@ Task<Result<int>> run_explain(Session* s) {
   if (!r.group.empty()) out += "GROUP:      " + std::string(r.group) + "\n";
   out += "KIND:       " + std::string(r.kind) + "\nVERSION:    " + std::string(r.version) + "\n\n";
   for (std::size_t i = 1; i < path.size(); ++i) {
-    schema = explainer.inner(*schema)["properties"].find(path[i]);
+    schema = explainer.element_schema(*schema)["properties"].find(path[i]);
     if (schema == nullptr) co_return bad_request("field \"" + path[i] + "\" does not exist");
     if (i + 1 == path.size()) {
       out += "FIELD: " + path[i] + " <" + explainer.type_of(*schema) + ">\n\n\n";
     }
   }
-  const std::string about = explainer.description(*schema);
-  out += "DESCRIPTION:\n" + wrapped(about, 76, 4) + (about.ends_with('\n') ? "    \n" : "");
+  const std::string description_text = explainer.description(*schema);
+  out += "DESCRIPTION:\n" + wrap_text(description_text, 76, 4) +
+         (description_text.ends_with('\n') ? "    \n" : "");
   std::vector<const Value*> seen;
-  const std::string fields = explainer.fields(*schema, 1, s->request.options.on("recursive"), seen);
+  const std::string fields =
+      explainer.fields(*schema, 1, s->request.options.enabled("recursive"), seen);
   if (!fields.empty()) out += "FIELDS:\n" + fields;
   std::printf("%s\n", out.c_str());
   co_return 0;

@@ -56,14 +56,14 @@ std::vector<std::string> label_columns(const Request& r) {
 std::vector<Row> rows_of(Table table, const Request& r, const api::Resource& resource,
                          const std::string& prefix, bool with_header) {
   const bool with_namespace = r.all_namespaces && resource.namespaced;
-  std::vector<std::size_t> shown;
+  std::vector<std::size_t> visible_columns;
   const std::vector<std::string> labels = label_columns(r);
   Row header;
   if (with_namespace) header.emplace_back("NAMESPACE");
   const auto definitions = table.column_definitions();
   for (std::size_t i = 0; i < definitions.size(); ++i) {
     if (definitions[i].priority() > 0 && r.output != "wide") continue;
-    shown.push_back(i);
+    visible_columns.push_back(i);
     header.push_back(upper(definitions[i].name()));
   }
   for (const std::string& label : labels)
@@ -75,7 +75,7 @@ std::vector<Row> rows_of(Table table, const Request& r, const api::Resource& res
     const api::ObjectView object(row.object());
     Row out;
     if (with_namespace) out.push_back(object.ns());
-    for (const std::size_t i : shown) {
+    for (const std::size_t i : visible_columns) {
       std::string text = cell_text(row.cells()[i]);
       out.push_back(i == 0 ? prefix + text : text);
     }
@@ -86,8 +86,8 @@ std::vector<Row> rows_of(Table table, const Request& r, const api::Resource& res
   return rows;
 }
 
-// Numbers by value, everything else as people count: web-2 before web-10.
-bool comes_before(const Value& a, const Value& b) {
+// Orders numbers by value, and everything else in natural order: web-2 before web-10.
+bool natural_less(const Value& a, const Value& b) {
   if (a.is_number() && b.is_number()) return a.as_double() < b.as_double();
   const std::string x = a.is_string() ? a.as_string() : a.is_null() ? "" : api::to_json(a);
   const std::string y = b.is_string() ? b.as_string() : b.is_null() ? "" : api::to_json(b);
@@ -127,14 +127,14 @@ Result<void> sort_by(const std::string& given, std::vector<Value>& all, bool tab
     return found.empty() ? Value() : *found.front();
   };
   std::stable_sort(all.begin(), all.end(),
-                   [&](const Value& a, const Value& b) { return comes_before(key(a), key(b)); });
+                   [&](const Value& a, const Value& b) { return natural_less(key(a), key(b)); });
   return {};
 }
 
-Task<Result<Value>> fetch(Session* s, Named named, std::string accept) {
+Task<Result<Value>> fetch(Session* s, NamedResource named, std::string accept) {
   std::string path = client::path_of(s->ref_of(named));
-  const std::string& part = s->request.options.text("subresource");
-  if (!part.empty() && !named.name.empty()) path += "/" + part;
+  const std::string& subresource = s->request.options.text("subresource");
+  if (!subresource.empty() && !named.name.empty()) path += "/" + subresource;
   path += query_of(s->request);
   SKIFF_CO_TRY(auto response, co_await s->get(std::move(path), std::move(accept)));
   if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
@@ -142,10 +142,10 @@ Task<Result<Value>> fetch(Session* s, Named named, std::string accept) {
 }
 
 // -o json, yaml, name, jsonpath, custom-columns.
-Task<Result<int>> print_documents(Session* s, std::vector<Named> names) {
+Task<Result<int>> print_documents(Session* s, std::vector<NamedResource> names) {
   std::vector<Value> items;
   int exit_code = 0;
-  for (const Named& n : names) {
+  for (const NamedResource& n : names) {
     auto document = co_await fetch(s, n, "application/json");
     if (!document) {
       const bool missing = document.error().code == Code::not_found;
@@ -166,17 +166,17 @@ Task<Result<int>> print_documents(Session* s, std::vector<Named> names) {
     }
   }
   SKIFF_CO_CHECK(sort_by(s->request.options.text("sort-by"), items, false));
-  const bool alone = names.size() == 1 && !names[0].name.empty();
-  if (alone && items.empty()) co_return exit_code;
-  Value shown = Value::object({{"apiVersion", "v1"}, {"kind", "List"}});
-  if (alone) {
-    shown = std::move(items.front());
+  const bool single_object = names.size() == 1 && !names[0].name.empty();
+  if (single_object && items.empty()) co_return exit_code;
+  Value output = Value::object({{"apiVersion", "v1"}, {"kind", "List"}});
+  if (single_object) {
+    output = std::move(items.front());
   } else {
-    shown.set("items", Value::array(std::move(items)));
-    shown.set("metadata", Value::object({{"resourceVersion", ""}}));
+    output.set("items", Value::array(std::move(items)));
+    output.set("metadata", Value::object({{"resourceVersion", ""}}));
   }
   SKIFF_CO_TRY(const std::string text,
-               render(s->request.output, shown, s->request.options.on("show-managed-fields"),
+               render(s->request.output, output, s->request.options.enabled("show-managed-fields"),
                       !s->request.no_headers));
   write_data(text);
   co_return exit_code;
@@ -197,16 +197,17 @@ void print_event(Session* s, const api::Resource& resource, Value event, WatchOu
   const auto definitions = Table(object).column_definitions();
   if (!definitions.empty()) out->column_definitions = definitions.json();
   if (type == "BOOKMARK" || std::exchange(out->skips_next, false)) return;
-  const bool events = r.options.on("output-watch-events");
+  const bool events = r.options.enabled("output-watch-events");
   const bool first = !std::exchange(out->started, true);
   const bool header = first && !r.no_headers;
   if (prints_documents(r.output)) {
-    const bool managed = r.options.on("show-managed-fields");
-    if (!managed)
+    const bool show_managed_fields = r.options.enabled("show-managed-fields");
+    if (!show_managed_fields)
       api::edit<api::metav1::PartialObjectMetadata>(object).metadata().clear_managed_fields();
-    const bool whole = events && r.output != "name";
-    const auto text = render(r.output, whole ? event : object, managed, header);
-    if (!text) return s->complain(text.error());
+    const bool print_event_itself = events && r.output != "name";
+    const auto text =
+        render(r.output, print_event_itself ? event : object, show_managed_fields, header);
+    if (!text) return s->report_error(text.error());
     if (r.output == "yaml" && !first) std::puts("---");
     write_data(*text);
   } else {
@@ -216,13 +217,14 @@ void print_event(Session* s, const api::Resource& resource, Value event, WatchOu
     for (std::size_t i = 0; events && i < rows.size(); ++i) {
       rows[i].insert(rows[i].begin(), header && i == 0 ? "EVENT" : type);
     }
-    std::fputs(columns(rows, &out->widths).c_str(), stdout);
+    std::fputs(format_table(rows, &out->widths).c_str(), stdout);
   }
   std::fflush(stdout);
 }
 
 // Watches from `revision` and prints each event. Without one, it starts with the existing objects.
-Task<Result<int>> watch_changes(Session* s, Named named, std::string revision, WatchOutput out) {
+Task<Result<int>> watch_changes(Session* s, NamedResource named, std::string revision,
+                                WatchOutput out) {
   http::Query query;
   query.add("watch", "true");
   query.add("resourceVersion", revision);
@@ -241,9 +243,9 @@ Task<Result<int>> watch_changes(Session* s, Named named, std::string revision, W
   }
   std::string buffer;
   for (;;) {
-    SKIFF_CO_TRY(const std::string piece, co_await stream->read());
-    if (piece.empty()) co_return 0;
-    buffer += piece;
+    SKIFF_CO_TRY(const std::string chunk, co_await stream->read());
+    if (chunk.empty()) co_return 0;
+    buffer += chunk;
     for (std::size_t end = buffer.find('\n'); end != std::string::npos; end = buffer.find('\n')) {
       const auto event =
           api::parse_json(std::string_view(buffer).substr(0, end), {1U << 28U, 1000});
@@ -266,24 +268,24 @@ Task<Result<int>> print_raw(Session* s) {
   co_return 0;
 }
 
-struct Printed {
+struct PrintedTables {
   std::size_t tables = 0;
   int exit_code = 0;
   std::string revision;  // of the last list
   std::vector<std::size_t> widths;
 };
 
-Task<Result<Printed>> print_tables(Session* s, std::vector<Named> names) {
-  Printed out;
-  const bool many_kinds =
-      names.front().resource != names.back().resource || s->request.options.on("show-kind");
+Task<Result<PrintedTables>> print_tables(Session* s, std::vector<NamedResource> names) {
+  PrintedTables out;
+  const bool show_kind =
+      names.front().resource != names.back().resource || s->request.options.enabled("show-kind");
   const api::Resource* last = nullptr;
   std::vector<Row> rows;  // of the kind `last`
   const auto flush = [&] {
     out.widths.clear();
-    std::fputs(columns(std::exchange(rows, {}), &out.widths).c_str(), stdout);
+    std::fputs(format_table(std::exchange(rows, {}), &out.widths).c_str(), stdout);
   };
-  for (const Named& n : names) {
+  for (const NamedResource& n : names) {
     Result<Value> table = co_await fetch(s, n, kTable);
     if (!table) {
       if (s->request.ignore_not_found && table.error().code == Code::not_found) continue;
@@ -301,7 +303,7 @@ Task<Result<Printed>> print_tables(Session* s, std::vector<Named> names) {
       flush();
       if (!s->request.no_headers) std::printf("\n");
     }
-    const std::string prefix = many_kinds ? display_name(*n.resource, "") : "";
+    const std::string prefix = show_kind ? display_name(*n.resource, "") : "";
     std::ranges::move(rows_of(Table(*table), s->request, *n.resource, prefix, header),
                       std::back_inserter(rows));
     last = n.resource;
@@ -311,9 +313,9 @@ Task<Result<Printed>> print_tables(Session* s, std::vector<Named> names) {
   co_return out;
 }
 
-Task<Result<int>> print_and_watch(Session* s, Named named) {
+Task<Result<int>> print_and_watch(Session* s, NamedResource named) {
   const Request& r = s->request;
-  const bool only_changes = r.options.on("watch-only");
+  const bool watch_only = r.options.enabled("watch-only");
   WatchOutput out;
   std::string revision;
   if (!named.name.empty()) {
@@ -321,13 +323,13 @@ Task<Result<int>> print_and_watch(Session* s, Named named) {
     const Result<Value> current = co_await fetch(s, named, kTable);
     const bool absent = !current && current.error().code == Code::not_found;
     if (!current && !(absent && r.ignore_not_found)) co_return current.error();
-    out.skips_next = only_changes && !absent;
-  } else if (only_changes) {
+    out.skips_next = watch_only && !absent;
+  } else if (watch_only) {
     SKIFF_CO_TRY(const Value current, co_await fetch(s, named, kTable));
     revision = Table(current).metadata().resource_version();
-  } else if (!prints_documents(r.output) && !r.options.on("output-watch-events")) {
-    const std::vector<Named> names(1, named);
-    SKIFF_CO_TRY(const Printed printed, co_await print_tables(s, names));
+  } else if (!prints_documents(r.output) && !r.options.enabled("output-watch-events")) {
+    const std::vector<NamedResource> names(1, named);
+    SKIFF_CO_TRY(const PrintedTables printed, co_await print_tables(s, names));
     std::fflush(stdout);
     revision = printed.revision;
     out.started = printed.tables > 0;
@@ -345,16 +347,17 @@ Task<Result<int>> run_get(Session* s) {
   if (names.empty()) {
     co_return Error{Code::bad_request, "You must specify the type of resource to get"};
   }
-  if (s->request.watch || s->request.options.on("watch-only")) {
+  if (s->request.watch || s->request.options.enabled("watch-only")) {
     if (names.size() > 1) co_return bad_request("a watch needs a single resource type or object");
     co_return co_await print_and_watch(s, names.front());
   }
   if (prints_documents(s->request.output)) co_return co_await print_documents(s, names);
-  SKIFF_CO_TRY(const Printed printed, co_await print_tables(s, names));
+  SKIFF_CO_TRY(const PrintedTables printed, co_await print_tables(s, names));
   const bool quiet = printed.exit_code != 0 || s->request.ignore_not_found;
   if (printed.tables == 0 && !quiet) {
-    const bool scoped = names.front().resource->namespaced && !s->request.all_namespaces;
-    std::fprintf(stderr, scoped ? "No resources found in %s namespace.\n" : "No resources found\n",
+    const bool namespaced = names.front().resource->namespaced && !s->request.all_namespaces;
+    std::fprintf(stderr,
+                 namespaced ? "No resources found in %s namespace.\n" : "No resources found\n",
                  s->ns.c_str());
   }
   co_return printed.exit_code;

@@ -33,11 +33,11 @@ Result<std::string> log_query(const Request& r) {
 
 }  // namespace
 
-Task<Result<std::string>> find_pod(Session* s, std::string word) {
-  const std::size_t slash = word.find('/');
-  if (slash == std::string::npos) co_return word;
-  SKIFF_CO_TRY(const auto names, co_await find_name(s, word));
-  const Named& n = names.front();
+Task<Result<std::string>> find_pod(Session* s, std::string argument) {
+  const std::size_t slash = argument.find('/');
+  if (slash == std::string::npos) co_return argument;
+  SKIFF_CO_TRY(const auto names, co_await find_name(s, argument));
+  const NamedResource& n = names.front();
   if (n.resource->is("", "pods")) co_return n.name;
   SKIFF_CO_TRY(const ObjectPtr object, co_await s->client.get(s->ref_of(*n.resource, n.name)));
   std::string selector;
@@ -49,7 +49,7 @@ Task<Result<std::string>> find_pod(Session* s, std::string word) {
   SKIFF_CO_TRY(const auto pods,
                co_await s->client.list(client::resources::kPods.in(s->ns), options));
   if (selector.empty() || pods.items.empty()) {
-    co_return Error{Code::not_found, "no pods found for " + word};
+    co_return Error{Code::not_found, "no pods found for " + argument};
   }
   if (pods.items.size() > 1) {
     std::fprintf(stderr, "Found %zu pods, using pod/%s\n", pods.items.size(),
@@ -69,24 +69,24 @@ Task<Result<void>> choose_container(Session* s, std::string pod) {
   const api::corev1::Pod object((*found)->root());
   const auto containers = object.spec().containers();
   if (containers.size() < 2) co_return Result<void>();
-  const std::string& request = object.annotations()["kubectl.kubernetes.io/default-container"];
-  s->request.container = request.empty() ? containers[0].name() : request;
-  if (!request.empty()) co_return Result<void>();
-  std::string all;
-  for (const auto c : containers) all += (all.empty() ? "" : ", ") + c.name();
+  const std::string& annotated = object.annotations()["kubectl.kubernetes.io/default-container"];
+  s->request.container = annotated.empty() ? containers[0].name() : annotated;
+  if (!annotated.empty()) co_return Result<void>();
+  std::string names;
+  for (const auto c : containers) names += (names.empty() ? "" : ", ") + c.name();
   std::fprintf(stderr, "Defaulted container \"%s\" out of: %s\n", s->request.container.c_str(),
-               all.c_str());
+               names.c_str());
   co_return Result<void>();
 }
 
 namespace {
 
-struct Source {
+struct LogSource {
   std::string pod;
   std::string container;
 };
 
-Task<Result<void>> copy_log(Session* s, Source source, bool prefixed) {
+Task<Result<void>> copy_log(Session* s, LogSource source, bool prefixed) {
   s->request.container = source.container;
   SKIFF_CO_TRY(const std::string query, log_query(s->request));
   http::ClientRequest get;
@@ -97,28 +97,28 @@ Task<Result<void>> copy_log(Session* s, Source source, bool prefixed) {
     co_return client::error_from_response(stream->status(), body);
   }
   const std::string prefix = "[pod/" + source.pod + "/" + source.container + "] ";
-  bool fresh = true;  // a line begins
+  bool at_line_start = true;
   for (;;) {
-    SKIFF_CO_TRY(const std::string piece, co_await stream->read());
-    if (piece.empty()) co_return Result<void>();
+    SKIFF_CO_TRY(const std::string chunk, co_await stream->read());
+    if (chunk.empty()) co_return Result<void>();
     if (!prefixed) {
-      write_unescaped(stdout, piece);
+      write_unescaped(stdout, chunk);
       continue;
     }
     std::string lines;
-    for (const char c : piece) {
-      if (fresh) lines += prefix;
+    for (const char c : chunk) {
+      if (at_line_start) lines += prefix;
       lines += c;
-      fresh = c == '\n';
+      at_line_start = c == '\n';
     }
     write_unescaped(stdout, lines);
   }
 }
 
 // The logs that are asked for: of one container, of all of a pod's, or of all pods with -l.
-Task<Result<std::vector<Source>>> find_sources(Session* s) {
-  const auto& words = s->request.words;
-  const bool all = s->request.options.on("all-containers");
+Task<Result<std::vector<LogSource>>> find_sources(Session* s) {
+  const auto& arguments = s->request.arguments;
+  const bool all_containers = s->request.options.enabled("all-containers");
   std::vector<ObjectPtr> pods;
   if (!s->request.selector.empty()) {
     client::ListOptions options;
@@ -128,25 +128,26 @@ Task<Result<std::vector<Source>>> find_sources(Session* s) {
     pods = list.items;
     if (s->request.tail < 0) s->request.tail = 10;  // kubectl's default
   } else {
-    SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, words[0]));
-    if (!all) {
+    SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, arguments[0]));
+    if (!all_containers) {
       SKIFF_CO_CHECK(co_await choose_container(s, pod));
-      std::vector<Source> one(1);
-      one[0].pod = pod;
-      one[0].container = s->request.container;
-      co_return one;
+      std::vector<LogSource> single(1);
+      single[0].pod = pod;
+      single[0].container = s->request.container;
+      co_return single;
     }
     SKIFF_CO_TRY(ObjectPtr object, co_await s->client.get(client::resources::kPods.at(s->ns, pod)));
     pods.push_back(std::move(object));
   }
-  std::vector<Source> out;
+  std::vector<LogSource> out;
   for (const ObjectPtr& pod : pods) {
     const auto spec = api::corev1::Pod(pod->root()).spec();
     for (const auto list : {spec.init_containers(), spec.containers()}) {
       for (const auto container : list) {
         const std::string& name = container.name();
         const bool first = spec.containers()[0].name() == name;
-        if (all || (s->request.container.empty() ? first : s->request.container == name)) {
+        if (all_containers ||
+            (s->request.container.empty() ? first : s->request.container == name)) {
           out.push_back({pod->name(), name});
         }
       }
@@ -158,23 +159,23 @@ Task<Result<std::vector<Source>>> find_sources(Session* s) {
 }  // namespace
 
 Task<Result<int>> run_logs(Session* s) {
-  const auto& words = s->request.words;
-  if (words.size() > 2 || (words.empty() && s->request.selector.empty())) {
+  const auto& arguments = s->request.arguments;
+  if (arguments.size() > 2 || (arguments.empty() && s->request.selector.empty())) {
     co_return Error{Code::bad_request,
                     "expected 'logs [-f] [-p] (POD | TYPE/NAME) [-c CONTAINER]'."};
   }
-  if (words.size() == 2) s->request.container = words[1];
+  if (arguments.size() == 2) s->request.container = arguments[1];
   SKIFF_CO_TRY(const auto sources, co_await find_sources(s));
-  const bool prefixed = s->request.options.on("prefix");
+  const bool prefixed = s->request.options.enabled("prefix");
   if (!s->request.follow || sources.size() < 2) {
-    for (const Source& source : sources) SKIFF_CO_CHECK(co_await copy_log(s, source, prefixed));
+    for (const LogSource& source : sources) SKIFF_CO_CHECK(co_await copy_log(s, source, prefixed));
     co_return 0;
   }
   TaskGroup group(s->env.executor);
-  for (const Source& source : sources) {
-    auto follow = [](Session* session, Source from, bool prefix) -> Task<void> {
-      const auto done = co_await copy_log(session, from, prefix);
-      if (!done) std::fprintf(stderr, "error: %s\n", done.error().message.c_str());
+  for (const LogSource& source : sources) {
+    auto follow = [](Session* session, LogSource from, bool prefix) -> Task<void> {
+      const auto result = co_await copy_log(session, from, prefix);
+      if (!result) std::fprintf(stderr, "error: %s\n", result.error().message.c_str());
     };
     group.spawn("log", follow(s, source, prefixed));
   }

@@ -25,21 +25,22 @@ struct PortMapping {
   std::uint16_t remote = 0;
 };
 
-// A number, or the name of a container's port; a Service's port is where it leads to.
+// Resolves a port number or name to a container port, through the Service's targetPort if any.
 Result<std::uint16_t> find_port(const std::string& text, corev1::Pod pod, corev1::Service service) {
-  std::string wanted = text;
+  std::string target_port = text;
   for (const auto port : service.spec().ports()) {
     if (std::to_string(port.port()) != text && port.name() != text) continue;
     const Value& target = port.target_port();
-    wanted = target.is_string() ? target.as_string() : std::to_string(target.as_int(port.port()));
+    target_port =
+        target.is_string() ? target.as_string() : std::to_string(target.as_int(port.port()));
   }
-  if (wanted.find_first_not_of("0123456789") == std::string::npos && !wanted.empty()) {
-    const int number = std::atoi(wanted.c_str());
+  if (target_port.find_first_not_of("0123456789") == std::string::npos && !target_port.empty()) {
+    const int number = std::atoi(target_port.c_str());
     if (number >= 1 && number <= 65535) return static_cast<std::uint16_t>(number);
   }
   for (const auto container : pod.spec().containers()) {
     for (const auto port : container.ports()) {
-      if (port.name() == wanted) return static_cast<std::uint16_t>(port.container_port());
+      if (port.name() == target_port) return static_cast<std::uint16_t>(port.container_port());
     }
   }
   return bad_request("invalid port format '" + text + "'");
@@ -70,17 +71,17 @@ Task<void> send_data(ChannelClient* channels, tcp::socket* socket) {
 }
 
 Task<void> receive_data(ChannelClient* channels, tcp::socket* socket) {
-  std::size_t heads[2] = {2, 2};  // each channel begins with the port's number
+  std::size_t prefix_bytes[2] = {2, 2};  // each channel begins with the port's number
   for (;;) {
-    auto piece = co_await channels->next();
-    if (!piece || !*piece || (*piece)->channel > kErrors) break;
-    std::string& bytes = (*piece)->bytes;
-    std::size_t& head = heads[(*piece)->channel];
-    const std::size_t skipped = std::min(head, bytes.size());
-    head -= skipped;
+    auto chunk = co_await channels->next();
+    if (!chunk || !*chunk || (*chunk)->channel > kErrors) break;
+    std::string& bytes = (*chunk)->bytes;
+    std::size_t& remaining = prefix_bytes[(*chunk)->channel];
+    const std::size_t skipped = std::min(remaining, bytes.size());
+    remaining -= skipped;
     bytes.erase(0, skipped);
     if (bytes.empty()) continue;
-    if ((*piece)->channel == kErrors) {
+    if ((*chunk)->channel == kErrors) {
       std::fprintf(stderr, "error forwarding: %s\n", bytes.c_str());
       break;
     }
@@ -170,16 +171,17 @@ Task<Result<void>> forward_connection(Env env, client::ClusterAccess access, For
 }
 
 Task<Result<int>> run_port_forward(Session* s) {
-  std::vector<std::string> words = s->request.words;
-  if (words.size() < 2) {
+  std::vector<std::string> arguments = s->request.arguments;
+  if (arguments.size() < 2) {
     co_return bad_request("TYPE/NAME and list of ports are required for port-forward");
   }
-  const std::string what = words[0];
-  SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, what));
+  const std::string target = arguments[0];
+  SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, target));
   SKIFF_CO_TRY(const auto object, co_await s->client.get(client::resources::kPods.at(s->ns, pod)));
   api::Ptr<corev1::Service> service;
-  if (what.starts_with("svc/") || what.starts_with("service/") || what.starts_with("services/")) {
-    const std::string name = what.substr(what.find('/') + 1);
+  if (target.starts_with("svc/") || target.starts_with("service/") ||
+      target.starts_with("services/")) {
+    const std::string name = target.substr(target.find('/') + 1);
     SKIFF_CO_TRY(const auto found,
                  co_await s->client.get(client::resources::kServices.at(s->ns, name)));
     service = api::Ptr<corev1::Service>(found);
@@ -190,22 +192,23 @@ Task<Result<int>> run_port_forward(Session* s) {
   const std::string& requested = s->request.options.text("address");
   const std::string address =
       requested.empty() || requested == "localhost" ? "127.0.0.1" : requested;
-  Result<void> good;
-  for (std::size_t i = 1; i < words.size() && good; ++i) {
-    auto mapping = parse_port_mapping(words[i], corev1::Pod(object->root()), *service);
+  Result<void> result;
+  for (std::size_t i = 1; i < arguments.size() && result; ++i) {
+    auto mapping = parse_port_mapping(arguments[i], corev1::Pod(object->root()), *service);
     if (!mapping) {
-      good = mapping.error();
+      result = mapping.error();
       break;
     }
     auto acceptor = std::make_unique<tcp::acceptor>(s->env.executor);
     boost::system::error_code ec;
-    const tcp::endpoint at(asio::ip::make_address(address, ec), mapping->local);
-    if (!ec) acceptor->open(at.protocol(), ec);
+    const tcp::endpoint endpoint(asio::ip::make_address(address, ec), mapping->local);
+    if (!ec) acceptor->open(endpoint.protocol(), ec);
     if (!ec) acceptor->set_option(tcp::acceptor::reuse_address(true), ec);
-    if (!ec) acceptor->bind(at, ec);
+    if (!ec) acceptor->bind(endpoint, ec);
     if (!ec) acceptor->listen(tcp::acceptor::max_listen_connections, ec);
     if (ec) {
-      good = errno_error(ec.value(), "unable to listen on port " + std::to_string(mapping->local));
+      result =
+          errno_error(ec.value(), "unable to listen on port " + std::to_string(mapping->local));
       break;
     }
     mapping->local = acceptor->local_endpoint().port();
@@ -217,11 +220,11 @@ Task<Result<int>> run_port_forward(Session* s) {
     tasks.spawn("port", accept(s, acceptor.get(), *mapping, path, &connections));
     acceptors.push_back(std::move(acceptor));
   }
-  if (!good) tasks.cancel();
+  if (!result) tasks.cancel();
   co_await tasks.join();
   connections.cancel();
   co_await connections.join();
-  if (!good) co_return good.error();
+  if (!result) co_return result.error();
   co_return 0;
 }
 

@@ -33,18 +33,18 @@ Result<Progress> progress_of_deployment(appsv1::Deployment d) {
     return bad_request("deployment \"" + name + "\" exceeded its progress deadline");
   }
   const std::string waiting = "Waiting for deployment \"" + name + "\" rollout to finish: ";
-  const std::int64_t wanted = d.spec().has_replicas() ? d.spec().replicas() : 1;
+  const std::int64_t desired = d.spec().has_replicas() ? d.spec().replicas() : 1;
   const std::int64_t updated = status.updated_replicas();
-  const std::int64_t all = status.replicas();
+  const std::int64_t total = status.replicas();
   const std::int64_t available = status.available_replicas();
-  if (updated < wanted) {
-    return Progress{waiting + std::to_string(updated) + " out of " + std::to_string(wanted) +
+  if (updated < desired) {
+    return Progress{waiting + std::to_string(updated) + " out of " + std::to_string(desired) +
                         " new replicas have been updated...",
                     false};
   }
-  if (all > updated) {
+  if (total > updated) {
     return Progress{
-        waiting + std::to_string(all - updated) + " old replicas are pending termination...",
+        waiting + std::to_string(total - updated) + " old replicas are pending termination...",
         false};
   }
   if (available < updated) {
@@ -58,16 +58,16 @@ Result<Progress> progress_of_deployment(appsv1::Deployment d) {
 Progress progress_of_daemon_set(appsv1::DaemonSet d) {
   const auto status = d.status();
   const std::string waiting = "Waiting for daemon set \"" + d.name() + "\" rollout to finish: ";
-  const std::int64_t wanted = status.desired_number_scheduled();
+  const std::int64_t desired = status.desired_number_scheduled();
   const std::int64_t updated = status.updated_number_scheduled();
   const std::int64_t available = status.number_available();
-  if (updated < wanted) {
-    return {waiting + std::to_string(updated) + " out of " + std::to_string(wanted) +
+  if (updated < desired) {
+    return {waiting + std::to_string(updated) + " out of " + std::to_string(desired) +
                 " new pods have been updated...",
             false};
   }
-  if (available < wanted) {
-    return {waiting + std::to_string(available) + " of " + std::to_string(wanted) +
+  if (available < desired) {
+    return {waiting + std::to_string(available) + " of " + std::to_string(desired) +
                 " updated pods are available...",
             false};
   }
@@ -76,18 +76,18 @@ Progress progress_of_daemon_set(appsv1::DaemonSet d) {
 
 Progress progress_of_stateful_set(appsv1::StatefulSet d) {
   const auto status = d.status();
-  const std::int64_t wanted = d.spec().has_replicas() ? d.spec().replicas() : 1;
+  const std::int64_t desired = d.spec().has_replicas() ? d.spec().replicas() : 1;
   const std::int64_t ready = status.ready_replicas();
   const std::int64_t updated = status.updated_replicas();
   const std::string& revision = status.update_revision();
-  if (ready < wanted) {
-    return {"Waiting for " + std::to_string(wanted - ready) + " pods to be ready...", false};
+  if (ready < desired) {
+    return {"Waiting for " + std::to_string(desired - ready) + " pods to be ready...", false};
   }
   if (const auto rolling = d.spec().update_strategy().rolling_update(); rolling.has_partition()) {
     const std::int64_t partition = rolling.partition();
-    if (updated < wanted - partition) {
+    if (updated < desired - partition) {
       return {"Waiting for partitioned roll out to finish: " + std::to_string(updated) +
-                  " out of " + std::to_string(wanted - partition) +
+                  " out of " + std::to_string(desired - partition) +
                   " new pods have been updated...",
               false};
     }
@@ -125,41 +125,44 @@ Result<Progress> progress_of(const api::Object& workload) {
   return progress_of_deployment(deployment);
 }
 
-Task<Result<int>> status(Session* s, Named named) {
+Task<Result<int>> rollout_status(Session* s, NamedResource named) {
   const client::Ref ref = s->ref_of(*named.resource, named.name);
-  SKIFF_CO_TRY(const Duration limit, parse_duration(s->request.timeout));
-  const TimePoint end = limit > Duration(0) ? s->env.clock->now() + limit : TimePoint::max();
-  std::string reported;
+  SKIFF_CO_TRY(const Duration timeout, parse_duration(s->request.timeout));
+  const TimePoint deadline =
+      timeout > Duration(0) ? s->env.clock->now() + timeout : TimePoint::max();
+  std::string last_message;
   for (;;) {
     SKIFF_CO_TRY(const ObjectPtr object, co_await s->client.get(ref));
     SKIFF_CO_TRY(const Progress progress, progress_of(*object));
-    if (progress.text != reported) std::printf("%s\n", progress.text.c_str());
-    reported = progress.text;
+    if (progress.text != last_message) std::printf("%s\n", progress.text.c_str());
+    last_message = progress.text;
     std::fflush(stdout);
     if (progress.done) co_return 0;
-    if (s->env.clock->now() >= end) co_return bad_request("timed out waiting for the condition");
+    if (s->env.clock->now() >= deadline)
+      co_return bad_request("timed out waiting for the condition");
     if (!s->request.wait) co_return 0;
     co_await s->env.clock->sleep_for(100ms);
   }
 }
 
-// A Deployment's ReplicaSets, the others' ControllerRevisions: by their numbers.
-using RolloutRevision = std::map<std::int64_t, ObjectPtr>;
+// The ReplicaSets of a Deployment, or the ControllerRevisions of another workload, by revision.
+using Revisions = std::map<std::int64_t, ObjectPtr>;
 
-Task<Result<RolloutRevision>> revisions_of(Session* s, ObjectPtr workload) {
+Task<Result<Revisions>> revisions_of(Session* s, ObjectPtr workload) {
   const client::ListOptions all;
   client::Ref ref = kReplicaSets.in(s->ns);
   const bool is_deployment = workload->kind() == "Deployment";
   if (!is_deployment) ref.resource = "controllerrevisions";
   SKIFF_CO_TRY(const auto list, co_await s->client.list(ref, all));
-  RolloutRevision out;
-  for (const ObjectPtr& one : list.items) {
-    const api::ObjectView view(one->root());
+  Revisions out;
+  for (const ObjectPtr& revision : list.items) {
+    const api::ObjectView view(revision->root());
     const auto owner = api::controller_of(view);
     if (!owner.is_set() || owner.uid() != workload->uid()) continue;
-    const std::int64_t number = is_deployment ? std::atoll(view.annotations()[kRevision].c_str())
-                                              : appsv1::ControllerRevision(one->root()).revision();
-    out[number] = one;
+    const std::int64_t number = is_deployment
+                                    ? std::atoll(view.annotations()[kRevision].c_str())
+                                    : appsv1::ControllerRevision(revision->root()).revision();
+    out[number] = revision;
   }
   co_return out;
 }
@@ -178,37 +181,41 @@ Value template_to_restore(const api::Object& revision) {
   return out;
 }
 
-Task<Result<int>> history(Session* s, Named named) {
-  SKIFF_CO_TRY(const ObjectPtr d, co_await s->client.get(s->ref_of(*named.resource, named.name)));
-  SKIFF_CO_TRY(const RolloutRevision past, co_await revisions_of(s, d));
-  if (const std::int64_t wanted = s->request.options.number("revision"); wanted != 0) {
-    if (!past.contains(wanted)) co_return bad_request("unable to find the specified revision");
+Task<Result<int>> rollout_history(Session* s, NamedResource named) {
+  SKIFF_CO_TRY(const ObjectPtr workload,
+               co_await s->client.get(s->ref_of(*named.resource, named.name)));
+  SKIFF_CO_TRY(const Revisions revisions, co_await revisions_of(s, workload));
+  if (const std::int64_t requested = s->request.options.number("revision"); requested != 0) {
+    if (!revisions.contains(requested))
+      co_return bad_request("unable to find the specified revision");
     Description out;
-    describe_template(out, template_of(*past.at(wanted)));
-    fmt::print("{} with revision #{}\n{}\n", display_name(*named.resource, named.name), wanted,
+    describe_template(out, template_of(*revisions.at(requested)));
+    fmt::print("{} with revision #{}\n{}\n", display_name(*named.resource, named.name), requested,
                out.take());
     co_return 0;
   }
   std::printf("%s \nREVISION  CHANGE-CAUSE\n", display_name(*named.resource, named.name).c_str());
-  for (const auto& [number, one] : past) {
+  for (const auto& [number, revision] : revisions) {
     std::printf("%-9s %s\n", std::to_string(number).c_str(),
-                std::string(one->annotations()[kChangeCause].as_string_or("<none>")).c_str());
+                std::string(revision->annotations()[kChangeCause].as_string_or("<none>")).c_str());
   }
   std::printf("\n");
   co_return 0;
 }
 
-Task<Result<int>> rollout_undo(Session* s, Named named) {
+Task<Result<int>> rollout_undo(Session* s, NamedResource named) {
   const client::Ref ref = s->ref_of(*named.resource, named.name);
-  SKIFF_CO_TRY(const ObjectPtr d, co_await s->client.get(ref));
-  SKIFF_CO_TRY(const RolloutRevision past, co_await revisions_of(s, d));
-  const std::int64_t want = s->request.to_revision;
-  const auto target = want == 0 && past.size() >= 2 ? std::prev(past.end(), 2) : past.find(want);
-  if (target == past.end()) {
+  SKIFF_CO_TRY(const ObjectPtr workload, co_await s->client.get(ref));
+  SKIFF_CO_TRY(const Revisions revisions, co_await revisions_of(s, workload));
+  const std::int64_t to_revision = s->request.to_revision;
+  const auto target = to_revision == 0 && revisions.size() >= 2 ? std::prev(revisions.end(), 2)
+                                                                : revisions.find(to_revision);
+  if (target == revisions.end()) {
     co_return bad_request(
-        want == 0 ? "no rollout history found for " + std::string(named.resource->singular) +
-                        " \"" + named.name + "\""
-                  : "unable to find specified revision " + std::to_string(want) + " in history");
+        to_revision == 0
+            ? "no rollout history found for " + std::string(named.resource->singular) + " \"" +
+                  named.name + "\""
+            : "unable to find specified revision " + std::to_string(to_revision) + " in history");
   }
   Value operation = Value::object();
   operation.set("op", "replace");
@@ -221,34 +228,37 @@ Task<Result<int>> rollout_undo(Session* s, Named named) {
     SKIFF_CO_CHECK(
         co_await s->client.patch(ref, api::PatchType::json, std::move(operations), options));
   }
-  report(*s, *named.resource, d->root(), "rolled back");
+  print_result(*s, *named.resource, workload->root(), "rolled back");
   co_return 0;
 }
 
 // restart, pause, resume: one merge patch each.
-Task<Result<int>> patch_rollout(Session* s, Named named, std::string what) {
-  const bool dry = s->request.dry_run == "client" || s->request.dry_run == "server";
-  if (dry) co_return bad_request("rollout " + what + " does not support --dry-run");
+Task<Result<int>> patch_rollout(Session* s, NamedResource named, std::string subcommand) {
+  const bool dry_run = s->request.dry_run == "client" || s->request.dry_run == "server";
+  if (dry_run) co_return bad_request("rollout " + subcommand + " does not support --dry-run");
   Value patch = Value::object();
-  if (what == "restart") {
+  if (subcommand == "restart") {
     const auto metadata = api::edit<appsv1::Deployment>(patch).spec().template_().metadata();
     metadata.annotations().set("kubectl.kubernetes.io/restartedAt",
                                format_time(s->env.clock->wall()));
   } else {
-    patch.member("spec").set("paused", what == "pause" ? Value(true) : Value());
+    patch.member("spec").set("paused", subcommand == "pause" ? Value(true) : Value());
   }
   const client::Ref ref = s->ref_of(*named.resource, named.name);
   SKIFF_CO_CHECK(co_await s->client.patch(ref, api::PatchType::merge, std::move(patch)));
-  const char* done = what == "restart" ? "restarted" : what == "pause" ? "paused" : "resumed";
-  std::printf("%s %s\n", display_name(*named.resource, named.name).c_str(), done);
+  const char* operation = subcommand == "restart" ? "restarted"
+                          : subcommand == "pause" ? "paused"
+                                                  : "resumed";
+  std::printf("%s %s\n", display_name(*named.resource, named.name).c_str(), operation);
   co_return 0;
 }
 
-Task<Result<int>> roll(Session* s, Named named, const std::string& what) {
-  if (what == "status") return status(s, std::move(named));
-  if (what == "history") return history(s, std::move(named));
-  if (what == "undo") return rollout_undo(s, std::move(named));
-  return patch_rollout(s, std::move(named), what);
+Task<Result<int>> run_rollout_subcommand(Session* s, NamedResource named,
+                                         const std::string& subcommand) {
+  if (subcommand == "status") return rollout_status(s, std::move(named));
+  if (subcommand == "history") return rollout_history(s, std::move(named));
+  if (subcommand == "undo") return rollout_undo(s, std::move(named));
+  return patch_rollout(s, std::move(named), subcommand);
 }
 
 }  // namespace
@@ -256,26 +266,28 @@ Task<Result<int>> roll(Session* s, Named named, const std::string& what) {
 Task<Result<int>> run_rollout(Session* s) {
   static const std::set<std::string> kCommands = {"history", "pause",  "restart",
                                                   "resume",  "status", "undo"};
-  std::vector<std::string> words = s->request.words;
-  if (words.empty() || !kCommands.contains(words.front())) {
+  std::vector<std::string> arguments = s->request.arguments;
+  if (arguments.empty() || !kCommands.contains(arguments.front())) {
     co_return bad_request("expected rollout history|pause|restart|resume|status|undo");
   }
-  const std::string what = words.front();
-  words.erase(words.begin());
-  if (words.empty() && s->request.files.empty())
+  const std::string subcommand = arguments.front();
+  arguments.erase(arguments.begin());
+  if (arguments.empty() && s->request.files.empty())
     co_return bad_request("required resource not specified");
   s->request.all = true;  // a type without a name
-  SKIFF_CO_TRY(const auto targets, co_await find_targets(s, std::move(words)));
+  SKIFF_CO_TRY(const auto targets, co_await find_targets(s, std::move(arguments)));
   if (targets.empty()) std::fprintf(stderr, "No resources found in %s namespace.\n", s->ns.c_str());
   for (const Target& t : targets) {
     const api::Resource& r = *t.resource;
-    const bool pauses = what == "pause" || what == "resume";
-    const bool can = r.is("apps", "deployments") ||
-                     (!pauses && (r.is("apps", "daemonsets") || r.is("apps", "statefulsets")));
-    if (!can) co_return bad_request(std::string(r.plural) + " do not support rollout " + what);
+    const bool pauses = subcommand == "pause" || subcommand == "resume";
+    const bool supported =
+        r.is("apps", "deployments") ||
+        (!pauses && (r.is("apps", "daemonsets") || r.is("apps", "statefulsets")));
+    if (!supported)
+      co_return bad_request(std::string(r.plural) + " do not support rollout " + subcommand);
     s->ns = t.ref.ns;
-    Named named{t.resource, t.ref.name};
-    SKIFF_CO_CHECK(co_await roll(s, std::move(named), what));
+    NamedResource named{t.resource, t.ref.name};
+    SKIFF_CO_CHECK(co_await run_rollout_subcommand(s, std::move(named), subcommand));
   }
   co_return 0;
 }
@@ -285,14 +297,14 @@ Task<Result<int>> run_scale(Session* s) {
     co_return bad_request(
         "The --replicas=COUNT flag is required, and COUNT must be greater than or equal to 0");
   }
-  SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.words));
-  const std::int64_t current = s->request.options.number("current-replicas");
+  SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.arguments));
+  const std::int64_t expected = s->request.options.number("current-replicas");
   for (const Target& t : targets) {
     // The built-in kinds that can be scaled have this field where a Scale has it.
-    const std::int64_t now = api::autoscalingv1::Scale(t.object->root()).spec().replicas();
-    if (current >= 0 && current != now) {
-      co_return bad_request("Expected replicas to be " + std::to_string(current) + ", was " +
-                            std::to_string(now));
+    const std::int64_t actual = api::autoscalingv1::Scale(t.object->root()).spec().replicas();
+    if (expected >= 0 && expected != actual) {
+      co_return bad_request("Expected replicas to be " + std::to_string(expected) + ", was " +
+                            std::to_string(actual));
     }
     Value patch = Value::object();
     api::edit<api::autoscalingv1::Scale>(patch).spec().set_replicas(s->request.replicas);
@@ -302,7 +314,7 @@ Task<Result<int>> run_scale(Session* s) {
       SKIFF_CO_CHECK(
           co_await s->client.patch(ref, api::PatchType::merge, std::move(patch), options));
     }
-    report(*s, *t.resource, t.object->root(), "scaled");
+    print_result(*s, *t.resource, t.object->root(), "scaled");
   }
   co_return 0;
 }

@@ -13,15 +13,15 @@ namespace {
 
 using api::Value;
 
-Task<Result<Value>> send_request(Session* s, std::string path) {
+Task<Result<Value>> get_document(Session* s, std::string path) {
   SKIFF_CO_TRY(const auto response, co_await s->get(std::move(path), "application/json"));
   if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
   co_return api::parse_json(response.body, {1U << 28U, 1000});
 }
 
-Task<Result<std::vector<std::string>>> versions(Session* s) {
+Task<Result<std::vector<std::string>>> group_versions(Session* s) {
   std::vector<std::string> out = {"v1"};
-  SKIFF_CO_TRY(const Value groups, co_await send_request(s, "/apis"));
+  SKIFF_CO_TRY(const Value groups, co_await get_document(s, "/apis"));
   for (const auto group : api::metav1::APIGroupList(groups).groups()) {
     for (const auto version : group.versions()) out.push_back(version.group_version());
   }
@@ -29,9 +29,9 @@ Task<Result<std::vector<std::string>>> versions(Session* s) {
   co_return out;
 }
 
-std::string joined(api::ListView<std::string> list) {
+std::string comma_separated(api::ListView<std::string> list) {
   std::string out;
-  for (const std::string& word : list) out += (out.empty() ? "" : ",") + word;
+  for (const std::string& item : list) out += (out.empty() ? "" : ",") + item;
   return out;
 }
 
@@ -51,28 +51,28 @@ Task<Result<Value>> create_review(Session* s, client::Ref ref, Value review) {
   co_return api::parse_json(response.body);
 }
 
-Task<Result<int>> can_i(Session* s, std::vector<std::string> words) {
-  if (words.size() < 2)
+Task<Result<int>> can_i(Session* s, std::vector<std::string> arguments) {
+  if (arguments.size() < 2)
     co_return bad_request(
         "you must specify two or three arguments: verb, resource, and optional resourceName");
   using api::authorizationv1::SelfSubjectAccessReview;
   Value review = api::Document<SelfSubjectAccessReview>().release();
   const auto spec = api::edit<SelfSubjectAccessReview>(review).spec();
-  if (words[1].starts_with('/')) {
-    spec.non_resource_attributes().set_path(words[1]).set_verb(words[0]);
+  if (arguments[1].starts_with('/')) {
+    spec.non_resource_attributes().set_path(arguments[1]).set_verb(arguments[0]);
   } else {
-    const std::size_t slash = words[1].find('/');
-    std::string resource = words[1].substr(0, slash);
+    const std::size_t slash = arguments[1].find('/');
+    std::string resource = arguments[1].substr(0, slash);
     std::string group;
     if (const auto names = co_await find_name(s, resource)) {
       resource = std::string(names->front().resource->plural);
       group = std::string(names->front().resource->group);
     }
     const auto attributes = spec.resource_attributes();
-    attributes.set_verb(words[0]).set_resource(resource).set_group(group);
+    attributes.set_verb(arguments[0]).set_resource(resource).set_group(group);
     if (!s->request.all_namespaces) attributes.set_namespace(s->ns);
-    if (slash != std::string::npos) attributes.set_name(words[1].substr(slash + 1));
-    if (words.size() > 2) attributes.set_name(words[2]);
+    if (slash != std::string::npos) attributes.set_name(arguments[1].substr(slash + 1));
+    if (arguments.size() > 2) attributes.set_name(arguments[2]);
     attributes.set_subresource(api::omit_empty(s->request.options.text("subresource")));
   }
   const client::Ref ref{"authorization.k8s.io", "v1", "selfsubjectaccessreviews"};
@@ -96,22 +96,22 @@ Task<Result<int>> who_am_i(Session* s) {
   }
   const auto user = SelfSubjectReview(response).status().user_info();
   std::vector<Row> rows = {{"ATTRIBUTE", "VALUE"}, {"Username", user.username()}};
-  std::string groups = joined(user.groups());
+  std::string groups = comma_separated(user.groups());
   for (std::size_t at = 0; (at = groups.find(',', at)) != std::string::npos; at += 2) {
     groups.replace(at, 1, " ");
   }
   if (!groups.empty()) rows.push_back({"Groups", "[" + groups + "]"});
   for (const auto [key, value] : user.extra()) {
-    rows.push_back({"Extra: " + std::string(key), "[" + joined(value) + "]"});
+    rows.push_back({"Extra: " + std::string(key), "[" + comma_separated(value) + "]"});
   }
-  std::fputs(columns(rows).c_str(), stdout);
+  std::fputs(format_table(rows).c_str(), stdout);
   co_return 0;
 }
 
 }  // namespace
 
 Task<Result<int>> run_api_versions(Session* s) {
-  SKIFF_CO_TRY(const auto all, co_await versions(s));
+  SKIFF_CO_TRY(const auto all, co_await group_versions(s));
   for (const std::string& version : all) std::printf("%s\n", version.c_str());
   co_return 0;
 }
@@ -119,7 +119,7 @@ Task<Result<int>> run_api_versions(Session* s) {
 Task<Result<int>> run_api_resources(Session* s) {
   const bool wide = s->request.output == "wide";
   const Options& o = s->request.options;
-  SKIFF_CO_TRY(const Value groups, co_await send_request(s, "/apis"));
+  SKIFF_CO_TRY(const Value groups, co_await get_document(s, "/apis"));
   std::vector<std::string> preferred = {"v1"};
   for (const auto group : api::metav1::APIGroupList(groups).groups()) {
     preferred.push_back(group.preferred_version().group_version());
@@ -127,27 +127,28 @@ Task<Result<int>> run_api_resources(Session* s) {
   std::vector<std::pair<std::string, Row>> found;  // sorted by group, then name
   for (const std::string& version : preferred) {
     const std::string path = version == "v1" ? "/api/v1" : "/apis/" + version;
-    const auto list = co_await send_request(s, path);
-    if (!list) continue;  // an aggregated API that is away
+    const auto list = co_await get_document(s, path);
+    if (!list) continue;  // an aggregated API that is unavailable
     const std::string group = version == "v1" ? "" : version.substr(0, version.find('/'));
-    const std::string& only = o.text("api-group");
-    if (!only.empty() && only != group) continue;
+    const std::string& group_filter = o.text("api-group");
+    if (!group_filter.empty() && group_filter != group) continue;
     for (const auto r : api::metav1::APIResourceList(*list).resources()) {
       const std::string& name = r.name();
       const bool namespaced = r.namespaced();
-      const std::string& request = o.text("namespaced");
+      const std::string& scope_filter = o.text("namespaced");
       if (name.find('/') != std::string::npos || r.verbs().empty()) continue;
-      if (!request.empty() && (request == "true") != namespaced) continue;
+      if (!scope_filter.empty() && (scope_filter == "true") != namespaced) continue;
       const auto lacks = [&](std::string_view verb) { return !r.verbs().contains(verb); };
       if (std::ranges::any_of(split_nonempty(o.text("verbs"), ","), lacks)) continue;
       if (s->request.output == "name") {
         found.emplace_back(group + " " + name, Row{name + (group.empty() ? "" : "." + group)});
         continue;
       }
-      Row row = {name, joined(r.short_names()), version, namespaced ? "true" : "false", r.kind()};
+      Row row = {name, comma_separated(r.short_names()), version, namespaced ? "true" : "false",
+                 r.kind()};
       if (wide) {
-        row.push_back(joined(r.verbs()));
-        row.push_back(joined(r.categories()));
+        row.push_back(comma_separated(r.verbs()));
+        row.push_back(comma_separated(r.categories()));
       }
       found.emplace_back(group + " " + name, std::move(row));
     }
@@ -160,16 +161,16 @@ Task<Result<int>> run_api_resources(Session* s) {
     if (wide) rows[0].insert(rows[0].end(), {"VERBS", "CATEGORIES"});
   }
   for (auto& [key, row] : found) rows.push_back(std::move(row));
-  std::fputs(columns(rows).c_str(), stdout);
+  std::fputs(format_table(rows).c_str(), stdout);
   co_return 0;
 }
 
 Task<Result<int>> run_version(Session* s) {
-  SKIFF_CO_TRY(const Value server, co_await send_request(s, "/version"));
+  SKIFF_CO_TRY(const Value server, co_await get_document(s, "/version"));
   const std::string version = server["gitVersion"].as_string();
   if (!s->request.output.empty()) {
-    const Value both = Value::object({{"serverVersion", server}});
-    SKIFF_CO_TRY(const std::string text, render(s->request.output, both));
+    const Value output = Value::object({{"serverVersion", server}});
+    SKIFF_CO_TRY(const std::string text, render(s->request.output, output));
     std::fputs(text.c_str(), stdout);
   } else {
     std::printf("Client Version: skiff\nServer Version: %s\n", version.c_str());
@@ -183,12 +184,12 @@ Task<Result<int>> run_cluster_info(Session* s) {
 }
 
 Task<Result<int>> run_auth(Session* s) {
-  std::vector<std::string> words = s->request.words;
-  const std::string what = words.empty() ? "" : words.front();
-  if (what == "whoami") co_return co_await who_am_i(s);
-  if (what != "can-i") co_return bad_request("expected auth can-i VERB TYPE, or auth whoami");
-  words.erase(words.begin());
-  co_return co_await can_i(s, std::move(words));
+  std::vector<std::string> arguments = s->request.arguments;
+  const std::string subcommand = arguments.empty() ? "" : arguments.front();
+  if (subcommand == "whoami") co_return co_await who_am_i(s);
+  if (subcommand != "can-i") co_return bad_request("expected auth can-i VERB TYPE, or auth whoami");
+  arguments.erase(arguments.begin());
+  co_return co_await can_i(s, std::move(arguments));
 }
 
 }  // namespace skiff::kubectl

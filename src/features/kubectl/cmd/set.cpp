@@ -36,16 +36,16 @@ Value patch_of(const api::Object& object, const PodSpecPatch& spec) {
 }
 
 // The arguments that name resources, and the NAME=VALUE (or NAME-) arguments that follow.
-struct Words {
+struct SetArguments {
   std::vector<std::string> names;
   std::vector<std::string> changes;
 };
 
-Words parse_arguments(const std::vector<std::string>& words) {
-  Words out;
-  for (const std::string& word : words) {
-    const bool change = word.find('=') != std::string::npos || word.ends_with('-');
-    (change ? out.changes : out.names).push_back(word);
+SetArguments parse_arguments(const std::vector<std::string>& arguments) {
+  SetArguments out;
+  for (const std::string& argument : arguments) {
+    const bool change = argument.find('=') != std::string::npos || argument.ends_with('-');
+    (change ? out.changes : out.names).push_back(argument);
   }
   return out;
 }
@@ -130,43 +130,43 @@ void list_environment(const Target& t) {
 }  // namespace
 
 Task<Result<int>> run_set(Session* s) {
-  std::vector<std::string> words = s->request.words;
-  if (words.empty()) co_return bad_request("expected set image|env|resources|serviceaccount");
-  const std::string what = words.front();
-  words.erase(words.begin());
+  std::vector<std::string> arguments = s->request.arguments;
+  if (arguments.empty()) co_return bad_request("expected set image|env|resources|serviceaccount");
+  const std::string subcommand = arguments.front();
+  arguments.erase(arguments.begin());
   std::string account;
-  if (what == "serviceaccount" || what == "sa") {
-    if (words.size() < 2) co_return bad_request("resource and serviceaccount are required");
-    account = words.back();
-    words.pop_back();
-  } else if (what != "image" && what != "env" && what != "resources") {
-    co_return bad_request("unknown command \"" + what +
+  if (subcommand == "serviceaccount" || subcommand == "sa") {
+    if (arguments.size() < 2) co_return bad_request("resource and serviceaccount are required");
+    account = arguments.back();
+    arguments.pop_back();
+  } else if (subcommand != "image" && subcommand != "env" && subcommand != "resources") {
+    co_return bad_request("unknown command \"" + subcommand +
                           "\": expected image, env, resources or serviceaccount");
   }
-  const Words given = parse_arguments(words);
-  if (what == "image" && given.changes.empty()) {
+  const SetArguments parsed = parse_arguments(arguments);
+  if (subcommand == "image" && parsed.changes.empty()) {
     co_return bad_request("at least one image update is required");
   }
-  SKIFF_CO_TRY(const auto targets, co_await find_targets(s, given.names));
+  SKIFF_CO_TRY(const auto targets, co_await find_targets(s, parsed.names));
   for (const Target& t : targets) {
     const corev1::PodSpec current = pod_spec_of(*t.object);
-    if (what == "env" && (s->request.options.on("list") || given.changes.empty())) {
+    if (subcommand == "env" && (s->request.options.enabled("list") || parsed.changes.empty())) {
       list_environment(t);
       continue;
     }
     Result<PodSpecPatch> pod = PodSpecPatch();
     pod->edit().set_service_account_name(account);
-    if (what == "image") pod = change_images(current, given.changes);
-    if (what == "env") pod = change_environment(current, given.changes, s->request);
-    if (what == "resources") pod = change_resources(current, s->request);
+    if (subcommand == "image") pod = change_images(current, parsed.changes);
+    if (subcommand == "env") pod = change_environment(current, parsed.changes, s->request);
+    if (subcommand == "resources") pod = change_resources(current, s->request);
     if (!pod) co_return pod.error();
     if (pod->json().empty()) continue;
-    const std::string done = what == "resources" ? "resource requirements updated"
-                             : account.empty()   ? what + " updated"
-                                                 : "serviceaccount updated";
+    const std::string operation = subcommand == "resources" ? "resource requirements updated"
+                                  : account.empty()         ? subcommand + " updated"
+                                                            : "serviceaccount updated";
     Value patch = patch_of(*t.object, *pod);
     SKIFF_CO_CHECK(
-        co_await patch_and_print(s, t, api::PatchType::strategic, std::move(patch), done));
+        co_await patch_and_print(s, t, api::PatchType::strategic, std::move(patch), operation));
   }
   co_return 0;
 }

@@ -11,22 +11,22 @@ namespace {
 
 using api::Value;
 
-struct Condition {
+struct WaitCondition {
   enum class Type : std::uint8_t { deleted, created, condition, path };
   Type type = Type::condition;
-  std::string name;   // of the condition, or the path
-  std::string value;  // "": any, of a path
-  bool any = false;
+  std::string name;        // of the condition, or the path
+  std::string value;       // expected
+  bool any_value = false;  // the path only has to exist
 };
 
-Result<Condition> parse_condition(const std::string& text) {
-  Condition out;
+Result<WaitCondition> parse_condition(const std::string& text) {
+  WaitCondition out;
   if (text == "delete") {
-    out.type = Condition::Type::deleted;
+    out.type = WaitCondition::Type::deleted;
     return out;
   }
   if (text == "create") {
-    out.type = Condition::Type::created;
+    out.type = WaitCondition::Type::created;
     return out;
   }
   const std::size_t equals = text.find('=');
@@ -46,20 +46,20 @@ Result<Condition> parse_condition(const std::string& text) {
           "jsonpath wait format must be --for=jsonpath='{.status.readyReplicas}'=3 or "
           "--for=jsonpath='{.status.readyReplicas}'");
     }
-    out.type = Condition::Type::path;
+    out.type = WaitCondition::Type::path;
     out.name = rest.substr(0, close + 1);
-    out.any = close + 1 == rest.size();
-    if (!out.any) out.value = rest.substr(close + 2);
+    out.any_value = close + 1 == rest.size();
+    if (!out.any_value) out.value = rest.substr(close + 2);
     return out;
   }
   return bad_request("unrecognized condition: \"" + text + "\"");
 }
 
-bool holds(const Condition& c, const Value& object) {
-  if (c.type == Condition::Type::created) return true;
-  if (c.type == Condition::Type::path) {
-    const auto text = fill_template(c.name, object);
-    return text && (c.any ? !text->empty() : *text == c.value);
+bool is_met(const WaitCondition& c, const Value& object) {
+  if (c.type == WaitCondition::Type::created) return true;
+  if (c.type == WaitCondition::Type::path) {
+    const auto text = execute_jsonpath(c.name, object);
+    return text && (c.any_value ? !text->empty() : *text == c.value);
   }
   const api::commonv1::Object view(object);
   for (const auto condition : view.status().conditions()) {
@@ -73,21 +73,22 @@ bool holds(const Condition& c, const Value& object) {
 }
 
 Task<Result<void>> wait_for_one(Session* s, const api::Resource* r, client::Ref ref,
-                                Condition wanted, TimePoint end) {
-  const std::string on = std::string(r->plural) + "/" + ref.name;
-  const bool at_once = s->env.clock->now() >= end;
+                                WaitCondition condition, TimePoint deadline) {
+  const std::string object_name = std::string(r->plural) + "/" + ref.name;
+  const bool check_once = s->env.clock->now() >= deadline;
   for (bool first = true;; first = false) {
-    const auto now = co_await s->client.get(ref);
-    const bool missing = !now && now.error().code == Code::not_found;
-    if (!now && !missing) co_return now.error();
-    const bool met =
-        wanted.type == Condition::Type::deleted ? missing : now && holds(wanted, (*now)->root());
+    const auto current = co_await s->client.get(ref);
+    const bool missing = !current && current.error().code == Code::not_found;
+    if (!current && !missing) co_return current.error();
+    const bool met = condition.type == WaitCondition::Type::deleted
+                         ? missing
+                         : current && is_met(condition, (*current)->root());
     if (met && missing && first) co_return Result<void>();  // already deleted
     if (met) break;
-    if (missing && wanted.type != Condition::Type::created) co_return now.error();
-    if (s->env.clock->now() >= end) {
-      co_return bad_request(at_once ? "condition not met for " + on
-                                    : "timed out waiting for the condition on " + on);
+    if (missing && condition.type != WaitCondition::Type::created) co_return current.error();
+    if (s->env.clock->now() >= deadline) {
+      co_return bad_request(check_once ? "condition not met for " + object_name
+                                       : "timed out waiting for the condition on " + object_name);
     }
     co_await s->env.clock->sleep_for(50ms);
   }
@@ -99,28 +100,29 @@ Task<Result<void>> wait_for_one(Session* s, const api::Resource* r, client::Ref 
 }  // namespace
 
 Task<Result<int>> run_wait(Session* s) {
-  SKIFF_CO_TRY(const Condition wanted, parse_condition(s->request.options.text("for")));
-  SKIFF_CO_TRY(const Duration limit, parse_duration(s->request.timeout));
-  const TimePoint end = limit >= Duration(0) ? s->env.clock->now() + limit : TimePoint::max();
+  SKIFF_CO_TRY(const WaitCondition condition, parse_condition(s->request.options.text("for")));
+  SKIFF_CO_TRY(const Duration timeout, parse_duration(s->request.timeout));
+  const TimePoint deadline =
+      timeout >= Duration(0) ? s->env.clock->now() + timeout : TimePoint::max();
   std::vector<std::pair<const api::Resource*, client::Ref>> refs;
-  SKIFF_CO_TRY(const auto names, co_await find_names(s, s->request.words));
-  for (const Named& n : names) {
+  SKIFF_CO_TRY(const auto names, co_await find_names(s, s->request.arguments));
+  for (const NamedResource& n : names) {
     if (!n.name.empty()) refs.emplace_back(n.resource, s->ref_of(*n.resource, n.name));
   }
   if (refs.empty()) {
-    SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.words));
+    SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.arguments));
     for (const Target& t : targets) refs.emplace_back(t.resource, t.ref);
   }
-  if (refs.empty() && wanted.type != Condition::Type::deleted) {
+  if (refs.empty() && condition.type != WaitCondition::Type::deleted) {
     co_return bad_request("no matching resources found");
   }
   int exit_code = 0;
   for (const auto& [resource, ref] : refs) {
-    const auto done = co_await wait_for_one(s, resource, ref, wanted, end);
-    if (done) continue;
-    const bool server = done.error().code == Code::not_found;
-    std::fprintf(stderr, "%s: %s\n", server ? "Error from server (NotFound)" : "error",
-                 done.error().message.c_str());
+    const auto result = co_await wait_for_one(s, resource, ref, condition, deadline);
+    if (result) continue;
+    const bool from_server = result.error().code == Code::not_found;
+    std::fprintf(stderr, "%s: %s\n", from_server ? "Error from server (NotFound)" : "error",
+                 result.error().message.c_str());
     exit_code = 1;
   }
   co_return exit_code;

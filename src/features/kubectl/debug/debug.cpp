@@ -23,8 +23,8 @@ Result<void> check_debug_flags(const Request& r) {
   const Options& o = r.options;
   const bool has_image = !o.text("image").empty();
   if (o.text("copy-to").empty()) {
-    if (o.on("replace")) return bad_request("--replace may only be used with --copy-to.");
-    if (o.on("same-node")) return bad_request("--same-node may only be used with --copy-to.");
+    if (o.enabled("replace")) return bad_request("--replace may only be used with --copy-to.");
+    if (o.enabled("same-node")) return bad_request("--same-node may only be used with --copy-to.");
     if (!o.list("set-image").empty()) {
       return bad_request("--set-image may only be used with --copy-to.");
     }
@@ -37,10 +37,10 @@ Result<void> check_debug_flags(const Request& r) {
   } else if (!o.text("target").empty()) {
     return bad_request("--target is incompatible with --copy-to. Use --share-processes instead.");
   }
-  if (r.words.empty() && r.files.empty()) {
+  if (r.arguments.empty() && r.files.empty()) {
     return bad_request("NAME or filename is required for debug");
   }
-  if (o.on("tty") && !o.on("stdin")) {
+  if (o.enabled("tty") && !o.enabled("stdin")) {
     return bad_request("-i/--stdin is required for containers with -t/--tty=true");
   }
   if (r.dry_run != "none" || !r.output.empty()) {
@@ -52,8 +52,8 @@ Result<void> check_debug_flags(const Request& r) {
   return bad_request("unknown profile: " + o.text("profile"));
 }
 
-void announce(const Session& s, const std::string& line) {
-  if (s.request.options.on("quiet")) return;
+void print_notice(const Session& s, const std::string& line) {
+  if (s.request.options.enabled("quiet")) return;
   std::puts(line.c_str());
   std::fflush(stdout);
 }
@@ -61,12 +61,12 @@ void announce(const Session& s, const std::string& line) {
 std::string debug_container_name(const Session& s) {
   if (!s.request.container.empty()) return s.request.container;
   const std::string name = "debugger-" + s.env.random->name_suffix(5);
-  announce(s, "Defaulting debug container name to " + name + ".");
+  print_notice(s, "Defaulting debug container name to " + name + ".");
   return name;
 }
 
 // The KEY=VALUE pairs of a flag that may be repeated.
-Result<Value> pairs_of(const Options& o, const char* flag) {
+Result<Value> parse_pairs(const Options& o, const char* flag) {
   if (o.list(flag).empty()) return Value();
   return parse_labels(join(o.list(flag), ","));
 }
@@ -90,23 +90,24 @@ void apply_profile(ContainerEditor container, const std::string& profile, bool o
 }
 
 // Applies the flags to a new or existing container.
-Result<void> configure(ContainerEditor container, const Request& r, bool on_node = false) {
+Result<void> configure_container(ContainerEditor container, const Request& r,
+                                 bool on_node = false) {
   const Options& o = r.options;
   if (!o.text("image").empty()) container.set_image(o.text("image"));
   if (const std::string& policy = o.text("image-pull-policy"); !policy.empty()) {
     container.set_image_pull_policy(corev1::PullPolicy::Constant{policy});
   }
-  if (!r.after_dashes.empty() && o.on("arguments-only")) {
+  if (!r.after_dashes.empty() && o.enabled("arguments-only")) {
     container.set_args(r.after_dashes);
   } else if (!r.after_dashes.empty()) {
     container.set_command(r.after_dashes).clear_args();
   }
-  SKIFF_TRY(const Value env, pairs_of(o, "env"));
+  SKIFF_TRY(const Value env, parse_pairs(o, "env"));
   if (!env.empty()) container.clear_env();
   for (const auto& [name, value] : env.members()) {
     container.env().add().set_name(std::string(name)).set_value(value.as_string());
   }
-  container.set_stdin(o.on("stdin")).set_tty(o.on("tty"));
+  container.set_stdin(o.enabled("stdin")).set_tty(o.enabled("tty"));
   apply_profile(container, o.text("profile"), on_node);
   return {};
 }
@@ -117,7 +118,7 @@ Result<DebugPlan> plan_ephemeral(const Session& s) {
   added.set_name(plan.container);
   const std::string& target = s.request.options.text("target");
   if (!target.empty()) added.set_target_container_name(target);
-  SKIFF_CHECK(configure(ContainerEditor(added.json()), s.request));
+  SKIFF_CHECK(configure_container(ContainerEditor(added.json()), s.request));
   return plan;
 }
 
@@ -127,27 +128,27 @@ Result<DebugPlan> plan_copy(const Session& s, corev1::Pod original) {
   const auto pod = api::edit<corev1::Pod>(plan.pod);
   const auto metadata = original.metadata();
   pod.metadata().set_name(o.text("copy-to"));
-  if (o.on("keep-labels")) pod.metadata().set_labels(metadata.labels());
-  if (o.on("keep-annotations")) pod.metadata().set_annotations(metadata.annotations());
+  if (o.enabled("keep-labels")) pod.metadata().set_labels(metadata.labels());
+  if (o.enabled("keep-annotations")) pod.metadata().set_annotations(metadata.annotations());
   const auto spec = pod.set_spec(original.spec()).spec();
   spec.clear_ephemeral_containers();
-  spec.set_share_process_namespace(o.on("share-processes"));
-  if (!o.on("same-node")) spec.clear_node_name();
-  if (!o.on("keep-init-containers")) spec.clear_init_containers();
-  SKIFF_TRY(const Value images, pairs_of(o, "set-image"));
+  spec.set_share_process_namespace(o.enabled("share-processes"));
+  if (!o.enabled("same-node")) spec.clear_node_name();
+  if (!o.enabled("keep-init-containers")) spec.clear_init_containers();
+  SKIFF_TRY(const Value images, parse_pairs(o, "set-image"));
   for (const ContainerEditor container : spec.containers().items()) {
     const std::string name = container.view().name();
     const Value& image = images[images.has(name) ? name : "*"];
     if (image.is_string()) container.set_image(image.as_string());
-    if (!o.on("keep-liveness")) container.clear_liveness_probe();
-    if (!o.on("keep-readiness")) container.clear_readiness_probe();
-    if (!o.on("keep-startup")) container.clear_startup_probe();
+    if (!o.enabled("keep-liveness")) container.clear_liveness_probe();
+    if (!o.enabled("keep-readiness")) container.clear_readiness_probe();
+    if (!o.enabled("keep-startup")) container.clear_startup_probe();
   }
   for (const auto& list : {spec.containers().items(), spec.init_containers().items()}) {
     for (const ContainerEditor container : list) {
       if (container.view().name() != s.request.container) continue;
       plan.container = s.request.container;
-      SKIFF_CHECK(configure(container, s.request));
+      SKIFF_CHECK(configure_container(container, s.request));
       return plan;
     }
   }
@@ -156,7 +157,7 @@ Result<DebugPlan> plan_copy(const Session& s, corev1::Pod original) {
     return plan;
   }
   plan.container = debug_container_name(s);
-  SKIFF_CHECK(configure(spec.containers().add().set_name(plan.container), s.request));
+  SKIFF_CHECK(configure_container(spec.containers().add().set_name(plan.container), s.request));
   return plan;
 }
 
@@ -164,8 +165,8 @@ Result<DebugPlan> plan_on_node(const Session& s, const std::string& node) {
   const std::string& profile = s.request.options.text("profile");
   DebugPlan plan{Value(), s.request.container.empty() ? "debugger" : s.request.container};
   const std::string name = "node-debugger-" + node + "-" + s.env.random->name_suffix(5);
-  announce(s, fmt::format("Creating debugging pod {} with container {} on node {}.", name,
-                          plan.container, node));
+  print_notice(s, fmt::format("Creating debugging pod {} with container {} on node {}.", name,
+                              plan.container, node));
   const auto pod = api::edit<corev1::Pod>(plan.pod);
   pod.metadata().set_name(name).labels().set("app.kubernetes.io/managed-by", "kubectl-debug");
   const auto spec = pod.spec();
@@ -178,7 +179,7 @@ Result<DebugPlan> plan_on_node(const Session& s, const std::string& node) {
   }
   const ContainerEditor container = spec.containers().add().set_name(plan.container);
   if (mounts_root) container.volume_mounts().add().set_name("host-root").set_mount_path("/host");
-  SKIFF_CHECK(configure(container, s.request, true));
+  SKIFF_CHECK(configure_container(container, s.request, true));
   return plan;
 }
 
@@ -209,10 +210,10 @@ Task<Result<bool>> wait_for_container(Session* s, client::Ref ref, std::string n
 Task<Result<int>> attach_to_debugger(Session* s, client::Ref ref, std::string container) {
   SKIFF_CO_TRY(const bool running, co_await wait_for_container(s, ref, container));
   s->ns = ref.ns;
-  s->request.words.assign(1, ref.name);
+  s->request.arguments.assign(1, ref.name);
   s->request.container = container;
   if (running) {
-    if (s->request.options.on("stdin") && !s->request.options.on("quiet")) {
+    if (s->request.options.enabled("stdin") && !s->request.options.enabled("quiet")) {
       std::fputs("If you don't see a command prompt, try pressing enter.\n", stderr);
     }
     const auto attached = co_await run_attach(s);
@@ -245,12 +246,12 @@ Task<Result<int>> debug_target(Session* s, Target target) {
     SKIFF_CO_CHECK(co_await s->client.patch(containers, api::PatchType::strategic,
                                             std::move(plan.pod), options));
   }
-  if (copies && o.on("replace")) {
-    client::DeleteOptions now;
-    now.grace_period_seconds = 0;
-    SKIFF_CO_CHECK(co_await s->client.remove(target.ref, now));
+  if (copies && o.enabled("replace")) {
+    client::DeleteOptions immediately;
+    immediately.grace_period_seconds = 0;
+    SKIFF_CO_CHECK(co_await s->client.remove(target.ref, immediately));
   }
-  if (plan.container.empty() || (!o.on("stdin") && !o.on("attach"))) co_return 0;
+  if (plan.container.empty() || (!o.enabled("stdin") && !o.enabled("attach"))) co_return 0;
   co_return co_await attach_to_debugger(s, ref, plan.container);
 }
 
@@ -259,15 +260,15 @@ Task<Result<int>> debug_target(Session* s, Target target) {
 Task<Result<int>> run_debug(Session* s) {
   SKIFF_CO_CHECK(check_debug_flags(s->request));
   if (const std::string& target = s->request.options.text("target"); !target.empty()) {
-    announce(*s, "Targeting container \"" + target +
-                     "\". If you don't see processes from this container it may be because the "
-                     "container runtime doesn't support this feature.");
+    print_notice(*s, "Targeting container \"" + target +
+                         "\". If you don't see processes from this container it may be because the "
+                         "container runtime doesn't support this feature.");
   }
-  std::vector<std::string> words = s->request.words;
-  for (std::string& word : words) {
-    if (word.find('/') == std::string::npos) word.insert(0, "pods/");
+  std::vector<std::string> arguments = s->request.arguments;
+  for (std::string& argument : arguments) {
+    if (argument.find('/') == std::string::npos) argument.insert(0, "pods/");
   }
-  SKIFF_CO_TRY(const auto targets, co_await find_targets(s, std::move(words)));
+  SKIFF_CO_TRY(const auto targets, co_await find_targets(s, std::move(arguments)));
   const std::string container = s->request.container;
   int exit_code = 0;
   for (const Target& target : targets) {

@@ -51,7 +51,7 @@ class ApiProxy final : public http::Handler {
     prefix_ = o.text("api-prefix");
     if (!prefix_.ends_with('/')) prefix_ += '/';
     if (!prefix_.starts_with('/')) return bad_request("--api-prefix must start with /");
-    filtered_ = !o.on("disable-filter");
+    filtered_ = !o.enabled("disable-filter");
     SKIFF_CHECK(accept_hosts_.parse(o, "accept-hosts"));
     SKIFF_CHECK(accept_paths_.parse(o, "accept-paths"));
     SKIFF_CHECK(reject_paths_.parse(o, "reject-paths"));
@@ -69,9 +69,9 @@ class ApiProxy final : public http::Handler {
       exchange.respond(http::Response::text(403, "Forbidden\n"));
       co_return;
     }
-    const Result<void> done = co_await forward(std::move(request), &exchange);
-    if (!done && !exchange.responded()) {
-      exchange.respond(http::Response::text(502, done.error().message + "\n"));
+    const Result<void> result = co_await forward(std::move(request), &exchange);
+    if (!result && !exchange.responded()) {
+      exchange.respond(http::Response::text(502, result.error().message + "\n"));
     }
   }
 
@@ -111,9 +111,10 @@ class ApiProxy final : public http::Handler {
     head.headers.erase("Date");
     if (head.status == 101) {
       head.headers.add("Upgrade", std::string(response->headers().get("Upgrade")));
-      SKIFF_CO_TRY(http::ByteStream * user, co_await exchange->upgrade(std::move(head.headers)));
-      const std::unique_ptr<http::ByteStream> server = response->upgraded();
-      co_await http::join(session_->env.clock, user, server.get());
+      SKIFF_CO_TRY(http::ByteStream * downstream,
+                   co_await exchange->upgrade(std::move(head.headers)));
+      const std::unique_ptr<http::ByteStream> upstream = response->upgraded();
+      co_await http::join(session_->env.clock, downstream, upstream.get());
       co_return Result<void>();
     }
     head.length = parse_integer<std::size_t>(response->headers().get("Content-Length"));
@@ -145,7 +146,7 @@ Task<Result<int>> run_proxy(Session* s) {
   }
   ApiProxy proxy(s);
   SKIFF_CO_CHECK(proxy.configure(o));
-  if (o.on("disable-filter")) {
+  if (o.enabled("disable-filter")) {
     std::fputs("Warning: the request filter is disabled; web pages can use this proxy\n", stderr);
   }
   const std::string& given = o.text("address");

@@ -13,11 +13,11 @@ namespace corev1 = api::corev1;
 using api::Value;
 
 // One value on each line.
-void value_lines(Description& out, const char* label, const std::vector<std::string>& values) {
+void describe_values(Description& out, const char* label, const std::vector<std::string>& values) {
   out.field(0, label, values.empty() ? "<none>" : join(values, "\n\t"));
 }
 
-void quota_usage(Description& out, int level, corev1::ResourceQuota quota) {
+void describe_quota_usage(Description& out, int level, corev1::ResourceQuota quota) {
   std::vector<std::string> scopes;
   for (const auto scope : quota.spec().scopes()) scopes.push_back(scope.str());
   if (!scopes.empty()) out.field(level, "Scopes", join(scopes, ", "));
@@ -29,7 +29,7 @@ void quota_usage(Description& out, int level, corev1::ResourceQuota quota) {
   }
 }
 
-void limit_rows(Description& out, corev1::LimitRangeItem item) {
+void describe_limits(Description& out, corev1::LimitRangeItem item) {
   const api::MapView<Value> columns[] = {item.min(), item.max(), item.default_request(),
                                          item.default_(), item.max_limit_request_ratio()};
   std::set<std::string> resources;
@@ -43,7 +43,7 @@ void limit_rows(Description& out, corev1::LimitRangeItem item) {
   }
 }
 
-std::string access_modes(api::ListView<corev1::PersistentVolumeAccessMode> modes) {
+std::string access_modes_text(api::ListView<corev1::PersistentVolumeAccessMode> modes) {
   using Mode = corev1::PersistentVolumeAccessMode;
   constexpr std::pair<Mode::Constant, const char*> kAbbreviations[] = {
       {Mode::kReadWriteOnce, "RWO"},
@@ -60,7 +60,7 @@ std::string access_modes(api::ListView<corev1::PersistentVolumeAccessMode> modes
 // What one row of a role applies to: an API group, a resource and a name, or a URL.
 using RuleTarget = std::array<std::string, 4>;
 
-std::vector<RuleTarget> rule_rows(api::rbacv1::PolicyRule rule) {
+std::vector<RuleTarget> rule_targets(api::rbacv1::PolicyRule rule) {
   std::vector<RuleTarget> out;
   for (const std::string& group : rule.api_groups()) {
     for (const std::string& resource : rule.resources()) {
@@ -92,20 +92,20 @@ void describe_namespace(Description& out, corev1::Namespace ns,
   out.line(0, quotas.empty() ? "\nNo resource quota." : "\nResource Quotas");
   for (const auto& quota : quotas) {
     out.field(1, "Name", quota->name());
-    quota_usage(out, 1, *quota);
+    describe_quota_usage(out, 1, *quota);
   }
   out.line(0, limit_ranges.empty() ? "\nNo LimitRange resource." : "\nResource Limits");
   if (limit_ranges.empty()) return;
   out.line(0, " Type\tResource\tMin\tMax\tDefault Request\tDefault Limit\tMax Limit/Request Ratio");
   out.line(0, " ----\t--------\t---\t---\t---------------\t-------------\t-----------------------");
   for (const auto& range : limit_ranges) {
-    for (const auto item : range->spec().limits()) limit_rows(out, item);
+    for (const auto item : range->spec().limits()) describe_limits(out, item);
   }
 }
 
 void describe_quota(Description& out, corev1::ResourceQuota quota) {
   describe_name(out, quota);
-  quota_usage(out, 0, quota);
+  describe_quota_usage(out, 0, quota);
 }
 
 void describe_claim(Description& out, corev1::PersistentVolumeClaim claim, const Pods& pods) {
@@ -117,7 +117,7 @@ void describe_claim(Description& out, corev1::PersistentVolumeClaim claim, const
   describe_labels(out, claim);
   out.field(0, "Finalizers", "[" + join(api::to_vector(claim.metadata().finalizers()), " ") + "]");
   out.field(0, "Capacity", status.capacity()["storage"].as_string());
-  out.field(0, "Access Modes", access_modes(status.access_modes()));
+  out.field(0, "Access Modes", access_modes_text(status.access_modes()));
   out.field(0, "VolumeMode", claim.spec().volume_mode().str());
   if (const auto source = claim.spec().data_source(); source.is_set()) {
     out.line(0, "DataSource:");
@@ -133,7 +133,7 @@ void describe_claim(Description& out, corev1::PersistentVolumeClaim claim, const
     };
     if (std::ranges::any_of(pod->spec().volumes(), uses_claim)) users.push_back(pod->name());
   }
-  value_lines(out, "Used By", users);
+  describe_values(out, "Used By", users);
   describe_conditions(out, claim);
 }
 
@@ -165,7 +165,7 @@ void describe_service_account(Description& out, corev1::ServiceAccount account) 
   for (const auto secret : account.image_pull_secrets()) {
     names.push_back(secret.name());
   }
-  value_lines(out, "Image pull secrets", names);
+  describe_values(out, "Image pull secrets", names);
 }
 
 void describe_role(Description& out, api::rbacv1::Role role) {
@@ -173,7 +173,7 @@ void describe_role(Description& out, api::rbacv1::Role role) {
   describe_labels(out, role);
   std::map<RuleTarget, std::vector<std::string>> verbs;
   for (const auto rule : role.rules()) {
-    for (const auto& row : rule_rows(rule)) {
+    for (const auto& row : rule_targets(rule)) {
       for (const std::string& verb : rule.verbs()) {
         if (std::ranges::count(verbs[row], verb) == 0) verbs[row].push_back(verb);
       }

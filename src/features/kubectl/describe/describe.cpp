@@ -20,53 +20,53 @@ using api::Value;
 using api::discoveryv1::EndpointSlice;
 
 // "podCIDR" -> "Pod CIDR"; names with other characters than letters stay as they are.
-std::string title(std::string_view name) {
+std::string field_label(std::string_view name) {
   const auto upper = [](char c) { return c >= 'A' && c <= 'Z'; };
   const auto lower = [](char c) { return c >= 'a' && c <= 'z'; };
   for (const char c : name) {
     if (!upper(c) && !lower(c) && c != '-') return std::string(name);
   }
-  std::vector<std::string> words;
+  std::vector<std::string> parts;
   for (std::size_t i = 0; i < name.size(); ++i) {
     const bool after_word = i > 0 && upper(name[i]) && !upper(name[i - 1]);
     const bool last_capital =
         i > 0 && upper(name[i]) && upper(name[i - 1]) && i + 1 < name.size() && lower(name[i + 1]);
-    if (i == 0 || after_word || last_capital) words.emplace_back();
-    words.back() += name[i];
+    if (i == 0 || after_word || last_capital) parts.emplace_back();
+    parts.back() += name[i];
   }
   std::string out;
-  for (std::string& word : words) {
+  for (std::string& word : parts) {
     std::string capitals = word;
     std::ranges::transform(capitals, capitals.begin(), ::toupper);
-    const bool short_for = capitals == "API" || capitals == "URL" || capitals == "UID" ||
-                           capitals == "OSB" || capitals == "GUID";
+    const bool is_acronym = capitals == "API" || capitals == "URL" || capitals == "UID" ||
+                            capitals == "OSB" || capitals == "GUID";
     word[0] = capitals[0];
-    out += (out.empty() ? "" : " ") + (short_for ? capitals : word);
+    out += (out.empty() ? "" : " ") + (is_acronym ? capitals : word);
   }
   return out;
 }
 
-bool is_shown_before(std::string_view path) {
+bool is_skipped_path(std::string_view path) {
   return path == ".metadata.managedFields" || path == ".metadata.name" ||
          path == ".metadata.namespace" || path == ".metadata.labels" ||
          path == ".metadata.annotations";
 }
 
-void fields(Description& out, int level, const Value& object, const std::string& path) {
+void describe_fields(Description& out, int level, const Value& object, const std::string& path) {
   for (const auto& [name, value] : sorted_entries(api::MapView<Value>(object))) {
-    const std::string below = path + "." + name;
-    if (is_shown_before(below)) continue;
+    const std::string child_path = path + "." + name;
+    if (is_skipped_path(child_path)) continue;
     if (value.is_object()) {
-      out.line(level, title(name) + ":");
-      fields(out, level + 1, value, below);
+      out.line(level, field_label(name) + ":");
+      describe_fields(out, level + 1, value, child_path);
     } else if (value.is_array()) {
-      out.line(level, title(name) + ":");
+      out.line(level, field_label(name) + ":");
       for (const Value& item : value.items()) {
-        if (item.is_object()) fields(out, level + 1, item, below);
+        if (item.is_object()) describe_fields(out, level + 1, item, child_path);
         if (!item.is_object()) out.line(level + 1, text_of(item));
       }
     } else {
-      out.field(level, title(name), value.is_null() ? "<nil>" : text_of(value));
+      out.field(level, field_label(name), value.is_null() ? "<nil>" : text_of(value));
     }
   }
 }
@@ -222,7 +222,7 @@ Task<Result<void>> describe_one(Session* s, ObjectPtr object) {
   co_return Result<void>();
 }
 
-Task<Result<std::vector<ObjectPtr>>> by_name_or_prefix(Session* s, Named named) {
+Task<Result<std::vector<ObjectPtr>>> find_by_name_or_prefix(Session* s, NamedResource named) {
   client::Ref ref = s->ref_of(named);
   const auto exact = co_await s->client.get(ref);
   if (exact) co_return std::vector<ObjectPtr>(1, *exact);
@@ -240,7 +240,7 @@ Task<Result<std::vector<ObjectPtr>>> by_name_or_prefix(Session* s, Named named) 
 void describe_any(Description& out, const Value& object) {
   describe_name(out, api::ObjectView(object));
   describe_labels(out, api::ObjectView(object));
-  fields(out, 0, object, "");
+  describe_fields(out, 0, object, "");
 }
 
 Task<Result<int>> run_describe(Session* s) {
@@ -250,10 +250,10 @@ Task<Result<int>> run_describe(Session* s) {
     co_return Error{Code::bad_request, "You must specify the type of resource to describe."};
   }
   bool first = true;
-  for (const Named& n : names) {
+  for (const NamedResource& n : names) {
     std::vector<ObjectPtr> objects;
     if (!n.name.empty()) {
-      SKIFF_CO_TRY(objects, co_await by_name_or_prefix(s, n));
+      SKIFF_CO_TRY(objects, co_await find_by_name_or_prefix(s, n));
     } else {
       client::ListOptions options;
       options.label_selector = s->request.selector;

@@ -26,8 +26,8 @@ using Line = std::vector<std::string_view>;
 
 // Widths of `column` and those right of it, for the lines in [from, to); a column ends where a line
 // has no such cell, or only as its last one.
-void measure(const std::vector<Line>& lines, std::size_t from, std::size_t to, std::size_t column,
-             std::vector<std::vector<std::size_t>>& widths) {
+void measure_columns(const std::vector<Line>& lines, std::size_t from, std::size_t to,
+                     std::size_t column, std::vector<std::vector<std::size_t>>& widths) {
   while (from < to) {
     if (column + 1 >= lines[from].size()) {
       ++from;
@@ -39,7 +39,7 @@ void measure(const std::vector<Line>& lines, std::size_t from, std::size_t to, s
       width = std::max(width, width_of(lines[end][column]) + kGap);
     }
     for (std::size_t i = from; i < end; ++i) widths[i].push_back(width);
-    measure(lines, from, end, column + 1, widths);
+    measure_columns(lines, from, end, column + 1, widths);
     from = end;
   }
 }
@@ -54,7 +54,7 @@ std::string align(std::string_view text) {
   std::vector<Line> lines;
   for (const std::string_view line : split(text, '\n')) lines.push_back(split(line, '\t'));
   std::vector<std::vector<std::size_t>> widths(lines.size());
-  measure(lines, 0, lines.size(), 0, widths);
+  measure_columns(lines, 0, lines.size(), 0, widths);
   std::string out;
   for (std::size_t i = 0; i < lines.size(); ++i) {
     if (i > 0) out += '\n';
@@ -67,9 +67,9 @@ std::string align(std::string_view text) {
 }
 
 void Description::line(int level, std::string_view text) {
-  open_.append(static_cast<std::size_t>(level) * 2, ' ');
-  open_ += text;
-  open_ += '\n';
+  pending_.append(static_cast<std::size_t>(level) * 2, ' ');
+  pending_ += text;
+  pending_ += '\n';
 }
 
 void Description::field(int level, std::string_view label, std::string_view value) {
@@ -86,18 +86,18 @@ void Description::labels(int level, std::string_view label, api::MapView<std::st
 }
 
 void Description::annotations(int level, std::string_view label, api::MapView<std::string> map) {
-  constexpr std::size_t kWidest = 140;
+  constexpr std::size_t kMaxWidth = 140;
   std::string title = std::string(label) + ":";
   for (const auto& [name, value] : sorted_entries(map)) {
     if (name == "kubectl.kubernetes.io/last-applied-configuration") continue;
     std::string_view text = value;
     if (text.ends_with('\n')) text.remove_suffix(1);
-    if (text.size() + name.size() + 2 <= kWidest && text.find('\n') == std::string_view::npos) {
+    if (text.size() + name.size() + 2 <= kMaxWidth && text.find('\n') == std::string_view::npos) {
       line(level, fmt::format("{}\t{}: {}", title, name, text));
     } else {
       line(level, fmt::format("{}\t{}:", title, name));
       for (const std::string_view part : split(text, '\n')) {
-        line(level, "\t  " + shortened(part, kWidest - 2));
+        line(level, "\t  " + shortened(part, kMaxWidth - 2));
       }
     }
     title.clear();
@@ -106,13 +106,13 @@ void Description::annotations(int level, std::string_view label, api::MapView<st
 }
 
 void Description::end_section() {
-  done_ += align(open_);
-  open_.clear();
+  aligned_ += align(pending_);
+  pending_.clear();
 }
 
 std::string Description::take() {
   end_section();
-  return std::move(done_);
+  return std::move(aligned_);
 }
 
 std::string joined_labels(api::MapView<std::string> map) {

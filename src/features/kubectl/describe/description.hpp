@@ -30,10 +30,10 @@ std::string align(std::string_view text);
 
 class Description {
  public:
-  // One line, `level` steps of two spaces to the right; tabs divide its cells.
+  // Adds a line, indented by `level` times two spaces. Tabs separate its cells.
   void line(int level, std::string_view text);
   void field(int level, std::string_view label, std::string_view value);
-  // "key=value" below each other, sorted; "<none>" for none.
+  // One "key=value" per line, sorted; "<none>" for an empty map.
   void labels(int level, std::string_view label, api::MapView<std::string> map);
   void annotations(int level, std::string_view label, api::MapView<std::string> map);
   // Aligns the rows added so far independently of later ones.
@@ -41,8 +41,8 @@ class Description {
   std::string take();
 
  private:
-  std::string done_;
-  std::string open_;
+  std::string aligned_;
+  std::string pending_;
 };
 
 template <class T>

@@ -33,7 +33,7 @@ std::string replica_text(const Objects<appsv1::ReplicaSet>& sets) {
 
 // "10.42.0.2:8080,10.42.0.3:8080 + 2 more..." of the slices' port with this name.
 std::string endpoint_text(const EndpointSlices& slices, const std::string& port_name) {
-  constexpr std::size_t kShown = 3;
+  constexpr std::size_t kMaxEndpoints = 3;
   if (slices.empty()) return "<none>";
   std::vector<std::string> found;
   for (const auto& slice : slices) {
@@ -49,10 +49,11 @@ std::string endpoint_text(const EndpointSlices& slices, const std::string& port_
     }
   }
   std::string out;
-  for (std::size_t i = 0; i < std::min(found.size(), kShown); ++i) {
+  for (std::size_t i = 0; i < std::min(found.size(), kMaxEndpoints); ++i) {
     out += (i > 0 ? "," : "") + found[i];
   }
-  if (found.size() > kShown) out += fmt::format(" + {} more...", found.size() - kShown);
+  if (found.size() > kMaxEndpoints)
+    out += fmt::format(" + {} more...", found.size() - kMaxEndpoints);
   return out;
 }
 
@@ -62,7 +63,7 @@ std::string joined(api::ListView<std::string> list) {
   return out;
 }
 
-void service_addresses(Description& out, corev1::Service service) {
+void describe_service_addresses(Description& out, corev1::Service service) {
   const auto spec = service.spec();
   if (spec.has_ip_family_policy()) out.field(0, "IP Family Policy", spec.ip_family_policy().str());
   out.field(0, "IP Families", spec.ip_families().empty() ? "<none>" : joined(spec.ip_families()));
@@ -86,20 +87,21 @@ std::string backend_text(api::networkingv1::IngressBackend backend,
                          const Objects<corev1::Service>& services, const EndpointSlices& slices) {
   if (!backend.has_service()) return backend.resource().kind() + "/" + backend.resource().name();
   const std::string& name = backend.service().name();
-  const auto wanted = backend.service().port();
+  const auto backend_port = backend.service().port();
   const std::string text =
-      name + ":" + (wanted.name().empty() ? std::to_string(wanted.number()) : wanted.name());
+      name + ":" +
+      (backend_port.name().empty() ? std::to_string(backend_port.number()) : backend_port.name());
   const auto service =
       std::ranges::find_if(services, [&](const auto& s) { return s->name() == name; });
   if (service == services.end()) return text + " (<error: services \"" + name + "\" not found>)";
-  EndpointSlices own;
-  std::ranges::copy_if(slices, std::back_inserter(own), [&](const auto& slice) {
+  EndpointSlices service_slices;
+  std::ranges::copy_if(slices, std::back_inserter(service_slices), [&](const auto& slice) {
     return slice->labels()["kubernetes.io/service-name"] == name;
   });
   for (const auto port : (*service)->spec().ports()) {
-    const bool same =
-        wanted.name().empty() ? port.port() == wanted.number() : port.name() == wanted.name();
-    if (same) return text + " (" + endpoint_text(own, port.name()) + ")";
+    const bool same = backend_port.name().empty() ? port.port() == backend_port.number()
+                                                  : port.name() == backend_port.name();
+    if (same) return text + " (" + endpoint_text(service_slices, port.name()) + ")";
   }
   return text + " ()";
 }
@@ -190,7 +192,7 @@ void describe_service(Description& out, corev1::Service service, const EndpointS
   describe_metadata(out, service);
   out.field(0, "Selector", joined_labels(spec.selector()));
   out.field(0, "Type", spec.type().str());
-  service_addresses(out, service);
+  describe_service_addresses(out, service);
   for (const auto port : spec.ports()) {
     const std::string name = port.name().empty() ? "<unset>" : port.name();
     const std::string& protocol = port.protocol().str();

@@ -14,16 +14,16 @@ namespace {
 namespace corev1 = api::corev1;
 using api::Quantity;
 
-Quantity amount(const api::ResourceList& amounts, std::string_view resource) {
+Quantity quantity_of(const api::ResourceList& amounts, std::string_view resource) {
   const auto found = amounts.find(resource);
   return found == amounts.end() ? Quantity() : found->second;
 }
 
 // Formats a share of allocatable: "250m (12%)".
-std::string share(const Quantity& part, const Quantity& whole) {
-  const double limit = whole.as_double();
-  const auto percent = limit > 0 ? static_cast<std::int64_t>(part.as_double() / limit * 100) : 0;
-  return fmt::format("{} ({}%)", part.to_string(), percent);
+std::string usage_text(const Quantity& used, const Quantity& allocatable) {
+  const double total = allocatable.as_double();
+  const auto percent = total > 0 ? static_cast<std::int64_t>(used.as_double() / total * 100) : 0;
+  return fmt::format("{} ({}%)", used.to_string(), percent);
 }
 
 std::string roles_of(api::MapView<std::string> labels) {
@@ -46,7 +46,7 @@ void describe_taints(Description& out, api::ListView<corev1::Taint> taints) {
   if (!title.empty()) out.line(0, title + "\t<none>");
 }
 
-void condition_table(Description& out, api::ListView<corev1::NodeCondition> conditions) {
+void describe_node_conditions(Description& out, api::ListView<corev1::NodeCondition> conditions) {
   if (conditions.empty()) return;
   out.line(0, "Conditions:");
   out.line(1, "Type\tStatus\tLastHeartbeatTime\tLastTransitionTime\tReason\tMessage");
@@ -65,7 +65,7 @@ void describe_resources(Description& out, const char* label, api::MapView<api::V
     out.field(1, name, text_of(quantity));
 }
 
-void system_info(Description& out, corev1::NodeSystemInfo info) {
+void describe_system_info(Description& out, corev1::NodeSystemInfo info) {
   out.line(0, "System Info:");
   out.field(1, "Machine ID", info.machine_id());
   out.field(1, "System UUID", info.system_uuid());
@@ -78,7 +78,8 @@ void system_info(Description& out, corev1::NodeSystemInfo info) {
   out.field(1, "Kubelet Version", info.kubelet_version());
 }
 
-void pod_table(Description& out, const Pods& pods, const api::ResourceList& whole, WallTime now) {
+void describe_pod_table(Description& out, const Pods& pods, const api::ResourceList& allocatable,
+                        WallTime now) {
   out.line(0, fmt::format("Non-terminated Pods:\t({} in total)", pods.size()));
   out.line(1, "Namespace\tName\t\tCPU Requests\tCPU Limits\tMemory Requests\tMemory Limits\tAge");
   out.line(1, "---------\t----\t\t------------\t----------\t---------------\t-------------\t---");
@@ -86,7 +87,7 @@ void pod_table(Description& out, const Pods& pods, const api::ResourceList& whol
     const api::ResourceList requests = api::pod_requests(pod->json());
     const api::ResourceList limits = api::pod_limits(pod->json());
     const auto cell = [&](const api::ResourceList& amounts, const char* resource) {
-      return share(amount(amounts, resource), amount(whole, resource));
+      return usage_text(quantity_of(amounts, resource), quantity_of(allocatable, resource));
     };
     out.line(1, fmt::format("{}\t{}\t\t{}\t{}\t{}\t{}\t{}", pod->ns(), pod->name(),
                             cell(requests, "cpu"), cell(limits, "cpu"), cell(requests, "memory"),
@@ -95,7 +96,7 @@ void pod_table(Description& out, const Pods& pods, const api::ResourceList& whol
   }
 }
 
-void allocated(Description& out, const Pods& pods, const api::ResourceList& whole) {
+void describe_allocated(Description& out, const Pods& pods, const api::ResourceList& allocatable) {
   api::ResourceList requests;
   api::ResourceList limits;
   for (const auto& pod : pods) {
@@ -106,19 +107,19 @@ void allocated(Description& out, const Pods& pods, const api::ResourceList& whol
   out.line(1, "(Total limits may be over 100 percent, i.e., overcommitted.)");
   out.line(1, "Resource\tRequests\tLimits");
   out.line(1, "--------\t--------\t------");
-  const auto shares = [&](const std::string& name) {
-    const Quantity limit = amount(whole, name);
-    out.line(1, fmt::format("{}\t{}\t{}", name, share(amount(requests, name), limit),
-                            share(amount(limits, name), limit)));
+  const auto add_row = [&](const std::string& name) {
+    const Quantity total = quantity_of(allocatable, name);
+    out.line(1, fmt::format("{}\t{}\t{}", name, usage_text(quantity_of(requests, name), total),
+                            usage_text(quantity_of(limits, name), total)));
   };
-  for (const char* name : {"cpu", "memory", "ephemeral-storage"}) shares(name);
-  for (const auto& [name, limit] : whole) {
-    if (name.starts_with("hugepages-")) shares(name);
+  for (const char* name : {"cpu", "memory", "ephemeral-storage"}) add_row(name);
+  for (const auto& [name, total] : allocatable) {
+    if (name.starts_with("hugepages-")) add_row(name);
   }
-  for (const auto& [name, limit] : whole) {
+  for (const auto& [name, total] : allocatable) {
     if (name.find('/') == std::string::npos) continue;
-    out.line(1, fmt::format("{}\t{}\t{}", name, amount(requests, name).to_string(),
-                            amount(limits, name).to_string()));
+    out.line(1, fmt::format("{}\t{}\t{}", name, quantity_of(requests, name).to_string(),
+                            quantity_of(limits, name).to_string()));
   }
 }
 
@@ -141,19 +142,19 @@ void describe_node(Description& out, corev1::Node node, api::coordinationv1::Lea
     out.field(1, "AcquireTime", long_time(lease.spec().acquire_time()));
     out.field(1, "RenewTime", long_time(lease.spec().renew_time()));
   }
-  condition_table(out, status.conditions());
+  describe_node_conditions(out, status.conditions());
   out.line(0, "Addresses:");
   for (const auto address : status.addresses()) out.field(1, address.type(), address.address());
   describe_resources(out, "Capacity", status.capacity());
   describe_resources(out, "Allocatable", status.allocatable());
-  system_info(out, status.node_info());
+  describe_system_info(out, status.node_info());
   if (!spec.pod_cidr().empty()) out.field(0, "PodCIDR", spec.pod_cidr());
   if (!spec.pod_cidrs().empty())
     out.field(0, "PodCIDRs", join(api::to_vector(spec.pod_cidrs()), ","));
   if (!spec.provider_id().empty()) out.field(0, "ProviderID", spec.provider_id());
-  const api::ResourceList whole = api::amounts_of(status.allocatable().json());
-  pod_table(out, pods, whole, now);
-  allocated(out, pods, whole);
+  const api::ResourceList allocatable = api::amounts_of(status.allocatable().json());
+  describe_pod_table(out, pods, allocatable, now);
+  describe_allocated(out, pods, allocatable);
 }
 
 }  // namespace skiff::kubectl

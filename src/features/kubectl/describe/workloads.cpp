@@ -11,7 +11,7 @@ std::string number_or_unset(bool is_set, std::int64_t number, const char* unit =
   return is_set ? std::to_string(number) + unit : "<unset>";
 }
 
-void job_progress(Description& out, api::batchv1::Job job) {
+void describe_job_status(Description& out, api::batchv1::Job job) {
   const auto status = job.status();
   const auto start = parse_time(status.start_time());
   const auto end = parse_time(status.completion_time());
@@ -48,7 +48,7 @@ void describe_job(Description& out, api::batchv1::Job job) {
   if (spec.has_ttl_seconds_after_finished()) {
     out.field(0, "TTL Seconds After Finished", std::to_string(spec.ttl_seconds_after_finished()));
   }
-  job_progress(out, job);
+  describe_job_status(out, job);
   describe_template(out, spec.template_());
 }
 

@@ -70,26 +70,29 @@ class Execution {
       return write(value->is_null() ? "<no value>" : sprint(*value));
     }
     auto flow = node.kind == Node::Kind::range ? iterate(node, value, dot)
-                : !is_true(*value)             ? walk(node.otherwise, dot)
+                : !is_true(*value)             ? walk(node.else_body, dot)
                                    : walk(node.body, node.kind == Node::Kind::with ? value : dot);
     variables_.resize(outer_variables);
     return flow;
   }
 
-  Result<Flow> iterate(const Node& node, const Datum& over, const Datum& dot) {
+  Result<Flow> iterate(const Node& node, const Datum& collection, const Datum& dot) {
     const auto& names = node.pipeline.variables;
-    const bool counts = over->is_int() && names.size() < 2;
-    if (!counts && !over->is_array() && !over->is_object() && !over->is_null()) {
-      return bad_request("range can't iterate over " + sprint(*over));
+    const bool is_count = collection->is_int() && names.size() < 2;
+    if (!is_count && !collection->is_array() && !collection->is_object() &&
+        !collection->is_null()) {
+      return bad_request("range can't iterate over " + sprint(*collection));
     }
-    const auto members = ordered(*over);
+    const auto members = sorted_members(*collection);
     const std::size_t count =
-        counts ? static_cast<std::size_t>(std::max<std::int64_t>(over->as_int(), 0)) : over->size();
-    if (count == 0) return walk(node.otherwise, dot);
+        is_count ? static_cast<std::size_t>(std::max<std::int64_t>(collection->as_int(), 0))
+                 : collection->size();
+    if (count == 0) return walk(node.else_body, dot);
     for (std::size_t i = 0; i < count; ++i) {
       const Datum key = datum(members.empty() ? Value(i) : Value(members[i]->name));
       const Datum element =
-          counts ? key : Datum(over, members.empty() ? &(*over)[i] : &members[i]->value);
+          is_count ? key
+                   : Datum(collection, members.empty() ? &(*collection)[i] : &members[i]->value);
       if (!names.empty()) *variable(names.front()) = key;
       if (!names.empty()) *variable(names.back()) = element;
       SKIFF_TRY(const Flow flow, walk(node.body, element));

@@ -94,7 +94,7 @@ void append(std::string& out, const Directive& d, const Value& v, bool nested = 
     out += padded(d, std::string(type_name(v)));
   } else if (v.is_array() || v.is_object()) {
     out += v.is_array() ? "[" : "map[";
-    const auto members = ordered(v);
+    const auto members = sorted_members(v);
     for (std::size_t i = 0; i < v.size(); ++i) {
       if (i > 0) out += ' ';
       if (v.is_object()) append(out, d, members[i]->name);
@@ -185,7 +185,7 @@ std::string_view type_name(const Value& v) {
   return v.is_string() ? "string" : v.is_bool() ? "bool" : "<nil>";
 }
 
-std::vector<const api::Member*> ordered(const Value& object) {
+std::vector<const api::Member*> sorted_members(const Value& object) {
   std::vector<const api::Member*> out;
   for (const api::Member& member : object.members()) out.push_back(&member);
   std::ranges::sort(out, [](const auto* a, const auto* b) { return a->name < b->name; });

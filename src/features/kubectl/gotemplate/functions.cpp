@@ -119,18 +119,18 @@ Result<Datum> escaped(Arguments arguments, std::string (*escape)(char)) {
   return datum(std::move(out));
 }
 
-std::string for_html(char c) {
+std::string escape_html(char c) {
   if (c == '"' || c == '\'') return fmt::format("&#{};", int{c});
   return c == '&' ? "&amp;" : c == '<' ? "&lt;" : c == '>' ? "&gt;" : std::string(1, c);
 }
 
-std::string for_js(char c) {
+std::string escape_js(char c) {
   if (c == '"' || c == '\'' || c == '\\') return {'\\', c};
   const bool special = (c & 0xE0) == 0 || c == '<' || c == '>' || c == '&' || c == '=';
   return special ? fmt::format("\\u{:04X}", int{c}) : std::string(1, c);
 }
 
-std::string for_query(char c) { return c == ' ' ? "+" : http::percent_encode({&c, 1}); }
+std::string escape_query(char c) { return c == ' ' ? "+" : http::percent_encode({&c, 1}); }
 
 struct Function {
   std::string_view name;
@@ -157,9 +157,9 @@ constexpr Function kFunctions[] = {
     {"print", 0, kAny, [](Arguments a) { return print_all(a, false); }},
     {"println", 0, kAny, [](Arguments a) { return print_all(a, true); }},
     {"printf", 1, kAny, print_formatted},
-    {"html", 0, kAny, [](Arguments a) { return escaped(a, for_html); }},
-    {"js", 0, kAny, [](Arguments a) { return escaped(a, for_js); }},
-    {"urlquery", 0, kAny, [](Arguments a) { return escaped(a, for_query); }},
+    {"html", 0, kAny, [](Arguments a) { return escaped(a, escape_html); }},
+    {"js", 0, kAny, [](Arguments a) { return escaped(a, escape_js); }},
+    {"urlquery", 0, kAny, [](Arguments a) { return escaped(a, escape_query); }},
     {"base64decode", 1, 1, decode_base64},
 };
 

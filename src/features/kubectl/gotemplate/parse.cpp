@@ -20,22 +20,22 @@ bool is_name_part(char c) {
 }
 
 // Parses all of `text` as an integer in `base`.
-std::optional<std::int64_t> in_base(std::string_view text, int base) {
+std::optional<std::int64_t> parse_in_base(std::string_view text, int base) {
   std::int64_t value = 0;
   const auto [end, error] = std::from_chars(text.begin(), text.end(), value, base);
   if (error != std::errc() || end != text.end() || value < 0) return std::nullopt;
   return value;
 }
 
-std::optional<Value> number_of(std::string text) {
+std::optional<Value> parse_number(std::string text) {
   std::erase(text, '_');
   const int sign = text.starts_with('-') ? -1 : 1;
   if (text.starts_with('-') || text.starts_with('+')) text.erase(0, 1);
   const std::string prefix = lower(text.substr(0, 2));
   const int base = prefix == "0x" ? 16 : prefix == "0o" ? 8 : prefix == "0b" ? 2 : 0;
   if (base != 0 || text.find_first_of(".eE") == std::string::npos) {
-    const auto value =
-        base != 0 ? in_base(text.substr(2), base) : in_base(text, text.starts_with('0') ? 8 : 10);
+    const auto value = base != 0 ? parse_in_base(text.substr(2), base)
+                                 : parse_in_base(text, text.starts_with('0') ? 8 : 10);
     return value ? std::optional(Value(sign * *value)) : std::nullopt;
   }
   double value = 0;
@@ -141,9 +141,9 @@ class Parser {
     if (keyword("if")) return control(Node::Kind::if_);
     if (keyword("with")) return control(Node::Kind::with);
     if (keyword("range")) return control(Node::Kind::range);
-    if (keyword("define")) return named(true, false);
-    if (keyword("template")) return named(false, true);
-    if (keyword("block")) return named(true, true);
+    if (keyword("define")) return template_action(true, false);
+    if (keyword("template")) return template_action(false, true);
+    if (keyword("block")) return template_action(true, true);
     Node node;
     node.kind = keyword("break")      ? Node::Kind::break_
                 : keyword("continue") ? Node::Kind::continue_
@@ -171,11 +171,11 @@ class Parser {
     node.body = std::move(body.nodes);
     if (body.end.empty()) return error("unexpected EOF");
     if (body.end == "else" && is_loop == 0 && keyword(kind == Node::Kind::if_ ? "if" : "with")) {
-      SKIFF_TRY(node.otherwise.emplace_back(), control(kind));
+      SKIFF_TRY(node.else_body.emplace_back(), control(kind));
     } else {
       SKIFF_CHECK(close());
       if (body.end == "else") {
-        SKIFF_TRY(node.otherwise, block_until_end());
+        SKIFF_TRY(node.else_body, block_until_end());
       }
     }
     variables_.resize(outer_variables);
@@ -184,15 +184,15 @@ class Parser {
   }
 
   // {{define}} defines a template, {{template}} calls one, and {{block}} does both.
-  Result<Node> named(bool defines, bool calls) {
+  Result<Node> template_action(bool defines, bool calls) {
     skip_blanks();
     if ((peek() != '"' && peek() != '`') || (!calls && depth_ > 0)) return unexpected();
-    SKIFF_TRY(const std::string title, quoted());
+    SKIFF_TRY(const std::string template_name, quoted());
     Node node;
     skip_blanks();
     if (calls) {
       node.kind = Node::Kind::call;
-      node.text = title;
+      node.text = template_name;
     }
     if (calls && !at_close()) {
       SKIFF_TRY(node.pipeline, pipeline(1));
@@ -203,8 +203,8 @@ class Parser {
     auto outer_variables = std::exchange(variables_, {"$"});
     const int outer_loops = std::exchange(loops_, 0);
     SKIFF_TRY(auto body, block_until_end());
-    if (!templates_.try_emplace(title, std::move(body)).second) {
-      return error("multiple definition of template \"" + title + "\"");
+    if (!templates_.try_emplace(template_name, std::move(body)).second) {
+      return error("multiple definition of template \"" + template_name + "\"");
     }
     variables_ = std::move(outer_variables);
     loops_ = outer_loops;
@@ -259,7 +259,7 @@ class Parser {
     } else if (peek() == '.' && !is_digit(peek(1))) {
       if (!is_name_part(peek(1))) take(".");
     } else {
-      return word();
+      return constant_or_function();
     }
     while (peek() == '.' && is_name_part(peek(1)) && !is_digit(peek(1)) && take(".")) {
       out.fields.push_back(name());
@@ -268,7 +268,7 @@ class Parser {
   }
 
   // A constant or the name of a function.
-  Result<Operand> word() {
+  Result<Operand> constant_or_function() {
     Operand out;
     out.kind = Operand::Kind::constant;
     const char first = peek();
@@ -278,7 +278,7 @@ class Parser {
       out.constant = datum(first == '\'' ? Value(int{text[0]} & 0xFF) : Value(text));
     } else if (is_digit(first) || first == '.' || first == '-' || first == '+') {
       const std::string text(rest_.substr(0, rest_.find_first_of(" \t\r\n|)}")));
-      const auto number = number_of(text);
+      const auto number = parse_number(text);
       if (!number) return error("bad number syntax: \"" + text + "\"");
       rest_.remove_prefix(text.size());
       out.constant = datum(*number);
@@ -320,7 +320,7 @@ class Parser {
       return std::string(1, "\a\b\f\n\r\t\v\\'\""[at]);
     }
     const std::size_t digits = take("x") ? 2 : take("u") ? 4 : take("U") ? 8 : 3;
-    const auto code = in_base(rest_.substr(0, digits), digits == 3 ? 8 : 16);
+    const auto code = parse_in_base(rest_.substr(0, digits), digits == 3 ? 8 : 16);
     if (!code || rest_.size() < digits) return error("invalid escape sequence");
     rest_.remove_prefix(digits);
     if (digits > 3) return utf8_of(static_cast<std::uint32_t>(*code));

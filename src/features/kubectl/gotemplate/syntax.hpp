@@ -39,7 +39,7 @@ struct Node {
   std::string text;  // or the name of the template to call
   Pipeline pipeline;
   std::vector<Node> body;
-  std::vector<Node> otherwise;
+  std::vector<Node> else_body;
 };
 
 // Templates by name.
@@ -60,7 +60,7 @@ std::string sprint(const api::Value& value);
 Result<std::string> sprintf(std::string_view format, std::span<const Datum> arguments);
 std::string_view type_name(const api::Value& value);
 // The members of an object in the order in which Go prints and iterates over them.
-std::vector<const api::Member*> ordered(const api::Value& object);
+std::vector<const api::Member*> sorted_members(const api::Value& object);
 std::string utf8_of(std::uint32_t code_point);
 
 }  // namespace skiff::kubectl::gotemplate

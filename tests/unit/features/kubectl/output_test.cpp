@@ -27,11 +27,11 @@ std::string rendered(const std::string& format) {
 }  // namespace
 
 TEST_CASE("columns are three spaces apart and at least six wide") {
-  CHECK(columns({{"A", "LONG NAME", "C"}, {"1", "x", "last"}}) ==
+  CHECK(format_table({{"A", "LONG NAME", "C"}, {"1", "x", "last"}}) ==
         "A     LONG NAME   C\n1     x           last\n");
   std::vector<std::size_t> widths;
-  (void)columns({{"longer", "x"}}, &widths);
-  CHECK(columns({{"a", "b"}}, &widths) == "a        b\n");
+  (void)format_table({{"longer", "x"}}, &widths);
+  CHECK(format_table({{"a", "b"}}, &widths) == "a        b\n");
 }
 
 TEST_CASE("JSONPath templates and custom columns") {

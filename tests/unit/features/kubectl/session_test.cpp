@@ -13,11 +13,11 @@ namespace fs = std::filesystem;
 namespace {
 
 // "pods/a deployments.apps/b", or the error.
-std::string named(const std::vector<std::string>& words) {
-  const auto names = parse_names(words);
+std::string named(const std::vector<std::string>& arguments) {
+  const auto names = parse_names(arguments);
   if (!names) return names.error().message;
   std::string out;
-  for (const Named& n : *names) {
+  for (const NamedResource& n : *names) {
     out += (out.empty() ? "" : " ") + std::string(n.resource->plural);
     if (!n.resource->group.empty()) out += "." + std::string(n.resource->group);
     if (!n.name.empty()) out += "/" + n.name;
@@ -29,8 +29,8 @@ std::string named(const std::vector<std::string>& words) {
 
 TEST_CASE("resource arguments are parsed") {
   struct Row {
-    std::vector<std::string> words;
-    const char* meaning;
+    std::vector<std::string> arguments;
+    const char* expected;
   };
   const Row rows[] = {
       {{}, ""},
@@ -47,7 +47,7 @@ TEST_CASE("resource arguments are parsed") {
       {{"gizmos"}, "the server doesn't have a resource type \"gizmos\""},
       {{"deployments.batch"}, "the server doesn't have a resource type \"deployments.batch\""},
   };
-  for (const Row& row : rows) CHECK(named(row.words) == row.meaning);
+  for (const Row& row : rows) CHECK(named(row.arguments) == row.expected);
   CHECK(named({"pod/a", "b"}).starts_with("there is no need to specify a resource type"));
   CHECK(named({"pod/"}).starts_with("there is no need to specify a resource type"));
   const std::string all = named({"all"});
