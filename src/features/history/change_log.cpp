@@ -11,20 +11,20 @@ namespace {
 
 using registry::Target;
 
-constexpr std::size_t kChunk = 500;
+constexpr std::size_t kBatchSize = 500;
 constexpr std::size_t kBytesPerYield = 512 * 1024;
 
 // The key range of one resource in a history request.
-struct Part {
+struct ResourceRange {
   api::ResourcePtr resource;
   store::Range range;
 };
 
-std::vector<Part> parts_of(registry::Catalog& catalog, const Target& target) {
-  std::vector<Part> parts;
+std::vector<ResourceRange> ranges_of(registry::Catalog& catalog, const Target& target) {
+  std::vector<ResourceRange> ranges;
   if (target.resource) {
-    parts.push_back({target.resource, key_range(target)});
-    return parts;
+    ranges.push_back({target.resource, key_range(target)});
+    return ranges;
   }
   for (const api::ResourcePtr& served : catalog.all()) {
     const api::Resource& r = *served;
@@ -32,9 +32,9 @@ std::vector<Part> parts_of(registry::Catalog& catalog, const Target& target) {
     if ((!r.namespaced && !target.ns.empty()) || r.is_volatile || registry::is_stored_as_other(r) ||
         !r.allows(api::kList))
       continue;
-    parts.push_back({served, key_range(Target{served, r.namespaced ? target.ns : "", "", ""})});
+    ranges.push_back({served, key_range(Target{served, r.namespaced ? target.ns : "", "", ""})});
   }
-  return parts;
+  return ranges;
 }
 
 StoredChange change_of(const api::ResourcePtr& resource, const store::Record& record) {
@@ -78,20 +78,20 @@ struct NewestChanges {
   }
 };
 
-Task<Result<void>> gather(store::Store* store, Part part, ChangeLogOptions options,
-                          NewestChanges* out) {
+Task<Result<void>> read_changes(store::Store* store, ResourceRange source, ChangeLogOptions options,
+                                NewestChanges* out) {
   options.after = std::max(options.after, out->dropped);
   while (true) {
-    const std::size_t chunk = store::log_read_limit(kChunk);
+    const std::size_t batch_size = store::log_read_limit(kBatchSize);
     // Compaction can overtake a long read. What is left is still the retained history.
     options.after = std::max(options.after, store->compacted());
-    auto read = co_await store->history(part.range, options.after, options.until, chunk);
+    auto read = co_await store->history(source.range, options.after, options.until, batch_size);
     if (!read && read.error().code == Code::expired && store->compacted() > options.after) {
       continue;
     }
     SKIFF_CO_TRY(const std::vector<store::Record> records, std::move(read));
-    for (const store::Record& r : records) out->add(change_of(part.resource, r));
-    if (records.size() < chunk) co_return Result<void>();
+    for (const store::Record& r : records) out->add(change_of(source.resource, r));
+    if (records.size() < batch_size) co_return Result<void>();
     options.after = records.back().item->modified;
   }
 }
@@ -133,8 +133,8 @@ Task<Result<ChangeLog>> read_change_log(registry::Registry* registry, Target tar
   out.revision = store->revision();
   if (options.until == 0 || options.until > out.revision) options.until = out.revision;
   NewestChanges newest{.limit = options.limit};
-  for (const Part& part : parts_of(registry->catalog(), target)) {
-    SKIFF_CO_CHECK(co_await gather(store, part, options, &newest));
+  for (const ResourceRange& source : ranges_of(registry->catalog(), target)) {
+    SKIFF_CO_CHECK(co_await read_changes(store, source, options, &newest));
   }
   out.compacted = store->compacted();
   // If compaction overtook the read, there may be a gap after the changes that it removed.
@@ -146,12 +146,12 @@ Task<Result<ChangeLog>> read_change_log(registry::Registry* registry, Target tar
   if (out.changes.empty() && !target.name.empty()) {
     const auto item = store->get(key_range(target).begin);
     if (item) {
-      StoredChange kept;
-      kept.verb = StoredChange::Verb::kept;
-      kept.revision = (*item)->modified;
-      kept.resource = target.resource;
-      kept.item = *item;
-      out.changes.push_back(std::move(kept));
+      StoredChange unchanged;
+      unchanged.verb = StoredChange::Verb::unchanged;
+      unchanged.revision = (*item)->modified;
+      unchanged.resource = target.resource;
+      unchanged.item = *item;
+      out.changes.push_back(std::move(unchanged));
     }
   }
   YieldCounter bytes{kBytesPerYield};

@@ -14,7 +14,7 @@ struct StoredChange {
     created,
     modified,
     deleted,
-    kept,  // unchanged since before the retained history begins
+    unchanged,  // unchanged since before the retained history begins
   };
   Verb verb = Verb::modified;
   Revision revision = 0;

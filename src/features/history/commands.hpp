@@ -32,8 +32,10 @@ struct UndoOptions {
 Task<Result<int>> run_history(Session* session, HistoryOptions options);
 Task<Result<int>> run_undo(Session* session, UndoOptions options);
 
-// The one object that TYPE NAME or TYPE/NAME in `arguments` names; with `kind_alone` also TYPE.
-Result<NamedResource> parse_one(const std::vector<std::string>& arguments, bool kind_alone);
+// The one object that TYPE NAME or TYPE/NAME in `arguments` names; with `allow_type_only` also
+// TYPE.
+Result<NamedResource> parse_single_name(const std::vector<std::string>& arguments,
+                                        bool allow_type_only);
 
 // One change as /skiff/v1/history reports it.
 struct Change {
@@ -46,7 +48,7 @@ struct Change {
   api::Value previous;  // null when there was none, or it is no longer kept
 };
 // Returns true for changes by system components, which derive from user changes.
-bool by_component(const Change& change);
+bool is_by_system_component(const Change& change);
 // Whether the change set the deletionTimestamp.
 bool starts_deletion(const Change& change);
 struct History {

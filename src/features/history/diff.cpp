@@ -10,39 +10,39 @@ namespace {
 
 using api::Value;
 
-constexpr std::array<std::string_view, 10> kIdentifying = {
+constexpr std::array<std::string_view, 10> kMergeKeys = {
     "name", "key",         "containerPort", "port", "mountPath",
     "type", "topologyKey", "uid",           "ip",   "host"};
-constexpr std::size_t kMaxText = 120;
+constexpr std::size_t kMaxValueBytes = 120;
 
 // Returns the value of `field` that identifies `element` in its list, or "" if it has none.
-std::string identity(const Value& element, std::string_view field) {
+std::string merge_key_value(const Value& element, std::string_view field) {
   const Value* v = element.find(field);
   if (v == nullptr) return "";
   return v->is_string() ? v->as_string() : api::to_json(*v);
 }
 
-bool identifies(const Value& list, std::string_view field) {
+bool is_merge_key(const Value& list, std::string_view field) {
   std::set<std::string> seen;
   for (const Value& element : list.items()) {
     if (!element.is_object()) return false;
-    const std::string id = identity(element, field);
+    const std::string id = merge_key_value(element, field);
     if (id.empty() || !seen.insert(id).second) return false;
   }
   return true;
 }
 
 // Returns the field that uniquely identifies the elements of both lists, or "".
-std::string_view identifying_field(const Value& a, const Value& b) {
-  for (const std::string_view field : kIdentifying) {
-    if (identifies(a, field) && identifies(b, field)) return field;
+std::string_view find_merge_key(const Value& a, const Value& b) {
+  for (const std::string_view field : kMergeKeys) {
+    if (is_merge_key(a, field) && is_merge_key(b, field)) return field;
   }
   return "";
 }
 
-const Value* element_by(const Value& list, std::string_view field, const std::string& id) {
+const Value* find_element(const Value& list, std::string_view field, const std::string& id) {
   for (const Value& element : list.items()) {
-    if (identity(element, field) == id) return &element;
+    if (merge_key_value(element, field) == id) return &element;
   }
   return nullptr;
 }
@@ -68,7 +68,7 @@ void compare_objects(const std::string& path, const Value& a, const Value& b,
 
 void compare_lists(const std::string& path, const Value& a, const Value& b,
                    std::vector<Difference>& out) {
-  const std::string_view field = identifying_field(a, b);
+  const std::string_view field = find_merge_key(a, b);
   if (field.empty()) {
     const std::size_t longest = std::max(a.items().size(), b.items().size());
     for (std::size_t i = 0; i < longest; ++i) {
@@ -77,16 +77,16 @@ void compare_lists(const std::string& path, const Value& a, const Value& b,
     }
     return;
   }
-  const auto place = [&](const std::string& id) {
+  const auto element_path = [&](const std::string& id) {
     return path + "[" + std::string(field) + "=" + id + "]";
   };
   for (const Value& element : a.items()) {
-    const std::string id = identity(element, field);
-    compare(place(id), &element, element_by(b, field, id), out);
+    const std::string id = merge_key_value(element, field);
+    compare(element_path(id), &element, find_element(b, field, id), out);
   }
   for (const Value& element : b.items()) {
-    const std::string id = identity(element, field);
-    if (element_by(a, field, id) == nullptr) compare(place(id), nullptr, &element, out);
+    const std::string id = merge_key_value(element, field);
+    if (find_element(a, field, id) == nullptr) compare(element_path(id), nullptr, &element, out);
   }
 }
 
@@ -98,23 +98,24 @@ void compare(const std::string& path, const Value* a, const Value* b,
     if (a->is_array() && b->is_array()) return compare_lists(path, *a, *b, out);
   }
   // Show labels, annotations and data entry by entry.
-  const bool map = (a == nullptr && b != nullptr && b->is_object() && !b->members().empty()) ||
-                   (b == nullptr && a != nullptr && a->is_object() && !a->members().empty());
-  if (map) {
+  const bool is_added_or_removed_map =
+      (a == nullptr && b != nullptr && b->is_object() && !b->members().empty()) ||
+      (b == nullptr && a != nullptr && a->is_object() && !a->members().empty());
+  if (is_added_or_removed_map) {
     static const Value empty = Value::object();
     return compare_objects(path, a != nullptr ? *a : empty, b != nullptr ? *b : empty, out);
   }
   out.push_back({path, a, b});
 }
 
-std::string shown(const Value& v, bool hidden) {
+std::string value_text(const Value& v, bool hidden) {
   if (hidden) {
     return "(" + std::to_string(v.is_string() ? v.as_string().size() : api::to_json(v).size()) +
            " characters, not shown)";
   }
   std::string text = api::to_json(v);
-  if (text.size() <= kMaxText) return text;
-  std::size_t end = kMaxText;
+  if (text.size() <= kMaxValueBytes) return text;
+  std::size_t end = kMaxValueBytes;
   while (end > 0 && (static_cast<unsigned char>(text[end]) & 0xC0U) == 0x80U) --end;
   return text.substr(0, end) + "... (" + std::to_string(text.size()) + " characters)";
 }
@@ -134,18 +135,18 @@ std::string diff_text(const std::vector<Difference>& differences, bool secret) {
                       d.path.find("last-applied-configuration") != std::string::npos;
     const bool hidden = secret && data;
     if (d.before == nullptr) {
-      out += "  + " + d.path + ": " + shown(*d.after, hidden) + "\n";
+      out += "  + " + d.path + ": " + value_text(*d.after, hidden) + "\n";
     } else if (d.after == nullptr) {
-      out += "  - " + d.path + ": " + shown(*d.before, hidden) + "\n";
+      out += "  - " + d.path + ": " + value_text(*d.before, hidden) + "\n";
     } else {
-      out += "    " + d.path + ": " + shown(*d.before, hidden) + " \u2192 " +
-             shown(*d.after, hidden) + "\n";
+      out += "    " + d.path + ": " + value_text(*d.before, hidden) + " \u2192 " +
+             value_text(*d.after, hidden) + "\n";
     }
   }
   return out;
 }
 
-Value strip_volatile(Value document) {
+Value without_status_and_versions(Value document) {
   const auto object = api::edit<api::commonv1::Object>(document);
   object.clear_status();
   const auto metadata = object.metadata();

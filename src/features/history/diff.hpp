@@ -27,6 +27,6 @@ std::string diff_text(const std::vector<Difference>& differences, bool secret);
 
 // `document` without server-managed fields: managedFields, resourceVersion, generation, selfLink,
 // and status.
-api::Value strip_volatile(api::Value document);
+api::Value without_status_and_versions(api::Value document);
 
 }  // namespace skiff::history

@@ -65,26 +65,26 @@ std::string short_time(const std::string& time) {
   return time.substr(0, 10) + " " + time.substr(11, 8);
 }
 
-// Formats the diff of a change, without status and system metadata unless `all`. Returns "" for a
-// change that is listed without a diff, and nullopt if nothing else changed.
-std::optional<std::string> changes_text(const Change& c, bool all) {
+// Formats the diff of a change, without status and system metadata unless `show_all`. Returns ""
+// for a change that is listed without a diff, and nullopt if nothing else changed.
+std::optional<std::string> changes_text(const Change& c, bool show_all) {
   const bool secret = c.resource->is("", "secrets");
-  const Value after = all ? c.object : strip_volatile(c.object);
+  const Value after = show_all ? c.object : without_status_and_versions(c.object);
   if (c.verb == "deleted" || c.verb == "kept") return "";
   if (c.verb == "created") {
     // Show a new object as a diff against an empty one.
-    Value fresh = Value::object();
+    Value content = Value::object();
     for (const api::Member& m : after.members()) {
       if (m.name != "kind" && m.name != "apiVersion" && m.name != "metadata") {
-        fresh.set(m.name, m.value);
+        content.set(m.name, m.value);
       }
     }
-    const Value nothing = Value::object();
-    const auto found = differences(nothing, fresh);
+    const Value empty = Value::object();
+    const auto found = differences(empty, content);
     return diff_text(found, secret);
   }
   if (c.previous.is_null()) return "  (the previous version has been compacted)\n";
-  const Value before = all ? c.previous : strip_volatile(c.previous);
+  const Value before = show_all ? c.previous : without_status_and_versions(c.previous);
   const auto found = differences(before, after);
   if (found.empty()) return std::nullopt;
   return diff_text(found, secret);
@@ -103,30 +103,31 @@ void print_diffs(const History& h, const Request& r, const HistoryOptions& optio
   std::int64_t printed = 0;
   std::vector<std::string> blocks;
   // For a whole namespace, changes by controllers would outnumber changes by users.
-  const bool people_only =
-      !options.show_all && r.arguments.empty() && !std::ranges::all_of(h.changes, by_component);
+  const bool users_only = !options.show_all && r.arguments.empty() &&
+                          !std::ranges::all_of(h.changes, is_by_system_component);
   for (auto c = h.changes.rbegin(); c != h.changes.rend(); ++c) {
     if (options.limit > 0 && printed == options.limit) break;
-    const bool deletes = c->verb == "modified" && starts_deletion(*c);
-    const auto text = deletes ? std::optional(std::string()) : changes_text(*c, options.show_all);
-    if (!text || (people_only && by_component(*c))) {
+    const bool requests_deletion = c->verb == "modified" && starts_deletion(*c);
+    const auto text =
+        requests_deletion ? std::optional(std::string()) : changes_text(*c, options.show_all);
+    if (!text || (users_only && is_by_system_component(*c))) {
       ++hidden;
       continue;
     }
     ++printed;
-    std::string head = "revision " + std::to_string(c->revision) + "  " + short_time(c->time);
-    head += "  " + (c->author.empty() ? std::string("(unknown author)") : c->author) + "  ";
-    head += c->verb == "kept" ? "last changed before the retained history: "
-            : deletes         ? "requested the deletion of "
-                              : c->verb + " ";
-    blocks.push_back(head + name_of(*c, r.all_namespaces) + "\n" + *text);
+    std::string heading = "revision " + std::to_string(c->revision) + "  " + short_time(c->time);
+    heading += "  " + (c->author.empty() ? std::string("(unknown author)") : c->author) + "  ";
+    heading += c->verb == "kept"   ? "last changed before the retained history: "
+               : requests_deletion ? "requested the deletion of "
+                                   : c->verb + " ";
+    blocks.push_back(heading + name_of(*c, r.all_namespaces) + "\n" + *text);
   }
   for (auto block = blocks.rbegin(); block != blocks.rend(); ++block) {
     std::fputs(block->c_str(), stdout);
   }
   if (hidden > 0) {
     std::printf("(%zu status-only changes%s hidden; --all shows them)\n", hidden,
-                people_only ? " and changes by controllers" : "");
+                users_only ? " and changes by controllers" : "");
   }
 }
 
@@ -137,10 +138,10 @@ void print_documents(const History& h, const HistoryOptions& options) {
   const std::size_t first = h.changes.size() - std::min(limit, h.changes.size());
   for (std::size_t i = first; i < h.changes.size(); ++i) {
     const Change& c = h.changes[i];
-    Value one = Value::object({{"revision", c.revision}, {"time", c.time}, {"author", c.author}});
-    one.set("verb", c.verb);
-    one.set("object", c.object);
-    list.push_back(std::move(one));
+    Value entry = Value::object({{"revision", c.revision}, {"time", c.time}, {"author", c.author}});
+    entry.set("verb", c.verb);
+    entry.set("object", c.object);
+    list.push_back(std::move(entry));
   }
   std::printf("%s%s",
               options.output == "json" ? api::to_json(list, 4).c_str() : api::to_yaml(list).c_str(),
@@ -148,16 +149,17 @@ void print_documents(const History& h, const HistoryOptions& options) {
 }
 
 Error nothing_found(const Session& s, const NamedResource& named, std::int64_t compacted) {
-  const std::string kept = "revision " + std::to_string(compacted) + " onward";
+  const std::string retained = "revision " + std::to_string(compacted) + " onward";
   if (named.resource == nullptr) {
-    return {Code::not_found, "nothing changed in namespace " + s.ns + " from " + kept};
+    return {Code::not_found, "nothing changed in namespace " + s.ns + " from " + retained};
   }
   if (named.name.empty()) {
-    return {Code::not_found, "no " + std::string(named.resource->plural) + " changed from " + kept};
+    return {Code::not_found,
+            "no " + std::string(named.resource->plural) + " changed from " + retained};
   }
   const std::string where = named.resource->namespaced ? " in namespace " + s.ns : "";
   return {Code::not_found, display_name(*named.resource, named.name) + " does not exist" + where +
-                               ", and has no history from " + kept +
+                               ", and has no history from " + retained +
                                " (older revisions are compacted)"};
 }
 
@@ -168,7 +170,7 @@ bool starts_deletion(const Change& c) {
          !api::ObjectView(c.previous).deleting();
 }
 
-bool by_component(const Change& c) {
+bool is_by_system_component(const Change& c) {
   static constexpr std::string_view kComponents[] = {
       "system:kube-", "system:node:", "system:apiserver", "system:serviceaccount:kube-system:"};
   if (c.author == "system:admin/skiff-supervisor") return true;  // of a local cluster
@@ -214,10 +216,11 @@ int undo_main(std::vector<std::string> args, ClusterResolver resolver) {
   return kubectl::run_verb(std::move(request), [&](Session* s) { return run_undo(s, options); });
 }
 
-Result<NamedResource> parse_one(const std::vector<std::string>& arguments, bool kind_alone) {
+Result<NamedResource> parse_single_name(const std::vector<std::string>& arguments,
+                                        bool allow_type_only) {
   SKIFF_TRY(const std::vector<NamedResource> names, kubectl::parse_names(arguments));
-  const bool one = names.size() == 1 && (kind_alone || !names[0].name.empty());
-  if (!one) return Error{Code::bad_request, "specify one object: TYPE NAME or TYPE/NAME"};
+  const bool is_single = names.size() == 1 && (allow_type_only || !names[0].name.empty());
+  if (!is_single) return Error{Code::bad_request, "specify one object: TYPE NAME or TYPE/NAME"};
   return names[0];
 }
 
@@ -229,9 +232,9 @@ Task<Result<History>> fetch_history(Session* s, NamedResource named, std::int64_
     query.add("resource", std::string(named.resource->plural));
     if (!named.name.empty()) query.add("name", named.name);
   }
-  const bool scoped = named.resource == nullptr || named.resource->namespaced;
-  const bool everywhere = named.name.empty() && s->request.all_namespaces;
-  if (scoped && !everywhere) query.add("namespace", s->ns);
+  const bool namespaced = named.resource == nullptr || named.resource->namespaced;
+  const bool all_namespaces = named.name.empty() && s->request.all_namespaces;
+  if (namespaced && !all_namespaces) query.add("namespace", s->ns);
   query.add("limit", std::to_string(limit));
   SKIFF_CO_TRY(const auto response,
                co_await s->get("/skiff/v1/history?" + query.to_string(), "application/json"));
@@ -287,17 +290,18 @@ Task<Result<int>> run_history(Session* s, HistoryOptions options) {
   NamedResource named;
   if (!r.arguments.empty()) {
     SKIFF_CO_CHECK(co_await find_names(s, r.arguments));  // discovers custom resources
-    SKIFF_CO_TRY(named, parse_one(r.arguments, true));
+    SKIFF_CO_TRY(named, parse_single_name(r.arguments, true));
   }
   // Changes are filtered on the client, so request more than the limit.
-  const std::int64_t requested =
+  const std::int64_t fetch_limit =
       documents ? options.limit : options.limit * (r.arguments.empty() ? 100 : 10);
-  SKIFF_CO_TRY(History h, co_await fetch_history(s, named, requested));
+  SKIFF_CO_TRY(History h, co_await fetch_history(s, named, fetch_limit));
   if (r.arguments.empty()) {
     // The Namespace object is cluster-scoped, so the user may lack permission for its history.
-    const NamedResource itself{api::find_resource("", "v1", "namespaces"), s->ns};
-    const Result<History> own = co_await fetch_history(s, itself, requested);
-    for (const Change& c : own ? own->changes : std::vector<Change>()) {
+    const NamedResource namespace_object{api::find_resource("", "v1", "namespaces"), s->ns};
+    const Result<History> namespace_history =
+        co_await fetch_history(s, namespace_object, fetch_limit);
+    for (const Change& c : namespace_history ? namespace_history->changes : std::vector<Change>()) {
       if (c.verb != "kept") h.changes.push_back(c);
     }
     std::ranges::stable_sort(h.changes, {}, &Change::revision);

@@ -17,13 +17,13 @@ using api::Value;
 using apiserver::Attributes;
 using apiserver::RouteCall;
 
-constexpr std::int64_t kTypicalChanges = 500;
+constexpr std::int64_t kDefaultLimit = 500;
 constexpr std::int64_t kMaxChanges = 10'000;
 
 Result<std::int64_t> query_number(const http::Query& query, std::string_view name,
-                                  std::int64_t otherwise) {
+                                  std::int64_t fallback) {
   const std::string* text = query.find(name);
-  if (!text || text->empty()) return otherwise;
+  if (!text || text->empty()) return fallback;
   const std::int64_t value = parse_integer<std::int64_t>(*text).value_or(-1);
   if (value < 0) {
     return Error{Code::bad_request,
@@ -40,7 +40,7 @@ std::string_view verb_name(StoredChange::Verb verb) {
       return "modified";
     case StoredChange::Verb::deleted:
       return "deleted";
-    case StoredChange::Verb::kept:
+    case StoredChange::Verb::unchanged:
       return "kept";
   }
   return {};
@@ -77,30 +77,31 @@ Result<registry::Target> history_target(registry::Catalog& catalog, std::string_
 }
 
 // Returns enough of an object to identify it and to detect status-only changes.
-std::string head_of(const registry::ItemPtr& item) {
+std::string identity_json(const registry::ItemPtr& item) {
   namespace scan = registry::scan;
   const std::string_view metadata = scan::find(item->value, {"metadata"});
-  Value head = Value::object();
+  Value fields = Value::object();
   for (const std::string_view field : {"name", "namespace", "uid", "generation"}) {
     auto value = api::parse_json(scan::find(metadata, {field}));
-    head.set(field, value ? std::move(*value) : Value());
+    fields.set(field, value ? std::move(*value) : Value());
   }
-  return "{\"metadata\":" + api::to_json(head) + "}";
+  return "{\"metadata\":" + api::to_json(fields) + "}";
 }
 
 // Copies the stored bytes of the objects, without parsing them.
-void append_change(std::string& out, const StoredChange& c, bool with_previous, bool heads) {
-  Value head = Value::object({{"revision", c.revision}, {"verb", verb_name(c.verb)}});
-  if (c.time != WallTime{}) head.set("time", format_micro_time(c.time));
-  if (!c.author.empty()) head.set("author", c.author);
-  head.set("group", c.resource->group);
-  head.set("version", c.resource->version);
-  head.set("resource", c.resource->plural);
-  std::string text = api::to_json(head);
+void append_change(std::string& out, const StoredChange& c, bool with_previous,
+                   bool identity_only) {
+  Value fields = Value::object({{"revision", c.revision}, {"verb", verb_name(c.verb)}});
+  if (c.time != WallTime{}) fields.set("time", format_micro_time(c.time));
+  if (!c.author.empty()) fields.set("author", c.author);
+  fields.set("group", c.resource->group);
+  fields.set("version", c.resource->version);
+  fields.set("resource", c.resource->plural);
+  std::string text = api::to_json(fields);
   text.pop_back();
-  out += text + ",\"object\":" + (heads ? head_of(c.item) : c.item->value);
-  if (heads && c.previous) {
-    out += ",\"previous\":" + head_of(c.previous);
+  out += text + ",\"object\":" + (identity_only ? identity_json(c.item) : c.item->value);
+  if (identity_only && c.previous) {
+    out += ",\"previous\":" + identity_json(c.previous);
   } else if (with_previous) {
     out += ",\"previous\":" + c.previous->value;
   }
@@ -142,9 +143,9 @@ Task<void> drop_forbidden_changes(RouteCall* call, std::vector<StoredChange>* ch
   std::erase_if(*changes, [&](const StoredChange& c) { return !allowed[c.resource.get()]; });
 }
 
-// Requests take turns at `reading`, because each may read a large share of the available memory
+// Requests take turns at `read_mutex`, because each may read a large share of the available memory
 // from the log.
-Task<Result<void>> serve_history(registry::Registry* registry, Mutex* reading, RouteCall* call) {
+Task<Result<void>> serve_history(registry::Registry* registry, Mutex* read_mutex, RouteCall* call) {
   const http::Query& q = call->request().query;
   const Selection selection = parse_selection(registry->catalog(), q);
   if (selection.attributes != call->attributes()) {
@@ -155,17 +156,17 @@ Task<Result<void>> serve_history(registry::Registry* registry, Mutex* reading, R
   if (!q.get("fieldSelector").empty() || !q.get("labelSelector").empty()) {
     call->warn("history does not support selectors; the result is not filtered");
   }
-  SKIFF_CO_TRY(const std::int64_t limit, query_number(q, "limit", kTypicalChanges));
+  SKIFF_CO_TRY(const std::int64_t limit, query_number(q, "limit", kDefaultLimit));
   ChangeLogOptions options;
   options.limit = static_cast<std::size_t>(limit == 0 ? kMaxChanges : std::min(limit, kMaxChanges));
   SKIFF_CO_TRY(options.after, query_number(q, "after", 0));
   SKIFF_CO_TRY(options.until, query_number(q, "until", 0));
-  const auto lock = co_await reading->lock();
+  const auto lock = co_await read_mutex->lock();
   if (MemoryMonitor::available() < MemoryMonitor::limit() / 8) co_return low_memory_error();
-  SKIFF_CO_TRY(const Revision start, co_await call->visible_after());
-  options.after = std::max(options.after, start);
+  SKIFF_CO_TRY(const Revision oldest_visible, co_await call->visible_after());
+  options.after = std::max(options.after, oldest_visible);
   SKIFF_CO_TRY(ChangeLog found, co_await read_change_log(registry, target, options));
-  found.compacted = std::max(found.compacted, start);
+  found.compacted = std::max(found.compacted, oldest_visible);
   if (found.truncated) {
     call->warn(
         "older changes are omitted because of their size; name an object, or set the until "
@@ -174,11 +175,11 @@ Task<Result<void>> serve_history(registry::Registry* registry, Mutex* reading, R
   if (!target.resource) co_await drop_forbidden_changes(call, &found.changes);
   std::string out = "{\"revision\":" + std::to_string(found.revision) +
                     ",\"compacted\":" + std::to_string(found.compacted) + ",\"changes\":[";
-  const bool heads = q.get("objects") == "heads";
+  const bool identity_only = q.get("objects") == "heads";
   std::set<std::string_view> seen;  // objects whose previous change is in the response
   for (const StoredChange& change : found.changes) {
     if (out.back() != '[') out += ',';
-    append_change(out, change, change.previous && !seen.contains(change.item->key), heads);
+    append_change(out, change, change.previous && !seen.contains(change.item->key), identity_only);
     seen.insert(change.item->key);
   }
   out += "]}";
@@ -189,14 +190,14 @@ Task<Result<void>> serve_history(registry::Registry* registry, Mutex* reading, R
 }  // namespace
 
 apiserver::Route history_route(registry::Registry& registry) {
-  const auto reading = std::make_shared<Mutex>(registry.env().executor);
+  const auto read_mutex = std::make_shared<Mutex>(registry.env().executor);
   apiserver::Route route{.path = "/skiff/v1/history",
                          .subject = apiserver::Route::Subject::cluster};
   route.attributes = [&registry](const http::Request& request) {
     return parse_selection(registry.catalog(), request.query).attributes;
   };
-  route.serve = [&registry, reading](RouteCall* call) {
-    return serve_history(&registry, reading.get(), call);
+  route.serve = [&registry, read_mutex](RouteCall* call) {
+    return serve_history(&registry, read_mutex.get(), call);
   };
   return route;
 }

@@ -33,24 +33,24 @@ constexpr std::pair<std::string_view, std::string_view> kDerived[] = {
     {"discovery.k8s.io", "endpointslices"},
     {"resource.k8s.io", "resourceclaims"},
     {"storage.k8s.io", "csistoragecapacities"}};
-// Created before everything else, in this order: others need them to be there.
-constexpr std::array<std::string_view, 11> kFirst = {
+// Created before everything else, in this order, because other objects depend on them.
+constexpr std::array<std::string_view, 11> kCreationOrder = {
     "resourcequotas", "limitranges",     "serviceaccounts",     "secrets",
     "configmaps",     "roles",           "rolebindings",        "persistentvolumeclaims",
     "services",       "networkpolicies", "poddisruptionbudgets"};
 
-bool is(const Resource& r, std::string_view group, std::string_view plural) {
+bool is_resource(const Resource& r, std::string_view group, std::string_view plural) {
   return r.group == group && r.plural == plural;
 }
 
-int rank(const Resource& r) {
-  if (api::find_resource(r.group, r.version, r.plural) == nullptr) return kFirst.size();
-  const auto at = std::find(kFirst.begin(), kFirst.end(), r.plural);
-  return static_cast<int>(at - kFirst.begin());
+int creation_rank(const Resource& r) {
+  if (api::find_resource(r.group, r.version, r.plural) == nullptr) return kCreationOrder.size();
+  const auto at = std::find(kCreationOrder.begin(), kCreationOrder.end(), r.plural);
+  return static_cast<int>(at - kCreationOrder.begin());
 }
 
-// Annotations and labels that controllers keep, not users.
-bool is_controllers(std::string_view annotation) {
+// Annotations that controllers maintain.
+bool is_controller_annotation(std::string_view annotation) {
   return annotation.starts_with("deployment.kubernetes.io/") ||
          annotation.starts_with("deprecated.daemonset.") ||
          annotation.starts_with("endpoints.kubernetes.io/") ||
@@ -73,13 +73,13 @@ std::optional<T> if_set(T field) {
 }
 
 // Replaces the controller-managed annotations of `doc` with those of `now`.
-void keep_controllers_annotations(Value& doc, const Value& now) {
+void copy_controller_annotations(Value& doc, const Value& now) {
   Value merged;
   for (const auto [key, value] : ObjectView(doc).annotations()) {
-    if (!is_controllers(key)) merged.set(key, value);
+    if (!is_controller_annotation(key)) merged.set(key, value);
   }
   for (const auto [key, value] : ObjectView(now).annotations()) {
-    if (is_controllers(key)) merged.set(key, value);
+    if (is_controller_annotation(key)) merged.set(key, value);
   }
   edit_metadata(doc).set_annotations(if_set(api::MapView<std::string>(merged)));
 }
@@ -100,10 +100,10 @@ void copy_identity(Value& doc, const Value& now) {
 
 // The same for the node of a pod and the volume of a claim.
 void copy_binding(const Resource& r, Value& doc, const Value& now) {
-  if (is(r, "", "pods")) {
+  if (is_resource(r, "", "pods")) {
     api::edit<corev1::Pod>(doc).spec().set_node_name(
         omit_empty(corev1::Pod(now).spec().node_name()));
-  } else if (is(r, "", "persistentvolumeclaims")) {
+  } else if (is_resource(r, "", "persistentvolumeclaims")) {
     using Claim = corev1::PersistentVolumeClaim;
     api::edit<Claim>(doc).spec().set_volume_name(omit_empty(Claim(now).spec().volume_name()));
   }
@@ -135,7 +135,7 @@ void copy_token(Value& doc, const Value& now) {
 // The token is valid only with the UIDs of this Secret and its ServiceAccount. A controller fills
 // in a new one.
 bool is_token_secret(const Resource& r, const Value& doc) {
-  return is(r, "", "secrets") &&
+  return is_resource(r, "", "secrets") &&
          api::corev1::Secret(doc).type() == "kubernetes.io/service-account-token";
 }
 
@@ -152,7 +152,7 @@ void restore_managers(Value& doc, const Value& was, const Value& now) {
   if (entries.view().empty()) entries.add();  // one empty entry means that there are no managers
 }
 
-bool has_address(const Value& service) {
+bool has_cluster_ip(const Value& service) {
   const auto spec = corev1::Service(service).spec();
   return spec.type() != corev1::ServiceType::kExternalName && spec.cluster_ip() != "None";
 }
@@ -160,22 +160,22 @@ bool has_address(const Value& service) {
 // `doc` without the fields that an undo does not restore.
 Value comparable(const Resource& r, const Value& doc) {
   const Value none;
-  Value out = strip_volatile(doc);
-  keep_controllers_annotations(out, none);
+  Value out = without_status_and_versions(doc);
+  copy_controller_annotations(out, none);
   copy_identity(out, none);
-  if (is(r, "", "services") && has_address(doc)) copy_cluster_ips(out, none);
+  if (is_resource(r, "", "services") && has_cluster_ip(doc)) copy_cluster_ips(out, none);
   copy_binding(r, out, none);
   if (is_token_secret(r, doc)) copy_token(out, none);
   return out;
 }
 
-std::string key_of(const Dated& d) {
+std::string key_of(const ResourceObject& d) {
   const auto meta = api::object_meta(d.object);
   return std::string(d.resource->group) + "/" + std::string(d.resource->plural) + "/" +
          meta.namespace_() + "/" + meta.name();
 }
 
-RestoreStep step_for(RestoreStep::Type type, const Dated& d) {
+RestoreStep step_for(RestoreStep::Type type, const ResourceObject& d) {
   RestoreStep s;
   s.type = type;
   s.resource = d.resource;
@@ -186,11 +186,12 @@ RestoreStep step_for(RestoreStep::Type type, const Dated& d) {
 
 }  // namespace
 
-Value restored(const Resource& r, const Value& was, const Value& now) {
-  Value doc = strip_volatile(was);
+Value document_for_update(const Resource& r, const Value& was, const Value& now) {
+  Value doc = without_status_and_versions(was);
   copy_identity(doc, now);
-  keep_controllers_annotations(doc, now);
-  if (is(r, "", "services") && has_address(was) && has_address(now)) copy_cluster_ips(doc, now);
+  copy_controller_annotations(doc, now);
+  if (is_resource(r, "", "services") && has_cluster_ip(was) && has_cluster_ip(now))
+    copy_cluster_ips(doc, now);
   copy_binding(r, doc, now);
   if (is_token_secret(r, was)) copy_token(doc, now);
   restore_managers(doc, was, now);
@@ -198,15 +199,15 @@ Value restored(const Resource& r, const Value& was, const Value& now) {
   return doc;
 }
 
-Value recreated(const Resource& r, const Value& was) {
+Value document_for_create(const Resource& r, const Value& was) {
   const Value none;
-  Value doc = strip_volatile(was);
+  Value doc = without_status_and_versions(was);
   copy_identity(doc, none);
-  keep_controllers_annotations(doc, none);
+  copy_controller_annotations(doc, none);
   restore_managers(doc, was, none);
   if (is_token_secret(r, was)) copy_token(doc, none);
   copy_binding(r, doc, none);
-  if (is(r, "batch", "jobs") && !api::batchv1::Job(doc).spec().manual_selector()) {
+  if (is_resource(r, "batch", "jobs") && !api::batchv1::Job(doc).spec().manual_selector()) {
     // The server generates these from the new UID.
     const auto spec = api::edit<api::batchv1::Job>(doc).spec();
     spec.clear_selector();
@@ -217,32 +218,33 @@ Value recreated(const Resource& r, const Value& was) {
   return doc;
 }
 
-bool equal_ignoring_volatile(const Resource& r, const Value& was, const Value& now) {
+bool equal_in_restorable_fields(const Resource& r, const Value& was, const Value& now) {
   return comparable(r, was) == comparable(r, now);
 }
 
 namespace {
 
-bool has_controller(const Dated& d) {
+bool has_controller(const ResourceObject& d) {
   return std::ranges::any_of(api::object_meta(d.object).owner_references(),
                              [](auto owner) { return owner.controller(); });
 }
 
-bool is_ephemeral_claim(const Dated& d) {
-  return is(*d.resource, "", "persistentvolumeclaims") &&
+bool is_ephemeral_claim(const ResourceObject& d) {
+  return is_resource(*d.resource, "", "persistentvolumeclaims") &&
          std::ranges::any_of(api::object_meta(d.object).owner_references(),
                              [](auto owner) { return owner.kind() == "Pod"; });
 }
 
 // Recreating a finished Job would run it again.
-bool is_finished(const Dated& d) {
-  return is(*d.resource, "batch", "jobs") && (api::is_condition_true(d.object, "Complete") ||
-                                              api::is_condition_true(d.object, "Failed"));
+bool is_finished_job(const ResourceObject& d) {
+  return is_resource(*d.resource, "batch", "jobs") &&
+         (api::is_condition_true(d.object, "Complete") ||
+          api::is_condition_true(d.object, "Failed"));
 }
 
 // A controller would recreate its PVC, but with an empty volume.
-bool had_data(const Dated& d) {
-  return is(*d.resource, "", "persistentvolumeclaims") &&
+bool is_bound_claim(const ResourceObject& d) {
+  return is_resource(*d.resource, "", "persistentvolumeclaims") &&
          !corev1::PersistentVolumeClaim(d.object).spec().volume_name().empty() &&
          !is_ephemeral_claim(d);
 }
@@ -251,16 +253,16 @@ bool had_data(const Dated& d) {
 // Undoing its creation or scaling must not delete them.
 class StatefulClaims {
  public:
-  void add(const std::vector<Dated>& objects) {
-    for (const Dated& d : objects) {
-      if (!is(*d.resource, "apps", "statefulsets")) continue;
+  void add(const std::vector<ResourceObject>& objects) {
+    for (const ResourceObject& d : objects) {
+      if (!is_resource(*d.resource, "apps", "statefulsets")) continue;
       for (const auto claim : api::appsv1::StatefulSet(d.object).spec().volume_claim_templates()) {
         prefixes_.insert(claim.name() + "-" + ObjectView(d.object).name() + "-");
       }
     }
   }
-  bool contains(const Dated& d) const {
-    if (!is(*d.resource, "", "persistentvolumeclaims")) return false;
+  bool contains(const ResourceObject& d) const {
+    if (!is_resource(*d.resource, "", "persistentvolumeclaims")) return false;
     const std::string& name = ObjectView(d.object).name();
     return prefixes_.contains(name.substr(0, name.find_last_not_of("0123456789") + 1));
   }
@@ -272,56 +274,57 @@ class StatefulClaims {
 // Compares the objects of an earlier revision with the current ones.
 class Comparison {
  public:
-  Comparison(const std::vector<Dated>& was, const std::vector<Dated>& now) {
+  Comparison(const std::vector<ResourceObject>& was, const std::vector<ResourceObject>& now) {
     claims_.add(was);
     claims_.add(now);
-    for (const Dated& d : now) current_[key_of(d)] = &d;
+    for (const ResourceObject& d : now) current_[key_of(d)] = &d;
   }
 
   // The current object with the name of `was`, or null.
-  const Dated* current(const Dated& was) const {
+  const ResourceObject* current(const ResourceObject& was) const {
     const auto found = current_.find(key_of(was));
     return found == current_.end() ? nullptr : found->second;
   }
-  bool is_managed(const Dated& d) const {
+  bool is_managed(const ResourceObject& d) const {
     return has_controller(d) || is_derived(d) || claims_.contains(d);
   }
-  bool differs(const Dated& was) const {
-    const Dated* now = current(was);
+  bool differs(const ResourceObject& was) const {
+    const ResourceObject* now = current(was);
     return now == nullptr || (is_terminating(*now) && !is_terminating(was)) ||
-           !equal_ignoring_volatile(*was.resource, was.object, now->object);
+           !equal_in_restorable_fields(*was.resource, was.object, now->object);
   }
   // Requires differs(was).
-  std::optional<Omission> omission(const Dated& was) const {
+  std::optional<Omission> omission(const ResourceObject& was) const {
     if (is_derived(was)) return Omission::derived;
-    const Dated* now = current(was);
+    const ResourceObject* now = current(was);
     if (now == nullptr) {
-      if (claims_.contains(was) && !had_data(was)) return Omission::derived;
-      if (is_finished(was)) return Omission::finished_job;
+      if (claims_.contains(was) && !is_bound_claim(was)) return Omission::derived;
+      if (is_finished_job(was)) return Omission::finished_job;
       return std::nullopt;
     }
     if (is_terminating(*now)) return Omission::terminating;
     // A controller that replaced a deleted Secret or ConfigMap may have generated other data.
     const bool regenerated =
-        (is(*was.resource, "", "secrets") || is(*was.resource, "", "configmaps")) &&
+        (is_resource(*was.resource, "", "secrets") ||
+         is_resource(*was.resource, "", "configmaps")) &&
         api::object_meta(was.object).uid() != api::object_meta(now->object).uid();
     if (is_managed(was) && !regenerated) return Omission::controlled;
     return std::nullopt;
   }
 
  private:
-  static bool is_terminating(const Dated& d) { return ObjectView(d.object).deleting(); }
+  static bool is_terminating(const ResourceObject& d) { return ObjectView(d.object).deleting(); }
 
   StatefulClaims claims_;
-  std::map<std::string, const Dated*> current_;
+  std::map<std::string, const ResourceObject*> current_;
 };
 
 // The length of the longest chain of owners above each UID. Chains may be cycles, so it is bounded.
-std::map<std::string, int> owner_depths(const std::vector<Dated>& objects) {
+std::map<std::string, int> owner_depths(const std::vector<ResourceObject>& objects) {
   constexpr int kMaxDepth = 16;
   std::map<std::string, int> depths;
   for (int round = 0; round < kMaxDepth; ++round) {
-    for (const Dated& d : objects) {
+    for (const ResourceObject& d : objects) {
       const auto meta = api::object_meta(d.object);
       for (const auto owner : meta.owner_references()) {
         int& depth = depths[meta.uid()];
@@ -334,27 +337,29 @@ std::map<std::string, int> owner_depths(const std::vector<Dated>& objects) {
 
 }  // namespace
 
-bool is_derived(const Dated& d) {
+bool is_derived(const ResourceObject& d) {
   if (is_ephemeral_claim(d)) return true;
   const auto meta = api::object_meta(d.object);
-  const bool endpoints = is(*d.resource, "", "endpoints");
+  const bool endpoints = is_resource(*d.resource, "", "endpoints");
   if (endpoints && meta.labels()["endpoints.kubernetes.io/managed-by"] == "endpoint-controller") {
     return true;
   }
   const bool of_api_server = meta.namespace_() == "default" && meta.name() == "kubernetes";
-  if (of_api_server && (endpoints || is(*d.resource, "discovery.k8s.io", "endpointslices")))
+  if (of_api_server &&
+      (endpoints || is_resource(*d.resource, "discovery.k8s.io", "endpointslices")))
     return true;
   return has_controller(d) &&
          std::ranges::count(kDerived, std::pair(d.resource->group, d.resource->plural)) > 0;
 }
 
-std::vector<Dated> dependents_of(const std::string& uid, const std::vector<Dated>& objects) {
-  std::multimap<std::string, const Dated*> by_owner;
-  for (const Dated& d : objects) {
+std::vector<ResourceObject> dependents_of(const std::string& uid,
+                                          const std::vector<ResourceObject>& objects) {
+  std::multimap<std::string, const ResourceObject*> by_owner;
+  for (const ResourceObject& d : objects) {
     for (const auto owner : api::object_meta(d.object).owner_references())
       by_owner.emplace(owner.uid(), &d);
   }
-  std::vector<Dated> out;
+  std::vector<ResourceObject> out;
   std::set<std::string> seen{uid};
   for (std::vector<std::string> owners{uid}; !owners.empty();) {
     const auto [begin, end] = by_owner.equal_range(owners.back());
@@ -369,15 +374,16 @@ std::vector<Dated> dependents_of(const std::string& uid, const std::vector<Dated
   return out;
 }
 
-Omissions find_omissions(const std::vector<Dated>& was, const std::vector<Dated>& now) {
+Omissions find_omissions(const std::vector<ResourceObject>& was,
+                         const std::vector<ResourceObject>& now) {
   const Comparison comparison(was, now);
   Omissions out;
-  for (const Dated& d : was) {
+  for (const ResourceObject& d : was) {
     const auto omission = comparison.differs(d) ? comparison.omission(d) : std::nullopt;
     if (omission) out.objects.emplace(&d, *omission);
-    const Dated* there = comparison.current(d);
-    if (there == nullptr || !had_data(d)) continue;
-    const api::corev1::PersistentVolumeClaim claim(there->object);
+    const ResourceObject* live = comparison.current(d);
+    if (live == nullptr || !is_bound_claim(d)) continue;
+    const api::corev1::PersistentVolumeClaim claim(live->object);
     const std::string& volume = api::corev1::PersistentVolumeClaim(d.object).spec().volume_name();
     if (claim.spec().volume_name() == volume) continue;
     if (claim.metadata().annotations()[wellknown::local_path::kRestoreFrom] == volume) continue;
@@ -386,47 +392,47 @@ Omissions find_omissions(const std::vector<Dated>& was, const std::vector<Dated>
   return out;
 }
 
-std::vector<RestoreStep> plan_restore(const std::vector<Dated>& was,
-                                      const std::vector<Dated>& now) {
+std::vector<RestoreStep> plan_restore(const std::vector<ResourceObject>& was,
+                                      const std::vector<ResourceObject>& now) {
   const Comparison comparison(was, now);
-  std::set<const Dated*> matched;
+  std::set<const ResourceObject*> matched;
   std::vector<RestoreStep> creates;
   std::vector<RestoreStep> updates;
   std::vector<RestoreStep> removals;
-  for (const Dated& d : was) {
-    const Dated* here = comparison.current(d);
-    matched.insert(here);
+  for (const ResourceObject& d : was) {
+    const ResourceObject* live = comparison.current(d);
+    matched.insert(live);
     if (!comparison.differs(d) || comparison.omission(d)) continue;
-    if (here == nullptr) {
+    if (live == nullptr) {
       RestoreStep s = step_for(RestoreStep::Type::create, d);
-      s.document = recreated(*d.resource, d.object);
+      s.document = document_for_create(*d.resource, d.object);
       s.before = d.object;
       creates.push_back(std::move(s));
     } else {
       RestoreStep s = step_for(RestoreStep::Type::update, d);
-      s.document = restored(*d.resource, d.object, here->object);
-      s.before = here->object;
+      s.document = document_for_update(*d.resource, d.object, live->object);
+      s.before = live->object;
       updates.push_back(std::move(s));
     }
   }
-  for (const Dated& d : now) {
+  for (const ResourceObject& d : now) {
     if (matched.contains(&d) || comparison.is_managed(d)) continue;
     RestoreStep s = step_for(RestoreStep::Type::remove, d);
     s.document = d.object;
     s.uid = ObjectView(d.object).uid();
-    s.revision = ObjectView(d.object).resource_version();
+    s.resource_version = ObjectView(d.object).resource_version();
     removals.push_back(std::move(s));
   }
-  const auto before = [](const RestoreStep& a, const RestoreStep& b) {
-    return rank(*a.resource) < rank(*b.resource);
+  const auto by_rank = [](const RestoreStep& a, const RestoreStep& b) {
+    return creation_rank(*a.resource) < creation_rank(*b.resource);
   };
   std::map<std::string, int> depths = owner_depths(was);
   std::ranges::stable_sort(creates, {}, [&](const RestoreStep& s) {
-    return std::pair(rank(*s.resource), -depths[api::object_meta(s.before).uid()]);
+    return std::pair(creation_rank(*s.resource), -depths[api::object_meta(s.before).uid()]);
   });
-  std::stable_sort(updates.begin(), updates.end(), before);
+  std::stable_sort(updates.begin(), updates.end(), by_rank);
   std::stable_sort(removals.begin(), removals.end(),
-                   [&](const RestoreStep& a, const RestoreStep& b) { return before(b, a); });
+                   [&](const RestoreStep& a, const RestoreStep& b) { return by_rank(b, a); });
   std::move(updates.begin(), updates.end(), std::back_inserter(creates));
   std::move(removals.begin(), removals.end(), std::back_inserter(creates));
   return creates;

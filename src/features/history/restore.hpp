@@ -10,7 +10,7 @@
 
 namespace skiff::history {
 
-// How often a write is tried if only the object's status keeps changing.
+// The number of attempts at a write if only the object's status keeps changing.
 inline constexpr int kMaxUndoAttempts = 10;
 
 struct RestoreStep {
@@ -21,37 +21,40 @@ struct RestoreStep {
   std::string ns;
   api::Value document;  // the object to write; for remove, the live object
   api::Value before;    // for update, the live object; for create, the deleted one
-  // For remove: the UID precondition.
+  // For remove: the UID and resourceVersion of the live object.
   std::string uid;
-  std::string revision;
+  std::string resource_version;
 };
 
 // Returns `was` as an update of `now`. It keeps the current identity, status and immutable fields,
 // so that a concurrent write causes a conflict. The restored fields get their earlier managers.
-api::Value restored(const api::Resource& resource, const api::Value& was, const api::Value& now);
+api::Value document_for_update(const api::Resource& resource, const api::Value& was,
+                               const api::Value& now);
 
 // Returns `was` for recreation, without identity, status, owners and server-assigned fields.
-api::Value recreated(const api::Resource& resource, const api::Value& was);
+api::Value document_for_create(const api::Resource& resource, const api::Value& was);
 
-// Whether writing `was` over `now` would change anything but noise.
-bool equal_ignoring_volatile(const api::Resource& resource, const api::Value& was,
-                             const api::Value& now);
+// Whether writing `was` over `now` would change a field that an undo restores.
+bool equal_in_restorable_fields(const api::Resource& resource, const api::Value& was,
+                                const api::Value& now);
 
-struct Dated {
+struct ResourceObject {
   const api::Resource* resource = nullptr;
   api::Value object;
 };
 
 // Returns true for the objects that hold nothing but what their controller derives from others,
 // such as the pods of a ReplicaSet. A controller's Secrets, for example, may hold generated data.
-bool is_derived(const Dated& object);
+bool is_derived(const ResourceObject& object);
 
 // Returns those of `objects` that have the object with this UID as a direct or indirect owner.
-std::vector<Dated> dependents_of(const std::string& uid, const std::vector<Dated>& objects);
+std::vector<ResourceObject> dependents_of(const std::string& uid,
+                                          const std::vector<ResourceObject>& objects);
 
 // Plans the writes that turn `now` into `was`: creates in dependency order, dependents before their
 // owners, then updates, then deletes. Objects that have a controller are not deleted.
-std::vector<RestoreStep> plan_restore(const std::vector<Dated>& was, const std::vector<Dated>& now);
+std::vector<RestoreStep> plan_restore(const std::vector<ResourceObject>& was,
+                                      const std::vector<ResourceObject>& now);
 
 // Why an object that is missing or has changed is not restored.
 enum class Omission : std::uint8_t {
@@ -60,12 +63,13 @@ enum class Omission : std::uint8_t {
   finished_job,  // it would run again
   terminating,   // it can be recreated only after its deletion has completed
 };
-// Everything of `was` that plan_restore() does not bring back.
+// Everything in `was` that plan_restore() does not restore.
 struct Omissions {
-  std::map<const Dated*, Omission> objects;  // points into `was`
+  std::map<const ResourceObject*, Omission> objects;  // points into `was`
   std::vector<std::string> replaced_claims;  // a PVC of that name exists, with another volume
 };
-Omissions find_omissions(const std::vector<Dated>& was, const std::vector<Dated>& now);
+Omissions find_omissions(const std::vector<ResourceObject>& was,
+                         const std::vector<ResourceObject>& now);
 
 // Quotas and LimitRanges never applied to what was there before them, and no dry run can include
 // them. So they are recreated as late as possible: just before the controllers of pods.

@@ -26,37 +26,40 @@ void rename_managed_owner(api::Value& object, const std::string& from, const std
   }
 }
 
-// Adds the reference `old` to `object`, with the UID that the owner has now. Returns a line for the
-// report, or "" if the reference is there.
-Task<Result<std::string>> add_owner(Session* s, const Dated* was, OwnerReference old,
-                                    api::Value* object) {
-  const api::Resource* kind = kubectl::resource_of(old.json());
+// Adds the reference `earlier_reference` to `object`, with the UID that the owner has now. Returns
+// a line for the report, or "" if the reference is there.
+Task<Result<std::string>> add_owner(Session* s, const ResourceObject* was,
+                                    OwnerReference earlier_reference, api::Value* object) {
+  const api::Resource* kind = kubectl::resource_of(earlier_reference.json());
   api::Value owner;
   if (kind != nullptr) {
-    const NamedResource named{kind, old.name(), api::object_meta(was->object).namespace_()};
+    const NamedResource named{kind, earlier_reference.name(),
+                              api::object_meta(was->object).namespace_()};
     std::string path = client::path_of(s->ref_of(named));
     SKIFF_CO_TRY(owner, co_await read_document(s, std::move(path)));
   }
   const std::string name = display_name(*was->resource, api::object_meta(was->object).name());
-  const std::string owner_name =
-      kind != nullptr ? display_name(*kind, old.name()) : old.kind() + " " + old.name();
+  const std::string owner_name = kind != nullptr
+                                     ? display_name(*kind, earlier_reference.name())
+                                     : earlier_reference.kind() + " " + earlier_reference.name();
   const std::string uid = api::object_meta(owner).uid();
   bool other_controller = false;
   for (const OwnerReference current : api::object_meta(*object).owner_references()) {
     if (current.uid() == uid) co_return std::string();
-    if (current.uid() == old.uid()) continue;
-    other_controller = other_controller || (current.controller() && old.controller());
+    if (current.uid() == earlier_reference.uid()) continue;
+    other_controller = other_controller || (current.controller() && earlier_reference.controller());
   }
   const std::string failure = "warning: " + name + " is no longer owned by " + owner_name;
   if (owner.is_null()) co_return failure + ", which does not exist\n";
   if (api::ObjectView(owner).deleting()) co_return failure + ", which is being deleted\n";
   if (other_controller) co_return failure + ", because it has another controller\n";
-  api::Document<OwnerReference> reference(old);
+  api::Document<OwnerReference> reference(earlier_reference);
   reference.edit().set_uid(uid);
   const auto references = api::edit<PartialObjectMetadata>(*object).metadata().owner_references();
-  references.erase_if([&](OwnerReference current) { return current.uid() == old.uid(); });
+  references.erase_if(
+      [&](OwnerReference current) { return current.uid() == earlier_reference.uid(); });
   references.add(std::move(reference));
-  rename_managed_owner(*object, old.uid(), uid);
+  rename_managed_owner(*object, earlier_reference.uid(), uid);
   co_return name + " is owned by " + owner_name + " again\n";
 }
 
@@ -71,8 +74,8 @@ Task<Result<Dependents>> find_dependents(Session* s, std::string owner_uid, Undo
     out.warnings += "warning: dependents are not restored if they are " +
                     join(was.unreadable, ", ") + ": " + was.error->message + "\n";
   }
-  std::vector<Dated> dependents = dependents_of(owner_uid, was.objects);
-  for (Dated& d : dependents) {
+  std::vector<ResourceObject> dependents = dependents_of(owner_uid, was.objects);
+  for (ResourceObject& d : dependents) {
     const auto meta = api::object_meta(d.object);
     const NamedResource named{d.resource, meta.name(), meta.namespace_()};
     std::string path = client::path_of(s->ref_of(named));
@@ -91,7 +94,7 @@ Task<Result<Dependents>> find_dependents(Session* s, std::string owner_uid, Undo
   co_return out;
 }
 
-Task<Result<std::string>> restore_owners(Session* s, const Dated* was) {
+Task<Result<std::string>> restore_owners(Session* s, const ResourceObject* was) {
   const auto meta = api::object_meta(was->object);
   if (meta.owner_references().empty()) co_return std::string();
   SKIFF_CO_CHECK(co_await discover_kinds(s));

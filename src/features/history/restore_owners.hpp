@@ -11,10 +11,10 @@ namespace skiff::history {
 
 // The direct and indirect dependents of a deleted object.
 struct Dependents {
-  std::vector<Dated> deleted;       // as they were
-  std::vector<Dated> replacements;  // current objects that have the name of a deleted one
-  std::vector<Dated> surviving;     // as they were; without those that is_derived()
-  std::string warnings;             // whole lines
+  std::vector<ResourceObject> deleted;       // as they were
+  std::vector<ResourceObject> replacements;  // current objects that have the name of a deleted one
+  std::vector<ResourceObject> surviving;     // as they were; without those that is_derived()
+  std::string warnings;                      // whole lines
 };
 // Fails if the garbage collector is still deleting one of them.
 Task<Result<Dependents>> find_dependents(Session* session, std::string owner_uid, UndoScope scope,
@@ -23,6 +23,6 @@ Task<Result<Dependents>> find_dependents(Session* session, std::string owner_uid
 // Gives the current object with the name of `was` the owner references of `was`, each with the UID
 // that the object of that name has now. Returns whole lines that describe the result, "" if there
 // was nothing to do.
-Task<Result<std::string>> restore_owners(Session* session, const Dated* was);
+Task<Result<std::string>> restore_owners(Session* session, const ResourceObject* was);
 
 }  // namespace skiff::history

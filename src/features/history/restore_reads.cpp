@@ -16,14 +16,14 @@ std::string qualified_plural(const api::Resource& r) {
 Task<Result<std::vector<const api::Resource*>>> restorable_kinds(Session* s, UndoScope scope,
                                                                  std::string* warnings) {
   SKIFF_CO_CHECK(co_await discover_kinds(s));
-  auto reading = read_document(s, kDefinitionsPath);
+  auto reading = read_document(s, kCrdsPath);
   const Result<api::Value> crds = co_await std::move(reading);
   if (!crds && crds.error().code != Code::forbidden) co_return crds.error();
   if (!crds) {
     *warnings += "warning: custom resources are not restored: " + crds.error().message + "\n";
   }
   std::set<std::string> seen;
-  const auto counts = [&](const api::Resource& r) {
+  const auto is_restorable = [&](const api::Resource& r) {
     const bool in_scope =
         scope == UndoScope::everything || r.namespaced == (scope == UndoScope::session_namespace);
     return in_scope && !r.is_volatile && r.allows(api::kList) && r.allows(api::kCreate) &&
@@ -32,10 +32,10 @@ Task<Result<std::vector<const api::Resource*>>> restorable_kinds(Session* s, Und
   };
   std::vector<const api::Resource*> kinds;
   for (const api::Resource& r : api::resources()) {
-    if (counts(r)) kinds.push_back(&r);
+    if (is_restorable(r)) kinds.push_back(&r);
   }
   for (const api::Resource& r : kubectl::discovered_kinds()) {
-    if (!crds || !counts(r)) continue;
+    if (!crds || !is_restorable(r)) continue;
     const std::string name = qualified_plural(r);
     const auto defines = [&](api::ObjectView crd) { return crd.name() == name; };
     if (std::ranges::any_of(api::apiextensionsv1::CustomResourceDefinitionList(*crds).items(),
@@ -58,7 +58,7 @@ Task<Result<api::Value>> read_document(Session* s, std::string path) {
   co_return api::parse_json(response.body, limits);
 }
 
-std::string exactly(std::int64_t revision) {
+std::string exact_revision_query(std::int64_t revision) {
   return "?resourceVersion=" + std::to_string(revision) + "&resourceVersionMatch=Exact";
 }
 
@@ -69,7 +69,7 @@ Task<Result<ObjectSet>> read_objects(Session* s, UndoScope scope, std::int64_t r
     client::Ref ref = s->ref_of(*kind);
     if (scope == UndoScope::everything) ref.ns.clear();
     std::string path = client::path_of(ref);
-    if (revision > 0) path += exactly(revision);
+    if (revision > 0) path += exact_revision_query(revision);
     const Result<api::Value> list = co_await read_document(s, std::move(path));
     if (!list) {
       out.unreadable.push_back(qualified_plural(*kind));
@@ -77,7 +77,7 @@ Task<Result<ObjectSet>> read_objects(Session* s, UndoScope scope, std::int64_t r
       continue;
     }
     for (const api::Value& item : (*list)["items"].items()) {
-      Dated d{kind, item};
+      ResourceObject d{kind, item};
       const auto type = api::edit<api::metav1::TypeMeta>(d.object);
       type.set_api_version(api::metav1::TypeMeta(*list).api_version()).set_kind(kind->kind);
       out.objects.push_back(std::move(d));

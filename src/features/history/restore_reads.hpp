@@ -6,18 +6,17 @@
 
 namespace skiff::history {
 
-inline constexpr const char* kDefinitionsPath =
-    "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+inline constexpr const char* kCrdsPath = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 // GETs a path, which may have a query. Returns null if it is not found.
 Task<Result<api::Value>> read_document(Session* session, std::string path);
 // The query for a read at `revision`.
-std::string exactly(std::int64_t revision);
+std::string exact_revision_query(std::int64_t revision);
 
 enum class UndoScope : std::uint8_t { session_namespace, cluster_scoped, everything };
 
 struct ObjectSet {
-  std::vector<Dated> objects;
+  std::vector<ResourceObject> objects;
   std::string warnings;                 // whole lines, about kinds whose objects cannot be restored
   std::vector<std::string> unreadable;  // the resources whose list failed
   std::optional<Error> error;           // of the first of them

@@ -25,7 +25,7 @@ bool is_being_reclaimed(const api::Object& volume) {
 }
 
 // Returns the volume, or null if it is deleted. Waits briefly for a deletion in progress.
-Task<Result<client::ObjectPtr>> settled_volume(Session* s, std::string name) {
+Task<Result<client::ObjectPtr>> wait_for_reclaim(Session* s, std::string name) {
   const client::Ref ref = client::resources::kPersistentVolumes.at("", name);
   for (int attempt = 0;; ++attempt) {
     Result<client::ObjectPtr> volume = co_await s->client.get(ref);
@@ -66,12 +66,12 @@ Task<Result<std::string>> plan_volume(Session* s, RestoreStep* step) {
   const PersistentVolumeClaim claim(step->before);
   const std::string name = claim.spec().volume_name();
   if (!recreates_claim(*step) || name.empty()) co_return std::string();
-  const Result<client::ObjectPtr> volume = co_await settled_volume(s, name);
+  const Result<client::ObjectPtr> volume = co_await wait_for_reclaim(s, name);
   if (!volume) co_return "failed to read volume " + name + ": " + volume.error().message;
   if (!*volume) co_return co_await use_retained_data(s, step);
-  const auto owner = PersistentVolume((*volume)->root()).spec().claim_ref();
-  const bool same_claim = owner.namespace_() == step->ns && owner.name() == step->name;
-  if (owner.is_set() && !same_claim) co_return "volume " + name + " is bound to another PVC";
+  const auto claim_ref = PersistentVolume((*volume)->root()).spec().claim_ref();
+  const bool same_claim = claim_ref.namespace_() == step->ns && claim_ref.name() == step->name;
+  if (claim_ref.is_set() && !same_claim) co_return "volume " + name + " is bound to another PVC";
   if (is_being_reclaimed(**volume)) {
     co_return "volume " + name + " is still being deleted; check that its node is running";
   }
@@ -84,8 +84,8 @@ Task<Result<void>> rebind_volume(Session* s, const RestoreStep* step, bool dry_r
   if (!recreates_claim(*step) || name.empty()) co_return Result<void>();
   const client::Ref ref = client::resources::kPersistentVolumes.at("", name);
   SKIFF_CO_TRY(const client::ObjectPtr volume, co_await s->client.get(ref));
-  const auto owner = PersistentVolume(volume->root()).spec().claim_ref();
-  if (owner.namespace_() != step->ns || owner.name() != step->name) co_return Result<void>();
+  const auto claim = PersistentVolume(volume->root()).spec().claim_ref();
+  if (claim.namespace_() != step->ns || claim.name() != step->name) co_return Result<void>();
   // Without a UID, the reference reserves the volume for the next claim of that name.
   Value next = volume->root();
   const auto claim_ref = api::edit<PersistentVolume>(next).spec().claim_ref();

@@ -9,13 +9,13 @@ namespace {
 using registry::WriteContext;
 using RegistryWrite = registry::Registry::Write;
 
-constexpr std::string_view kTrialPrefix = "skiff-undo@";
+constexpr std::string_view kDryRunManagerPrefix = "skiff-undo@";
 
-// Returns 0 unless the request is a dry run by undo_trial_manager().
-store::Revision trial_revision(const WriteContext& context) {
+// Returns 0 unless the request is a dry run by undo_dry_run_manager().
+store::Revision dry_run_revision(const WriteContext& context) {
   const std::string_view manager = context.manager;
-  if (!context.dry_run || !manager.starts_with(kTrialPrefix)) return 0;
-  return parse_integer<store::Revision>(manager.substr(kTrialPrefix.size())).value_or(0);
+  if (!context.dry_run || !manager.starts_with(kDryRunManagerPrefix)) return 0;
+  return parse_integer<store::Revision>(manager.substr(kDryRunManagerPrefix.size())).value_or(0);
 }
 
 std::string core_key(std::string_view plural, const std::string& ns, const std::string& name) {
@@ -41,12 +41,12 @@ class UndoPlugin final : public registry::AdmissionPlugin {
   bool handles(const api::Resource&) const override { return false; }
   bool needs_preparation(const RegistryWrite& write, const WriteContext& context) override {
     return write.type != RegistryWrite::Type::remove &&
-           (context.manager == kUndoManager || trial_revision(context) > 0);
+           (context.manager == kUndoManager || dry_run_revision(context) > 0);
   }
   Task<Result<void>> prepare(std::vector<const RegistryWrite*> writes,
                              WriteContext* context) override {
     if (context->manager == kUndoManager) context->keep_managed_fields = true;
-    const store::Revision revision = trial_revision(*context);
+    const store::Revision revision = dry_run_revision(*context);
     if (revision <= 0 || !context->authorize_revision) co_return Result<void>();
     SKIFF_CO_CHECK(co_await context->authorize_revision(revision));
     for (const RegistryWrite* write : writes) {
@@ -66,8 +66,8 @@ class UndoPlugin final : public registry::AdmissionPlugin {
 
 }  // namespace
 
-std::string undo_trial_manager(store::Revision revision) {
-  return std::string(kTrialPrefix) + std::to_string(revision);
+std::string undo_dry_run_manager(store::Revision revision) {
+  return std::string(kDryRunManagerPrefix) + std::to_string(revision);
 }
 
 std::shared_ptr<registry::AdmissionPlugin> make_undo_plugin(store::Store& store) {

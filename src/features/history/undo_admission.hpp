@@ -15,7 +15,7 @@ inline constexpr std::string_view kUndoManager = "skiff-undo";
 
 // In a dry run of a creation by this field manager, admission takes a missing namespace or
 // ServiceAccount from `revision` (docs/decisions/0048-undo-dry-run.md).
-std::string undo_trial_manager(store::Revision revision);
+std::string undo_dry_run_manager(store::Revision revision);
 
 // `store` must outlive the plugin.
 std::shared_ptr<registry::AdmissionPlugin> make_undo_plugin(store::Store& store);

@@ -37,24 +37,24 @@ Task<Error> unreadable_revision(Session* s, std::int64_t revision) {
       ": it has been compacted, or you lack permission for the history subresource");
 }
 
-// The change to be undone: the object's deletion, whoever requested it, else the last change that
-// was a user's and more than noise, else the last that was more than noise.
+// The change to be undone: the object's deletion, whoever requested it, else a user's last change
+// to a restorable field, else a controller's.
 const Change* change_to_undo(const History& h) {
   const Change* fallback = nullptr;
   for (auto c = h.changes.rbegin(); c != h.changes.rend(); ++c) {
     if (c->verb == "kept") continue;
-    const bool noise = c->verb == "modified" && !c->previous.is_null() &&
-                       equal_ignoring_volatile(*c->resource, c->previous, c->object);
+    const bool insignificant = c->verb == "modified" && !c->previous.is_null() &&
+                               equal_in_restorable_fields(*c->resource, c->previous, c->object);
     // A deletion that waits for finalizers is a modification, followed by a controller's deletion.
     if (starts_deletion(*c)) return &*c;
-    if (noise || ObjectView(c->previous).deleting()) continue;
-    if (!by_component(*c) || h.changes.back().verb == "deleted") return &*c;
+    if (insignificant || ObjectView(c->previous).deleting()) continue;
+    if (!is_by_system_component(*c) || h.changes.back().verb == "deleted") return &*c;
     if (fallback == nullptr) fallback = &*c;
   }
   return fallback;
 }
 
-void emit(const RestoreStep& step, bool dry_run, UndoReport* report) {
+void append_to_report(const RestoreStep& step, bool dry_run, UndoReport* report) {
   const char* verb = step.type == RestoreStep::Type::create   ? "recreated"
                      : step.type == RestoreStep::Type::update ? "restored"
                                                               : "deleted";
@@ -68,8 +68,8 @@ void emit(const RestoreStep& step, bool dry_run, UndoReport* report) {
   ++report->changes;
   if (step.type != RestoreStep::Type::update) return;
   const bool secret = step.resource->is("", "secrets");
-  const Value before = strip_volatile(step.before);
-  const Value after = strip_volatile(step.document);
+  const Value before = without_status_and_versions(step.before);
+  const Value after = without_status_and_versions(step.document);
   const auto found = differences(before, after);
   report->text += diff_text(found, secret);
 }
@@ -100,7 +100,7 @@ Task<Result<void>> plan_volumes(Session* s, UndoOptions options, std::span<Resto
 }
 
 // Returns the session's namespace as it was at `revision`, or an empty result if it exists.
-Task<Result<Dated>> deleted_namespace(Session* s, std::int64_t revision) {
+Task<Result<ResourceObject>> deleted_namespace(Session* s, std::int64_t revision) {
   const api::Resource& r = *api::find_resource("", "v1", "namespaces");
   const std::string path = client::path_of(s->ref_of(r, s->ns));
   SKIFF_CO_TRY(const Value now, co_await read_document(s, path));
@@ -108,25 +108,25 @@ Task<Result<Dated>> deleted_namespace(Session* s, std::int64_t revision) {
     co_return bad_request("namespace " + s->ns +
                           " is being deleted; retry once the deletion completes");
   }
-  if (!now.is_null()) co_return Dated();
-  const std::string earlier = path + exactly(revision);
+  if (!now.is_null()) co_return ResourceObject();
+  const std::string earlier = path + exact_revision_query(revision);
   SKIFF_CO_TRY(Value was, co_await read_document(s, earlier));
   if (was.is_null()) {
     co_return bad_request("namespace " + s->ns + " does not exist, nor did it at revision " +
                           std::to_string(revision));
   }
-  co_return Dated{&r, std::move(was)};
+  co_return ResourceObject{&r, std::move(was)};
 }
 
-Task<Result<void>> recreate_namespace(Session* s, UndoOptions options, const Dated* was,
+Task<Result<void>> recreate_namespace(Session* s, UndoOptions options, const ResourceObject* was,
                                       UndoReport* report) {
   RestoreStep step;
   step.type = RestoreStep::Type::create;
   step.resource = was->resource;
   step.name = s->ns;
-  step.document = recreated(*was->resource, was->object);
-  SKIFF_CO_CHECK(co_await perform(s, &step, options.dry_run));
-  emit(step, options.dry_run, report);
+  step.document = document_for_create(*was->resource, was->object);
+  SKIFF_CO_CHECK(co_await apply_step(s, &step, options.dry_run));
+  append_to_report(step, options.dry_run, report);
   co_return Result<void>();
 }
 
@@ -142,10 +142,10 @@ Task<Result<std::int64_t>> revision_before_deletion(Session* s) {
 
 // Names the namespaced CRDs of `revision` that no longer exist. Their objects cannot even be
 // listed.
-Task<std::string> deleted_definitions(Session* s, std::int64_t revision) {
-  const std::string path = kDefinitionsPath;
+Task<std::string> deleted_crd_warnings(Session* s, std::int64_t revision) {
+  const std::string path = kCrdsPath;
   const Result<Value> now = co_await read_document(s, path);
-  const std::string earlier = path + exactly(revision);
+  const std::string earlier = path + exact_revision_query(revision);
   const Result<Value> was = co_await read_document(s, earlier);
   std::string out;
   if (!was || !now) co_return out;  // read_objects() reports this
@@ -161,17 +161,17 @@ Task<std::string> deleted_definitions(Session* s, std::int64_t revision) {
 }
 
 // The dry run of one of `steps`. Whether the user may bind a Role is known only once it exists.
-Task<Result<void>> try_step(Session* s, const RestoreStep* step, std::span<RestoreStep> steps,
-                            std::int64_t revision) {
-  const Result<void> tried = co_await perform(s, step, /*dry_run=*/true, revision);
-  if (tried || !has_cause(tried.error(), "RoleNotFound")) co_return tried;
+Task<Result<void>> dry_run_step(Session* s, const RestoreStep* step, std::span<RestoreStep> steps,
+                                std::int64_t revision) {
+  const Result<void> result = co_await apply_step(s, step, /*dry_run=*/true, revision);
+  if (result || !has_cause(result.error(), "RoleNotFound")) co_return result;
   const auto creates_role = [step](const RestoreStep& other) {
     return other.type == RestoreStep::Type::create &&
            other.resource->is("rbac.authorization.k8s.io", "roles") &&
            other.name == api::rbacv1::RoleBinding(step->document).role_ref().name();
   };
   if (std::ranges::any_of(steps, creates_role)) co_return Result<void>();
-  co_return tried;
+  co_return result;
 }
 
 // Fails before anything is written if the undo would be incomplete, unless the user accepts that.
@@ -184,9 +184,9 @@ Task<Result<void>> check_plan(Session* s, UndoOptions options, std::span<Restore
     co_return Result<void>();
   }
   for (const RestoreStep& step : steps) {
-    const Result<void> tried = co_await try_step(s, &step, steps, dry_run_revision);
-    if (tried || tried.error().code == Code::conflict) continue;
-    problems += tried.error().message + "\n";
+    const Result<void> result = co_await dry_run_step(s, &step, steps, dry_run_revision);
+    if (result || result.error().code == Code::conflict) continue;
+    problems += result.error().message + "\n";
   }
   if (problems.empty()) co_return Result<void>();
   co_return Error{
@@ -233,27 +233,29 @@ std::string omissions_text(const Omissions& omitted, std::int64_t revision) {
 }
 
 // A failure is reported, and does not stop the other steps. Returns the number of failures.
-Task<std::size_t> perform_all(Session* s, UndoOptions options, std::span<RestoreStep> steps,
+Task<std::size_t> apply_steps(Session* s, UndoOptions options, std::span<RestoreStep> steps,
                               std::int64_t dry_run_revision, UndoReport* report) {
   std::size_t failed = 0;
   for (const RestoreStep& step : steps) {
-    Result<void> done;
+    Result<void> result;
     if (options.dry_run) {
-      done = co_await try_step(s, &step, steps, dry_run_revision);
+      result = co_await dry_run_step(s, &step, steps, dry_run_revision);
     } else {
-      done = co_await perform(s, &step, options.dry_run);
+      result = co_await apply_step(s, &step, options.dry_run);
     }
-    if (done) {
-      emit(step, options.dry_run, report);
+    if (result) {
+      append_to_report(step, options.dry_run, report);
     } else {
-      report->rejections.push_back(done.error().message);
+      report->rejections.push_back(result.error().message);
       ++failed;
     }
   }
   co_return failed;
 }
 
-Task<void> report_owners(Session* s, UndoOptions options, const Dated* was, UndoReport* report) {
+// Adds the outcome to the report. Does nothing in a dry run.
+Task<void> restore_owner_references(Session* s, UndoOptions options, const ResourceObject* was,
+                                    UndoReport* report) {
   if (options.dry_run) co_return;  // the owners may not exist yet
   const Result<std::string> lines = co_await restore_owners(s, was);
   if (lines) {
@@ -265,12 +267,13 @@ Task<void> report_owners(Session* s, UndoOptions options, const Dated* was, Undo
   }
 }
 
-// The same for all that the plan has restored or found unchanged.
-Task<void> report_all_owners(Session* s, UndoOptions options, const std::vector<Dated>* was,
-                             const Omissions* omitted, UndoReport* report) {
-  for (const Dated& d : *was) {
+// The same for all objects of `was` that the plan has restored or found unchanged.
+Task<void> restore_all_owner_references(Session* s, UndoOptions options,
+                                        const std::vector<ResourceObject>* was,
+                                        const Omissions* omitted, UndoReport* report) {
+  for (const ResourceObject& d : *was) {
     if (!is_derived(d) && !omitted->objects.contains(&d))
-      co_await report_owners(s, options, &d, report);
+      co_await restore_owner_references(s, options, &d, report);
   }
 }
 
@@ -293,24 +296,26 @@ Error creation_error(const NamedResource& named, History h, std::int64_t revisio
 
 // The state that an object is to be restored to.
 struct EarlierState {
-  Dated was;
+  ResourceObject was;
   std::int64_t revision = 0;
 };
 
-Task<Result<EarlierState>> find_earlier_state(Session* s, NamedResource named, std::int64_t to,
-                                              bool exists) {
+Task<Result<EarlierState>> find_earlier_state(Session* s, NamedResource named,
+                                              std::int64_t revision, bool exists) {
   const api::Resource& r = *named.resource;
   const std::string name = display_name(r, named.name);
-  if (to > 0) {
-    const std::string path = client::path_of(s->ref_of(r, named.name)) + exactly(to);
+  if (revision > 0) {
+    const std::string path =
+        client::path_of(s->ref_of(r, named.name)) + exact_revision_query(revision);
     Result<Value> old = co_await read_document(s, path);
-    if (!old && old.error().code == Code::expired) co_return co_await unreadable_revision(s, to);
+    if (!old && old.error().code == Code::expired)
+      co_return co_await unreadable_revision(s, revision);
     if (!old) co_return old.error();
     if (old->is_null()) {
-      co_return bad_request(name + " did not exist at revision " + std::to_string(to) +
+      co_return bad_request(name + " did not exist at revision " + std::to_string(revision) +
                             (exists ? "; kubectl delete removes it" : ""));
     }
-    co_return EarlierState{{&r, std::move(*old)}, to};
+    co_return EarlierState{{&r, std::move(*old)}, revision};
   }
   SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, 0));
   const Change* c = change_to_undo(h);
@@ -330,30 +335,31 @@ Task<Result<EarlierState>> find_earlier_state(Session* s, NamedResource named, s
 }
 
 // Recreates a deleted object, and what the garbage collector deleted with it.
-Task<Result<void>> undo_deletion(Session* s, UndoOptions options, RestoreStep own,
+Task<Result<void>> undo_deletion(Session* s, UndoOptions options, RestoreStep owner_step,
                                  const EarlierState* earlier, UndoReport* report) {
-  const api::Resource& r = *own.resource;
+  const api::Resource& r = *owner_step.resource;
   const UndoScope scope = r.namespaced ? UndoScope::session_namespace : UndoScope::everything;
-  auto finding = find_dependents(s, api::object_meta(own.before).uid(), scope, earlier->revision);
+  auto finding =
+      find_dependents(s, api::object_meta(owner_step.before).uid(), scope, earlier->revision);
   SKIFF_CO_TRY(const Dependents dependents, co_await std::move(finding));
   std::vector<RestoreStep> steps = plan_restore(dependents.deleted, dependents.replacements);
-  steps.push_back(std::move(own));
-  const std::span<RestoreStep> all(steps);
+  steps.push_back(std::move(owner_step));
+  const std::span<RestoreStep> all_steps(steps);
   const Omissions omitted = find_omissions(dependents.deleted, dependents.replacements);
-  SKIFF_CO_CHECK(co_await plan_volumes(s, options, all, &omitted, report));
+  SKIFF_CO_CHECK(co_await plan_volumes(s, options, all_steps, &omitted, report));
   report->text += dependents.warnings + omissions_text(omitted, earlier->revision);
   if (steps.size() > 1) {
-    auto checking = check_plan(s, options, all, 0, "", report);
+    auto checking = check_plan(s, options, all_steps, 0, "", report);
     SKIFF_CO_CHECK(co_await std::move(checking));
-    SKIFF_CO_CHECK(confirm_removals(options, all));
-    co_await perform_all(s, options, all, 0, report);
+    SKIFF_CO_CHECK(confirm_removals(options, all_steps));
+    co_await apply_steps(s, options, all_steps, 0, report);
   } else {
-    SKIFF_CO_CHECK(co_await perform(s, &steps.back(), options.dry_run));
-    emit(steps.back(), options.dry_run, report);
+    SKIFF_CO_CHECK(co_await apply_step(s, &steps.back(), options.dry_run));
+    append_to_report(steps.back(), options.dry_run, report);
   }
-  co_await report_owners(s, options, &earlier->was, report);
-  co_await report_all_owners(s, options, &dependents.deleted, &omitted, report);
-  co_await report_all_owners(s, options, &dependents.surviving, &omitted, report);
+  co_await restore_owner_references(s, options, &earlier->was, report);
+  co_await restore_all_owner_references(s, options, &dependents.deleted, &omitted, report);
+  co_await restore_all_owner_references(s, options, &dependents.surviving, &omitted, report);
   if (r.is("apiextensions.k8s.io", "customresourcedefinitions")) {
     report->text +=
         "its custom resources are not recreated; undo them or their namespaces with "
@@ -363,8 +369,8 @@ Task<Result<void>> undo_deletion(Session* s, UndoOptions options, RestoreStep ow
   co_return Result<void>();
 }
 
-Task<Result<void>> undo_one(Session* s, UndoOptions options, NamedResource named,
-                            UndoReport* report) {
+Task<Result<void>> undo_object(Session* s, UndoOptions options, NamedResource named,
+                               UndoReport* report) {
   const api::Resource& r = *named.resource;
   const std::string name = display_name(r, named.name);
   const std::string path = client::path_of(s->ref_of(r, named.name));
@@ -380,65 +386,68 @@ Task<Result<void>> undo_one(Session* s, UndoOptions options, NamedResource named
   step.resource = &r;
   step.name = named.name;
   step.ns = s->ns;
-  step.document = now.is_null() ? recreated(r, was) : restored(r, was, now);
+  step.document = now.is_null() ? document_for_create(r, was) : document_for_update(r, was, now);
   step.before = now.is_null() ? was : now;
   if (now.is_null()) {
     auto undoing = undo_deletion(s, options, std::move(step), &earlier, report);
     co_return co_await std::move(undoing);
   }
-  const std::vector<Dated> before(1, earlier.was);
+  const std::vector<ResourceObject> before(1, earlier.was);
   const Omissions omitted = find_omissions(before, {{&r, now}});
-  if (omitted.replaced_claims.empty() && equal_ignoring_volatile(r, was, now)) {
+  if (omitted.replaced_claims.empty() && equal_in_restorable_fields(r, was, now)) {
     report->text += name + " unchanged\n";
     co_return Result<void>();
   }
   const std::span<RestoreStep> steps(&step, 1);
   SKIFF_CO_CHECK(co_await plan_volumes(s, options, steps, &omitted, report));
-  SKIFF_CO_CHECK(co_await perform(s, &step, options.dry_run));
-  emit(step, options.dry_run, report);
+  SKIFF_CO_CHECK(co_await apply_step(s, &step, options.dry_run));
+  append_to_report(step, options.dry_run, report);
   co_return Result<void>();
 }
 
 Task<Result<void>> undo_namespace(Session* s, UndoOptions options, UndoReport* report) {
-  std::int64_t to = options.to_revision;
-  if (to == 0) {
-    SKIFF_CO_TRY(to, co_await revision_before_deletion(s));
+  std::int64_t revision = options.to_revision;
+  if (revision == 0) {
+    SKIFF_CO_TRY(revision, co_await revision_before_deletion(s));
   }
-  if (to <= 0) {
+  if (revision <= 0) {
     co_return Error{Code::bad_request,
                     "undo of a namespace needs --to-revision N; skiff history -n " + s->ns +
                         " shows the revisions"};
   }
-  SKIFF_CO_TRY(ObjectSet was, co_await read_objects(s, UndoScope::session_namespace, to));
-  if (was.error && was.error->code == Code::expired) co_return co_await unreadable_revision(s, to);
+  SKIFF_CO_TRY(ObjectSet was, co_await read_objects(s, UndoScope::session_namespace, revision));
+  if (was.error && was.error->code == Code::expired)
+    co_return co_await unreadable_revision(s, revision);
   if (was.error) co_return *was.error;
   SKIFF_CO_TRY(ObjectSet now, co_await read_objects(s, UndoScope::session_namespace, 0));
   if (now.error) co_return *now.error;
-  SKIFF_CO_TRY(const Dated deleted, co_await deleted_namespace(s, to));
+  SKIFF_CO_TRY(const ResourceObject deleted, co_await deleted_namespace(s, revision));
   if (deleted.resource != nullptr) {
-    auto finding =
-        find_dependents(s, api::object_meta(deleted.object).uid(), UndoScope::cluster_scoped, to);
-    SKIFF_CO_TRY(Dependents outside, co_await std::move(finding));
-    was.warnings += outside.warnings;
-    std::ranges::move(outside.deleted, std::back_inserter(was.objects));
-    std::ranges::move(outside.replacements, std::back_inserter(now.objects));
+    auto finding = find_dependents(s, api::object_meta(deleted.object).uid(),
+                                   UndoScope::cluster_scoped, revision);
+    SKIFF_CO_TRY(Dependents cluster_scoped, co_await std::move(finding));
+    was.warnings += cluster_scoped.warnings;
+    std::ranges::move(cluster_scoped.deleted, std::back_inserter(was.objects));
+    std::ranges::move(cluster_scoped.replacements, std::back_inserter(now.objects));
   }
   std::vector<RestoreStep> steps = plan_restore(was.objects, now.objects);
   postpone_limits(steps);
-  const std::span<RestoreStep> all(steps);
+  const std::span<RestoreStep> all_steps(steps);
   const Omissions omitted = find_omissions(was.objects, now.objects);
-  SKIFF_CO_CHECK(co_await plan_volumes(s, options, all, &omitted, report));
-  const std::string undefined = co_await deleted_definitions(s, to);
-  SKIFF_CO_CHECK(co_await check_plan(s, options, all, to, undefined, report));
-  SKIFF_CO_CHECK(confirm_removals(options, all));
-  report->text += was.warnings + omissions_text(omitted, to);
+  SKIFF_CO_CHECK(co_await plan_volumes(s, options, all_steps, &omitted, report));
+  const std::string missing_crd_warnings = co_await deleted_crd_warnings(s, revision);
+  SKIFF_CO_CHECK(
+      co_await check_plan(s, options, all_steps, revision, missing_crd_warnings, report));
+  SKIFF_CO_CHECK(confirm_removals(options, all_steps));
+  report->text += was.warnings + omissions_text(omitted, revision);
   if (deleted.resource != nullptr)
     SKIFF_CO_CHECK(co_await recreate_namespace(s, options, &deleted, report));
-  const std::size_t written = report->text.size();
-  const std::size_t failed = co_await perform_all(s, options, all, to, report);
-  if (deleted.resource != nullptr) co_await report_owners(s, options, &deleted, report);
-  co_await report_all_owners(s, options, &was.objects, &omitted, report);
-  if (deleted.resource == nullptr && report->text.size() == written && report->rejections.empty()) {
+  const std::size_t report_size = report->text.size();
+  const std::size_t failed = co_await apply_steps(s, options, all_steps, revision, report);
+  if (deleted.resource != nullptr) co_await restore_owner_references(s, options, &deleted, report);
+  co_await restore_all_owner_references(s, options, &was.objects, &omitted, report);
+  if (deleted.resource == nullptr && report->text.size() == report_size &&
+      report->rejections.empty()) {
     report->text += "namespace " + s->ns + " unchanged\n";
     co_return Result<void>();
   }
@@ -448,7 +457,7 @@ Task<Result<void>> undo_namespace(Session* s, UndoOptions options, UndoReport* r
   co_return Result<void>();
 }
 
-Task<Result<UndoReport>> undo_requested(Session* s, UndoOptions options) {
+Task<Result<UndoReport>> undo_arguments(Session* s, UndoOptions options) {
   if (options.to_revision < 0) {
     co_return Error{Code::bad_request,
                     "--to-revision: expected a revision number from skiff history"};
@@ -458,16 +467,16 @@ Task<Result<UndoReport>> undo_requested(Session* s, UndoOptions options) {
     SKIFF_CO_CHECK(co_await undo_namespace(s, options, &report));
   } else {
     SKIFF_CO_CHECK(co_await find_names(s, s->request.arguments));  // discovers custom resources
-    SKIFF_CO_TRY(const NamedResource named, parse_one(s->request.arguments, false));
-    std::int64_t deleted = 0;
+    SKIFF_CO_TRY(const NamedResource named, parse_single_name(s->request.arguments, false));
+    std::int64_t before_deletion = 0;
     if (named.resource->is("", "namespaces")) {
       s->ns = named.name;
-      SKIFF_CO_TRY(deleted, co_await revision_before_deletion(s));
+      SKIFF_CO_TRY(before_deletion, co_await revision_before_deletion(s));
     }
     // A deleted namespace comes back with its contents, which later revisions already lack.
-    if (deleted > 0) options.to_revision = std::min(options.to_revision, deleted);
-    if (deleted > 0) SKIFF_CO_CHECK(co_await undo_namespace(s, options, &report));
-    if (deleted == 0) SKIFF_CO_CHECK(co_await undo_one(s, options, named, &report));
+    if (before_deletion > 0) options.to_revision = std::min(options.to_revision, before_deletion);
+    if (before_deletion > 0) SKIFF_CO_CHECK(co_await undo_namespace(s, options, &report));
+    if (before_deletion == 0) SKIFF_CO_CHECK(co_await undo_object(s, options, named, &report));
   }
   co_return report;
 }
@@ -475,7 +484,7 @@ Task<Result<UndoReport>> undo_requested(Session* s, UndoOptions options) {
 }  // namespace
 
 Task<Result<int>> run_undo(Session* s, UndoOptions options) {
-  SKIFF_CO_TRY(const UndoReport report, co_await undo_requested(s, options));
+  SKIFF_CO_TRY(const UndoReport report, co_await undo_arguments(s, options));
   for (const std::string& rejection : report.rejections) {
     std::fprintf(stderr, "error: %s\n", rejection.c_str());
   }
@@ -483,18 +492,19 @@ Task<Result<int>> run_undo(Session* s, UndoOptions options) {
   co_return report.rejections.empty() ? 0 : 1;
 }
 
-Task<Result<UndoReport>> undo(Env env, client::ClusterAccess access, UndoRequest query) {
+Task<Result<UndoReport>> undo(Env env, client::ClusterAccess access, UndoRequest undo_request) {
   Request request;
   request.verb = "undo";
-  request.ns = query.ns;
+  request.ns = undo_request.ns;
   UndoOptions options;
-  options.to_revision = query.to_revision;
-  options.dry_run = query.dry_run;
+  options.to_revision = undo_request.to_revision;
+  options.dry_run = undo_request.dry_run;
   options.partial = true;
   options.assume_yes = true;  // the caller has shown a dry run
-  if (!query.resource.empty()) request.arguments = {query.resource, query.name};
+  if (!undo_request.resource.empty())
+    request.arguments = {undo_request.resource, undo_request.name};
   Session session(env, std::move(access), std::move(request));
-  co_return co_await undo_requested(&session, options);
+  co_return co_await undo_arguments(&session, options);
 }
 
 }  // namespace skiff::history

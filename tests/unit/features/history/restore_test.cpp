@@ -70,7 +70,7 @@ TEST_CASE("restoring an existing object keeps its identity") {
   const Value now = parse(R"({metadata: {name: web, namespace: default, uid: new,
     resourceVersion: "9", creationTimestamp: "2026-02-01T00:00:00Z"},
     spec: {type: ClusterIP, clusterIP: 10.0.0.9, clusterIPs: [10.0.0.9], ports: [{port: 81}]}})");
-  const Value doc = restored(kind("", "services"), parse(kOld), now);
+  const Value doc = document_for_update(kind("", "services"), parse(kOld), now);
   CHECK(doc["metadata"]["uid"].as_string() == "new");
   CHECK(doc["metadata"]["resourceVersion"].as_string() == "9");
   CHECK(doc["metadata"]["creationTimestamp"].as_string() == "2026-02-01T00:00:00Z");
@@ -81,14 +81,14 @@ TEST_CASE("restoring an existing object keeps its identity") {
 }
 
 TEST_CASE("a deleted object is recreated with a new identity") {
-  const Value doc = recreated(kind("", "services"), parse(kOld));
+  const Value doc = document_for_create(kind("", "services"), parse(kOld));
   for (const char* name : {"uid", "resourceVersion", "generation", "creationTimestamp"}) {
     CHECK(doc["metadata"].find(name) == nullptr);
   }
   CHECK(doc["spec"]["clusterIP"].as_string() == "10.0.0.5");
   CHECK(doc.find("status") == nullptr);
   const Value pod =
-      recreated(kind("", "pods"), parse("{metadata: {name: p}, spec: {nodeName: n}}"));
+      document_for_create(kind("", "pods"), parse("{metadata: {name: p}, spec: {nodeName: n}}"));
   CHECK(pod["spec"].find("nodeName") == nullptr);
 }
 
@@ -100,36 +100,37 @@ TEST_CASE("status, identity and controller annotations are ignored in comparison
     annotations: {deployment.kubernetes.io/revision: "2"}}, spec: {replicas: 1},
     status: {replicas: 1}})");
   const Value c = parse("{metadata: {name: w}, spec: {replicas: 2}}");
-  CHECK(equal_ignoring_volatile(r, a, b));
-  CHECK_FALSE(equal_ignoring_volatile(r, a, c));
-  const Value back = restored(r, a, b);
+  CHECK(equal_in_restorable_fields(r, a, b));
+  CHECK_FALSE(equal_in_restorable_fields(r, a, c));
+  const Value back = document_for_update(r, a, b);
   CHECK(back["metadata"]["annotations"]["deployment.kubernetes.io/revision"].as_string() == "2");
 }
 
-Dated dated(std::string_view group, std::string_view plural, std::string_view yaml) {
+ResourceObject make_object(std::string_view group, std::string_view plural, std::string_view yaml) {
   return {&kind(group, plural), parse(yaml)};
 }
 
 TEST_CASE("a namespace is restored in dependency order") {
-  std::vector<Dated> was;
-  was.push_back(dated("apps", "deployments", "{metadata: {name: w}, spec: {replicas: 1}}"));
-  was.push_back(dated("", "configmaps", "{metadata: {name: c}, data: {a: x}}"));
-  was.push_back(dated("", "configmaps", "{metadata: {name: same}, data: {a: x}}"));
-  was.push_back(dated("", "configmaps", "{metadata: {name: gone}}"));
+  std::vector<ResourceObject> was;
+  was.push_back(make_object("apps", "deployments", "{metadata: {name: w}, spec: {replicas: 1}}"));
+  was.push_back(make_object("", "configmaps", "{metadata: {name: c}, data: {a: x}}"));
+  was.push_back(make_object("", "configmaps", "{metadata: {name: same}, data: {a: x}}"));
+  was.push_back(make_object("", "configmaps", "{metadata: {name: gone}}"));
   was.push_back(
-      dated("", "pods", "{metadata: {name: w-1, ownerReferences: [{controller: true}]}}"));
-  std::vector<Dated> now;
-  now.push_back(dated("", "configmaps", "{metadata: {name: c, uid: u}, data: {a: v}}"));
-  now.push_back(dated("", "configmaps", "{metadata: {name: same, uid: v}, data: {a: x}}"));
-  now.push_back(dated("", "configmaps", "{metadata: {name: extra, uid: e, resourceVersion: '7'}}"));
+      make_object("", "pods", "{metadata: {name: w-1, ownerReferences: [{controller: true}]}}"));
+  std::vector<ResourceObject> now;
+  now.push_back(make_object("", "configmaps", "{metadata: {name: c, uid: u}, data: {a: v}}"));
+  now.push_back(make_object("", "configmaps", "{metadata: {name: same, uid: v}, data: {a: x}}"));
   now.push_back(
-      dated("", "pods", "{metadata: {name: w-2, ownerReferences: [{controller: true}]}}"));
+      make_object("", "configmaps", "{metadata: {name: extra, uid: e, resourceVersion: '7'}}"));
+  now.push_back(
+      make_object("", "pods", "{metadata: {name: w-2, ownerReferences: [{controller: true}]}}"));
   std::string text;
   for (const RestoreStep& s : plan_restore(was, now)) {
     text += s.type == RestoreStep::Type::create   ? "create "
             : s.type == RestoreStep::Type::update ? "update "
                                                   : "remove ";
-    text += s.name + s.uid + s.revision + "\n";
+    text += s.name + s.uid + s.resource_version + "\n";
   }
   CHECK(text == "create gone\ncreate w\nupdate c\nremove extrae7\n");
 }
@@ -137,15 +138,16 @@ TEST_CASE("a namespace is restored in dependency order") {
 TEST_CASE("an undo keeps StatefulSet PVCs and does not rerun finished Jobs") {
   const char* set =
       "{metadata: {name: my-db}, spec: {volumeClaimTemplates: [{metadata: {name: data}}]}}";
-  std::vector<Dated> was;
-  was.push_back(dated("batch", "jobs",
-                      "{metadata: {name: done}, status: {conditions: [{type: Complete, status: "
-                      "'True'}]}}"));
-  was.push_back(dated("batch", "jobs", "{metadata: {name: cut-short}}"));
-  std::vector<Dated> now;
-  now.push_back(dated("apps", "statefulsets", set));
-  now.push_back(dated("", "persistentvolumeclaims", "{metadata: {name: data-my-db-10}}"));
-  now.push_back(dated("", "persistentvolumeclaims", "{metadata: {name: data-my-db-x1}}"));
+  std::vector<ResourceObject> was;
+  was.push_back(
+      make_object("batch", "jobs",
+                  "{metadata: {name: done}, status: {conditions: [{type: Complete, status: "
+                  "'True'}]}}"));
+  was.push_back(make_object("batch", "jobs", "{metadata: {name: cut-short}}"));
+  std::vector<ResourceObject> now;
+  now.push_back(make_object("apps", "statefulsets", set));
+  now.push_back(make_object("", "persistentvolumeclaims", "{metadata: {name: data-my-db-10}}"));
+  now.push_back(make_object("", "persistentvolumeclaims", "{metadata: {name: data-my-db-x1}}"));
   std::string text;
   for (const RestoreStep& s : plan_restore(was, now)) text += s.name + " ";
   CHECK(text == "cut-short my-db data-my-db-x1 ");
@@ -154,18 +156,18 @@ TEST_CASE("an undo keeps StatefulSet PVCs and does not rerun finished Jobs") {
 TEST_CASE("every missing object is either recreated or named, and dependents come first") {
   const auto owned = [](std::string_view group, std::string_view plural, const std::string& name,
                         const std::string& owner) {
-    return dated(group, plural,
-                 "{metadata: {name: " + name + ", uid: " + name +
-                     ", ownerReferences: [{controller: true, uid: " + owner + "}]}}");
+    return make_object(group, plural,
+                       "{metadata: {name: " + name + ", uid: " + name +
+                           ", ownerReferences: [{controller: true, uid: " + owner + "}]}}");
   };
-  std::vector<Dated> was;
-  was.push_back(dated("apps", "daemonsets", "{metadata: {name: top, uid: top}}"));
+  std::vector<ResourceObject> was;
+  was.push_back(make_object("apps", "daemonsets", "{metadata: {name: top, uid: top}}"));
   was.push_back(owned("apps", "deployments", "middle", "top"));
   was.push_back(owned("apps", "replicasets", "set", "middle"));
   was.push_back(owned("", "pods", "pod", "set"));
   was.push_back(owned("", "secrets", "password", "middle"));
   was.push_back(owned("", "configmaps", "cycle", "cycle"));
-  was.push_back(dated("", "endpoints", "{metadata: {name: manual, uid: manual}}"));
+  was.push_back(make_object("", "endpoints", "{metadata: {name: manual, uid: manual}}"));
   std::string text;
   for (const RestoreStep& s : plan_restore(was, {})) text += s.name + " ";
   CHECK(text == "password cycle middle top manual ");
