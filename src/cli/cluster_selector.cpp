@@ -16,15 +16,15 @@ namespace {
 namespace fs = std::filesystem;
 using api::Value;
 
-bool holds_node(const std::string& data_dir) {
+bool is_node_data_dir(const std::string& data_dir) {
   std::error_code ec;
   return fs::exists(data_dir + "/state.db", ec) || fs::exists(data_dir + "/agent.json", ec) ||
          fs::exists(data_dir + "/pki/ca.crt", ec);
 }
 
 // The data directory of this machine's server or agent.
-std::string own_data_dir() {
-  const std::string given = variable("SKIFF_DATA_DIR");
+std::string node_data_dir() {
+  const std::string given = getenv_or_empty("SKIFF_DATA_DIR");
   if (!given.empty()) return normal_path(given);
   return ::geteuid() == 0 ? installed_data_dir() : default_data_dir();
 }
@@ -38,7 +38,7 @@ ClusterTarget target_of(const LocalCluster& cluster) {
   return {cluster.kubeconfig(), "", cluster.file("node-1"), cluster, std::nullopt};
 }
 
-ClusterTarget target_in(const std::string& data_dir) {
+ClusterTarget target_of_data_dir(const std::string& data_dir) {
   for (const LocalCluster& cluster : LocalCluster::all()) {
     std::error_code ec;
     if (fs::equivalent(cluster.file("node-1"), data_dir, ec)) return target_of(cluster);
@@ -57,8 +57,8 @@ Result<ClusterTarget> target_of_context(const std::string& paths, const std::str
   target.kubeconfig = paths;
   target.context = config["current-context"].as_string();
   for (const std::string& path : split_nonempty<std::string>(paths, ":")) {
-    const auto one = read_kubeconfigs(path);
-    if (!one || !has_context(*one, target.context)) continue;
+    const auto file_config = read_kubeconfigs(path);
+    if (!file_config || !has_context(*file_config, target.context)) continue;
     target.kubeconfig = path;
     break;
   }
@@ -67,11 +67,11 @@ Result<ClusterTarget> target_of_context(const std::string& paths, const std::str
   if (target.local) {
     target.data_dir = target.local->file("node-1");
   } else if (file.filename() == "kubeconfig" && config["clusters"].size() == 1 &&
-             holds_node(fs::absolute(file).parent_path())) {
+             is_node_data_dir(fs::absolute(file).parent_path())) {
     target.data_dir = fs::absolute(file).parent_path();
   }
   for (const RootCluster& cluster : root_clusters(config)) {
-    if (cluster.context == target.context) target.of_root = cluster;
+    if (cluster.context == target.context) target.root_cluster = cluster;
   }
   return target;
 }
@@ -120,26 +120,26 @@ Result<ClusterTarget> ClusterSelector::select() const {
         "a cluster name, --data-dir, and --kubeconfig or --context are mutually exclusive");
   }
   if (!cluster.empty()) return target_named(cluster);
-  if (!data_dir.empty()) return target_in(data_dir);
+  if (!data_dir.empty()) return target_of_data_dir(data_dir);
   if (by_context) {
     return target_of_context(kubeconfig.empty() ? user_kubeconfig_paths() : kubeconfig, context);
   }
   const auto current = current_target();
-  if (!holds_node(own_data_dir())) return current;
-  if (!current || current->context.empty() || (!current->local && !current->of_root)) {
-    return target_in(own_data_dir());
+  if (!is_node_data_dir(node_data_dir())) return current;
+  if (!current || current->context.empty() || (!current->local && !current->root_cluster)) {
+    return target_of_data_dir(node_data_dir());
   }
-  if (!variable("KUBECONFIG").empty()) return current;
-  return bad_request("failed to choose a cluster: there is a node in " + own_data_dir() +
+  if (!getenv_or_empty("KUBECONFIG").empty()) return current;
+  return bad_request("failed to choose a cluster: there is a node in " + node_data_dir() +
                      ", but the current context is a local cluster; use --data-dir " +
-                     own_data_dir() + " or --context " + current->context);
+                     node_data_dir() + " or --context " + current->context);
 }
 
 Result<ClusterTarget> ClusterSelector::select_data_dir() const {
   SKIFF_TRY(ClusterTarget target, select());
-  if (target.of_root) return target.of_root->needs_sudo();
+  if (target.root_cluster) return target.root_cluster->needs_sudo();
   if (!target.data_dir.empty()) return target;
-  if (context.empty() && kubeconfig.empty()) return target_in(own_data_dir());
+  if (context.empty() && kubeconfig.empty()) return target_of_data_dir(node_data_dir());
   return bad_request(
       "this command needs the server's data directory; run it on the server, without --kubeconfig "
       "or --context");
@@ -149,7 +149,7 @@ Result<LocalCluster> ClusterSelector::select_local() const {
   const bool named = !(cluster + context + kubeconfig + data_dir).empty();
   SKIFF_TRY(const ClusterTarget target, named ? select() : current_target());
   if (target.local) return *target.local;
-  if (target.of_root) return target.of_root->needs_sudo();
+  if (target.root_cluster) return target.root_cluster->needs_sudo();
   const std::vector<LocalCluster> all = LocalCluster::all();
   if (all.empty()) return Error{Code::not_found, "there is no cluster; skiff up creates one"};
   std::string message = "failed to choose a cluster: ";
@@ -157,7 +157,7 @@ Result<LocalCluster> ClusterSelector::select_local() const {
                  ? "there is no current context"
                  : "the context \"" + target.context + "\" is not a cluster of skiff up";
   message += "; name one of:";
-  for (const LocalCluster& one : all) message += " " + one.name();
+  for (const LocalCluster& local : all) message += " " + local.name();
   return bad_request(message);
 }
 
@@ -172,10 +172,10 @@ std::string ClusterSelector::as_flags() const {
     if (!config || !has_context(*config, name))
       return "--kubeconfig " + shell_word(target->kubeconfig);
   }
-  std::vector<std::string> words;
-  if (!kubeconfig.empty()) words.push_back("--kubeconfig " + shell_word(kubeconfig));
-  if (!name.empty()) words.push_back("--context " + shell_word(name));
-  return join(words, " ");
+  std::vector<std::string> flags;
+  if (!kubeconfig.empty()) flags.push_back("--kubeconfig " + shell_word(kubeconfig));
+  if (!name.empty()) flags.push_back("--context " + shell_word(name));
+  return join(flags, " ");
 }
 
 Result<ClusterFlags> resolve_cluster(ClusterFlags given) {
@@ -193,11 +193,11 @@ Result<ClusterFlags> resolve_cluster(ClusterFlags given) {
 }
 
 void use_invoking_users_cluster() {
-  if (!variable("KUBECONFIG").empty()) return;
-  const bool custom = own_data_dir() != default_data_dir();  // kubectl knows only the default
+  if (!getenv_or_empty("KUBECONFIG").empty()) return;
+  const bool custom = node_data_dir() != default_data_dir();  // kubectl knows only the default
   if (!sudo_user() && !custom) return;
   const auto target = ClusterSelector().select();
-  if (!target || !(target->local || (custom && target->data_dir == own_data_dir()))) return;
+  if (!target || !(target->local || (custom && target->data_dir == node_data_dir()))) return;
   ::setenv("KUBECONFIG", target->kubeconfig.c_str(), 1);
 }
 

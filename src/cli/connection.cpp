@@ -25,20 +25,20 @@ Task<Result<client::ClusterAccess>> load_access(Env env, ClusterSelector selecto
   co_return co_await std::move(reading);
 }
 
-Task<Result<std::shared_ptr<client::HttpClient>>> connect_remote(Env env,
-                                                                 ClusterSelector selector) {
+Task<Result<std::shared_ptr<client::HttpClient>>> make_client(Env env, ClusterSelector selector) {
   SKIFF_CO_TRY(auto access, co_await load_access(env, selector));
   co_return std::make_shared<client::HttpClient>(env, std::move(access));
 }
 
-Task<Result<std::shared_ptr<client::HttpClient>>> connect_server(Env env, std::string data_dir) {
+Task<Result<std::shared_ptr<client::HttpClient>>> make_admin_client(Env env, std::string data_dir) {
   auto reading = read_access(env, data_dir + "/kubeconfig", "");
   SKIFF_CO_TRY(auto access, co_await std::move(reading));
   co_return std::make_shared<client::HttpClient>(env, std::move(access));
 }
 
-Task<Result<std::shared_ptr<client::HttpClient>>> connect_member(Env env, ClusterSelector selector,
-                                                                 std::string url) {
+Task<Result<std::shared_ptr<client::HttpClient>>> make_member_client(Env env,
+                                                                     ClusterSelector selector,
+                                                                     std::string url) {
   SKIFF_CO_TRY(auto access, co_await load_access(env, selector));
   // This name is in every server's certificate, regardless of its address.
   access.tls.server_name = "kubernetes";
@@ -62,7 +62,7 @@ Task<Result<api::Value>> send_request(client::HttpClient* client, http::Method m
   co_return api::parse_json(response->body);
 }
 
-Task<Result<api::Value>> call_remote(client::HttpClient* client, std::string path) {
+Task<Result<api::Value>> get_json(client::HttpClient* client, std::string path) {
   http::ClientRequest request;
   request.url = std::move(path);
   SKIFF_CO_TRY(const auto response, co_await client->request(std::move(request)));
@@ -76,12 +76,12 @@ namespace {
 
 Task<void> run(Env env, std::string name, std::function<Task<Result<void>>(Env)> command,
                int* exit_code) {
-  const Result<void> done = co_await command(env);
-  if (done) {
+  const Result<void> result = co_await command(env);
+  if (result) {
     *exit_code = 0;
     co_return;
   }
-  std::fprintf(stderr, "skiff %s: %s\n", name.c_str(), done.error().message.c_str());
+  std::fprintf(stderr, "skiff %s: %s\n", name.c_str(), result.error().message.c_str());
 }
 
 }  // namespace

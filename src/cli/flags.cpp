@@ -9,7 +9,7 @@ namespace skiff::cli {
 namespace {
 
 // Levenshtein distance, to guess what a misspelt flag meant.
-std::size_t distance(std::string_view a, std::string_view b) {
+std::size_t edit_distance(std::string_view a, std::string_view b) {
   std::vector<std::size_t> row(b.size() + 1);
   for (std::size_t j = 0; j <= b.size(); ++j) row[j] = j;
   for (std::size_t i = 1; i <= a.size(); ++i) {
@@ -45,12 +45,12 @@ std::string text_of(const api::Value& v) {
 
 }  // namespace
 
-std::string nearest(std::string_view word, const std::vector<std::string>& known) {
+std::string closest_match(std::string_view word, const std::vector<std::string>& known) {
   const std::size_t limit = word.size() < 4 ? 1 : 2;
   std::string best;
   std::size_t minimum = limit + 1;
   for (const std::string& k : known) {
-    const std::size_t d = distance(k, word);
+    const std::size_t d = edit_distance(k, word);
     if (d >= minimum) continue;
     best = k;
     minimum = d;
@@ -105,33 +105,33 @@ std::vector<Flags::Setting> Flags::values() const {
   return out;
 }
 
-Error Flags::unknown(std::string_view shown_as, std::string_view name) const {
-  std::string message = "unknown flag " + std::string(shown_as);
-  const auto nearest =
+Error Flags::unknown_flag(std::string_view spelling, std::string_view name) const {
+  std::string message = "unknown flag " + std::string(spelling);
+  const auto closest =
       std::min_element(flags_.begin(), flags_.end(), [&](const Flag& a, const Flag& b) {
-        return distance(a.name, name) < distance(b.name, name);
+        return edit_distance(a.name, name) < edit_distance(b.name, name);
       });
-  if (nearest != flags_.end() && distance(nearest->name, name) <= 3) {
-    message += "; did you mean --" + nearest->name + "?";
+  if (closest != flags_.end() && edit_distance(closest->name, name) <= 3) {
+    message += "; did you mean --" + closest->name + "?";
   } else {
     message += "; --help lists the flags";
   }
   return bad_request(std::move(message));
 }
 
-Result<void> Flags::set(Flag& flag, std::string_view value, std::string_view shown_as) {
-  const auto refuse = [&](const char* wanted) {
-    return bad_request("invalid value \"" + std::string(value) + "\" for " + std::string(shown_as) +
-                       ": " + wanted);
+Result<void> Flags::set(Flag& flag, std::string_view value, std::string_view spelling) {
+  const auto invalid_value = [&](const char* expectation) {
+    return bad_request("invalid value \"" + std::string(value) + "\" for " + std::string(spelling) +
+                       ": " + expectation);
   };
   if (auto* text = std::get_if<std::string*>(&flag.target)) {
     **text = std::string(value);
   } else if (auto* number = std::get_if<std::int64_t*>(&flag.target)) {
     const auto parsed = parse_integer(value);
-    if (!parsed) return refuse("expected an integer");
+    if (!parsed) return invalid_value("expected an integer");
     **number = *parsed;
   } else if (auto* boolean = std::get_if<bool*>(&flag.target)) {
-    if (value != "true" && value != "false") return refuse("expected true or false");
+    if (value != "true" && value != "false") return invalid_value("expected true or false");
     **boolean = value == "true";
   } else if (auto* repeated = std::get_if<Repeated*>(&flag.target)) {
     if (!flag.given) (*repeated)->values.clear();
@@ -145,29 +145,29 @@ Result<void> Flags::set(Flag& flag, std::string_view value, std::string_view sho
   return {};
 }
 
-Result<void> Flags::take_value(Flag& flag, std::string_view shown_as,
+Result<void> Flags::take_value(Flag& flag, std::string_view spelling,
                                std::span<const std::string> args, std::size_t& i) {
-  if (std::holds_alternative<bool*>(flag.target)) return set(flag, "true", shown_as);
-  if (!flag.implied.empty()) return set(flag, flag.implied, shown_as);
-  if (i + 1 < args.size()) return set(flag, args[++i], shown_as);
-  return bad_request("flag " + std::string(shown_as) + " needs a value");
+  if (std::holds_alternative<bool*>(flag.target)) return set(flag, "true", spelling);
+  if (!flag.implied.empty()) return set(flag, flag.implied, spelling);
+  if (i + 1 < args.size()) return set(flag, args[++i], spelling);
+  return bad_request("flag " + std::string(spelling) + " needs a value");
 }
 
 // -n value, -nvalue, -n=value, and switches in a row: -it.
 Result<void> Flags::parse_short(std::span<const std::string> args, std::size_t& i) {
   const std::string& arg = args[i];
   for (std::size_t at = 1; at < arg.size(); ++at) {
-    const std::string shown = {'-', arg[at]};
+    const std::string spelling = {'-', arg[at]};
     const auto it = std::find_if(flags_.begin(), flags_.end(),
                                  [&](const Flag& f) { return f.short_name == arg[at]; });
-    if (it == flags_.end()) return unknown(shown, shown.substr(1));
+    if (it == flags_.end()) return unknown_flag(spelling, spelling.substr(1));
     const bool equals = at + 1 < arg.size() && arg[at + 1] == '=';
-    if (equals) return set(*it, std::string_view(arg).substr(at + 2), shown);
+    if (equals) return set(*it, std::string_view(arg).substr(at + 2), spelling);
     const bool is_switch = std::holds_alternative<bool*>(it->target);
     if (!is_switch && at + 1 < arg.size()) {
-      return set(*it, std::string_view(arg).substr(at + 1), shown);
+      return set(*it, std::string_view(arg).substr(at + 1), spelling);
     }
-    SKIFF_CHECK(take_value(*it, shown, args, i));
+    SKIFF_CHECK(take_value(*it, spelling, args, i));
     if (!is_switch) return {};
   }
   return {};
@@ -178,27 +178,28 @@ Result<void> Flags::parse_one(std::span<const std::string> args, std::size_t& i)
   if (arg[1] != '-') return parse_short(args, i);
   const std::size_t equals = arg.find('=');
   const std::string name = arg.substr(2, equals == std::string::npos ? equals : equals - 2);
-  const std::string shown = "--" + name;
+  const std::string spelling = "--" + name;
   Flag* flag = find(name);
-  if (flag == nullptr) return unknown(shown, name);
-  if (equals == std::string::npos) return take_value(*flag, shown, args, i);
-  return set(*flag, std::string_view(arg).substr(equals + 1), shown);
+  if (flag == nullptr) return unknown_flag(spelling, name);
+  if (equals == std::string::npos) return take_value(*flag, spelling, args, i);
+  return set(*flag, std::string_view(arg).substr(equals + 1), spelling);
 }
 
 Result<std::vector<std::string>> Flags::parse(std::span<const std::string> args) {
-  std::vector<std::string> rest;
+  std::vector<std::string> positional;
   for (std::size_t i = 0; i < args.size(); ++i) {
     if (args[i] == "--") {
-      rest.insert(rest.end(), args.begin() + static_cast<std::ptrdiff_t>(i) + 1, args.end());
+      positional.insert(positional.end(), args.begin() + static_cast<std::ptrdiff_t>(i) + 1,
+                        args.end());
       break;
     }
     if (args[i].size() < 2 || args[i][0] != '-') {
-      rest.push_back(args[i]);
+      positional.push_back(args[i]);
     } else {
       SKIFF_CHECK(parse_one(args, i));
     }
   }
-  return rest;
+  return positional;
 }
 
 Result<void> Flags::load(const api::Value& document, std::string_view file) {
@@ -206,11 +207,11 @@ Result<void> Flags::load(const api::Value& document, std::string_view file) {
     return bad_request(std::string(file) + ": expected a mapping of flag names to values");
   }
   for (const auto& [key, value] : document.members()) {
-    const std::string shown = std::string(file) + ": " + std::string(key);
+    const std::string spelling = std::string(file) + ": " + std::string(key);
     Flag* flag = find(key);
-    if (flag == nullptr) return unknown(shown, key);
+    if (flag == nullptr) return unknown_flag(spelling, key);
     if (flag->given) continue;
-    SKIFF_CHECK(set(*flag, text_of(value), shown));
+    SKIFF_CHECK(set(*flag, text_of(value), spelling));
   }
   return {};
 }

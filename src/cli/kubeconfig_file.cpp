@@ -24,18 +24,18 @@ namespace fs = std::filesystem;
 using api::Value;
 
 // Sets an entry by name in the clusters, users or contexts list.
-void put_named(Value& config, const char* list, const std::string& name, const char* key,
-               const Value& body) {
+void set_named_entry(Value& config, const char* list, const std::string& name, const char* key,
+                     const Value& body) {
   Value entry = Value::object({{"name", name}, {key, body}});
-  for (Value& there : config.member(list).mutable_items()) {
-    if (there["name"].as_string() != name) continue;
-    there = std::move(entry);
+  for (Value& existing : config.member(list).mutable_items()) {
+    if (existing["name"].as_string() != name) continue;
+    existing = std::move(entry);
     return;
   }
   config.member(list).push_back(std::move(entry));
 }
 
-bool drop_named(Value& config, const char* list, const std::string& name) {
+bool remove_named_entry(Value& config, const char* list, const std::string& name) {
   Value* all = config.find(list);
   if (all == nullptr || !all->is_array()) return false;
   return std::erase_if(all->mutable_items(),
@@ -55,41 +55,42 @@ const Value& first_entry(const Value& config, const std::string& kind) {
   return config[kind + "s"][std::size_t{0}][kind];
 }
 
-bool owns_cluster(const Value& own, const Value& cluster) {
+bool owns_cluster(const Value& server_config, const Value& cluster) {
   // The port can change at a restart. The CA alone is not enough: a restored snapshot shares it.
   const auto host = [](const Value& c) {
     const std::string& server = c["server"].as_string();
     return server.substr(0, server.rfind(':'));
   };
-  const Value& ours = first_entry(own, "cluster");
+  const Value& ours = first_entry(server_config, "cluster");
   return !ours.is_null() && host(cluster) == host(ours) &&
          cluster["certificate-authority-data"] == ours["certificate-authority-data"];
 }
 
-bool owns_user(const Value& own, const Value& user) {
-  const Value& ours = first_entry(own, "user");
+bool owns_user(const Value& server_config, const Value& user) {
+  const Value& ours = first_entry(server_config, "user");
   if (user == ours) return true;
   // The certificate may have been renewed since the entry was written.
   const auto pem = base64_decode(user["client-certificate-data"].as_string());
-  const auto ca =
-      base64_decode(first_entry(own, "cluster")["certificate-authority-data"].as_string());
+  const auto ca = base64_decode(
+      first_entry(server_config, "cluster")["certificate-authority-data"].as_string());
   if (!pem || !ca || user.size() != ours.size()) return false;
   const auto certificate = pki::Certificate::from_pem(*pem);
   return certificate &&
          pki::verify_chain(*pem, *ca, certificate->not_before(), pki::Purpose::client).has_value();
 }
 
-// Which of the entries for the context `name` exist and do not belong to `own`.
+// Which of the entries for the context `name` exist and do not belong to `server_config`.
 struct ForeignEntries {
-  ForeignEntries(const Value& config, const Value& own, const std::string& name) : user_name(name) {
+  ForeignEntries(const Value& config, const Value& server_config, const std::string& name)
+      : user_name(name) {
     const Value context_entry = named_entry(config, "context", name);
-    // A file that began as a copy of `own` has that file's user name.
-    const std::string& copied = first_entry(own, "context")["user"].as_string();
+    // A file that began as a copy of `server_config` has that file's user name.
+    const std::string& copied = first_entry(server_config, "context")["user"].as_string();
     if (context_entry["user"].as_string() == copied) user_name = copied;
     const Value cluster_entry = named_entry(config, "cluster", name);
     const Value user_entry = named_entry(config, "user", user_name);
-    cluster = !cluster_entry.is_null() && !owns_cluster(own, cluster_entry);
-    user = !user_entry.is_null() && !owns_user(own, user_entry);
+    cluster = !cluster_entry.is_null() && !owns_cluster(server_config, cluster_entry);
+    user = !user_entry.is_null() && !owns_user(server_config, user_entry);
     context = !context_entry.is_null() &&
               (cluster_entry.is_null() || context_entry["cluster"].as_string() != name ||
                context_entry["user"].as_string() != user_name);
@@ -102,13 +103,16 @@ struct ForeignEntries {
   bool context = false;
 };
 
-// Whether `config` holds nothing but an earlier kubeconfig of the server at the address of `own`.
-bool is_earlier_copy(const Value& config, const Value& own) {
+// Whether `config` holds nothing but an earlier kubeconfig of the server at the address of
+// `server_config`.
+bool is_earlier_copy(const Value& config, const Value& server_config) {
   for (const char* list : {"clusters", "users", "contexts"}) {
     if (config[list].size() != 1) return false;
-    if (config[list][std::size_t{0}]["name"] != own[list][std::size_t{0}]["name"]) return false;
+    if (config[list][std::size_t{0}]["name"] != server_config[list][std::size_t{0}]["name"])
+      return false;
   }
-  return first_entry(config, "cluster")["server"] == first_entry(own, "cluster")["server"];
+  return first_entry(config, "cluster")["server"] ==
+         first_entry(server_config, "cluster")["server"];
 }
 
 // kubectl's lock file. The process that creates it holds the lock.
@@ -121,13 +125,13 @@ class Lock {
   Lock(const Lock&) = delete;
   Lock& operator=(const Lock&) = delete;
 
-  // Waits for any number of other programs, but only so long for each.
+  // The timeout starts again whenever another program takes the lock.
   Result<void> acquire() {
-    constexpr int kTries = 500;
-    constexpr useconds_t kPause = 20'000;
+    constexpr int kMaxAttempts = 500;
+    constexpr useconds_t kRetryDelay = 20'000;
     const fs::path directory = fs::path(path_).parent_path();
-    fs::file_time_type holder;
-    for (int i = 0; i < kTries; ++i) {
+    fs::file_time_type last_lock_time;
+    for (int i = 0; i < kMaxAttempts; ++i) {
       std::error_code ec;  // `skiff down` may remove the directory meanwhile
       if (fs::create_directories(directory, ec))
         fs::permissions(directory, fs::perms::owner_all, ec);
@@ -139,9 +143,9 @@ class Lock {
       }
       if (errno == ENOENT && !ec) continue;
       if (errno != EEXIST) return errno_error(errno, "failed to create " + path_);
-      const fs::file_time_type taken = fs::last_write_time(path_, ec);
-      if (std::exchange(holder, taken) != taken) i = 0;
-      ::usleep(kPause);
+      const fs::file_time_type lock_time = fs::last_write_time(path_, ec);
+      if (std::exchange(last_lock_time, lock_time) != lock_time) i = 0;
+      ::usleep(kRetryDelay);
     }
     return Error{Code::conflict, "the kubeconfig is locked by another program; remove " + path_ +
                                      " if the lock is stale"};
@@ -153,14 +157,15 @@ class Lock {
 };
 
 Result<void> replace_file(const std::string& path, std::string_view text) {
-  struct stat was {};
+  struct stat old_stat {};
   // A new file gets its directory's owner, because `sudo skiff up` may write a user's kubeconfig.
-  const bool exists = ::stat(path.c_str(), &was) == 0;
-  if (!exists && ::stat(fs::path(path).parent_path().c_str(), &was) != 0) was = {};
+  const bool exists = ::stat(path.c_str(), &old_stat) == 0;
+  if (!exists && ::stat(fs::path(path).parent_path().c_str(), &old_stat) != 0) old_stat = {};
   files::AtomicFile file(path, ".skiff-new");
   SKIFF_CHECK(file.open());
-  if (::fchown(file.fd(), was.st_uid, was.st_gid) != 0) errno = 0;  // best effort: needs privilege
-  if (exists) ::fchmod(file.fd(), was.st_mode & 07777U);
+  if (::fchown(file.fd(), old_stat.st_uid, old_stat.st_gid) != 0)
+    errno = 0;  // best effort: needs privilege
+  if (exists) ::fchmod(file.fd(), old_stat.st_mode & 07777U);
   SKIFF_CHECK(file.write(text));
   SKIFF_CHECK(file.sync());
   return file.commit();
@@ -183,8 +188,8 @@ Result<void> change_locked(const std::string& path,
   SKIFF_TRY(Value config, read_config(path));
   if (!change(config)) return {};
   const std::string text = api::to_yaml(config);
-  const auto again = api::parse_yaml(text);
-  if (!again || !(*again == config)) {
+  const auto reparsed = api::parse_yaml(text);
+  if (!reparsed || !(*reparsed == config)) {
     return Error{Code::internal, "rewriting the file would lose some of its content"};
   }
   return replace_file(path, text);
@@ -220,38 +225,39 @@ Result<Value> read_kubeconfigs(const std::string& paths) {
   return merged;
 }
 
-bool is_current_cluster(const Value& config, const Value& own) {
+bool is_current_cluster(const Value& config, const Value& server_config) {
   const Value context = named_entry(config, "context", config["current-context"].as_string());
-  return owns_cluster(own, named_entry(config, "cluster", context["cluster"].as_string()));
+  return owns_cluster(server_config,
+                      named_entry(config, "cluster", context["cluster"].as_string()));
 }
 
-std::string add_context(Value& config, const Value& own, const std::string& name,
+std::string add_context(Value& config, const Value& server_config, const std::string& name,
                         const Value& others) {
   std::string chosen = name;
-  for (int n = 2;
-       ForeignEntries(config, own, chosen).any() || ForeignEntries(others, own, chosen).any();
+  for (int n = 2; ForeignEntries(config, server_config, chosen).any() ||
+                  ForeignEntries(others, server_config, chosen).any();
        ++n) {
     chosen = name + "_" + std::to_string(n);
   }
-  const std::string user = ForeignEntries(config, own, chosen).user_name;
+  const std::string user = ForeignEntries(config, server_config, chosen).user_name;
   if (config["apiVersion"].is_null()) config.set("apiVersion", "v1");
   if (config["kind"].is_null()) config.set("kind", "Config");
-  put_named(config, "clusters", chosen, "cluster", first_entry(own, "cluster"));
-  put_named(config, "users", user, "user", first_entry(own, "user"));
+  set_named_entry(config, "clusters", chosen, "cluster", first_entry(server_config, "cluster"));
+  set_named_entry(config, "users", user, "user", first_entry(server_config, "user"));
   if (named_entry(config, "context", chosen).is_null()) {
-    put_named(config, "contexts", chosen, "context",
-              Value::object({{"cluster", chosen}, {"user", user}}));
+    set_named_entry(config, "contexts", chosen, "context",
+                    Value::object({{"cluster", chosen}, {"user", user}}));
   }
   return chosen;
 }
 
-bool remove_context(Value& config, const Value& own, const std::string& name,
+bool remove_context(Value& config, const Value& server_config, const std::string& name,
                     const std::string& previous, const Value& others) {
-  const ForeignEntries foreign(config, own, name);
+  const ForeignEntries foreign(config, server_config, name);
   if (foreign.cluster) return false;  // the context and its user now serve that cluster
-  bool changed = drop_named(config, "clusters", name);
-  if (!foreign.user) changed |= drop_named(config, "users", foreign.user_name);
-  if (foreign.context || !drop_named(config, "contexts", name)) return changed;
+  bool changed = remove_named_entry(config, "clusters", name);
+  if (!foreign.user) changed |= remove_named_entry(config, "users", foreign.user_name);
+  if (foreign.context || !remove_named_entry(config, "contexts", name)) return changed;
   if (config["current-context"].as_string() == name) {
     const bool exists = !named_entry(config, "context", previous).is_null() ||
                         !named_entry(others, "context", previous).is_null();
@@ -261,18 +267,19 @@ bool remove_context(Value& config, const Value& own, const std::string& name,
 }
 
 Result<void> export_kubeconfig(const std::string& path, const std::string& text) {
-  SKIFF_TRY(const Value own, api::parse_yaml(text));
+  SKIFF_TRY(const Value server_config, api::parse_yaml(text));
   const auto existing = read_config(path);
   if (!existing) return annotate(existing.error(), "failed to update " + path);
-  const bool same_cluster = owns_cluster(own, first_entry(*existing, "cluster"));
-  if (existing->empty() || (!same_cluster && is_earlier_copy(*existing, own))) {
+  const bool same_cluster = owns_cluster(server_config, first_entry(*existing, "cluster"));
+  if (existing->empty() || (!same_cluster && is_earlier_copy(*existing, server_config))) {
     return files::write_private(path, text);
   }
   if (::chmod(path.c_str(), 0600) != 0)
     return errno_error(errno, "failed to set the mode of " + path);
   return change_kubeconfig(path, [&](Value& config) {
     const Value before = config;
-    const std::string name = add_context(config, own, own["current-context"].as_string());
+    const std::string name =
+        add_context(config, server_config, server_config["current-context"].as_string());
     if (config["current-context"].as_string().empty()) config.set("current-context", name);
     return config != before;
   });
@@ -284,20 +291,22 @@ Result<void> change_kubeconfig(const std::string& path,
   fs::path real = fs::canonical(path, ec);
   if (ec) real = fs::absolute(path, ec);
   Lock lock(real.string() + ".lock");
-  Result<void> done = lock.acquire();
-  if (done) done = change_locked(real.string(), change);
-  return done ? done : Result<void>(annotate(done.error(), path + " was not modified"));
+  Result<void> result = lock.acquire();
+  if (result) result = change_locked(real.string(), change);
+  return result ? result : Result<void>(annotate(result.error(), path + " was not modified"));
 }
 
 std::string find_kubeconfig(const std::string& given) {
   if (!given.empty()) return given;
-  if (const std::string set = variable("KUBECONFIG"); !set.empty()) return set;
-  const std::string home = variable("HOME").empty() ? "." : variable("HOME");
+  if (const std::string from_environment = getenv_or_empty("KUBECONFIG"); !from_environment.empty())
+    return from_environment;
+  const std::string home = getenv_or_empty("HOME").empty() ? "." : getenv_or_empty("HOME");
   // The default data directory of `skiff server`.
-  const std::string xdg = variable("XDG_DATA_HOME");
+  const std::string xdg = getenv_or_empty("XDG_DATA_HOME");
   const std::string data = xdg.empty() ? home + "/.local/share" : xdg;
-  const std::string own = (::geteuid() == 0 ? std::string("/var/lib") : data) + "/skiff/kubeconfig";
-  if (::access(own.c_str(), R_OK) == 0) return own;
+  const std::string server_path =
+      (::geteuid() == 0 ? std::string("/var/lib") : data) + "/skiff/kubeconfig";
+  if (::access(server_path.c_str(), R_OK) == 0) return server_path;
   return home + "/.kube/config";
 }
 

@@ -25,11 +25,15 @@ namespace {
 namespace fs = std::filesystem;
 using api::Value;
 
-bool is_label(const std::string& name) {
-  constexpr std::size_t kMax = 40;  // node names, context names and paths are made of it
-  const auto plain = [](char c) { return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9'); };
-  return !name.empty() && name.size() <= kMax && plain(name.front()) && plain(name.back()) &&
-         std::all_of(name.begin(), name.end(), [&](char c) { return plain(c) || c == '-'; });
+bool is_valid_cluster_name(const std::string& name) {
+  constexpr std::size_t kMaxLength = 40;  // node names, context names and paths are made of it
+  const auto is_alphanumeric = [](char c) {
+    return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9');
+  };
+  return !name.empty() && name.size() <= kMaxLength && is_alphanumeric(name.front()) &&
+         is_alphanumeric(name.back()) && std::all_of(name.begin(), name.end(), [&](char c) {
+           return is_alphanumeric(c) || c == '-';
+         });
 }
 
 // Fields of /proc/PID/stat after the name, which may hold anything: state, parent, ...
@@ -59,19 +63,19 @@ struct flock whole_file_lock(short type) {
 std::vector<std::string> searched_directories() {
   std::vector<std::string> out = {clusters_directory()};
   const std::optional<LocalUser> user = sudo_user();
-  if (user && variable("SKIFF_CLUSTERS").empty()) {
-    const std::string data = variable("XDG_DATA_HOME");
+  if (user && getenv_or_empty("SKIFF_CLUSTERS").empty()) {
+    const std::string data = getenv_or_empty("XDG_DATA_HOME");
     out.push_back((data.empty() ? user->home + "/.local/share" : data) + "/skiff/clusters");
   }
   return out;
 }
 
-constexpr std::pair<const char*, std::vector<std::string> LocalClusterSettings::*> kLists[] = {
-    {"labels", &LocalClusterSettings::labels},
-    {"publish", &LocalClusterSettings::publish},
-    {"allowHostPorts", &LocalClusterSettings::allow_host_ports},
-    {"mounts", &LocalClusterSettings::mounts},
-    {"serverFlags", &LocalClusterSettings::server_flags}};
+constexpr std::pair<const char*, std::vector<std::string> LocalClusterSettings::*> kListSettings[] =
+    {{"labels", &LocalClusterSettings::labels},
+     {"publish", &LocalClusterSettings::publish},
+     {"allowHostPorts", &LocalClusterSettings::allow_host_ports},
+     {"mounts", &LocalClusterSettings::mounts},
+     {"serverFlags", &LocalClusterSettings::server_flags}};
 
 }  // namespace
 
@@ -104,13 +108,13 @@ std::int64_t node_number(std::string_view name) {
 }
 
 std::string clusters_directory() {
-  const std::string chosen = variable("SKIFF_CLUSTERS");
+  const std::string chosen = getenv_or_empty("SKIFF_CLUSTERS");
   std::error_code ec;
   return fs::absolute(chosen.empty() ? default_data_dir() + "/clusters" : chosen, ec);
 }
 
 Result<LocalCluster> LocalCluster::named(const std::string& name) {
-  if (!is_label(name)) {
+  if (!is_valid_cluster_name(name)) {
     return Error{Code::bad_request, "\"" + name +
                                         "\" is not a valid cluster name; use at most 40 characters "
                                         "from a-z, 0-9 and -, such as dev-2"};
@@ -180,7 +184,7 @@ Result<LocalClusterSettings> LocalCluster::settings() const {
   s.registry_port = v["registryPort"].as_int(s.registry_port);
   s.home = v["home"].as_string();
   s.user = v["user"].as_int();
-  for (const auto& [key, list] : kLists) {
+  for (const auto& [key, list] : kListSettings) {
     for (const Value& item : v[key].items()) (s.*list).push_back(item.as_string());
   }
   const auto add = [&](const Value& c, const std::string& name) {
@@ -207,7 +211,7 @@ Result<void> LocalCluster::save(const LocalClusterSettings& s) const {
                            {"home", s.home},
                            {"user", s.user},
                            {"contexts", std::move(contexts)}});
-  for (const auto& [key, list] : kLists) {
+  for (const auto& [key, list] : kListSettings) {
     for (const std::string& item : s.*list) v.member(key).push_back(item);
   }
   return files::write_private(file(kSettingsFile), api::to_yaml(v));
@@ -222,7 +226,7 @@ pid_t LocalCluster::supervisor() const {
   return r == 0 && lock.l_type != F_UNLCK ? lock.l_pid : 0;
 }
 
-Result<void> LocalCluster::hold() const {
+Result<void> LocalCluster::acquire_lock() const {
   const std::string path = file("lock");
   const int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);  // never closed
   if (fd < 0) return errno_error(errno, "failed to open " + path);

@@ -12,7 +12,7 @@
 namespace skiff::cli {
 namespace {
 
-std::string read(const char* path) {
+std::string read_or_empty(const char* path) {
   std::string text;
   if (sys::real_system().read_file(path, text) < 0) return "";
   return text;
@@ -45,7 +45,7 @@ std::optional<LocalUser> sudo_user() {
 }
 
 std::optional<LocalUser> user_by_id(uid_t uid) {
-  if (auto user = find_user(read("/etc/passwd"), uid)) return user;
+  if (auto user = find_user(read_or_empty("/etc/passwd"), uid)) return user;
   // A static executable cannot load NSS modules itself.
   sys::Program getent;
   getent.words = {"/usr/bin/getent", "passwd", std::to_string(uid)};
@@ -54,7 +54,7 @@ std::optional<LocalUser> user_by_id(uid_t uid) {
   return entry ? find_user(entry->output, uid) : std::nullopt;
 }
 
-std::string variable(const char* name) {
+std::string getenv_or_empty(const char* name) {
   const char* value = std::getenv(name);
   return value != nullptr ? value : "";
 }
@@ -62,20 +62,20 @@ std::string variable(const char* name) {
 std::string user_home() {
   const std::optional<LocalUser> user = sudo_user();
   if (user) return user->home;
-  if (const std::string home = variable("HOME"); !home.empty()) return home;
-  const std::optional<LocalUser> own = user_by_id(::geteuid());
-  return own ? own->home : ".";
+  if (const std::string home = getenv_or_empty("HOME"); !home.empty()) return home;
+  const std::optional<LocalUser> current = user_by_id(::geteuid());
+  return current ? current->home : ".";
 }
 
 std::string userns_blocker() {
-  struct Switch {
+  struct Sysctl {
     const char* name;
     const char* file;
-    const char* forbids;
-    const char* allows;
+    const char* disabled_value;
+    const char* enabled_value;
     const char* alternative = "";
   };
-  constexpr Switch kSwitches[] = {
+  constexpr Sysctl kSysctls[] = {
       {"kernel.apparmor_restrict_unprivileged_userns",
        "/proc/sys/kernel/apparmor_restrict_unprivileged_userns", "1", "0",
        "\nTo enable them for skiff only, install its AppArmor profile (skiff.apparmor)."},
@@ -83,11 +83,11 @@ std::string userns_blocker() {
       {"user.max_user_namespaces", "/proc/sys/user/max_user_namespaces", "0", "10000"},
   };
   if (::geteuid() == 0) return "";
-  for (const Switch& s : kSwitches) {
-    if (trim(read(s.file)) != s.forbids) continue;
+  for (const Sysctl& s : kSysctls) {
+    if (trim(read_or_empty(s.file)) != s.disabled_value) continue;
     return std::string("unprivileged user namespaces are disabled (") + s.name + " is " +
-           s.forbids + "). Use sudo, or enable them: sudo sysctl -w " + s.name + "=" + s.allows +
-           s.alternative;
+           s.disabled_value + "). Use sudo, or enable them: sudo sysctl -w " + s.name + "=" +
+           s.enabled_value + s.alternative;
   }
   return "";
 }

@@ -12,11 +12,11 @@ std::string one_line(std::string text) {
 }
 
 std::string shell_word(std::string_view text) {
-  const auto plain = [](char c) {
+  const auto is_safe = [](char c) {
     return std::isalnum(static_cast<unsigned char>(c)) != 0 ||
            std::string_view("/._-:@").find(c) != std::string_view::npos;
   };
-  if (std::ranges::all_of(text, plain)) return std::string(text);
+  if (std::ranges::all_of(text, is_safe)) return std::string(text);
   std::string out = "'";
   for (const char c : text) out += c == '\'' ? std::string("'\\''") : std::string(1, c);
   return out + "'";

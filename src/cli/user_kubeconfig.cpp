@@ -15,8 +15,8 @@ using api::Value;
 
 constexpr const char* kRootExtension = "skiff.io/root-cluster";
 
-void mark_as_roots(Value& own, const std::string& name) {
-  for (Value& entry : own.member("clusters").mutable_items()) {
+void mark_as_root_cluster(Value& server_config, const std::string& name) {
+  for (Value& entry : server_config.member("clusters").mutable_items()) {
     Value extension = Value::object({{"name", kRootExtension}});
     extension.member("extension").set("name", name);
     entry.member("cluster").member("extensions").push_back(std::move(extension));
@@ -58,7 +58,7 @@ std::string next_context(const AddedContext& removed) {
 }  // namespace
 
 std::string user_kubeconfig_paths() {
-  const std::string paths = variable("KUBECONFIG");
+  const std::string paths = getenv_or_empty("KUBECONFIG");
   return paths.empty() ? user_home() + "/.kube/config" : paths;
 }
 
@@ -66,14 +66,14 @@ Result<Value> user_kubeconfig() { return read_kubeconfigs(user_kubeconfig_paths(
 
 Result<void> merge_kubeconfig(const LocalCluster& cluster, LocalClusterSettings& settings,
                               const std::string& file) {
-  const std::string path =
-      fs::absolute(file.empty() ? kubeconfig_to_change(variable("KUBECONFIG"), user_home()) : file);
+  const std::string path = fs::absolute(
+      file.empty() ? kubeconfig_to_change(getenv_or_empty("KUBECONFIG"), user_home()) : file);
   Value others;
   if (file.empty()) {
     SKIFF_TRY(others, user_kubeconfig());
   }
-  SKIFF_TRY(Value own, cluster.read_kubeconfig());
-  if (::geteuid() == 0) mark_as_roots(own, cluster.name());
+  SKIFF_TRY(Value server_config, cluster.read_kubeconfig());
+  if (::geteuid() == 0) mark_as_root_cluster(server_config, cluster.name());
   AddedContext added{path, cluster.context()};
   const auto known = std::ranges::find(settings.contexts, path, &AddedContext::kubeconfig);
   if (known != settings.contexts.end()) {
@@ -83,7 +83,7 @@ Result<void> merge_kubeconfig(const LocalCluster& cluster, LocalClusterSettings&
   if (::access(path.c_str(), F_OK) != 0) added.created_kubeconfig = true;
   const auto add = [&](Value& config) {
     added.previous_context = context_before(path, config);
-    added.name = add_context(config, own, added.name, others);
+    added.name = add_context(config, server_config, added.name, others);
     config.set("current-context", added.name);
     return true;
   };
@@ -91,22 +91,22 @@ Result<void> merge_kubeconfig(const LocalCluster& cluster, LocalClusterSettings&
   const bool had_directory = ::access(directory.c_str(), F_OK) == 0;
   SKIFF_CHECK(change_kubeconfig(path, add));
   if (const auto user = sudo_user(); user && added.created_kubeconfig) {
-    const bool given = ::chown(path.c_str(), user->uid, user->gid) == 0 &&
-                       (had_directory || ::chown(directory.c_str(), user->uid, user->gid) == 0);
-    if (!given)
+    const bool chowned = ::chown(path.c_str(), user->uid, user->gid) == 0 &&
+                         (had_directory || ::chown(directory.c_str(), user->uid, user->gid) == 0);
+    if (!chowned)
       return errno_error(errno, "failed to change the owner of " + path + " to the invoking user");
   }
   settings.contexts.push_back(added);
   return cluster.save(settings);
 }
 
-Result<void> unmerge_kubeconfig(const AddedContext& added, const Value& own) {
+Result<void> unmerge_kubeconfig(const AddedContext& added, const Value& server_config) {
   if (::access(added.kubeconfig.c_str(), F_OK) != 0) return {};
   const auto others = user_kubeconfig();
   bool removed = false;
   SKIFF_CHECK(change_kubeconfig(added.kubeconfig, [&](Value& config) {
-    const bool changed =
-        remove_context(config, own, added.name, next_context(added), others ? *others : Value());
+    const bool changed = remove_context(config, server_config, added.name, next_context(added),
+                                        others ? *others : Value());
     const bool empty =
         config["contexts"].empty() && config["clusters"].empty() && config["users"].empty();
     // While the file is locked, or a context that was just added would go with it.

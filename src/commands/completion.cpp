@@ -29,13 +29,13 @@ complete -o default -F _skiff skiff
 }  // namespace
 
 int completion_main(std::vector<std::string> args) {
-  const std::string word = args.size() == 1 ? args.front() : "";
-  if (word == "zsh") std::fputs("autoload -U +X bashcompinit && bashcompinit\n", stdout);
-  if (word == "zsh" || word == "bash") {
+  const std::string argument = args.size() == 1 ? args.front() : "";
+  if (argument == "zsh") std::fputs("autoload -U +X bashcompinit && bashcompinit\n", stdout);
+  if (argument == "zsh" || argument == "bash") {
     std::fputs(kBashCompletion, stdout);
     return 0;
   }
-  const bool help = word == "--help" || word == "-h";
+  const bool help = argument == "--help" || argument == "-h";
   std::fputs(
       "usage: skiff completion bash      print a completion script for Bash\n"
       "       skiff completion zsh       print a completion script for Zsh\n\n"

@@ -16,7 +16,7 @@
 namespace skiff::commands {
 namespace {
 
-constexpr Duration kDrain = 1500ms;  // time after SIGTERM for endpoint removal
+constexpr Duration kShutdownDelay = 1500ms;  // time after SIGTERM for endpoint removal
 
 std::string host_name() {
   utsname names{};
@@ -31,7 +31,7 @@ struct Settings {
   bool help = false;
 };
 
-const char* kPaths =
+const char* kPathsHelp =
     "GET  /             this pod's host name\n"
     "GET  /healthz      ok, or 500 after /fail\n"
     "GET  /readyz       ok from readiness until shutdown\n"
@@ -46,15 +46,15 @@ const char* kPaths =
     "POST /fail         makes /healthz fail\n"
     "POST /exit?code=N  exits with code N\n";
 
-std::int64_t number(const http::Query& query, const char* name, std::int64_t fallback,
-                    std::int64_t max) {
+std::int64_t query_number(const http::Query& query, const char* name, std::int64_t fallback,
+                          std::int64_t max) {
   const std::string_view text = query.get(name);
   std::int64_t value = fallback;
   std::from_chars(text.data(), text.data() + text.size(), value);
   return std::clamp<std::int64_t>(value, 0, max);
 }
 
-std::string look_up(const std::string& name) {
+std::string resolve_host(const std::string& name) {
   addrinfo hints{};
   hints.ai_socktype = SOCK_STREAM;
   addrinfo* list = nullptr;
@@ -106,20 +106,20 @@ class Demo final : public http::Handler {
       co_return http::Response::text(200, "healthz fails from now on\n");
     }
     if (path == "/status") {
-      const auto code = static_cast<int>(number(request.query, "code", 200, 599));
+      const auto code = static_cast<int>(query_number(request.query, "code", 200, 599));
       co_return http::Response::text(std::max(code, 200), "requested status returned\n");
     }
     if (path == "/delay") {
       co_await env_.clock->sleep_for(
-          std::chrono::milliseconds(number(request.query, "ms", 1000, 600'000)));
+          std::chrono::milliseconds(query_number(request.query, "ms", 1000, 600'000)));
       co_return http::Response::text(200, name_ + "\n");
     }
-    co_return co_await tools(std::move(request));
+    co_return co_await handle_tool(std::move(request));
   }
 
-  Task<http::Response> tools(http::Request request) {
+  Task<http::Response> handle_tool(http::Request request) {
     if (request.path == "/dns") {
-      auto run = [name = std::string(request.query.get("name"))] { return look_up(name); };
+      auto run = [name = std::string(request.query.get("name"))] { return resolve_host(name); };
       co_return http::Response::text(200, co_await env_.blocking->run(std::move(run)));
     }
     if (request.path == "/get") {
@@ -130,7 +130,7 @@ class Demo final : public http::Handler {
       co_return http::Response::text(result->status, result->body);
     }
     if (request.path == "/burn") {
-      auto burn = [ms = number(request.query, "ms", 1000, 600'000)] {
+      auto burn = [ms = query_number(request.query, "ms", 1000, 600'000)] {
         RealClock clock;
         const TimePoint end = clock.now() + std::chrono::milliseconds(ms);
         std::uint64_t rounds = 0;
@@ -141,16 +141,17 @@ class Demo final : public http::Handler {
       co_return http::Response::text(200, "burnt " + std::to_string(rounds) + " rounds\n");
     }
     if (request.path == "/memory") {
-      const auto mb = static_cast<std::size_t>(number(request.query, "mb", 0, 1 << 20));
+      const auto mb = static_cast<std::size_t>(query_number(request.query, "mb", 0, 1 << 20));
       ballast_.assign(mb << 20U, 'x');
       co_return http::Response::text(200, "holding " + std::to_string(mb) + " MB\n");
     }
     if (request.path == "/exit") {
-      exit_code_ = static_cast<int>(number(request.query, "code", 0, 255));
+      exit_code_ = static_cast<int>(query_number(request.query, "code", 0, 255));
       asio::post(io_, [code = exit_code_] { std::exit(code); });
       co_return http::Response::text(200, "bye\n");
     }
-    co_return http::Response::text(404, std::string("path not found; available paths:\n") + kPaths);
+    co_return http::Response::text(404,
+                                   std::string("path not found; available paths:\n") + kPathsHelp);
   }
 
   static std::string echo(const http::Request& request) {
@@ -207,7 +208,7 @@ Task<void> serve(Program* program, Settings settings, int* exit_code) {
   std::fflush(stdout);
   demo.mark_unready();
   // Connections still arrive until every node has removed this endpoint.
-  co_await program->clock.sleep_for(kDrain);
+  co_await program->clock.sleep_for(kShutdownDelay);
   co_await server.stop(5s);
 }
 
@@ -243,27 +244,27 @@ int demo_main(std::vector<std::string> args) {
   flags.add("ready-after-ms", &settings.ready_after_ms, "N",
             "milliseconds after startup during which /readyz fails (default 0)");
   flags.add("help", &settings.help, "", "show this help", 'h');
-  const auto rest = flags.parse(args);
-  if (!rest) {
-    std::fprintf(stderr, "skiff demo: %s\n", rest.error().message.c_str());
+  const auto positional = flags.parse(args);
+  if (!positional) {
+    std::fprintf(stderr, "skiff demo: %s\n", positional.error().message.c_str());
     return 1;
   }
   if (settings.help) {
     std::printf("usage: skiff demo [FLAGS] | get URL | dns NAME\n\n%s\nPaths:\n%s",
-                flags.help().c_str(), kPaths);
+                flags.help().c_str(), kPathsHelp);
     return 0;
   }
   Program program;
   int exit_code = 0;
-  if (rest->size() == 2 && rest->front() == "get") {
-    run(program, fetch(&program, rest->back(), &exit_code));
-  } else if (rest->size() == 2 && rest->front() == "dns") {
-    std::fputs(look_up(rest->back()).c_str(), stdout);
-  } else if (rest->empty()) {
+  if (positional->size() == 2 && positional->front() == "get") {
+    run(program, fetch(&program, positional->back(), &exit_code));
+  } else if (positional->size() == 2 && positional->front() == "dns") {
+    std::fputs(resolve_host(positional->back()).c_str(), stdout);
+  } else if (positional->empty()) {
     run(program, serve(&program, settings, &exit_code));
   } else {
     std::fprintf(stderr, "skiff demo: unknown tool \"%s\"; --help lists them\n",
-                 rest->front().c_str());
+                 positional->front().c_str());
     exit_code = 1;
   }
   return exit_code;

@@ -6,8 +6,8 @@
 
 namespace skiff::commands {
 
-// Without arguments an HTTP server on port 8080; `get URL`, `dns NAME` and `burn` are small tools
-// beside it.
+// Without arguments an HTTP server on port 8080; `get URL` fetches a URL, and `dns NAME`
+// resolves a name.
 int demo_main(std::vector<std::string> args);
 
 }  // namespace skiff::commands

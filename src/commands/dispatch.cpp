@@ -32,7 +32,7 @@ namespace {
 
 using Command = Feature::Command;
 
-int refuse_options(const std::vector<std::string>& args, const Error& error) {
+int report_invalid_options(const std::vector<std::string>& args, const Error& error) {
   // Nobody watches the installed service start, so skiff status has to show the error.
   if (std::ranges::find(args, cli::kInstalledConfig) != args.end()) {
     process::report_start(cli::installed_data_dir(), error);
@@ -48,7 +48,7 @@ int server_main(std::vector<std::string> args) {
     return server_remove_main(std::move(args));
   }
   auto options = process::parse_server_options(args, cli::environment_variables());
-  if (!options) return refuse_options(args, options.error());
+  if (!options) return report_invalid_options(args, options.error());
   if (options->help) {
     std::fputs(process::server_help().c_str(), stdout);
     return 0;
@@ -58,7 +58,7 @@ int server_main(std::vector<std::string> args) {
 
 int agent_main(std::vector<std::string> args) {
   auto options = process::parse_agent_options(args, cli::environment_variables());
-  if (!options) return refuse_options(args, options.error());
+  if (!options) return report_invalid_options(args, options.error());
   if (options->help) {
     std::fputs(process::agent_help().c_str(), stdout);
     return 0;
@@ -84,16 +84,16 @@ int version_main(std::vector<std::string> args) {
     return 1;
   }
   if (!rest->empty()) return unexpected_argument(rest->front());
-  const std::string full = process::kubernetes_version();
+  const std::string git_version = process::kubernetes_version();
   if (help) {
     std::printf("usage: skiff version      print the version\n\nFlags:\n%s", flags.help().c_str());
   } else if (output.json()) {
-    cli::print_json(
-        api::Value::object({{"version", full.substr(full.find('.', full.find('+')) + 1)},
-                            {"kubernetesVersion", full.substr(0, full.find('+'))},
-                            {"gitVersion", full}}));
+    cli::print_json(api::Value::object(
+        {{"version", git_version.substr(git_version.find('.', git_version.find('+')) + 1)},
+         {"kubernetesVersion", git_version.substr(0, git_version.find('+'))},
+         {"gitVersion", git_version}}));
   } else {
-    std::printf("skiff %s\n", full.c_str());
+    std::printf("skiff %s\n", git_version.c_str());
   }
   return 0;
 }
@@ -155,17 +155,17 @@ int unknown_command(const std::string& name, const std::vector<Command>& command
   for (const Command& command : commands) {
     if (command.section != Command::Section::hidden) names.push_back(command.name);
   }
-  std::string meant = cli::nearest(name, names);
+  std::string suggestion = cli::closest_match(name, names);
   // The commands of kind, k3d and minikube.
   constexpr std::pair<const char*, const char*> kSynonyms[] = {
       {"create", "up"},       {"delete", "down"},    {"list", "ls"},
       {"load", "image load"}, {"dashboard", "open"}, {"unpause", "resume"}};
-  for (const auto& [theirs, ours] : kSynonyms) {
-    if (name == theirs) meant = ours;
+  for (const auto& [synonym, command_name] : kSynonyms) {
+    if (name == synonym) suggestion = command_name;
   }
   std::fprintf(stderr, "skiff: unknown command \"%s\"%s%s\n", name.c_str(),
-               meant.empty() ? "; skiff --help lists the commands" : "; did you mean: skiff ",
-               meant.c_str());
+               suggestion.empty() ? "; skiff --help lists the commands" : "; did you mean: skiff ",
+               suggestion.c_str());
   return 1;
 }
 
@@ -202,8 +202,8 @@ int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
   escape_standard_streams();
   std::vector<std::string> args(argv + 1, argv + argc);
   process::hide_tokens(argc, argv);
-  const std::string called = argc > 0 ? argv[0] : "skiff";
-  const std::string name = called.substr(called.rfind('/') + 1);
+  const std::string executable = argc > 0 ? argv[0] : "skiff";
+  const std::string name = executable.substr(executable.rfind('/') + 1);
   if (const Command* linked = find(Command::Invocation::executable_name, name)) {
     return linked->run(std::move(args));
   }
@@ -212,11 +212,11 @@ int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
   if (const Command* known = find(Command::Invocation::subcommand, command)) {
     return known->run(std::move(args));
   }
-  const bool requested = command == "help" || command == "--help" || command == "-h";
-  if (!requested && !command.empty()) return unknown_command(command, commands);
-  if (requested && !args.empty()) return unexpected_argument(args.front());
-  print_usage(requested ? stdout : stderr, commands);
-  return requested ? 0 : 1;
+  const bool help_requested = command == "help" || command == "--help" || command == "-h";
+  if (!help_requested && !command.empty()) return unknown_command(command, commands);
+  if (help_requested && !args.empty()) return unexpected_argument(args.front());
+  print_usage(help_requested ? stdout : stderr, commands);
+  return help_requested ? 0 : 1;
 }
 
 }  // namespace skiff::commands

@@ -49,7 +49,7 @@ struct Arguments {
   std::string name;
   cli::OutputFlag output;
   bool help = false;
-  std::vector<std::string> words;
+  std::vector<std::string> positional;
 };
 
 // The name to verify the local kubelet by; an agent's certificate is not valid for 127.0.0.1.
@@ -82,7 +82,7 @@ void print_images(const api::Value& list) {
 }
 
 constexpr int kNodeAttempts = 100;
-constexpr Duration kNodeWait = 100ms;
+constexpr Duration kNodeRetryDelay = 100ms;
 
 Task<bool> is_reachable(Env env, const client::ClusterAccess* access) {
   http::ClientOptions options;
@@ -95,9 +95,10 @@ Task<bool> is_reachable(Env env, const client::ClusterAccess* access) {
   co_return response.has_value();
 }
 
-// The node API's answer, or empty when no server runs here.
-Task<Result<std::optional<api::Value>>> query_server(Env env, Arguments args, http::Method method,
-                                                     std::string path, http::Query query) {
+// The kubelet's response, or nullopt if no node is running here.
+Task<Result<std::optional<api::Value>>> call_local_kubelet(Env env, Arguments args,
+                                                           http::Method method, std::string path,
+                                                           http::Query query) {
   const std::string kubeconfig = args.data_dir + "/kubeconfig";
   std::error_code ec;
   if (!std::filesystem::exists(kubeconfig, ec)) co_return std::optional<api::Value>();
@@ -111,21 +112,21 @@ Task<Result<std::optional<api::Value>>> query_server(Env env, Arguments args, ht
   const std::string images = "https://127.0.0.1:" + std::to_string(args.kubelet_port) + "/images";
   request.url = images + path;
   if (!query.empty()) request.url += "?" + query.to_string();
-  request.timeout = 1h;  // a large image takes its time
+  request.timeout = 1h;  // for large images
   http::ClientRequest pulls;
   pulls.url = images + "/pulls";
-  std::string pulled = path == "/pull" ? args.words[1] : "";
+  std::string pulled = path == "/pull" ? args.positional[1] : "";
   auto pending_call = http.request(request);
-  auto showing = show_pull(env, &http, std::move(pulls), std::move(pulled));
-  auto ended = co_await race_for(std::move(pending_call), std::move(showing));
-  Result<http::ClientResponse> response = std::move(*ended);
+  auto progress = show_pull_progress(env, &http, std::move(pulls), std::move(pulled));
+  auto finished = co_await race_for(std::move(pending_call), std::move(progress));
+  Result<http::ClientResponse> response = std::move(*finished);
   const auto node_unavailable = [&] {
     return !response && response.error().reason == ErrorReason::from_errno(ECONNREFUSED);
   };
-  // Right after a start the API answers a moment before the node does.
+  // At startup, the API server is ready shortly before the kubelet.
   for (int i = 0; node_unavailable() && i < kNodeAttempts && co_await is_reachable(env, &access);
        ++i) {
-    co_await env.clock->sleep_for(kNodeWait);
+    co_await env.clock->sleep_for(kNodeRetryDelay);
     response = co_await http.request(request);
   }
   if (node_unavailable()) co_return std::optional<api::Value>();
@@ -139,7 +140,7 @@ Task<Result<std::optional<api::Value>>> query_server(Env env, Arguments args, ht
   co_return std::optional<api::Value>(std::move(document));
 }
 
-api::Value describe(const std::vector<runtime::Image>& images) {
+api::Value image_list(const std::vector<runtime::Image>& images) {
   api::Value items = api::Value::array();
   for (const runtime::Image& image : images) items.push_back(runtime::to_value(image));
   api::Value list = api::Value::object();
@@ -158,7 +159,7 @@ Task<Result<api::Value>> call_node(client::HttpClient* client, std::string node,
   request.method = call.method;
   request.url = "/api/v1/nodes/" + node + "/proxy/images" + call.path;
   if (!call.query.empty()) request.url += "?" + call.query.to_string();
-  request.timeout = 1h;  // a large image takes its time
+  request.timeout = 1h;  // for large images
   SKIFF_CO_TRY(const auto response, co_await client->request(std::move(request)));
   if (response.status == 200) co_return api::parse_json(response.body);
   if (response.body.starts_with('{')) {
@@ -206,7 +207,7 @@ Task<Result<void>> add_short_names(client::HttpClient* client, api::Value* image
 
 // Imports go to the server's store, which the other nodes share. Pulled images are per node.
 Task<Result<api::Value>> call_local_cluster(Env env, Arguments args, NodeCall call) {
-  SKIFF_CO_TRY(const auto client, co_await cli::connect_remote(env, args.cluster));
+  SKIFF_CO_TRY(const auto client, co_await cli::make_client(env, args.cluster));
   SKIFF_CO_TRY(std::vector<std::string> nodes, co_await local_nodes(client.get()));
   if (call.path == "/import") nodes.assign(1, cli::node_name(1));
   const bool any_node = call.path == "/tag" || call.path == "/rm";
@@ -228,9 +229,9 @@ Task<Result<api::Value>> call_local_cluster(Env env, Arguments args, NodeCall ca
   co_return merged;
 }
 
-// The same without a server.
+// Works on the image store directly, while no node is running.
 Task<Result<api::Value>> run_offline(Env env, std::string data_dir, std::string verb,
-                                     std::vector<std::string> words, std::string name) {
+                                     std::vector<std::string> positional, std::string name) {
   runtime::ImageOptions options;
   options.root = data_dir + "/images";
   std::error_code ec;
@@ -238,14 +239,14 @@ Task<Result<api::Value>> run_offline(Env env, std::string data_dir, std::string 
   runtime::ImageStore store(env, std::move(options));
   SKIFF_CO_CHECK(co_await store.open());
   Result<std::vector<runtime::Image>> images = std::vector<runtime::Image>();
-  Result<void> done;
+  Result<void> status;
   if (verb == "import") {
-    images = co_await store.import_archive(words[0], name);
+    images = co_await store.import_archive(positional[0], name);
   } else if (verb == "pull") {
-    auto pulling = store.pull(words[0], {}, runtime::LayerCheck::content);
-    auto showing = show_pull(env, &store);
-    auto ended = co_await race_for(std::move(pulling), std::move(showing));
-    Result<runtime::Image>& image = *ended;
+    auto pulling = store.pull(positional[0], {}, runtime::LayerCheck::content);
+    auto progress = show_pull_progress(env, &store);
+    auto finished = co_await race_for(std::move(pulling), std::move(progress));
+    Result<runtime::Image>& image = *finished;
     if (image) {
       images->push_back(std::move(*image));
     } else {
@@ -254,20 +255,20 @@ Task<Result<api::Value>> run_offline(Env env, std::string data_dir, std::string 
   } else if (verb == "ls") {
     images = co_await store.list();
   } else if (verb == "tag") {
-    done = co_await store.tag(words[0], words[1]);
+    status = co_await store.tag(positional[0], positional[1]);
   } else {
-    done = co_await store.remove(words[0]);
+    status = co_await store.remove(positional[0]);
   }
   co_await store.stop();
   if (!images) co_return images.error();
-  if (!done) co_return done.error();
-  co_return describe(*images);
+  if (!status) co_return status.error();
+  co_return image_list(*images);
 }
 
 // Returns the path of the archive to import. `directory` is where a temporary one may be created.
 Result<std::string> find_archive(Arguments& args, ImageSpool& spool, const std::string& directory) {
-  const std::string& source = args.words[1];
-  if (args.words[0] == "load") {
+  const std::string& source = args.positional[1];
+  if (args.positional[0] == "load") {
     const auto reference = runtime::ImageReference::parse(source);
     if (!reference) return reference.error();
     // Podman would call the image localhost/NAME.
@@ -284,37 +285,38 @@ Result<std::string> find_archive(Arguments& args, ImageSpool& spool, const std::
 }
 
 Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
-  const std::string verb = args.words[0] == "load" ? "import" : args.words[0];
-  std::vector<std::string> words(args.words.begin() + 1, args.words.end());
+  const std::string verb = args.positional[0] == "load" ? "import" : args.positional[0];
+  std::vector<std::string> positional(args.positional.begin() + 1, args.positional.end());
   if (verb != "import" && !args.name.empty()) {
     co_return bad_request("--name can only be used with import and load");
   }
   SKIFF_CO_CHECK(args.output.check(verb, "ls"));
   SKIFF_CO_TRY(const cli::ClusterTarget target, args.cluster.select());
   if (!target.local) args.data_dir = target.data_dir;
-  const bool by_api = args.data_dir.empty();
+  const bool via_api_server = args.data_dir.empty();
   ImageSpool spool;
   if (verb == "import") {
-    SKIFF_CO_TRY(words[0], find_archive(args, spool, target.data_dir));
+    SKIFF_CO_TRY(positional[0], find_archive(args, spool, target.data_dir));
   }
   http::Query query;
-  if (verb == "import") query.add("path", by_api ? cli::path_on_node(words[0]) : words[0]);
+  if (verb == "import")
+    query.add("path", via_api_server ? cli::path_on_node(positional[0]) : positional[0]);
   if (!args.name.empty()) query.add("name", args.name);
-  if (verb != "import" && !words.empty()) query.add("ref", words[0]);
-  if (verb == "tag") query.add("to", words[1]);
+  if (verb != "import" && !positional.empty()) query.add("ref", positional[0]);
+  if (verb == "tag") query.add("to", positional[1]);
   const http::Method method = verb == "ls" ? http::Method::get : http::Method::post;
   const std::string path = verb == "ls" ? "" : "/" + verb;
   const NodeCall call{method, path, query};
-  if (by_api) co_return co_await call_local_cluster(env, args, call);
-  // A node that starts has its images a moment before it listens.
-  const TimePoint deadline = env.clock->now() + kNodeAttempts * kNodeWait;
+  if (via_api_server) co_return co_await call_local_cluster(env, args, call);
+  // A starting node locks the image store shortly before it listens.
+  const TimePoint deadline = env.clock->now() + kNodeAttempts * kNodeRetryDelay;
   while (env.clock->now() < deadline) {
-    SKIFF_CO_TRY(auto response, co_await query_server(env, args, method, path, query));
+    SKIFF_CO_TRY(auto response, co_await call_local_kubelet(env, args, method, path, query));
     if (response) co_return std::move(*response);
     if (verb == "import" || verb == "pull") SKIFF_CO_CHECK(process::claim_data_dir(args.data_dir));
-    SKIFF_CO_TRY(const bool alone, agent::try_lock_images(args.data_dir));
-    if (alone) co_return co_await run_offline(env, args.data_dir, verb, words, args.name);
-    co_await env.clock->sleep_for(kNodeWait);
+    SKIFF_CO_TRY(const bool locked, agent::try_lock_images(args.data_dir));
+    if (locked) co_return co_await run_offline(env, args.data_dir, verb, positional, args.name);
+    co_await env.clock->sleep_for(kNodeRetryDelay);
   }
   co_return Error{Code::unavailable,
                   "another skiff process has locked the image store in " + args.data_dir +
@@ -327,17 +329,18 @@ std::vector<std::string> names_to_report(const Arguments& args, const api::Value
   std::vector<std::string> names;
   for (const api::Value& tag : image["tags"].items()) names.push_back(tag.as_string());
   if (names.empty()) return {image["id"].as_string()};
-  if (args.words[0] != "pull") return names;
-  const auto wanted = runtime::ImageReference::parse(args.words[1]);
+  if (args.positional[0] != "pull") return names;
+  const auto reference = runtime::ImageReference::parse(args.positional[1]);
   const auto requested = std::find_if(names.begin(), names.end(), [&](const std::string& name) {
-    return wanted && (name == wanted->to_string() || name.ends_with("/" + wanted->to_string()));
+    return reference &&
+           (name == reference->to_string() || name.ends_with("/" + reference->to_string()));
   });
   return {requested != names.end() ? *requested : names.front()};
 }
 
 Task<void> run(Env env, Arguments args, int* exit_code) {
   const Result<api::Value> result = co_await execute_image_command(env, args);
-  const std::string& verb = args.words[0];
+  const std::string& verb = args.positional[0];
   if (!result) {
     std::fprintf(stderr, "skiff image %s: %s\n", verb.c_str(), result.error().message.c_str());
     *exit_code = 1;
@@ -364,16 +367,17 @@ int image_main(std::vector<std::string> args) {
             "name for the imported image (default: the name in the archive)");
   parsed.output.add_to(flags);
   flags.add("help", &parsed.help, "", "show this help", 'h');
-  auto rest = flags.parse(args);
-  if (!rest) {
-    std::fprintf(stderr, "skiff image: %s\n", rest.error().message.c_str());
+  auto parsed_arguments = flags.parse(args);
+  if (!parsed_arguments) {
+    std::fprintf(stderr, "skiff image: %s\n", parsed_arguments.error().message.c_str());
     return 1;
   }
-  parsed.words = std::move(*rest);
-  const std::map<std::string, std::size_t> wanted = {{"import", 2}, {"load", 2}, {"pull", 2},
-                                                     {"ls", 1},     {"tag", 3},  {"rm", 2}};
-  const auto it = parsed.words.empty() ? wanted.end() : wanted.find(parsed.words[0]);
-  if (parsed.help || it == wanted.end() || it->second != parsed.words.size()) {
+  parsed.positional = std::move(*parsed_arguments);
+  const std::map<std::string, std::size_t> argument_counts = {
+      {"import", 2}, {"load", 2}, {"pull", 2}, {"ls", 1}, {"tag", 3}, {"rm", 2}};
+  const auto it = parsed.positional.empty() ? argument_counts.end()
+                                            : argument_counts.find(parsed.positional[0]);
+  if (parsed.help || it == argument_counts.end() || it->second != parsed.positional.size()) {
     std::fprintf(parsed.help ? stdout : stderr, "%s%s", kImageUsage, flags.help().c_str());
     return parsed.help ? 0 : 1;
   }

@@ -55,7 +55,8 @@ Result<void> ImageSpool::create(std::string directory) {
   if (!directory.empty()) std::filesystem::create_directories(directory, ec);
   const bool change_owner = ::geteuid() == 0 && ::stat(directory.c_str(), &owner) == 0;
   if (directory.empty())
-    directory = cli::variable("TMPDIR").empty() ? "/var/tmp" : cli::variable("TMPDIR");
+    directory =
+        cli::getenv_or_empty("TMPDIR").empty() ? "/var/tmp" : cli::getenv_or_empty("TMPDIR");
   std::string path = std::filesystem::absolute(directory, ec) / "skiff-import-XXXXXX";
   file_.reset(::mkostemp(path.data(), O_CLOEXEC));
   if (!file_) return errno_error(errno, "failed to create a file in " + directory);

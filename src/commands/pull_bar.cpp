@@ -12,15 +12,15 @@
 namespace skiff::commands {
 namespace {
 
-constexpr Duration kPause = 200ms;
+constexpr Duration kRefreshInterval = 200ms;
 
-// Takes the line away when the pull has ended.
-class Line {
+// Erases the line when the pull has ended.
+class ProgressLine {
  public:
-  Line() = default;
-  Line(const Line&) = delete;
-  Line& operator=(const Line&) = delete;
-  ~Line() {
+  ProgressLine() = default;
+  ProgressLine(const ProgressLine&) = delete;
+  ProgressLine& operator=(const ProgressLine&) = delete;
+  ~ProgressLine() {
     if (drawn_) write_unescaped(stderr, "\r\x1b[K");
   }
   void draw(const runtime::PullProgress& progress) {
@@ -45,21 +45,22 @@ std::string pull_bar(const runtime::PullProgress& progress) {
                      static_cast<double>(progress.total) / 1e6);
 }
 
-Task<void> show_pull(Env env, const runtime::ImageStore* store) {
-  Line line;
+Task<void> show_pull_progress(Env env, const runtime::ImageStore* store) {
+  ProgressLine line;
   const bool terminal = ::isatty(STDERR_FILENO) == 1;
   for (;;) {
-    co_await env.clock->sleep_for(kPause);
+    co_await env.clock->sleep_for(kRefreshInterval);
     const auto pulls = terminal ? store->pulls() : std::vector<runtime::PullProgress>();
     if (!pulls.empty()) line.draw(pulls.front());
   }
 }
 
-Task<void> show_pull(Env env, http::Client* http, http::ClientRequest pulls, std::string ref) {
-  Line line;
+Task<void> show_pull_progress(Env env, http::Client* http, http::ClientRequest pulls,
+                              std::string ref) {
+  ProgressLine line;
   const bool terminal = ::isatty(STDERR_FILENO) == 1;
   for (;;) {
-    co_await env.clock->sleep_for(kPause);
+    co_await env.clock->sleep_for(kRefreshInterval);
     if (!terminal) continue;
     const auto response = co_await http->request(pulls);
     if (!response) continue;

@@ -13,7 +13,8 @@ std::string pull_bar(const runtime::PullProgress& progress);
 
 // Both run until cancelled, and do nothing unless standard error is a terminal. Arguments must
 // outlive them. `pulls` requests /images/pulls from a server's kubelet API.
-Task<void> show_pull(Env env, const runtime::ImageStore* store);
-Task<void> show_pull(Env env, http::Client* http, http::ClientRequest pulls, std::string ref);
+Task<void> show_pull_progress(Env env, const runtime::ImageStore* store);
+Task<void> show_pull_progress(Env env, http::Client* http, http::ClientRequest pulls,
+                              std::string ref);
 
 }  // namespace skiff::commands

@@ -22,11 +22,11 @@ using api::certificatesv1::CertificateSigningRequest;
 using api::rbacv1::RoleBinding;
 using client::Ref;
 
-const Ref kRequests{"certificates.k8s.io", "v1", "certificatesigningrequests"};
+const Ref kSigningRequests{"certificates.k8s.io", "v1", "certificatesigningrequests"};
 const Ref kClusterRoles{"rbac.authorization.k8s.io", "v1", "clusterroles"};
 const Ref kRoles{"rbac.authorization.k8s.io", "v1", "roles"};
-const Ref kClusterBindings{"rbac.authorization.k8s.io", "v1", "clusterrolebindings"};
-const Ref kBindings{"rbac.authorization.k8s.io", "v1", "rolebindings"};
+const Ref kClusterRoleBindings{"rbac.authorization.k8s.io", "v1", "clusterrolebindings"};
+const Ref kRoleBindings{"rbac.authorization.k8s.io", "v1", "rolebindings"};
 
 constexpr const char* kUserUsage =
     "usage: skiff user add NAME --role ROLE [--namespace NS]   grant a role and print a "
@@ -44,56 +44,56 @@ struct UserArguments {
   std::string ttl = "365d";
   cli::OutputFlag output;
   bool help = false;
-  std::vector<std::string> words;
+  std::vector<std::string> positional;
 };
 
 using ClientPtr = std::shared_ptr<client::HttpClient>;
 
-// All that `skiff user add` gives a user begins with it; names of RBAC may hold colons.
-std::string prefix_of(const std::string& user) { return "skiff:user:" + user + ":"; }
+// The prefix of the names of a user's bindings. RBAC names may contain colons.
+std::string binding_prefix(const std::string& user) { return "skiff:user:" + user + ":"; }
 
-Task<Result<ClientPtr>> connect(Env env, UserArguments requested) {
-  return cli::connect_remote(env, std::move(requested.cluster));
+Task<Result<ClientPtr>> client_for(Env env, UserArguments arguments) {
+  return cli::make_client(env, std::move(arguments.cluster));
 }
 
 // Returns the kind of the requested role: Role or ClusterRole.
-Task<Result<std::string>> find_role_kind(client::HttpClient* client, UserArguments requested) {
-  if (!requested.ns.empty()) {
-    const auto own = co_await client->get(kRoles.at(requested.ns, requested.role));
-    if (own) co_return std::string("Role");
+Task<Result<std::string>> find_role_kind(client::HttpClient* client, UserArguments arguments) {
+  if (!arguments.ns.empty()) {
+    const auto role = co_await client->get(kRoles.at(arguments.ns, arguments.role));
+    if (role) co_return std::string("Role");
   }
-  const auto found = co_await client->get(kClusterRoles.at("", requested.role));
+  const auto found = co_await client->get(kClusterRoles.at("", arguments.role));
   if (!found && found.error().code == Code::not_found) {
     co_return Error{Code::not_found,
-                    "unknown role " + requested.role +
+                    "unknown role " + arguments.role +
                         "; the built-in roles are view, edit, admin and cluster-admin"};
   }
   if (!found) co_return found.error();
   co_return std::string("ClusterRole");
 }
 
-Task<Result<void>> bind(client::HttpClient* client, UserArguments requested,
-                        std::string role_kind) {
+Task<Result<void>> create_binding(client::HttpClient* client, UserArguments arguments,
+                                  std::string role_kind) {
   constexpr const char* kGroup = "rbac.authorization.k8s.io";
-  const std::string& user = requested.words[1];
-  const bool everywhere = requested.ns.empty();
+  const std::string& user = arguments.positional[1];
+  const bool cluster_wide = arguments.ns.empty();
   Value binding = api::Document<RoleBinding>().release();
   const auto edit = api::edit<RoleBinding>(binding);
-  if (everywhere) edit.set_kind("ClusterRoleBinding");
-  edit.metadata().set_name(prefix_of(user) + requested.role);
+  if (cluster_wide) edit.set_kind("ClusterRoleBinding");
+  edit.metadata().set_name(binding_prefix(user) + arguments.role);
   edit.subjects().add().set_api_group(kGroup).set_kind("User").set_name(user);
-  edit.role_ref().set_api_group(kGroup).set_kind(role_kind).set_name(requested.role);
-  const Ref at = everywhere ? kClusterBindings : kBindings.in(requested.ns);
-  const auto created = co_await client->create(at, std::move(binding));
+  edit.role_ref().set_api_group(kGroup).set_kind(role_kind).set_name(arguments.role);
+  const Ref ref = cluster_wide ? kClusterRoleBindings : kRoleBindings.in(arguments.ns);
+  const auto created = co_await client->create(ref, std::move(binding));
   if (!created && created.error().code != Code::already_exists) co_return created.error();
   co_return Result<void>();
 }
 
-// Has the cluster CA sign through the API, which works from any machine.
+// Requests the certificate through the API, which works from any machine.
 Task<Result<pki::KeyPair>> issue_certificate(Env env, client::HttpClient* client,
-                                             UserArguments requested, Duration life) {
+                                             UserArguments arguments, Duration ttl) {
   const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
-  const pki::Subject subject{requested.words[1], requested.groups};
+  const pki::Subject subject{arguments.positional[1], arguments.groups};
   const std::string csr = pki::make_signing_request(key, subject);
   Value request = api::Document<CertificateSigningRequest>().release();
   const auto edit = api::edit<CertificateSigningRequest>(request);
@@ -101,20 +101,21 @@ Task<Result<pki::KeyPair>> issue_certificate(Env env, client::HttpClient* client
   const auto spec = edit.spec().set_request(base64_encode(csr));
   spec.set_signer_name("kubernetes.io/kube-apiserver-client");
   spec.usages().add(api::certificatesv1::KeyUsage::kClientAuth);
-  spec.set_expiration_seconds(std::chrono::duration_cast<std::chrono::seconds>(life).count());
-  SKIFF_CO_TRY(client::ObjectPtr created, co_await client->create(kRequests, std::move(request)));
-  const Ref at = kRequests.at("", created->name());
+  spec.set_expiration_seconds(std::chrono::duration_cast<std::chrono::seconds>(ttl).count());
+  SKIFF_CO_TRY(client::ObjectPtr created,
+               co_await client->create(kSigningRequests, std::move(request)));
+  const Ref ref = kSigningRequests.at("", created->name());
   Value approved = created->root();
   const auto conditions = api::edit<CertificateSigningRequest>(approved).status().conditions();
   conditions.reset();
   const auto condition = conditions.add().set_type("Approved").set_status("True");
   condition.set_reason("SkiffUserAdd").set_message("skiff user add was run by an administrator");
-  const Ref approval = at.sub("approval");
+  const Ref approval = ref.sub("approval");
   SKIFF_CO_CHECK(co_await client->update(approval, std::move(approved)));
   constexpr Duration kTimeout = 30s;
-  const TimePoint end = env.clock->now() + kTimeout;
+  const TimePoint deadline = env.clock->now() + kTimeout;
   for (Backoff backoff(20ms, kTimeout);;) {
-    SKIFF_CO_TRY(created, co_await client->get(at));
+    SKIFF_CO_TRY(created, co_await client->get(ref));
     const auto status = CertificateSigningRequest(created->root()).status();
     for (const auto c : status.conditions()) {
       if (c.type() == "Failed") co_return Error{Code::forbidden, c.message()};
@@ -124,7 +125,7 @@ Task<Result<pki::KeyPair>> issue_certificate(Env env, client::HttpClient* client
       SKIFF_CO_TRY(std::string pem, base64_decode(certificate));
       co_return pki::KeyPair{std::move(pem), key.to_pem()};
     }
-    if (env.clock->now() > end) {
+    if (env.clock->now() > deadline) {
       co_return Error{
           Code::timeout,
           "timed out waiting for the certificate to be signed; check that controllers are enabled"};
@@ -133,29 +134,29 @@ Task<Result<pki::KeyPair>> issue_certificate(Env env, client::HttpClient* client
   }
 }
 
-Task<Result<void>> add(Env env, UserArguments requested) {
-  const auto life = process::parse_duration_flag(requested.ttl);
-  if (!life || *life < 10min) {
+Task<Result<void>> add_user(Env env, UserArguments arguments) {
+  const auto ttl = process::parse_duration_flag(arguments.ttl);
+  if (!ttl || *ttl < 10min) {
     co_return Error{Code::bad_request,
-                    "--ttl " + requested.ttl + ": expected a duration such as 12h or 30d"};
+                    "--ttl " + arguments.ttl + ": expected a duration such as 12h or 30d"};
   }
-  const bool reserved = requested.words[1].starts_with("system:") ||
-                        std::any_of(requested.groups.begin(), requested.groups.end(),
+  const bool reserved = arguments.positional[1].starts_with("system:") ||
+                        std::any_of(arguments.groups.begin(), arguments.groups.end(),
                                     [](const std::string& g) { return g.starts_with("system:"); });
   if (reserved) {
     co_return Error{Code::bad_request, "names that begin with system: are reserved"};
   }
-  SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, requested));
-  SKIFF_CO_TRY(const std::string role_kind, co_await find_role_kind(client.get(), requested));
+  SKIFF_CO_TRY(const ClientPtr client, co_await client_for(env, arguments));
+  SKIFF_CO_TRY(const std::string role_kind, co_await find_role_kind(client.get(), arguments));
   SKIFF_CO_TRY(const pki::KeyPair pair,
-               co_await issue_certificate(env, client.get(), requested, *life));
-  SKIFF_CO_CHECK(co_await bind(client.get(), requested, role_kind));
-  const std::string server = requested.server.empty() ? client->access().server : requested.server;
-  std::string text =
-      membership::make_kubeconfig(client->access().tls.ca_pem, requested.words[1], pair, server);
-  if (!requested.ns.empty()) {
+               co_await issue_certificate(env, client.get(), arguments, *ttl));
+  SKIFF_CO_CHECK(co_await create_binding(client.get(), arguments, role_kind));
+  const std::string server = arguments.server.empty() ? client->access().server : arguments.server;
+  std::string text = membership::make_kubeconfig(client->access().tls.ca_pem,
+                                                 arguments.positional[1], pair, server);
+  if (!arguments.ns.empty()) {
     const std::string before = "  context:\n";
-    text.insert(text.find(before) + before.size(), "    namespace: " + requested.ns + "\n");
+    text.insert(text.find(before) + before.size(), "    namespace: " + arguments.ns + "\n");
   }
   std::fputs(text.c_str(), stdout);
   if (server.find("//127.0.0.1") != std::string::npos) {
@@ -167,48 +168,48 @@ Task<Result<void>> add(Env env, UserArguments requested) {
   co_return Result<void>();
 }
 
-// Bindings that `skiff user add` has made, of one user or of all.
-Task<Result<std::vector<std::pair<Ref, client::ObjectPtr>>>> bindings(client::HttpClient* client,
-                                                                      std::string prefix) {
+// The RoleBindings and ClusterRoleBindings whose names begin with `prefix`.
+Task<Result<std::vector<std::pair<Ref, client::ObjectPtr>>>> list_bindings(
+    client::HttpClient* client, std::string prefix) {
   std::vector<std::pair<Ref, client::ObjectPtr>> out;
   const client::ListOptions all;
-  for (const Ref* kind : {&kClusterBindings, &kBindings}) {
-    SKIFF_CO_TRY(const client::List list_users, co_await client->list(*kind, all));
-    for (const client::ObjectPtr& binding : list_users.items) {
+  for (const Ref* kind : {&kClusterRoleBindings, &kRoleBindings}) {
+    SKIFF_CO_TRY(const client::List list, co_await client->list(*kind, all));
+    for (const client::ObjectPtr& binding : list.items) {
       if (binding->name().starts_with(prefix)) out.emplace_back(*kind, binding);
     }
   }
   co_return out;
 }
 
-Task<Result<void>> remove(Env env, UserArguments requested) {
-  SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, requested));
-  std::string prefix = prefix_of(requested.words[1]);
-  SKIFF_CO_TRY(auto found, co_await bindings(client.get(), std::move(prefix)));
+Task<Result<void>> remove_user(Env env, UserArguments arguments) {
+  SKIFF_CO_TRY(const ClientPtr client, co_await client_for(env, arguments));
+  std::string prefix = binding_prefix(arguments.positional[1]);
+  SKIFF_CO_TRY(auto found, co_await list_bindings(client.get(), std::move(prefix)));
   // The prefix of "oidc" also matches the bindings of "oidc:bob".
   std::erase_if(found, [&](const auto& entry) {
     const auto subjects = RoleBinding(entry.second->root()).subjects();
-    return subjects[0].name() != requested.words[1];
+    return subjects[0].name() != arguments.positional[1];
   });
   if (found.empty()) {
     co_return Error{Code::not_found,
-                    requested.words[1] + " has no role bindings created by skiff user add"};
+                    arguments.positional[1] + " has no role bindings created by skiff user add"};
   }
   for (const auto& [kind, binding] : found) {
-    const Ref at = kind.at(binding->key());
-    SKIFF_CO_CHECK(co_await client->remove(at));
+    const Ref ref = kind.at(binding->key());
+    SKIFF_CO_CHECK(co_await client->remove(ref));
   }
   std::printf(
       "removed the role bindings that skiff user add created for %s; the certificate still "
       "authenticates until it expires\n",
-      requested.words[1].c_str());
+      arguments.positional[1].c_str());
   co_return Result<void>();
 }
 
-Task<Result<void>> list_users(Env env, UserArguments requested) {
-  SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, requested));
+Task<Result<void>> list_users(Env env, UserArguments arguments) {
+  SKIFF_CO_TRY(const ClientPtr client, co_await client_for(env, arguments));
   std::string prefix = "skiff:user:";
-  SKIFF_CO_TRY(const auto found, co_await bindings(client.get(), std::move(prefix)));
+  SKIFF_CO_TRY(const auto found, co_await list_bindings(client.get(), std::move(prefix)));
   Value items = Value::array();
   for (const auto& [kind, binding] : found) {
     const RoleBinding view(binding->root());
@@ -217,7 +218,7 @@ Task<Result<void>> list_users(Env env, UserArguments requested) {
                                    {"role", view.role_ref().name()},
                                    {"namespace", binding->ns()}}));
   }
-  if (requested.output.json()) {
+  if (arguments.output.json()) {
     cli::print_json(Value::object({{"items", items}}));
     co_return Result<void>();
   }
@@ -231,45 +232,45 @@ Task<Result<void>> list_users(Env env, UserArguments requested) {
 }
 
 bool has_valid_arguments(const UserArguments& a) {
-  if (a.words.empty()) return false;
-  if (a.words[0] == "add") return a.words.size() == 2 && !a.role.empty();
-  if (a.words[0] == "rm") return a.words.size() == 2;
-  return a.words[0] == "ls" && a.words.size() == 1;
+  if (a.positional.empty()) return false;
+  if (a.positional[0] == "add") return a.positional.size() == 2 && !a.role.empty();
+  if (a.positional[0] == "rm") return a.positional.size() == 2;
+  return a.positional[0] == "ls" && a.positional.size() == 1;
 }
 
 }  // namespace
 
 int user_main(std::vector<std::string> args) {
-  UserArguments requested;
+  UserArguments arguments;
   cli::Flags flags;
-  flags.add("role", &requested.role, "ROLE", "ClusterRole or Role to grant");
-  flags.add("namespace", &requested.ns, "NS",
+  flags.add("role", &arguments.role, "ROLE", "ClusterRole or Role to grant");
+  flags.add("namespace", &arguments.ns, "NS",
             "namespace in which to grant the role (default: cluster-wide)", 'n');
-  flags.add("group", &requested.groups, "NAME,...", "groups that the user belongs to");
-  flags.add("ttl", &requested.ttl, "DURATION", "client certificate lifetime (default 365d)");
-  flags.add("server", &requested.server, "URL", "API server URL to write into the kubeconfig");
-  requested.cluster.add_flags(flags);
-  requested.output.add_to(flags);
-  flags.add("help", &requested.help, "", "show this help", 'h');
+  flags.add("group", &arguments.groups, "NAME,...", "groups that the user belongs to");
+  flags.add("ttl", &arguments.ttl, "DURATION", "client certificate lifetime (default 365d)");
+  flags.add("server", &arguments.server, "URL", "API server URL to write into the kubeconfig");
+  arguments.cluster.add_flags(flags);
+  arguments.output.add_to(flags);
+  flags.add("help", &arguments.help, "", "show this help", 'h');
   auto rest = flags.parse(args);
   if (rest && !rest->empty()) {
-    if (const auto known = requested.output.check(rest->front(), "ls"); !known)
-      rest = known.error();
+    if (const auto valid = arguments.output.check(rest->front(), "ls"); !valid)
+      rest = valid.error();
   }
   if (!rest) {
     std::fprintf(stderr, "skiff user: %s\n", rest.error().message.c_str());
     return 1;
   }
-  requested.words = std::move(*rest);
-  if (requested.help || !has_valid_arguments(requested)) {
-    std::fprintf(requested.help ? stdout : stderr, "%s\nFlags:\n%s", kUserUsage,
+  arguments.positional = std::move(*rest);
+  if (arguments.help || !has_valid_arguments(arguments)) {
+    std::fprintf(arguments.help ? stdout : stderr, "%s\nFlags:\n%s", kUserUsage,
                  flags.help().c_str());
-    return requested.help ? 0 : 1;
+    return arguments.help ? 0 : 1;
   }
-  const std::string verb = requested.words[0];
+  const std::string verb = arguments.positional[0];
   return cli::run_command("user " + verb, [&](Env env) {
-    if (verb == "add") return add(env, requested);
-    return verb == "rm" ? remove(env, requested) : list_users(env, requested);
+    if (verb == "add") return add_user(env, arguments);
+    return verb == "rm" ? remove_user(env, arguments) : list_users(env, arguments);
   });
 }
 

@@ -22,7 +22,7 @@ struct ClusterTarget {
   std::string context;     // "": the file's current context
   std::string data_dir;    // of a node on this machine; "" if none is known or readable
   std::optional<LocalCluster> local;
-  std::optional<RootCluster> of_root;
+  std::optional<RootCluster> root_cluster;
 };
 
 struct ClusterSelector {

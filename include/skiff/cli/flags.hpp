@@ -14,7 +14,7 @@
 namespace skiff::cli {
 
 // Returns the entry of `known` that `word` most likely misspells, or "" if none is close.
-std::string nearest(std::string_view word, const std::vector<std::string>& known);
+std::string closest_match(std::string_view word, const std::vector<std::string>& known);
 
 // A list whose elements may hold commas: the flag is repeated for each.
 struct Repeated {
@@ -72,11 +72,11 @@ class Flags {
     std::string heading = "";
   };
   Flag* find(std::string_view name);
-  Result<void> set(Flag& flag, std::string_view value, std::string_view shown_as);
-  Error unknown(std::string_view shown_as, std::string_view name) const;
+  Result<void> set(Flag& flag, std::string_view value, std::string_view spelling);
+  Error unknown_flag(std::string_view spelling, std::string_view name) const;
   Result<void> parse_one(std::span<const std::string> args, std::size_t& i);
   Result<void> parse_short(std::span<const std::string> args, std::size_t& i);
-  Result<void> take_value(Flag& flag, std::string_view shown_as, std::span<const std::string> args,
+  Result<void> take_value(Flag& flag, std::string_view spelling, std::span<const std::string> args,
                           std::size_t& i);
 
   std::vector<Flag> flags_;

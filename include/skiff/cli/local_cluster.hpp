@@ -104,7 +104,7 @@ class LocalCluster {
   // kernel releases the lock when the process exits.
   pid_t supervisor() const;
   // Takes the supervisor's lock until the process exits. Fails with conflict if it is held.
-  Result<void> hold() const;
+  Result<void> acquire_lock() const;
   bool paused() const;
   // Fails with unavailable and a remedy if the cluster is stopped or paused.
   Result<void> require_running() const;

@@ -24,7 +24,7 @@ std::optional<LocalUser> find_user(std::string_view passwd, uid_t uid);
 std::optional<LocalUser> user_by_id(uid_t uid);
 
 // The value of an environment variable; "" if it is not set.
-std::string variable(const char* name);
+std::string getenv_or_empty(const char* name);
 
 // The home directory of the user who invoked sudo, else $HOME.
 std::string user_home();

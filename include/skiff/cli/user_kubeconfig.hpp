@@ -17,8 +17,8 @@ Result<api::Value> user_kubeconfig();
 // that in the cluster's settings.
 Result<void> merge_kubeconfig(const LocalCluster& cluster, LocalClusterSettings& settings,
                               const std::string& file);
-// Reverts that. `own` is the cluster's kubeconfig.
-Result<void> unmerge_kubeconfig(const AddedContext& added, const api::Value& own);
+// Reverts that. `server_config` is the cluster's kubeconfig.
+Result<void> unmerge_kubeconfig(const AddedContext& added, const api::Value& server_config);
 
 // A cluster of `sudo skiff up`. Without sudo its files cannot be read, but its API can be used.
 struct RootCluster {

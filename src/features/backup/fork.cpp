@@ -82,7 +82,7 @@ Result<void> take_line(const std::string& line, State* state) {
 }
 
 Task<Result<void>> read_state(Env env, ForkArguments requested, State* state) {
-  SKIFF_CO_TRY(const auto client, co_await cli::connect_remote(env, requested.cluster));
+  SKIFF_CO_TRY(const auto client, co_await cli::make_client(env, requested.cluster));
   http::ClientRequest request;
   request.url = "/skiff/v1/state";
   if (requested.revision > 0) request.url += "?revision=" + std::to_string(requested.revision);

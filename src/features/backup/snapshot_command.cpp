@@ -62,7 +62,7 @@ void print_saved(const SnapshotInfo& info, const std::string& path) {
 }
 
 Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments requested) {
-  SKIFF_CO_TRY(const auto client, co_await cli::connect_remote(env, requested.cluster));
+  SKIFF_CO_TRY(const auto client, co_await cli::make_client(env, requested.cluster));
   http::ClientRequest request;
   request.url = "/skiff/v1/snapshot";
   request.timeout = 10min;  // until the first byte: the server writes its file first
@@ -136,9 +136,9 @@ Task<Result<SnapshotInfo>> save_state(Env env, SnapshotArguments requested) {
 Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments requested) {
   ClusterKeys out;
   out.directory = requested.data_dir + "/pki";
-  const auto client = co_await cli::connect_remote(env, requested.cluster);
+  const auto client = co_await cli::make_client(env, requested.cluster);
   Result<Value> encryption = Error{Code::unavailable, ""};
-  if (client) encryption = co_await cli::call_remote(client->get(), "/skiff/v1/encryption");
+  if (client) encryption = co_await cli::get_json(client->get(), "/skiff/v1/encryption");
   if (!encryption && encryption.error().code == Code::unavailable) {
     SKIFF_CO_TRY(const process::ServerOptions options, options_of(requested));
     SKIFF_CO_TRY(const auto opened, membership::Encryption::open(env, options));
@@ -153,7 +153,7 @@ Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments requested) {
     }
     SKIFF_CO_TRY(out.encryption, files::read(path));
   }
-  const auto about = co_await cli::call_remote(client->get(), "/skiff/v1/ca");
+  const auto about = co_await cli::get_json(client->get(), "/skiff/v1/ca");
   if (about) out.settings = (*about)["settings"];
   co_return out;
 }
@@ -301,8 +301,8 @@ Task<Result<void>> ls(Env env, SnapshotArguments requested) {
     print_list(items, requested.output);
     co_return Result<void>();
   }
-  SKIFF_CO_TRY(const auto client, co_await cli::connect_remote(env, requested.cluster));
-  SKIFF_CO_TRY(const Value report, co_await cli::call_remote(client.get(), "/skiff/v1/snapshots"));
+  SKIFF_CO_TRY(const auto client, co_await cli::make_client(env, requested.cluster));
+  SKIFF_CO_TRY(const Value report, co_await cli::get_json(client.get(), "/skiff/v1/snapshots"));
   if (requested.output.json()) {
     cli::print_json(report);
     co_return Result<void>();

@@ -8,13 +8,14 @@
 namespace skiff::dashboard {
 namespace {
 
-constexpr std::string_view kStream = "/page/stream";
+constexpr std::string_view kStreamPath = "/page/stream";
 constexpr const char* kStreamProtocol = "skiff.stream";
-constexpr std::string_view kOwnProtocol = "skiff.";
+constexpr std::string_view kDashboardProtocolPrefix = "skiff.";
 constexpr Duration kTimeout = 2min;  // for response headers
 constexpr std::size_t kMaxErrorBytes = 1024 * 1024;
 
-void copy(const http::Headers& from, http::Headers& to, std::initializer_list<const char*> names) {
+void copy_headers(const http::Headers& from, http::Headers& to,
+                  std::initializer_list<const char*> names) {
   for (const char* name : names) {
     if (const std::string* value = from.find(name)) to.add(name, *value);
   }
@@ -23,10 +24,10 @@ void copy(const http::Headers& from, http::Headers& to, std::initializer_list<co
 // Returns the browser's subprotocols, without those meant for the dashboard server.
 std::string cluster_protocols(const http::Headers& headers) {
   std::string out;
-  for (std::string_view word : split(headers.get("Sec-WebSocket-Protocol"), ',')) {
-    word.remove_prefix(std::min(word.find_first_not_of(' '), word.size()));
-    if (!word.empty() && !word.starts_with(kOwnProtocol)) {
-      out.append(out.empty() ? "" : ", ").append(word);
+  for (std::string_view protocol : split(headers.get("Sec-WebSocket-Protocol"), ',')) {
+    protocol.remove_prefix(std::min(protocol.find_first_not_of(' '), protocol.size()));
+    if (!protocol.empty() && !protocol.starts_with(kDashboardProtocolPrefix)) {
+      out.append(out.empty() ? "" : ", ").append(protocol);
     }
   }
   return out;
@@ -34,21 +35,22 @@ std::string cluster_protocols(const http::Headers& headers) {
 
 Task<Result<void>> proxy_plain(client::HttpClient* cluster, http::Request request,
                                http::Exchange* exchange) {
-  http::ClientRequest requested;
-  requested.method = request.method;
-  requested.method_name = request.method_name;
-  requested.url = request.target;
-  requested.timeout = kTimeout;
-  copy(http::end_to_end_headers(request.headers), requested.headers,
-       {"Accept", "Content-Type", "If-None-Match", "Skiff-Allow-Stale"});
-  requested.body = std::move(request.body);
-  SKIFF_CO_TRY(auto response, co_await cluster->stream(std::move(requested)));
+  http::ClientRequest upstream;
+  upstream.method = request.method;
+  upstream.method_name = request.method_name;
+  upstream.url = request.target;
+  upstream.timeout = kTimeout;
+  copy_headers(http::end_to_end_headers(request.headers), upstream.headers,
+               {"Accept", "Content-Type", "If-None-Match", "Skiff-Allow-Stale"});
+  upstream.body = std::move(request.body);
+  SKIFF_CO_TRY(auto response, co_await cluster->stream(std::move(upstream)));
   http::Response head;
   head.status = response->status();
   head.compressible = false;
   head.patient = true;
-  copy(http::end_to_end_headers(response->headers()), head.headers,
-       {"Content-Type", "Content-Encoding", "ETag", "Warning", "Retry-After", "Skiff-Stale"});
+  copy_headers(
+      http::end_to_end_headers(response->headers()), head.headers,
+      {"Content-Type", "Content-Encoding", "ETag", "Warning", "Retry-After", "Skiff-Stale"});
   // Prevent browsers from rendering responses from pods or aggregated servers as HTML.
   head.headers.add("X-Content-Type-Options", "nosniff");
   head.headers.add("Content-Security-Policy", "default-src 'none'; sandbox");
@@ -59,19 +61,20 @@ Task<Result<void>> proxy_plain(client::HttpClient* cluster, http::Request reques
 
 Task<Result<void>> proxy_upgrade(Env env, client::HttpClient* cluster, http::Request request,
                                  http::Exchange* exchange) {
-  http::ClientRequest requested;
-  requested.url = request.target;
-  copy(request.headers, requested.headers,
-       {"Upgrade", "Sec-WebSocket-Key", "Sec-WebSocket-Version"});
-  requested.headers.add("Connection", "Upgrade");
-  requested.headers.add("Sec-WebSocket-Protocol", cluster_protocols(request.headers));
-  SKIFF_CO_TRY(auto response, co_await cluster->stream(std::move(requested)));
+  http::ClientRequest upstream;
+  upstream.url = request.target;
+  copy_headers(request.headers, upstream.headers,
+               {"Upgrade", "Sec-WebSocket-Key", "Sec-WebSocket-Version"});
+  upstream.headers.add("Connection", "Upgrade");
+  upstream.headers.add("Sec-WebSocket-Protocol", cluster_protocols(request.headers));
+  SKIFF_CO_TRY(auto response, co_await cluster->stream(std::move(upstream)));
   if (response->status() != 101) {
     SKIFF_CO_TRY(const std::string text, co_await response->read_all(kMaxErrorBytes));
     co_return client::error_from_response(response->status(), text);
   }
   http::Headers headers;
-  copy(response->headers(), headers, {"Upgrade", "Sec-WebSocket-Accept", "Sec-WebSocket-Protocol"});
+  copy_headers(response->headers(), headers,
+               {"Upgrade", "Sec-WebSocket-Accept", "Sec-WebSocket-Protocol"});
   SKIFF_CO_TRY(http::ByteStream * browser, co_await exchange->upgrade(std::move(headers)));
   const std::unique_ptr<http::ByteStream> pod = response->upgraded();
   response.reset();
@@ -99,34 +102,34 @@ Task<void> copy_stream(http::ResponseStream* from, http::WebSocket* to) {
 
 Task<Result<void>> proxy_stream(Env env, client::HttpClient* cluster, http::Request request,
                                 http::Exchange* exchange) {
-  http::ClientRequest requested;
-  requested.url = request.query.get("path");
-  requested.timeout = kTimeout;
-  if (!requested.url.starts_with('/'))
+  http::ClientRequest upstream;
+  upstream.url = request.query.get("path");
+  upstream.timeout = kTimeout;
+  if (!upstream.url.starts_with('/'))
     co_return Error{Code::bad_request, "path: expected an API path"};
-  const std::string_view path = std::string_view(requested.url).substr(0, requested.url.find('?'));
+  const std::string_view path = std::string_view(upstream.url).substr(0, upstream.url.find('?'));
   SKIFF_CO_TRY(const std::string decoded, http::percent_decode(path));
   SKIFF_CO_CHECK(check_api_path(decoded));
   if (request.query.has("accept")) {
-    requested.headers.add("Accept", std::string(request.query.get("accept")));
+    upstream.headers.add("Accept", std::string(request.query.get("accept")));
   }
-  SKIFF_CO_TRY(auto response, co_await cluster->stream(std::move(requested)));
+  SKIFF_CO_TRY(auto response, co_await cluster->stream(std::move(upstream)));
   SKIFF_CO_TRY(auto socket, co_await http::WebSocket::accept(env, std::move(request), exchange,
                                                              std::string(kStreamProtocol)));
   http::Buffers status;
   status.emplace_back("{\"status\":" + std::to_string(response->status()) + "}");
   SKIFF_CO_CHECK(co_await socket->write(std::move(status), true));
   auto copying = copy_stream(response.get(), socket.get());
-  auto leaving = wait_for_disconnect(socket.get());
-  co_await race(std::move(copying), std::move(leaving));
+  auto disconnecting = wait_for_disconnect(socket.get());
+  co_await race(std::move(copying), std::move(disconnecting));
   co_return Result<void>();
 }
 
 }  // namespace
 
-Task<Result<void>> pass(Env env, client::HttpClient* cluster, http::Request request,
-                        http::Exchange* exchange) {
-  if (http::is_websocket_request(request) && request.path == kStream) {
+Task<Result<void>> proxy_api_request(Env env, client::HttpClient* cluster, http::Request request,
+                                     http::Exchange* exchange) {
+  if (http::is_websocket_request(request) && request.path == kStreamPath) {
     co_return co_await proxy_stream(env, cluster, std::move(request), exchange);
   }
   SKIFF_CO_CHECK(check_api_path(request.path));

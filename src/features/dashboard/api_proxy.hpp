@@ -13,7 +13,7 @@ namespace skiff::dashboard {
 //     {"status": N}. Watches and followed logs use it, because browsers allow only six open
 //     requests per server.
 // After an Error, the exchange may still need a response.
-Task<Result<void>> pass(Env env, client::HttpClient* cluster, http::Request request,
-                        http::Exchange* exchange);
+Task<Result<void>> proxy_api_request(Env env, client::HttpClient* cluster, http::Request request,
+                                     http::Exchange* exchange);
 
 }  // namespace skiff::dashboard

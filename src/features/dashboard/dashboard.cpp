@@ -15,7 +15,7 @@ namespace {
 using api::Value;
 
 // Allow only same-origin resources. The editor and terminal need 'unsafe-inline' for styles.
-constexpr const char* kPolicy =
+constexpr const char* kContentSecurityPolicy =
     "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' "
     "data:; "
     "font-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; "
@@ -44,20 +44,20 @@ int status_of(const Error& e) {
   }
 }
 
-http::Response json(int status, const Value& document) {
+http::Response json_response(int status, const Value& document) {
   http::Buffers body;
   body.emplace_back(api::to_json(document));
   return http::Response::make(status, "application/json", std::move(body));
 }
 
 // Formats the error as a Status, so that the dashboard handles one error format.
-http::Response rejection(const Error& e) {
+http::Response error_response(const Error& e) {
   const int status = status_of(e);
-  return json(status, Value::object({{"kind", "Status"},
-                                     {"apiVersion", "v1"},
-                                     {"status", "Failure"},
-                                     {"message", e.message},
-                                     {"code", std::int64_t{status}}}));
+  return json_response(status, Value::object({{"kind", "Status"},
+                                              {"apiVersion", "v1"},
+                                              {"status", "Failure"},
+                                              {"message", e.message},
+                                              {"code", std::int64_t{status}}}));
 }
 
 void add_security_headers(http::Response& response) {
@@ -65,7 +65,7 @@ void add_security_headers(http::Response& response) {
   response.headers.set("Referrer-Policy", "no-referrer");
   response.headers.set("Cross-Origin-Opener-Policy", "same-origin");
   response.headers.set("Cross-Origin-Resource-Policy", "same-origin");
-  response.headers.set("Content-Security-Policy", kPolicy);
+  response.headers.set("Content-Security-Policy", kContentSecurityPolicy);
 }
 
 const Asset* find_asset(std::string_view path) {
@@ -82,8 +82,8 @@ http::Response asset_response(const Asset& asset) {
   out.compressible = false;
   out.headers.add("Content-Encoding", "gzip");
   // File names under /assets/ contain a content hash.
-  const bool lasting = asset.path.starts_with("/assets/");
-  out.headers.add("Cache-Control", lasting ? "max-age=31536000, immutable" : "no-store");
+  const bool immutable = asset.path.starts_with("/assets/");
+  out.headers.add("Cache-Control", immutable ? "max-age=31536000, immutable" : "no-store");
   return out;
 }
 
@@ -101,7 +101,7 @@ struct Dashboard::Impl {
   }
 
   // POST /page/NAME with a document.
-  Task<Result<Value>> send_request(http::Request request) {
+  Task<Result<Value>> handle_page_call(http::Request request) {
     const std::string name = request.path.substr(std::string_view("/page/").size());
     if (request.method != http::Method::post) {
       co_return Error{Code::bad_request, "only POST is allowed"};
@@ -138,9 +138,9 @@ Dashboard::Dashboard(Env env, DashboardOptions options)
 Dashboard::~Dashboard() = default;
 
 Result<void> Dashboard::listen() {
-  boost::system::error_code bad;
-  const auto address = asio::ip::make_address(impl_->options.address, bad);
-  if (bad || !address.is_loopback()) {
+  boost::system::error_code ec;
+  const auto address = asio::ip::make_address(impl_->options.address, ec);
+  if (ec || !address.is_loopback()) {
     return Error{Code::bad_request,
                  "--address must be a loopback address, such as 127.0.0.1, because the dashboard "
                  "uses plain HTTP. For remote access use ssh -L 8080:127.0.0.1:PORT HOST, or run "
@@ -164,19 +164,19 @@ Task<void> Dashboard::handle(http::Request request, http::Exchange& exchange) {
   http::Response response;
   const Asset* asset = find_asset(request.path);
   if (!allowed) {
-    response = rejection(allowed.error());
+    response = error_response(allowed.error());
   } else if (asset != nullptr && request.method == http::Method::get) {
     response = asset_response(*asset);
   } else if (request.path.starts_with("/page/") && !http::is_upgrade_request(request)) {
-    auto responded = co_await impl_->send_request(std::move(request));
-    response = responded ? json(200, *responded) : rejection(responded.error());
+    auto result = co_await impl_->handle_page_call(std::move(request));
+    response = result ? json_response(200, *result) : error_response(result.error());
   } else if (!impl_->sessions.is_valid(token_of(request.headers))) {
-    response = rejection(Impl::no_session());
+    response = error_response(Impl::no_session());
   } else {
-    const Result<void> passed =
-        co_await pass(impl_->env, impl_->options.cluster, std::move(request), &exchange);
-    if (passed || exchange.responded()) co_return;
-    response = rejection(passed.error());
+    const Result<void> proxied = co_await proxy_api_request(impl_->env, impl_->options.cluster,
+                                                            std::move(request), &exchange);
+    if (proxied || exchange.responded()) co_return;
+    response = error_response(proxied.error());
   }
   add_security_headers(response);
   exchange.respond(std::move(response));

@@ -35,11 +35,11 @@ struct OpenArguments {
 // Serves the dashboard requests that the API server does not handle.
 class DashboardBackend {
  public:
-  DashboardBackend(Env env, client::HttpClient* client, const OpenArguments& requested)
+  DashboardBackend(Env env, client::HttpClient* client, const OpenArguments& arguments)
       : env_(env),
         client_(client),
-        scheduler_config_(requested.scheduler_config),
-        cluster_flags_(requested.cluster.as_flags()),
+        scheduler_config_(arguments.scheduler_config),
+        cluster_flags_(arguments.cluster.as_flags()),
         forwards_(env, client) {}
 
   Task<void> stop() { return forwards_.stop(); }
@@ -95,7 +95,7 @@ class DashboardBackend {
     // Other distributions have no such status, and it has no history.
     Result<Value> server = Value();
     path = "/skiff/v1/status";
-    if (revision == 0) server = co_await cli::call_remote(client_, path);
+    if (revision == 0) server = co_await cli::get_json(client_, path);
     std::vector<diagnostics::WorkloadProblem> found;
     for (const auto& w :
          diagnostics::machine_warnings(server ? *server : Value(), nodes ? *nodes : Value())) {
@@ -123,14 +123,14 @@ class DashboardBackend {
   }
 
   Task<Result<Value>> undo(Value request) {
-    history::UndoRequest q;
-    q.resource = request["resource"].as_string();
-    q.name = request["name"].as_string();
-    q.ns = request["namespace"].as_string();
-    q.to_revision = request["revision"].as_int();
-    q.dry_run = request["dryRun"].as_bool();
+    history::UndoRequest undo_request;
+    undo_request.resource = request["resource"].as_string();
+    undo_request.name = request["name"].as_string();
+    undo_request.ns = request["namespace"].as_string();
+    undo_request.to_revision = request["revision"].as_int();
+    undo_request.dry_run = request["dryRun"].as_bool();
     SKIFF_CO_TRY(const history::UndoReport report,
-                 co_await history::undo(env_, client_->access(), std::move(q)));
+                 co_await history::undo(env_, client_->access(), std::move(undo_request)));
     Value rejections = Value::array();
     for (const std::string& rejection : report.rejections) rejections.push_back(rejection);
     Value out = Value::object({{"text", report.text}, {"changes", report.changes}});
@@ -177,43 +177,44 @@ class Dashboards {
   Dashboards(Env env, OpenArguments first) : env_(env), first_(std::move(first)) {}
 
   struct Instance {
-    Instance(Env env, client::ClusterAccess access, const OpenArguments& requested)
-        : client(env, std::move(access), "skiff-page"), backend(env, &client, requested) {}
+    Instance(Env env, client::ClusterAccess access, const OpenArguments& arguments)
+        : client(env, std::move(access), "skiff-page"), backend(env, &client, arguments) {}
     client::HttpClient client;
     DashboardBackend backend;
     std::string version;
-    std::unique_ptr<dashboard::Dashboard> page;
+    std::unique_ptr<dashboard::Dashboard> server;
   };
 
-  Task<Result<Instance*>> open(OpenArguments requested) {
-    SKIFF_CO_TRY(auto access, co_await cli::load_access(env_, requested.cluster));
-    auto fresh = std::make_unique<Instance>(env_, std::move(access), requested);
-    SKIFF_CO_TRY(const Value version, co_await cli::call_remote(&fresh->client, "/version"));
-    fresh->version = version["gitVersion"].as_string();
-    const client::ClusterAccess& wanted = fresh->client.access();
+  Task<Result<Instance*>> open(OpenArguments arguments) {
+    SKIFF_CO_TRY(auto access, co_await cli::load_access(env_, arguments.cluster));
+    auto instance = std::make_unique<Instance>(env_, std::move(access), arguments);
+    SKIFF_CO_TRY(const Value version, co_await cli::get_json(&instance->client, "/version"));
+    instance->version = version["gitVersion"].as_string();
+    const client::ClusterAccess& wanted = instance->client.access();
     for (const auto& known : instances_) {
-      const client::ClusterAccess& has = known->client.access();
-      if (has.server == wanted.server && has.tls.ca_pem == wanted.tls.ca_pem) co_return known.get();
+      const client::ClusterAccess& known_access = known->client.access();
+      if (known_access.server == wanted.server && known_access.tls.ca_pem == wanted.tls.ca_pem)
+        co_return known.get();
     }
     if (stopping_ || instances_.size() >= kMaxInstances) {
       co_return unavailable("failed to open another cluster; restart skiff open");
     }
     dashboard::DashboardOptions options;
-    options.address = requested.address;
-    options.port = static_cast<std::uint16_t>(requested.port);
-    options.cluster = &fresh->client;
-    options.handle_call = [this, backend = &fresh->backend](std::string name, Value request) {
+    options.address = arguments.address;
+    options.port = static_cast<std::uint16_t>(arguments.port);
+    options.cluster = &instance->client;
+    options.handle_call = [this, backend = &instance->backend](std::string name, Value request) {
       return handle_call(backend, std::move(name), std::move(request));
     };
-    fresh->page = std::make_unique<dashboard::Dashboard>(env_, std::move(options));
-    SKIFF_CO_CHECK(fresh->page->listen());
-    co_return instances_.emplace_back(std::move(fresh)).get();
+    instance->server = std::make_unique<dashboard::Dashboard>(env_, std::move(options));
+    SKIFF_CO_CHECK(instance->server->listen());
+    co_return instances_.emplace_back(std::move(instance)).get();
   }
 
   Task<void> stop() {
     stopping_ = true;
     for (const auto& instance : instances_) {
-      co_await instance->page->stop();
+      co_await instance->server->stop();
       co_await instance->backend.stop();
     }
   }
@@ -242,7 +243,7 @@ class Dashboards {
                                            "\" is not a running local cluster"};
     }
     SKIFF_CO_TRY(Instance* const instance, co_await open(other));
-    co_return Value::object({{"link", instance->page->new_link()}});
+    co_return Value::object({{"link", instance->server->new_link()}});
   }
 
   Env env_;
@@ -266,30 +267,30 @@ void start_browser(std::string link) {
 }
 
 // Each Enter makes another link: for a second browser, or when the first was used up.
-Task<void> print_links_on_enter(Env env, dashboard::Dashboard* page) {
+Task<void> print_links_on_enter(Env env, dashboard::Dashboard* server) {
   asio::posix::stream_descriptor in(env.executor, ::dup(STDIN_FILENO));
   std::array<char, 256> line{};
   boost::system::error_code ec;
   for (;;) {
     co_await in.async_read_some(asio::buffer(line), asio::redirect_error(asio::use_awaitable, ec));
     if (ec) co_return;
-    std::printf("%s\n", page->new_link().c_str());
+    std::printf("%s\n", server->new_link().c_str());
     std::fflush(stdout);
   }
 }
 
-Task<Result<void>> serve(Env env, OpenArguments requested) {
-  Dashboards dashboards(env, requested);
-  SKIFF_CO_TRY(Dashboards::Instance* const first, co_await dashboards.open(requested));
-  const std::string link = first->page->new_link();
+Task<Result<void>> serve(Env env, OpenArguments arguments) {
+  Dashboards dashboards(env, arguments);
+  SKIFF_CO_TRY(Dashboards::Instance* const first, co_await dashboards.open(arguments));
+  const std::string link = first->server->new_link();
   std::printf("Dashboard for %s (%s); this link works once:\n\n  %s\n\n",
               first->client.access().server.c_str(), first->version.c_str(), link.c_str());
   const bool terminal = ::isatty(STDIN_FILENO) != 0;
   std::printf("%sCtrl-C stops the dashboard.\n", terminal ? "Enter prints a new link, " : "");
   std::fflush(stdout);
-  if (!requested.no_browser) start_browser(link);
+  if (!arguments.no_browser) start_browser(link);
   TaskGroup tasks(env.executor);
-  if (terminal) tasks.spawn("more links", print_links_on_enter(env, first->page.get()));
+  if (terminal) tasks.spawn("more links", print_links_on_enter(env, first->server.get()));
   asio::signal_set signals(env.executor, SIGINT, SIGTERM);
   co_await signals.async_wait(asio::use_awaitable);
   tasks.cancel();
@@ -306,20 +307,20 @@ int fail_open(const std::string& message) {
 }  // namespace
 
 int open_main(std::vector<std::string> args) {
-  OpenArguments requested;
+  OpenArguments arguments;
   bool help = false;
   cli::Flags flags;
-  requested.cluster.add_flags(flags);
-  flags.add("address", &requested.address, "ADDR",
+  arguments.cluster.add_flags(flags);
+  flags.add("address", &arguments.address, "ADDR",
             "loopback address to listen on (default 127.0.0.1)");
-  flags.add("port", &requested.port, "PORT", "port to listen on (default: any free port)");
-  flags.add("no-browser", &requested.no_browser, "", "print the link without opening a browser");
-  flags.add("scheduler-config", &requested.scheduler_config, "FILE",
+  flags.add("port", &arguments.port, "PORT", "port to listen on (default: any free port)");
+  flags.add("no-browser", &arguments.no_browser, "", "print the link without opening a browser");
+  flags.add("scheduler-config", &arguments.scheduler_config, "FILE",
             "KubeSchedulerConfiguration file that the server uses, if any");
   flags.add("help", &help, "", "show this help", 'h');
-  const auto words = flags.parse(args);
-  if (!words) return fail_open(words.error().message);
-  if (help || words->size() > 1) {
+  const auto positional = flags.parse(args);
+  if (!positional) return fail_open(positional.error().message);
+  if (help || positional->size() > 1) {
     std::fprintf(
         help ? stdout : stderr,
         "usage: skiff open [NAME]      open the dashboard in a browser, with your own "
@@ -331,14 +332,14 @@ int open_main(std::vector<std::string> args) {
   }
   if (!dashboard::has_dashboard())
     return fail_open("this binary was built without the dashboard; install npm and rebuild");
-  constexpr std::int64_t kLastPort = 65535;
-  if (requested.port < 0 || requested.port > kLastPort)
+  constexpr std::int64_t kMaxPort = 65535;
+  if (arguments.port < 0 || arguments.port > kMaxPort)
     return fail_open("--port: expected 0 to 65535");
-  if (!words->empty()) {
-    const auto named = requested.cluster.set_name(words->front());
+  if (!positional->empty()) {
+    const auto named = arguments.cluster.set_name(positional->front());
     if (!named) return fail_open(named.error().message);
   }
-  return cli::run_command("open", [requested](Env env) { return serve(env, requested); });
+  return cli::run_command("open", [arguments](Env env) { return serve(env, arguments); });
 }
 
 }  // namespace skiff::dashboard

@@ -25,10 +25,10 @@ Task<Result<void>> PortForwards::open(kubectl::ForwardTarget target) {
     co_return bad_request("failed to forward the port: " + std::to_string(kMaxForwards) +
                           " forwards are open; stop one of them");
   }
-  constexpr std::uint32_t kFirst = 0x7f01'0000;  // 127.1.0.0
-  constexpr std::uint32_t kCount = 0x00fe'0000;
-  const asio::ip::address_v4 address(kFirst +
-                                     static_cast<std::uint32_t>(env_.random->below(kCount)));
+  constexpr std::uint32_t kFirstAddress = 0x7f01'0000;  // 127.1.0.0
+  constexpr std::uint32_t kAddressCount = 0x00fe'0000;
+  const asio::ip::address_v4 address(kFirstAddress +
+                                     static_cast<std::uint32_t>(env_.random->below(kAddressCount)));
   auto forward = std::make_unique<Forward>(env_.executor);
   asio::ip::tcp::acceptor& acceptor = forward->acceptor;
   boost::system::error_code ec;
@@ -98,10 +98,10 @@ Task<void> PortForwards::serve(asio::ip::tcp::socket socket, kubectl::ForwardTar
   const auto invoker = cli::sudo_user();
   if (!uid || (*uid != 0 && *uid != ::geteuid() && !(invoker && *uid == invoker->uid))) co_return;
   auto forwarding = kubectl::forward_connection(env_, client_->access(), target, std::move(socket));
-  const Result<void> done = co_await std::move(forwarding);
-  if (done) co_return;
+  const Result<void> result = co_await std::move(forwarding);
+  if (result) co_return;
   std::fprintf(stderr, "skiff open: failed to forward to %s/%s: %s\n", target.ns.c_str(),
-               target.name.c_str(), done.error().message.c_str());
+               target.name.c_str(), result.error().message.c_str());
 }
 
 }  // namespace skiff::dashboard

@@ -32,8 +32,8 @@ Result<void> check_origin(const http::Request& request) {
     return Error{Code::forbidden, "cross-origin requests (" + *origin + ") are refused"};
   }
   const std::string_view site = request.headers.get("Sec-Fetch-Site");
-  const bool visit = request.headers.get("Sec-Fetch-Mode") == "navigate";
-  if (!visit && (site == "cross-site" || site == "same-site")) {
+  const bool navigation = request.headers.get("Sec-Fetch-Mode") == "navigate";
+  if (!navigation && (site == "cross-site" || site == "same-site")) {
     return Error{Code::forbidden, "cross-origin requests are refused"};
   }
   return {};
@@ -46,7 +46,7 @@ Result<void> check_api_path(std::string_view path) {
     return path == root || (path.starts_with(root) && path[root.size()] == '/');
   });
   if (!known) return Error{Code::not_found, "dashboard path not found"};
-  // Names of objects may be "proxy" too; the page can do without these few.
+  // Names of objects may be "proxy" too; the dashboard cannot show those.
   for (std::size_t at = 0; at < path.size();) {
     const std::size_t end = std::min(path.find('/', at), path.size());
     const std::string_view segment = path.substr(at, end - at);

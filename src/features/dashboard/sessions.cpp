@@ -4,7 +4,7 @@
 
 namespace skiff::dashboard {
 
-std::string Sessions::secret() {
+std::string Sessions::random_secret() {
   constexpr std::size_t kBytes = 32;
   constexpr std::string_view kDigits = "0123456789abcdef";
   std::array<std::uint8_t, kBytes> bytes{};
@@ -19,28 +19,28 @@ std::string Sessions::secret() {
 
 std::string Sessions::new_key() {
   const TimePoint now = env_.clock->now();
-  std::erase_if(keys_, [&](const Key& key) { return key.end <= now; });
-  keys_.push_back({secret(), now + link_ttl_});
+  std::erase_if(keys_, [&](const Key& key) { return key.expiry <= now; });
+  keys_.push_back({random_secret(), now + link_ttl_});
   return keys_.back().text;
 }
 
 Result<std::string> Sessions::begin(std::string_view key) {
   const TimePoint now = env_.clock->now();
   const auto found = std::find_if(keys_.begin(), keys_.end(), [&](const Key& known) {
-    return known.end > now && secrets_equal(known.text, key);
+    return known.expiry > now && secrets_equal(known.text, key);
   });
   if (found == keys_.end()) {
     return Error{Code::unauthorized,
                  "this link was already used or has expired; run skiff open for a new one"};
   }
   keys_.erase(found);
-  tokens_.push_back(secret());
+  tokens_.push_back(random_secret());
   return tokens_.back();
 }
 
 bool Sessions::is_valid(std::string_view token) const noexcept {
   bool known = false;
-  for (const std::string& one : tokens_) known |= secrets_equal(one, token);
+  for (const std::string& issued : tokens_) known |= secrets_equal(issued, token);
   return known;
 }
 

@@ -22,9 +22,9 @@ class Sessions {
  private:
   struct Key {
     std::string text;
-    TimePoint end;
+    TimePoint expiry;
   };
-  std::string secret();
+  std::string random_secret();
 
   Env env_;
   Duration link_ttl_;

@@ -108,7 +108,7 @@ Task<Finding> read_only_port(const Probe* p) {
 }
 
 Task<Finding> profiling(const Probe* p) {
-  const auto response = co_await cli::call_remote(p->client, "/debug/pprof/");
+  const auto response = co_await cli::get_json(p->client, "/debug/pprof/");
   co_return evaluate(!response, response ? "profiling is enabled" : "profiling is disabled");
 }
 
@@ -219,14 +219,14 @@ Task<Finding> run_check(const Row* row, const Probe* probe) {
 }
 
 Task<Result<void>> check_rows(Env env, std::string data_dir, bool json) {
-  SKIFF_CO_TRY(const auto client, co_await cli::connect_server(env, data_dir));
+  SKIFF_CO_TRY(const auto client, co_await cli::make_admin_client(env, data_dir));
   Probe probe{env, data_dir, client.get(), "", Value()};
   http::ClientRequest request;
   request.url = "/metrics";
   const auto metrics = co_await client->request(std::move(request));
   if (!metrics) co_return metrics.error();
   probe.metrics = metrics->body;
-  const auto encryption = co_await cli::call_remote(client.get(), "/skiff/v1/encryption");
+  const auto encryption = co_await cli::get_json(client.get(), "/skiff/v1/encryption");
   if (encryption) probe.encryption = *encryption;
   std::size_t failed = 0;
   Value checks = Value::array();

@@ -54,7 +54,7 @@ void print_table(const api::Value& status) {
   print_line("datastore {}, revision {}, history from {}; reported by {} (*)",
              status["datastore"].as_string(), status["revision"].as_int(),
              status["compacted"].as_int(), status["servedBy"].as_string());
-  if (cli::over_etcd(status) && !status["quorum"].as_bool()) {
+  if (cli::uses_etcd(status) && !status["quorum"].as_bool()) {
     std::printf("NO ETCD: writes and consistent reads fail.\n");
   } else if (!status["quorum"].as_bool()) {
     std::printf(
@@ -141,7 +141,7 @@ api::Value describe_health(const Result<Health>& health) {
 
 // An agent's credentials give access only to its own Node.
 Task<Result<void>> show_agent_status(Env env, StatusArguments requested, std::string name) {
-  SKIFF_CO_TRY(const auto client, co_await cli::connect_member(env, requested.cluster));
+  SKIFF_CO_TRY(const auto client, co_await cli::make_member_client(env, requested.cluster));
   const client::Ref ref = client::resources::kNodes.at("", name);
   const auto node = co_await client->get(ref);
   if (!node && node.error().code == Code::not_found) {
@@ -160,12 +160,12 @@ Task<Result<void>> show_agent_status(Env env, StatusArguments requested, std::st
 }
 
 Task<Result<void>> show_cluster_status(Env env, StatusArguments requested) {
-  SKIFF_CO_TRY(const auto client, co_await cli::connect_member(env, requested.cluster));
+  SKIFF_CO_TRY(const auto client, co_await cli::make_member_client(env, requested.cluster));
   SKIFF_CO_TRY(api::Value status,
                co_await cli::send_request(client.get(), http::Method::get, "/skiff/v1/status"));
   // The address that a local cluster's server reports exists only inside the cluster.
   if (const auto target = requested.cluster.select();
-      target && (target->local || target->of_root)) {
+      target && (target->local || target->root_cluster)) {
     for (api::Value& s : status.member("servers").mutable_items()) {
       s.set("address", client->access().server);
     }

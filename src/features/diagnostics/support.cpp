@@ -125,14 +125,14 @@ Task<Result<void>> collect(Env env, SupportArguments requested) {
   bundle.add("machine.txt", machine());
   bundle.add("journal.txt", journal());
   // The bundle is most useful when the server is down, so continue without it.
-  const auto client = co_await cli::connect_remote(env, requested.cluster);
+  const auto client = co_await cli::make_client(env, requested.cluster);
   if (client) {
     for (const char* path : kTexts) {
       const std::string text = co_await text_at(client->get(), path);
       bundle.add(name_of(path) + ".txt", text);
     }
     for (const char* path : kDocuments) {
-      auto document = co_await cli::call_remote(client->get(), path);
+      auto document = co_await cli::get_json(client->get(), path);
       if (document) redact(*document);
       bundle.add(name_of(path) + ".json", document ? api::to_json(*document, 1)
                                                    : "unavailable: " + document.error().message);

@@ -142,7 +142,7 @@ Task<bool> wait_ready(Env env, const ServiceManager* service, process::ServerOpt
     co_await env.clock->sleep_for(options.agent ? 2s : 100ms);
     if (!service->active() || (joined && Upgrade(options.data_dir).pending())) continue;
     if (options.agent) co_return true;
-    const auto client = co_await cli::connect_server(env, options.data_dir);
+    const auto client = co_await cli::make_admin_client(env, options.data_dir);
     if (!client) continue;
     http::ClientRequest request;
     request.url = "/readyz";

@@ -11,7 +11,7 @@ namespace skiff::kubectl {
 namespace {
 
 int run_with_local_clusters(EntryPoint main, std::vector<std::string> args) {
-  if (cli::variable("HOME").empty()) ::setenv("HOME", cli::user_home().c_str(), 1);
+  if (cli::getenv_or_empty("HOME").empty()) ::setenv("HOME", cli::user_home().c_str(), 1);
   return main(std::move(args), cli::resolve_cluster);
 }
 

@@ -82,7 +82,7 @@ std::vector<std::string> known_type_names() {
 // Suggests a similar name for an unknown resource type.
 Error with_suggestion(Error error) {
   if (error.reason != kUnknownResourceType) return error;
-  const std::string suggestion = cli::nearest(error.details->kind, known_type_names());
+  const std::string suggestion = cli::closest_match(error.details->kind, known_type_names());
   if (!suggestion.empty()) error.message += "\n\nDid you mean this?\n\t" + suggestion;
   return error;
 }

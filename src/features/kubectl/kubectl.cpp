@@ -42,7 +42,7 @@ int unknown_verb(const std::string& verb) {
   }
   std::vector<std::string> known;
   for (const VerbEntry& e : verbs()) known.emplace_back(e.name);
-  const std::string suggestion = cli::nearest(verb, known);
+  const std::string suggestion = cli::closest_match(verb, known);
   std::fprintf(stderr, "error: unknown command \"%s\" for \"kubectl\"\n", verb.c_str());
   if (!suggestion.empty()) {
     std::fprintf(stderr, "\nDid you mean this?\n\t%s\n", suggestion.c_str());

@@ -297,7 +297,7 @@ class Supervisor {
 
 Result<int> run_supervisor(const cli::LocalCluster& cluster, const std::string& executable,
                            const PortChoice& choice) {
-  SKIFF_CHECK(cluster.hold());
+  SKIFF_CHECK(cluster.acquire_lock());
   SKIFF_TRY(const std::string program, install_program(cluster, executable));
   SKIFF_TRY(const cli::LocalClusterSettings settings, cluster.settings());
   SKIFF_TRY(const auto groups, open_cgroups(cluster));

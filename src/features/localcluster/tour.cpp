@@ -146,9 +146,8 @@ class Tour {
     api::Value list;
     const std::string directory = cluster_.file("node-1");
     const auto find = [&](Env env) -> Task<Result<void>> {
-      SKIFF_CO_TRY(const auto client, co_await cli::connect_server(env, directory));
-      SKIFF_CO_TRY(list,
-                   co_await cli::call_remote(client.get(), "/api/v1/namespaces/default/pods"));
+      SKIFF_CO_TRY(const auto client, co_await cli::make_admin_client(env, directory));
+      SKIFF_CO_TRY(list, co_await cli::get_json(client.get(), "/api/v1/namespaces/default/pods"));
       co_return Result<void>();
     };
     failed_ = failed_ || cli::run_command("tour", find) != 0;

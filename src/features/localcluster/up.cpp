@@ -114,7 +114,7 @@ Task<Result<AdminClient>> wait_until_ready(Env env, cli::LocalCluster cluster, s
   for (; env.clock->now() < end; co_await env.clock->sleep_for(kPause)) {
     if (cluster.supervisor() == 0) co_return Error{Code::unavailable, last_fatal_log(cluster)};
     if (next == 1) {  // the server may not have written its current port yet
-      auto connected = co_await cli::connect_server(env, data_dir);
+      auto connected = co_await cli::make_admin_client(env, data_dir);
       if (!connected) continue;
       client = std::move(*connected);
     }
@@ -304,7 +304,7 @@ std::string unavailable_features() {
 }
 
 bool has_kubectl() {
-  std::istringstream directories(cli::variable("PATH"));
+  std::istringstream directories(cli::getenv_or_empty("PATH"));
   for (std::string directory; std::getline(directories, directory, ':');) {
     if (::access((directory + "/kubectl").c_str(), X_OK) == 0) return true;
   }
@@ -327,7 +327,7 @@ void print_next_steps(const cli::LocalCluster& cluster, const cli::LocalClusterS
   std::printf("Registry: localhost:%lld\n", static_cast<long long>(settings.registry_port));
   // The command must mean this cluster in any shell, and sudo drops the environment.
   std::string prefix = cli::sudo_user() ? "sudo " : "";
-  if (!cli::variable("SKIFF_CLUSTERS").empty()) {
+  if (!cli::getenv_or_empty("SKIFF_CLUSTERS").empty()) {
     prefix += "SKIFF_CLUSTERS=" + cli::shell_word(cli::clusters_directory()) + " ";
   }
   const char* name = cluster.name().c_str();
@@ -339,7 +339,7 @@ Result<cli::LocalCluster> find_or_name(const std::string& name) {
   SKIFF_TRY(const cli::LocalCluster cluster, cli::LocalCluster::named(name));
   SKIFF_CHECK(cluster.exists() ? cluster.become_owner() : Result<void>());
   const auto existing = cli::ClusterSelector{name, "", "", ""}.select();
-  if (existing && existing->of_root) return existing->of_root->needs_sudo();
+  if (existing && existing->root_cluster) return existing->root_cluster->needs_sudo();
   return cluster;
 }
 
