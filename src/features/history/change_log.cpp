@@ -146,12 +146,12 @@ Task<Result<ChangeLog>> read_change_log(registry::Registry* registry, Target tar
   if (out.changes.empty() && !target.name.empty()) {
     const auto item = store->get(key_range(target).begin);
     if (item) {
-      StoredChange unchanged;
-      unchanged.verb = StoredChange::Verb::unchanged;
-      unchanged.revision = (*item)->modified;
-      unchanged.resource = target.resource;
-      unchanged.item = *item;
-      out.changes.push_back(std::move(unchanged));
+      StoredChange kept;
+      kept.verb = StoredChange::Verb::kept;
+      kept.revision = (*item)->modified;
+      kept.resource = target.resource;
+      kept.item = *item;
+      out.changes.push_back(std::move(kept));
     }
   }
   YieldCounter bytes{kBytesPerYield};

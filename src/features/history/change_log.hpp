@@ -14,7 +14,7 @@ struct StoredChange {
     created,
     modified,
     deleted,
-    unchanged,  // unchanged since before the retained history begins
+    kept,  // unchanged since before the retained history begins
   };
   Verb verb = Verb::modified;
   Revision revision = 0;

@@ -40,7 +40,7 @@ std::string_view verb_name(StoredChange::Verb verb) {
       return "modified";
     case StoredChange::Verb::deleted:
       return "deleted";
-    case StoredChange::Verb::unchanged:
+    case StoredChange::Verb::kept:
       return "kept";
   }
   return {};

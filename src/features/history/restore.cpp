@@ -72,23 +72,23 @@ std::optional<T> if_set(T field) {
   return field;
 }
 
-// Replaces the controller-managed annotations of `doc` with those of `now`.
-void copy_controller_annotations(Value& doc, const Value& now) {
+// Replaces the controller-managed annotations of `doc` with those of `live`.
+void copy_controller_annotations(Value& doc, const Value& live) {
   Value merged;
   for (const auto [key, value] : ObjectView(doc).annotations()) {
     if (!is_controller_annotation(key)) merged.set(key, value);
   }
-  for (const auto [key, value] : ObjectView(now).annotations()) {
+  for (const auto [key, value] : ObjectView(live).annotations()) {
     if (is_controller_annotation(key)) merged.set(key, value);
   }
   edit_metadata(doc).set_annotations(if_set(api::MapView<std::string>(merged)));
 }
 
-// Replaces the metadata that identifies one lifetime of an object with that of `now`, which may be
+// Replaces the metadata that identifies one lifetime of an object with that of `live`, which may be
 // null. With the UID of a deleted owner, the object would be garbage collected
 // (restore_owners.hpp).
-void copy_identity(Value& doc, const Value& now) {
-  const auto current = api::object_meta(now);
+void copy_identity(Value& doc, const Value& live) {
+  const auto current = api::object_meta(live);
   const auto metadata = edit_metadata(doc);
   metadata.clear_deletion_timestamp();
   metadata.clear_deletion_grace_period_seconds();
@@ -99,19 +99,19 @@ void copy_identity(Value& doc, const Value& now) {
 }
 
 // The same for the node of a pod and the volume of a claim.
-void copy_binding(const Resource& r, Value& doc, const Value& now) {
+void copy_binding(const Resource& r, Value& doc, const Value& live) {
   if (is_resource(r, "", "pods")) {
     api::edit<corev1::Pod>(doc).spec().set_node_name(
-        omit_empty(corev1::Pod(now).spec().node_name()));
+        omit_empty(corev1::Pod(live).spec().node_name()));
   } else if (is_resource(r, "", "persistentvolumeclaims")) {
     using Claim = corev1::PersistentVolumeClaim;
-    api::edit<Claim>(doc).spec().set_volume_name(omit_empty(Claim(now).spec().volume_name()));
+    api::edit<Claim>(doc).spec().set_volume_name(omit_empty(Claim(live).spec().volume_name()));
   }
 }
 
 // The same for the fields of a Service that the server allocates.
-void copy_cluster_ips(Value& doc, const Value& now) {
-  const auto current = corev1::Service(now).spec();
+void copy_cluster_ips(Value& doc, const Value& live) {
+  const auto current = corev1::Service(live).spec();
   api::edit<corev1::Service>(doc)
       .spec()
       .set_cluster_ip(omit_empty(current.cluster_ip()))
@@ -121,11 +121,11 @@ void copy_cluster_ips(Value& doc, const Value& now) {
 }
 
 // The same for the token in the data of a Secret. A Secret without data gets no token.
-void copy_token(Value& doc, const Value& now) {
+void copy_token(Value& doc, const Value& live) {
   constexpr const char* kToken = "token";
   Value& data = doc.member("data");
   if (!data.is_object()) return;
-  if (const auto current = corev1::Secret(now).data(); current.contains(kToken)) {
+  if (const auto current = corev1::Secret(live).data(); current.contains(kToken)) {
     data.set(kToken, current[kToken]);
   } else {
     data.erase(kToken);
@@ -139,14 +139,14 @@ bool is_token_secret(const Resource& r, const Value& doc) {
          api::corev1::Secret(doc).type() == "kubernetes.io/service-account-token";
 }
 
-// The status is not restored, so it keeps the managers of `now`.
-void restore_managers(Value& doc, const Value& was, const Value& now) {
+// The status is not restored, so it keeps the managers of `live`.
+void restore_managers(Value& doc, const Value& earlier, const Value& live) {
   const auto entries = edit_metadata(doc).managed_fields();
   entries.reset();
-  for (const auto entry : api::object_meta(was).managed_fields()) {
+  for (const auto entry : api::object_meta(earlier).managed_fields()) {
     if (entry.subresource() != "status") entries.add(entry);
   }
-  for (const auto entry : api::object_meta(now).managed_fields()) {
+  for (const auto entry : api::object_meta(live).managed_fields()) {
     if (entry.subresource() == "status") entries.add(entry);
   }
   if (entries.view().empty()) entries.add();  // one empty entry means that there are no managers
@@ -186,26 +186,26 @@ RestoreStep step_for(RestoreStep::Type type, const ResourceObject& d) {
 
 }  // namespace
 
-Value document_for_update(const Resource& r, const Value& was, const Value& now) {
-  Value doc = without_status_and_versions(was);
-  copy_identity(doc, now);
-  copy_controller_annotations(doc, now);
-  if (is_resource(r, "", "services") && has_cluster_ip(was) && has_cluster_ip(now))
-    copy_cluster_ips(doc, now);
-  copy_binding(r, doc, now);
-  if (is_token_secret(r, was)) copy_token(doc, now);
-  restore_managers(doc, was, now);
-  if (const Value* status = now.find("status")) doc.set("status", *status);
+Value document_for_update(const Resource& r, const Value& earlier, const Value& live) {
+  Value doc = without_status_and_versions(earlier);
+  copy_identity(doc, live);
+  copy_controller_annotations(doc, live);
+  if (is_resource(r, "", "services") && has_cluster_ip(earlier) && has_cluster_ip(live))
+    copy_cluster_ips(doc, live);
+  copy_binding(r, doc, live);
+  if (is_token_secret(r, earlier)) copy_token(doc, live);
+  restore_managers(doc, earlier, live);
+  if (const Value* status = live.find("status")) doc.set("status", *status);
   return doc;
 }
 
-Value document_for_create(const Resource& r, const Value& was) {
+Value document_for_create(const Resource& r, const Value& earlier) {
   const Value none;
-  Value doc = without_status_and_versions(was);
+  Value doc = without_status_and_versions(earlier);
   copy_identity(doc, none);
   copy_controller_annotations(doc, none);
-  restore_managers(doc, was, none);
-  if (is_token_secret(r, was)) copy_token(doc, none);
+  restore_managers(doc, earlier, none);
+  if (is_token_secret(r, earlier)) copy_token(doc, none);
   copy_binding(r, doc, none);
   if (is_resource(r, "batch", "jobs") && !api::batchv1::Job(doc).spec().manual_selector()) {
     // The server generates these from the new UID.
@@ -218,8 +218,8 @@ Value document_for_create(const Resource& r, const Value& was) {
   return doc;
 }
 
-bool equal_in_restorable_fields(const Resource& r, const Value& was, const Value& now) {
-  return comparable(r, was) == comparable(r, now);
+bool equal_in_restorable_fields(const Resource& r, const Value& earlier, const Value& live) {
+  return comparable(r, earlier) == comparable(r, live);
 }
 
 namespace {
@@ -274,41 +274,41 @@ class StatefulClaims {
 // Compares the objects of an earlier revision with the current ones.
 class Comparison {
  public:
-  Comparison(const std::vector<ResourceObject>& was, const std::vector<ResourceObject>& now) {
-    claims_.add(was);
-    claims_.add(now);
-    for (const ResourceObject& d : now) current_[key_of(d)] = &d;
+  Comparison(const std::vector<ResourceObject>& earlier, const std::vector<ResourceObject>& live) {
+    claims_.add(earlier);
+    claims_.add(live);
+    for (const ResourceObject& d : live) current_[key_of(d)] = &d;
   }
 
-  // The current object with the name of `was`, or null.
-  const ResourceObject* current(const ResourceObject& was) const {
-    const auto found = current_.find(key_of(was));
+  // The current object with the name of `earlier`, or null.
+  const ResourceObject* current(const ResourceObject& earlier) const {
+    const auto found = current_.find(key_of(earlier));
     return found == current_.end() ? nullptr : found->second;
   }
   bool is_managed(const ResourceObject& d) const {
     return has_controller(d) || is_derived(d) || claims_.contains(d);
   }
-  bool differs(const ResourceObject& was) const {
-    const ResourceObject* now = current(was);
-    return now == nullptr || (is_terminating(*now) && !is_terminating(was)) ||
-           !equal_in_restorable_fields(*was.resource, was.object, now->object);
+  bool differs(const ResourceObject& earlier) const {
+    const ResourceObject* live = current(earlier);
+    return live == nullptr || (is_terminating(*live) && !is_terminating(earlier)) ||
+           !equal_in_restorable_fields(*earlier.resource, earlier.object, live->object);
   }
   // Requires differs(was).
-  std::optional<Omission> omission(const ResourceObject& was) const {
-    if (is_derived(was)) return Omission::derived;
-    const ResourceObject* now = current(was);
-    if (now == nullptr) {
-      if (claims_.contains(was) && !is_bound_claim(was)) return Omission::derived;
-      if (is_finished_job(was)) return Omission::finished_job;
+  std::optional<Omission> omission(const ResourceObject& earlier) const {
+    if (is_derived(earlier)) return Omission::derived;
+    const ResourceObject* live = current(earlier);
+    if (live == nullptr) {
+      if (claims_.contains(earlier) && !is_bound_claim(earlier)) return Omission::derived;
+      if (is_finished_job(earlier)) return Omission::finished_job;
       return std::nullopt;
     }
-    if (is_terminating(*now)) return Omission::terminating;
+    if (is_terminating(*live)) return Omission::terminating;
     // A controller that replaced a deleted Secret or ConfigMap may have generated other data.
     const bool regenerated =
-        (is_resource(*was.resource, "", "secrets") ||
-         is_resource(*was.resource, "", "configmaps")) &&
-        api::object_meta(was.object).uid() != api::object_meta(now->object).uid();
-    if (is_managed(was) && !regenerated) return Omission::controlled;
+        (is_resource(*earlier.resource, "", "secrets") ||
+         is_resource(*earlier.resource, "", "configmaps")) &&
+        api::object_meta(earlier.object).uid() != api::object_meta(live->object).uid();
+    if (is_managed(earlier) && !regenerated) return Omission::controlled;
     return std::nullopt;
   }
 
@@ -374,16 +374,16 @@ std::vector<ResourceObject> dependents_of(const std::string& uid,
   return out;
 }
 
-Omissions find_omissions(const std::vector<ResourceObject>& was,
-                         const std::vector<ResourceObject>& now) {
-  const Comparison comparison(was, now);
+Omissions find_omissions(const std::vector<ResourceObject>& earlier,
+                         const std::vector<ResourceObject>& live) {
+  const Comparison comparison(earlier, live);
   Omissions out;
-  for (const ResourceObject& d : was) {
+  for (const ResourceObject& d : earlier) {
     const auto omission = comparison.differs(d) ? comparison.omission(d) : std::nullopt;
     if (omission) out.objects.emplace(&d, *omission);
-    const ResourceObject* live = comparison.current(d);
-    if (live == nullptr || !is_bound_claim(d)) continue;
-    const api::corev1::PersistentVolumeClaim claim(live->object);
+    const ResourceObject* counterpart = comparison.current(d);
+    if (counterpart == nullptr || !is_bound_claim(d)) continue;
+    const api::corev1::PersistentVolumeClaim claim(counterpart->object);
     const std::string& volume = api::corev1::PersistentVolumeClaim(d.object).spec().volume_name();
     if (claim.spec().volume_name() == volume) continue;
     if (claim.metadata().annotations()[wellknown::local_path::kRestoreFrom] == volume) continue;
@@ -392,30 +392,30 @@ Omissions find_omissions(const std::vector<ResourceObject>& was,
   return out;
 }
 
-std::vector<RestoreStep> plan_restore(const std::vector<ResourceObject>& was,
-                                      const std::vector<ResourceObject>& now) {
-  const Comparison comparison(was, now);
+std::vector<RestoreStep> plan_restore(const std::vector<ResourceObject>& earlier,
+                                      const std::vector<ResourceObject>& live) {
+  const Comparison comparison(earlier, live);
   std::set<const ResourceObject*> matched;
   std::vector<RestoreStep> creates;
   std::vector<RestoreStep> updates;
   std::vector<RestoreStep> removals;
-  for (const ResourceObject& d : was) {
-    const ResourceObject* live = comparison.current(d);
-    matched.insert(live);
+  for (const ResourceObject& d : earlier) {
+    const ResourceObject* counterpart = comparison.current(d);
+    matched.insert(counterpart);
     if (!comparison.differs(d) || comparison.omission(d)) continue;
-    if (live == nullptr) {
+    if (counterpart == nullptr) {
       RestoreStep s = step_for(RestoreStep::Type::create, d);
       s.document = document_for_create(*d.resource, d.object);
       s.before = d.object;
       creates.push_back(std::move(s));
     } else {
       RestoreStep s = step_for(RestoreStep::Type::update, d);
-      s.document = document_for_update(*d.resource, d.object, live->object);
-      s.before = live->object;
+      s.document = document_for_update(*d.resource, d.object, counterpart->object);
+      s.before = counterpart->object;
       updates.push_back(std::move(s));
     }
   }
-  for (const ResourceObject& d : now) {
+  for (const ResourceObject& d : live) {
     if (matched.contains(&d) || comparison.is_managed(d)) continue;
     RestoreStep s = step_for(RestoreStep::Type::remove, d);
     s.document = d.object;
@@ -426,7 +426,7 @@ std::vector<RestoreStep> plan_restore(const std::vector<ResourceObject>& was,
   const auto by_rank = [](const RestoreStep& a, const RestoreStep& b) {
     return creation_rank(*a.resource) < creation_rank(*b.resource);
   };
-  std::map<std::string, int> depths = owner_depths(was);
+  std::map<std::string, int> depths = owner_depths(earlier);
   std::ranges::stable_sort(creates, {}, [&](const RestoreStep& s) {
     return std::pair(creation_rank(*s.resource), -depths[api::object_meta(s.before).uid()]);
   });

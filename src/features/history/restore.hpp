@@ -26,17 +26,18 @@ struct RestoreStep {
   std::string resource_version;
 };
 
-// Returns `was` as an update of `now`. It keeps the current identity, status and immutable fields,
-// so that a concurrent write causes a conflict. The restored fields get their earlier managers.
-api::Value document_for_update(const api::Resource& resource, const api::Value& was,
-                               const api::Value& now);
+// Returns `earlier` as an update of `live`. It keeps the current identity, status and immutable
+// fields, so that a concurrent write causes a conflict. The restored fields get their earlier
+// managers.
+api::Value document_for_update(const api::Resource& resource, const api::Value& earlier,
+                               const api::Value& live);
 
-// Returns `was` for recreation, without identity, status, owners and server-assigned fields.
-api::Value document_for_create(const api::Resource& resource, const api::Value& was);
+// Returns `earlier` for recreation, without identity, status, owners and server-assigned fields.
+api::Value document_for_create(const api::Resource& resource, const api::Value& earlier);
 
-// Whether writing `was` over `now` would change a field that an undo restores.
-bool equal_in_restorable_fields(const api::Resource& resource, const api::Value& was,
-                                const api::Value& now);
+// Whether writing `earlier` over `live` would change a field that an undo restores.
+bool equal_in_restorable_fields(const api::Resource& resource, const api::Value& earlier,
+                                const api::Value& live);
 
 struct ResourceObject {
   const api::Resource* resource = nullptr;
@@ -51,10 +52,10 @@ bool is_derived(const ResourceObject& object);
 std::vector<ResourceObject> dependents_of(const std::string& uid,
                                           const std::vector<ResourceObject>& objects);
 
-// Plans the writes that turn `now` into `was`: creates in dependency order, dependents before their
-// owners, then updates, then deletes. Objects that have a controller are not deleted.
-std::vector<RestoreStep> plan_restore(const std::vector<ResourceObject>& was,
-                                      const std::vector<ResourceObject>& now);
+// Plans the writes that turn `live` into `earlier`: creates in dependency order, dependents before
+// their owners, then updates, then deletes. Objects that have a controller are not deleted.
+std::vector<RestoreStep> plan_restore(const std::vector<ResourceObject>& earlier,
+                                      const std::vector<ResourceObject>& live);
 
 // Why an object that is missing or has changed is not restored.
 enum class Omission : std::uint8_t {
@@ -63,13 +64,13 @@ enum class Omission : std::uint8_t {
   finished_job,  // it would run again
   terminating,   // it can be recreated only after its deletion has completed
 };
-// Everything in `was` that plan_restore() does not restore.
+// Everything in `earlier` that plan_restore() does not restore.
 struct Omissions {
-  std::map<const ResourceObject*, Omission> objects;  // points into `was`
+  std::map<const ResourceObject*, Omission> objects;  // points into `earlier`
   std::vector<std::string> replaced_claims;  // a PVC of that name exists, with another volume
 };
-Omissions find_omissions(const std::vector<ResourceObject>& was,
-                         const std::vector<ResourceObject>& now);
+Omissions find_omissions(const std::vector<ResourceObject>& earlier,
+                         const std::vector<ResourceObject>& live);
 
 // Quotas and LimitRanges never applied to what was there before them, and no dry run can include
 // them. So they are recreated as late as possible: just before the controllers of pods.

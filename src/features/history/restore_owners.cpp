@@ -28,17 +28,18 @@ void rename_managed_owner(api::Value& object, const std::string& from, const std
 
 // Adds the reference `earlier_reference` to `object`, with the UID that the owner has now. Returns
 // a line for the report, or "" if the reference is there.
-Task<Result<std::string>> add_owner(Session* s, const ResourceObject* was,
+Task<Result<std::string>> add_owner(Session* s, const ResourceObject* earlier,
                                     OwnerReference earlier_reference, api::Value* object) {
   const api::Resource* kind = kubectl::resource_of(earlier_reference.json());
   api::Value owner;
   if (kind != nullptr) {
     const NamedResource named{kind, earlier_reference.name(),
-                              api::object_meta(was->object).namespace_()};
+                              api::object_meta(earlier->object).namespace_()};
     std::string path = client::path_of(s->ref_of(named));
     SKIFF_CO_TRY(owner, co_await read_document(s, std::move(path)));
   }
-  const std::string name = display_name(*was->resource, api::object_meta(was->object).name());
+  const std::string name =
+      display_name(*earlier->resource, api::object_meta(earlier->object).name());
   const std::string owner_name = kind != nullptr
                                      ? display_name(*kind, earlier_reference.name())
                                      : earlier_reference.kind() + " " + earlier_reference.name();
@@ -67,53 +68,53 @@ Task<Result<std::string>> add_owner(Session* s, const ResourceObject* was,
 
 Task<Result<Dependents>> find_dependents(Session* s, std::string owner_uid, UndoScope scope,
                                          std::int64_t revision) {
-  SKIFF_CO_TRY(const ObjectSet was, co_await read_objects(s, scope, revision));
+  SKIFF_CO_TRY(const ObjectSet earlier, co_await read_objects(s, scope, revision));
   Dependents out;
-  out.warnings = was.warnings;
-  if (was.error) {
+  out.warnings = earlier.warnings;
+  if (earlier.error) {
     out.warnings += "warning: dependents are not restored if they are " +
-                    join(was.unreadable, ", ") + ": " + was.error->message + "\n";
+                    join(earlier.unreadable, ", ") + ": " + earlier.error->message + "\n";
   }
-  std::vector<ResourceObject> dependents = dependents_of(owner_uid, was.objects);
+  std::vector<ResourceObject> dependents = dependents_of(owner_uid, earlier.objects);
   for (ResourceObject& d : dependents) {
     const auto meta = api::object_meta(d.object);
     const NamedResource named{d.resource, meta.name(), meta.namespace_()};
     std::string path = client::path_of(s->ref_of(named));
-    SKIFF_CO_TRY(api::Value now, co_await read_document(s, std::move(path)));
-    if (api::ObjectView(now).deleting() && !is_derived(d)) {
+    SKIFF_CO_TRY(api::Value live, co_await read_document(s, std::move(path)));
+    if (api::ObjectView(live).deleting() && !is_derived(d)) {
       co_return bad_request("its dependent " + display_name(*d.resource, meta.name()) +
                             " is being deleted; retry once the deletion completes");
     }
-    if (api::object_meta(now).uid() == meta.uid()) {
+    if (api::object_meta(live).uid() == meta.uid()) {
       if (!is_derived(d)) out.surviving.push_back(std::move(d));
       continue;
     }
-    if (!now.is_null()) out.replacements.push_back({d.resource, std::move(now)});
+    if (!live.is_null()) out.replacements.push_back({d.resource, std::move(live)});
     out.deleted.push_back(std::move(d));
   }
   co_return out;
 }
 
-Task<Result<std::string>> restore_owners(Session* s, const ResourceObject* was) {
-  const auto meta = api::object_meta(was->object);
+Task<Result<std::string>> restore_owners(Session* s, const ResourceObject* earlier) {
+  const auto meta = api::object_meta(earlier->object);
   if (meta.owner_references().empty()) co_return std::string();
   SKIFF_CO_CHECK(co_await discover_kinds(s));
-  const NamedResource named{was->resource, meta.name(), meta.namespace_()};
+  const NamedResource named{earlier->resource, meta.name(), meta.namespace_()};
   const client::Ref ref = s->ref_of(named);
   const std::string path = client::path_of(ref);
   client::WriteOptions options;
   options.field_manager = kUndoManager;
   for (int attempt = 1;; ++attempt) {
     // Unlike the client's objects, the document has managedFields.
-    SKIFF_CO_TRY(const api::Value now, co_await read_document(s, path));
-    if (now.is_null()) co_return Error{Code::not_found, "it does not exist"};
-    api::Value next = now;
+    SKIFF_CO_TRY(const api::Value live, co_await read_document(s, path));
+    if (live.is_null()) co_return Error{Code::not_found, "it does not exist"};
+    api::Value next = live;
     std::string lines;
     for (const OwnerReference owner : meta.owner_references()) {
-      SKIFF_CO_TRY(const std::string line, co_await add_owner(s, was, owner, &next));
+      SKIFF_CO_TRY(const std::string line, co_await add_owner(s, earlier, owner, &next));
       lines += line;
     }
-    if (next == now) co_return lines;
+    if (next == live) co_return lines;
     const auto written = co_await s->client.update(ref, std::move(next), options);
     if (written) co_return lines;
     if (written.error().code != Code::conflict || attempt == kMaxUndoAttempts) {

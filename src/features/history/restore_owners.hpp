@@ -20,9 +20,9 @@ struct Dependents {
 Task<Result<Dependents>> find_dependents(Session* session, std::string owner_uid, UndoScope scope,
                                          std::int64_t revision);
 
-// Gives the current object with the name of `was` the owner references of `was`, each with the UID
-// that the object of that name has now. Returns whole lines that describe the result, "" if there
-// was nothing to do.
-Task<Result<std::string>> restore_owners(Session* session, const ResourceObject* was);
+// Gives the current object with the name of `earlier` the owner references of `earlier`, each with
+// the UID that the object of that name has now. Returns whole lines that describe the result, "" if
+// there was nothing to do.
+Task<Result<std::string>> restore_owners(Session* session, const ResourceObject* earlier);
 
 }  // namespace skiff::history

@@ -84,8 +84,8 @@ Task<Result<void>> rebind_volume(Session* s, const RestoreStep* step, bool dry_r
   if (!recreates_claim(*step) || name.empty()) co_return Result<void>();
   const client::Ref ref = client::resources::kPersistentVolumes.at("", name);
   SKIFF_CO_TRY(const client::ObjectPtr volume, co_await s->client.get(ref));
-  const auto claim = PersistentVolume(volume->root()).spec().claim_ref();
-  if (claim.namespace_() != step->ns || claim.name() != step->name) co_return Result<void>();
+  const auto bound_to = PersistentVolume(volume->root()).spec().claim_ref();
+  if (bound_to.namespace_() != step->ns || bound_to.name() != step->name) co_return Result<void>();
   // Without a UID, the reference reserves the volume for the next claim of that name.
   Value next = volume->root();
   const auto claim_ref = api::edit<PersistentVolume>(next).spec().claim_ref();

@@ -64,26 +64,26 @@ Task<Result<void>> update_or_delete(Session* s, const RestoreStep* step, client:
                                     client::WriteOptions options) {
   const bool removes = step->type == RestoreStep::Type::remove;
   const Value inspected = removes ? step->document : step->before;
-  Value now = inspected;
+  Value live = inspected;
   for (int attempt = 1;; ++attempt) {
     Result<client::ObjectPtr> result = Error{};
     if (removes) {
       client::DeleteOptions delete_options;
       delete_options.propagation_policy = "Background";
       delete_options.uid = step->uid;
-      delete_options.resource_version = api::ObjectView(now).resource_version();
+      delete_options.resource_version = api::ObjectView(live).resource_version();
       delete_options.dry_run = options.dry_run;
       result = co_await s->client.remove(ref, delete_options);
     } else {
-      Value document = document_for_update(*step->resource, step->document, now);
+      Value document = document_for_update(*step->resource, step->document, live);
       result = co_await s->client.update(ref, std::move(document), options);
     }
     if (result) co_return Result<void>();
     if (result.error().code != Code::conflict || attempt == kMaxUndoAttempts)
       co_return result.error();
-    SKIFF_CO_TRY(now, co_await read_document(s, client::path_of(ref)));
-    const bool same = api::ObjectView(now).uid() == api::ObjectView(inspected).uid() &&
-                      equal_in_restorable_fields(*step->resource, inspected, now);
+    SKIFF_CO_TRY(live, co_await read_document(s, client::path_of(ref)));
+    const bool same = api::ObjectView(live).uid() == api::ObjectView(inspected).uid() &&
+                      equal_in_restorable_fields(*step->resource, inspected, live);
     if (!same) co_return result.error();
   }
 }

@@ -103,28 +103,28 @@ Task<Result<void>> plan_volumes(Session* s, UndoOptions options, std::span<Resto
 Task<Result<ResourceObject>> deleted_namespace(Session* s, std::int64_t revision) {
   const api::Resource& r = *api::find_resource("", "v1", "namespaces");
   const std::string path = client::path_of(s->ref_of(r, s->ns));
-  SKIFF_CO_TRY(const Value now, co_await read_document(s, path));
-  if (ObjectView(now).deleting()) {
+  SKIFF_CO_TRY(const Value live, co_await read_document(s, path));
+  if (ObjectView(live).deleting()) {
     co_return bad_request("namespace " + s->ns +
                           " is being deleted; retry once the deletion completes");
   }
-  if (!now.is_null()) co_return ResourceObject();
-  const std::string earlier = path + exact_revision_query(revision);
-  SKIFF_CO_TRY(Value was, co_await read_document(s, earlier));
-  if (was.is_null()) {
+  if (!live.is_null()) co_return ResourceObject();
+  const std::string earlier_path = path + exact_revision_query(revision);
+  SKIFF_CO_TRY(Value earlier, co_await read_document(s, earlier_path));
+  if (earlier.is_null()) {
     co_return bad_request("namespace " + s->ns + " does not exist, nor did it at revision " +
                           std::to_string(revision));
   }
-  co_return ResourceObject{&r, std::move(was)};
+  co_return ResourceObject{&r, std::move(earlier)};
 }
 
-Task<Result<void>> recreate_namespace(Session* s, UndoOptions options, const ResourceObject* was,
-                                      UndoReport* report) {
+Task<Result<void>> recreate_namespace(Session* s, UndoOptions options,
+                                      const ResourceObject* earlier, UndoReport* report) {
   RestoreStep step;
   step.type = RestoreStep::Type::create;
-  step.resource = was->resource;
+  step.resource = earlier->resource;
   step.name = s->ns;
-  step.document = document_for_create(*was->resource, was->object);
+  step.document = document_for_create(*earlier->resource, earlier->object);
   SKIFF_CO_CHECK(co_await apply_step(s, &step, options.dry_run));
   append_to_report(step, options.dry_run, report);
   co_return Result<void>();
@@ -144,17 +144,17 @@ Task<Result<std::int64_t>> revision_before_deletion(Session* s) {
 // listed.
 Task<std::string> deleted_crd_warnings(Session* s, std::int64_t revision) {
   const std::string path = kCrdsPath;
-  const Result<Value> now = co_await read_document(s, path);
-  const std::string earlier = path + exact_revision_query(revision);
-  const Result<Value> was = co_await read_document(s, earlier);
+  const Result<Value> live = co_await read_document(s, path);
+  const std::string earlier_path = path + exact_revision_query(revision);
+  const Result<Value> earlier = co_await read_document(s, earlier_path);
   std::string out;
-  if (!was || !now) co_return out;  // read_objects() reports this
+  if (!earlier || !live) co_return out;  // read_objects() reports this
   using api::apiextensionsv1::CustomResourceDefinitionList;
-  for (const auto crd : CustomResourceDefinitionList(*was).items()) {
+  for (const auto crd : CustomResourceDefinitionList(*earlier).items()) {
     const std::string& name = crd.name();
     const auto same = [&](ObjectView other) { return other.name() == name; };
     if (crd.spec().scope() != api::apiextensionsv1::ResourceScope::kNamespaced) continue;
-    if (std::ranges::any_of(CustomResourceDefinitionList(*now).items(), same)) continue;
+    if (std::ranges::any_of(CustomResourceDefinitionList(*live).items(), same)) continue;
     out += name + " cannot be restored, if there were any: first run skiff undo crd " + name + "\n";
   }
   co_return out;
@@ -254,24 +254,25 @@ Task<std::size_t> apply_steps(Session* s, UndoOptions options, std::span<Restore
 }
 
 // Adds the outcome to the report. Does nothing in a dry run.
-Task<void> restore_owner_references(Session* s, UndoOptions options, const ResourceObject* was,
+Task<void> restore_owner_references(Session* s, UndoOptions options, const ResourceObject* earlier,
                                     UndoReport* report) {
   if (options.dry_run) co_return;  // the owners may not exist yet
-  const Result<std::string> lines = co_await restore_owners(s, was);
+  const Result<std::string> lines = co_await restore_owners(s, earlier);
   if (lines) {
     report->text += *lines;
   } else {
-    const std::string name = display_name(*was->resource, api::object_meta(was->object).name());
+    const std::string name =
+        display_name(*earlier->resource, api::object_meta(earlier->object).name());
     report->rejections.push_back("failed to restore the owners of " + name + ": " +
                                  lines.error().message);
   }
 }
 
-// The same for all objects of `was` that the plan has restored or found unchanged.
+// The same for all objects of `earlier` that the plan has restored or found unchanged.
 Task<void> restore_all_owner_references(Session* s, UndoOptions options,
-                                        const std::vector<ResourceObject>* was,
+                                        const std::vector<ResourceObject>* earlier,
                                         const Omissions* omitted, UndoReport* report) {
-  for (const ResourceObject& d : *was) {
+  for (const ResourceObject& d : *earlier) {
     if (!is_derived(d) && !omitted->objects.contains(&d))
       co_await restore_owner_references(s, options, &d, report);
   }
@@ -296,7 +297,7 @@ Error creation_error(const NamedResource& named, History h, std::int64_t revisio
 
 // The state that an object is to be restored to.
 struct EarlierState {
-  ResourceObject was;
+  ResourceObject earlier;
   std::int64_t revision = 0;
 };
 
@@ -329,25 +330,25 @@ Task<Result<EarlierState>> find_earlier_state(Session* s, NamedResource named,
                           std::to_string(h.compacted) + ", the oldest retained revision");
   }
   if (c->verb == "created") co_return creation_error(named, h, c->revision);
-  const Value& was = c->verb == "deleted" && c->previous.is_null() ? c->object : c->previous;
-  if (was.is_null()) co_return bad_request(compacted_error(c->revision - 1, h.compacted));
-  co_return EarlierState{{&r, was}, c->revision - 1};
+  const Value& earlier = c->verb == "deleted" && c->previous.is_null() ? c->object : c->previous;
+  if (earlier.is_null()) co_return bad_request(compacted_error(c->revision - 1, h.compacted));
+  co_return EarlierState{{&r, earlier}, c->revision - 1};
 }
 
 // Recreates a deleted object, and what the garbage collector deleted with it.
 Task<Result<void>> undo_deletion(Session* s, UndoOptions options, RestoreStep owner_step,
-                                 const EarlierState* earlier, UndoReport* report) {
+                                 const EarlierState* state, UndoReport* report) {
   const api::Resource& r = *owner_step.resource;
   const UndoScope scope = r.namespaced ? UndoScope::session_namespace : UndoScope::everything;
   auto finding =
-      find_dependents(s, api::object_meta(owner_step.before).uid(), scope, earlier->revision);
+      find_dependents(s, api::object_meta(owner_step.before).uid(), scope, state->revision);
   SKIFF_CO_TRY(const Dependents dependents, co_await std::move(finding));
   std::vector<RestoreStep> steps = plan_restore(dependents.deleted, dependents.replacements);
   steps.push_back(std::move(owner_step));
   const std::span<RestoreStep> all_steps(steps);
   const Omissions omitted = find_omissions(dependents.deleted, dependents.replacements);
   SKIFF_CO_CHECK(co_await plan_volumes(s, options, all_steps, &omitted, report));
-  report->text += dependents.warnings + omissions_text(omitted, earlier->revision);
+  report->text += dependents.warnings + omissions_text(omitted, state->revision);
   if (steps.size() > 1) {
     auto checking = check_plan(s, options, all_steps, 0, "", report);
     SKIFF_CO_CHECK(co_await std::move(checking));
@@ -357,14 +358,14 @@ Task<Result<void>> undo_deletion(Session* s, UndoOptions options, RestoreStep ow
     SKIFF_CO_CHECK(co_await apply_step(s, &steps.back(), options.dry_run));
     append_to_report(steps.back(), options.dry_run, report);
   }
-  co_await restore_owner_references(s, options, &earlier->was, report);
+  co_await restore_owner_references(s, options, &state->earlier, report);
   co_await restore_all_owner_references(s, options, &dependents.deleted, &omitted, report);
   co_await restore_all_owner_references(s, options, &dependents.surviving, &omitted, report);
   if (r.is("apiextensions.k8s.io", "customresourcedefinitions")) {
     report->text +=
         "its custom resources are not recreated; undo them or their namespaces with "
         "--to-revision " +
-        std::to_string(earlier->revision) + "\n";
+        std::to_string(state->revision) + "\n";
   }
   co_return Result<void>();
 }
@@ -374,27 +375,28 @@ Task<Result<void>> undo_object(Session* s, UndoOptions options, NamedResource na
   const api::Resource& r = *named.resource;
   const std::string name = display_name(r, named.name);
   const std::string path = client::path_of(s->ref_of(r, named.name));
-  SKIFF_CO_TRY(const Value now, co_await read_document(s, path));
-  SKIFF_CO_TRY(const EarlierState earlier,
-               co_await find_earlier_state(s, named, options.to_revision, !now.is_null()));
-  if (ObjectView(now).deleting()) {
+  SKIFF_CO_TRY(const Value live, co_await read_document(s, path));
+  SKIFF_CO_TRY(const EarlierState state,
+               co_await find_earlier_state(s, named, options.to_revision, !live.is_null()));
+  if (ObjectView(live).deleting()) {
     co_return bad_request(name + " is being deleted; retry once the deletion completes");
   }
-  const Value& was = earlier.was.object;
+  const Value& earlier = state.earlier.object;
   RestoreStep step;
-  step.type = now.is_null() ? RestoreStep::Type::create : RestoreStep::Type::update;
+  step.type = live.is_null() ? RestoreStep::Type::create : RestoreStep::Type::update;
   step.resource = &r;
   step.name = named.name;
   step.ns = s->ns;
-  step.document = now.is_null() ? document_for_create(r, was) : document_for_update(r, was, now);
-  step.before = now.is_null() ? was : now;
-  if (now.is_null()) {
-    auto undoing = undo_deletion(s, options, std::move(step), &earlier, report);
+  step.document =
+      live.is_null() ? document_for_create(r, earlier) : document_for_update(r, earlier, live);
+  step.before = live.is_null() ? earlier : live;
+  if (live.is_null()) {
+    auto undoing = undo_deletion(s, options, std::move(step), &state, report);
     co_return co_await std::move(undoing);
   }
-  const std::vector<ResourceObject> before(1, earlier.was);
-  const Omissions omitted = find_omissions(before, {{&r, now}});
-  if (omitted.replaced_claims.empty() && equal_in_restorable_fields(r, was, now)) {
+  const std::vector<ResourceObject> before(1, state.earlier);
+  const Omissions omitted = find_omissions(before, {{&r, live}});
+  if (omitted.replaced_claims.empty() && equal_in_restorable_fields(r, earlier, live)) {
     report->text += name + " unchanged\n";
     co_return Result<void>();
   }
@@ -415,37 +417,37 @@ Task<Result<void>> undo_namespace(Session* s, UndoOptions options, UndoReport* r
                     "undo of a namespace needs --to-revision N; skiff history -n " + s->ns +
                         " shows the revisions"};
   }
-  SKIFF_CO_TRY(ObjectSet was, co_await read_objects(s, UndoScope::session_namespace, revision));
-  if (was.error && was.error->code == Code::expired)
+  SKIFF_CO_TRY(ObjectSet earlier, co_await read_objects(s, UndoScope::session_namespace, revision));
+  if (earlier.error && earlier.error->code == Code::expired)
     co_return co_await unreadable_revision(s, revision);
-  if (was.error) co_return *was.error;
-  SKIFF_CO_TRY(ObjectSet now, co_await read_objects(s, UndoScope::session_namespace, 0));
-  if (now.error) co_return *now.error;
+  if (earlier.error) co_return *earlier.error;
+  SKIFF_CO_TRY(ObjectSet live, co_await read_objects(s, UndoScope::session_namespace, 0));
+  if (live.error) co_return *live.error;
   SKIFF_CO_TRY(const ResourceObject deleted, co_await deleted_namespace(s, revision));
   if (deleted.resource != nullptr) {
     auto finding = find_dependents(s, api::object_meta(deleted.object).uid(),
                                    UndoScope::cluster_scoped, revision);
     SKIFF_CO_TRY(Dependents cluster_scoped, co_await std::move(finding));
-    was.warnings += cluster_scoped.warnings;
-    std::ranges::move(cluster_scoped.deleted, std::back_inserter(was.objects));
-    std::ranges::move(cluster_scoped.replacements, std::back_inserter(now.objects));
+    earlier.warnings += cluster_scoped.warnings;
+    std::ranges::move(cluster_scoped.deleted, std::back_inserter(earlier.objects));
+    std::ranges::move(cluster_scoped.replacements, std::back_inserter(live.objects));
   }
-  std::vector<RestoreStep> steps = plan_restore(was.objects, now.objects);
+  std::vector<RestoreStep> steps = plan_restore(earlier.objects, live.objects);
   postpone_limits(steps);
   const std::span<RestoreStep> all_steps(steps);
-  const Omissions omitted = find_omissions(was.objects, now.objects);
+  const Omissions omitted = find_omissions(earlier.objects, live.objects);
   SKIFF_CO_CHECK(co_await plan_volumes(s, options, all_steps, &omitted, report));
   const std::string missing_crd_warnings = co_await deleted_crd_warnings(s, revision);
   SKIFF_CO_CHECK(
       co_await check_plan(s, options, all_steps, revision, missing_crd_warnings, report));
   SKIFF_CO_CHECK(confirm_removals(options, all_steps));
-  report->text += was.warnings + omissions_text(omitted, revision);
+  report->text += earlier.warnings + omissions_text(omitted, revision);
   if (deleted.resource != nullptr)
     SKIFF_CO_CHECK(co_await recreate_namespace(s, options, &deleted, report));
   const std::size_t report_size = report->text.size();
   const std::size_t failed = co_await apply_steps(s, options, all_steps, revision, report);
   if (deleted.resource != nullptr) co_await restore_owner_references(s, options, &deleted, report);
-  co_await restore_all_owner_references(s, options, &was.objects, &omitted, report);
+  co_await restore_all_owner_references(s, options, &earlier.objects, &omitted, report);
   if (deleted.resource == nullptr && report->text.size() == report_size &&
       report->rejections.empty()) {
     report->text += "namespace " + s->ns + " unchanged\n";

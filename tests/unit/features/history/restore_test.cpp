@@ -67,10 +67,10 @@ constexpr std::string_view kOld = R"({apiVersion: v1, kind: Service,
   status: {loadBalancer: {}}})";
 
 TEST_CASE("restoring an existing object keeps its identity") {
-  const Value now = parse(R"({metadata: {name: web, namespace: default, uid: new,
+  const Value live = parse(R"({metadata: {name: web, namespace: default, uid: new,
     resourceVersion: "9", creationTimestamp: "2026-02-01T00:00:00Z"},
     spec: {type: ClusterIP, clusterIP: 10.0.0.9, clusterIPs: [10.0.0.9], ports: [{port: 81}]}})");
-  const Value doc = document_for_update(kind("", "services"), parse(kOld), now);
+  const Value doc = document_for_update(kind("", "services"), parse(kOld), live);
   CHECK(doc["metadata"]["uid"].as_string() == "new");
   CHECK(doc["metadata"]["resourceVersion"].as_string() == "9");
   CHECK(doc["metadata"]["creationTimestamp"].as_string() == "2026-02-01T00:00:00Z");
@@ -111,22 +111,23 @@ ResourceObject make_object(std::string_view group, std::string_view plural, std:
 }
 
 TEST_CASE("a namespace is restored in dependency order") {
-  std::vector<ResourceObject> was;
-  was.push_back(make_object("apps", "deployments", "{metadata: {name: w}, spec: {replicas: 1}}"));
-  was.push_back(make_object("", "configmaps", "{metadata: {name: c}, data: {a: x}}"));
-  was.push_back(make_object("", "configmaps", "{metadata: {name: same}, data: {a: x}}"));
-  was.push_back(make_object("", "configmaps", "{metadata: {name: gone}}"));
-  was.push_back(
+  std::vector<ResourceObject> earlier;
+  earlier.push_back(
+      make_object("apps", "deployments", "{metadata: {name: w}, spec: {replicas: 1}}"));
+  earlier.push_back(make_object("", "configmaps", "{metadata: {name: c}, data: {a: x}}"));
+  earlier.push_back(make_object("", "configmaps", "{metadata: {name: same}, data: {a: x}}"));
+  earlier.push_back(make_object("", "configmaps", "{metadata: {name: gone}}"));
+  earlier.push_back(
       make_object("", "pods", "{metadata: {name: w-1, ownerReferences: [{controller: true}]}}"));
-  std::vector<ResourceObject> now;
-  now.push_back(make_object("", "configmaps", "{metadata: {name: c, uid: u}, data: {a: v}}"));
-  now.push_back(make_object("", "configmaps", "{metadata: {name: same, uid: v}, data: {a: x}}"));
-  now.push_back(
+  std::vector<ResourceObject> live;
+  live.push_back(make_object("", "configmaps", "{metadata: {name: c, uid: u}, data: {a: v}}"));
+  live.push_back(make_object("", "configmaps", "{metadata: {name: same, uid: v}, data: {a: x}}"));
+  live.push_back(
       make_object("", "configmaps", "{metadata: {name: extra, uid: e, resourceVersion: '7'}}"));
-  now.push_back(
+  live.push_back(
       make_object("", "pods", "{metadata: {name: w-2, ownerReferences: [{controller: true}]}}"));
   std::string text;
-  for (const RestoreStep& s : plan_restore(was, now)) {
+  for (const RestoreStep& s : plan_restore(earlier, live)) {
     text += s.type == RestoreStep::Type::create   ? "create "
             : s.type == RestoreStep::Type::update ? "update "
                                                   : "remove ";
@@ -138,18 +139,18 @@ TEST_CASE("a namespace is restored in dependency order") {
 TEST_CASE("an undo keeps StatefulSet PVCs and does not rerun finished Jobs") {
   const char* set =
       "{metadata: {name: my-db}, spec: {volumeClaimTemplates: [{metadata: {name: data}}]}}";
-  std::vector<ResourceObject> was;
-  was.push_back(
+  std::vector<ResourceObject> earlier;
+  earlier.push_back(
       make_object("batch", "jobs",
                   "{metadata: {name: done}, status: {conditions: [{type: Complete, status: "
                   "'True'}]}}"));
-  was.push_back(make_object("batch", "jobs", "{metadata: {name: cut-short}}"));
-  std::vector<ResourceObject> now;
-  now.push_back(make_object("apps", "statefulsets", set));
-  now.push_back(make_object("", "persistentvolumeclaims", "{metadata: {name: data-my-db-10}}"));
-  now.push_back(make_object("", "persistentvolumeclaims", "{metadata: {name: data-my-db-x1}}"));
+  earlier.push_back(make_object("batch", "jobs", "{metadata: {name: cut-short}}"));
+  std::vector<ResourceObject> live;
+  live.push_back(make_object("apps", "statefulsets", set));
+  live.push_back(make_object("", "persistentvolumeclaims", "{metadata: {name: data-my-db-10}}"));
+  live.push_back(make_object("", "persistentvolumeclaims", "{metadata: {name: data-my-db-x1}}"));
   std::string text;
-  for (const RestoreStep& s : plan_restore(was, now)) text += s.name + " ";
+  for (const RestoreStep& s : plan_restore(earlier, live)) text += s.name + " ";
   CHECK(text == "cut-short my-db data-my-db-x1 ");
 }
 
@@ -160,24 +161,24 @@ TEST_CASE("every missing object is either recreated or named, and dependents com
                        "{metadata: {name: " + name + ", uid: " + name +
                            ", ownerReferences: [{controller: true, uid: " + owner + "}]}}");
   };
-  std::vector<ResourceObject> was;
-  was.push_back(make_object("apps", "daemonsets", "{metadata: {name: top, uid: top}}"));
-  was.push_back(owned("apps", "deployments", "middle", "top"));
-  was.push_back(owned("apps", "replicasets", "set", "middle"));
-  was.push_back(owned("", "pods", "pod", "set"));
-  was.push_back(owned("", "secrets", "password", "middle"));
-  was.push_back(owned("", "configmaps", "cycle", "cycle"));
-  was.push_back(make_object("", "endpoints", "{metadata: {name: manual, uid: manual}}"));
+  std::vector<ResourceObject> earlier;
+  earlier.push_back(make_object("apps", "daemonsets", "{metadata: {name: top, uid: top}}"));
+  earlier.push_back(owned("apps", "deployments", "middle", "top"));
+  earlier.push_back(owned("apps", "replicasets", "set", "middle"));
+  earlier.push_back(owned("", "pods", "pod", "set"));
+  earlier.push_back(owned("", "secrets", "password", "middle"));
+  earlier.push_back(owned("", "configmaps", "cycle", "cycle"));
+  earlier.push_back(make_object("", "endpoints", "{metadata: {name: manual, uid: manual}}"));
   std::string text;
-  for (const RestoreStep& s : plan_restore(was, {})) text += s.name + " ";
+  for (const RestoreStep& s : plan_restore(earlier, {})) text += s.name + " ";
   CHECK(text == "password cycle middle top manual ");
   text.clear();
-  for (const auto& [d, omission] : find_omissions(was, {}).objects) {
+  for (const auto& [d, omission] : find_omissions(earlier, {}).objects) {
     text += d->object["metadata"]["name"].as_string() + " ";
   }
   CHECK(text == "set pod ");
-  CHECK(dependents_of("top", was).size() == 4);
-  CHECK(dependents_of("cycle", was).empty());
+  CHECK(dependents_of("top", earlier).size() == 4);
+  CHECK(dependents_of("cycle", earlier).empty());
 }
 
 }  // namespace
