@@ -7,6 +7,7 @@
 #include "assets.hpp"
 #include "request_checks.hpp"
 #include "sessions.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/http/websocket.hpp"
 
 namespace skiff::dashboard {
@@ -53,11 +54,10 @@ http::Response json_response(int status, const Value& document) {
 // Formats the error as a Status, so that the dashboard handles one error format.
 http::Response error_response(const Error& e) {
   const int status = status_of(e);
-  return json_response(status, Value::object({{"kind", "Status"},
-                                              {"apiVersion", "v1"},
-                                              {"status", "Failure"},
-                                              {"message", e.message},
-                                              {"code", std::int64_t{status}}}));
+  api::Document<api::metav1::Status> body;
+  body.edit().set_kind("Status").set_api_version("v1").set_status("Failure");
+  body.edit().set_message(e.message).set_code(status);
+  return json_response(status, body.json());
 }
 
 void add_security_headers(http::Response& response) {
