@@ -142,6 +142,7 @@ Task<Result<int>> set_schedulable(Session* s, bool schedulable) {
       std::printf("node/%s already %s\n", node.ref.name.c_str(), operation.c_str());
       continue;
     }
+    // A merge patch removes a field by setting it to null, which an editor cannot do.
     Value patch = Value::object();
     patch.member("spec").set("unschedulable", schedulable ? Value() : Value(true));
     SKIFF_CO_CHECK(
