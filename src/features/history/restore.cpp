@@ -7,13 +7,19 @@
 #include <set>
 
 #include "diff.hpp"
+#include "skiff/api/editors/batch.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/api/views/apps.hpp"
 #include "skiff/wellknown/local_path.hpp"
 
 namespace skiff::history {
 namespace {
 
+namespace corev1 = api::corev1;
+using api::ObjectView;
+using api::omit_empty;
 using api::Resource;
 using api::Value;
 
@@ -27,27 +33,24 @@ constexpr std::pair<std::string_view, std::string_view> kDerived[] = {
     {"discovery.k8s.io", "endpointslices"},
     {"resource.k8s.io", "resourceclaims"},
     {"storage.k8s.io", "csistoragecapacities"}};
-// Created before everything else, in this order: others need them to be there.
-constexpr std::array<std::string_view, 11> kFirst = {
+// Created before everything else, in this order, because other objects depend on them.
+constexpr std::array<std::string_view, 11> kCreationOrder = {
     "resourcequotas", "limitranges",     "serviceaccounts",     "secrets",
     "configmaps",     "roles",           "rolebindings",        "persistentvolumeclaims",
     "services",       "networkpolicies", "poddisruptionbudgets"};
-// Server-allocated Service fields. Differences in them are not user changes.
-constexpr std::array<std::string_view, 4> kServiceGiven = {"clusterIP", "clusterIPs", "ipFamilies",
-                                                           "ipFamilyPolicy"};
 
-bool is(const Resource& r, std::string_view group, std::string_view plural) {
+bool is_resource(const Resource& r, std::string_view group, std::string_view plural) {
   return r.group == group && r.plural == plural;
 }
 
-int rank(const Resource& r) {
-  if (api::find_resource(r.group, r.version, r.plural) == nullptr) return kFirst.size();
-  const auto at = std::find(kFirst.begin(), kFirst.end(), r.plural);
-  return static_cast<int>(at - kFirst.begin());
+int creation_rank(const Resource& r) {
+  if (api::find_resource(r.group, r.version, r.plural) == nullptr) return kCreationOrder.size();
+  const auto at = std::find(kCreationOrder.begin(), kCreationOrder.end(), r.plural);
+  return static_cast<int>(at - kCreationOrder.begin());
 }
 
-// Annotations and labels that controllers keep, not users.
-bool is_controllers(std::string_view annotation) {
+// Annotations that controllers maintain.
+bool is_controller_annotation(std::string_view annotation) {
   return annotation.starts_with("deployment.kubernetes.io/") ||
          annotation.starts_with("deprecated.daemonset.") ||
          annotation.starts_with("endpoints.kubernetes.io/") ||
@@ -58,184 +61,209 @@ bool is_controllers(std::string_view annotation) {
          annotation == wellknown::local_path::kRestoreFrom;
 }
 
-// Replaces the controller-managed annotations of `doc` with those of `now`.
-void keep_controllers_annotations(Value& doc, const Value& now) {
-  Value merged = Value::object();
-  for (const api::Member& m : doc["metadata"]["annotations"].members()) {
-    if (!is_controllers(m.name)) merged.set(m.name, m.value);
+api::Editor<api::metav1::ObjectMeta> edit_metadata(Value& object) {
+  return api::edit<api::metav1::PartialObjectMetadata>(object).metadata();
+}
+
+// For a setter: copies `field`, or clears the destination if `field` is absent.
+template <class T>
+std::optional<T> if_set(T field) {
+  if (!field.is_set()) return std::nullopt;
+  return field;
+}
+
+// Replaces the controller-managed annotations of `doc` with those of `live`.
+void copy_controller_annotations(Value& doc, const Value& live) {
+  Value merged;
+  for (const auto [key, value] : ObjectView(doc).annotations()) {
+    if (!is_controller_annotation(key)) merged.set(key, value);
   }
-  for (const api::Member& m : now["metadata"]["annotations"].members()) {
-    if (is_controllers(m.name)) merged.set(m.name, m.value);
+  for (const auto [key, value] : ObjectView(live).annotations()) {
+    if (is_controller_annotation(key)) merged.set(key, value);
   }
-  Value& metadata = doc.member("metadata");
-  if (merged.members().empty()) {
-    metadata.erase("annotations");
-  } else {
-    metadata.set("annotations", std::move(merged));
+  edit_metadata(doc).set_annotations(if_set(api::MapView<std::string>(merged)));
+}
+
+// Replaces the metadata that identifies one lifetime of an object with that of `live`, which may be
+// null. With the UID of a deleted owner, the object would be garbage collected
+// (restore_owners.hpp).
+void copy_identity(Value& doc, const Value& live) {
+  const auto current = api::object_meta(live);
+  const auto metadata = edit_metadata(doc);
+  metadata.clear_deletion_timestamp();
+  metadata.clear_deletion_grace_period_seconds();
+  metadata.set_uid(omit_empty(current.uid()))
+      .set_resource_version(omit_empty(current.resource_version()))
+      .set_creation_timestamp(omit_empty(current.creation_timestamp()))
+      .set_owner_references(if_set(current.owner_references()));
+}
+
+// The same for the node of a pod and the volume of a claim.
+void copy_binding(const Resource& r, Value& doc, const Value& live) {
+  if (is_resource(r, "", "pods")) {
+    api::edit<corev1::Pod>(doc).spec().set_node_name(
+        omit_empty(corev1::Pod(live).spec().node_name()));
+  } else if (is_resource(r, "", "persistentvolumeclaims")) {
+    using Claim = corev1::PersistentVolumeClaim;
+    api::edit<Claim>(doc).spec().set_volume_name(omit_empty(Claim(live).spec().volume_name()));
   }
 }
 
-void take_over(Value& doc, const Value& now, std::string_view section, std::string_view field) {
-  Value& part = doc.member(section);
-  if (!part.is_object()) return;
-  if (const Value* v = now[section].find(field)) {
-    part.set(field, *v);
+// The same for the fields of a Service that the server allocates.
+void copy_cluster_ips(Value& doc, const Value& live) {
+  const auto current = corev1::Service(live).spec();
+  api::edit<corev1::Service>(doc)
+      .spec()
+      .set_cluster_ip(omit_empty(current.cluster_ip()))
+      .set_cluster_ips(if_set(current.cluster_ips()))
+      .set_ip_families(if_set(current.ip_families()))
+      .set_ip_family_policy(if_set(current.ip_family_policy()));
+}
+
+// The same for the token in the data of a Secret. A Secret without data gets no token.
+void copy_token(Value& doc, const Value& live) {
+  constexpr const char* kToken = "token";
+  Value& data = doc.member("data");
+  if (!data.is_object()) return;
+  if (const auto current = corev1::Secret(live).data(); current.contains(kToken)) {
+    data.set(kToken, current[kToken]);
   } else {
-    part.erase(field);
+    data.erase(kToken);
   }
 }
 
 // The token is valid only with the UIDs of this Secret and its ServiceAccount. A controller fills
 // in a new one.
 bool is_token_secret(const Resource& r, const Value& doc) {
-  return is(r, "", "secrets") &&
+  return is_resource(r, "", "secrets") &&
          api::corev1::Secret(doc).type() == "kubernetes.io/service-account-token";
 }
 
-// The status is not restored, so it keeps the managers of `now`.
-void restore_managers(Value& doc, const Value& was, const Value& now) {
-  Value entries = Value::array();
-  for (const auto entry : api::object_meta(was).managed_fields()) {
-    if (entry.subresource() != "status") entries.push_back(entry.json());
+// The status is not restored, so it keeps the managers of `live`.
+void restore_managers(Value& doc, const Value& earlier, const Value& live) {
+  const auto entries = edit_metadata(doc).managed_fields();
+  entries.reset();
+  for (const auto entry : api::object_meta(earlier).managed_fields()) {
+    if (entry.subresource() != "status") entries.add(entry);
   }
-  for (const auto entry : api::object_meta(now).managed_fields()) {
-    if (entry.subresource() == "status") entries.push_back(entry.json());
+  for (const auto entry : api::object_meta(live).managed_fields()) {
+    if (entry.subresource() == "status") entries.add(entry);
   }
-  if (entries.empty()) entries.push_back(Value::object());  // the API's way to say "none"
-  doc.member("metadata").set("managedFields", std::move(entries));
+  if (entries.view().empty()) entries.add();  // one empty entry means that there are no managers
 }
 
-bool has_address(const Value& service) {
-  return service["spec"]["type"].as_string() != "ExternalName" &&
-         service["spec"]["clusterIP"].as_string() != "None";
+bool has_cluster_ip(const Value& service) {
+  const auto spec = corev1::Service(service).spec();
+  return spec.type() != corev1::ServiceType::kExternalName && spec.cluster_ip() != "None";
 }
 
-// Both documents as far as an undo cares.
+// `doc` without the fields that an undo does not restore.
 Value comparable(const Resource& r, const Value& doc) {
-  Value out = strip_volatile(doc);
-  keep_controllers_annotations(out, Value::object());
-  Value& metadata = out.member("metadata");
-  for (const std::string_view name : {"uid", "creationTimestamp", "deletionTimestamp",
-                                      "deletionGracePeriodSeconds", "ownerReferences"}) {
-    metadata.erase(name);
-  }
-  if (is(r, "", "services") && has_address(doc)) {
-    for (const std::string_view f : kServiceGiven) out.member("spec").erase(f);
-  }
-  if (is(r, "", "pods")) out.member("spec").erase("nodeName");
-  if (is(r, "", "persistentvolumeclaims")) out.member("spec").erase("volumeName");
-  if (is_token_secret(r, doc)) out.member("data").erase("token");
+  const Value none;
+  Value out = without_status_and_versions(doc);
+  copy_controller_annotations(out, none);
+  copy_identity(out, none);
+  if (is_resource(r, "", "services") && has_cluster_ip(doc)) copy_cluster_ips(out, none);
+  copy_binding(r, out, none);
+  if (is_token_secret(r, doc)) copy_token(out, none);
   return out;
 }
 
-std::string key_of(const Dated& d) {
+std::string key_of(const ResourceObject& d) {
   const auto meta = api::object_meta(d.object);
   return std::string(d.resource->group) + "/" + std::string(d.resource->plural) + "/" +
          meta.namespace_() + "/" + meta.name();
 }
 
-RestoreStep step_for(RestoreStep::Type type, const Dated& d) {
+RestoreStep step_for(RestoreStep::Type type, const ResourceObject& d) {
   RestoreStep s;
   s.type = type;
   s.resource = d.resource;
-  s.name = d.object["metadata"]["name"].as_string();
-  s.ns = d.object["metadata"]["namespace"].as_string();
+  s.name = ObjectView(d.object).name();
+  s.ns = ObjectView(d.object).ns();
   return s;
 }
 
 }  // namespace
 
-Value restored(const Resource& r, const Value& was, const Value& now) {
-  Value doc = strip_volatile(was);
-  Value& metadata = doc.member("metadata");
-  metadata.erase("deletionTimestamp");
-  metadata.erase("deletionGracePeriodSeconds");
-  take_over(doc, now, "metadata", "uid");
-  take_over(doc, now, "metadata", "resourceVersion");
-  take_over(doc, now, "metadata", "creationTimestamp");
-  take_over(doc, now, "metadata", "ownerReferences");
-  keep_controllers_annotations(doc, now);
-  if (is(r, "", "services") && has_address(was) && has_address(now)) {
-    for (const std::string_view f : kServiceGiven) take_over(doc, now, "spec", f);
-  }
-  if (is(r, "", "pods")) take_over(doc, now, "spec", "nodeName");
-  if (is(r, "", "persistentvolumeclaims")) take_over(doc, now, "spec", "volumeName");
-  if (is_token_secret(r, was)) take_over(doc, now, "data", "token");
-  restore_managers(doc, was, now);
-  if (const Value* status = now.find("status")) doc.set("status", *status);
+Value document_for_update(const Resource& r, const Value& earlier, const Value& live) {
+  Value doc = without_status_and_versions(earlier);
+  copy_identity(doc, live);
+  copy_controller_annotations(doc, live);
+  if (is_resource(r, "", "services") && has_cluster_ip(earlier) && has_cluster_ip(live))
+    copy_cluster_ips(doc, live);
+  copy_binding(r, doc, live);
+  if (is_token_secret(r, earlier)) copy_token(doc, live);
+  restore_managers(doc, earlier, live);
+  if (const Value* status = live.find("status")) doc.set("status", *status);
   return doc;
 }
 
-Value recreated(const Resource& r, const Value& was) {
-  Value doc = strip_volatile(was);
-  Value& metadata = doc.member("metadata");
-  for (const std::string_view name :
-       {"uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds",
-        // With the UID of a deleted owner, it would be garbage collected (restore_owners.hpp).
-        "ownerReferences"}) {
-    metadata.erase(name);
-  }
-  const Value none = Value::object();
-  keep_controllers_annotations(doc, none);
-  restore_managers(doc, was, none);
-  if (is_token_secret(r, was)) doc.member("data").erase("token");
-  if (is(r, "", "pods")) doc.member("spec").erase("nodeName");
-  if (is(r, "", "persistentvolumeclaims")) doc.member("spec").erase("volumeName");
-  if (is(r, "batch", "jobs") && !doc["spec"]["manualSelector"].as_bool()) {
+Value document_for_create(const Resource& r, const Value& earlier) {
+  const Value none;
+  Value doc = without_status_and_versions(earlier);
+  copy_identity(doc, none);
+  copy_controller_annotations(doc, none);
+  restore_managers(doc, earlier, none);
+  if (is_token_secret(r, earlier)) copy_token(doc, none);
+  copy_binding(r, doc, none);
+  if (is_resource(r, "batch", "jobs") && !api::batchv1::Job(doc).spec().manual_selector()) {
     // The server generates these from the new UID.
-    doc.member("spec").erase("selector");
-    Value& labels = doc.member("spec").member("template").member("metadata").member("labels");
-    for (const char* name : {"controller-uid", "batch.kubernetes.io/controller-uid"})
-      labels.erase(name);
+    const auto spec = api::edit<api::batchv1::Job>(doc).spec();
+    spec.clear_selector();
+    const auto labels = spec.template_().metadata().labels();
+    labels.erase("controller-uid");
+    labels.erase("batch.kubernetes.io/controller-uid");
   }
   return doc;
 }
 
-bool equal_ignoring_volatile(const Resource& r, const Value& was, const Value& now) {
-  return comparable(r, was) == comparable(r, now);
+bool equal_in_restorable_fields(const Resource& r, const Value& earlier, const Value& live) {
+  return comparable(r, earlier) == comparable(r, live);
 }
 
 namespace {
 
-bool has_controller(const Dated& d) {
+bool has_controller(const ResourceObject& d) {
   return std::ranges::any_of(api::object_meta(d.object).owner_references(),
                              [](auto owner) { return owner.controller(); });
 }
 
-bool is_ephemeral_claim(const Dated& d) {
-  return is(*d.resource, "", "persistentvolumeclaims") &&
+bool is_ephemeral_claim(const ResourceObject& d) {
+  return is_resource(*d.resource, "", "persistentvolumeclaims") &&
          std::ranges::any_of(api::object_meta(d.object).owner_references(),
                              [](auto owner) { return owner.kind() == "Pod"; });
 }
 
 // Recreating a finished Job would run it again.
-bool is_finished(const Dated& d) {
-  return is(*d.resource, "batch", "jobs") && (api::is_condition_true(d.object, "Complete") ||
-                                              api::is_condition_true(d.object, "Failed"));
+bool is_finished_job(const ResourceObject& d) {
+  return is_resource(*d.resource, "batch", "jobs") &&
+         (api::is_condition_true(d.object, "Complete") ||
+          api::is_condition_true(d.object, "Failed"));
 }
 
 // A controller would recreate its PVC, but with an empty volume.
-bool had_data(const Dated& d) {
-  return is(*d.resource, "", "persistentvolumeclaims") &&
-         !d.object["spec"]["volumeName"].as_string().empty() && !is_ephemeral_claim(d);
+bool is_bound_claim(const ResourceObject& d) {
+  return is_resource(*d.resource, "", "persistentvolumeclaims") &&
+         !corev1::PersistentVolumeClaim(d.object).spec().volume_name().empty() &&
+         !is_ephemeral_claim(d);
 }
 
 // StatefulSet PVCs (TEMPLATE-SET-ORDINAL) have no owner by default, so that data outlives the set.
 // Undoing its creation or scaling must not delete them.
 class StatefulClaims {
  public:
-  void add(const std::vector<Dated>& objects) {
-    for (const Dated& d : objects) {
-      if (!is(*d.resource, "apps", "statefulsets")) continue;
-      for (const Value& claim : d.object["spec"]["volumeClaimTemplates"].items()) {
-        prefixes_.insert(claim["metadata"]["name"].as_string() + "-" +
-                         d.object["metadata"]["name"].as_string() + "-");
+  void add(const std::vector<ResourceObject>& objects) {
+    for (const ResourceObject& d : objects) {
+      if (!is_resource(*d.resource, "apps", "statefulsets")) continue;
+      for (const auto claim : api::appsv1::StatefulSet(d.object).spec().volume_claim_templates()) {
+        prefixes_.insert(claim.name() + "-" + ObjectView(d.object).name() + "-");
       }
     }
   }
-  bool contains(const Dated& d) const {
-    if (!is(*d.resource, "", "persistentvolumeclaims")) return false;
-    const std::string& name = d.object["metadata"]["name"].as_string();
+  bool contains(const ResourceObject& d) const {
+    if (!is_resource(*d.resource, "", "persistentvolumeclaims")) return false;
+    const std::string& name = ObjectView(d.object).name();
     return prefixes_.contains(name.substr(0, name.find_last_not_of("0123456789") + 1));
   }
 
@@ -246,58 +274,57 @@ class StatefulClaims {
 // Compares the objects of an earlier revision with the current ones.
 class Comparison {
  public:
-  Comparison(const std::vector<Dated>& was, const std::vector<Dated>& now) {
-    claims_.add(was);
-    claims_.add(now);
-    for (const Dated& d : now) current_[key_of(d)] = &d;
+  Comparison(const std::vector<ResourceObject>& earlier, const std::vector<ResourceObject>& live) {
+    claims_.add(earlier);
+    claims_.add(live);
+    for (const ResourceObject& d : live) current_[key_of(d)] = &d;
   }
 
-  // The current object with the name of `was`, or null.
-  const Dated* current(const Dated& was) const {
-    const auto found = current_.find(key_of(was));
+  // The current object with the name of `earlier`, or null.
+  const ResourceObject* current(const ResourceObject& earlier) const {
+    const auto found = current_.find(key_of(earlier));
     return found == current_.end() ? nullptr : found->second;
   }
-  bool is_managed(const Dated& d) const {
+  bool is_managed(const ResourceObject& d) const {
     return has_controller(d) || is_derived(d) || claims_.contains(d);
   }
-  bool differs(const Dated& was) const {
-    const Dated* now = current(was);
-    return now == nullptr || (is_terminating(*now) && !is_terminating(was)) ||
-           !equal_ignoring_volatile(*was.resource, was.object, now->object);
+  bool differs(const ResourceObject& earlier) const {
+    const ResourceObject* live = current(earlier);
+    return live == nullptr || (is_terminating(*live) && !is_terminating(earlier)) ||
+           !equal_in_restorable_fields(*earlier.resource, earlier.object, live->object);
   }
   // Requires differs(was).
-  std::optional<Omission> omission(const Dated& was) const {
-    if (is_derived(was)) return Omission::derived;
-    const Dated* now = current(was);
-    if (now == nullptr) {
-      if (claims_.contains(was) && !had_data(was)) return Omission::derived;
-      if (is_finished(was)) return Omission::finished_job;
+  std::optional<Omission> omission(const ResourceObject& earlier) const {
+    if (is_derived(earlier)) return Omission::derived;
+    const ResourceObject* live = current(earlier);
+    if (live == nullptr) {
+      if (claims_.contains(earlier) && !is_bound_claim(earlier)) return Omission::derived;
+      if (is_finished_job(earlier)) return Omission::finished_job;
       return std::nullopt;
     }
-    if (is_terminating(*now)) return Omission::terminating;
+    if (is_terminating(*live)) return Omission::terminating;
     // A controller that replaced a deleted Secret or ConfigMap may have generated other data.
     const bool regenerated =
-        (is(*was.resource, "", "secrets") || is(*was.resource, "", "configmaps")) &&
-        api::object_meta(was.object).uid() != api::object_meta(now->object).uid();
-    if (is_managed(was) && !regenerated) return Omission::controlled;
+        (is_resource(*earlier.resource, "", "secrets") ||
+         is_resource(*earlier.resource, "", "configmaps")) &&
+        api::object_meta(earlier.object).uid() != api::object_meta(live->object).uid();
+    if (is_managed(earlier) && !regenerated) return Omission::controlled;
     return std::nullopt;
   }
 
  private:
-  static bool is_terminating(const Dated& d) {
-    return d.object["metadata"].has("deletionTimestamp");
-  }
+  static bool is_terminating(const ResourceObject& d) { return ObjectView(d.object).deleting(); }
 
   StatefulClaims claims_;
-  std::map<std::string, const Dated*> current_;
+  std::map<std::string, const ResourceObject*> current_;
 };
 
 // The length of the longest chain of owners above each UID. Chains may be cycles, so it is bounded.
-std::map<std::string, int> owner_depths(const std::vector<Dated>& objects) {
+std::map<std::string, int> owner_depths(const std::vector<ResourceObject>& objects) {
   constexpr int kMaxDepth = 16;
   std::map<std::string, int> depths;
   for (int round = 0; round < kMaxDepth; ++round) {
-    for (const Dated& d : objects) {
+    for (const ResourceObject& d : objects) {
       const auto meta = api::object_meta(d.object);
       for (const auto owner : meta.owner_references()) {
         int& depth = depths[meta.uid()];
@@ -310,27 +337,29 @@ std::map<std::string, int> owner_depths(const std::vector<Dated>& objects) {
 
 }  // namespace
 
-bool is_derived(const Dated& d) {
+bool is_derived(const ResourceObject& d) {
   if (is_ephemeral_claim(d)) return true;
   const auto meta = api::object_meta(d.object);
-  const bool endpoints = is(*d.resource, "", "endpoints");
+  const bool endpoints = is_resource(*d.resource, "", "endpoints");
   if (endpoints && meta.labels()["endpoints.kubernetes.io/managed-by"] == "endpoint-controller") {
     return true;
   }
   const bool of_api_server = meta.namespace_() == "default" && meta.name() == "kubernetes";
-  if (of_api_server && (endpoints || is(*d.resource, "discovery.k8s.io", "endpointslices")))
+  if (of_api_server &&
+      (endpoints || is_resource(*d.resource, "discovery.k8s.io", "endpointslices")))
     return true;
   return has_controller(d) &&
          std::ranges::count(kDerived, std::pair(d.resource->group, d.resource->plural)) > 0;
 }
 
-std::vector<Dated> dependents_of(const std::string& uid, const std::vector<Dated>& objects) {
-  std::multimap<std::string, const Dated*> by_owner;
-  for (const Dated& d : objects) {
+std::vector<ResourceObject> dependents_of(const std::string& uid,
+                                          const std::vector<ResourceObject>& objects) {
+  std::multimap<std::string, const ResourceObject*> by_owner;
+  for (const ResourceObject& d : objects) {
     for (const auto owner : api::object_meta(d.object).owner_references())
       by_owner.emplace(owner.uid(), &d);
   }
-  std::vector<Dated> out;
+  std::vector<ResourceObject> out;
   std::set<std::string> seen{uid};
   for (std::vector<std::string> owners{uid}; !owners.empty();) {
     const auto [begin, end] = by_owner.equal_range(owners.back());
@@ -345,15 +374,16 @@ std::vector<Dated> dependents_of(const std::string& uid, const std::vector<Dated
   return out;
 }
 
-Omissions find_omissions(const std::vector<Dated>& was, const std::vector<Dated>& now) {
-  const Comparison comparison(was, now);
+Omissions find_omissions(const std::vector<ResourceObject>& earlier,
+                         const std::vector<ResourceObject>& live) {
+  const Comparison comparison(earlier, live);
   Omissions out;
-  for (const Dated& d : was) {
+  for (const ResourceObject& d : earlier) {
     const auto omission = comparison.differs(d) ? comparison.omission(d) : std::nullopt;
     if (omission) out.objects.emplace(&d, *omission);
-    const Dated* there = comparison.current(d);
-    if (there == nullptr || !had_data(d)) continue;
-    const api::corev1::PersistentVolumeClaim claim(there->object);
+    const ResourceObject* counterpart = comparison.current(d);
+    if (counterpart == nullptr || !is_bound_claim(d)) continue;
+    const api::corev1::PersistentVolumeClaim claim(counterpart->object);
     const std::string& volume = api::corev1::PersistentVolumeClaim(d.object).spec().volume_name();
     if (claim.spec().volume_name() == volume) continue;
     if (claim.metadata().annotations()[wellknown::local_path::kRestoreFrom] == volume) continue;
@@ -362,47 +392,47 @@ Omissions find_omissions(const std::vector<Dated>& was, const std::vector<Dated>
   return out;
 }
 
-std::vector<RestoreStep> plan_restore(const std::vector<Dated>& was,
-                                      const std::vector<Dated>& now) {
-  const Comparison comparison(was, now);
-  std::set<const Dated*> matched;
+std::vector<RestoreStep> plan_restore(const std::vector<ResourceObject>& earlier,
+                                      const std::vector<ResourceObject>& live) {
+  const Comparison comparison(earlier, live);
+  std::set<const ResourceObject*> matched;
   std::vector<RestoreStep> creates;
   std::vector<RestoreStep> updates;
   std::vector<RestoreStep> removals;
-  for (const Dated& d : was) {
-    const Dated* here = comparison.current(d);
-    matched.insert(here);
+  for (const ResourceObject& d : earlier) {
+    const ResourceObject* counterpart = comparison.current(d);
+    matched.insert(counterpart);
     if (!comparison.differs(d) || comparison.omission(d)) continue;
-    if (here == nullptr) {
+    if (counterpart == nullptr) {
       RestoreStep s = step_for(RestoreStep::Type::create, d);
-      s.document = recreated(*d.resource, d.object);
+      s.document = document_for_create(*d.resource, d.object);
       s.before = d.object;
       creates.push_back(std::move(s));
     } else {
       RestoreStep s = step_for(RestoreStep::Type::update, d);
-      s.document = restored(*d.resource, d.object, here->object);
-      s.before = here->object;
+      s.document = document_for_update(*d.resource, d.object, counterpart->object);
+      s.before = counterpart->object;
       updates.push_back(std::move(s));
     }
   }
-  for (const Dated& d : now) {
+  for (const ResourceObject& d : live) {
     if (matched.contains(&d) || comparison.is_managed(d)) continue;
     RestoreStep s = step_for(RestoreStep::Type::remove, d);
     s.document = d.object;
-    s.uid = d.object["metadata"]["uid"].as_string();
-    s.revision = d.object["metadata"]["resourceVersion"].as_string();
+    s.uid = ObjectView(d.object).uid();
+    s.resource_version = ObjectView(d.object).resource_version();
     removals.push_back(std::move(s));
   }
-  const auto before = [](const RestoreStep& a, const RestoreStep& b) {
-    return rank(*a.resource) < rank(*b.resource);
+  const auto by_rank = [](const RestoreStep& a, const RestoreStep& b) {
+    return creation_rank(*a.resource) < creation_rank(*b.resource);
   };
-  std::map<std::string, int> depths = owner_depths(was);
+  std::map<std::string, int> depths = owner_depths(earlier);
   std::ranges::stable_sort(creates, {}, [&](const RestoreStep& s) {
-    return std::pair(rank(*s.resource), -depths[api::object_meta(s.before).uid()]);
+    return std::pair(creation_rank(*s.resource), -depths[api::object_meta(s.before).uid()]);
   });
-  std::stable_sort(updates.begin(), updates.end(), before);
+  std::stable_sort(updates.begin(), updates.end(), by_rank);
   std::stable_sort(removals.begin(), removals.end(),
-                   [&](const RestoreStep& a, const RestoreStep& b) { return before(b, a); });
+                   [&](const RestoreStep& a, const RestoreStep& b) { return by_rank(b, a); });
   std::move(updates.begin(), updates.end(), std::back_inserter(creates));
   std::move(removals.begin(), removals.end(), std::back_inserter(creates));
   return creates;

@@ -1,6 +1,6 @@
 #include "restore_volumes.hpp"
 
-#include "skiff/api/views/core.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/wellknown/local_path.hpp"
 
 namespace skiff::history {
@@ -19,12 +19,13 @@ bool recreates_claim(const RestoreStep& step) {
 
 bool is_being_reclaimed(const api::Object& volume) {
   const auto spec = PersistentVolume(volume.root()).spec();
-  return volume.deleting() || (spec.persistent_volume_reclaim_policy().str() == "Delete" &&
+  return volume.deleting() || (spec.persistent_volume_reclaim_policy() ==
+                                   api::corev1::PersistentVolumeReclaimPolicy::kDelete &&
                                !spec.claim_ref().uid().empty());
 }
 
 // Returns the volume, or null if it is deleted. Waits briefly for a deletion in progress.
-Task<Result<client::ObjectPtr>> settled_volume(Session* s, std::string name) {
+Task<Result<client::ObjectPtr>> wait_for_reclaim(Session* s, std::string name) {
   const client::Ref ref = client::resources::kPersistentVolumes.at("", name);
   for (int attempt = 0;; ++attempt) {
     Result<client::ObjectPtr> volume = co_await s->client.get(ref);
@@ -52,7 +53,8 @@ Task<Result<std::string>> use_retained_data(Session* s, RestoreStep* step) {
   if (std::ranges::count(retained.items(), Value(step->ns + "_" + volume)) == 0) {
     co_return "node " + node + " no longer has the data of volume " + volume;
   }
-  Value& annotations = step->document.member("metadata").member("annotations");
+  const auto annotations =
+      api::edit<PersistentVolumeClaim>(step->document).metadata().annotations();
   annotations.set(kSelectedNode, node);
   annotations.set(wellknown::local_path::kRestoreFrom, volume);
   co_return std::string();
@@ -64,32 +66,33 @@ Task<Result<std::string>> plan_volume(Session* s, RestoreStep* step) {
   const PersistentVolumeClaim claim(step->before);
   const std::string name = claim.spec().volume_name();
   if (!recreates_claim(*step) || name.empty()) co_return std::string();
-  const Result<client::ObjectPtr> volume = co_await settled_volume(s, name);
+  const Result<client::ObjectPtr> volume = co_await wait_for_reclaim(s, name);
   if (!volume) co_return "failed to read volume " + name + ": " + volume.error().message;
   if (!*volume) co_return co_await use_retained_data(s, step);
-  const auto owner = PersistentVolume((*volume)->root()).spec().claim_ref();
-  const bool same_claim = owner.namespace_() == step->ns && owner.name() == step->name;
-  if (owner.is_set() && !same_claim) co_return "volume " + name + " is bound to another PVC";
+  const auto claim_ref = PersistentVolume((*volume)->root()).spec().claim_ref();
+  const bool same_claim = claim_ref.namespace_() == step->ns && claim_ref.name() == step->name;
+  if (claim_ref.is_set() && !same_claim) co_return "volume " + name + " is bound to another PVC";
   if (is_being_reclaimed(**volume)) {
     co_return "volume " + name + " is still being deleted; check that its node is running";
   }
-  step->document.member("spec").set("volumeName", name);
+  api::edit<PersistentVolumeClaim>(step->document).spec().set_volume_name(name);
   co_return std::string();
 }
 
-Task<Result<void>> rebind_volume(Session* s, const RestoreStep* step) {
+Task<Result<void>> rebind_volume(Session* s, const RestoreStep* step, bool dry_run) {
   const std::string name = PersistentVolumeClaim(step->document).spec().volume_name();
   if (!recreates_claim(*step) || name.empty()) co_return Result<void>();
   const client::Ref ref = client::resources::kPersistentVolumes.at("", name);
   SKIFF_CO_TRY(const client::ObjectPtr volume, co_await s->client.get(ref));
-  const auto owner = PersistentVolume(volume->root()).spec().claim_ref();
-  if (owner.namespace_() != step->ns || owner.name() != step->name) co_return Result<void>();
+  const auto bound_to = PersistentVolume(volume->root()).spec().claim_ref();
+  if (bound_to.namespace_() != step->ns || bound_to.name() != step->name) co_return Result<void>();
   // Without a UID, the reference reserves the volume for the next claim of that name.
   Value next = volume->root();
-  next.member("spec").member("claimRef").erase("uid");
-  next.member("spec").member("claimRef").erase("resourceVersion");
+  const auto claim_ref = api::edit<PersistentVolume>(next).spec().claim_ref();
+  claim_ref.clear_uid();
+  claim_ref.clear_resource_version();
   client::WriteOptions options;
-  options.dry_run = s->request.all;
+  options.dry_run = dry_run;
   const auto written = co_await s->client.update(ref, std::move(next), options);
   co_return written ? Result<void>() : written.error();
 }

@@ -4,16 +4,21 @@
 #include <string>
 #include <vector>
 
+#include "skiff/api/view.hpp"
 #include "skiff/kubectl/session.hpp"
 
 namespace skiff::kubectl {
 
-// `words` are the arguments of `create`: a type and usually a name. Includes the empty fields that
-// upstream prints. Reads files named by flags. Fails with bad_request in kubectl's wording.
-Result<api::Value> generate(const std::vector<std::string>& words, const Request& request);
+// `arguments` are the arguments of `create`: a type and usually a name. Includes the empty fields
+// that upstream prints. Reads files named by flags. Fails with bad_request in kubectl's wording.
+Result<api::Value> generate(const std::vector<std::string>& arguments, const Request& request);
 
 // A container name for an image: "registry/web.site:1" is "web-site".
 std::string container_name(const std::string& image);
+// The labels by which a workload or a Service selects its pods; they point into `object`.
+api::MapView<std::string> selector_labels(const api::Value& object);
+// An IntOrString: a number if `text` has only digits.
+api::Value int_or_string(const std::string& text);
 // "a=b,c=d" as an object.
 Result<api::Value> parse_labels(const std::string& text);
 

@@ -13,6 +13,7 @@
 namespace skiff::kubectl {
 namespace {
 
+namespace corev1 = api::corev1;
 using api::Value;
 using asio::ip::tcp;
 
@@ -24,31 +25,29 @@ struct PortMapping {
   std::uint16_t remote = 0;
 };
 
-// A number, or the name of a container's port; a Service's port is where it leads to.
-Result<std::uint16_t> find_port(const std::string& text, const Value& pod, const Value& service) {
-  std::string wanted = text;
-  for (const Value& port : service["spec"]["ports"].items()) {
-    if (std::to_string(port["port"].as_int()) != text && port["name"].as_string() != text) continue;
-    const Value& target = port["targetPort"];
-    wanted = target.is_string() ? target.as_string()
-                                : std::to_string(target.as_int(port["port"].as_int()));
+// Resolves a port number or name to a container port, through the Service's targetPort if any.
+Result<std::uint16_t> find_port(const std::string& text, corev1::Pod pod, corev1::Service service) {
+  std::string target_port = text;
+  for (const auto port : service.spec().ports()) {
+    if (std::to_string(port.port()) != text && port.name() != text) continue;
+    const Value& target = port.target_port();
+    target_port =
+        target.is_string() ? target.as_string() : std::to_string(target.as_int(port.port()));
   }
-  if (wanted.find_first_not_of("0123456789") == std::string::npos && !wanted.empty()) {
-    const int number = std::atoi(wanted.c_str());
+  if (target_port.find_first_not_of("0123456789") == std::string::npos && !target_port.empty()) {
+    const int number = std::atoi(target_port.c_str());
     if (number >= 1 && number <= 65535) return static_cast<std::uint16_t>(number);
   }
-  for (const Value& container : pod["spec"]["containers"].items()) {
-    for (const Value& port : container["ports"].items()) {
-      if (port["name"].as_string() == wanted) {
-        return static_cast<std::uint16_t>(port["containerPort"].as_int());
-      }
+  for (const auto container : pod.spec().containers()) {
+    for (const auto port : container.ports()) {
+      if (port.name() == target_port) return static_cast<std::uint16_t>(port.container_port());
     }
   }
   return bad_request("invalid port format '" + text + "'");
 }
 
-Result<PortMapping> parse_port_mapping(const std::string& text, const Value& pod,
-                                       const Value& service) {
+Result<PortMapping> parse_port_mapping(const std::string& text, corev1::Pod pod,
+                                       corev1::Service service) {
   const std::size_t colon = text.find(':');
   PortMapping mapping;
   SKIFF_TRY(mapping.remote,
@@ -72,17 +71,17 @@ Task<void> send_data(ChannelClient* channels, tcp::socket* socket) {
 }
 
 Task<void> receive_data(ChannelClient* channels, tcp::socket* socket) {
-  std::size_t heads[2] = {2, 2};  // each channel begins with the port's number
+  std::size_t prefix_bytes[2] = {2, 2};  // each channel begins with the port's number
   for (;;) {
-    auto piece = co_await channels->next();
-    if (!piece || !*piece || (*piece)->channel > kErrors) break;
-    std::string& bytes = (*piece)->bytes;
-    std::size_t& head = heads[(*piece)->channel];
-    const std::size_t skipped = std::min(head, bytes.size());
-    head -= skipped;
+    auto chunk = co_await channels->next();
+    if (!chunk || !*chunk || (*chunk)->channel > kErrors) break;
+    std::string& bytes = (*chunk)->bytes;
+    std::size_t& remaining = prefix_bytes[(*chunk)->channel];
+    const std::size_t skipped = std::min(remaining, bytes.size());
+    remaining -= skipped;
     bytes.erase(0, skipped);
     if (bytes.empty()) continue;
-    if ((*piece)->channel == kErrors) {
+    if ((*chunk)->channel == kErrors) {
       std::fprintf(stderr, "error forwarding: %s\n", bytes.c_str());
       break;
     }
@@ -138,13 +137,13 @@ Task<Result<std::unique_ptr<ChannelClient>>> connect_to_target(Session* s, Forwa
       target.service ? client::resources::kServices : client::resources::kPods;
   const client::Ref ref = kind.at(target.ns, target.name);
   SKIFF_CO_TRY(client::ObjectPtr pod, co_await s->client.get(ref));
-  Value service;
+  api::Ptr<corev1::Service> service;
   if (target.service) {
-    service = pod->root();
+    service = api::Ptr<corev1::Service>(pod);
     SKIFF_CO_TRY(pod, co_await ready_pod_of(s, pod));
   }
   SKIFF_CO_TRY(const std::uint16_t port,
-               find_port(std::to_string(target.port), pod->root(), service));
+               find_port(std::to_string(target.port), corev1::Pod(pod->root()), *service));
   const client::Ref stream = client::resources::kPods.at(pod->key()).sub("portforward");
   auto opening = ChannelClient::open(s, client::path_of(stream) + "?ports=" + std::to_string(port),
                                      "v4.channel.k8s.io");
@@ -172,19 +171,20 @@ Task<Result<void>> forward_connection(Env env, client::ClusterAccess access, For
 }
 
 Task<Result<int>> run_port_forward(Session* s) {
-  std::vector<std::string> words = s->request.words;
-  if (words.size() < 2) {
+  std::vector<std::string> arguments = s->request.arguments;
+  if (arguments.size() < 2) {
     co_return bad_request("TYPE/NAME and list of ports are required for port-forward");
   }
-  const std::string what = words[0];
-  SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, what));
+  const std::string target = arguments[0];
+  SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, target));
   SKIFF_CO_TRY(const auto object, co_await s->client.get(client::resources::kPods.at(s->ns, pod)));
-  Value service;
-  if (what.starts_with("svc/") || what.starts_with("service/") || what.starts_with("services/")) {
-    const std::string name = what.substr(what.find('/') + 1);
+  api::Ptr<corev1::Service> service;
+  if (target.starts_with("svc/") || target.starts_with("service/") ||
+      target.starts_with("services/")) {
+    const std::string name = target.substr(target.find('/') + 1);
     SKIFF_CO_TRY(const auto found,
                  co_await s->client.get(client::resources::kServices.at(s->ns, name)));
-    service = found->root();
+    service = api::Ptr<corev1::Service>(found);
   }
   std::vector<std::unique_ptr<tcp::acceptor>> acceptors;
   TaskGroup tasks(s->env.executor);
@@ -192,22 +192,23 @@ Task<Result<int>> run_port_forward(Session* s) {
   const std::string& requested = s->request.options.text("address");
   const std::string address =
       requested.empty() || requested == "localhost" ? "127.0.0.1" : requested;
-  Result<void> good;
-  for (std::size_t i = 1; i < words.size() && good; ++i) {
-    auto mapping = parse_port_mapping(words[i], object->root(), service);
+  Result<void> result;
+  for (std::size_t i = 1; i < arguments.size() && result; ++i) {
+    auto mapping = parse_port_mapping(arguments[i], corev1::Pod(object->root()), *service);
     if (!mapping) {
-      good = mapping.error();
+      result = mapping.error();
       break;
     }
     auto acceptor = std::make_unique<tcp::acceptor>(s->env.executor);
     boost::system::error_code ec;
-    const tcp::endpoint at(asio::ip::make_address(address, ec), mapping->local);
-    if (!ec) acceptor->open(at.protocol(), ec);
+    const tcp::endpoint endpoint(asio::ip::make_address(address, ec), mapping->local);
+    if (!ec) acceptor->open(endpoint.protocol(), ec);
     if (!ec) acceptor->set_option(tcp::acceptor::reuse_address(true), ec);
-    if (!ec) acceptor->bind(at, ec);
+    if (!ec) acceptor->bind(endpoint, ec);
     if (!ec) acceptor->listen(tcp::acceptor::max_listen_connections, ec);
     if (ec) {
-      good = errno_error(ec.value(), "unable to listen on port " + std::to_string(mapping->local));
+      result =
+          errno_error(ec.value(), "unable to listen on port " + std::to_string(mapping->local));
       break;
     }
     mapping->local = acceptor->local_endpoint().port();
@@ -219,11 +220,11 @@ Task<Result<int>> run_port_forward(Session* s) {
     tasks.spawn("port", accept(s, acceptor.get(), *mapping, path, &connections));
     acceptors.push_back(std::move(acceptor));
   }
-  if (!good) tasks.cancel();
+  if (!result) tasks.cancel();
   co_await tasks.join();
   connections.cancel();
   co_await connections.join();
-  if (!good) co_return good.error();
+  if (!result) co_return result.error();
   co_return 0;
 }
 
