@@ -115,7 +115,10 @@ def three_servers_come_up():
 
 def pods_land_on_all_three():
     a.kubectl("apply", "-f", "-", stdin=MANIFEST)
-    wait_for(f"{REPLICAS} pods", lambda: len(pods()) == REPLICAS, 30)
+    try:
+        wait_for(f"{REPLICAS} pods", lambda: len(pods()) == REPLICAS, 30)
+    except harness.Failure as failure:
+        raise harness.Failure(f"{failure}\n{a.kubectl('get', 'pods,nodes,events', '-o', 'wide').stdout}") from None
     given = ranges()
     there = pods()
     check({node for _, _, node in there} == set("abc"), str(there))
