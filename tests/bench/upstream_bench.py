@@ -97,7 +97,9 @@ class ControlPlane:
         for process in self.processes:
             process.kill()
             process.wait()
-        harness.remove_files(*(harness.state_dir(self.data / str(port)) for port in self.ports), self.data)
+        for port in self.ports:
+            harness.remove_files(harness.state_dir(self.data / str(port)), self.data / str(port))
+        shutil.rmtree(self.data)
 
     def spawn(self, *command):
         with open(self.data / "log", "ab") as log:
