@@ -1,7 +1,7 @@
 #include "audit/webhook_backend.hpp"
 
-#include "skiff/base/text.hpp"
 #include "skiff/base/backoff.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::apiserver {
 namespace {

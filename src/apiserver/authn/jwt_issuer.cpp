@@ -3,10 +3,10 @@
 #include <algorithm>
 
 #include "skiff/base/log.hpp"
+#include "skiff/base/scope_exit.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/proxy.hpp"
 #include "skiff/pki/keys.hpp"
-#include "skiff/base/scope_exit.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -159,9 +159,9 @@ Task<void> JwtIssuer::refresh() {
   last_fetch_ = now;
   fetching_ = true;
   const ScopeExit done([this] {
- fetching_ = false;
- fetched_.notify_all();
- });
+    fetching_ = false;
+    fetched_.notify_all();
+  });
   const Result<void> fetched = co_await fetch();
   if (!fetched) {
     log::warn("apiserver", "failed to fetch the OIDC issuer's keys",

@@ -1,13 +1,13 @@
 // The EventRateLimit admission plugin: limits Event writes globally or per writer.
 #pragma once
 
+#include <deque>
 #include <string>
 #include <vector>
-#include <deque>
 
 #include "skiff/base/clock.hpp"
-#include "skiff/registry/admission_settings.hpp"
 #include "skiff/base/lru_map.hpp"
+#include "skiff/registry/admission_settings.hpp"
 
 namespace skiff::registry {
 

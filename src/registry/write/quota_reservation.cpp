@@ -1,7 +1,7 @@
 #include "write/quota_reservation.hpp"
 
-#include "write/allocations.hpp"
 #include "skiff/base/backoff.hpp"
+#include "write/allocations.hpp"
 
 namespace skiff::registry {
 namespace {
