@@ -180,7 +180,10 @@ const flows = {
     await row("web-").click();
     await page.getByRole("link", { name: "Terminal" }).click();
     await page.getByLabel("Command").fill("/skiff version");
-    await page.getByRole("button", { name: "Run" }).click();
+    // Each click replaces the terminal before any timer of the previous one has fired.
+    await page.getByRole("button", { name: "Run" }).evaluate(async (button) => {
+      for (let i = 0; i < 4; i++) await button.click();
+    });
     await page.locator(".xterm-rows", { hasText: "skiff v" }).waitFor();
   },
 
