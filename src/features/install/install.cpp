@@ -13,6 +13,8 @@
 #include "skiff/agent/blocked_ports.hpp"
 #include "skiff/agent/check_firewall.hpp"
 #include "skiff/agent/problems.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/views/core.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/cli/config_files.hpp"
@@ -20,6 +22,8 @@
 #include "skiff/cli/flags.hpp"
 #include "skiff/cli/paths.hpp"
 #include "skiff/cli/yaml_file.hpp"
+#include "skiff/client/resource.hpp"
+#include "skiff/process/data_dir.hpp"
 #include "skiff/process/options.hpp"
 #include "skiff/process/process.hpp"
 #include "skiff/process/proxy_environment.hpp"
@@ -33,6 +37,7 @@ using api::Value;
 
 constexpr const char* kOwnProgram = "/proc/self/exe";
 constexpr Duration kTimeout = 60s;
+constexpr Duration kNodeTimeout = 30s;
 
 Error filesystem_error(const std::string& what, const std::error_code& reason) {
   return {Code::unavailable, "failed to " + what + ": " + reason.message()};
@@ -154,6 +159,37 @@ Task<bool> wait_ready(Env env, const ServiceManager* service, process::ServerOpt
   co_return false;
 }
 
+Task<Result<void>> check_node_ready(Env env, std::string data_dir) {
+  cli::ClusterSelector selector;
+  selector.data_dir = data_dir;
+  SKIFF_CO_TRY(const auto client, co_await cli::make_member_client(env, selector));
+  const client::Resource<api::corev1::Node> nodes(*client);
+  const api::NamespacedName key{"", process::NodeRecord::read(data_dir).node_name};
+  SKIFF_CO_TRY(const auto node, co_await nodes.get(key));
+  const auto ready = api::find_condition(node->status(), "Ready");
+  if (ready.status() != "True") co_return unavailable(ready.message());
+  co_return Result<void>();
+}
+
+Task<void> poll_node(Env env, std::string data_dir, Result<void>* latest) {
+  for (;;) {
+    const Result<void> ready = co_await check_node_ready(env, data_dir);
+    co_await yield();  // a cancelled request must not replace the cause
+    *latest = ready;
+    if (ready) co_return;
+    co_await env.clock->sleep_for(200ms);
+  }
+}
+
+// A node that stays unready does not fail the installation: it may be waiting for a CNI plugin.
+Task<void> wait_for_node(Env env, std::string data_dir) {
+  Result<void> ready = unavailable("the API server does not answer");
+  auto polling = poll_node(env, data_dir, &ready);
+  co_await race(std::move(polling), env.clock->sleep_for(kNodeTimeout));
+  if (ready) co_return;
+  std::printf("\nThe node is not ready yet: %s\n", ready.error().message.c_str());
+}
+
 struct Installation {
   std::vector<std::string> flags;
   process::ServerOptions options;  // with `flags` applied
@@ -272,10 +308,13 @@ Task<Result<void>> install(Env env, ServiceManager* service, Installation reques
   std::printf("skiff is running under %s and starts at boot. Configuration: %s\n",
               std::string(service->name()).c_str(), cli::kInstalledConfig);
   if (!options.agent) {
-    std::printf("\n  export KUBECONFIG=%s\n  kubectl get nodes\n", options.kubeconfig().c_str());
+    std::printf("\n  export KUBECONFIG=%s\n  skiff kubectl get nodes\n",
+                options.kubeconfig().c_str());
   }
   if (options.agent && !fs::exists(options.data_dir + "/agent.json", ec)) {
     std::printf("\nThe agent has not joined its cluster yet; skiff status shows the cause.\n");
+  } else if (!options.disabled("kubelet")) {
+    co_await wait_for_node(env, options.data_dir);
   }
   for (const sys::Finding& finding :
        {agent::check_firewall(options.data_dir), agent::check_node_ports(options),

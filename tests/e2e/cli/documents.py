@@ -81,8 +81,9 @@ def local_cluster_guide():
 
 def box():
     machine = people.add(Machine("box", 9))
-    for block in blocks("docs/quick-starts.md", "box"):
-        machine.types(block)
+    without_kubectl = "kubectl() { echo kubectl is not installed >&2; return 127; }\n"
+    shown = "".join(machine.types(without_kubectl + block) for block in blocks("docs/quick-starts.md", "box"))
+    check(" Ready " in shown and "1 node, 1 ready" in shown, shown)
     wait_for("the file to be applied", lambda: "web.yaml" in machine.types("skiff status"))
     machine.types("kubectl rollout status deployment/web --timeout=30s")
     for block in blocks("docs/migrating-from-k3s.md", "box"):

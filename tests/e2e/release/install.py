@@ -107,9 +107,9 @@ def it_runs_as_a_service():
     check("skiff is running under systemd" in told.stdout, told.stdout)
     check("https-port: 7443" in pathlib.Path("/etc/skiff.yaml").read_text().replace('"', ""), "the settings are kept")
     check(f'RequiresMountsFor="{disk}"' in harness.text_of(UNIT), harness.text_of(UNIT))
+    check(" Ready " in kubectl("get", "nodes", "--no-headers").stdout, "skiff install did not wait for the node")
     for command in (["status"], ["kubectl", "get", "nodes"]):  # they find the data directory in the settings
         skiff(SKIFF, *command, HOME=str(home), KUBECONFIG="")
-    wait_for("a ready node", lambda: " Ready " in kubectl("get", "nodes", "--no-headers").stdout)
     kubectl("create", "deployment", "web", "--image=skiff/demo")
     wait_for("a pod", lambda: "1/1" in kubectl("get", "pods", "--no-headers").stdout)
 
