@@ -5,12 +5,15 @@
 
 namespace skiff::controllers {
 
-Document<corev1::LoadBalancerStatus> node_addresses(client::TypedInformer<corev1::Node> nodes,
-                                                    std::span<const ExposedPort> ports) {
+Document<corev1::LoadBalancerStatus> node_addresses(
+    client::TypedInformer<corev1::Node> nodes, std::span<const ExposedPort> ports,
+    const std::function<bool(corev1::Node)>& serves) {
   Document<corev1::Service> dual_stack;
   dual_stack.edit().spec().set_ip_families(std::vector<std::string>{"IPv4", "IPv6"});
   const std::vector<Ptr<corev1::Node>> all = nodes.list();
-  Document<corev1::LoadBalancerStatus> status = balancer_status(*dual_stack, all, {});
+  std::vector<Ptr<corev1::Node>> serving = all;
+  if (serves) std::erase_if(serving, [&](const auto& node) { return !serves(*node); });
+  Document<corev1::LoadBalancerStatus> status = balancer_status(*dual_stack, serving, {});
   for (const auto entry : status.edit().ingress().items()) {
     if (entry.view().ip_mode() == corev1::LoadBalancerIPMode::kProxy) {
       add_host_ports(entry, ports, all);
@@ -20,11 +23,14 @@ Document<corev1::LoadBalancerStatus> node_addresses(client::TypedInformer<corev1
   return status;
 }
 
-void watch_node_addresses(client::TypedInformer<corev1::Node> nodes,
+void watch_node_addresses(client::TypedInformer<corev1::Node> nodes, std::string annotation,
                           std::function<void(Duration delay)> changed) {
-  nodes.add_handler([nodes, changed = std::move(changed)](const auto& before, const auto& now) {
-    if (moves_addresses(*before, *now)) changed(batch_period(nodes.size()));
-  });
+  nodes.add_handler(
+      [nodes, annotation, changed = std::move(changed)](const auto& before, const auto& now) {
+        if (moves_addresses(*before, *now) ||
+            before->annotations()[annotation] != now->annotations()[annotation])
+          changed(batch_period(nodes.size()));
+      });
 }
 
 }  // namespace skiff::controllers

@@ -6,6 +6,7 @@
 #include <tuple>
 
 #include "config/gateway_informers.hpp"
+#include "node/port_publisher.hpp"
 #include "node/proxy_manager.hpp"
 #include "proxy/main.hpp"
 #include "server/controllers.hpp"
@@ -126,8 +127,17 @@ class IngressFeature final : public Feature {
   }
 
   void add_node_controllers(const process::ServerOptions& node, Controllers& out) const override {
-    if (node.disabled("ingress") || node.fork) return;
+    if (node.fork) return;
+    const std::string node_name = node.disabled("kubelet") ? "" : node.node_name;
+    if (node.disabled("ingress")) {
+      const auto make = [node_name](controllers::Context c) {
+        return std::make_unique<PortPublisher>(c.env, *c.client, *c.informers, node_name);
+      };
+      if (!node_name.empty()) out.push_back({"ingress-port-cleanup", "", make});
+      return;
+    }
     Options options;
+    options.node_name = node_name;
     options.address = node.bind_address;
     std::tie(options.http_port, options.https_port) = parse_ingress_ports(ports_).value();
     options.cluster_domain = node.cluster_domain;

@@ -10,6 +10,7 @@
 #include "node/config_tracker.hpp"
 #include "node/listeners.hpp"
 #include "node/log_rotation.hpp"
+#include "node/port_publisher.hpp"
 #include "node/process.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/unique_fd.hpp"
@@ -47,16 +48,21 @@ struct ProxyManager::State {
         wakeup(env.executor),
         config(env, client, informers, {options.http_port, options.https_port},
                options.cluster_domain, [this] { wakeup.notify_all(); }),
-        listeners(options.address) {}
+        listeners(options.address) {
+    if (!options.node_name.empty()) publisher.emplace(env, client, informers, options.node_name);
+  }
 
   Task<void> run(TaskGroup* tasks) {
     group = tasks;
     co_await config.wait_synced();
     group->spawn("gateways", config.watch_gateways(group));
     group->spawn("external names", config.resolve_names());
-    for (;;) {
+    for (bool first = true;; first = false) {
       co_await config.refresh(group);
       const Result<void> synced = co_await sync_proxy();
+      if (publisher) publisher->set(node_ports);
+      // Not earlier, or every restart would remove the annotation.
+      if (publisher && first) publisher->start(*group);
       if (!synced) {
         if (synced.error().message != logged_error) {
           log::warn("ingress", "failed to serve Ingresses on this node",
@@ -80,6 +86,7 @@ struct ProxyManager::State {
   Task<Result<void>> sync_proxy() {
     if (config.ports().empty()) {
       process.reset();
+      node_ports.clear();
       proxy_exited = reopen_log = false;
       for (const auto& [port, tls] : std::exchange(served, {})) listeners.close(port);
       config.forget_sent();
@@ -131,11 +138,15 @@ struct ProxyManager::State {
       served.erase(port);
     }
     std::optional<Error> problem;
+    node_ports.clear();
     for (const auto& [port, tls] : wanted) {
+      node_ports.push_back(
+          {port, tls, port == options.http_port || port == options.https_port, ""});
       if (served.contains(port)) continue;
       const Result<int> socket = listeners.open(port);
       if (!socket) {
         problem = socket.error();  // the other ports are still served
+        node_ports.back().error = problem->message;
         continue;
       }
       api::Value frame = api::Value::object({{"listen", port}, {"tls", tls}});
@@ -182,6 +193,8 @@ struct ProxyManager::State {
   bool proxy_exited = false;
   bool reopen_log = false;
   std::map<std::uint16_t, bool> served;  // port -> over TLS
+  std::vector<NodePort> node_ports;
+  std::optional<PortPublisher> publisher;
   std::string logged_error;
 };
 

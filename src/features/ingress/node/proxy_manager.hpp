@@ -22,6 +22,7 @@
 namespace skiff::ingress {
 
 struct Options {
+  std::string node_name;            // "": there is no Node on which to publish the ports
   std::string address = "0.0.0.0";  // IP address
   std::uint16_t http_port = 80;
   std::uint16_t https_port = 443;
@@ -32,7 +33,8 @@ struct Options {
 
 class ProxyManager {
  public:
-  // Gets informers, so construct before the factory's start(). `client` is used to read Secrets.
+  // Gets informers, so construct before the factory's start(). `client` reads Secrets, and
+  // annotates the Node.
   ProxyManager(Env env, client::Client& client, client::InformerFactory& informers,
                Options options);
   // The proxy stops accepting and drains its requests for a few seconds.

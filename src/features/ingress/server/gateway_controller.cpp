@@ -8,9 +8,11 @@
 #include "skiff/api/editors/apiextensions.hpp"
 #include "skiff/api/editors/gateway.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/controllers/node_addresses.hpp"
 #include "skiff/http/tls.hpp"
+#include "skiff/ingress/node_ports.hpp"
 #include "skiff/wellknown/gateway_crds.hpp"
 
 namespace skiff::ingress {
@@ -47,7 +49,7 @@ class GatewayController final : public controllers::LoopController {
     };
     informers_.services.add_handler(enqueue_if_used);
     informers_.namespaces.add_handler(enqueue_if_used);
-    controllers::watch_node_addresses(nodes_, [this, &queue](Duration delay) {
+    controllers::watch_node_addresses(nodes_, kPortsAnnotation, [this, &queue](Duration delay) {
       if (informers_.gateways.size() > 0) queue.add_after({"", kGatewayClass}, delay);
     });
     queue.add({"", kGatewayClass});
@@ -189,14 +191,69 @@ void GatewayController::set_conditions(Editor<Status> status, const Conditions& 
   }
 }
 
-Document<gatewayv1::GatewayStatus> GatewayController::status_of(gatewayv1::Gateway gateway,
-                                                                const GatewayResult& result) const {
+// Why the node has not opened the port; "" if it has, or has not tried.
+std::string port_error(corev1::Node node, std::int64_t number) {
+  for (const NodePort& port : node_ports(node)) {
+    if (port.number == number) return port.error;
+  }
+  return "";
+}
+
+// Why no node serves the port; "" if one does, or none has tried.
+std::string port_error(std::span<const Ptr<corev1::Node>> nodes, std::int64_t number) {
+  std::string error;
+  for (const Ptr<corev1::Node>& node : nodes) {
+    for (const NodePort& port : node_ports(*node)) {
+      if (port.number != number || !api::is_ready(*node)) continue;
+      if (port.error.empty()) return "";
+      error = port.error;
+    }
+  }
+  return error;
+}
+
+// Replaces the condition of the same type if it is true.
+void refute(Conditions& conditions, Condition refutation) {
+  const auto found = std::ranges::find(conditions, refutation.type, &Condition::type);
+  if (found != conditions.end() && found->status) *found = std::move(refutation);
+}
+
+// Corrects the planned conditions of listeners whose port no node could open.
+GatewayResult with_port_errors(GatewayResult result, gatewayv1::Gateway gateway,
+                               std::span<const Ptr<corev1::Node>> nodes) {
+  bool any_served = false;
+  for (const auto spec : gateway.spec().listeners()) {
+    const auto listener = std::ranges::find(result.listeners, spec.name(), &ListenerResult::name);
+    if (listener == result.listeners.end()) continue;
+    if (const std::string error = port_error(nodes, spec.port()); !error.empty()) {
+      refute(listener->conditions, {"Accepted", false, "PortUnavailable", error});
+      refute(listener->conditions, {"Programmed", false, "Pending", error});
+    }
+    any_served |= std::ranges::any_of(listener->conditions, [](const Condition& c) {
+      return c.type == "Programmed" && c.status;
+    });
+  }
+  if (!any_served) {
+    refute(result.conditions, {"Programmed", false, "Pending", "No listener's port is open"});
+  }
+  return result;
+}
+
+Document<gatewayv1::GatewayStatus> GatewayController::status_of(
+    gatewayv1::Gateway gateway, const GatewayResult& planned) const {
   constexpr std::size_t kMaxAddresses = 16;  // the CRD's limit
+  const GatewayResult result = with_port_errors(planned, gateway, nodes_.list());
   Document<gatewayv1::GatewayStatus> out(gateway.status());
   const auto status = out.edit();
   set_conditions(status, result.conditions, gateway);
   status.addresses().reset();
-  const auto addresses = controllers::node_addresses(nodes_);
+  const auto serves = [&](corev1::Node node) {
+    for (const auto listener : gateway.spec().listeners()) {
+      if (port_error(node, listener.port()).empty()) return true;
+    }
+    return false;
+  };
+  const auto addresses = controllers::node_addresses(nodes_, {}, serves);
   for (const auto address : addresses->ingress()) {
     if (out->addresses().size() == kMaxAddresses) break;
     status.addresses().add().set_type("IPAddress").set_value(address.ip());

@@ -1,10 +1,11 @@
 // Maintains the built-in IngressClass and publishes the node addresses in Ingress status. Every
-// node serves every Ingress.
+// node that can open its ports serves every Ingress.
 #include "config/credentials.hpp"
 #include "server/controllers.hpp"
 #include "server/unsupported_reporter.hpp"
 #include "skiff/api/editors/networking.hpp"
 #include "skiff/controllers/node_addresses.hpp"
+#include "skiff/ingress/node_ports.hpp"
 
 namespace skiff::ingress {
 namespace {
@@ -37,7 +38,7 @@ class IngressController final : public controllers::LoopController {
       queue.add({"", kIngressClass});
       for (const auto& ingress : ingresses_.all()) queue.add(ingress->key());
     });
-    controllers::watch_node_addresses(nodes_, [this, &queue](Duration delay) {
+    controllers::watch_node_addresses(nodes_, kPortsAnnotation, [this, &queue](Duration delay) {
       for (const auto& ingress : ingresses_.all()) queue.add_after(ingress->key(), delay);
     });
     services_.add_handler([this, &queue](const auto& previous, const auto& current) {
@@ -104,8 +105,14 @@ class IngressController final : public controllers::LoopController {
   // The same for every Ingress. The type has the fields of a Service's, except for ipMode.
   Document<networkingv1::IngressLoadBalancerStatus> addresses() const {
     const controllers::ExposedPort ports[] = {{"http", "TCP", 80}, {"https", "TCP", 443}};
+    // Clients would reach the program that has the port.
+    const auto serves = [](corev1::Node node) {
+      return std::ranges::none_of(node_ports(node), [](const NodePort& port) {
+        return port.for_ingresses && !port.error.empty();
+      });
+    };
     return Document<networkingv1::IngressLoadBalancerStatus>(
-        controllers::node_addresses(nodes_, ports).release());
+        controllers::node_addresses(nodes_, ports, serves).release());
   }
 
   client::CachedResource<networkingv1::Ingress> ingresses_;

@@ -1,0 +1,27 @@
+// The ports that a node's ingress proxy serves or has failed to open. The node publishes them in an
+// annotation, which is absent while there is no Ingress or Gateway. Pure.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "skiff/api/views/core.hpp"
+
+namespace skiff::ingress {
+
+inline constexpr const char* kPortsAnnotation = "skiff.io/ingress-ports";
+
+struct NodePort {
+  std::uint16_t number = 0;
+  bool tls = false;
+  bool for_ingresses = false;  // one of --ingress-ports
+  std::string error;           // why it is not open; "" if it is
+};
+
+// The annotation's value; "" for no ports.
+std::string format_node_ports(const std::vector<NodePort>& ports);
+// Empty if the annotation is absent or malformed.
+std::vector<NodePort> node_ports(api::corev1::Node node);
+
+}  // namespace skiff::ingress
