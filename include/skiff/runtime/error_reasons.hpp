@@ -7,5 +7,7 @@ namespace skiff::runtime {
 
 // create_container(): a Mount's sub_path escapes its volume, or cannot be opened or created.
 inline constexpr ErrorReason kInvalidSubPath{"InvalidSubPath"};
+// ImageStore::pull(): the node does not trust the registry's certificate, or the other way round.
+inline constexpr ErrorReason kRegistryCertificate{"RegistryCertificate"};
 
 }  // namespace skiff::runtime

@@ -11,6 +11,7 @@
 #include "skiff/base/seconds.hpp"
 #include "skiff/cli/quoting.hpp"
 #include "skiff/wellknown/local_path.hpp"
+#include "skiff/wellknown/pull_failure.hpp"
 
 namespace skiff::diagnostics {
 namespace {
@@ -37,6 +38,41 @@ std::string pull_failure_cause(const std::string& message) {
     if (end != std::string::npos) start = std::max(start, end + 2);
   }
   return message.substr(start);
+}
+
+std::string pull_advice(corev1::ContainerStatus c) {
+  constexpr std::string_view kGuide = "; see docs/guides/images-and-private-registries.md";
+  const auto waiting = c.state().waiting();
+  const char* separator = c.image().starts_with('-') ? " -- " : " ";
+  const std::string load =
+      "skiff image load" + (c.image().empty() ? "" : separator + cli::shell_word(c.image()));
+  if (waiting.reason() == "InvalidImageName") return "correct the image name";
+  if (waiting.reason() == "ErrImageNeverPull") {
+    return "change imagePullPolicy from Never, or put the image on the node: " + load;
+  }
+  switch (wellknown::noted_pull_failure(waiting.message())) {
+    case wellknown::PullFailure::already_present:
+      return "to use the node's copy, set imagePullPolicy: IfNotPresent; a missing tag or :latest "
+             "makes Always the default";
+    case wellknown::PullFailure::untrusted_registry:
+      return fmt::format("put the registry's CA or client certificate in registries.yaml{}",
+                         kGuide);
+    case wellknown::PullFailure::access_denied:
+      // Registries also deny access to repositories that do not exist.
+      return "add credentials to the pod's imagePullSecrets, correct the image name or, for a "
+             "local build: " +
+             load;
+    case wellknown::PullFailure::registry_unavailable:
+      return fmt::format(
+          "check the registry's name, and the node's DNS and proxy; a registry "
+          "without TLS needs an entry in registries.yaml{}",
+          kGuide);
+    case wellknown::PullFailure::rate_limited:
+      return fmt::format("wait, log in with imagePullSecrets, or use a mirror{}", kGuide);
+    case wellknown::PullFailure::other:
+      break;
+  }
+  return "correct the image name or, for a local build: " + load;
 }
 
 class Diagnosis {
@@ -150,12 +186,10 @@ class Diagnosis {
     if (reason == "ErrImagePull" || reason == "ImagePullBackOff" || reason == "ErrImageNeverPull" ||
         reason == "InvalidImageName") {
       const std::string image = c.image().empty() ? "" : " " + c.image();
-      const char* separator = c.image().starts_with('-') ? " -- " : " ";
-      const std::string argument = image.empty() ? "" : separator + cli::shell_word(c.image());
       return Symptom{
           "ImagePullBackOff",
           "failed to pull its image" + image + ": " + pull_failure_cause(waiting.message()),
-          "correct the image name or, for a local build: skiff image load" + argument};
+          pull_advice(c)};
     }
     if (reason.empty() || reason == "ContainerCreating" || reason == "PodInitializing") return {};
     return Symptom{reason, "failed to start: " + reason + ": " + waiting.message()};

@@ -6,7 +6,9 @@
 
 #include "common/pod.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/runtime/error_reasons.hpp"
 #include "skiff/runtime/image_names.hpp"
+#include "skiff/wellknown/pull_failure.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -15,6 +17,19 @@ constexpr Duration kNeverPullRetry = 10s;
 
 std::string seconds_text(Duration d) {
   return fmt::format("{:.3g}s", std::chrono::duration<double>(d).count());
+}
+
+wellknown::PullFailure cause_of_failed_pull(const Error& error, bool has_usable_copy) {
+  using enum wellknown::PullFailure;
+  if (has_usable_copy) return already_present;
+  if (error.reason == runtime::kRegistryCertificate) return untrusted_registry;
+  if (error.code == Code::unauthorized) return access_denied;
+  if (error.code == Code::too_many_requests) return rate_limited;
+  // A full disk has the same code.
+  const bool no_space = error.reason == ErrorReason::from_errno(ENOSPC) ||
+                        error.reason == ErrorReason::from_errno(EDQUOT);
+  const bool failed = error.code == Code::unavailable || error.code == Code::timeout;
+  return failed && !no_space ? registry_unavailable : other;
 }
 
 }  // namespace
@@ -169,9 +184,14 @@ Task<PullOutcome> ImagePuller::pull(PodPtr pod, PullRequest request) {
     out.image = std::move(*image);
     co_return out;
   }
+  const Result<runtime::Image> local = co_await images_.resolve(request.image);
+  const bool has_usable_copy =
+      request.policy == Policy::always && local && !local->access.is_restricted();
   PullFailure& failure = failures_[key];
   failure.until = env_.clock->now() + failure.delay.next();
   failure.message = image.error().message;
+  failure.message +=
+      wellknown::pull_failure_note(cause_of_failed_pull(image.error(), has_usable_copy));
   failure.unreachable =
       image.error().code == Code::unavailable || image.error().code == Code::timeout;
   events_.event(*pod, "Warning", "Failed",
@@ -179,8 +199,7 @@ Task<PullOutcome> ImagePuller::pull(PodPtr pod, PullRequest request) {
                 request.field_path);
   events_.event(*pod, "Warning", "Failed", "Error: ErrImagePull", request.field_path);
   // The next sync changes this to ImagePullBackOff, as upstream.
-  out.problem = {"ErrImagePull", image.error().message, env_.clock->now() + 1s,
-                 failure.unreachable};
+  out.problem = {"ErrImagePull", failure.message, env_.clock->now() + 1s, failure.unreachable};
   co_return out;
 }
 

@@ -10,6 +10,7 @@
 #include "skiff/base/text.hpp"
 #include "skiff/http/proxy.hpp"
 #include "skiff/http/redirect.hpp"
+#include "skiff/runtime/error_reasons.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -144,6 +145,7 @@ Error request_error(Error error, std::string_view method, std::string_view url) 
     const std::string host = parsed ? parsed->host : std::string(url);
     reason = fmt::format("dial tcp: lookup {}: no such host", host);
   }
+  if (error.code == Code::unauthorized) error.reason = kRegistryCertificate;
   error.message = fmt::format("failed to do request: {} \"{}\": {}", method, url, reason);
   // The query of a redirect to a storage service holds a signature, and this error becomes an
   // Event.
