@@ -14,7 +14,6 @@
 #include "skiff/agent/images_lock.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/supervisor.hpp"
-#include "skiff/cli/local_cluster.hpp"
 #include "skiff/cli/paths.hpp"
 #include "skiff/linux/host_changes.hpp"
 #include "skiff/linux/users.hpp"
@@ -34,17 +33,6 @@ namespace {
 constexpr const char* kRestartAdvice =
     "run skiff check on that node, remove the cause and restart skiff";
 constexpr const char* kDemoImage = "skiff/demo:latest";
-
-std::string demo_executable() {
-  std::error_code ec;
-#ifdef SKIFF_DEMO_EXECUTABLE
-  // The node of a local cluster has its own root directory.
-  const std::string path = SKIFF_DEMO_EXECUTABLE;
-  return std::filesystem::exists(path, ec) ? path : cli::kHostRoot + path;
-#else
-  return std::filesystem::read_symlink("/proc/self/exe", ec);
-#endif
-}
 
 runtime::ImageConfig demo_image() {
   runtime::ImageConfig config;
@@ -288,6 +276,7 @@ Task<Result<void>> Worker::start(TaskGroup& group) {
   problems_.add_source([blocked] { return *blocked; });
   supervise(env_, "node-problems", group, [this, blocked](TaskGroup& tasks) {
     tasks.spawn("node problems", problems_.run());
+    if (test_pods_) tasks.spawn("test pods", test_pods_->remove_expired());
     if (!runtime_ || !nftables_) return;
     const client::Informer& nodes = informers_.get(client::resources::kNodes);
     tasks.spawn("blocked ports", watch_blocked_ports(env_, &options_, &nodes, blocked));
@@ -336,6 +325,7 @@ Task<void> Worker::stop_kubelet() {
 }
 
 Task<void> Worker::stop() {
+  if (test_pods_) co_await test_pods_->remove_pods();
   kubelet_.reset();
   proxy_.reset();
   if (changes_host(options_)) disable_route_localnet();
@@ -515,7 +505,9 @@ Task<Result<void>> Worker::open_images() {
   images_ = std::make_unique<runtime::ImageStore>(component_env(env_, "images"),
                                                   std::move(image_options));
   runtime::ImageConfig demo = demo_image();
-  images_->register_builtin(kDemoImage, demo_executable(), std::move(demo));
+  std::error_code ec;
+  const std::string program = std::filesystem::read_symlink("/proc/self/exe", ec);
+  images_->register_builtin(kDemoImage, demo_executable(program), std::move(demo));
   SKIFF_CO_CHECK(co_await images_->open());
   images_open_ = true;
   co_return Result<void>();
@@ -575,6 +567,7 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
       leaves_policies_to_plugin(options_) ? "true" : "";
   o.zpages = process::kubelet_zpages(env_.clock, &options_);
   o.autonomous = options_.autonomous;
+  o.reuse_last_image = options_.autonomous || !options_.agent;
   o.node_annotations[wellknown::kAutonomousNode] = options_.autonomous ? "true" : "";
   if (!options_.agent) o.node_labels = {{"node-role.kubernetes.io/control-plane", ""}};
   o.port = static_cast<std::uint16_t>(options_.kubelet_port);
@@ -586,6 +579,7 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   o.root_alias = kubelet_alias(o.root_dir, options_.data_dir == cli::default_data_dir());
   SKIFF_CO_CHECK(configure(options_, o));
   kubelet_options_ = std::move(o);
+  make_test_pods(kDemoImage);
   create_kubelet();
   co_return Result<void>();
 }

@@ -14,6 +14,7 @@
 
 #include "demo.hpp"
 #include "skiff/agent/agent.hpp"
+#include "skiff/agent/probes.hpp"
 #include "skiff/base/terminal.hpp"
 #include "skiff/cli/config_files.hpp"
 #include "skiff/cli/flags.hpp"
@@ -115,7 +116,9 @@ std::vector<Command> all_commands() {
        {"encryption", encryption_main, nodes, "show and rotate the keys for encryption at rest"},
        {"completion", completion_main, management, "print a shell completion script"},
        {"version", version_main, troubleshooting, "print the version"},
-       {"demo", demo_main, development, "run the test web server of the skiff/demo image"}});
+       {"demo", demo_main, development, "run the test web server of the skiff/demo image"},
+       {agent::kProbeCommand, agent::network_probe_main, hidden, "",
+        Command::Invocation::helper_process}});
   std::ranges::stable_sort(commands, {}, &Command::section);
   return commands;
 }

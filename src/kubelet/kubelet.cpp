@@ -370,6 +370,7 @@ class Kubelet::Impl {
       on_pod(nullptr, pod);
       on_pod(pod, nullptr);
     }
+    api_.mark_pods_adopted();
   }
 
   // Allow time for pod CIDR allocation before reporting NotReady, which would taint the node.

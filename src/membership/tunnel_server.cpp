@@ -202,6 +202,12 @@ std::string TunnelServer::local_endpoint(const std::string& node, const std::str
   return listener->address;
 }
 
+std::map<std::string, std::string> TunnelServer::sources() const {
+  std::map<std::string, std::string> out;
+  for (const auto& [name, tunneled] : nodes_) out[name] = tunneled->peer;
+  return out;
+}
+
 Task<void> TunnelServer::accept_all(std::shared_ptr<Listener> listener) {
   while (!stopped_) {
     boost::system::error_code ec;

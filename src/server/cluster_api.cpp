@@ -182,9 +182,7 @@ Task<ClusterApi::Response> ClusterApi::status(bool local) {
   if (out && !local && membership_.shared()) co_await measure_readiness(&*out);
   if (!out) co_return out;
   for (const auto& feature : options_.features) feature->add_status(*out);
-  if (!warnings_) co_return out;
-  const api::Value own = warnings_();  // in addition to the leader's
-  for (const api::Value& warning : own.items()) out->member("warnings").push_back(warning);
+  if (extend_status_) extend_status_(*out);
   co_return out;
 }
 

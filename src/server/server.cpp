@@ -314,7 +314,7 @@ class Server {
     membership_->set_registry(*registry_);
     cluster_api_ = std::make_unique<ClusterApi>(env_, options_, identity_, *registry_, *encryption_,
                                                 *membership_);
-    cluster_api_->set_warnings([this] { return warnings(); });
+    cluster_api_->extend_status([this](api::Value& status) { add_own_status(status); });
     for (const std::string_view path : ClusterApi::kBootstrapPaths) {
       mux_.mount(std::string(path), cluster_api_.get());
     }
@@ -344,11 +344,14 @@ class Server {
     return {env_, options_, identity_, *encryption_, *registry_};
   }
 
-  api::Value warnings() const {
+  void add_own_status(api::Value& status) const {
     api::Value out = supervision_.warnings();
     if (worker_) worker_->problems().append_unpublished(out);
     agent::append_ca_expiry(identity_.ca_pem, clock_.wall(), out);
-    return out;
+    for (const api::Value& warning : out.items()) status.member("warnings").push_back(warning);
+    status.erase("tunnels");
+    for (const auto& [node, source] : tunnels_->sources())
+      status.member("tunnels").set(node, source);
   }
 
   Result<void> write_kubeconfigs() {

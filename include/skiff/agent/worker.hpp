@@ -6,6 +6,7 @@
 
 #include "skiff/agent/pod_cidr.hpp"
 #include "skiff/agent/problems.hpp"
+#include "skiff/agent/test_pods.hpp"
 #include "skiff/controllers/controller.hpp"
 #include "skiff/dns/dns.hpp"
 #include "skiff/kubelet/kubelet.hpp"
@@ -70,6 +71,7 @@ class Worker {
   Task<Result<void>> open_images();
   void create_kubelet();
   void collect_problems();
+  void make_test_pods(std::string image);
   Task<Result<void>> start_kubelet(TaskGroup* parent);
 
   Env env_;
@@ -91,6 +93,7 @@ class Worker {
   std::unique_ptr<network::PolicyController> policies_;
   std::unique_ptr<network::HostFirewall> firewall_;
   std::unique_ptr<PodCidr> pod_cidr_;
+  std::shared_ptr<TestPods> test_pods_;
   kubelet::Options kubelet_options_;
   std::unique_ptr<kubelet::Kubelet> kubelet_;
 };

@@ -4,6 +4,7 @@
 #include <string>
 #include <vector>
 
+#include "skiff/diagnostics/measurement.hpp"
 #include "skiff/diagnostics/workloads.hpp"
 
 namespace skiff::diagnostics {
@@ -17,6 +18,9 @@ struct Health {
     std::string node = "";  // if it is about one
   };
   std::vector<Warning> warnings;  // at most kMaxWarnings; the rest is counted in the last
+  // The measurements that are unknown or were skipped. With an unknown one, the cluster is not
+  // known to be healthy.
+  std::vector<Measurement> unmeasured;
   // A port of a local cluster that has another number on the host.
   struct MovedPort {
     std::string port;     // "TCP/30080"
@@ -33,8 +37,9 @@ std::vector<Health::Warning> machine_warnings(const api::Value& server, const ap
 // Adds `flags`, which select a cluster, to the commands in `advice`.
 std::string with_cluster_flags(std::string advice, const std::string& flags);
 
-// Computes the health from the server's status (/skiff/v1/status) and the object lists. Pure.
-Health cluster_health(const api::Value& server, const api::Value& nodes,
-                      const Workloads& workloads);
+// Computes the health from the server's status (/skiff/v1/status), the object lists and the
+// result of measure_nodes(). Pure.
+Health cluster_health(const api::Value& server, const api::Value& nodes, const Workloads& workloads,
+                      const std::vector<Measurement>& measurements = {});
 
 }  // namespace skiff::diagnostics

@@ -99,6 +99,8 @@ struct Options {
   Duration shutdown_grace_critical{};
   // The node restarts its pods without the API server, so a shutdown never terminates them.
   bool autonomous = false;
+  // A container whose registry is unreachable restarts with the image that it ran last.
+  bool reuse_last_image = false;
   // The kubelet's HTTPS API. Clients must present a certificate issued by `tls.client_ca_pem` whose
   // organization is system:masters or whose name is in `api_clients`.
   std::string bind_address = "0.0.0.0";
@@ -107,6 +109,8 @@ struct Options {
   http::TlsIdentity client_identity;  // for fetching image layers from peers; empty disables that
   std::vector<std::string> api_clients = {"kube-apiserver-kubelet-client"};
   std::shared_ptr<http::Handler> zpages;  // serves /flagz and /statusz; may be null
+  // Serves /test-pods; may be null.
+  std::shared_ptr<http::Handler> test_pods;
   std::vector<CredentialProvider> credential_providers;
 };
 

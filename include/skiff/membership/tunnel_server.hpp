@@ -41,6 +41,9 @@ class TunnelServer final : public http::Handler {
   // valid for one connection, made within a minute.
   std::string local_endpoint(const std::string& node, const std::string& target);
 
+  // The address from which each tunneled node connects, by node name.
+  std::map<std::string, std::string> sources() const;
+
   // Closes all such ports.
   Task<void> stop();
 

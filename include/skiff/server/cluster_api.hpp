@@ -35,8 +35,10 @@ class ClusterApi final : public http::Handler {
              membership::ClusterMembership& membership);
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
-  // Supplies "warnings" in the status: an array of {"what", "advice"}.
-  void set_warnings(std::function<api::Value()> warnings) { warnings_ = std::move(warnings); }
+  // `extend` adds what only this server knows to a status, which may be the leader's.
+  void extend_status(std::function<void(api::Value& status)> extend) {
+    extend_status_ = std::move(extend);
+  }
 
  private:
   using Response = Result<api::Value>;
@@ -55,7 +57,7 @@ class ClusterApi final : public http::Handler {
   registry::Registry& registry_;
   membership::Encryption& encryption_;
   membership::ClusterMembership& membership_;
-  std::function<api::Value()> warnings_;
+  std::function<void(api::Value&)> extend_status_;
 };
 
 }  // namespace skiff::server

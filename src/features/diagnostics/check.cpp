@@ -5,6 +5,7 @@
 
 #include <cstdio>
 
+#include "check_container.hpp"
 #include "check_security.hpp"
 #include "commands.hpp"
 #include "skiff/agent/check_firewall.hpp"
@@ -135,6 +136,18 @@ api::Value describe_finding(const sys::Finding& f) {
   return out;
 }
 
+api::Value check_container() {
+  const Result<void> ran = run_test_container();
+  api::Value out = describe_finding({"container", ran.has_value(),
+                                     ran ? "started, and ran a command" : ran.error().message,
+                                     "pods cannot run; another failed check may name the cause"});
+  if (!ran && ran.error().code == Code::method_not_allowed) {
+    out.set("result", "note");
+    out.set("advice", "no container was started");
+  }
+  return out;
+}
+
 // `rootless` is the scope that a rootless cluster would get, or null for a node that runs as root.
 api::Value check_requirements(const std::string& data_dir,
                               const localcluster::DelegatedScope* rootless) {
@@ -157,6 +170,7 @@ api::Value check_requirements(const std::string& data_dir,
     }
     checks.push_back(std::move(one));
   }
+  checks.push_back(check_container());
   return checks;
 }
 

@@ -3,15 +3,19 @@
 #include <cstdio>
 
 #include "commands.hpp"
+#include "probe_timeout_flag.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/discovery.hpp"
-#include "skiff/base/program.hpp"
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/cli/output_flag.hpp"
 #include "skiff/cli/quoting.hpp"
 #include "skiff/client/http_client.hpp"
 #include "skiff/client/resource.hpp"
+#include "skiff/diagnostics/measurement.hpp"
+#include "skiff/diagnostics/workloads.hpp"
+#include "skiff/ingress/node_ports.hpp"
 #include "skiff/ingress/support.hpp"
 #include "skiff/network/explain.hpp"
 #include "skiff/network/routes.hpp"
@@ -77,6 +81,15 @@ struct CheckResults {
     if (!json) std::printf("%-5s %s\n", ok ? "ok" : "MISS", cli::one_line(text).c_str());
     checks.push_back(Value::object({{"result", ok ? "pass" : "fail"}, {"detail", text}}));
     if (!ok) ++failures;
+  }
+  // What could not be tested has not passed.
+  void report(const Measurement& measured) {
+    if (measured.outcome != Measurement::Outcome::skipped) {
+      const std::string advice = measured.advice.empty() ? "" : "; " + measured.advice;
+      return report(measured.outcome == Measurement::Outcome::passed, measured.what + advice);
+    }
+    if (!json) std::printf("note  %s\n", measured.what.c_str());
+    checks.push_back(Value::object({{"result", "note"}, {"detail", measured.what}}));
   }
 };
 
@@ -173,6 +186,10 @@ void report_cluster(const Cluster& cluster, CheckResults& results) {
       results.report(true, "node " + node->name() +
                                " uses the userspace Service proxy: client IPs are not preserved");
     }
+    for (const ingress::NodePort& port : ingress::node_ports(*node)) {
+      if (!port.error.empty())
+        results.report(false, "the Ingress proxy of node " + node->name() + ": " + port.error);
+    }
   }
   report_encryption(cluster, results);
   for (const auto& service : cluster.services) {
@@ -254,30 +271,36 @@ void report_path(const Cluster& cluster, const std::string& from, const std::str
   }
 }
 
-Task<void> check(Env env, cli::ClusterSelector selector, std::vector<std::string> endpoints,
-                 bool json, int* exit_code) {
-  auto access = co_await cli::load_access(env, selector);
+Task<Result<void>> report_measurements(Env env, client::HttpClient* client,
+                                       std::chrono::milliseconds timeout, CheckResults* results) {
+  SKIFF_CO_TRY(const Value nodes, co_await read_list(client, "/api/v1/nodes"));
+  // Only skiff has this path.
+  const Result<Value> status = co_await cli::get_json(client, "/skiff/v1/status");
+  const Value server = status ? *status : Value();
+  for (const auto node : corev1::NodeList(nodes).items()) {
+    if (!api::is_ready(node)) results->report(false, "node " + node.name() + " is not ready");
+  }
+  const auto measurements = co_await measure_nodes(env, client, &server, &nodes, timeout);
+  for (const Measurement& measured : measurements) results->report(measured);
+  co_return Result<void>();
+}
+
+Task<Result<void>> check(Env env, cli::ClusterSelector selector, std::vector<std::string> endpoints,
+                         ProbeTimeoutFlag probe_timeout, CheckResults* results) {
+  SKIFF_CO_TRY(const auto timeout, probe_timeout.value());
+  SKIFF_CO_TRY(auto access, co_await cli::load_access(env, selector));
+  client::HttpClient client(env, std::move(access));
   Cluster cluster;
-  Result<void> loaded = access ? Result<void>() : Result<void>(access.error());
-  if (access) {
-    client::HttpClient client(env, std::move(*access));
-    loaded = co_await read(&client, &cluster);
-  }
-  if (!loaded) {
-    std::fprintf(stderr, "skiff check network: %s\n", loaded.error().message.c_str());
-    *exit_code = 1;
-    co_return;
-  }
-  CheckResults results;
-  results.json = json;
+  SKIFF_CO_CHECK(co_await read(&client, &cluster));
   if (endpoints.empty()) {
-    report_cluster(cluster, results);
+    SKIFF_CO_CHECK(co_await report_measurements(env, &client, timeout, results));
+    report_cluster(cluster, *results);
   } else {
-    report_path(cluster, endpoints[0], endpoints[1], results);
+    report_path(cluster, endpoints[0], endpoints[1], *results);
   }
-  if (json)
-    cli::print_json(Value::object({{"ok", results.failures == 0}, {"checks", results.checks}}));
-  if (results.failures > 0) *exit_code = 1;
+  if (results->json)
+    cli::print_json(Value::object({{"ok", results->failures == 0}, {"checks", results->checks}}));
+  co_return Result<void>();
 }
 
 }  // namespace
@@ -289,6 +312,8 @@ int check_network_main(std::vector<std::string> args) {
   selector.add_flags(flags);
   cli::OutputFlag output;
   output.add_to(flags);
+  ProbeTimeoutFlag probe_timeout;
+  probe_timeout.add_to(flags);
   flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
   if (const auto valid = rest ? output.check() : rest.error(); !valid) {
@@ -299,15 +324,18 @@ int check_network_main(std::vector<std::string> args) {
   if (help || bad_usage) {
     std::fprintf(
         bad_usage ? stderr : stdout,
-        "usage: skiff check network            find problems with nodes, Services and Ingresses\n"
+        "usage: skiff check network            test the pod network, Services and Ingresses\n"
         "       skiff check network FROM TO    check whether a pod (or \"outside\") may reach a\n"
         "                                      pod or Service: NAMESPACE/NAME[:PORT]\n\n%s",
         flags.help().c_str());
     return bad_usage ? 1 : 0;
   }
-  int exit_code = 0;
-  run_standalone([&](Env env) { return check(env, selector, *rest, output.json(), &exit_code); });
-  return exit_code;
+  CheckResults results;
+  results.json = output.json();
+  const int exit_code = cli::run_command("check network", [&](Env env) {
+    return check(env, selector, *rest, probe_timeout, &results);
+  });
+  return results.failures > 0 ? 1 : exit_code;
 }
 
 }  // namespace skiff::diagnostics

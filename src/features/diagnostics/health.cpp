@@ -8,6 +8,7 @@
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/quoting.hpp"
+#include "skiff/ingress/node_ports.hpp"
 #include "skiff/network/host_firewall.hpp"
 #include "skiff/wellknown/forwarded_ports.hpp"
 
@@ -55,6 +56,12 @@ void check_node(Node node, Health& out) {
     out.warnings.push_back(
         {"node " + name + ": " + annotations[network::kFirewallProblemAnnotation],
          "on that node, run: " + annotations[network::kFirewallCommandAnnotation]});
+  }
+  for (const ingress::NodePort& port : ingress::node_ports(node)) {
+    if (port.error.empty()) continue;
+    out.warnings.push_back({"node " + name + " does not serve Ingresses or Gateways on port " +
+                                std::to_string(port.number) + ": " + port.error,
+                            "remove the cause; skiff retries"});
   }
   for (const auto& [type, advice] : kPressureAdvice) {
     const auto pressure = api::find_condition(node.status(), type);
@@ -156,10 +163,18 @@ std::string with_cluster_flags(std::string advice, const std::string& flags) {
   return advice;
 }
 
-Health cluster_health(const Value& server, const Value& nodes, const Workloads& workloads) {
+Health cluster_health(const Value& server, const Value& nodes, const Workloads& workloads,
+                      const std::vector<Measurement>& measurements) {
   const auto pods = api::corev1::PodList(workloads.pods).items();
   Health out;
   out.warnings = machine_warnings(server, nodes);
+  for (const Measurement& measured : measurements) {
+    if (measured.outcome == Measurement::Outcome::failed) {
+      out.warnings.push_back({measured.what, measured.advice});
+    } else if (measured.outcome != Measurement::Outcome::passed) {
+      out.unmeasured.push_back(measured);
+    }
+  }
   std::size_t ready = 0;
   for (const Node node : api::corev1::NodeList(nodes).items()) {
     ready += api::is_ready(node) ? 1U : 0U;

@@ -1,10 +1,12 @@
 // `skiff status`: the health of a cluster and of its servers.
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <cstdio>
 #include <filesystem>
 
 #include "commands.hpp"
+#include "probe_timeout_flag.hpp"
 #include "skiff/api/views/k3s.hpp"
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/flags.hpp"
@@ -21,6 +23,7 @@ namespace {
 struct StatusArguments {
   cli::ClusterSelector cluster;
   cli::OutputFlag output;
+  ProbeTimeoutFlag probe_timeout;
   std::vector<std::string> positional;
 };
 
@@ -86,32 +89,50 @@ Task<void> print_manifests(client::HttpClient* client) {
 
 // `flags` select the cluster in the advised commands.
 Task<Result<Health>> read_health(Env env, client::HttpClient* client, const api::Value* server,
-                                 std::string flags) {
+                                 std::string flags, std::chrono::milliseconds probe_timeout) {
   SKIFF_CO_TRY(const auto nodes,
                co_await cli::send_request(client, http::Method::get, "/api/v1/nodes"));
   const std::string all_namespaces;
   SKIFF_CO_TRY(const auto workloads, co_await read_workloads(env, client, all_namespaces, 0));
-  Health health = cluster_health(*server, nodes, workloads);
+  const auto measurements = co_await measure_nodes(env, client, server, &nodes, probe_timeout);
+  Health health = cluster_health(*server, nodes, workloads, measurements);
   for (Health::Warning& w : health.warnings) w.advice = with_cluster_flags(w.advice, flags);
   co_return health;
 }
 
-void print_warnings(const std::string& summary, const std::vector<Health::Warning>& warnings) {
-  std::printf("%s. %s\n", summary.c_str(),
-              warnings.empty() ? "Nothing needs attention." : "Warnings:");
-  for (const Health::Warning& w : warnings) {
+bool is_unknown(const Measurement& measured) {
+  return measured.outcome == Measurement::Outcome::unknown;
+}
+
+const char* verdict_of(const Health& health) {
+  if (!health.warnings.empty()) return "Warnings:";
+  if (std::ranges::any_of(health.unmeasured, is_unknown)) return "Not everything could be tested:";
+  return "Nothing needs attention.";
+}
+
+void print_warnings(const std::string& summary, const Health& health) {
+  std::printf("%s. %s\n", summary.c_str(), verdict_of(health));
+  for (const Health::Warning& w : health.warnings) {
     std::printf("! %s\n    %s\n", w.what.c_str(), w.advice.c_str());
+  }
+  const std::size_t shown = std::min(health.unmeasured.size(), kMaxWarnings);
+  for (const Measurement& measured : std::span(health.unmeasured).first(shown)) {
+    print_line("{} {}", is_unknown(measured) ? "?" : "Note:", measured.what);
+  }
+  if (const std::size_t more = health.unmeasured.size() - shown; more > 0) {
+    print_line("and {} more, which skiff check network lists", more);
   }
   std::printf("\n");
 }
 
 // Prints node, pod and server health, with a remedy for each problem.
 void print_health(const Result<Health>& health, const api::Value& status) {
-  if (health) return print_warnings(health->nodes + "; " + health->pods, health->warnings);
+  if (health) return print_warnings(health->nodes + "; " + health->pods, *health);
   const std::string unknown =
       "The health of nodes and pods is unknown: " + cli::one_line(health.error().message);
-  const std::vector<Health::Warning> warnings = machine_warnings(status, api::Value());
-  if (!warnings.empty()) return print_warnings(unknown, warnings);
+  Health servers;
+  servers.warnings = machine_warnings(status, api::Value());
+  if (!servers.warnings.empty()) return print_warnings(unknown, servers);
   std::printf("%s\n\n", unknown.c_str());
 }
 
@@ -130,6 +151,11 @@ api::Value describe_health(const Result<Health>& health) {
   api::Value& warnings = out.set("warnings", api::Value::array());
   for (const Health::Warning& w : health->warnings) {
     warnings.push_back(api::Value::object({{"what", w.what}, {"advice", w.advice}}));
+  }
+  out.set("untested", api::Value::array());
+  out.set("notes", api::Value::array());
+  for (const Measurement& measured : health->unmeasured) {
+    out.member(is_unknown(measured) ? "untested" : "notes").push_back(measured.what);
   }
   api::Value& ports = out.set("movedPorts", api::Value::array());
   for (const Health::MovedPort& p : health->moved_ports) {
@@ -153,13 +179,16 @@ Task<Result<void>> show_agent_status(Env env, StatusArguments arguments, std::st
     co_return error;
   }
   const api::Value nodes = api::Value::object({{"items", api::Value::array({(*node)->root()})}});
+  const std::vector<Measurement> untested{{Measurement::Outcome::unknown,
+                                           "to test this node's containers and network, and for "
+                                           "the whole cluster, run skiff status on a server"}};
   print_warnings("This is the agent " + name,
-                 cluster_health(api::Value(), nodes, Workloads()).warnings);
-  std::printf("For the whole cluster, run skiff status on a server.\n");
+                 cluster_health(api::Value(), nodes, Workloads(), untested));
   co_return Result<void>();
 }
 
 Task<Result<void>> show_cluster_status(Env env, StatusArguments arguments) {
+  SKIFF_CO_TRY(const auto probe_timeout, arguments.probe_timeout.value());
   SKIFF_CO_TRY(const auto client, co_await cli::make_member_client(env, arguments.cluster));
   SKIFF_CO_TRY(api::Value status,
                co_await cli::send_request(client.get(), http::Method::get, "/skiff/v1/status"));
@@ -175,7 +204,7 @@ Task<Result<void>> show_cluster_status(Env env, StatusArguments arguments) {
   const std::string flags = arguments.cluster.as_flags();
   const bool readable = status["quorum"].as_bool() && status["ready"].as_bool(true);
   if (readable) {
-    health = co_await read_health(env, client.get(), &status, flags);
+    health = co_await read_health(env, client.get(), &status, flags, probe_timeout);
   } else if (status["quorum"].as_bool()) {
     health = unavailable("this server is not ready, so run skiff status on another one");
   }
@@ -223,6 +252,7 @@ int status_main(std::vector<std::string> args) {
   arguments.cluster.add_flags(flags);
   flags.add("help", &help, "", "show this help", 'h');
   arguments.output.add_to(flags);
+  arguments.probe_timeout.add_to(flags);
   auto positional = flags.parse(args);
   if (!positional) {
     std::fprintf(stderr, "skiff status: %s\n", positional.error().message.c_str());

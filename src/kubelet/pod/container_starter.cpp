@@ -58,7 +58,7 @@ Task<std::optional<TimePoint>> ContainerStarter::start(std::string name) {
   if (const auto later = back_off_until(find_container(*pod_, name))) co_return later;
   std::optional<PullOutcome> pulled = co_await pull(name);
   if (!pulled) co_return TimePoint();
-  if (!pulled->image && pulled->problem.unreachable && ctx_.options.autonomous) {
+  if (!pulled->image && pulled->problem.unreachable && ctx_.options.reuse_last_image) {
     pulled->image = co_await last_image(name);
   }
   std::optional<PullError> problem = pulled->problem;

@@ -13,6 +13,9 @@
 namespace skiff::kubelet {
 namespace {
 
+// Static pods are served after this even if the API server is unreachable.
+constexpr Duration kAdoptionTimeout = 10s;
+
 Result<std::optional<std::int64_t>> integer_parameter(const http::Query& query, const char* name,
                                                       std::int64_t minimum) {
   const std::string* text = query.find(name);
@@ -85,6 +88,15 @@ NodeApi::NodeApi(Env env, client::Client& client, const Options& options, runtim
       stats_(env, options, runtime, images, volumes, list_),
       streams_(env, runtime, find_) {}
 
+void NodeApi::mark_pods_adopted() {
+  pods_adopted_ = true;
+  adoption_.notify_all();
+}
+
+Task<void> NodeApi::wait_for_adoption() {
+  while (!pods_adopted_) co_await adoption_.wait();
+}
+
 Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
   const std::string_view id = request.headers.get("Audit-ID");  // the API server's
   log::debug("kubelet", "request", {{"request", id}, {"path", request.path}});
@@ -95,6 +107,16 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
   exchange.mark_authenticated();
   if (request.path == "/healthz") {
     exchange.respond(http::Response::text(200, "ok"));
+    co_return;
+  }
+  // The adoption would remove a test pod as an orphan.
+  const bool for_test_pod = request.path == "/test-pods" || request.path.starts_with("/test-pods/");
+  if (!pods_adopted_ && (for_test_pod || is_stream_path(request.path) ||
+                         request.path.starts_with("/containerLogs/"))) {
+    co_await race(wait_for_adoption(), env_.clock->sleep_for(kAdoptionTimeout));
+  }
+  if (for_test_pod && options_.test_pods) {
+    co_await options_.test_pods->handle(std::move(request), exchange);
     co_return;
   }
   if (is_layer_path(request.path) && request.method == http::Method::get) {
@@ -110,6 +132,10 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
     co_await streams_.handle(std::move(request), &exchange, std::move(path));
     co_return;
   }
+  co_await handle_read(std::move(request), exchange);
+}
+
+Task<void> NodeApi::handle_read(http::Request request, http::Exchange& exchange) {
   if (request.method != http::Method::get) {
     exchange.respond(http::Response::text(405, "method not allowed\n"));
   } else if (request.path.rfind("/containerLogs/", 0) == 0) {

@@ -27,7 +27,12 @@ class NodeApi final : public http::Handler {
     return auth_.authenticate(header);
   }
 
+  // Until this is called, requests for pods wait, because they would not find those that run.
+  void mark_pods_adopted();
+
  private:
+  Task<void> wait_for_adoption();
+  Task<void> handle_read(http::Request request, http::Exchange& exchange);
   Task<void> container_log(http::Request request, http::Exchange& exchange);
   Task<http::Response> metrics(std::string path);
   std::string probe_metrics() const;
@@ -43,6 +48,8 @@ class NodeApi final : public http::Handler {
   StatsProvider stats_;
   IsolatedCalls storage_{env_};
   NodeStreams streams_;
+  bool pods_adopted_ = false;
+  Signal adoption_{env_.executor};
 };
 
 // The query of /containerLogs. bad_request for values that make no sense.

@@ -153,6 +153,18 @@ def a_failure_is_reported_and_leaks_no_address():
     check(addresses() == leases(), f"{addresses()} {leases()}")
 
 
+def status_tests_the_plugins_network_if_it_can():
+    def status():
+        return cluster.skiff_command("status", "--data-dir", str(cluster.data)).stdout
+
+    wait_for("a green status", lambda: "Nothing needs attention" in status(), 90, 0.5)
+    (home / "refuse-ADD").touch()
+    shown = status()
+    (home / "refuse-ADD").unlink()
+    check("Nothing needs attention" not in shown and "its CNI plugin refused a test pod" in shown, shown)
+    check(addresses() == leases(), f"{addresses()} {leases()}")
+
+
 def a_reboot_leaks_no_address():
     before = addresses()
     cluster.kill()
@@ -177,6 +189,7 @@ STEPS = [
     network_policies_get_a_warning,
     a_restart_calls_no_plugin,
     a_failure_is_reported_and_leaks_no_address,
+    status_tests_the_plugins_network_if_it_can,
     a_reboot_leaks_no_address,
     teardown_uses_the_original_plugin_chain,
 ]

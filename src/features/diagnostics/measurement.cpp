@@ -1,0 +1,240 @@
+#include "skiff/diagnostics/measurement.hpp"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "probe_plan.hpp"
+#include "skiff/api/codec.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/views/discovery.hpp"
+#include "skiff/base/fan_out.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/cli/quoting.hpp"
+#include "skiff/client/resource.hpp"
+#include "skiff/network/routes.hpp"
+#include "skiff/wellknown/simulated_node.hpp"
+
+namespace skiff::diagnostics {
+namespace {
+
+// Nodes probe each other within groups, which are tested one after another.
+constexpr std::size_t kMaxGroupSize = 16, kMaxTestedNodes = 256;
+// What a node may take for a request, beyond the timeout of the probes.
+constexpr Duration kNodeAllowance = 10s;
+
+Task<Result<ApiAddresses>> read_api_addresses(client::HttpClient* client) {
+  const api::NamespacedName key{"default", "kubernetes"};
+  const client::Resource<api::corev1::Service> services(*client);
+  const client::Resource<api::discoveryv1::EndpointSlice> slices(*client);
+  auto getting_service = services.get(key);
+  SKIFF_CO_TRY(const auto service, co_await std::move(getting_service));
+  auto getting_slice = slices.get(key);
+  SKIFF_CO_TRY(const auto slice, co_await std::move(getting_slice));
+  ApiAddresses out;
+  SKIFF_CO_TRY(out.service.address, netlink::IpAddress::parse(service->spec().cluster_ip()));
+  out.service.port = static_cast<std::uint16_t>(service->spec().ports()[0].port());
+  for (const auto endpoint : slice->endpoints()) {
+    SKIFF_CO_TRY(const auto address, netlink::IpAddress::parse(endpoint.addresses()[0]));
+    out.endpoints.push_back({address, static_cast<std::uint16_t>(slice->ports()[0].port())});
+  }
+  co_return out;
+}
+
+// A request to its kubelet would only time out.
+bool is_unhealthy_server(const api::Value& status, const std::string& name) {
+  return std::ranges::any_of(status["servers"].items(), [&](const api::Value& server) {
+    return server["name"].as_string() == name && !server["healthy"].as_bool();
+  });
+}
+
+// Errors that say nothing about the node's health. A kubelet that is not skiff's, or is older,
+// answers 404 or 405.
+bool is_inconclusive(const Error& error) {
+  return error.code == Code::forbidden || error.code == Code::not_found ||
+         error.code == Code::method_not_allowed || error.code == Code::too_many_requests;
+}
+
+// Tests nodes against each other.
+class GroupTest {
+ public:
+  GroupTest(Env env, client::HttpClient& client, const api::Value& server, const ApiAddresses& api,
+            std::chrono::milliseconds timeout, std::vector<TestedNode> nodes)
+      : env_(env),
+        client_(client),
+        server_(server),
+        api_(api),
+        timeout_(timeout),
+        nodes_(std::move(nodes)),
+        found_(nodes_.size()) {}
+
+  Task<void> run(std::vector<Measurement>* out) {
+    co_await on_each_node(&GroupTest::start_pods);
+    co_await on_each_node(&GroupTest::probe);
+    co_await on_each_node(&GroupTest::remove_pods);
+    for (const auto& of_node : found_) out->insert(out->end(), of_node.begin(), of_node.end());
+  }
+
+ private:
+  Task<void> on_each_node(Task<void> (GroupTest::*step)(std::size_t)) {
+    TaskGroup tasks(env_.executor);
+    for (std::size_t i = 0; i < nodes_.size(); ++i) tasks.spawn("node test", (this->*step)(i));
+    co_await wait_for_all(&tasks);
+  }
+
+  Task<Result<api::Value>> send(std::size_t node, http::Method method, std::string suffix,
+                                std::string body = "") {
+    http::ClientRequest request;
+    request.method = method;
+    request.url = client::path_of(client::resources::kNodes.at("", nodes_[node].name)) +
+                  "/proxy/test-pods" + suffix;
+    request.timeout = kNodeAllowance + timeout_;
+    request.body = std::move(body);
+    SKIFF_CO_TRY(const auto response, co_await client_.request(std::move(request)));
+    if (response.status == 200) co_return api::parse_json(response.body);
+    Error error = client::error_from_response(response.status, response.body);
+    // The API server sends a Status, and the node a sentence.
+    if (response.headers.get("Content-Type").starts_with("text/plain")) {
+      error.message = trim(response.body.substr(0, 1000));
+    }
+    co_return error;
+  }
+
+  void add_error(std::size_t node, const Error& error) {
+    const std::string& name = nodes_[node].name;
+    if (is_inconclusive(error)) {
+      found_[node].push_back(
+          {Measurement::Outcome::unknown, "node " + name + " was not tested: " + error.message});
+      return;
+    }
+    found_[node].push_back({Measurement::Outcome::failed,
+                            "node " + name + " failed to run a test pod: " + error.message,
+                            "run skiff check on that node, and see its log"});
+  }
+
+  Task<Result<agent::TestPodInfo>> start_pod(std::size_t node) {
+    std::string source = server_["tunnels"][nodes_[node].name].as_string();
+    if (nodes_[node].has_external_ip) source.clear();
+    auto sending = send(node, http::Method::post,
+                        source.empty() ? "" : "?source=" + http::percent_encode(source));
+    SKIFF_CO_TRY(const api::Value info, co_await std::move(sending));
+    co_return agent::TestPodInfo::parse(info);
+  }
+
+  // Two, because traffic between the pods of one node takes a path of its own.
+  Task<void> start_pods(std::size_t index) {
+    TestedNode& node = nodes_[index];
+    for (std::size_t started = 0; started < 2; ++started) {
+      Result<agent::TestPodInfo> pod = co_await start_pod(index);
+      if (!pod) {
+        add_error(index, pod.error());
+        co_return;
+      }
+      (started == 0 ? node.sender : node.receiver) = *pod;
+      if (!pod->cni_error.empty()) {
+        found_[index].push_back(
+            {Measurement::Outcome::unknown,
+             "the pod network of node " + node.name +
+                 " was not tested, because its CNI plugin refused a test pod: " + pod->cni_error});
+      }
+      if (pod->addresses.empty()) break;
+    }
+    found_[index].push_back(
+        {Measurement::Outcome::passed, "node " + node.name + " starts containers"});
+  }
+
+  Task<void> probe(std::size_t index) {
+    const TestedNode& node = nodes_[index];
+    if (!node.sender) co_return;
+    ProbePlan plan = plan_probes(node, nodes_, api_);
+    if (plan.subjects.empty()) co_return;
+    plan.request.timeout = timeout_;
+    auto sending = send(index, http::Method::post, "/" + node.sender->id,
+                        api::to_json(plan.request.to_value()));
+    const Result<api::Value> list = co_await std::move(sending);
+    const auto results = list ? agent::parse_probe_results(*list, plan.subjects.size())
+                              : Result<std::vector<agent::ProbeResult>>(list.error());
+    if (!results) {
+      add_error(index, results.error());
+      co_return;
+    }
+    std::ranges::move(summarize_probes(node.name, plan, *results),
+                      std::back_inserter(found_[index]));
+    std::ranges::move(plan.skipped, std::back_inserter(found_[index]));
+  }
+
+  Task<void> remove_pods(std::size_t index) {
+    const std::array pods{&nodes_[index].sender, &nodes_[index].receiver};
+    for (const auto* pod : pods) {
+      if (!*pod) continue;
+      auto sending = send(index, http::Method::delete_, "/" + (*pod)->id);
+      const Result<api::Value> removed = co_await std::move(sending);
+      if (removed || is_inconclusive(removed.error())) continue;  // it expires
+      add_error(index, annotate(removed.error(), "failed to remove it"));
+      co_return;
+    }
+  }
+
+  Env env_;
+  client::HttpClient& client_;
+  const api::Value& server_;
+  const ApiAddresses& api_;
+  std::chrono::milliseconds timeout_;
+  std::vector<TestedNode> nodes_;
+  std::vector<std::vector<Measurement>> found_;  // for each node
+};
+
+// In random order if they form several groups, so that repeated runs test other pairs.
+std::vector<TestedNode> nodes_to_test(Random& random, const api::Value& server,
+                                      const api::Value& nodes, std::vector<Measurement>& untested) {
+  std::vector<TestedNode> out;
+  for (const auto node : api::corev1::NodeList(nodes).items()) {
+    if (!api::is_ready(node) || wellknown::is_simulated(node.json())) continue;
+    if (is_unhealthy_server(server, node.name())) {
+      untested.push_back({Measurement::Outcome::unknown,
+                          "node " + node.name() + " was not tested: its server is unhealthy"});
+      continue;
+    }
+    TestedNode& tested = out.emplace_back();
+    tested.name = node.name();
+    tested.uses_wireguard = node.annotations().contains(network::kKeyAnnotation);
+    for (const auto address : node.status().addresses()) {
+      if (address.type() == "ExternalIP") tested.has_external_ip = true;
+    }
+    tested.ingress_ports = ingress::node_ports(node);
+  }
+  if (out.size() <= kMaxGroupSize) return out;
+  for (std::size_t i = 1; i < out.size(); ++i) std::swap(out[i], out[random.below(i + 1)]);
+  return out;
+}
+
+}  // namespace
+
+Task<std::vector<Measurement>> measure_nodes(Env env, client::HttpClient* client,
+                                             const api::Value* server, const api::Value* nodes,
+                                             std::chrono::milliseconds timeout) {
+  std::vector<Measurement> out;
+  std::vector<TestedNode> tested = nodes_to_test(*env.random, *server, *nodes, out);
+  if (tested.empty()) co_return out;
+  if (tested.size() > kMaxTestedNodes) {
+    out.push_back({Measurement::Outcome::unknown,
+                   fmt::format("only {} of {} nodes were tested", kMaxTestedNodes, tested.size())});
+    tested.resize(kMaxTestedNodes);
+  }
+  const Result<ApiAddresses> api = co_await read_api_addresses(client);
+  if (!api) {
+    out.push_back({Measurement::Outcome::unknown, "no node was tested: " + api.error().message});
+    tested.clear();
+  }
+  const std::size_t groups = (tested.size() + kMaxGroupSize - 1) / kMaxGroupSize;
+  for (std::size_t first = 0; first < groups; ++first) {
+    std::vector<TestedNode> group;
+    for (std::size_t i = first; i < tested.size(); i += groups) group.push_back(tested[i]);
+    GroupTest test(env, *client, *server, *api, timeout, std::move(group));
+    co_await test.run(&out);
+  }
+  for (Measurement& measurement : out) measurement.what = cli::one_line(measurement.what);
+  co_return out;
+}
+
+}  // namespace skiff::diagnostics

@@ -1,0 +1,193 @@
+#include "probe_plan.hpp"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <map>
+
+#include "skiff/base/text.hpp"
+
+namespace skiff::diagnostics {
+namespace {
+
+using agent::ProbeResult;
+using Target = ProbePlan::Target;
+
+constexpr std::uint16_t kDnsPort = 53;
+
+struct TargetText {
+  const char* name;
+  const char* advice;
+};
+
+TargetText text_of(Target target) {
+  switch (target) {
+    case Target::local_pods:
+      return {"each other", "check that node's firewall and routing rules for forwarded traffic"};
+    case Target::remote_pods:
+      return {"pods on other nodes",
+              "check each node's --node-ip, and that firewalls and the network between the nodes "
+              "pass pod traffic; see docs/guides/networking.md"};
+    case Target::api_server:
+      return {"the API server",
+              "check that node's firewall, and that it reaches the addresses in skiff kubectl get "
+              "endpointslice -n default kubernetes"};
+    case Target::dns:
+      return {"cluster DNS", "check that node's log, and its firewall rules for port 53"};
+    case Target::ingress:
+      break;
+  }
+  return {"the Ingress proxy", "check that node's log, and its firewall rules for that port"};
+}
+
+bool has_family(const agent::TestPodInfo& pod, const netlink::IpAddress& address) {
+  return std::ranges::count(pod.addresses, address.v6, &netlink::IpAddress::v6) != 0;
+}
+
+// WireGuard connects two nodes if one of them can be reached.
+bool is_separated_by_nat(const TestedNode& from, const TestedNode& to) {
+  const bool wireguard = from.uses_wireguard && to.uses_wireguard;
+  const bool sender = from.sender->behind_nat, receiver = to.receiver->behind_nat;
+  return wireguard ? sender && receiver : sender || receiver;
+}
+
+class PlanBuilder {
+ public:
+  explicit PlanBuilder(const TestedNode& node) : node_(node), pod_(*node.sender) {}
+
+  void add_node_services(const ApiAddresses& api) {
+    plan_.request.ca_pem = pod_.ca_pem;
+    plan_.request.dns_name = "kubernetes.default.svc." + pod_.cluster_domain;
+    plan_.request.dns_answer = api.service.address;
+    if (pod_.has_service_proxy) {
+      add(Target::api_server,
+          {agent::Probe::Kind::api_server, api.service.address, api.service.port});
+    }
+    // A retry through the Service would hide one unreachable server of several.
+    if (!pod_.has_service_proxy || api.endpoints.size() > 1) {
+      for (const ApiAddress& endpoint : api.endpoints) {
+        add(Target::api_server, {agent::Probe::Kind::api_server, endpoint.address, endpoint.port});
+      }
+    }
+    for (const netlink::IpAddress& server : pod_.dns_servers) {
+      add(Target::dns, {agent::Probe::Kind::udp_dns, server, kDnsPort});
+      add(Target::dns, {agent::Probe::Kind::tcp_dns, server, kDnsPort});
+    }
+  }
+
+  void add_pods(std::span<const TestedNode> group) {
+    bool separated = false;
+    for (const TestedNode& peer : group) {
+      if (!peer.receiver) continue;
+      const bool local = &peer == &node_;
+      if (!local && is_separated_by_nat(node_, peer)) {
+        separated = true;
+        continue;
+      }
+      for (const netlink::IpAddress& address : peer.receiver->addresses) {
+        for (const agent::Probe::Kind kind :
+             {agent::Probe::Kind::tcp_echo, agent::Probe::Kind::udp_echo}) {
+          add(local ? Target::local_pods : Target::remote_pods, {kind, address, agent::kEchoPort},
+              local ? address.to_string() : "node " + peer.name);
+        }
+      }
+    }
+    if (!separated || !pod_.behind_nat) return;
+    plan_.skipped.push_back(
+        {Measurement::Outcome::skipped,
+         "node " + node_.name + " is behind NAT, so its pods are not connected to those of other " +
+             (node_.uses_wireguard ? "such nodes" : "nodes without --pod-network wireguard")});
+  }
+
+  void add_ingress_ports() {
+    for (const ingress::NodePort& port : node_.ingress_ports) {
+      if (!port.error.empty()) continue;  // the node reports that itself
+      for (const netlink::IpAddress& address : pod_.host_addresses) {
+        add(Target::ingress,
+            {port.tls ? agent::Probe::Kind::tls : agent::Probe::Kind::http, address, port.number});
+      }
+    }
+  }
+
+  ProbePlan finish() && {
+    if (truncated_) {
+      plan_.skipped.push_back({Measurement::Outcome::unknown,
+                               "node " + node_.name + " has too many ports to test them all"});
+    }
+    return std::move(plan_);
+  }
+
+ private:
+  void add(Target target, const agent::Probe& probe, std::string name = "") {
+    if (!has_family(pod_, probe.address)) return;
+    truncated_ = plan_.request.probes.size() == agent::kMaxProbes;
+    if (truncated_) return;
+    const std::string host = probe.address.to_string();
+    if (name.empty())
+      name = fmt::format("{}:{}", probe.address.v6 ? "[" + host + "]" : host, probe.port);
+    plan_.request.probes.push_back(probe);
+    plan_.subjects.push_back({target, std::move(name)});
+  }
+
+  const TestedNode& node_;
+  const agent::TestPodInfo& pod_;
+  ProbePlan plan_;
+  bool truncated_ = false;
+};
+
+// The failed probes of one target.
+struct ProbeFailures {
+  std::vector<std::string> subjects;
+  std::string first_error;
+  bool only_large_packets = true;
+};
+
+}  // namespace
+
+ProbePlan plan_probes(const TestedNode& node, std::span<const TestedNode> group,
+                      const ApiAddresses& api) {
+  PlanBuilder builder(node);
+  builder.add_node_services(api);
+  builder.add_pods(group);
+  builder.add_ingress_ports();
+  return std::move(builder).finish();
+}
+
+std::vector<Measurement> summarize_probes(const std::string& node, const ProbePlan& plan,
+                                          std::span<const ProbeResult> results) {
+  std::map<Target, ProbeFailures> targets;
+  for (std::size_t i = 0; i < results.size(); ++i) {
+    const auto& [target, name] = plan.subjects[i];
+    ProbeFailures& failures = targets[target];
+    if (results[i].outcome == ProbeResult::Outcome::passed) continue;
+    if (failures.subjects.empty()) {
+      const agent::Probe& probe = plan.request.probes[i];
+      const bool udp =
+          probe.kind == agent::Probe::Kind::udp_echo || probe.kind == agent::Probe::Kind::udp_dns;
+      failures.first_error = fmt::format("{}{}: {}", udp ? "UDP" : "TCP",
+                                         probe.address.v6 ? " over IPv6" : "", results[i].error);
+    }
+    if (std::ranges::count(failures.subjects, name) == 0) failures.subjects.push_back(name);
+    if (results[i].outcome == ProbeResult::Outcome::failed) failures.only_large_packets = false;
+  }
+  std::vector<Measurement> out;
+  for (const auto& [target, failures] : targets) {
+    const TargetText text = text_of(target);
+    if (failures.subjects.empty()) {
+      out.push_back(
+          {Measurement::Outcome::passed, fmt::format("pods on node {} reach {}", node, text.name)});
+      continue;
+    }
+    const bool mtu = failures.only_large_packets;
+    out.push_back({Measurement::Outcome::failed,
+                   fmt::format("pods on node {} cannot {} {} ({}): {}", node,
+                               mtu ? "exchange full-size packets with" : "reach", text.name,
+                               join(failures.subjects, ", "), failures.first_error),
+                   mtu ? "a link on the path has a smaller MTU than the pods, and its ICMP errors "
+                         "are lost; lower the MTU on the nodes, or let ICMP pass"
+                       : text.advice});
+  }
+  return out;
+}
+
+}  // namespace skiff::diagnostics

@@ -1,0 +1,52 @@
+// What a node's test pod probes, and what the results mean. Pure.
+#pragma once
+
+#include <optional>
+#include <span>
+
+#include "skiff/agent/test_pods.hpp"
+#include "skiff/diagnostics/measurement.hpp"
+#include "skiff/ingress/node_ports.hpp"
+
+namespace skiff::diagnostics {
+
+struct TestedNode {
+  std::string name;
+  bool uses_wireguard = false;
+  std::vector<ingress::NodePort> ingress_ports;
+  bool has_external_ip = false;  // at which other nodes should reach it, even behind NAT
+  // Each is absent if it failed to start.
+  std::optional<agent::TestPodInfo> sender, receiver;
+};
+
+struct ApiAddress {
+  netlink::IpAddress address;
+  std::uint16_t port = 0;
+};
+
+// The Service default/kubernetes and its endpoints.
+struct ApiAddresses {
+  ApiAddress service;
+  std::vector<ApiAddress> endpoints;
+};
+
+struct ProbePlan {
+  enum class Target : std::uint8_t { local_pods, remote_pods, api_server, dns, ingress };
+  struct Subject {
+    Target target;
+    std::string name;  // "node b", "10.43.0.10:53"
+  };
+  agent::ProbeRequest request;
+  std::vector<Subject> subjects;  // one for each probe
+  std::vector<Measurement> skipped;
+};
+
+// `node` has a sender, and is an element of `group`.
+ProbePlan plan_probes(const TestedNode& node, std::span<const TestedNode> group,
+                      const ApiAddresses& api);
+
+// One measurement for each target of the plan. `results` has an element for each probe.
+std::vector<Measurement> summarize_probes(const std::string& node, const ProbePlan& plan,
+                                          std::span<const agent::ProbeResult> results);
+
+}  // namespace skiff::diagnostics
