@@ -118,6 +118,7 @@ Task<void> find_previous(store::Store* store, ChangeLog* history) {
   }
   if (first_of_key.empty()) co_return;
   history->truncated = true;
+  history->complete_after = changes[first_of_key.back()].revision;
   changes.erase(changes.begin(),
                 changes.begin() + static_cast<std::ptrdiff_t>(first_of_key.back()) + 1);
 }
@@ -142,6 +143,7 @@ Task<Result<ChangeLog>> read_change_log(registry::Registry* registry, Target tar
     if (revision > out.compacted) out.changes.push_back(std::move(change));
   }
   out.truncated = newest.truncated;
+  out.complete_after = std::max({options.after, newest.dropped, out.compacted});
   co_await find_previous(store, &out);
   if (out.changes.empty() && !target.name.empty()) {
     const auto item = store->get(key_range(target).begin);

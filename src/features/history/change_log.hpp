@@ -35,6 +35,7 @@ struct ChangeLog {
   std::vector<StoredChange> changes;  // oldest first
   Revision revision = 0;              // the store's current revision
   Revision compacted = 0;             // changes up to this revision are compacted
+  Revision complete_after = 0;        // no change after this revision was left out
   bool truncated = false;  // older changes were left out, because the objects are too large
 };
 

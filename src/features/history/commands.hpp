@@ -19,11 +19,16 @@ int undo_main(std::vector<std::string> args, ClusterResolver resolver);
 struct HistoryOptions {
   std::string output;       // "" or "diff", "yaml", "json"
   std::int64_t limit = 20;  // 0: all changes
+  std::string since;        // for parse_past_time(); "": the whole history
   bool show_all = false;    // also changes to status and system metadata, and those by controllers
 };
 struct UndoOptions {
-  std::int64_t to_revision = 0;  // 0: before the last change
-  bool dry_run = false;          // server-side
+  // At most one of the first four is given.
+  std::int64_t to_revision = 0;      // the last change to keep
+  std::int64_t before_revision = 0;  // the first change to revert
+  std::string to_time;               // for parse_past_time()
+  std::int64_t steps = 1;            // the number of changes of one object to revert
+  bool dry_run = false;              // server-side
   bool allow_empty_volumes = false;
   bool partial = false;     // continue if some objects cannot be restored
   bool assume_yes = false;  // do not ask before deleting PersistentVolumeClaims
@@ -36,27 +41,5 @@ Task<Result<int>> run_undo(Session* session, UndoOptions options);
 // TYPE.
 Result<NamedResource> parse_single_name(const std::vector<std::string>& arguments,
                                         bool allow_type_only);
-
-// One change as /skiff/v1/history reports it.
-struct Change {
-  std::int64_t revision = 0;
-  std::string time;    // RFC 3339; "" when not known
-  std::string author;  // "" when not known
-  std::string verb;    // created, modified, deleted, kept
-  const api::Resource* resource = nullptr;
-  api::Value object;
-  api::Value previous;  // null when there was none, or it is no longer kept
-};
-// Returns true for changes by system components, which derive from user changes.
-bool is_by_system_component(const Change& change);
-// Whether the change set the deletionTimestamp.
-bool starts_deletion(const Change& change);
-struct History {
-  std::vector<Change> changes;  // oldest first
-  std::int64_t revision = 0;
-  std::int64_t compacted = 0;  // oldest revision that can be read
-};
-// `named.resource` null: everything in the session's namespace.
-Task<Result<History>> fetch_history(Session* session, NamedResource named, std::int64_t limit);
 
 }  // namespace skiff::history

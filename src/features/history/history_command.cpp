@@ -3,7 +3,9 @@
 
 #include "commands.hpp"
 #include "diff.hpp"
+#include "history_reads.hpp"
 #include "skiff/api/view.hpp"
+#include "skiff/base/seconds.hpp"
 #include "skiff/cli/flags.hpp"
 
 namespace skiff::history {
@@ -12,21 +14,22 @@ namespace {
 using api::Value;
 
 constexpr const char* kHistoryUsage =
-    "usage: skiff history TYPE NAME | TYPE/NAME | TYPE      show changes to an object or a "
-    "resource type\n"
-    "       skiff history -n NAMESPACE                      show changes to all objects in a "
-    "namespace\n\n"
-    "Changes that only affect status or system metadata are hidden; --all shows them.\n\n"
+    "usage: skiff history                                   show changes in the whole cluster\n"
+    "       skiff history -n NAMESPACE                      show changes in a namespace\n"
+    "       skiff history TYPE NAME | TYPE/NAME | TYPE      show changes to an object or a "
+    "resource type\n\n"
+    "Changes that only affect status or system metadata are hidden; --all shows them. Times are "
+    "in UTC.\n\n"
     "Flags:\n";
 constexpr const char* kUndoUsage =
-    "usage: skiff undo TYPE NAME | TYPE/NAME [--to-revision N]   revert an object's last change, "
-    "or roll back to revision N\n"
-    "       skiff undo -n NAMESPACE --to-revision N              roll back all objects in a "
-    "namespace\n"
-    "       skiff undo namespace NAME                            restore a deleted namespace with "
-    "its "
-    "objects and volumes\n\n"
-    "An undo is a new write and can itself be undone. skiff history shows the revisions.\n\n"
+    "usage: skiff undo TYPE NAME | TYPE/NAME   revert an object's last change; repeat to go "
+    "further back\n"
+    "       skiff undo -n NAMESPACE --to 10m   roll back all objects in a namespace to a time or "
+    "revision\n"
+    "       skiff undo namespace NAME          restore a deleted namespace with its objects and "
+    "volumes\n\n"
+    "skiff history shows the revisions and times. An undo is a new write, which "
+    "--before-revision can revert.\n\n"
     "Flags:\n";
 
 // The flags that both commands have. They write to `request`.
@@ -54,9 +57,9 @@ std::optional<int> parse_command_line(cli::Flags& flags, const std::vector<std::
     return 1;
   }
   request.arguments = std::move(*arguments);
-  if (!help && (!request.arguments.empty() || !request.ns.empty())) return std::nullopt;
-  std::fputs((usage + flags.help()).c_str(), help ? stdout : stderr);
-  return help ? 0 : 1;
+  if (!help) return std::nullopt;
+  std::fputs((usage + flags.help()).c_str(), stdout);
+  return 0;
 }
 
 // "2026-11-24T10:00:00.123456Z" as "2026-11-24 10:00:00".
@@ -98,60 +101,94 @@ std::string name_of(const Change& c, bool with_namespace) {
   return name;
 }
 
-void print_diffs(const History& h, const Request& r, const HistoryOptions& options) {
-  std::size_t hidden = 0;
-  std::int64_t printed = 0;
-  std::vector<std::string> blocks;
-  // For a whole namespace, changes by controllers would outnumber changes by users.
-  const bool users_only = !options.show_all && r.arguments.empty() &&
-                          !std::ranges::all_of(h.changes, is_by_system_component);
-  for (auto c = h.changes.rbegin(); c != h.changes.rend(); ++c) {
-    if (options.limit > 0 && printed == options.limit) break;
-    const bool requests_deletion = c->verb == "modified" && starts_deletion(*c);
+// Collects the text of the newest changes, which it receives newest first.
+class DiffListing {
+ public:
+  // With `users_first`, changes by controllers are shown only if there are no others, which they
+  // would outnumber.
+  DiffListing(const HistoryOptions& options, bool users_first, bool with_namespace)
+      : options_(options), users_first_(users_first), with_namespace_(with_namespace) {}
+
+  // Returns whether there is room for more.
+  bool add(const Change& c) {
+    ++seen_;
+    std::vector<std::string>& blocks =
+        users_first_ && is_by_system_component(c) ? by_controllers_ : preferred_;
+    if (is_full(blocks)) return true;
+    const bool requests_deletion = c.verb == "modified" && starts_deletion(c);
     const auto text =
-        requests_deletion ? std::optional(std::string()) : changes_text(*c, options.show_all);
-    if (!text || (users_only && is_by_system_component(*c))) {
-      ++hidden;
-      continue;
-    }
-    ++printed;
-    std::string heading = "revision " + std::to_string(c->revision) + "  " + short_time(c->time);
-    heading += "  " + (c->author.empty() ? std::string("(unknown author)") : c->author) + "  ";
-    heading += c->verb == "kept"   ? "last changed before the retained history: "
+        requests_deletion ? std::optional(std::string()) : changes_text(c, options_.show_all);
+    if (!text) return true;
+    std::string heading = "revision " + std::to_string(c.revision) + "  " + short_time(c.time);
+    heading += "  " + (c.author.empty() ? std::string("(unknown author)") : c.author) + "  ";
+    heading += c.verb == "kept"    ? "last changed before the retained history: "
                : requests_deletion ? "requested the deletion of "
-                                   : c->verb + " ";
-    blocks.push_back(heading + name_of(*c, r.all_namespaces) + "\n" + *text);
+                                   : c.verb + " ";
+    blocks.push_back(heading + name_of(c, with_namespace_) + "\n" + *text);
+    return !is_full(preferred_);
   }
-  for (auto block = blocks.rbegin(); block != blocks.rend(); ++block) {
-    std::fputs(block->c_str(), stdout);
+
+  void print() const {
+    const std::vector<std::string>& blocks = preferred_.empty() ? by_controllers_ : preferred_;
+    if (is_full(blocks)) std::printf("(only the last %zu changes; see --limit)\n", blocks.size());
+    for (auto block = blocks.rbegin(); block != blocks.rend(); ++block) {
+      std::fputs(block->c_str(), stdout);
+    }
+    if (seen_ == blocks.size()) return;
+    std::printf("(%zu status-only changes%s hidden; --all shows them)\n", seen_ - blocks.size(),
+                users_first_ ? " and changes by controllers" : "");
   }
-  if (hidden > 0) {
-    std::printf("(%zu status-only changes%s hidden; --all shows them)\n", hidden,
-                users_only ? " and changes by controllers" : "");
+
+ private:
+  bool is_full(const std::vector<std::string>& blocks) const {
+    return options_.limit > 0 && std::ssize(blocks) == options_.limit;
   }
+
+  const HistoryOptions& options_;
+  bool users_first_;
+  bool with_namespace_;
+  std::size_t seen_ = 0;
+  std::vector<std::string> preferred_;
+  std::vector<std::string> by_controllers_;
+};
+
+Value change_document(const Change& c) {
+  Value entry = Value::object({{"revision", c.revision}, {"time", c.time}, {"author", c.author}});
+  entry.set("verb", c.verb);
+  entry.set("object", c.object);
+  return entry;
 }
 
-void print_documents(const History& h, const HistoryOptions& options) {
+void print_documents(std::vector<Value> newest_first, const HistoryOptions& options) {
   Value list = Value::array();
-  const std::size_t limit =
-      options.limit > 0 ? static_cast<std::size_t>(options.limit) : h.changes.size();
-  const std::size_t first = h.changes.size() - std::min(limit, h.changes.size());
-  for (std::size_t i = first; i < h.changes.size(); ++i) {
-    const Change& c = h.changes[i];
-    Value entry = Value::object({{"revision", c.revision}, {"time", c.time}, {"author", c.author}});
-    entry.set("verb", c.verb);
-    entry.set("object", c.object);
-    list.push_back(std::move(entry));
-  }
+  for (auto d = newest_first.rbegin(); d != newest_first.rend(); ++d) list.push_back(std::move(*d));
   std::printf("%s%s",
               options.output == "json" ? api::to_json(list, 4).c_str() : api::to_yaml(list).c_str(),
               options.output == "json" ? "\n" : "");
 }
 
+Result<void> check_undo_flags(const cli::Flags& flags, const UndoOptions& options) {
+  const int targets = flags.given("steps") + flags.given("before-revision") +
+                      flags.given("to-revision") + flags.given("to");
+  if (targets > 1) {
+    return bad_request("specify only one of --steps, --before-revision, --to-revision and --to");
+  }
+  if (options.steps < 1) return bad_request("--steps: expected 1 or more");
+  if (flags.given("to") && options.to_time.empty()) return bad_request("--to: expected a time");
+  if (flags.given("before-revision") && options.before_revision < 2) {
+    return bad_request("--before-revision: expected a revision number from skiff history");
+  }
+  if (flags.given("to-revision") && options.to_revision < 1) {
+    return bad_request("--to-revision: expected a revision number from skiff history");
+  }
+  return {};
+}
+
 Error nothing_found(const Session& s, const NamedResource& named, std::int64_t compacted) {
   const std::string retained = "revision " + std::to_string(compacted) + " onward";
   if (named.resource == nullptr) {
-    return {Code::not_found, "nothing changed in namespace " + s.ns + " from " + retained};
+    const std::string scope = s.request.all_namespaces ? "the cluster" : "namespace " + s.ns;
+    return {Code::not_found, "nothing changed in " + scope + " from " + retained};
   }
   if (named.name.empty()) {
     return {Code::not_found,
@@ -165,19 +202,6 @@ Error nothing_found(const Session& s, const NamedResource& named, std::int64_t c
 
 }  // namespace
 
-bool starts_deletion(const Change& c) {
-  return api::ObjectView(c.object).deleting() && !c.previous.is_null() &&
-         !api::ObjectView(c.previous).deleting();
-}
-
-bool is_by_system_component(const Change& c) {
-  static constexpr std::string_view kComponents[] = {
-      "system:kube-", "system:node:", "system:apiserver", "system:serviceaccount:kube-system:"};
-  if (c.author == "system:admin/skiff-supervisor") return true;  // of a local cluster
-  return std::any_of(std::begin(kComponents), std::end(kComponents),
-                     [&](std::string_view name) { return c.author.starts_with(name); });
-}
-
 int history_main(std::vector<std::string> args, ClusterResolver resolver) {
   Request request;
   request.verb = "history";
@@ -186,13 +210,17 @@ int history_main(std::vector<std::string> args, ClusterResolver resolver) {
   cli::Flags flags = connection_flags(request);
   flags.add("all-namespaces", &request.all_namespaces, "",
             "show the resource type in all namespaces", 'A');
+  flags.add("since", &options.since, "TIME",
+            "show only changes since a time, given as an age (10m), in RFC 3339 or as shown");
   flags.add("output", &options.output, "FORMAT", "output format: diff (default), yaml or json",
             'o');
   flags.add("limit", &options.limit, "N",
-            "number of most recent changes to show; 0 for all (default 20)");
+            "number of most recent changes to show; 0 for all (default 20, or all with --since)");
   flags.add("all", &options.show_all, "",
             "include changes to status and system metadata, and changes by controllers and nodes");
   if (const auto code = parse_command_line(flags, args, kHistoryUsage, request)) return *code;
+  if (request.arguments.empty() && request.ns.empty()) request.all_namespaces = true;
+  if (flags.given("since") && !flags.given("limit")) options.limit = 0;
   return kubectl::run_verb(std::move(request), [&](Session* s) { return run_history(s, options); });
 }
 
@@ -202,8 +230,14 @@ int undo_main(std::vector<std::string> args, ClusterResolver resolver) {
   request.resolver = resolver;
   UndoOptions options;
   cli::Flags flags = connection_flags(request);
+  flags.add("steps", &options.steps, "N", "number of changes of the object to revert (default 1)");
+  flags.add("before-revision", &options.before_revision, "N",
+            "revert the change with this revision, and all later ones");
   flags.add("to-revision", &options.to_revision, "N",
-            "revision to roll back to (default: the one before the last change)");
+            "keep the change with this revision, and revert all later ones");
+  flags.add("to", &options.to_time, "TIME",
+            "revert all changes after a time, given as an age (10m), in RFC 3339 or as skiff "
+            "history shows it");
   flags.add("allow-empty-volumes", &options.allow_empty_volumes, "",
             "recreate PersistentVolumeClaims even if their data cannot be restored");
   flags.add("partial", &options.partial, "",
@@ -213,6 +247,14 @@ int undo_main(std::vector<std::string> args, ClusterResolver resolver) {
   flags.add("dry-run", &options.dry_run, "",
             "print the changes and validate them on the server without applying them");
   if (const auto code = parse_command_line(flags, args, kUndoUsage, request)) return *code;
+  if (request.arguments.empty() && request.ns.empty()) {
+    std::fputs((kUndoUsage + flags.help()).c_str(), stderr);
+    return 1;
+  }
+  if (const Result<void> valid = check_undo_flags(flags, options); !valid) {
+    std::fprintf(stderr, "error: %s\n", valid.error().message.c_str());
+    return 1;
+  }
   return kubectl::run_verb(std::move(request), [&](Session* s) { return run_undo(s, options); });
 }
 
@@ -222,61 +264,6 @@ Result<NamedResource> parse_single_name(const std::vector<std::string>& argument
   const bool is_single = names.size() == 1 && (allow_type_only || !names[0].name.empty());
   if (!is_single) return Error{Code::bad_request, "specify one object: TYPE NAME or TYPE/NAME"};
   return names[0];
-}
-
-Task<Result<History>> fetch_history(Session* s, NamedResource named, std::int64_t limit) {
-  http::Query query;
-  if (named.resource != nullptr) {
-    query.add("group", std::string(named.resource->group));
-    query.add("version", std::string(named.resource->version));
-    query.add("resource", std::string(named.resource->plural));
-    if (!named.name.empty()) query.add("name", named.name);
-  }
-  const bool namespaced = named.resource == nullptr || named.resource->namespaced;
-  const bool all_namespaces = named.name.empty() && s->request.all_namespaces;
-  if (namespaced && !all_namespaces) query.add("namespace", s->ns);
-  query.add("limit", std::to_string(limit));
-  SKIFF_CO_TRY(const auto response,
-               co_await s->get("/skiff/v1/history?" + query.to_string(), "application/json"));
-  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
-  const api::ParseLimits limits{.max_bytes = SIZE_MAX, .max_depth = 1000};
-  SKIFF_CO_TRY(const Value doc, api::parse_json(response.body, limits));
-  const auto is_custom = [](const Value& v) {
-    return api::find_resource(v["group"].as_string(), v["version"].as_string(),
-                              v["resource"].as_string()) == nullptr;
-  };
-  const bool has_custom = std::ranges::any_of(doc["changes"].items(), is_custom);
-  if (has_custom) SKIFF_CO_CHECK(co_await discover_kinds(s));
-  History out;
-  out.revision = doc["revision"].as_int();
-  out.compacted = doc["compacted"].as_int();
-  std::map<std::string, Value> last;  // each object's state after its previous change
-  for (const Value& v : doc["changes"].items()) {
-    Change c;
-    c.revision = v["revision"].as_int();
-    c.time = v["time"].as_string();
-    c.author = v["author"].as_string();
-    c.verb = v["verb"].as_string();
-    c.resource = api::find_resource(v["group"].as_string(), v["version"].as_string(),
-                                    v["resource"].as_string());
-    for (const api::Resource& r : kubectl::discovered_kinds()) {
-      const bool same = r.is(v["group"].as_string(), v["resource"].as_string());
-      if (c.resource == nullptr && same) c.resource = &r;
-    }
-    if (c.resource == nullptr) continue;  // its CRD has been deleted
-    c.object = v["object"];
-    const api::ObjectView object(c.object);
-    const std::string key = std::string(c.resource->group) + "/" + std::string(c.resource->plural) +
-                            "/" + object.ns() + "/" + object.name();
-    if (const Value* previous = v.find("previous")) {
-      c.previous = *previous;
-    } else if (const auto found = last.find(key); found != last.end() && c.verb != "created") {
-      c.previous = found->second;
-    }
-    last[key] = c.object;
-    out.changes.push_back(std::move(c));
-  }
-  co_return out;
 }
 
 Task<Result<int>> run_history(Session* s, HistoryOptions options) {
@@ -292,25 +279,33 @@ Task<Result<int>> run_history(Session* s, HistoryOptions options) {
     SKIFF_CO_CHECK(co_await find_names(s, r.arguments));  // discovers custom resources
     SKIFF_CO_TRY(named, parse_single_name(r.arguments, true));
   }
-  // Changes are filtered on the client, so request more than the limit.
-  const std::int64_t fetch_limit =
-      documents ? options.limit : options.limit * (r.arguments.empty() ? 100 : 10);
-  SKIFF_CO_TRY(History h, co_await fetch_history(s, named, fetch_limit));
-  if (r.arguments.empty()) {
-    // The Namespace object is cluster-scoped, so the user may lack permission for its history.
-    const NamedResource namespace_object{api::find_resource("", "v1", "namespaces"), s->ns};
-    const Result<History> namespace_history =
-        co_await fetch_history(s, namespace_object, fetch_limit);
-    for (const Change& c : namespace_history ? namespace_history->changes : std::vector<Change>()) {
-      if (c.verb != "kept") h.changes.push_back(c);
-    }
-    std::ranges::stable_sort(h.changes, {}, &Change::revision);
+  std::optional<WallTime> since;
+  if (!options.since.empty()) {
+    SKIFF_CO_TRY(const TimeSpan span,
+                 parse_past_time("--since", options.since, s->env.clock->wall()));
+    since = span.first;
   }
-  if (h.changes.empty()) co_return nothing_found(*s, named, h.compacted);
+  DiffListing listing(options, !options.show_all && r.arguments.empty(), r.all_namespaces);
+  std::vector<Value> newest_first;
+  bool has_history = false;
+  bool has_changes = false;
+  const std::function<bool(const Change&)> collect = [&](const Change& c) {
+    has_history = true;
+    const Result<WallTime> time = parse_clamped_time(c.time);
+    if (since && (c.verb == "kept" || (time && *time < *since))) return false;
+    has_changes = true;
+    if (!documents) return listing.add(c);
+    newest_first.push_back(change_document(c));
+    return std::ssize(newest_first) != options.limit;
+  };
+  SKIFF_CO_TRY(const std::int64_t compacted, co_await visit_history(s, named, collect));
+  if (!has_history) co_return nothing_found(*s, named, compacted);
   if (documents) {
-    print_documents(h, options);
+    print_documents(std::move(newest_first), options);
+  } else if (has_changes) {
+    listing.print();
   } else {
-    print_diffs(h, r, options);
+    std::printf("no changes since %s\n", format_time(*since).c_str());
   }
   co_return 0;
 }

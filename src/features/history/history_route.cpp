@@ -76,12 +76,13 @@ Result<registry::Target> history_target(registry::Catalog& catalog, std::string_
   return target;
 }
 
-// Returns enough of an object to identify it and to detect status-only changes.
+// Returns enough of an object to identify it and to detect status-only changes and deletions.
 std::string identity_json(const registry::ItemPtr& item) {
   namespace scan = registry::scan;
   const std::string_view metadata = scan::find(item->value, {"metadata"});
   Value fields = Value::object();
-  for (const std::string_view field : {"name", "namespace", "uid", "generation"}) {
+  for (const std::string_view field :
+       {"name", "namespace", "uid", "generation", "deletionTimestamp"}) {
     auto value = api::parse_json(scan::find(metadata, {field}));
     fields.set(field, value ? std::move(*value) : Value());
   }
@@ -174,7 +175,8 @@ Task<Result<void>> serve_history(registry::Registry* registry, Mutex* read_mutex
   }
   if (!target.resource) co_await drop_forbidden_changes(call, &found.changes);
   std::string out = "{\"revision\":" + std::to_string(found.revision) +
-                    ",\"compacted\":" + std::to_string(found.compacted) + ",\"changes\":[";
+                    ",\"compacted\":" + std::to_string(found.compacted) +
+                    ",\"completeAfter\":" + std::to_string(found.complete_after) + ",\"changes\":[";
   const bool identity_only = q.get("objects") == "heads";
   std::set<std::string_view> seen;  // objects whose previous change is in the response
   for (const StoredChange& change : found.changes) {

@@ -91,13 +91,12 @@ Task<Result<void>> update_or_delete(Session* s, const RestoreStep* step, client:
 }  // namespace
 
 Task<Result<void>> apply_step(Session* s, const RestoreStep* step, bool dry_run,
-                              std::int64_t dry_run_revision) {
+                              std::int64_t revision) {
   client::Ref ref = s->ref_of(*step->resource, step->name);
   ref.ns = step->resource->namespaced ? step->ns : "";
   client::WriteOptions options;
   options.dry_run = dry_run;
-  options.field_manager =
-      dry_run_revision > 0 ? undo_dry_run_manager(dry_run_revision) : std::string(kUndoManager);
+  options.field_manager = revision > 0 ? undo_manager(revision) : std::string(kUndoManager);
   Result<void> result;
   if (step->type == RestoreStep::Type::create) {
     result = co_await recreate(s, step, ref, options);

@@ -6,9 +6,9 @@
 
 namespace skiff::history {
 
-// With a `dry_run_revision`, the revision that is being restored, a dry run does not need the
-// object's namespace or ServiceAccount to exist.
+// `revision` is the one that is being restored; see undo_manager(). With 0, a dry run needs the
+// object's namespace and ServiceAccount to exist.
 Task<Result<void>> apply_step(Session* session, const RestoreStep* step, bool dry_run,
-                              std::int64_t dry_run_revision = 0);
+                              std::int64_t revision);
 
 }  // namespace skiff::history

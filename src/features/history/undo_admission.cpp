@@ -9,13 +9,10 @@ namespace {
 using registry::WriteContext;
 using RegistryWrite = registry::Registry::Write;
 
-constexpr std::string_view kDryRunManagerPrefix = "skiff-undo@";
+constexpr std::string_view kManagerPrefix = "skiff-undo@";
 
-// Returns 0 unless the request is a dry run by undo_dry_run_manager().
-store::Revision dry_run_revision(const WriteContext& context) {
-  const std::string_view manager = context.manager;
-  if (!context.dry_run || !manager.starts_with(kDryRunManagerPrefix)) return 0;
-  return parse_integer<store::Revision>(manager.substr(kDryRunManagerPrefix.size())).value_or(0);
+bool is_undo(const WriteContext& context) {
+  return context.manager == kUndoManager || restored_revision(context.manager) > 0;
 }
 
 std::string core_key(std::string_view plural, const std::string& ns, const std::string& name) {
@@ -40,13 +37,12 @@ class UndoPlugin final : public registry::AdmissionPlugin {
 
   bool handles(const api::Resource&) const override { return false; }
   bool needs_preparation(const RegistryWrite& write, const WriteContext& context) override {
-    return write.type != RegistryWrite::Type::remove &&
-           (context.manager == kUndoManager || dry_run_revision(context) > 0);
+    return write.type != RegistryWrite::Type::remove && is_undo(context);
   }
   Task<Result<void>> prepare(std::vector<const RegistryWrite*> writes,
                              WriteContext* context) override {
-    if (context->manager == kUndoManager) context->keep_managed_fields = true;
-    const store::Revision revision = dry_run_revision(*context);
+    context->keep_managed_fields = true;
+    const store::Revision revision = context->dry_run ? restored_revision(context->manager) : 0;
     if (revision <= 0 || !context->authorize_revision) co_return Result<void>();
     SKIFF_CO_CHECK(co_await context->authorize_revision(revision));
     for (const RegistryWrite* write : writes) {
@@ -66,8 +62,13 @@ class UndoPlugin final : public registry::AdmissionPlugin {
 
 }  // namespace
 
-std::string undo_dry_run_manager(store::Revision revision) {
-  return std::string(kDryRunManagerPrefix) + std::to_string(revision);
+std::string undo_manager(store::Revision revision) {
+  return std::string(kManagerPrefix) + std::to_string(revision);
+}
+
+store::Revision restored_revision(std::string_view manager) {
+  if (!manager.starts_with(kManagerPrefix)) return 0;
+  return parse_integer<store::Revision>(manager.substr(kManagerPrefix.size())).value_or(0);
 }
 
 std::shared_ptr<registry::AdmissionPlugin> make_undo_plugin(store::Store& store) {

@@ -13,9 +13,12 @@ namespace skiff::history {
 // fields belong to their earlier managers.
 inline constexpr std::string_view kUndoManager = "skiff-undo";
 
-// In a dry run of a creation by this field manager, admission takes a missing namespace or
+// The same, for a write that restores the state of `revision`. The history records it, so the next
+// undo continues from there. In a dry run of a creation, admission takes a missing namespace or
 // ServiceAccount from `revision` (docs/decisions/0048-undo-dry-run.md).
-std::string undo_dry_run_manager(store::Revision revision);
+std::string undo_manager(store::Revision revision);
+// The inverse of undo_manager(); 0 for any other field manager.
+store::Revision restored_revision(std::string_view manager);
 
 // `store` must outlive the plugin.
 std::shared_ptr<registry::AdmissionPlugin> make_undo_plugin(store::Store& store);

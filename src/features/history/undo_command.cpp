@@ -13,6 +13,7 @@
 #include "skiff/cli/confirm.hpp"
 #include "skiff/history/undo.hpp"
 #include "skiff/wellknown/local_path.hpp"
+#include "undo_target.hpp"
 
 namespace skiff::history {
 namespace {
@@ -35,23 +36,6 @@ Task<Error> unreadable_revision(Session* s, std::int64_t revision) {
   co_return bad_request(
       "failed to read revision " + std::to_string(revision) +
       ": it has been compacted, or you lack permission for the history subresource");
-}
-
-// The change to be undone: the object's deletion, whoever requested it, else a user's last change
-// to a restorable field, else a controller's.
-const Change* change_to_undo(const History& h) {
-  const Change* fallback = nullptr;
-  for (auto c = h.changes.rbegin(); c != h.changes.rend(); ++c) {
-    if (c->verb == "kept") continue;
-    const bool insignificant = c->verb == "modified" && !c->previous.is_null() &&
-                               equal_in_restorable_fields(*c->resource, c->previous, c->object);
-    // A deletion that waits for finalizers is a modification, followed by a controller's deletion.
-    if (starts_deletion(*c)) return &*c;
-    if (insignificant || ObjectView(c->previous).deleting()) continue;
-    if (!is_by_system_component(*c) || h.changes.back().verb == "deleted") return &*c;
-    if (fallback == nullptr) fallback = &*c;
-  }
-  return fallback;
 }
 
 void append_to_report(const RestoreStep& step, bool dry_run, UndoReport* report) {
@@ -119,25 +103,16 @@ Task<Result<ResourceObject>> deleted_namespace(Session* s, std::int64_t revision
 }
 
 Task<Result<void>> recreate_namespace(Session* s, UndoOptions options,
-                                      const ResourceObject* earlier, UndoReport* report) {
+                                      const ResourceObject* earlier, std::int64_t revision,
+                                      UndoReport* report) {
   RestoreStep step;
   step.type = RestoreStep::Type::create;
   step.resource = earlier->resource;
   step.name = s->ns;
   step.document = document_for_create(*earlier->resource, earlier->object);
-  SKIFF_CO_CHECK(co_await apply_step(s, &step, options.dry_run));
+  SKIFF_CO_CHECK(co_await apply_step(s, &step, options.dry_run, revision));
   append_to_report(step, options.dry_run, report);
   co_return Result<void>();
-}
-
-// Returns the last revision before the deletion of the session's namespace began, or 0 if the
-// namespace exists or its deletion is not in the history.
-Task<Result<std::int64_t>> revision_before_deletion(Session* s) {
-  const NamedResource named{api::find_resource("", "v1", "namespaces"), s->ns};
-  SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, 0));
-  if (h.changes.empty() || h.changes.back().verb != "deleted") co_return 0;
-  const Change* deletion = change_to_undo(h);
-  co_return deletion != nullptr ? deletion->revision - 1 : 0;
 }
 
 // Names the namespaced CRDs of `revision` that no longer exist. Their objects cannot even be
@@ -234,14 +209,14 @@ std::string omissions_text(const Omissions& omitted, std::int64_t revision) {
 
 // A failure is reported, and does not stop the other steps. Returns the number of failures.
 Task<std::size_t> apply_steps(Session* s, UndoOptions options, std::span<RestoreStep> steps,
-                              std::int64_t dry_run_revision, UndoReport* report) {
+                              std::int64_t revision, UndoReport* report) {
   std::size_t failed = 0;
   for (const RestoreStep& step : steps) {
     Result<void> result;
     if (options.dry_run) {
-      result = co_await dry_run_step(s, &step, steps, dry_run_revision);
+      result = co_await dry_run_step(s, &step, steps, revision);
     } else {
-      result = co_await apply_step(s, &step, options.dry_run);
+      result = co_await apply_step(s, &step, options.dry_run, revision);
     }
     if (result) {
       append_to_report(step, options.dry_run, report);
@@ -278,31 +253,15 @@ Task<void> restore_all_owner_references(Session* s, UndoOptions options,
   }
 }
 
-// Explains why undo does not revert the creation of an object at `revision`.
-Error creation_error(const NamedResource& named, History h, std::int64_t revision) {
-  const api::Resource& r = *named.resource;
-  const std::string name = display_name(r, named.name);
-  while (!h.changes.empty() && h.changes.back().verb != "deleted") h.changes.pop_back();
-  if (const Change* deletion = change_to_undo(h)) {
-    const bool has_contents = r.is("", "namespaces") || r.is("", "persistentvolumeclaims");
-    return bad_request(name + " was deleted and created again; to restore the earlier one, " +
-                       (has_contents ? "delete this one and " : "") +
-                       "run the same command with --to-revision " +
-                       std::to_string(deletion->revision - 1));
-  }
-  return bad_request("nothing to undo: " + name + " was created at revision " +
-                     std::to_string(revision) +
-                     " and has not changed since; kubectl delete removes it");
-}
-
 // The state that an object is to be restored to.
 struct EarlierState {
   ResourceObject earlier;
   std::int64_t revision = 0;
 };
 
-Task<Result<EarlierState>> find_earlier_state(Session* s, NamedResource named,
-                                              std::int64_t revision, bool exists) {
+Task<Result<EarlierState>> find_earlier_state(Session* s, NamedResource named, UndoOptions options,
+                                              bool exists) {
+  const std::int64_t revision = options.to_revision;
   const api::Resource& r = *named.resource;
   const std::string name = display_name(r, named.name);
   if (revision > 0) {
@@ -318,21 +277,12 @@ Task<Result<EarlierState>> find_earlier_state(Session* s, NamedResource named,
     }
     co_return EarlierState{{&r, std::move(*old)}, revision};
   }
-  SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, 0));
-  const Change* c = change_to_undo(h);
-  if (c == nullptr && !exists) {
-    co_return bad_request("nothing to undo: " + name +
-                          " does not exist and has no history from revision " +
-                          std::to_string(h.compacted) + " onward (older revisions are compacted)");
-  }
-  if (c == nullptr) {
-    co_return bad_request("nothing to undo: " + name + " has not changed since revision " +
-                          std::to_string(h.compacted) + ", the oldest retained revision");
-  }
-  if (c->verb == "created") co_return creation_error(named, h, c->revision);
-  const Value& earlier = c->verb == "deleted" && c->previous.is_null() ? c->object : c->previous;
-  if (earlier.is_null()) co_return bad_request(compacted_error(c->revision - 1, h.compacted));
-  co_return EarlierState{{&r, earlier}, c->revision - 1};
+  const HistoryPage all;
+  SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, all));
+  SKIFF_CO_TRY(const Change c, change_to_revert(named, h, options.steps));
+  const Value& earlier = c.verb == "deleted" && c.previous.is_null() ? c.object : c.previous;
+  if (earlier.is_null()) co_return bad_request(compacted_error(c.revision - 1, h.compacted));
+  co_return EarlierState{{&r, earlier}, c.revision - 1};
 }
 
 // Recreates a deleted object, and what the garbage collector deleted with it.
@@ -349,13 +299,14 @@ Task<Result<void>> undo_deletion(Session* s, UndoOptions options, RestoreStep ow
   const Omissions omitted = find_omissions(dependents.deleted, dependents.replacements);
   SKIFF_CO_CHECK(co_await plan_volumes(s, options, all_steps, &omitted, report));
   report->text += dependents.warnings + omissions_text(omitted, state->revision);
+  const std::int64_t revision = options.dry_run ? 0 : state->revision;
   if (steps.size() > 1) {
     auto checking = check_plan(s, options, all_steps, 0, "", report);
     SKIFF_CO_CHECK(co_await std::move(checking));
     SKIFF_CO_CHECK(confirm_removals(options, all_steps));
-    co_await apply_steps(s, options, all_steps, 0, report);
+    co_await apply_steps(s, options, all_steps, revision, report);
   } else {
-    SKIFF_CO_CHECK(co_await apply_step(s, &steps.back(), options.dry_run));
+    SKIFF_CO_CHECK(co_await apply_step(s, &steps.back(), options.dry_run, revision));
     append_to_report(steps.back(), options.dry_run, report);
   }
   co_await restore_owner_references(s, options, &state->earlier, report);
@@ -377,7 +328,7 @@ Task<Result<void>> undo_object(Session* s, UndoOptions options, NamedResource na
   const std::string path = client::path_of(s->ref_of(r, named.name));
   SKIFF_CO_TRY(const Value live, co_await read_document(s, path));
   SKIFF_CO_TRY(const EarlierState state,
-               co_await find_earlier_state(s, named, options.to_revision, !live.is_null()));
+               co_await find_earlier_state(s, named, options, !live.is_null()));
   if (ObjectView(live).deleting()) {
     co_return bad_request(name + " is being deleted; retry once the deletion completes");
   }
@@ -402,20 +353,22 @@ Task<Result<void>> undo_object(Session* s, UndoOptions options, NamedResource na
   }
   const std::span<RestoreStep> steps(&step, 1);
   SKIFF_CO_CHECK(co_await plan_volumes(s, options, steps, &omitted, report));
-  SKIFF_CO_CHECK(co_await apply_step(s, &step, options.dry_run));
+  const std::int64_t revision = options.dry_run ? 0 : state.revision;
+  SKIFF_CO_CHECK(co_await apply_step(s, &step, options.dry_run, revision));
   append_to_report(step, options.dry_run, report);
   co_return Result<void>();
 }
 
 Task<Result<void>> undo_namespace(Session* s, UndoOptions options, UndoReport* report) {
   std::int64_t revision = options.to_revision;
-  if (revision == 0) {
+  if (revision == 0 && options.steps == 1) {
     SKIFF_CO_TRY(revision, co_await revision_before_deletion(s));
   }
   if (revision <= 0) {
-    co_return Error{Code::bad_request,
-                    "undo of a namespace needs --to-revision N; skiff history -n " + s->ns +
-                        " shows the revisions"};
+    co_return Error{
+        Code::bad_request,
+        "undo of a namespace needs --to, --to-revision or --before-revision; skiff history -n " +
+            s->ns + " shows the times and revisions"};
   }
   SKIFF_CO_TRY(ObjectSet earlier, co_await read_objects(s, UndoScope::session_namespace, revision));
   if (earlier.error && earlier.error->code == Code::expired)
@@ -443,7 +396,7 @@ Task<Result<void>> undo_namespace(Session* s, UndoOptions options, UndoReport* r
   SKIFF_CO_CHECK(confirm_removals(options, all_steps));
   report->text += earlier.warnings + omissions_text(omitted, revision);
   if (deleted.resource != nullptr)
-    SKIFF_CO_CHECK(co_await recreate_namespace(s, options, &deleted, report));
+    SKIFF_CO_CHECK(co_await recreate_namespace(s, options, &deleted, revision, report));
   const std::size_t report_size = report->text.size();
   const std::size_t failed = co_await apply_steps(s, options, all_steps, revision, report);
   if (deleted.resource != nullptr) co_await restore_owner_references(s, options, &deleted, report);
@@ -459,26 +412,45 @@ Task<Result<void>> undo_namespace(Session* s, UndoOptions options, UndoReport* r
   co_return Result<void>();
 }
 
+// Returns `options` with the revision that corresponds to --to, if that is given.
+Task<Result<UndoOptions>> resolve_time(Session* s, UndoOptions options, NamedResource named,
+                                       UndoReport* report) {
+  if (options.to_time.empty()) co_return options;
+  SKIFF_CO_TRY(const TimeSpan time, parse_past_time("--to", options.to_time, s->env.clock->wall()));
+  SKIFF_CO_TRY(const RevisionAtTime found, co_await revision_at_time(s, named, time.last));
+  options.to_revision = found.revision;
+  if (found.may_be_later) {
+    report->text += "warning: no change up to " + format_time(time.last) +
+                    " is retained; using the oldest retained state, which may be newer\n";
+  }
+  co_return options;
+}
+
 Task<Result<UndoReport>> undo_arguments(Session* s, UndoOptions options) {
   if (options.to_revision < 0) {
     co_return Error{Code::bad_request,
                     "--to-revision: expected a revision number from skiff history"};
   }
+  if (options.before_revision > 0) options.to_revision = options.before_revision - 1;
   UndoReport report;
-  if (s->request.arguments.empty()) {
+  NamedResource named;  // without a resource: everything in the namespace
+  std::int64_t before_deletion = 0;
+  if (!s->request.arguments.empty()) {
+    SKIFF_CO_CHECK(co_await find_names(s, s->request.arguments));  // discovers custom resources
+    SKIFF_CO_TRY(named, parse_single_name(s->request.arguments, false));
+  }
+  if (named.resource != nullptr && named.resource->is("", "namespaces")) {
+    s->ns = named.name;
+    SKIFF_CO_TRY(before_deletion, co_await revision_before_deletion(s));
+    if (before_deletion > 0) named = NamedResource();
+  }
+  SKIFF_CO_TRY(options, co_await resolve_time(s, options, named, &report));
+  // A deleted namespace comes back with its contents, which later revisions already lack.
+  if (before_deletion > 0) options.to_revision = std::min(options.to_revision, before_deletion);
+  if (named.resource == nullptr) {
     SKIFF_CO_CHECK(co_await undo_namespace(s, options, &report));
   } else {
-    SKIFF_CO_CHECK(co_await find_names(s, s->request.arguments));  // discovers custom resources
-    SKIFF_CO_TRY(const NamedResource named, parse_single_name(s->request.arguments, false));
-    std::int64_t before_deletion = 0;
-    if (named.resource->is("", "namespaces")) {
-      s->ns = named.name;
-      SKIFF_CO_TRY(before_deletion, co_await revision_before_deletion(s));
-    }
-    // A deleted namespace comes back with its contents, which later revisions already lack.
-    if (before_deletion > 0) options.to_revision = std::min(options.to_revision, before_deletion);
-    if (before_deletion > 0) SKIFF_CO_CHECK(co_await undo_namespace(s, options, &report));
-    if (before_deletion == 0) SKIFF_CO_CHECK(co_await undo_object(s, options, named, &report));
+    SKIFF_CO_CHECK(co_await undo_object(s, options, named, &report));
   }
   co_return report;
 }
@@ -491,6 +463,10 @@ Task<Result<int>> run_undo(Session* s, UndoOptions options) {
     std::fprintf(stderr, "error: %s\n", rejection.c_str());
   }
   std::fputs(report.text.c_str(), stdout);
+  if (report.changes == 0 && report.rejections.empty() && options.to_revision > 0) {
+    std::printf(
+        "--to-revision keeps the change with that revision; --before-revision reverts it\n");
+  }
   co_return report.rejections.empty() ? 0 : 1;
 }
 

@@ -135,7 +135,9 @@ def undo():
     skiff("undo", "deployment", "web", "-n", "shop")
     check(cluster.json("-n", "shop", "get", "deployment", "web")["spec"]["replicas"] == 1, "undo")
     check("skiff-undo" in skiff("history", "deployment", "web", "-n", "shop").stdout, "the undo's author")
-    skiff("undo", "deployment", "web", "-n", "shop")
+    changes = json.loads(skiff("history", "deployment", "web", "-n", "shop", "-o", "json").stdout)
+    undone = next(c["revision"] for c in changes if "skiff-undo" in c["author"])
+    skiff("undo", "deployment", "web", "-n", "shop", "--before-revision", str(undone))
     check(cluster.json("-n", "shop", "get", "deployment", "web")["spec"]["replicas"] == 3, "undo of an undo")
     skiff("undo", "deployment", "web", "-n", "shop", "--to-revision", str(seen["one replica"]))
     check(cluster.json("-n", "shop", "get", "deployment", "web")["spec"]["replicas"] == 1, "--to-revision")
@@ -159,6 +161,14 @@ def what_cannot_be_undone():
         (("undo", "configmap", "-n", "shop"), "specify one object"),
         (("history", "configmap", "never", "-n", "shop"), "does not exist"),
         (("history", "nonsense", "x"), "resource type"),
+        (("history", "--since", "yesterday"), "--since yesterday: expected"),
+        (("undo", "configmap/settings", "-n", "shop", "--to", "2100-01-01T00:00:00Z"), "in the future"),
+        (("undo", "configmap/settings", "-n", "shop", "--to", "1h"), "did not exist"),
+        (("undo", "-n", "shop", "--to", "1h"), "namespace shop did not exist"),
+        (("undo", "-n", "shop", "--steps", "2"), "--to-revision"),
+        (("undo", "configmap/settings", "--steps", "2", "--to", "1m"), "only one of"),
+        (("undo", "configmap/settings", "--steps", "0"), "1 or more"),
+        (("undo", "configmap/settings", "--before-revision", "1"), "expected a revision"),
     ]
     for words, expected in rows:
         done = skiff(*words, ok=False)
@@ -199,6 +209,79 @@ def undo_of_a_deleted_namespace():
     check(cluster.json("-n", "gone", "get", "configmap", "kept")["data"] == {"a": "b"}, "kept")
 
 
+class Counter:
+    """A ConfigMap with one value."""
+
+    def __init__(self, name, first, *more):
+        self.words = ["configmap/" + name, "-n", "walk"]
+        cluster.kubectl("create", "namespace", "walk", ok=False)
+        cluster.kubectl("-n", "walk", "create", "configmap", name, "--from-literal=n=" + first)
+        self.set(*more)
+
+    def set(self, *values):
+        for value in values:
+            cluster.kubectl("patch", *self.words, "-p", json.dumps({"data": {"n": value}}))
+
+    def undo(self, *flags):
+        skiff("undo", *self.words, *flags)
+        return cluster.json("get", *self.words)["data"]["n"]
+
+    def changes(self, *flags):
+        return json.loads(skiff("history", *self.words, "-o", "json", *flags).stdout)
+
+
+def undo_walks_back():
+    counter = Counter("walked", *"ababc")
+    check([counter.undo(), counter.undo()] == ["b", "a"], "a second undo does not go further back")
+    counter.set("d")
+    cluster.kubectl("delete", *counter.words)
+    check([counter.undo() for _ in range(4)] == list("daba"), "a change or a deletion after an undo")
+    check("is as it was created" in skiff("undo", *counter.words, ok=False).stderr, "there is more to undo")
+    last = str(counter.changes()[4]["revision"])
+    check(counter.undo("--to-revision", last) == "c", "--to-revision does not restore what history shows")
+    check("--before-revision" in skiff("undo", *counter.words, "--to-revision", last).stdout, "no hint")
+    check("as far as --steps 4" in skiff("undo", *counter.words, "--steps", "5", ok=False).stderr, "too many steps")
+    check(counter.undo("--steps", "2") == "a" and counter.undo() == "b", "--steps")
+    check(counter.undo("--before-revision", last) == "b", "--before-revision")
+
+
+def undo_and_history_take_times():
+    counter = Counter("timed", *"abcd")
+    times = [c["time"] for c in counter.changes()]
+    check([c["object"]["data"]["n"] for c in counter.changes("--since", times[2])] == ["c", "d"], "--since")
+    check(len(counter.changes("--since", "1h")) == 4, "--since with an age")
+    check(counter.undo("--to", "0s") == "d" and counter.undo("--to", times[2]) == "c", "--to")
+    shown = re.findall(r"^revision \d+  (\S+ \S+)", skiff("history", *counter.words).stdout, re.M)[-1]
+    check(counter.undo("--to", shown) == "c", "the time that history shows does not include its change")
+    cluster.kubectl("-n", "walk", "create", "configmap", "later")
+    said = skiff("undo", "-n", "walk", "--to", times[1]).stdout
+    check("configmap/later deleted" in said and "warning" not in said, said)
+    check(counter.undo() == "a", "an undo does not continue where that of the namespace ended")
+    cluster.kubectl("delete", "namespace", "walk")
+    skiff("undo", "namespace", "walk", "--to", times[3])
+    check(cluster.json("get", *counter.words)["data"]["n"] == "d", "--to for a deleted namespace")
+
+
+def history_of_the_cluster():
+    """A user's change is found behind more changes by controllers than one response holds."""
+    cluster.kubectl("create", "priorityclass", "noticed", "--value=1")
+    cluster.kubectl("-n", "walk", "create", "deployment", "noise", "--image=none", "--replicas=600")
+    wait_for(
+        "the pods",
+        lambda: cluster.json("-n", "walk", "get", "deployment", "noise")["status"].get("replicas") == 600,
+        60,
+    )
+    cluster.kubectl("-n", "walk", "delete", "deployment", "noise")
+    wait_for("the deletion", lambda: not cluster.kubectl("-n", "walk", "get", "pods", "-o", "name").stdout, 60)
+    for flags in ([], ["-A"], ["--since", "1h"]):
+        text = skiff("history", *flags).stdout
+        check("created priorityclass.scheduling.k8s.io/noticed" in text, text)
+        check("deleted deployment.apps/noise in walk" in text and " pod/" not in text, text)
+    check("created namespace/shop" in text, text)
+    revisions = [c["revision"] for c in json.loads(skiff("history", "pods", "-A", "-o", "json", "--limit", "0").stdout)]
+    check(len(revisions) >= 1200 and revisions == sorted(set(revisions)), "pages overlap or have gaps")
+
+
 def races_are_refused():
     """Of two undos at once one may win; neither may overwrite what it has not seen."""
     cluster.kubectl("-n", "shop", "create", "configmap", "raced", "--from-literal=n=0")
@@ -207,14 +290,14 @@ def races_are_refused():
     both = [subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) for _ in range(8)]
     told = [p.communicate(timeout=30) + (p.returncode,) for p in both]
     for out, err, code in told:
-        check((code == 0) or ("modified concurrently" in err), err)
+        check((code == 0) or ("modified concurrently" in err) or ("is as it was created" in err), err)
     written = [
         c
         for c in json.loads(skiff("history", "configmap", "raced", "-n", "shop", "-o", "json", "--limit", "0").stdout)
         if "skiff-undo" in c["author"]
     ]
     restored = sum(1 for out, _, code in told if code == 0 and "restored" in out)
-    check(len(written) == restored >= 1, f"{len(written)} undos written, {restored} told so")
+    check(len(written) == restored == 1, f"{len(written)} undos written, {restored} told so")
 
 
 def snapshots():
@@ -444,6 +527,9 @@ STEPS = [
     what_cannot_be_undone,
     undo_of_a_namespace,
     undo_of_a_deleted_namespace,
+    undo_walks_back,
+    undo_and_history_take_times,
+    history_of_the_cluster,
     races_are_refused,
     snapshots,
     restore,

@@ -1,0 +1,143 @@
+#include "history_reads.hpp"
+
+#include "skiff/api/view.hpp"
+#include "skiff/base/seconds.hpp"
+
+namespace skiff::history {
+namespace {
+
+using api::Value;
+
+constexpr std::int64_t kChangesPerPage = 1000;
+// The server reads every change in the requested revisions, however few it returns.
+constexpr std::int64_t kRevisionsPerPage = 10'000;
+
+// The Namespace object is cluster-scoped, so the user may lack permission for its history.
+Task<Result<std::vector<Change>>> changes_of_namespace_object(Session* s) {
+  const NamedResource named{api::find_resource("", "v1", "namespaces"), s->ns};
+  const HistoryPage all;
+  Result<History> h = co_await fetch_history(s, named, all);
+  if (!h && h.error().code == Code::forbidden) co_return std::vector<Change>();
+  if (!h) co_return h.error();
+  std::erase_if(h->changes, [](const Change& c) { return c.verb == "kept"; });
+  co_return std::move(h->changes);
+}
+
+}  // namespace
+
+bool starts_deletion(const Change& c) {
+  return api::ObjectView(c.object).deleting() && !c.previous.is_null() &&
+         !api::ObjectView(c.previous).deleting();
+}
+
+bool is_by_system_component(const Change& c) {
+  static constexpr std::string_view kComponents[] = {
+      "system:kube-", "system:node:", "system:apiserver", "system:serviceaccount:kube-system:"};
+  if (c.author == "system:admin/skiff-supervisor") return true;  // of a local cluster
+  return std::any_of(std::begin(kComponents), std::end(kComponents),
+                     [&](std::string_view name) { return c.author.starts_with(name); });
+}
+
+Task<Result<History>> fetch_history(Session* s, NamedResource named, HistoryPage page) {
+  http::Query query;
+  if (named.resource != nullptr) {
+    query.add("group", std::string(named.resource->group));
+    query.add("version", std::string(named.resource->version));
+    query.add("resource", std::string(named.resource->plural));
+    if (!named.name.empty()) query.add("name", named.name);
+  }
+  const bool namespaced = named.resource == nullptr || named.resource->namespaced;
+  const bool all_namespaces = named.name.empty() && s->request.all_namespaces;
+  if (namespaced && !all_namespaces) query.add("namespace", s->ns);
+  query.add("limit", std::to_string(page.limit));
+  if (page.after != 0) query.add("after", std::to_string(page.after));
+  if (page.until != 0) query.add("until", std::to_string(page.until));
+  SKIFF_CO_TRY(const auto response,
+               co_await s->get("/skiff/v1/history?" + query.to_string(), "application/json"));
+  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
+  const api::ParseLimits limits{.max_bytes = SIZE_MAX, .max_depth = 1000};
+  SKIFF_CO_TRY(const Value doc, api::parse_json(response.body, limits));
+  const auto is_custom = [](const Value& v) {
+    return api::find_resource(v["group"].as_string(), v["version"].as_string(),
+                              v["resource"].as_string()) == nullptr;
+  };
+  const bool has_custom = std::ranges::any_of(doc["changes"].items(), is_custom);
+  if (has_custom) SKIFF_CO_CHECK(co_await discover_kinds(s));
+  History out;
+  out.revision = doc["revision"].as_int();
+  out.compacted = doc["compacted"].as_int();
+  out.complete_after = doc["completeAfter"].as_int();
+  std::map<std::string, Value> last;  // each object's state after its previous change
+  for (const Value& v : doc["changes"].items()) {
+    Change c;
+    c.revision = v["revision"].as_int();
+    c.time = v["time"].as_string();
+    c.author = v["author"].as_string();
+    c.verb = v["verb"].as_string();
+    c.resource = api::find_resource(v["group"].as_string(), v["version"].as_string(),
+                                    v["resource"].as_string());
+    for (const api::Resource& r : kubectl::discovered_kinds()) {
+      const bool same = r.is(v["group"].as_string(), v["resource"].as_string());
+      if (c.resource == nullptr && same) c.resource = &r;
+    }
+    if (c.resource == nullptr) continue;  // its CRD has been deleted
+    c.object = v["object"];
+    const api::ObjectView object(c.object);
+    const std::string key = std::string(c.resource->group) + "/" + std::string(c.resource->plural) +
+                            "/" + object.ns() + "/" + object.name();
+    if (const Value* previous = v.find("previous")) {
+      c.previous = *previous;
+    } else if (const auto found = last.find(key); found != last.end() && c.verb != "created") {
+      c.previous = found->second;
+    }
+    last[key] = c.object;
+    out.changes.push_back(std::move(c));
+  }
+  co_return out;
+}
+
+Task<Result<std::int64_t>> visit_history(Session* s, NamedResource named,
+                                         std::function<bool(const Change&)> visit) {
+  std::vector<Change> of_namespace;
+  if (named.resource == nullptr && !s->request.all_namespaces) {
+    SKIFF_CO_TRY(of_namespace, co_await changes_of_namespace_object(s));
+  }
+  HistoryPage page{.limit = kChangesPerPage};
+  while (true) {
+    SKIFF_CO_TRY(History h, co_await fetch_history(s, named, page));
+    const bool is_last = h.complete_after <= h.compacted;
+    while (!of_namespace.empty() && (is_last || of_namespace.back().revision > h.complete_after)) {
+      h.changes.push_back(std::move(of_namespace.back()));
+      of_namespace.pop_back();
+    }
+    std::ranges::stable_sort(h.changes, std::greater<>(), &Change::revision);
+    for (const Change& c : h.changes) {
+      if (c.verb == "kept" && page.until != 0) continue;  // it only says that the page is empty
+      if (!visit(c)) co_return h.compacted;
+    }
+    if (is_last) co_return h.compacted;
+    page.until = h.complete_after;
+    page.after = std::max<std::int64_t>(page.until - kRevisionsPerPage, 0);
+  }
+}
+
+Result<TimeSpan> parse_past_time(std::string_view flag, const std::string& text, WallTime now) {
+  const bool as_shown = text.size() > 10 && text[10] == ' ';
+  Result<WallTime> time =
+      parse_clamped_time(as_shown ? text.substr(0, 10) + "T" + text.substr(11) + "Z" : text);
+  if (const auto age = kubectl::parse_duration(text)) {
+    time = now - std::chrono::duration_cast<WallTime::duration>(*age);
+  }
+  if (!time) {
+    return bad_request(std::string(flag) + " " + text +
+                       ": expected an age such as 10m or 2h, an RFC 3339 time, or a time in UTC "
+                       "as skiff history shows it");
+  }
+  if (*time > now) {
+    return bad_request(std::string(flag) + " " + text + ": that is in the future; it is " +
+                       format_time(now) + " now");
+  }
+  return TimeSpan{*time, as_shown ? *time + 1s - 1us : *time};
+}
+
+}  // namespace skiff::history

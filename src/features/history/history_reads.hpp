@@ -1,0 +1,53 @@
+// How `skiff history` and `skiff undo` read /skiff/v1/history.
+#pragma once
+
+#include "commands.hpp"
+
+namespace skiff::history {
+
+// One change as /skiff/v1/history reports it.
+struct Change {
+  std::int64_t revision = 0;
+  std::string time;    // RFC 3339; "" when not known
+  std::string author;  // "" when not known
+  std::string verb;    // created, modified, deleted, kept
+  const api::Resource* resource = nullptr;
+  api::Value object;
+  api::Value previous;  // null when there was none, or it is no longer kept
+};
+// Returns true for changes by system components, which derive from user changes.
+bool is_by_system_component(const Change& change);
+// Whether the change set the deletionTimestamp.
+bool starts_deletion(const Change& change);
+
+struct History {
+  std::vector<Change> changes;  // oldest first
+  std::int64_t revision = 0;
+  std::int64_t compacted = 0;       // oldest revision that can be read
+  std::int64_t complete_after = 0;  // `changes` lacks none after this revision
+};
+// The newest `limit` changes (0: as many as the server sends) in the revisions (after, until].
+struct HistoryPage {
+  std::int64_t limit = 0;
+  std::int64_t after = 0;
+  std::int64_t until = 0;  // 0: now
+};
+// `named.resource` null: everything in the session's namespace or, with --all-namespaces, in the
+// cluster.
+Task<Result<History>> fetch_history(Session* session, NamedResource named, HistoryPage page);
+
+// Calls `visit` with the changes of `named`, newest first, until it returns false. The changes in a
+// namespace include those of the Namespace itself. Returns the oldest revision that can be read.
+Task<Result<std::int64_t>> visit_history(Session* session, NamedResource named,
+                                         std::function<bool(const Change&)> visit);
+
+// Times from `first` to `last`, inclusive.
+struct TimeSpan {
+  WallTime first;
+  WallTime last;
+};
+// Parses a time before `now` ("10m"), an RFC 3339 time, or a second in UTC as `skiff history` shows
+// it ("2026-11-24 10:20:41"). Only the last has a length. Errors name `flag`.
+Result<TimeSpan> parse_past_time(std::string_view flag, const std::string& text, WallTime now);
+
+}  // namespace skiff::history

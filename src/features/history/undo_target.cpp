@@ -1,0 +1,121 @@
+#include "undo_target.hpp"
+
+#include "restore.hpp"
+#include "skiff/api/view.hpp"
+#include "skiff/base/seconds.hpp"
+#include "undo_admission.hpp"
+
+namespace skiff::history {
+namespace {
+
+using Changes = std::span<const Change>;  // of one object, oldest first
+
+Changes up_to(Changes changes, std::int64_t revision) {
+  return {changes.begin(), std::ranges::upper_bound(changes, revision, {}, &Change::revision)};
+}
+
+// The object's deletion, whoever requested it, else a user's last change to a restorable field,
+// else a controller's.
+const Change* last_significant_change(Changes changes) {
+  const Change* fallback = nullptr;
+  for (auto c = changes.rbegin(); c != changes.rend(); ++c) {
+    if (c->verb == "kept") continue;
+    const bool insignificant = c->verb == "modified" && !c->previous.is_null() &&
+                               equal_in_restorable_fields(*c->resource, c->previous, c->object);
+    // A deletion that waits for finalizers is a modification, followed by a controller's deletion.
+    if (starts_deletion(*c)) return &*c;
+    if (insignificant || api::ObjectView(c->previous).deleting()) continue;
+    if (!is_by_system_component(*c) || changes.back().verb == "deleted") return &*c;
+    if (fallback == nullptr) fallback = &*c;
+  }
+  return fallback;
+}
+
+// The same, but an undo stands for the state that it restored.
+const Change* last_effective_change(Changes changes) {
+  while (const Change* c = last_significant_change(changes)) {
+    const std::string_view author = c->author;
+    const std::int64_t restored = restored_revision(author.substr(author.rfind('/') + 1));
+    if (restored <= 0 || restored >= c->revision) return c;
+    changes = up_to(changes, restored);
+  }
+  return nullptr;
+}
+
+// Explains why undo does not revert the creation that ends `changes`.
+Error creation_error(const NamedResource& named, Changes changes) {
+  const api::Resource& r = *named.resource;
+  const std::string name = display_name(r, named.name);
+  const std::int64_t revision = changes.back().revision;
+  if (const Change* deletion = last_significant_change(up_to(changes, revision - 1))) {
+    const bool has_contents = r.is("", "namespaces") || r.is("", "persistentvolumeclaims");
+    return bad_request(name + " was deleted and created again; to restore the earlier one, " +
+                       (has_contents ? "delete this one and " : "") +
+                       "run the same command with --before-revision " +
+                       std::to_string(deletion->revision));
+  }
+  return bad_request("nothing to undo: " + name + " is as it was created at revision " +
+                     std::to_string(revision) + "; kubectl delete removes it");
+}
+
+}  // namespace
+
+Result<Change> change_to_revert(const NamedResource& named, const History& h, std::int64_t steps) {
+  const std::string name = display_name(*named.resource, named.name);
+  Changes changes = h.changes;
+  for (std::int64_t step = 1;; ++step) {
+    const Change* c = last_effective_change(changes);
+    if (step > 1 && (c == nullptr || c->verb == "created")) {
+      return bad_request(name + " can go back only as far as --steps " + std::to_string(step - 1));
+    }
+    const std::string oldest = std::to_string(h.complete_after);
+    if (h.changes.empty()) {
+      return bad_request("nothing to undo: " + name +
+                         " does not exist and has no history from revision " + oldest +
+                         " onward (older revisions are compacted)");
+    }
+    if (c == nullptr) {
+      return bad_request("nothing to undo: " + name + " is as it was at revision " + oldest +
+                         ", where its history begins");
+    }
+    if (c->verb == "created") return creation_error(named, up_to(changes, c->revision));
+    if (step == steps) return *c;
+    changes = up_to(changes, c->revision - 1);
+  }
+}
+
+Task<Result<std::int64_t>> revision_before_deletion(Session* s) {
+  const NamedResource named{api::find_resource("", "v1", "namespaces"), s->ns};
+  const HistoryPage all;
+  SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, all));
+  if (h.changes.empty() || h.changes.back().verb != "deleted") co_return 0;
+  const Change* deletion = last_significant_change(h.changes);
+  co_return deletion != nullptr ? deletion->revision - 1 : 0;
+}
+
+Task<Result<RevisionAtTime>> revision_at_time(Session* s, NamedResource named, WallTime time) {
+  std::optional<Change> next;  // the first change after `time`
+  std::optional<Change> last;  // the one before that
+  const std::function<bool(const Change&)> visit = [&](const Change& c) {
+    const Result<WallTime> changed = parse_clamped_time(c.time);
+    (changed && *changed > time ? next : last) = c;
+    return !last;
+  };
+  SKIFF_CO_TRY(const std::int64_t compacted, co_await visit_history(s, named, visit));
+  if (last && last->time.empty() && last->verb != "kept") {
+    co_return bad_request("the time of revision " + std::to_string(last->revision) +
+                          " is not known; use --to-revision");
+  }
+  const bool whole_namespace = named.resource == nullptr;
+  const std::string name =
+      whole_namespace ? "namespace " + s->ns : display_name(*named.resource, named.name);
+  if (!next && !last) co_return bad_request(name + " has no retained changes");
+  if (next && next->verb == "created" &&
+      (!whole_namespace || next->resource->is("", "namespaces"))) {
+    co_return bad_request(name + " did not exist at " + format_time(time));
+  }
+  const std::int64_t revision = next ? next->revision - 1 : std::max(last->revision, compacted);
+  co_return RevisionAtTime{revision, compacted > 1 && (!last || last->verb == "kept")};
+}
+
+}  // namespace skiff::history
