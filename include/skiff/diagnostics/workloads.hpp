@@ -28,6 +28,8 @@ struct Workloads {
   api::Value daemon_sets;
   api::Value jobs;
   api::Value claims;
+  api::Value services;
+  api::Value ingresses;
   WallTime now{};
   std::vector<std::string> unreadable;  // one message for each list that is null
 };
@@ -40,7 +42,11 @@ Task<Result<api::Value>> read_list(client::HttpClient* client, std::string url);
 Task<Result<Workloads>> read_workloads(Env env, client::HttpClient* client, std::string ns,
                                        std::int64_t revision);
 
+// A Job retries its failed pods, and reports when it gives up.
+enum class FailedJobPods : std::uint8_t { skip, report };
+
 // Pods of one controller with the same problem are reported once. Pure.
-std::vector<WorkloadProblem> diagnose(const Workloads& workloads);
+std::vector<WorkloadProblem> diagnose(const Workloads& workloads,
+                                      FailedJobPods job_pods = FailedJobPods::skip);
 
 }  // namespace skiff::diagnostics

@@ -1,1 +1,1 @@
-skiff_module(diagnostics FEATURE COLD MODULES agent ingress localcluster LIBS skiff::archive)
+skiff_module(diagnostics FEATURE COLD MODULES agent ingress kubectl localcluster LIBS skiff::archive)

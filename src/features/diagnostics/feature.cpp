@@ -10,7 +10,7 @@ class DiagnosticsFeature final : public Feature {
  public:
   std::vector<Command> commands() const override {
     return {{"status", status_main, Command::Section::management, "show cluster health"},
-            {"why", why_main, Command::Section::management, "explain the scheduling of a pod"},
+            {"why", why_main, Command::Section::management, "explain why an object is not healthy"},
             {"check", check_main, Command::Section::troubleshooting,
              "check host requirements, networking or security"},
             {"support", support_main, Command::Section::troubleshooting,

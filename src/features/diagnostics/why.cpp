@@ -1,16 +1,22 @@
-// `skiff why POD`: runs the scheduler's plugins against every node. It needs only list permissions,
-// so it works with any cluster.
+// `skiff why`: explains why an object is not healthy, and runs the scheduler's plugins for a pod
+// that has no node. It needs only permissions to get and list, so it works with any cluster.
 #include <fmt/format.h>
 
 #include <cstdio>
+#include <map>
 
 #include "commands.hpp"
+#include "explanation.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/pod.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/cli/output_flag.hpp"
 #include "skiff/cli/quoting.hpp"
 #include "skiff/client/http_client.hpp"
 #include "skiff/diagnostics/why.hpp"
+#include "skiff/kubectl/session.hpp"
 #include "skiff/process/options.hpp"
 #include "skiff/process/scheduler_options.hpp"
 
@@ -21,16 +27,39 @@ using api::Value;
 using scheduler::Explanation;
 using scheduler::NodeReport;
 
+// Rows of each half of the table of nodes, unless --all-nodes is given.
+constexpr std::size_t kMaxNodeRows = 5;
+
 struct WhyArguments {
   cli::ClusterSelector cluster;
   std::string scheduler_config;
-  api::NamespacedName pod;
+  std::string ns;
+  std::vector<std::string> names;  // TYPE NAME or TYPE/NAME
+  bool all_nodes = false;
   cli::OutputFlag output;
 };
 
-std::string rejection_text(const NodeReport::Rejection& rejection) {
-  std::string out = rejection.plugin + ": " + fmt::format("{}", fmt::join(rejection.reasons, ", "));
-  return rejection.advice.empty() ? out : out + " (" + rejection.advice + ")";
+struct WhyReport {
+  std::string subject;  // "deployment.apps/web in shop"
+  std::vector<Health::Warning> warnings;
+  std::string last_event;  // the message of the subject's last Event
+  api::NamespacedName pod;
+  std::optional<Explanation> scheduling;  // of `pod`
+};
+
+// The flags with which an advised command reaches the same cluster.
+std::string advice_flags(const cli::ClusterSelector& cluster) {
+  if (cluster.data_dir.empty()) return cluster.as_flags();
+  return "--kubeconfig " + cli::shell_word(cluster.data_dir + "/kubeconfig");
+}
+
+std::string rejection_text(const NodeReport::Rejection& rejection, const std::string& flags) {
+  std::string out = rejection.plugin + ": " + join(rejection.reasons, ", ");
+  if (rejection.advice.empty()) return out;
+  const bool is_command = rejection.advice.starts_with("kubectl ");
+  return out + " (" +
+         (is_command ? with_cluster_flags("skiff " + rejection.advice, flags) : rejection.advice) +
+         ")";
 }
 
 std::string scores_text(const NodeReport& node) {
@@ -41,39 +70,190 @@ std::string scores_text(const NodeReport& node) {
   return out;
 }
 
-void print(const Explanation& e, const api::NamespacedName& pod) {
-  fmt::print("{} ({}).\n\n", cli::one_line(summary_of(e, pod)), e.scheduler);
-  std::size_t width = 4;
-  for (const NodeReport& node : e.nodes) width = std::max(width, node.node.size());
-  fmt::print("{:<{}}  {:<5}  {}\n", "NODE", width, "SCORE", "WHY");
+// A rejected node, and the number of others that were rejected for the same reasons.
+struct RejectedNodes {
+  const NodeReport* first = nullptr;
+  std::size_t others = 0;
+};
+
+// Those that are closest to fitting come first. With `all_nodes`, each group has one node.
+std::vector<RejectedNodes> group_rejected_nodes(const Explanation& e, bool all_nodes) {
+  std::vector<RejectedNodes> groups;
+  std::map<std::string, std::size_t> indexes;
   for (const NodeReport& node : e.nodes) {
-    if (node.rejections.empty()) {
-      fmt::print("{:<{}}  {:<5}  {}\n", node.node, width, node.total, scores_text(node));
-      continue;
-    }
-    std::string name = node.node;
-    std::string score = "no";
-    for (const NodeReport::Rejection& rejection : node.rejections) {
-      fmt::print("{:<{}}  {:<5}  {}\n", name, width, score,
-                 cli::one_line(rejection_text(rejection)));
-      name.clear();
-      score.clear();
-    }
+    if (node.rejections.empty()) continue;
+    std::string key = all_nodes ? node.node : "";
+    for (const auto& rejection : node.rejections) key += join(rejection.reasons, "\n") + "\n";
+    const auto [index, added] = indexes.try_emplace(key, groups.size());
+    if (added) groups.push_back({&node});
+    groups[index->second].others += added ? 0 : 1;
   }
+  std::ranges::stable_sort(groups, {}, [](RejectedNodes g) { return g.first->rejections.size(); });
+  return groups;
+}
+
+void print_node_table(const Explanation& e, bool all_nodes, const std::string& flags) {
+  std::vector<const NodeReport*> feasible;
+  std::size_t width = 4;
+  for (const NodeReport& node : e.nodes) {
+    width = std::max(width, node.node.size());
+    if (node.rejections.empty()) feasible.push_back(&node);
+  }
+  std::ranges::stable_sort(feasible, std::greater<>(), &NodeReport::total);
+  std::vector<RejectedNodes> rejected = group_rejected_nodes(e, all_nodes);
+  if (!all_nodes) {
+    feasible.resize(std::min(feasible.size(), kMaxNodeRows));
+    rejected.resize(std::min(rejected.size(), kMaxNodeRows));
+  }
+  const auto row = [&](std::string_view node, std::string_view score, const std::string& text) {
+    fmt::print("{:<{}}  {:<5}  {}\n", node, width, score, cli::one_line(text));
+  };
+  row("NODE", "SCORE", "WHY");
+  std::size_t omitted = e.nodes.size() - feasible.size();
+  for (const NodeReport* node : feasible) {
+    row(node->node, std::to_string(node->total), scores_text(*node));
+  }
+  for (const auto& [node, others] : rejected) {
+    for (const NodeReport::Rejection& rejection : node->rejections) {
+      const bool first = &rejection == &node->rejections.front();
+      row(first ? node->node : "", first ? "no" : "", rejection_text(rejection, flags));
+    }
+    if (others > 0) row("", "", fmt::format("(and {} more for the same reasons)", others));
+    omitted -= 1 + others;
+  }
+  if (omitted > 0) fmt::print("({} more; --all-nodes lists them)\n", omitted);
+}
+
+void print_report(const WhyReport& report, const WhyArguments& arguments) {
+  fmt::print("{} {}\n", cli::one_line(report.subject),
+             report.warnings.empty() ? "shows no problem." : "needs attention:");
+  const std::size_t shown = std::min(report.warnings.size(), kMaxWarnings);
+  for (const Health::Warning& w : std::span(report.warnings).first(shown)) {
+    fmt::print("! {}\n    {}\n", w.what, w.advice);
+  }
+  if (shown < report.warnings.size()) {
+    fmt::print("(and {} more; -o json lists them)\n", report.warnings.size() - shown);
+  }
+  if (!report.last_event.empty()) fmt::print("Last event: {}\n", cli::one_line(report.last_event));
+  if (!report.scheduling) return;
+  fmt::print("\n{} ({}).\n", cli::one_line(summary_of(*report.scheduling, report.pod)),
+             cli::one_line(report.scheduling->scheduler));
+  if (!report.scheduling->gated_reason.empty() && !arguments.all_nodes) return;
+  print_node_table(*report.scheduling, arguments.all_nodes, advice_flags(arguments.cluster));
+}
+
+Value report_document(const WhyReport& report) {
+  Value out = report.scheduling ? to_document(*report.scheduling, report.pod) : Value::object();
+  out.set("healthy", report.warnings.empty());
+  if (!report.last_event.empty()) out.set("lastEvent", report.last_event);
+  Value& warnings = out.set("warnings", Value::array());
+  for (const Health::Warning& w : report.warnings) {
+    warnings.push_back(Value::object({{"what", w.what}, {"advice", w.advice}}));
+  }
+  return out;
+}
+
+Task<Result<Subject>> find_subject(kubectl::Session* session, std::vector<std::string> words) {
+  if (words.size() == 1 && words[0].find('/') == std::string::npos)
+    words.insert(words.begin(), "pod");
+  SKIFF_CO_TRY(const auto names, co_await kubectl::find_names(session, words));
+  if (names.size() != 1) co_return bad_request("specify one object: TYPE NAME, TYPE/NAME or POD");
+  const client::Ref ref = session->ref_of(names[0]);
+  SKIFF_CO_TRY(const client::ObjectPtr object, co_await session->client.get(ref));
+  co_return Subject{names[0].resource, object->root()};
+}
+
+// The message of the object's last Event, which often names the cause where no rule does.
+Task<std::string> last_event_of(client::HttpClient* client, const Subject* subject) {
+  const api::ObjectView object(subject->object);
+  const std::string url =
+      "/api/v1/namespaces/" + http::percent_encode(object.ns().empty() ? "default" : object.ns()) +
+      "/events?fieldSelector=involvedObject.uid%3D" + http::percent_encode(object.uid());
+  const Result<Value> events = co_await read_list(client, url);
+  if (!events) co_return std::string();  // reported with the workloads
+  std::string time;
+  std::string message;
+  for (const auto event : api::corev1::EventList(*events).items()) {
+    const std::string& seen =
+        event.last_timestamp().empty() ? event.event_time() : event.last_timestamp();
+    if (seen >= time) std::tie(time, message) = std::tie(seen, event.message());
+  }
+  co_return message;
+}
+
+// The pod whose scheduling is of interest: one without a node, or the subject if it has no problem.
+std::optional<api::NamespacedName> pod_to_schedule(const Subject& subject, const Workloads& related,
+                                                   bool include_scheduled) {
+  for (const auto pod : api::corev1::PodList(related.pods).items()) {
+    const bool waits =
+        pod.spec().node_name().empty() && !pod.deleting() && !api::is_pod_terminal(pod);
+    const bool is_subject = pod.uid() == api::ObjectView(subject.object).uid();
+    if (waits || (is_subject && include_scheduled)) return pod.key();
+  }
+  return std::nullopt;
+}
+
+Task<Result<WhyReport>> explain_subject(kubectl::Session* session, const Subject* subject,
+                                        const WhyArguments* arguments, scheduler::Options options) {
+  client::HttpClient* client = &session->client;
+  const api::ObjectView object(subject->object);
+  const std::string ns = subject->resource->is("", "namespaces") ? object.name() : object.ns();
+  SKIFF_CO_TRY(const Workloads all, co_await read_workloads(session->env, client, ns, 0));
+  // A user of one namespace may lack these two. They only add causes.
+  std::string path = client::path_of(client::Ref{"apps", "v1", "deployments", ns});
+  const Result<Value> deployments = co_await read_list(client, path);
+  path = "/api/v1/nodes";
+  const Result<Value> nodes = co_await read_list(client, path);
+  if (!nodes && (subject->resource->is("", "nodes") || arguments->all_nodes))
+    co_return nodes.error();
+  const Workloads related = related_workloads(*subject, all, deployments ? *deployments : Value());
+  WhyReport report;
+  report.subject = kubectl::display_name(*subject->resource, object.name()) +
+                   (object.ns().empty() ? "" : " in " + object.ns());
+  report.warnings = explain_health(*subject, related, nodes ? *nodes : Value());
+  if (!report.warnings.empty()) report.last_event = co_await last_event_of(client, subject);
+  const auto repeats_event = [&](const Health::Warning& w) {
+    return w.what.find(report.last_event) != std::string::npos;
+  };
+  if (std::ranges::any_of(report.warnings, repeats_event)) report.last_event.clear();
+  const auto pod =
+      pod_to_schedule(*subject, related, report.warnings.empty() || arguments->all_nodes);
+  if (!pod || !nodes) co_return report;
+  report.pod = *pod;
+  Result<Explanation> scheduling =
+      co_await explain_pod(session->env, client, std::move(options), report.pod);
+  if (scheduling) {
+    report.scheduling = std::move(*scheduling);
+  } else if (scheduling.error().code != Code::not_found) {
+    co_return scheduling.error();
+  } else if (!report.warnings.empty()) {
+    report.warnings.push_back(
+        {cli::one_line("pod " + pod->to_string() + ": " + scheduling.error().message),
+         "check that its scheduler runs; if it is a profile of skiff's, pass --scheduler-config"});
+  }
+  co_return report;
 }
 
 Task<Result<void>> run_why(Env env, WhyArguments arguments) {
   SKIFF_CO_CHECK(arguments.output.check());
   SKIFF_CO_TRY(scheduler::Options options,
                process::load_scheduler_options(arguments.scheduler_config));
-  auto access = co_await cli::load_access(env, arguments.cluster);
-  if (!access) co_return access.error();
-  if (arguments.pod.ns.empty()) arguments.pod.ns = access->ns.empty() ? "default" : access->ns;
-  client::HttpClient client(env, std::move(*access));
-  SKIFF_CO_TRY(const Explanation explanation,
-               co_await explain_pod(env, &client, std::move(options), arguments.pod));
-  if (arguments.output.json()) cli::print_json(to_document(explanation, arguments.pod));
-  if (!arguments.output.json()) print(explanation, arguments.pod);
+  SKIFF_CO_TRY(client::ClusterAccess access, co_await cli::load_access(env, arguments.cluster));
+  kubectl::Request request;
+  request.ns = arguments.ns;
+  kubectl::Session session(env, std::move(access), std::move(request));
+  SKIFF_CO_TRY(const Subject subject, co_await find_subject(&session, arguments.names));
+  auto explaining = explain_subject(&session, &subject, &arguments, std::move(options));
+  SKIFF_CO_TRY(WhyReport report, co_await std::move(explaining));
+  const std::string flags = advice_flags(arguments.cluster);
+  const std::string this_command =
+      "skiff why -n " + cli::shell_word(report.pod.ns) + " " + cli::shell_word(report.pod.name);
+  for (Health::Warning& w : report.warnings) {
+    w.advice = w.advice == this_command && report.scheduling ? "see the reasons for each node below"
+                                                             : with_cluster_flags(w.advice, flags);
+  }
+  if (arguments.output.json()) cli::print_json(report_document(report));
+  if (!arguments.output.json()) print_report(report, arguments);
   co_return Result<void>();
 }
 
@@ -136,7 +316,10 @@ int why_main(std::vector<std::string> args) {
   WhyArguments arguments;
   bool help = false;
   cli::Flags flags;
-  flags.add("namespace", &arguments.pod.ns, "NS", "the pod's namespace", 'n');
+  flags.add("namespace", &arguments.ns, "NS", "the object's namespace", 'n');
+  flags.add(
+      "all-nodes", &arguments.all_nodes, "",
+      "list the scheduler's result for every node, instead of the best and one for each reason");
   arguments.cluster.add_flags(flags);
   arguments.output.add_to(flags);
   flags.add("scheduler-config", &arguments.scheduler_config, "FILE",
@@ -147,15 +330,15 @@ int why_main(std::vector<std::string> args) {
     std::fprintf(stderr, "skiff why: %s\n", rest.error().message.c_str());
     return 1;
   }
-  if (help || rest->size() != 1) {
+  if (help || rest->empty() || rest->size() > 2) {
     std::fprintf(help ? stdout : stderr,
-                 "usage: skiff why POD      explain scheduling: each node's score, or why it was "
-                 "rejected\n\n"
+                 "usage: skiff why TYPE NAME | TYPE/NAME | POD      explain why an object is not "
+                 "healthy, and where a pod fits\n\n"
                  "Flags:\n%s",
                  flags.help().c_str());
     return help ? 0 : 1;
   }
-  arguments.pod.name = rest->front();
+  arguments.names = *rest;
   return cli::run_command("why", [&](Env env) { return run_why(env, std::move(arguments)); });
 }
 

@@ -4,6 +4,7 @@
 
 #include <map>
 
+#include "ingress_backends.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/batch.hpp"
@@ -90,8 +91,8 @@ class Diagnosis {
     }
   }
 
-  std::vector<WorkloadProblem> run() {
-    check_pods();
+  std::vector<WorkloadProblem> run(FailedJobPods job_pods) {
+    check_pods(job_pods);
     check_controllers();
     for (const auto claim : corev1::PersistentVolumeClaimList(workloads_.claims).items()) {
       const auto missing = api::find_condition(claim.status(), wellknown::local_path::kDataMissing);
@@ -233,12 +234,12 @@ class Diagnosis {
     return {};
   }
 
-  void check_pods() {
+  void check_pods(FailedJobPods job_pods) {
     std::map<std::string, std::pair<std::size_t, int>> groups;  // index in problems_, further pods
     for (const auto pod : corev1::PodList(workloads_.pods).items()) {
       const auto owner = pod.metadata().owner_references()[0];
-      // A Job retries its failed pods, and reports when it gives up.
-      if (owner.kind() == "Job" && pod.status().phase() == "Failed") continue;
+      const bool failed_in_job = owner.kind() == "Job" && pod.status().phase() == "Failed";
+      if (failed_in_job && job_pods == FailedJobPods::skip) continue;
       const std::optional<Symptom> symptom = check_pod(pod);
       if (!symptom) continue;
       if (owner.is_set()) {
@@ -325,6 +326,8 @@ Task<Result<Workloads>> read_workloads(Env env, client::HttpClient* client, std:
       {"/api/v1", "pods", &Workloads::pods},
       {"/api/v1", "events", &Workloads::events},
       {"/api/v1", "persistentvolumeclaims", &Workloads::claims},
+      {"/api/v1", "services", &Workloads::services},
+      {"/apis/networking.k8s.io/v1", "ingresses", &Workloads::ingresses},
       {"/apis/apps/v1", "replicasets", &Workloads::replica_sets},
       {"/apis/apps/v1", "statefulsets", &Workloads::stateful_sets},
       {"/apis/apps/v1", "daemonsets", &Workloads::daemon_sets},
@@ -352,8 +355,10 @@ Task<Result<Workloads>> read_workloads(Env env, client::HttpClient* client, std:
   co_return out;
 }
 
-std::vector<WorkloadProblem> diagnose(const Workloads& workloads) {
-  return Diagnosis(workloads).run();
+std::vector<WorkloadProblem> diagnose(const Workloads& workloads, FailedJobPods job_pods) {
+  std::vector<WorkloadProblem> problems = Diagnosis(workloads).run(job_pods);
+  std::ranges::move(broken_ingress_backends(workloads), std::back_inserter(problems));
+  return problems;
 }
 
 }  // namespace skiff::diagnostics

@@ -84,10 +84,13 @@ Status NodeAffinity::filter(const CycleState&, const PodInfo& pod, const NodeInf
 std::string NodeAffinity::advice(const CycleState&, const PodInfo& pod,
                                  const NodeInfo& node) const {
   std::string labels;
+  bool replaces = false;
   for (const auto& wanted : pod.node_affinity.node_selector.requirements()) {
     if (api::LabelSelector::matches(wanted, node.labels) || wanted.values.empty()) continue;
     labels += " " + wanted.key + "=" + wanted.values.front();
+    replaces = replaces || node.labels.has(wanted.key);
   }
+  if (replaces) labels += " --overwrite";
   if (!labels.empty()) return "kubectl label node " + node.name + labels;
   return "the node's labels do not match the pod's nodeAffinity";
 }
