@@ -117,6 +117,14 @@ def wrong_translations(flags):
         yield f"--{flag} is no flag of skiff"
 
 
+def uncompiled_example():
+    example = re.search(r"^```cpp\n(.*?)^```", (ROOT / "docs/guides/embedding.md").read_text(), re.M | re.S)[1]
+    test = "tests/unit/features/simulated/guide_test.cpp"
+    return (
+        [] if example in (ROOT / test).read_text() else [f"docs/guides/embedding.md: the example is not that of {test}"]
+    )
+
+
 def uncounted_metrics():
     counted = "\n".join(path.read_text() for path in (ROOT / "src").rglob("*.cpp"))
     dashboard = json.loads((ROOT / "configs/grafana/skiff.json").read_text())
@@ -132,7 +140,7 @@ def main():
     flags = known_flags()
     tests = known_tests()
     breaches = list(uncounted_metrics()) + ["docs/migrating-from-k3s.md: " + what for what in wrong_translations(flags)]
-    breaches += missing_security_tests(tests)
+    breaches += missing_security_tests(tests) + uncompiled_example()
     for path in documents():
         text = path.read_text()
         shown = path.relative_to(ROOT)

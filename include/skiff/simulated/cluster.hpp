@@ -4,11 +4,7 @@
 // Time is virtual by default: it advances only in run_for() and run_until(), as fast as the work
 // allows, and runs with the same seed are identical. Use a Cluster from one thread only.
 //
-//   skiff::simulated::ClusterOptions options;
-//   options.nodes = 3;
-//   skiff::simulated::Cluster cluster(std::move(options));
-//   cluster.apply(manifest).value();
-//   cluster.run_until([&] { return is_ready(cluster); }, 1min);
+// docs/guides/embedding.md has an example.
 //
 // Custom controllers use client() and their own informers, and are spawned in tasks(). Scheduler
 // plugins go into ClusterOptions::scheduler.

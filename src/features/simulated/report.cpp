@@ -115,16 +115,17 @@ std::string headline(const SimReport& r) {
 
 std::string as_text(const SimReport& report) {
   std::string out = headline(report) + "\n\n";
-  out += fmt::format("{:>7} {:>8} {:>9} {:>8} {:>10} {:>7} {:>6} {:>5} {:>7}\n", "TIME", "RUNNING",
-                     "STARTING", "PENDING", "SUCCEEDED", "FAILED", "NODES", "CPU", "MEMORY");
+  out += fmt::format("{:>7} {:>8} {:>9} {:>8} {:>12} {:>10} {:>7} {:>6} {:>5} {:>7}\n", "TIME",
+                     "RUNNING", "STARTING", "PENDING", "UNREACHABLE", "SUCCEEDED", "FAILED",
+                     "NODES", "CPU", "MEMORY");
   constexpr std::size_t kRows = 12;
   const std::size_t stride = std::max<std::size_t>(report.samples.size() / kRows, 1);
   for (std::size_t i = 0; i < report.samples.size(); ++i) {
     if (i % stride != 0 && i + 1 != report.samples.size()) continue;
     const SimSample& s = report.samples[i];
-    out += fmt::format("{:>7} {:>8} {:>9} {:>8} {:>10} {:>7} {:>6} {:>4.0f}% {:>6.0f}%\n",
-                       duration_text(s.at), s.running, s.starting, s.pending, s.succeeded, s.failed,
-                       s.ready_nodes, s.cpu * 100, s.memory * 100);
+    out += fmt::format("{:>7} {:>8} {:>9} {:>8} {:>12} {:>10} {:>7} {:>6} {:>4.0f}% {:>6.0f}%\n",
+                       duration_text(s.at), s.running, s.starting, s.pending, s.unreachable,
+                       s.succeeded, s.failed, s.ready_nodes, s.cpu * 100, s.memory * 100);
   }
   if (!report.scenario.events.empty()) out += "\nScenario events:\n";
   for (const SimEvent& e : report.scenario.events) {

@@ -11,9 +11,10 @@ namespace skiff::simulated {
 
 struct SimSample {
   Duration at{};
-  std::int64_t running = 0;   // ready pods
-  std::int64_t starting = 0;  // with a node, not ready
-  std::int64_t pending = 0;   // without a node
+  std::int64_t running = 0;      // ready pods
+  std::int64_t starting = 0;     // on a ready node, but not ready
+  std::int64_t unreachable = 0;  // on a node that is not ready
+  std::int64_t pending = 0;      // without a node
   std::int64_t succeeded = 0;
   std::int64_t failed = 0;
   std::int64_t ready_nodes = 0;

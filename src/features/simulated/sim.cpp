@@ -46,7 +46,7 @@ std::vector<api::Ptr<T>> list_all(Cluster& cluster) {
   return list ? std::move(list->items) : std::vector<api::Ptr<T>>();
 }
 
-void count_pod(Pod pod, SimSample& out) {
+void count_pod(Pod pod, const std::set<std::string>& ready_nodes, SimSample& out) {
   const std::string& phase = pod.status().phase();
   if (phase == "Succeeded") {
     ++out.succeeded;
@@ -54,6 +54,8 @@ void count_pod(Pod pod, SimSample& out) {
     ++out.failed;
   } else if (pod.spec().node_name().empty()) {
     ++out.pending;
+  } else if (!ready_nodes.contains(pod.spec().node_name())) {
+    ++out.unreachable;
   } else {
     ++(api::is_ready(pod) ? out.running : out.starting);
   }
@@ -72,7 +74,7 @@ SimSample take_sample(Cluster& cluster, Duration at) {
   }
   out.ready_nodes = static_cast<std::int64_t>(ready.size());
   for (const auto& pod : list_all<Pod>(cluster)) {
-    count_pod(*pod, out);
+    count_pod(*pod, ready, out);
     if (!api::is_pod_terminal(*pod) && ready.contains(pod->spec().node_name())) {
       requested.add(api::pod_requests(pod->json()));
     }

@@ -93,6 +93,11 @@ def the_same_seed_is_deterministic():
         check(outcomes[0] == outcomes[1], str(outcomes))
         check("app.yaml is applied" in told[0] and "100%" not in told[0].splitlines()[3], told[0])
         check("<svg" in page.read().decode(), "no charts")
+    header, *rows = [line.split() for line in told[0].split("\n\n")[1].splitlines()]
+    samples = [dict(zip(header, row)) for row in rows]
+    failure = next(s for s in samples if s["NODES"] == "4")
+    check(int(failure["UNREACHABLE"]) > int(failure["STARTING"]), f"pods of failed nodes are starting: {told[0]}")
+    check(samples[-1]["UNREACHABLE"] == "0", told[0])
 
 
 STEPS = [
