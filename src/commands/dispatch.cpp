@@ -158,14 +158,7 @@ int unknown_command(const std::string& name, const std::vector<Command>& command
   for (const Command& command : commands) {
     if (command.section != Command::Section::hidden) names.push_back(command.name);
   }
-  std::string suggestion = cli::closest_match(name, names);
-  // The commands of kind, k3d and minikube.
-  constexpr std::pair<const char*, const char*> kSynonyms[] = {
-      {"create", "up"},       {"delete", "down"},    {"list", "ls"},
-      {"load", "image load"}, {"dashboard", "open"}, {"unpause", "resume"}};
-  for (const auto& [synonym, command_name] : kSynonyms) {
-    if (name == synonym) suggestion = command_name;
-  }
+  const std::string suggestion = cli::closest_match(name, names);
   std::fprintf(stderr, "skiff: unknown command \"%s\"%s%s\n", name.c_str(),
                suggestion.empty() ? "; skiff --help lists the commands" : "; did you mean: skiff ",
                suggestion.c_str());

@@ -277,7 +277,13 @@ Result<std::string> find_archive(Arguments& args, ImageSpool& spool, const std::
   }
   if (source == "-") return spool.copy(STDIN_FILENO, directory);
   const UniqueFd file(::open(source.c_str(), O_RDONLY | O_CLOEXEC));
-  if (!file) return errno_error(errno, "failed to read " + source);
+  if (!file) {
+    Error error = errno_error(errno, "failed to read " + source);
+    if (source.find(':') != std::string::npos) {
+      error.message += "; to copy an image from Docker or Podman, use skiff image load";
+    }
+    return error;
+  }
   std::error_code ec;
   const std::string path = std::filesystem::canonical(source, ec);
   if (std::filesystem::is_regular_file(path, ec)) return path;

@@ -3,6 +3,7 @@
 
 #include "commands.hpp"
 #include "supervisor.hpp"
+#include "translation.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -10,7 +11,7 @@ namespace {
 class LocalClusterFeature final : public Feature {
  public:
   std::vector<Command> commands() const override {
-    return {
+    std::vector<Command> out = {
         {"up", up_main, Command::Section::local_clusters,
          "start a cluster in the background and point kubectl at it"},
         {"ls", ls_main, Command::Section::local_clusters, "list local clusters"},
@@ -22,6 +23,8 @@ class LocalClusterFeature final : public Feature {
         {"down", down_main, Command::Section::local_clusters, "delete a local cluster"},
         {"tour", tour_main, Command::Section::local_clusters, "run a one-minute demonstration"},
         {"keep", supervisor_main}};
+    std::ranges::move(foreign_commands(), std::back_inserter(out));
+    return out;
   }
 };
 

@@ -15,6 +15,7 @@
 #include "skiff/cli/confirm.hpp"
 #include "skiff/cli/local_user.hpp"
 #include "skiff/cli/output_flag.hpp"
+#include "translation.hpp"
 #include "up_arguments.hpp"
 
 namespace skiff::localcluster {
@@ -157,8 +158,8 @@ struct Selection {
 };
 
 // Parses the arguments and checks every name, so that a mistyped command changes nothing.
-Result<Selection> parse_clusters(const std::vector<std::string>& args, const char* usage,
-                                 LifecycleAction action) {
+Result<Selection> parse_clusters(const char* command, const std::vector<std::string>& args,
+                                 const char* usage, LifecycleAction action) {
   cli::ClusterSelector selector;
   Selection out;
   bool all = false;
@@ -173,7 +174,9 @@ Result<Selection> parse_clusters(const std::vector<std::string>& args, const cha
             "kubeconfig file (default: $KUBECONFIG, then ~/.kube/config)");
   if (removes) flags.add("yes", &out.yes, "", "do not ask for confirmation on a terminal", 'y');
   flags.add("help", &help, "", "show this help", 'h');
-  SKIFF_TRY(auto names, flags.parse(args));
+  auto parsed = flags.parse(args);
+  if (!parsed) return with_translation(parsed.error(), command, flags, args);
+  std::vector<std::string>& names = *parsed;
   if (help) {
     std::printf("%s\n\n%s\n\nFlags:\n%s", usage,
                 removes ? "NAME can be omitted if the only cluster is \"default\"."
@@ -233,7 +236,7 @@ Result<void> confirm_down(const Selection& selection) {
 int run_on_clusters(const char* command, const char* usage, const std::vector<std::string>& args,
                     const char* done, Result<void> (*change)(const cli::LocalCluster& cluster),
                     LifecycleAction action = LifecycleAction::change) {
-  const auto selection = parse_clusters(args, usage, action);
+  const auto selection = parse_clusters(command, args, usage, action);
   if (!selection) return print_failure(command, selection.error());
   if (action == LifecycleAction::remove) {
     const Result<void> confirmed = confirm_down(*selection);
@@ -298,8 +301,9 @@ int stop_main(std::vector<std::string> args) {
 }
 
 int start_main(std::vector<std::string> args) {
-  const auto selection = parse_clusters(
-      args, "usage: skiff start [NAME]      start a stopped local cluster", LifecycleAction::start);
+  const auto selection =
+      parse_clusters("start", args, "usage: skiff start [NAME]      start a stopped local cluster",
+                     LifecycleAction::start);
   if (!selection) return print_failure("start", selection.error());
   if (selection->clusters.empty()) return 0;
   const auto settings = selection->clusters.front().settings();

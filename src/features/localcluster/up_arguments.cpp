@@ -14,6 +14,7 @@
 #include "skiff/cli/local_user.hpp"
 #include "skiff/linux/netlink.hpp"
 #include "skiff/localcluster/namespace_init.hpp"
+#include "translation.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -91,6 +92,9 @@ Result<void> load_cluster_file(UpArguments& a, cli::Flags& flags, bool has_name_
   auto document = api::parse_yaml(text);
   if (!document) return annotate(document.error(), a.file);
   if (!document->is_object()) return bad_request(a.file + ": expected a mapping");
+  if (is_foreign_configuration(*document)) {
+    return foreign_configuration_error(a.file, *document, has_name_argument ? a.name : "");
+  }
   const Value& name = (*document)["name"];
   const Value& list = (*document)["server-flags"];
   if ((!name.is_null() && !name.is_string()) || (!list.is_null() && !list.is_array())) {
@@ -175,17 +179,28 @@ std::string flag_needing_restart(const cli::LocalClusterSettings& a,
 
 }  // namespace
 
+bool is_up_flag(std::string_view name) {
+  UpArguments a;
+  ServerShortcuts shortcuts;
+  cli::Flags flags;
+  add_up_flags(flags, a, shortcuts);
+  return flags.has(name);
+}
+
 Result<UpArguments> parse_up_arguments(std::vector<std::string> args) {
   UpArguments a;
   ServerShortcuts shortcuts;
   cli::Flags flags;
   add_up_flags(flags, a, shortcuts);
+  const std::vector<std::string> all_args = args;
   std::vector<std::string> server_args;
   if (const auto dashes = std::find(args.begin(), args.end(), "--"); dashes != args.end()) {
     server_args.assign(dashes + 1, args.end());
     args.erase(dashes, args.end());
   }
-  SKIFF_TRY(const auto names, flags.parse(args));
+  const auto parsed = flags.parse(args);
+  if (!parsed) return with_translation(parsed.error(), "up", flags, all_args);
+  const std::vector<std::string>& names = *parsed;
   if (a.help) {
     std::printf(
         "usage: skiff up [NAME] [FLAGS] [-- SERVER FLAGS]\n\n"
