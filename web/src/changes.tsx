@@ -144,7 +144,7 @@ export function ChangesOf({ kind, doc }: ObjectProps): JSX.Element {
   const { name, namespace: ns, resourceVersion } = doc.metadata;
   const { changeLog, error } = useHistory(queryFor(kind, ns, name), resourceVersion);
   return (
-    <div class="scroll">
+    <div class="scroll" tabIndex={0}>
       {changeLog ? <Changes changeLog={changeLog} noise={false} named={false} /> : <Empty>{error || "Loading…"}</Empty>}
     </div>
   );
@@ -170,7 +170,7 @@ export function History(): JSX.Element {
         </label>
       }
     >
-      <div class="scroll">
+      <div class="scroll" tabIndex={0}>
         {shown ? <Changes changeLog={shown} noise={false} named /> : <Empty>{error || "Loading…"}</Empty>}
       </div>
     </Page>

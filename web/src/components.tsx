@@ -2,7 +2,7 @@
 import type { ComponentChildren, JSX } from "preact";
 import type { ComponentType } from "preact";
 import { signal, useSignal } from "@preact/signals";
-import { useEffect, useRef } from "preact/hooks";
+import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
 
 export function Page(props: {
   title: ComponentChildren;
@@ -55,6 +55,18 @@ export function Panel(props: { title: ComponentChildren; side?: ComponentChildre
   );
 }
 
+// Shows the dialog while its component is mounted, and then returns the focus.
+export function useModal() {
+  const dialog = useRef<HTMLDialogElement>(null);
+  useLayoutEffect(() => {
+    const before = document.activeElement as HTMLElement;
+    dialog.current!.showModal();
+    // The page is inert until the dialog has been removed.
+    return () => queueMicrotask(() => (before.isConnected ? before : document.querySelector("main"))?.focus());
+  }, []);
+  return dialog;
+}
+
 // Confirmation dialog.
 export function Confirm(props: {
   title: string;
@@ -64,10 +76,9 @@ export function Confirm(props: {
   run: () => Promise<void>;
   children: ComponentChildren;
 }): JSX.Element {
-  const dialog = useRef<HTMLDialogElement>(null);
+  const dialog = useModal();
   const busy = useSignal(false);
   const error = useSignal("");
-  useEffect(() => dialog.current?.showModal(), []);
   const run = async () => {
     busy.value = true;
     error.value = "";
@@ -80,10 +91,14 @@ export function Confirm(props: {
     busy.value = false;
   };
   return (
-    <dialog ref={dialog} onClose={props.close}>
+    <dialog ref={dialog} onClose={props.close} aria-label={props.title}>
       <h2>{props.title}</h2>
       <div class="body">{props.children}</div>
-      {error.value && <p class="error-message">{error.value}</p>}
+      {error.value && (
+        <p class="error-message" role="alert">
+          {error.value}
+        </p>
+      )}
       <div class="buttons">
         <button onClick={props.close}>Cancel</button>
         <button class={props.danger ? "danger" : "primary"} disabled={busy.value} onClick={run}>

@@ -36,6 +36,7 @@ const base: Extension = [
   search({ top: true }),
   indentUnit.of("  "),
   yaml(),
+  EditorView.contentAttributes.of({ "aria-label": "YAML", "aria-description": "Press Escape and then Tab to leave the editor.", tabindex: "0" }),
   syntaxHighlighting(colors),
   keymap.of([indentWithTab, ...defaultKeymap, ...historyKeymap, ...searchKeymap, ...foldKeymap]),
 ];

@@ -87,7 +87,7 @@ export function Events(): JSX.Element {
         </label>
       }
     >
-      <div class="scroll">
+      <div class="scroll" tabIndex={0}>
         <EventList events={shown} withObject />
         {live.ready.value && !shown.length && <Empty>{live.error.value || "No recent events."}</Empty>}
       </div>
@@ -101,7 +101,7 @@ export function EventsOf({ doc }: ObjectProps): JSX.Element {
   const path = ns ? `/api/v1/namespaces/${ns}/events` : "/api/v1/events";
   const { live, events } = useEvents(path, "fieldSelector=" + encodeURIComponent(selector));
   return (
-    <div class="scroll">
+    <div class="scroll" tabIndex={0}>
       <EventList events={events} withObject={false} />
       {live.ready.value && !events.length && <Empty>{live.error.value || "No recent events for this object."}</Empty>}
     </div>

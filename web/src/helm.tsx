@@ -6,7 +6,7 @@ import { getJson } from "./api";
 import { Empty, Page, Panel, State } from "./components";
 import { decodeRelease, objectsOf, type Release, toYaml } from "./helm-release";
 import { kindOf } from "./kinds";
-import { Rows } from "./list";
+import { Rows } from "./rows";
 import { type Doc, type Live, useLive } from "./live";
 import { linkTo, linkToObject, namespace, now, revisionQuery, route, viewRevision } from "./state";
 import { type Column, matches, type Order, type Row, sorted, table, toneOf } from "./table";
@@ -98,7 +98,7 @@ function Text({ title, text }: { title: string; text: string }): JSX.Element {
   return (
     <Panel title={title}>
       <div class="datum">
-        <pre>{text}</pre>
+        <pre tabIndex={0}>{text}</pre>
       </div>
     </Panel>
   );
@@ -176,7 +176,7 @@ function OneRelease({ ns, name }: { ns: string; name: string }): JSX.Element {
   );
   return (
     <Page title={title} note={ns}>
-      <div class="scroll">
+      <div class="scroll" tabIndex={0}>
         {shown ? <Revision record={shown} /> : <Empty>{live.error.value || (live.ready.value ? "Release or revision not found." : "")}</Empty>}
         {rows.length > 0 && (
           <Panel title="Revisions" side={rows.length} class="pods">

@@ -40,6 +40,8 @@ export async function fetchHistory(query: Record<string, string>): Promise<Chang
     c.namespace = c.object.metadata.namespace ?? "";
     const key = `${c.group}/${c.resource}/${c.namespace}/${c.name}`;
     if (!c.previous && c.verb !== "created") c.previous = last.get(key);
+    // With finalizers, the user's deletion only sets this field, and a controller removes the object.
+    if (c.verb === "modified" && c.previous && c.object.metadata.deletionTimestamp && !c.previous.metadata.deletionTimestamp) c.verb = "deleted";
     last.set(key, c.object);
   }
   return changeLog;
@@ -137,7 +139,7 @@ export function Undo(props: {
       {plan.value && (
         <>
           <p>These changes will be applied{props.revision ? ` to restore revision ${props.revision}` : ""}:</p>
-          <pre class="plan">{plan.value.text.replaceAll(" (dry run)", "")}</pre>
+          <pre class="plan" tabIndex={0}>{plan.value.text.replaceAll(" (dry run)", "")}</pre>
           {plan.value.refusals.map((r) => (
             <p class="error-message" key={r}>
               {r}

@@ -3,10 +3,11 @@ import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
 import { parseAnsi, type Styled } from "./ansi";
-import { getJson, stream } from "./api";
+import { getJson, request, stream } from "./api";
 import { type Doc, lines } from "./live";
-import { Empty, Page } from "./components";
-import { route } from "./state";
+import { Empty, Page, Panel } from "./components";
+import { usePolled } from "./poll";
+import { linkToObject, route } from "./state";
 import { clock, countOf, tails } from "./text";
 
 interface Line {
@@ -19,6 +20,7 @@ interface Line {
 
 const MAX_LINES = 5000; // lines kept
 const TAIL = 300; // initial lines per container
+const SUMMARY_LINES = 8;
 const MAX_SOURCES = 40;
 const ANSI_COLORS = ["dim", "bad-ink", "good-ink", "wait-ink", "hue1", "hue5", "hue6", "ink"];
 
@@ -37,14 +39,19 @@ interface Source {
 interface ContainerStatus {
   name: string;
   restartCount: number;
-  state?: { waiting?: object };
+  state?: { waiting?: object; terminated?: { exitCode: number } };
   lastState?: { terminated?: object };
 }
 
-// The containers that have a log, including init containers. If there are none, all, so that the server says why.
-function containersOf(pod: Doc, previous: boolean): { name: string }[] {
+// The containers that have a log, including init containers.
+function startedContainers(pod: Doc, previous: boolean): ContainerStatus[] {
   const statuses: ContainerStatus[] = [...(pod.status?.initContainerStatuses ?? []), ...(pod.status?.containerStatuses ?? [])];
-  const started = statuses.filter((s) => (previous ? s.restartCount > 0 : !s.state?.waiting || s.lastState?.terminated));
+  return statuses.filter((s) => (previous ? s.restartCount > 0 : !s.state?.waiting || s.lastState?.terminated));
+}
+
+// If none has started, all, so that the server says why.
+function containersOf(pod: Doc, previous: boolean): { name: string }[] {
+  const started = startedContainers(pod, previous);
   return started.length ? started : pod.spec.containers;
 }
 
@@ -68,6 +75,53 @@ async function sourcesOf({ namespace, names, selector }: LogsProps, previous: bo
       })),
     )
     .slice(0, MAX_SOURCES);
+}
+
+function StyledLine({ parts }: { parts: Styled[] }): JSX.Element {
+  return (
+    <span>
+      {parts.map((p) => (
+        <span style={{ color: p.color < 0 ? "" : `var(--${ANSI_COLORS[p.color]})`, fontWeight: p.bold ? "bold" : "" }}>{p.text}</span>
+      ))}
+    </span>
+  );
+}
+
+function LastLinesOf({ pod, container }: { pod: Doc; container: string }): JSX.Element {
+  const query = new URLSearchParams({ container, tailLines: String(SUMMARY_LINES), limitBytes: "65536" });
+  const path = `/api/v1/namespaces/${pod.metadata.namespace}/pods/${pod.metadata.name}/log?${query}`;
+  const text = usePolled(async () => (await request(path, { accept: "*/*" })).text(), 3000, path + pod.metadata.uid).value;
+  if (typeof text !== "string" || !text) return <p class="dim">{text instanceof Error ? text.message : text === null ? "…" : "No log output yet."}</p>;
+  return (
+    <pre tabIndex={0}>
+      {text
+        .replace(/\n$/, "")
+        .split("\n")
+        .map((line) => (
+          <div>
+            <StyledLine parts={parseAnsi(line)} />
+          </div>
+        ))}
+    </pre>
+  );
+}
+
+// The end of the log of each container, except init containers that have succeeded.
+export function LastLogLines({ pod }: { pod: Doc }): JSX.Element | null {
+  const succeeded = (s: ContainerStatus) => pod.status.initContainerStatuses?.includes(s) && s.state?.terminated?.exitCode === 0;
+  const containers = startedContainers(pod, false).filter((s) => !succeeded(s));
+  if (!containers.length) return null;
+  const all = linkToObject({ group: "", plural: "pods" }, pod.metadata.namespace, pod.metadata.name, "logs");
+  return (
+    <Panel title="Last log lines" side={<a href={all}>Whole log</a>} class="last-lines">
+      {containers.map(({ name }) => (
+        <div class="datum" key={name}>
+          {(containers.length > 1 || name !== pod.spec.containers[0].name) && <b>{name}</b>}
+          <LastLinesOf pod={pod} container={name} />
+        </div>
+      ))}
+    </Panel>
+  );
 }
 
 export function Logs(props: LogsProps): JSX.Element {
@@ -157,7 +211,7 @@ export function Logs(props: LogsProps): JSX.Element {
         </span>
         {error.value && <span class="error-message">{error.value}</span>}
       </div>
-      <div class="text" ref={box} onScroll={onScroll} tabIndex={0} role="log">
+      <div class="text" ref={box} onScroll={onScroll} tabIndex={0} role="log" aria-label="Log lines">
         {found.map((l) => {
           const s = sources.value[l.source]!;
           return (
@@ -169,11 +223,7 @@ export function Logs(props: LogsProps): JSX.Element {
                   {severalIn && " " + s.container}
                 </b>
               )}
-              <span>
-                {l.parts.map((p) => (
-                  <span style={{ color: p.color < 0 ? "" : `var(--${ANSI_COLORS[p.color]})`, fontWeight: p.bold ? "bold" : "" }}>{p.text}</span>
-                ))}
-              </span>
+              <StyledLine parts={l.parts} />
             </div>
           );
         })}

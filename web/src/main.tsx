@@ -2,7 +2,7 @@
 import { useSignal } from "@preact/signals";
 import { render } from "preact";
 import type { ComponentType, JSX } from "preact";
-import { useEffect } from "preact/hooks";
+import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
 import { begin, stale } from "./api";
 import { History } from "./changes";
 import { Events } from "./events";
@@ -10,6 +10,7 @@ import { Helm } from "./helm";
 import { discoverKinds } from "./kinds";
 import { List } from "./list";
 import { LogsView } from "./logs";
+import { startSampling } from "./metric-samples";
 import { Nav } from "./nav";
 import { ObjectView } from "./object";
 import { Overview } from "./overview";
@@ -48,31 +49,46 @@ const VIEWS: Record<string, ComponentType> = {
   new: New,
 };
 
-// "/" searches the current view. Ctrl-K or Cmd-K opens the global search.
+// "/" searches the current view, and Ctrl-K or Cmd-K opens the global search. The keys of a list work from anywhere.
 function onKey(e: KeyboardEvent): void {
-  const typing = (e.target as HTMLElement).closest("input, textarea, select, [contenteditable=true], .xterm");
-  if ((e.ctrlKey || e.metaKey) && e.key === "k") {
+  if (e.defaultPrevented) return;
+  const target = e.target as HTMLElement;
+  const modified = e.ctrlKey || e.metaKey;
+  if (modified && e.key === "k") {
     e.preventDefault();
     paletteOpen.value = true;
-  } else if (e.key === "/" && !typing && !e.ctrlKey && !e.metaKey) {
-    const search = document.querySelector<HTMLInputElement>("main .search");
-    if (!search) return;
+  }
+  if (modified || e.altKey || document.querySelector("dialog[open]")) return;
+  const typing = target.closest("input:not([type=checkbox]), textarea, select, [contenteditable=true], .xterm");
+  const search = document.querySelector<HTMLInputElement>("main .search");
+  const list = document.querySelector<HTMLElement>("main .rows");
+  const listKeys = target === search ? ["ArrowDown", "Enter"] : typing ? [] : target.matches("main") ? ["j", "k", "ArrowDown", "ArrowUp"] : ["j", "k"];
+  if (search && e.key === "/" && !typing) {
     e.preventDefault();
     search.focus();
+  } else if (list && listKeys.includes(e.key)) {
+    e.preventDefault();
+    list.focus();
+    list.dispatchEvent(new KeyboardEvent("keydown", { key: e.key }));
   }
 }
 
 function Frame(): JSX.Element {
-  useEffect(() => {
+  const content = useRef<HTMLElement>(null);
+  useLayoutEffect(() => {
     addEventListener("keydown", onKey);
     return () => removeEventListener("keydown", onKey);
   }, []);
+  // A new page takes the focus from the sidebar. The tabs of an object keep it.
+  useLayoutEffect(() => {
+    if (!content.current!.contains(document.activeElement)) content.current!.focus();
+  }, [route.value.parts.slice(0, 5).join("/")]);
   const view = route.value.parts[0] ?? "overview";
   const View = VIEWS[view] ?? Overview;
   return (
     <>
       <Nav />
-      <main>
+      <main ref={content} tabIndex={-1}>
         {unresponsive.value && (
           <p class="error-message" role="alert">
             The API server is not responding, so this page may be out of date. Run <code>skiff status</code>.
@@ -104,6 +120,7 @@ function App(): JSX.Element {
       await discoverKinds();
       void pollHistory();
       monitorServer();
+      startSampling();
       state.value = "in";
       if (!location.hash) go("/overview");
     };
@@ -115,14 +132,14 @@ function App(): JSX.Element {
   if (state.value === "in") return <Frame />;
   if (state.value === "loading") return <></>;
   return (
-    <div class="login">
+    <main class="login">
       <img src="/icon.svg" alt="" width="56" height="56" />
       <h1>Login link required</h1>
       <p>
         Run <code>skiff open</code>, or press Enter in its terminal, to get a new link. Each link works once.
       </p>
       {error.value && <p class="error-message">{error.value}</p>}
-    </div>
+    </main>
   );
 }
 

@@ -93,6 +93,9 @@ export function Nav(): JSX.Element {
   const themeName = { "": "Theme", dark: "Dark", light: "Light" }[theme.value];
   return (
     <nav class={"side-nav" + (open.value ? " open" : "")} aria-label="Views">
+      <button class="skip" onClick={() => document.querySelector("main")!.focus()}>
+        Skip to content
+      </button>
       <div class="brand">
         <img src="/icon.svg" alt="" width="24" height="24" />
         <a href="#/overview" title={cluster.value.server}>

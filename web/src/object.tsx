@@ -10,7 +10,7 @@ import { Logs } from "./logs";
 import { podSelector, type ObjectProps } from "./object-props";
 import { Empty, lazy, Page, State } from "./components";
 import { Rollout } from "./rollout";
-import { isHistorical, linkToList, linkToObject, viewRevision, route } from "./state";
+import { go, isHistorical, linkToList, linkToObject, viewRevision, route } from "./state";
 import { Summary } from "./summary";
 import { Scheduling } from "./scheduling";
 import { useEffect, useMemo } from "preact/hooks";
@@ -102,7 +102,7 @@ function KnownObject({ kind, namespace, name }: { kind: Kind; namespace: string;
           {gone && <State tone="bad">Deleted</State>}
         </>
       }
-      tools={!isHistorical.value && !gone && <Actions {...shown} />}
+      tools={!isHistorical.value && !gone && <Actions kind={kind} targets={[shown.doc.metadata]} spec={shown.doc.spec ?? {}} deleted={() => go(linkToList(kind))} />}
     >
       <nav class="tabs" aria-label="About this object">
         {tabs.map((t) => (

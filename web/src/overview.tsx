@@ -143,6 +143,7 @@ function Totals({ nodes, pods, usage, hidden }: ClusterMapProps & { hidden: bool
 }
 
 const MAX_ITEMS = 8;
+const MAX_NODES_ABOVE_WARNINGS = 6; // a larger map would push the warnings off the screen
 
 interface Diagnosis {
   problems: { group: string; plural: string; namespace: string; name: string; reason: string; what: string; advice: string }[];
@@ -150,7 +151,7 @@ interface Diagnosis {
 }
 
 const MAX_PROBLEMS = 20;
-const TAB_FOR: Record<string, string> = { CrashLoopBackOff: "logs", Error: "logs", OOMKilled: "", Node: "", Unschedulable: "why" };
+const TAB_FOR: Record<string, string> = { CrashLoopBackOff: "logs", Error: "logs", OOMKilled: "", Node: "", Unschedulable: "why", ServiceNotFound: "", PortNotFound: "" };
 
 // The same diagnosis that `skiff status` prints.
 function Warnings(): JSX.Element {
@@ -215,18 +216,20 @@ export function Overview(): JSX.Element {
     () => (namespace.value ? all.pods.filter((p) => p.namespace === namespace.value) : all.pods),
     [all.pods, namespace.value],
   );
+  const small = known.length <= MAX_NODES_ABOVE_WARNINGS;
   const error = pods.error.value;
   const current = !error && pods.ready.value && nodes.ready.value && !unresponsive.value;
   return (
     <Page title="Overview" note={isHistorical.value ? "earlier revision" : current ? "live" : "unknown"}>
-      <div class="scroll">
+      <div class="scroll" tabIndex={0}>
         {current && <Totals nodes={all.nodes} pods={scoped} usage={all.usage} hidden={hidden} />}
         {error && <Empty>{error}</Empty>}
-        {current && <ClusterMapView {...all} />}
+        {current && small && <ClusterMapView {...all} />}
         <div class="columns findings">
           <Warnings />
           <LastChanges />
         </div>
+        {current && !small && <ClusterMapView {...all} />}
       </div>
     </Page>
   );

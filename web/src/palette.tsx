@@ -1,8 +1,9 @@
 // Global search (Ctrl-K) for views, resource types and objects.
 import { signal, useSignal } from "@preact/signals";
 import type { JSX } from "preact";
-import { useEffect, useRef } from "preact/hooks";
+import { useEffect } from "preact/hooks";
 import { getJson } from "./api";
+import { useModal } from "./components";
 import { findKind, type Kind, kinds, pathOf } from "./kinds";
 import { go, linkTo, linkToList, linkToObject, namespace } from "./state";
 import { TABLE, type TablePage } from "./table";
@@ -54,12 +55,11 @@ function rank(found: Found, text: string): number {
 }
 
 export function Palette(): JSX.Element {
-  const dialog = useRef<HTMLDialogElement>(null);
+  const dialog = useModal();
   const text = useSignal("");
   const names = useSignal<Found[]>([]);
   const chosen = useSignal(0);
   useEffect(() => {
-    dialog.current!.showModal();
     for (const kind of searched()) void namesOf(kind).then((found) => (names.value = [...names.value, ...found]));
   }, []);
   const wanted = text.value.trim().toLowerCase();
@@ -84,7 +84,7 @@ export function Palette(): JSX.Element {
     e.preventDefault();
   };
   return (
-    <dialog ref={dialog} class="palette" onClose={() => open()} onClick={(e) => e.target === dialog.current && open()}>
+    <dialog ref={dialog} class="palette" aria-label="Quick search" onClose={() => open()} onClick={(e) => e.target === dialog.current && open()}>
       <input
         autofocus
         placeholder="Search objects, resource types and views"

@@ -84,7 +84,7 @@ export function Rollout(shown: ObjectProps): JSX.Element {
   if (!fresh) return <Empty>{versions.ready.value ? "No ReplicaSets yet." : "…"}</Empty>;
   const podsOf = (doc: Doc) => pods.items.value.filter((p) => p.name.startsWith(doc.metadata.name + "-"));
   return (
-    <div class="scroll">
+    <div class="scroll" tabIndex={0}>
       <div class="sides">
         {old && <Side doc={old} pods={podsOf(old)} fresh={false} />}
         <Side doc={fresh} pods={podsOf(fresh)} before={old} fresh />

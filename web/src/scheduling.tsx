@@ -36,7 +36,7 @@ export function Scheduling({ doc }: ObjectProps): JSX.Element {
   const refused = nodes.filter((n) => n.refusals.length);
   const max = Math.max(1, ...fits.map((n) => n.total));
   return (
-    <div class="scroll why">
+    <div class="scroll why" tabIndex={0}>
       <p class="verdict">
         {verdict}. <span class="dim">{scheduler}</span>
       </p>

@@ -4,14 +4,16 @@ import type { ComponentChildren, JSX } from "preact";
 import { useEffect } from "preact/hooks";
 import { Access } from "./access";
 import { getJson } from "./api";
+import { Containers } from "./containers";
 import { findKind, kindOf, pathOf } from "./kinds";
 import { type Doc, useLive } from "./live";
 import { podSelector, type ObjectProps } from "./object-props";
 import { Panel, State } from "./components";
-import { Rows } from "./list";
-import { revisionQuery, linkToObject, viewRevision, now } from "./state";
+import { Rows } from "./rows";
+import { LastLogLines } from "./logs";
+import { isHistorical, revisionQuery, linkToObject, viewRevision, now } from "./state";
 import { type Column, TABLE, table, type TablePage, toneOf } from "./table";
-import { age, countOf, short } from "./text";
+import { age, fromBase64, short } from "./text";
 
 const REACHABLE = ["pods.", "services.", "ingresses.networking.k8s.io", "gateways.gateway.networking.k8s.io"];
 const HIDDEN_ANNOTATIONS = ["kubectl.kubernetes.io/last-applied-configuration"];
@@ -71,57 +73,6 @@ function Conditions({ doc }: { doc: Doc }): JSX.Element | null {
   );
 }
 
-interface Container {
-  name: string;
-  image: string;
-  ports?: { containerPort: number; name?: string }[];
-  resources?: { requests?: Record<string, string>; limits?: Record<string, string> };
-}
-
-function Containers({ doc }: { doc: Doc }): JSX.Element | null {
-  const spec = doc.kind === "Pod" ? doc.spec : doc.spec?.template?.spec;
-  const containers: Container[] = [...(spec?.initContainers ?? []), ...(spec?.containers ?? [])];
-  if (!containers.length) return null;
-  type States = Record<string, { reason?: string; exitCode?: number; message?: string }>;
-  type Status = { name: string; ready: boolean; restartCount: number; state?: States; lastState?: States };
-  const statuses: Status[] = [...(doc.status?.initContainerStatuses ?? []), ...(doc.status?.containerStatuses ?? [])];
-  const formatResources = (r?: Record<string, string>) => Object.entries(r ?? {}).map(([k, v]) => `${k} ${v}`).join(", ");
-  return (
-    <Panel title="Containers">
-      {containers.map((c) => {
-        const status = statuses.find((s) => s.name === c.name);
-        const state = Object.entries(status?.state ?? {})[0];
-        const word = state ? (state[1]?.reason ?? state[0]) : "";
-        const exit = status?.state?.terminated ?? status?.lastState?.terminated;
-        const message = status?.state?.waiting?.reason === "CrashLoopBackOff" ? exit?.message : state?.[1]?.message;
-        const requests = formatResources(c.resources?.requests);
-        const limits = formatResources(c.resources?.limits);
-        const tone = state?.[0] === "running" && !status?.ready ? "wait" : toneOf("Status", word) || "wait";
-        return (
-          <div class="line container" key={c.name}>
-            <b>{c.name}</b>
-            {spec.initContainers?.includes(c) && <span class="dim">init</span>}
-            {word && <State tone={tone}>{word === "running" && !status?.ready ? "running, not ready" : word}</State>}
-            {exit && (
-              <span>
-                {status?.state?.terminated ? "exit code" : "last exit code"} {exit.exitCode}
-                {exit.reason === "OOMKilled" && " (OOMKilled)"}
-              </span>
-            )}
-            {!!status?.restartCount && <span class="dim">{countOf(status.restartCount, "restart")}</span>}
-            {message && <p>{message}</p>}
-            <p class="dim">
-              <span class="mono">{c.image}</span>
-              {requests && ` · requests ${requests}`}
-              {limits && ` · limits ${limits}`}
-            </p>
-          </div>
-        );
-      })}
-    </Panel>
-  );
-}
-
 function Pods(shown: ObjectProps): JSX.Element | null {
   const columns = useSignal<Column[]>([]);
   const { kind, doc } = shown;
@@ -154,11 +105,6 @@ function Data({ doc }: { doc: Doc }): JSX.Element | null {
   const shownKey = useSignal("");
   if (!data.length || (doc.kind !== "ConfigMap" && doc.kind !== "Secret")) return null;
   const secret = doc.kind === "Secret";
-  const read = (value: string) => {
-    if (!secret) return value;
-    const raw = Uint8Array.from(atob(value), (c) => c.charCodeAt(0));
-    return new TextDecoder().decode(raw);
-  };
   return (
     <Panel title="Data">
       {data.map(([key, value]) => (
@@ -167,7 +113,7 @@ function Data({ doc }: { doc: Doc }): JSX.Element | null {
           {secret && shownKey.value !== key ? (
             <button onClick={() => (shownKey.value = key)}>Show</button>
           ) : (
-            <pre>{short(read(value), 4000)}</pre>
+            <pre tabIndex={0}>{short(secret ? fromBase64(value) : value, 4000)}</pre>
           )}
         </div>
       ))}
@@ -182,46 +128,49 @@ export function Summary(shown: ObjectProps): JSX.Element {
   const notes = Object.entries(doc.metadata.annotations ?? {}).filter(([key]) => !HIDDEN_ANNOTATIONS.includes(key));
   const hasPods = kind.plural !== "pods" && (podSelector(shown) || (kind.plural === "nodes" && !kind.group));
   return (
-    <div class="scroll">
+    <div class="scroll" tabIndex={0}>
       <div class="columns">
-        <Panel title="Details">
-          <dl>
-            {facts.map(([name, value]) => {
-              const tone = toneOf(name, value);
-              const node = name === "Node" && findKind("", "nodes");
-              return (
-                <Fact key={name} name={name}>
-                  {node ? <a href={linkToObject(node, "", value)}>{value}</a> : tone ? <State tone={tone}>{value}</State> : value}
-                </Fact>
-              );
-            })}
-            <Fact name="Created">
-              {age(doc.metadata.creationTimestamp, now.value)} ago
-              <span class="dim"> {new Date(doc.metadata.creationTimestamp).toLocaleString()}</span>
-            </Fact>
-            <Owners doc={doc} />
-            {labels.length > 0 && (
-              <Fact name="Labels">
-                {labels.map(([key, value]) => (
-                  <code key={key}>
-                    {key}={value}
-                  </code>
-                ))}
-              </Fact>
-            )}
-            {notes.length > 0 && (
-              <Fact name="Annotations">
-                {notes.map(([key, value]) => (
-                  <code key={key} title={value}>
-                    {key}={short(value, 60)}
-                  </code>
-                ))}
-              </Fact>
-            )}
-          </dl>
-        </Panel>
         <div class="stack">
+          <Panel title="Details">
+            <dl>
+              {facts.map(([name, value]) => {
+                const tone = toneOf(name, value);
+                const node = name === "Node" && findKind("", "nodes");
+                return (
+                  <Fact key={name} name={name}>
+                    {node ? <a href={linkToObject(node, "", value)}>{value}</a> : tone ? <State tone={tone}>{value}</State> : value}
+                  </Fact>
+                );
+              })}
+              <Fact name="Created">
+                {age(doc.metadata.creationTimestamp, now.value)} ago
+                <span class="dim"> {new Date(doc.metadata.creationTimestamp).toLocaleString()}</span>
+              </Fact>
+              <Owners doc={doc} />
+              {labels.length > 0 && (
+                <Fact name="Labels">
+                  {labels.map(([key, value]) => (
+                    <code key={key}>
+                      {key}={value}
+                    </code>
+                  ))}
+                </Fact>
+              )}
+              {notes.length > 0 && (
+                <Fact name="Annotations">
+                  {notes.map(([key, value]) => (
+                    <code key={key} title={value}>
+                      {key}={short(value, 60)}
+                    </code>
+                  ))}
+                </Fact>
+              )}
+            </dl>
+          </Panel>
           <Conditions doc={doc} />
+        </div>
+        <div class="stack">
+          {kind.plural === "pods" && !kind.group && !isHistorical.value && <LastLogLines pod={doc} />}
           <Containers doc={doc} />
           {REACHABLE.includes(`${kind.plural}.${kind.group}`) && <Access doc={doc} />}
           <Data doc={doc} />

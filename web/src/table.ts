@@ -76,7 +76,7 @@ export function matches(row: Row, words: string[]): boolean {
 export type Tone = "good" | "wait" | "bad" | "idle" | "";
 
 const TONES: [Tone, RegExp][] = [
-  ["bad", /error|fail|backoff|crash|invalid|notready|unknown|evicted|oomkilled|lost|warning|unschedulable|schedulingdisabled/i],
+  ["bad", /error|errimage|fail|backoff|crash|invalid|notready|unknown|evicted|oomkilled|lost|warning|unschedulable|schedulingdisabled/i],
   ["wait", /pending|creating|terminating|init:|waiting|progress|released|unavailable|uninstalling/i],
   ["idle", /complete|succeeded|suspended|superseded|uninstalled|available$/i],
   ["good", /running|^ready|active|bound|approved|deployed|normal|^true$/i],

@@ -42,6 +42,8 @@ export default function Terminal({ doc }: ObjectProps): JSX.Element {
     const term = new Xterm({ fontFamily: "ui-monospace, Menlo, Consolas, monospace", fontSize: 13, cursorBlink: true, theme: themeNow() });
     const fit = new FitAddon();
     term.loadAddon(fit);
+    // Programs need Tab, Escape and the control keys, so Shift-Tab is left to the browser.
+    term.attachCustomKeyEventHandler((e) => !(e.key === "Tab" && e.shiftKey));
     term.open(place.current!);
     fit.fit();
     const socket = channels(`/api/v1/namespaces/${namespace}/pods/${name}/exec?${query}`);
@@ -101,7 +103,8 @@ export default function Terminal({ doc }: ObjectProps): JSX.Element {
           <input class="search" placeholder="Command (default: shell)" aria-label="Command" value={command.value} onInput={(e) => (command.value = e.currentTarget.value)} />
           <button>Run</button>
         </form>
-        <span class="dim">{ended.value}</span>
+        <span class="dim grow">{ended.value}</span>
+        <span class="dim">Shift-Tab leaves the terminal</span>
       </div>
       <div class="screen" ref={place} />
     </div>

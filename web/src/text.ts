@@ -179,3 +179,8 @@ export function tails(names: string[]): string[] {
   while (names.length > 1 && words.every((w) => same < w.length - 1 && w[same] === words[0]![same])) same++;
   return words.map((w) => w.slice(same).join("-"));
 }
+
+// Decodes a value of a Secret as UTF-8.
+export function fromBase64(value: string): string {
+  return new TextDecoder().decode(Uint8Array.from(atob(value), (c) => c.charCodeAt(0)));
+}

@@ -169,7 +169,7 @@ export function Traffic(): JSX.Element {
   const faint = (id: string) => hovered.value !== "" && id !== hovered.value && !near.has(id);
   return (
     <Page title="Traffic" note="dashed: allowed by NetworkPolicy">
-      <div class="scroll">
+      <div class="scroll" tabIndex={0}>
         {!graph.boxes.length && <Empty>No Services or pods found.</Empty>}
         <div class="traffic" ref={place}>
           <svg width={sizes.value.width} height={sizes.value.height} aria-hidden="true">

@@ -114,6 +114,48 @@ spec:
     additionalPrinterColumns: [{name: Home, type: string, jsonPath: .spec.home}]
     schema: {openAPIV3Schema: {type: object, properties: {spec: {type: object, properties: {home: {type: string}}}}}}
 """
+DETAILS = """
+apiVersion: v1
+kind: Namespace
+metadata: {name: details}
+---
+apiVersion: v1
+kind: Secret
+metadata: {name: login, namespace: details}
+stringData: {word: swordfish}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: configured, namespace: details}
+spec:
+  volumes: [{name: login, secret: {secretName: login}}]
+  containers:
+  - name: app
+    image: local/busybox:1
+    command: [sh, -c, 'i=0; while [ $i -lt 20 ]; do i=$((i+1)); echo line $i; done; exec sleep 10000']
+    env: [{name: MODE, value: fast}, {name: PASSWORD, valueFrom: {secretKeyRef: {name: login, key: word}}}]
+    volumeMounts: [{name: login, mountPath: /etc/login, readOnly: true}]
+    readinessProbe: {exec: {command: ["true"]}, periodSeconds: 5}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {name: nowhere, namespace: details}
+spec: {defaultBackend: {service: {name: absent, port: {number: 80}}}}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: keep}
+spec:
+  matchConstraints:
+    resourceRules:
+    - {apiGroups: [""], apiVersions: [v1], operations: [DELETE], resources: [configmaps], resourceNames: [batch-kept]}
+  validations: [{expression: "false", message: it must stay}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: keep}
+spec: {policyName: keep, validationActions: [Deny]}
+"""
 BOAT = """
 apiVersion: harbor.example/v1
 kind: Boat
@@ -235,7 +277,7 @@ def browse(link, *only):
             text=True,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
-            timeout=400,
+            timeout=500,
         )
     print(done.stdout, flush=True)
     check(done.returncode == 0, "a flow failed")
@@ -249,6 +291,11 @@ def flows(cluster, page):
         cluster.json("-n", "shop", "get", "configmap", "settings")["data"]["colour"] == "red",
         "the namespace was not brought back",
     )
+    left = [m["metadata"]["name"] for m in cluster.json("-n", "details", "get", "configmaps")["items"]]
+    check(left == ["batch-b", "batch-kept", "kube-root-ca.crt", "other"], f"other rows were deleted: {left}")
+    deployments = cluster.json("-n", "details", "get", "deployments")["items"]
+    restarted = [d["metadata"]["name"] for d in deployments if "annotations" in d["spec"]["template"]["metadata"]]
+    check(restarted == ["first", "third"], f"other rows were restarted: {restarted}")
 
 
 def few_rights(cluster):
@@ -336,6 +383,11 @@ def main():
             "the custom resource", lambda: cluster.kubectl("apply", "-f", "-", stdin=BOAT, ok=False).returncode == 0
         )
         cluster.kubectl("-n", "shop", "rollout", "status", "deployment/web", "--timeout=60s")
+        cluster.kubectl("apply", "-f", "-", stdin=DETAILS)
+        for name in "batch-a", "batch-b", "batch-c", "batch-kept", "other":
+            cluster.kubectl("-n", "details", "create", "configmap", name)
+        for name in "first", "second", "third":
+            cluster.kubectl("-n", "details", "create", "deployment", name, "--image=skiff/demo", "--replicas=0")
         for words in ("create namespace gone", "create configmap kept -n gone", "delete namespace gone"):
             cluster.kubectl(*words.split())
         install_chart(cluster)

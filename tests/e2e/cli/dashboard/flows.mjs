@@ -1,6 +1,7 @@
 // Every flow of the page in Chromium: flows.mjs WEB CHROMIUM PROFILE LINK. Exit code 1 when one fails; the screenshots of failures
 // stay in $SKIFF_SHOTS, where that is set. A further argument: only flows whose names hold it, after the first; or "reader" or "local".
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 
@@ -31,6 +32,53 @@ const main = page.locator("main");
 
 const shot = (name) => process.env.SKIFF_SHOTS && page.screenshot({ path: join(process.env.SKIFF_SHOTS, name.replace(/\W+/g, "-") + ".png") });
 
+// Presses the dialog's button. The dialog closes once the server has answered.
+async function confirm(name) {
+  await page.locator("dialog").getByRole("button", { name }).click();
+  await page.locator("dialog").waitFor({ state: "detached" });
+}
+
+// Earlier flows replace pods, and one that is starting or terminating has no log and runs no command.
+async function listTwoWebPods() {
+  await open("list/core/pods?q=app%3Dweb");
+  await page.waitForFunction(() => {
+    const rows = [...document.querySelectorAll(".rows .row")];
+    return document.querySelector("h1")?.textContent === "Pods" && rows.length === 2 && rows.every((r) => r.textContent.includes("1/1Running"));
+  });
+}
+
+const focused = (selector) => page.locator(selector + ":focus").waitFor();
+const listed = (...names) => page.waitForFunction((all) => [...document.querySelectorAll(".rows .row .name")].map((e) => e.textContent).join() === all, names.join());
+
+// Presses Tab until `locator` has the focus.
+async function tabTo(locator) {
+  await locator.waitFor();
+  for (let presses = 0; !(await locator.evaluate((e) => e === document.activeElement)); presses++) {
+    assert.ok(presses < 15, "it takes more than 15 Tabs");
+    await page.keyboard.press("Tab");
+  }
+}
+
+// Runs all of axe-core's default rules, and the one for contrast in the other theme too. Violations fail the flow.
+async function audit(name) {
+  if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(readFileSync(join(web, "node_modules/axe-core/axe.min.js"), "utf8"));
+  await page.mouse.move(0, 0);
+  await shot(name);
+  const found = await page.evaluate(async () => {
+    const options = { resultTypes: ["violations"], preload: false };
+    const { dataset } = document.documentElement;
+    const theme = dataset.theme;
+    const first = await axe.run(options);
+    dataset.theme = theme === "dark" ? "light" : "dark";
+    const second = await axe.run({ ...options, runOnly: ["color-contrast"] });
+    dataset.theme = theme;
+    // A live view may have replaced an element while it was checked.
+    const present = (v) => v.nodes.filter((n) => document.querySelector(n.target[0]));
+    return [...first.violations, ...second.violations].flatMap((v) => present(v).map((n) => `${v.id}: ${n.html.slice(0, 120)}: ${n.failureSummary}`));
+  });
+  troubles.push(...found.map((violation) => `${name}: ${violation}`));
+}
+
 // Opens the object's link to a pod of the Deployment `web`, and returns the new tab.
 async function follow() {
   const [tab] = await Promise.all([browser.waitForEvent("page"), page.locator(".routes a[target]").click()]);
@@ -57,15 +105,14 @@ const flows = {
     await open("overview");
     await see("Insufficient cpu");
     await page.getByRole("img", { name: /1 node with \d+ pods/ }).waitFor();
-    const drawn = () =>
-      page.evaluate(() => {
-        const canvas = document.querySelector(".cluster-map canvas");
-        const { data } = canvas.getContext("2d").getImageData(0, 0, canvas.width, canvas.height);
-        const colors = new Set();
-        for (let i = 0; i < data.length; i += 4) colors.add((data[i] << 16) | (data[i + 1] << 8) | data[i + 2]);
-        return colors.size;
-      });
-    assert.ok((await drawn()) > 20, "the canvas is empty");
+    await page.waitForFunction(() => {
+      const canvas = document.querySelector(".cluster-map canvas");
+      if (!canvas?.width || !canvas.height) return false;
+      const { data } = canvas.getContext("2d").getImageData(0, 0, canvas.width, canvas.height);
+      const colors = new Set();
+      for (let i = 0; i < data.length; i += 4) colors.add((data[i] << 16) | (data[i + 1] << 8) | data[i + 2]);
+      return colors.size > 20;
+    });
   },
 
   async "lists have kubectl's columns, search, and follow changes"() {
@@ -117,15 +164,14 @@ const flows = {
     await open("object/apps/deployments/shop/web");
     await page.getByRole("button", { name: "Scale" }).click();
     await page.getByLabel("Replicas").fill("5");
-    await page.locator("dialog").getByRole("button", { name: "Scale" }).click();
-    await page.locator("dialog").waitFor({ state: "detached" });
+    await confirm("Scale");
     await page.getByRole("link", { name: "History", exact: true }).last().click();
     const change = page.locator("article", { hasText: "spec.replicas" }).filter({ hasText: "modified" }).first();
     await change.locator("ins", { hasText: "5" }).waitFor();
     await change.hover();
     await change.getByRole("button", { name: "Undo this" }).click();
     await page.locator(".plan", { hasText: "spec.replicas" }).waitFor();
-    await page.locator("dialog").getByRole("button", { name: "Undo" }).click();
+    await confirm("Undo");
     await see("Undone.");
   },
 
@@ -150,7 +196,7 @@ const flows = {
     await backToRed();
     await page.getByRole("button", { name: "Undo shop to here" }).click();
     await page.locator(".plan", { hasText: "settings" }).waitFor();
-    await page.locator("dialog").getByRole("button", { name: "Undo" }).click();
+    await confirm("Undo");
     await see("Undone.");
     await page.locator(".datum", { hasText: "red" }).waitFor();
   },
@@ -162,6 +208,7 @@ const flows = {
   },
 
   async "logs of several pods, a rollout, events"() {
+    await listTwoWebPods();
     await open("object/apps/deployments/shop/web/logs");
     await see("from 2 pods");
     await main.getByRole("link", { name: "Rollout" }).click();
@@ -171,12 +218,7 @@ const flows = {
   },
 
   async "a command in a pod"() {
-    await open("list/core/pods?q=app%3Dweb");
-    // The earlier flows replace pods, and a command cannot run in one that is starting or terminating.
-    await page.waitForFunction(() => {
-      const rows = [...document.querySelectorAll(".rows .row")];
-      return rows.length === 2 && rows.every((r) => r.textContent.includes("1/1Running"));
-    });
+    await listTwoWebPods();
     await row("web-").click();
     await page.getByRole("link", { name: "Terminal" }).click();
     await page.getByLabel("Command").fill("/skiff version");
@@ -185,6 +227,10 @@ const flows = {
       for (let i = 0; i < 4; i++) await button.click();
     });
     await page.locator(".xterm-rows", { hasText: "skiff v" }).waitFor();
+    await page.locator(".xterm textarea").focus();
+    await page.keyboard.press("Shift+Tab");
+    await focused(".terminal button");
+    await audit("terminal");
   },
 
   async "traffic and metrics"() {
@@ -265,13 +311,116 @@ const flows = {
     await open("overview");
     await page.locator(".problem", { hasText: "is cordoned" }).click();
     await page.getByRole("button", { name: "Uncordon" }).click();
+    await see("was uncordoned");
     await open("history");
     const change = page.locator("article", { hasText: "Namespace gone" }).first();
+    await change.locator(".state", { hasText: "deleted" }).waitFor();
     await change.hover();
     await change.getByRole("button", { name: "Undo this" }).click();
     await page.locator(".plan", { hasText: "configmap/kept recreated" }).waitFor();
-    await page.locator("dialog").getByRole("button", { name: "Undo" }).click();
+    await confirm("Undo");
     await see("Undone.");
+  },
+
+  async "a pod's first page has its environment, mounts, probes and last log lines"() {
+    const secretRequests = [];
+    const record = (request) => request.url().includes("/secrets") && secretRequests.push(request.url());
+    page.on("request", record);
+    await open("object/core/pods/details/configured");
+    await main.locator(".last-lines", { hasText: "line 20" }).waitFor();
+    const text = await main.innerText();
+    assert.match(text, /MODE\s+fast[\s\S]*PASSWORD\s+Secret login\s*key word/);
+    assert.match(text, /\/etc\/login\s+Secret login\s*read-only/);
+    assert.match(text, /readiness\s+exec true, every 5s/);
+    assert.doesNotMatch(text, /line 12|swordfish/);
+    page.off("request", record);
+    assert.deepEqual(secretRequests, []);
+    await page.getByRole("button", { name: "Show PASSWORD" }).click();
+    await see("swordfish");
+    await audit("pod");
+    await page.getByRole("button", { name: "Hide PASSWORD" }).click();
+    await page.getByText("swordfish").waitFor({ state: "detached" });
+  },
+
+  async "several rows are deleted by keyboard alone, and a refusal is named"() {
+    await page.getByLabel("Namespace", { exact: true }).selectOption("details");
+    await page.keyboard.press("Control+k");
+    await focused(".palette input");
+    await page.keyboard.type("configmaps");
+    await page.locator(".palette .chosen", { hasText: "ConfigMap" }).waitFor();
+    await page.keyboard.press("Enter");
+    await listed("batch-a", "batch-b", "batch-c", "batch-kept", "kube-root-ca.crt", "other");
+    await focused("main");
+    for (const key of ["j", "Control+a", "/"]) await page.keyboard.press(key);
+    await see("6 selected");
+    await page.keyboard.type("batch");
+    await see("4 selected");
+    for (const key of ["ArrowDown", "Space"]) await page.keyboard.press(key);
+    await see("3 selected");
+    await tabTo(main.getByRole("button", { name: "Delete" }));
+    await audit("selection");
+    await page.keyboard.press("Enter");
+    await page.locator("dialog", { hasText: /Delete 3 ConfigMaps\?[\s\S]*batch-a\s+details\/batch-c\s+details\/batch-kept/i }).waitFor();
+    await tabTo(page.locator("dialog").getByRole("button", { name: "Delete" }));
+    await page.keyboard.press("Enter");
+    await page.locator("dialog", { hasText: /1 of 3 failed[\s\S]*details\/batch-kept: .*it must stay/ }).waitFor();
+    await listed("batch-b", "batch-kept");
+    await audit("dialog");
+    await page.keyboard.press("Escape");
+    await focused(".selection button");
+    await page.keyboard.press("/");
+    await page.keyboard.press("Control+a");
+    await page.keyboard.type("other");
+    await listed("other");
+    await page.keyboard.press("Enter");
+    await page.locator("h1", { hasText: "other" }).waitFor();
+    await focused("main");
+  },
+
+  async "several rows are restarted and show their logs"() {
+    await page.getByLabel("Namespace", { exact: true }).selectOption("details");
+    await open("list/apps/deployments");
+    await listed("first", "second", "third");
+    for (const name of ["first", "third"]) await page.getByLabel("Select " + name).click();
+    await page.getByRole("button", { name: "Restart" }).click();
+    await see("Rolling restart of 2 Deployments started.");
+    await open("list/core/pods");
+    await page.getByLabel("Select configured").click();
+    await page.getByRole("link", { name: "Logs of 1 pod" }).click();
+    await main.locator(".logs", { hasText: "line 12" }).waitFor();
+  },
+
+  async "every view passes axe-core"() {
+    await page.getByLabel("Namespace", { exact: true }).selectOption("");
+    for (const [address, ready] of [
+      ["overview", ".problem:has-text('leads to the Service absent')"],
+      ["traffic", ".traffic .box"],
+      ["metrics", ".u-legend"],
+      ["events", ".reports .line"],
+      ["helm", ".rows .row"],
+      ["helm/shop/promo", ".panel .rows .row"],
+      ["list/core/pods", ".rows .row:has-text('giant')"],
+      ["list/batch/jobs", ".empty:has-text('No resources')"],
+      ["object/apps/deployments/shop/web", ".panel .rows .row"],
+      ["object/apps/deployments/shop/web/yaml", ".cm-line"],
+      ["object/apps/deployments/shop/web/rollout", ".cell"],
+      ["object/apps/deployments/shop/web/history", "article ins"],
+      ["object/core/pods/shop/giant/why", ".choice"],
+      ["object/core/pods/broken/crash/logs", ".logs .text span span"],
+    ]) {
+      await open(address);
+      await main.locator(ready).first().waitFor();
+      await audit(address);
+    }
+    await page.keyboard.press("Control+k");
+    await focused(".palette input");
+    await audit("quick search");
+    assert.deepEqual(troubles.splice(0), []);
+    await page.evaluate(() => document.querySelector("dialog").append(document.createElement("button")));
+    await audit("a button without a name");
+    assert.match(troubles.splice(0).join(), /button-name/);
+    await page.keyboard.press("Escape");
+    await page.locator("dialog").waitFor({ state: "detached" });
   },
 
   async "a server that does not respond is not shown as healthy"() {
