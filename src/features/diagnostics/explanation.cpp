@@ -10,6 +10,7 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/batch.hpp"
+#include "skiff/api/views/networking.hpp"
 #include "skiff/api/views/policy.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/quoting.hpp"
@@ -65,6 +66,8 @@ class StatusCheck {
     }
     if (r.is("batch", "jobs")) return check_suspension(api::batchv1::Job(object_));
     if (r.is("batch", "cronjobs")) return check_suspension(api::batchv1::CronJob(object_));
+    if (r.is("networking.k8s.io", "ingresses"))
+      return check_ingress(api::networkingv1::Ingress(object_));
     if (r.is("", "nodes")) return;  // machine_warnings() has the rules
     // The kind is not known here. The Gateway API has conditions for each parent and listener.
     check_conditions(object_["status"]);
@@ -173,6 +176,14 @@ class StatusCheck {
       if (name.empty() || std::ranges::any_of(pods, has_it)) continue;
       add("has the target port " + name + ", but none of its pods has a port of that name");
     }
+  }
+
+  void check_ingress(api::networkingv1::Ingress ingress) {
+    if (!ingress.status().load_balancer().ingress().empty()) return;
+    const std::string& name = ingress.spec().ingress_class_name();
+    add("has no address: no controller serves " + (name.empty() ? "it" : "its class " + name) +
+            ", or its ports are not open",
+        "set spec.ingressClassName to one of: skiff kubectl get ingressclasses");
   }
 
   static bool has_named_port(corev1::Pod pod, const std::string& name) {

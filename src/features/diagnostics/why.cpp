@@ -164,7 +164,8 @@ Task<Result<Subject>> find_subject(kubectl::Session* session, std::vector<std::s
 }
 
 // The message of the object's last Event, which often names the cause where no rule does.
-Task<std::string> last_event_of(client::HttpClient* client, const Subject* subject) {
+Task<std::string> last_event_of(client::HttpClient* client, const Subject* subject,
+                                bool only_if_warning) {
   const api::ObjectView object(subject->object);
   const std::string url =
       "/api/v1/namespaces/" + http::percent_encode(object.ns().empty() ? "default" : object.ns()) +
@@ -176,7 +177,9 @@ Task<std::string> last_event_of(client::HttpClient* client, const Subject* subje
   for (const auto event : api::corev1::EventList(*events).items()) {
     const std::string& seen =
         event.last_timestamp().empty() ? event.event_time() : event.last_timestamp();
-    if (seen >= time) std::tie(time, message) = std::tie(seen, event.message());
+    if (seen < time) continue;
+    time = seen;
+    message = only_if_warning && event.type() != "Warning" ? "" : event.message();
   }
   co_return message;
 }
@@ -211,7 +214,7 @@ Task<Result<WhyReport>> explain_subject(kubectl::Session* session, const Subject
   report.subject = kubectl::display_name(*subject->resource, object.name()) +
                    (object.ns().empty() ? "" : " in " + object.ns());
   report.warnings = explain_health(*subject, related, nodes ? *nodes : Value());
-  if (!report.warnings.empty()) report.last_event = co_await last_event_of(client, subject);
+  report.last_event = co_await last_event_of(client, subject, report.warnings.empty());
   const auto repeats_event = [&](const Health::Warning& w) {
     return w.what.find(report.last_event) != std::string::npos;
   };

@@ -33,7 +33,7 @@ def follow(text, verb):
 
 
 def repair(name, cause, verb):
-    done = follow(explained(name, "needs attention", cause), verb)
+    done = follow(explained(name, "needs attention", cause, f" {verb} "), verb)
     check(done.returncode == 0, done.stderr)
     explained(name, "shows no problem")
 
@@ -51,8 +51,8 @@ def service(name, app, target=80):
     return document("v1", "Service", name, {"selector": {"app": app}, "ports": [{"port": 80, "targetPort": target}]})
 
 
-def ingress(name, backend, port=80):
-    spec = {"defaultBackend": {"service": {"name": backend, "port": {"number": port}}}}
+def ingress(name, backend, port=80, **spec):
+    spec |= {"defaultBackend": {"service": {"name": backend, "port": {"number": port}}}}
     return document("networking.k8s.io/v1", "Ingress", name, spec)
 
 
@@ -76,6 +76,7 @@ def causes_are_found_in_related_objects():
         ingress("crash", "crash"),
         ingress("nowhere", "absent"),
         ingress("port", "good", 81),
+        ingress("class", "good", ingressClassName="absent"),
     )
     for name, cause in {
         "deployment/crash": "exited with code 7",
@@ -89,6 +90,7 @@ def causes_are_found_in_related_objects():
         "service/typo": "none that runs has the labels app=god",
         "service/port": "has the target port http",
         "ingress/nowhere": "the Service absent, which does not exist",
+        "ingress/class": "no controller serves its class absent",
         "ingress/port": "has no port 81",
     }.items():
         explained(name, "needs attention", cause)
