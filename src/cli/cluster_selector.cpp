@@ -1,10 +1,13 @@
 #include "skiff/cli/cluster_selector.hpp"
 
+#include <fcntl.h>
+#include <sys/file.h>
 #include <unistd.h>
 
 #include <filesystem>
 
 #include "skiff/base/text.hpp"
+#include "skiff/base/unique_fd.hpp"
 #include "skiff/cli/kubeconfig_file.hpp"
 #include "skiff/cli/local_user.hpp"
 #include "skiff/cli/paths.hpp"
@@ -20,6 +23,17 @@ bool is_node_data_dir(const std::string& data_dir) {
   std::error_code ec;
   return fs::exists(data_dir + "/state.db", ec) || fs::exists(data_dir + "/agent.json", ec) ||
          fs::exists(data_dir + "/pki/ca.crt", ec);
+}
+
+// A node holds a lock on its data directory (process::wait_for_predecessor()).
+bool is_node_running(const std::string& data_dir) {
+  const UniqueFd directory(::open(data_dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  return directory && ::flock(directory.get(), LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK;
+}
+
+// An installed node is expected to run again, and is stopped for commands such as a restore.
+bool is_node_in_service(const std::string& data_dir) {
+  return is_node_running(data_dir) || (::geteuid() == 0 && ::access(kInstalledConfig, F_OK) == 0);
 }
 
 // The data directory of this machine's server or agent.
@@ -129,7 +143,8 @@ Result<ClusterTarget> ClusterSelector::select() const {
   if (!current || current->context.empty() || (!current->local && !current->root_cluster)) {
     return target_of_data_dir(node_data_dir());
   }
-  if (!getenv_or_empty("KUBECONFIG").empty()) return current;
+  if (!getenv_or_empty("KUBECONFIG").empty() || !is_node_in_service(node_data_dir()))
+    return current;
   return bad_request("failed to choose a cluster: there is a node in " + node_data_dir() +
                      ", but the current context is a local cluster; use --data-dir " +
                      node_data_dir() + " or --context " + current->context);

@@ -75,9 +75,20 @@ constexpr std::pair<const char*, std::vector<std::string> LocalClusterSettings::
      {"publish", &LocalClusterSettings::publish},
      {"allowHostPorts", &LocalClusterSettings::allow_host_ports},
      {"mounts", &LocalClusterSettings::mounts},
-     {"serverFlags", &LocalClusterSettings::server_flags}};
+     {"serverFlags", &LocalClusterSettings::server_flags},
+     {"nodeSizes", &LocalClusterSettings::node_sizes},
+     {"stoppedNodes", &LocalClusterSettings::stopped_nodes}};
+
+constexpr const char* kHomeSharingNames[] = {"rw", "ro", "none"};  // in the order of the enum
 
 }  // namespace
+
+Result<HomeSharing> parse_home_sharing(std::string_view text) {
+  for (std::size_t i = 0; i < std::size(kHomeSharingNames); ++i) {
+    if (text == kHomeSharingNames[i]) return static_cast<HomeSharing>(i);
+  }
+  return bad_request("--share-home " + std::string(text) + ": expected rw, ro or none");
+}
 
 Result<PublishedPort> PublishedPort::parse(std::string_view text) {
   std::string_view rest = text;
@@ -93,11 +104,13 @@ Result<PublishedPort> PublishedPort::parse(std::string_view text) {
 Result<NodeMount> NodeMount::parse(std::string_view text) {
   const auto parts = split(text, ':');
   NodeMount out{std::string(parts[0]), std::string(parts[parts.size() > 1 ? 1 : 0]),
-                parts.size() == 3 && parts[2] == "ro"};
+                parts.size() == 3 && parts[2] == "ro", parts.size() == 3 && parts[2] == "squash"};
   const bool target = out.target.starts_with('/') && fs::path(out.target).lexically_normal() != "/";
-  if (target && !out.source.empty() && (parts.size() < 3 || out.read_only)) return out;
-  return bad_request("--mounts " + std::string(text) +
-                     ": expected SOURCE[:TARGET[:ro]], with an absolute TARGET other than /");
+  if (target && !out.source.empty() && (parts.size() < 3 || out.read_only || out.squash))
+    return out;
+  return bad_request(
+      "--mounts " + std::string(text) +
+      ": expected SOURCE[:TARGET[:ro|squash]], with an absolute TARGET other than /");
 }
 
 std::string node_name(std::int64_t number) { return "node-" + std::to_string(number); }
@@ -184,6 +197,8 @@ Result<LocalClusterSettings> LocalCluster::settings() const {
   s.registry_port = v["registryPort"].as_int(s.registry_port);
   s.home = v["home"].as_string();
   s.user = v["user"].as_int();
+  SKIFF_TRY(s.share_home, parse_home_sharing(v["shareHome"].as_string_or("rw")));
+  s.logins = !v.has("logins") || v["logins"].as_bool();
   for (const auto& [key, list] : kListSettings) {
     for (const Value& item : v[key].items()) (s.*list).push_back(item.as_string());
   }
@@ -210,6 +225,8 @@ Result<void> LocalCluster::save(const LocalClusterSettings& s) const {
                            {"address", s.address},
                            {"home", s.home},
                            {"user", s.user},
+                           {"shareHome", kHomeSharingNames[static_cast<int>(s.share_home)]},
+                           {"logins", s.logins},
                            {"contexts", std::move(contexts)}});
   for (const auto& [key, list] : kListSettings) {
     for (const std::string& item : s.*list) v.member(key).push_back(item);

@@ -1,4 +1,4 @@
-// `skiff image`: imports, pulls, lists, tags and removes images.
+// `skiff image`: imports, pulls, lists, tags, removes and prunes images.
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <unistd.h>
@@ -10,6 +10,7 @@
 #include <set>
 
 #include "image_spool.hpp"
+#include "node_images.hpp"
 #include "pull_bar.hpp"
 #include "skiff/agent/images_lock.hpp"
 #include "skiff/api/value.hpp"
@@ -38,7 +39,8 @@ constexpr const char* kImageUsage =
     "       skiff image pull NAME                     pull an image from its registry\n"
     "       skiff image ls                            list images\n"
     "       skiff image tag NAME NEW-NAME             add a name to an image\n"
-    "       skiff image rm NAME                       remove an image\n\n"
+    "       skiff image rm NAME                       remove an image\n"
+    "       skiff image prune [--all]                 remove unused images that have no tag\n\n"
     "Acts on all nodes of a local cluster, or on this machine's server or agent.\n\n"
     "Flags:\n";
 
@@ -46,8 +48,10 @@ struct Arguments {
   cli::ClusterSelector cluster;
   std::string data_dir;  // of the selected node, unless it is a local cluster's
   std::int64_t kubelet_port = 10250;
+  cli::LocalClusterSettings local;  // of the selected local cluster, if they can be read
   std::string name;
   cli::OutputFlag output;
+  bool all = false;
   bool help = false;
   std::vector<std::string> positional;
 };
@@ -131,11 +135,7 @@ Task<Result<std::optional<api::Value>>> call_local_kubelet(Env env, Arguments ar
   }
   if (node_unavailable()) co_return std::optional<api::Value>();
   if (!response) co_return response.error();
-  if (response->status != 200) {
-    std::string text = response->body;
-    while (!text.empty() && text.back() == '\n') text.pop_back();
-    co_return Error{Code::internal, text};
-  }
+  if (response->status != 200) co_return image_api_error(*response);
   SKIFF_CO_TRY(auto document, api::parse_json(response->body));
   co_return std::optional<api::Value>(std::move(document));
 }
@@ -148,36 +148,16 @@ api::Value image_list(const std::vector<runtime::Image>& images) {
   return list;
 }
 
-struct NodeCall {
-  http::Method method = http::Method::post;
-  std::string path;  // below /images
-  http::Query query;
-};
-
-Task<Result<api::Value>> call_node(client::HttpClient* client, std::string node, NodeCall call) {
-  http::ClientRequest request;
-  request.method = call.method;
-  request.url = "/api/v1/nodes/" + node + "/proxy/images" + call.path;
-  if (!call.query.empty()) request.url += "?" + call.query.to_string();
-  request.timeout = 1h;  // for large images
-  SKIFF_CO_TRY(const auto response, co_await client->request(std::move(request)));
-  if (response.status == 200) co_return api::parse_json(response.body);
-  if (response.body.starts_with('{')) {
-    co_return unavailable(node + ": " +
-                          client::error_from_response(response.status, response.body).message);
-  }
-  co_return Error{response.status == 404 ? Code::not_found : Code::internal,
-                  std::string(trim(response.body, "\n"))};
-}
-
-// The names of a local cluster's nodes, with the server last. The API is the only source, because a
-// cluster of root's can be used without access to its files.
-Task<Result<std::vector<std::string>>> local_nodes(client::HttpClient* client) {
+// The names of a local cluster's running nodes, with the server last. They come from the API,
+// because a cluster of root's can be used without access to its files.
+Task<Result<std::vector<std::string>>> local_nodes(client::HttpClient* client,
+                                                   const Arguments* args) {
   client::ListOptions options;
   options.label_selector = wellknown::kLocalCluster;
   SKIFF_CO_TRY(const auto list, co_await client->list(client::resources::kNodes, options));
   std::vector<std::string> nodes;
   for (const client::ObjectPtr& node : list.items) nodes.push_back(node->name());
+  for (const std::string& stopped : args->local.stopped_nodes) std::erase(nodes, stopped);
   std::ranges::sort(nodes, std::greater(), cli::node_number);
   if (!nodes.empty()) co_return nodes;
   co_return bad_request("the context \"" + client->access().context +
@@ -208,7 +188,7 @@ Task<Result<void>> add_short_names(client::HttpClient* client, api::Value* image
 // Imports go to the server's store, which the other nodes share. Pulled images are per node.
 Task<Result<api::Value>> call_local_cluster(Env env, Arguments args, NodeCall call) {
   SKIFF_CO_TRY(const auto client, co_await cli::make_client(env, args.cluster));
-  SKIFF_CO_TRY(std::vector<std::string> nodes, co_await local_nodes(client.get()));
+  SKIFF_CO_TRY(std::vector<std::string> nodes, co_await local_nodes(client.get(), &args));
   if (call.path == "/import") nodes.assign(1, cli::node_name(1));
   const bool any_node = call.path == "/tag" || call.path == "/rm";
   Result<api::Value> merged = Error{Code::not_found, ""};
@@ -230,8 +210,11 @@ Task<Result<api::Value>> call_local_cluster(Env env, Arguments args, NodeCall ca
 }
 
 // Works on the image store directly, while no node is running.
-Task<Result<api::Value>> run_offline(Env env, std::string data_dir, std::string verb,
-                                     std::vector<std::string> positional, std::string name) {
+Task<Result<api::Value>> run_offline(Env env, std::string data_dir, NodeCall call) {
+  const std::string ref(call.query.get("ref"));
+  const std::string path(call.query.get("path"));
+  const std::string name(call.query.get("name"));
+  const std::string new_name(call.query.get("to"));
   runtime::ImageOptions options;
   options.root = data_dir + "/images";
   std::error_code ec;
@@ -240,10 +223,10 @@ Task<Result<api::Value>> run_offline(Env env, std::string data_dir, std::string 
   SKIFF_CO_CHECK(co_await store.open());
   Result<std::vector<runtime::Image>> images = std::vector<runtime::Image>();
   Result<void> status;
-  if (verb == "import") {
-    images = co_await store.import_archive(positional[0], name);
-  } else if (verb == "pull") {
-    auto pulling = store.pull(positional[0], {}, runtime::LayerCheck::content);
+  if (call.path == "/import") {
+    images = co_await store.import_archive(path, name);
+  } else if (call.path == "/pull") {
+    auto pulling = store.pull(ref, {}, runtime::LayerCheck::content);
     auto progress = show_pull_progress(env, &store);
     auto finished = co_await race_for(std::move(pulling), std::move(progress));
     Result<runtime::Image>& image = *finished;
@@ -252,17 +235,57 @@ Task<Result<api::Value>> run_offline(Env env, std::string data_dir, std::string 
     } else {
       images = image.error();
     }
-  } else if (verb == "ls") {
+  } else if (call.path.empty()) {
     images = co_await store.list();
-  } else if (verb == "tag") {
-    status = co_await store.tag(positional[0], positional[1]);
+  } else if (call.path == "/tag") {
+    status = co_await store.tag(ref, new_name);
   } else {
-    status = co_await store.remove(positional[0]);
+    status = co_await store.remove(ref);
   }
   co_await store.stop();
   if (!images) co_return images.error();
   if (!status) co_return status.error();
   co_return image_list(*images);
+}
+
+// Calls this machine's server or agent, or its image store if it is not running.
+Task<Result<api::Value>> call_own_node(Env env, Arguments args, NodeCall call) {
+  // A starting node locks the image store shortly before it listens.
+  const TimePoint deadline = env.clock->now() + kNodeAttempts * kNodeRetryDelay;
+  while (env.clock->now() < deadline) {
+    SKIFF_CO_TRY(auto response,
+                 co_await call_local_kubelet(env, args, call.method, call.path, call.query));
+    if (response) co_return std::move(*response);
+    if (call.path == "/import" || call.path == "/pull")
+      SKIFF_CO_CHECK(process::claim_data_dir(args.data_dir));
+    SKIFF_CO_TRY(const bool locked, agent::try_lock_images(args.data_dir));
+    if (locked) co_return co_await run_offline(env, args.data_dir, call);
+    co_await env.clock->sleep_for(kNodeRetryDelay);
+  }
+  co_return Error{Code::unavailable,
+                  "another skiff process has locked the image store in " + args.data_dir +
+                      " and does not respond on port " + std::to_string(args.kubelet_port) +
+                      "; set --kubelet-port, or run this command in its network namespace"};
+}
+
+Task<Result<api::Value>> run_prune(Env env, Arguments args) {
+  const PruneScope scope = args.all ? PruneScope::all : PruneScope::untagged;
+  PruneResult result;
+  if (args.data_dir.empty()) {
+    SKIFF_CO_TRY(const auto client, co_await cli::make_client(env, args.cluster));
+    SKIFF_CO_TRY(const std::vector<std::string> nodes, co_await local_nodes(client.get(), &args));
+    auto pruning = prune_cluster_images(client.get(), nodes, scope);
+    SKIFF_CO_TRY(result, co_await std::move(pruning));
+  } else {
+    // Only a running node knows which images its containers use.
+    const NodeCall list{http::Method::get, "", {}};
+    auto listing = call_local_kubelet(env, args, list.method, list.path, list.query);
+    SKIFF_CO_TRY(const auto images, co_await std::move(listing));
+    if (!images) co_return unavailable("failed to prune images: the node is not running");
+    auto pruning = prune_images({std::bind_front(call_own_node, env, args)}, scope);
+    SKIFF_CO_TRY(result, co_await std::move(pruning));
+  }
+  co_return api::Value::object({{"items", std::move(result.removed)}});
 }
 
 // Returns the path of the archive to import. `directory` is where a temporary one may be created.
@@ -286,7 +309,8 @@ Result<std::string> find_archive(Arguments& args, ImageSpool& spool, const std::
   }
   std::error_code ec;
   const std::string path = std::filesystem::canonical(source, ec);
-  if (std::filesystem::is_regular_file(path, ec)) return path;
+  const bool is_visible = args.local.share_home == cli::HomeSharing::read_write;
+  if (is_visible && std::filesystem::is_regular_file(path, ec)) return path;
   return spool.copy(file.get(), directory);  // such as <(docker save NAME)
 }
 
@@ -296,9 +320,14 @@ Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
   if (verb != "import" && !args.name.empty()) {
     co_return bad_request("--name can only be used with import and load");
   }
+  if (verb != "prune" && args.all) co_return bad_request("--all can only be used with prune");
   SKIFF_CO_CHECK(args.output.check(verb, "ls"));
   SKIFF_CO_TRY(const cli::ClusterTarget target, args.cluster.select());
   if (!target.local) args.data_dir = target.data_dir;
+  if (target.local) {
+    SKIFF_CO_TRY(args.local, target.local->settings());
+  }
+  if (verb == "prune") co_return co_await run_prune(env, args);
   const bool via_api_server = args.data_dir.empty();
   ImageSpool spool;
   if (verb == "import") {
@@ -314,20 +343,7 @@ Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
   const std::string path = verb == "ls" ? "" : "/" + verb;
   const NodeCall call{method, path, query};
   if (via_api_server) co_return co_await call_local_cluster(env, args, call);
-  // A starting node locks the image store shortly before it listens.
-  const TimePoint deadline = env.clock->now() + kNodeAttempts * kNodeRetryDelay;
-  while (env.clock->now() < deadline) {
-    SKIFF_CO_TRY(auto response, co_await call_local_kubelet(env, args, method, path, query));
-    if (response) co_return std::move(*response);
-    if (verb == "import" || verb == "pull") SKIFF_CO_CHECK(process::claim_data_dir(args.data_dir));
-    SKIFF_CO_TRY(const bool locked, agent::try_lock_images(args.data_dir));
-    if (locked) co_return co_await run_offline(env, args.data_dir, verb, positional, args.name);
-    co_await env.clock->sleep_for(kNodeRetryDelay);
-  }
-  co_return Error{Code::unavailable,
-                  "another skiff process has locked the image store in " + args.data_dir +
-                      " and does not respond on port " + std::to_string(args.kubelet_port) +
-                      "; set --kubelet-port, or run this command in its network namespace"};
+  co_return co_await call_own_node(env, args, call);
 }
 
 // Returns all tags of an imported image, but only the requested tag of a pulled one.
@@ -371,6 +387,7 @@ int image_main(std::vector<std::string> args) {
   flags.add("kubelet-port", &parsed.kubelet_port, "PORT", "kubelet API port (default 10250)");
   flags.add("name", &parsed.name, "NAME",
             "name for the imported image (default: the name in the archive)");
+  flags.add("all", &parsed.all, "", "prune unused images that have a tag too, even imported ones");
   parsed.output.add_to(flags);
   flags.add("help", &parsed.help, "", "show this help", 'h');
   auto parsed_arguments = flags.parse(args);
@@ -380,7 +397,7 @@ int image_main(std::vector<std::string> args) {
   }
   parsed.positional = std::move(*parsed_arguments);
   const std::map<std::string, std::size_t> argument_counts = {
-      {"import", 2}, {"load", 2}, {"pull", 2}, {"ls", 1}, {"tag", 3}, {"rm", 2}};
+      {"import", 2}, {"load", 2}, {"pull", 2}, {"ls", 1}, {"tag", 3}, {"rm", 2}, {"prune", 1}};
   const auto it = parsed.positional.empty() ? argument_counts.end()
                                             : argument_counts.find(parsed.positional[0]);
   if (parsed.help || it == argument_counts.end() || it->second != parsed.positional.size()) {

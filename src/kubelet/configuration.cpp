@@ -121,6 +121,17 @@ constexpr Field kFields[] = {
        o.eviction_max_grace = std::chrono::seconds(seconds);
        return {};
      }},
+    {"skiff.io/capacity",  // written by skiff up --node-size
+     [](auto f, const Value& v, Options& o) -> Result<void> {
+       for (const auto& [name, amount] : v.members()) {
+         const auto quantity = api::Quantity::parse(amount.as_string());
+         if (!quantity || quantity->negative() || (name != "cpu" && name != "memory")) {
+           return field_error(f, "expected quantities for cpu and memory");
+         }
+         o.capacity[std::string(name)] = quantity->to_string();
+       }
+       return {};
+     }},
     {"kubeReserved", reserve},
     {"systemReserved", reserve},
     {"shutdownGracePeriod",

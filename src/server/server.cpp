@@ -5,6 +5,7 @@
 #include "aggregated_client.hpp"
 #include "connection_threads.hpp"
 #include "failover_client.hpp"
+#include "first_start.hpp"
 #include "leader.hpp"
 #include "skiff/agent/addresses.hpp"
 #include "skiff/agent/worker.hpp"
@@ -112,6 +113,7 @@ class Server {
       options_.bind_address = "::";
     SKIFF_CO_CHECK(check_cluster_range());
     SKIFF_CO_CHECK(agent::check_cidrs_of_new_cluster(options_));
+    SKIFF_CO_CHECK(check_port_of_new_server(options_));
     choose_node_ip();
     process::exempt_cluster_from_proxy(options_);
     SKIFF_CO_TRY(scheduler_,

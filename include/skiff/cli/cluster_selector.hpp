@@ -5,8 +5,9 @@
 //  3. the server or agent in the default data directory;
 //  4. the current context or, if there is none, the only local cluster.
 //
-// If both 2 and 3 apply and $KUBECONFIG does not decide, the user must choose. Under sudo, the
-// invoking user's kubeconfig and local clusters are used. All functions block.
+// If both 2 and 3 apply, that node is running or installed, and $KUBECONFIG does not decide, the
+// user must choose. Under sudo, the invoking user's kubeconfig and local clusters are used. All
+// functions block.
 #pragma once
 
 #include <optional>

@@ -6,6 +6,7 @@
 //                 log            output of the supervisor and the nodes
 //                 ports          forwarded host ports, written by the supervisor
 //                 registry/      images that were pushed to the cluster's registry
+//                 resolv.conf    the nodes' /etc/resolv.conf, written by the supervisor
 //                 skiff          the executable that the nodes run
 //                 node-1/ ...    the data directory of each node; node-1 is the server
 //                 node-1/root/   the node's root file system
@@ -39,13 +40,19 @@ struct PublishedPort {
   static Result<PublishedPort> parse(std::string_view text);
 };
 
-// --mounts SOURCE[:TARGET[:ro]]
+// --mounts SOURCE[:TARGET[:ro|squash]]
 struct NodeMount {
   std::string source;
   std::string target;  // absolute
   bool read_only = false;
+  bool squash = false;  // all users of the node act as the cluster's owner
   static Result<NodeMount> parse(std::string_view text);
 };
+
+// --share-home. Only with read_write do nodes also have the host's whole file system.
+enum class HomeSharing : std::uint8_t { read_write, read_only, none };
+// From "rw", "ro" or "none".
+Result<HomeSharing> parse_home_sharing(std::string_view text);
 
 // Lists hold the values of the flags of `skiff up`, with absolute paths.
 struct LocalClusterSettings {
@@ -55,6 +62,10 @@ struct LocalClusterSettings {
   std::string address = "127.0.0.1";
   std::string home;       // shared with the nodes; may be empty
   std::int64_t user = 0;  // UID of who created the cluster, also through sudo
+  HomeSharing share_home = HomeSharing::read_write;
+  bool logins = true;  // nodes pull with the registry logins of Docker and Podman
+  std::vector<std::string> node_sizes;
+  std::vector<std::string> stopped_nodes;  // names, from `skiff node stop`
   std::vector<std::string> labels;
   std::vector<std::string> publish;
   std::vector<std::string> allow_host_ports;
@@ -129,7 +140,7 @@ std::vector<pid_t> process_tree(pid_t pid);
 // Returns 0 if the process does not exist or has no parent.
 pid_t parent_process(pid_t pid);
 
-// Where nodes see the host's file system.
+// Where nodes see the host's file system, or with restricted HomeSharing, the parts that they need.
 inline constexpr const char* kHostRoot = "/host";
 
 // The path at which nodes see the host's `path`.

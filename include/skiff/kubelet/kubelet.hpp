@@ -77,6 +77,8 @@ struct Options {
   std::vector<std::string> node_taints;  // "KEY=VALUE:EFFECT"; applied at first registration
   std::int64_t max_pods = 110;
   std::int64_t pod_pids_limit = -1;  // -1: none
+  // Quantities for "cpu" and "memory" that the node reports instead of the machine's.
+  std::map<std::string, std::string> capacity;
   // Resources reserved for the system: quantities for "cpu", "memory" and "ephemeral-storage".
   std::map<std::string, std::string> reserved;
   std::int64_t log_max_bytes = 10 << 20;  // size at which a container log is rotated

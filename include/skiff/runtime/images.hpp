@@ -98,11 +98,12 @@ struct Image {
   ImageConfig config;
   std::vector<std::string> layers;  // directories, lowest first
   bool pinned = false;              // built in: cannot be removed
+  bool replaced = false;            // its last tag has moved to another image
   ImageAccess access;
 };
 
-// Returns {"id", "tags", "digests", "size", "pinned"}, as used by `skiff image ls` and the node
-// API.
+// Returns {"id", "tags", "digests", "size", "pinned", "replaced"}, as used by `skiff image ls` and
+// the node API.
 api::Value to_value(const Image& image);
 
 // Limits against hostile archives (zip bombs and the like).

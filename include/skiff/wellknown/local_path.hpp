@@ -5,6 +5,11 @@ namespace skiff::wellknown::local_path {
 
 // The provisioner's name, and the finalizer that a volume's node removes.
 inline constexpr const char* kProvisioner = "skiff.io/local-path";
+// Label of a PersistentVolume: the node whose storage directory holds it.
+inline constexpr const char* kNode = "skiff.io/node";
+// Annotation of a PersistentVolume that all nodes of a local cluster can use: they share a disk.
+// Its node creates the directory without waiting for a pod.
+inline constexpr const char* kShared = "skiff.io/shared";
 // Annotation of a PVC, copied to its PersistentVolume: the deleted volume of the same namespace
 // whose retained data the new volume starts with.
 inline constexpr const char* kRestoreFrom = "skiff.io/restore-from-volume";

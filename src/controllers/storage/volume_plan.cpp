@@ -4,6 +4,7 @@
 
 #include "skiff/api/helpers/scheduling.hpp"
 #include "skiff/api/volume_match.hpp"
+#include "skiff/wellknown/forwarded_ports.hpp"
 #include "skiff/wellknown/local_path.hpp"
 #include "skiff/wellknown/simulated_node.hpp"
 
@@ -11,6 +12,12 @@ namespace skiff::controllers {
 namespace {
 
 api::Quantity capacity_of(Pv volume) { return api::storage_size(volume.spec().capacity().json()); }
+
+bool is_for_several_nodes(Pvc claim) {
+  const auto modes = claim.spec().access_modes();
+  return modes.contains(corev1::PersistentVolumeAccessMode::kReadWriteMany) ||
+         modes.contains(corev1::PersistentVolumeAccessMode::kReadOnlyMany);
+}
 
 void set_local_metadata(Editor<metav1::ObjectMeta> metadata, Pvc claim, corev1::Node node) {
   using namespace wellknown::local_path;
@@ -131,6 +138,11 @@ Result<Document<Pv>> local_volume(Pvc claim, api::storagev1::StorageClass storag
   }
   spec.local().set_path(directory + "/" + name);
   const auto term = spec.node_affinity().required().node_selector_terms().add();
+  if (is_for_several_nodes(claim) && node.labels().contains(wellknown::kLocalCluster)) {
+    term.match_expressions().add().set_key(wellknown::kLocalCluster).set_operator("Exists");
+    volume.edit().metadata().annotations().set(wellknown::local_path::kShared, "");
+    return bound_volume(*volume, claim);
+  }
   const auto requirement = term.match_expressions().add().set_key(kHostname).set_operator("In");
   const std::string& host = node.labels()[kHostname];
   requirement.values().add(host.empty() ? node.name() : host);

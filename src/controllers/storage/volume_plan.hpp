@@ -9,6 +9,7 @@
 #include "api_types.hpp"
 #include "objects.hpp"
 #include "skiff/api/views/storage.hpp"
+#include "skiff/wellknown/local_path.hpp"
 
 namespace skiff::controllers {
 
@@ -18,7 +19,7 @@ using Pvc = corev1::PersistentVolumeClaim;
 // The provisioner that is built in: a directory on the node where the first pod runs.
 inline constexpr const char* kLocalPath = "skiff.io/local-path";
 // Label of its volumes, by which the node finds those it has to remove; and their finalizer.
-inline constexpr const char* kLocalNode = "skiff.io/node";
+inline constexpr const char* kLocalNode = wellknown::local_path::kNode;
 inline constexpr const char* kLocalFinalizer = "skiff.io/local-path";
 // Annotation of a Node: the directory for them.
 inline constexpr const char* kLocalDirectory = "skiff.io/local-path";

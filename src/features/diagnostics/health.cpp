@@ -27,7 +27,8 @@ void add_reported_warnings(const Value& warnings, Health& out) {
 constexpr std::pair<const char*, const char*> kPressureAdvice[] = {
     {"MemoryPressure", "skiff kubectl top pod -A --sort-by=memory shows usage per pod"},
     {"DiskPressure",
-     "free space on that node; skiff never removes imported images (skiff image ls) or volumes"},
+     "free space on that node; skiff keeps volumes, and imported images that have a tag (skiff "
+     "image prune --all)"},
     {"PIDPressure", "find the pod that starts too many processes, or raise kernel.pid_max"}};
 
 void check_node(Node node, Health& out) {

@@ -9,6 +9,7 @@
 #include "skiff/base/text.hpp"
 #include "skiff/controllers/helpers.hpp"
 #include "skiff/pki/keys.hpp"
+#include "skiff/wellknown/simulated_node.hpp"
 
 namespace skiff::helm {
 namespace {
@@ -287,6 +288,19 @@ void add_proxy(api::ListEditor<corev1::EnvVar> env, const HelmSettings& settings
   }
 }
 
+// On a simulated node, the Job would succeed without running Helm.
+void require_real_node(Editor<corev1::PodSpec> pod) {
+  const auto toleration = pod.tolerations().add().set_key(wellknown::kSimulatedNode);
+  toleration.set_value("false").set_effect(corev1::TaintEffect::kNoSchedule);
+  const auto required =
+      pod.affinity().node_affinity().required_during_scheduling_ignored_during_execution();
+  if (required.node_selector_terms().view().empty()) required.node_selector_terms().add();
+  for (const auto& term : required.node_selector_terms().items()) {
+    const auto requirement = term.match_expressions().add().set_key(wellknown::kSimulatedNode);
+    requirement.set_operator("NotIn").values().add("true");
+  }
+}
+
 // `hash` holds the other inputs, and receives the hash of all of them.
 Document<api::batchv1::Job> make_job(const api::Object& chart, const std::string& name,
                                      Document<corev1::PodTemplateSpec> pod, std::string* hash) {
@@ -296,6 +310,7 @@ Document<api::batchv1::Job> make_job(const api::Object& chart, const std::string
   controllers::append_canonical_json(*hash, backoff_limit);
   *hash = "SHA256=" + pki::sha256_hex(*hash);
   pod.edit().metadata().annotations().set(kHelmHash, *hash);
+  require_real_node(pod.edit().spec());
   auto job = owned_object<api::batchv1::Job>(chart, name);
   job.edit().metadata().annotations().set(kHelmHash, *hash);
   job.edit().spec().set_backoff_limit(backoff_limit.as_int(1000)).set_template(std::move(pod));

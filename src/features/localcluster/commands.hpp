@@ -14,5 +14,7 @@ int stop_main(std::vector<std::string> args);
 int start_main(std::vector<std::string> args);
 int down_main(std::vector<std::string> args);
 int tour_main(std::vector<std::string> args);
+int node_main(std::vector<std::string> args);
+int connect_main(std::vector<std::string> args);
 
 }  // namespace skiff::localcluster

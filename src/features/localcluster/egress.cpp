@@ -6,7 +6,6 @@
 
 #include "registry.hpp"
 #include "skiff/base/text.hpp"
-#include "skiff/dns/host_record.hpp"
 #include "skiff/linux/resolv_conf.hpp"
 #include "skiff/linux/system.hpp"
 
@@ -45,8 +44,10 @@ std::optional<tcp::endpoint> original_destination(TcpSocket& socket) {
 
 }  // namespace
 
-EgressProxy::EgressProxy(Env env, const InitClient& init_client, std::uint16_t registry_port)
+EgressProxy::EgressProxy(Env env, const InitClient& init_client, const PortForwarder& forwarder,
+                         std::uint16_t registry_port)
     : env_(env),
+      forwarder_(forwarder),
       connections_(env.executor, tcp::v4(), init_client.egress_listener()),
       tcp_queries_(env.executor, tcp::v4(), init_client.dns_tcp_listener()),
       udp_queries_(env.executor, udp::v4(), init_client.dns_udp_socket()),
@@ -121,7 +122,10 @@ Task<void> EgressProxy::expire_handshakes() {
 
 Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint to) {
   const std::string address = to.address().to_string();
-  if (address == kHostAddress && !host_ports_.contains(to.port())) {
+  std::optional<tcp::endpoint> forwarded;
+  const bool restricted = address == kHostAddress && !host_ports_.contains(to.port());
+  if (restricted) forwarded = forwarder_.find_listener(to.port());
+  if (restricted && !forwarded) {
     if (reported_.insert(to.port()).second) {
       log::warn("up", "refused a connection to the host; allow it with skiff up --allow-host-ports",
                 {{"port", std::to_string(to.port())}});
@@ -129,7 +133,9 @@ Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint to) {
     co_return std::nullopt;
   }
   std::vector<tcp::endpoint> candidates;
-  if (address == kHostAddress || address == kHostLoopbackAddress) {
+  if (forwarded) {
+    candidates.push_back(*forwarded);
+  } else if (address == kHostAddress || address == kHostLoopbackAddress) {
     candidates.emplace_back(asio::ip::address_v4::loopback(), to.port());
     candidates.emplace_back(asio::ip::address_v6::loopback(), to.port());
   } else if (!to.address().is_loopback() && !to.address().is_unspecified()) {
@@ -203,7 +209,7 @@ Task<void> EgressProxy::serve_dns() {
         asio::buffer(buffer), from, asio::redirect_error(asio::use_awaitable, ec));
     if (ec == asio::error::operation_aborted) co_return;
     if (ec) continue;
-    if (const auto answer = dns::answer_for_host(buffer.substr(0, n), kHostName, kHostAddress)) {
+    if (const auto answer = names_.answer(std::string_view(buffer).substr(0, n))) {
       udp_queries_.send_to(asio::buffer(*answer), from, 0, ec);
       continue;
     }
@@ -235,7 +241,8 @@ Task<void> EgressProxy::forward_query(std::string query, udp::endpoint from, Sha
     const auto text = co_await race_for(std::move(waiting), std::move(deadline));
     if (!lease) co_return;
     if (!text || text->empty()) continue;
-    udp_queries_.send_to(asio::buffer(*text), from, 0, ec);
+    const std::string translated = HostNames::translate(*text);
+    udp_queries_.send_to(asio::buffer(translated), from, 0, ec);
     co_return;
   }
 }

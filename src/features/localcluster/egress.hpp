@@ -6,7 +6,9 @@
 #include <map>
 #include <set>
 
+#include "host_names.hpp"
 #include "init_client.hpp"
+#include "port_forwarding.hpp"
 #include "skiff/base/shares.hpp"
 #include "syn_gate.hpp"
 
@@ -14,7 +16,9 @@ namespace skiff::localcluster {
 
 class EgressProxy {
  public:
-  EgressProxy(Env env, const InitClient& init_client, std::uint16_t registry_port);
+  // `forwarder` outlives this. Its ports lead back into the cluster, so pods may always use them.
+  EgressProxy(Env env, const InitClient& init_client, const PortForwarder& forwarder,
+              std::uint16_t registry_port);
   ~EgressProxy();
   void start();
   Task<void> stop();  // before the destructor
@@ -40,6 +44,8 @@ class EgressProxy {
   Task<void> forward_query(std::string query, asio::ip::udp::endpoint from, Shares::Lease lease);
 
   Env env_;
+  const PortForwarder& forwarder_;
+  HostNames names_;
   bool stopping_ = false;
   asio::ip::tcp::acceptor connections_;
   asio::ip::tcp::acceptor tcp_queries_;

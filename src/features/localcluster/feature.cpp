@@ -22,6 +22,10 @@ class LocalClusterFeature final : public Feature {
         {"start", start_main, Command::Section::local_clusters, "start a stopped local cluster"},
         {"down", down_main, Command::Section::local_clusters, "delete a local cluster"},
         {"tour", tour_main, Command::Section::local_clusters, "run a one-minute demonstration"},
+        {"node", node_main, Command::Section::local_clusters,
+         "stop or start one node of a local cluster, or open a shell on it"},
+        {"connect", connect_main, Command::Section::local_clusters,
+         "run a program that reaches a local cluster's Services by name"},
         {"keep", supervisor_main}};
     std::ranges::move(foreign_commands(), std::back_inserter(out));
     return out;

@@ -70,20 +70,6 @@ void print_clusters(const Value& clusters) {
   }
 }
 
-Result<void> stop_supervisor(const cli::LocalCluster& cluster, int signal) {
-  // The supervisor may be blocked on a message to the paused namespace init.
-  if (cluster.paused()) SKIFF_CHECK(signal_cluster(cluster, SIGCONT));
-  if (const pid_t supervisor = cluster.supervisor(); supervisor != 0) ::kill(supervisor, signal);
-  constexpr int kTries = 12'000;
-  constexpr useconds_t kPollInterval = 5'000;
-  for (int i = 0; cluster.supervisor() != 0; ++i) {
-    if (i == kTries)
-      return Error{Code::timeout, "timed out waiting for the cluster's supervisor to exit"};
-    ::usleep(kPollInterval);
-  }
-  return {};
-}
-
 Result<void> stop(const cli::LocalCluster& cluster) {
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
   return stop_supervisor(cluster, SIGTERM);

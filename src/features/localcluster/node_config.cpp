@@ -3,9 +3,13 @@
 #include <filesystem>
 #include <set>
 
+#include "host_names.hpp"
 #include "node_root.hpp"
+#include "node_size.hpp"
+#include "registry_logins.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/cli/yaml_file.hpp"
 #include "skiff/localcluster/namespace_init.hpp"
 #include "skiff/process/flag_list.hpp"
 #include "skiff/process/options.hpp"
@@ -27,7 +31,8 @@ constexpr std::pair<const char*, const char*> kReservedFlags[] = {
     {"help", "see skiff server --help"}};
 
 // Applies `convert` to each host path in the flag's value.
-std::string convert_paths(const FlagSetting& flag, std::string (*convert)(const std::string&)) {
+std::string convert_paths(const FlagSetting& flag,
+                          const std::function<std::string(const std::string&)>& convert) {
   const bool is_path = flag.value_name.starts_with("FILE") || flag.value_name.starts_with("DIR");
   // CNI plugins install themselves into each node's own directories.
   if (!is_path || flag.name.starts_with("cni-")) return flag.value;
@@ -40,6 +45,28 @@ std::string convert_paths(const FlagSetting& flag, std::string (*convert)(const 
 std::string absolute_path(const std::string& path) {
   std::error_code ec;
   return std::filesystem::absolute(path, ec).lexically_normal();
+}
+
+// The user's KubeletConfiguration at `path`, if any, with the defaults of a local cluster. Its disk
+// is the user's, where a few percent are many gigabytes, and evicting pods would free little.
+Result<api::Value> kubelet_configuration(const std::string& path) {
+  api::Value out = api::Value::object({{"kind", "KubeletConfiguration"}});
+  if (!path.empty()) {
+    auto given = cli::read_yaml_file(path);
+    if (!given) return annotate(given.error(), "--kubelet-config");
+    if (!given->is_object())
+      return bad_request("--kubelet-config " + path + ": expected a mapping");
+    out = std::move(*given);
+  }
+  if (!out.has("evictionHard")) {
+    out.set("evictionHard",
+            api::Value::object({{"memory.available", "100Mi"}, {"pid.available", "10%"}}));
+  }
+  if (!out.has("imageGCHighThresholdPercent") && !out.has("imageGCLowThresholdPercent")) {
+    out.set("imageGCHighThresholdPercent", 99);
+    out.set("imageGCLowThresholdPercent", 98);
+  }
+  return out;
 }
 
 }  // namespace
@@ -75,9 +102,21 @@ Result<void> check_server_flags(const std::vector<std::string>& flags) {
   return {};
 }
 
+Result<std::vector<std::string>> paths_in_server_flags(const std::vector<std::string>& flags) {
+  SKIFF_TRY(const auto settings, process::list_server_flags(flags));
+  std::vector<std::string> out;
+  for (const FlagSetting& flag : settings) {
+    convert_paths(flag, [&](const std::string& path) { return out.emplace_back(path); });
+  }
+  return out;
+}
+
 Result<std::string> write_node_config(const cli::LocalCluster& cluster,
-                                      const cli::LocalClusterSettings& settings, int number) {
+                                      const cli::LocalClusterSettings& settings, int number,
+                                      const std::string& login_token) {
   SKIFF_TRY(const auto flags, process::list_server_flags(settings.server_flags));
+  SKIFF_TRY(const process::ServerOptions options,
+            process::parse_server_options(settings.server_flags));
   api::Value config = api::Value::object();
   for (const FlagSetting& flag : flags) {
     // An agent's --token is its join token.
@@ -85,8 +124,6 @@ Result<std::string> write_node_config(const cli::LocalCluster& cluster,
       continue;
     std::string value = convert_paths(flag, cli::path_on_node);
     if (number != 1 && flag.name == "disable") {
-      SKIFF_TRY(const process::ServerOptions options,
-                process::parse_server_options(settings.server_flags));
       std::vector<std::string> components = options.disable;  // with aliases resolved
       std::erase_if(components,
                     [](const std::string& c) { return !process::is_agent_component(c); });
@@ -99,9 +136,25 @@ Result<std::string> write_node_config(const cli::LocalCluster& cluster,
   labels.push_back(std::string(wellknown::kForwardedFrom) + "=" +
                    (settings.address == "0.0.0.0" ? "127.0.0.1" : settings.address));
   config.set("node-label", join(labels, ","));
+  if (number == 1) {
+    std::vector<std::string> names = api_server_names(settings);
+    names.insert(names.end(), options.tls_san.begin(), options.tls_san.end());
+    config.set("tls-san", join(names, ","));
+  }
   const std::string directory = cluster.file(cli::node_name(number));
+  SKIFF_TRY(api::Value kubelet, kubelet_configuration(options.kubelet_config));
+  for (const auto& [resource, amount] : size_of_node(settings, number)) {
+    kubelet.member("skiff.io/capacity").set(resource, amount);
+  }
+  SKIFF_CHECK(files::write_private(directory + "/kubelet-config.json", api::to_json(kubelet)));
+  config.set("kubelet-config", directory + "/kubelet-config.json");
   SKIFF_CHECK(files::write_private(directory + "/config.json", api::to_json(config)));
   api::Value images = api::Value::object({{"loopbackHost", kHostLoopbackName}});
+  if (settings.logins) {
+    images.set("loginsUrl", std::string("http://") + kHostLoopbackName + ":" +
+                                std::to_string(settings.registry_port) + kLoginsPath);
+    images.set("loginsToken", login_token);
+  }
   if (number != 1) images.set("sharedStore", cluster.file("node-1/images"));
   SKIFF_CHECK(files::write_private(directory + "/images/local-node.json", api::to_json(images)));
   return directory + "/config.json";

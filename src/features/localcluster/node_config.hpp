@@ -17,9 +17,13 @@ Result<std::vector<std::string>> merge_server_flags(const std::vector<std::strin
 // Checks the values of a complete list of flags.
 Result<void> check_server_flags(const std::vector<std::string>& flags);
 
+// The host paths that the flags name.
+Result<std::vector<std::string>> paths_in_server_flags(const std::vector<std::string>& flags);
+
 // Prepares the data directory of node `number`, and returns the path of its --config file. Agents
-// get the server flags that they also have.
+// get the server flags that they also have. `login_token` is that of RegistryLogins.
 Result<std::string> write_node_config(const cli::LocalCluster& cluster,
-                                      const cli::LocalClusterSettings& settings, int number);
+                                      const cli::LocalClusterSettings& settings, int number,
+                                      const std::string& login_token);
 
 }  // namespace skiff::localcluster

@@ -4,13 +4,19 @@
 #include <sys/mount.h>
 #include <sys/stat.h>
 
+#include <cstring>
 #include <filesystem>
 #include <fstream>
+#include <set>
 
+#include "host_names.hpp"
+#include "node_config.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/cli/local_user.hpp"
 #include "skiff/linux/system.hpp"
 #include "skiff/localcluster/namespace_init.hpp"
 #include "skiff/pki/keys.hpp"
+#include "squash_mount.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -38,13 +44,18 @@ constexpr const char* kCopiedFiles[] = {"/etc/passwd",      "/etc/group",     "/
                                         "/etc/ld.so.cache", "/etc/localtime", "/etc/services",
                                         "/etc/protocols",   "/etc/netconfig"};
 
-// Returns where the host's `path` is once the root has changed, or "" if it does not exist.
+// Where the host's root is while the node's mounts are made, if the node may not keep it.
+constexpr const char* kTemporaryHostRoot = "/.host";
+
+// Returns `path` without symbolic links, which would later resolve in the node's root, or "" if it
+// does not exist.
 std::string existing_source(const std::string& path) {
   std::error_code ec;
-  return fs::exists(path, ec) ? cli::path_on_node(path) : "";
+  return fs::canonical(path, ec);
 }
 
-Result<void> bind_into_node(const cli::NodeMount& mount) {
+Result<void> bind_into_node(cli::NodeMount mount, const std::string& host_root) {
+  mount.source.insert(0, host_root);
   std::error_code ec;
   const fs::path target = mount.target;
   if (fs::is_directory(mount.source, ec)) {
@@ -63,26 +74,60 @@ Result<void> bind_into_node(const cli::NodeMount& mount) {
   return r < 0 ? errno_error(-r, "failed to mount " + mount.target) : Result<void>();
 }
 
-// In mount order, with sources resolved: a symbolic link would later resolve in the node's root.
-Result<std::vector<cli::NodeMount>> plan_mounts(const cli::LocalCluster& cluster) {
-  SKIFF_TRY(const cli::LocalClusterSettings settings, cluster.settings());
+// The parts of the host that a node without all of it needs below /host: `mounts` of the user, and
+// what its settings name.
+Result<std::vector<cli::NodeMount>> plan_partial_host(const cli::LocalCluster& cluster,
+                                                      const cli::LocalClusterSettings& settings,
+                                                      std::vector<cli::NodeMount> mounts) {
+  for (cli::NodeMount& mount : mounts) mount.target = cli::kHostRoot + mount.source;
+  mounts.push_back({cluster.directory(), cli::path_on_node(cluster.directory())});
+  SKIFF_TRY(const std::vector<std::string> paths, paths_in_server_flags(settings.server_flags));
+  for (const std::string& path : paths) {
+    const std::string target = cli::path_on_node(path);
+    const auto contains = [&](const auto& m) { return (target + "/").starts_with(m.target + "/"); };
+    if (std::ranges::any_of(mounts, contains)) continue;
+    if (existing_source(path).empty()) {
+      return bad_request(path +
+                         " does not exist; with --share-home ro or none, create it or add "
+                         "its directory to --mounts");
+    }
+    mounts.push_back({existing_source(path), target});
+  }
+  for (const char* name : {"SSL_CERT_FILE", "SSL_CERT_DIR"}) {
+    const std::string target = cli::getenv_or_empty(name);
+    if (!target.starts_with(cli::kHostRoot)) continue;
+    const std::string source = existing_source(target.substr(std::strlen(cli::kHostRoot)));
+    if (!source.empty()) mounts.push_back({source, target, true});
+  }
+  return mounts;
+}
+
+// In mount order, with sources resolved.
+Result<std::vector<cli::NodeMount>> plan_mounts(const cli::LocalCluster& cluster,
+                                                const cli::LocalClusterSettings& settings) {
   std::vector<cli::NodeMount> out;
   const auto share = [&](const std::string& path, bool read_only) {
     const std::string source = existing_source(path);
-    if (!source.empty() && source != cli::path_on_node("/"))
-      out.push_back({source, path, read_only});
+    if (!source.empty() && source != "/") out.push_back({source, path, read_only});
   };
   for (const char* path : kSystemPaths) share(path, true);
   for (const char* path : {"/dev", "/sys"}) share(path, false);
-  std::error_code ec;
-  const std::string real_home = fs::canonical(settings.home, ec);
-  share(settings.home, false);
-  if (real_home != settings.home) share(real_home, false);
+  for (const std::string& home : std::set{settings.home, existing_source(settings.home)}) {
+    if (settings.share_home == cli::HomeSharing::none) break;
+    share(home, settings.share_home == cli::HomeSharing::read_only);
+  }
+  std::vector<cli::NodeMount> requested;
   for (const std::string& text : settings.mounts) {
     SKIFF_TRY(cli::NodeMount mount, cli::NodeMount::parse(text));
     mount.source = existing_source(mount.source);
     if (mount.source.empty()) return bad_request("--mounts " + text + ": the source is missing");
-    out.push_back(std::move(mount));
+    out.push_back(mount);
+    mount.squash = false;
+    requested.push_back(std::move(mount));
+  }
+  if (settings.share_home != cli::HomeSharing::read_write) {
+    SKIFF_TRY(const auto partial, plan_partial_host(cluster, settings, std::move(requested)));
+    out.insert(out.end(), partial.begin(), partial.end());
   }
   share(cluster.directory(), false);
   return out;
@@ -95,22 +140,21 @@ std::map<std::string, std::string> plan_etc(const cli::LocalCluster& cluster,
   for (const char* path : kCopiedFiles) {
     if (auto text = files::read(path)) out[path] = std::move(*text);
   }
-  const auto hosts = files::read("/etc/hosts");
-  out["/etc/hosts"] = (hosts ? *hosts : "127.0.0.1 localhost") + "\n" + kHostAddress + " " +
+  // The host's own entries come through DNS (host_names.hpp).
+  out["/etc/hosts"] = std::string("127.0.0.1 localhost\n::1 localhost\n") + kHostAddress + " " +
                       kHostName + "\n" + kHostLoopbackAddress + " " + kHostLoopbackName + "\n" +
                       machine_address(static_cast<int>(cli::node_number(node))) + " " + node + "\n";
   out["/etc/hostname"] = node + "\n";
   out["/etc/machine-id"] = pki::sha256_hex(cluster.file(node)).substr(0, 32) + "\n";
-  out["/etc/resolv.conf"] = "nameserver " + std::string(kBridgeAddress) + "\n";
   return out;
 }
 
-Result<void> change_root(const std::string& root) {
+Result<void> change_root(const std::string& root, const std::string& host_root) {
   std::error_code ec;
-  fs::create_directories(root + cli::kHostRoot, ec);
+  fs::create_directories(root + host_root, ec);
   sys::System& system = sys::real_system();
   int r = system.mount(root.c_str(), root.c_str(), nullptr, MS_BIND, nullptr);
-  if (r >= 0) r = system.pivot_root(root.c_str(), (root + cli::kHostRoot).c_str());
+  if (r >= 0) r = system.pivot_root(root.c_str(), (root + host_root).c_str());
   if (r >= 0) r = system.change_directory("/");
   if (r < 0) return errno_error(-r, "failed to change the root to " + root);
   for (const char* path : {"/etc", "/proc", "/run", "/tmp", "/var/lib", "/var/log", "/var/tmp"}) {
@@ -128,15 +172,26 @@ Result<void> change_root(const std::string& root) {
 }  // namespace
 
 Result<void> enter_node_root(const cli::LocalCluster& cluster, const std::string& node) {
-  SKIFF_TRY(const auto mounts, plan_mounts(cluster));
+  SKIFF_TRY(const cli::LocalClusterSettings settings, cluster.settings());
+  SKIFF_TRY(const auto mounts, plan_mounts(cluster, settings));
+  const bool keeps_host = settings.share_home == cli::HomeSharing::read_write;
+  const std::string host_root = keeps_host ? cli::kHostRoot : kTemporaryHostRoot;
   const auto etc = plan_etc(cluster, node);
-  SKIFF_CHECK(change_root(cluster.file(node) + "/root"));
+  SKIFF_CHECK(change_root(cluster.file(node) + "/root", host_root));
   for (const auto& [path, text] : etc) {
     if (!(std::ofstream(path) << text << std::flush))
       return errno_error(errno, "failed to write " + path);
   }
-  for (const cli::NodeMount& mount : mounts) SKIFF_CHECK(bind_into_node(mount));
-  return {};
+  std::error_code ec;
+  fs::remove("/etc/resolv.conf", ec);
+  fs::create_symlink(cluster.file(kNodeResolvConf), "/etc/resolv.conf", ec);
+  if (ec) return errno_error(ec.value(), "failed to create /etc/resolv.conf");
+  for (const cli::NodeMount& mount : mounts) {
+    SKIFF_CHECK(bind_into_node(mount, host_root));
+    if (mount.squash) SKIFF_CHECK(mount_squashed(mount.target, static_cast<uid_t>(settings.user)));
+  }
+  if (keeps_host || ::umount2(host_root.c_str(), MNT_DETACH) == 0) return {};
+  return errno_error(errno, "failed to unmount the host's file system");
 }
 
 }  // namespace skiff::localcluster

@@ -1,7 +1,7 @@
 // The root file system of a local cluster's node. It is a directory of the cluster, so that
 // /var/log and hostPath volumes are private to the node and are deleted with it. The host's system
 // directories (read-only), the user's home, the cluster's directory and --mounts are mounted into
-// it, and all of the host's file system is at /host.
+// it, and the host's file system is at /host; see cli::HomeSharing.
 #pragma once
 
 #include <string>

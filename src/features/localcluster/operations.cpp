@@ -38,6 +38,20 @@ Result<void> signal_cluster(const cli::LocalCluster& cluster, int number) {
   return {};
 }
 
+Result<void> stop_supervisor(const cli::LocalCluster& cluster, int signal) {
+  // The supervisor may be blocked on a message to the paused namespace init.
+  if (cluster.paused()) SKIFF_CHECK(signal_cluster(cluster, SIGCONT));
+  if (const pid_t supervisor = cluster.supervisor(); supervisor != 0) ::kill(supervisor, signal);
+  constexpr int kTries = 12'000;
+  constexpr useconds_t kPollInterval = 5'000;
+  for (int i = 0; cluster.supervisor() != 0; ++i) {
+    if (i == kTries)
+      return Error{Code::timeout, "timed out waiting for the cluster's supervisor to exit"};
+    ::usleep(kPollInterval);
+  }
+  return {};
+}
+
 Result<ClusterLock> ClusterLock::acquire(const cli::LocalCluster& cluster) {
   const std::string& directory = cluster.directory();
   constexpr int kTries = 1000;  // each time, another command has removed a directory
@@ -97,20 +111,24 @@ Result<void> remove_cluster(const cli::LocalCluster& cluster) {
 }
 
 // Finds the node's process by its --node-name argument. Its parent is the node's init process.
-Result<void> power_off(const cli::LocalCluster& cluster, const std::string& node) {
+Result<pid_t> find_machine(const cli::LocalCluster& cluster, const std::string& node) {
   const std::string wanted = std::string("--node-name") + '\0' + node + '\0';
   const pid_t supervisor = cluster.supervisor();
-  if (supervisor == 0) return cluster.require_running();
+  if (supervisor == 0) return unavailable("the cluster \"" + cluster.name() + "\" is stopped");
   for (const pid_t pid : cli::process_tree(supervisor)) {
     std::string command_line;
     const std::string path = "/proc/" + std::to_string(pid) + "/cmdline";
     if (sys::real_system().read_file(path.c_str(), command_line) < 0) continue;
     const pid_t parent = cli::parent_process(pid);
-    if (command_line.find(wanted) == std::string::npos || parent <= 0) continue;
-    if (::kill(parent, SIGKILL) == 0) return {};
-    return errno_error(errno, "failed to stop " + node);
+    if (command_line.find(wanted) != std::string::npos && parent > 0) return parent;
   }
   return Error{Code::not_found, node + " is not running in the cluster \"" + cluster.name() + "\""};
+}
+
+Result<void> power_off(const cli::LocalCluster& cluster, const std::string& node) {
+  SKIFF_TRY(const pid_t machine, find_machine(cluster, node));
+  return ::kill(machine, SIGKILL) == 0 ? Result<void>()
+                                       : errno_error(errno, "failed to stop " + node);
 }
 
 Result<void> check_port(const std::string& address, std::int64_t port) {

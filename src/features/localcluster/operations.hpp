@@ -27,12 +27,19 @@ class ClusterLock {
 // Sends a signal to every process of the cluster except its supervisor.
 Result<void> signal_cluster(const cli::LocalCluster& cluster, int number);
 
+// Sends `signal` to the supervisor, if it runs, and waits until it has exited. SIGTERM shuts the
+// nodes down, and SIGINT kills them.
+Result<void> stop_supervisor(const cli::LocalCluster& cluster, int signal);
+
 // Fails with conflict if the directory of a new cluster has files, which would be deleted with it.
 Result<void> check_directory_is_unused(const cli::LocalCluster& cluster);
 
 // Removes the files of a cluster that is not running, and last its settings, so that a removal that
 // fails can be repeated. Requires the ClusterLock.
 Result<void> remove_cluster(const cli::LocalCluster& cluster);
+
+// The PID of a node's init process (machine.hpp). Fails with not_found if the node is not running.
+Result<pid_t> find_machine(const cli::LocalCluster& cluster, const std::string& node);
 
 // Kills a node and all its pods, simulating a power loss. Fails with not_found if it is not
 // running.

@@ -1,5 +1,6 @@
 #include "port_forwarding.hpp"
 
+#include "service_proxy.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/backoff.hpp"
@@ -35,6 +36,28 @@ struct PortForwarder::Listener {
     acceptor.close(ignored);
     datagrams.close(ignored);
     close_flows();
+    if (ipv6) ipv6->close();
+  }
+  void set_target(const PortTarget& next) {
+    if (target != next) close_flows();
+    target = next;
+    if (ipv6) ipv6->set_target(next);
+  }
+  boost::system::error_code bind(const asio::ip::address& ip, ClusterPort port) {
+    boost::system::error_code ec;
+    if (port.udp) {
+      const udp::endpoint at(ip, port.number);
+      datagrams.open(at.protocol(), ec);
+      if (!ec) datagrams.bind(at, ec);
+      if (!ec) datagrams.non_blocking(true, ec);
+    } else {
+      const tcp::endpoint at(ip, port.number);
+      acceptor.open(at.protocol(), ec);
+      if (!ec) acceptor.set_option(tcp::acceptor::reuse_address(true), ec);
+      if (!ec) acceptor.bind(at, ec);
+      if (!ec) acceptor.listen(tcp::acceptor::max_listen_connections, ec);
+    }
+    return ec;
   }
 
   tcp::acceptor acceptor;
@@ -43,6 +66,7 @@ struct PortForwarder::Listener {
   std::string address;  // "127.0.0.1:8080"
   std::uint16_t host_port = 0;
   PortTarget target;
+  ListenerPtr ipv6;  // the same port on ::1, or null
 };
 
 PortForwarder::PortForwarder(Env env, InitClient& init_client, std::string address,
@@ -79,7 +103,9 @@ Result<void> PortForwarder::open_api_port(const cli::LocalClusterSettings& setti
   return {};
 }
 
-Result<void> PortForwarder::start(const cli::LocalClusterSettings& settings) {
+Result<void> PortForwarder::start(const cli::LocalClusterSettings& settings,
+                                  std::string service_proxy_address) {
+  service_proxy_address_ = std::move(service_proxy_address);
   PortPlan& fixed = plans_[""].plan;
   for (const std::string& text : settings.publish) {
     SKIFF_TRY(const cli::PublishedPort published, cli::PublishedPort::parse(text));
@@ -115,19 +141,35 @@ Result<PortForwarder::ListenerPtr> PortForwarder::open(const std::string& addres
   listener->target = target;
   boost::system::error_code ec;
   const asio::ip::address ip = asio::ip::make_address(address, ec);
-  if (port.udp) {
-    if (!ec) listener->datagrams.open(udp::v4(), ec);
-    if (!ec) listener->datagrams.bind({ip, port.number}, ec);
-    if (!ec) listener->datagrams.non_blocking(true, ec);
-  } else {
-    if (!ec) listener->acceptor.open(tcp::v4(), ec);
-    if (!ec) listener->acceptor.set_option(tcp::acceptor::reuse_address(true), ec);
-    if (!ec) listener->acceptor.bind({ip, port.number}, ec);
-    if (!ec) listener->acceptor.listen(tcp::acceptor::max_listen_connections, ec);
-  }
+  if (!ec) ec = listener->bind(ip, port);
   if (ec) return errno_error(ec.value(), "failed to listen on " + listener->address);
-  tasks_.spawn("port", port.udp ? serve_udp(listener) : serve_tcp(listener));
+  // Many programs resolve localhost to ::1, where they must not find another program.
+  if (address == "127.0.0.1" || address == "0.0.0.0") {
+    auto ipv6 = std::make_shared<Listener>(env_.executor);
+    ipv6->target = target;
+    ec = ipv6->bind(asio::ip::address_v6::loopback(), port);
+    if (ec == asio::error::address_in_use) {
+      return errno_error(ec.value(), "failed to listen on [::1]:" + std::to_string(port.number));
+    }
+    if (!ec) listener->ipv6 = std::move(ipv6);  // otherwise, the host has no IPv6
+  }
+  for (const ListenerPtr& one : {listener, listener->ipv6}) {
+    if (one) tasks_.spawn("port", port.udp ? serve_udp(one) : serve_tcp(one));
+  }
   return listener;
+}
+
+std::optional<tcp::endpoint> PortForwarder::find_listener(std::uint16_t number) const {
+  auto found = std::ranges::find_if(listeners_, [&](const auto& entry) {
+    return !entry.first.udp && entry.second->host_port == number;
+  });
+  if (found == listeners_.end()) found = listeners_.find({number, false});
+  if (found == listeners_.end()) return std::nullopt;
+  boost::system::error_code ec;
+  tcp::endpoint at = found->second->acceptor.local_endpoint(ec);
+  if (ec) return std::nullopt;
+  if (at.address().is_unspecified()) at.address(asio::ip::address_v4::loopback());
+  return at;
 }
 
 Result<PortForwarder::ListenerPtr> PortForwarder::open_any(ClusterPort port,
@@ -191,10 +233,7 @@ void PortForwarder::reconcile() {
     if (!wanted.contains(entry.first)) entry.second->close();
     return !wanted.contains(entry.first);
   });
-  for (auto& [port, listener] : listeners_) {
-    if (listener->target != wanted[port]) listener->close_flows();
-    listener->target = wanted[port];
-  }
+  for (auto& [port, listener] : listeners_) listener->set_target(wanted[port]);
   for (const auto& [port, target] : wanted) {
     if (listeners_.contains(port)) continue;
     if (auto listener = open_any(port, target)) {
@@ -257,21 +296,25 @@ api::Value PortForwarder::node_annotations() const {
                              {wellknown::kForwardedTargets, api::to_json(targets)}});
 }
 
+void PortForwarder::annotate_again() {
+  annotated_ = api::Value();
+  changed_.notify_all();
+}
+
 Task<void> PortForwarder::annotate_node(client::Client* client) {
   const client::Ref node = client::resources::kNodes.at("", cli::node_name(1));
   client::WriteOptions options;
   options.field_manager = "skiff-supervisor";
-  api::Value written;
   for (Backoff backoff(20ms, 2s); !stopping_;) {
     const api::Value ports = node_annotations();
-    if (ports == written) {
+    if (ports == annotated_) {
       co_await changed_.wait();
       continue;
     }
     api::Document<api::corev1::Node> patch;
     patch.edit().metadata().set_annotations(api::MapView<std::string>(ports));
     const auto patched = co_await client->patch(node, api::PatchType::merge, patch.json(), options);
-    if (patched) written = ports;
+    if (patched) annotated_ = ports;
     if (patched) continue;
     co_await env_.clock->sleep_for(backoff.next());  // the node may not have registered yet
   }
@@ -283,6 +326,7 @@ void PortForwarder::write_file() const {
     if (listener->target.kind == PortTarget::Kind::api) continue;
     text += listener->target.name + (port.udp ? "/udp " : " ") + listener->address + "\n";
   }
+  text += std::string(kServiceProxyName) + " " + service_proxy_address_ + "\n";
   files::AtomicFile file(file_);
   Result<void> done = file.open();
   if (done) done = file.write(text);

@@ -27,11 +27,15 @@ class PortForwarder {
   // Opens the API server's port. After a failure, nothing is open.
   Result<void> open_api_port(const cli::LocalClusterSettings& settings);
   // Opens the other ports that are known from the settings. Fails if a published port is
-  // unavailable.
-  Result<void> start(const cli::LocalClusterSettings& settings);
+  // unavailable. `service_proxy_address` is only listed with them.
+  Result<void> start(const cli::LocalClusterSettings& settings, std::string service_proxy_address);
   // Opens and closes ports as objects change. Call it again after adding nodes. `client` must
   // outlive this.
   void watch(client::Client& client, std::int64_t nodes);
+  // For a Node that was deleted and created again.
+  void annotate_again();
+  // Where a TCP port is forwarded from, by its number on the host, or else in the cluster.
+  std::optional<asio::ip::tcp::endpoint> find_listener(std::uint16_t number) const;
   // Ends all connections; before the destructor.
   Task<void> stop();
 
@@ -65,6 +69,7 @@ class PortForwarder {
   InitClient& init_client_;
   std::string address_;
   std::string file_;
+  std::string service_proxy_address_;
   bool stopping_ = false;
   bool ingress_ = false;
   std::int64_t watched_nodes_ = 0;
@@ -73,6 +78,7 @@ class PortForwarder {
   std::vector<std::unique_ptr<client::Informer>> informers_;
   std::map<std::string, std::uint16_t> ingress_ports_;  // "http" and "https", in the cluster
   std::unique_ptr<client::EventRecorder> events_;
+  api::Value annotated_;  // what was last written to the Node
   Signal changed_;
   TaskGroup tasks_;
 };

@@ -141,10 +141,12 @@ struct LocalRegistry::Call {
   std::string tag_file() const { return "/tags/" + pki::sha256_hex(name + ":" + reference); }
 };
 
-LocalRegistry::LocalRegistry(Env env, std::string directory, uid_t owner, std::uint16_t port)
+LocalRegistry::LocalRegistry(Env env, std::string directory, uid_t owner, std::uint16_t port,
+                             RegistryLogins& logins)
     : env_(env),
       directory_(std::move(directory)),
       owner_(owner),
+      logins_(logins),
       server_(env, *this, registry_options(port)) {}
 
 Result<void> LocalRegistry::listen() {
@@ -203,6 +205,11 @@ Task<Result<void>> LocalRegistry::dispatch(Call* call) {
   if (reads && (call->request.path == "/v2/" || call->request.path == "/v2")) {
     http::Response response = http::Response::make(200, "application/json", {std::string("{}")});
     response.headers.add("Docker-Distribution-API-Version", "registry/2.0");
+    call->exchange->respond(std::move(response));
+    co_return Result<void>();
+  }
+  if (reads && call->request.path == kLoginsPath) {
+    SKIFF_CO_TRY(http::Response response, co_await logins_.respond(&call->request));
     call->exchange->respond(std::move(response));
     co_return Result<void>();
   }

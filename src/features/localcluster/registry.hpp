@@ -14,6 +14,7 @@
 #include <set>
 #include <string>
 
+#include "registry_logins.hpp"
 #include "skiff/http/bodies.hpp"
 
 namespace skiff::localcluster {
@@ -23,7 +24,9 @@ inline constexpr const char* kRelayedFromNodes = "127.41.0.1";
 
 class LocalRegistry final : public http::BodyHandler {
  public:
-  LocalRegistry(Env env, std::string directory, uid_t owner, std::uint16_t port);
+  // Also serves `logins`, which outlives this.
+  LocalRegistry(Env env, std::string directory, uid_t owner, std::uint16_t port,
+                RegistryLogins& logins);
 
   Result<void> listen();
   Task<void> stop();  // before the destructor
@@ -44,6 +47,7 @@ class LocalRegistry final : public http::BodyHandler {
   Env env_;
   std::string directory_;
   uid_t owner_;
+  RegistryLogins& logins_;
   std::deque<std::string> uploads_;  // IDs, oldest first
   std::set<std::string> writing_;    // those with a request in progress
   http::Server server_;

@@ -11,9 +11,13 @@
 #include <filesystem>
 
 #include "egress.hpp"
+#include "image_collector.hpp"
 #include "node_config.hpp"
+#include "node_labels.hpp"
+#include "node_size.hpp"
 #include "port_forwarding.hpp"
 #include "registry.hpp"
+#include "service_proxy.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/program.hpp"
 #include "skiff/cli/connection.hpp"
@@ -26,6 +30,7 @@
 #include "skiff/pki/certificate.hpp"
 #include "skiff/pki/keys.hpp"
 #include "skiff/process/process.hpp"
+#include "skiff/wellknown/forwarded_ports.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -88,6 +93,8 @@ class Supervisor {
         blocking_(1),
         env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
         init_client_(env_, init, [this](const std::string& name) { on_machine_exit(name); }),
+        logins_(env_, settings_.logins),
+        service_proxy_(env_, init_client_, static_cast<uid_t>(settings_.user)),
         tasks_(env_.executor),
         changed_(env_.executor) {}
 
@@ -108,14 +115,17 @@ class Supervisor {
  private:
   Task<Result<void>> start() {
     SKIFF_CO_CHECK(co_await init_client_.start(tasks_));
-    egress_ = std::make_unique<EgressProxy>(env_, init_client_,
+    ports_ = std::make_unique<PortForwarder>(env_, init_client_, settings_.address,
+                                             cluster_.file("ports"));
+    SKIFF_CO_CHECK(open_ports());  // chooses the registry's port
+    egress_ = std::make_unique<EgressProxy>(env_, init_client_, *ports_,
                                             static_cast<std::uint16_t>(settings_.registry_port));
     egress_->allow_host_ports(settings_.allow_host_ports);
     egress_->start();
-    ports_ = std::make_unique<PortForwarder>(env_, init_client_, settings_.address,
-                                             cluster_.file("ports"));
-    SKIFF_CO_CHECK(open_ports());
-    SKIFF_CO_CHECK(ports_->start(settings_));
+    SKIFF_CO_TRY(const std::string service_proxy_address, open_service_proxy());
+    SKIFF_CO_CHECK(ports_->start(settings_, service_proxy_address));
+    SKIFF_CO_CHECK(update_node_resolv_conf(cluster_));
+    tasks_.spawn("search domains", follow_search_domains());
     SKIFF_CO_CHECK(start_server());
     tasks_.spawn("nodes", add_nodes());
     tasks_.spawn("signals", wait_for_signals());
@@ -135,6 +145,28 @@ class Supervisor {
     return cluster_.save(settings_);
   }
 
+  // Returns its address.
+  Result<std::string> open_service_proxy() {
+    for (const std::string& text : settings_.publish) {
+      SKIFF_TRY(const cli::PublishedPort published, cli::PublishedPort::parse(text));
+      choice_.avoided.push_back(std::to_string(published.host));
+    }
+    std::int64_t port = ServiceProxy::kFirstPort;
+    SKIFF_CHECK(listen_on_free_port(
+        port, false, [&] { return service_proxy_.listen(static_cast<std::uint16_t>(port)); }));
+    return "127.0.0.1:" + std::to_string(port);
+  }
+
+  // They change with the host's network, for example when a VPN connects.
+  Task<void> follow_search_domains() {
+    for (;;) {
+      co_await clock_.sleep_for(3s);
+      const Result<void> updated = update_node_resolv_conf(cluster_);
+      if (!updated)
+        log::warn("up", "failed to update search domains", {{"error", updated.error()}});
+    }
+  }
+
   // Calls `listen` with each `port` from the current one until it succeeds.
   Result<void> listen_on_free_port(std::int64_t& port, bool fixed,
                                    const std::function<Result<void>()>& listen) const {
@@ -152,7 +184,7 @@ class Supervisor {
   Result<void> start_registry() {
     auto registry = std::make_unique<LocalRegistry>(
         env_, cluster_.file("registry"), static_cast<uid_t>(settings_.user),
-        static_cast<std::uint16_t>(settings_.registry_port));
+        static_cast<std::uint16_t>(settings_.registry_port), logins_);
     SKIFF_CHECK(registry->listen());
     registry_ = std::move(registry);
     return {};
@@ -161,7 +193,12 @@ class Supervisor {
   Result<void> start_machine(int number, const std::vector<std::string>& flags) {
     const std::string name = cli::node_name(number);
     SKIFF_TRY(const auto groups, cgroup_join_files(groups_, name));
-    SKIFF_TRY(const std::string config, write_node_config(cluster_, settings_, number));
+    if (const NodeSize size = size_of_node(settings_, number);
+        groups_ != nullptr && !size.empty()) {
+      SKIFF_CHECK(groups_->set_limits(name, node_limits(size, groups_->layout())));
+    }
+    SKIFF_TRY(const std::string config,
+              write_node_config(cluster_, settings_, number, logins_.token()));
     std::vector<std::string> fields = {std::to_string(number), name, cluster_.directory()};
     fields.insert(fields.end(), groups.begin(), groups.end());
     fields.emplace_back("");
@@ -182,6 +219,7 @@ class Supervisor {
     std::string token;
     for (int n = 2; n <= settings_.nodes; ++n) {
       if (running_.contains(cli::node_name(n))) continue;
+      if (std::ranges::count(settings_.stopped_nodes, cli::node_name(n)) != 0) continue;
       if (token.empty()) {
         SKIFF_CO_TRY(token, co_await make_token());
         // Every local user can read a command line.
@@ -223,6 +261,9 @@ class Supervisor {
 
   Task<void> add_nodes() {
     co_await connect();
+    service_proxy_.start(tasks_, *client_);
+    watch_nodes();
+    tasks_.spawn("images", collect_replaced_images(env_, cluster_, client_.get(), &running_));
     for (;;) {
       ports_->watch(*client_, settings_.nodes);
       for (const std::string& name : running_) {
@@ -233,6 +274,21 @@ class Supervisor {
       while (!settings_changed_) co_await changed_.wait();
       settings_changed_ = false;
     }
+  }
+
+  // A kubelet registers its deleted Node again, but without what others have added to it.
+  void watch_nodes() {
+    client::ListOptions options;
+    options.label_selector = wellknown::kLocalCluster;
+    nodes_ = std::make_unique<client::Informer>(env_, *client_, client::resources::kNodes, options);
+    nodes_->add_handler([this](const client::ObjectPtr&, const client::ObjectPtr& node) {
+      if (!node) return;
+      const std::string earlier = std::exchange(node_uids_[node->name()], node->uid());
+      if (earlier.empty() || earlier == node->uid() || exiting_) return;
+      ports_->annotate_again();
+      tasks_.spawn("node labels", restore_labels(env_, cluster_, client_.get(), node->name()));
+    });
+    nodes_->start(tasks_);
   }
 
   void on_machine_exit(const std::string& name) {
@@ -263,6 +319,8 @@ class Supervisor {
       const int number = co_await signals.async_wait(asio::use_awaitable);
       if (const auto reloaded = cluster_.settings(); number == SIGHUP && reloaded) {
         settings_.nodes = reloaded->nodes;
+        settings_.node_sizes = reloaded->node_sizes;
+        settings_.stopped_nodes = reloaded->stopped_nodes;
         egress_->allow_host_ports(reloaded->allow_host_ports);
         settings_changed_ = true;
       }
@@ -284,10 +342,14 @@ class Supervisor {
   BlockingPool blocking_;
   Env env_;
   InitClient init_client_;
+  RegistryLogins logins_;
   std::unique_ptr<client::HttpClient> client_;
   std::unique_ptr<EgressProxy> egress_;
   std::unique_ptr<PortForwarder> ports_;
   std::unique_ptr<LocalRegistry> registry_;
+  std::unique_ptr<client::Informer> nodes_;
+  std::map<std::string, std::string> node_uids_;  // by name, also of deleted Nodes
+  ServiceProxy service_proxy_;
   TaskGroup tasks_;
   Signal changed_;
   std::set<std::string> running_;

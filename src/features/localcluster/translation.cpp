@@ -54,6 +54,8 @@ constexpr ForeignFlag kForeignFlags[] = {
      "not needed; skiff up returns when the nodes are ready"},
     {"--registry-create", FlagMeaning::unsupported,
      "not needed; each cluster has a registry, which skiff ls shows"},
+    {"--cpus --memory --servers-memory --agents-memory", FlagMeaning::unsupported,
+     "use --node-size, as in --node-size=cpu=2,memory=4Gi"},
     {"--addons", FlagMeaning::unsupported,
      "Ingress, metrics, storage, a registry and a dashboard are built in; use Helm for others"},
     {"--ha", FlagMeaning::unsupported_switch, "only the first node of a local cluster is a server"},
@@ -221,6 +223,7 @@ constexpr ForeignCommand kForeignCommands[] = {
     {"registry", "ls", Operands::no_cluster, "each cluster has a registry; it shows the address"},
     {"addons", "status", Operands::none,
      "Ingress, metrics, storage, a registry and a dashboard are built in; use Helm for others"},
+    {"ssh", "node shell node-1", Operands::none},
     {"node add,node create", "up NAME --nodes=N", Operands::no_cluster},
     {"mount", "up NAME --mounts=SOURCE:TARGET", Operands::no_cluster, "stop the cluster first"},
 };

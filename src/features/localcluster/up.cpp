@@ -14,10 +14,16 @@
 #include <sstream>
 
 #include "commands.hpp"
+#include "host_names.hpp"
+#include "node_labels.hpp"
+#include "node_readiness.hpp"
 #include "node_root.hpp"
 #include "operations.hpp"
+#include "registry_logins.hpp"
+#include "service_proxy.hpp"
 #include "skiff/api/editors/core.hpp"
-#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/editors/storage.hpp"
+#include "skiff/api/helpers/builtins.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/confirm.hpp"
@@ -27,7 +33,9 @@
 #include "skiff/commands/commands.hpp"
 #include "skiff/localcluster/delegation.hpp"
 #include "skiff/localcluster/namespace_init.hpp"
+#include "skiff/process/options.hpp"
 #include "skiff/process/proxy_environment.hpp"
+#include "skiff/wellknown/local_path.hpp"
 #include "up_arguments.hpp"
 
 namespace skiff::localcluster {
@@ -59,6 +67,7 @@ Result<pid_t> start_supervisor(const cli::LocalCluster& cluster, const PortChoic
                                                     kBridgeNetwork + std::string(",") + kHostName,
                                                     kHostLoopbackName, cli::kHostRoot);
   variables.emplace_back("PATH=/usr/sbin:/usr/bin:/sbin:/bin");
+  std::ranges::move(login_variables(), std::back_inserter(variables));
   variables.insert(variables.end(), scope.environment.begin(), scope.environment.end());
   std::vector<char*> environment(variables.size() + 1);
   for (std::size_t i = 0; i < variables.size(); ++i) environment[i] = variables[i].data();
@@ -91,18 +100,6 @@ std::string last_fatal_log(const cli::LocalCluster& cluster) {
 }
 
 using AdminClient = std::shared_ptr<client::HttpClient>;
-
-// After a restart, a Node's stored status is Ready before its kubelet runs.
-Task<bool> node_responds(client::HttpClient* client, std::int64_t number) {
-  const client::Ref ref = client::resources::kNodes.at("", cli::node_name(number));
-  const auto node = co_await client->get(ref);
-  if (!node || !api::is_ready((*node)->root())) co_return false;
-  http::ClientRequest request;
-  request.url = client::path_of(ref) + "/proxy/healthz";
-  request.timeout = 5s;
-  const auto response = co_await client->request(std::move(request));
-  co_return response && response->status == 200;
-}
 
 Task<Result<AdminClient>> wait_until_ready(Env env, cli::LocalCluster cluster, std::int64_t nodes) {
   constexpr Duration kPollInterval = 10ms;
@@ -148,8 +145,10 @@ Task<Result<void>> apply_settings(Env env, cli::LocalCluster cluster,
 
 // The name of a node above `nodes` that holds data of the volume, or "".
 std::string removed_node_with_data(const cli::LocalCluster& cluster, std::int64_t nodes,
-                                   api::corev1::PersistentVolumeSpec volume) {
-  // A local-path volume names its node.
+                                   api::corev1::PersistentVolume object) {
+  const std::string& owner = object.labels()[wellknown::local_path::kNode];
+  if (cli::node_number(owner) > nodes) return owner;
+  const auto volume = object.spec();
   const auto terms = volume.node_affinity().required().node_selector_terms();
   const std::string& named = terms[0].match_expressions()[0].values()[0];
   if (cli::node_number(named) > nodes) return named;
@@ -175,7 +174,7 @@ Task<Result<void>> check_volumes(client::HttpClient* client, cli::LocalCluster c
   for (const client::ObjectPtr& object : list.items) {
     names.insert(object->name());
     const api::corev1::PersistentVolume volume(object->root());
-    const std::string node = removed_node_with_data(cluster, nodes, volume.spec());
+    const std::string node = removed_node_with_data(cluster, nodes, volume);
     if (node.empty()) continue;
     const auto claim = volume.spec().claim_ref();
     if (volume.status().phase() == "Bound") {
@@ -221,28 +220,6 @@ Task<Result<void>> remove_node(Env env, cli::LocalCluster cluster, client::HttpC
   co_return remove_cluster_files(cluster.file(name));
 }
 
-// Sets the node labels of `after`, and removes those that only `before` has.
-Task<Result<void>> apply_labels(client::HttpClient* client, std::vector<std::string> before,
-                                cli::LocalClusterSettings after) {
-  std::map<std::string, Value> changes;  // by node; null removes a label
-  for (const auto* labels : {&before, &after.labels}) {
-    for (std::string_view rest : *labels) {
-      const std::string node(next_token(rest, ':'));
-      const std::string_view key = next_token(rest, '=');
-      if (cli::node_number(node) > after.nodes) continue;
-      changes[node].set(key, labels == &before ? Value() : Value(rest));
-    }
-  }
-  for (const auto& [node, labels] : changes) {
-    api::Document<api::corev1::Node> patch;
-    patch.edit().metadata().set_labels(api::MapView<std::string>(labels));
-    const client::Ref ref = client::resources::kNodes.at("", node);
-    const auto patched = co_await client->patch(ref, api::PatchType::merge, patch.json());
-    if (!patched) co_return annotate(patched.error(), "--labels");
-  }
-  co_return Result<void>();
-}
-
 // Tells tools such as Tilt where to push images (KEP-1755).
 Task<Result<void>> publish_registry(client::HttpClient* client, std::int64_t port) {
   const Value hosting = Value::object({{"host", "localhost:" + std::to_string(port)}});
@@ -254,6 +231,19 @@ Task<Result<void>> publish_registry(client::HttpClient* client, std::int64_t por
   client::WriteOptions options;
   options.field_manager = "skiff-up";
   SKIFF_CO_CHECK(co_await client->patch(ref, api::PatchType::apply, map.json(), options));
+  co_return Result<void>();
+}
+
+// Manifests for kind and minikube name their class. A class that the user has defined is kept.
+Task<Result<void>> add_standard_class(client::HttpClient* client, std::vector<std::string> flags) {
+  SKIFF_CO_TRY(const process::ServerOptions options, process::parse_server_options(flags));
+  if (options.disabled("local-storage")) co_return Result<void>();
+  Value storage_class = api::local_path_class();
+  const auto metadata = api::edit<api::storagev1::StorageClass>(storage_class).metadata();
+  metadata.set_name("standard").clear_annotations();  // local-path remains the default
+  const client::Ref classes{"storage.k8s.io", "v1", "storageclasses"};
+  const auto created = co_await client->create(classes, std::move(storage_class));
+  if (!created && created.error().code != Code::already_exists) co_return created.error();
   co_return Result<void>();
 }
 
@@ -282,6 +272,8 @@ Task<Result<void>> reconcile_cluster(Env env, cli::LocalCluster cluster,
     if (::access(cluster.file(name).c_str(), F_OK) != 0) continue;
     SKIFF_CO_CHECK(co_await remove_node(env, cluster, client.get(), name));
   }
+  auto adding_class = add_standard_class(client.get(), after.server_flags);
+  SKIFF_CO_CHECK(co_await std::move(adding_class));
   // A conflict means that the user has pointed the ConfigMap at another registry.
   const Result<void> published = co_await publish_registry(client.get(), after.registry_port);
   if (!published && published.error().code != Code::conflict) co_return published;
@@ -326,6 +318,11 @@ void print_next_steps(const cli::LocalCluster& cluster, const cli::LocalClusterS
                 number == ":80" ? "" : number.c_str());
   }
   std::printf("Registry: localhost:%lld\n", static_cast<long long>(settings.registry_port));
+  for (const cli::ForwardedAddress& port : cluster.forwarded_addresses()) {
+    if (port.name != kServiceProxyName) continue;
+    std::printf("Services: http://NAME.NAMESPACE.svc.localhost%s    or: skiff connect -- COMMAND\n",
+                port.address.substr(port.address.find(':')).c_str());
+  }
   // The command must mean this cluster in any shell, and sudo drops the environment.
   std::string prefix = cli::sudo_user() ? "sudo " : "";
   if (!cli::getenv_or_empty("SKIFF_CLUSTERS").empty()) {
@@ -342,6 +339,22 @@ Result<cli::LocalCluster> resolve_cluster(const std::string& name) {
   const auto existing = cli::ClusterSelector{name, "", "", ""}.select();
   if (existing && existing->root_cluster) return existing->root_cluster->needs_sudo();
   return cluster;
+}
+
+Result<void> discard_cluster(const cli::LocalCluster& cluster) {
+  SKIFF_CHECK(stop_supervisor(cluster, SIGINT));
+  return remove_cluster(cluster);
+}
+
+// Takes back the settings of a failed command, except for what a running cluster depends on.
+Result<void> restore_settings(const cli::LocalCluster& cluster, cli::LocalClusterSettings before) {
+  const pid_t supervisor = cluster.supervisor();
+  if (supervisor == 0) return cluster.save(before);
+  SKIFF_TRY(cli::LocalClusterSettings running, cluster.settings());
+  running.allow_host_ports = std::move(before.allow_host_ports);
+  SKIFF_CHECK(cluster.save(running));
+  ::kill(supervisor, SIGHUP);
+  return {};
 }
 
 Task<Result<void>> up(Env env, UpArguments requested) {
@@ -364,7 +377,9 @@ Task<Result<void>> up(Env env, UpArguments requested) {
   const Result<void> ready = co_await reconcile_cluster(env, cluster, before, settings, ports);
   if (!ready) {
     const bool ended = cluster.supervisor() == 0;
-    if (ended) (void)(is_new ? remove_cluster(cluster) : cluster.save(before));
+    const Result<void> undone =
+        is_new ? discard_cluster(cluster) : restore_settings(cluster, before);
+    if (!undone) std::fprintf(stderr, "warning: %s\n", undone.error().message.c_str());
     const std::string reason = ended ? cli::userns_blocker() : "";
     if (!reason.empty()) co_return Error{Code::forbidden, reason};
     co_return ready.error();
@@ -375,6 +390,9 @@ Task<Result<void>> up(Env env, UpArguments requested) {
   std::printf("Cluster \"%s\" is ready: %lld node%s, after %.2f s.\n", cluster.name().c_str(),
               static_cast<long long>(settings.nodes), settings.nodes == 1 ? "" : "s", seconds);
   if (is_new) std::fputs(unavailable_features().c_str(), stdout);
+  for (const std::string& line : range_overlaps(settings)) {
+    std::fprintf(stderr, "warning: %s\n", line.c_str());
+  }
   if (!merged) {
     std::printf("%s\nUse it with: export KUBECONFIG=%s\n", merged.error().message.c_str(),
                 cluster.kubeconfig().c_str());

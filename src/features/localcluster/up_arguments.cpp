@@ -6,6 +6,7 @@
 #include <filesystem>
 
 #include "node_config.hpp"
+#include "node_size.hpp"
 #include "operations.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/base/files.hpp"
@@ -35,6 +36,9 @@ void add_up_flags(cli::Flags& f, UpArguments& a, ServerShortcuts& server) {
         "YAML cluster file whose keys are name, server-flags and the names of these flags", 'f');
   f.add("nodes", &v.nodes, "N", "number of nodes; can be changed later (default 1)", 'n');
   f.add("labels", &v.labels, "NODE:KEY=VALUE,...", "node labels, such as node-2:zone=b");
+  f.add("node-size", &v.node_sizes, "[NODE:]RESOURCE=QUANTITY,...",
+        "cpu and memory of all nodes or of one, such as cpu=2,node-2:memory=4Gi (default: the "
+        "host's)");
   f.add("sim-nodes", &server.simulated_nodes, "N",
         "number of additional simulated nodes (default 0)");
   f.add("port", &v.port, "PORT", "API server port (default: the first free port from 6443)");
@@ -44,8 +48,13 @@ void add_up_flags(cli::Flags& f, UpArguments& a, ServerShortcuts& server) {
         "fixed host ports for ports of the cluster, such as 8080:80 for Ingresses");
   f.add("allow-host-ports", &v.allow_host_ports, "PORT,...",
         "TCP ports on the host's localhost that pods can reach as host.skiff.internal");
-  f.add("mounts", &v.mounts, "SOURCE[:TARGET[:ro]],...",
-        "host paths to share with all nodes, in addition to the home directory");
+  f.add("mounts", &v.mounts, "SOURCE[:TARGET[:MODE]],...",
+        "host paths to share with all nodes; MODE is ro, or squash to let every user write as you");
+  f.add("share-home", &a.share_home, "MODE",
+        "share your home directory with the nodes: rw (default), ro or none; ro and none also hide "
+        "/host");
+  f.add("logins", &v.logins, "",
+        "pull images with your Docker and Podman logins (default true; --logins=false to disable)");
   f.add("registry-port", &v.registry_port, "PORT",
         "port of the cluster's image registry (default: the first free port from 5005)");
   f.add("registries", &server.registries, "FILE",
@@ -136,6 +145,10 @@ Result<void> check_values(cli::LocalClusterSettings& v) {
   for (const std::string& text : v.mounts) {
     SKIFF_TRY(const cli::NodeMount mount, cli::NodeMount::parse(text));
     if (::access(mount.source.c_str(), F_OK) != 0) return errno_error(errno, "--mounts " + text);
+    std::error_code ec;
+    if (mount.squash && !fs::is_directory(mount.source, ec)) {
+      return bad_request("--mounts " + text + ": squash needs a directory");
+    }
   }
   return {};
 }
@@ -174,6 +187,11 @@ std::string flag_needing_restart(const cli::LocalClusterSettings& a,
   if (a.address != b.address) return "--address";
   if (a.publish != b.publish) return "--publish";
   if (a.mounts != b.mounts) return "--mounts";
+  if (a.share_home != b.share_home) return "--share-home";
+  if (a.logins != b.logins) return "--logins";
+  for (std::int64_t number = 1; number <= std::min(a.nodes, b.nodes); ++number) {
+    if (size_of_node(a, number) != size_of_node(b, number)) return "--node-size";
+  }
   return a.server_flags != b.server_flags ? "the server flags" : "";
 }
 
@@ -214,6 +232,11 @@ Result<UpArguments> parse_up_arguments(std::vector<std::string> args) {
   SKIFF_CHECK(resolve_paths(a, flags, std::move(server_args)));
   if (!a.file.empty()) SKIFF_CHECK(load_cluster_file(a, flags, !names.empty()));
   SKIFF_CHECK(check_values(a.values));
+  SKIFF_TRY(a.values.share_home, cli::parse_home_sharing(a.share_home));
+  for (const std::string& image : a.images) {
+    if (!image.starts_with('/') || ::access(image.c_str(), R_OK) == 0) continue;
+    return errno_error(errno, "--images " + image);
+  }
   return a;
 }
 
@@ -250,9 +273,16 @@ Result<cli::LocalClusterSettings> settings_for(const cli::LocalCluster& cluster,
   if (is_set("publish")) s.publish = v.publish;
   if (is_set("allow-host-ports")) s.allow_host_ports = v.allow_host_ports;
   if (is_set("mounts")) s.mounts = v.mounts;
-  std::erase_if(s.labels, [&](const std::string& label) {
-    return cli::node_number(label.substr(0, label.find(':'))) > s.nodes;
-  });
+  if (is_set("share-home")) s.share_home = v.share_home;
+  if (is_set("logins")) s.logins = v.logins;
+  s.stopped_nodes.clear();
+  for (std::vector<std::string>* by_node : {&s.labels, &s.node_sizes}) {
+    std::erase_if(*by_node, [&](const std::string& entry) {
+      return cli::node_number(entry.substr(0, entry.find(':'))) > s.nodes;
+    });
+  }
+  if (is_set("node-size")) s.node_sizes = v.node_sizes;
+  SKIFF_CHECK(check_node_sizes(s));
   if (is_set("labels")) s.labels = v.labels;
   SKIFF_CHECK(check_labels(s));
   if (from_file) s.server_flags.clear();

@@ -16,8 +16,9 @@ struct UpArguments {
   std::string file;  // a cluster file describes everything: what it omits is reset
   bool help = false;
   bool yes = false;
-  bool create = true;           // false: fail if the cluster does not exist
-  std::set<std::string> given;  // names of the flags that were set
+  bool create = true;             // false: fail if the cluster does not exist
+  std::string share_home = "rw";  // parsed into `values`
+  std::set<std::string> given;    // names of the flags that were set
   // The values of those flags, with absolute paths.
   cli::LocalClusterSettings values;
   std::vector<std::string> images;  // image names, and absolute paths of archives

@@ -2,6 +2,7 @@
 #include "skiff/simulated/feature.hpp"
 
 #include "commands.hpp"
+#include "separation.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/cli/yaml_file.hpp"
 #include "skiff/controllers/controller.hpp"
@@ -38,6 +39,10 @@ class SimulatedFeature final : public Feature {
         {"simulated-nodes", "simulated-node-controller", [options](controllers::Context c) {
            return controllers::make_controller<Nodes>(c.env, *c.client, *c.informers, options);
          }});
+    const NodeKind preferred = nodes_ > 0 ? NodeKind::simulated : NodeKind::real;
+    out.push_back(
+        {"simulated-node-separation", "simulated-node-controller",
+         [preferred](controllers::Context c) { return make_node_separation(c, preferred); }});
     return {};
   }
 

@@ -56,6 +56,7 @@ api::Document<Node> new_node(const std::string& name, std::int64_t number, const
   labels.set("kubernetes.io/os", "linux");
   labels.set("kubernetes.io/arch", "amd64");
   labels.set(kCreatedAtStart, "true");
+  labels.set(wellknown::kSimulatedNode, "true");
   labels.set("topology.kubernetes.io/region", "sim");
   labels.set("topology.kubernetes.io/zone", "sim-" + std::string(1, "abc"[number % kZones]));
   metadata.annotations().set(wellknown::kSimulatedNode, "true");

@@ -6,6 +6,7 @@
 #include "common/pod.hpp"
 #include "eviction/storage_limits.hpp"
 #include "skiff/runtime/image_origin.hpp"
+#include "skiff/wellknown/forwarded_ports.hpp"
 #include "spec/container_config.hpp"
 #include "spec/resources.hpp"
 #include "volumes/layout.hpp"
@@ -265,10 +266,13 @@ Task<void> EvictionManager::collect_images(DiskUsage disk) {
   const auto images = co_await images_.list();
   if (!images) co_return;
   const TimePoint now = env_.clock->now();
+  // Containers on the other nodes of a local cluster may use this node's imported images.
+  const bool shares_imports = options_.node_labels.contains(wellknown::kLocalCluster);
   std::multimap<TimePoint, runtime::Image> unused;  // oldest use first
   for (const runtime::Image& image : *images) {
-    // Keep imported images, which cannot be pulled again.
-    if (image.pinned || !runtime::is_pulled(image)) continue;
+    // Keep imported images, which cannot be pulled again, for as long as they have a name.
+    if (image.pinned || !(runtime::is_pulled(image) || (image.replaced && !shares_imports)))
+      continue;
     const auto [last, inserted] = image_last_used_.try_emplace(image.id, now);
     if (now - last->second >= kImageMinimumGcAge) unused.emplace(last->second, image);
   }

@@ -41,7 +41,8 @@ http::Response to_response(const std::vector<runtime::PullProgress>& pulls) {
 
 http::Response to_response(const Result<std::vector<runtime::Image>>& images) {
   if (!images) {
-    const int status = images.error().code == Code::not_found ? 404 : 400;
+    const Code code = images.error().code;
+    const int status = code == Code::not_found ? 404 : code == Code::conflict ? 409 : 400;
     return http::Response::text(status, images.error().message + "\n");
   }
   api::Value items = api::Value::array();

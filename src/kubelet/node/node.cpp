@@ -14,6 +14,7 @@
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/cgroup.hpp"
+#include "skiff/wellknown/forwarded_ports.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -120,12 +121,13 @@ NodeReporter::NodeReporter(Env env, client::Client& client, runtime::Runtime& ru
                {"memory", in_kibibytes(machine_.memory_bytes)},
                {"ephemeral-storage", in_kibibytes(machine_.disk_bytes)},
                {"pods", std::to_string(options.max_pods)}};
+  for (const auto& [name, amount] : options.capacity) capacity_[name] = amount;
   // Reserve 10% of the disk, as upstream.
   const std::string disk = std::to_string(machine_.disk_bytes / 10 * 9);
   allocatable_ = {{"cpu", allocatable_of(capacity_["cpu"], options, "cpu")},
                   {"ephemeral-storage", allocatable_of(disk, options, "ephemeral-storage")},
                   {"pods", std::to_string(options.max_pods)}};
-  std::int64_t without_huge_pages = machine_.memory_bytes;
+  std::int64_t without_huge_pages = Quantity::parse(capacity_["memory"])->value();
   for (const auto& [page, bytes] : sys::huge_pages(sys::real_system())) {
     const std::string name = "hugepages-" + api::Quantity::parse(in_kibibytes(page))->to_string();
     capacity_[name] = allocatable_[name] = api::Quantity::parse(in_kibibytes(bytes))->to_string();
@@ -360,6 +362,12 @@ Task<void> NodeReporter::run() {
   for (;;) {
     co_await renew_lease();
     const auto node = co_await nodes_.get(key_);
+    // Elsewhere, deleting a Node gives its name to another machine.
+    if (!node && node.error().code == Code::not_found &&
+        options_.node_labels.contains(wellknown::kLocalCluster)) {
+      co_await register_node();
+      outdated_ = true;
+    }
     const bool due = outdated_ || env_.clock->now() - status_written_ >= kStatusInterval ||
                      (node && is_marked_unknown(**node));
     // The first report waits until the pod network is ready, or has taken too long.

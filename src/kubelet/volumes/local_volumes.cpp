@@ -8,6 +8,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/wellknown/local_path.hpp"
+#include "volumes/layout.hpp"
 #include "volumes/released_volumes.hpp"
 #include "volumes/volumes.hpp"
 
@@ -22,7 +23,7 @@ constexpr Duration kCacheSyncTimeout = 3s;  // delays evictions
 
 client::ListOptions on_node(const std::string& node) {
   client::ListOptions options;
-  options.label_selector = "skiff.io/node=" + node;
+  options.label_selector = std::string(wellknown::local_path::kNode) + "=" + node;
   return options;
 }
 
@@ -56,18 +57,25 @@ bool lacks_directory(corev1::PersistentVolume volume) {
 struct DirectoryState {
   bool missing = false;
   bool restore_failed = false;
+  bool created = false;  // for a shared volume that was unused
 };
 
 // Restores retained data, even if no pod uses the volume yet. Blocks.
 DirectoryState restore_directory(const std::string& storage, corev1::PersistentVolume volume) {
-  const Result<void> restored = restore_volume(storage, volume);
+  Result<void> restored = restore_volume(storage, volume);
+  const bool creates = restored && is_unused_volume(volume) &&
+                       volume.annotations().contains(wellknown::local_path::kShared);
+  if (const std::string path = storage + "/" + volume.name();
+      creates && ::access(path.c_str(), F_OK) != 0) {
+    restored = make_directory(path, 0777, -1);
+  }
   // If there is no such data, a pod that needs the volume reports that.
   const bool failed = !restored && restored.error().code != Code::not_found;
   if (failed) {
     log::warn("kubelet", "failed to restore a local volume; its data is kept",
               {{"volume", volume.name()}, {"error", restored.error()}});
   }
-  return {lacks_directory(volume), failed};
+  return {lacks_directory(volume), failed, creates && restored};
 }
 
 }  // namespace
@@ -225,7 +233,7 @@ Task<Result<client::Outcome>> LocalVolumes::check(VolumePtr volume) {
   SKIFF_CO_TRY(const DirectoryState state, co_await std::move(restoring));
   client::Outcome outcome;
   if (state.restore_failed) outcome.requeue_after = kDirectoryCheckPeriod;
-  if (state.missing == is_marked_missing(*volume)) co_return outcome;
+  if (state.missing == is_marked_missing(*volume) && !state.created) co_return outcome;
   Document next(*volume);
   if (state.missing) {
     next.edit().metadata().annotations().set(wellknown::local_path::kDirectory,

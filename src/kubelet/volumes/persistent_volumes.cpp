@@ -242,6 +242,11 @@ Task<Result<void>> VolumeManager::set_up_host_volume(PodPtr pod, std::string nam
       volume->annotations()[kProvisionedBy] == wellknown::local_path::kProvisioner;
   // Directories of the built-in provisioner are made when a pod first needs them.
   const bool unused = provisioned && is_unused_volume(*volume);
+  if (unused && volume->annotations().contains(wellknown::local_path::kShared) &&
+      path != storage_dir_ + "/" + volume->name()) {
+    co_return unavailable("waiting for " + volume->labels()[wellknown::local_path::kNode] +
+                          " to create the directory of volume " + volume->name());
+  }
   const bool creates = type == corev1::HostPathType::kDirectoryOrCreate || (!local && type.empty());
   const bool make = !block && (unused || creates);
   auto work = [=, storage = storage_dir_]() -> Result<Requirement> {

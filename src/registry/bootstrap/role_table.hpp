@@ -460,7 +460,7 @@ system:controller:service-account-token-controller
 system:controller:service-address-controller
   create,delete,get,list,watch networking.k8s.io ipaddresses
 system:controller:simulated-node-controller
-  create,delete,get,list,watch core nodes
+  create,delete,get,list,update,watch core nodes
   patch core nodes/status,pods/status
   delete,get,list,watch core pods
 )";

@@ -133,6 +133,7 @@ Result<ImageIndex> ImageIndex::parse(std::string_view json) {
     if (item.has("restrictedTo")) {
       r.access = ImageAccess::only(strings_of<std::vector<std::string>>(item["restrictedTo"]));
     }
+    r.replaced = item["replaced"].as_bool();
     r.manifest = item["manifest"].as_string();
     r.config = decode_config(item["config"]);
     index.images[r.id] = std::move(r);
@@ -156,6 +157,7 @@ std::string ImageIndex::encode() const {
     v.set("digests", array_of(r.digests));
     if (!r.imported_digests.empty()) v.set("importedDigests", array_of(r.imported_digests));
     if (r.access.is_restricted()) v.set("restrictedTo", array_of(r.access.identities()));
+    if (r.replaced) v.set("replaced", true);
     v.set("layers", array_of(r.layers));
     if (!r.manifest.empty()) v.set("manifest", r.manifest);
     v.set("config", encode_config(r.config));
@@ -201,10 +203,14 @@ const ImageRecord* ImageIndex::find(std::string_view text,
 }
 
 void ImageIndex::tag(const std::string& id, const std::string& tag) {
-  for (auto& [other, r] : images) r.tags.erase(tag);
+  for (auto& [other, r] : images) {
+    if (r.tags.erase(tag) != 0) r.replaced = r.tags.empty();
+  }
   builtin_names.erase(tag);
   const auto it = images.find(id);
-  if (it != images.end()) it->second.tags.insert(tag);
+  if (it == images.end()) return;
+  it->second.tags.insert(tag);
+  it->second.replaced = false;
 }
 
 void ImageIndex::add(ImageRecord record) {
@@ -212,6 +218,7 @@ void ImageIndex::add(ImageRecord record) {
   const std::string id = record.id;
   auto [it, inserted] = images.try_emplace(id, record);
   if (!inserted) {
+    it->second.replaced = false;
     it->second.layers = record.layers;
     it->second.config = record.config;
     it->second.access.extend(record.access);

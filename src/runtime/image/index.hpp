@@ -23,6 +23,7 @@ struct ImageRecord {
   // entry in `digests` to mean that the image can be pulled again.
   std::set<std::string> imported_digests;
   ImageAccess access = {};
+  bool replaced = false;  // as in Image
 
   // The tag by which `text` means this image; "" when it does so by digest or id.
   std::string tag_for(std::string_view text, const std::string& default_registry) const;

@@ -181,10 +181,25 @@ Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, Ima
     if (!created) co_return created.error();
     http = std::move(*created);
   }
-  const auto repository =
-      std::make_shared<Repository>(*http, source_ref, keyring.find(source_ref), settings,
-                                   static_cast<std::size_t>(options.limits.document_bytes));
-  auto image = co_await fetch(pull, repository, std::move(ref));
+  auto asking = host_logins(source_ref);
+  const Result<Keyring> logins = co_await std::move(asking);
+  if (!logins) log::warn("runtime", "failed to get the host's logins", {{"error", logins.error()}});
+  const auto fetch_with = [&](std::vector<RegistryAuth> auths) {
+    const auto bytes = static_cast<std::size_t>(options.limits.document_bytes);
+    return fetch(pull, std::make_shared<Repository>(*http, source_ref, auths, settings, bytes),
+                 ref);
+  };
+  std::vector<RegistryAuth> auths = keyring.find(source_ref);
+  const bool has_logins = logins && !logins->empty();
+  if (has_logins) std::ranges::move(logins->find(source_ref), std::back_inserter(auths));
+  auto fetching = fetch_with(auths);
+  auto image = co_await std::move(fetching);
+  // An expired login must not keep the node from pulling a public image.
+  if (!image && image.error().code == Code::unauthorized && has_logins) {
+    auto retrying = fetch_with(keyring.find(source_ref));
+    auto without_logins = co_await std::move(retrying);
+    if (without_logins) image = std::move(without_logins);
+  }
   co_return std::move(image);
 }
 

@@ -77,6 +77,7 @@ Image ImageStore::State::to_image(const ImageRecord& record, bool is_shared) con
   image.digests.assign(record.digests.begin(), record.digests.end());
   image.config = record.config;
   image.access = record.access;
+  image.replaced = record.replaced;
   for (const auto& id : distinct_layers(record.layers)) {
     image.layers.push_back(owner_disk.layer_path(id));
     const auto it = sizes.find(id);

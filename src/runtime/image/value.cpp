@@ -16,6 +16,7 @@ api::Value to_value(const Image& image) {
   v.set("digests", list(image.digests));
   v.set("size", static_cast<std::int64_t>(image.size));
   v.set("pinned", image.pinned);
+  v.set("replaced", image.replaced);
   return v;
 }
 

@@ -78,6 +78,42 @@ def a_job_ends():
     cluster.kubectl("wait", "--for=condition=complete", "job/work", "--timeout=30s")
 
 
+def taints():
+    nodes = json.loads(cluster.kubectl("get", "nodes", "-o", "json").stdout)["items"]
+    return [t["value"] for n in nodes for t in n["spec"].get("taints", []) if t["key"] == "skiff.io/simulated"]
+
+
+def nodes_of(name, replicas, **spec):
+    cluster.kubectl("create", "deployment", name, "--image=skiff/demo", "--replicas=0")
+    patch = {"spec": {"replicas": replicas, "template": {"spec": spec}}}
+    cluster.kubectl("patch", "deployment", name, "-p", json.dumps(patch))
+    cluster.kubectl("rollout", "status", f"deployment/{name}", "--timeout=60s")
+    found = cluster.kubectl("get", "pods", "-l", f"app={name}", "-o", "jsonpath={.items[*].spec.nodeName}").stdout
+    cluster.kubectl("delete", "deployment", name)
+    return {"simulated" if node.startswith("sim-") else "real" for node in found.split()}
+
+
+def each_kind_of_node_keeps_to_its_pods():
+    wait_for("the real node's taint", lambda: taints() == ["false"])
+    check(nodes_of("ordinary", 200) == {"simulated"}, "the real node took pods")
+    real = {
+        "nodeSelector": {"skiff.io/simulated": "false"},
+        "tolerations": [{"key": "skiff.io/simulated", "value": "false"}],
+    }
+    check(nodes_of("real", 2, **real) == {"real"}, "a simulated node took a real pod")
+
+
+def a_node_that_is_added_by_hand_takes_no_ordinary_pods():
+    cluster.stop()
+    cluster.flags = []
+    cluster.start()
+    wait_for("one node without a taint", lambda: ready_nodes() == 1 and not taints())
+    metadata = {"name": "sim-by-hand", "annotations": {"skiff.io/simulated": "true"}}
+    cluster.kubectl("apply", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": "Node", "metadata": metadata}))
+    wait_for("the simulated node's taint", lambda: ready_nodes() == 2 and taints() == ["true"])
+    check(nodes_of("web", 3) == {"real"}, "the simulated node took pods")
+
+
 def fewer_are_left_after_a_restart():
     cluster.stop()
     cluster.flags = ["--sim-nodes", "2"]
@@ -104,7 +140,9 @@ STEPS = [
     fifty_nodes_are_ready,
     a_deployment_spreads_over_them,
     a_job_ends,
+    each_kind_of_node_keeps_to_its_pods,
     fewer_are_left_after_a_restart,
+    a_node_that_is_added_by_hand_takes_no_ordinary_pods,
     the_same_seed_is_deterministic,
 ]
 sys.exit(harness.run_steps("simulated", STEPS, cluster))

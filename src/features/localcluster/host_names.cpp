@@ -1,0 +1,157 @@
+#include "host_names.hpp"
+
+#include <unistd.h>
+
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/linux/ranges.hpp"
+#include "skiff/linux/resolv_conf.hpp"
+#include "skiff/localcluster/namespace_init.hpp"
+#include "skiff/process/options.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+using netlink::IpAddress;
+using netlink::Prefix;
+
+constexpr const char* kHostsFile = "/etc/hosts";
+
+dns::HostAddresses read_hosts_file() {
+  constexpr std::size_t kMaxBytes = 64U << 20U;  // block lists are long
+  const auto text = files::read(kHostsFile, kMaxBytes);
+  return dns::parse_hosts_file(text ? *text : "");
+}
+
+std::vector<IpAddress> host_ipv4_addresses() {
+  std::vector<IpAddress> out;
+  auto route = netlink::Route::open();
+  const auto addresses = route ? route->addresses() : route.error();
+  if (!addresses) return out;
+  for (const netlink::LinkAddress& a : *addresses) {
+    if (!a.prefix.address.v6) out.push_back(a.prefix.address);
+  }
+  return out;
+}
+
+// What the host can reach, with a description of each.
+std::vector<std::pair<Prefix, std::string>> known_destinations() {
+  std::vector<std::pair<Prefix, std::string>> out;
+  auto route = netlink::Route::open();
+  const auto routes = route ? route->routes() : route.error();
+  for (const netlink::RouteEntry& entry : routes ? *routes : std::vector<netlink::RouteEntry>()) {
+    constexpr int kMinLength = 8;  // a VPN replaces the default route with shorter prefixes
+    if (!entry.destination || entry.destination->length < kMinLength) continue;
+    out.emplace_back(*entry.destination, "the route to " + entry.destination->to_string());
+  }
+  const auto add = [&](const IpAddress& address, const std::string& description) {
+    if (!address.v6) out.emplace_back(Prefix{address, 32}, description);
+  };
+  for (const IpAddress& address : host_ipv4_addresses())
+    add(address, "this machine's address " + address.to_string());
+  for (const auto& [name, addresses] : read_hosts_file()) {
+    for (const IpAddress& address : addresses) add(address, name + " in /etc/hosts");
+  }
+  return out;
+}
+
+}  // namespace
+
+std::vector<std::string> host_search_domains() {
+  const auto text = files::read("/etc/resolv.conf");
+  std::vector<std::string> out = sys::parse_resolv_conf(text ? *text : "").searches;
+  for (std::string& domain : out) domain = lower(trim(domain, "."));
+  std::erase(out, "");
+  return out;
+}
+
+std::vector<IpAddress> HostNames::addresses_of(const std::string& name) const {
+  const IpAddress host = *IpAddress::parse(kHostAddress);
+  if (name == kHostName || name.ends_with(".localhost")) return {host};
+  const auto found = hosts_.find(name);
+  if (found == hosts_.end() || name == "localhost") return {};
+  std::vector<IpAddress> out;
+  for (const IpAddress& listed : found->second) {
+    const IpAddress address = listed.loopback() ? host : listed;
+    if (std::ranges::count(out, address) == 0) out.push_back(address);
+  }
+  return out;
+}
+
+std::optional<std::string> HostNames::answer(std::string_view query) {
+  const std::optional<std::string> name = dns::queried_name(query);
+  if (!name) return std::nullopt;
+  std::error_code ec;
+  if (const auto now = std::filesystem::last_write_time(kHostsFile, ec); now != hosts_modified_) {
+    hosts_modified_ = now;
+    hosts_ = read_hosts_file();
+  }
+  if (const auto found = addresses_of(*name); !found.empty())
+    return dns::respond_with(query, found);
+  // Unlike the host, a pod tries the search domains first (ndots:5). That must not find another
+  // host, or wait for a name server.
+  for (const std::string& domain : host_search_domains()) {
+    if (!name->ends_with("." + domain)) continue;
+    const std::string wanted = name->substr(0, name->size() - domain.size() - 1);
+    if (wanted.find('.') != std::string::npos && !addresses_of(wanted).empty()) {
+      return dns::respond_with(query, {});
+    }
+  }
+  return std::nullopt;
+}
+
+std::string HostNames::translate(std::string response) {
+  return dns::replace_address(std::move(response), *IpAddress::parse("127.0.0.1"),
+                              *IpAddress::parse(kHostAddress));
+}
+
+Result<void> update_node_resolv_conf(const cli::LocalCluster& cluster) {
+  std::string text = "nameserver " + std::string(kBridgeAddress) + "\n";
+  const std::vector<std::string> domains = host_search_domains();
+  if (!domains.empty()) text += "search " + join(domains, " ") + "\n";
+  const std::string path = cluster.file(kNodeResolvConf);
+  if (const auto present = files::read(path); present && *present == text) return {};
+  return files::write_public(path, text);
+}
+
+std::vector<std::string> api_server_names(const cli::LocalClusterSettings& settings) {
+  std::vector<std::string> out = {kHostName, kHostAddress};
+  if (settings.address == "127.0.0.1") return out;
+  if (settings.address != "0.0.0.0") {
+    out.push_back(settings.address);
+  } else {
+    for (const IpAddress& address : host_ipv4_addresses()) out.push_back(address.to_string());
+  }
+  char buffer[HOST_NAME_MAX + 1] = {};
+  ::gethostname(buffer, HOST_NAME_MAX);
+  const std::string name = lower(buffer);
+  const bool valid = name.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-.") == name.npos;
+  // A node could not have a name that the API server's certificate has.
+  if (valid && !name.empty() && cli::node_number(name) == 0) out.push_back(name);
+  return out;
+}
+
+std::vector<std::string> range_overlaps(const cli::LocalClusterSettings& settings) {
+  const auto options = process::parse_server_options(settings.server_flags);
+  if (!options) return {};
+  const auto destinations = known_destinations();
+  std::vector<std::string> out;
+  const auto check = [&](const char* what, const std::string& text, const std::string& remedy) {
+    const auto ranges = netlink::Ranges::parse(text);
+    for (const Prefix& range : ranges ? ranges->list : std::vector<Prefix>()) {
+      const auto hidden = std::ranges::find_if(destinations, [&](const auto& destination) {
+        const Prefix& other = destination.first;
+        return range.contains(other.address) || other.contains(range.address);
+      });
+      if (hidden == destinations.end()) continue;
+      out.push_back(std::string("the ") + what + " range " + range.to_string() + " overlaps " +
+                    hidden->second + ", so pods cannot reach outside hosts in it" + remedy);
+    }
+  };
+  check("node", kBridgeNetwork, "");
+  check("pod", options->cluster_cidr, "; create the cluster with -- --cluster-cidr CIDR");
+  check("Service", options->service_cidr, "; create the cluster with -- --service-cidr CIDR");
+  return out;
+}
+
+}  // namespace skiff::localcluster

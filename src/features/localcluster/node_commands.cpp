@@ -1,0 +1,255 @@
+// skiff node stop, start and shell, and skiff connect: commands for one node of a local cluster.
+#include <fcntl.h>
+#include <sched.h>
+#include <sys/mount.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <csignal>
+#include <cstdio>
+#include <filesystem>
+
+#include "commands.hpp"
+#include "host_names.hpp"
+#include "node_readiness.hpp"
+#include "operations.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/cli/connection.hpp"
+#include "skiff/cli/local_user.hpp"
+#include "skiff/process/options.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+constexpr const char* kNodeUsage =
+    "usage: skiff node stop NODE [--force]       shut one node of a local cluster down\n"
+    "       skiff node start NODE                start it again\n"
+    "       skiff node shell NODE [-- COMMAND]   run a shell or a command on it, as root\n";
+constexpr const char* kConnectUsage =
+    "usage: skiff connect [-- COMMAND]      run a shell or a command in a local cluster's "
+    "network\n\n"
+    "It has your files and programs, and reaches Services and pods by their names in the "
+    "cluster.\n";
+constexpr Duration kNodeTimeout = 60s;
+
+struct NodeArguments {
+  cli::ClusterSelector selector;
+  bool help = false;
+  std::vector<std::string> positional;
+  std::vector<std::string> command;  // after "--"
+
+  // Prints the help if it is requested.
+  Result<void> parse(std::vector<std::string> args, cli::Flags& flags, const char* usage) {
+    if (const auto dashes = std::ranges::find(args, "--"); dashes != args.end()) {
+      command.assign(dashes + 1, args.end());
+      args.erase(dashes, args.end());
+    }
+    flags.add("cluster", &selector.cluster, "NAME",
+              "local cluster to use (default: that of the current context)");
+    flags.add("context", &selector.context, "NAME", "kubeconfig context of the cluster");
+    flags.add("kubeconfig", &selector.kubeconfig, "FILE",
+              "kubeconfig file (default: $KUBECONFIG, then ~/.kube/config)");
+    flags.add("help", &help, "", "show this help", 'h');
+    SKIFF_TRY(positional, flags.parse(args));
+    if (help) std::printf("%s\nFlags:\n%s", usage, flags.help().c_str());
+    return {};
+  }
+
+  Result<cli::LocalCluster> running_cluster() const {
+    SKIFF_TRY(const cli::LocalCluster cluster, selector.select_local());
+    SKIFF_CHECK(cluster.become_owner());
+    SKIFF_CHECK(cluster.require_running());
+    return cluster;
+  }
+};
+
+// Records whether the supervisor should leave the node stopped, and tells it.
+Result<void> set_stopped(const cli::LocalCluster& cluster, const std::string& node, bool stopped) {
+  SKIFF_TRY(cli::LocalClusterSettings settings, cluster.settings());
+  std::erase(settings.stopped_nodes, node);
+  if (stopped) settings.stopped_nodes.push_back(node);
+  SKIFF_CHECK(cluster.save(settings));
+  if (const pid_t supervisor = cluster.supervisor(); supervisor != 0) ::kill(supervisor, SIGHUP);
+  return {};
+}
+
+Task<Result<void>> stop_node(Env env, cli::LocalCluster cluster, std::string node, bool force) {
+  if (cli::node_number(node) == 1) {
+    co_return bad_request("node-1 runs the control plane; stop the whole cluster with skiff stop " +
+                          cluster.name());
+  }
+  SKIFF_CO_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
+  if (const Result<pid_t> machine = find_machine(cluster, node)) {
+    const TimePoint deadline = env.clock->now() + kNodeTimeout;
+    for (int signal = force ? SIGKILL : SIGTERM; ::kill(*machine, signal) == 0;) {
+      co_await env.clock->sleep_for(20ms);
+      if (env.clock->now() > deadline + kNodeTimeout) {
+        co_return Error{Code::timeout, "timed out waiting for " + node + " to stop"};
+      }
+      signal = env.clock->now() < deadline ? 0 : SIGKILL;
+    }
+  }
+  SKIFF_CO_CHECK(set_stopped(cluster, node, true));
+  std::printf("%s is stopped. Start it with: skiff node start %s --cluster %s\n", node.c_str(),
+              node.c_str(), cluster.name().c_str());
+  co_return Result<void>();
+}
+
+Task<Result<void>> start_node(Env env, cli::LocalCluster cluster, std::string node) {
+  SKIFF_CO_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
+  auto connecting = cli::make_admin_client(env, cluster.file("node-1"));
+  SKIFF_CO_TRY(const auto client, co_await std::move(connecting));
+  SKIFF_CO_CHECK(set_stopped(cluster, node, false));
+  const std::int64_t number = cli::node_number(node);
+  for (const TimePoint deadline = env.clock->now() + kNodeTimeout; env.clock->now() < deadline;
+       co_await env.clock->sleep_for(50ms)) {
+    const bool responds = co_await node_responds(client.get(), number);
+    if (!responds) continue;
+    std::printf("%s is ready.\n", node.c_str());
+    co_return Result<void>();
+  }
+  co_return Error{Code::timeout,
+                  node + " did not become ready within a minute; see " + cluster.file("log")};
+}
+
+// `kinds` are names in /proc/PID/ns. Also enters the user namespace of a rootless cluster.
+Result<void> enter_namespaces(const cli::LocalCluster& cluster, const std::string& node,
+                              std::vector<std::string> kinds) {
+  SKIFF_TRY(const pid_t machine, find_machine(cluster, node));
+  if (::geteuid() != 0) kinds.insert(kinds.begin(), "user");
+  std::vector<UniqueFd> namespaces;  // /proc changes with the mount namespace
+  for (const std::string& kind : kinds) {
+    const std::string path = "/proc/" + std::to_string(machine) + "/ns/" + kind;
+    namespaces.emplace_back(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+    if (!namespaces.back()) return errno_error(errno, "failed to open " + path);
+  }
+  for (const UniqueFd& fd : namespaces) {
+    if (::setns(fd.get(), 0) != 0) return errno_error(errno, "failed to enter " + node);
+  }
+  return {};
+}
+
+// Replaces this process with `command`, or with a shell. Returns only a failure.
+Error execute(std::vector<std::string> command) {
+  if (command.empty()) {
+    const std::string shell = cli::getenv_or_empty("SHELL");
+    command.push_back(::access(shell.c_str(), X_OK) == 0 ? shell : "/bin/sh");
+  }
+  std::vector<char*> argv(command.size() + 1);
+  for (std::size_t i = 0; i < command.size(); ++i) argv[i] = command[i].data();
+  ::execvp(argv[0], argv.data());
+  return errno_error(errno, "failed to run " + command.front());
+}
+
+Result<int> run_node_shell(const cli::LocalCluster& cluster, const std::string& node,
+                           std::vector<std::string> command) {
+  SKIFF_CHECK(enter_namespaces(cluster, node, {"net", "uts", "ipc", "pid", "mnt"}));
+  ::setenv("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", 1);
+  const pid_t child = ::fork();  // only a child enters the PID namespace
+  if (child < 0) return errno_error(errno, "failed to start a process on " + node);
+  if (child == 0) {
+    std::fprintf(stderr, "skiff node: %s\n", execute(std::move(command)).message.c_str());
+    ::_exit(127);
+  }
+  for (const int number : {SIGINT, SIGQUIT}) std::signal(number, SIG_IGN);  // the child gets them
+  int status = 0;
+  while (::waitpid(child, &status, 0) < 0) {
+    if (errno != EINTR) return errno_error(errno, "failed to wait for the command");
+  }
+  return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+}
+
+Result<int> run_node_command(std::vector<std::string> args) {
+  NodeArguments a;
+  bool force = false;
+  cli::Flags flags;
+  flags.add("force", &force, "", "stop the node at once, as a power cut would");
+  SKIFF_CHECK(a.parse(std::move(args), flags, kNodeUsage));
+  if (a.help) return 0;
+  const std::string verb = a.positional.size() == 2 ? a.positional[0] : "";
+  const bool known = verb == "stop" || verb == "start" || verb == "shell";
+  if (!known || (force && verb != "stop") || (!a.command.empty() && verb != "shell")) {
+    std::fputs(kNodeUsage, stderr);
+    return 1;
+  }
+  SKIFF_TRY(const cli::LocalCluster cluster, a.running_cluster());
+  SKIFF_TRY(const cli::LocalClusterSettings settings, cluster.settings());
+  const std::string& node = a.positional[1];
+  if (cli::node_number(node) < 1 || cli::node_number(node) > settings.nodes) {
+    return bad_request("the cluster \"" + cluster.name() + "\" has no node \"" + node +
+                       "\"; its last node is " + cli::node_name(settings.nodes));
+  }
+  if (verb == "shell") return run_node_shell(cluster, node, std::move(a.command));
+  return cli::run_command("node", [&](Env env) {
+    return verb == "stop" ? stop_node(env, cluster, node, force) : start_node(env, cluster, node);
+  });
+}
+
+// Shows `text` at `path`, in this process's mount namespace.
+Result<void> cover_file(const cli::LocalCluster& cluster, const std::string& path,
+                        const std::string& text) {
+  const std::string source = cluster.file("connect/" + path.substr(path.rfind('/') + 1));
+  if (const auto present = files::read(source); !present || *present != text) {
+    SKIFF_CHECK(files::write_public(source, text));
+  }
+  if (::mount(source.c_str(), path.c_str(), nullptr, MS_BIND, nullptr) == 0) return {};
+  return errno_error(errno, "failed to mount " + path);
+}
+
+// Resolves names as a pod in the namespace "default" does.
+Result<void> use_cluster_dns(const cli::LocalCluster& cluster) {
+  SKIFF_TRY(const cli::LocalClusterSettings settings, cluster.settings());
+  SKIFF_TRY(const auto options, process::parse_server_options(settings.server_flags));
+  const std::string servers =
+      options.nameservers.empty() ? options.cluster_dns() : options.nameservers;
+  if (servers.empty()) return unavailable("the cluster's DNS is disabled");
+  const std::string& domain = options.cluster_domain;
+  std::string resolver = "search default.svc." + domain + " svc." + domain + " " + domain;
+  for (const std::string& host_domain : host_search_domains()) resolver += " " + host_domain;
+  resolver += "\noptions ndots:5\n";
+  for (const auto& server : split_nonempty<std::string>(servers, ","))
+    resolver += "nameserver " + server + "\n";
+  if (::unshare(CLONE_NEWNS) != 0 || ::mount("none", "/", nullptr, MS_REC | MS_SLAVE, nullptr) != 0)
+    return errno_error(errno, "failed to create a mount namespace");
+  SKIFF_CHECK(cover_file(cluster, "/etc/resolv.conf", resolver));
+  // systemd-resolved and mDNS would answer from outside the cluster.
+  const Result<std::string> sources = files::read("/etc/nsswitch.conf");
+  if (!sources) return {};
+  std::string text = "hosts: files dns\n";
+  for (const auto& line : split_nonempty<std::string>(*sources, "\n")) {
+    if (!trim(line).starts_with("hosts")) text += line + "\n";
+  }
+  return cover_file(cluster, "/etc/nsswitch.conf", text);
+}
+
+Result<int> run_connect(std::vector<std::string> args) {
+  NodeArguments a;
+  cli::Flags flags;
+  SKIFF_CHECK(a.parse(std::move(args), flags, kConnectUsage));
+  if (a.help) return 0;
+  if (!a.positional.empty()) {
+    return bad_request("unexpected argument \"" + a.positional[0] + "\"; put -- before a command");
+  }
+  SKIFF_TRY(const cli::LocalCluster cluster, a.running_cluster());
+  SKIFF_CHECK(enter_namespaces(cluster, cli::node_name(1), {"net"}));
+  SKIFF_CHECK(use_cluster_dns(cluster));
+  return execute(std::move(a.command));
+}
+
+int exit_code_of(const char* command, const Result<int>& result) {
+  if (!result) std::fprintf(stderr, "skiff %s: %s\n", command, result.error().message.c_str());
+  return result ? *result : 1;
+}
+
+}  // namespace
+
+int node_main(std::vector<std::string> args) {
+  return exit_code_of("node", run_node_command(std::move(args)));
+}
+
+int connect_main(std::vector<std::string> args) {
+  return exit_code_of("connect", run_connect(std::move(args)));
+}
+
+}  // namespace skiff::localcluster

@@ -1,0 +1,47 @@
+#include "node_labels.hpp"
+
+#include "skiff/api/editors/core.hpp"
+#include "skiff/base/backoff.hpp"
+#include "skiff/base/log.hpp"
+#include "skiff/base/text.hpp"
+
+namespace skiff::localcluster {
+
+using api::Value;
+
+Task<Result<void>> apply_labels(client::HttpClient* client, std::vector<std::string> before,
+                                cli::LocalClusterSettings after) {
+  std::map<std::string, Value> changes;  // by node; null removes a label
+  for (const auto* labels : {&before, &after.labels}) {
+    for (std::string_view rest : *labels) {
+      const std::string node(next_token(rest, ':'));
+      const std::string_view key = next_token(rest, '=');
+      if (cli::node_number(node) > after.nodes) continue;
+      changes[node].set(key, labels == &before ? Value() : Value(rest));
+    }
+  }
+  for (const auto& [node, labels] : changes) {
+    api::Document<api::corev1::Node> patch;
+    patch.edit().metadata().set_labels(api::MapView<std::string>(labels));
+    const client::Ref ref = client::resources::kNodes.at("", node);
+    const auto patched = co_await client->patch(ref, api::PatchType::merge, patch.json());
+    if (!patched) co_return annotate(patched.error(), "--labels");
+  }
+  co_return Result<void>();
+}
+
+Task<void> restore_labels(Env env, cli::LocalCluster cluster, client::HttpClient* client,
+                          std::string node) {
+  for (Backoff backoff(1s, 1min);; co_await env.clock->sleep_for(backoff.next())) {
+    Result<cli::LocalClusterSettings> settings = cluster.settings();
+    if (!settings) continue;
+    std::erase_if(settings->labels,
+                  [&](const auto& label) { return !label.starts_with(node + ":"); });
+    auto applying = apply_labels(client, {}, std::move(*settings));
+    const Result<void> applied = co_await std::move(applying);
+    if (applied || applied.error().code == Code::not_found) co_return;
+    log::warn("up", "failed to label a node", {{"node", node}, {"error", applied.error()}});
+  }
+}
+
+}  // namespace skiff::localcluster

@@ -1,0 +1,48 @@
+// Lets the host's HTTP clients reach every Service through one port, by a name that browsers and
+// curl resolve to 127.0.0.1 without any setup:
+//
+//   http://[PORT.]SERVICE.NAMESPACE.svc.localhost:9880/
+//
+// PORT is a name or number, and defaults to the Service's first TCP port. A connection's first
+// request chooses the Service; the bytes are then relayed unchanged. Like the registry, it admits
+// only root and the cluster's owner, and no requests of other sites' web pages.
+#pragma once
+
+#include <string>
+
+#include "init_client.hpp"
+#include "skiff/client/http_client.hpp"
+
+namespace skiff::localcluster {
+
+// Its name among a cluster's forwarded addresses.
+inline constexpr const char* kServiceProxyName = "*.svc.localhost";
+
+class ServiceProxy {
+ public:
+  static constexpr std::int64_t kFirstPort = 9880;
+
+  // `init_client` outlives this.
+  ServiceProxy(Env env, InitClient& init_client, uid_t owner);
+
+  // Listens on 127.0.0.1. May be called again after a failure.
+  Result<void> listen(std::uint16_t port);
+  // Serves connections in `group`, which must end before *this and `client`.
+  void start(TaskGroup& group, client::Client& client);
+
+ private:
+  Task<void> accept();
+  Task<void> serve(TcpSocket outside);
+  Task<Result<void>> check_peer(const TcpSocket* outside);
+  // Returns a connection to the Service, which has received what was read from `outside`.
+  Task<Result<TcpSocket>> connect(TcpSocket* outside);
+
+  Env env_;
+  InitClient& init_client_;
+  uid_t owner_;
+  asio::ip::tcp::acceptor acceptor_;
+  TaskGroup* tasks_ = nullptr;
+  client::Client* client_ = nullptr;
+};
+
+}  // namespace skiff::localcluster

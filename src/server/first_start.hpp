@@ -1,0 +1,13 @@
+// Checks that run before a new server writes to its data directory. Once that holds a node, other
+// commands act on it.
+#pragma once
+
+#include "skiff/process/options.hpp"
+
+namespace skiff::server {
+
+// Fails with conflict if the data directory holds no node yet and the API server's port is in use.
+// Leaves other errors to the real listener.
+Result<void> check_port_of_new_server(const process::ServerOptions& options);
+
+}  // namespace skiff::server
