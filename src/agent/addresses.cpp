@@ -8,12 +8,19 @@
 
 #include <algorithm>
 
+#include "skiff/base/files.hpp"
+#include "skiff/base/isolated_calls.hpp"
+#include "skiff/base/log.hpp"
+#include "skiff/http/addresses.hpp"
+#include "skiff/http/client.hpp"
 #include "skiff/network/network.hpp"
 
 namespace skiff::agent {
 namespace {
 
 using netlink::IpAddress;
+
+constexpr const char* kIpv6OnlyFile = "/ipv6-only";
 
 union SocketAddress {
   sockaddr any;
@@ -57,6 +64,14 @@ std::string route_source(const IpAddress& address) {
 
 bool is_link_local(const IpAddress& a) {
   return a.v6 && a.bytes[0] == 0xfe && (a.bytes[1] & 0xc0U) == 0x80;
+}
+
+// "" if there is no default route, or it has only a link-local source.
+std::string default_route_source(bool v6) {
+  // These addresses are reserved for documentation (RFC 5737, RFC 3849).
+  std::string source = route_source(*IpAddress::parse(v6 ? "2001:db8::1" : "192.0.2.1"));
+  const auto found = IpAddress::parse(source);
+  return found && !is_link_local(*found) ? source : "";
 }
 
 // Links of the pod network: `bridge`, and those that skiff makes when it needs them.
@@ -103,19 +118,89 @@ bool has_address(const std::string& address, const std::string& pod_bridge) {
   return found;
 }
 
+// The default route decides. Without any, a machine has only IPv6 if it has no IPv4 address.
+bool has_only_ipv6() {
+  if (!default_route_source(false).empty()) return false;
+  if (!default_route_source(true).empty()) return true;
+  return any_address("skiff0", false).empty() && !any_address("skiff0", true).empty();
+}
+
+bool has_cluster(const std::string& data_dir) {
+  return ::access((data_dir + "/pki/admin.crt").c_str(), F_OK) == 0 ||
+         ::access((data_dir + "/state.db").c_str(), F_OK) == 0;
+}
+
 }  // namespace
 
 std::string host_address(const std::string& pod_bridge, bool v6) {
-  // These addresses are reserved for documentation (RFC 5737, RFC 3849).
-  const std::string routed = route_source(*IpAddress::parse(v6 ? "2001:db8::1" : "192.0.2.1"));
-  const auto found = IpAddress::parse(routed);
-  return !found || is_link_local(*found) ? any_address(pod_bridge, v6) : routed;
+  const std::string routed = default_route_source(v6);
+  return routed.empty() ? any_address(pod_bridge, v6) : routed;
 }
 
 std::string source_address_for(const std::string& address) {
   const auto parsed = IpAddress::parse(address);
   if (!parsed || parsed->loopback()) return "";
   return route_source(*parsed);
+}
+
+bool choose_ip_family(process::ServerOptions& options) {
+  const process::ServerOptions defaults;
+  if (options.cluster_cidr != defaults.cluster_cidr ||
+      options.service_cidr != defaults.service_cidr) {
+    return false;
+  }
+  const bool detects =
+      options.node_ip.empty() && !options.disabled("kubelet") && !options.disabled("network");
+  const bool recorded = ::access((options.data_dir + kIpv6OnlyFile).c_str(), F_OK) == 0;
+  if (!recorded && !(detects && has_only_ipv6())) return false;
+  if (!recorded && has_cluster(options.data_dir)) {
+    log::warn(
+        "agent",
+        "this cluster uses IPv4, but the machine has only IPv6; pods cannot reach other machines");
+    return false;
+  }
+  const std::string dns_before = options.default_dns_addresses();
+  options.default_to_ipv6();
+  // With --disable coredns, pods use the default address.
+  if (options.nameservers == dns_before) options.nameservers = options.default_dns_addresses();
+  return true;
+}
+
+Result<void> record_ipv6_only(const std::string& data_dir) {
+  const std::string path = data_dir + kIpv6OnlyFile;
+  if (::access(path.c_str(), F_OK) == 0) return {};
+  return files::write_private(path, "");
+}
+
+Result<void> check_advertise_address(const process::ServerOptions& options) {
+  const std::string& given = options.advertise_address;
+  if (given.empty() || options.advertised_ip() == given) return {};
+  return bad_request("--advertise-address " + given +
+                     ": expected the IP family of the first range of --service-cidr");
+}
+
+Task<std::vector<IpAddress>> resolve_servers(Env env, std::vector<std::string> urls) {
+  constexpr Duration kTimeout = 2s;
+  IsolatedCalls lookups(env);
+  std::vector<IpAddress> out;
+  for (const std::string& text : urls) {
+    const auto url = http::Url::parse(text);
+    if (!url) continue;
+    if (const auto literal = IpAddress::parse(url->host)) {
+      out.push_back(*literal);
+      continue;
+    }
+    auto look_up = [host = url->host] { return http::resolve_addresses(host); };
+    auto resolving = lookups.run(url->host, kTimeout, std::move(look_up));
+    const Result<std::vector<std::string>> found = co_await std::move(resolving);
+    if (!found) continue;
+    const auto first = static_cast<std::ptrdiff_t>(out.size());
+    for (const std::string& one : *found) {
+      if (const auto address = IpAddress::parse(one)) out.push_back(*address);
+    }
+    std::stable_partition(out.begin() + first, out.end(), [](const IpAddress& a) { return !a.v6; });
+  }
+  co_return out;
 }
 
 bool uses_ipv6(const process::ServerOptions& options) {

@@ -7,6 +7,7 @@
 #include "skiff/agent/addresses.hpp"
 #include "skiff/agent/server_connection.hpp"
 #include "skiff/agent/worker.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/membership/encryption.hpp"
 #include "skiff/process/data_dir.hpp"
 #include "skiff/process/data_ownership.hpp"
@@ -20,6 +21,11 @@ namespace skiff::agent {
 namespace {
 
 using netlink::Ranges;
+
+std::string any_host_address() {
+  const std::string v4 = host_address("skiff0");
+  return v4.empty() ? host_address("skiff0", true) : v4;
+}
 
 class Agent {
  public:
@@ -75,7 +81,7 @@ class Agent {
   // Watches for a node IP change, which invalidates the certificate, routes and statuses.
   Task<void> watch_address(int* exit_code) {
     if (options_.node_ip == "127.0.0.1") {  // the machine had no link at startup
-      while (host_address("skiff0").empty()) co_await clock_.sleep_for(3s);
+      while (any_host_address().empty()) co_await clock_.sleep_for(3s);
     } else {
       co_await wait_for_address_loss(&clock_, options_.node_ip, "skiff0", false);
     }
@@ -88,6 +94,8 @@ class Agent {
     // If the previous process keeps running, a later step fails with a specific error.
     co_await process::wait_for_predecessor(env_.clock, options_.data_dir);
     process::free_space_if_full(options_.data_dir);
+    auto resolving = resolve_servers(env_, options_.servers);
+    ranges_.server_addresses = co_await std::move(resolving);
     choose_node_ip();
     connection_ = std::make_unique<ServerConnection>(env_, clock_, options_);
     SKIFF_CO_CHECK(co_await connection_->open());
@@ -143,9 +151,10 @@ class Agent {
 
   void choose_node_ip() {
     node_ip_detected_ = options_.node_ip.empty();
-    const auto server = http::Url::parse(options_.server);
-    if (options_.node_ip.empty() && server) options_.node_ip = source_address_for(server->host);
-    if (options_.node_ip.empty()) options_.node_ip = host_address("skiff0");
+    for (const netlink::IpAddress& server : ranges_.server_addresses) {
+      if (options_.node_ip.empty()) options_.node_ip = source_address_for(server.to_string());
+    }
+    if (options_.node_ip.empty()) options_.node_ip = any_host_address();
     if (options_.node_ip.empty()) options_.node_ip = "127.0.0.1";
     // Whether the cluster has both families is known after joining; the certificate has to name all
     // addresses before.
@@ -164,6 +173,13 @@ class Agent {
     if (options_.nameservers.empty()) options_.nameservers = s["cluster-dns"].as_string();
     if (s.has("disable")) options_.disable.push_back(s["disable"].as_string());
     if (options_.pod_network.empty()) options_.pod_network = s["pod-network"].as_string_or("plain");
+    if (options_.pod_network_mtu == 0) {
+      const std::string& mtu = s["pod-network-mtu"].as_string();
+      options_.pod_network_mtu = parse_integer<std::int64_t>(mtu).value_or(0);
+    }
+    if (options_.pod_network_addresses.empty()) {
+      options_.pod_network_addresses = s["pod-network-addresses"].as_string();
+    }
     process::exempt_cluster_from_proxy(options_);
     SKIFF_TRY(ranges_.cluster, Ranges::parse(options_.cluster_cidr));
     SKIFF_TRY(ranges_.service, Ranges::parse(options_.service_cidr));

@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <filesystem>
 #include <set>
-#include <sstream>
 
+#include "balancer_ports.hpp"
 #include "image_preload.hpp"
 #include "skiff/agent/blocked_ports.hpp"
 #include "skiff/agent/check_firewall.hpp"
@@ -25,13 +25,10 @@
 #include "skiff/process/version.hpp"
 #include "skiff/process/zpages.hpp"
 #include "skiff/wellknown/autonomous_node.hpp"
-#include "skiff/wellknown/network_policy_support.hpp"
 
 namespace skiff::agent {
 namespace {
 
-constexpr const char* kRestartAdvice =
-    "run skiff check on that node, remove the cause and restart skiff";
 constexpr const char* kDemoImage = "skiff/demo:latest";
 
 runtime::ImageConfig demo_image() {
@@ -117,21 +114,6 @@ Result<void> add_registries(const std::string& given, runtime::ImageOptions& opt
   return read ? read : Result<void>(annotate(read.error(), path));
 }
 
-std::vector<netlink::IpAddress> addresses_in(const std::string& list) {
-  std::vector<netlink::IpAddress> out;
-  std::istringstream in(list);
-  for (std::string text; std::getline(in, text, ',');) {
-    if (const auto address = netlink::IpAddress::parse(text)) out.push_back(*address);
-  }
-  return out;
-}
-
-// With --disable network-policy, the administrator has already chosen not to rely on skiff.
-bool leaves_policies_to_plugin(const process::ServerOptions& options) {
-  return options.pod_network == "cni" && !options.disabled("network") &&
-         !options.disabled("network-policy");
-}
-
 bool changes_host(const process::ServerOptions& options) {
   return ::geteuid() == 0 && !(options.disabled("kubelet") && options.disabled("proxy"));
 }
@@ -165,7 +147,10 @@ Task<Result<void>> Worker::make(const membership::Identity& identity) {
   }
   const bool pods = !options_.disabled("kubelet") && !options_.disabled("network");
   if (pods || !options_.disabled("proxy")) SKIFF_CO_CHECK(detect_nftables());
-  if (!options_.disabled("proxy")) make_proxy();
+  if (!options_.disabled("proxy")) {
+    watch_server_addresses();
+    make_proxy();
+  }
   make_feature_controllers();
   if (!options_.disabled("kubelet")) {
     if (const Result<void> open = make_dns(); !open) {
@@ -220,26 +205,11 @@ void Worker::collect_problems() {
     return retried("failed to restore the pod network: ", network_->failure());
   });
   problems_.add_source([this, retried] {
+    return retried("failed to install the CNI plugin: ", extensible_network_->failure());
+  });
+  problems_.add_source([this, retried] {
     return retried("failed to add routes to other nodes: ", routes_ ? routes_->failure() : "");
   });
-}
-
-Result<void> Worker::detect_nftables() {
-  const Result<void> supported = proxy::check();
-  nftables_ = supported.has_value();
-  if (nftables_) return supported;
-  if (options_.proxy_mode == "nftables") {
-    return annotate(supported.error(), "--proxy-mode nftables");
-  }
-  log::warn("agent",
-            "nftables is unavailable, using the userspace proxy: pod egress is not masqueraded, "
-            "and pods selected by a NetworkPolicy cannot run on this node",
-            {{"error", supported.error()}});
-  return {};
-}
-
-bool Worker::uses_userspace_proxy() const {
-  return !nftables_ || options_.proxy_mode == "userspace";
 }
 
 Task<Result<void>> Worker::start(TaskGroup& group) {
@@ -260,6 +230,7 @@ Task<Result<void>> Worker::start(TaskGroup& group) {
     if (pod_cidr_) pod_cidr_->start(tasks);
     if (cni_) cni_->start(tasks);
     if (network_) network_->watch(tasks);
+    if (extensible_network_) extensible_network_->start(tasks);
     if (firewall_) firewall_->start(tasks);
     if (routes_) routes_->start(tasks);
   });
@@ -351,18 +322,6 @@ void Worker::set_identity(const membership::Identity& identity) {
   }
 }
 
-void Worker::make_proxy() {
-  const Env env = component_env(env_, "proxy");
-  const ComponentScope scope(env);
-  proxy::Options o;
-  o.userspace = uses_userspace_proxy();
-  o.node_name = options_.node_name;
-  o.cluster_cidr = ranges_.cluster;
-  o.health_address = options_.bind_address;
-  o.health_port = proxy::kHealthPort;
-  proxy_ = std::make_unique<proxy::Proxy>(env, informers_, std::move(o));
-}
-
 void Worker::FeatureController::create() {
   const ComponentScope scope(context.env);
   instance = descriptor.make(context);
@@ -370,6 +329,11 @@ void Worker::FeatureController::create() {
 
 void Worker::make_feature_controllers() {
   Feature::Controllers descriptors;
+  if (!options_.disabled("kubelet")) {
+    descriptors.push_back({"load-balancer-ports", "", [this](controllers::Context context) {
+                             return make_balancer_ports(context, options_.node_name);
+                           }});
+  }
   for (const auto& feature : options_.features)
     feature->add_node_controllers(options_, descriptors);
   for (const controllers::ControllerDescriptor& descriptor : descriptors) {
@@ -377,117 +341,6 @@ void Worker::make_feature_controllers() {
     feature_controllers_.push_back({descriptor, context, nullptr});
     feature_controllers_.back().create();
   }
-}
-
-Result<void> Worker::make_dns() {
-  const Env env = component_env(env_, "dns");
-  const ComponentScope scope(env);
-  dns::Options o;
-  o.addresses = addresses_in(options_.cluster_dns());
-  if (o.addresses.empty()) return {};
-  o.domain = options_.cluster_domain;
-  o.cluster_cidr = ranges_.cluster;
-  o.service_cidr = ranges_.service;
-  auto server = std::make_unique<dns::Server>(env, informers_, std::move(o));
-  if (const Result<void> open = server->listen(); !open) {
-    ComponentInstance::current().abandon();
-    return open;
-  }
-  dns_ = std::move(server);
-  return {};
-}
-
-Task<Result<void>> Worker::make_network() {
-  const Result<void> supported = network::check();
-  if (!supported) {
-    log::warn("agent",
-              "pod networking is unavailable; only pods with hostNetwork will run on this node",
-              {{"error", supported.error()}});
-    problems_.add({"only pods with hostNetwork run: " + supported.error().message, kRestartAdvice});
-    co_return Result<void>();
-  }
-  if (options_.pod_network == "cni") {
-    co_await make_cni_network();
-    co_return Result<void>();
-  }
-  const bool wireguard = options_.pod_network == "wireguard";
-  network::Options o;
-  o.cluster_cidr = ranges_.cluster;
-  o.service_cidr = ranges_.service;
-  o.node_addresses = ranges_.node_addresses;
-  o.nftables = nftables_;
-  o.wireguard = wireguard;
-  network_ = std::make_unique<network::Network>(env_, std::move(o));
-  network::RouteOptions route_options;
-  route_options.node_name = options_.node_name;
-  route_options.cluster_cidr = ranges_.cluster;
-  route_options.wireguard = wireguard;
-  routes_ = std::make_unique<network::RouteController>(env_, client_, informers_,
-                                                       std::move(route_options));
-  const Result<void> opened = co_await routes_->open();
-  if (!opened) co_return annotate(opened.error(), "--pod-network " + options_.pod_network);
-  network::PolicyOptions policy_options;
-  policy_options.node_name = options_.node_name;
-  policy_options.cluster_dns = addresses_in(options_.cluster_dns());
-  policy_options.cluster_cidr = ranges_.cluster;
-  policy_options.nftables = nftables_;
-  if (!options_.disabled("network-policy")) {
-    const Env env = component_env(env_, "network-policy");
-    const ComponentScope scope(env);
-    policies_ =
-        std::make_unique<network::PolicyController>(env, informers_, std::move(policy_options));
-  }
-  const firewall::PodTraffic traffic{
-      ranges_.cluster, static_cast<std::uint16_t>(options_.agent ? 0 : options_.https_port)};
-  save_pod_traffic(options_.data_dir, traffic);
-  firewall_ = std::make_unique<network::HostFirewall>(env_, client_, informers_, options_.node_name,
-                                                      traffic, nftables_);
-  pod_cidr_ = std::make_unique<PodCidr>(
-      env_, client_, informers_, options_.node_name, options_.data_dir + "/pod-range",
-      [this](netlink::Ranges ranges) { return open_network(std::move(ranges)); });
-  co_return co_await pod_cidr_->begin();
-}
-
-Task<void> Worker::make_cni_network() {
-  if (leaves_policies_to_plugin(options_)) {
-    log::warn("agent",
-              "skiff does not enforce NetworkPolicies with --pod-network cni; if the CNI plugin "
-              "does, add --disable network-policy to turn off this warning");
-  }
-  network::CniOptions o;
-  o.config_dir = options_.cni_config_dir;
-  o.plugin_dirs = options_.cni_plugin_dirs;
-  o.state_dir = options_.data_dir + "/cni";
-  o.host_ports = options_.disabled("proxy");
-  o.v6_first = ranges_.cluster.list.front().address.v6;
-  cni_ = std::make_unique<network::CniNetwork>(env_, std::move(o));
-  return cni_->open(sandbox_ids());
-}
-
-network::PodNetwork* Worker::pod_network() const {
-  if (cni_) return cni_.get();
-  return network_.get();
-}
-
-std::set<std::string> Worker::sandbox_ids() const {
-  std::set<std::string> ids;
-  for (const runtime::SandboxStatus& s : runtime_->list_sandboxes()) ids.insert(s.id);
-  return ids;
-}
-
-Task<Result<void>> Worker::open_network(netlink::Ranges ranges) {
-  const bool inside = std::ranges::all_of(
-      ranges.list, [this](const auto& range) { return ranges_.cluster.contains(range.address); });
-  if (!inside || ranges.list.size() != ranges_.cluster.list.size()) {
-    log::warn("agent",
-              "the node's pod CIDRs do not match --cluster-cidr; delete the Node and restart to "
-              "allocate new ones",
-              {{"podCIDRs", ranges.to_string()}, {"clusterCIDR", ranges_.cluster.to_string()}});
-  }
-  SKIFF_CO_CHECK(co_await network_->start(std::move(ranges)));
-  std::set<std::string> live = sandbox_ids();
-  SKIFF_CO_CHECK(co_await network_->recover(std::move(live)));
-  co_return Result<void>();
 }
 
 Task<Result<void>> Worker::open_images() {
@@ -551,6 +404,7 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   o.node_name = options_.node_name;
   o.node_ip = options_.node_ip;
   o.second_node_ip = options_.second_node_ip;
+  o.external_ips = options_.node_external_ips;
   o.root_dir = options_.data_dir + "/kubelet";
   o.storage_dir = options_.data_dir + "/storage";
   o.memory_dir = process::runtime_state_dir(options_.data_dir) + "/volumes";
@@ -562,9 +416,7 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   o.cluster_domain = options_.cluster_domain;
   o.version = process::kubernetes_version();
   o.default_registry = options_.default_registry;
-  o.node_annotations["skiff.io/service-proxy"] = uses_userspace_proxy() ? "userspace" : "nftables";
-  o.node_annotations[wellknown::kNetworkPolicyByPlugin] =
-      leaves_policies_to_plugin(options_) ? "true" : "";
+  add_network_annotations(o);
   o.zpages = process::kubelet_zpages(env_.clock, &options_);
   o.autonomous = options_.autonomous;
   o.reuse_last_image = options_.autonomous || !options_.agent;

@@ -16,7 +16,8 @@ void append_addresses(std::string_view list, std::vector<netlink::IpAddress>& ou
 
 void Worker::make_test_pods(std::string image) {
   TestPods::Options o;
-  o.network = pod_network();
+  // Multus refuses pods that the API does not know.
+  o.network = network_ ? network_.get() : pod_network();
   o.uses_cni = cni_ != nullptr;
   o.image = [this, image] { return images_->resolve(image); };
   o.describe_node = [this] {

@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <csignal>
 #include <cstdio>
+#include <cstdlib>
 #include <cstring>
 #include <string>
 #include <string_view>
@@ -21,6 +22,7 @@
 #include "skiff/cli/output_flag.hpp"
 #include "skiff/cli/paths.hpp"
 #include "skiff/commands/commands.hpp"
+#include "skiff/network/cni_plugin.hpp"
 #include "skiff/process/command_line.hpp"
 #include "skiff/process/options.hpp"
 #include "skiff/process/start_error.hpp"
@@ -183,6 +185,7 @@ int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
   if (argc > 1 && std::strcmp(argv[1], "unpack-layer") == 0) {
     return runtime::unpack_main(argc - 1, argv + 1);
   }
+  if (argc == 1 && std::getenv("CNI_COMMAND") != nullptr) return network::cni_plugin_main();
   register_features(features);
   const std::vector<Command> commands = all_commands();
   const auto find = [&](Command::Invocation invocation, std::string_view name) -> const Command* {

@@ -6,12 +6,10 @@
 #pragma once
 
 #include "skiff/base/env.hpp"
+#include "skiff/dns/dns.hpp"
 #include "skiff/linux/nft_drift.hpp"
 
 namespace skiff::dns {
-
-// Privileged, so that no ordinary user can answer queries while skiff is stopped.
-inline constexpr std::uint16_t kRedirectedPort = 753;
 
 class PortRedirect {
  public:

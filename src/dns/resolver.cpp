@@ -44,6 +44,10 @@ Resolver::Resolution Resolver::begin(const Message& query) {
     r.done = true;
     return r;
   }
+  if (const Settings& settings = upstream_.settings(); !settings.rewrites.empty()) {
+    r.rewritten = settings.rewrite(lower(query.question.name)).value_or(Name());
+    if (!r.rewritten.empty()) r.next.question.name = r.rewritten;
+  }
   const std::uint16_t wanted = query.question.type;
   for (int i = 0; zone_.owns(r.next.question.name); ++i) {
     zone_.answer(r.next.question, r.reply);
@@ -64,6 +68,16 @@ Resolver::Resolution Resolver::begin(const Message& query) {
     r.done = true;
   }
   return r;
+}
+
+// Clients discard records that are not for the name that they asked for.
+Message Resolver::take_reply(Resolution& r) {
+  if (r.rewritten.empty()) return std::move(r.reply);
+  for (Record& record : r.reply.answer) {
+    if (same_name(record.name, r.rewritten)) record.name = r.reply.question.name;
+  }
+  r.reply.authentic_data = false;
+  return std::move(r.reply);
 }
 
 bool Resolver::answer_host(const Question& question, Message& reply) const {
@@ -98,12 +112,12 @@ void Resolver::finish(Resolution& r, Message response) const {
 std::optional<Message> Resolver::resolve_local(const Message& query) {
   Resolution r = begin(query);
   if (!r.done) return std::nullopt;
-  return std::move(r.reply);
+  return take_reply(r);
 }
 
 Task<Message> Resolver::answer(Message query) {
   Resolution r = begin(query);
-  if (r.done) co_return std::move(r.reply);
+  if (r.done) co_return take_reply(r);
   QueryKey requested = r.next;
   Result<Message> response = co_await upstream_.exchange(requested);
   if (response) {
@@ -112,7 +126,7 @@ Task<Message> Resolver::answer(Message query) {
   } else {
     r.reply.rcode = Rcode::server_failure;
   }
-  co_return std::move(r.reply);
+  co_return take_reply(r);
 }
 
 }  // namespace skiff::dns

@@ -27,8 +27,10 @@ class Resolver {
     Message reply;
     QueryKey next;  // the next upstream query, unless `done`
     bool done = false;
+    Name rewritten{};  // looked up in place of the question's name; "" if there is no rewrite
   };
   Resolution begin(const Message& query);
+  static Message take_reply(Resolution& resolution);
   bool answer_host(const Question& question, Message& reply) const;
   void finish(Resolution& resolution, Message response) const;
 

@@ -197,7 +197,6 @@ struct Server::State {
   Upstream upstream;
   Resolver resolver;
   client::TypedInformer<api::corev1::Node> nodes;
-  std::map<Name, std::vector<netlink::IpAddress>> hosts;
   struct Port {
     Descriptor datagrams, listener;
     std::optional<PortRedirect> redirect;  // unless nftables is unavailable
@@ -211,15 +210,13 @@ struct Server::State {
 
   void configure(api::corev1::ConfigMap config) {
     std::string problem;
-    Settings settings = Settings::parse(config.data(), &problem);
-    hosts = std::move(settings.hosts);
-    upstream.configure(std::move(settings));
+    upstream.configure(Settings::parse(config.data(), &problem));
     if (problem.empty()) return;
     log::warn("dns", "invalid entry in ConfigMap kube-system/kube-dns", {{"error", problem}});
   }
 
   std::vector<netlink::IpAddress> host_addresses(const Name& name) const {
-    if (const auto found = hosts.find(name); found != hosts.end()) return found->second;
+    if (const auto* found = upstream.settings().host(name)) return *found;
     // Nodes choose their own names, so one with dots could take over an external name.
     const std::vector<std::string_view> labels = labels_of(name);
     std::vector<netlink::IpAddress> addresses;

@@ -60,11 +60,60 @@ void parse_hosts(std::string_view text, Settings& out, std::string* problem) {
   }
 }
 
+constexpr std::string_view kWildcardLabel = "\1*";
+
+void parse_rewrites(std::string_view text, Settings& out, std::string* problem) {
+  for (std::string_view line : split(text, '\n')) {
+    const std::string_view rule = trim(next_token(line, '#'));
+    const auto fields = split_nonempty(rule, " \t");
+    if (fields.empty()) continue;
+    const auto from = name_from_text(fields.front()), to = name_from_text(fields.back());
+    if (fields.size() != 2 || !from || !to ||
+        (to->starts_with(kWildcardLabel) && !from->starts_with(kWildcardLabel))) {
+      *problem = "rewrites: \"" + std::string(rule) +
+                 "\": expected NAME NAME, *.DOMAIN NAME or *.DOMAIN *.DOMAIN";
+      continue;
+    }
+    out.rewrites.emplace(lower(*from), lower(*to));
+  }
+}
+
+// Returns the entry for `name`, or else for the longest "*.DOMAIN" above it, or null.
+template <class T>
+const std::pair<const Name, T>* find_with_wildcards(const std::map<Name, T>& entries,
+                                                    const Name& name) {
+  if (entries.empty()) return nullptr;
+  auto found = entries.find(name);
+  for (std::string_view rest = name; found == entries.end() && rest.size() > 1;) {
+    rest.remove_prefix(static_cast<std::size_t>(static_cast<unsigned char>(rest[0])) + 1);
+    found = entries.find(Name(kWildcardLabel).append(rest));
+  }
+  return found == entries.end() ? nullptr : &*found;
+}
+
 }  // namespace
+
+const std::vector<netlink::IpAddress>* Settings::host(const Name& name) const {
+  const auto* entry = find_with_wildcards(hosts, name);
+  return entry != nullptr ? &entry->second : nullptr;
+}
+
+std::optional<Name> Settings::rewrite(const Name& name) const {
+  constexpr std::size_t kMaxNameBytes = 255;
+  const auto* entry = find_with_wildcards(rewrites, name);
+  if (entry == nullptr) return std::nullopt;
+  const auto& [from, to] = *entry;
+  if (!to.starts_with(kWildcardLabel)) return to;
+  const std::size_t domain_bytes = from.size() - kWildcardLabel.size();
+  Name out = name.substr(0, name.size() - domain_bytes) + to.substr(kWildcardLabel.size());
+  if (out.size() > kMaxNameBytes) return std::nullopt;
+  return out;
+}
 
 Settings Settings::parse(api::MapView<std::string> data, std::string* problem) {
   Settings out;
   parse_hosts(data["hosts"], out, problem);
+  parse_rewrites(data["rewrites"], out, problem);
   out.servers = parse_nameservers(parse_json_entry(data, "upstreamNameservers", problem), problem);
   const api::Value stubs = parse_json_entry(data, "stubDomains", problem);
   for (const api::Member& stub : stubs.members()) {

@@ -20,17 +20,23 @@ struct Nameserver {
   bool operator==(const Nameserver&) const = default;
 };
 
-// Nameservers that override resolv.conf, and additional hosts.
+// Nameservers that override resolv.conf, additional hosts, and rewritten names.
 struct Settings {
   std::vector<Nameserver> servers;                        // empty: those of resolv.conf
   std::map<Name, std::vector<Nameserver>> stubs;          // by domain, in lower case
   std::map<Name, std::vector<netlink::IpAddress>> hosts;  // by name, in lower case
+  std::map<Name, Name> rewrites;                          // in lower case
   bool operator==(const Settings&) const = default;
 
   // Parses the ConfigMap's `data`. Invalid entries are skipped and reported in `problem`.
   static Settings parse(api::MapView<std::string> data, std::string* problem);
   // Returns the nameservers of the longest matching stub domain.
   const std::vector<Nameserver>* stub_for(const Name& name) const;
+  // In these two, `name` is in lower case. An exact entry wins, and then the longest wildcard.
+  // Returns null if `hosts` has no entry for it.
+  const std::vector<netlink::IpAddress>* host(const Name& name) const;
+  // Returns the name to look up instead, if any. The result is not rewritten again.
+  std::optional<Name> rewrite(const Name& name) const;
 };
 
 class Upstream {
@@ -44,6 +50,7 @@ class Upstream {
   Task<Result<Message>> exchange(QueryKey requested);
 
   void configure(Settings settings) { settings_ = std::move(settings); }
+  const Settings& settings() const { return settings_; }
 
  private:
   Task<void> refresh();

@@ -5,6 +5,7 @@
 #include "skiff/api/editors/discovery.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/client/endpoints.hpp"
+#include "skiff/membership/membership.hpp"
 #include "skiff/membership/readiness.hpp"
 
 namespace skiff::membership {
@@ -82,6 +83,7 @@ std::vector<std::string> usable_endpoints(std::vector<std::string> addresses,
     return !url || url->port != own_port || url->host.starts_with("127.");
   });
   std::sort(addresses.begin(), addresses.end());
+  addresses.erase(std::unique(addresses.begin(), addresses.end()), addresses.end());
   return addresses;
 }
 
@@ -104,7 +106,17 @@ std::vector<std::string> published_servers(registry::Registry& registry) {
   return slice ? endpoint_urls(*registry::object_of(*slice)) : std::vector<std::string>();
 }
 
+AdvertisedUrls::AdvertisedUrls(const std::vector<ServerRecord>& records) {
+  for (const ServerRecord& record : records) set(record.address, record.advertised);
+}
+
+std::string AdvertisedUrls::of(const std::string& member) const {
+  const auto found = urls_.find(member);
+  return found == urls_.end() || found->second.empty() ? member : found->second;
+}
+
 Task<Result<void>> ApiServerEndpoints::sync(std::vector<std::string> members,
+                                            AdvertisedUrls advertised,
                                             registry::LeadershipPtr leadership) {
   std::vector<std::string> others = usable_endpoints(std::move(members), own_url_);
   std::erase(others, own_url_);
@@ -113,13 +125,13 @@ Task<Result<void>> ApiServerEndpoints::sync(std::vector<std::string> members,
   const std::vector<Readiness> results = co_await std::move(probing);
   const std::vector<std::string> current = published_servers(registry_);
   const std::set<std::string> failed_before = std::exchange(failed_, {});
-  std::vector<std::string> wanted(1, own_url_);
+  std::vector<std::string> wanted(1, advertised.of(own_url_));
   for (std::size_t i = 0; i < others.size(); ++i) {
     const std::string& server = others[i];
     if (!results[i].ready()) failed_.insert(server);
-    const bool listed = std::ranges::count(current, server) > 0;
+    const bool listed = std::ranges::count(current, advertised.of(server)) > 0;
     if (results[i].ready() || (listed && !failed_before.contains(server))) {
-      wanted.push_back(server);
+      wanted.push_back(advertised.of(server));
     } else if (listed) {
       log::warn("membership", "removing a server from the kubernetes Service",
                 {{"server", server}, {"error", results[i].cause}});

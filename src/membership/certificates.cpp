@@ -94,6 +94,8 @@ LeafOptions server_leaf(const process::ServerOptions& options, const std::string
                     "kubernetes.default.svc." + options.cluster_domain};
   leaf.ip_addresses = {"127.0.0.1", "::1", options.node_ip, options.second_node_ip, service_ip};
   add_bind_address(options, leaf);
+  leaf.ip_addresses.push_back(options.advertise_address);
+  for (const std::string& ip : options.node_external_ips) leaf.ip_addresses.push_back(ip);
   for (const std::string& name : options.tls_san) {
     (netlink::IpAddress::parse(name) ? leaf.ip_addresses : leaf.dns_names).push_back(name);
   }

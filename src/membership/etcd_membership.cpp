@@ -27,6 +27,14 @@ std::vector<std::string> addresses_of(const std::vector<etcd::Candidate>& candid
   return out;
 }
 
+AdvertisedUrls advertised_by(const std::vector<etcd::Candidate>& candidates) {
+  AdvertisedUrls out;
+  for (const etcd::Candidate& c : candidates) {
+    if (const auto r = ServerRecord::parse(c.metadata)) out.set(r->address, r->advertised);
+  }
+  return out;
+}
+
 }  // namespace
 
 EtcdMembership::EtcdMembership(Env env, process::ServerOptions options)
@@ -78,7 +86,8 @@ Task<Result<void>> EtcdMembership::prepare() {
 
 Result<http::Handler*> EtcdMembership::connect(const Identity& identity) {
   SKIFF_TRY(settings_, etcd_options(options_, identity.permanent_id));
-  const ServerRecord me{options_.node_name, "", options_.own_url(), process::kubernetes_version()};
+  const ServerRecord me{options_.node_name, "", options_.own_url(), process::kubernetes_version(),
+                        options_.advertised_url()};
   SKIFF_TRY(election_, etcd::open_election(component_env(env_, "leader-election"), settings_,
                                            me.name, me.to_json()));
   if (path_exists(options_.data_dir + "/state.db")) {
@@ -120,7 +129,10 @@ Task<void> EtcdMembership::reconcile_endpoints() {
       const registry::LeadershipPtr term =
           std::make_shared<LeadershipTerm>(registry_->store(), election_.get());
       const auto all = co_await election_->candidates();
-      if (all) co_await endpoints.sync(addresses_of(*all), term);
+      if (all) {
+        auto syncing = endpoints.sync(addresses_of(*all), advertised_by(*all), term);
+        co_await std::move(syncing);
+      }
       co_await env_.clock->sleep_for(ApiServerEndpoints::kSyncPeriod);
     }
   }

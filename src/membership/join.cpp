@@ -210,6 +210,8 @@ api::Value cluster_settings(const process::ServerOptions& o) {
                                             {"cluster-domain", o.cluster_domain},
                                             {"pod-network", o.pod_network}});
   if (!o.nameservers.empty()) settings.set("cluster-dns", o.nameservers);
+  if (o.pod_network_mtu != 0) settings.set("pod-network-mtu", std::to_string(o.pod_network_mtu));
+  if (o.pod_network_addresses == "external") settings.set("pod-network-addresses", "external");
   if (o.disabled("ingress")) settings.set("disable", "ingress");
   return settings;
 }

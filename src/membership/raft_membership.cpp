@@ -83,12 +83,15 @@ Result<ServerRecord> ServerRecord::parse(std::string_view json) {
   r.id = document["id"].as_string();
   r.address = document["address"].as_string();
   r.version = document["version"].as_string();
+  r.advertised = document["advertised"].as_string();
   return r;
 }
 
 std::string ServerRecord::to_json() const {
-  return api::to_json(
-      api::Value::object({{"name", name}, {"id", id}, {"address", address}, {"version", version}}));
+  api::Value document =
+      api::Value::object({{"name", name}, {"id", id}, {"address", address}, {"version", version}});
+  if (!advertised.empty()) document.set("advertised", advertised);
+  return api::to_json(document);
 }
 
 std::vector<ServerRecord> server_records(const store::Store& store) {
@@ -310,7 +313,7 @@ std::optional<raft::PeerStatus> RaftMembership::find(raft::Id id) const {
 Task<void> RaftMembership::register_member() {
   store::Store& store = registry_->store();
   const ServerRecord me{me_.name, std::to_string(me_.id), options_.own_url(),
-                        process::kubernetes_version()};
+                        process::kubernetes_version(), options_.advertised_url()};
   for (;;) {
     const std::string key = std::string(kServerRecords) + me.name;
     const auto existing = store.get(key);
@@ -356,9 +359,11 @@ Task<void> RaftMembership::watch_removal(std::function<void()> removed) {
 std::vector<std::string> RaftMembership::members_in_contact(Duration leading_for) const {
   const Duration limit = std::max(kMaxTimeWithoutContact, 2 * options_.raft_election_interval);
   const std::vector<std::string> published = published_servers(*registry_);
+  const AdvertisedUrls advertised(server_records(registry_->store()));
   std::vector<std::string> out;
   for (const raft::PeerStatus& p : log_->status().servers) {
-    const bool known = p.last_contact || std::ranges::count(published, p.server.address) > 0;
+    const bool known =
+        p.last_contact || std::ranges::count(published, advertised.of(p.server.address)) > 0;
     if (known && p.last_contact.value_or(leading_for) < limit) out.push_back(p.server.address);
   }
   return out;
@@ -374,7 +379,10 @@ Task<void> RaftMembership::reconcile_endpoints() {
     while (store.leader_role() == store::LeaderRole::leader) {
       std::vector<std::string> members = members_in_contact(env_.clock->now() - elected);
       const registry::LeadershipPtr term = std::make_shared<LeadershipTerm>(store, nullptr);
-      const Result<void> synced = co_await endpoints.sync(std::move(members), term);
+      AdvertisedUrls advertised(server_records(store));
+      advertised.set(options_.own_url(), options_.advertised_url());  // its record may be older
+      const Result<void> synced =
+          co_await endpoints.sync(std::move(members), std::move(advertised), term);
       // A single server needs no polling.
       if (synced && log_->status().servers.size() == 1) co_await log_->status_changed();
       co_await env_.clock->sleep_for(ApiServerEndpoints::kSyncPeriod);

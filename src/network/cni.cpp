@@ -28,7 +28,8 @@ std::vector<std::string> list_sorted(const std::string& directory) {
   return names;
 }
 
-Result<Value> load_config(const std::string& directory) {
+Result<Value> load_config(const CniOptions& options) {
+  const std::string& directory = options.config_dir;
   Error none{Code::unavailable,
              "no CNI configuration in " + directory + ": install a network plugin"};
   for (const std::string& name : list_sorted(directory)) {
@@ -37,6 +38,13 @@ Result<Value> load_config(const std::string& directory) {
     const std::string path = directory + "/" + name;
     const auto text = files::read(path);
     Result<Value> config = text ? cni::parse_config(*text) : text.error();
+    if (config && options.extends_builtin && !cni::leads_to_builtin(*config)) {
+      log::warn(
+          "network",
+          "ignoring the CNI configuration of another pod network; to use it, set --pod-network cni",
+          {{"file", path}});
+      continue;
+    }
     if (config) return config;
     none.message = "the CNI configuration " + path + " cannot be used: " + config.error().message;
   }
@@ -53,7 +61,7 @@ class PluginChain {
     SKIFF_CHECK(load());
     if (record_.has("result")) return cni::address_of(record_["result"], options_.v6_first);
     SKIFF_CHECK(remove());  // after an interrupted attempt: ADD must not follow ADD
-    SKIFF_TRY(const Value config, load_config(options_.config_dir));
+    SKIFF_TRY(const Value config, load_config(options_));
     for (const Value& plugin : config["plugins"].items()) SKIFF_CHECK(program_of(plugin));
     SKIFF_CHECK(loopback_up(request_record["netns"].as_string()));
     record_ = request_record;
@@ -152,7 +160,7 @@ struct CniNetwork::State {
   State(Env e, CniOptions o) : env(e), options(std::move(o)), stale_added(env.executor) {}
 
   Task<void> poll_config() {
-    auto load = [this] { return load_config(options.config_dir); };
+    auto load = [this] { return load_config(options); };
     const Result<Value> config = co_await threads.run(std::move(load));
     failure = config ? "" : config.error().message;
   }
@@ -205,6 +213,13 @@ Task<void> CniNetwork::open(std::set<std::string> live) {
 }
 
 void CniNetwork::start(TaskGroup& group) { group.spawn("abandoned sandboxes", state_->sweep()); }
+
+Task<bool> CniNetwork::has_record(std::string sandbox_id) {
+  auto exists = [path = state_->options.state_dir + "/" + sandbox_id] {
+    return ::access(path.c_str(), F_OK) == 0;
+  };
+  co_return co_await state_->env.blocking->run(std::move(exists));
+}
 
 bool CniNetwork::ready() const noexcept { return state_->failure.empty(); }
 

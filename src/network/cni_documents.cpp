@@ -70,6 +70,13 @@ Result<Value> parse_config(std::string_view text) {
       {{"cniVersion", version}, {"name", file["name"]}, {"plugins", std::move(plugins)}});
 }
 
+bool leads_to_builtin(const Value& config) {
+  return std::ranges::any_of(config["plugins"].items(), [](const Value& plugin) {
+    const std::string& type = plugin["type"].as_string();
+    return type == kBuiltinType || type == "multus" || type == "multus-shim";
+  });
+}
+
 std::string arguments(const Sandbox& sandbox) {
   return fmt::format(
       "IgnoreUnknown=1;K8S_POD_NAMESPACE={};K8S_POD_NAME={};K8S_POD_INFRA_CONTAINER_ID={};"

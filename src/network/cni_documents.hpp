@@ -14,6 +14,11 @@ using api::Value;
 // with invalid if a name is missing or a plugin's type is a path.
 Result<Value> parse_config(std::string_view text);
 
+// The type of the plugin that provides the built-in network, and the name of its program.
+inline constexpr const char* kBuiltinType = "skiff";
+// Whether a parsed configuration has that plugin, or Multus, which delegates to the next one.
+bool leads_to_builtin(const Value& config);
+
 // CNI_ARGS.
 std::string arguments(const Sandbox& sandbox);
 // Returns the pod's capability arguments, by capability name.

@@ -1,10 +1,13 @@
 #include "skiff/network/host_firewall.hpp"
 
+#include <set>
+
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/merge_patch.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/client/typed_informer.hpp"
 #include "skiff/linux/nft_drift.hpp"
+#include "skiff/wellknown/simulated_node.hpp"
 
 namespace skiff::network {
 
@@ -20,6 +23,21 @@ struct HostFirewall::State {
   Signal changed;  // the report or the Node
   std::optional<firewall::Report> report;
   nft::RulesetWatcher watcher{env};
+
+  // Only nodes that have a machine send packets.
+  firewall::PodTraffic current_traffic() const {
+    std::set<netlink::IpAddress> addresses;
+    for (const api::Ptr<Node>& node : nodes.all()) {
+      if (node->name() == node_name || wellknown::is_simulated(node->json())) continue;
+      for (const auto entry : node->status().addresses()) {
+        const auto address = netlink::IpAddress::parse(entry.address());
+        if (address && entry.type() == "InternalIP") addresses.insert(*address);
+      }
+    }
+    firewall::PodTraffic out = traffic;
+    out.nodes.assign(addresses.begin(), addresses.end());
+    return out;
+  }
 
   // What must be allowed also depends on the routes to other nodes.
   Task<void> watch_routes() {
@@ -38,7 +56,7 @@ struct HostFirewall::State {
     for (;;) {
       const nft::Check check = co_await watcher.next();
       if (check != nft::Check::contents) continue;
-      auto work = [traffic = traffic] { return firewall::configure(traffic); };
+      auto work = [traffic = current_traffic()] { return firewall::configure(traffic); };
       Result<firewall::Report> found = co_await env.blocking->run(std::move(work));
       watcher.checked(std::max(kMinSize, found ? found->rules : 0), "");
       if (!found) {
@@ -59,7 +77,7 @@ struct HostFirewall::State {
   // iptables-legacy has no generation number.
   Task<void> watch_legacy() {
     for (bool failed = false;;) {
-      auto work = [traffic = traffic] { return firewall::configure_legacy(traffic); };
+      auto work = [traffic = current_traffic()] { return firewall::configure_legacy(traffic); };
       const Result<void> done = co_await env.blocking->run(std::move(work));
       if (!done && !failed) {
         log::warn("network", "failed to allow pod traffic in iptables-legacy",
@@ -103,7 +121,8 @@ HostFirewall::HostFirewall(Env env, client::Client& client, client::InformerFact
                        std::move(node_name), std::move(traffic), nftables, Signal(env.executor),
                        std::nullopt}) {
   state_->nodes.add_handler(
-      [state = state_.get()](const api::Ptr<Node>&, const api::Ptr<Node>& node) {
+      [state = state_.get()](const api::Ptr<Node>& before, const api::Ptr<Node>& node) {
+        if (before->status().addresses() != node->status().addresses()) state->watcher.postpone();
         if (node && node->name() == state->node_name) state->changed.notify_all();
       });
 }

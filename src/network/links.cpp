@@ -8,6 +8,7 @@
 
 #include <algorithm>
 
+#include "mtu.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
@@ -16,7 +17,6 @@
 #include "skiff/linux/ip_header.hpp"
 #include "skiff/linux/sysctl.hpp"
 #include "skiff/linux/traffic.hpp"
-#include "wireguard_link.hpp"
 
 namespace skiff::network {
 namespace {
@@ -27,10 +27,9 @@ using netlink::RouteEntry;
 constexpr std::string_view kPodInterface = "eth0";
 
 Result<netlink::Link> ensure_bridge(netlink::Route& route, const Options& options,
-                                    const IpAddress& gateway) {
+                                    const IpAddress& gateway, std::uint32_t mtu) {
   auto link = route.link(options.bridge);
   if (!link && link.error().code == Code::not_found) {
-    const std::uint32_t mtu = options.mtu != 0 ? options.mtu : uplink_mtu(route);
     SKIFF_CHECK(route.add_bridge(options.bridge, mac_of(gateway), mtu));
     link = route.link(options.bridge);
   }
@@ -94,18 +93,18 @@ bool is_link_local(const IpAddress& a) {
 }
 
 // Removes the addresses of a former pod CIDR only if no pod can still use one as its gateway.
-Result<void> sync_bridge_addresses(netlink::Route& route, int bridge,
-                                   const std::vector<Prefix>& wanted, bool have_pods) {
+Result<void> sync_addresses(netlink::Route& route, int link, const std::vector<Prefix>& wanted,
+                            bool have_pods) {
   const auto is_in = [](const Prefix& prefix, const std::vector<Prefix>& list) {
     return std::find(list.begin(), list.end(), prefix) != list.end();
   };
-  SKIFF_TRY(const auto present, route.addresses(bridge));
+  SKIFF_TRY(const auto present, route.addresses(link));
   for (const Prefix& prefix : wanted) {
-    if (!is_in(prefix, present)) SKIFF_CHECK(route.add_address(bridge, prefix));
+    if (!is_in(prefix, present)) SKIFF_CHECK(route.add_address(link, prefix));
   }
   for (const auto& prefix : present) {
     if (have_pods || is_link_local(prefix.address) || is_in(prefix, wanted)) continue;
-    SKIFF_CHECK(route.delete_address(bridge, prefix));
+    SKIFF_CHECK(route.delete_address(link, prefix));
   }
   return {};
 }
@@ -231,34 +230,36 @@ Result<void> prepare_v6(const std::string& link) {
 
 Prefix host_prefix(const IpAddress& a) { return {a, static_cast<std::uint8_t>(a.v6 ? 128 : 32)}; }
 
-std::uint32_t uplink_mtu(netlink::Route& route) {
-  const auto routes = route.routes();
-  const auto links = route.links();
-  if (!routes || !links) return 1500;
-  for (const auto& r : *routes) {
-    if (r.destination) continue;
-    for (const auto& l : *links) {
-      if (l.index == r.interface && l.mtu >= 576) return l.mtu;
-    }
-  }
-  return 1500;
+Result<KernelState> read_kernel_state(netlink::Route& route) {
+  KernelState kernel;
+  SKIFF_TRY(kernel.links, route.links());
+  SKIFF_TRY(kernel.addresses, route.addresses());
+  SKIFF_TRY(kernel.routes, route.routes());
+  return kernel;
+}
+
+Result<void> assign_tunnel_addresses(netlink::Route& route, int link, const Ranges& pod_cidrs) {
+  if (pod_cidrs.empty()) return {};
+  std::vector<Prefix> wanted;
+  for (const Prefix& range : pod_cidrs.list) wanted.push_back(host_prefix(range.address));
+  return sync_addresses(route, link, wanted, false);
 }
 
 Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs, std::vector<Port> known) {
   SKIFF_TRY(auto route, netlink::Route::open());
+  SKIFF_TRY(const KernelState kernel, read_kernel_state(route));
+  const std::uint32_t mtu = pod_mtu(options.underlay, kernel, pod_cidrs.of(true) != nullptr);
   SKIFF_TRY(const auto link,
-            ensure_bridge(route, options, netlink::nth_address(pod_cidrs.list.front(), 1)));
+            ensure_bridge(route, options, netlink::nth_address(pod_cidrs.list.front(), 1), mtu));
   if (pod_cidrs.of(true) != nullptr) SKIFF_CHECK(prepare_v6(options.bridge));
   SKIFF_CHECK(write_ipv6_sysctl(options.bridge, "accept_ra", "0"));
   SKIFF_TRY(auto pods, list_attachments(route));
   const bool anti_spoofing = options.nftables && install_anti_spoofing(pods, std::move(known));
-  SKIFF_CHECK(sync_bridge_addresses(route, link.index, wanted_addresses(options, pod_cidrs),
-                                    !pods.empty()));
+  SKIFF_CHECK(
+      sync_addresses(route, link.index, wanted_addresses(options, pod_cidrs), !pods.empty()));
   LinkChange change;
   if (!link.up) change.up = true;
-  if (options.mtu != 0 && link.mtu != options.mtu) change.mtu = options.mtu;
-  if (options.mtu == 0 && options.wireguard)
-    change.mtu = uplink_mtu(route) - WireGuardLink::kOverhead;
+  if (link.mtu != mtu) change.mtu = mtu;
   SKIFF_CHECK(route.change_link(link.index, change));
   for (const Prefix& range : pod_cidrs.list) {
     const bool v6 = range.address.v6;
@@ -278,7 +279,7 @@ Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs, std::vect
     const Result<void> connected = connect_port(route, pod.link, link.index, pod);
     if (!connected && connected.error().code != Code::not_found) return connected.error();
   }
-  return Bridge{link.index, change.mtu.value_or(link.mtu), std::move(pods), anti_spoofing};
+  return Bridge{link.index, mtu, std::move(pods), anti_spoofing};
 }
 
 std::string sysctl_drift(const Options& options, const Ranges& pod_cidrs) {
@@ -414,17 +415,23 @@ Result<void> attach_veth(const VethConfig& veth) {
   return result;
 }
 
-bool is_attached(const VethConfig& veth) {
+bool adopt_veth(const VethConfig& veth) {
   auto host = netlink::Route::open();
-  if (!host || !host->link(veth.host_interface)) return false;
+  const auto port = host ? host->link(veth.host_interface) : host.error();
+  if (!port) return false;
   auto pod = netlink::Route::open(veth.netns_path);
   if (!pod) return false;
   const auto eth0 = pod->link(kPodInterface);
   if (!eth0 || !eth0->up) return false;
   const auto addresses = pod->addresses(eth0->index);
   if (!addresses) return false;
-  return std::any_of(addresses->begin(), addresses->end(),
-                     [&](const Prefix& a) { return a.address == veth.owner.addresses.front(); });
+  if (std::ranges::count(*addresses, veth.owner.addresses.front(), &Prefix::address) == 0)
+    return false;
+  if (port->mtu == veth.mtu) return true;
+  Result<void> changed = pod->change_link(eth0->index, {.mtu = veth.mtu});
+  if (changed) changed = host->change_link(port->index, {.mtu = veth.mtu});
+  if (!changed) log::warn("network", "failed to change a pod's MTU", {{"error", changed.error()}});
+  return true;
 }
 
 std::vector<VethConfig> missing_veths(std::vector<VethConfig> veths) {

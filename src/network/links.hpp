@@ -7,6 +7,7 @@
 
 #include "addresses.hpp"
 #include "anti_spoofing.hpp"
+#include "route_plan.hpp"
 #include "skiff/linux/netlink.hpp"
 #include "skiff/linux/nft_drift.hpp"
 #include "skiff/network/network.hpp"
@@ -14,8 +15,10 @@
 namespace skiff::network {
 
 Prefix host_prefix(const IpAddress& address);  // with /32 or /128
-// The MTU of the default route's link, else 1500.
-std::uint32_t uplink_mtu(netlink::Route& route);
+Result<KernelState> read_kernel_state(netlink::Route& route);
+// Makes the network addresses of this node's pod CIDRs the only ones of a tunnel link. Masqueraded
+// packets get them as their source, so that the replies return through the tunnel.
+Result<void> assign_tunnel_addresses(netlink::Route& route, int link, const Ranges& pod_cidrs);
 
 struct Bridge {
   int index = 0;
@@ -54,8 +57,9 @@ struct VethConfig {
 
 // Connects a pod. Leaves nothing behind when it fails.
 Result<void> attach_veth(const VethConfig& veth);
-// Whether the pod's eth0 has its address and the host-side veth exists.
-bool is_attached(const VethConfig& veth);
+// Returns whether the pod's eth0 has its address and the host-side veth exists. If so, also updates
+// their MTU, which an earlier run may have set differently.
+bool adopt_veth(const VethConfig& veth);
 // Returns those whose host end is gone although their network namespace still exists.
 std::vector<VethConfig> missing_veths(std::vector<VethConfig> veths);
 // Returns true once the host-side veth forwards packets. The kernel enables a bridge port

@@ -278,6 +278,11 @@ IpAddress Network::gateway() const {
   return state_->pools.empty() ? IpAddress{} : state_->pools.front().gateway();
 }
 
+IpAddress Network::gateway_of(const IpAddress& pod) const {
+  const AddressPool* pool = state_->pool_of(pod);
+  return pool != nullptr ? pool->gateway() : IpAddress{};
+}
+
 bool Network::ready() const noexcept { return !state_->pools.empty(); }
 
 std::string Network::not_ready_reason() const { return "this node has no pod CIDR yet"; }
@@ -332,6 +337,8 @@ std::vector<Attachment> Network::attachments() const {
   return all;
 }
 
+bool Network::is_attached(const std::string& pod_id) const { return state_->pods.contains(pod_id); }
+
 Task<Result<std::vector<Attachment>>> Network::recover(std::set<std::string> live) {
   const auto state = state_;
   std::vector<std::string> stale;
@@ -364,7 +371,7 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
   if (known != state->pods.end()) {
     const PodAddress address = known->second;
     const VethConfig veth = state->veth_config_for(pod_id, address, sandbox.netns_path);
-    auto inspect = [veth] { return is_attached(veth); };
+    auto inspect = [veth] { return adopt_veth(veth); };
     if (co_await state->env.blocking->run(std::move(inspect))) {
       state->sandboxes[pod_id] = {pod_id, sandbox.netns_path, sandbox.bandwidth, nullptr};
       co_return address;

@@ -30,17 +30,6 @@ client::ListOptions on_node(const std::string& name) {
   return options;
 }
 
-// The labels by which NetworkPolicies select the Ingress proxy of k3s or skiff.
-api::Value proxy_labels() {
-  return api::Value::object({{"app.kubernetes.io/name", "traefik"}, {"app", "skiff-ingress"}});
-}
-
-PolicyPod dns_server(const IpAddress& address) {
-  PolicyPod pod{address, api::Value::object({{"k8s-app", "kube-dns"}}), {}};
-  pod.ports = {{"dns", IPPROTO_UDP, 53}, {"dns-tcp", IPPROTO_TCP, 53}};
-  return pod;
-}
-
 // The source addresses of a node's host traffic: its node IPs and the first address of each pod
 // CIDR.
 std::vector<IpAddress> node_source_addresses(Node node) {

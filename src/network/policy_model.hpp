@@ -57,6 +57,11 @@ Policy parse_policy(api::networkingv1::NetworkPolicy document);
 // The same without its rules: it isolates its pods and allows nothing.
 Policy parse_isolation(api::networkingv1::NetworkPolicy document);
 
+// The labels of the pods in kube-system that cluster DNS and the Ingress proxy are treated as. The
+// latter has those of k3s too.
+api::Value dns_labels();
+api::Value proxy_labels();
+
 // A port that a pod's containers name.
 struct NamedPort {
   std::string name;
@@ -70,6 +75,8 @@ struct PolicyPod {
   std::vector<NamedPort> ports;
   std::string uid;
 };
+
+PolicyPod dns_server(const IpAddress& address);
 
 // Returns the pod with its address of one family, or nullopt if it uses the host network, has
 // terminated or has no such address. `given` supplies addresses not yet in its status.

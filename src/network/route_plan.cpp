@@ -29,21 +29,43 @@ netlink::Ranges pod_cidrs_of(Node node) {
   return out;
 }
 
-// Those of the given IP family come first.
-std::vector<IpAddress> internal_ips(Node node, bool v6) {
+std::vector<IpAddress> addresses_of_type(Node node, std::string_view type) {
   std::vector<IpAddress> out;
   for (const auto entry : node.status().addresses()) {
-    if (entry.type() != "InternalIP") continue;
+    if (entry.type() != type) continue;
     if (const auto address = IpAddress::parse(entry.address())) out.push_back(*address);
+  }
+  return out;
+}
+
+// Returns the one of the node's other addresses that is among `server_addresses`.
+std::optional<IpAddress> joined_address(Node node, const std::vector<IpAddress>& server_addresses) {
+  for (const auto text : split_nonempty(node.annotations()[kOtherAddressesAnnotation], ",")) {
+    const auto address = IpAddress::parse(text);
+    if (address && std::ranges::count(server_addresses, *address) > 0) return *address;
+  }
+  return std::nullopt;
+}
+
+// Those of the given IP family come first.
+std::vector<IpAddress> peer_addresses(Node node, bool v6, const RouteOptions& options) {
+  std::vector<IpAddress> out;
+  if (options.external_ips) out = addresses_of_type(node, "ExternalIP");
+  if (out.empty()) {
+    if (const auto joined = joined_address(node, options.server_addresses)) return {*joined};
+    out = addresses_of_type(node, "InternalIP");
   }
   std::stable_partition(out.begin(), out.end(), [&](const IpAddress& a) { return a.v6 == v6; });
   return out;
 }
 
-// Returns the link on which the address is on-link, by the longest prefix.
+// Returns the link on which the address is a neighbor, by the longest prefix. A link without
+// neighbors does not qualify: WireGuard and other VPNs drop packets for addresses that they do not
+// know.
 std::optional<int> link_to(const IpAddress& address, const KernelState& kernel,
                            const std::string& bridge) {
   const LinkAddress* best = nullptr;
+  bool has_neighbors = false;
   for (const LinkAddress& a : kernel.addresses) {
     const auto link = std::find_if(kernel.links.begin(), kernel.links.end(),
                                    [&](const netlink::Link& l) { return l.index == a.link; });
@@ -51,9 +73,11 @@ std::optional<int> link_to(const IpAddress& address, const KernelState& kernel,
     if (a.prefix.address.loopback()) continue;
     if (!a.prefix.contains(address)) continue;
     if (a.prefix.address == address) return std::nullopt;  // that is this machine
-    if (best == nullptr || a.prefix.length > best->prefix.length) best = &a;
+    if (best != nullptr && a.prefix.length <= best->prefix.length) continue;
+    best = &a;
+    has_neighbors = !link->no_arp;
   }
-  if (best == nullptr) return std::nullopt;
+  if (!has_neighbors) return std::nullopt;
   return best->link;
 }
 
@@ -62,19 +86,42 @@ bool has_address(const KernelState& kernel, const IpAddress& address) {
                      [&](const LinkAddress& a) { return a.prefix.address == address; });
 }
 
+bool is_routable(const IpAddress& ip) {
+  const bool link_local = ip.v6 && ip.bytes[0] == 0xfe && (ip.bytes[1] & 0xc0U) == 0x80;
+  return !ip.loopback() && !link_local;
+}
+
 // Whether this machine has a routable address of the IP family.
 bool has_routable_address(const KernelState& kernel, bool v6) {
   return std::ranges::any_of(kernel.addresses, [&](const LinkAddress& a) {
-    const IpAddress& ip = a.prefix.address;
-    const bool link_local = ip.v6 && ip.bytes[0] == 0xfe && (ip.bytes[1] & 0xc0U) == 0x80;
-    return ip.v6 == v6 && !ip.loopback() && !link_local;
+    return a.prefix.address.v6 == v6 && is_routable(a.prefix.address);
   });
+}
+
+// Returns the index of the link that has the address, or 0.
+int link_of(const KernelState& kernel, const IpAddress& address) {
+  const auto found = std::ranges::find_if(
+      kernel.addresses, [&](const LinkAddress& a) { return a.prefix.address == address; });
+  return found == kernel.addresses.end() ? 0 : found->link;
+}
+
+// Other nodes recognize this node by its node IP or its bridge's address. The kernel would choose
+// neither as the source on a link that does not have the node IP.
+std::optional<IpAddress> direct_source(const Peer& peer, int link, const KernelState& kernel,
+                                       const LocalNode& local) {
+  const Prefix* local_cidr = local.ranges.of(peer.range.address.v6);
+  const std::optional<IpAddress>& node_ip = local.underlay.node_ip;
+  if (!node_ip || link_of(kernel, *node_ip) == link || local_cidr == nullptr) return std::nullopt;
+  const IpAddress gateway = netlink::nth_address(*local_cidr, 1);
+  if (!has_address(kernel, gateway)) return std::nullopt;
+  return gateway;
 }
 
 // Returns the peer's on-link address and its interface. A gateway must have the route's IP family.
 std::optional<std::pair<IpAddress, int>> on_link_gateway(const Peer& peer,
                                                          const KernelState& kernel,
                                                          const LocalNode& local) {
+  if (local.underlay.encapsulation == Encapsulation::vxlan) return std::nullopt;
   for (const IpAddress& address : peer.addresses) {
     if (address.v6 != peer.range.address.v6) continue;
     if (const auto link = link_to(address, kernel, local.bridge)) return std::pair(address, *link);
@@ -155,7 +202,7 @@ std::vector<Peer> peers_of(std::span<const api::Ptr<Node>> nodes, const RouteOpt
     if (node->name() == options.node_name) continue;
     const netlink::Ranges ranges = pod_cidrs_of(*node);
     for (const Prefix& range : ranges.list) {
-      std::vector<IpAddress> addresses = internal_ips(*node, range.address.v6);
+      std::vector<IpAddress> addresses = peer_addresses(*node, range.address.v6, options);
       const bool taken =
           std::ranges::any_of(seen, [&](const Prefix& other) { return overlap(other, range); });
       if (addresses.empty() || outside(range) || taken) continue;
@@ -166,6 +213,35 @@ std::vector<Peer> peers_of(std::span<const api::Ptr<Node>> nodes, const RouteOpt
   }
   std::ranges::stable_sort(peers, {}, &Peer::name);
   return peers;
+}
+
+AddressMap aliases_of_server(Node node, const std::vector<IpAddress>& server_addresses) {
+  std::vector<IpAddress> addresses = addresses_of_type(node, "InternalIP");
+  std::ranges::copy(addresses_of_type(node, "ExternalIP"), std::back_inserter(addresses));
+  std::optional<IpAddress> reached = joined_address(node, server_addresses);
+  const auto listed = std::ranges::find_first_of(addresses, server_addresses);
+  if (listed != addresses.end()) reached = *listed;
+  AddressMap aliases;
+  for (const IpAddress& address : addresses) {
+    if (reached && address.v6 == reached->v6 && address != *reached) aliases[address] = *reached;
+  }
+  return aliases;
+}
+
+// Further addresses on the node IP's link are left out: such an address often moves between
+// servers.
+std::string other_addresses(const KernelState& kernel, const IpAddress& node_ip) {
+  constexpr std::size_t kMaxAddresses = 32;
+  const int own_link = link_of(kernel, node_ip);
+  std::vector<std::string> out;
+  for (const LinkAddress& a : kernel.addresses) {
+    const IpAddress& ip = a.prefix.address;
+    if (a.link == own_link || a.link == 1 || ip.v6 != node_ip.v6 || !is_routable(ip)) continue;
+    const auto link = std::ranges::find(kernel.links, a.link, &netlink::Link::index);
+    if (link == kernel.links.end() || link->name.starts_with("skiff")) continue;
+    if (out.size() < kMaxAddresses) out.push_back(ip.to_string());
+  }
+  return join(out, ",");
 }
 
 netlink::Ranges local_cidrs(std::span<const api::Ptr<Node>> nodes, const RouteOptions& options) {
@@ -196,9 +272,11 @@ RouteChanges plan_routes(std::span<const Peer> peers, const KernelState& kernel,
     RouteEntry route;
     if (const auto gateway = on_link_gateway(peer, kernel, local)) {
       std::tie(route.gateway, route.interface) = *gateway;
+      route.source = direct_source(peer, route.interface, kernel, local);
     } else if (const auto tunnel = tunnel_to(peer, kernel, local)) {
       route = *tunnel;
       changes.tunnelled.push_back(peer.range);
+      changes.endpoints.push_back(*route.tunnel);
     } else {
       if (changes.unreachable.empty() || changes.unreachable.back() != peer.name)
         changes.unreachable.push_back(peer.name);

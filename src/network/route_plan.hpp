@@ -44,6 +44,7 @@ struct RouteChanges {
   std::vector<netlink::RouteEntry> remove, add;  // in this order
   std::vector<std::string> unreachable;          // nodes: not on-link, and no tunnel
   std::vector<netlink::Prefix> tunnelled;        // ranges behind the tunnel
+  std::vector<netlink::IpAddress> endpoints;     // of the tunnel, one for each of those
   bool operator==(const RouteChanges&) const = default;
 };
 
@@ -52,7 +53,11 @@ struct LocalNode {
   std::string bridge;
   std::string tunnel;
   netlink::Ranges ranges;
+  Underlay underlay{};
 };
+
+// The value of kOtherAddressesAnnotation: the addresses of the node IP's family on other links.
+std::string other_addresses(const KernelState& kernel, const netlink::IpAddress& node_ip);
 
 // CIDRs that have a foreign route are left alone.
 RouteChanges plan_routes(std::span<const Peer> peers, const KernelState& kernel,

@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "links.hpp"
+#include "mtu.hpp"
 #include "route_plan.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/merge_patch.hpp"
@@ -26,31 +27,16 @@ bool affects_routes(const Ptr<Node>& before, const Ptr<Node>& now) {
   if (!before || !now) return true;
   return before->uid() != now->uid() ||
          before->annotations()[kKeyAnnotation] != now->annotations()[kKeyAnnotation] ||
+         before->annotations()[kOtherAddressesAnnotation] !=
+             now->annotations()[kOtherAddressesAnnotation] ||
          before->spec().pod_cidrs() != now->spec().pod_cidrs() ||
          before->status().addresses() != now->status().addresses();
 }
 
-Result<KernelState> read_kernel_state(netlink::Route& route) {
-  KernelState kernel;
-  SKIFF_TRY(kernel.links, route.links());
-  SKIFF_TRY(kernel.addresses, route.addresses());
-  SKIFF_TRY(kernel.routes, route.routes());
-  return kernel;
-}
-
-// Subtracts the encapsulation overhead: IP, UDP, VXLAN and Ethernet headers.
-std::uint32_t tunnel_mtu(netlink::Route& route, const std::vector<Peer>& peers) {
-  constexpr std::uint32_t kOverheadV4 = 50, kOverheadV6 = 70;
-  const bool v6 = std::ranges::any_of(peers, [](const Peer& p) {
-    return std::ranges::all_of(p.addresses, &netlink::IpAddress::v6);
-  });
-  return uplink_mtu(route) - (v6 ? kOverheadV6 : kOverheadV4);
-}
-
-Result<void> make_tunnel(netlink::Route& route, const LocalNode& local,
-                         const std::vector<Peer>& peers) {
+Result<void> make_tunnel(netlink::Route& route, const LocalNode& local) {
+  constexpr std::uint32_t kInitialMtu = 1450;
   const netlink::MacAddress mac = tunnel_mac(local.ranges.list.front());
-  auto created = route.add_vxlan(local.tunnel, mac, kTunnelPort, tunnel_mtu(route, peers));
+  auto created = route.add_vxlan(local.tunnel, mac, kTunnelPort, kInitialMtu);
   if (!created && created.error().code != Code::already_exists) return created;
   SKIFF_TRY(const auto link, route.link(local.tunnel));
   // Setting the address causes a link event even if it is the same, and so another sync.
@@ -59,6 +45,26 @@ Result<void> make_tunnel(netlink::Route& route, const LocalNode& local,
   change.up = true;
   change.mac = mac;
   return route.change_link(link.index, change);
+}
+
+Result<void> configure_tunnel(netlink::Route& route, const LocalNode& local,
+                              const std::vector<Peer>& peers, const RouteChanges& changes) {
+  SKIFF_TRY(const auto link, route.link(local.tunnel));
+  const bool ipv6 = local.ranges.of(true) != nullptr;
+  const std::uint32_t mtu = vxlan_mtu(local.underlay, changes.endpoints, ipv6);
+  if (link.mtu != mtu) SKIFF_CHECK(route.change_link(link.index, {.mtu = mtu}));
+  SKIFF_CHECK(assign_tunnel_addresses(route, link.index, local.ranges));
+  for (const Peer& peer : peers) {
+    if (std::ranges::count(changes.tunnelled, peer.range) == 0) continue;
+    SKIFF_CHECK(route.set_neighbour(link.index, peer.range.address, peer.mac));
+  }
+  return {};
+}
+
+Result<std::string> read_other_addresses(const netlink::IpAddress& node_ip) {
+  SKIFF_TRY(auto route, netlink::Route::open());
+  SKIFF_TRY(const KernelState kernel, read_kernel_state(route));
+  return other_addresses(kernel, node_ip);
 }
 
 Result<void> remove_routes(netlink::Route& route, const RouteChanges& changes) {
@@ -80,8 +86,10 @@ Result<void> remove_link(netlink::Route& route, std::string_view name) {
 Result<RouteChanges> sync_wireguard(WireGuardLink& wireguard, const std::vector<Peer>* peers,
                                     const LocalNode& local, const netlink::Ranges& cluster) {
   SKIFF_TRY(auto route, netlink::Route::open());
-  SKIFF_TRY(const int link, wireguard.set_up(route, local.ranges));
-  SKIFF_TRY(const KernelState kernel, read_kernel_state(route));
+  SKIFF_TRY(KernelState kernel, read_kernel_state(route));
+  const std::uint32_t mtu = pod_mtu(local.underlay, kernel, cluster.of(true) != nullptr);
+  SKIFF_TRY(const int link, wireguard.set_up(route, local.ranges, mtu));
+  SKIFF_TRY(kernel, read_kernel_state(route));
   RouteChanges changes = plan_wireguard_routes(cluster, link, kernel, local);
   for (const netlink::RouteEntry& r : changes.add)
     SKIFF_CHECK(peers != nullptr ? route.replace_route(r) : route.add_route(r));
@@ -97,21 +105,14 @@ Result<RouteChanges> sync_routes(const std::vector<Peer>& peers, const LocalNode
   SKIFF_TRY(KernelState kernel, read_kernel_state(route));
   RouteChanges changes = plan_routes(peers, kernel, local);
   if (!changes.unreachable.empty() && !local.ranges.empty()) {
-    if (const auto created = make_tunnel(route, local, peers); !created) {
-      log::warn("network", "failed to create the overlay tunnel to nodes in other subnets",
+    if (const auto created = make_tunnel(route, local); !created) {
+      log::warn("network", "failed to create the overlay tunnel to other nodes",
                 {{"error", created.error()}});
     }
     SKIFF_TRY(kernel, read_kernel_state(route));
     changes = plan_routes(peers, kernel, local);
   }
-  if (!changes.tunnelled.empty()) {
-    SKIFF_TRY(const auto link, route.link(local.tunnel));
-    for (const Peer& peer : peers) {
-      const bool tunnelled =
-          std::ranges::find(changes.tunnelled, peer.range) != changes.tunnelled.end();
-      if (tunnelled) SKIFF_CHECK(route.set_neighbour(link.index, peer.range.address, peer.mac));
-    }
-  }
+  if (!changes.tunnelled.empty()) SKIFF_CHECK(configure_tunnel(route, local, peers, changes));
   SKIFF_CHECK(remove_routes(route, changes));
   for (const netlink::RouteEntry& r : changes.add) SKIFF_CHECK(route.add_route(r));
   return changes;
@@ -122,6 +123,8 @@ Result<RouteChanges> sync_routes(const std::vector<Peer>& peers, const LocalNode
 struct RouteController::State {
   State(Env e, client::Client& c, client::InformerFactory& informers, RouteOptions o)
       : env(e), node_client(c), options(std::move(o)), nodes(informers), changed(env.executor) {}
+
+  bool uses_wireguard() const { return options.underlay.encapsulation == Encapsulation::wireguard; }
 
   void mark_dirty() {
     dirty = true;
@@ -156,14 +159,15 @@ struct RouteController::State {
 
   Task<bool> reconcile_once() {
     const std::vector<Ptr<Node>> all = nodes.list();
-    const LocalNode local{options.bridge, options.tunnel, local_cidrs(all, options)};
+    const LocalNode local{options.bridge, options.tunnel, local_cidrs(all, options),
+                          options.underlay};
     const std::vector<Peer> peers = peers_of(all, options);
     auto work = [this, &peers, &local] {
-      if (!options.wireguard) return sync_routes(peers, local);
+      if (!uses_wireguard()) return sync_routes(peers, local);
       return sync_wireguard(wireguard, &peers, local, options.cluster_cidr);
     };
     Result<RouteChanges> done = co_await env.blocking->run(std::move(work));
-    const Result<void> published = co_await publish_key();
+    const Result<void> published = co_await publish();
     if (done && !published) done = published.error();
     if (!done) {
       const std::string& message = done.error().message;
@@ -179,13 +183,23 @@ struct RouteController::State {
     co_return true;
   }
 
-  // Publishes the public key in this node's Node object, for the other nodes.
-  Task<Result<void>> publish_key() {
+  // Publishes the public key and the other addresses in this node's Node, for the other nodes.
+  Task<Result<void>> publish() {
+    std::string addresses;
+    if (options.publish_other_addresses && options.underlay.node_ip) {
+      auto read = [this] { return read_other_addresses(*options.underlay.node_ip); };
+      SKIFF_CO_TRY(addresses, co_await env.blocking->run(std::move(read)));
+    }
     const Ptr<Node> own = nodes.get("", options.node_name);
     const std::string& key = wireguard.public_key();
-    if (!own || own->annotations()[kKeyAnnotation] == key) co_return Result<void>();
+    const auto published = own->annotations();
+    if (!own ||
+        (published[kKeyAnnotation] == key && published[kOtherAddressesAnnotation] == addresses)) {
+      co_return Result<void>();
+    }
     api::Document<Node> patch;
     api::patch_annotation(patch.edit().metadata(), kKeyAnnotation, key);
+    api::patch_annotation(patch.edit().metadata(), kOtherAddressesAnnotation, addresses);
     const api::NamespacedName name = own->key();
     SKIFF_CO_CHECK(co_await node_client.patch(name, api::PatchType::merge, std::move(patch)));
     co_return Result<void>();
@@ -231,9 +245,10 @@ RouteController::~RouteController() = default;
 
 Task<Result<void>> RouteController::open() {
   const RouteOptions& options = state_->options;
-  if (!options.wireguard) co_return Result<void>();
+  if (!state_->uses_wireguard()) co_return Result<void>();
   auto work = [this, &options] {
-    return sync_wireguard(state_->wireguard, nullptr, {options.bridge, options.tunnel, {}},
+    return sync_wireguard(state_->wireguard, nullptr,
+                          {options.bridge, options.tunnel, {}, options.underlay},
                           options.cluster_cidr);
   };
   SKIFF_CO_CHECK(co_await state_->env.blocking->run(std::move(work)));

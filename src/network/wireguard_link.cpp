@@ -23,7 +23,8 @@ Result<WireGuard::Key> ensure_key(int link) {
 
 }  // namespace
 
-Result<int> WireGuardLink::set_up(netlink::Route& route, const netlink::Ranges& own) {
+Result<int> WireGuardLink::set_up(netlink::Route& route, const netlink::Ranges& own,
+                                  std::uint32_t mtu) {
   const Result<void> created = route.add_wireguard(kName);
   if (!created && created.error().code != Code::already_exists) {
     return annotate(created.error(),
@@ -32,21 +33,12 @@ Result<int> WireGuardLink::set_up(netlink::Route& route, const netlink::Ranges& 
   SKIFF_TRY(const auto link, route.link(kName));
   SKIFF_TRY(const WireGuard::Key key, ensure_key(link.index));
   public_key_ = base64_encode(std::string(key.begin(), key.end()));
-  const std::uint32_t mtu = uplink_mtu(route) - kOverhead;
   if (!link.up || link.mtu != mtu) {
     const Result<void> up = route.change_link(link.index, {.up = true, .mtu = mtu});
     if (!up)
       return annotate(up.error(), "WireGuard needs the UDP port " + std::to_string(kWireGuardPort));
   }
-  // Masqueraded packets come from the link's own address, and peers accept only this node's pod
-  // CIDRs.
-  for (const Prefix& range : own.list)
-    SKIFF_CHECK(route.add_address(link.index, host_prefix(range.address)));
-  SKIFF_TRY(const auto assigned, route.addresses(link.index));
-  for (const Prefix& address : assigned) {
-    if (!own.empty() && !own.contains(address.address))
-      SKIFF_CHECK(route.delete_address(link.index, address));
-  }
+  SKIFF_CHECK(assign_tunnel_addresses(route, link.index, own));
   return link.index;
 }
 

@@ -10,10 +10,9 @@ namespace skiff::network {
 class WireGuardLink {
  public:
   static constexpr const char* kName = "skiff-wg";
-  static constexpr std::uint32_t kOverhead = 80;  // encapsulation bytes per packet, over IPv6
 
   // Creates the link, its key and its addresses in `own`, where missing. Returns its index.
-  Result<int> set_up(netlink::Route& route, const netlink::Ranges& own);
+  Result<int> set_up(netlink::Route& route, const netlink::Ranges& own, std::uint32_t mtu);
   // Updates only changed peers, because the kernel may have learned a newer endpoint.
   Result<void> set_peers(int link, WireGuardPeers wanted);
   // In base64; "" before set_up().

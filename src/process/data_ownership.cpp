@@ -36,6 +36,7 @@ constexpr std::string_view kDataEntries[] = {
     "host-changes",
     "images",
     "images.lock",
+    "ipv6-only",
     "kubeconfig",
     "kubelet",
     "logs",

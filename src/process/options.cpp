@@ -8,6 +8,7 @@
 #include <charconv>
 
 #include "cluster_options.hpp"
+#include "network_options.hpp"
 #include "node_identity.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/value.hpp"
@@ -36,19 +37,6 @@ void add_workload_flags(cli::Flags& f, ServerOptions& o) {
         "KubeSchedulerConfiguration file with scheduler profiles, plugins and extenders");
   f.add("horizontal-pod-autoscaler-sync-period", &o.autoscaler_period, "DURATION",
         "interval between HorizontalPodAutoscaler (HPA) evaluations (default 15s)");
-}
-
-void add_network_flags(cli::Flags& f, ServerOptions& o) {
-  f.group("Networking");
-  f.add("cluster-cidr", &o.cluster_cidr, "CIDR[,CIDR]",
-        "pod IP range: IPv4, IPv6, or both for dual-stack (default 10.42.0.0/16, or fd00:42::/56 "
-        "if --node-ip is IPv6 only)");
-  f.add("service-cidr", &o.service_cidr, "CIDR[,CIDR]",
-        "Service IP range: IPv4, IPv6, or both for dual-stack (default 10.43.0.0/16, or "
-        "fd00:43::/112 if --node-ip is IPv6 only)");
-  f.add("service-node-port-range", &o.node_ports, "MIN-MAX",
-        "NodePort range for Services (default 30000-32767)");
-  f.add("cluster-domain", &o.cluster_domain, "NAME", "cluster DNS domain (default cluster.local)");
 }
 
 // Flags shared by servers and agents.
@@ -110,6 +98,9 @@ void add_flags(cli::Flags& f, ServerOptions& o) {
   f.group("API server");
   f.add("bind-address", &o.bind_address, "ADDR",
         "IP address that the API server listens on (default 0.0.0.0)");
+  f.add("advertise-address", &o.advertise_address, "ADDR",
+        "IP address at which pods and agents reach this server (default: --node-external-ip, or "
+        "else --node-ip)");
   f.add("https-port", &o.https_port, "PORT", "API server port (default 6443)");
   f.add("tls-san", &o.tls_san, "NAME,...",
         "additional host names or IP addresses (SANs) for the API server certificate");
@@ -142,7 +133,7 @@ void add_flags(cli::Flags& f, ServerOptions& o) {
         "node IP address, or one per IP family for dual-stack (default: the source address of the "
         "default route)");
   f.add("kubelet-port", &o.kubelet_port, "PORT", "kubelet API port (default 10250)");
-  add_network_flags(f, o);
+  add_cluster_network_flags(f, o);
   add_registry_flags(f, o);
   add_storage_flags(f, o);
   add_workload_flags(f, o);
@@ -193,6 +184,8 @@ void add_node_flags(cli::Flags& f, ServerOptions& o) {
   f.add("kubelet-config", &o.kubelet_config, "FILE",
         "KubeletConfiguration file: max pods, eviction thresholds, image garbage collection, "
         "static pods");
+  f.add("node-external-ip", &o.node_external_ips, "ADDR[,ADDR]",
+        "public IP address of this node, or one per IP family; it need not be on an interface");
   f.add("node-label", &o.node_labels, "KEY=VALUE,...", "labels to set on this node");
   f.add("node-taint", &o.node_taints, "KEY=VALUE:EFFECT,...",
         "taints to set when this node first registers");
@@ -207,20 +200,7 @@ void add_node_flags(cli::Flags& f, ServerOptions& o) {
         "CredentialProviderConfig file that lists image credential provider plugins");
   f.add("image-credential-provider-bin-dir", &o.credential_provider_dir, "DIR",
         "directory of the image credential provider plugins");
-  f.group("Networking");
-  f.add(
-      "cluster-dns", &o.nameservers, "ADDR,...",
-      "DNS server addresses for pods (default: the tenth address of --service-cidr; agents default "
-      "to the cluster's setting at join time)");
-  f.add("proxy-mode", &o.proxy_mode, "MODE",
-        "Service proxy mode: nftables or userspace (default: nftables if available)");
-  f.add("pod-network", &o.pod_network, "KIND",
-        "pod network backend: plain (default), wireguard (encrypted between nodes) or cni "
-        "(external plugins); agents default to the cluster's setting at join time");
-  f.add("cni-conf-dir", &o.cni_config_dir, "DIR",
-        "CNI configuration directory, for --pod-network cni (default /etc/cni/net.d)");
-  f.add("cni-bin-dir", &o.cni_plugin_dirs, "DIR,...",
-        "CNI plugin directories, for --pod-network cni (default /opt/cni/bin,/usr/lib/cni)");
+  add_node_network_flags(f, o);
 }
 
 Result<void> check_store(ServerOptions& o) {
@@ -265,42 +245,7 @@ Result<void> check_store(ServerOptions& o) {
   return {};
 }
 
-// Validates each address and CIDR flag individually.
-Result<void> check_addresses(ServerOptions& o) {
-  const std::string given = o.node_ip;
-  if (const std::size_t comma = given.find(','); comma != std::string::npos) {
-    o.second_node_ip = given.substr(comma + 1);
-    o.node_ip.resize(comma);
-  }
-  const auto first = netlink::IpAddress::parse(o.node_ip);
-  const auto second = netlink::IpAddress::parse(o.second_node_ip);
-  const bool bad_first = !o.node_ip.empty() && !first;
-  const bool bad_second =
-      !o.second_node_ip.empty() && (!second || !first || first->v6 == second->v6);
-  if (bad_first || bad_second) {
-    return bad_request(
-        "--node-ip " + given +
-        ": expected an IP address, or an IPv4 and an IPv6 address separated by a comma");
-  }
-  if (o.agent) return {};
-  const ServerOptions defaults;
-  if (first && first->v6 && !second) {
-    if (o.cluster_cidr == defaults.cluster_cidr) o.cluster_cidr = "fd00:42::/56";
-    if (o.service_cidr == defaults.service_cidr) o.service_cidr = "fd00:43::/112";
-  }
-  const auto pods = netlink::Ranges::parse(o.cluster_cidr);
-  if (!pods) return annotate(pods.error(), "--cluster-cidr");
-  const auto services = netlink::Ranges::parse(o.service_cidr);
-  if (!services) return annotate(services.error(), "--service-cidr");
-  for (const netlink::Prefix& range : services->list) {
-    if (pods->of(range.address.v6) != nullptr || o.disabled("kubelet")) continue;
-    return bad_request("--service-cidr " + range.to_string() +
-                       " requires a pod range of the same IP family; add one to --cluster-cidr");
-  }
-  return {};
-}
-
-std::string default_dns_addresses(const std::string& service_cidr) {
+std::string tenth_addresses(const std::string& service_cidr) {
   const auto ranges = netlink::Ranges::parse(service_cidr);
   std::vector<std::string> addresses;
   if (!ranges) return "";
@@ -320,7 +265,7 @@ Result<void> check_builtins(ServerOptions& o) {
   }
   // As in k3s, pods keep using the usual address, where the replacement is expected.
   if (o.disabled("coredns") && o.nameservers.empty() && !o.agent) {
-    o.nameservers = default_dns_addresses(o.service_cidr);
+    o.nameservers = o.default_dns_addresses();
   }
   std::ranges::replace(o.disable, std::string("coredns"), std::string("dns"));
   std::ranges::replace(o.disable, std::string("traefik"), std::string("ingress"));
@@ -352,14 +297,6 @@ Result<void> check_node(ServerOptions& o, std::span<const std::string_view> comp
   if (o.https_port < 1 || o.https_port > 65535 || o.kubelet_port < 1 || o.kubelet_port > 65535) {
     return bad_request("--https-port and --kubelet-port must be between 1 and 65535");
   }
-  const std::string& mode = o.proxy_mode;
-  if (!mode.empty() && mode != "nftables" && mode != "userspace") {
-    return bad_request("--proxy-mode " + mode + ": expected nftables or userspace");
-  }
-  const std::string& network = o.pod_network;
-  if (!network.empty() && network != "plain" && network != "wireguard" && network != "cni") {
-    return bad_request("--pod-network " + network + ": expected plain, wireguard or cni");
-  }
   for (const std::string& name : o.disable) {
     if (std::find(components.begin(), components.end(), name) != components.end()) continue;
     std::string known;
@@ -374,7 +311,7 @@ Result<void> check_node(ServerOptions& o, std::span<const std::string_view> comp
 Result<void> check(ServerOptions& o) {
   SKIFF_CHECK(check_store(o));
   SKIFF_CHECK(check_cluster(o));
-  SKIFF_CHECK(check_addresses(o));
+  SKIFF_CHECK(check_network_options(o));
   const auto period = parse_duration_flag(o.autoscaler_period);
   if (!period || *period < 1s) {
     return bad_request("--horizontal-pod-autoscaler-sync-period " + o.autoscaler_period +
@@ -394,7 +331,7 @@ Result<void> check_agent(ServerOptions& o) {
   }
   o.server = o.servers.front();
   o.agent = true;
-  SKIFF_CHECK(check_addresses(o));
+  SKIFF_CHECK(check_network_options(o));
   SKIFF_CHECK(check_builtins(o));
   return check_node(o, kAgentComponents);
 }
@@ -448,6 +385,8 @@ std::string ServerOptions::own_url() const {
   return "https://" + (v6 ? "[" + node_ip + "]" : node_ip) + ":" + std::to_string(https_port);
 }
 
+std::string ServerOptions::default_dns_addresses() const { return tenth_addresses(service_cidr); }
+
 std::string ServerOptions::cluster_dns() const {
   const auto ranges = netlink::Ranges::parse(service_cidr);
   if (disabled("dns") || !ranges) return "";
@@ -455,7 +394,7 @@ std::string ServerOptions::cluster_dns() const {
   // a cache or replacement, such as NodeLocal DNSCache.
   std::vector<std::string> addresses;
   for (const netlink::Prefix& range : ranges->list) {
-    std::string chosen = default_dns_addresses(range.to_string());
+    std::string chosen = tenth_addresses(range.to_string());
     for (const std::string_view text : split_nonempty(nameservers, ",")) {
       const auto address = netlink::IpAddress::parse(text);
       if (!address || !range.contains(*address)) continue;

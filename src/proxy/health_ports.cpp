@@ -43,27 +43,36 @@ class HealthPorts::Port final : public http::Handler {
   http::Server server_;
 };
 
-HealthPorts::HealthPorts(Env env, bool v6) : env_(env), address_(v6 ? "::" : "0.0.0.0") {}
+HealthPorts::HealthPorts(Env env, bool v6) : env_(env), wildcard_(v6 ? "::" : "0.0.0.0") {}
 HealthPorts::~HealthPorts() = default;
 
-Task<void> HealthPorts::sync(HealthMap wanted) {
-  std::vector<api::NamespacedName> obsolete;
-  for (const auto& [service, port] : ports_) {
-    const auto it = wanted.find(service);
-    if (it == wanted.end() || it->second.port != port->port()) obsolete.push_back(service);
+Task<void> HealthPorts::sync(HealthMap wanted,
+                             std::optional<std::vector<netlink::IpAddress>> addresses) {
+  std::map<Key, Health> listeners;
+  for (const auto& [service, health] : wanted) {
+    if (!addresses) {
+      listeners[Key(service, wildcard_)] = health;
+      continue;
+    }
+    for (const netlink::IpAddress& a : *addresses) listeners[Key(service, a.to_string())] = health;
   }
-  for (const auto& service : obsolete) {
-    const std::unique_ptr<Port> port = std::move(ports_.extract(service).mapped());
+  std::vector<Key> obsolete;
+  for (const auto& [key, port] : ports_) {
+    const auto it = listeners.find(key);
+    if (it == listeners.end() || it->second.port != port->port()) obsolete.push_back(key);
+  }
+  for (const Key& key : obsolete) {
+    const std::unique_ptr<Port> port = std::move(ports_.extract(key).mapped());
     co_await port->stop();
   }
-  for (const auto& [service, health] : wanted) {
-    auto& port = ports_[service];
+  for (const auto& [key, health] : listeners) {
+    auto& port = ports_[key];
     if (!port) {
-      auto created = std::make_unique<Port>(env_, address_, service, health.port);
+      auto created = std::make_unique<Port>(env_, key.second, key.first, health.port);
       if (const auto open = created->listen(); !open) {
         log::warn("proxy", "failed to open the health check NodePort of a Service",
-                  {{"service", service.to_string()}, {"error", open.error()}});
-        ports_.erase(service);
+                  {{"service", key.first.to_string()}, {"error", open.error()}});
+        ports_.erase(key);
         continue;
       }
       port = std::move(created);
@@ -72,9 +81,6 @@ Task<void> HealthPorts::sync(HealthMap wanted) {
   }
 }
 
-Task<void> HealthPorts::stop() {
-  HealthMap none;
-  return sync(std::move(none));
-}
+Task<void> HealthPorts::stop() { return sync(HealthMap(), std::nullopt); }
 
 }  // namespace skiff::proxy

@@ -7,10 +7,13 @@
 
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
+#include <vector>
 
 #include "skiff/api/object.hpp"
 #include "skiff/base/env.hpp"
+#include "skiff/linux/netlink.hpp"
 
 namespace skiff::proxy {
 
@@ -28,14 +31,16 @@ class HealthPorts {
   ~HealthPorts();  // after stop()
 
   // Opens and closes ports to match `wanted`. A port in use is logged and retried on the next call.
-  Task<void> sync(HealthMap wanted);
+  // `addresses` are those to listen on; unset: all.
+  Task<void> sync(HealthMap wanted, std::optional<std::vector<netlink::IpAddress>> addresses);
   Task<void> stop();
 
  private:
   class Port;
   Env env_;
-  std::string address_;  // to listen on
-  std::map<api::NamespacedName, std::unique_ptr<Port>> ports_;
+  std::string wildcard_;
+  using Key = std::pair<api::NamespacedName, std::string>;  // Service and address
+  std::map<Key, std::unique_ptr<Port>> ports_;
 };
 
 }  // namespace skiff::proxy

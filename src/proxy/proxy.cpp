@@ -2,11 +2,13 @@
 #include "skiff/proxy/proxy.hpp"
 
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <set>
 
 #include "healthz.hpp"
+#include "kernel.hpp"
 #include "programming_latency.hpp"
 #include "skiff/base/activity.hpp"
 #include "skiff/base/backoff.hpp"
@@ -70,51 +72,6 @@ std::exception_ptr catch_exception(const std::function<void()>& work) {
   }
 }
 
-// The netlink sockets, opened when first needed; used by one blocking call at a time.
-struct Kernel {
-  std::unique_ptr<netlink::Socket> netfilter;
-  std::optional<netlink::Conntrack> conntrack;
-  nft::ExpectedTables expected;
-
-  Result<std::size_t> apply(nft::Batch batch) {
-    if (!netfilter) {
-      SKIFF_TRY(netfilter, netlink::open_socket(netlink::Protocol::netfilter));
-    }
-    std::size_t bytes = 0;
-    expected.record(batch);
-    auto result = nft::commit_in_parts(*netfilter, std::move(batch), &bytes);
-    if (!result) {
-      netfilter.reset();
-      return result.error();
-    }
-    return bytes;
-  }
-
-  Result<std::string> compare(nft::Check check) {
-    if (!netfilter) {
-      SKIFF_TRY(netfilter, netlink::open_socket(netlink::Protocol::netfilter));
-    }
-    return expected.compare(*netfilter, check);
-  }
-
-  // Removes a previous run's nftables table, if any, before the userspace proxy starts.
-  void remove_table(const std::string& name) {
-    for (const bool v6 : {false, true}) {
-      nft::Batch batch(nft::ip_header(v6).family, name);
-      batch.add_table();
-      batch.delete_table();
-      (void)apply(std::move(batch));
-    }
-  }
-
-  Result<std::size_t> clear_conntrack(bool v6, const std::vector<UdpFrontends>& frontends) {
-    if (!conntrack) {
-      SKIFF_TRY(conntrack, netlink::Conntrack::open());
-    }
-    return delete_stale(*conntrack, v6, frontends);
-  }
-};
-
 std::vector<Table> tables_for(const Options& options) {
   std::vector<Table> tables;
   const netlink::Ranges& cluster = options.cluster_cidr;
@@ -150,6 +107,7 @@ struct Proxy::State {
         apiserver_connections(e),
         changed(e.executor),
         idle(e.executor) {
+    if (!options.node_port_ranges.empty()) local_node.node_port_ips.emplace();
     if (!options.userspace) return;
     userspace_proxy = std::make_unique<UserspaceProxy>(e, options.cluster_cidr);
     nodes.emplace(factory);
@@ -173,6 +131,7 @@ struct Proxy::State {
   std::optional<TypedInformer<Node>> nodes;         // all nodes, for the userspace proxy
   std::set<NamespacedName> dirty, dirty_pods;
   std::optional<std::string> zone;  // of the Node; a worker thread may be using the tables
+  LocalNode local_node;             // likewise
   bool first_sync = true;
   std::size_t large_endpoints = 0;  // of the large Services in the last sync
   bool rebuild = true;
@@ -189,12 +148,21 @@ struct Proxy::State {
     changed.notify_all();
   }
 
+  void set_local_node(LocalNode now) {
+    if (now == local_node) return;
+    local_node = std::move(now);
+    for (const Ptr<Service>& service : services.all()) dirty.insert(service->key());
+    for (const Ptr<Pod>& pod : pods.all()) dirty_pods.insert(pod->key());
+    changed.notify_all();
+  }
+
   void record_sync_duration(TimePoint started) const {
     if (seconds == nullptr) return;
     seconds->observe(std::chrono::duration<double>(env.clock->now() - started).count());
   }
 
   void update_pods() {
+    for (Table& t : tables) t.set_local_node(local_node);
     for (const auto& key : std::exchange(dirty_pods, {})) {
       const Ptr<Pod> pod = pods.get(key);
       const auto add = [&] {
@@ -224,6 +192,7 @@ struct Proxy::State {
     node.add_handler([this](const Ptr<Node>&, const Ptr<Node>& now) {
       if (!now) return;
       healthz.set_node(*now);
+      set_local_node(local_node.with(*now));
       const std::string& label = now->labels()[kZoneLabel];
       if (std::exchange(zone, label) == label) return;
       for (const Ptr<Service>& service : services.all()) mark_dirty(service->key());
@@ -251,6 +220,7 @@ struct Proxy::State {
   Task<void> watch_ruleset();
   Task<void> watch_sysctls();
   Task<void> watch_links();
+  Task<void> read_node_port_ips();
   Task<void> verify();
   Task<void> sync_userspace();
   Task<void> update_services();
@@ -284,7 +254,17 @@ Task<void> Proxy::State::watch_sysctls() {
   }
 }
 
-// For the userspace proxy, which verifies its link in every sync.
+Task<void> Proxy::State::read_node_port_ips() {
+  if (options.node_port_ranges.empty()) co_return;
+  auto work = [ranges = options.node_port_ranges] { return host_addresses_in(ranges); };
+  Result<std::vector<IpAddress>> found = co_await env.blocking->run(std::move(work));
+  if (!found) throw std::runtime_error(found.error().message);
+  LocalNode next = local_node;
+  next.node_port_ips = std::move(*found);
+  set_local_node(std::move(next));
+}
+
+// The userspace proxy verifies its link in every sync.
 Task<void> Proxy::State::watch_links() {
   const auto monitor = netlink::RouteMonitor::open(env.executor);
   if (!monitor) {
@@ -294,6 +274,8 @@ Task<void> Proxy::State::watch_links() {
   for (;;) {
     co_await (*monitor)->next();
     co_await env.clock->sleep_for(kLinkEventDelay);
+    co_await read_node_port_ips();
+    if (!userspace_proxy) continue;
     rebuild = true;
     changed.notify_all();
   }
@@ -320,6 +302,7 @@ Task<void> Proxy::State::verify() {
 Task<void> Proxy::State::update_services() {
   for (Table& t : tables) {
     if (zone) t.set_zone(*zone);
+    t.set_local_node(local_node);
   }
   large_endpoints = 0;
   std::size_t since_yield = 0;
@@ -392,7 +375,8 @@ Task<bool> Proxy::State::sync() {
   if (!done) co_return false;
   latency.sync_succeeded();
   HealthMap ports = health_check_ports();
-  co_await health.sync(std::move(ports));
+  Task<void> syncing = health.sync(std::move(ports), local_node.node_port_ips);
+  co_await std::move(syncing);
   co_return true;
 }
 
@@ -466,9 +450,11 @@ Task<bool> Proxy::State::write(Table* table, bool full_sync) {
 Task<bool> Proxy::State::apply(nft::Batch batch, bool full_sync, bool v6) {
   const std::size_t operations = batch.operations();
   const bool localnet = full_sync && !v6 && options.localhost_node_ports;
-  auto work = [kernel = kernel, batch = std::move(batch), full_sync, localnet]() mutable {
+  const std::int64_t entries = conntrack_entries(options, ::sysconf(_SC_NPROCESSORS_ONLN));
+  auto work = [kernel = kernel, batch = std::move(batch), full_sync, localnet, entries]() mutable {
     auto done = kernel->apply(std::move(batch));
     if (done && full_sync) apply_sysctls(localnet, true);
+    if (done && full_sync) size_conntrack(entries);
     // The rule that guards 127.0.0.0/8 may be missing until a rebuild succeeds.
     if (!done && localnet) (void)sys::restore_host_sysctl(sys::kRouteLocalnet);
     return done;
@@ -525,6 +511,7 @@ Task<void> Proxy::State::sync_loop() {
   co_await services.wait_synced();
   co_await slices.wait_synced();
   co_await pods.wait_synced();
+  co_await read_node_port_ips();
   if (userspace_proxy) {
     co_await nodes->wait_synced();
     auto work = [kernel = kernel, name = options.table] { kernel->remove_table(name); };
@@ -567,12 +554,18 @@ Proxy::~Proxy() = default;
 
 void Proxy::start(TaskGroup& group) {
   group.spawn("proxy", state_->run());
-  if (state_->options.userspace) {
+  if (state_->options.userspace || !state_->options.node_port_ranges.empty()) {
     group.spawn("proxy link watcher", state_->watch_links());
-    return;
   }
+  if (state_->options.userspace) return;
   group.spawn("proxy ruleset watcher", state_->watch_ruleset());
   group.spawn("proxy sysctl watcher", state_->watch_sysctls());
+}
+
+void Proxy::set_apiserver_aliases(std::map<IpAddress, IpAddress> aliases) {
+  LocalNode next = state_->local_node;
+  next.apiserver_aliases = std::move(aliases);
+  state_->set_local_node(std::move(next));
 }
 
 Task<void> Proxy::wait_idle() {

@@ -89,7 +89,8 @@ void Table::remove_port(const std::string& id) {
 
 void Table::update_port(Port& port, const SlicePorts& slices) {
   const NodeTopology topology{options_.node_name, options_.zone};
-  const auto endpoints = endpoints_of(port.spec, slices, topology);
+  auto endpoints = endpoints_of(port.spec, slices, topology);
+  if (port.spec.is_apiserver()) node_.apply_aliases(endpoints);
   const Backends backends = categorize_endpoints(endpoints, topology);
   port.has_endpoints = backends.has_endpoints;
   endpoints_ -= port.cluster.targets.size() + port.local.targets.size();
@@ -150,7 +151,14 @@ void Table::record_udp(const PodPort& port, bool live) {
 }
 
 void Table::update_pod(const api::NamespacedName& key, corev1::Pod pod) {
-  const std::vector<HostPort> wanted = host_ports(pod, v6_);
+  std::vector<HostPort> wanted = host_ports(pod, v6_);
+  // The scheduler avoids these ports, but a pod can name its node.
+  const auto is_reserved = [&](const HostPort& p) {
+    return node_.reserved_ports.contains({p.protocol, p.port});
+  };
+  if (std::erase_if(wanted, is_reserved) > 0) {
+    log::warn("proxy", "ignoring a host port that skiff itself uses", {{"pod", key.to_string()}});
+  }
   std::vector<PodPort>& known = pods_[key];
   const bool same = std::equal(known.begin(), known.end(), wanted.begin(), wanted.end(),
                                [](const PodPort& a, const HostPort& b) { return a.spec == b; });
@@ -200,6 +208,7 @@ void Table::update(const api::NamespacedName& key, corev1::Service service,
       it->second.cluster.id = next_pool_++;
       it->second.local.id = next_pool_++;
     }
+    node_.adapt(spec);
     it->second.spec = std::move(spec);
     update_port(it->second, slice_ports);
   }

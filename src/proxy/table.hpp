@@ -8,6 +8,7 @@
 
 #include "health_ports.hpp"
 #include "model/host_ports.hpp"
+#include "model/local_node.hpp"
 #include "model/services.hpp"
 #include "nftables/apiserver_connections.hpp"
 #include "nftables/conntrack.hpp"
@@ -23,6 +24,9 @@ class Table {
 
   // Sets this node's zone. After a change, all Services must be resynced.
   void set_zone(const std::string& zone) { options_.zone = zone; }
+
+  // After a change, all Services and pods must be resynced.
+  void set_local_node(const LocalNode& node) { node_ = node; }
 
   // Sets the current state of a Service; one that is not set has been deleted. A Service that would
   // need too many elements is logged and gets none.
@@ -75,6 +79,7 @@ class Table {
 
   Options options_;
   bool v6_;
+  LocalNode node_;
   RulesetState ruleset_;
   Pickers pickers_;
   std::map<std::string, Port> ports_;                                 // by ServicePort::id()

@@ -9,6 +9,7 @@
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/base/activity.hpp"
 #include "skiff/base/contain.hpp"
+#include "skiff/wellknown/reserved_ports.hpp"
 
 namespace skiff::scheduler {
 namespace {
@@ -28,6 +29,8 @@ ClusterEvents events_of(corev1::Node old, corev1::Node now) {
     out |= cluster_event::node_taints;
   }
   if (old.status().allocatable() != now.status().allocatable())
+    out |= cluster_event::node_allocatable;
+  if (wellknown::reserved_ports(old.json()) != wellknown::reserved_ports(now.json()))
     out |= cluster_event::node_allocatable;
   return out;
 }

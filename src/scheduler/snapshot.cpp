@@ -1,6 +1,8 @@
 // The scheduler's cache of nodes and pods.
 #include "skiff/scheduler/snapshot.hpp"
 
+#include "skiff/wellknown/reserved_ports.hpp"
+
 namespace skiff::scheduler {
 
 using api::Value;
@@ -28,6 +30,10 @@ void NodeInfo::set_node(corev1::Node node) {
   taints.clear();
   for (const corev1::Taint t : node.spec().taints()) taints.push_back(Taint::parse(t.json()));
   allocatable = Resources::parse(node.status().allocatable());
+  reserved_ports.clear();
+  for (const wellknown::ReservedPort& port : wellknown::reserved_ports(node.json())) {
+    reserved_ports.push_back({port.protocol, "0.0.0.0", port.number});
+  }
   images.clear();
   for (const corev1::ContainerImage image : node.status().images()) {
     for (const std::string& image_name : image.names()) images[image_name] = image.size_bytes();

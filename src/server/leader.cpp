@@ -6,7 +6,6 @@
 #include "builtins.hpp"
 #include "skiff/base/supervisor.hpp"
 #include "skiff/membership/membership.hpp"
-#include "skiff/proxy/proxy.hpp"
 
 namespace skiff::server {
 
@@ -57,9 +56,6 @@ Leader::Leader(Env env, registry::Registry& registry, http::Handler& api,
       autoscaler_period_(options.autoscaler_interval),
       cluster_cidr_(options.cluster_cidr),
       cluster_dns_(options.cluster_dns()),
-      node_ports_in_use_{"TCP/" + std::to_string(options.https_port),
-                         "TCP/" + std::to_string(options.kubelet_port),
-                         "TCP/" + std::to_string(proxy::kHealthPort)},
       run_controllers_(!options.disabled("controllers")),
       run_scheduler_(!options.disabled("scheduler")),
       scheduler_(std::move(scheduler)),
@@ -139,7 +135,6 @@ controllers::Options Leader::controller_options() const {
   o.front_proxy = [this] { return membership::tls_identity(identity_.front_proxy); };
   o.cluster_cidr = cluster_cidr_;
   o.cluster_dns = cluster_dns_;
-  o.node_ports_in_use = node_ports_in_use_;
   o.autoscaler_period = autoscaler_period_;
   o.read_api = [this](std::string path, controllers::ApiQuery query) {
     return autoscaler_api_.get(std::move(path), std::move(query));

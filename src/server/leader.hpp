@@ -49,7 +49,6 @@ class Leader {
   Duration autoscaler_period_;
   std::string cluster_cidr_;
   std::string cluster_dns_;
-  std::set<std::string> node_ports_in_use_;
   bool run_controllers_;
   bool run_scheduler_;
   scheduler::Options scheduler_;

@@ -7,12 +7,14 @@
 #include "failover_client.hpp"
 #include "first_start.hpp"
 #include "leader.hpp"
+#include "network_warnings.hpp"
 #include "skiff/agent/addresses.hpp"
 #include "skiff/agent/worker.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/loop_latency.hpp"
 #include "skiff/cli/kubeconfig_file.hpp"
+#include "skiff/client/endpoints.hpp"
 #include "skiff/membership/certificates.hpp"
 #include "skiff/membership/encryption.hpp"
 #include "skiff/membership/membership.hpp"
@@ -103,10 +105,12 @@ class Server {
   std::string server_url() const {
     const std::string& address = options_.bind_address;
     const std::string host = address == "0.0.0.0" || address == "::" ? "127.0.0.1" : address;
-    return "https://" + host + ":" + std::to_string(options_.https_port);
+    return "https://" + client::host_and_port(host, options_.https_port);
   }
 
   Task<Result<void>> start() {
+    const bool ipv6_only = agent::choose_ip_family(options_);
+    SKIFF_CO_CHECK(agent::check_advertise_address(options_));
     SKIFF_CO_TRY(ranges_.cluster, Ranges::parse(options_.cluster_cidr));
     SKIFF_CO_TRY(ranges_.service, Ranges::parse(options_.service_cidr));
     if (agent::uses_ipv6(options_) && options_.bind_address == "0.0.0.0")
@@ -125,6 +129,7 @@ class Server {
       SKIFF_CO_CHECK(store::reject_obsolete_database(options_.data_dir + "/state.db"));
     }
     SKIFF_CO_CHECK(process::claim_data_dir(options_.data_dir));
+    if (ipv6_only) SKIFF_CO_CHECK(agent::record_ipv6_only(options_.data_dir));
     // If the previous process keeps running, a later step fails with a specific error.
     co_await process::wait_for_predecessor(env_.clock, options_.data_dir);
     process::free_space_if_full(options_.data_dir);
@@ -169,6 +174,7 @@ class Server {
 
   void choose_node_ip() {
     node_ip_detected_ = options_.node_ip.empty() && runs_network();
+    ranges_.node_ip_detected = node_ip_detected_;
     agent::find_node_addresses(options_, ranges_.cluster, "skiff0");
     if (!options_.node_ip.empty()) return;
     if (!runs_network() || options_.pod_network == "cni") {
@@ -242,13 +248,8 @@ class Server {
                                           ": expected MIN-MAX, such as 30000-32767"};
     }
     o.shared = membership_->shared();
-    // With high availability, the leader lists the reachable servers. default/kubernetes has the
-    // family of the first range, and so must its endpoint.
-    const bool v6 = ranges_.service.list.front().address.v6;
-    for (const std::string& text : {options_.node_ip, options_.second_node_ip}) {
-      const auto address = IpAddress::parse(text);
-      if (address && address->v6 == v6 && !address->loopback()) o.advertise_address = text;
-    }
+    // With high availability, the leader lists the reachable servers.
+    o.advertise_address = options_.advertised_ip();
     o.advertise_port = static_cast<int>(options_.https_port);
     o.tokens = tokens_.get();
     if (options_.disabled("metrics-server")) o.disabled_groups.insert("metrics.k8s.io");
@@ -307,6 +308,7 @@ class Server {
     api_options.access = access_.get();
     api_options.checks.push_back({"membership", [this] { return membership_->check(); }});
     api_options.checks.push_back({"components", [this] { return supervision_.check(); }});
+    api_options.admission_plugins.push_back(make_network_warnings(options_));
     for (const auto& feature : options_.features) {
       feature->add_admission_plugins(feature_context(), api_options.admission_plugins);
       SKIFF_CO_CHECK(feature->add_routes(feature_context(), api_options));

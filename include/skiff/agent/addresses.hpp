@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "skiff/base/clock.hpp"
+#include "skiff/base/env.hpp"
 #include "skiff/linux/ranges.hpp"
 #include "skiff/process/options.hpp"
 
@@ -17,6 +17,19 @@ std::string host_address(const std::string& pod_bridge, bool v6 = false);
 // Returns the source address for reaching `address`, or "" if that is not an IP address or has no
 // route. Sends no packets.
 std::string source_address_for(const std::string& address);
+
+// Gives the cluster IPv6 CIDRs, and returns true, if the flags leave the choice to skiff and the
+// machine had only IPv6 when the cluster was created. Call record_ipv6_only() in that case, so that
+// the choice does not change with the machine's addresses.
+bool choose_ip_family(process::ServerOptions& options);
+Result<void> record_ipv6_only(const std::string& data_dir);
+
+// Fails if --advertise-address cannot be an endpoint of the Service default/kubernetes.
+Result<void> check_advertise_address(const process::ServerOptions& options);
+
+// Returns the IP addresses of an agent's servers, for each name IPv4 first. Omits names that do not
+// resolve within a few seconds.
+Task<std::vector<netlink::IpAddress>> resolve_servers(Env env, std::vector<std::string> urls);
 
 // Whether pods or services have IPv6 addresses.
 bool uses_ipv6(const process::ServerOptions& options);

@@ -13,6 +13,7 @@
 #include "skiff/linux/ranges.hpp"
 #include "skiff/membership/certificates.hpp"
 #include "skiff/network/cni.hpp"
+#include "skiff/network/cni_plugin.hpp"
 #include "skiff/network/host_firewall.hpp"
 #include "skiff/network/network.hpp"
 #include "skiff/network/policies.hpp"
@@ -27,6 +28,8 @@ struct WorkerCidrs {
   netlink::Ranges service;
   // Held by the pods' bridge: the node's addresses where it has no other link.
   std::vector<netlink::IpAddress> node_addresses;
+  bool node_ip_detected = false;  // of a server, which then publishes its other addresses
+  std::vector<netlink::IpAddress> server_addresses;  // of an agent: those in --server
 };
 
 class Worker {
@@ -57,13 +60,19 @@ class Worker {
     std::unique_ptr<controllers::Controller> instance;
   };
 
+  static constexpr const char* kRestartAdvice =
+      "run skiff check on that node, remove the cause and restart skiff";
+
   Result<void> detect_nftables();
   bool uses_userspace_proxy() const;  // whether the userspace proxy is used
+  void watch_server_addresses();
   void make_proxy();
   Result<void> make_dns();
   void make_feature_controllers();
   Task<Result<void>> make_network();
+  Task<void> make_extensible_network();
   Task<void> make_cni_network();
+  void add_network_annotations(kubelet::Options& kubelet) const;
   network::PodNetwork* pod_network() const;  // null: there is none
   std::set<std::string> sandbox_ids() const;
   Task<Result<void>> open_network(netlink::Ranges ranges);
@@ -82,12 +91,14 @@ class Worker {
   NodeProblems problems_;
   bool nftables_ = true;  // the host supports nftables
   bool images_open_ = false;
+  network::AddressMap server_aliases_;  // see Proxy::set_apiserver_aliases()
   std::unique_ptr<proxy::Proxy> proxy_;
   std::unique_ptr<dns::Server> dns_;
   std::vector<FeatureController> feature_controllers_;
   std::unique_ptr<runtime::ImageStore> images_;
   std::unique_ptr<runtime::Runtime> runtime_;
   std::unique_ptr<network::Network> network_;
+  std::unique_ptr<network::ExtensibleNetwork> extensible_network_;  // in front of network_
   std::unique_ptr<network::CniNetwork> cni_;  // replaces the built-in network, routes and policies
   std::unique_ptr<network::RouteController> routes_;
   std::unique_ptr<network::PolicyController> policies_;

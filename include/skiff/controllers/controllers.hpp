@@ -43,8 +43,6 @@ struct Options {
   // Cluster IPs of the Service kube-system/kube-dns, one per family, comma-separated. Empty if the
   // built-in DNS is disabled.
   std::string cluster_dns;
-  // "TCP/6443", ...: ports that no load balancer gets, because every node listens there itself.
-  std::set<std::string> node_ports_in_use;
   // The client identity for APIService availability checks. If unset, they are disabled.
   std::function<http::TlsIdentity()> front_proxy;
   // A node becomes Unknown if neither its Lease nor its status is renewed within this period.

@@ -8,8 +8,9 @@
 //
 // The optional ConfigMap kube-system/kube-dns configures forwarding: `upstreamNameservers` (a JSON
 // list of addresses with optional ports) overrides resolv.conf, and `stubDomains` maps domains to
-// such lists. `hosts` adds names in the format of /etc/hosts. Changes take effect immediately.
-// The names of nodes also resolve, unless they contain dots.
+// such lists. `hosts` adds names in the format of /etc/hosts, and `rewrites` has lines "FROM TO"
+// that answer one name with the records of another; both allow "*.DOMAIN". Changes take effect
+// immediately. The names of nodes also resolve, unless they contain dots.
 //
 // Each node assigns the addresses of the Service kube-system/kube-dns to its `lo`, so a pod's
 // queries are answered locally and need no service proxy rule.
@@ -28,6 +29,10 @@
 #include "skiff/linux/ranges.hpp"
 
 namespace skiff::dns {
+
+// The port that the server binds where nftables can redirect queries. It is privileged, so that no
+// ordinary user can answer queries while skiff is stopped.
+inline constexpr std::uint16_t kRedirectedPort = 753;
 
 struct Options {
   std::vector<netlink::IpAddress> addresses;  // kube-dns cluster IPs, one per family

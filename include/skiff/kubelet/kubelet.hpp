@@ -54,7 +54,8 @@ struct Options {
   std::string node_name;
   std::string node_ip;
   std::string second_node_ip;  // dual-stack: the other family's address, or ""
-  std::string root_dir;        // DATA_DIR/kubelet: volumes and termination messages
+  std::vector<std::string> external_ips;
+  std::string root_dir;  // DATA_DIR/kubelet: volumes and termination messages
   // An alias of `root_dir` for CSI drivers, whose manifests expect /var/lib/kubelet; "" for none.
   std::string root_alias;
   std::string storage_dir;  // DATA_DIR/storage: volumes of the class local-path

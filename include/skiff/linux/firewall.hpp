@@ -7,6 +7,7 @@
 
 #include <cstdint>
 #include <string>
+#include <vector>
 
 #include "skiff/linux/ranges.hpp"
 
@@ -20,6 +21,7 @@ struct PodTraffic {
   netlink::Ranges cluster_cidr;
   std::uint16_t api_port = 0;  // of an API server on this host; 0: none
   std::string bridge = "skiff0";
+  std::vector<netlink::IpAddress> nodes{};  // the addresses of the other nodes
 };
 
 struct Report {
@@ -35,8 +37,8 @@ struct Report {
 Result<Report> inspect(const PodTraffic& traffic);
 
 // Like inspect(), but if the policy of iptables' FORWARD chain would drop pod traffic, first
-// appends rules that accept traffic from and to the pod CIDRs, and Service traffic that passes
-// through this host. Runs the host's iptables for that.
+// appends rules that accept traffic from pods, from other nodes to pods, and through Services and
+// host ports, and deletes those that it no longer needs. Runs the host's iptables for that.
 Result<Report> configure(const PodTraffic& traffic);
 
 // Appends the same rules with iptables-legacy, if its filter table is in use.

@@ -164,6 +164,7 @@ struct Link {
   bool up = false;
   bool running = false;  // operationally up; the kernel sets this shortly after `up`
   int master = 0;        // index of the bridge it is a port of, 0 for none
+  bool no_arp = false;   // it has no link-layer neighbors: NOARP or point-to-point
 };
 
 // Changes to a link. Unset fields are left unchanged.

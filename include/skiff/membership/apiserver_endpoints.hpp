@@ -2,6 +2,7 @@
 // sets to the servers that are ready.
 #pragma once
 
+#include <map>
 #include <set>
 #include <string>
 #include <vector>
@@ -21,6 +22,22 @@ std::vector<std::string> endpoint_urls(const api::Object& slice);
 // The same for the EndpointSlice in this server's local copy; empty if there is none.
 std::vector<std::string> published_servers(registry::Registry& registry);
 
+struct ServerRecord;  // membership.hpp
+
+// The URLs that servers publish in place of those at which they reach each other.
+class AdvertisedUrls {
+ public:
+  AdvertisedUrls() = default;
+  explicit AdvertisedUrls(const std::vector<ServerRecord>& records);
+
+  // An empty `advertised` means `member` itself.
+  void set(const std::string& member, const std::string& advertised) { urls_[member] = advertised; }
+  std::string of(const std::string& member) const;
+
+ private:
+  std::map<std::string, std::string> urls_;
+};
+
 // Use on the event loop, for one term of leadership.
 class ApiServerEndpoints {
  public:
@@ -34,7 +51,8 @@ class ApiServerEndpoints {
   // Probes `members` (https://HOST:PORT) and updates the endpoints. Removing one closes its
   // clients' connections, so that takes two consecutive failures. Call every kSyncPeriod.
   // Nothing is written once `leadership` has ended.
-  Task<Result<void>> sync(std::vector<std::string> members, registry::LeadershipPtr leadership);
+  Task<Result<void>> sync(std::vector<std::string> members, AdvertisedUrls advertised,
+                          registry::LeadershipPtr leadership);
 
  private:
   registry::Registry& registry_;

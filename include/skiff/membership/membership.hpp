@@ -19,6 +19,7 @@ struct ServerRecord {
   std::string id;  // decimal
   std::string address;
   std::string version;
+  std::string advertised{};  // the URL for pods and agents, if it is not `address`
 
   static Result<ServerRecord> parse(std::string_view json);
   std::string to_json() const;

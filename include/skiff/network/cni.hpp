@@ -23,8 +23,9 @@ struct CniOptions {
   std::string config_dir;                // the first valid file by name is used
   std::vector<std::string> plugin_dirs;  // search path for plugin binaries
   std::string state_dir;                 // a file for each attached sandbox
-  bool host_ports = false;  // pass host ports to the plugins, when the service proxy is off
-  bool v6_first = false;    // dual-stack: a pod's primary address is IPv6
+  bool host_ports = false;       // pass host ports to the plugins, when the service proxy is off
+  bool v6_first = false;         // dual-stack: a pod's primary address is IPv6
+  bool extends_builtin = false;  // use only a configuration that leads to the built-in network
 };
 
 class CniNetwork final : public PodNetwork {
@@ -38,6 +39,9 @@ class CniNetwork final : public PodNetwork {
   // Spawns the task that detaches stale sandboxes and retries failed detach() calls until they
   // succeed. *this must outlive the group.
   void start(TaskGroup& group);
+
+  // Whether attach() has been called for the sandbox, and no detach() has succeeded since.
+  Task<bool> has_record(std::string sandbox_id);
 
   bool ready() const noexcept override;  // a configuration has been seen
   Task<Result<void>> wait_ready() override;

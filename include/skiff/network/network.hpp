@@ -25,6 +25,7 @@
 #include "skiff/linux/netlink.hpp"
 #include "skiff/linux/ranges.hpp"
 #include "skiff/network/pod_network.hpp"
+#include "skiff/network/underlay.hpp"
 
 namespace skiff::network {
 
@@ -38,8 +39,7 @@ struct Options {
   Ranges service_cidr;  // routed to the bridge, so that the node reaches services
                         // even without a default route
   std::vector<IpAddress> node_addresses;  // assigned to the bridge if the node has no other link
-  std::uint32_t mtu = 0;                  // 0: that of the default route's link, else 1500
-  bool wireguard = false;                 // reduces the MTU by the WireGuard overhead
+  Underlay underlay;                      // determines the pods' MTU
   // False if the host lacks nftables. There is then no masquerading and no anti-spoofing.
   bool nftables = true;
 };
@@ -70,6 +70,7 @@ class Network final : public PodNetwork {
 
   // Returns the current attachments, including those discovered by start().
   std::vector<Attachment> attachments() const;
+  bool is_attached(const std::string& pod_id) const;
   // Detaches every pod not in `live`. Returns those that stay.
   Task<Result<std::vector<Attachment>>> recover(std::set<std::string> live);
 
@@ -79,6 +80,7 @@ class Network final : public PodNetwork {
   Task<Result<void>> detach(std::string pod_id) override;
 
   IpAddress gateway() const;  // the bridge's address: the first of the first pod CIDR
+  IpAddress gateway_of(const IpAddress& pod) const;  // that of the pod address's family
 
  private:
   struct State;

@@ -1,6 +1,9 @@
-// Routes to the pod CIDRs of other nodes. If a node's address of the same family is on-link, it is
-// the next hop. Otherwise traffic goes through a VXLAN tunnel (UDP port 8472), created on demand,
-// to one of the node's addresses.
+// Routes to the pod CIDRs of other nodes. If a node's address of the same family is a neighbor on
+// an Ethernet-like link, it is the next hop. Otherwise traffic goes through a VXLAN tunnel (UDP
+// port 8472), created on demand, to one of the node's addresses.
+//
+// A node's addresses are its internal IPs. A server that has detected its node IP also publishes
+// the addresses of its other links, and an agent that has joined through one of them uses that.
 //
 // With WireGuard, the whole cluster CIDR is routed to one link (UDP port 51820) instead. Its peers
 // are the nodes that publish a public key in an annotation. Packets for other nodes are dropped,
@@ -15,25 +18,41 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <string>
+#include <vector>
 
+#include "skiff/api/views/core.hpp"
 #include "skiff/base/env.hpp"
 #include "skiff/client/informer.hpp"
 #include "skiff/linux/ranges.hpp"
+#include "skiff/network/underlay.hpp"
 
 namespace skiff::network {
 
 inline constexpr std::uint8_t kRouteProtocol = 83;
 inline constexpr const char* kKeyAnnotation = "skiff.io/wireguard-key";  // of Nodes; base64
+// Of Nodes; comma-separated.
+inline constexpr const char* kOtherAddressesAnnotation = "skiff.io/other-addresses";
 
 struct RouteOptions {
   std::string node_name;
   std::string bridge = "skiff0";       // never used to reach a node
   std::string tunnel = "skiff-vxlan";  // at most 15 bytes
   netlink::Ranges cluster_cidr;        // pod CIDRs outside it are ignored; empty: accept all
-  bool wireguard = false;              // needs cluster_cidr
+  Underlay underlay;                   // WireGuard needs cluster_cidr
+  bool external_ips = false;           // reach nodes at their external IPs, where they have any
+  bool publish_other_addresses = false;
+  std::vector<netlink::IpAddress> server_addresses;  // at which this node reaches the API
 };
+
+using AddressMap = std::map<netlink::IpAddress, netlink::IpAddress>;
+
+// If one of `server_addresses` belongs to `node`, maps the node's other internal and external IPs
+// of that family to it. Pure.
+AddressMap aliases_of_server(api::corev1::Node node,
+                             const std::vector<netlink::IpAddress>& server_addresses);
 
 class RouteController {
  public:

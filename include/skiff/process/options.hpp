@@ -33,6 +33,8 @@ struct ServerOptions {
   std::string node_ip;    // default: that of the default route, else of lo
   // The dual-stack address of the other family, from --node-ip or detected; "" if none.
   std::string second_node_ip;
+  std::vector<std::string> node_external_ips;  // at most one per family
+  std::string advertise_address;               // as given; see advertised_ip()
   std::vector<std::string> tls_san;
   std::string write_kubeconfig;  // a second copy; DATA_DIR/kubeconfig is always written
   std::vector<std::string> disable;
@@ -41,7 +43,12 @@ struct ServerOptions {
   std::string node_ports = "30000-32767";
   std::string cluster_domain = "cluster.local";
   std::string nameservers;  // --cluster-dns: comma-separated addresses; "": those of cluster_dns()
-  std::string pod_network;  // plain, wireguard or cni; of an agent also "": the cluster's
+  std::string pod_network;  // plain, vxlan, wireguard or cni; of an agent also "": the cluster's
+  std::int64_t pod_network_mtu = 0;   // of the paths between nodes; 0: detected
+  std::string pod_network_addresses;  // internal or external; "": internal, or the cluster's
+  std::vector<std::string> nodeport_addresses;  // CIDRs or "primary"; empty: all
+  std::int64_t conntrack_max_per_core = 32'768;
+  std::int64_t conntrack_min = 131'072;
   std::string cni_config_dir = "/etc/cni/net.d";
   std::vector<std::string> cni_plugin_dirs;  // default: /opt/cni/bin, /usr/lib/cni
   std::string token;                         // a join token or a pre-shared token (tokens.hpp)
@@ -105,6 +112,15 @@ struct ServerOptions {
   bool binds_one_address() const { return bind_address != "0.0.0.0" && bind_address != "::"; }
   // https://NODE-IP:PORT, where other servers reach this one. `node_ip` must be known by then.
   std::string own_url() const;
+  // The server's endpoint in the Service default/kubernetes: --advertise-address, else the external
+  // IP, else the node IP, in the Service's family. "" if there is none.
+  std::string advertised_ip() const;
+  // https://ADVERTISED-IP:PORT if the administrator has chosen that address, else "".
+  std::string advertised_url() const;
+  // Changes the CIDRs that have their default values to the defaults for IPv6.
+  void default_to_ipv6();
+  // The tenth address of each Service CIDR, comma-separated; "" if one is too small.
+  std::string default_dns_addresses() const;
   // The addresses of the built-in DNS server, one per family, comma-separated; "" if disabled.
   std::string cluster_dns() const;
   std::string kubeconfig() const { return data_dir + "/kubeconfig"; }

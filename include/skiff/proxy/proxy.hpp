@@ -24,8 +24,10 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "skiff/base/env.hpp"
 #include "skiff/base/result.hpp"
@@ -47,6 +49,11 @@ struct Options {
   // net.ipv4.conf.all.route_localnet, and drops packets for 127.0.0.0/8 from other links so that
   // nothing else is exposed.
   bool localhost_node_ports = true;
+  // Node ports are served only on the host's addresses in these ranges. Empty: on all.
+  std::vector<netlink::Prefix> node_port_ranges;
+  // As in kube-proxy: the host's conntrack table is enlarged to the greater of `conntrack_min` and
+  // `conntrack_max_per_core` entries for each core, unless the latter is 0.
+  std::int64_t conntrack_max_per_core = 0, conntrack_min = 0;
   bool userspace = false;  // proxy without nftables; deletes an earlier run's table
   // Where /healthz and /livez are served, as by kube-proxy on port 10256. Port 0: nowhere.
   std::string health_address = "0.0.0.0";
@@ -71,6 +78,9 @@ class Proxy {
 
   // Spawns the sync task; it ends when the group is cancelled. *this outlives the group.
   void start(TaskGroup& group);
+  // Sends the connections for those endpoints of the Service default/kubernetes that are keys of
+  // `aliases` to other addresses of the same servers.
+  void set_apiserver_aliases(std::map<netlink::IpAddress, netlink::IpAddress> aliases);
   // Returns once every change seen so far is in the kernel (or was refused).
   Task<void> wait_idle();
 

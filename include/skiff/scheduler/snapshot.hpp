@@ -26,6 +26,7 @@ struct NodeInfo {
   std::vector<Taint> taints;
   bool unschedulable = false;
   Resources allocatable;
+  std::vector<HostPort> reserved_ports;                  // that skiff itself uses
   std::unordered_map<std::string, std::int64_t> images;  // name -> bytes
 
   std::vector<PodInfoPtr> pods;

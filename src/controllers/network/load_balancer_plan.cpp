@@ -3,6 +3,7 @@
 #include "network/endpoint_plan.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/wellknown/forwarded_ports.hpp"
+#include "skiff/wellknown/reserved_ports.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -29,7 +30,7 @@ std::string external_address(corev1::Node node, std::string_view family) {
 }
 
 std::string port_key(corev1::ServicePort port) {
-  return std::string(protocol_or_tcp(port.protocol())) + "/" + std::to_string(port.port());
+  return wellknown::port_name(port.protocol().str(), port.port());
 }
 
 // Only the server's node counts: other nodes can write their own annotations.
@@ -68,6 +69,25 @@ std::vector<std::string> balancer_ports(corev1::Service service) {
   for (const corev1::ServicePort port : service.spec().ports()) ports.push_back(port_key(port));
   return ports;
 }
+
+std::map<std::string, std::string> builtin_ports(corev1::Node node) {
+  std::map<std::string, std::string> out;
+  for (const wellknown::ReservedPort& port : wellknown::reserved_ports(node.json())) {
+    if (port.owner == wellknown::kLoadBalancers) continue;
+    out.emplace(wellknown::port_name(port.protocol, port.number), port.owner);
+  }
+  return out;
+}
+
+std::string builtin_conflict(const PortNames& ports, corev1::Node node) {
+  if (ports.empty()) return "";
+  for (const auto& [port, owner] : builtin_ports(node)) {
+    if (ports.contains(port)) return port + " is reserved by skiff (" + owner + ")";
+  }
+  return "";
+}
+
+bool is_forwarded(corev1::Node node) { return !node.labels()[wellknown::kForwardedFrom].empty(); }
 
 bool is_older(corev1::Service a, corev1::Service b) {
   return std::tie(a.metadata().creation_timestamp(), a.uid()) <

@@ -2,6 +2,7 @@
 // LoadBalancer. The service proxy handles their traffic.
 #pragma once
 
+#include <map>
 #include <set>
 #include <span>
 #include <string>
@@ -10,6 +11,7 @@
 #include "api_types.hpp"
 #include "objects.hpp"
 #include "skiff/controllers/node_addresses.hpp"
+#include "skiff/controllers/port_users.hpp"
 
 namespace skiff::controllers {
 
@@ -22,6 +24,13 @@ bool wants_balancer(corev1::Service service);
 // Returns the ports ("TCP/80", ...), which must be unique because load balancers share the node
 // addresses.
 std::vector<std::string> balancer_ports(corev1::Service service);
+
+// The owners, by port, of the ports on which skiff's own components listen on a node.
+std::map<std::string, std::string> builtin_ports(corev1::Node node);
+// Describes one of `ports` that is among them, or returns "".
+std::string builtin_conflict(const PortNames& ports, corev1::Node node);
+// Whether the node is one of a local cluster, whose load balancers use ports of the host instead.
+bool is_forwarded(corev1::Node node);
 
 // Returns true if `a` is older than `b` and so wins a port conflict.
 bool is_older(corev1::Service a, corev1::Service b);

@@ -225,6 +225,9 @@ Task<Document<corev1::NodeStatus>> NodeReporter::make_status(corev1::NodeStatus 
   for (const std::string& ip : {options_.node_ip, options_.second_node_ip}) {
     if (!ip.empty()) status.addresses().add().set_type("InternalIP").set_address(ip);
   }
+  for (const std::string& ip : options_.external_ips) {
+    status.addresses().add().set_type("ExternalIP").set_address(ip);
+  }
   status.addresses().add().set_type("Hostname").set_address(options_.node_name);
   status.daemon_endpoints().kubelet_endpoint().set_port(options_.port);
   add_node_info(status);

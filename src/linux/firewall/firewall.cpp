@@ -43,24 +43,53 @@ Result<std::string> iptables(Backend backend, bool v6, const std::string& argume
   return Error{Code::unavailable, fmt::format("{}: {}", join(program.argv, " "), done->errors)};
 }
 
-// The rules are appended, so that the administrator's own rules take precedence.
-Result<void> allow_forwarding(Backend backend, const Prefix& cidr) {
-  const bool v6 = cidr.address.v6;
-  SKIFF_TRY(const std::string listed, iptables(backend, v6, "-S FORWARD"));
-  if (listed.find("-P FORWARD DROP") == std::string::npos) return {};
-  bool added = false;
+Prefix host_prefix(const netlink::IpAddress& address) {
+  return {address, static_cast<std::uint8_t>(address.v6 ? 128 : 32)};
+}
+
+// As `iptables -S` prints them. Other machines reach pods only through Services and host ports.
+std::vector<std::string> forward_rules(const PodTraffic& traffic, const Prefix& cidr) {
   const std::string pods = netlink::network_of(cidr).to_string();
   // The last two are for external clients of endpoints outside the pod CIDR. The proxy's mark for
   // masquerading is only on the first packet of such a connection.
-  const std::string matches[] = {
-      "-s " + pods, "-d " + pods, fmt::format("-m mark --mark {0:#x}/{0:#x}", kMasqueradeMark),
+  std::vector<std::string> rules = {
+      "-s " + pods, "-d " + pods + " -m conntrack --ctstate RELATED,ESTABLISHED,DNAT",
+      fmt::format("-m mark --mark {0:#x}/{0:#x}", kMasqueradeMark),
       "-m conntrack --ctstate DNAT -m conntrack --ctstate RELATED,ESTABLISHED"};
-  for (const std::string& match : matches) {
-    const std::string rule =
-        fmt::format("-A FORWARD {} -m comment --comment {} -j ACCEPT", match, kRuleComment);
-    if (listed.find(rule) != std::string::npos) continue;
+  for (const netlink::IpAddress& node : traffic.nodes) {
+    if (node.v6 != cidr.address.v6) continue;
+    rules.push_back(fmt::format("-s {} -d {}", host_prefix(node).to_string(), pods));
+  }
+  for (std::string& rule : rules) {
+    rule = fmt::format("-A FORWARD {} -m comment --comment {} -j ACCEPT", rule, kRuleComment);
+  }
+  return rules;
+}
+
+// skiff's rules in the output of `iptables -S`.
+std::vector<std::string> own_rules(const std::string& listed) {
+  auto lines = split_nonempty<std::string>(listed, "\n");
+  std::erase_if(lines, [](const std::string& line) {
+    return !line.starts_with("-A ") || line.find(kRuleComment) == std::string::npos;
+  });
+  return lines;
+}
+
+// The rules are appended, so that the administrator's own rules take precedence.
+Result<void> allow_forwarding(Backend backend, const PodTraffic& traffic, const Prefix& cidr) {
+  const bool v6 = cidr.address.v6;
+  SKIFF_TRY(const std::string listed, iptables(backend, v6, "-S FORWARD"));
+  if (listed.find("-P FORWARD DROP") == std::string::npos) return {};
+  const std::vector<std::string> present = own_rules(listed), wanted = forward_rules(traffic, cidr);
+  bool added = false;
+  for (const std::string& rule : wanted) {
+    if (std::ranges::count(present, rule) > 0) continue;
     SKIFF_CHECK(iptables(backend, v6, rule));
     added = true;
+  }
+  for (const std::string& rule : present) {
+    if (std::ranges::count(wanted, rule) > 0) continue;
+    SKIFF_CHECK(iptables(backend, v6, "-D" + rule.substr(2)));
   }
   if (added) {
     log::info("network", "added accept rules for pods to the iptables FORWARD chain",
@@ -85,10 +114,6 @@ struct Probe {
   Packet packet;
   std::optional<Prefix> source = std::nullopt;  // what to allow, if not the pod CIDR
 };
-
-Prefix host_prefix(const netlink::IpAddress& address) {
-  return {address, static_cast<std::uint8_t>(address.v6 ? 128 : 32)};
-}
 
 // A packet from each of `peers` as it would arrive at this host, without protocol and port.
 std::vector<Packet> packets_from(netlink::Route& route,
@@ -144,7 +169,8 @@ std::vector<Probe> probes_for(const PodTraffic& traffic, const Prefix& cidr) {
   std::vector<Probe> probes{
       {"DNS", {Hook::input, bridge, "", pod, host, IPPROTO_UDP, 53, false}},
       {"other pods", {Hook::forward, bridge, bridge, pod, peer, IPPROTO_TCP, kAnyPort, false}},
-      {nullptr, {Hook::forward, "uplink", bridge, external, pod, IPPROTO_TCP, kAnyPort, true}}};
+      // skiff's rules never accept this, so they are brought up to date in every inspection.
+      {nullptr, {Hook::forward, "uplink", bridge, external, pod, IPPROTO_TCP, kAnyPort, false}}};
   if (traffic.api_port != 0) {
     probes.push_back({"the API server",
                       {Hook::input, bridge, "", pod, host, IPPROTO_TCP, traffic.api_port, true}});
@@ -267,6 +293,7 @@ class Inspection {
     for (const Probe& probe : *tunnels_) {
       if (probe.packet.source.v6 == cidr.address.v6) probes.push_back(probe);
     }
+    std::optional<Result<void>> allowed;
     for (const Probe& probe : probes) {
       const Hook hook = probe.packet.hook;
       if (chain.hook != static_cast<std::uint32_t>(hook)) continue;
@@ -274,10 +301,12 @@ class Inspection {
       if (decision == Decision::accept) continue;
       if (decision == Decision::drop_by_policy && hook == Hook::forward &&
           is_iptables_chain(table, name)) {
-        const Result<void> allowed =
-            configure_ ? allow_forwarding(Backend::nft, cidr) : Result<void>();
-        if (allowed) continue;
-        log::debug("network", "failed to add iptables rules", {{"error", allowed.error()}});
+        if (!allowed) {
+          allowed.emplace(configure_ ? allow_forwarding(Backend::nft, traffic_, cidr)
+                                     : Result<void>());
+        }
+        if (*allowed) continue;
+        log::debug("network", "failed to add iptables rules", {{"error", allowed->error()}});
       }
       if (probe.what == nullptr) continue;
       blocked_.add(probe.what, table.name + "/" + name,
@@ -330,7 +359,8 @@ Result<Report> inspect_ports(const NodeTraffic& traffic) {
 
 Result<void> configure_legacy(const PodTraffic& traffic) {
   for (const Prefix& cidr : traffic.cluster_cidr.list) {
-    if (uses_legacy_filter(cidr.address.v6)) SKIFF_CHECK(allow_forwarding(Backend::legacy, cidr));
+    if (!uses_legacy_filter(cidr.address.v6)) continue;
+    SKIFF_CHECK(allow_forwarding(Backend::legacy, traffic, cidr));
   }
   return {};
 }
@@ -342,8 +372,7 @@ Result<void> remove_rules() {
       if (backend == Backend::legacy && !uses_legacy_filter(v6)) continue;
       const auto listed = iptables(backend, v6, "-S FORWARD");
       if (!listed) continue;  // without a working iptables, no rules were added
-      for (const std::string& line : split_nonempty<std::string>(*listed, "\n")) {
-        if (!line.starts_with("-A ") || line.find(kRuleComment) == std::string::npos) continue;
+      for (const std::string& line : own_rules(*listed)) {
         SKIFF_CHECK(iptables(backend, v6, "-D" + line.substr(2)));
       }
     }

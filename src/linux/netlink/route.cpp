@@ -45,6 +45,7 @@ Link parse_link(const Message& m) {
   const auto head = read<ifinfomsg>(m.payload);
   link.index = head.ifi_index;
   link.up = (head.ifi_flags & IFF_UP) != 0;
+  link.no_arp = (head.ifi_flags & (IFF_NOARP | IFF_POINTOPOINT)) != 0;
   if (m.payload.size() < sizeof head) return link;
   for_each_attribute(ByteView(m.payload).subspan(sizeof head), [&](auto type, ByteView data) {
     switch (type) {

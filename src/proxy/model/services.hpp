@@ -31,7 +31,8 @@ struct ServicePort {
   std::string port_name;
   Protocol protocol = Protocol::tcp;
   std::uint16_t port = 0;
-  std::uint16_t node_port = 0;  // 0: none
+  std::uint16_t node_port = 0;                          // 0: none
+  std::optional<std::vector<IpAddress>> node_port_ips;  // unset: every address of the host
   IpAddress cluster_ip;
   std::vector<IpAddress> external_ips;
   std::vector<IpAddress> load_balancer_ips;

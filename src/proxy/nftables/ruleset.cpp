@@ -53,10 +53,13 @@ class ItemsWriter {
   ItemsWriter(const ServicePort& port, Pickers& pickers) : port_(port), pickers_(pickers) {}
 
   Slot slot(std::string set, const IpAddress& ip) const {
+    return slot(std::move(set), Target{ip, port_.port});
+  }
+  Slot slot(std::string set, const Target& frontend) const {
     Slot slot{std::move(set), {}};
-    nft::append_part(slot.key, ip);
+    nft::append_part(slot.key, frontend.address);
     nft::append_protocol(slot.key, static_cast<std::uint8_t>(port_.protocol));
-    nft::append_port(slot.key, port_.port);
+    nft::append_port(slot.key, frontend.port);
     return slot;
   }
   Slot node_port_slot(std::string set) const {
@@ -140,16 +143,20 @@ void add_external(ItemsWriter& w, const ServicePort& port, const Backends& backe
                   const Pool& cluster, const Pool& local, const std::string& reject_set) {
   const std::uint32_t flags = port.external_local ? kMasqueradeNode : kMasqueradeAll;
   const bool served = !backends.external(port).empty();
-  std::vector<IpAddress> addresses = port.external_ips;
-  addresses.insert(addresses.end(), port.load_balancer_ips.begin(), port.load_balancer_ips.end());
-  for (const auto& a : addresses) {
-    if (!served) w.add_to_set(w.slot(reject_set, a));
-    if (!backends.has_endpoints) continue;
-    w.map_to_pool(FrontendKind::service_ips, w.slot("service-ips", a), cluster, flags);
-    if (port.external_local)
-      w.map_to_pool(FrontendKind::local_ips, w.slot("local-ips", a), local, 0);
+  std::vector<Target> frontends;
+  for (const IpAddress& a : port.external_ips) frontends.push_back({a, port.port});
+  for (const IpAddress& a : port.load_balancer_ips) frontends.push_back({a, port.port});
+  if (port.node_port != 0 && port.node_port_ips) {
+    for (const IpAddress& a : *port.node_port_ips) frontends.push_back({a, port.node_port});
   }
-  if (port.node_port != 0) {
+  for (const Target& f : frontends) {
+    if (!served) w.add_to_set(w.slot(reject_set, f));
+    if (!backends.has_endpoints) continue;
+    w.map_to_pool(FrontendKind::service_ips, w.slot("service-ips", f), cluster, flags);
+    if (port.external_local)
+      w.map_to_pool(FrontendKind::local_ips, w.slot("local-ips", f), local, 0);
+  }
+  if (port.node_port != 0 && !port.node_port_ips) {
     if (!served) w.add_to_set(w.node_port_slot(reject_set + "-node-ports"));
     if (backends.has_endpoints) {
       w.map_to_pool(FrontendKind::node_ports, w.node_port_slot("node-ports"), cluster, flags);

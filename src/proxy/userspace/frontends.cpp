@@ -33,7 +33,9 @@ void add_frontends(const ServicePort& port, const Pool& cluster, const Pool& loc
     out.addresses.insert(a);
     open(a, port.port, load_balancer);
   }
-  if (port.node_port != 0) open(std::nullopt, port.node_port, external);
+  if (port.node_port == 0) return;
+  if (!port.node_port_ips) return open(std::nullopt, port.node_port, external);
+  for (const IpAddress& a : *port.node_port_ips) open(a, port.node_port, external);
 }
 
 void add_frontends(const HostPort& port, const Pool& pool, Frontends& out) {

@@ -124,12 +124,13 @@ bool wants_port(const std::vector<HostPort>& wanted, const HostPort& used) {
 
 Status NodePorts::filter(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {
   if (pod.host_ports.empty()) return Status::success();
-  for (const PodInfoPtr& other : node.pods) {
-    for (const HostPort& used : other->host_ports) {
-      if (wants_port(pod.host_ports, used)) {
-        return Status::unschedulable("node(s) didn't have free ports for the requested pod ports");
-      }
-    }
+  const auto wanted = [&](const HostPort& used) { return wants_port(pod.host_ports, used); };
+  const auto conflicts = [&](const PodInfoPtr& p) {
+    return std::ranges::any_of(p->host_ports, wanted);
+  };
+  if (std::ranges::any_of(node.reserved_ports, wanted) ||
+      std::ranges::any_of(node.pods, conflicts)) {
+    return Status::unschedulable("node(s) didn't have free ports for the requested pod ports");
   }
   return Status::success();
 }
@@ -140,6 +141,10 @@ std::string NodePorts::advice(const CycleState&, const PodInfo& pod, const NodeI
       if (!wants_port(pod.host_ports, used)) continue;
       return other->key.to_string() + " uses host port " + std::to_string(used.port);
     }
+  }
+  for (const HostPort& used : node.reserved_ports) {
+    if (!wants_port(pod.host_ports, used)) continue;
+    return "skiff or a LoadBalancer Service uses host port " + std::to_string(used.port);
   }
   return "";
 }

@@ -84,7 +84,7 @@ class NodePorts final : public FilterPlugin {
   std::string_view name() const override { return "NodePorts"; }
   Reuse reuse() const override { return Reuse::results; }
   ClusterEvents events_to_register() const override {
-    return cluster_event::node_added | cluster_event::pod_deleted;
+    return cluster_event::node_added | cluster_event::node_allocatable | cluster_event::pod_deleted;
   }
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;

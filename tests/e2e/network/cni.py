@@ -110,6 +110,28 @@ def pods_find_services_by_name():
     check(not pathlib.Path("/sys/class/net/skiff0").exists(), "skiff has made its own bridge")
 
 
+def policies_that_select_dns_or_the_ingress_are_reported():
+    def apply(**spec):
+        policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "usual"}}
+        policy["spec"] = {"podSelector": {}, **spec}
+        return cluster.kubectl("apply", "-f", "-", stdin=json.dumps(policy)).stderr
+
+    def check_network(*words):
+        return cluster.skiff_command(
+            "check", "network", *words, "--kubeconfig", str(cluster.kubeconfig), ok=False
+        ).stdout
+
+    system = [{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}}}]
+    dns = [{"port": 53, "protocol": "UDP"}]
+    warnings = apply(egress=[{"to": system, "ports": dns}], ingress=[{"from": system}])
+    check("cluster DNS is not a pod" in warnings and "Ingress proxy is not a pod" in warnings, warnings)
+    check("NetworkPolicy default/usual" in check_network(), check_network())
+    check("names do not resolve" in check_network("client", "web:8080"), check_network("client", "web:8080"))
+    check("not a pod" not in apply(egress=[{"ports": dns}]), "a warning for a rule that works")
+    check("names do not resolve" not in check_network("client", "web:8080"), check_network("client", "web:8080"))
+    cluster.kubectl("delete", "networkpolicy", "usual")
+
+
 def network_policies_get_a_warning():
     def warned():
         policy = {
@@ -186,6 +208,7 @@ def teardown_uses_the_original_plugin_chain():
 STEPS = [
     the_node_waits_for_a_plugin,
     pods_find_services_by_name,
+    policies_that_select_dns_or_the_ingress_are_reported,
     network_policies_get_a_warning,
     a_restart_calls_no_plugin,
     a_failure_is_reported_and_leaks_no_address,

@@ -1,11 +1,13 @@
 #!/usr/bin/env python3
 """A node beside the host's own networks and DNS server."""
+import json
 import os
 import re
 import socket
 import subprocess
 import sys
 
+import debian
 import harness
 from harness import check, wait_for
 from image_lab import Testbeds
@@ -174,6 +176,26 @@ def status_names_a_vpn_that_takes_pod_traffic():
     wait_for("the pod", lambda: node.host.get(node.pods["open"].ip))
 
 
+def names_are_rewritten():
+    def config_map(name, **data):
+        document = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "kube-system"}}
+        return node.kubectl("apply", "-f", "-", stdin=json.dumps({**document, "data": data}))
+
+    def look_up(name):
+        command = f"{debian.BUSYBOX} nslookup -type=a {name} 10.43.0.10 || true"
+        return re.findall(r"Name:\s+(\S+)\nAddress: (\S+)", node.host.sh(command))
+
+    check("has no effect" in config_map("coredns-custom").stderr, "no warning for coredns-custom")
+    rewrites = "api.test kubernetes.default.svc.cluster.local\n*.apps.test *.default.svc.cluster.local"
+    config_map("kube-dns", rewrites=rewrites, hosts=f"{HOST_ANSWER} *.lab.test")
+    for name, address in (
+        ("api.test", CLUSTER_ANSWER),
+        ("kubernetes.apps.test", CLUSTER_ANSWER),
+        ("a.b.lab.test", HOST_ANSWER),
+    ):
+        wait_for(name, lambda: look_up(name) == [(name, address)])
+
+
 def status_names_an_overlap():
     wait_for("the warning", lambda: "10.42.200.1/24 on docker0" in status(), 60, 0.5)
 
@@ -190,6 +212,7 @@ sys.exit(
             pods_get_only_nameservers_that_they_can_reach,
             links_still_accept_router_advertisements,
             dnsmasq_starts_after_skiff,
+            names_are_rewritten,
             status_names_a_vpn_that_takes_pod_traffic,
             status_names_an_overlap,
         ],

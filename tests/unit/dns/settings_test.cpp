@@ -26,3 +26,30 @@ stubDomains: '{"Corp.example": ["[fd00::1]:53"], "lab.corp.example.": ["192.0.2.
   CHECK(first("xcorp.example").empty());
   CHECK(first("example").empty());
 }
+
+TEST_CASE("rewrites and wildcards") {
+  const auto data = api::parse_yaml(R"(
+hosts: "192.0.2.1 *.lab.test\n192.0.2.2 nas.lab.test"
+rewrites: |
+  Git.test forge.tools.svc.cluster.local  # a comment
+  *.test web.default.svc.cluster.local
+  *.apps.test *.default.svc.cluster.local
+  one.example *.test
+)");
+  REQUIRE(data.has_value());
+  std::string problem;
+  const Settings s = Settings::parse(api::MapView<std::string>(*data), &problem);
+  CHECK(problem.starts_with("rewrites: \"one.example *.test\""));
+  const auto rewritten = [&](const char* name) -> std::string {
+    const auto target = s.rewrite(name_from_text(name).value());
+    return target ? text_of(*target) : "";
+  };
+  CHECK(rewritten("git.test") == "forge.tools.svc.cluster.local.");
+  CHECK(rewritten("a.git.test") == "web.default.svc.cluster.local.");
+  CHECK(rewritten("db-0.db.apps.test") == "db-0.db.default.svc.cluster.local.");
+  CHECK(rewritten("test").empty());
+  CHECK(rewritten("one.example").empty());
+  CHECK(s.host(name_from_text("nas.lab.test").value())->front().to_string() == "192.0.2.2");
+  CHECK(s.host(name_from_text("a.b.lab.test").value())->front().to_string() == "192.0.2.1");
+  CHECK(s.host(name_from_text("lab.test").value()) == nullptr);
+}

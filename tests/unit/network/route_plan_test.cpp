@@ -3,6 +3,7 @@
 #include <catch2/catch_test_macros.hpp>
 #include <sstream>
 
+#include "mtu.hpp"
 #include "skiff/api/codec.hpp"
 
 using namespace skiff;
@@ -250,4 +251,28 @@ TEST_CASE("with WireGuard, the cluster route is kept and plain routes are remove
   CHECK(work.add.front().source == *IpAddress::parse("10.42.0.1"));
   kernel.routes = work.add;
   CHECK(plan_wireguard_routes(cluster, 7, kernel, local) == RouteChanges());
+}
+
+TEST_CASE("a link without neighbors, or a forced tunnel, gets no direct routes") {
+  const auto peers = peers_of(nodes_of("a=10.42.1.0/24@192.0.2.2"), options());
+  LocalNode local{"skiff0", "skiff-vxlan", {*Prefix::parse("10.42.0.0/24")}};
+  KernelState kernel = machine();
+  kernel.links[1].no_arp = true;
+  CHECK(text_of(plan_routes(peers, kernel, local)) == "far:a ");
+  local.underlay.encapsulation = Encapsulation::vxlan;
+  CHECK(text_of(plan_routes(peers, machine(), local)) == "far:a ");
+}
+
+TEST_CASE("the pods' MTU follows the link of the node IP") {
+  KernelState kernel = machine();
+  kernel.links[1].mtu = 9000;
+  kernel.links[2].mtu = 1280;
+  kernel.links[2].no_arp = true;
+  const IpAddress ethernet = *IpAddress::parse("192.0.2.1"), vpn = *IpAddress::parse("192.0.0.1");
+  CHECK(pod_mtu({}, kernel, false) == 1500);
+  CHECK(pod_mtu({Encapsulation::automatic, ethernet, 0}, kernel, false) == 9000);
+  CHECK(pod_mtu({Encapsulation::vxlan, ethernet, 0}, kernel, false) == 8950);
+  CHECK(pod_mtu({Encapsulation::wireguard, ethernet, 1400}, kernel, false) == 1320);
+  CHECK(pod_mtu({Encapsulation::automatic, vpn, 0}, kernel, false) == 1230);
+  CHECK(pod_mtu({Encapsulation::automatic, vpn, 0}, kernel, true) == 1280);
 }

@@ -20,6 +20,7 @@ class Listeners {
 
   // The listening socket, opened if need be. Code::unavailable when another program has the port.
   Result<int> open(std::uint16_t port);
+  bool is_open(std::uint16_t port) const { return sockets_.contains(port); }
   void close(std::uint16_t port);
 
  private:

@@ -1,50 +1,84 @@
 #include "node/port_publisher.hpp"
 
-#include "skiff/api/editors/core.hpp"
-#include "skiff/api/helpers/merge_patch.hpp"
-#include "skiff/base/backoff.hpp"
-#include "skiff/base/log.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/controllers/port_users.hpp"
+#include "skiff/wellknown/reserved_ports.hpp"
 
 namespace skiff::ingress {
+namespace {
+
+constexpr const char* kPortOwner = "ingress";
+
+client::ListOptions pods_on(const std::string& node_name) {
+  client::ListOptions options;
+  options.field_selector = "spec.nodeName=" + node_name;
+  return options;
+}
+
+}  // namespace
 
 PortPublisher::PortPublisher(Env env, client::Client& client, client::InformerFactory& informers,
                              std::string node_name)
     : env_(env),
-      client_(client),
-      nodes_(informers),
       node_name_(std::move(node_name)),
-      changed_(env.executor) {
-  nodes_.add_handler([this](const auto&, const auto& node) {
-    if (!node || node->name() != node_name_) return;
-    stale_ = true;
-    changed_.notify_all();
-  });
-}
+      nodes_(informers),
+      services_(informers),
+      pods_(informers, pods_on(node_name_)),
+      annotator_({env, &client, &informers}, node_name_) {}
 
-void PortPublisher::set(const std::vector<NodePort>& ports) {
-  wanted_ = format_node_ports(ports);
-  stale_ = true;
-  changed_.notify_all();
-}
-
-Task<void> PortPublisher::run() {
-  for (Backoff backoff(1s, 30s);;) {
-    while (!std::exchange(stale_, false)) co_await changed_.wait();
-    const auto node = nodes_.get("", node_name_);
-    if (!node || node->annotations()[kPortsAnnotation] == wanted_) continue;
-    api::Document<api::corev1::Node> patch;
-    api::patch_annotation(patch.edit().metadata(), kPortsAnnotation, wanted_);
-    auto patching = client_.patch(client::resources::kNodes.at("", node_name_),
-                                  api::PatchType::merge, std::move(patch).release());
-    const auto patched = co_await std::move(patching);
-    if (patched) {
-      backoff.reset();
-      continue;
-    }
-    log::debug("ingress", "failed to annotate the Node", {{"error", patched.error()}});
-    stale_ = true;
-    co_await env_.clock->sleep_for(backoff.next());
+Task<void> PortPublisher::adopt_reservations() {
+  co_await nodes_.wait_synced();
+  co_await services_.wait_synced();
+  co_await pods_.wait_synced();
+  for (const auto& port : wellknown::reserved_ports(nodes_.get("", node_name_)->json())) {
+    if (port.owner == kPortOwner) adopted_.insert(port.number);
   }
+}
+
+std::string PortPublisher::user_of(std::uint16_t port) const {
+  if (adopted_.contains(port)) return "";
+  const std::string name = wellknown::port_name("TCP", port);
+  const auto node = nodes_.get("", node_name_);
+  for (const auto& service : services_.all()) {
+    if (controllers::balancer_ports_on(*service, *node).contains(name) ||
+        controllers::direct_ports_on(*service, *node).contains(name)) {
+      return "Service " + service->key().to_string();
+    }
+  }
+  for (const auto& pod : pods_.all()) {
+    if (controllers::host_ports_of(*pod).contains(name)) return "pod " + pod->key().to_string();
+  }
+  return "";
+}
+
+void PortPublisher::start(TaskGroup& group) {
+  publish();
+  annotator_.start(group);
+  if (!adopted_.empty()) group.spawn("adopted ports", expire_adopted());
+}
+
+void PortPublisher::set(std::vector<NodePort> ports) {
+  ports_ = std::move(ports);
+  for (const NodePort& port : ports_) adopted_.erase(port.number);
+  publish();
+}
+
+void PortPublisher::publish() {
+  std::set<std::uint16_t> reserved = adopted_;
+  for (const NodePort& port : ports_) {
+    if (port.error.empty()) reserved.insert(port.number);
+  }
+  std::vector<std::string> names;
+  for (const std::uint16_t port : reserved) names.push_back(wellknown::port_name("TCP", port));
+  annotator_.set(kPortsAnnotation, format_node_ports(ports_));
+  annotator_.set(wellknown::reserved_ports_annotation(kPortOwner), join(names, ","));
+}
+
+// Gateways are read later than Ingresses.
+Task<void> PortPublisher::expire_adopted() {
+  co_await env_.clock->sleep_for(30s);
+  adopted_.clear();
+  publish();
 }
 
 }  // namespace skiff::ingress

@@ -1,31 +1,42 @@
-// Keeps the Node's annotation of ingress ports (node_ports.hpp) up to date. Without a call to
-// set(), it removes the annotation of an earlier run. Use only on the event loop.
+// Publishes the ingress proxy's ports in the Node's annotations (node_ports.hpp), and reserves
+// those that are open (skiff/wellknown/reserved_ports.hpp). Without a call to set(), it removes the
+// annotations of an earlier run. Use only on the event loop.
 #pragma once
 
-#include "skiff/controllers/controller.hpp"
+#include <set>
+
+#include "skiff/controllers/node_annotator.hpp"
 #include "skiff/ingress/node_ports.hpp"
 
 namespace skiff::ingress {
 
 class PortPublisher final : public controllers::Controller {
  public:
-  // Gets the Node informer, so construct before the factory's start().
+  // Gets informers, so construct before the factory's start().
   PortPublisher(Env env, client::Client& client, client::InformerFactory& informers,
                 std::string node_name);
 
-  void start(TaskGroup& group) override { group.spawn("ingress ports", run()); }
-  void set(const std::vector<NodePort>& ports);
+  // Takes over the reservations of an earlier run. Those that set() does not confirm end some time
+  // after start(). Call before user_of().
+  Task<void> adopt_reservations();
+  // Names the Service or pod that has the port on this node, or returns "".
+  std::string user_of(std::uint16_t port) const;
+
+  void start(TaskGroup& group) override;
+  void set(std::vector<NodePort> ports);
 
  private:
-  Task<void> run();
+  void publish();
+  Task<void> expire_adopted();
 
   Env env_;
-  client::Client& client_;
-  client::TypedInformer<api::corev1::Node> nodes_;
   std::string node_name_;
-  std::string wanted_;
-  bool stale_ = true;
-  Signal changed_;
+  client::TypedInformer<api::corev1::Node> nodes_;
+  client::TypedInformer<api::corev1::Service> services_;
+  client::TypedInformer<api::corev1::Pod> pods_;  // on this node
+  controllers::OwnNodeAnnotator annotator_;
+  std::vector<NodePort> ports_;
+  std::set<std::uint16_t> adopted_;
 };
 
 }  // namespace skiff::ingress

@@ -55,6 +55,7 @@ struct ProxyManager::State {
   Task<void> run(TaskGroup* tasks) {
     group = tasks;
     co_await config.wait_synced();
+    if (publisher) co_await publisher->adopt_reservations();
     group->spawn("gateways", config.watch_gateways(group));
     group->spawn("external names", config.resolve_names());
     for (bool first = true;; first = false) {
@@ -126,6 +127,14 @@ struct ProxyManager::State {
     config.forget_sent();
   }
 
+  // The service proxy would take the port's traffic away, although nothing listens on it.
+  Result<int> open_port(std::uint16_t port) {
+    const bool is_new = publisher && !listeners.is_open(port);
+    const std::string user = is_new ? publisher->user_of(port) : "";
+    if (user.empty()) return listeners.open(port);
+    return Error{Code::unavailable, "port " + std::to_string(port) + " is in use by " + user};
+  }
+
   // Ports are opened last, so that the first client finds the complete configuration.
   Task<Result<void>> serve_ports() {
     const std::map<std::uint16_t, bool> wanted = config.ports();  // a copy: it may change meanwhile
@@ -143,7 +152,7 @@ struct ProxyManager::State {
       node_ports.push_back(
           {port, tls, port == options.http_port || port == options.https_port, ""});
       if (served.contains(port)) continue;
-      const Result<int> socket = listeners.open(port);
+      const Result<int> socket = open_port(port);
       if (!socket) {
         problem = socket.error();  // the other ports are still served
         node_ports.back().error = problem->message;

@@ -66,6 +66,7 @@ class IngressController final : public controllers::LoopController {
     SKIFF_CO_CHECK(co_await report_problems(ingress, &outcome));
     Document<networkingv1::IngressStatus> status(ingress->status());
     status.edit().set_load_balancer(addresses());
+    if (status->load_balancer().ingress().empty()) report_closed_port(*ingress);
     SKIFF_CO_CHECK(co_await ingresses_.store_status(ingress, std::move(status), &outcome));
     co_return outcome;
   }
@@ -90,6 +91,16 @@ class IngressController final : public controllers::LoopController {
     // It may have been deleted meanwhile, and would then never be forgotten.
     if (ingresses_.get(ingress->key())) unsupported_.report(*ingress, settings);
     co_return Result<void>();
+  }
+
+  void report_closed_port(networkingv1::Ingress ingress) const {
+    for (const auto& node : nodes_.all()) {
+      for (const NodePort& port : node_ports(*node)) {
+        if (!port.for_ingresses || port.error.empty()) continue;
+        return event(ingress, "Warning", "PortNotAvailable",
+                     "no address for this Ingress on " + node->name() + ": " + port.error);
+      }
+    }
   }
 
   Task<Result<void>> ensure_class(Outcome* outcome) {

@@ -1,0 +1,276 @@
+// The Worker's network components: service proxy, DNS, pod network, routes and NetworkPolicies.
+#include <algorithm>
+
+#include "skiff/agent/check_firewall.hpp"
+#include "skiff/agent/worker.hpp"
+#include "skiff/base/supervisor.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/client/typed_informer.hpp"
+#include "skiff/process/data_dir.hpp"
+#include "skiff/wellknown/network_policy_support.hpp"
+#include "skiff/wellknown/reserved_ports.hpp"
+
+namespace skiff::agent {
+namespace {
+
+std::vector<netlink::IpAddress> addresses_in(const std::string& list) {
+  std::vector<netlink::IpAddress> out;
+  for (const std::string_view text : split_nonempty(list, ",")) {
+    if (const auto address = netlink::IpAddress::parse(text)) out.push_back(*address);
+  }
+  return out;
+}
+
+// With --disable network-policy, the administrator has already chosen not to rely on skiff.
+bool leaves_policies_to_plugin(const process::ServerOptions& options) {
+  return options.pod_network == "cni" && !options.disabled("network") &&
+         !options.disabled("network-policy");
+}
+
+std::vector<netlink::IpAddress> node_ips_of(const process::ServerOptions& options) {
+  return addresses_in(options.node_ip + "," + options.second_node_ip);
+}
+
+network::Underlay underlay_of(const process::ServerOptions& options) {
+  network::Underlay out;
+  if (options.pod_network == "vxlan") out.encapsulation = network::Encapsulation::vxlan;
+  if (options.pod_network == "wireguard") out.encapsulation = network::Encapsulation::wireguard;
+  if (const auto address = netlink::IpAddress::parse(options.node_ip)) out.node_ip = *address;
+  out.mtu = static_cast<std::uint32_t>(options.pod_network_mtu);
+  return out;
+}
+
+std::vector<netlink::Prefix> node_port_ranges_of(const process::ServerOptions& options) {
+  std::vector<netlink::Prefix> out;
+  for (const std::string& text : options.nodeport_addresses) {
+    if (const auto range = netlink::Prefix::parse(text)) {
+      out.push_back(*range);
+      continue;
+    }
+    for (const netlink::IpAddress& primary : node_ips_of(options)) {
+      out.push_back({primary, static_cast<std::uint8_t>(primary.v6 ? 128 : 32)});
+    }
+  }
+  return out;
+}
+
+// A server's own pods do not use its advertised address: many NAT routers do not send packets back
+// to where they came from.
+network::AddressMap own_server_alias(const process::ServerOptions& options) {
+  const auto advertised = netlink::IpAddress::parse(options.advertised_ip());
+  if (!advertised || options.advertised_url().empty()) return {};
+  const auto listening =
+      options.binds_one_address() ? addresses_in(options.bind_address) : node_ips_of(options);
+  for (const netlink::IpAddress& own : listening) {
+    if (own.v6 == advertised->v6 && !own.loopback()) return {{*advertised, own}};
+  }
+  return {};
+}
+
+network::CniOptions cni_options_of(const process::ServerOptions& options,
+                                   const netlink::Ranges& cluster) {
+  network::CniOptions o;
+  o.config_dir = options.cni_config_dir;
+  o.plugin_dirs = options.cni_plugin_dirs;
+  o.state_dir = options.data_dir + "/cni";
+  o.host_ports = options.disabled("proxy");
+  o.v6_first = cluster.list.front().address.v6;
+  return o;
+}
+
+std::string plugin_socket_of(const process::ServerOptions& options) {
+  return process::runtime_state_dir(options.data_dir) + "/cni.sock";
+}
+
+}  // namespace
+
+Result<void> Worker::detect_nftables() {
+  const Result<void> supported = proxy::check();
+  nftables_ = supported.has_value();
+  if (nftables_) return supported;
+  if (options_.proxy_mode == "nftables") {
+    return annotate(supported.error(), "--proxy-mode nftables");
+  }
+  log::warn("agent",
+            "nftables is unavailable, using the userspace proxy: pod egress is not masqueraded, "
+            "and pods selected by a NetworkPolicy cannot run on this node",
+            {{"error", supported.error()}});
+  return {};
+}
+
+bool Worker::uses_userspace_proxy() const {
+  return !nftables_ || options_.proxy_mode == "userspace";
+}
+
+void Worker::watch_server_addresses() {
+  using api::corev1::Node;
+  if (!options_.agent) {
+    server_aliases_ = own_server_alias(options_);
+    return;
+  }
+  client::TypedInformer<Node>(informers_)
+      .add_handler([this](const api::Ptr<Node>& before, const api::Ptr<Node>& now) {
+        const network::AddressMap old =
+            network::aliases_of_server(*before, ranges_.server_addresses);
+        network::AddressMap current = network::aliases_of_server(*now, ranges_.server_addresses);
+        if (old == current) return;
+        for (const auto& entry : old) server_aliases_.erase(entry.first);
+        server_aliases_.merge(current);
+        if (proxy_) proxy_->set_apiserver_aliases(server_aliases_);
+      });
+}
+
+void Worker::make_proxy() {
+  const Env env = component_env(env_, "proxy");
+  const ComponentScope scope(env);
+  proxy::Options o;
+  o.userspace = uses_userspace_proxy();
+  o.node_name = options_.node_name;
+  o.cluster_cidr = ranges_.cluster;
+  o.health_address = options_.bind_address;
+  o.health_port = proxy::kHealthPort;
+  o.node_port_ranges = node_port_ranges_of(options_);
+  o.conntrack_max_per_core = options_.conntrack_max_per_core;
+  o.conntrack_min = options_.conntrack_min;
+  proxy_ = std::make_unique<proxy::Proxy>(env, informers_, std::move(o));
+  proxy_->set_apiserver_aliases(server_aliases_);
+}
+
+Result<void> Worker::make_dns() {
+  const Env env = component_env(env_, "dns");
+  const ComponentScope scope(env);
+  dns::Options o;
+  o.addresses = addresses_in(options_.cluster_dns());
+  if (o.addresses.empty()) return {};
+  o.domain = options_.cluster_domain;
+  o.cluster_cidr = ranges_.cluster;
+  o.service_cidr = ranges_.service;
+  auto server = std::make_unique<dns::Server>(env, informers_, std::move(o));
+  if (const Result<void> open = server->listen(); !open) {
+    ComponentInstance::current().abandon();
+    return open;
+  }
+  dns_ = std::move(server);
+  return {};
+}
+
+Task<Result<void>> Worker::make_network() {
+  const Result<void> supported = network::check();
+  if (!supported) {
+    log::warn("agent",
+              "pod networking is unavailable; only pods with hostNetwork will run on this node",
+              {{"error", supported.error()}});
+    problems_.add({"only pods with hostNetwork run: " + supported.error().message, kRestartAdvice});
+    co_return Result<void>();
+  }
+  if (options_.pod_network == "cni") {
+    co_await make_cni_network();
+    co_return Result<void>();
+  }
+  network::Options o;
+  o.cluster_cidr = ranges_.cluster;
+  o.service_cidr = ranges_.service;
+  o.node_addresses = ranges_.node_addresses;
+  o.nftables = nftables_;
+  o.underlay = underlay_of(options_);
+  network_ = std::make_unique<network::Network>(env_, std::move(o));
+  co_await make_extensible_network();
+  network::RouteOptions route_options;
+  route_options.node_name = options_.node_name;
+  route_options.cluster_cidr = ranges_.cluster;
+  route_options.underlay = underlay_of(options_);
+  route_options.external_ips = options_.pod_network_addresses == "external";
+  route_options.publish_other_addresses = ranges_.node_ip_detected;
+  route_options.server_addresses = ranges_.server_addresses;
+  routes_ = std::make_unique<network::RouteController>(env_, client_, informers_,
+                                                       std::move(route_options));
+  const Result<void> opened = co_await routes_->open();
+  if (!opened) co_return annotate(opened.error(), "--pod-network " + options_.pod_network);
+  network::PolicyOptions policy_options;
+  policy_options.node_name = options_.node_name;
+  policy_options.cluster_dns = addresses_in(options_.cluster_dns());
+  policy_options.cluster_cidr = ranges_.cluster;
+  policy_options.nftables = nftables_;
+  if (!options_.disabled("network-policy")) {
+    const Env env = component_env(env_, "network-policy");
+    const ComponentScope scope(env);
+    policies_ =
+        std::make_unique<network::PolicyController>(env, informers_, std::move(policy_options));
+  }
+  const firewall::PodTraffic traffic{
+      ranges_.cluster, static_cast<std::uint16_t>(options_.agent ? 0 : options_.https_port)};
+  save_pod_traffic(options_.data_dir, traffic);
+  firewall_ = std::make_unique<network::HostFirewall>(env_, client_, informers_, options_.node_name,
+                                                      traffic, nftables_);
+  pod_cidr_ = std::make_unique<PodCidr>(
+      env_, client_, informers_, options_.node_name, options_.data_dir + "/pod-range",
+      [this](netlink::Ranges ranges) { return open_network(std::move(ranges)); });
+  co_return co_await pod_cidr_->begin();
+}
+
+Task<void> Worker::make_extensible_network() {
+  network::PluginOptions o;
+  o.cni = cni_options_of(options_, ranges_.cluster);
+  o.socket = plugin_socket_of(options_);
+  o.node_name = options_.node_name;
+  o.install_at_start = options_.cni_config_dir != process::ServerOptions().cni_config_dir;
+  extensible_network_ =
+      std::make_unique<network::ExtensibleNetwork>(env_, informers_, *network_, std::move(o));
+  return extensible_network_->open(sandbox_ids());
+}
+
+Task<void> Worker::make_cni_network() {
+  if (leaves_policies_to_plugin(options_)) {
+    log::warn("agent",
+              "skiff does not enforce NetworkPolicies with --pod-network cni; if the CNI plugin "
+              "does, add --disable network-policy to turn off this warning");
+  }
+  network::remove_plugin_config(options_.cni_config_dir, plugin_socket_of(options_));
+  cni_ = std::make_unique<network::CniNetwork>(env_, cni_options_of(options_, ranges_.cluster));
+  return cni_->open(sandbox_ids());
+}
+
+network::PodNetwork* Worker::pod_network() const {
+  if (cni_) return cni_.get();
+  return extensible_network_.get();
+}
+
+std::set<std::string> Worker::sandbox_ids() const {
+  std::set<std::string> ids;
+  for (const runtime::SandboxStatus& s : runtime_->list_sandboxes()) ids.insert(s.id);
+  return ids;
+}
+
+Task<Result<void>> Worker::open_network(netlink::Ranges ranges) {
+  const bool inside = std::ranges::all_of(
+      ranges.list, [this](const auto& range) { return ranges_.cluster.contains(range.address); });
+  if (!inside || ranges.list.size() != ranges_.cluster.list.size()) {
+    log::warn("agent",
+              "the node's pod CIDRs do not match --cluster-cidr; delete the Node and restart to "
+              "allocate new ones",
+              {{"podCIDRs", ranges.to_string()}, {"clusterCIDR", ranges_.cluster.to_string()}});
+  }
+  SKIFF_CO_CHECK(co_await network_->start(std::move(ranges)));
+  std::set<std::string> live = sandbox_ids();
+  SKIFF_CO_CHECK(co_await network_->recover(std::move(live)));
+  co_return Result<void>();
+}
+
+void Worker::add_network_annotations(kubelet::Options& kubelet) const {
+  auto& annotations = kubelet.node_annotations;
+  annotations["skiff.io/service-proxy"] = uses_userspace_proxy() ? "userspace" : "nftables";
+  annotations[wellknown::kNetworkPolicyByPlugin] =
+      leaves_policies_to_plugin(options_) ? "true" : "";
+  annotations[wellknown::kCniPodNetwork] = cni_ ? "true" : "";
+  const auto reserve = [&annotations](const char* owner, bool enabled, const std::string& ports) {
+    annotations[wellknown::reserved_ports_annotation(owner)] = enabled ? ports : "";
+  };
+  using wellknown::port_name;
+  reserve("api-server", !options_.agent, port_name("TCP", options_.https_port));
+  reserve("kubelet", true, port_name("TCP", options_.kubelet_port));
+  reserve("service-proxy", proxy_ != nullptr, port_name("TCP", proxy::kHealthPort));
+  reserve("cluster-dns", dns_ != nullptr,
+          port_name("TCP", dns::kRedirectedPort) + "," + port_name("UDP", dns::kRedirectedPort));
+}
+
+}  // namespace skiff::agent

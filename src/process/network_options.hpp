@@ -1,0 +1,15 @@
+// The flags for addresses, the pod network and the Service proxy.
+#pragma once
+
+#include "skiff/cli/flags.hpp"
+#include "skiff/process/options.hpp"
+
+namespace skiff::process {
+
+void add_cluster_network_flags(cli::Flags& flags, ServerOptions& options);  // of servers
+void add_node_network_flags(cli::Flags& flags, ServerOptions& options);     // of agents too
+
+// Validates them and the node's addresses, and fills in the defaults that depend on these.
+Result<void> check_network_options(ServerOptions& options);
+
+}  // namespace skiff::process
