@@ -1,4 +1,5 @@
 #include "skiff/agent/worker.hpp"
+#include "skiff/linux/kernel.hpp"
 
 #include <unistd.h>
 
@@ -367,6 +368,7 @@ Task<Result<void>> Worker::open_images() {
 }
 
 Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
+  SKIFF_CO_CHECK(sys::check_kernel());
   SKIFF_CO_CHECK(co_await open_images());
   runtime::RuntimeOptions runtime_options;
   runtime_options.state_dir = process::runtime_state_dir(options_.data_dir);

@@ -16,26 +16,14 @@
 #include <cstddef>
 #include <filesystem>
 
+#include "run_in_child.hpp"
 #include "skiff/linux/cgroup.hpp"
+#include "skiff/linux/kernel.hpp"
 #include "skiff/linux/overlay.hpp"
 #include "skiff/linux/security.hpp"
 
 namespace skiff::sys {
 namespace {
-
-// Runs `attempt` in a forked child, which may change its namespaces freely; 0 or an errno.
-// Everything in the child is plain system calls: other threads may hold the allocator's lock.
-template <class F>
-int run_in_child(F attempt) {
-  pid_t pid = ::fork();
-  if (pid < 0) return errno;
-  if (pid == 0) ::_exit(attempt() & 0xff);
-  int status = 0;
-  while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-  }
-  if (WIFSIGNALED(status)) return EFAULT;
-  return WEXITSTATUS(status);
-}
 
 Finding finding(std::string what, int error, std::string success_detail, std::string advice) {
   Finding f;
@@ -160,7 +148,7 @@ Finding check_seccomp() {
     return r < 0 ? -r : 0;
   });
   return finding("seccomp", error, "filters can be loaded",
-                 "containers run without system-call filter; use a kernel with "
+                 "containers with a seccomp profile cannot run; use a kernel with "
                  "CONFIG_SECCOMP_FILTER");
 }
 
@@ -206,13 +194,13 @@ Finding check_forwarding() {
   return f;
 }
 
-Finding check_mount_calls() {
-  int error = run_in_child([] {
-    int fd = real_system().open_tree(AT_FDCWD, "/proc", 1 /* OPEN_TREE_CLONE */);
-    return fd < 0 ? -fd : 0;
-  });
-  return finding("mount descriptors", error, "open_tree works (Linux 5.12 or later is needed)",
-                 "containers cannot be started: skiff needs Linux 5.12 or later and CAP_SYS_ADMIN");
+Finding check_kernel_version() {
+  const Result<void> usable = check_kernel();
+  if (!usable) return {"kernel", false, usable.error().message, "pods cannot run"};
+  std::string detail = "Linux 5.10 or later";
+  if (!supports_idmapped_mounts()) detail += "; hostUsers: false needs 6.3";
+  if (!supports_recursive_read_only()) detail += "; recursiveReadOnly needs 5.12";
+  return {"kernel", true, detail, ""};
 }
 
 Finding check_capabilities() {
@@ -248,9 +236,9 @@ Result<void> probe_overlay(const std::string& directory) {
 }
 
 std::vector<Finding> check_host() {
-  return {check_capabilities(), check_namespaces(), check_user_namespaces(),
-          check_mount_calls(),  check_overlay(),    check_cgroups(),
-          check_seccomp(),      check_nftables(),   check_forwarding()};
+  return {check_capabilities(),   check_namespaces(), check_user_namespaces(),
+          check_kernel_version(), check_overlay(),    check_cgroups(),
+          check_seccomp(),        check_nftables(),   check_forwarding()};
 }
 
 }  // namespace skiff::sys

@@ -2,6 +2,7 @@
 #include <fcntl.h>
 #include <linux/mount.h>
 #include <signal.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -9,6 +10,7 @@
 #include <cerrno>
 
 #include "skiff/base/text.hpp"
+#include "skiff/linux/mount_attributes.hpp"
 #include "skiff/linux/system.hpp"
 
 namespace skiff::sys {
@@ -57,29 +59,32 @@ int parse_realtime(std::string_view name) noexcept {
   return number >= rt_min && number <= rt_max ? number : 0;
 }
 
-// A read-only, detached bind mount of the running executable; -1 on kernels before 5.12.
-int open_self_read_only() {
-  System& system = real_system();
-  int fd = system.open_tree(AT_FDCWD, "/proc/self/exe", OPEN_TREE_CLONE);
-  if (fd < 0) return -1;
-  mount_attr attr{};
-  attr.attr_set = MOUNT_ATTR_RDONLY;
-  if (system.mount_setattr(fd, "", AT_EMPTY_PATH, attr) < 0) {
-    ::close(fd);
-    return -1;
-  }
-  return fd;
+[[noreturn]] void fail_in_child(std::string_view message) {
+  (void)!::write(STDERR_FILENO, message.data(), message.size());
+  ::_exit(127);
 }
 
-[[noreturn]] void exec_child(int exe, char* const* argv, char* const* envp, const int (&stdio)[3]) {
+// A read-only, detached bind mount of the running executable. Empty if the process may not mount
+// it, or if it was deleted and therefore needs no protection.
+UniqueFd open_self_read_only() {
+  System& system = real_system();
+  UniqueFd tree(system.open_tree(AT_FDCWD, "/proc/self/exe", OPEN_TREE_CLONE));
+  if (!tree || set_detached_attributes(system, tree, {.read_only = true}) >= 0) return tree;
+  struct stat file {};
+  if (::fstat(tree.get(), &file) == 0 && file.st_nlink == 0) return {};
+  fail_in_child("failed to mount skiff's executable read-only\n");
+}
+
+[[noreturn]] void exec_child(char* const* argv, char* const* envp, const int (&stdio)[3]) {
   ::setsid();
-  sigset_t none;
-  sigemptyset(&none);
-  ::sigprocmask(SIG_SETMASK, &none, nullptr);
   int moved[3];
   for (int i = 0; i < 3; ++i) moved[i] = ::fcntl(stdio[i], F_DUPFD, 10);
   for (int i = 0; i < 3; ++i) ::dup2(moved[i], i);
-  ::syscall(SYS_close_range, 3U, ~0U, 1U << 2U);  // CLOSE_RANGE_CLOEXEC
+  if (::close_range(3, ~0U, 0) != 0) fail_in_child("failed to close inherited descriptors\n");
+  const int exe = open_self_read_only().release();
+  sigset_t none;
+  sigemptyset(&none);
+  ::sigprocmask(SIG_SETMASK, &none, nullptr);
   if (exe >= 0) ::syscall(SYS_execveat, exe, "", argv, envp, AT_EMPTY_PATH);
   ::execve("/proc/self/exe", argv, envp);
   ::_exit(127);
@@ -88,15 +93,15 @@ int open_self_read_only() {
 // A separate function, because a vfork child must not modify the parent's variables. vfork avoids
 // copying page tables, but starting in a cgroup requires clone3. Returns the PID or a negative
 // errno.
-[[gnu::noinline]] pid_t fork_self(int group, int exe, char* const* argv, char* const* envp,
+[[gnu::noinline]] pid_t fork_self(int group, char* const* argv, char* const* envp,
                                   const int (&stdio)[3]) {
   if (group < 0) {
     pid_t pid = ::vfork();
-    if (pid == 0) exec_child(exe, argv, envp, stdio);
+    if (pid == 0) exec_child(argv, envp, stdio);
     return pid < 0 ? -errno : pid;
   }
   pid_t pid = real_system().fork_into(0, group, nullptr);
-  if (pid == 0) exec_child(exe, argv, envp, stdio);
+  if (pid == 0) exec_child(argv, envp, stdio);
   return pid;
 }
 
@@ -137,14 +142,12 @@ Result<pid_t> spawn_self(const std::vector<std::string>& argv, const int (&stdio
     group = ::open(cgroup.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
     if (group < 0) return errno_error(errno, "failed to open the cgroup " + cgroup);
   }
-  int exe = open_self_read_only();
   sigset_t all;
   sigset_t before;
   sigfillset(&all);
   pthread_sigmask(SIG_SETMASK, &all, &before);
-  pid_t pid = fork_self(group, exe, arguments.data(), environment, stdio);
+  pid_t pid = fork_self(group, arguments.data(), environment, stdio);
   pthread_sigmask(SIG_SETMASK, &before, nullptr);
-  if (exe >= 0) ::close(exe);
   if (group >= 0) ::close(group);
   if (pid < 0) return errno_error(-pid, "failed to start a process");
   return pid;

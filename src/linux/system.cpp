@@ -23,7 +23,9 @@
 #include <csignal>
 #include <cstring>
 
+#include "skiff/base/unique_fd.hpp"
 #include "skiff/linux/overlay.hpp"
+#include "skiff/linux/selinux.hpp"
 
 // <sys/mount.h> and <linux/mount.h> define the same names; only the classic calls are needed.
 extern "C" int mount(const char*, const char*, const char*, unsigned long, const void*);
@@ -136,7 +138,10 @@ class RealSystem final : public System {
     return checked(::syscall(SYS_mount_setattr, at, path, flags, &attr, sizeof attr));
   }
   int mount_overlay(const std::vector<std::string>& lower_top_first, const char* upper,
-                    const char* work, const char* label, const char* target) override;
+                    const char* work, const char* label, const char* target) override {
+    const int r = mount_layer_by_layer(lower_top_first, upper, work, label, target);
+    return r == -EINVAL ? mount_by_descriptors(lower_top_first, upper, work, label, target) : r;
+  }
   int pivot_root(const char* new_root, const char* put_old) override {
     return checked(::syscall(SYS_pivot_root, new_root, put_old));
   }
@@ -208,6 +213,11 @@ class RealSystem final : public System {
   }
 
  private:
+  int mount_layer_by_layer(const std::vector<std::string>& lower_top_first, const char* upper,
+                           const char* work, const char* label, const char* target);
+  int mount_by_descriptors(const std::vector<std::string>& lower_top_first, const char* upper,
+                           const char* work, const char* label, const char* target);
+
   static bool is_directory(int dir, const dirent* entry) {
     if (entry->d_type != DT_UNKNOWN) return entry->d_type == DT_DIR;
     struct stat st;
@@ -215,8 +225,26 @@ class RealSystem final : public System {
   }
 };
 
-int RealSystem::mount_overlay(const std::vector<std::string>& lower_top_first, const char* upper,
-                              const char* work, const char* label, const char* target) {
+// Before Linux 6.8 all layers must fit into one page of options, so they get short names.
+int RealSystem::mount_by_descriptors(const std::vector<std::string>& lower_top_first,
+                                     const char* upper, const char* work, const char* label,
+                                     const char* target) {
+  std::vector<UniqueFd> layers;
+  std::vector<std::string> names;
+  for (auto path = lower_top_first.rbegin(); path != lower_top_first.rend(); ++path) {
+    const int fd = layers.emplace_back(open_at(AT_FDCWD, path->c_str(), O_PATH, 0, 0)).get();
+    if (fd < 0) return fd;
+    names.push_back("/proc/self/fd/" + std::to_string(fd));
+  }
+  std::string options = with_context(overlay_options(names, upper, work), label);
+  if (*upper != 0) options += ",volatile";
+  if (options.size() >= kMaxMountOptionBytes) return -E2BIG;
+  return mount("overlay", target, "overlay", 0, options.c_str());
+}
+
+int RealSystem::mount_layer_by_layer(const std::vector<std::string>& lower_top_first,
+                                     const char* upper, const char* work, const char* label,
+                                     const char* target) {
   int fs = checked(::syscall(SYS_fsopen, "overlay", FSOPEN_CLOEXEC));
   if (fs < 0) return fs;
   auto set = [fs](const char* key, const char* value) {

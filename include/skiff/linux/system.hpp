@@ -53,7 +53,8 @@ class System {
   virtual int move_mount(int from, const char* from_path, int to, const char* to_path,
                          unsigned flags) = 0;
   virtual int mount_setattr(int at, const char* path, unsigned flags, const mount_attr& attr) = 0;
-  // Overlay with more lower directories than a page of options holds (Linux 6.5).
+  // Overlay with more lower directories than a page of options holds. Before Linux 6.8, more than
+  // about 200 give -E2BIG.
   virtual int mount_overlay(const std::vector<std::string>& lower_top_first, const char* upper,
                             const char* work, const char* label, const char* target) = 0;
   virtual int pivot_root(const char* new_root, const char* put_old) = 0;

@@ -23,6 +23,7 @@
 #include "skiff/cli/paths.hpp"
 #include "skiff/cli/yaml_file.hpp"
 #include "skiff/client/resource.hpp"
+#include "skiff/linux/kernel.hpp"
 #include "skiff/process/data_dir.hpp"
 #include "skiff/process/options.hpp"
 #include "skiff/process/process.hpp"
@@ -340,6 +341,7 @@ Result<Installation> plan_installation(std::vector<std::string> flags, bool agen
   if (agent && fs::exists(out.options.data_dir + "/pki/ca.key", ec)) {
     return Error{Code::conflict, "this machine is a server; run skiff uninstall first"};
   }
+  if (!out.options.disabled("kubelet")) SKIFF_CHECK(sys::check_kernel());
   if (!agent) SKIFF_CHECK(agent::check_cidrs_of_new_cluster(out.options));
   return out;
 }

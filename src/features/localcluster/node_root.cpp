@@ -13,6 +13,7 @@
 #include "node_config.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/cli/local_user.hpp"
+#include "skiff/linux/mount_attributes.hpp"
 #include "skiff/linux/system.hpp"
 #include "skiff/localcluster/namespace_init.hpp"
 #include "skiff/pki/keys.hpp"
@@ -54,6 +55,24 @@ std::string existing_source(const std::string& path) {
   return fs::canonical(path, ec);
 }
 
+// Returns 0 or a negative errno.
+int make_tree_read_only(sys::System& system, const fs::path& target) {
+  mount_attr attributes{};
+  attributes.attr_set = MOUNT_ATTR_RDONLY;
+  int r = system.mount_setattr(AT_FDCWD, target.c_str(), AT_RECURSIVE, attributes);
+  if (r != -ENOSYS) return r;
+  std::error_code ec;
+  const std::string top = fs::canonical(target, ec);
+  if (ec) return -ec.value();
+  std::string table;
+  r = system.read_file("/proc/self/mountinfo", table, 8U << 20U);
+  for (const sys::MountEntry& entry : sys::parse_mountinfo(table)) {
+    if (r < 0 || !(entry.mount_point + "/").starts_with(top + "/")) continue;
+    r = sys::remount_read_only(system, entry.mount_point.c_str());
+  }
+  return r;
+}
+
 Result<void> bind_into_node(cli::NodeMount mount, const std::string& host_root) {
   mount.source.insert(0, host_root);
   std::error_code ec;
@@ -66,11 +85,7 @@ Result<void> bind_into_node(cli::NodeMount mount, const std::string& host_root) 
   }
   sys::System& system = sys::real_system();
   int r = system.mount(mount.source.c_str(), target.c_str(), nullptr, MS_BIND | MS_REC, nullptr);
-  if (r >= 0 && mount.read_only) {
-    mount_attr attributes{};
-    attributes.attr_set = MOUNT_ATTR_RDONLY;
-    r = system.mount_setattr(AT_FDCWD, target.c_str(), AT_RECURSIVE, attributes);
-  }
+  if (r >= 0 && mount.read_only) r = make_tree_read_only(system, target);
   return r < 0 ? errno_error(-r, "failed to mount " + mount.target) : Result<void>();
 }
 

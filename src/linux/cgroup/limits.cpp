@@ -1,13 +1,16 @@
 // cgroup resource limits.
 #include <fcntl.h>
 #include <linux/bpf.h>
+#include <sys/resource.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
 #include <cerrno>
 
 #include "cgroup/impl.hpp"
+#include "run_in_child.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/base/unique_fd.hpp"
 #include "skiff/linux/users.hpp"
 
 namespace skiff::sys {
@@ -218,21 +221,28 @@ Result<void> CgroupsImpl::attach_device_program(const std::string& dir,
   load.insns = reinterpret_cast<std::uint64_t>(program.data());
   load.insn_cnt = static_cast<std::uint32_t>(program.size());
   load.license = reinterpret_cast<std::uint64_t>(license);
-  int fd = static_cast<int>(::syscall(SYS_bpf, BPF_PROG_LOAD, &load, sizeof load));
-  if (fd < 0) return errno_error(errno, "failed to load the device filter");
-  int target = ::open(dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  int error = errno;
-  if (target >= 0) {
+  const UniqueFd target(::open(dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (!target) return errno_error(errno, "failed to open the cgroup " + dir);
+  const auto load_and_attach = [&] {
+    const UniqueFd fd(static_cast<int>(::syscall(SYS_bpf, BPF_PROG_LOAD, &load, sizeof load)));
+    if (!fd) return errno;
     bpf_attr attach{};
-    attach.target_fd = static_cast<std::uint32_t>(target);
-    attach.attach_bpf_fd = static_cast<std::uint32_t>(fd);
+    attach.target_fd = static_cast<std::uint32_t>(target.get());
+    attach.attach_bpf_fd = static_cast<std::uint32_t>(fd.get());
     attach.attach_type = BPF_CGROUP_DEVICE;
     // crun and runc add a filter of their own, here or below: a device has to pass both.
     attach.attach_flags = BPF_F_ALLOW_MULTI;
-    error = ::syscall(SYS_bpf, BPF_PROG_ATTACH, &attach, sizeof attach) < 0 ? errno : 0;
-    ::close(target);
+    return ::syscall(SYS_bpf, BPF_PROG_ATTACH, &attach, sizeof attach) < 0 ? errno : 0;
+  };
+  int error = load_and_attach();
+  if (error == EPERM) {
+    // Linux 5.10 counts all of root's programs against RLIMIT_MEMLOCK, which allows about 16. The
+    // limit is raised in a child, because containers would inherit it.
+    error = run_in_child([&] {
+      const int r = system_.set_rlimit(RLIMIT_MEMLOCK, RLIM_INFINITY, RLIM_INFINITY);
+      return r < 0 ? -r : load_and_attach();
+    });
   }
-  ::close(fd);
   if (error) return errno_error(error, "failed to attach the device filter to " + dir);
   return {};
 }
