@@ -130,16 +130,11 @@ CapabilitySet default_capabilities() noexcept {
 
 Result<CapabilitySet> adjust_capabilities(CapabilitySet base, const std::vector<std::string>& add,
                                           const std::vector<std::string>& drop) {
-  SKIFF_TRY(CapabilitySet added, set_of(add));
-  SKIFF_TRY(CapabilitySet dropped, set_of(drop));
-  const bool add_all = std::any_of(add.begin(), add.end(), is_all);
-  const bool drop_all = std::any_of(drop.begin(), drop.end(), is_all);
-  CapabilitySet set = base;
-  if (drop_all) set = 0;
-  if (add_all) set = all_capabilities();
-  // Named entries refine "ALL": add ALL but drop one, or drop ALL but add one.
-  if (add_all) return (set & ~dropped) | added;
-  return drop_all ? set | added : (set & ~dropped) | added;
+  SKIFF_TRY(const CapabilitySet added, set_of(add));
+  SKIFF_TRY(const CapabilitySet dropped, set_of(drop));
+  if (std::ranges::any_of(add, is_all)) base = all_capabilities();
+  if (std::ranges::any_of(drop, is_all)) base = 0;
+  return (base | added) & ~dropped;
 }
 
 }  // namespace skiff::sys

@@ -73,6 +73,7 @@ enum Flags : std::uint64_t {
   flag_stdin = 1,
   flag_stdin_once = 2,
   flag_tty = 4,
+  flag_kill_descendants = 8,  // exec: killing the process also kills those that it started
 };
 
 enum class State : std::uint64_t { starting = 0, running = 1, exited = 2 };

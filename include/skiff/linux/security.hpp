@@ -24,8 +24,8 @@ CapabilitySet all_capabilities() noexcept;
 CapabilitySet bounding_capabilities() noexcept;
 // The capabilities that container engines grant by default.
 CapabilitySet default_capabilities() noexcept;
-// `base` with `drop` removed and `add` added; "ALL" in either, as the CRI's Capability defines:
-// drop ALL first leaves only what is added. Unknown names are Code::invalid.
+// Changes `base` in containerd's order: adds "ALL", drops "ALL", adds the named capabilities, drops
+// the named ones. Unknown names are Code::invalid.
 Result<CapabilitySet> adjust_capabilities(CapabilitySet base, const std::vector<std::string>& add,
                                           const std::vector<std::string>& drop);
 

@@ -209,6 +209,7 @@ Result<PreparedContainer> set_up_container(const ContainerContext& s, const Host
   in.target_pid = s.target_pid;
   in.hostname = pod_hostname(s);
   in.cgroups_path = "/" + container_cgroup(s.sandbox, s.id);
+  in.cgroups_v1 = !s.cgroups->layout().unified();
   const auto& layers = s.config.rootfs.lower_dirs;
   SKIFF_CHECK(check_kernel_directories(layers));
   SKIFF_TRY(in.user, resolve_user(s.config.security, s.config.image_config.user,

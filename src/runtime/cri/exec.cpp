@@ -140,7 +140,7 @@ class AttachStream final : public StreamImpl {
 
 Task<Result<RuntimeImpl::ExecProcess>> RuntimeImpl::start_exec(ContainerPtr c,
                                                                std::vector<std::string> command,
-                                                               bool tty,
+                                                               std::uint64_t flags,
                                                                std::vector<UniqueFd> stdio) {
   if (command.empty()) co_return Error{Code::invalid, "exec: no command"};
   auto owner = find_sandbox(c->status.sandbox_id);
@@ -149,6 +149,7 @@ Task<Result<RuntimeImpl::ExecProcess>> RuntimeImpl::start_exec(ContainerPtr c,
   if (c->status.state != ContainerState::running || !sandbox->shim) {
     co_return Error{Code::conflict, "container \"" + c->status.id + "\" is not running"};
   }
+  const bool tty = (flags & protocol::flag_tty) != 0;
   auto work = [start = container_context(*sandbox, *c), command, tty] {
     return exec_plan(start, command, tty);
   };
@@ -163,6 +164,7 @@ Task<Result<RuntimeImpl::ExecProcess>> RuntimeImpl::start_exec(ContainerPtr c,
       [&] { kill_exec(*started.shim, started.exec_id, *started.exit_status); });
   Frame frame(Type::exec, request, static_cast<std::uint16_t>(stdio.size()));
   frame.put(Tag::container, c->status.id).put(Tag::exec, started.exec_id);
+  frame.put(Tag::flags, flags);
   frame.put(Tag::clone_flags, plan.clone_flags);
   frame.put(Tag::cgroup_directory, plan.cgroup_directory);
   frame.put(Tag::steps, plan.steps);
@@ -192,7 +194,8 @@ Task<Result<ExecResult>> RuntimeImpl::exec_sync(std::string id, std::vector<std:
   stdio.push_back(std::move(out.write));
   stdio.push_back(std::move(err.write));
   std::string program = command.front();
-  auto start = start_exec(*found, std::move(command), false, std::move(stdio));
+  auto start =
+      start_exec(*found, std::move(command), protocol::flag_kill_descendants, std::move(stdio));
   auto started = co_await std::move(start);
   if (!started) co_return annotate(started.error(), "failed to exec in container");
   const ScopeExit kill_if_running(
@@ -248,7 +251,8 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::exec(std::string id, ExecRequ
     stdio.push_back(std::move(out.write));
     stdio.push_back(std::move(err.write));
   }
-  auto start = start_exec(*found, std::move(request.command), request.tty, std::move(stdio));
+  const std::uint64_t flags = request.tty ? std::uint64_t{protocol::flag_tty} : 0;
+  auto start = start_exec(*found, std::move(request.command), flags, std::move(stdio));
   auto started = co_await std::move(start);
   if (!started) co_return annotate(started.error(), "failed to exec in container");
   auto stream = std::make_unique<ExecStream>(started->shim, started->exec_id, started->exit_status);

@@ -6,6 +6,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/atomic_file.hpp"
@@ -44,17 +45,8 @@ std::string container_cgroup(const SandboxConfig& config, const std::string& con
 
 namespace {
 
-struct Handler {
-  std::string_view name;
-  std::string_view program;
-};
-// An allowlist, so that creating a RuntimeClass cannot run an arbitrary program.
-constexpr Handler kHandlers[] = {{"crun", "crun"},
-                                 {"runc", "runc"},
-                                 {"youki", "youki"},
-                                 {"runsc", "runsc"},
-                                 {"kata-runtime", "kata-runtime"},
-                                 {"nvidia", "nvidia-container-runtime"}};
+// Found by their names. An allowlist, so that a RuntimeClass cannot run an arbitrary program.
+constexpr const char* kDetectedHandlers[] = {"crun", "runc"};
 
 }  // namespace
 
@@ -63,15 +55,11 @@ std::string find_handler(const StringMap& configured, const std::string& handler
     const bool usable = it->second == kBuiltinRuntime || ::access(it->second.c_str(), X_OK) == 0;
     return usable ? it->second : "";
   }
-  // The last directory is used by NVIDIA's GPU operator.
-  constexpr const char* directories[] = {
-      "/usr/local/sbin/",          "/usr/local/bin/", "/usr/sbin/", "/usr/bin/", "/sbin/", "/bin/",
-      "/usr/local/nvidia/toolkit/"};
-  const auto* known = std::find_if(std::begin(kHandlers), std::end(kHandlers),
-                                   [&](const Handler& h) { return h.name == handler; });
-  if (known == std::end(kHandlers)) return "";
+  constexpr const char* directories[] = {"/usr/local/sbin/", "/usr/local/bin/", "/usr/sbin/",
+                                         "/usr/bin/",        "/sbin/",          "/bin/"};
+  if (std::ranges::count(kDetectedHandlers, handler) == 0) return "";
   for (const char* directory : directories) {
-    const std::string path = directory + std::string(known->program);
+    const std::string path = directory + handler;
     if (::access(path.c_str(), X_OK) == 0) return path;
   }
   return "";
@@ -79,7 +67,7 @@ std::string find_handler(const StringMap& configured, const std::string& handler
 
 std::vector<std::string> installed_handlers(const StringMap& configured) {
   StringMap all = configured;
-  for (const Handler& h : kHandlers) all.emplace(h.name, "");
+  for (const char* name : kDetectedHandlers) all.emplace(name, "");
   std::vector<std::string> out;
   for (const auto& [name, program] : all) {
     if (!find_handler(configured, name).empty()) out.push_back(name);
@@ -88,7 +76,7 @@ std::vector<std::string> installed_handlers(const StringMap& configured) {
 }
 
 std::string runtime_for_hooks(const StringMap& configured) {
-  for (const char* name : {"crun", "runc"}) {
+  for (const char* name : kDetectedHandlers) {
     if (find_handler(configured, name).starts_with('/')) return name;
   }
   return "";

@@ -130,8 +130,9 @@ class RuntimeImpl final : public Runtime {
     std::shared_ptr<ShimClient::ExecExit> exit_status;
     UniqueFd terminal;
   };
+  // `flags` are protocol::Flags.
   Task<Result<ExecProcess>> start_exec(ContainerPtr container, std::vector<std::string> command,
-                                       bool tty, std::vector<UniqueFd> stdio);
+                                       std::uint64_t flags, std::vector<UniqueFd> stdio);
 
   Result<SandboxPtr> find_sandbox(const std::string& id) const;
   Result<ContainerPtr> find_container(const std::string& id) const;

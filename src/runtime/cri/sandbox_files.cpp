@@ -72,10 +72,11 @@ Result<void> write_shared_files(const SandboxContext& s) {
 
 // Like other runtimes, allow unprivileged ports and ping in the pod's network namespace. The pod's
 // own sysctls override these.
-void add_pod_network_sysctls(StepWriter& steps) {
+void add_pod_network_sysctls(StepWriter& steps, const SandboxConfig& config) {
   const sys::UserRange users = sys::user_range();
   const std::uint64_t last = users.maps_all_uids ? 2147483647 : users.count - 1;
   steps.begin(Step::write).text("/proc/sys/net/ipv4/ip_unprivileged_port_start").text("0");
+  if (config.user_namespace) return;  // as in containerd
   steps.begin(Step::write)
       .text("/proc/sys/net/ipv4/ping_group_range")
       .text("0 " + std::to_string(last));
@@ -103,7 +104,7 @@ std::string shim_plan(const SandboxContext& s) {
     if (!s.config.hostname.empty()) steps.begin(Step::hostname).text(s.config.hostname);
     steps.begin(Step::loopback);
     steps.begin(Step::pin).text("/proc/self/ns/net").text(s.layout.netns(s.id));
-    add_pod_network_sysctls(steps);
+    add_pod_network_sysctls(steps, s.config);
   }
   for (const auto& [name, value] : s.config.sysctls) {
     // A slash in a name stands for a dot in the kernel's: net.ipv4.conf.eth0/100.forwarding.

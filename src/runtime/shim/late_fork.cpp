@@ -6,6 +6,7 @@
 #include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include <bit>
@@ -74,6 +75,20 @@ int LateFork::enter(bool terminal) {
   if (pid < 0 || ::syscall(SYS_setsid, 0L, 0L, 0L, 0L, 0L, cookie_) < 0) return -errno;
   if (!terminal) return 0;
   return ::syscall(SYS_ioctl, 0L, long{TIOCSCTTY}, 0L, 0L, 0L, cookie_) < 0 ? -errno : 0;
+}
+
+int LateFork::enter_new_namespaces(std::uint64_t flags) {
+  if (const int r = hide_from_children(); r < 0) return r;
+  const long pid = ::syscall(SYS_clone, flags | CLONE_PARENT_SETTID | SIGCHLD, 0L, pid_, 0L, 0L);
+  if (pid > 0) ::_exit(0);
+  return pid < 0 ? -errno : 0;
+}
+
+int wait_for_helper(pid_t child) {
+  if (child < 0) return child;
+  int status = 0;
+  if (::waitpid(child, &status, 0) < 0) return -errno;
+  return WIFEXITED(status) ? -WEXITSTATUS(status) : -EINTR;
 }
 
 }  // namespace skiff::runtime::shim

@@ -36,11 +36,18 @@ class LateFork {
   // standard input becomes the controlling terminal.
   int enter(bool terminal);
 
+  // In place of prepare() and enter(). Returns in a new process with these CLONE_* flags; the
+  // caller exits.
+  int enter_new_namespaces(std::uint64_t flags);
+
  private:
   explicit LateFork(volatile pid_t* pid) : pid_(pid) {}
 
   volatile pid_t* pid_;       // in a page that the shim and its child share
   std::uint64_t cookie_ = 0;  // marks the system calls of enter(); unknown to the program
 };
+
+// Waits for a child that exits with 0 or an errno. `child` may be the negative errno of its fork.
+int wait_for_helper(pid_t child);
 
 }  // namespace skiff::runtime::shim

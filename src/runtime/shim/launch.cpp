@@ -46,6 +46,21 @@ bool is_own_pid_namespace(const std::string& path) {
          own.st_dev == other.st_dev && own.st_ino == other.st_ino;
 }
 
+bool opens_user_namespace(const Launch& launch) {
+  StepReader reader(launch.steps);
+  Step step{};
+  std::string_view payload;
+  while (reader.next(step, payload)) {
+    if (step == Step::open_userns) return true;
+  }
+  return false;
+}
+
+// The pod's user namespace must own the PID namespace, so the shim cannot create that itself.
+bool defers_pid_namespace(const Launch& launch) {
+  return (launch.clone_flags & CLONE_NEWPID) != 0 && opens_user_namespace(launch);
+}
+
 bool oom_killed(const std::string& file) {
   std::string text;
   if (file.empty() || sys::real_system().read_file(file.c_str(), text) < 0) return false;
@@ -67,11 +82,13 @@ pid_t Shim::fork_process(const Launch& launch, UniqueFd& report,
     cgroup = UniqueFd(system.open_at(AT_FDCWD, launch.cgroup_directory.c_str(), O_PATH, 0, 0));
     if (!cgroup) return -ENOENT;
   }
-  if (!launch.pid_namespace.empty() && !is_own_pid_namespace(launch.pid_namespace)) {
+  const bool deferred = defers_pid_namespace(launch);
+  if (deferred || (!launch.pid_namespace.empty() && !is_own_pid_namespace(launch.pid_namespace))) {
     late_fork = LateFork::create();
     if (!late_fork) return -ENOMEM;
   }
-  pid_t pid = system.fork_into(launch.clone_flags, cgroup.get(), nullptr);
+  const std::uint64_t flags = launch.clone_flags & ~std::uint64_t{deferred ? CLONE_NEWPID : 0U};
+  pid_t pid = system.fork_into(flags, cgroup.get(), nullptr);
   if (pid == 0) run_child(launch, child_end.get(), late_fork.get());
   if (const int r = late_fork ? late_fork->hide_from_children() : 0; r < 0 && pid > 0) {
     ::kill(pid, SIGKILL);
@@ -102,9 +119,12 @@ void Shim::run_child(const Launch& launch, int report, LateFork* late_fork) {
   StepRunner runner(sys::real_system());
   runner.set_report(report);
   runner.set_root(launch.root);
-  const bool new_root = launch.root < 0;
+  const bool deferred = defers_pid_namespace(launch);
+  if (deferred) runner.create_pid_namespace_in_userns(*late_fork);
+  const bool joins = late_fork && !deferred;
+  const bool copy_procfs = launch.root < 0 && !opens_user_namespace(launch);
   if (runner.protect_null_streams() &&
-      (!late_fork || runner.use_pid_namespace(launch.pid_namespace, new_root, *late_fork)) &&
+      (!joins || runner.use_pid_namespace(launch.pid_namespace, copy_procfs, *late_fork)) &&
       runner.run(launch.steps)) {
     ::_exit(0);
   }
@@ -182,6 +202,7 @@ void Shim::exec(Client& client, const Message& m, std::vector<UniqueFd> descript
   e.container = c;
   e.client = &client;
   e.request = m.request;
+  e.kill_descendants = (m.number(Tag::flags) & protocol::flag_kill_descendants) != 0;
   Launch launch;
   launch.clone_flags = m.number(Tag::clone_flags);
   launch.cgroup_directory = m.text(Tag::cgroup_directory);

@@ -1,10 +1,12 @@
 // The entry point of `skiff shim`.
 #include <fcntl.h>
+#include <linux/keyctl.h>
 #include <poll.h>
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/un.h>
 #include <unistd.h>
 
@@ -52,7 +54,7 @@ UniqueFd listen_in(const std::string& directory, int& error) {
 // Runs as a shim in a child of the starting process. Once the pause process runs or has failed,
 // `ready` gets one byte: the exit code for the starting process.
 [[noreturn]] void run_shim(UniqueFd listener, const std::string& directory, bool share_pid,
-                           UniqueFd ready) {
+                           const std::string& userns, UniqueFd ready) {
   ::setsid();
   ::prctl(PR_SET_NAME, "skiff-shim");
   ::prctl(PR_SET_CHILD_SUBREAPER, 1);
@@ -71,7 +73,7 @@ UniqueFd listen_in(const std::string& directory, int& error) {
   UniqueFd signals(::signalfd(-1, &wanted, SFD_CLOEXEC | SFD_NONBLOCK));
   pid_t pause = 0;
   if (share_pid) {
-    pause = shim::start_pause(directory);
+    pause = shim::start_pause(directory, userns);
     if (pause < 0) {
       const auto code =
           static_cast<char>(report_errno("failed to start the pause process", -pause));
@@ -110,6 +112,12 @@ int shim_main(int argc, char** argv) {
   if (protocol::parse(plan, m, used) != protocol::Parse::message) {
     return report_error(directory + "/shim.plan is corrupt");
   }
+  // Containers must not possess the keys of skiff's session. A kernel may have no keyrings, and a
+  // seccomp filter that denies them applies to the containers too.
+  if (::syscall(SYS_keyctl, KEYCTL_JOIN_SESSION_KEYRING, nullptr) < 0 && errno != ENOSYS &&
+      errno != EPERM) {
+    return report_errno("failed to create a session keyring (see kernel.keys.maxkeys)", errno);
+  }
   shim::StepRunner runner(system);
   if (!runner.run(m.text(protocol::Tag::steps)))
     return report_error(runner.error(), runner.error_number());
@@ -126,7 +134,8 @@ int shim_main(int argc, char** argv) {
     read_end.reset();
     const bool share_pid = m.number(protocol::Tag::flags) != 0;
     std::string().swap(plan);
-    run_shim(std::move(listener), directory, share_pid, std::move(write_end));
+    run_shim(std::move(listener), directory, share_pid, runner.created_userns(),
+             std::move(write_end));
   }
   write_end.reset();
   char exit_code = 0;

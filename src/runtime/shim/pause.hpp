@@ -7,8 +7,9 @@
 
 namespace skiff::runtime::shim {
 
-// Forks it, and waits until it is confined. `directory` is the sandbox's. The process's mount
-// namespace has the PID namespace's procfs at /proc. Returns the PID or a negative errno.
-pid_t start_pause(const std::string& directory);
+// Forks it, and waits until it is confined. `directory` is the sandbox's. `userns` is the pin of
+// the user namespace that is to own the PID namespace. If it is "", the process's mount namespace
+// has the PID namespace's procfs at /proc. Returns the PID or a negative errno.
+pid_t start_pause(const std::string& directory, const std::string& userns);
 
 }  // namespace skiff::runtime::shim

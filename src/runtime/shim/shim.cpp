@@ -10,6 +10,7 @@
 #include <algorithm>
 #include <cerrno>
 
+#include "skiff/base/text.hpp"
 #include "skiff/linux/system.hpp"
 
 namespace skiff::runtime::shim {
@@ -24,6 +25,41 @@ using protocol::Type;
 constexpr std::int64_t millisecond = 1'000'000;
 constexpr std::int64_t connect_timeout = 60'000 * millisecond;
 constexpr std::size_t max_clients = 16;
+
+void append_children(pid_t pid, std::vector<pid_t>& out) {
+  sys::System& system = sys::real_system();
+  const std::string tasks = "/proc/" + std::to_string(pid) + "/task/";
+  std::vector<std::string> threads;
+  system.list_directory(tasks.c_str(), threads);  // empty if it has exited
+  for (const std::string& thread : threads) {
+    std::string text;
+    system.read_file((tasks + thread + "/children").c_str(), text);
+    for (const std::string_view child : split_nonempty(text, " ")) {
+      if (const auto number = parse_integer<pid_t>(child)) out.push_back(*number);
+    }
+  }
+}
+
+// Kills the process, its descendants and the process groups that they lead. Its own group is not
+// enough: timeout(1), shells with job control and external runtimes start others.
+void kill_process_tree(pid_t root) {
+  constexpr std::size_t max_processes = 4096;
+  std::vector<pid_t> tree{root};
+  for (std::size_t i = 0; i < tree.size() && i < max_processes; ++i) {
+    ::kill(tree[i], SIGSTOP);  // so that it neither forks nor reaps, which would free a PID
+    append_children(tree[i], tree);
+  }
+  for (const pid_t pid : tree) {
+    ::kill(-pid, SIGKILL);
+    ::kill(pid, SIGKILL);
+  }
+}
+
+void signal_exec(const Exec& exec, int number) {
+  if (exec.pid <= 0) return;
+  if (number == SIGKILL && exec.kill_descendants) return kill_process_tree(exec.pid);
+  ::kill(exec.pid, number);
+}
 
 }  // namespace
 
@@ -75,7 +111,7 @@ void Shim::drop_clients() {
     for (auto& e : execs_) {
       if (e.client != gone) continue;
       e.client = nullptr;
-      if (e.pid > 0) ::kill(e.pid, SIGKILL);  // no client waits for the result
+      signal_exec(e, SIGKILL);  // no client waits for the result
     }
     if (shutdown_client_ == gone) shutdown_client_ = nullptr;
     loop_.forget(gone->fd());
@@ -144,15 +180,12 @@ void Shim::reap() {
 }
 
 void Shim::signal(Client& client, const Message& m) {
-  pid_t pid = 0;
+  const auto number = static_cast<int>(m.number(Tag::signal));
   if (m.has(Tag::exec)) {
-    Exec* e = find_exec(m.text(Tag::exec));
-    pid = e ? e->pid : 0;
-  } else {
-    Container* c = find(m.text(Tag::container));
-    pid = c && c->state != State::exited ? c->pid : 0;
+    if (const Exec* e = find_exec(m.text(Tag::exec))) signal_exec(*e, number);
+  } else if (const Container* c = find(m.text(Tag::container))) {
+    if (c->state != State::exited && c->pid > 0) ::kill(c->pid, number);
   }
-  if (pid > 0) ::kill(pid, static_cast<int>(m.number(Tag::signal)));
   client.ok(m.request);
 }
 

@@ -154,6 +154,7 @@ struct Exec {
   std::uint64_t request = 0;
   pid_t pid = 0;
   bool launched = false;
+  bool kill_descendants = false;
   std::unique_ptr<Report> report;
   std::unique_ptr<LateFork> late_fork;  // until `pid` is that of the program
   UniqueFd terminal;

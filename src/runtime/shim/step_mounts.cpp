@@ -19,6 +19,7 @@
 
 #include "shim/step_runner.hpp"
 #include "skiff/base/unique_fd.hpp"
+#include "skiff/linux/mount_attributes.hpp"
 
 namespace skiff::runtime::shim {
 namespace {
@@ -26,17 +27,19 @@ namespace {
 // From <sys/mount.h>, which clashes with <linux/mount.h>.
 constexpr unsigned long ms_rdonly = 1, ms_nosuid = 2, ms_nodev = 4, ms_noexec = 8;
 constexpr int mnt_detach = 2;
-constexpr unsigned long ms_private = 1UL << 18U, ms_slave = 1UL << 19U;
 constexpr unsigned onto_descriptor = MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH;
 constexpr int max_links = 40;
 
-mount_attr attributes(std::uint64_t flags) {
-  mount_attr attr{};
-  if (flags & (bind_read_only | bind_recursive_read_only)) attr.attr_set |= MOUNT_ATTR_RDONLY;
-  if (flags & bind_nosuid) attr.attr_set |= MOUNT_ATTR_NOSUID;
-  if (flags & bind_nodev) attr.attr_set |= MOUNT_ATTR_NODEV;
-  if (flags & bind_noexec) attr.attr_set |= MOUNT_ATTR_NOEXEC;
-  return attr;
+sys::MountAttributes attributes(std::uint64_t flags) {
+  sys::MountAttributes out;
+  out.recursive = (flags & bind_recursive_read_only) != 0;
+  out.read_only = out.recursive || (flags & bind_read_only) != 0;
+  out.no_suid = (flags & bind_nosuid) != 0;
+  out.no_dev = (flags & bind_nodev) != 0;
+  out.no_exec = (flags & bind_noexec) != 0;
+  if (flags & bind_private) out.propagation = sys::MountAttributes::Propagation::none;
+  if (flags & bind_slave) out.propagation = sys::MountAttributes::Propagation::slave;
+  return out;
 }
 
 bool is_procfs(int fd) {
@@ -89,7 +92,7 @@ int StepRunner::apply_mount(Step step, StepFields& f) {
     case Step::read_only_path:
       return read_only_path(f.text());
     case Step::read_only_root:
-      return system_.mount_setattr(AT_FDCWD, "/", 0, attributes(bind_read_only));
+      return sys::remount_read_only(system_, "/");
     case Step::make_directory: {
       const char* path = f.text();
       int r = system_.make_directory(path, static_cast<mode_t>(f.number()));
@@ -154,25 +157,15 @@ int StepRunner::open_bind(StepFields& f) {
   int fd = system_.open_at(AT_FDCWD, source, O_PATH, 0, resolve_flags);
   if (fd == -ENOENT && (flags & bind_optional)) return 0;
   if (fd < 0) return fd;
-  const bool recursive = (flags & bind_recursive) != 0;
-  const unsigned recurse = recursive ? AT_RECURSIVE : 0U;
-  int tree = system_.open_tree(fd, "", OPEN_TREE_CLONE | AT_EMPTY_PATH | recurse);
+  const unsigned recurse = flags & bind_recursive ? AT_RECURSIVE : 0U;
+  UniqueFd tree(system_.open_tree(fd, "", OPEN_TREE_CLONE | AT_EMPTY_PATH | recurse));
   system_.close(fd);
-  if (tree < 0) return tree;
-  // Propagation for the whole tree; read-only and the like for its top, unless asked otherwise.
-  mount_attr propagation{};
-  if (flags & bind_private) propagation.propagation = ms_private;
-  if (flags & bind_slave) propagation.propagation = ms_slave;
-  int r = 0;
-  if (propagation.propagation != 0) {
-    r = system_.mount_setattr(tree, "", AT_EMPTY_PATH | recurse, propagation);
+  if (!tree) return tree.get();
+  const int r = sys::set_detached_attributes(system_, tree, attributes(flags));
+  if (r == -ENOSYS) {
+    error_ = "recursiveReadOnly needs Linux 5.12 or later; use IfPossible, or upgrade the kernel";
   }
-  mount_attr attr = attributes(flags);
-  if (r >= 0 && attr.attr_set != 0) {
-    unsigned whole = flags & bind_recursive_read_only ? recurse : 0U;
-    r = system_.mount_setattr(tree, "", AT_EMPTY_PATH | whole, attr);
-  }
-  slots_[slot] = tree;
+  slots_[slot] = tree.release();
   return r;
 }
 
@@ -185,9 +178,9 @@ int StepRunner::root_layers(StepFields& f) {
   const char* label = f.text();
   if (!f.ok()) return -EBADMSG;
   int r = system_.mount_overlay(lower, upper, work, label, target);
-  if (r == -EINVAL) {
+  if (r == -E2BIG) {
     error_ = "failed to mount the root file system: the image has too many layers (" +
-             std::to_string(lower.size()) + ") for this kernel; use Linux 6.5 or later";
+             std::to_string(lower.size()) + ") for this kernel; use Linux 6.8 or later";
   }
   return r;
 }
@@ -219,7 +212,7 @@ int StepRunner::mount_at(StepFields& f) {
   int fd = open_or_create(target, true, Links::reject);
   if (fd < 0) return fd;
   // A new procfs would show the PID namespace of this process.
-  if (late_fork_ && std::string_view(type) == "proc") {
+  if (procfs_ >= 0 && std::string_view(type) == "proc") {
     const int r = system_.move_mount(procfs_, "", fd, "", onto_descriptor);
     system_.close(fd);
     return r;
@@ -299,10 +292,10 @@ int StepRunner::clone_procfs(const std::string& mount_namespace) {
   }
   if (int r = system_.setns(own.get(), CLONE_NEWNS); r < 0) return r;
   if (tree < 0) return tree;
-  mount_attr attr = attributes(bind_nosuid | bind_nodev | bind_noexec);
-  attr.propagation = ms_private;
-  const int r = system_.mount_setattr(tree, "", AT_EMPTY_PATH, attr);
-  return r < 0 ? r : tree;
+  UniqueFd copy(tree);
+  const int r = sys::set_detached_attributes(
+      system_, copy, attributes(bind_nosuid | bind_nodev | bind_noexec | bind_private));
+  return r < 0 ? r : copy.release();
 }
 
 // Through a descriptor from a writable mount, a container could change the device's owner and mode.
@@ -311,9 +304,9 @@ bool StepRunner::protect_null_streams() {
   for (int fd = 0; fd <= STDERR_FILENO; ++fd) {
     if (!is_null_device(fd)) continue;
     if (!null) {
-      const UniqueFd tree(system_.open_tree(AT_FDCWD, "/dev/null", OPEN_TREE_CLONE));
-      const std::string path = "/proc/self/fd/" + std::to_string(tree.get());
-      if (system_.mount_setattr(tree.get(), "", AT_EMPTY_PATH, attributes(bind_read_only)) >= 0) {
+      UniqueFd tree(system_.open_tree(AT_FDCWD, "/dev/null", OPEN_TREE_CLONE));
+      if (tree && sys::set_detached_attributes(system_, tree, attributes(bind_read_only)) >= 0) {
+        const std::string path = "/proc/self/fd/" + std::to_string(tree.get());
         null = UniqueFd(system_.open_at(AT_FDCWD, path.c_str(), O_RDWR, 0, 0));
       }
     }
@@ -338,7 +331,8 @@ int StepRunner::make_node(StepFields& f) {
   if (parent_fd < 0) return parent_fd;
   std::string name = path.substr(slash + 1);
   int r = system_.make_node(parent_fd, name.c_str(), mode, makedev(major_number, minor_number));
-  if (r >= 0 && (uid != 0 || gid != 0)) {
+  // A device must not belong to the root of a user namespace, who could then open the host's disks.
+  if (r >= 0 && (uid != 0 || gid != 0 || userns_fd_ >= 0)) {
     r = system_.change_owner(parent_fd, name.c_str(), uid, gid, AT_SYMLINK_NOFOLLOW);
   }
   system_.close(parent_fd);
@@ -394,7 +388,7 @@ int StepRunner::mask(const char* path) {
   int r = directory;
   if (directory == 1) {
     r = system_.change_directory(fd);
-    if (r >= 0) r = system_.mount("tmpfs", ".", "tmpfs", ms_rdonly, "size=0k");
+    if (r >= 0) r = system_.mount("tmpfs", ".", "tmpfs", ms_rdonly, nullptr);
     system_.change_directory("/");
   } else if (directory == 0) {
     int tree = clone_null_device();
@@ -410,11 +404,14 @@ int StepRunner::read_only_path(const char* path) {
   if (fd == -ENOENT || fd == -ENOTDIR) return 0;
   if (fd < 0) return fd;
   int tree = system_.open_tree(fd, "", OPEN_TREE_CLONE | AT_EMPTY_PATH | AT_RECURSIVE);
+  mount_attr read_only{};
+  read_only.attr_set = MOUNT_ATTR_RDONLY;
   int r = tree;
-  if (r >= 0) {
-    r = system_.mount_setattr(tree, "", AT_EMPTY_PATH | AT_RECURSIVE, attributes(bind_read_only));
-  }
-  if (r >= 0) r = system_.move_mount(tree, "", fd, "", onto_descriptor);
+  if (r >= 0) r = system_.mount_setattr(tree, "", AT_EMPTY_PATH | AT_RECURSIVE, read_only);
+  const bool remount = r == -ENOSYS;
+  if (r >= 0 || remount) r = system_.move_mount(tree, "", fd, "", onto_descriptor);
+  // The path has no links, and leads through kernel file systems that nobody else can change.
+  if (r >= 0 && remount) r = sys::remount_read_only(system_, path);
   if (tree >= 0) system_.close(tree);
   system_.close(fd);
   return r;

@@ -23,6 +23,7 @@ bool StepRunner::run(std::string_view plan) {
   Step step{};
   std::string_view payload;
   while (reader.next(step, payload)) {
+    if (skipping_ && step != Step::join_userns) continue;
     StepFields fields(payload);
     error_.clear();
     int r = apply(step, fields);
@@ -52,12 +53,12 @@ bool StepRunner::run(std::string_view plan) {
   return false;
 }
 
-bool StepRunner::use_pid_namespace(const std::string& path, bool new_root, LateFork& fork) {
+bool StepRunner::use_pid_namespace(const std::string& path, bool copy_procfs, LateFork& fork) {
   late_fork_ = &fork;
   setgroups_denied_ = is_setgroups_denied();
   int r = fork.prepare();
   if (r >= 0) r = join_namespace(path.c_str(), CLONE_NEWPID);  // for children only
-  if (r >= 0 && new_root) r = procfs_ = clone_procfs(path.substr(0, path.rfind('/')) + "/mnt");
+  if (r >= 0 && copy_procfs) r = procfs_ = clone_procfs(path.substr(0, path.rfind('/')) + "/mnt");
   if (r < 0 && error_.empty()) {
     error_ = std::string("failed to join the PID namespace: ") + sys::error_text(r);
   }
@@ -182,6 +183,7 @@ int StepRunner::join_root(std::uint64_t flags) {
 
 int StepRunner::write_value(StepFields& f) {
   const char* path = f.text();
+  if (!created_userns_.empty()) return write_in_userns(path, f.view());
   return system_.write_file(path, f.view());
 }
 

@@ -7,6 +7,7 @@
 #include <string_view>
 
 #include "shim/late_fork.hpp"
+#include "skiff/base/unique_fd.hpp"
 #include "skiff/linux/system.hpp"
 #include "steps.hpp"
 
@@ -22,8 +23,12 @@ class StepRunner {
   // Sets the target of join_root. It is a pidfd, because the pid may differ in this namespace.
   void set_root(int pidfd) { container_pidfd_ = pidfd; }
   // Has the plan's program run in the existing PID namespace `path` (/proc/PID/ns/pid), which the
-  // steps before exec stay out of. `new_root`: the plan mounts /proc. Returns like run().
-  bool use_pid_namespace(const std::string& path, bool new_root, LateFork& fork);
+  // steps before exec stay out of. `copy_procfs`: the plan mounts /proc, and has no
+  // open_userns step to provide it. Returns like run().
+  bool use_pid_namespace(const std::string& path, bool copy_procfs, LateFork& fork);
+  // Has the plan's open_userns step create a PID namespace in that user namespace. Its first
+  // process takes over at join_userns, where the caller exits.
+  void create_pid_namespace_in_userns(LateFork& fork) { first_process_ = &fork; }
   // Replaces the standard streams that are the host's /dev/null. Returns like run().
   bool protect_null_streams();
 
@@ -33,6 +38,9 @@ class StepRunner {
   const std::string& error() const noexcept { return error_; }
   // The errno of the step that failed in run(), or 0.
   int error_number() const noexcept { return error_number_; }
+
+  // The pin of the user namespace that run() has created, or "".
+  const std::string& created_userns() const noexcept { return created_userns_; }
 
   // The one-byte message sent just before execve(2). A container may control the sender of any
   // later message.
@@ -65,8 +73,12 @@ class StepRunner {
   int mask(const char* path);
   int read_only_path(const char* path);
   int create_userns(StepFields& f);
+  int write_in_userns(const char* path, std::string_view value);
   int open_userns(StepFields& f);
+  int fork_first_process();
+  int mount_procfs();
   int join_userns();
+  int enter_userns();
   int map_layer(StepFields& f);
   int map_bind(StepFields& f);
   int map_tree(int tree, unsigned recurse);
@@ -98,7 +110,11 @@ class StepRunner {
   int report_ = -1;
   int container_pidfd_ = -1;
   LateFork* late_fork_ = nullptr;
-  int procfs_ = -1;  // a detached mount of the joined PID namespace's /proc
+  LateFork* first_process_ = nullptr;
+  UniqueFd mounts_done_;   // a pipe to the first process
+  bool skipping_ = false;  // in the first process, until join_userns
+  std::string created_userns_;
+  int procfs_ = -1;  // a detached /proc of the program's PID namespace, if it is not this process's
   bool has_terminal_ = false;
   bool setgroups_denied_ = false;  // known in advance with a late fork, which leaves no /proc/self
   bool descriptors_closed_ = false;

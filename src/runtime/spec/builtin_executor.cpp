@@ -3,6 +3,7 @@
 #include <sched.h>
 #include <sys/mount.h>
 #include <sys/resource.h>
+#include <unistd.h>
 
 #include "skiff/linux/security.hpp"
 #include "skiff/linux/selinux.hpp"
@@ -104,8 +105,12 @@ class PlanCompiler {
     for (const auto& p : config_["linux"]["maskedPaths"].items()) {
       steps_.begin(Step::mask).text(p.as_string());
     }
-    const bool read_only = config_["root"]["readonly"].as_bool();
-    SKIFF_CHECK(process(config_["process"], true, read_only));
+    const Value& first = config_["process"];
+    if (!first["terminal"].as_bool()) chown_stdio(first);
+    working_directory(first);  // creates it while the root is writable
+    if (config_["root"]["readonly"].as_bool()) steps_.begin(Step::read_only_root);
+    if (!userns_path_.empty()) enter_user_namespace();
+    SKIFF_CHECK(process(first, true));
     plan_.steps = steps_.finish();
     return std::move(plan_);
   }
@@ -121,7 +126,7 @@ class PlanCompiler {
         .number(CLONE_NEWNS | CLONE_NEWNET | CLONE_NEWIPC | CLONE_NEWUTS |
                 (has_cgroup_namespace_ ? CLONE_NEWCGROUP : 0U) |
                 (userns_path_.empty() ? 0U : CLONE_NEWUSER));
-    SKIFF_CHECK(process(process_object, false, false));
+    SKIFF_CHECK(process(process_object, false));
     plan_.steps = steps_.finish();
     return std::move(plan_);
   }
@@ -144,7 +149,6 @@ class PlanCompiler {
   }
 
   Result<void> namespaces() {
-    bool cgroup = false;
     for (const auto& ns : config_["linux"]["namespaces"].items()) {
       const std::string& type = ns["type"].as_string();
       if (type == "user") continue;  // joined last: host privileges are needed until then
@@ -161,7 +165,7 @@ class PlanCompiler {
             .text(path)
             .number(static_cast<std::uint64_t>(known->flag));
       } else if (known->flag == CLONE_NEWCGROUP) {
-        cgroup = true;
+        creates_cgroup_namespace_ = true;
       } else {
         plan_.clone_flags |= static_cast<std::uint64_t>(known->flag);
       }
@@ -170,9 +174,24 @@ class PlanCompiler {
       return config_error("linux.namespaces", "a new mount namespace is required");
     }
     // After joining the cgroups, because the current cgroup becomes the namespace's root.
-    if (cgroup) steps_.begin(Step::unshare).number(CLONE_NEWCGROUP);
+    if (creates_cgroup_namespace_ && userns_path_.empty()) {
+      steps_.begin(Step::unshare).number(CLONE_NEWCGROUP);
+    }
     if (plan_.clone_flags & CLONE_NEWNET) steps_.begin(Step::loopback);
     return {};
+  }
+
+  // Namespaces that are created inside belong to it, so that its root can mount. The kernel locks
+  // the mounts that it copies: they cannot be removed or made writable there.
+  void enter_user_namespace() {
+    steps_.begin(Step::join_userns);
+    steps_.begin(Step::unshare)
+        .number(CLONE_NEWNS | (creates_cgroup_namespace_ ? CLONE_NEWCGROUP : 0U));
+  }
+
+  void working_directory(const Value& process) {
+    const std::string& cwd = process["cwd"].as_string();
+    steps_.begin(Step::directory).text(cwd.empty() ? "/" : cwd);
   }
 
   std::uint64_t root_propagation() const {
@@ -274,7 +293,7 @@ class PlanCompiler {
         .text(target)
         .text("tmpfs")
         .number(flags)
-        .text("mode=755,size=64k");
+        .text("mode=755");
     for (const auto& [name, directory] : directories) {
       steps_.begin(Step::attach_bind).number(slot++).text(target + "/" + name);
       // cpu and cpuacct may be one hierarchy, which programs look for by either name.
@@ -305,10 +324,14 @@ class PlanCompiler {
         node(d.path, character | 0666, d.major, d.minor);
       }
     }
-    constexpr std::pair<const char*, const char*> links[] = {
-        {"/proc/self/fd", "/dev/fd"},       {"/proc/self/fd/0", "/dev/stdin"},
-        {"/proc/self/fd/1", "/dev/stdout"}, {"/proc/self/fd/2", "/dev/stderr"},
-        {"pts/ptmx", "/dev/ptmx"},          {"/proc/kcore", "/dev/core"}};
+    constexpr std::pair<const char*, const char*> links[] = {{"/proc/self/fd", "/dev/fd"},
+                                                             {"/proc/self/fd/0", "/dev/stdin"},
+                                                             {"/proc/self/fd/1", "/dev/stdout"},
+                                                             {"/proc/self/fd/2", "/dev/stderr"},
+                                                             {"pts/ptmx", "/dev/ptmx"}};
+    if (::access("/proc/kcore", F_OK) == 0) {
+      steps_.begin(Step::symlink).text("/proc/kcore").text("/dev/core");
+    }
     for (const auto& [to, from] : links) steps_.begin(Step::symlink).text(to).text(from);
     for (const auto& d : config_["linux"]["devices"].items()) {
       const std::string& path = d["path"].as_string();
@@ -333,24 +356,17 @@ class PlanCompiler {
     }
   }
 
-  Result<void> process(const Value& p, bool is_init_process, bool read_only_root) {
+  Result<void> process(const Value& p, bool is_init_process) {
     const Value& user = p["user"];
     auto uid = static_cast<std::uint64_t>(user["uid"].as_int());
     for (const auto& limit : p["rlimits"].items()) SKIFF_CHECK(rlimit(limit));
     if (p["terminal"].as_bool()) {
-      steps_.begin(Step::terminal)
-          .number(is_init_process ? host_id_base_ + uid : uid)
-          .number(is_init_process && creates_dev_ ? 1 : 0);
+      steps_.begin(Step::terminal).number(uid).number(is_init_process && creates_dev_ ? 1 : 0);
       plan_.tty = true;
-    } else if (is_init_process) {
-      chown_stdio(p);
     }
-    std::string cwd = p["cwd"].as_string();
-    steps_.begin(Step::directory).text(cwd.empty() ? "/" : cwd);
-    if (read_only_root) steps_.begin(Step::read_only_root);
+    working_directory(p);
     steps_.begin(Step::umask)
         .number(user["umask"].is_int() ? static_cast<std::uint64_t>(user["umask"].as_int()) : 0022);
-    if (is_init_process && !userns_path_.empty()) steps_.begin(Step::join_userns);
     const bool no_new_privileges = p["noNewPrivileges"].as_bool();
     // Without no_new_privs, the filter must be loaded before dropping privileges. With it, load the
     // filter as late as possible, so that it need not allow the setup calls.
@@ -437,7 +453,8 @@ class PlanCompiler {
   StepWriter steps_;
   LaunchPlan plan_;
   bool creates_dev_ = true;
-  bool has_cgroup_namespace_ = false;  // has a cgroup namespace
+  bool has_cgroup_namespace_ = false;
+  bool creates_cgroup_namespace_ = false;
   std::uint64_t first_host_slot_ = 0;  // slot of the node's /proc, /sys and devices
   std::string userns_path_;            // the pod's user namespace; "": the host's
   std::uint64_t host_id_base_ = 0;

@@ -228,8 +228,10 @@ Value namespaces(const OciInputs& in) {
   };
   if (!in.userns_path.empty()) add("user", in.userns_path);
   add("mount");
-  // Node agents in privileged containers look for other pods' cgroups.
-  if (!in.container->security.privileged) add("cgroup");
+  // As in containerd. With v1, programs find their container's ID in /proc/self/cgroup. Node agents
+  // in privileged containers look for other pods' cgroups.
+  const bool hosts_cgroups = in.cgroups_v1 || in.container->security.privileged;
+  if (!hosts_cgroups || !in.userns_path.empty()) add("cgroup");
   if (in.target_pid > 0 || in.pause_pid > 0) {
     add("pid", namespace_path(in.target_pid > 0 ? in.target_pid : in.pause_pid, "pid"));
   } else if (!in.sandbox->host_pid) {

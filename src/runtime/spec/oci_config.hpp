@@ -36,6 +36,7 @@ struct OciInputs {
   int target_pid = 0;            // of the container whose processes this one sees; else 0
   std::string hostname;          // for $HOSTNAME
   std::string cgroups_path;
+  bool cgroups_v1 = false;
   UserIds user;
   std::vector<Mount> mounts;        // host paths resolved, sub paths included
   std::vector<HostDevice> devices;  // the container's, and all of the host's when privileged

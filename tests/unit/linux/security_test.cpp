@@ -114,7 +114,8 @@ TEST_CASE("added and dropped capabilities") {
       {{"KILL"}, {"ALL"}, caps({"KILL"})},
       {{"all"}, {}, all_capabilities()},
       {{"ALL"}, {"SYS_ADMIN"}, all_capabilities() & ~caps({"SYS_ADMIN"})},
-      {{"KILL"}, {"KILL"}, base},
+      {{"KILL"}, {"KILL"}, caps({"CHOWN"})},
+      {{"ALL"}, {"ALL"}, 0},
   };
   for (const auto& row : rows) CHECK(*adjust_capabilities(base, row.add, row.drop) == row.want);
   auto bad = adjust_capabilities(base, {"FLY"}, {});
