@@ -76,6 +76,12 @@ constexpr Field kFields[] = {
        SKIFF_TRY(o.pod_pids_limit, integer_in_range(f, v, -1, INT32_MAX));
        return {};
      }},
+    {"seccompDefault",
+     [](auto f, const Value& v, Options& o) -> Result<void> {
+       if (!v.is_bool()) return field_error(f, "expected true or false");
+       o.seccomp_default = v.as_bool();
+       return {};
+     }},
     {"containerLogMaxSize",
      [](auto f, const Value& v, Options& o) -> Result<void> {
        const auto size = api::Quantity::parse(v.as_string());

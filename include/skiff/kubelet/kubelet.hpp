@@ -80,6 +80,7 @@ struct Options {
   std::int64_t pod_pids_limit = -1;  // -1: none
   // Quantities for "cpu" and "memory" that the node reports instead of the machine's.
   std::map<std::string, std::string> capacity;
+  bool seccomp_default = false;  // containers without a profile get RuntimeDefault
   // Resources reserved for the system: quantities for "cpu", "memory" and "ephemeral-storage".
   std::map<std::string, std::string> reserved;
   std::int64_t log_max_bytes = 10 << 20;  // size at which a container log is rotated

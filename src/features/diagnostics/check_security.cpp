@@ -210,7 +210,7 @@ const Control kControls[] = {
     {"4.2.1-3", "The kubelet authenticates and authorizes requests", anonymous_kubelet},
     {"4.2.4", "The kubelet has no read-only port", read_only_port},
     {"4.2.5-14", "The kubelet's settings", nullptr,
-     "certificates rotate automatically; the default seccomp profile is enabled"},
+     "? certificates rotate automatically; set seccompDefault: true in --kubelet-config"},
 };
 
 Task<Finding> run_check(const Control* control, const Probe* probe) {

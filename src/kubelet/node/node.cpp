@@ -14,6 +14,7 @@
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/cgroup.hpp"
+#include "skiff/linux/kernel.hpp"
 #include "skiff/wellknown/forwarded_ports.hpp"
 
 namespace skiff::kubelet {
@@ -210,7 +211,8 @@ void NodeReporter::add_node_info(StatusEditor status) const {
   status.features().set_supplemental_groups_policy(true);
   for (const char* name : {"", "skiff"}) {
     const auto features = status.runtime_handlers().add().set_name(name).features();
-    features.set_recursive_read_only_mounts(true).set_user_namespaces(true);
+    features.set_recursive_read_only_mounts(sys::supports_recursive_read_only());
+    features.set_user_namespaces(sys::supports_idmapped_mounts());
   }
   for (const std::string& name : info.handlers) status.runtime_handlers().add().set_name(name);
 }

@@ -183,7 +183,7 @@ Task<Result<runtime::ContainerConfig>> ContainerStarter::make_config(PodPtr pod,
   auto building = make_environment(pod, name, std::move(sources), &ctx_.objects);
   const Result<Environment> environment = co_await std::move(building);
   if (!environment) co_return report_failure(name, kConfigError, environment.error());
-  auto config = container_config(*pod, container, image, *environment);
+  auto config = container_config(*pod, container, image, *environment, ctx_.options);
   if (!config) co_return report_failure(name, kConfigError, config.error());
   environments_.set_used(name, env_and_args_bytes(*config));
   auto mounts = ctx_.volumes.mounts(*pod, container, *environment);

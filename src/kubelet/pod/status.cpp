@@ -1,5 +1,6 @@
 #include "pod/status.hpp"
 
+#include "common/recursive_read_only.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
@@ -66,8 +67,7 @@ void set_volume_mounts(api::Editor<corev1::ContainerStatus> out, corev1::Contain
   for (const auto m : container.volume_mounts()) {
     const auto mount = out.volume_mounts().add().set_name(m.name()).set_mount_path(m.mount_path());
     if (!m.read_only()) continue;
-    const Mode mode = m.recursive_read_only();
-    const bool recursive = !mode.empty() && mode != Mode::kDisabled;
+    const bool recursive = is_recursively_read_only(m);
     mount.set_read_only(true).set_recursive_read_only(recursive ? Mode::kEnabled : Mode::kDisabled);
   }
 }

@@ -28,6 +28,22 @@ Result<void> check_non_root(const runtime::SecurityContext& security, const std:
   return {};
 }
 
+runtime::SeccompConfig seccomp_config(corev1::Pod pod, corev1::Container container,
+                                      const Options& options) {
+  using Type = corev1::SeccompProfileType;
+  const auto context = container.security_context();
+  const auto profile = context.has_seccomp_profile()
+                           ? context.seccomp_profile()
+                           : pod.spec().security_context().seccomp_profile();
+  if (profile.type() == Type::kLocalhost) {
+    return {runtime::SeccompType::localhost, profile.localhost_profile()};
+  }
+  const bool unconfined =
+      profile.is_set() ? profile.type() == Type::kUnconfined : !options.seccomp_default;
+  return {unconfined ? runtime::SeccompType::unconfined : runtime::SeccompType::runtime_default,
+          ""};
+}
+
 Result<runtime::SecurityContext> security_context(corev1::Pod pod, corev1::Container container,
                                                   const runtime::Image& image) {
   runtime::SecurityContext s;
@@ -50,13 +66,6 @@ Result<runtime::SecurityContext> security_context(corev1::Pod pod, corev1::Conta
   if (pod_context.has_fs_group()) s.supplemental_groups.push_back(pod_context.fs_group());
   s.strict_supplemental_groups =
       pod_context.supplemental_groups_policy() == corev1::SupplementalGroupsPolicy::kStrict;
-  const auto seccomp = container_context.has_seccomp_profile() ? container_context.seccomp_profile()
-                                                               : pod_context.seccomp_profile();
-  if (seccomp.type() == corev1::SeccompProfileType::kUnconfined)
-    s.seccomp.type = runtime::SeccompType::unconfined;
-  if (seccomp.type() == corev1::SeccompProfileType::kLocalhost) {
-    s.seccomp = {runtime::SeccompType::localhost, seccomp.localhost_profile()};
-  }
   s.apparmor = apparmor_of(pod, container);
   const auto selinux = container_context.has_se_linux_options()
                            ? container_context.se_linux_options()
@@ -124,7 +133,8 @@ Result<runtime::SandboxConfig> sandbox_config(corev1::Pod pod, const Options& op
 
 Result<runtime::ContainerConfig> container_config(corev1::Pod pod, corev1::Container container,
                                                   const runtime::Image& image,
-                                                  const Environment& environment) {
+                                                  const Environment& environment,
+                                                  const Options& options) {
   runtime::ContainerConfig c;
   c.name = container.name();
   c.image = container.image();
@@ -146,6 +156,7 @@ Result<runtime::ContainerConfig> container_config(corev1::Pod pod, corev1::Conta
   c.stop_signal = container.lifecycle().stop_signal().str();
   c.resources = container_resources(pod, container);
   SKIFF_TRY(c.security, security_context(pod, container, image));
+  c.security.seccomp = seccomp_config(pod, container, options);
   return c;
 }
 

@@ -21,7 +21,8 @@ Result<runtime::SandboxConfig> sandbox_config(corev1::Pod pod, const Options& op
 // with CreateContainerConfigError.
 Result<runtime::ContainerConfig> container_config(corev1::Pod pod, corev1::Container container,
                                                   const runtime::Image& image,
-                                                  const Environment& environment);
+                                                  const Environment& environment,
+                                                  const Options& options);
 
 // NAMESPACE_NAME_UID, below the log directory.
 std::string log_directory_name(corev1::Pod pod);

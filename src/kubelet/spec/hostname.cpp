@@ -30,8 +30,7 @@ std::string hosts_file(corev1::Pod pod, const std::vector<std::string>& pod_ips,
   if (pod.spec().host_network()) {
     constexpr std::size_t kMaxBytes = 256U << 20U;  // block lists make the file large
     const Result<std::string> host_entries = files::read("/etc/hosts", kMaxBytes);
-    out = "# Kubernetes-managed hosts file (host network).\n" +
-          (host_entries ? *host_entries : "") + "\n";
+    out = "# Kubernetes-managed hosts file (host network).\n" + (host_entries ? *host_entries : "");
   } else {
     out += "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n";
     out += "fe00::0\tip6-localnet\nfe00::0\tip6-mcastprefix\nfe00::1\tip6-allnodes\n";
@@ -41,6 +40,7 @@ std::string hosts_file(corev1::Pod pod, const std::vector<std::string>& pod_ips,
       out += ip + "\t" + (name.domain.empty() ? "" : name.full() + "\t") + name.host + "\n";
     }
   }
+  if (!pod.spec().host_aliases().empty()) out += "\n# Entries added by HostAliases.\n";
   for (const auto alias : pod.spec().host_aliases()) {
     out += alias.ip();
     for (const std::string& name : alias.hostnames()) out += "\t" + name;

@@ -2,6 +2,7 @@
 #include <filesystem>
 
 #include "common/pod.hpp"
+#include "common/recursive_read_only.hpp"
 #include "volumes/layout.hpp"
 #include "volumes/volumes.hpp"
 
@@ -51,8 +52,7 @@ Result<std::vector<runtime::Mount>> VolumeManager::mounts(corev1::Pod pod,
     const bool managed =
         from_api || mount.host_path.starts_with(root_.substr(0, root_.rfind('/') + 1));
     mount.relabel = managed && !volume.has_host_path() && !volume.has_image() && !volume.has_nfs();
-    mount.recursive_read_only = !m.recursive_read_only().empty() &&
-                                m.recursive_read_only() != corev1::RecursiveReadOnlyMode::kDisabled;
+    mount.recursive_read_only = is_recursively_read_only(m);
     if (m.mount_propagation() == corev1::MountPropagationMode::kHostToContainer) {
       mount.propagation = runtime::Propagation::host_to_container;
     } else if (m.mount_propagation() == corev1::MountPropagationMode::kBidirectional) {

@@ -24,7 +24,7 @@ std::string tmpfs_options(corev1::Pod pod, corev1::EmptyDirVolumeSource source) 
   std::int64_t size = pod_resources(pod).memory_limit_bytes;
   const auto limit = api::Quantity::parse(source.size_limit().as_string_or("0"));
   if (limit && limit->value() > 0 && (size <= 0 || limit->value() < size)) size = limit->value();
-  return size > 0 ? "mode=0777,size=" + std::to_string(size) : "mode=0777";
+  return size > 0 ? "size=" + std::to_string(size) : "";
 }
 
 // `medium` is "HugePages-2Mi", or "HugePages" for a pod that asks for pages of one size.
@@ -150,8 +150,7 @@ Result<void> make_empty_dir(const std::string& path, corev1::Pod pod,
   SKIFF_TRY(const std::string options,
             huge ? hugetlbfs_options(pod, medium) : tmpfs_options(pod, source));
   const std::string type = huge ? "hugetlbfs" : "tmpfs";
-  if (::mount(type.c_str(), path.c_str(), type.c_str(), MS_NOSUID | MS_NODEV, options.c_str()) !=
-      0) {
+  if (::mount(type.c_str(), path.c_str(), type.c_str(), 0, options.c_str()) != 0) {
     return errno_error(errno, "mount " + type + " on " + path);
   }
   return make_directory(path, mode, fs_group_of(pod));

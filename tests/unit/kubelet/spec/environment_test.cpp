@@ -207,7 +207,7 @@ TEST_CASE("security settings") {
     INFO(row.what);
     image.config.user = row.user;
     const auto pod = builders::typed_pod(row.spec);
-    const auto config = container_config(*pod, pod->spec().containers()[0], image, {});
+    const auto config = container_config(*pod, pod->spec().containers()[0], image, {}, {});
     CHECK((config ? std::string() : config.error().message) == row.error);
   }
 }
@@ -220,7 +220,7 @@ TEST_CASE("from a pod's spec to its containers' configuration") {
       "securityContext: {runAsUser: 6, allowPrivilegeEscalation: false, capabilities: "
       "{drop: [ALL], add: [NET_ADMIN]}}}]}");
   const Environment env = {{"X", "1"}};
-  const auto config = container_config(*pod, pod->spec().containers()[0], {}, env);
+  const auto config = container_config(*pod, pod->spec().containers()[0], {}, env, {});
   REQUIRE(config.has_value());
   CHECK(config->command == std::vector<std::string>{"echo", "1"});
   CHECK(config->resources.cpu_shares == 256);
@@ -298,6 +298,6 @@ TEST_CASE("variable expansion is limited") {
   CHECK_FALSE(expand_path("$(X)", env).has_value());
   const Value container = yaml("{command: [$(X)], args: [$(X)]}");
   const auto config =
-      container_config(*builders::typed_pod("{}"), corev1::Container(container), {}, env);
+      container_config(*builders::typed_pod("{}"), corev1::Container(container), {}, env, {});
   CHECK(config.error().message.starts_with("failed to expand $(X)"));
 }
