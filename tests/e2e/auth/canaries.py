@@ -8,7 +8,6 @@ import http.client
 import json
 import os
 import pathlib
-import re
 import secrets
 import shutil
 import ssl
@@ -34,11 +33,10 @@ PUBLIC = pathlib.Path(tempfile.mkdtemp(prefix="skiff-e2e-public-"))
 PUBLIC.chmod(0o755)
 (PUBLIC / "began").touch()
 IMAGE = "127.0.0.1:5000/team/app:1"
-USER_NAMESPACES = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= (6, 3)
 PODS = {
     "root": {},
     "user": {"securityContext": {"runAsUser": 1000, "fsGroup": 1000}},
-    **({"mapped": {"hostUsers": False}} if USER_NAMESPACES else {}),
+    **({"mapped": {"hostUsers": False}} if harness.USER_NAMESPACES else {}),
 }
 PLACES = ["/disk/file", "/memory/file", "/claim/file", "/dev/shm/file", "/tmp/file", "/etc/hostname"]
 cluster = harness.Cluster()

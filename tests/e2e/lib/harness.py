@@ -33,6 +33,8 @@ KUBERNETES = (ROOT / "include/skiff/api/version.hpp").read_text().split('kKubern
 KUBECTL = os.environ.get("SKIFF_KUBECTL", KUBERNETES)
 # "address" or "thread" if the binary is a sanitizer build, which cannot run under memory limits.
 SANITIZER = os.environ.get("SKIFF_SANITIZER")
+# Whether the kernel can run pods with hostUsers: false.
+USER_NAMESPACES = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= (6, 3)
 
 
 def skip_case(why):

@@ -116,7 +116,7 @@ SEEN_INSIDE = [
             subdomain="set",
             hostAliases=[{"ip": "192.0.2.3", "hostnames": ["far", "away"]}],
         ),
-        r"(?s)db\n# Kubernetes-managed hosts file\..*\tdb\.set\.default\.svc\.cluster\.local\tdb\n192\.0\.2\.3\tfar\taway",
+        r"(?s)db\n# Kubernetes-managed hosts file\..*\tdb\.set\.default\.svc\.cluster\.local\tdb\n\n# Entries added by HostAliases\.\n192\.0\.2\.3\tfar\taway",
     ),
     (
         "setHostnameAsFQDN",
@@ -183,10 +183,10 @@ SEEN_INSIDE = [
     ),
     (
         "seccompProfile",
-        pod(sh(status_of("Seccomp:"), securityContext={"seccompProfile": {"type": "Unconfined"}})),
-        r"Seccomp:\s0",
+        pod(sh(status_of("Seccomp:"), securityContext={"seccompProfile": {"type": "RuntimeDefault"}})),
+        r"Seccomp:\s2",
     ),
-    ("the default seccomp filter", pod(sh(status_of("Seccomp:"))), r"Seccomp:\s2"),
+    ("no seccompProfile", pod(sh(status_of("Seccomp:"))), r"Seccomp:\s0"),
     (
         "readOnlyRootFilesystem",
         pod(sh("touch /x 2>&1; true", securityContext={"readOnlyRootFilesystem": True})),
@@ -486,7 +486,7 @@ else:
     harness.skip_case("needs AppArmor")
 
 
-if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < (6, 3):
+if not harness.USER_NAMESPACES:
     harness.skip_case("hostUsers needs Linux 6.3")
     SEEN_INSIDE = [row for row in SEEN_INSIDE if row[1].get("hostUsers", True)]
 

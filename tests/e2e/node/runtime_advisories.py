@@ -295,6 +295,7 @@ def tracing_the_runtime(testbed):
         testbed.create_pod(
             "tracer",
             shareProcessNamespace=True,
+            securityContext={"seccompProfile": {"type": "RuntimeDefault"}},
             restartPolicy="Never",
             volumes=[{"name": "v", "hostPath": {"path": str(volume)}}],
             containers=[tracer, {"name": "late", "image": IMAGE, "command": ["/v/true"], "volumeMounts": mounts}],
@@ -482,6 +483,7 @@ def exec_with_a_strict_seccomp_profile():
 
 def exec_keeps_restrictions():
     security = {"runAsUser": 1000, "allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
+    security["seccompProfile"] = {"type": "RuntimeDefault"}
     script = "busybox grep -E '^(Uid|Gid|Groups|Cap|NoNewPrivs|Seccomp:)' /proc/$0/status"
     for name, spec in (("builtin", {}), ("crun", {"runtimeClassName": "crun"})):
         as_root.create_pod(

@@ -42,8 +42,10 @@ def cgroup_paths():
         wanted = f"/{harness.group_name(testbed.state)}/{parent}/pod{pod['metadata']['uid']}/{container}\n"
         check(wanted in text_of(f"/proc/{pid}/cgroup"), f"{name}: {text_of(f'/proc/{pid}/cgroup')}")
         shared = os.readlink(f"/proc/{pid}/ns/cgroup") == os.readlink("/proc/self/ns/cgroup")
+        version_1 = re.search(r"^[1-9]", text_of("/proc/self/cgroup"), re.M) is not None
         check(
-            shared == (name == "besteffort"), f"{name}: only a privileged container shares the host's cgroup namespace"
+            shared == (version_1 or name == "besteffort"),
+            f"{name}: with cgroup v2, only a privileged container shares the host's cgroup namespace",
         )
     check(
         "kubepods" in testbed.kubectl("exec", "besteffort", "--", "cat", "/proc/self/cgroup").stdout,
