@@ -20,7 +20,7 @@ cluster = harness.Cluster(flags=["--ingress-log", "none"])
 started = []
 
 
-def said(line):
+def output_of(line):
     return subprocess.run(line.split(), check=True, capture_output=True, text=True, timeout=60).stdout
 
 
@@ -29,7 +29,7 @@ def leave_running(line):
     time.sleep(0.5)
 
 
-def tell(what, ours, peer, theirs, unit):
+def print_result(what, ours, peer, theirs, unit):
     print(f"{what:<26} {ours:9.0f} {unit:<7} {peer:<12} {theirs:9.0f}   {ours / theirs:.2f}x", flush=True)
 
 
@@ -45,20 +45,20 @@ def start_pod(name):
 def throughput(web, client, address):
     def rate(to):
         return (
-            json.loads(said(f"nsenter -n -t {client} iperf3 -J -t {SECONDS} -c {to}"))["end"]["sum_received"][
+            json.loads(output_of(f"nsenter -n -t {client} iperf3 -J -t {SECONDS} -c {to}"))["end"]["sum_received"][
                 "bits_per_second"
             ]
             / 8e6
         )
 
     leave_running(f"nsenter -n -t {web} iperf3 -s")
-    said(f"ip link add bare netns {web} type veth peer name bare netns {client}")
+    output_of(f"ip link add bare netns {web} type veth peer name bare netns {client}")
     for number, pid in enumerate((web, client), 1):
-        said(f"nsenter -n -t {pid} ip addr add 10.77.0.{number}/24 dev bare")
-        said(f"nsenter -n -t {pid} ip link set bare up")
+        output_of(f"nsenter -n -t {pid} ip addr add 10.77.0.{number}/24 dev bare")
+        output_of(f"nsenter -n -t {pid} ip link set bare up")
     bare = rate("10.77.0.1")
-    tell("pod to pod", rate(address), "a bare veth", bare, "MB/s")
-    tell(
+    print_result("pod to pod", rate(address), "a bare veth", bare, "MB/s")
+    print_result(
         "through a Service",
         rate(cluster.json("get", "service", "web")["spec"]["clusterIP"]),
         "a bare veth",
@@ -69,7 +69,7 @@ def throughput(web, client, address):
 
 def ingress(address):
     def rate(port):
-        report = said(f"wrk -t1 -c64 -d{SECONDS} http://127.0.0.1:{port}/")
+        report = output_of(f"wrk -t1 -c64 -d{SECONDS} http://127.0.0.1:{port}/")
         harness.check("Non-2xx" not in report, report)
         return float(re.search(r"Requests/sec: +(\S+)", report)[1])
 
@@ -80,13 +80,13 @@ def ingress(address):
         f" bind 127.0.0.1:81\n server web {address}:8080\n"
     )
     leave_running(f"haproxy -f {config}")
-    tell("requests to an Ingress", rate(80), "haproxy", rate(81), "/s")
+    print_result("requests to an Ingress", rate(80), "haproxy", rate(81), "/s")
 
 
 def names():
     def rate(server):
         return float(
-            re.search(r"Queries per second: +(\S+)", said(f"dnsperf -s {server} -d {questions} -l {SECONDS}"))[1]
+            re.search(r"Queries per second: +(\S+)", output_of(f"dnsperf -s {server} -d {questions} -l {SECONDS}"))[1]
         )
 
     questions = cluster.data / "questions"
@@ -94,7 +94,7 @@ def names():
     leave_running(
         f"dnsmasq -k -C /dev/null --pid-file --no-resolv --bind-interfaces --listen-address 127.0.0.1 --host-record {NAME},10.43.0.2"
     )
-    tell("answers of DNS", rate("10.43.0.10"), "dnsmasq", rate("127.0.0.1"), "/s")
+    print_result("answers of DNS", rate("10.43.0.10"), "dnsmasq", rate("127.0.0.1"), "/s")
 
 
 def main():

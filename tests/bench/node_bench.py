@@ -25,7 +25,7 @@ testbed = TestCluster(agents="b")
 a, b = testbed.servers["a"], testbed.servers["b"]
 
 
-def tell(what, value, unit, goal):
+def print_result(what, value, unit, goal):
     print(f"{what:<44} {value:8.1f} {unit:<5} (goal {goal})", flush=True)
 
 
@@ -182,15 +182,15 @@ def forwarded():
 
 def main():
     start()
-    tell("exec round trip", median([exec_once() for _ in range(30)]), "ms", 30)
-    tell("bound to Ready, cached image", median([bound_to_ready(f"one-{i}") for i in range(15)]), "ms", 100)
-    tell("100 pods Ready", a_hundred_pods(), "s", 5)
-    tell("logs through the API server", logs(), "MB/s", 500)
+    print_result("exec round trip", median([exec_once() for _ in range(30)]), "ms", 30)
+    print_result("bound to Ready, cached image", median([bound_to_ready(f"one-{i}") for i in range(15)]), "ms", 100)
+    print_result("100 pods Ready", a_hundred_pods(), "s", 5)
+    print_result("logs through the API server", logs(), "MB/s", 500)
     direct, through = forwarded()
-    tell(f"port-forward, of {direct:.0f} MB/s without it", through, "MB/s", f"{direct / 2:.0f}")
+    print_result(f"port-forward, of {direct:.0f} MB/s without it", through, "MB/s", f"{direct / 2:.0f}")
     time.sleep(20)
     agent = int(re.search(r"VmRSS:\s+(\d+)", pathlib.Path(f"/proc/{b.process.pid}/status").read_text())[1]) / 1024
-    tell("an idle agent", agent, "MB", 15)
+    print_result("an idle agent", agent, "MB", 15)
 
 
 try:

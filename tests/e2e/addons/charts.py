@@ -15,7 +15,7 @@ HELMS = {"1.30": 3, "1.36": 4}
 DELETED = ["pre-delete first", "pre-delete second", "post-delete first", "post-delete second"]
 
 
-def around(event):
+def hooks_of(event):
     return [f"{when}-{event} {place}" for when in ("pre", "post") for place in ("first", "second")]
 
 
@@ -39,7 +39,7 @@ class ChartTest:
             raise harness.Failure(f"helm {' '.join(words)}: {done.stderr.strip()}\n{done.stdout.strip()}")
         return done
 
-    def sail(self, verb, *words, ok=True):
+    def helm_with_chart(self, verb, *words, ok=True):
         return self.helm(
             verb, self.name, CHART, "--set", f"journal={self.journal}", "--wait", "--timeout=60s", *words, ok=ok
         )
@@ -65,13 +65,13 @@ class ChartTest:
         return [(r["revision"], r["status"]) for r in json.loads(self.helm("history", self.name, "-o", "json").stdout)]
 
     def bad_values_are_refused(self):
-        refused = self.sail("install", "--create-namespace", "--set", "replicas=9", ok=False)
+        refused = self.helm_with_chart("install", "--create-namespace", "--set", "replicas=9", ok=False)
         check(refused.returncode != 0 and "replicas" in refused.stderr, refused.stderr)
 
     def install(self):
-        shown = self.sail("install", "--create-namespace", "--wait-for-jobs").stdout
+        shown = self.helm_with_chart("install", "--create-namespace", "--wait-for-jobs").stdout
         check(f"voyage 1.2.3 sails as {self.name}.\n" in shown, shown)
-        self.check_hooks(around("install"))
+        self.check_hooks(hooks_of("install"))
         left = [j["metadata"]["name"] for j in self.json("get", "jobs")["items"]]
         check(
             sorted(left)
@@ -107,11 +107,11 @@ class ChartTest:
         check([(r["name"], r["chart"]) for r in listed] == [(self.name, "voyage-1.2.3")], str(listed))
 
     def upgrade(self):
-        shown = self.sail(
+        shown = self.helm_with_chart(
             "upgrade", "--set", "replicas=2,greeting=hello,stowaways.enabled=true", "--wait-for-jobs"
         ).stdout
         check("sails as" in shown and "again" in shown, shown)
-        self.check_hooks(around("upgrade"))
+        self.check_hooks(hooks_of("upgrade"))
         status = self.json("get", "statefulset", f"{self.name}-voyage")["status"]
         check(status["readyReplicas"] == 2 and status["updatedReplicas"] == 2, str(status))
         check(self.data("secret", f"{self.name}-voyage")["password"] == self.password, "lookup found no password")
@@ -121,7 +121,7 @@ class ChartTest:
     def a_failed_upgrade_is_taken_back(self):
         flag = "--atomic" if self.major == 3 else "--rollback-on-failure"
         for reason, values in (("a hook", "sinks=post-upgrade"), ("an object", "host=No_Host")):
-            failed = self.sail(
+            failed = self.helm_with_chart(
                 "upgrade", flag, "--set", f"replicas=2,greeting=never,stowaways.enabled=true,{values}", ok=False
             )
             check(failed.returncode != 0 and "rolled back" in failed.stderr, f"{reason}: {failed.stderr}")
@@ -137,7 +137,7 @@ class ChartTest:
 
     def rollback(self):
         self.helm("rollback", self.name, "1", "--wait", "--timeout=60s")
-        self.check_hooks(around("rollback"))
+        self.check_hooks(hooks_of("rollback"))
         check(self.data("configmap", f"{self.name}-voyage")["greeting"] == "ahoy", "the greeting is not the first")
         check(
             self.json("get", "statefulset", f"{self.name}-voyage")["status"]["replicas"] == 1, "two replicas are left"
@@ -158,10 +158,10 @@ class ChartTest:
             "-p",
             '{"data": {"greeting": "mutiny"}}',
         )
-        upgrade = self.sail("upgrade", "--set", "greeting=order", ok=self.major == 3)
+        upgrade = self.helm_with_chart("upgrade", "--set", "greeting=order", ok=self.major == 3)
         if self.major == 4:
             check('conflict with "mate"' in upgrade.stderr and ".data.greeting" in upgrade.stderr, upgrade.stderr)
-            self.sail("upgrade", "--set", "greeting=order", "--force-conflicts")
+            self.helm_with_chart("upgrade", "--set", "greeting=order", "--force-conflicts")
         check(self.data("configmap", f"{self.name}-voyage")["greeting"] == "order", "the greeting is not Helm's")
         self.hooks()
 

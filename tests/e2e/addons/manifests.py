@@ -90,11 +90,11 @@ class Test:
             "apiVersion: v1\nkind: Service\nmetadata: {name: bad}\nspec: {ports: [{port: 99999}]}\n"
         )
 
-        def told():
+        def status_reports_error():
             shown = self.cluster.skiff_command("status", "--data-dir", str(self.cluster.data)).stdout
             return "bad " in shown and "99999" in shown and shown
 
-        shown = wait_for("the trouble", told)
+        shown = wait_for("the error in the status", status_reports_error)
         check("app " in shown, "both files are listed: " + shown)
         wait_for(
             "an event",
@@ -124,10 +124,10 @@ class Test:
             lambda: self.cluster.kubectl("get", "helmchart", "-n", "kube-system", "web", ok=False).returncode == 0,
         )
 
-        def said():
+        def job_log():
             return self.cluster.kubectl("logs", "-n", "kube-system", "job/helm-install-web", ok=False).stdout
 
-        shown = wait_for("the job's words", lambda: "tag: one" in said() and said())
+        shown = wait_for("the job's words", lambda: "tag: one" in job_log() and job_log())
         check("chart web/web in shop" in shown, shown)
 
     def values_that_change_run_helm_again(self):
@@ -136,10 +136,10 @@ class Test:
         )
         self.cluster.kubectl("apply", "-f", "-", stdin=config)
 
-        def said():
+        def job_log():
             return self.cluster.kubectl("logs", "-n", "kube-system", "job/helm-install-web", ok=False).stdout
 
-        wait_for("new values", lambda: "extra: yes" in said())
+        wait_for("new values", lambda: "extra: yes" in job_log())
 
     def a_chart_without_a_release_goes_at_once(self):
         (self.files / "chart.yaml").unlink()

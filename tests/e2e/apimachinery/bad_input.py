@@ -157,7 +157,7 @@ def full_disk():
             kept.append(name)
         return status, text
 
-    def all_there():
+    def all_objects_exist():
         names = {item["metadata"]["name"] for item in json.loads(ask("GET", maps, port=7443)[1])["items"]}
         return set(kept) <= names
 
@@ -171,14 +171,14 @@ def full_disk():
             if status != 201:
                 break
         check(status == 503 and "disk is full" in text, f"{status} {text[:300]}")
-        check(all_there(), "reads go on, and show all that was acknowledged")
+        check(all_objects_exist(), "reads go on, and show all that was acknowledged")
         check("store" in ask("GET", "/readyz?verbose", port=7443)[1], "readiness says so")
         (disk / "filler").unlink()
         harness.wait_for("writing again", lambda: create(f"again-{len(kept)}")[0] == 201, 10)
         check(ask("GET", "/readyz", port=7443)[1] == "ok", "ready again")
         small.kill()
         small.start()
-        check(all_there(), "after a kill and a restart too")
+        check(all_objects_exist(), "after a kill and a restart too")
     finally:
         small.remove()
         subprocess.run(["rm", "-rf", str(home)], check=True)

@@ -146,13 +146,13 @@ def ask(user, method, path, body=None):
 
 
 def flags_that_envtest_looks_for():
-    def knows(program, flag):
+    def has_flag(program, flag):
         done = subprocess.run([str(testbed.assets / program), "--help"], capture_output=True, text=True)
         check(done.returncode == 0, done.stderr)
         return any(line.strip().startswith("--" + flag) for line in done.stdout.splitlines())
 
-    check(knows("etcd", "unsafe-no-fsync"), "etcd --unsafe-no-fsync")
-    check(not knows("kube-apiserver", "insecure-port"), "kube-apiserver --insecure-port went with v1.24")
+    check(has_flag("etcd", "unsafe-no-fsync"), "etcd --unsafe-no-fsync")
+    check(not has_flag("kube-apiserver", "insecure-port"), "kube-apiserver --insecure-port went with v1.24")
 
 
 def both_start():

@@ -240,7 +240,7 @@ def main():
         wait_for("the operator to lead", lambda: "back-moss" in beds())
         reconciled_with_the_password(undo("namespace", "farm"))
 
-    def it_clears_up():
+    def deletion_runs_the_finalizer():
         cluster.kubectl("delete", "garden", "back", "--timeout=30s")
         check(cluster.json("get", "configmap", "compost")["data"] == {"of": "back"}, "the finalizer did nothing")
         wait_for("the garbage collector", lambda: not beds())
@@ -255,7 +255,7 @@ def main():
                 changes_are_followed,
                 another_takes_over,
                 undo_keeps_the_generated_password,
-                it_clears_up,
+                deletion_runs_the_finalizer,
             ],
             cluster,
         )

@@ -170,12 +170,12 @@ def a_slow_pod_slows_its_client():
         thread = threading.Thread(target=send, args=[open_one()])
         thread.start()
 
-        def stands_still():
+        def is_stalled():
             was = sent[0]
             time.sleep(1)
             return was > 0 and sent[0] == was
 
-        wait_for("the client waits", stands_still)
+        wait_for("the client waits", is_stalled)
         check(sent[0] < SIZE / 2, f"{sent[0]} bytes are on their way to a pod that reads nothing")
         cluster.kubectl("get", f"--raw={PODS}/")
         thread.join(60)

@@ -94,7 +94,7 @@ def apply_web():
     check("successfully rolled out" in out, out)
 
 
-def show_it():
+def get_all_lists_the_workload():
     out = cluster.kubectl("get", "all", "-o", "wide").stdout
     for word in ("pod/web-", "service/web", "deployment.apps/web", "replicaset.apps/web-", "3/3", "skiff/demo"):
         check(word in out, f"get all lacks {word}:\n{out}")
@@ -299,7 +299,7 @@ sys.exit(
             start_server,
             node_is_ready,
             apply_web,
-            show_it,
+            get_all_lists_the_workload,
             requests_spread,
             a_pod_reaches_its_service,
             scale,

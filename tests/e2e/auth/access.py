@@ -245,21 +245,21 @@ class Test:
                 json.loads(line) for line in text[: text.rfind("\n") + 1].splitlines()
             ]  # the last may be half written
 
-        def noted():
+        def is_audited():
             made = [
                 e for e in events() if e["verb"] == "create" and e.get("objectRef", {}).get("resource") == "configmaps"
             ]
             read = [e for e in events() if e["verb"] == "list" and e.get("objectRef", {}).get("resource") == "secrets"]
             return made and read and made[0]
 
-        event = wait_for("both events", noted)
+        event = wait_for("both events", is_audited)
         check(event["stage"] == "ResponseComplete" and event["responseStatus"]["code"] == 201, json.dumps(event))
         check(event["annotations"]["authorization.k8s.io/decision"] == "allow", json.dumps(event))
         check("requestObject" not in event, "only metadata")
         forbidden = [e for e in events() if e["user"].get("username") == "jane" and e["verb"] == "delete"]
         check(forbidden and forbidden[0]["responseStatus"]["code"] == 403, "refusals are noted")
 
-    def the_benchmark_holds(self):
+    def the_security_check_passes(self):
         shown = self.cluster.skiff_command("check", "security", "--data-dir", str(self.cluster.data), ok=False)
         check(
             shown.returncode == 0 and "FAIL" not in shown.stdout and "Secrets are encrypted" in shown.stdout,
@@ -330,7 +330,7 @@ def main():
             test.tokens_of_a_provider_count,
             test.webhooks_are_asked,
             test.what_happened_is_noted,
-            test.the_benchmark_holds,
+            test.the_security_check_passes,
             test.the_same_by_files,
         ],
         test.cluster,

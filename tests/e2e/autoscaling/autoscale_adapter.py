@@ -127,7 +127,7 @@ def autoscale(source, metric, **more):
     )
 
 
-def comes_to(name, replicas):
+def wait_for_replicas(name, replicas):
     try:
         wait_for(
             f"{replicas} of {name}", lambda: cluster.json("get", "deployment", name)["spec"]["replicas"] == replicas, 40
@@ -138,21 +138,21 @@ def comes_to(name, replicas):
 
 def scales_on_a_pods_metric():
     autoscale("pods", "hits")
-    comes_to("pods", 3)
+    wait_for_replicas("pods", 3)
 
 
 def scales_on_an_object_metric():
     autoscale(
         "object", "visits", describedObject={"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "name": "entry"}
     )
-    comes_to("object", 4)
+    wait_for_replicas("object", 4)
 
 
 def scales_on_an_external_metric():
     autoscale("external", "messages")
     for messages, replicas in ((50, 5), (0, 1), (20, 2)):
         load["messages"] = messages
-        comes_to("external", replicas)
+        wait_for_replicas("external", replicas)
     # As upstream, where HPAScaleToZero is disabled.
     refused = cluster.kubectl("patch", "hpa", "external", "-p", '{"spec": {"minReplicas": 0}}', ok=False)
     harness.check("must be greater than or equal to 1" in refused.stderr, refused.stderr)

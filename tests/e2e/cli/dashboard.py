@@ -298,7 +298,7 @@ def flows(cluster, page):
     check(restarted == ["first", "third"], f"other rows were restarted: {restarted}")
 
 
-def few_rights(cluster):
+def restricted_user(cluster):
     made = cluster.skiff_command(
         "user", "add", "jane", "--role", "view", "--namespace", "shop", "--data-dir", str(cluster.data)
     )
@@ -397,7 +397,7 @@ def main():
                 part(cluster, page)
             finally:
                 page.end()
-        few_rights(cluster)
+        restricted_user(cluster)
     finally:
         cluster.remove()
     local_clusters()

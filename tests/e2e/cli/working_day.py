@@ -189,7 +189,7 @@ def deploy(image):
     dev.run(dev.home / "helm", "upgrade", "--install", "shop", "project/chart", "--set", f"image={image}")
 
 
-def shop_says(version):
+def wait_for_version(version):
     wait_for(f"{version} through the Ingress", lambda: fetch(facts["url"]) == version, 60)
 
 
@@ -237,7 +237,7 @@ def push_and_open_in_a_browser():
     build("version-1")
     dev.run("podman", "push", "-q", "--tls-verify=false", "shop:dev", "localhost:5005/team/shop:1")
     deploy("localhost:5005/team/shop:1")
-    shop_says("version-1")
+    wait_for_version("version-1")
     page = dev.run("chromium", "--headless", "--no-sandbox", "--disable-gpu", "--dump-dom", facts["url"]).stdout
     check("version-1" in page, page)
     check(
@@ -275,7 +275,7 @@ def rebuild_and_load():
         check(dev.up("image", "load", "shop:dev").split() == ["shop:dev"], "the image has another name")
         deploy("shop:dev")
         dev.kubectl("rollout", "restart", "deployment/shop")
-        shop_says(version)
+        wait_for_version(version)
     dev.run("podman", "tag", "shop:dev", "piped:1")
     said = dev.run("bash", "-c", "./skiff image import <(podman save piped:1)").stdout
     check(said.split() == ["localhost/piped:1", "piped:1"], said)
@@ -463,7 +463,7 @@ def nodes_come_and_go():
 
 
 def orders_are_kept():
-    shop_says("version-3")
+    wait_for_version("version-3")
     wait_for("the volume's data", lambda: shell("deployment/shop", "cat /data/orders") == "order")
 
 
@@ -523,7 +523,7 @@ def a_cluster_of_root():
     dev.kubectl("create", "ingress", "shop", "--rule=shop.localhost/*=shop:8080")
     await_pods("tools")
     facts["url"] = "http://shop.localhost/"
-    shop_says("version-3")
+    wait_for_version("version-3")
     check(
         "node-1" in dev.sudo("status") and "node-1" in dev.up("status", "default") and "default " in dev.up("ls"),
         "no status",

@@ -402,7 +402,7 @@ def one_writes_and_the_other_sees():
 def no_increment_is_lost():
     conflicts = []
 
-    def raise_it(server, times):
+    def increment_counter(server, times):
         link = server.connect()
         while times > 0:
             _, document, _ = server.ask("GET", f"{MAPS}/counter", link=link)
@@ -418,7 +418,7 @@ def no_increment_is_lost():
         link.close()
 
     a.ask("POST", MAPS, config_map("counter", n="0"))
-    threads = [threading.Thread(target=raise_it, args=(s, 50)) for s in (a, b, a, b)]
+    threads = [threading.Thread(target=increment_counter, args=(s, 50)) for s in (a, b, a, b)]
     for t in threads:
         t.start()
     for t in threads:

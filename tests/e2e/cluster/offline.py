@@ -119,11 +119,11 @@ def agents_boot_before_the_server():
 
 
 def status_says_why_an_agent_waits():
-    def says(text):
+    def status_contains(text):
         done = testbed.command("status", at="b", ok=False)
         return done.returncode == 1 and "waiting to join" in done.stderr and text in done.stderr
 
-    wait_for("the stopped server", lambda: says(f"check that skiff is running on {a.ip}"), 60, 0.3)
+    wait_for("the stopped server", lambda: status_contains(f"check that skiff is running on {a.ip}"), 60, 0.3)
     nft = ("ip", "netns", "exec", a.space, "nft")
     run(
         *nft,
@@ -131,13 +131,14 @@ def status_says_why_an_agent_waits():
     )
     wait_for(
         "the firewall command",
-        lambda: says("firewall-cmd --permanent --add-port=6443/tcp") and says("ufw allow 6443/tcp"),
+        lambda: status_contains("firewall-cmd --permanent --add-port=6443/tcp")
+        and status_contains("ufw allow 6443/tcp"),
         60,
         0.3,
     )
     run(*nft, "delete table ip host")
     b.kill()
-    check(not says(""), "a killed agent is still reported as waiting")
+    check(not status_contains(""), "a killed agent is still reported as waiting")
     start_agent(b)
 
 

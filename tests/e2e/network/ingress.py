@@ -101,7 +101,7 @@ class TrafficGenerator:
                 self.failed.append(code)
             time.sleep(0.01)
 
-    def leave(self):
+    def stop(self):
         self.over = True
         self.thread.join()
         check(self.asked > 10, f"only {self.asked} requests")
@@ -183,7 +183,7 @@ def main():
             certificate("third.example")
             wait_for("and the last", lambda: shown_name("shop.example") == "third.example")
         finally:
-            traffic.leave()
+            traffic.stop()
 
     def the_proxy_has_few_rights():
         pids = subprocess.run(

@@ -42,7 +42,7 @@ def hang(_, context):
     return b""
 
 
-def pour(*_):
+def stream_megabytes(*_):
     for i in range(200):
         poured.append(i)
         yield bytes(1 << 20)
@@ -55,7 +55,7 @@ def serve(address):
         "Hang": unary(hang),
         "Who": unary(lambda *_: address.encode()),
         "Fail": unary(lambda _, context: context.abort(grpc.StatusCode.NOT_FOUND, "no such boat")),
-        "Pour": grpc.unary_stream_rpc_method_handler(pour),
+        "Pour": grpc.unary_stream_rpc_method_handler(stream_megabytes),
         "Talk": grpc.stream_stream_rpc_method_handler(lambda words, _: (word.upper() for word in words)),
     }
     servers[address] = grpc.server(

@@ -71,7 +71,7 @@ class TrafficGenerator:
                 self.failed.append(code)
             time.sleep(0.02)
 
-    def leave(self):
+    def stop(self):
         self.over = True
         for thread in self.threads:
             thread.join()
@@ -139,7 +139,7 @@ def nobody_misses_a_worker():
             worker.kill()
             time.sleep(15)
         finally:
-            traffic.leave()
+            traffic.stop()
         worker.cut(False)
         worker.begin("--server", f"https://{a.ip}:6443")
         wait_for("it is back", lambda: sum(map(is_ready, objects("nodes"))) == 3, 60)

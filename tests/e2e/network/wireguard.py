@@ -31,7 +31,7 @@ def reaches(node, other):
     )
 
 
-def overheard(talk):
+def capture_packets(talk):
     """All that passes the link of the machine a meanwhile."""
     every_protocol = 3
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(every_protocol)) as wire:
@@ -59,7 +59,7 @@ def a_plain_network_can_be_read():
     for node in "ab":
         start_pod(node)
     wait_for("a way", lambda: reaches("a", "b"))
-    check(SECRET.encode() in overheard(lambda: reaches("a", "b")), "the listener hears nothing")
+    check(SECRET.encode() in capture_packets(lambda: reaches("a", "b")), "the listener hears nothing")
 
 
 def start_pod(node):
@@ -77,7 +77,7 @@ def a_node_without_a_key_is_sent_nothing():
     a.stop()
     a.start("--pod-network", "wireguard")
     wait_for("a's key", lambda: key_of("a"))
-    heard = overheard(lambda: check(not reaches("a", "b"), "b is reached in the clear"))
+    heard = capture_packets(lambda: check(not reaches("a", "b"), "b is reached in the clear"))
     check(
         socket.inet_aton(pods["a"][0]) + socket.inet_aton(pods["b"][0]) not in heard,
         "a packet between pods was on the wire",
@@ -94,7 +94,7 @@ def wireguard_traffic_is_encrypted():
     b.stop()
     b.begin(*JOIN, "--pod-network", "wireguard")
     wait_for("a way", lambda: reaches("a", "b") and reaches("b", "a"), 60)
-    check(SECRET.encode() not in overheard(lambda: check(reaches("a", "b"), "no answer")), "it can be read")
+    check(SECRET.encode() not in capture_packets(lambda: check(reaches("a", "b"), "no answer")), "it can be read")
 
 
 def node_ports_work_over_wireguard():

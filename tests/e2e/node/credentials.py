@@ -44,7 +44,7 @@ printf '"auth":{"127.*.0.1:5000":{"username":"ali","password":"%s"}}}' "${WORD:-
 """
 
 
-def asked(plugin):
+def requests_to(plugin):
     log = cluster.data / "plugins" / f"{plugin}.log"
     return [json.loads(line) for line in log.read_text().splitlines()] if log.exists() else []
 
@@ -116,8 +116,8 @@ def a_pull_secret_authenticates():
 def a_credential_provider_serves_many_pulls():
     apply(pod("one", "team/one:1"), pod("two", "team/two:1"))
     is_ready("one", "two")
-    check(1 <= len(asked("cave")) <= 2, f"{asked('cave')}")  # two at the same moment may both ask
-    check(asked("cave")[0]["image"].startswith(f"{HOST}/team/"), f"{asked('cave')}")
+    check(1 <= len(requests_to("cave")) <= 2, f"{requests_to('cave')}")  # two at the same moment may both ask
+    check(requests_to("cave")[0]["image"].startswith(f"{HOST}/team/"), f"{requests_to('cave')}")
     apply(
         {
             **pod("three", "team/two:1"),
@@ -127,9 +127,9 @@ def a_credential_provider_serves_many_pulls():
             },
         }
     )
-    before = len(asked("cave"))
+    before = len(requests_to("cave"))
     is_ready("three")
-    check(len(asked("cave")) == before, "what it said is not kept")
+    check(len(requests_to("cave")) == before, "what it said is not kept")
 
 
 def a_credential_provider_uses_a_service_account():
@@ -149,7 +149,7 @@ def a_credential_provider_uses_a_service_account():
         pod("four", "accounts/one:1", serviceAccountName="ali"),
     )
     is_ready("four")
-    request = asked("account")[0]
+    request = requests_to("account")[0]
     check(request["serviceAccountAnnotations"] == {"cave.test/entry": "4"}, f"{request}")
     claims = json.loads(base64.urlsafe_b64decode(request["serviceAccountToken"].split(".")[1] + "=="))
     check(claims["aud"] == ["cave"] and claims["sub"] == "system:serviceaccount:default:ali", f"{claims}")

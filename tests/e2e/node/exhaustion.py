@@ -24,7 +24,7 @@ def becomes_ready(name):
     cluster.kubectl("wait", "--for=condition=Ready", f"pod/{name}", "--timeout=90s")
 
 
-def bystander_is_well():
+def check_bystander_is_healthy():
     check(cluster.kubectl("exec", "bystander", "--", "echo", "well").stdout == "well\n", "no answer")
     check(
         cluster.json("get", "pod", "bystander")["status"]["containerStatuses"][0]["restartCount"] == 0,
@@ -54,7 +54,7 @@ def filled(disk, content):
         for number in itertools.count():
             (disk / "filler" / str(number)).write_bytes(content)
     yield
-    bystander_is_well()
+    check_bystander_is_healthy()
     shutil.rmtree(disk / "filler")
 
 
@@ -77,7 +77,7 @@ def no_inode_for_a_container():
 def a_pod_has_all_its_processes():
     run("greedy", "(for i in $(busybox seq 50); do sleep 1000 & done); exec sleep 1000")
     wait_for("its complaint", lambda: "can't fork" in cluster.kubectl("logs", "greedy", ok=False).stdout)
-    bystander_is_well()
+    check_bystander_is_healthy()
     cluster.kubectl("delete", "pod", "greedy", "--grace-period=1", "--timeout=60s")
 
 

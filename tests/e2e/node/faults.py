@@ -68,7 +68,7 @@ def shim_of(name):
     raise harness.Failure(f"no process of {name} found")
 
 
-def traces():
+def count_leftovers():
     """What pods leave on a machine, counted."""
     mounts = [line.split()[1] for line in open("/proc/mounts")]
     ours = [m for m in mounts if m.startswith((str(cluster.state), str(cluster.data)))]
@@ -105,8 +105,8 @@ def start():
     apply(pod("first", "true", "Never"))
     cluster.kubectl("wait", "--for=jsonpath={.status.phase}=Succeeded", "pod/first", "--timeout=60s")
     cluster.kubectl("delete", "pod", "first")
-    wait_for("the first pod's end", lambda: traces()["sandboxes"] == 0 and not cluster.shims())
-    before.update(traces())
+    wait_for("the first pod's end", lambda: count_leftovers()["sandboxes"] == 0 and not cluster.shims())
+    before.update(count_leftovers())
 
 
 def killed_containers_follow_the_restart_policy():
@@ -209,7 +209,7 @@ def the_machine_gets_another_address():
     """A link appears, then has another address: the node follows, its pods stay."""
     apply(pod("stays", "sleep 1000"))
     wait_for("a pod", lambda: state("stays")[0], 30)
-    seen = traces()
+    seen = count_leftovers()
     check(all(seen.values()), f"what a pod has is not seen: {seen}")
     shim = shim_of("stays")[0]
     subprocess.run(["ip", "link", "add", "lan", "type", "veth", "peer", "name", "cable"], check=True)
@@ -231,7 +231,7 @@ def the_machine_gets_another_address():
 
 def nothing_is_left():
     cluster.kubectl("delete", "pod", "-l", "test=faults", "--timeout=60s")
-    wait_for("no trace", lambda: traces() == before, 20)
+    wait_for("no trace", lambda: count_leftovers() == before, 20)
 
 
 STEPS = [

@@ -69,7 +69,7 @@ def events_of(name):
     ).stdout
 
 
-def traces():
+def count_leftovers():
     """What pods leave on node b."""
 
     def count(path):
@@ -135,7 +135,7 @@ def a_node_marked_unreachable_recovers():
 
 
 def killed_at_every_moment():
-    before = traces()
+    before = count_leftovers()
     for round, moment in enumerate((0, 0.15, 0.5)):
         for kill in (kill_agent, kill_server, kill_shim):
             name = f"{kill.__name__.replace('_', '-')}-{round}"
@@ -148,10 +148,10 @@ def killed_at_every_moment():
             kill()
             wait_for(f"{name} is gone", lambda: get(name) is None, 60)
     wait_for("the other pod", lambda: is_ready("other"), 60)
-    wait_for("no trace", lambda: traces() == before, 30)
+    wait_for("no trace", lambda: count_leftovers() == before, 30)
 
 
-def trouble(what, hog, told):
+def exhaust_resource(what, hog, told):
     """A pod uses up something of the node's, and has to go; the others stay, and new ones hear why they must wait."""
     apply(pod("hog", hog + "; sleep 1000"))
     wait_for(
@@ -183,11 +183,11 @@ def trouble(what, hog, told):
 
 
 def a_full_disk():
-    trouble("space", "cat /dev/zero > /d/zeros", "The node was low on resource: ephemeral-storage")
+    exhaust_resource("space", "cat /dev/zero > /d/zeros", "The node was low on resource: ephemeral-storage")
 
 
 def no_inodes():
-    trouble(
+    exhaust_resource(
         "inodes", "i=0; while echo > /d/$i; do i=$((i+1)); done 2> /dev/null", "The node was low on resource: inodes"
     )
 
@@ -204,7 +204,7 @@ def no_processes():
 
 def nothing_is_left():
     a.kubectl("delete", "pod", "other", "--timeout=60s")
-    wait_for("no trace", lambda: not any(traces().values()), 30)
+    wait_for("no trace", lambda: not any(count_leftovers().values()), 30)
 
 
 STEPS = [

@@ -97,7 +97,7 @@ def warned(names):
     return not missing
 
 
-def others_go_on(name):
+def check_other_work_proceeds(name):
     """Each of these blocks for ever if it shares threads with the blocked calls."""
     node.kubectl("get", "--raw=/openapi/v2", "--request-timeout=60s")
     (HOME / name).mkdir()
@@ -191,7 +191,7 @@ def statistics_have_the_other_volumes():
 
 
 def other_pods_go_on():
-    others_go_on("second")
+    check_other_work_proceeds("second")
 
 
 def snapshots_and_imports_wait_alone():
@@ -200,8 +200,8 @@ def snapshots_and_imports_wait_alone():
         subprocess.Popen([node.skiff, *words, "--data-dir", node.data], stderr=subprocess.DEVNULL) for words in commands
     ]
     try:
-        others_go_on("beside-imports")
-        others_go_on("beside-snapshot")  # by now, all requests have arrived
+        check_other_work_proceeds("beside-imports")
+        check_other_work_proceeds("beside-snapshot")  # by now, all requests have arrived
         check(all(process.poll() is None for process in waiting), "a command did not wait for the mount")
     finally:
         for process in waiting:
@@ -214,7 +214,7 @@ def stalled_pods_get_events():
         wait_for("the Events", lambda: warned([*NEW_PODS, *(f"stuck{i}" for i in MANY)]), 40, 0.5)
     except harness.Failure:
         raise harness.Failure(f"no Warning for {sorted(warned.missing)}") from None
-    others_go_on("third")
+    check_other_work_proceeds("third")
 
 
 def limits_are_enforced_beside_a_hung_mount():
@@ -237,7 +237,7 @@ def the_node_restarts():
     node.stop(60)
     check(node.process.returncode == 0, "the server did not stop in order")
     node.start()
-    others_go_on("fourth")
+    check_other_work_proceeds("fourth")
 
 
 def all_recover_with_the_mount():

@@ -88,7 +88,7 @@ def create(name, options, volume):
     )
 
 
-def said(name, script):
+def output_of(name, script):
     ready = cluster.kubectl("wait", "--for=condition=Ready", f"pod/{name}", "--timeout=60s", ok=False)
     check(
         ready.returncode == 0,
@@ -100,9 +100,9 @@ def said(name, script):
 
 def a_pod_has_its_label_and_its_files():
     create("one", {"level": "s0:c1,c2"}, {"emptyDir": {}})
-    labels = said("one", "cat /proc/1/attr/current /proc/self/attr/current")
+    labels = output_of("one", "cat /proc/1/attr/current /proc/self/attr/current")
     check(labels.split() == ["system_u:system_r:box_t:s0:c1,c2"] * 2, labels)
-    trouble = said(
+    trouble = output_of(
         "one",
         "cat /etc/hosts /etc/resolv.conf /var/run/secrets/*/*/token >/dev/null;"
         "for f in /v/word /new /dev/shm/new /dev/termination-log; do echo mine >$f; done",
@@ -114,9 +114,9 @@ def other_levels_are_kept_out():
     volume = {"hostPath": {"path": str(next(cluster.data.glob("kubelet/pods/*/volumes/kubernetes.io~empty-dir/v")))}}
     create("same", {"level": "s0:c1,c2"}, volume)
     create("other", {"type": "other_t"}, volume)
-    seen = said("other", "cat /proc/1/attr/current /v/word")
+    seen = output_of("other", "cat /proc/1/attr/current /v/word")
     check(re.match(r"system_u:system_r:other_t:s0:c\d+,c\d+ .*Permission denied", seen), seen)
-    check(said("same", "cat /v/word") == "mine", "the same level cannot read")
+    check(output_of("same", "cat /v/word") == "mine", "the same level cannot read")
 
 
 def a_wrong_label_is_explained():

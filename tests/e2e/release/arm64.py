@@ -22,7 +22,7 @@ def emulated(folder):
     return script
 
 
-def program_speaks(skiff):
+def check_commands(skiff):
     def run(*words):
         return subprocess.run([skiff, *words], capture_output=True, text=True, timeout=120)
 
@@ -65,5 +65,5 @@ if EMULATOR is None:
 fetch_kubectl()
 enter_namespace()
 with tempfile.TemporaryDirectory() as home:
-    program_speaks(emulated(home))
+    check_commands(emulated(home))
     cluster_answers(emulated(home))

@@ -92,7 +92,7 @@ def node_of(name):
     return cluster.json("get", "pod", name)["spec"].get("nodeName")
 
 
-def complaint_of(name):
+def unschedulable_message(name):
     conditions = cluster.json("get", "pod", name)["status"].get("conditions", [])
     return next((c.get("message", "") for c in conditions if c["type"] == "PodScheduled"), "")
 
@@ -117,7 +117,7 @@ def profiles_have_their_own_rules():
     run("plain")
     run("packed", "packed")
     wait_for("the plain pod's node", lambda: node_of("plain"))
-    wait_for("the reason", lambda: "scheduler-enforced node affinity" in complaint_of("packed"))
+    wait_for("the reason", lambda: "scheduler-enforced node affinity" in unschedulable_message("packed"))
     check("NodeAffinity" in why("packed"), why("packed"))
     node = node_of("plain")
     cluster.kubectl("label", "node", node, "packed=yes")
@@ -127,14 +127,14 @@ def profiles_have_their_own_rules():
 
 def explains_an_unschedulable_pod():
     run("big", resources="{requests: {cpu: '1000'}}")
-    wait_for("the reason", lambda: "Insufficient cpu" in complaint_of("big"))
+    wait_for("the reason", lambda: "Insufficient cpu" in unschedulable_message("big"))
     text = why("big")
     check("Insufficient cpu (the pod requests 1k cpu" in text, text)
 
 
 def an_extender_affects_placement():
     run("licensed", resources="{requests: {example.com/licence: 1}, limits: {example.com/licence: 1}}")
-    wait_for("the reason", lambda: "no licence is left" in complaint_of("licensed"))
+    wait_for("the reason", lambda: "no licence is left" in unschedulable_message("licensed"))
     Licences.left = 1
     # The new licence causes no cluster event, so a pod update triggers the retry.
     cluster.kubectl("label", "pod", "licensed", "try=again")
@@ -147,7 +147,7 @@ def an_extender_agrees_to_victims_or_not():
     run("victim", resources="{}" + port)
     wait_for("the victim's node", lambda: node_of("victim"))
     run("urgent", resources="{limits: {example.com/licence: 1}}" + port, more="  priorityClassName: high\n")
-    wait_for("the reason", lambda: "No victims that the extenders agree to" in complaint_of("urgent"))
+    wait_for("the reason", lambda: "No victims that the extenders agree to" in unschedulable_message("urgent"))
     check(node_of("victim"), "the victim has gone all the same")
     Licences.agrees_to_victims = True
     cluster.kubectl("label", "pod", "urgent", "try=again")

@@ -15,7 +15,7 @@ using namespace skiff::test;
 namespace {
 
 // Real time, on a machine whose calendar begins in 1970.
-class NoBattery final : public Clock {
+class EpochClock final : public Clock {
  public:
   TimePoint now() const noexcept override { return real_.now(); }
   WallTime wall() const noexcept override {
@@ -29,14 +29,14 @@ class NoBattery final : public Clock {
 };
 
 // Serves the unauthenticated responses that all servers of a cluster have in common.
-class Words final : public http::Handler {
+class CaHandler final : public http::Handler {
  public:
-  explicit Words(std::string ca) : ca_(std::move(ca)) {}
+  explicit CaHandler(std::string ca) : ca_(std::move(ca)) {}
   Task<void> handle(http::Request /*request*/, http::Exchange& exchange) override {
-    const api::Value words =
+    const api::Value response =
         api::Value::object({{"ca", ca_}, {"time", format_time(RealClock().wall())}});
     http::Buffers body;
-    body.emplace_back(api::to_json(words));
+    body.emplace_back(api::to_json(response));
     exchange.respond(http::Response::make(200, "application/json", std::move(body)));
     co_return;
   }
@@ -47,7 +47,7 @@ class Words final : public http::Handler {
 
 struct Fixture {
   asio::io_context io{1};
-  NoBattery machine;
+  EpochClock machine;
   OffsetClock clock{machine};
   RealClock real;
   SystemRandom random;
@@ -59,7 +59,7 @@ struct Fixture {
   pki::CertificateAuthority authority =
       pki::CertificateAuthority::create(real, random, "skiff-test");
   std::string ca = authority.certificate().to_pem();
-  Words words{ca};
+  CaHandler handler{ca};
 
   std::unique_ptr<http::Server> serve() {
     pki::LeafOptions leaf;
@@ -71,7 +71,7 @@ struct Fixture {
     options.address = "127.0.0.1";
     options.tls.emplace();
     options.tls->identity = {pair->certificate_pem, pair->key_pem};
-    auto server = std::make_unique<http::Server>(cluster, words, std::move(options));
+    auto server = std::make_unique<http::Server>(cluster, handler, std::move(options));
     REQUIRE(ok(server->listen()));
     return server;
   }
@@ -85,7 +85,7 @@ struct Fixture {
     io.run_for(30s);
     REQUIRE(group.size() == 0);
   }
-  bool knows_the_time() const { return std::chrono::abs(clock.wall() - real.wall()) < 1min; }
+  bool clock_is_correct() const { return std::chrono::abs(clock.wall() - real.wall()) < 1min; }
 };
 
 }  // namespace
@@ -96,18 +96,18 @@ TEST_CASE("an agent uses the first server that responds, and its time") {
   const std::string there = Fixture::url(*server);
   ServerList servers(fixture.agent, fixture.clock, {"https://127.0.0.1:1", there},
                      fixture.directory.path + "/servers");
-  CHECK_FALSE(fixture.knows_the_time());
+  CHECK_FALSE(fixture.clock_is_correct());
   auto test = [&]() -> Task<void> {
     const auto stranger = co_await servers.handshake(std::string(64, 'a'));
     REQUIRE_FALSE(stranger.has_value());
     CHECK(stranger.error().code == Code::unauthorized);
-    const auto words = co_await servers.handshake(fixture.authority.certificate().fingerprint());
-    REQUIRE(ok(words));
+    const auto response = co_await servers.handshake(fixture.authority.certificate().fingerprint());
+    REQUIRE(ok(response));
     co_await server->stop(Duration::zero());
   };
   fixture.run(test());
   CHECK(servers.current() == there);
-  CHECK(fixture.knows_the_time());
+  CHECK(fixture.clock_is_correct());
 }
 
 TEST_CASE("an agent fails over to another server and updates its server list") {
@@ -131,7 +131,7 @@ TEST_CASE("an agent fails over to another server and updates its server list") {
   auto test = [&]() -> Task<void> {
     TaskGroup following(fixture.io.get_executor());
     following.spawn("follow", servers.follow(fixture.ca, &client, callbacks));
-    while (!fixture.knows_the_time()) co_await happened.wait();
+    while (!fixture.clock_is_correct()) co_await happened.wait();
     while (servers.all().size() < 2) co_await happened.wait();
     co_await first->stop(Duration::zero());
     while (servers.current() != Fixture::url(*second)) co_await happened.wait();
@@ -152,8 +152,9 @@ TEST_CASE("an agent whose server failed its join tries another one") {
                      fixture.directory.path + "/servers");
   auto test = [&]() -> Task<void> {
     for (int attempt = 0; attempt < 3; ++attempt) {
-      const auto words = co_await servers.handshake(fixture.authority.certificate().fingerprint());
-      CHECK(words.has_value());
+      const auto response =
+          co_await servers.handshake(fixture.authority.certificate().fingerprint());
+      CHECK(response.has_value());
       CHECK(servers.current() == Fixture::url(attempt == 1 ? *second : *first));
       servers.demote_current();
     }
