@@ -135,7 +135,7 @@ class Impl final : public HttpNetwork, public http::Handler {
     }
     return true;
   }
-  void receive(Receiver receiver) override { receiver_ = std::move(receiver); }
+  void set_receiver(Receiver receiver) override { receiver_ = std::move(receiver); }
   void set_peers(const Servers& peers) override {
     std::erase_if(peers_, [&](const auto& entry) {
       return !entry.second->sending &&

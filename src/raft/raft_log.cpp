@@ -44,7 +44,7 @@ RaftLogImpl::RaftLogImpl(Env env, RaftOptions options)
       latency_(*env.clock),
       tasks_(env.executor) {}
 
-RaftLogImpl::~RaftLogImpl() { options_.network->receive({}); }
+RaftLogImpl::~RaftLogImpl() { options_.network->set_receiver({}); }
 
 // --- Start.
 
@@ -227,7 +227,7 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay(std::function<void(Reco
   tasks_.spawn("raft disk", write_loop());
   tasks_.spawn("raft apply", apply_loop());
   started_ = true;
-  options_.network->receive([this](std::string frame) { receive(std::move(frame)); });
+  options_.network->set_receiver([this](std::string frame) { receive(std::move(frame)); });
   compare_when_due();
   published_.leader_role = leader_role();
   after_event();
@@ -373,7 +373,7 @@ Task<Result<void>> RaftLogImpl::close() {
   closing_ = true;
   if (started_) {
     after_event();
-    options_.network->receive({});
+    options_.network->set_receiver({});
     const Error stopping{Code::unavailable, "the server is stopping"};
     appends_.fail(0, stopping);
     requests_.fail_all(stopping);

@@ -363,13 +363,13 @@ Task<Result<void>> RaftLogImpl::force_new_cluster() {
   }
   // Stop processing, flush pending disk writes, then restart the core.
   started_ = false;
-  options_.network->receive({});
+  options_.network->set_receiver({});
   requests_.fail_all({Code::unavailable, "this server is resetting the cluster"});
   while (transfers_.installing()) co_await change_signal_.wait();
   co_await disk_.wait_idle();
   const Result<void> outcome = co_await reset_now();
   started_ = true;
-  options_.network->receive([this](std::string frame) { receive(std::move(frame)); });
+  options_.network->set_receiver([this](std::string frame) { receive(std::move(frame)); });
   members_changed();
   after_event();
   co_return outcome;

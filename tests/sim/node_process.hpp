@@ -27,7 +27,7 @@ class Node::Port final : public raft::Network {
     });
     return true;
   }
-  void receive(Receiver receiver) override { receiver_ = std::move(receiver); }
+  void set_receiver(Receiver receiver) override { receiver_ = std::move(receiver); }
   void set_peers(const raft::Servers&) override {}
   void arrived(std::string frame) {
     if (liveness_->alive && receiver_) receiver_(std::move(frame));

@@ -54,7 +54,7 @@ class Network {
   virtual bool send(const Server& to, std::string frame) = 0;
   // Sets the callback for incoming frames, which runs on the event loop. If empty, they are
   // dropped.
-  virtual void receive(Receiver receiver) = 0;
+  virtual void set_receiver(Receiver receiver) = 0;
   // Sets the current peers. State for other servers may be released.
   virtual void set_peers(const Servers& peers) = 0;
 };

@@ -65,7 +65,7 @@ class FakeNetwork final : public Network {
     links_.group.spawn("frame", links_.deliver(to.id, std::move(frame)));
     return true;
   }
-  void receive(Receiver receiver) override { links_.receivers[self_] = std::move(receiver); }
+  void set_receiver(Receiver receiver) override { links_.receivers[self_] = std::move(receiver); }
   void set_peers(const Servers& peers) override { peers_ = peers; }
   Servers peers_;
 

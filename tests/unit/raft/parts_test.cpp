@@ -75,7 +75,7 @@ struct RecordingNetwork final : Network {
     frames.push_back(std::move(frame));
     return true;
   }
-  void receive(Receiver) override {}
+  void set_receiver(Receiver) override {}
   void set_peers(const Servers&) override {}
   std::vector<std::string> frames;
 };
