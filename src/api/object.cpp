@@ -2,6 +2,7 @@
 #include "skiff/api/object.hpp"
 
 #include "shared_parts.hpp"
+#include "skiff/api/views/meta.hpp"
 #include "skiff/base/log.hpp"
 
 namespace skiff::api {
@@ -58,8 +59,8 @@ const Value& Object::root() const {
 }
 
 const Value* controller_of(const Value& object) {
-  for (const Value& owner : object["metadata"]["ownerReferences"].items()) {
-    if (owner["controller"].as_bool()) return &owner;
+  for (const auto owner : metav1::PartialObjectMetadata(object).metadata().owner_references()) {
+    if (owner.controller()) return &owner.json();
   }
   return nullptr;
 }

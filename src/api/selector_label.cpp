@@ -4,6 +4,7 @@
 
 #include "formats/formats.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/api/views/meta.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::api {
@@ -286,10 +287,11 @@ Result<LabelSelector> LabelSelector::parse(std::string_view text) {
 }
 
 Result<Requirement> LabelSelector::requirement(const Value& expression) {
+  const metav1::LabelSelectorRequirement given(expression);
   Requirement r;
-  r.key = expression["key"].as_string();
-  SKIFF_TRY(r.op, operator_of(expression["operator"].as_string()));
-  for (const Value& v : expression["values"].items()) r.values.push_back(v.as_string());
+  r.key = given.key();
+  SKIFF_TRY(r.op, operator_of(given.operator_()));
+  for (const std::string& value : given.values()) r.values.push_back(value);
   SKIFF_CHECK(check(r));
   return r;
 }
@@ -301,17 +303,18 @@ Result<LabelSelector> LabelSelector::from(const Value& selector) {
     return out;
   }
   if (!selector.is_object()) return bad_request("a label selector must be an object");
-  for (const Member& m : selector["matchLabels"].members()) {
-    Requirement r{m.name, Operator::in, {m.value.as_string()}};
+  const metav1::LabelSelector given(selector);
+  for (const auto [key, value] : given.match_labels()) {
+    Requirement r{std::string(key), Operator::in, {value}};
     SKIFF_CHECK(check(r));
     out.requirements_.push_back(std::move(r));
   }
-  for (const Value& expression : selector["matchExpressions"].items()) {
-    const std::string& op = expression["operator"].as_string();
+  for (const auto expression : given.match_expressions()) {
+    const std::string& op = expression.operator_();
     if (op == "Gt" || op == "Lt") {  // only node selectors compare
       return bad_request("\"" + op + "\" is not a valid label selector operator");
     }
-    SKIFF_TRY(Requirement r, requirement(expression));
+    SKIFF_TRY(Requirement r, requirement(expression.json()));
     out.requirements_.push_back(std::move(r));
   }
   std::stable_sort(out.requirements_.begin(), out.requirements_.end(),

@@ -5,6 +5,7 @@
 #include <boost/asio/multiple_exceptions.hpp>
 #include <unordered_map>
 
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/client/reflector.hpp"
 #include "skiff/client/watch_line.hpp"
 #include "skiff/http/proxy.hpp"
@@ -45,16 +46,19 @@ http::Query query_of(const WriteOptions& options) {
 }
 
 std::string body_of(const DeleteOptions& options) {
-  Value doc = Value::object({{"apiVersion", "v1"}, {"kind", "DeleteOptions"}});
-  if (options.grace_period_seconds) doc.set("gracePeriodSeconds", *options.grace_period_seconds);
+  Value doc;
+  const auto body = api::edit<api::metav1::DeleteOptions>(doc);
+  body.set_api_version("v1").set_kind("DeleteOptions");
+  body.set_grace_period_seconds(options.grace_period_seconds);
   if (!options.propagation_policy.empty()) {
-    doc.set("propagationPolicy", options.propagation_policy);
+    body.set_propagation_policy(
+        api::metav1::DeletionPropagation::Constant{options.propagation_policy});
   }
-  if (!options.uid.empty()) doc.member("preconditions").set("uid", options.uid);
+  if (!options.uid.empty()) body.preconditions().set_uid(options.uid);
   if (!options.resource_version.empty()) {
-    doc.member("preconditions").set("resourceVersion", options.resource_version);
+    body.preconditions().set_resource_version(options.resource_version);
   }
-  if (options.dry_run) doc.member("dryRun").push_back("All");
+  if (options.dry_run) body.dry_run().add("All");
   return api::to_json(doc);
 }
 
@@ -188,7 +192,7 @@ Result<WatchEvent> event_from_line(std::string_view line) {
   if (object == nullptr || !object->is_object()) {
     return Error{Code::internal, "a watch sent an event without an object"};
   }
-  event.revision = parse_revision((*object)["metadata"]["resourceVersion"].as_string());
+  event.revision = parse_revision(api::ObjectView(*object).resource_version());
   event.object = api::Object::make(std::move(*object));
   return event;
 }
@@ -297,10 +301,11 @@ Task<Result<List>> HttpClient::list(Ref ref, ListOptions options) {
   const api::ParseLimits limits{.max_bytes = SIZE_MAX, .max_depth = 1000};
   SKIFF_CO_TRY(Value doc, api::parse_json(body, limits));
   List out;
-  out.resource_version = doc["metadata"]["resourceVersion"].as_string();
-  out.continue_token = doc["metadata"]["continue"].as_string();
-  out.remaining = doc["metadata"]["remainingItemCount"].as_int();
-  std::string kind = doc["kind"].as_string();
+  const api::metav1::PartialObjectMetadataList list(doc);
+  out.resource_version = list.metadata().resource_version();
+  out.continue_token = list.metadata().continue_();
+  out.remaining = list.metadata().remaining_item_count();
+  std::string kind = list.kind();
   if (kind.ends_with("List")) kind.resize(kind.size() - 4);
   Value* items = doc.find("items");
   if (items == nullptr || !items->is_array()) co_return out;

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/editors/core.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/base/log.hpp"
 
@@ -12,13 +13,16 @@ using api::ObjectPtr;
 using api::Value;
 using client::Ref;
 
+// A Service or an Ingress: their status.loadBalancer has the same shape.
+using ServiceOrIngress = api::corev1::Service;
+
 bool has_builtin_addresses(const api::Object& object) {
-  if (object["status"]["loadBalancer"]["ingress"].empty()) return false;
+  if (ServiceOrIngress(object.root()).status().load_balancer().ingress().empty()) return false;
   const Result<Value> full = api::parse_json(object.json());  // root() omits managedFields
   if (!full) return false;
-  return std::ranges::any_of((*full)["metadata"]["managedFields"].items(), [](const Value& entry) {
-    return entry["manager"].as_string() == "kube-controller-manager" &&
-           entry["fieldsV1"]["f:status"]["f:loadBalancer"].has("f:ingress");
+  return std::ranges::any_of(ServiceOrIngress(*full).metadata().managed_fields(), [](auto entry) {
+    return entry.manager() == "kube-controller-manager" &&
+           entry.fields_v1()["f:status"]["f:loadBalancer"].has("f:ingress");
   });
 }
 
@@ -45,7 +49,8 @@ Task<Result<void>> clear_load_balancer_addresses(client::Client* client, Ref res
   for (const ObjectPtr& object : list.items) {
     if (!has_builtin_addresses(*object)) continue;
     Value next = object->root();
-    next.member("status").set("loadBalancer", Value::object());
+    api::edit<ServiceOrIngress>(next).status().set_load_balancer(
+        api::Document<api::corev1::LoadBalancerStatus>());
     const Ref status = resource.at(object->key()).sub("status");
     const Result<ObjectPtr> written = co_await client->update(status, std::move(next));
     if (!written) co_return written.error();

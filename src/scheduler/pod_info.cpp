@@ -118,7 +118,7 @@ std::optional<std::vector<std::string>> names_of(const api::NodeSelectorTerm& te
   return std::nullopt;
 }
 
-std::vector<std::string> pinned(const std::vector<api::NodeSelectorTerm>& terms) {
+std::vector<std::string> required_node_names(const std::vector<api::NodeSelectorTerm>& terms) {
   std::vector<std::string> out;
   for (const api::NodeSelectorTerm& term : terms) {
     const auto names = names_of(term);
@@ -196,7 +196,8 @@ PodInfo::PodInfo(Ptr<corev1::Pod> source) : object(std::move(source)) {
   }
   for (const auto t : spec.tolerations()) tolerations.push_back(Toleration::parse(t.json()));
   node_affinity = api::PodNodeAffinity::parse(spec.json());
-  if (const auto& required = node_affinity.terms.required) pinned_nodes = pinned(*required);
+  if (const auto& required = node_affinity.terms.required)
+    pinned_nodes = required_node_names(*required);
   read_affinity_terms(spec.affinity().pod_affinity(), *this, required_affinity_terms,
                       preferred_affinity_terms);
   read_affinity_terms(spec.affinity().pod_anti_affinity(), *this, required_anti_affinity_terms,

@@ -14,8 +14,8 @@ void select_device(std::string_view text) {
     SKIFF_ASSERT(selector.has_value(), "what may be stored can be read");
   }
   if (!selector) return;
-  const auto once = selector->matches("gpu.test", device);
-  const auto again = selector->matches("gpu.test", device);
+  const auto once = selector->matches("gpu.test", resourcev1::Device(device));
+  const auto again = selector->matches("gpu.test", resourcev1::Device(device));
   SKIFF_ASSERT(once.has_value() == again.has_value(), "a selector does the same twice");
 }
 

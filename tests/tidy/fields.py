@@ -61,6 +61,10 @@ NAMES = {
 
 # Code in which a misspelled field could allow a request (docs/decisions/0024-typed-views.md).
 TYPED_ONLY = (
+    "api/apply/managers.",
+    "api/cel/device_selector.",
+    "api/selector_label.",
+    "feature/builtin_objects.",
     "api/defaults/",
     "api/helpers/",
     "api/validation/",
@@ -153,15 +157,15 @@ class Schema:
                     else:
                         self.types[current].setdefault(words[0], set()).add(words[1])
         for name in list(inlined):
-            self.take_in(name, inlined)
+            self.merge_inlined(name, inlined)
         self.owners = collections.defaultdict(set)
         for fields in self.types.values():
             for field, kinds in fields.items():
                 self.owners[field] |= kinds
 
-    def take_in(self, name, inlined):
+    def merge_inlined(self, name, inlined):
         for other in inlined.pop(name, ()):
-            self.take_in(other, inlined)
+            self.merge_inlined(other, inlined)
             for field, kinds in self.types[other].items():
                 self.types[name].setdefault(field, set()).update(kinds)
 

@@ -11,7 +11,7 @@
 #include <string>
 #include <string_view>
 
-#include "skiff/api/value.hpp"
+#include "skiff/api/views/resource.hpp"
 
 namespace skiff::api {
 
@@ -28,9 +28,9 @@ class DeviceSelector {
   // Fails with bad_request if the expression cannot be parsed.
   static Result<DeviceSelector> compile(std::string_view expression);
 
-  // `device` is an element of spec.devices. Fails with bad_request on an evaluation error, such as
-  // access to a missing attribute. Adds the CEL cost of the evaluation to `*cost`, if given.
-  Result<bool> matches(const std::string& driver, const Value& device,
+  // Fails with bad_request on an evaluation error, such as access to a missing attribute. Adds the
+  // CEL cost of the evaluation to `*cost`, if given.
+  Result<bool> matches(const std::string& driver, resourcev1::Device device,
                        std::size_t* cost = nullptr) const;
 
  private:

@@ -11,6 +11,12 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/api/value.hpp"
 
+// Declared only, because most of the program includes this header through the registry.
+// clang-format off
+namespace skiff::api::corev1 { struct PodSpec; }
+namespace skiff::api::metav1 { struct ObjectMeta; }
+// clang-format on
+
 namespace skiff::api::pod_security {
 
 enum class Level : std::uint8_t { privileged, baseline, restricted };
@@ -36,7 +42,8 @@ struct Violation {
 };
 
 // Returns a pod's policy violations in upstream's order. `metadata` and `spec` must be decoded.
-std::vector<Violation> violations(const Policy& policy, const Value& metadata, const Value& spec);
+std::vector<Violation> violations(const Policy& policy, metav1::ObjectMeta metadata,
+                                  corev1::PodSpec spec);
 
 // "REASON (DETAIL), REASON (DETAIL)", or the reasons alone.
 std::string describe(const std::vector<Violation>& found, bool details = true);

@@ -5,17 +5,18 @@
 #include <string>
 
 #include "skiff/api/quantity.hpp"
-#include "skiff/api/value.hpp"
+#include "skiff/api/views/core.hpp"
 
 namespace skiff::api {
 
 // Returns the StorageClass name of a PVC or PV; "" for none.
-std::string storage_class_of(const Value& object);
+std::string storage_class_of(corev1::PersistentVolumeClaim claim);
+std::string storage_class_of(corev1::PersistentVolume volume);
 
 // Returns `storage` from a ResourceList, such as a PV's capacity or a PVC's requests.
-Quantity storage_size(const Value& resources);
+Quantity storage_size(MapView<Value> resources);
 
 // Returns true if the PV, assuming it is available, satisfies the PVC.
-bool volume_matches_claim(const Value& volume, const Value& claim);
+bool volume_matches_claim(corev1::PersistentVolume volume, corev1::PersistentVolumeClaim claim);
 
 }  // namespace skiff::api

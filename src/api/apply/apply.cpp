@@ -7,6 +7,7 @@
 
 #include "apply/managers.hpp"
 #include "apply/typed.hpp"
+#include "skiff/api/views/meta.hpp"
 
 namespace skiff::api {
 namespace {
@@ -44,7 +45,7 @@ class Changes {
       : write_(write), live_(live), now_(now), ignored_(FieldSet::of(write.ignored)) {}
 
   // Null when the kind is not served in that version any more.
-  const Difference* in(std::string_view api_version) {
+  const Difference* difference_in(std::string_view api_version) {
     for (const VersionDifference& s : seen_) {
       if (s.api_version == api_version) return s.difference ? &*s.difference : nullptr;
     }
@@ -64,7 +65,7 @@ class Changes {
 
   // Moves out the added and modified fields. Must be the last call for that version.
   FieldSet take(std::string_view api_version) {
-    in(api_version);
+    difference_in(api_version);
     const auto seen = std::find_if(seen_.begin(), seen_.end(), [&](const VersionDifference& s) {
       return s.api_version == api_version;
     });
@@ -96,7 +97,7 @@ Manager manager_of(const FieldWrite& write, bool is_apply) {
 void take_ownership(Manager manager, std::string_view now, Changes& changes, Managers& managers) {
   std::size_t kept = 0;
   for (std::size_t i = 0; i < managers.size(); ++i) {
-    const Difference* difference = changes.in(managers[i].api_version);
+    const Difference* difference = changes.difference_in(managers[i].api_version);
     if (!difference) continue;
     managers[i].fields.subtract_trees(difference->changed);
     managers[i].fields.subtract(difference->removed);
@@ -146,7 +147,7 @@ std::optional<std::string> track_fields(const FieldWrite& write, const Value* li
   const Value empty_object = Value::object();
   Changes changes(write, live ? *live : empty_object, doc);
   if (!managers) {
-    if (live && changes.in(write.api_version)->empty()) return std::nullopt;
+    if (live && changes.difference_in(write.api_version)->empty()) return std::nullopt;
     Result<Managers> before = read_managers(managed_fields);
     managers = before ? std::move(*before) : Managers();
   }
@@ -206,11 +207,11 @@ class Applier {
     Changes changes(write_, live_, document_);
     Managers conflicts;
     std::erase_if(managers_, [&](const Manager& m) {
-      return !m.same_as(manager) && !changes.in(m.api_version);
+      return !m.same_as(manager) && !changes.difference_in(m.api_version);
     });
     for (Manager& m : managers_) {
       if (m.same_as(manager)) continue;
-      const Difference* difference = changes.in(m.api_version);
+      const Difference* difference = changes.difference_in(m.api_version);
       m.fields.subtract(difference->removed);
       Manager conflict = m;
       conflict.fields.intersect(difference->changed);
@@ -328,20 +329,19 @@ std::string display_kind(std::string_view api_version, std::string_view kind) {
 }
 
 Result<void> check_configuration(const FieldWrite& write, const Value& config) {
-  const std::string& api_version = config["apiVersion"].as_string();
-  const std::string& kind = config["kind"].as_string();
+  const metav1::PartialObjectMetadata object(config);
+  const std::string& api_version = object.api_version();
+  const std::string& kind = object.kind();
   if (api_version != write.api_version || kind != write.kind) {
     return Error{Code::bad_request, "invalid object type: " + display_kind(api_version, kind)};
   }
-  if (config["metadata"].has("managedFields")) {
+  if (object.metadata().json().has("managedFields")) {  // even if it is null or empty
     return Error{Code::bad_request, "metadata.managedFields must be nil"};
   }
   const std::vector<std::string> problems = validate_typed(config, *write.type);
   if (problems.empty()) return {};
-  const Value& metadata = config["metadata"];
-  std::string message = "failed to create typed patch object (" +
-                        metadata["namespace"].as_string() + "/" + metadata["name"].as_string() +
-                        "; " + display_kind(api_version, kind) + "): ";
+  std::string message = "failed to create typed patch object (" + object.ns() + "/" +
+                        object.name() + "; " + display_kind(api_version, kind) + "): ";
   if (problems.size() == 1) return Error{Code::internal, message + problems.front()};
   message += "errors:";
   for (const std::string& problem : problems) message += "\n  " + problem;
@@ -351,8 +351,8 @@ Result<void> check_configuration(const FieldWrite& write, const Value& config) {
 // Returns the fields set by client-side apply that still match the live object. kubectl may take
 // them over without a conflict.
 FieldSet applied_by_client(const FieldWrite& write, const Value& live) {
-  const Result<Value> last = parse_json(live["metadata"]["annotations"][kLastApplied].as_string());
-  if (!last || (*last)["apiVersion"].as_string() != write.api_version) return {};
+  const Result<Value> last = parse_json(ObjectView(live).annotations()[kLastApplied]);
+  if (!last || metav1::TypeMeta(*last).api_version() != write.api_version) return {};
   if (!validate_typed(*last, *write.type).empty()) return {};
   const Shape shape = Shape::of(*write.type);
   const Difference difference = compare(*last, live, shape);

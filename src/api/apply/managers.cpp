@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <tuple>
 
+#include "skiff/api/views/meta.hpp"
 #include "skiff/base/time_limit.hpp"
 
 namespace skiff::api {
@@ -11,26 +12,26 @@ namespace {
 constexpr std::size_t kMaxUpdaters = 10;
 constexpr std::string_view kAncientChanges = "ancient-changes";
 
-Result<Manager> read_manager(const Value& entry, std::size_t index, bool canonical) {
-  const std::string& operation = entry["operation"].as_string();
+Result<Manager> read_manager(metav1::ManagedFieldsEntry entry, std::size_t index, bool canonical) {
+  const std::string& operation = entry.operation();
   if (operation != "Apply" && operation != "Update") {
     return bad_request("operation must be `Apply` or `Update`");
   }
   Manager out;
-  out.name = entry["manager"].as_string();
+  out.name = entry.manager();
   out.is_apply = operation == "Apply";
-  out.api_version = entry["apiVersion"].as_string();
-  out.time = entry["time"].as_string();
-  out.subresource = entry["subresource"].as_string();
+  out.api_version = entry.api_version();
+  out.time = entry.time();
+  out.subresource = entry.subresource();
   if (out.api_version.empty()) return bad_request("apiVersion must not be empty");
-  const std::string& type = entry["fieldsType"].as_string();
+  const std::string& type = entry.fields_type();
   if (type != "FieldsV1") {
     const std::string where = " in managed fields entry " + std::to_string(index);
     return bad_request(type.empty() ? "missing fieldsType" + where
                                     : "invalid fieldsType " + to_json(Value(type)) + where);
   }
-  if (const Value& fields = entry["fieldsV1"]; !fields.is_null()) {
-    SKIFF_TRY(out.fields, FieldSet::read(fields, canonical));
+  if (entry.has_fields_v1()) {
+    SKIFF_TRY(out.fields, FieldSet::read(entry.fields_v1(), canonical));
   }
   return out;
 }
@@ -39,7 +40,7 @@ Result<Manager> read_manager(const Value& entry, std::size_t index, bool canonic
 
 Result<Managers> read_managers(const Value& managed_fields, bool canonical) {
   Managers out;
-  for (const Value& entry : managed_fields.items()) {
+  for (const auto entry : ListView<metav1::ManagedFieldsEntry>(managed_fields)) {
     SKIFF_TRY(Manager manager, read_manager(entry, out.size(), canonical));
     if (Manager* same = canonical ? nullptr : find_manager(out, manager)) {
       *same = std::move(manager);

@@ -55,17 +55,17 @@ class ItemIndex {
   }
   static constexpr std::size_t npos = static_cast<std::size_t>(-1);
   std::size_t find(std::string_view wanted) const {
-    const auto at = lower(wanted);
+    const auto at = lower_bound(wanted);
     return at != order_.end() && step(*at) == wanted ? *at : npos;
   }
   bool is_duplicate(std::string_view wanted) const {
-    const auto at = lower(wanted);
+    const auto at = lower_bound(wanted);
     return order_.end() - at > 1 && step(*(at + 1)) == wanted;
   }
 
  private:
   std::string_view step(std::size_t i) const { return items_[i].step; }
-  std::vector<std::size_t>::const_iterator lower(std::string_view wanted) const {
+  std::vector<std::size_t>::const_iterator lower_bound(std::string_view wanted) const {
     return std::lower_bound(order_.begin(), order_.end(), wanted,
                             [&](std::size_t i, std::string_view w) { return step(i) < w; });
   }

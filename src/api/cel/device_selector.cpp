@@ -59,26 +59,25 @@ Data opaque(cel::Opaque::Kind kind, const std::string& text) {
   return cel::make_opaque({kind, text, {}});
 }
 
-Data attribute_value(const Value& attribute) {
-  const Value& version = attribute["version"];
-  if (version.is_string()) return opaque(cel::Opaque::Kind::semver, version.as_string());
-  for (const char* type : {"int", "bool", "string"}) {
-    if (attribute.has(type)) return cel::from_json(attribute[type]);
-  }
+Data attribute_value(resourcev1::DeviceAttribute attribute) {
+  if (attribute.has_version()) return opaque(cel::Opaque::Kind::semver, attribute.version());
+  if (attribute.has_int()) return Data(attribute.int_());
+  if (attribute.has_bool()) return Data(attribute.bool_());
+  if (attribute.has_string()) return Data(attribute.string());
   return {};
 }
 
 // Names without a domain belong to the driver. An unknown domain reads as an empty map, so that
 // expressions can test it for a name.
-template <class F>
-Data group_by_domain(const std::string& driver, const Value& entries, F&& value_of) {
+template <class T, class F>
+Data group_by_domain(const std::string& driver, MapView<T> entries, F&& value_of) {
   std::map<std::string, std::vector<cel::Entry>> domains;
-  for (const Member& m : entries.members()) {
-    const std::string name(m.name);
+  for (const auto [key, value] : entries) {
+    const std::string name(key);
     const auto slash = name.find('/');
     const bool unqualified = slash == std::string::npos;
     domains[unqualified ? driver : name.substr(0, slash)].push_back(
-        {Data(unqualified ? name : name.substr(slash + 1)), value_of(m.value)});
+        {Data(unqualified ? name : name.substr(slash + 1)), value_of(value)});
   }
   std::vector<cel::Entry> out;
   for (auto& [domain, named] : domains) {
@@ -113,18 +112,18 @@ Result<DeviceSelector> DeviceSelector::compile(std::string_view expression) {
   return out;
 }
 
-Result<bool> DeviceSelector::matches(const std::string& driver, const Value& device,
+Result<bool> DeviceSelector::matches(const std::string& driver, resourcev1::Device device,
                                      std::size_t* cost) const {
-  const bool shared = device["allowMultipleAllocations"].as_bool();
-  const auto amount = [](const Value& capacity) {
-    return opaque(cel::Opaque::Kind::quantity, capacity["value"].as_string());
+  const bool shared = device.allow_multiple_allocations();
+  const auto amount = [](resourcev1::DeviceCapacity capacity) {
+    return opaque(cel::Opaque::Kind::quantity, capacity.value().as_string());
   };
   Data value = cel::make_map(
       {{Data(std::string("driver")), Data(driver)},
        {Data(std::string("allowMultipleAllocations")), Data(shared)},
        {Data(std::string("attributes")),
-        group_by_domain(driver, device["attributes"], attribute_value)},
-       {Data(std::string("capacity")), group_by_domain(driver, device["capacity"], amount)}});
+        group_by_domain(driver, device.attributes(), attribute_value)},
+       {Data(std::string("capacity")), group_by_domain(driver, device.capacity(), amount)}});
   std::uint64_t budget = kMaxCost;
   Result<Data> evaluated = cel::evaluate_with(*root_, kVariable, std::move(value), budget);
   if (cost != nullptr) *cost += kMaxCost - budget;

@@ -185,7 +185,7 @@ CallEstimate list_pairs(const ExprInfo& list) {
   return new_list(size * size, text ? 2 + kTraversal : 2);
 }
 
-CallEstimate addresses(std::string_view function, const ExprInfo& other) {
+CallEstimate estimate_cidr_contains(std::string_view function, const ExprInfo& other) {
   const Range bytes{4, 16};
   Range cost = (bytes + bytes).times(kTraversal);
   if (function == "containsCIDR") cost = cost + bytes.times(kTraversal) + Range::exactly(1);
@@ -277,7 +277,7 @@ CallEstimate cost_of_call(std::string_view function, bool method, std::span<cons
     case Cost::list_pairs:
       return list_pairs(a[0]);
     case Cost::addresses:
-      return addresses(function, a[1]);
+      return estimate_cidr_contains(function, a[1]);
   }
   return {Range::exactly(1), {}};
 }

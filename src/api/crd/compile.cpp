@@ -3,10 +3,14 @@
 
 #include "crd/custom.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/api/views/apiextensions.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::api {
 namespace {
+
+using apiextensionsv1::CustomResourceDefinition;
+using apiextensionsv1::CustomResourceDefinitionVersion;
 
 constexpr std::uint16_t kAllVerbs =
     kGet | kList | kWatch | kCreate | kUpdate | kPatch | kDelete | kDeleteCollection;
@@ -25,10 +29,11 @@ struct Definition {
   std::deque<CompiledCrd> kinds;
   std::deque<Resource> resources;
 
+  CustomResourceDefinition crd() const { return CustomResourceDefinition(document); }
   std::string_view keep(std::string text) { return texts.emplace_back(std::move(text)); }
-  std::span<const std::string_view> keep_names(const Value& list) {
+  std::span<const std::string_view> keep_names(ListView<std::string> list) {
     std::vector<std::string_view>& out = names.emplace_back();
-    for (const Value& v : list.items()) out.emplace_back(v.as_string());
+    for (const std::string& name : list) out.emplace_back(name);
     return out;
   }
 };
@@ -57,6 +62,7 @@ Value without_descriptions(const Value& schema) {
 }
 
 // Keeps only the parts that the tables reference. Annotations may contain a full copy of the CRD.
+// Members are copied by name, so that the schemas are never copied with their descriptions.
 Value trim_definition(const Value& definition) {
   Value out = Value::object();
   Value& metadata = out.set("metadata", Value::object());
@@ -100,28 +106,28 @@ std::span<const Field> type_and_object_meta_fields() {
   return fields;
 }
 
-std::vector<std::string> members_of(const Value& path) {
-  const auto parsed = JsonPath::parse(path.as_string());
+std::vector<std::string> members_of(const std::string& path) {
+  const auto parsed = JsonPath::parse(path);
   return parsed ? parsed->members() : std::vector<std::string>();
 }
 
-std::span<const Column> columns_of(Definition& d, const Value& version) {
+std::span<const Column> columns_of(Definition& d, CustomResourceDefinitionVersion version) {
   std::vector<Column>& out = d.columns.emplace_back();
   out.push_back({.name = "Name",
                  .type = "string",
                  .format = "name",
                  .description = "Name must be unique within a namespace."});
-  for (const Value& c : version["additionalPrinterColumns"].items()) {
-    const std::string& path = c["jsonPath"].as_string();
-    std::string_view description = c["description"].as_string();
+  for (const auto c : version.additional_printer_columns()) {
+    const std::string& path = c.json_path();
+    std::string_view description = c.description();
     if (description.empty()) {
       description = d.keep("Custom resource definition column (in JSONPath format): " + path);
     }
-    out.push_back({.name = c["name"].as_string(),
-                   .type = c["type"].as_string(),
-                   .format = c["format"].as_string(),
+    out.push_back({.name = c.name(),
+                   .type = c.type(),
+                   .format = c.format(),
                    .description = description,
-                   .priority = static_cast<int>(c["priority"].as_int()),
+                   .priority = static_cast<int>(c.priority()),
                    .json_path = path});
   }
   if (out.size() == 1) {
@@ -133,15 +139,15 @@ std::span<const Column> columns_of(Definition& d, const Value& version) {
   return out;
 }
 
-std::span<const Subresource> subresources_of(Definition& d, const Value& version,
+std::span<const Subresource> subresources_of(Definition& d, CustomResourceDefinitionVersion version,
                                              std::string_view kind) {
   std::vector<Subresource>& out = d.subresources.emplace_back();
-  const Value& declared = version["subresources"];
-  if (declared.has("status")) {
+  const auto declared = version.subresources();
+  if (declared.has_status()) {
     out.push_back(
         {.name = "status", .kind = kind, .type = &d.types.back(), .verbs = kSubresourceVerbs});
   }
-  if (declared.has("scale")) {
+  if (declared.has_scale()) {
     out.push_back({.name = "scale",
                    .group = "autoscaling",
                    .version = "v1",
@@ -152,60 +158,61 @@ std::span<const Subresource> subresources_of(Definition& d, const Value& version
   return out;
 }
 
-void add_kind(Definition& d, const Value& version) {
-  const Value& spec = d.document["spec"];
-  const Value& names = spec["names"];
+void add_kind(Definition& d, CustomResourceDefinitionVersion version) {
+  const auto spec = d.crd().spec();
+  const auto names = spec.names();
   CompiledCrd& k = d.kinds.emplace_back();
-  k.list_kind = names["listKind"].as_string();
-  if (k.list_kind.empty()) k.list_kind = d.keep(names["kind"].as_string() + "List");
+  k.list_kind = names.list_kind();
+  if (k.list_kind.empty()) k.list_kind = d.keep(names.kind() + "List");
   k.definition = d.source;
-  const Value& metadata = d.document["metadata"];
-  k.spec_version =
-      metadata["uid"].as_string() + "/" + std::to_string(metadata["generation"].as_int());
-  const std::string& revision = metadata["resourceVersion"].as_string();
+  const auto metadata = d.crd().metadata();
+  k.spec_version = metadata.uid() + "/" + std::to_string(metadata.generation());
+  const std::string& revision = metadata.resource_version();
   std::from_chars(revision.data(), revision.data() + revision.size(), k.revision);
-  k.terminating = !metadata["deletionTimestamp"].is_null();
-  if (version["deprecated"].as_bool()) {
-    k.deprecation_warning = version["deprecationWarning"].as_string();
+  k.terminating = metadata.has_deletion_timestamp();
+  if (version.deprecated()) {
+    k.deprecation_warning = version.deprecation_warning();
     if (k.deprecation_warning.empty()) {
-      k.deprecation_warning = spec["group"].as_string() + "/" + version["name"].as_string() + " " +
-                              names["kind"].as_string() + " is deprecated";
+      k.deprecation_warning =
+          spec.group() + "/" + version.name() + " " + names.kind() + " is deprecated";
     }
   }
-  const Value& scale = version["subresources"]["scale"];
-  k.spec_replicas = members_of(scale["specReplicasPath"]);
-  k.status_replicas = members_of(scale["statusReplicasPath"]);
-  k.label_selector = members_of(scale["labelSelectorPath"]);
-  for (const Value& f : version["selectableFields"].items()) {
-    const std::string& path = f["jsonPath"].as_string();
-    k.selectable.push_back({path.substr(path.starts_with('.') ? 1 : 0), members_of(f["jsonPath"])});
+  const auto scale = version.subresources().scale();
+  k.spec_replicas = members_of(scale.spec_replicas_path());
+  k.status_replicas = members_of(scale.status_replicas_path());
+  k.label_selector = members_of(scale.label_selector_path());
+  for (const auto f : version.selectable_fields()) {
+    const std::string& path = f.json_path();
+    k.selectable.push_back({path.substr(path.starts_with('.') ? 1 : 0), members_of(path)});
   }
-  if (spec["conversion"]["strategy"].as_string() == "Webhook") k.conversion = &spec["conversion"];
+  if (spec.conversion().strategy() == apiextensionsv1::ConversionStrategyType::kWebhook) {
+    k.conversion = &spec.conversion().json();
+  }
 }
 
-void add_version(Definition& d, const Value& version) {
-  const Value& spec = d.document["spec"];
-  const Value& names = spec["names"];
-  const std::string& group = spec["group"].as_string();
-  const std::string& kind = names["kind"].as_string();
-  const Value* schema = version["schema"].find(kSchema);
+void add_version(Definition& d, CustomResourceDefinitionVersion version) {
+  const auto spec = d.crd().spec();
+  const auto names = spec.names();
+  const std::string& group = spec.group();
+  const std::string& kind = names.kind();
+  const auto schema = version.schema().open_apiv3_schema();
 
   Type& type = d.types.emplace_back();
-  type.name = d.keep(definition_name(group, version["name"].as_string(), kind));
+  type.name = d.keep(definition_name(group, version.name(), kind));
   type.fields = type_and_object_meta_fields();
-  type.schema = schema ? schema : &any_schema();
+  type.schema = schema.is_set() ? &schema.json() : &any_schema();
   add_kind(d, version);
 
   Resource& r = d.resources.emplace_back();
   r.group = group;
-  r.version = version["name"].as_string();
-  r.plural = names["plural"].as_string();
-  r.singular = names["singular"].as_string();
+  r.version = version.name();
+  r.plural = names.plural();
+  r.singular = names.singular();
   if (r.singular.empty()) r.singular = d.keep(lower(kind));
   r.kind = kind;
-  r.namespaced = spec["scope"].as_string() == "Namespaced";
-  r.short_names = d.keep_names(names["shortNames"]);
-  r.categories = d.keep_names(names["categories"]);
+  r.namespaced = spec.scope() == apiextensionsv1::ResourceScope::kNamespaced;
+  r.short_names = d.keep_names(names.short_names());
+  r.categories = d.keep_names(names.categories());
   r.verbs = kAllVerbs;
   r.type = &type;
   r.columns = columns_of(d, version);
@@ -233,10 +240,10 @@ Value described_schema(const Resource& custom) {
   if (!source) return *custom.type->schema;
   const auto definition = parse_json(source->json(), {.max_bytes = SIZE_MAX});
   if (!definition) return *custom.type->schema;
-  for (const Value& version : (*definition)["spec"]["versions"].items()) {
-    if (version["name"].as_string() != custom.version) continue;
-    const Value* schema = version["schema"].find(kSchema);
-    if (schema) return *schema;
+  for (const auto version : CustomResourceDefinition(*definition).spec().versions()) {
+    if (version.name() != custom.version) continue;
+    const auto schema = version.schema().open_apiv3_schema();
+    if (schema.is_set()) return schema.json();
   }
   return *custom.type->schema;
 }
@@ -245,20 +252,20 @@ std::vector<ResourcePtr> compile_crd(const Value& document, const ObjectPtr& def
   auto d = std::make_shared<Definition>();
   d->document = trim_definition(document);
   d->source = definition;
-  const auto versions = d->document["spec"]["versions"].items();
+  const auto versions = d->crd().spec().versions();
   const Resource* stored = nullptr;
-  for (const Value& v : versions) {
+  for (const auto v : versions) {
     add_version(*d, v);
-    if (v["storage"].as_bool()) stored = &d->resources.back();
+    if (v.storage()) stored = &d->resources.back();
   }
-  const bool one_schema = std::ranges::all_of(
-      versions, [&](const Value& v) { return v["schema"] == versions.front()["schema"]; });
+  const bool one_schema =
+      std::ranges::all_of(versions, [&](auto v) { return v.schema() == versions[0].schema(); });
   std::vector<ResourcePtr> out;
   for (std::size_t i = 0; i < versions.size(); ++i) {
     d->kinds[i].stored = stored;
     d->kinds[i].one_schema = one_schema;
     if (stored) d->resources[i].storage_version = stored->version;
-    if (versions[i]["served"].as_bool()) out.emplace_back(&d->resources[i], d);
+    if (versions[i].served()) out.emplace_back(&d->resources[i], d);
   }
   return out;
 }

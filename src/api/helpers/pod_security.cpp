@@ -540,14 +540,14 @@ std::string to_string(const Policy& policy) {
   return std::string(names[static_cast<std::size_t>(policy.level)]) + ':' + version;
 }
 
-std::vector<Violation> violations(const Policy& policy, const Value& metadata, const Value& spec) {
+std::vector<Violation> violations(const Policy& policy, ObjectMeta metadata, PodSpec spec) {
   Violations found;
   for (const Rule& rule : kRules) {
     if (rule.level > policy.level || policy.minor < rule.since || policy.minor > rule.until) {
       continue;
     }
     if (policy.level == Level::restricted && policy.minor >= rule.superseded_since) continue;
-    rule.check(ObjectMeta(metadata), PodSpec(spec), found);
+    rule.check(metadata, spec, found);
   }
   return found;
 }

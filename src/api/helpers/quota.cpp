@@ -75,7 +75,7 @@ void add_service(corev1::Service service, ResourceList& out) {
 }
 
 void add_claim(corev1::PersistentVolumeClaim claim, ResourceList& out) {
-  const std::string storage_class = storage_class_of(claim.json());
+  const std::string storage_class = storage_class_of(claim);
   const std::string class_prefix = storage_class + std::string(kStorageClassInfix);
   if (!storage_class.empty()) out[class_prefix + "persistentvolumeclaims"] = kOne;
   ResourceList storage = amounts_of(claim.spec().resources().requests().json());

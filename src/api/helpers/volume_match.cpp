@@ -3,7 +3,6 @@
 
 #include <algorithm>
 
-#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/selector.hpp"
 
 namespace skiff::api {
@@ -18,38 +17,46 @@ bool has_access_modes(corev1::PersistentVolumeSpec volume,
   });
 }
 
-bool matches_selector(const Value& labels, const Value& selector) {
-  if (selector.is_null()) return true;
-  const auto parsed = LabelSelector::from(selector);
-  return parsed && parsed->matches(labels);
+bool matches_selector(MapView<std::string> labels, metav1::LabelSelector selector) {
+  if (!selector.is_set()) return true;
+  const auto parsed = LabelSelector::from(selector.json());
+  return parsed && parsed->matches(labels.json());
+}
+
+// The annotation overrides the field, even if it is empty.
+template <class T>
+std::string effective_storage_class(T object) {
+  const auto annotations = object.annotations();
+  if (annotations.contains(kBetaStorageClassAnnotation))
+    return annotations[kBetaStorageClassAnnotation];
+  return object.spec().storage_class_name();
 }
 
 }  // namespace
 
-std::string storage_class_of(const Value& object) {
-  const auto annotations = object_meta(object).annotations();
-  if (annotations.contains(kBetaStorageClassAnnotation))
-    return annotations[kBetaStorageClassAnnotation];
-  // A PersistentVolume has the field at the same path.
-  return corev1::PersistentVolumeClaim(object).spec().storage_class_name();
+std::string storage_class_of(corev1::PersistentVolumeClaim claim) {
+  return effective_storage_class(claim);
 }
 
-Quantity storage_size(const Value& resources) {
+std::string storage_class_of(corev1::PersistentVolume volume) {
+  return effective_storage_class(volume);
+}
+
+Quantity storage_size(MapView<Value> resources) {
   const auto size = Quantity::parse(resources["storage"].as_string_or("0"));
   return size ? *size : Quantity();
 }
 
-bool volume_matches_claim(const Value& volume, const Value& claim) {
-  const auto volume_spec = corev1::PersistentVolume(volume).spec();
-  const auto claim_spec = corev1::PersistentVolumeClaim(claim).spec();
+bool volume_matches_claim(corev1::PersistentVolume volume, corev1::PersistentVolumeClaim claim) {
+  const auto volume_spec = volume.spec();
+  const auto claim_spec = claim.spec();
   const auto mode = [](auto spec) { return spec.volume_mode().json().as_string_or("Filesystem"); };
   return storage_class_of(volume) == storage_class_of(claim) &&
          mode(volume_spec) == mode(claim_spec) &&
          volume_spec.volume_attributes_class_name() == claim_spec.volume_attributes_class_name() &&
          has_access_modes(volume_spec, claim_spec) &&
-         matches_selector(object_meta(volume).labels().json(), claim_spec.selector().json()) &&
-         storage_size(volume_spec.capacity().json()) >=
-             storage_size(claim_spec.resources().requests().json());
+         matches_selector(volume.labels(), claim_spec.selector()) &&
+         storage_size(volume_spec.capacity()) >= storage_size(claim_spec.resources().requests());
 }
 
 }  // namespace skiff::api

@@ -69,12 +69,12 @@ class LocalPathProvisioner final : public LoopController {
   Task<Result<Outcome>> provision(Ptr<Pvc> claim) {
     Outcome outcome;
     if (claim->annotations()[kProvisioner] != kLocalPath) co_return outcome;
-    const auto storage_class = classes_.get("", api::storage_class_of(claim->json()));
+    const auto storage_class = classes_.get("", api::storage_class_of(*claim));
     if (!storage_class) co_return Error{Code::not_found, "the PVC's StorageClass no longer exists"};
     const auto node = nodes_.get("", claim->annotations()[kSelectedNode]);
     Result<Document<Pv>> volume =
         Error{Code::invalid,
-              "local-path volumes are volume on the first pod's node; the "
+              "local-path volumes are created on the first pod's node; the "
               "StorageClass needs volumeBindingMode WaitForFirstConsumer"};
     if (node) volume = local_volume(*claim, *storage_class, *node);
     if (!volume) {

@@ -11,7 +11,7 @@
 namespace skiff::controllers {
 namespace {
 
-api::Quantity capacity_of(Pv volume) { return api::storage_size(volume.spec().capacity().json()); }
+api::Quantity capacity_of(Pv volume) { return api::storage_size(volume.spec().capacity()); }
 
 bool is_for_several_nodes(Pvc claim) {
   const auto modes = claim.spec().access_modes();
@@ -50,7 +50,7 @@ bool prebound_to(Pv volume, Pvc claim) {
 }
 
 Ptr<Pv> best_volume(Pvc claim, std::span<const Ptr<Pv>> volumes, corev1::Node node) {
-  const auto requested = api::storage_size(claim.spec().resources().requests().json());
+  const auto requested = api::storage_size(claim.spec().resources().requests());
   Ptr<Pv> best;
   for (const Ptr<Pv>& volume : volumes) {
     if (volume->deleting()) continue;
@@ -58,7 +58,7 @@ Ptr<Pv> best_volume(Pvc claim, std::span<const Ptr<Pv>> volumes, corev1::Node no
       if (prebound_to(*volume, claim)) return volume;
       continue;
     }
-    if (!api::volume_matches_claim(volume->json(), claim.json())) continue;
+    if (!api::volume_matches_claim(*volume, claim)) continue;
     if (node.is_set() &&
         !api::volume_allows_node(volume->json(), node.labels().json(), node.name())) {
       continue;

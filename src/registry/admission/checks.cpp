@@ -46,10 +46,11 @@ Result<void> pvc_resize(const Call& call, const Value& doc, const Value& old) {
   if (corev1::PersistentVolumeClaim(old).status().phase() != "Bound") {
     return reject(call, doc, "Only bound persistent volume claims can be expanded");
   }
-  const std::string name = api::storage_class_of(doc);
-  const ItemPtr item = name.empty() || name != api::storage_class_of(old)
-                           ? nullptr
-                           : call.core.find("storage.k8s.io", "storageclasses", "", name);
+  const std::string name = api::storage_class_of(corev1::PersistentVolumeClaim(doc));
+  const ItemPtr item =
+      name.empty() || name != api::storage_class_of(corev1::PersistentVolumeClaim(old))
+          ? nullptr
+          : call.core.find("storage.k8s.io", "storageclasses", "", name);
   if (item && storagev1::StorageClass(object_of(item)->root()).allow_volume_expansion()) return {};
   return reject(call, doc,
                 "only dynamically provisioned pvc can be resized and the storageclass that "

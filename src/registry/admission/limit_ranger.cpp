@@ -181,7 +181,7 @@ Result<void> check_cost(const Call& call, const Value& doc, const std::vector<Ob
 
 }  // namespace
 
-Result<void> limit_ranges(Call& call, Value& doc) {
+Result<void> default_and_check_limits(Call& call, Value& doc) {
   if (!call.resource.is("", "pods")) return check_limit_ranges(call, doc);
   const std::vector<ObjectPtr> ranges = ranges_of(call);
   SKIFF_CHECK(check_cost(call, doc, ranges));

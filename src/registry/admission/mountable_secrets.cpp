@@ -78,7 +78,7 @@ class SecretChecker {
 
 }  // namespace
 
-Result<void> mountable_secrets(const Call& call, const Value& pod, bool only_ephemeral) {
+Result<void> check_mountable_secrets(const Call& call, const Value& pod, bool only_ephemeral) {
   const auto spec = corev1::Pod(pod).spec();
   const std::string& name = spec.service_account_name();
   const ItemPtr item = call.core.find_for(call.context, "serviceaccounts", call.target.ns, name);

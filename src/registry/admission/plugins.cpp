@@ -80,19 +80,19 @@ Result<void> validate_pull_policies(Call& call, const AdmissionRequest& request)
 }
 
 Result<void> apply_limit_ranges(Call& call, Value& doc, const Value* old) {
-  return old && is_pods(call.resource) ? Result<void>() : limit_ranges(call, doc);
+  return old && is_pods(call.resource) ? Result<void>() : default_and_check_limits(call, doc);
 }
 
 Result<void> validate_secrets(Call& call, const AdmissionRequest& request) {
   const bool ephemeral = call.target.subresource == "ephemeralcontainers";
   const bool creates = call.target.subresource.empty() && !request.old;
   if (!request.object || !(ephemeral || creates)) return {};
-  return mountable_secrets(call, *request.object, ephemeral);
+  return check_mountable_secrets(call, *request.object, ephemeral);
 }
 
 Result<void> apply_priority(Call& call, Value& doc, const Value* old) {
   if (!is_pods(call.resource)) return check_default_priority_class(call, doc);
-  return on_create<priority>(call, doc, old);
+  return on_create<resolve_priority>(call, doc, old);
 }
 
 Result<void> deny_all(Call& call, const AdmissionRequest&) {
@@ -111,10 +111,10 @@ constexpr Steps kSteps[] = {
      recheck_namespace<require_namespace>},
     {Plugin::limit_pod_hard_anti_affinity_topology, is_pods, limit_anti_affinity, nullptr},
     {Plugin::limit_ranger, has_limit_ranges, apply_limit_ranges, check_resized_limits},
-    {Plugin::service_account, is_pods, on_create<service_account>, validate_secrets},
+    {Plugin::service_account, is_pods, on_create<apply_service_account>, validate_secrets},
     {Plugin::taint_nodes_by_condition, is_nodes, on_create<taint_unready_node>, nullptr},
     {Plugin::always_pull_images, is_pods, set_pull_policies, validate_pull_policies},
-    {Plugin::pod_security, any_kind, nullptr, pod_security},
+    {Plugin::pod_security, any_kind, nullptr, check_pod_security},
     {Plugin::pod_node_selector, is_pods, on_create<apply_node_selector>, validate_node_selector},
     {Plugin::priority, has_priority, apply_priority, nullptr},
     {Plugin::default_toleration_seconds, is_pods, on_every_write<default_tolerations>, nullptr},
@@ -124,7 +124,7 @@ constexpr Steps kSteps[] = {
     {Plugin::default_storage_class, is_claims, on_create<default_storage_class>, nullptr},
     {Plugin::storage_object_in_use_protection, is_storage, on_create<protect_storage>, nullptr},
     {Plugin::persistent_volume_claim_resize, is_claims, nullptr, check_claim_resize},
-    {Plugin::runtime_class, is_pods, on_create<runtime_class>, nullptr},
+    {Plugin::runtime_class, is_pods, on_create<apply_runtime_class>, nullptr},
     {Plugin::default_ingress_class, is_ingresses, on_create<default_ingress_class>, nullptr},
     {Plugin::deny_service_external_ips, is_services, nullptr, check_external_ips},
     {Plugin::pod_resize_validator, is_pods, nullptr, check_pod_resize},

@@ -102,7 +102,7 @@ Result<ObjectPtr> priority_class_for(Call& call, const Value& pod) {
 
 }  // namespace
 
-Result<void> service_account(Call& call, Value& pod) {
+Result<void> apply_service_account(Call& call, Value& pod) {
   if (is_mirror(pod)) return {};
   const auto spec = api::edit<corev1::Pod>(pod).spec();
   const corev1::PodSpec view = spec.view();
@@ -129,7 +129,7 @@ Result<void> service_account(Call& call, Value& pod) {
   return {};
 }
 
-Result<void> priority(Call& call, Value& pod) {
+Result<void> resolve_priority(Call& call, Value& pod) {
   SKIFF_TRY(const ObjectPtr object, priority_class_for(call, pod));
   const auto chosen = api::view_or_null<PriorityClass>(object ? &object->root() : nullptr);
   const Value default_policy(corev1::PreemptionPolicy::kPreemptLowerPriority.text);

@@ -63,20 +63,20 @@ Result<void> check(const Call& call, const Policies& policies, const Value& pod,
     const std::string prefix(kLabels);
     if (enforces)
       call.context.annotate(prefix + "enforce-policy", rules::to_string(policies.enforce));
-    const auto found = rules::violations(policies.audit, metadata.json(), spec.json());
+    const auto found = rules::violations(policies.audit, metadata, spec);
     if (!found.empty())
       call.context.annotate(prefix + "audit-violations",
                             "would violate" + describe(policies.audit, found));
   }
   if (enforces) {
-    const auto found = rules::violations(policies.enforce, metadata.json(), spec.json());
+    const auto found = rules::violations(policies.enforce, metadata, spec);
     if (!found.empty()) {
       return errors::forbidden(call.resource, metadata.name(),
                                "violates" + describe(policies.enforce, found));
     }
     if (policies.warn == policies.enforce) return {};
   }
-  const auto found = rules::violations(policies.warn, metadata.json(), spec.json());
+  const auto found = rules::violations(policies.warn, metadata, spec);
   if (!found.empty()) {
     call.warn("would violate" + describe(policies.warn, found));
   }
@@ -88,8 +88,8 @@ void warn_about_pods(const Call& call, const std::string& ns, const Policy& poli
   std::map<std::string, std::vector<std::string>> names;
   for (const ItemPtr& item : call.core.all("", "pods", ns)) {
     const ObjectPtr pod = object_of(item);
-    const auto found =
-        rules::violations(policy, pod->metadata(), corev1::Pod(pod->root()).spec().json());
+    const corev1::Pod view(pod->root());
+    const auto found = rules::violations(policy, view.metadata(), view.spec());
     if (found.empty()) continue;
     names[rules::describe(found, false)].push_back(pod->name());
   }
@@ -151,7 +151,7 @@ bool is_exempt(const Call& call, const Value& pod) {
 
 }  // namespace
 
-Result<void> pod_security(Call& call, const AdmissionRequest& request) {
+Result<void> check_pod_security(Call& call, const AdmissionRequest& request) {
   if (!request.object || !request.resource) return {};
   const api::Resource& resource = *request.resource;
   const std::string& subresource = request.target->subresource;

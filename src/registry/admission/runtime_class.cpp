@@ -54,7 +54,7 @@ Result<void> set_placement(const Call& call, nodev1::Scheduling scheduling, Valu
 
 }  // namespace
 
-Result<void> runtime_class(Call& call, Value& pod) {
+Result<void> apply_runtime_class(Call& call, Value& pod) {
   const std::string name = corev1::Pod(pod).spec().runtime_class_name();
   if (name.empty())
     return set_overhead(call, api::view_or_null<nodev1::RuntimeClass>(nullptr), pod);

@@ -11,9 +11,9 @@ Result<void> taint_unready_node(Call& call, Value& doc);
 Result<void> protect_storage(Call& call, Value& doc);
 Result<void> default_storage_class(Call& call, Value& doc);
 Result<void> default_ingress_class(Call& call, Value& doc);
-Result<void> service_account(Call& call, Value& pod);
-Result<void> priority(Call& call, Value& pod);
-Result<void> runtime_class(Call& call, Value& pod);
+Result<void> apply_service_account(Call& call, Value& pod);
+Result<void> resolve_priority(Call& call, Value& pod);
+Result<void> apply_runtime_class(Call& call, Value& pod);
 void default_tolerations(Value& pod);
 // Placement constraints from the pod's namespace and requests.
 Result<void> limit_anti_affinity(Call& call, Value& pod, const Value* old);
@@ -28,15 +28,15 @@ void pull_always(Value& pod, const Value* old);
 Result<void> check_pull_policies(const Call& call, const Value& pod, const Value* old);
 // Rejects Secrets that the pod's ServiceAccount does not list. For a running pod, checks only its
 // new containers.
-Result<void> mountable_secrets(const Call& call, const Value& pod, bool only_ephemeral);
+Result<void> check_mountable_secrets(const Call& call, const Value& pod, bool only_ephemeral);
 Result<void> check_resized_limits(Call& call, const AdmissionRequest& request);
 Result<void> check_pod_resize(Call& call, const AdmissionRequest& request);
 Result<void> check_claim_resize(Call& call, const AdmissionRequest& request);
 Result<void> check_external_ips(Call& call, const AdmissionRequest& request);
 // Pod Security admission: checks pods against their namespace's policy, and validates the policy
 // labels. Rejects or warns, on the final document.
-Result<void> pod_security(Call& call, const AdmissionRequest& request);
-Result<void> limit_ranges(Call& call, Value& doc);
+Result<void> check_pod_security(Call& call, const AdmissionRequest& request);
+Result<void> default_and_check_limits(Call& call, Value& doc);
 Result<void> check_limit_ranges(Call& call, const Value& doc);  // without giving defaults
 // Fail unless the namespace of the new object `name` exists, or exists and is not terminating.
 Result<void> require_namespace(Call& call, std::string_view name);

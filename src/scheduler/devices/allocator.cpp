@@ -44,11 +44,11 @@ struct Candidate {
 // One search on one node. `selection` holds the devices chosen for earlier requests.
 struct DeviceSearch {
   DeviceSearch(const Inventory& inventory, const AllocatedDevices& allocated_,
-               const std::vector<ClaimRequests>& claims_, const NodeInfo& node_, std::size_t tries_)
+               const std::vector<ClaimRequests>& claims_, const NodeInfo& node_, std::size_t tries)
       : allocated_devices(allocated_),
         claims(claims_),
         node(node_),
-        tries(tries_),
+        tries_left(tries),
         selection(claims_.size()) {
     pools = inventory.pools_of(node);
     for (const Pool& pool : pools) {
@@ -255,11 +255,11 @@ struct DeviceSearch {
         if (error) return false;
         continue;
       }
-      if (tries == 0) {
+      if (tries_left == 0) {
         error = bad_request("device allocation aborted: too many combinations");
         return false;
       }
-      --tries;
+      --tries_left;
       if (!try_select(candidate, request, claim)) continue;
       if (allocate_count(claim, index, request, taken + 1, i + 1)) return true;
       selection[claim].pop_back();
@@ -272,7 +272,7 @@ struct DeviceSearch {
   const AllocatedDevices& allocated_devices;
   const std::vector<ClaimRequests>& claims;
   const NodeInfo& node;
-  std::size_t tries;
+  std::size_t tries_left;
   std::size_t cost = 0, max_cost = kSelectorCostOfPod;  // of selectors
   std::vector<Pool> pools;
   std::vector<Candidate> candidates;
@@ -342,7 +342,7 @@ Result<DeviceSelection> Allocator::allocate(const NodeInfo& node) {
   if (claims_.size() > kMaxClaims) {
     return bad_request("more than " + std::to_string(kMaxClaims) + " claims wait for devices");
   }
-  const std::size_t tries = std::min(kMaxTries, tries_);
+  const std::size_t tries = std::min(kMaxTries, tries_left_);
   DeviceSearch search(inventory_, allocated_, claims_, node, tries);
   for (const Pool& pool : search.pools) {
     if (pool.problem.empty()) continue;
@@ -356,11 +356,11 @@ Result<DeviceSelection> Allocator::allocate(const NodeInfo& node) {
       }
     }
   }
-  search.max_cost = selector_cost_ + kSelectorCostPerNode;
+  search.max_cost = selector_cost_left_ + kSelectorCostPerNode;
   // An allocation of all devices would lack those that were not evaluated.
   const bool found = search.allocate_claims(0) && (!search.error || search.cost <= search.max_cost);
-  selector_cost_ = search.max_cost - std::min(search.cost, search.max_cost);
-  tries_ -= tries - search.tries;
+  selector_cost_left_ = search.max_cost - std::min(search.cost, search.max_cost);
+  tries_left_ -= tries - search.tries_left;
   if (found) return std::move(search.selection);
   if (search.error) return *search.error;
   for (const Pool& pool : search.pools) {

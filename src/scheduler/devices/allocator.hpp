@@ -77,8 +77,8 @@ class Allocator {
   const Inventory& inventory_;
   const AllocatedDevices& allocated_;
   std::vector<ClaimRequests> claims_;
-  std::size_t tries_ = kMaxTriesOfPod;
-  std::size_t selector_cost_ = kSelectorCostOfPod;  // what is left
+  std::size_t tries_left_ = kMaxTriesOfPod;
+  std::size_t selector_cost_left_ = kSelectorCostOfPod;
 };
 
 // Returns the claim's status.allocation. `new_uid` generates the IDs of shares.

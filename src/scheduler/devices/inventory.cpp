@@ -103,7 +103,7 @@ const Result<bool>& Device::satisfies(const std::string& expression, std::size_t
   constexpr std::size_t kWorkPerEntry = 64;
   LoopAllowance::charge(kWorkPerEntry * (4 + spec.attributes().size() + spec.capacity().size()));
   cost += 16;  // for converting the device
-  Result<bool> result = selector ? selector->matches(driver, spec.json(), &cost) : selector.error();
+  Result<bool> result = selector ? selector->matches(driver, spec, &cost) : selector.error();
   if (!result) {
     result = annotate(result.error(), selector ? "CEL runtime error" : "CEL compile error");
   }

@@ -120,10 +120,9 @@ PodVolumeClaims Storage::claims_of(const PodInfo& pod) const {
 }
 
 std::string_view Storage::conflict_reason(PersistentVolumeClaim claim, const NodeInfo& node) const {
-  const std::string name = api::storage_class_of(claim.json());
+  const std::string name = api::storage_class_of(claim);
   for (const Ptr<PersistentVolume>& volume : volumes_.by_index(kUnclaimedByClass, name)) {
-    if (api::volume_matches_claim(volume->json(), claim.json()) && volume_fits(*volume, node))
-      return "";
+    if (api::volume_matches_claim(*volume, claim) && volume_fits(*volume, node)) return "";
   }
   const auto storage_class = classes_.get("", name);
   if (!storage_class || storage_class->provisioner() == "kubernetes.io/no-provisioner" ||
@@ -138,7 +137,7 @@ std::string_view Storage::conflict_reason(PersistentVolumeClaim claim, const Nod
 bool Storage::has_capacity(PersistentVolumeClaim claim, storagev1::StorageClass storage_class,
                            const NodeInfo& node) const {
   if (!drivers_.get("", storage_class.provisioner())->spec().storage_capacity()) return true;
-  const api::Quantity size = api::storage_size(claim.spec().resources().requests().json());
+  const api::Quantity size = api::storage_size(claim.spec().resources().requests());
   const auto all = capacities_.by_index(kCapacityByClass, storage_class.name());
   return std::ranges::any_of(all, [&](const Ptr<storagev1::CSIStorageCapacity>& c) {
     const auto limit = api::Quantity::parse(

@@ -189,12 +189,12 @@ Status VolumeZone::filter(const CycleState& cycle, const PodInfo&, const NodeInf
   const auto* state = cycle.read<VolumeZoneState>(slot_);
   if (state == nullptr) return Status::success();
   // Nodes of a single-zone cluster need no zone labels.
-  const bool named = std::ranges::any_of(
+  const bool has_zone_label = std::ranges::any_of(
       kZoneLabels, [&](const auto& label) { return node.labels.has(label[0]); });
-  if (!named) return Status::success();
+  if (!has_zone_label) return Status::success();
   for (const auto& [key, values] : state->labels) {
-    const std::string* here = node.label(key);
-    if (here == nullptr || !contains_zone(values, *here)) {
+    const std::string* node_value = node.label(key);
+    if (node_value == nullptr || !contains_zone(values, *node_value)) {
       return Status::unschedulable_and_unresolvable("node(s) had no available volume zone");
     }
   }

@@ -2,7 +2,7 @@
 
 #include <catch2/catch_test_macros.hpp>
 
-#include "skiff/api/value.hpp"
+#include "skiff/api/views/core.hpp"
 
 using namespace skiff;
 using api::Value;
@@ -16,8 +16,9 @@ std::string evaluate(std::string_view level, int minor, std::string_view spec,
   rules::Policy policy{.minor = minor};
   if (level == "baseline") policy.level = rules::Level::baseline;
   if (level == "restricted") policy.level = rules::Level::restricted;
-  return rules::describe(
-      rules::violations(policy, *api::parse_json(metadata), *api::parse_json(spec)));
+  const api::Value meta_json = *api::parse_json(metadata), spec_json = *api::parse_json(spec);
+  return rules::describe(rules::violations(policy, api::metav1::ObjectMeta(meta_json),
+                                           api::corev1::PodSpec(spec_json)));
 }
 
 constexpr int kLatest = rules::kLatest;

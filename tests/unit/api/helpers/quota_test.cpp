@@ -252,5 +252,5 @@ TEST_CASE(
   const Value claim = yaml(
       "{metadata: {annotations: {volume.beta.kubernetes.io/storage-class: ''}}, spec: "
       "{storageClassName: fast}}");
-  CHECK(storage_class_of(claim).empty());
+  CHECK(storage_class_of(corev1::PersistentVolumeClaim(claim)).empty());
 }
