@@ -69,7 +69,7 @@ class OwnerTallies {
                Factory make = construct)
       : pods_(pods),
         make_(std::move(make)),
-        pacer_(env, std::move(controller)),
+        scan_counter_(env, std::move(controller)),
         incremental_(sees_all_changes(env)) {}
 
   // Starts passing changes of pods to the tallies.
@@ -89,7 +89,7 @@ class OwnerTallies {
       tally = make_(owner, std::move(selector), pods_.candidates(*owner));
       tallies_.insert_or_assign(owner->key(), tally);
     }
-    co_await tally->catch_up(&pacer_);
+    co_await tally->catch_up(&scan_counter_);
     co_return tally;
   }
 
@@ -104,7 +104,7 @@ class OwnerTallies {
                  co_await pods_.claim(owner, tally->selector(), candidates, outcome));
     for (const PodPtr& pod : adopted) {
       copy->set(pod->name(), pod);
-      if (pacer_.examine()) co_await yield();
+      if (scan_counter_.examine()) co_await yield();
     }
     co_return copy;
   }
@@ -115,7 +115,7 @@ class OwnerTallies {
     return found == tallies_.end() ? nullptr : found->second;
   }
   void erase(const NamespacedName& owner) { tallies_.erase(owner); }
-  ScanPacer& pacer() { return pacer_; }
+  ScanCounter& scan_counter() { return scan_counter_; }
 
  private:
   static TallyPtr construct(OwnerPtr owner, api::LabelSelector selector, std::vector<PodPtr> pods) {
@@ -139,7 +139,7 @@ class OwnerTallies {
 
   ControllerRefManager<corev1::Pod>& pods_;
   Factory make_;
-  ScanPacer pacer_;
+  ScanCounter scan_counter_;
   const bool incremental_;
   std::map<NamespacedName, TallyPtr> tallies_;
 };

@@ -12,7 +12,7 @@ bool sees_all_changes(const Env& env) {
   return supervisor == nullptr || std::ranges::none_of(supervisor->quarantined(), hides_changes);
 }
 
-ScanPacer::ScanPacer(const Env& env, std::string controller) {
+ScanCounter::ScanCounter(const Env& env, std::string controller) {
   if (env.metrics == nullptr) return;
   examined_ =
       &env.metrics->counter("skiff_controller_examined_objects_total",
@@ -20,23 +20,23 @@ ScanPacer::ScanPacer(const Env& env, std::string controller) {
                             {"controller"}, {std::move(controller)});
 }
 
-bool ScanPacer::examine(std::size_t objects) {
+bool ScanCounter::examine(std::size_t objects) {
   if (examined_ != nullptr) examined_->add(static_cast<double>(objects));
   return work_.add(objects);
 }
 
 // A pod is removed from the lists only after set() has returned, so an exception loses no change.
-Task<void> PodTally::catch_up(ScanPacer* pacer) {
+Task<void> PodTally::catch_up(ScanCounter* scan_counter) {
   while (!initial_.empty()) {
     set(initial_.back()->name(), initial_.back());
     initial_.pop_back();
-    if (pacer->examine()) co_await yield();
+    if (scan_counter->examine()) co_await yield();
   }
   initial_.shrink_to_fit();
   while (!changed_.empty()) {
     set(changed_.begin()->first, changed_.begin()->second);
     changed_.erase(changed_.begin());
-    if (pacer->examine() && !changed_.empty()) co_await yield();
+    if (scan_counter->examine() && !changed_.empty()) co_await yield();
   }
 }
 

@@ -14,9 +14,9 @@ namespace skiff::controllers {
 
 // Measures a controller's work in pods or endpoints that it examines, and tells a long scan when to
 // let other tasks run. Exported as skiff_controller_examined_objects_total.
-class ScanPacer {
+class ScanCounter {
  public:
-  ScanPacer(const Env& env, std::string controller);
+  ScanCounter(const Env& env, std::string controller);
 
   // Counts `objects`. If it returns true, the caller must yield().
   bool examine(std::size_t objects = 1);
@@ -46,7 +46,7 @@ class PodTally {
   }
   // Returns when the totals reflect the cache. Several tasks may call it at once; each must keep
   // the tally alive.
-  Task<void> catch_up(ScanPacer* pacer);
+  Task<void> catch_up(ScanCounter* scan_counter);
 
   // Replaces what the pod of this name contributes. `pod` is null if there is none.
   virtual void set(const std::string& name, const PodPtr& pod) = 0;

@@ -162,7 +162,7 @@ Task<void> ResourceQuotaController::run(std::shared_ptr<OwnSource> source) {
   try {
     co_await source->wait_closed();
   } catch (const boost::system::system_error&) {
-    // Cancelled: stop the informers before returning.
+    // Cancelled: stop the informer before returning.
   }
   co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
   tasks.cancel();

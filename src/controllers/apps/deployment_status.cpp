@@ -34,7 +34,7 @@ void renew_condition(DeploymentStatusEditor status, const api::ConditionUpdate& 
 }
 
 // The start of a condition's message: the new ReplicaSet, or the Deployment if there is none.
-std::string subject(const Rollout& r) {
+std::string message_subject(const Rollout& r) {
   if (r.new_set) return "ReplicaSet \"" + r.sets[*r.new_set].object->name() + "\"";
   return "Deployment \"" + r.deployment->name() + "\"";
 }
@@ -60,13 +60,13 @@ void update_progressing_condition(const Rollout& r, DeploymentStatusEditor edit,
   // A finished rollout stays finished, even if pods fail later.
   if (status.replicas() == status.updated_replicas() && current.reason() == kSetAvailable) return;
   if (is_complete(r, status)) {
-    const std::string message = subject(r) + " has successfully progressed.";
+    const std::string message = message_subject(r) + " has successfully progressed.";
     set_deployment_condition(edit, {"Progressing", "True", kSetAvailable, message}, now);
   } else if (has_progressed(r.deployment->status(), status)) {
-    const std::string message = subject(r) + " is progressing.";
+    const std::string message = message_subject(r) + " is progressing.";
     renew_condition(edit, {"Progressing", "True", "ReplicaSetUpdated", message}, now);
   } else if (timed_out(r, current, now)) {
-    const std::string message = subject(r) + " has timed out progressing.";
+    const std::string message = message_subject(r) + " has timed out progressing.";
     set_deployment_condition(edit, {"Progressing", "False", kTimedOut, message}, now);
   }
 }

@@ -52,8 +52,8 @@ class RoleAggregationController final : public LoopController {
 
  private:
   static bool selects(ClusterRole role, ClusterRole other) {
-    for (const auto text : role.aggregation_rule().cluster_role_selectors()) {
-      const auto selector = api::LabelSelector::from(text.json());
+    for (const auto given : role.aggregation_rule().cluster_role_selectors()) {
+      const auto selector = api::LabelSelector::from(given.json());
       if (selector && selector->matches(other.labels().json())) return true;
     }
     return false;
@@ -64,8 +64,8 @@ class RoleAggregationController final : public LoopController {
     std::vector<Document<PolicyRule>> rules;
     std::set<std::string_view> merged{role.name()};
     std::set<std::string> seen;
-    for (const auto text : role.aggregation_rule().cluster_role_selectors()) {
-      const auto selector = api::LabelSelector::from(text.json());
+    for (const auto given : role.aggregation_rule().cluster_role_selectors()) {
+      const auto selector = api::LabelSelector::from(given.json());
       if (!selector) continue;
       for (const auto other : roles_.all()) {
         if (!selector->matches(other->labels().json())) continue;

@@ -138,8 +138,8 @@ Task<Result<std::int64_t>> MetricsClient::external(std::string ns,
   std::int64_t sum = 0;
   for (const auto item : adapter_metrics(*list)) {
     const std::int64_t value = parse_milli(item.value()).value_or(0);
-    const bool full = value > 0 && sum > std::numeric_limits<std::int64_t>::max() - value;
-    sum = full ? std::numeric_limits<std::int64_t>::max() : sum + value;
+    const bool overflows = value > 0 && sum > std::numeric_limits<std::int64_t>::max() - value;
+    sum = overflows ? std::numeric_limits<std::int64_t>::max() : sum + value;
   }
   co_return sum;
 }

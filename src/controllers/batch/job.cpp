@@ -116,7 +116,7 @@ Task<Result<Outcome>> JobController::reconcile(NamespacedName key) {
     co_return expired;
   }
   SKIFF_CO_TRY(const auto tally, co_await tallies_.claimed(job, &outcome));
-  tallies_.pacer().examine(tally->finished().size());
+  tallies_.scan_counter().examine(tally->finished().size());
   JobPlan plan = plan_job(*job, *tally, now());
   if (plan.waits_for_scheduler) event(*job, "Warning", kUnscheduledReason, kUnscheduledMessage);
   outcome.requeue_after = plan.requeue_after;

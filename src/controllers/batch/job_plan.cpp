@@ -38,7 +38,7 @@ class JobPlanner {
 
  private:
   // The Job's outcome. It is reported after the pods are stopped and counted.
-  struct End {
+  struct JobResult {
     bool success;
     std::string reason;
     std::string message;
@@ -53,10 +53,10 @@ class JobPlanner {
   void count_finished();
   void count_indexes();
   void find_last_failed();
-  std::optional<End> evaluate();
-  std::optional<End> existing_outcome() const;
-  std::optional<End> evaluate_limits();
-  std::optional<End> evaluate_indexes() const;
+  std::optional<JobResult> evaluate();
+  std::optional<JobResult> existing_outcome() const;
+  std::optional<JobResult> evaluate_limits();
+  std::optional<JobResult> evaluate_indexes() const;
   void manage_replicas();
   std::int64_t desired_active() const;
   std::vector<PodPtr> surplus(std::int64_t desired) const;
@@ -92,7 +92,7 @@ class JobPlanner {
   IndexSet failed_indexes_;
   // The last failed pod of an index, kept until its successor has taken over its count of failures.
   std::map<std::int64_t, const JobPod*> last_failed_;
-  std::optional<End> end_;
+  std::optional<JobResult> result_;
   JobPlan plan_;
 };
 
@@ -112,15 +112,15 @@ JobPlan JobPlanner::run() {
   flush_uncounted();
   count_finished();
   if (!status_->has_start_time() && !suspended()) status_.edit().set_start_time(format_time(now_));
-  end_ = evaluate();
-  if (end_) {
+  result_ = evaluate();
+  if (result_) {
     plan_.removed = pods_.any_active(kBurst);
     mark_terminating(plan_.removed);
   } else {
     if (!job_.deleting()) manage_replicas();
     const bool enough = completions_ < 0 ? succeeded_ > 0 : succeeded_ >= completions_;
     if (enough && counts_.active == 0 && plan_.created.empty()) {
-      end_ = End{true, "CompletionsReached", "Reached expected number of succeeded pods"};
+      result_ = JobResult{true, "CompletionsReached", "Reached expected number of succeeded pods"};
     } else if (!job_.deleting()) {
       record_suspension();
     }
@@ -197,54 +197,54 @@ void JobPlanner::find_last_failed() {
 }
 
 // Decides whether the Job must finish. An earlier decision is final.
-std::optional<JobPlanner::End> JobPlanner::evaluate() {
+std::optional<JobPlanner::JobResult> JobPlanner::evaluate() {
   if (auto end = existing_outcome()) return end;
   if (auto message = pods_.fatal_failure())
-    return End{false, "PodFailurePolicy", std::move(*message)};
+    return JobResult{false, "PodFailurePolicy", std::move(*message)};
   if (auto end = evaluate_limits()) return end;
   return indexed_ ? evaluate_indexes() : std::nullopt;
 }
 
-std::optional<JobPlanner::End> JobPlanner::existing_outcome() const {
+std::optional<JobPlanner::JobResult> JobPlanner::existing_outcome() const {
   for (const bool success : {true, false}) {
     const auto c = api::find_condition(*status_, success ? "SuccessCriteriaMet" : "FailureTarget");
     if (c.status() != "True") continue;
-    return End{success, c.reason(), c.message()};
+    return JobResult{success, c.reason(), c.message()};
   }
   return std::nullopt;
 }
 
-std::optional<JobPlanner::End> JobPlanner::evaluate_limits() {
+std::optional<JobPlanner::JobResult> JobPlanner::evaluate_limits() {
   const std::int64_t limit = spec_.has_backoff_limit() ? spec_.backoff_limit() : 6;
   // Containers that are restarted in place do not appear as failed pods.
   const bool in_place =
       spec_.template_().spec().restart_policy() == corev1::RestartPolicy::kOnFailure;
   const std::int64_t restarts = in_place ? counts_.restarts : 0;
   if (failed_ > limit || (restarts > 0 && restarts >= limit)) {
-    return End{false, "BackoffLimitExceeded", "Job has reached the specified backoff limit"};
+    return JobResult{false, "BackoffLimitExceeded", "Job has reached the specified backoff limit"};
   }
   const auto started = time_of(status_->start_time());
   if (!spec_.has_active_deadline_seconds() || !started || suspended()) return std::nullopt;
   const Duration left = *started + clamped_seconds(spec_.active_deadline_seconds()) - now_;
   if (left <= Duration{}) {
-    return End{false, "DeadlineExceeded", "Job was active longer than specified deadline"};
+    return JobResult{false, "DeadlineExceeded", "Job was active longer than specified deadline"};
   }
   requeue_after(left);
   return std::nullopt;
 }
 
-std::optional<JobPlanner::End> JobPlanner::evaluate_indexes() const {
+std::optional<JobPlanner::JobResult> JobPlanner::evaluate_indexes() const {
   const std::int64_t failed = failed_indexes_.size();
   if (per_index_ && spec_.has_max_failed_indexes() && failed > spec_.max_failed_indexes()) {
-    return End{false, "MaxFailedIndexesExceeded",
-               "Job has exceeded the specified maximal number of failed indexes"};
+    return JobResult{false, "MaxFailedIndexesExceeded",
+                     "Job has exceeded the specified maximal number of failed indexes"};
   }
   if (failed > 0 && failed + succeeded_indexes_.size() >= completions_) {
-    return End{false, "FailedIndexes", "Job has failed indexes"};
+    return JobResult{false, "FailedIndexes", "Job has failed indexes"};
   }
   auto met = match_success_policy(spec_.success_policy(), completions_, succeeded_indexes_);
   if (!met) return std::nullopt;
-  return End{true, "SuccessPolicy", std::move(*met)};
+  return JobResult{true, "SuccessPolicy", std::move(*met)};
 }
 
 // Adjusts the number of active pods. One plan either creates or deletes pods.
@@ -267,15 +267,14 @@ std::int64_t JobPlanner::desired_active() const {
   return std::clamp<std::int64_t>(completions_ - succeeded_, 0, parallelism);
 }
 
-// The misplaced pods, and as many others as exceed `desired`.
+// The pods with an invalid or duplicate index, and as many others as exceed `desired`.
 std::vector<PodPtr> JobPlanner::surplus(std::int64_t desired) const {
-  std::vector<PodPtr> pods = pods_.misplaced(kBurst, now_);
+  std::vector<PodPtr> pods = pods_.with_invalid_or_duplicate_index(kBurst, now_);
   const std::int64_t total = std::min(counts_.active - desired, kBurst);
   if (total <= std::ssize(pods)) return pods;
-  const std::set<std::string> misplaced = names_of(pods);
+  const std::set<std::string> chosen = names_of(pods);
   for (PodPtr& pod : pods_.pods_to_delete(static_cast<std::size_t>(total), now_)) {
-    if (std::ssize(pods) < total && !misplaced.contains(pod->name()))
-      pods.push_back(std::move(pod));
+    if (std::ssize(pods) < total && !chosen.contains(pod->name())) pods.push_back(std::move(pod));
   }
   return pods;
 }
@@ -374,7 +373,7 @@ Document<corev1::Pod> JobPlanner::new_indexed_pod(std::int64_t index) const {
 // Records finished pods in the status and removes their finalizers. When the Job ends, that applies
 // to all of its pods.
 void JobPlanner::release_pods() {
-  const bool all = job_.deleting() || end_;
+  const bool all = job_.deleting() || result_;
   const std::set<std::string> scaled_down = names_of(plan_.uncounted);
   const auto is_last_failed = [this](const JobPod& pod) {
     const auto last = pod.index ? last_failed_.find(*pod.index) : last_failed_.end();
@@ -393,7 +392,7 @@ void JobPlanner::record_finished(const JobPod& pod) {
     counted_indexes_.insert(*pod.index);  // an index cannot be counted twice
   } else if (pod.succeeded) {
     uncounted_succeeded_.push_back(pod.pod->uid());
-  } else if (pod.failed || (end_ && !end_->success)) {
+  } else if (pod.failed || (result_ && !result_->success)) {
     // The running pods of a failed Job count as failed.
     const FailurePolicyMatch match = match_failure_policy(spec_.pod_failure_policy(), *pod.pod);
     if (match.action != FailurePolicyMatch::Action::ignore)
@@ -428,14 +427,15 @@ void JobPlanner::compute_status() {
       .set_succeeded(omit_empty(std::move(uncounted_succeeded_)))
       .set_failed(omit_empty(std::move(uncounted_failed_)));
   status.set_uncounted_terminated_pods(std::move(uncounted));
-  if (!end_) return;
-  const char* interim = end_->success ? "SuccessCriteriaMet" : "FailureTarget";
+  if (!result_) return;
+  const char* interim = result_->success ? "SuccessCriteriaMet" : "FailureTarget";
   if (!api::find_condition(*status_, interim).is_set()) {
-    set_job_condition({interim, "True", end_->reason, end_->message});
+    set_job_condition({interim, "True", result_->reason, result_->message});
   }
   if (!all_counted || !plan_.released.empty() || counts_.terminating != 0) return;
-  set_job_condition({end_->success ? "Complete" : "Failed", "True", end_->reason, end_->message});
-  if (end_->success) status.set_completion_time(format_time(now_));
+  set_job_condition(
+      {result_->success ? "Complete" : "Failed", "True", result_->reason, result_->message});
+  if (result_->success) status.set_completion_time(format_time(now_));
 }
 
 void JobPlanner::set_job_condition(const api::ConditionUpdate& condition) {

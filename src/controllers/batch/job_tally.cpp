@@ -133,7 +133,8 @@ std::vector<PodPtr> JobTally::pods_to_delete(std::size_t count, WallTime now) co
   return controllers::pods_to_delete(candidates, count, {}, now);
 }
 
-std::vector<PodPtr> JobTally::misplaced(std::size_t count, WallTime now) const {
+std::vector<PodPtr> JobTally::with_invalid_or_duplicate_index(std::size_t count,
+                                                              WallTime now) const {
   std::vector<PodPtr> pods;
   for (auto at = invalid_.begin(); at != invalid_.end() && pods.size() < count; ++at) {
     pods.push_back(pods_.at(*at));

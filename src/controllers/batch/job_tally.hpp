@@ -63,7 +63,7 @@ class JobTally final : public OwnerTally<batchv1::Job> {
   std::vector<PodPtr> any_active(std::size_t count) const;
   std::vector<PodPtr> pods_to_delete(std::size_t count, WallTime now) const;
   // The pods that have no valid index, or share theirs with a better pod.
-  std::vector<PodPtr> misplaced(std::size_t count, WallTime now) const;
+  std::vector<PodPtr> with_invalid_or_duplicate_index(std::size_t count, WallTime now) const;
 
  private:
   bool has_same_inputs(batchv1::Job job) const override;

@@ -35,7 +35,7 @@ class DisruptionController final : public LoopController {
         replication_controllers_(resource<corev1::ReplicationController>()),
         stateful_sets_(resource<appsv1::StatefulSet>()),
         kinds_(resource<Crd>()),
-        pacer_(context.env, "disruption") {
+        scan_counter_(context.env, "disruption") {
     index_by_label(pods_);
     budgets_.add_index(kByLabel, [](policyv1::PodDisruptionBudget budget) {
       const auto selector = api::LabelSelector::from(budget.spec().selector().json());
@@ -94,7 +94,7 @@ class DisruptionController final : public LoopController {
   CachedResource<corev1::ReplicationController> replication_controllers_;
   CachedResource<appsv1::StatefulSet> stateful_sets_;
   Kinds kinds_;
-  ScanPacer pacer_;
+  ScanCounter scan_counter_;
   const bool incremental_ = sees_all_changes(context_.env);
   std::map<NamespacedName, std::shared_ptr<BudgetTally>> tallies_;
 };
@@ -196,7 +196,7 @@ Task<Result<Outcome>> DisruptionController::reconcile(NamespacedName key) {
   const BudgetPtr budget = budgets_.get(key);
   if (!budget || budget->deleting()) co_return outcome;
   SKIFF_CO_TRY(const std::shared_ptr<BudgetTally> selected, tally_of(*budget));
-  co_await selected->catch_up(&pacer_);
+  co_await selected->catch_up(&scan_counter_);
   if (selected->pods() == 0) event(*budget, "Normal", "NoPods", "No matching pods found");
   Result<std::int64_t> scale = 0;
   if (needs_scale(*budget)) {

@@ -77,7 +77,7 @@ class GarbageCollector final : public LoopController {
         read_api_(std::move(read_api)),
         resources_(built_in_resources()),
         synced_(context.env.executor),
-        pacer_(context.env, "garbagecollector") {
+        scan_counter_(context.env, "garbagecollector") {
     for (std::size_t i = 0; i < resources_.size(); ++i) {
       sinks_.push_back(std::make_unique<Sink>(this, static_cast<std::uint16_t>(i)));
     }
@@ -174,7 +174,7 @@ class GarbageCollector final : public LoopController {
   std::vector<Resource> resources_;
   std::vector<std::unique_ptr<Sink>> sinks_;
   Signal synced_;
-  ScanPacer pacer_;
+  ScanCounter scan_counter_;
   OwnerGraph graph_;
   WorkQueue* queue_ = nullptr;
 };
@@ -389,7 +389,7 @@ Task<Result<Owners>> GarbageCollector::classify(AnyObject object, bool namespace
 // Foreground deletion: the owner is deleted once it has no blocking dependents.
 Task<Result<void>> GarbageCollector::wait_for_dependents(GraphNode node) {
   const std::vector<const GraphNode*> blocking = graph_.blocking_dependents(node.uid);
-  pacer_.examine(blocking.size());
+  scan_counter_.examine(blocking.size());
   if (blocking.empty()) {
     co_return co_await remove_finalizer(std::move(node), kForeground);
   }

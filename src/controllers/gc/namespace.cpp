@@ -36,7 +36,7 @@ class NamespaceController final : public LoopController {
         definitions_(resource<Crd>()),
         services_(resource<api::apiregistrationv1::APIService>()),
         read_api_(std::move(read_api)),
-        pacer_(context.env, "namespace") {}
+        scan_counter_(context.env, "namespace") {}
 
   std::string_view name() const override { return "namespace"; }
 
@@ -80,7 +80,7 @@ class NamespaceController final : public LoopController {
   CachedResource<Crd> definitions_;
   CachedResource<api::apiregistrationv1::APIService> services_;
   ReadApi read_api_;
-  ScanPacer pacer_;
+  ScanCounter scan_counter_;
   std::map<std::string, Backoff> recheck_delays_;
   std::map<std::string, TimePoint> start_times_;  // of deleting the content
 };
@@ -170,7 +170,7 @@ Task<Result<void>> NamespaceController::delete_content(Ref ref, RemainingContent
     SKIFF_CO_TRY(client::List page, co_await context_.client->list(ref, options));
     any = any || !page.items.empty();
     options.continue_token = std::move(page.continue_token);
-    if (pacer_.examine(page.items.size())) co_await yield();
+    if (scan_counter_.examine(page.items.size())) co_await yield();
     SKIFF_CO_CHECK(co_await delete_objects(ref, std::move(page.items), remains));
   } while (!options.continue_token.empty());
   if (any) co_return co_await count_remaining(std::move(ref), remains);
@@ -189,7 +189,7 @@ Task<Result<void>> NamespaceController::count_remaining(Ref ref, RemainingConten
         ++remains->finalizers[finalizer];
       }
     }
-    if (pacer_.examine(page.items.size())) co_await yield();
+    if (scan_counter_.examine(page.items.size())) co_await yield();
   } while (!options.continue_token.empty());
   co_return Result<void>{};
 }

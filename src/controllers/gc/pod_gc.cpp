@@ -31,7 +31,7 @@ class PodGcController final : public LoopController {
         limit_(limit),
         nodes_(resource<corev1::Node>()),
         pods_(resource<corev1::Pod>()),
-        pacer_(context.env, "podgc") {
+        scan_counter_(context.env, "podgc") {
     index_by_node(pods_);
   }
 
@@ -62,7 +62,7 @@ class PodGcController final : public LoopController {
   std::size_t limit_;
   CachedResource<corev1::Node> nodes_;
   CachedResource<corev1::Pod> pods_;
-  ScanPacer pacer_;
+  ScanCounter scan_counter_;
   std::set<std::pair<WallTime, NamespacedName>> finished_;  // by creation time
 };
 
@@ -144,7 +144,7 @@ Task<Result<Outcome>> PodGcController::delete_excess_finished() {
     finished.push_back(std::move(pod));
     ++at;
   }
-  pacer_.examine(finished.size());
+  scan_counter_.examine(finished.size());
   std::vector<Write> writes;
   for (const PodPtr& pod : finished) {
     writes.push_back(delete_write(resources::kPods, *pod));

@@ -68,8 +68,8 @@ void fill(Draft& draft, EndpointRefs& left) {
 
 class EndpointPlanner {
  public:
-  EndpointPlanner(const SliceInput& input, ScanPacer* pacer)
-      : prototype_(*input.prototype), changed_(input.changed), pacer_(pacer) {
+  EndpointPlanner(const SliceInput& input, ScanCounter* scan_counter)
+      : prototype_(*input.prototype), changed_(input.changed), scan_counter_(scan_counter) {
     for (const Ptr<EndpointSlice>& slice : input.existing) {
       if (slice->deleting()) continue;
       const std::string key = group_key(slice->address_type().str(), slice->ports());
@@ -105,10 +105,10 @@ class EndpointPlanner {
     std::map<std::string, Endpoint> by_identity;
     for (const Document<Endpoint>& endpoint : desired->endpoints) {
       by_identity.insert_or_assign(identity(*endpoint), *endpoint);
-      if (pacer_->examine()) co_await yield();
+      if (scan_counter_->examine()) co_await yield();
     }
     for (Draft& draft : drafts) {
-      if (pacer_->examine(refresh_endpoints(draft, by_identity))) co_await yield();
+      if (scan_counter_->examine(refresh_endpoints(draft, by_identity))) co_await yield();
     }
     EndpointRefs left;
     for (const auto& [id, endpoint] : by_identity) left.push_back(endpoint);
@@ -121,13 +121,13 @@ class EndpointPlanner {
       ++families_[desired->address_type];
       if (!draft.changed || !reserve_copy(desired->ports)) continue;
       update(*draft.slice, make_slice(*desired, draft.kept, draft.added));
-      if (pacer_->examine(draft.size())) co_await yield();
+      if (scan_counter_->examine(draft.size())) co_await yield();
     }
     while (!left.empty()) {
       const std::size_t count = std::min(left.size(), kMaxPerSlice);
       add(*desired, std::span(left).last(count));
       left.erase(left.end() - static_cast<long>(count), left.end());
-      if (pacer_->examine(count)) co_await yield();
+      if (scan_counter_->examine(count)) co_await yield();
     }
   }
 
@@ -230,7 +230,7 @@ class EndpointPlanner {
 
   EndpointSlice prototype_;
   const std::optional<ChangedPods>& changed_;
-  ScanPacer* pacer_;
+  ScanCounter* scan_counter_;
   std::map<std::string, std::vector<Draft>> drafts_;
   std::map<std::string, int> families_;         // kept and new slices, by address family
   std::vector<Document<EndpointSlice>> added_;  // without metadata
@@ -249,8 +249,8 @@ std::vector<std::string> service_of_slice(EndpointSlice slice) {
   return {service_key(slice).to_string()};
 }
 
-Task<SliceChanges> plan_slices(SliceInput input, ScanPacer* pacer) {
-  EndpointPlanner planner(input, pacer);
+Task<SliceChanges> plan_slices(SliceInput input, ScanCounter* scan_counter) {
+  EndpointPlanner planner(input, scan_counter);
   if (input.changed) planner.add_unchanged_groups(input.desired);
   for (const EndpointGroup& group : input.desired) co_await planner.plan_group(&group);
   co_return planner.finish(input.placeholders);

@@ -56,7 +56,7 @@ using ZoneOf = std::function<std::string(const std::string& node)>;
 // The endpoints of those `pods` that `service` selects.
 Task<std::vector<EndpointGroup>> service_groups(Ptr<corev1::Service> service,
                                                 std::vector<Ptr<corev1::Pod>> pods, ZoneOf zone_of,
-                                                ScanPacer* pacer);
+                                                ScanCounter* scan_counter);
 // The endpoints of the slices that mirror a custom Endpoints object.
 std::vector<EndpointGroup> mirrored_groups(corev1::Endpoints endpoints);
 
@@ -84,7 +84,7 @@ struct SliceInput {
   std::optional<ChangedPods> changed;
 };
 
-Task<SliceChanges> plan_slices(SliceInput input, ScanPacer* pacer);
+Task<SliceChanges> plan_slices(SliceInput input, ScanCounter* scan_counter);
 
 inline constexpr std::size_t kMaxAddresses = 1000;  // per Endpoints object
 

@@ -177,14 +177,14 @@ SlicePorts resolve_ports(corev1::Service service, corev1::Pod pod) {
 
 Task<std::vector<EndpointGroup>> service_groups(Ptr<corev1::Service> service,
                                                 std::vector<Ptr<corev1::Pod>> pods, ZoneOf zone_of,
-                                                ScanPacer* pacer) {
+                                                ScanCounter* scan_counter) {
   const auto selector = api::LabelSelector::from_map(service->spec().selector().json());
   std::map<std::string, EndpointGroup> groups;
   PortLists lists(*service);
   for (const std::string& family : service->spec().ip_families()) {
     std::map<const PortLists::List*, EndpointGroup*> by_list;
     for (const Ptr<corev1::Pod>& pod : pods) {
-      if (pacer->examine()) co_await yield();
+      if (scan_counter->examine()) co_await yield();
       if (!selector.matches(pod->labels().json()) || api::is_pod_terminal(*pod)) continue;
       const std::string ip = pod_ip(*pod, family);
       if (ip.empty()) continue;

@@ -81,7 +81,7 @@ class SliceWriter : public LoopController {
         name_(name),
         manager_(manager),
         slices_(resource<EndpointSlice>()),
-        pacer_(context.env, name) {
+        scan_counter_(context.env, name) {
     slices_.add_index(kSlicesOf, slices_keys);
   }
 
@@ -136,7 +136,7 @@ class SliceWriter : public LoopController {
   const char* name_;
   const char* manager_;
   CachedResource<EndpointSlice> slices_;
-  ScanPacer pacer_;
+  ScanCounter scan_counter_;
 
  private:
   // A batch occupies the event loop for its whole length.
@@ -220,9 +220,10 @@ class EndpointSliceController final : public SliceWriter {
       pods = pods_.candidates(key);
     }
     ZoneOf zone_of = [this](const std::string& node) { return zone_in(nodes_.get("", node)); };
-    input.desired = co_await service_groups(service, std::move(pods), std::move(zone_of), &pacer_);
+    input.desired =
+        co_await service_groups(service, std::move(pods), std::move(zone_of), &scan_counter_);
     if (uses_topology_mode(*service)) add_zone_hints(*service, input.desired);
-    SliceChanges changes = co_await plan_slices(std::move(input), &pacer_);
+    SliceChanges changes = co_await plan_slices(std::move(input), &scan_counter_);
     set_trigger_time(changes, trigger);
     Applied applied = co_await apply(std::move(changes));
     if (trigger && applied.outcome.retry) triggers_[key] = *trigger;
@@ -330,7 +331,7 @@ class MirroringController final : public SliceWriter {
       input.desired = mirrored_groups(*endpoints);
       input.existing = existing(key);
       input.prototype = slice_prototype(*endpoints, kMirror, false);
-      changes = co_await plan_slices(std::move(input), &pacer_);
+      changes = co_await plan_slices(std::move(input), &scan_counter_);
     } else {
       for (auto& slice : existing(key)) {
         if (!slice->deleting()) changes.remove.push_back(std::move(slice));

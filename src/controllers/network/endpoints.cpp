@@ -70,7 +70,7 @@ class EndpointsController final : public LoopController {
       : LoopController(context),
         pods_(context),
         endpoints_(resource<corev1::Endpoints>()),
-        pacer_(context.env, "endpoints") {}
+        scan_counter_(context.env, "endpoints") {}
 
   std::string_view name() const override { return "endpoints"; }
 
@@ -100,7 +100,7 @@ class EndpointsController final : public LoopController {
 
   ServicePods pods_;
   CachedResource<corev1::Endpoints> endpoints_;
-  ScanPacer pacer_;
+  ScanCounter scan_counter_;
   const bool incremental_ = sees_all_changes(context_.env);
   std::map<NamespacedName, std::shared_ptr<AddressTally>> tallies_;
 };
@@ -109,7 +109,7 @@ Document<corev1::Endpoints> EndpointsController::desired(corev1::Service service
                                                          AddressTally& tally,
                                                          const Ptr<corev1::Endpoints>& present) {
   const auto pods = tally.first_pods(pods_.pods());
-  pacer_.examine(pods.size());
+  scan_counter_.examine(pods.size());
   Document next = copy_or_new(present);
   const auto metadata = next.edit().metadata();
   metadata.set_name(service.name())
@@ -152,7 +152,7 @@ Task<Result<Outcome>> EndpointsController::sync(Ptr<corev1::Service> service) {
     tallies_.insert_or_assign(key, std::make_shared<AddressTally>(service, pods_.candidates(key)));
   }
   const std::shared_ptr<AddressTally> tally = tallies_.at(key);
-  co_await tally->catch_up(&pacer_);
+  co_await tally->catch_up(&scan_counter_);
   if (!tallies_.contains(key)) co_return outcome;  // the Service has changed, and is queued again
   const auto present = endpoints_.get(key);
   if (present && !tally->changed() && tally->written == present->resource_version()) {

@@ -25,15 +25,15 @@ class PvcBinder final : public LoopController {
         volumes_(resource<Pv>()),
         classes_(resource<StorageClass>()),
         nodes_(resource<corev1::Node>()),
-        pacer_(context.env, "persistentvolume-binder") {
+        scan_counter_(context.env, "persistentvolume-binder") {
     volumes_.add_index(kByClass, [](Pv volume) -> std::vector<std::string> {
       if (volume.spec().has_claim_ref()) return {};
-      return {api::storage_class_of(volume.json())};
+      return {api::storage_class_of(volume)};
     });
     volumes_.add_index(kByClaim, claim_of);
     claims_.add_index(kByClass, [](Pvc claim) -> std::vector<std::string> {
       if (!claim.spec().volume_name().empty()) return {};
-      return {api::storage_class_of(claim.json())};
+      return {api::storage_class_of(claim)};
     });
   }
 
@@ -51,7 +51,7 @@ class PvcBinder final : public LoopController {
   CachedResource<Pv> volumes_;
   CachedResource<StorageClass> classes_;
   CachedResource<corev1::Node> nodes_;
-  ScanPacer pacer_;
+  ScanCounter scan_counter_;
   // The volumes that are being bound, until the cache shows that. Otherwise concurrent reconciles
   // would all choose the same one.
   std::set<std::string> chosen_;
@@ -67,7 +67,7 @@ void PvcBinder::watch(WorkQueue& queue) {
     chosen_.erase(volume.name());
     if (volume.spec().has_claim_ref()) return queue.add(claim_key(volume));
     if (!current) return;
-    for (const auto& c : claims_.by_index(kByClass, api::storage_class_of(volume.json()))) {
+    for (const auto& c : claims_.by_index(kByClass, api::storage_class_of(volume))) {
       queue.add(c->key());
     }
   });
@@ -99,7 +99,7 @@ Task<Result<Outcome>> PvcBinder::reconcile(NamespacedName key) {
 }
 
 Task<Result<void>> PvcBinder::find_volume(Ptr<Pvc> claim, Outcome* outcome) {
-  const std::string class_name = api::storage_class_of(claim->json());
+  const std::string class_name = api::storage_class_of(*claim);
   const auto storage_class = classes_.get("", class_name);
   const std::string& selected = claim->annotations()[kSelectedNode];
   const auto node = nodes_.get("", selected);
@@ -113,7 +113,7 @@ Task<Result<void>> PvcBinder::find_volume(Ptr<Pvc> claim, Outcome* outcome) {
       (chosen_.contains(v->name()) ? contended : candidates).push_back(std::move(v));
     }
   }
-  pacer_.examine(candidates.size());
+  scan_counter_.examine(candidates.size());
   Ptr<Pv> volume = best_volume(*claim, candidates, *node);
   // The other binding may fail. If it succeeds, this one is retried after a conflict.
   if (!volume) volume = best_volume(*claim, contended, *node);

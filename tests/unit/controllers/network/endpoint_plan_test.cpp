@@ -48,14 +48,15 @@ std::vector<EndpointGroup> one(EndpointGroup g) {
   return out;
 }
 
-Task<void> store_plan(SliceInput input, ScanPacer* pacer, std::optional<SliceChanges>* out) {
-  *out = co_await plan_slices(std::move(input), pacer);
+Task<void> store_plan(SliceInput input, ScanCounter* scan_counter,
+                      std::optional<SliceChanges>* out) {
+  *out = co_await plan_slices(std::move(input), scan_counter);
 }
 
 SliceChanges plan(std::vector<EndpointGroup> desired, std::vector<Ptr<EndpointSlice>> existing,
                   const Value& prototype, std::vector<std::string> placeholders) {
   test::Loop loop;
-  ScanPacer pacer(loop.env, "test");
+  ScanCounter scan_counter(loop.env, "test");
   std::optional<SliceChanges> changes;
   SliceInput input{std::move(desired),
                    std::move(existing),
@@ -63,7 +64,7 @@ SliceChanges plan(std::vector<EndpointGroup> desired, std::vector<Ptr<EndpointSl
                    std::move(placeholders),
                    {}};
   test::Tasks tasks(loop);
-  tasks.group.spawn("plan", store_plan(std::move(input), &pacer, &changes));
+  tasks.group.spawn("plan", store_plan(std::move(input), &scan_counter, &changes));
   loop.run();
   return changes.value();
 }
