@@ -16,12 +16,12 @@ bool is_discovery_path(std::string_view path) {
   return path == "/" || path.starts_with("/api") || path.starts_with("/openapi");
 }
 
-bool describes(const Context& c, Route::Subject subject) {
+bool has_subject(const Context& c, Route::Subject subject) {
   return c.route && c.route->subject == subject;
 }
 
 bool reads_state(const Context& c) {
-  return describes(c, Route::Subject::cluster) || (c.info.is_resource && is_read_method(c));
+  return has_subject(c, Route::Subject::cluster) || (c.info.is_resource && is_read_method(c));
 }
 
 // Whether the request goes to the write pipeline, which either commits it or catches up itself.
@@ -46,7 +46,7 @@ Freshness freshness_of(const registry::Registry& registry, const Context& c) {
   if (c.info.is_resource) return Freshness::optional;
   // Health, metrics and status describe this server, and are needed most during an outage.
   const bool about_cluster =
-      is_discovery_path(c.info.path) || describes(c, Route::Subject::local_copy);
+      is_discovery_path(c.info.path) || has_subject(c, Route::Subject::local_copy);
   return about_cluster ? Freshness::preferred : Freshness::optional;
 }
 
@@ -57,7 +57,7 @@ bool has_credentials(const http::Request& request) {
 
 bool may_skip_barrier(registry::Registry& registry, const Context& c) {
   if (c.info.is_resource && !is_read_method(c)) return is_plain_write(registry.catalog(), c);
-  if (!reads_state(c) && !describes(c, Route::Subject::local_copy)) return true;
+  if (!reads_state(c) && !has_subject(c, Route::Subject::local_copy)) return true;
   // Anyone else's token or role may have been revoked on the other servers.
   const std::vector<std::string>& groups = c.user->groups;
   if (std::ranges::find(groups, "system:masters") == groups.end()) return false;

@@ -89,7 +89,8 @@ bool has_keys(const RestoreRequest& r, const std::string& pki) {
          fs::exists(pki + "/encryption.keys", ec);
 }
 
-// Returns the existing database's last revision, and checks that no server is using it.
+// Returns the existing database's last revision, or kRevisionBump if that is unknown. Fails if a
+// server is using the database.
 Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
   const std::string path = r.data_dir + "/state.db";
   std::error_code ec;

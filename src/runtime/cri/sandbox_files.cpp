@@ -53,7 +53,7 @@ std::string host_name() {
   return name;
 }
 
-std::string host_file(const char* path) {
+std::string read_host_file(const char* path) {
   constexpr std::size_t kMaxBytes = 64U << 20U;  // /etc/hosts may hold a long blocklist
   auto text = files::read(path, kMaxBytes);
   return text ? *text : std::string();
@@ -63,11 +63,11 @@ Result<void> write_shared_files(const SandboxContext& s) {
   const std::string dir = s.layout.shared_files(s.id);
   SKIFF_CHECK(make_directories(dir, private_mode));
   SKIFF_CHECK(write_text(dir + "/resolv.conf", s.config.dns ? resolv_conf(*s.config.dns)
-                                                            : host_file("/etc/resolv.conf")));
+                                                            : read_host_file("/etc/resolv.conf")));
   std::string name = s.config.hostname.empty() ? host_name() : s.config.hostname;
   SKIFF_CHECK(write_text(dir + "/hostname", name + "\n"));
-  return write_text(dir + "/hosts",
-                    s.config.host_network ? host_file("/etc/hosts") : std::string(default_hosts));
+  return write_text(dir + "/hosts", s.config.host_network ? read_host_file("/etc/hosts")
+                                                          : std::string(default_hosts));
 }
 
 // Like other runtimes, allow unprivileged ports and ping in the pod's network namespace. The pod's

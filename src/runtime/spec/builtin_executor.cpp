@@ -306,8 +306,8 @@ class PlanCompiler {
     if (options.flags & MS_RDONLY) steps_.begin(Step::read_only_path).text(target);
   }
 
-  void node(std::string_view path, std::uint64_t mode, std::uint64_t major, std::uint64_t minor,
-            std::uint64_t uid = 0, std::uint64_t gid = 0) {
+  void mknod(std::string_view path, std::uint64_t mode, std::uint64_t major, std::uint64_t minor,
+             std::uint64_t uid = 0, std::uint64_t gid = 0) {
     steps_.begin(Step::node).text(path).number(mode).number(major).number(minor);
     steps_.number(uid).number(gid);
   }
@@ -321,7 +321,7 @@ class PlanCompiler {
       if (context_.bind_mount_devices) {
         steps_.begin(Step::attach_bind).number(next_slot++).text(d.path);
       } else {
-        node(d.path, character | 0666, d.major, d.minor);
+        mknod(d.path, character | 0666, d.major, d.minor);
       }
     }
     constexpr std::pair<const char*, const char*> links[] = {{"/proc/self/fd", "/dev/fd"},
@@ -344,7 +344,7 @@ class PlanCompiler {
       auto type = d["type"].as_string() == "b" ? block : character;
       auto number = [&d](const char* key) { return static_cast<std::uint64_t>(d[key].as_int()); };
       std::uint64_t mode = d["fileMode"].is_int() ? number("fileMode") : 0666;
-      node(path, type | mode, number("major"), number("minor"), number("uid"), number("gid"));
+      mknod(path, type | mode, number("major"), number("minor"), number("uid"), number("gid"));
     }
   }
 

@@ -112,7 +112,7 @@ class SqliteFile final : private Connection {
   struct DigestState {
     RowDigest current;               // of all rows
     RowDigest stored;                // as it is on disk
-    Revision archived_revision = 0;  // Mark::moved, which the table repeats
+    Revision archived_revision = 0;  // Metadata's, which the table repeats
     std::size_t uncovered = 0;       // rows and pages appended after `stored`
     bool due = false;                // `stored` is no longer true
     bool has_table = false;

@@ -12,7 +12,7 @@ namespace {
 constexpr std::string_view kMagic = "skiffdur";
 constexpr std::size_t kSize = 24;
 
-std::string without_checksum(Revision revision) {
+std::string encode_revision(Revision revision) {
   std::string out(kMagic);
   put_number(out, static_cast<std::uint64_t>(revision), 8);
   return out;
@@ -51,7 +51,7 @@ std::optional<Revision> DurableRevisionFile::read() {
   if (file_->pMethods->xRead(file_, bytes.data(), kSize, 0) != SQLITE_OK) return std::nullopt;
   const std::string_view contents(bytes.data(), kSize);
   const auto revision = static_cast<Revision>(get_number(contents.substr(8, 8)));
-  const std::string expected = without_checksum(revision);
+  const std::string expected = encode_revision(revision);
   if (!contents.starts_with(expected)) return std::nullopt;
   const std::uint64_t sum = get_number(contents.substr(16));
   if (sum != checksum(expected, kSize)) return std::nullopt;  // torn
@@ -60,7 +60,7 @@ std::optional<Revision> DurableRevisionFile::read() {
 
 void DurableRevisionFile::write(Revision revision) {
   if (!open()) return;
-  std::string bytes = without_checksum(revision);
+  std::string bytes = encode_revision(revision);
   put_number(bytes, checksum(bytes, kSize), 8);
   file_->pMethods->xWrite(file_, bytes.data(), static_cast<int>(bytes.size()), 0);
 }
