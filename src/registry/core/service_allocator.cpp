@@ -120,7 +120,7 @@ void ServiceAllocator::set_ranges(const std::vector<std::string>& cidrs) {
   pools_ = std::move(pools);
 }
 
-void ServiceAllocator::reserve(std::string_view address, bool reserved) {
+void ServiceAllocator::set_reserved(std::string_view address, bool reserved) {
   if (reserved) {
     reserved_.emplace(address);
   } else if (const auto known = reserved_.find(address); known != reserved_.end()) {

@@ -30,7 +30,7 @@ class ServiceAllocator {
   // immediately, and dynamic ones once earlier ranges are full. Invalid CIDRs are skipped.
   void set_ranges(const std::vector<std::string>& cidrs);
   // Reserves or releases an address held by a manually created IPAddress.
-  void reserve(std::string_view address, bool reserved);
+  void set_reserved(std::string_view address, bool reserved);
 
   const std::vector<IpFamily>& families() const noexcept { return order_; }
   std::string_view cidr(IpFamily family) const;

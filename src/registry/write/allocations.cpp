@@ -144,7 +144,7 @@ void read_ranges(Core& core) {
 void adopt_ranges(Core& core) {
   read_ranges(core);
   for (const ItemPtr& item : core.all(kGroup, "ipaddresses", "")) {
-    if (is_reserved_manually(*item)) core.services.reserve(keys::name_of(item->key), true);
+    if (is_reserved_manually(*item)) core.services.set_reserved(keys::name_of(item->key), true);
   }
 }
 
@@ -176,7 +176,7 @@ Task<void> watch_addresses(Core* core) {
       for (const store::Event& e : *events) {
         const store::ItemPtr& item = e.type == store::Event::Type::put ? e.item : e.previous;
         if (!item || !is_reserved_manually(*item)) continue;
-        core->services.reserve(keys::name_of(item->key), e.type == store::Event::Type::put);
+        core->services.set_reserved(keys::name_of(item->key), e.type == store::Event::Type::put);
       }
     }
   }

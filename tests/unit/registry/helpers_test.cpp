@@ -133,7 +133,7 @@ TEST_CASE("additional ServiceCIDRs") {
   a.set_ranges({"10.0.0.0/30", "10.0.0.0/29", "10.1.0.0/30"});
   CHECK(a.claim_ip("10.1.0.1").has_value());
   CHECK(a.claim_ip("10.0.0.2").error().code == Code::already_exists);
-  a.reserve("10.0.0.4", true);
+  a.set_reserved("10.0.0.4", true);
   CHECK(a.claim_ip("10.0.0.4").error().code == Code::already_exists);
   std::set<std::string> rest;
   for (int i = 0; i < 4; ++i) rest.insert(a.next_ip(IpFamily::v4).value());
