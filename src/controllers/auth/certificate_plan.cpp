@@ -73,11 +73,11 @@ bool awaits_signature(Csr request) {
          request.status().certificate().empty();
 }
 
-std::optional<std::string> approval_message(Csr request, const pki::SigningRequest& desired,
+std::optional<std::string> approval_message(Csr request, const pki::SigningRequest& parsed,
                                             const std::function<bool(const std::string&)>& taken) {
-  if (!certificate_for(request, desired)) return std::nullopt;
+  if (!certificate_for(request, parsed)) return std::nullopt;
   const std::string& signer = request.spec().signer_name();
-  const std::string& name = desired.subject.common_name;
+  const std::string& name = parsed.subject.common_name;
   const bool from_same_node =
       request.spec().groups().contains(kNodes) && request.spec().username() == name;
   if (signer == kNodeClient) {
@@ -88,19 +88,19 @@ std::optional<std::string> approval_message(Csr request, const pki::SigningReque
   if (signer != kNodeServer || !from_same_node) return std::nullopt;
   const std::string own = name.substr(kNodePrefix.size());
   const bool has_foreign_names =
-      std::ranges::any_of(desired.dns_names, [&](const std::string& n) { return n != own; }) ||
-      std::ranges::any_of(desired.ip_addresses, taken);
+      std::ranges::any_of(parsed.dns_names, [&](const std::string& n) { return n != own; }) ||
+      std::ranges::any_of(parsed.ip_addresses, taken);
   if (has_foreign_names) return std::nullopt;
   return "Auto-approved serving certificate for the node's own name and addresses";
 }
 
-Result<pki::LeafOptions> certificate_for(Csr request, const pki::SigningRequest& desired) {
+Result<pki::LeafOptions> certificate_for(Csr request, const pki::SigningRequest& parsed) {
   const std::string& signer = request.spec().signer_name();
   const Usages usages = usages_of(request);
   pki::LeafOptions leaf;
-  leaf.subject = desired.subject;
-  leaf.dns_names = desired.dns_names;
-  leaf.ip_addresses = desired.ip_addresses;
+  leaf.subject = parsed.subject;
+  leaf.dns_names = parsed.dns_names;
+  leaf.ip_addresses = parsed.ip_addresses;
   leaf.lifetime = kLifetime;
   if (request.spec().has_expiration_seconds()) {
     leaf.lifetime =
@@ -111,16 +111,16 @@ Result<pki::LeafOptions> certificate_for(Csr request, const pki::SigningRequest&
     leaf.client = true;
     leaf.backdate = 5min;  // as upstream; node certificates tolerate more clock skew
   } else if (signer == kNodeClient) {
-    SKIFF_CHECK(check_node_name(desired.subject));
+    SKIFF_CHECK(check_node_name(parsed.subject));
     SKIFF_CHECK(check_usages(usages, "client auth"));
-    if (!has_no_sans(desired))
+    if (!has_no_sans(parsed))
       return invalid("subject alternative names are not allowed in a client certificate");
     leaf.client = true;
   } else if (signer == kNodeServer) {
-    SKIFF_CHECK(check_node_name(desired.subject));
+    SKIFF_CHECK(check_node_name(parsed.subject));
     SKIFF_CHECK(check_usages(usages, "server auth"));
-    const bool none = desired.dns_names.empty() && desired.ip_addresses.empty();
-    if (none || !desired.email_addresses.empty() || !desired.uris.empty()) {
+    const bool none = parsed.dns_names.empty() && parsed.ip_addresses.empty();
+    if (none || !parsed.email_addresses.empty() || !parsed.uris.empty()) {
       return invalid(
           "subject alternative names are required and must be DNS names or IP addresses");
     }

@@ -28,11 +28,11 @@ bool awaits_signature(Csr request);
 // A bootstrap token holder may request a node client certificate. A node may renew its own, and
 // request a serving certificate for its own name and addresses. `taken` reports whether an address
 // belongs to another node or a Service.
-std::optional<std::string> approval_message(Csr request, const pki::SigningRequest& desired,
+std::optional<std::string> approval_message(Csr request, const pki::SigningRequest& parsed,
                                             const std::function<bool(const std::string&)>& taken);
 
 // Returns the certificate options under the request's signer. Fails with not_found for an unknown
 // signer, and permanently with invalid if the request violates the signer's rules.
-Result<pki::LeafOptions> certificate_for(Csr request, const pki::SigningRequest& desired);
+Result<pki::LeafOptions> certificate_for(Csr request, const pki::SigningRequest& parsed);
 
 }  // namespace skiff::controllers

@@ -59,10 +59,10 @@ class CsrApprover final : public CsrController {
   bool concerns(Csr request) const override { return is_pending(request); }
 
   bool decide(Csr request, StatusEditor status) override {
-    const auto desired = parse_request(request);
-    if (!desired) return false;
-    const auto message = approval_message(request, *desired, [&](const std::string& address) {
-      return belongs_to_others(address, desired->subject.common_name);
+    const auto parsed = parse_request(request);
+    if (!parsed) return false;
+    const auto message = approval_message(request, *parsed, [&](const std::string& address) {
+      return belongs_to_others(address, parsed->subject.common_name);
     });
     if (!message) return false;
     set_condition(status, {"Approved", "True", "AutoApproved", *message}, now());
@@ -110,9 +110,9 @@ class CsrSigner final : public CsrController {
 
  private:
   Result<std::string> sign(Csr request) const {
-    SKIFF_TRY(const pki::SigningRequest desired, parse_request(request));
-    SKIFF_TRY(const pki::LeafOptions leaf, certificate_for(request, desired));
-    SKIFF_TRY(const auto key, pki::PublicKey::from_pem(desired.public_key_pem));
+    SKIFF_TRY(const pki::SigningRequest parsed, parse_request(request));
+    SKIFF_TRY(const pki::LeafOptions leaf, certificate_for(request, parsed));
+    SKIFF_TRY(const auto key, pki::PublicKey::from_pem(parsed.public_key_pem));
     return authority_.sign(*context_.env.clock, *context_.env.random, key, leaf);
   }
 

@@ -120,10 +120,10 @@ bool can_scale_from_zero(autoscalingv2::HorizontalPodAutoscalerSpec spec) {
 }
 
 Task<Result<void>> HpaController::find_target(SyncState* state) {
-  const auto desired = state->autoscaler->spec().scale_target_ref();
+  const auto target_ref = state->autoscaler->spec().scale_target_ref();
   ScaleTarget& target = state->target;
-  SKIFF_CO_TRY(target.ref, kinds_.find(desired.api_version(), desired.kind()));
-  target.ref = target.ref.at(state->autoscaler->ns(), desired.name()).sub("scale");
+  SKIFF_CO_TRY(target.ref, kinds_.find(target_ref.api_version(), target_ref.kind()));
+  target.ref = target.ref.at(state->autoscaler->ns(), target_ref.name()).sub("scale");
   SKIFF_CO_TRY(ObjectPtr scale, co_await context_.client->get(target.ref));
   target.scale = Ptr<api::autoscalingv1::Scale>(std::move(scale));
   target.replicas = target.scale->spec().replicas();
@@ -221,10 +221,10 @@ Task<HpaController::Decision> HpaController::decide(SyncState* state) {
   const auto spec = state->autoscaler->spec();
   const std::int64_t current = state->target.replicas;
   const std::int64_t minimum = min_replicas(spec);
-  const std::int64_t limit = spec.max_replicas();
+  const std::int64_t maximum = spec.max_replicas();
   if (scaling_disabled(*state)) co_return Decision{current, ""};
-  if (current > limit)
-    co_return Decision{limit, "Current number of replicas above Spec.MaxReplicas"};
+  if (current > maximum)
+    co_return Decision{maximum, "Current number of replicas above Spec.MaxReplicas"};
   if (current > 0 && current < minimum) {
     co_return Decision{minimum, "Current number of replicas below Spec.MinReplicas"};
   }

@@ -188,15 +188,15 @@ std::int64_t stabilize(autoscalingv2::HPAScalingRules up, autoscalingv2::HPAScal
                        std::int64_t current, std::int64_t desired, const ScaleHistory& history,
                        WallTime now) {
   std::int64_t minimum = desired;
-  std::int64_t limit = desired;
+  std::int64_t maximum = desired;
   const auto window = [](autoscalingv2::HPAScalingRules rules) {
     return std::chrono::seconds(rules.stabilization_window_seconds());
   };
   for (const auto& e : history.recommendations) {
     if (e.at > now - window(up)) minimum = std::min(minimum, e.count);
-    if (e.at > now - window(down)) limit = std::max(limit, e.count);
+    if (e.at > now - window(down)) maximum = std::max(maximum, e.count);
   }
-  return std::min(std::max(current, minimum), limit);
+  return std::min(std::max(current, minimum), maximum);
 }
 
 }  // namespace
@@ -284,7 +284,7 @@ LimitedReplicas limit_scaling(autoscalingv2::HorizontalPodAutoscalerSpec spec, s
                          "highest recent recommendation"};
   }
   const std::int64_t minimum = min_replicas(spec);
-  const std::int64_t limit = spec.max_replicas();
+  const std::int64_t maximum = spec.max_replicas();
   out.replicas = stable;
   if (!spec.has_behavior()) {
     // Without spec.behavior, scaling up at most doubles the count, and scaling down has no rate
@@ -303,14 +303,14 @@ LimitedReplicas limit_scaling(autoscalingv2::HorizontalPodAutoscalerSpec spec, s
                   ? "the desired replica count is increasing faster than the maximum scale rate"
                   : "the desired replica count is decreasing faster than the maximum scale rate";
   }
-  if (out.replicas > limit) {
+  if (out.replicas > maximum) {
     reason = "TooManyReplicas";
     message = "the desired replica count is more than the maximum replica count";
   } else if (out.replicas < minimum) {
     reason = "TooFewReplicas";
     message = "the desired replica count is less than the minimum replica count";
   }
-  out.replicas = std::clamp(out.replicas, std::min(minimum, limit), limit);
+  out.replicas = std::clamp(out.replicas, std::min(minimum, maximum), maximum);
   out.scaling_limited = {"ScalingLimited", out.replicas != stable ? "True" : "False", reason,
                          message};
   return out;

@@ -40,49 +40,50 @@ Task<void> measure_resource(MetricQuery q, autoscalingv2::MetricSpec metric, Mea
   const bool of_container = metric.type() == autoscalingv2::MetricSourceType::kContainerResource;
   const auto goal =
       of_container ? metric.container_resource().target() : metric.resource().target();
-  PodTarget desired;
-  desired.resource = of_container ? metric.container_resource().name() : metric.resource().name();
-  if (of_container) desired.container = metric.container_resource().container();
+  PodTarget pod_target;
+  pod_target.resource =
+      of_container ? metric.container_resource().name() : metric.resource().name();
+  if (of_container) pod_target.container = metric.container_resource().container();
   const bool percent = !goal.has_average_value();
   if (percent) {
-    desired.utilization = std::max<std::int64_t>(1, goal.average_utilization());
+    pod_target.utilization = std::max<std::int64_t>(1, goal.average_utilization());
   } else {
-    desired.average = milli_of(goal.average_value());
+    pod_target.average = milli_of(goal.average_value());
   }
-  out->description = of_container ? desired.container + " container metric value"
-                                  : desired.resource + " resource metric value";
-  out->name = desired.resource + (of_container && percent ? " container" : "") + " resource" +
+  out->description = of_container ? pod_target.container + " container metric value"
+                                  : pod_target.resource + " resource metric value";
+  out->name = pod_target.resource + (of_container && percent ? " container" : "") + " resource" +
               (percent ? " utilization (percentage of request)" : "");
   const std::string what =
-      "failed to get " + desired.resource + (percent ? " utilization" : " usage");
+      "failed to get " + pod_target.resource + (percent ? " utilization" : " usage");
   std::string ns = q.ns;
   std::string pods = q.target->selector;
-  std::string resource = desired.resource;
-  std::string container = desired.container;
+  std::string resource = pod_target.resource;
+  std::string container = pod_target.container;
   auto samples = co_await q.metrics->of_resource(std::move(ns), std::move(pods),
                                                  std::move(resource), std::move(container));
   if (!samples) {
     out->recommendation = annotate(
-        samples.error(), what + ": unable to get metrics for resource " + desired.resource);
+        samples.error(), what + ": unable to get metrics for resource " + pod_target.resource);
     co_return;
   }
   out->recommendation = replicas_for_pods(q.target->pods, std::move(*samples), q.target->replicas,
-                                          desired, q.tolerance, q.now);
+                                          pod_target, q.tolerance, q.now);
   if (!out->recommendation) {
     out->recommendation = annotate(out->recommendation.error(), what);
     co_return;
   }
   Document<autoscalingv2::MetricValueStatus> current;
-  current.edit().set_average_value(amount(desired.resource, out->recommendation->average));
+  current.edit().set_average_value(amount(pod_target.resource, out->recommendation->average));
   if (percent) current.edit().set_average_utilization(out->recommendation->utilization.value_or(0));
   const auto status = out->status.edit();
   if (of_container) {
     status.container_resource()
-        .set_name(desired.resource)
+        .set_name(pod_target.resource)
         .set_current(std::move(current))
-        .set_container(desired.container);
+        .set_container(pod_target.container);
   } else {
-    status.resource().set_name(desired.resource).set_current(std::move(current));
+    status.resource().set_name(pod_target.resource).set_current(std::move(current));
   }
 }
 
@@ -91,8 +92,8 @@ Task<void> measure_pods(MetricQuery q, autoscalingv2::PodsMetricSource source, M
   const std::string& name = metric.name();
   out->name = "pods metric " + name;
   out->description = "pods metric value";
-  PodTarget desired;
-  desired.average = milli_of(source.target().average_value());
+  PodTarget pod_target;
+  pod_target.average = milli_of(source.target().average_value());
   std::string ns = q.ns;
   std::string pods = q.target->selector;
   auto samples = co_await q.metrics->of_pods(std::move(ns), std::move(pods), metric);
@@ -101,7 +102,7 @@ Task<void> measure_pods(MetricQuery q, autoscalingv2::PodsMetricSource source, M
     co_return;
   }
   out->recommendation = replicas_for_pods(q.target->pods, std::move(*samples), q.target->replicas,
-                                          desired, q.tolerance, q.now);
+                                          pod_target, q.tolerance, q.now);
   if (!out->recommendation) co_return;
   out->status.edit().pods().set_metric(metric).current().set_average_value(
       milli(out->recommendation->average));
