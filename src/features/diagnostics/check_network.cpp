@@ -19,6 +19,7 @@
 #include "skiff/ingress/support.hpp"
 #include "skiff/network/explain.hpp"
 #include "skiff/network/routes.hpp"
+#include "skiff/wellknown/simulated_node.hpp"
 #include "skiff/wellknown/network_policy_support.hpp"
 
 namespace skiff::diagnostics {
@@ -169,6 +170,7 @@ void report_encryption(const Cluster& cluster, CheckResults& results) {
   };
   if (std::ranges::none_of(cluster.nodes, encrypts)) return;
   for (const auto& node : cluster.nodes) {
+    if (wellknown::is_simulated(node->json())) continue;
     results.report(encrypts(node),
                    "node " + node->name() +
                        (encrypts(node) ? " encrypts pod traffic to other nodes"
@@ -220,6 +222,7 @@ void report_policies_under_cni(const Cluster& cluster, CheckResults& results) {
 
 void report_cluster(const Cluster& cluster, CheckResults& results) {
   for (const auto& node : cluster.nodes) {
+    if (wellknown::is_simulated(node->json())) continue;
     const std::string& range = node->spec().pod_cidr();
     results.report(
         !range.empty(),
