@@ -2,6 +2,7 @@
 #include "skiff/api/object.hpp"
 
 #include "shared_parts.hpp"
+#include "skiff/api/null_fields.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/base/log.hpp"
 
@@ -12,8 +13,11 @@ namespace {
 // they save.
 Result<Value> parse_stored(std::string_view json) {
   constexpr std::size_t kMaxSharingBytes = 64 * 1024;
-  if (json.size() > kMaxSharingBytes || !json.starts_with(R"({"kind":"Pod",)")) {
-    return parse_json(json, {.max_bytes = SIZE_MAX, .max_depth = SIZE_MAX});
+  constexpr std::string_view kPodPrefix = R"({"kind":"Pod","apiVersion":"v1",)";
+  if (json.size() > kMaxSharingBytes || !json.starts_with(kPodPrefix)) {
+    SKIFF_TRY(Value doc, parse_json(json, {.max_bytes = SIZE_MAX, .max_depth = SIZE_MAX}));
+    drop_null_fields(doc);
+    return doc;
   }
   thread_local SharedParts parts;
   return parse_json_shared(json, parts);

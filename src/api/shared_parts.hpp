@@ -39,7 +39,8 @@ class SharedParts {
 };
 
 // Like parse_json() without limits. Only the members of the root and of its "metadata" may be added
-// or removed afterwards, because everything else may be shared with other documents.
+// or removed afterwards, because everything else may be shared with other documents. For that
+// reason it also leaves out members that are null, which drop_null_fields() could not do later.
 Result<Value> parse_json_shared(std::string_view json, SharedParts& parts);
 
 }  // namespace skiff::api

@@ -6,6 +6,7 @@
 #include <unordered_map>
 
 #include "skiff/api/editors/meta.hpp"
+#include "skiff/api/null_fields.hpp"
 #include "skiff/client/reflector.hpp"
 #include "skiff/client/watch_line.hpp"
 #include "skiff/http/proxy.hpp"
@@ -193,6 +194,7 @@ Result<WatchEvent> event_from_line(std::string_view line) {
     return Error{Code::internal, "a watch sent an event without an object"};
   }
   event.revision = parse_revision(api::ObjectView(*object).resource_version());
+  api::drop_null_fields(*object);
   event.object = api::Object::make(std::move(*object));
   return event;
 }
@@ -312,6 +314,7 @@ Task<Result<List>> HttpClient::list(Ref ref, ListOptions options) {
   for (Value& item : items->mutable_items()) {
     if (item["apiVersion"].is_null()) item.set("apiVersion", doc["apiVersion"]);
     if (item["kind"].is_null()) item.set("kind", kind);
+    api::drop_null_fields(item);
     out.items.push_back(api::Object::make(std::move(item)));
   }
   co_return out;

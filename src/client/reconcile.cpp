@@ -6,6 +6,7 @@
 #include "key_limiter.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/supervisor.hpp"
+#include "skiff/client/conflict.hpp"
 #include "skiff/client/reflector.hpp"
 
 namespace skiff::client {
@@ -90,7 +91,7 @@ struct Loop {
 
   void failed(const api::NamespacedName& key, const Error& error) {
     // These are routine races, which the next cache update resolves.
-    const bool routine = error.code == Code::conflict || error.code == Code::not_found;
+    const bool routine = is_conflict(error) || error.code == Code::not_found;
     const auto level = routine ? log::Level::debug : log::Level::warn;
     if (log::enabled(level)) {
       log::write(level, "client", "reconcile failed; retrying",

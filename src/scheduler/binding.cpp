@@ -3,6 +3,7 @@
 #include "scheduler_impl.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/client/conflict.hpp"
 
 namespace skiff::scheduler {
 
@@ -50,7 +51,7 @@ void Scheduler::Impl::finish_binding(const PodInfoPtr& pod, const std::string& n
   const Code code = result.error().code;
   // The pod was deleted or bound elsewhere; the informer delivers the update.
   if (code == Code::not_found) return queue_.add_unschedulable(pod->uid);
-  if (code == Code::conflict) return queue_.retry_after_backoff(pod->uid);
+  if (client::is_conflict(result.error())) return queue_.retry_after_backoff(pod->uid);
   count_failure(failed_, pod->uid);
   log::warn("scheduler", "binding failed",
             {{"pod", pod->key.to_string()}, {"error", result.error()}});

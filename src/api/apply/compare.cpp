@@ -2,6 +2,7 @@
 #include <algorithm>
 
 #include "apply/typed.hpp"
+#include "codec/unset_field.hpp"
 
 namespace skiff::api {
 namespace {
@@ -15,13 +16,11 @@ const Value kFalse = false;
 
 // Returns the zero value that Go serializes for an omitted field, or null if there is none.
 const Value* zero_value(const Field& f) {
-  if (f.has_pointer) return f.always ? &kNull : nullptr;
+  if (is_null_when_unset(f)) return &kNull;
+  if (f.has_pointer) return nullptr;
   if (f.kind == Kind::object) return &kEmptyObject;
   if (f.kind == Kind::quantity) return &kZeroQuantity;
   if (f.kind == Kind::int_or_string) return &kZero;
-  // Go encodes an unset time as null, except for this field.
-  const bool is_time = f.kind == Kind::time || f.kind == Kind::micro_time;
-  if (is_time) return f.name == "creationTimestamp" ? nullptr : &kNull;
   if (!f.always) return nullptr;
   switch (f.kind) {
     case Kind::string:

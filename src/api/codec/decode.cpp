@@ -309,7 +309,15 @@ class Decoder {
     return {};
   }
 
-  Result<void> integer(Kind kind, const Field* field, const Value& v, const PathFrame* frame) {
+  Result<void> integer(Kind kind, const Field* field, Value& v, const PathFrame* frame) {
+    // Upstream converts the result of a strategic merge patch instead of decoding it, and
+    // takes 2.0.
+    constexpr double kMaxExact = 0x1p53;
+    if (from_patch_ && v.is_number() && !v.is_int()) {
+      const double number = v.as_double();
+      if (number == std::trunc(number) && std::abs(number) <= kMaxExact)
+        v = static_cast<std::int64_t>(number);
+    }
     bool fits =
         v.is_int() && (kind == Kind::int64 || (v.as_int() >= INT32_MIN && v.as_int() <= INT32_MAX));
     return fits ? Result<void>{} : mismatch(v, kind, field, nullptr, frame);

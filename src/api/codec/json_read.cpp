@@ -169,6 +169,11 @@ bool Builder::close() {
   if (!frame.is_object) return add(Value::array(take_from(values_, frame.start)));
   if (frame.known != nullptr) return add(share_object(frame.known->value));
   if (members_.size() - frame.start > kLinearDuplicates) drop_duplicates(frame.start);
+  if (sharing_.parts != nullptr) {
+    const auto first = members_.begin() + static_cast<std::ptrdiff_t>(frame.start);
+    const auto is_null = [](const Member& m) { return m.value.is_null(); };
+    members_.erase(std::remove_if(first, members_.end(), is_null), members_.end());
+  }
   Value object = Value::object(take_from(members_, frame.start));
   if (frame.offset != 0) {
     const std::size_t size = sharing_.stream->Tell() + 1 - frame.offset;

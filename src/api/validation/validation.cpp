@@ -247,7 +247,8 @@ void validate_replicas(const Subject& s, const std::vector<std::string>& members
     count = &(*count)[name];
     path += "." + name;
   }
-  if (count->as_int() < 0) s.errors.invalid(path, *count, "should be a non-negative integer");
+  if (!members.empty() && !count->is_null() && count->as_int(-1) < 0)
+    s.errors.invalid(path, *count, "should be a non-negative integer");
   if (count->as_int() > INT32_MAX)
     s.errors.invalid(path, *count, "should be less than or equal to 2147483647");
 }

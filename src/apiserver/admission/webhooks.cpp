@@ -4,6 +4,7 @@
 #include "admission/admission_review.hpp"
 #include "common/status.hpp"
 #include "skiff/api/editors/admission.hpp"
+#include "skiff/api/null_fields.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/fan_out.hpp"
@@ -92,6 +93,12 @@ Result<Value> response_in(AdmissionReview review, const Webhook& hook, const std
   return response.json();
 }
 
+// The object as a webhook gets it, and as its patch expects it.
+Value as_sent(Value object) {
+  api::add_null_fields(object);
+  return object;
+}
+
 Value review_of(const Webhook& hook, const VersionedAttributes& versioned,
                 const AdmissionRequest& request, const std::string& uid) {
   Value out;
@@ -99,7 +106,8 @@ Value review_of(const Webhook& hook, const VersionedAttributes& versioned,
   review.set_kind(kReview).set_api_version("admission.k8s.io/" + hook.review_version);
   const Value attributes = request_document(*versioned.requested_resource, request);
   review.set_request(admissionv1::AdmissionRequest(attributes));
-  review.request().set_uid(uid).set_object(versioned.object).set_old_object(versioned.old);
+  review.request().set_uid(uid).set_object(as_sent(versioned.object));
+  review.request().set_old_object(as_sent(versioned.old));
   return out;
 }
 
@@ -181,7 +189,7 @@ Task<Result<void>> Webhooks::apply_response_patch(WebhookCall* call) {
   SKIFF_CO_TRY(const Value patch, api::parse_json(text));
   if (patch.empty() || !call->request->object) co_return Result<void>();
   const Value before = call->versioned.object;
-  Value next = before;
+  Value next = as_sent(before);
   SKIFF_CO_CHECK(api::json_patch(next, patch));
   SKIFF_CO_CHECK(call->versioned.accept_mutation(std::move(next)));
   Value annotation = call->audit_annotation();

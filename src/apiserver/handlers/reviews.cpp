@@ -7,6 +7,7 @@
 #include "skiff/api/editors/authentication.hpp"
 #include "skiff/api/editors/authorization.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/api/null_fields.hpp"
 #include "skiff/api/selector.hpp"
 
 namespace skiff::apiserver {
@@ -217,6 +218,7 @@ Task<Result<http::Response>> ReviewHandler::serve(Context* context) {
     with_status = co_await access_review(context, std::move(doc));
   }
   if (!with_status) co_return with_status.error();
+  api::add_null_fields(*with_status);
   http::Buffers body;
   body.emplace_back(api::to_json(*with_status));
   co_return http::Response::make(201, form.content_type(), encode_as(form, std::move(body)));

@@ -7,6 +7,7 @@
 #include "pod_plan.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/client/conflict.hpp"
 #include "skiff/client/typed_informer.hpp"
 #include "skiff/wellknown/simulated_node.hpp"
 
@@ -163,8 +164,8 @@ struct Nodes::State {
     const auto results = co_await client.batch(std::move(writes));
     for (std::size_t i = 0; i < results.size(); ++i) {
       if (results[i]) continue;
-      const Code code = results[i].error().code;
-      if (code == Code::not_found || code == Code::conflict)
+      const Error& error = results[i].error();
+      if (error.code == Code::not_found || client::is_conflict(error))
         continue;  // its next change is planned
       steps[i].when = env.clock->now() + kRetryDelay;
       due.push(steps[i]);

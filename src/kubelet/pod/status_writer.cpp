@@ -2,6 +2,7 @@
 
 #include "skiff/api/editors/core.hpp"
 #include "skiff/base/scope_exit.hpp"
+#include "skiff/client/conflict.hpp"
 #include "skiff/client/reconcile.hpp"
 #include "skiff/client/reflector.hpp"
 
@@ -149,7 +150,7 @@ Task<void> StatusWriter::run() {
         last->second.status = p.status;
         last->second.revision = client::revision_of(**result);
         last->second.accepted = covers(PodPtr(*result)->status().json(), p.status.json());
-      } else if (result.error().code != Code::not_found && result.error().code != Code::conflict) {
+      } else if (result.error().code != Code::not_found && !client::is_conflict(result.error())) {
         // An outage may last for weeks, so a repeated error is logged once.
         if (last_failure != result.error().message) {
           log::warn("kubelet", "failed to update pod status; retrying",

@@ -1,5 +1,6 @@
 #include "storage/encode.hpp"
 
+#include "skiff/api/null_fields.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/registry/scan.hpp"
 
@@ -64,6 +65,7 @@ std::pair<std::size_t, std::size_t> revision_at(std::string_view json) {
 Encoded encode(const Value& root, std::string_view managed_fields) {
   Encoded out;
   out.json.reserve(512 + managed_fields.size());
+  const api::NullFields& nulls = api::NullFields::of(root);
   out.json += '{';
   for (const std::string_view name : kRootOrder) {
     const Value* value = root.find(name);
@@ -72,14 +74,15 @@ Encoded encode(const Value& root, std::string_view managed_fields) {
       append_metadata(out, value ? *value : root["metadata"], managed_fields);
     } else if (value) {
       append_name(out.json, name);
-      api::append_json(out.json, *value);
+      nulls.append_value(out.json, name, *value);
     }
   }
   for (const api::Member& m : root.members()) {
     if (std::find(kRootOrder.begin(), kRootOrder.end(), m.name) != kRootOrder.end()) continue;
     append_name(out.json, m.name);
-    api::append_json(out.json, m.value);
+    nulls.append_value(out.json, m.name, m.value);
   }
+  nulls.append_absent(out.json, root);
   out.json += '}';
   return out;
 }

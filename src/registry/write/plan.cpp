@@ -1,5 +1,7 @@
 #include "write/plan.hpp"
 
+#include <fmt/format.h>
+
 #include "core/errors.hpp"
 #include "read/read.hpp"
 #include "read/selection.hpp"
@@ -55,22 +57,28 @@ Result<void> report_unknown(const Target& target, const Value& doc,
   return patch ? bad_patch(*patch, doc, reason) : bad_request(cannot_handle(target, doc, reason));
 }
 
+// Checks kind and apiVersion, and sets them where the request may leave them out.
 Result<void> check_kind(const Target& target, Value& doc, std::string_view kind,
-                        std::string_view api_version) {
-  const auto object = api::edit<api::metav1::PartialObjectMetadata>(doc);
-  const std::string& given_version = object.view().api_version();
-  if (!given_version.empty() && given_version != api_version) {
-    return bad_request("the API version in the data (" + given_version +
-                       ") does not match the expected API version (" + std::string(api_version) +
-                       ")");
+                        std::string_view api_version, const Write* patch) {
+  const bool merged = patch && patch->patch_type != api::PatchType::apply;
+  // Upstream copies the result of a strategic merge patch into the expected type.
+  const bool ignored = merged && patch->patch_type == api::PatchType::strategic;
+  const bool required = merged && target.resource->custom && target.subresource != "scale";
+  for (const auto& [field, expected] : {std::pair("apiVersion", api_version), {"kind", kind}}) {
+    const Value& given = doc[field];
+    const std::string& text = given.as_string();
+    if (text == expected) continue;
+    std::string reason;
+    if (!given.is_string() && !given.is_null()) {
+      reason = fmt::format("{} must be a string", field);
+    } else if (text.empty() ? required : !ignored) {
+      const char* what = expected == kind ? "kind" : "API version";
+      reason = fmt::format("the {0} in the data ({1}) does not match the expected {0} ({2})", what,
+                           text, expected);
+    }
+    if (!reason.empty()) return merged ? bad_patch(*patch, doc, reason) : bad_request(reason);
+    doc.set(field, expected);
   }
-  const std::string& given_kind = object.view().kind();
-  if (!given_kind.empty() && given_kind != kind) {
-    return bad_request(cannot_handle(
-        target, doc, "the kind in the data (" + given_kind + ") does not match the expected kind"));
-  }
-  if (given_kind.empty()) object.set_kind(kind);
-  if (given_version.empty()) object.set_api_version(api_version);
   return {};
 }
 
@@ -166,7 +174,7 @@ Result<void> read_document(const Target& target, const api::Type& type, Value& d
           api::GroupVersion{std::string(sub->group), std::string(sub->version)}.to_string();
     }
   }
-  SKIFF_CHECK(check_kind(target, doc, kind, api_version));
+  SKIFF_CHECK(check_kind(target, doc, kind, api_version, patch));
   std::vector<std::string> unknown;
   const bool strategic = patch && patch->patch_type == api::PatchType::strategic;
   const bool applied = patch && patch->patch_type == api::PatchType::apply;

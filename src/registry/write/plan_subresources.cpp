@@ -2,9 +2,11 @@
 #include "core/errors.hpp"
 #include "read/read.hpp"
 #include "skiff/api/apply.hpp"
+#include "skiff/api/codec.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/api/editors/authentication.hpp"
 #include "skiff/api/editors/autoscaling.hpp"
+#include "skiff/api/null_fields.hpp"
 #include "storage/encode.hpp"
 #include "storage/keys.hpp"
 #include "write/managed_fields.hpp"
@@ -121,11 +123,12 @@ Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
   const Target& target = write.target;
   const ItemPtr& item = plan.replaces;
   const std::int64_t replicas = Scale(plan.document).spec().replicas();
-  if (replicas < 0) {
-    api::FieldErrors problems;
+  api::FieldErrors problems;
+  if (!target.resource->custom)
+    api::validate_metadata(*target.resource, plan.document, nullptr, problems);
+  if (replicas < 0)
     problems.invalid("spec.replicas", replicas, "must be greater than or equal to 0");
-    return problems.to_error("autoscaling", "Scale", target.name);
-  }
+  if (!problems.empty()) return problems.to_error("autoscaling", "Scale", target.name);
   Value doc = object_of(item)->root();
   Value* at = &doc;
   for (const std::string& name : replicas_path(*target.resource)) at = &at->member(name);
@@ -177,6 +180,7 @@ Result<void> finish_token(Call& call, const Write& write, Plan& plan) {
   if (request.spec().json().is_object()) out.set_spec(request.spec());
   out.spec().set_audiences(issued.audiences).set_expiration_seconds(claims.expiration_seconds);
   out.status().set_token(issued.token).set_expiration_timestamp(format_time(issued.expires));
+  api::add_null_fields(response);
   plan.response = make_item(account->key, api::to_json(response), 0, 0);
   plan.created = true;
   return {};

@@ -6,6 +6,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/equivalence.hpp"
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/api/null_fields.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/registry/scan.hpp"
@@ -287,6 +288,30 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
   return run_mutating_plugins(call, doc, &old->root());
 }
 
+// Some kinds do not allow an update without a precondition.
+Result<void> check_has_version(const Target& target, const Value& doc) {
+  const api::Resource& served = *target.resource;
+  if (!strategy_of(keys::stored(served)).needs_resource_version || !target.subresource.empty() ||
+      !api::object_meta(doc).resource_version().empty()) {
+    return {};
+  }
+  return errors::invalid_field(served, target.name, "metadata.resourceVersion", 0,
+                               "must be specified for an update");
+}
+
+// In a patch, unlike in an update, another UID is an invalid change rather than a conflict.
+// Upstream's controllers tell by this that the object was replaced. An outdated resourceVersion is
+// reported first.
+Result<void> check_patched_uid(const Target& target, const Value& doc, const Value& old) {
+  const auto now = api::object_meta(doc), was = api::object_meta(old);
+  const bool outdated =
+      !now.resource_version().empty() && now.resource_version() != was.resource_version();
+  if (now.uid().empty() || now.uid() == was.uid() || outdated || target.subresource == "scale")
+    return {};
+  return errors::invalid_field(*target.resource, target.name, "metadata.uid", now.uid(),
+                               "field is immutable");
+}
+
 Result<const api::Type*> document_type(const Target& target, api::Verb verb,
                                        std::string_view verb_name) {
   const api::Resource& resource = *target.resource;
@@ -339,12 +364,7 @@ Result<void> draft_update(Core& core, Write& write, const WriteContext& context,
   plan.document = std::move(write.object);
   const Value managed_fields = take_managed_fields(plan.document);
   SKIFF_CHECK(read_document(target, *type, plan.document, context));
-  const Strategy& strategy = strategy_of(keys::stored(served));
-  if (strategy.needs_resource_version && target.subresource.empty() &&
-      api::object_meta(plan.document).resource_version().empty()) {
-    return errors::invalid_field(served, target.name, "metadata.resourceVersion", 0,
-                                 "must be specified for an update");
-  }
+  SKIFF_CHECK(check_has_version(target, plan.document));
   return draft_replacement(core, target, context, managed_fields, plan);
 }
 
@@ -394,6 +414,7 @@ Result<void> patch_document(const Target& target, const api::Type& type, const W
   }
   switch (write.patch_type) {
     case api::PatchType::json:
+      api::add_null_fields(doc);  // an operation may test, replace or remove them
       return patch_with_status(served, doc, patch);
     case api::PatchType::merge:
       api::merge_patch(doc, patch);
@@ -442,6 +463,8 @@ Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, 
   const ObjectPtr base = object_of(plan.replaces);
   const bool same = doc["metadata"]["resourceVersion"] == base->metadata()["resourceVersion"];
   SKIFF_CHECK(read_document(target, *type, doc, context, &write));
+  if (write.patch_type != api::PatchType::apply) SKIFF_CHECK(check_has_version(target, doc));
+  SKIFF_CHECK(check_patched_uid(target, doc, base->root()));
   SKIFF_CHECK(draft_replacement(core, target, context, managed_fields, plan));
   // A resourceVersion inherited from the stored object is not a precondition.
   plan.has_precondition = names_version || !same;

@@ -3,9 +3,9 @@
 import sys
 
 import harness
+import seeds
 from harness import check
 from rest import RestCluster
-from seeds import FIELDS, NAMES, signing_request
 
 ENCODINGS = ["application/json", "application/yaml", "application/vnd.kubernetes.protobuf"]
 
@@ -19,35 +19,9 @@ class Test:
     def create_one_object_per_resource(self):
         self.cluster.start()
         self.expect(201, "POST", "/api/v1/namespaces/default/serviceaccounts", {"metadata": {"name": "default"}})
-        request = signing_request(self.cluster.data)
-        groups = self.expect(200, "GET", "/apis")["groups"]
-        custom = {
-            crd["spec"]["group"]
-            for crd in self.expect(200, "GET", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions")["items"]
-        }
-        groups = [group for group in groups if group["name"] not in custom]
-        created = set()
-        for root in ["/api/v1"] + [
-            "/apis/" + version["groupVersion"] for group in groups for version in group["versions"]
-        ]:
-            for resource in self.expect(200, "GET", root)["resources"]:
-                if not {"get", "update"} <= set(resource["verbs"]) or resource["name"].endswith("/proxy"):
-                    continue
-                plural, slash, subresource = resource["name"].partition("/")
-                collection = root + ("/namespaces/default/" if resource["namespaced"] else "/") + plural
-                name = NAMES.get(plural, "sample")
-                self.paths.append(f"{collection}/{name}{slash}{subresource}")
-                if plural not in created:
-                    created.add(plural)
-                    fields = FIELDS.get(plural, "").replace("$CSR", request)
-                    self.expect(
-                        201,
-                        "POST",
-                        collection + "?fieldManager=creator",
-                        f"---\n{{metadata: {{name: {name}}}, {fields}}}".encode(),
-                        headers={"Content-Type": "application/yaml"},
-                    )
-        check(created >= FIELDS.keys(), f"not served: {FIELDS.keys() - created}")
+        self.paths = seeds.create_one_object_per_resource(self.cluster)
+        missing = [plural for plural in seeds.FIELDS if not any(f"/{plural}/" in path for path in self.paths)]
+        check(not missing, f"not served: {missing}")
         # These controllers cannot be disabled, and must not write between a GET and a PUT.
         for name, condition in (
             ("crd/things.example.com", "Established"),

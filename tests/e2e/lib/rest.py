@@ -9,6 +9,8 @@ from harness import Cluster, check
 class RestCluster(Cluster):
     """Each user's token is the user's name. The user "admin" is in system:masters."""
 
+    port = 6443  # must match the server's --https-port
+
     def __init__(self, users=()):
         super().__init__()
         self.warnings = []  # of the last response
@@ -28,7 +30,7 @@ class RestCluster(Cluster):
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
         if body is not None and not isinstance(body, bytes):
             body = json.dumps(body).encode()
-        connection = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=30, context=self.tls)
+        connection = http.client.HTTPSConnection("127.0.0.1", self.port, timeout=30, context=self.tls)
         try:
             connection.request(
                 method, path, body, {"Authorization": "Bearer " + user, "Content-Type": kind, **(headers or {})}

@@ -96,3 +96,36 @@ def signing_request(directory):
         capture_output=True,
     ).stdout
     return base64.b64encode(pem).decode()
+
+
+def built_in_resources(cluster):
+    """Yields the path of each built-in API version, and each resource or subresource in its discovery document."""
+    definitions = cluster.expect(200, "GET", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions")["items"]
+    other = {crd["spec"]["group"] for crd in definitions} | {"sample.example.com"}
+    groups = [group for group in cluster.expect(200, "GET", "/apis")["groups"] if group["name"] not in other]
+    for root in ["/api/v1"] + ["/apis/" + version["groupVersion"] for group in groups for version in group["versions"]]:
+        for resource in cluster.expect(200, "GET", root)["resources"]:
+            yield root, resource
+
+
+def create_one_object_per_resource(cluster):
+    """`cluster` is a RestCluster. Returns the paths at which the objects and their subresources can be updated."""
+    request, created, paths = signing_request(cluster.data), set(), []
+    for root, resource in built_in_resources(cluster):
+        if not {"get", "update"} <= set(resource["verbs"]) or resource["name"].endswith("/proxy"):
+            continue
+        plural, slash, subresource = resource["name"].partition("/")
+        collection = root + ("/namespaces/default/" if resource["namespaced"] else "/") + plural
+        name = NAMES.get(plural, "sample")
+        paths.append(f"{collection}/{name}{slash}{subresource}")
+        if plural not in created:
+            created.add(plural)
+            fields = FIELDS.get(plural, "").replace("$CSR", request)
+            cluster.expect(
+                201,
+                "POST",
+                collection + "?fieldManager=creator",
+                f"---\n{{metadata: {{name: {name}}}, {fields}}}".encode(),
+                headers={"Content-Type": "application/yaml"},
+            )
+    return paths

@@ -42,6 +42,16 @@ Value random_part(std::mt19937& random, int depth) {
   return out;
 }
 
+Value without_null_members(Value value) {
+  if (value.is_array()) {
+    for (Value& item : value.mutable_items()) item = without_null_members(std::move(item));
+  } else if (value.is_object()) {
+    std::erase_if(value.mutable_members(), [](const Member& m) { return m.value.is_null(); });
+    for (Member& m : value.mutable_members()) m.value = without_null_members(std::move(m.value));
+  }
+  return value;
+}
+
 }  // namespace
 
 TEST_CASE("stored pods share their equal parts and nothing else") {
@@ -69,7 +79,7 @@ TEST_CASE("a copy of a pod with shared parts can be modified") {
   CHECK(copy["spec"] != (*a)["spec"]);
 }
 
-TEST_CASE("sharing changes neither documents nor errors") {
+TEST_CASE("sharing changes neither errors nor, but for null members, documents") {
   std::mt19937 random(1);
   SharedParts parts;
   std::vector<std::pair<std::string, Value>> kept;
@@ -85,10 +95,10 @@ TEST_CASE("sharing changes neither documents nor errors") {
     const Result<Value> plain = parse_json(damaged), shared = parse_json_shared(damaged, parts);
     INFO(damaged);
     REQUIRE((shared ? to_json(*shared) : shared.error().message) ==
-            (plain ? to_json(*plain) : plain.error().message));
+            (plain ? to_json(without_null_members(*plain)) : plain.error().message));
   }
   for (const auto& [json, value] : kept) {
-    REQUIRE(to_json(value) == to_json(parse_json(json).value()));
+    REQUIRE(to_json(value) == to_json(without_null_members(parse_json(json).value())));
   }
 }
 

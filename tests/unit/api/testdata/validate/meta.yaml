@@ -12,6 +12,12 @@ row: upper case
 merge: {metadata: {name: Settings}}
 causes: ["metadata.name: Invalid value: \"Settings\": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"]
 ---
+row: an update may keep an error of the stored object
+update: true
+old_merge: {data: {"not valid!": a}}
+merge: {data: {"not valid!": a, c: d}}
+causes: []
+---
 row: no namespace
 merge: {metadata: {namespace: null}}
 causes: ["metadata.namespace: Required value"]
