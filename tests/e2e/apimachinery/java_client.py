@@ -1,29 +1,27 @@
 #!/usr/bin/env python3
-"""The fabric8 Java client (clients/java) loads every kind of kubeconfig that skiff writes, watches and runs an informer."""
+"""The Java clients (clients/java). fabric8 loads every kind of kubeconfig that skiff writes, watches, runs an informer,
+executes a command and elects leaders. The official client, which checks required fields, lists every kind."""
 import os
 import subprocess
 import sys
 
 import harness
 import languages
-from harness import Cluster, check, wait_for
+import seeds
+from harness import check, wait_for
+from rest import RestCluster
 
 try:
-    JAVA = languages.java("clients")
+    FABRIC8, OFFICIAL = languages.java("fabric8"), languages.java("official")
 except languages.Missing as why:
     harness.skip(why)
 harness.fetch_kubectl()
 harness.enter_namespace()
 
-cluster = Cluster()
-cluster.flags = [
-    "--disable",
-    "kubelet,network,proxy",
-    "--https-port",
-    "6444",
-    "--write-kubeconfig",
-    str(cluster.data / "copy"),
-]
+cluster = RestCluster()
+cluster.port = 6444  # `skiff up` takes 6443
+cluster.flags[1] = "ingress"
+cluster.flags += ["--https-port", str(cluster.port), "--write-kubeconfig", str(cluster.data / "copy")]
 CRD = {
     "apiVersion": "apiextensions.k8s.io/v1",
     "kind": "CustomResourceDefinition",
@@ -49,6 +47,9 @@ def start_with_a_pkcs8_key():
     check("BEGIN PRIVATE KEY" in key.read_text(), "the key was replaced")
     cluster.apply(CRD)
     cluster.kubectl("wait", "--for=condition=Established", "crd/boats.x.io")
+    cluster.import_busybox()
+    wait_for("the ServiceAccount", lambda: cluster.kubectl("get", "serviceaccount/default", ok=False).returncode == 0)
+    cluster.apply(harness.busybox_pod("shell"))
 
 
 def fabric8():
@@ -68,7 +69,7 @@ def fabric8():
                 lambda: cluster.kubectl("--kubeconfig", forked, "get", "--raw=/readyz", ok=False).stdout == "ok",
             )
             done = subprocess.run(
-                [*JAVA, cluster.kubeconfig, cluster.data / "copy", user, forked, local],
+                [*FABRIC8, cluster.kubeconfig, cluster.data / "copy", user, forked, local],
                 capture_output=True,
                 text=True,
                 timeout=400,
@@ -80,4 +81,20 @@ def fabric8():
     check(done.returncode == 0, done.stderr[:3000])
 
 
-sys.exit(harness.run_steps("Java client", [start_with_a_pkcs8_key, fabric8], cluster))
+def official_client_lists_every_kind():
+    """With the objects of a running node, and one that a user wrote for each kind."""
+    seeds.create_one_object_per_resource(cluster)
+    served = {
+        f"{root.split('/', 2)[2]} {resource['kind']}List"
+        for root, resource in seeds.built_in_resources(cluster)
+        if "list" in resource["verbs"] and "metrics.k8s.io" not in root  # the client has no types for metrics
+    }
+    done = subprocess.run([*OFFICIAL, cluster.kubeconfig], capture_output=True, text=True, timeout=300)
+    check(done.returncode == 0, done.stderr[:3000])
+    listed = set(done.stdout.splitlines())
+    check(listed == served, f"not listed, or empty: {served - listed}; not in discovery: {listed - served}")
+
+
+sys.exit(
+    harness.run_steps("Java clients", [start_with_a_pkcs8_key, fabric8, official_client_lists_every_kind], cluster)
+)

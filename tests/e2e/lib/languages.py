@@ -5,11 +5,13 @@ import re
 import shutil
 import subprocess
 import sys
+import zipfile
 
 import harness
 
 SOURCES = harness.ROOT / "tests" / "e2e" / "apimachinery" / "clients"
 TOOLS = harness.tools_dir("clients")
+ANSIBLE = "ansible==12.3.0"  # has kubernetes.core 6.2
 
 
 class Missing(Exception):
@@ -47,22 +49,41 @@ def go(program, module=SOURCES / "go"):
     return [str(target)]
 
 
-def python(_):
-    home = TOOLS / "python"
-    command = [str(home / "bin" / "python"), str(SOURCES / "python" / "main.py")]
+def virtual_environment(name, finish=lambda home: None):
+    """Installs NAME/requirements.txt, calls `finish`, and returns the environment's directory."""
+    home, requirements = TOOLS / name, SOURCES / name / "requirements.txt"
     installed = home / "installed"
-    if not installed.exists():
+    if harness.text_of(installed) != requirements.read_text():
         if inside():
             raise Missing("see above")
         code, said = run([sys.executable, "-m", "venv", "--clear", str(home)])
         if code != 0:
             raise Missing("needs python3-venv: " + said)
-        code, said = run(
-            [str(home / "bin" / "pip"), "install", "--quiet", "-r", str(SOURCES / "python" / "requirements.txt")]
-        )
+        code, said = run([str(home / "bin" / "pip"), "install", "--quiet", "-r", str(requirements)])
         harness.check(code == 0, "failed to download the client: " + said)
-        installed.touch()
-    return command
+        finish(home)
+        shutil.copy(requirements, installed)
+    return home
+
+
+def python(_):
+    return [str(virtual_environment("python") / "bin" / "python"), str(SOURCES / "python" / "main.py")]
+
+
+def ansible():
+    """Returns the directory of an environment with ansible-core, and with kubernetes.core in `collections`."""
+
+    def add_collection(home):
+        # Installing all of this package's collections would take minutes.
+        code, said = run([str(home / "bin" / "pip"), "download", "--quiet", "--no-deps", "--dest", home, ANSIBLE])
+        harness.check(code == 0, "failed to download the collection: " + said)
+        [wheel] = home.glob("ansible-*.whl")
+        with zipfile.ZipFile(wheel) as archive:
+            names = [name for name in archive.namelist() if name.startswith("ansible_collections/kubernetes/core/")]
+            archive.extractall(home / "collections", names)
+        wheel.unlink()
+
+    return virtual_environment("ansible", add_collection)
 
 
 def javascript(_):
@@ -82,13 +103,14 @@ def javascript(_):
     return command
 
 
-def java(_):
-    home = TOOLS / "java"
+def java(client):
+    """Each client has a class path of its own: one's libraries would change how the other reads keys."""
+    home, sources = TOOLS / ("java-" + client), SOURCES / "java" / client
     classes = f"{home}:{home}/lib/*"
     if not inside():
         if shutil.which("mvn") is None or shutil.which("javac") is None:
             raise Missing("needs Maven and a JDK")
-        pom, installed = SOURCES / "java" / "pom.xml", home / "installed.xml"
+        pom, installed = sources / "pom.xml", home / "installed.xml"
         if harness.text_of(installed) != pom.read_text():
             shutil.rmtree(home, ignore_errors=True)
             home.mkdir()
@@ -98,7 +120,7 @@ def java(_):
                     "mvn",
                     "--batch-mode",
                     "--quiet",
-                    f"-Dmaven.repo.local={home}/repository",
+                    f"-Dmaven.repo.local={TOOLS}/maven",
                     "-DoutputDirectory=lib",
                     "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies",
                 ],
@@ -106,7 +128,7 @@ def java(_):
             )
             harness.check(code == 0, "failed to download the client: " + said)
             shutil.copy(pom, installed)
-        code, said = run(["javac", "-proc:none", "-cp", classes, "-d", str(home), str(SOURCES / "java" / "Main.java")])
+        code, said = run(["javac", "-proc:none", "-cp", classes, "-d", str(home), str(sources / "Main.java")])
         harness.check(code == 0, "javac: " + said)
     if not (home / "Main.class").exists():
         raise Missing("see above")

@@ -2,9 +2,14 @@
 // Usage: Main ADMIN-KUBECONFIG [KUBECONFIG...]
 import io.fabric8.kubernetes.api.model.*;
 import io.fabric8.kubernetes.client.*;
+import io.fabric8.kubernetes.client.dsl.ExecWatch;
 import io.fabric8.kubernetes.client.dsl.base.ResourceDefinitionContext;
+import io.fabric8.kubernetes.client.extended.leaderelection.*;
+import io.fabric8.kubernetes.client.extended.leaderelection.resourcelock.LeaseLock;
 import io.fabric8.kubernetes.client.informers.SharedIndexInformer;
+import java.io.ByteArrayOutputStream;
 import java.nio.file.*;
+import java.time.Duration;
 import java.util.concurrent.*;
 
 public class Main {
@@ -101,6 +106,45 @@ public class Main {
     }
   }
 
+  // The pod default/shell runs busybox.
+  static void exec(KubernetesClient client) throws Exception {
+    var pod = client.pods().inNamespace("default").withName("shell");
+    pod.waitUntilReady(TIMEOUT_SECONDS, TimeUnit.SECONDS);
+    ByteArrayOutputStream out = new ByteArrayOutputStream(), errors = new ByteArrayOutputStream();
+    try (ExecWatch exec = pod.redirectingInput().writingOutput(out).writingError(errors)
+        .exec("sh", "-c", "read word; echo $word; echo failed >&2; exit 3")) {
+      exec.getInput().write("hello\n".getBytes());
+      exec.getInput().flush();
+      check(exec.exitCode().get() == 3, "another exit code");
+      while (out.size() < 6 || errors.size() < 7) Thread.sleep(20);
+    }
+    check(out.toString().equals("hello\n") && errors.toString().equals("failed\n"), out + " " + errors);
+  }
+
+  static CompletableFuture<?> campaign(KubernetesClient client, String name, BlockingQueue<String> leaders) {
+    return client.leaderElector().withConfig(new LeaderElectionConfigBuilder()
+        .withName("test").withLock(new LeaseLock("default", "election", name)).withReleaseOnCancel(true)
+        .withLeaseDuration(Duration.ofSeconds(60)).withRenewDeadline(Duration.ofSeconds(50))
+        .withRetryPeriod(Duration.ofMillis(200))
+        .withLeaderCallbacks(new LeaderCallbacks(() -> leaders.add(name), () -> {}, leader -> {}))
+        .build()).build().start();
+  }
+
+  static void leaderElection(KubernetesClient client) throws Exception {
+    BlockingQueue<String> leaders = new LinkedBlockingQueue<>();
+    CompletableFuture<?> first = campaign(client, "first", leaders);
+    check(leaders.take().equals("first"), "another leader");
+    campaign(client, "second", leaders);
+    var lease = client.leases().inNamespace("default").withName("election");
+    for (int renewals = 0; renewals < 3; ++renewals) {
+      var renewed = lease.get().getSpec().getRenewTime();
+      while (lease.get().getSpec().getRenewTime().equals(renewed)) Thread.sleep(50);
+    }
+    check(leaders.isEmpty(), "two leaders");
+    first.cancel(true);
+    check(leaders.take().equals("second"), "no successor");
+  }
+
   public static void main(String[] kubeconfigs) throws Exception {
     for (String kubeconfig : kubeconfigs) {
       step("kubeconfig " + kubeconfig, () -> {
@@ -114,6 +158,8 @@ public class Main {
     step("large non-ASCII event", () -> watch(client, "large", "\u20ac".repeat(200_000)));
     step("informer", () -> informer(client));
     step("custom resources", () -> customResources(client));
+    step("exec", () -> exec(client));
+    step("leader election", () -> leaderElection(client));
     System.exit(0);
   }
 }

@@ -1,0 +1,14 @@
+<!-- Only lists the dependencies of Main.java, which tests/e2e/lib/languages.py compiles. -->
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>io.skiff</groupId>
+  <artifactId>clients</artifactId>
+  <version>1</version>
+  <dependencies>
+    <dependency>
+      <groupId>io.kubernetes</groupId>
+      <artifactId>client-java</artifactId>
+      <version>27.0.1</version>
+    </dependency>
+  </dependencies>
+</project>
