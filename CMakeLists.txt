@@ -41,7 +41,7 @@ skiff_module(runtime     COLD MODULES api linux http LIBS skiff::archive skiff::
 skiff_module(network     COLD MODULES client linux wellknown)
 skiff_module(kubelet     COLD MODULES client runtime network http grpc pki wellknown)
 skiff_module(proxy       MODULES client linux wellknown)
-skiff_module(dns         MODULES client linux)
+skiff_module(dns         MODULES client linux wellknown)
 skiff_module(cli         COLD MODULES client linux pki)
 skiff_module(process     COLD MODULES apiserver scheduler cli feature)
 skiff_module(membership  COLD MODULES process raft etcd)

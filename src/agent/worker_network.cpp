@@ -142,6 +142,7 @@ Result<void> Worker::make_dns() {
   dns::Options o;
   o.addresses = addresses_in(options_.cluster_dns());
   if (o.addresses.empty()) return {};
+  o.node_name = options_.node_name;
   o.domain = options_.cluster_domain;
   o.cluster_cidr = ranges_.cluster;
   o.service_cidr = ranges_.service;

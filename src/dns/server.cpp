@@ -16,6 +16,8 @@
 #include "skiff/base/log.hpp"
 #include "skiff/base/shares.hpp"
 #include "skiff/linux/host_changes.hpp"
+#include "skiff/wellknown/upstream_nodes.hpp"
+#include "upstream_nodes.hpp"
 
 namespace skiff::dns {
 namespace {
@@ -39,6 +41,13 @@ union SocketAddress {
   std::string_view host() const {
     if (any.sa_family == AF_INET6) return {reinterpret_cast<const char*>(&v6.sin6_addr), 16};
     return {reinterpret_cast<const char*>(&v4.sin_addr), 4};
+  }
+  netlink::IpAddress address() const {
+    if (any.sa_family != AF_INET6) return netlink::IpAddress::v4(ntohl(v4.sin_addr.s_addr));
+    netlink::IpAddress out;
+    out.v6 = true;
+    std::ranges::copy(v6.sin6_addr.s6_addr, out.bytes.begin());
+    return out;
   }
 };
 
@@ -178,7 +187,8 @@ struct Server::State {
         zone(informers, domain ? *domain : Name(1, '\0'), options),
         upstream(env, options.addresses, options.resolv_conf),
         resolver(env, zone, upstream),
-        nodes(informers) {
+        nodes(informers),
+        upstream_nodes(env.executor, nodes, options.node_name, options.cluster_cidr) {
     resolver.set_hosts([this](const Name& name) { return host_addresses(name); });
     using api::corev1::ConfigMap;
     client::ListOptions by_name;
@@ -197,9 +207,11 @@ struct Server::State {
   Upstream upstream;
   Resolver resolver;
   client::TypedInformer<api::corev1::Node> nodes;
+  UpstreamNodes upstream_nodes;
   struct Port {
     Descriptor datagrams, listener;
     std::optional<PortRedirect> redirect;  // unless nftables is unavailable
+    bool on_node_address = false;          // reachable from outside the cluster
   };
   std::vector<std::unique_ptr<Port>> ports;  // one per address
   TaskGroup* tasks = nullptr;
@@ -241,8 +253,16 @@ struct Server::State {
   }
 
   Task<void> watch_addresses();
-  Task<void> serve_datagrams(Descriptor* socket);
-  Task<void> accept(Descriptor* listener);
+  bool admits(const Port& port, const SocketAddress& peer) const {
+    return !port.on_node_address || upstream_nodes.admits(peer.address());
+  }
+  void serve(Port& port) {
+    tasks->spawn("DNS over UDP", serve_datagrams(&port));
+    tasks->spawn("DNS over TCP", accept(&port));
+  }
+  Task<void> listen_for_upstream_nodes();
+  Task<void> serve_datagrams(Port* port);
+  Task<void> accept(Port* port);
   Task<void> serve_stream(asio::ip::tcp::socket socket, Shares::Lease lease);
   Task<void> answer_queries(asio::ip::tcp::socket* socket, Shares::Lease* lease);
   Task<void> forward_query(Message query, SocketAddress to, int fd, Shares::Lease lease);
@@ -268,6 +288,30 @@ Task<void> Server::State::watch_addresses() {
         log::warn("dns", "restored the DNS server's address, which was removed externally",
                   {{"address", address.to_string()}});
       }
+    }
+  }
+}
+
+Task<void> Server::State::listen_for_upstream_nodes() {
+  constexpr Duration kRetryDelay = 30s;
+  for (std::set<netlink::IpAddress> listening;;) {
+    bool failed = false;
+    for (const netlink::IpAddress& address : upstream_nodes.listen_addresses()) {
+      if (listening.contains(address)) continue;
+      if (const Result<void> opened = open(address, wellknown::kClusterDnsNodePort); !opened) {
+        log::error("dns", "failed to serve the nodes that run upstream's kubelet",
+                   {{"error", opened.error()}});
+        failed = true;
+        continue;
+      }
+      listening.insert(address);
+      ports.back()->on_node_address = true;
+      serve(*ports.back());
+    }
+    if (failed) {
+      co_await env.clock->sleep_for(kRetryDelay);
+    } else {
+      co_await upstream_nodes.changed();
     }
   }
 }
@@ -305,7 +349,8 @@ Task<void> Server::State::forward_query(Message query, SocketAddress to, int fd,
   }
 }
 
-Task<void> Server::State::serve_datagrams(Descriptor* socket) {
+Task<void> Server::State::serve_datagrams(Port* port) {
+  Descriptor* socket = &port->datagrams;
   const int fd = socket->native_handle();
   const auto queries = std::make_unique<QueryBatch>();
   const auto replies = std::make_unique<ReplyBatch>();
@@ -313,6 +358,7 @@ Task<void> Server::State::serve_datagrams(Descriptor* socket) {
     co_await socket->async_wait(Descriptor::wait_read, asio::use_awaitable);
     const std::size_t n = queries->receive(fd);
     for (std::size_t i = 0; i < n; ++i) {
+      if (!admits(*port, queries->peers[i])) continue;
       try {
         handle_datagram(queries->packet(i), queries->peers[i], fd, *replies);
       } catch (...) {
@@ -324,7 +370,8 @@ Task<void> Server::State::serve_datagrams(Descriptor* socket) {
   }
 }
 
-Task<void> Server::State::accept(Descriptor* listener) {
+Task<void> Server::State::accept(Port* port) {
+  Descriptor* listener = &port->listener;
   for (;;) {
     co_await listener->async_wait(Descriptor::wait_read, asio::use_awaitable);
     SocketAddress peer{};
@@ -338,6 +385,7 @@ Task<void> Server::State::accept(Descriptor* listener) {
     }
     // The address family does not matter for reads and writes.
     asio::ip::tcp::socket socket(env.executor, asio::ip::tcp::v4(), fd);
+    if (!admits(*port, peer)) continue;
     Task<void> serving = serve_stream(std::move(socket), streams.acquire(peer.host()));
     tasks->spawn("DNS connection", contain(env, "dns", "connection", std::move(serving)));
   }
@@ -427,11 +475,11 @@ void Server::start(TaskGroup& group) {
   state_->tasks = &group;
   group.spawn("DNS address watcher", state_->watch_addresses());
   for (const auto& port : state_->ports) {
-    group.spawn("DNS over UDP", state_->serve_datagrams(&port->datagrams));
-    group.spawn("DNS over TCP", state_->accept(&port->listener));
+    state_->serve(*port);
     if (port->redirect)
       group.spawn("DNS ruleset watcher", port->redirect->repair_on_change(state_->env));
   }
+  group.spawn("DNS for other nodes", state_->listen_for_upstream_nodes());
 }
 
 }  // namespace skiff::dns

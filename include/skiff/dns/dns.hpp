@@ -37,6 +37,7 @@ inline constexpr std::uint16_t kRedirectedPort = 753;
 struct Options {
   std::vector<netlink::IpAddress> addresses;  // kube-dns cluster IPs, one per family
   std::uint16_t port = 53;
+  std::string node_name;  // a server's node also answers the pods of nodes with upstream's kubelet
   std::string domain = "cluster.local";
   // Reverse lookups in these ranges are never forwarded.
   netlink::Ranges cluster_cidr;

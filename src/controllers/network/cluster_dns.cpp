@@ -1,11 +1,14 @@
 // Maintains the Service kube-system/kube-dns, through which pods reach their node's DNS server.
-// Every node holds the Service's addresses locally, so the single endpoint per family is that same
-// address and does not change with the set of nodes.
+// Every skiff node holds the Service's addresses locally, so the endpoint of each family is that
+// same address. A node with upstream's kubelet does not. While there is one, that endpoint is not
+// ready, which only skiff's service proxy disregards, and a second slice lists the servers.
 //
 // If the Service has a selector, it belongs to a user's own DNS server and is left alone.
 #include "controller.hpp"
 #include "network/endpoint_plan.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/wellknown/upstream_nodes.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -15,9 +18,9 @@ constexpr const char* kName = "kube-dns";
 constexpr const char* kDnsSliceManager = "cluster-dns-controller.skiff";
 
 template <class Port>
-void add_dns_ports(api::ListEditor<Port> ports) {
-  ports.add().set_name("dns").set_port(53).set_protocol(corev1::Protocol::kUDP);
-  ports.add().set_name("dns-tcp").set_port(53).set_protocol(corev1::Protocol::kTCP);
+void add_dns_ports(api::ListEditor<Port> ports, std::uint16_t number = 53) {
+  ports.add().set_name("dns").set_port(number).set_protocol(corev1::Protocol::kUDP);
+  ports.add().set_name("dns-tcp").set_port(number).set_protocol(corev1::Protocol::kTCP);
 }
 
 // A cluster can become dual-stack later.
@@ -49,21 +52,30 @@ std::string dns_slice_name(corev1::Service service, const std::string& address) 
   return family_of(address) == "IPv6" ? "kube-dns-ipv6" : "kube-dns-ipv4";
 }
 
-Document<EndpointSlice> dns_slice(corev1::Service service, const std::string& address) {
+// `address` is the Service's address in the slice's family.
+Document<EndpointSlice> empty_dns_slice(corev1::Service service, const std::string& address,
+                                        const std::string& name, std::uint16_t port) {
   Document<EndpointSlice> slice;
   const auto metadata = slice.edit().metadata();
-  metadata.set_name(dns_slice_name(service, address)).set_namespace(kNamespace);
+  metadata.set_name(name).set_namespace(kNamespace);
   metadata.labels().set(kServiceName, kName);
   metadata.labels().set(kManagedBy, kDnsSliceManager);
   Document owner = controller_reference(service);
   owner.edit().clear_block_owner_deletion();
   metadata.owner_references().add(std::move(owner));
   slice.edit().set_address_type(discoveryv1::AddressType::Constant{family_of(address)});
-  const auto endpoint = slice.edit().endpoints().add();
-  endpoint.addresses().add(address);
-  endpoint.conditions().set_ready(true);
-  add_dns_ports(slice.edit().ports());
+  add_dns_ports(slice.edit().ports(), port);
   return slice;
+}
+
+void add_dns_endpoint(Editor<EndpointSlice> slice, const std::string& address, bool ready) {
+  const auto endpoint = slice.endpoints().add();
+  endpoint.addresses().add(address);
+  endpoint.conditions().set_ready(ready);
+}
+
+std::vector<std::string> ready_dns_addresses(corev1::Node node) {
+  return api::is_ready(node) ? wellknown::cluster_dns_addresses(node) : std::vector<std::string>();
 }
 
 class ClusterDnsController final : public LoopController {
@@ -72,7 +84,8 @@ class ClusterDnsController final : public LoopController {
       : LoopController(context),
         addresses_(std::move(addresses)),
         services_(resource<corev1::Service>()),
-        slices_(resource<EndpointSlice>()) {}
+        slices_(resource<EndpointSlice>()),
+        nodes_(resource<corev1::Node>()) {}
 
   std::string_view name() const override { return "cluster-dns"; }
 
@@ -85,6 +98,13 @@ class ClusterDnsController final : public LoopController {
     };
     services_.add_handler(enqueue);
     slices_.add_handler(enqueue);
+    nodes_.add_handler([&queue](const auto& previous, const auto& current) {
+      using wellknown::runs_upstream_kubelet;
+      if (runs_upstream_kubelet(*previous) != runs_upstream_kubelet(*current) ||
+          ready_dns_addresses(*previous) != ready_dns_addresses(*current)) {
+        queue.add({kNamespace, kName});
+      }
+    });
     queue.add({kNamespace, kName});
   }
 
@@ -105,16 +125,54 @@ class ClusterDnsController final : public LoopController {
       co_return outcome;
     }
     for (const std::string& address : addresses_) {
-      if (slices_.get(key.ns, dns_slice_name(*service, address))) continue;
-      SKIFF_CO_CHECK(co_await slices_.create(dns_slice(*service, address), &outcome));
+      const std::set<std::string> servers = servers_for_upstream_nodes(family_of(address));
+      const std::string name = dns_slice_name(*service, address);
+      Document<EndpointSlice> remote =
+          empty_dns_slice(*service, address, name + "-servers", wellknown::kClusterDnsNodePort);
+      for (const std::string& server : servers) add_dns_endpoint(remote.edit(), server, true);
+      Document<EndpointSlice> local = empty_dns_slice(*service, address, name, 53);
+      add_dns_endpoint(local.edit(), address, servers.empty());
+      SKIFF_CO_CHECK(co_await sync_slice(std::move(remote), &outcome));
+      SKIFF_CO_CHECK(co_await sync_slice(std::move(local), &outcome));
     }
     co_return outcome;
   }
 
  private:
+  // Empty if no node needs them.
+  std::set<std::string> servers_for_upstream_nodes(std::string_view family) const {
+    std::set<std::string> servers;
+    bool needed = false;
+    for (const auto node : nodes_.all()) {
+      needed = needed || wellknown::runs_upstream_kubelet(*node);
+      for (std::string& address : ready_dns_addresses(*node)) {
+        if (family_of(address) == family) servers.insert(std::move(address));
+      }
+    }
+    if (!needed) servers.clear();
+    return servers;
+  }
+
+  // A slice without endpoints is deleted.
+  Task<Result<void>> sync_slice(Document<EndpointSlice> desired, Outcome* outcome) {
+    const Ptr<EndpointSlice> present = slices_.get(desired->key());
+    if (present && present->labels()[kManagedBy] != kDnsSliceManager) co_return Result<void>();
+    if (desired->endpoints().empty()) {
+      if (present) SKIFF_CO_CHECK(co_await slices_.remove(present, outcome));
+    } else if (!present) {
+      SKIFF_CO_CHECK(co_await slices_.create(std::move(desired), outcome));
+    } else if (present->endpoints() != desired->endpoints()) {
+      Document next(*present);
+      next.edit().set_endpoints(desired->endpoints());
+      SKIFF_CO_CHECK(co_await slices_.update(std::move(next), outcome));
+    }
+    co_return Result<void>();
+  }
+
   std::vector<std::string> addresses_;
   CachedResource<corev1::Service> services_;
   CachedResource<EndpointSlice> slices_;
+  CachedResource<corev1::Node> nodes_;
 };
 
 }  // namespace

@@ -1,4 +1,5 @@
 #include "skiff/controllers/node_addresses.hpp"
+#include "skiff/wellknown/upstream_nodes.hpp"
 
 #include "controller.hpp"
 #include "network/load_balancer_plan.hpp"
@@ -12,7 +13,9 @@ Document<corev1::LoadBalancerStatus> node_addresses(
   dual_stack.edit().spec().set_ip_families(std::vector<std::string>{"IPv4", "IPv6"});
   const std::vector<Ptr<corev1::Node>> all = nodes.list();
   std::vector<Ptr<corev1::Node>> serving = all;
-  if (serves) std::erase_if(serving, [&](const auto& node) { return !serves(*node); });
+  std::erase_if(serving, [&](const auto& node) {
+    return wellknown::runs_upstream_kubelet(*node) || (serves && !serves(*node));
+  });
   Document<corev1::LoadBalancerStatus> status = balancer_status(*dual_stack, serving, {});
   for (const auto entry : status.edit().ingress().items()) {
     if (entry.view().ip_mode() == corev1::LoadBalancerIPMode::kProxy) {
@@ -28,6 +31,7 @@ void watch_node_addresses(client::TypedInformer<corev1::Node> nodes, std::string
   nodes.add_handler(
       [nodes, annotation, changed = std::move(changed)](const auto& before, const auto& now) {
         if (moves_addresses(*before, *now) ||
+            wellknown::runs_upstream_kubelet(*before) != wellknown::runs_upstream_kubelet(*now) ||
             before->annotations()[annotation] != now->annotations()[annotation])
           changed(batch_period(nodes.size()));
       });

@@ -157,6 +157,12 @@ std::vector<Endpoint> endpoints_of(const ServicePort& port, const SlicePorts& sl
     for (const auto endpoint : slice.endpoints()) {
       auto e = endpoint_of(endpoint, port, static_cast<std::uint16_t>(number), topology);
       if (!e) continue;
+      // Every skiff node holds the address of cluster DNS. That endpoint is marked as not ready
+      // only to send upstream's nodes to the others.
+      if (!e->ready && e->target.address == port.cluster_ip && port.ns == "kube-system") {
+        e->ready = true;
+        return {std::move(*e)};
+      }
       // While an endpoint moves between slices it is in both; prefer the ready entry.
       const auto [it, inserted] = found.try_emplace(e->target, *e);
       if (!inserted && e->ready && !it->second.ready) it->second = std::move(*e);

@@ -56,6 +56,7 @@ constexpr Binding kBindings[] = {
     {"system:kube-scheduler", "User", "system:kube-scheduler"},
     {"system:volume-scheduler", "User", "system:kube-scheduler"},
     {"system:kube-controller-manager", "User", "system:kube-controller-manager"},
+    {"system:kubelet-api-admin", "User", "kube-apiserver-kubelet-client"},
     {"system:kube-dns", "ServiceAccount", "kube-dns"},
     {"system:cluster-info-viewer", "Group", "system:authenticated", "kube-public"},
     {kReader, "User", "system:kube-controller-manager", "kube-system", kReaderBinding},

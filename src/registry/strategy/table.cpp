@@ -6,6 +6,7 @@
 #include "skiff/base/text.hpp"
 #include "skiff/registry/deletion.hpp"
 #include "skiff/wellknown/network_policy_support.hpp"
+#include "skiff/wellknown/upstream_nodes.hpp"
 #include "storage/keys.hpp"
 #include "strategy/devices.hpp"
 #include "strategy/strategy.hpp"
@@ -46,11 +47,15 @@ Result<void> daemon_set_update(Call&, Value& doc, const Value& old) {
 void network_policy_check(Call& call, const Value&, const Value*, api::FieldErrors& errors) {
   for (const ItemPtr& item : call.core.all("", "nodes", "")) {
     // Avoids decoding every Node of a large cluster.
-    if (item->value.find(wellknown::kNetworkPolicyByPlugin) == std::string::npos) continue;
-    const ObjectPtr node = object_of(item);
-    if (!api::object_meta(node->root()).annotations().contains(wellknown::kNetworkPolicyByPlugin))
+    if (item->value.find(wellknown::kNetworkPolicyByPlugin) == std::string::npos &&
+        item->value.find(wellknown::kSkiffVersionMark) != std::string::npos) {
       continue;
-    errors.warn("skiff does not enforce NetworkPolicies on nodes with --pod-network cni, such as " +
+    }
+    const api::Ptr<api::corev1::Node> node(object_of(item));
+    const bool by_plugin = node->annotations().contains(wellknown::kNetworkPolicyByPlugin);
+    if (!by_plugin && !wellknown::runs_upstream_kubelet(*node)) continue;
+    const std::string with = by_plugin ? "--pod-network cni" : "upstream's kubelet";
+    errors.warn("skiff does not enforce NetworkPolicies on nodes with " + with + ", such as " +
                 node->name() +
                 "; this policy has no effect there unless the CNI plugin enforces it");
     return;

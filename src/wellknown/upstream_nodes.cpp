@@ -1,0 +1,30 @@
+#include "skiff/wellknown/upstream_nodes.hpp"
+
+#include "skiff/wellknown/simulated_node.hpp"
+
+namespace skiff::wellknown {
+namespace {
+
+bool runs_skiff(api::corev1::Node node) {
+  return node.status().node_info().kubelet_version().find(kSkiffVersionMark) != std::string::npos;
+}
+
+}  // namespace
+
+bool runs_upstream_kubelet(api::corev1::Node node) {
+  return !node.status().node_info().kubelet_version().empty() && !runs_skiff(node) &&
+         !is_simulated(node.json());
+}
+
+std::vector<std::string> cluster_dns_addresses(api::corev1::Node node) {
+  std::vector<std::string> out;
+  const bool is_server = node.labels().contains("node-role.kubernetes.io/control-plane");
+  if (!is_server || !runs_skiff(node) || is_simulated(node.json())) return out;
+  for (const api::corev1::NodeAddress entry : node.status().addresses()) {
+    const bool loopback = entry.address().starts_with("127.") || entry.address() == "::1";
+    if (entry.type() == "InternalIP" && !loopback) out.push_back(entry.address());
+  }
+  return out;
+}
+
+}  // namespace skiff::wellknown
