@@ -107,6 +107,11 @@ def missing_security_tests(tests):
     return [f"docs/security.md: there is no test {name}" for name in sorted(set(named) - known)]
 
 
+def missing_difference_tests(tests):
+    named = set(re.findall(r"\be2e\.\w+", (ROOT / "docs/reference/differences.md").read_text()))
+    return [f"docs/reference/differences.md: there is no test {name}" for name in sorted(named - tests)]
+
+
 def wrong_translations(flags):
     """docs/migrating-from-k3s.md: what is called the same, and the right columns of its tables."""
     text = (ROOT / "docs/migrating-from-k3s.md").read_text()
@@ -140,7 +145,7 @@ def main():
     flags = known_flags()
     tests = known_tests()
     breaches = list(uncounted_metrics()) + ["docs/migrating-from-k3s.md: " + what for what in wrong_translations(flags)]
-    breaches += missing_security_tests(tests) + uncompiled_example()
+    breaches += missing_security_tests(tests) + missing_difference_tests(tests) + uncompiled_example()
     for path in documents():
         text = path.read_text()
         shown = path.relative_to(ROOT)
