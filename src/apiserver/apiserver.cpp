@@ -41,9 +41,9 @@ struct ApiServer::State {
   Authenticator authenticator{env, registry, tokens, options.static_tokens};
   Authorizer authorizer{registry.store(), configured_authorizers(options),
                         options.node_secret_rules};
-  ServerAdmission admission{env, registry, authorizer, options.own_node, options.permission_rules};
+  ServerAdmission admission{env, registry, authorizer, options};
   FlowControl flow_control{env, registry, flow_options(options)};
-  Aggregator aggregator{env, registry, options.front_proxy};
+  Aggregator aggregator{env, registry, options.front_proxy, options.isolated};
   RemoteDiscovery remote_discovery{env, aggregator};
   Discovery discovery{registry.catalog(), aggregator, remote_discovery};
   OpenApi openapi{registry.catalog(), aggregator, remote_discovery, options.git_version};

@@ -144,7 +144,8 @@ controllers::Options Leader::controller_options() const {
     return autoscaler_api_.get(std::move(path), std::move(query));
   };
   // A fork's nodes send no heartbeats, which must not cause evictions.
-  if (fork_) o.disabled = {"nodelifecycle", "taint-eviction"};
+  // Its aggregated API servers are the original's, and must not be probed.
+  if (fork_) o.disabled = {"nodelifecycle", "taint-eviction", "apiservice-availability"};
   if (!run_controllers_) o.disabled = all_except(skiff_only_controllers());
   if (api_only_) o.disabled = all_except(apiserver_controllers());
   if (options_.disabled("servicelb")) o.disabled.insert("service-lb");

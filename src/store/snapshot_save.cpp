@@ -47,18 +47,27 @@ Error save_error(const Error& cause, const std::string& path) {
 
 }  // namespace
 
-Task<Result<SnapshotInfo>> save_snapshot(Env env, const Store& store, std::string path,
-                                         SnapshotOptions options) {
+Result<SnapshotInfo> save_items(const std::string& path, const std::vector<ItemPtr>& items,
+                                Revision revision, WallTime now, const SnapshotOptions& options) {
   SnapshotInfo info;
-  info.path = std::move(path);
+  info.path = path;
   info.format = static_cast<int>(kSnapshotFormat);
   info.cluster = options.cluster;
-  info.revision = store.revision();
-  info.time = env.clock->wall();
+  info.revision = revision;
+  info.time = now;
+  Result<SnapshotInfo> written = write_snapshot(std::move(info), items, options.encryptor.get());
+  if (!written) return save_error(written.error(), path);
+  return written;
+}
+
+Task<Result<SnapshotInfo>> save_snapshot(Env env, const Store& store, std::string path,
+                                         SnapshotOptions options) {
+  const Revision revision = store.revision();
+  const WallTime now = env.clock->wall();
   std::vector<ItemPtr> items;
   Range rest;
   for (bool more = true; more;) {
-    auto page = store.range(rest, kKeysPerIteration, info.revision);
+    auto page = store.range(rest, kKeysPerIteration, revision);
     if (!page) {
       co_return annotate(page.error(), "the snapshot could not keep up with the writes: try again");
     }
@@ -68,10 +77,8 @@ Task<Result<SnapshotInfo>> save_snapshot(Env env, const Store& store, std::strin
                  std::make_move_iterator(page->items.end()));
     if (more) co_await yield();
   }
-  auto work = [info = std::move(info), items = std::move(items), encryptor = options.encryptor] {
-    auto written = write_snapshot(info, items, encryptor.get());
-    if (!written) written = save_error(written.error(), info.path);
-    return written;
+  auto work = [path, items = std::move(items), revision, now, options] {
+    return save_items(path, items, revision, now, options);
   };
   if (env.blocking == nullptr) co_return work();
   co_return co_await env.blocking->run(std::move(work));

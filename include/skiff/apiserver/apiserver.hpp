@@ -96,6 +96,10 @@ struct HealthCheck {
 
 class Access;  // access.hpp
 
+inline Error isolation_error() {
+  return {Code::unavailable, "a fork does not call the nodes, pods or webhooks of the original"};
+}
+
 struct Options {
   std::string git_version = api::git_version();  // kubectl reads major and minor from it
   std::string git_commit;
@@ -128,6 +132,10 @@ struct Options {
   std::vector<NodeSecretRule> node_secret_rules;  // for the Node authorizer; one match suffices
   std::vector<Route> routes;
   std::vector<HealthCheck> checks;
+  // For a copy of another cluster's state, whose addresses lead to that cluster. The server then
+  // connects to no node, pod, webhook or aggregated API server. Admission webhooks are skipped with
+  // a warning, and other requests that need a connection fail with isolation_error().
+  bool isolated = false;
   // Timeout for requests. Watches that specify none end after 30 to 60 minutes.
   Duration request_timeout = std::chrono::seconds(60);
   Duration watch_timeout = std::chrono::minutes(30);

@@ -34,6 +34,10 @@ struct SnapshotOptions {
 Task<Result<SnapshotInfo>> save_snapshot(Env env, const Store& store, std::string path,
                                          SnapshotOptions options);
 
+// The same for `items`, which are in key order and are the state at `revision`. Blocks.
+Result<SnapshotInfo> save_items(const std::string& path, const std::vector<ItemPtr>& items,
+                                Revision revision, WallTime now, const SnapshotOptions& options);
+
 // Verifies the whole file and returns its metadata. Blocks. The error gives the cause (truncated,
 // modified, newer format, not a snapshot).
 Result<SnapshotInfo> check_snapshot(const std::string& path);

@@ -286,12 +286,12 @@ class HooksPlugin final : public registry::AdmissionPlugin {
 }  // namespace
 
 ServerAdmission::ServerAdmission(Env env, registry::Registry& registry, Authorizer& authorizer,
-                                 std::string own_node, std::vector<PermissionRule> rules)
+                                 const Options& options)
     : registry_(registry),
       authorizer_(authorizer),
-      own_node_(std::move(own_node)),
-      rules_(std::move(rules)),
-      client_(env, registry),
+      own_node_(options.own_node),
+      rules_(options.permission_rules),
+      client_(env, registry, options.isolated),
       converter_(env, client_),
       policies_(registry, authorizer, converter_),
       webhooks_(env, registry, authorizer, client_, converter_) {

@@ -4,16 +4,15 @@
 #include "admission/policies.hpp"
 #include "admission/webhooks.hpp"
 #include "authz/authorizer.hpp"
-#include "skiff/apiserver/extensions.hpp"
+#include "skiff/apiserver/apiserver.hpp"
 #include "skiff/registry/admission.hpp"
 
 namespace skiff::apiserver {
 
 class ServerAdmission final : public registry::Admission {
  public:
-  // `own_node`: the node in this server's process; "" for none.
   ServerAdmission(Env env, registry::Registry& registry, Authorizer& authorizer,
-                  std::string own_node, std::vector<PermissionRule> rules);
+                  const Options& options);
 
   Task<Result<void>> authorize(const User* user, std::string_view verb,
                                const registry::Target* target,

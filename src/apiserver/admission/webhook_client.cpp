@@ -2,6 +2,7 @@
 
 #include "common/webhook_request.hpp"
 #include "proxy/service_resolver.hpp"
+#include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/proxy.hpp"
 #include "skiff/pki/keys.hpp"
@@ -56,6 +57,7 @@ std::shared_ptr<http::Client> WebhookClient::client_for(const std::string& ca_bu
 }
 
 Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration timeout) {
+  if (isolated_) co_return isolation_error();
   SKIFF_CO_TRY(const Address to, address_of(WebhookClientConfig(config), timeout));
   http::ClientRequest request;
   request.method = http::Method::post;

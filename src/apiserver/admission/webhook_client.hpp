@@ -14,7 +14,10 @@ namespace skiff::apiserver {
 
 class WebhookClient {
  public:
-  WebhookClient(Env env, registry::Registry& registry) : env_(env), registry_(registry) {}
+  WebhookClient(Env env, registry::Registry& registry, bool isolated)
+      : env_(env), registry_(registry), isolated_(isolated) {}
+
+  bool isolated() const noexcept { return isolated_; }  // see Options::isolated
 
   // Sends `review` and returns the document that comes back (status 200). `config` is a
   // clientConfig (url or service, caBundle). Errors read as upstream's: `failed to call webhook:
@@ -36,6 +39,7 @@ class WebhookClient {
 
   Env env_;
   registry::Registry& registry_;
+  bool isolated_;
   // One client per CA and server name, to reuse connections. There are few configurations.
   std::map<std::pair<std::string, std::string>, std::shared_ptr<http::Client>> clients_;
 };

@@ -144,6 +144,10 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
   const AdmissionRequest& request = *call->request;
   const api::ResourcePtr requested_resource = hook.matched_resource(registry_, request);
   if (!requested_resource) co_return Result<void>();
+  if (client_.isolated()) {
+    request.context->warn("this fork has skipped the admission webhook \"" + hook.name + "\"");
+    co_return Result<void>();
+  }
   AdmissionPacer pacer(registry_.pacer());
   co_await pacer.account_copies(&request);
   SKIFF_CO_TRY(call->versioned,

@@ -3,6 +3,7 @@
 #include "proxy/service_resolver.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/apiregistration.hpp"
+#include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 
@@ -102,6 +103,7 @@ std::uint64_t Aggregator::generation() {
 }
 
 Result<std::string> Aggregator::url_of(const ApiService& service) const {
+  if (isolated_) return isolation_error();
   // It has the fields of a webhook's reference, except the path.
   const api::admissionregistrationv1::ServiceReference reference(
       APIServiceSpec(service.spec).service().json());

@@ -29,10 +29,11 @@ using ApiServicePtr = std::shared_ptr<const ApiService>;
 
 class Aggregator {
  public:
-  Aggregator(Env env, registry::Registry& registry, http::TlsIdentity front_proxy)
+  Aggregator(Env env, registry::Registry& registry, http::TlsIdentity front_proxy, bool isolated)
       : env_(env),
         registry_(registry),
         front_proxy_(std::move(front_proxy)),
+        isolated_(isolated),
         changes_(registry.store(), "/apiregistration.k8s.io/apiservices/") {}
 
   // Returns null if there is no such APIService or it is local. The core group and the APIService
@@ -62,6 +63,7 @@ class Aggregator {
   Env env_;
   registry::Registry& registry_;
   http::TlsIdentity front_proxy_;
+  bool isolated_;  // see Options::isolated
   StoreMirror changes_;
   std::map<std::string, ApiServicePtr, std::less<>> by_name_;
   std::size_t remotes_ = 0;

@@ -50,6 +50,7 @@ std::int64_t kubelet_port(Node node) {
 }
 
 Result<std::string> KubeletClient::url_for_node(const std::string& node_name) const {
+  if (isolated_) return isolation_error();
   if (!enabled()) return Error{Code::unavailable, "this server cannot reach the nodes"};
   SKIFF_TRY(const registry::ItemPtr item,
             registry_.get({api::find_resource("", "v1", "nodes"), "", node_name, ""}));

@@ -36,6 +36,7 @@ class KubeletClient {
   KubeletClient(Env env, registry::Registry& registry, const Options& options)
       : env_(env),
         registry_(registry),
+        isolated_(options.isolated),
         tls_(options.kubelet_tls),
         tunnel_(options.tunnel_endpoint),
         own_node_(options.own_node),
@@ -44,7 +45,8 @@ class KubeletClient {
   // Fail with unavailable unless enabled().
   Result<Endpoint> for_node(const std::string& node_name) const;
   Result<Endpoint> for_pod(api::corev1::Pod pod) const;
-  bool enabled() const noexcept { return !tls_.ca_pem.empty(); }
+  bool enabled() const noexcept { return !isolated_ && !tls_.ca_pem.empty(); }
+  bool isolated() const noexcept { return isolated_; }  // see Options::isolated
   void set_tls(http::TlsClientOptions tls);
   // Returns "" if `node` is directly reachable; see Options::tunnel_endpoint.
   std::string tunnel_endpoint(const std::string& node, const std::string& target) const {
@@ -56,6 +58,7 @@ class KubeletClient {
 
   Env env_;
   registry::Registry& registry_;
+  bool isolated_;
   http::TlsClientOptions tls_;
   mutable std::map<std::string, std::shared_ptr<http::Client>> clients_;  // a cache, by node
   decltype(Options::tunnel_endpoint) tunnel_;

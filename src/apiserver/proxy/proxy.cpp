@@ -173,6 +173,7 @@ http::Client& ProxyHandler::pod_client() {
 
 Task<Result<void>> ProxyHandler::serve(std::unique_ptr<Context>* context,
                                        http::Exchange* exchange) {
+  if (kubelets_.isolated()) co_return isolation_error();
   Context& c = **context;
   std::shared_ptr<http::Client> kubelet;
   Result<std::string> base = c.resource->is("", "nodes")      ? node_url(c, &kubelet)

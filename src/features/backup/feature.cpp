@@ -29,6 +29,7 @@ class BackupFeature final : public Feature {
   Result<void> check_flags() override { return check_snapshot_flags(settings_); }
 
   Result<void> add_routes(const ServerContext& server, apiserver::Options& api) override {
+    api.isolated = server.options.fork;
     ServerContext own = server;
     own.env.blocking = &thread_.emplace(1);
     SKIFF_TRY(snapshots_, ServerSnapshots::make(own, settings_));

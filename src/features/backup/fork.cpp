@@ -4,8 +4,14 @@
 #include <cstdio>
 #include <cstdlib>
 #include <filesystem>
+#include <map>
 
 #include "commands.hpp"
+#include "skiff/api/editors/apiregistration.hpp"
+#include "skiff/api/helpers/condition_updates.hpp"
+#include "skiff/api/views/admissionregistration.hpp"
+#include "skiff/api/views/apiextensions.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/membership/encryption.hpp"
@@ -21,7 +27,9 @@ using api::Value;
 constexpr const char* kForkUsage =
     "usage: skiff fork      run a temporary copy of the cluster on another port\n\n"
     "Controllers and the scheduler run on the copy. No containers are started: scheduled pods are\n"
-    "reported as running. Ctrl-C stops and discards the copy.\n\n"
+    "reported as running. The copy calls no webhooks, nodes or pods. Ctrl-C stops and discards "
+    "it.\n"
+    "For a copy of a local cluster with running pods, use skiff clone.\n\n"
     "Flags:\n";
 // A line holds one object, and those are bounded.
 constexpr std::size_t kMaxLineLength = 16U << 20U;
@@ -35,10 +43,8 @@ struct ForkArguments {
 };
 
 // The response of /skiff/v1/state.
-struct State {
-  store::Revision revision = 0;
+struct State : ClusterState {
   std::string service_cidr;
-  std::vector<store::Record> records;
   bool complete = false;
 };
 
@@ -112,11 +118,42 @@ Task<Result<void>> read_state(Env env, ForkArguments requested, State* state) {
                   "failed to download cluster state: incomplete response; try again"};
 }
 
+// Says what the copy leaves out (apiserver::Options::isolated), and records it for APIServices.
+void announce_isolation(ClusterState& state, WallTime now) {
+  std::map<std::string, std::vector<std::string>> names;  // by consequence
+  const auto add_webhooks = [&](const auto& configuration) {
+    for (const auto webhook : configuration->webhooks()) {
+      names["skips these admission webhooks"].push_back(webhook.name());
+    }
+  };
+  edit_objects<api::admissionregistrationv1::MutatingWebhookConfiguration>(state, add_webhooks);
+  edit_objects<api::admissionregistrationv1::ValidatingWebhookConfiguration>(state, add_webhooks);
+  edit_objects<api::apiextensionsv1::CustomResourceDefinition>(state, [&](const auto& crd) {
+    if (crd->spec().conversion().strategy() !=
+        api::apiextensionsv1::ConversionStrategyType::kWebhook)
+      return;
+    names["cannot convert these custom resources between versions"].push_back(crd->name());
+  });
+  edit_objects<api::apiregistrationv1::APIService>(state, [&](auto& service) {
+    if (!service->spec().has_service()) return;
+    names["does not serve these aggregated APIs"].push_back(service->name());
+    api::set_condition(service.edit().status(),
+                       {"Available", "False", "Fork", "a fork does not call other servers"}, now);
+  });
+  for (const auto& [consequence, list] : names) {
+    std::fprintf(stderr, "skiff fork: warning: the copy %s: %s\n", consequence.c_str(),
+                 join(list, ", ").c_str());
+  }
+}
+
 Task<Result<void>> build_fork_database(Env env, ForkArguments requested,
                                        process::ServerOptions options, State* state,
                                        std::string* service_cidr) {
   SKIFF_CO_CHECK(co_await read_state(env, requested, state));
   *service_cidr = state->service_cidr;
+  remove_published_keys(*state);
+  remove_tokens(*state);
+  announce_isolation(*state, env.clock->wall());
   SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, options));
   store::SqliteOptions sqlite;
   sqlite.path = options.data_dir + "/state.db";

@@ -27,9 +27,6 @@ namespace fs = std::filesystem;
 using store::Revision;
 using store::SnapshotInfo;
 
-// Assumed upper bound on the revisions written after a snapshot, if the real number is unknown.
-constexpr Revision kRevisionBump = 1'000'000'000;
-
 // The staging directory. Cleanup removes it, and the data directory if that was created only for
 // it.
 class StagingDirectory {
@@ -301,6 +298,19 @@ Result<std::string> install_files(const VerifiedSnapshot& verified, const Restor
 
 }  // namespace
 
+Result<std::string> move_to_backup(const std::string& database, WallTime now) {
+  std::string suffix = ".replaced-" + format_time(now);
+  std::erase(suffix, ':');
+  std::error_code ec;
+  // Move the database last, so that a retry still finds its auxiliary files.
+  for (const char* part : {"-mark", "-shm", "-wal", ""}) {
+    const std::string from = database + part;
+    if (!fs::exists(from, ec)) continue;
+    SKIFF_CHECK(files::rename_durably(from, database + suffix + part));
+  }
+  return database + suffix;
+}
+
 bool names_file(const s3::ObjectUrl& location) { return location.key.ends_with(".age"); }
 
 Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
@@ -316,11 +326,7 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   SKIFF_CO_TRY(const Encryptors encryptors, find_encryptors(env, r, verified, stage.path()));
   store::SnapshotOptions load_options;
   load_options.encryptor = encryptors.for_snapshot;
-  std::vector<store::Record> records;
-  std::function<void(store::Record)> each = [&](store::Record record) {
-    records.push_back(std::move(record));
-  };
-  const auto loaded = store::load_snapshot(verified.snapshot, load_options, each);
+  Result<ClusterState> loaded = read_snapshot(verified.snapshot, load_options);
   if (!loaded && !encryptors.for_snapshot) {
     co_return bad_request(
         loaded.error().message + ". The keys are in the original server's pki directory; copy " +
@@ -333,6 +339,7 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   sqlite.encryptor = encryptors.for_database;
   const Revision min_revision =
       last == kRevisionBump ? verified.info.revision + kRevisionBump : last;
+  std::vector<store::Record> records = std::move(loaded->records);
   SKIFF_CO_CHECK(co_await build_database(env, std::move(sqlite), std::move(records), min_revision));
   SKIFF_CO_TRY(const std::string backups,
                install_files(verified, r, staged_database, env.clock->wall()));

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "skiff/api/codec.hpp"
+#include "skiff/backup/cluster_state.hpp"
 #include "skiff/base/isolated_calls.hpp"
 #include "skiff/base/mutex.hpp"
 #include "skiff/store/snapshot.hpp"
@@ -70,12 +71,6 @@ std::vector<std::string> list_snapshots(const std::string& directory);
 // Returns a `skiff snapshot ls` row for every *.snapshot and *.snapshot.age, verifying each.
 // Without the passphrase, encrypted ones are described from their names only. Blocks.
 Result<api::Value> describe_snapshots(const std::string& directory, const std::string& passphrase);
-
-// Creates and closes a database at options.path, which must not exist, with `records` (in any
-// order). Revisions continue above `min_revision`, so that watches and continue tokens from another
-// history expire.
-Task<Result<void>> build_database(Env env, store::SqliteOptions options,
-                                  std::vector<store::Record> records, store::Revision min_revision);
 
 // Renames a database with its companion files, or a directory, to NAME.replaced-TIME and returns
 // that name. Blocks.

@@ -107,16 +107,11 @@ Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments requested) {
   store::SqliteOptions sqlite;
   sqlite.path = requested.data_dir + "/state.db";
   sqlite.encryptor = encryption->encryptor();
-  SKIFF_CO_TRY(auto log, store::open_sqlite_log(env, std::move(sqlite)));
-  store::StoreOptions store_options;
-  SKIFF_CO_TRY(const auto store, co_await store::Store::open(env, std::move(log), store_options));
+  SKIFF_CO_TRY(const ClusterState state, co_await read_database(env, std::move(sqlite)));
   store::SnapshotOptions save_options;
   save_options.encryptor = encryption->encryptor();
   if (const auto cluster = cluster_of(requested.data_dir)) save_options.cluster = *cluster;
-  auto saved = co_await store::save_snapshot(env, *store, requested.path, save_options);
-  const Result<void> closed = co_await store->close();
-  if (saved && !closed) co_return closed.error();
-  co_return saved;
+  co_return write_snapshot(state, requested.path, save_options, env.clock->wall());
 }
 
 // Saves a snapshot through the running server, or from its database if it is stopped.
@@ -238,6 +233,7 @@ Task<Result<void>> save(Env env, SnapshotArguments requested) {
   std::printf(
       "saved without the cluster's keys, so it can only be restored into this data directory; use "
       "--passphrase-file FILE to include them\n");
+  if (requested.local) std::printf("it has no volumes or images; skiff save includes those\n");
   co_return Result<void>();
 }
 

@@ -4,8 +4,10 @@ import json
 import os
 import pty
 import re
+import select
 import shutil
 import signal
+import socket
 import subprocess
 import tempfile
 
@@ -401,6 +403,88 @@ def fork():
     check(not os.path.exists(os.path.dirname(kubeconfig)), "the copy was not removed")
 
 
+def a_fork_does_not_call_the_original():
+    """Every address in the copied objects leads to one listener, which must get no connection from the fork."""
+
+    def rule(resource):
+        return {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": [resource]}
+
+    address = "10.99.0.1"  # the API server refuses to proxy to loopback addresses
+    subprocess.run(["ip", "address", "add", address, "dev", "lo"], check=True)
+    hook = {
+        "name": "check.example.com",
+        "admissionReviewVersions": ["v1"],
+        "sideEffects": "None",
+        "clientConfig": {"url": f"https://{address}:7600"},
+        "rules": [rule("limitranges")],
+    }
+    objects = [
+        {
+            "apiVersion": "admissionregistration.k8s.io/v1",
+            "kind": kind + "WebhookConfiguration",
+            "metadata": {"name": "check"},
+            "webhooks": [hook],
+        }
+        for kind in ("Mutating", "Validating")
+    ]
+    status = {
+        "addresses": [{"type": "InternalIP", "address": address}],
+        "daemonEndpoints": {"kubeletEndpoint": {"Port": 7600}},
+    }
+    objects += [
+        {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "remote"}, "status": status},
+        {
+            "apiVersion": "v1",
+            "kind": "Service",
+            "metadata": {"name": "remote"},
+            "spec": {"type": "ExternalName", "externalName": address},
+        },
+        {
+            "apiVersion": "apiregistration.k8s.io/v1",
+            "kind": "APIService",
+            "metadata": {"name": "v1.remote.example.com"},
+            "spec": {
+                "group": "remote.example.com",
+                "version": "v1",
+                "groupPriorityMinimum": 100,
+                "versionPriority": 100,
+                "insecureSkipTLSVerify": True,
+                "service": {"namespace": "default", "name": "remote", "port": 7600},
+            },
+        },
+    ]
+    manifest = json.dumps({"apiVersion": "v1", "kind": "List", "items": objects})
+    cluster.kubectl("create", "-f", "-", stdin=manifest)
+    revision = json.loads(cluster.kubectl("get", "--raw", "/skiff/v1/store").stdout)["revision"]
+    cluster.kubectl("delete", "-f", "-", stdin=manifest)
+    command = [cluster.skiff, "fork", "--data-dir", cluster.data, "--https-port", "7543", "--revision", str(revision)]
+    with socket.create_server((address, 7600)) as listener, subprocess.Popen(
+        command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+    ) as process:
+        try:
+            process.stdout.readline()
+            kubeconfig = process.stdout.readline().split()[2]
+
+            def run(*words, stdin=None):
+                return cluster.kubectl("--kubeconfig", kubeconfig, *words, ok=False, stdin=stdin, seconds=60)
+
+            wait_for("the fork", lambda: run("get", "--raw=/readyz").stdout == "ok")
+            limits = {"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "l"}, "spec": {"limits": []}}
+            created = run("create", "-f", "-", stdin=json.dumps(limits))
+            check(created.returncode == 0 and 'skipped the admission webhook "check.' in created.stderr, created.stderr)
+            for path in (
+                "/api/v1/nodes/remote/proxy/healthz",
+                "/api/v1/nodes/remote:7601/proxy/",
+                "/apis/remote.example.com/v1/things",
+            ):
+                check(run("get", "--raw", path).returncode != 0, f"{path} was served")
+            check(not select.select([listener], [], [], 0)[0], "the fork has connected to the original's addresses")
+        finally:
+            process.send_signal(signal.SIGINT)
+            said = process.communicate(timeout=20)[1]
+    check("check.example.com" in said and "v1.remote.example.com" in said, "the fork did not announce it: " + said)
+
+
 def sealed_snapshots():
     """State and keys in one file, here and in a bucket."""
     seen["s3"] = S3(work, 9443)
@@ -534,6 +618,7 @@ STEPS = [
     snapshots,
     restore,
     fork,
+    a_fork_does_not_call_the_original,
     sealed_snapshots,
     a_backup_does_not_need_skiff,
     a_new_machine,

@@ -1,0 +1,118 @@
+#include "skiff/backup/cluster_state.hpp"
+
+#include <algorithm>
+#include <filesystem>
+
+#include "skiff/api/editors/core.hpp"
+#include "skiff/registry/stored_items.hpp"
+
+namespace skiff::backup {
+namespace {
+
+namespace corev1 = api::corev1;
+namespace fs = std::filesystem;
+using store::Record;
+
+Task<Result<void>> fill(store::Log* log, std::vector<Record> records, store::Revision at) {
+  std::function<void(Record)> ignore = [](const Record&) {};
+  SKIFF_CO_TRY([[maybe_unused]] const store::Recovered empty, co_await log->replay(ignore));
+  for (Record& r : records) r.previous = 0;  // snapshots contain no previous versions
+  store::Recovered recovered;
+  recovered.revision = recovered.compacted = recovered.resumable = at;
+  SKIFF_CO_CHECK(co_await log->replace(recovered, std::move(records)));
+  co_return co_await log->sync();
+}
+
+}  // namespace
+
+Task<Result<void>> build_database(Env env, store::SqliteOptions options,
+                                  std::vector<Record> records, store::Revision min_revision) {
+  for (const Record& r : records) min_revision = std::max(min_revision, r.item->modified);
+  SKIFF_CO_TRY(auto log, store::open_sqlite_log(env, std::move(options)));
+  const Result<void> filled = co_await fill(log.get(), std::move(records), min_revision + 1);
+  const Result<void> closed = co_await log->close();
+  if (!filled) co_return filled;
+  co_return closed;
+}
+
+Task<Result<ClusterState>> read_database(Env env, store::SqliteOptions options) {
+  // A missing or empty file would open as a new database.
+  std::error_code ec;
+  if (fs::file_size(options.path, ec) == 0 || ec) {
+    co_return Error{Code::not_found, options.path + " is missing or empty"};
+  }
+  SKIFF_CO_TRY(auto log, store::open_sqlite_log(env, std::move(options)));
+  ClusterState state;
+  std::function<void(Record)> keep = [&](Record r) { state.records.push_back(std::move(r)); };
+  const Result<store::Recovered> recovered = co_await log->replay(keep);
+  const Result<void> closed = co_await log->close();
+  if (!recovered) co_return recovered.error();
+  if (!closed) co_return closed.error();
+  state.revision = recovered->revision;
+  co_return state;
+}
+
+Result<ClusterState> read_snapshot(const std::string& path, const store::SnapshotOptions& options) {
+  ClusterState state;
+  const auto keep = [&](Record record) { state.records.push_back(std::move(record)); };
+  SKIFF_TRY(const store::SnapshotInfo info, store::load_snapshot(path, options, keep));
+  state.revision = info.revision;
+  return state;
+}
+
+Result<store::SnapshotInfo> write_snapshot(const ClusterState& state, const std::string& path,
+                                           const store::SnapshotOptions& options, WallTime now) {
+  std::vector<store::ItemPtr> items;
+  for (const Record& record : state.records) items.push_back(record.item);
+  std::ranges::sort(items, [](const auto& a, const auto& b) { return a->key < b->key; });
+  return store::save_items(path, items, state.revision, now, options);
+}
+
+void set_value(Record& record, std::string value) {
+  auto item = std::make_shared<store::Item>(*record.item);
+  item->value = std::move(value);
+  item->decoded.reset();
+  record.item = std::move(item);
+}
+
+void filter_objects(ClusterState& state, const api::ResourceName& kind,
+                    const std::function<bool(api::Value& object)>& change) {
+  const store::Range keys = registry::key_range(
+      {api::find_resource(kind.group, kind.version, kind.resource), "", "", ""});
+  for (Record& record : state.records) {
+    if (!keys.contains(record.item->key)) continue;
+    const auto stored =
+        api::parse_json(record.item->value, {.max_bytes = SIZE_MAX, .max_depth = 1000});
+    if (!stored || !stored->is_object()) continue;
+    api::Value object = *stored;
+    if (!change(object)) {
+      record.item = nullptr;
+    } else if (object != *stored) {
+      set_value(record, api::to_json(object));
+    }
+  }
+  std::erase_if(state.records, [](const Record& record) { return !record.item; });
+}
+
+void remove_published_keys(ClusterState& state) {
+  filter_objects(state, corev1::ConfigMap::kResource, [](const api::Value& object) {
+    const corev1::ConfigMap map(object);
+    return map.name() != "kube-root-ca.crt" &&
+           map.key().to_string() != "kube-system/extension-apiserver-authentication";
+  });
+  std::erase_if(state.records, [](const Record& record) {
+    return record.item->key.starts_with("/skiff/node-names/");
+  });
+}
+
+void remove_tokens(ClusterState& state) {
+  filter_objects(state, corev1::Secret::kResource, [](api::Value& object) {
+    if (corev1::Secret(object).type() == "kubernetes.io/service-account-token") {
+      for (const char* key : {"token", "ca.crt"})
+        api::edit<corev1::Secret>(object).data().erase(key);
+    }
+    return corev1::Secret(object).type() != "bootstrap.kubernetes.io/token";
+  });
+}
+
+}  // namespace skiff::backup
