@@ -74,6 +74,7 @@ constexpr std::pair<const char*, std::vector<std::string> LocalClusterSettings::
     {{"labels", &LocalClusterSettings::labels},
      {"publish", &LocalClusterSettings::publish},
      {"allowHostPorts", &LocalClusterSettings::allow_host_ports},
+     {"originalRegistryPorts", &LocalClusterSettings::original_registry_ports},
      {"mounts", &LocalClusterSettings::mounts},
      {"serverFlags", &LocalClusterSettings::server_flags},
      {"nodeSizes", &LocalClusterSettings::node_sizes},

@@ -16,7 +16,7 @@ foreach(script IN LISTS scripts)
   set_tests_properties(e2e.${name} PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT ${timeout})
 endforeach()
 # These compile client-go and controller-runtime first, into a shared cache. They are the longest, so they start first.
-set_tests_properties(e2e.client_libraries e2e.envtest_go e2e.sample_operator
+set_tests_properties(e2e.client_libraries e2e.envtest_go e2e.sample_operator e2e.saved_clusters
   PROPERTIES TIMEOUT ${go_timeout} RESOURCE_LOCK go_cache COST 1000)
 # It must complete thousands of TLS handshakes within the server's timeout for a first request.
 set_tests_properties(e2e.anonymous_memory PROPERTIES RUN_SERIAL ON)

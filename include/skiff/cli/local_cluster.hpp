@@ -7,6 +7,7 @@
 //                 ports          forwarded host ports, written by the supervisor
 //                 registry/      images that were pushed to the cluster's registry
 //                 resolv.conf    the nodes' /etc/resolv.conf, written by the supervisor
+//                 saved/         the state of `skiff save`
 //                 skiff          the executable that the nodes run
 //                 node-1/ ...    the data directory of each node; node-1 is the server
 //                 node-1/root/   the node's root file system
@@ -71,7 +72,9 @@ struct LocalClusterSettings {
   std::vector<std::string> allow_host_ports;
   std::vector<std::string> mounts;
   std::vector<std::string> server_flags;  // each "--NAME=VALUE"
-  std::vector<AddedContext> contexts;     // one per file, the latest last
+  // The registry ports of the clusters that this is a copy of. Its image names contain them.
+  std::vector<std::string> original_registry_ports;
+  std::vector<AddedContext> contexts;  // one per file, the latest last
 };
 
 // A line of the file `ports`.

@@ -132,6 +132,10 @@ Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint to) {
     }
     co_return std::nullopt;
   }
+  if (address == kHostLoopbackAddress &&
+      std::ranges::count(registry_aliases_, std::to_string(to.port())) != 0) {
+    to.port(registry_port_);
+  }
   std::vector<tcp::endpoint> candidates;
   if (forwarded) {
     candidates.push_back(*forwarded);

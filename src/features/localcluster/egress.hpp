@@ -24,6 +24,8 @@ class EgressProxy {
   Task<void> stop();  // before the destructor
   // Sets the ports of the host's loopback interface that new connections to kHostName may reach.
   void allow_host_ports(const std::vector<std::string>& ports);
+  // Leads the nodes' pulls from these ports of the host to the cluster's own registry.
+  void alias_registry(std::vector<std::string> ports) { registry_aliases_ = std::move(ports); }
 
  private:
   using Flow = std::pair<asio::ip::tcp::endpoint, asio::ip::tcp::endpoint>;  // from, to
@@ -52,6 +54,7 @@ class EgressProxy {
   asio::ip::udp::socket udp_queries_;
   SynGate gate_;
   std::uint16_t registry_port_;
+  std::vector<std::string> registry_aliases_;
   Shares handshake_shares_;  // by destination, because nodes masquerade their pods
   Shares query_shares_;      // by node
   std::map<Flow, Handshake> handshakes_;

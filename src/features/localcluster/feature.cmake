@@ -1,1 +1,1 @@
-skiff_module(localcluster FEATURE COLD MODULES commands)
+skiff_module(localcluster FEATURE COLD MODULES backup commands LIBS skiff::archive skiff::xxhash)

@@ -15,6 +15,7 @@
 #include "skiff/cli/confirm.hpp"
 #include "skiff/cli/local_user.hpp"
 #include "skiff/cli/output_flag.hpp"
+#include "staging.hpp"
 #include "translation.hpp"
 #include "up_arguments.hpp"
 
@@ -70,6 +71,12 @@ void print_clusters(const Value& clusters) {
   }
 }
 
+// Waits for a `skiff save`, which needs the processes to stay as they are.
+Result<void> signal_locked(const cli::LocalCluster& cluster, int number) {
+  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
+  return signal_cluster(cluster, number);
+}
+
 Result<void> stop(const cli::LocalCluster& cluster) {
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
   return stop_supervisor(cluster, SIGTERM);
@@ -82,6 +89,7 @@ Result<void> down(const cli::LocalCluster& cluster) {
       stop_supervisor(cluster, SIGINT));  // its data is deleted, so pods need no grace period
   const auto cluster_kubeconfig = cluster.read_kubeconfig();
   const std::vector<cli::AddedContext> contexts = std::exchange(settings.contexts, {});
+  Staging::remove_abandoned(cluster);
   Result<void> result = remove_cluster(cluster);
   if (!result) (void)cluster.save(settings);  // the next attempt has no contexts to remove
   for (const cli::AddedContext& added : contexts) {
@@ -213,7 +221,7 @@ Result<void> confirm_down(const Selection& selection) {
       return Error{Code::forbidden,
                    target + " does not belong to root; run this command without sudo"};
     }
-    targets.push_back(target);
+    targets.push_back(has_save(cluster) ? target + " and its saved state" : target);
   }
   if (targets.empty() || selection.yes) return {};
   return cli::confirm_deletion(join(targets, " and ") + ", with all volumes");
@@ -270,13 +278,13 @@ int ls_main(std::vector<std::string> args) {
 int pause_main(std::vector<std::string> args) {
   return run_on_clusters(
       "pause", "usage: skiff pause [NAME...]      suspend a local cluster until skiff resume", args,
-      "is paused", [](const cli::LocalCluster& c) { return signal_cluster(c, SIGSTOP); });
+      "is paused", [](const cli::LocalCluster& c) { return signal_locked(c, SIGSTOP); });
 }
 
 int resume_main(std::vector<std::string> args) {
   return run_on_clusters(
       "resume", "usage: skiff resume [NAME...]      resume a paused local cluster", args, "resumed",
-      [](const cli::LocalCluster& c) { return signal_cluster(c, SIGCONT); });
+      [](const cli::LocalCluster& c) { return signal_locked(c, SIGCONT); });
 }
 
 int stop_main(std::vector<std::string> args) {

@@ -121,6 +121,7 @@ class Supervisor {
     egress_ = std::make_unique<EgressProxy>(env_, init_client_, *ports_,
                                             static_cast<std::uint16_t>(settings_.registry_port));
     egress_->allow_host_ports(settings_.allow_host_ports);
+    egress_->alias_registry(settings_.original_registry_ports);
     egress_->start();
     SKIFF_CO_TRY(const std::string service_proxy_address, open_service_proxy());
     SKIFF_CO_CHECK(ports_->start(settings_, service_proxy_address));

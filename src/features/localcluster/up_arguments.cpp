@@ -243,11 +243,11 @@ Result<UpArguments> parse_up_arguments(std::vector<std::string> args) {
 PortChoice port_choice(const cli::LocalCluster& cluster, const UpArguments& requested) {
   PortChoice choice{
       requested.given.contains("port"), requested.given.contains("registry-port"), {}};
-  if (cluster.exists()) return choice;
+  if (cluster.read_kubeconfig()) return choice;  // it has run before
   // So that the ports of other clusters stay the same when they are started again.
   for (const cli::LocalCluster& other : cli::LocalCluster::all()) {
     const auto theirs = other.settings();
-    if (!theirs) continue;
+    if (!theirs || other.directory() == cluster.directory()) continue;
     choice.avoided.push_back(std::to_string(theirs->port));
     choice.avoided.push_back(std::to_string(theirs->registry_port));
   }

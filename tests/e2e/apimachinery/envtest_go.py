@@ -10,7 +10,7 @@ import tempfile
 
 import harness
 import languages
-from sample_operator import DEFINITION
+from garden import DEFINITION
 
 
 def webhook_configuration(kind, verb, operations):

@@ -68,8 +68,8 @@ def local_cluster_guide():
     person.types(
         "skiff up two; echo '{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}' > what-you-want-to-try.yaml"
     )
-    for document in ("docs/guides/dashboard.md", "docs/guides/local-clusters.md", "docs/guides/simulated-nodes.md"):
-        for block in blocks(document, "developer"):
+    for guide in ("dashboard", "local-clusters", "simulated-nodes", "save-and-clone"):
+        for block in blocks(f"docs/guides/{guide}.md", "developer"):
             person.types(block.replace("--sim-nodes 1000", "--sim-nodes 20"))  # 1000 take a minute of a busy machine
     # A person calls for what she needs; a runner has a machine of its own.
     person.types("skiff down --all")

@@ -507,6 +507,13 @@ class Registry:
 
         wait_for("docker-registry", up, 10)
 
+    @classmethod
+    def at(cls, port):
+        """A client for a registry that already runs on loopback."""
+        registry = cls.__new__(cls)
+        registry.host, registry.port, registry.headers = "127.0.0.1", port, {}
+        return registry
+
     def call(self, method, path, body=None, kind=None):
         connection = http.client.HTTPConnection(self.host, self.port, timeout=10)
         connection.request(method, path, body, {**self.headers, **({"Content-Type": kind} if kind else {})})
@@ -518,7 +525,9 @@ class Registry:
     def push_blob(self, repository, data):
         place = self.call("POST", f"/v2/{repository}/blobs/uploads/")
         place = place[place.index("/v2/") :]
-        self.call("PUT", f"{place}&digest={digest(data)}", data, "application/octet-stream")
+        self.call(
+            "PUT", f"{place}{'&' if '?' in place else '?'}digest={digest(data)}", data, "application/octet-stream"
+        )
 
     def push(self, repository, tag, command, layers=None):
         layers = layers or [busybox_rootfs()]

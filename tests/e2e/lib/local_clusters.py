@@ -81,3 +81,47 @@ class LocalCluster:
     def tail(self, lines=40):
         text = "".join(p.read_text(errors="replace") for p in self.home.rglob("log") if p.is_file())
         return "\n".join(text.splitlines()[-lines:])
+
+
+class RootlessUser(LocalCluster):
+    """Has an account and subordinate IDs, which exist only in the test's mount namespace."""
+
+    def __init__(self, uid, first_subordinate):
+        super().__init__(uid)
+        self.first_subordinate = first_subordinate
+        self.clusters = self.data / "skiff/clusters"
+        for name, line in (
+            ("passwd", f"user{uid}:x:{uid}:{uid}::{self.home}:/bin/sh"),
+            ("subuid", f"user{uid}:{first_subordinate}:65536"),
+            ("subgid", f"user{uid}:{first_subordinate}:65536"),
+        ):
+            (self.home / name).write_text(harness.text_of(f"/etc/{name}") + line + "\n")
+            (self.home / name).chmod(0o644)
+            subprocess.run(["mount", "--bind", self.home / name, f"/etc/{name}"], check=True)
+
+    def spawn(self, *words):
+        return subprocess.Popen(
+            [str(w) for w in (self.skiff, *words)],
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            env=self.env,
+            cwd=self.home,
+            user=self.uid,
+            group=self.uid,
+            extra_groups=[],
+        )
+
+    def at_once(self, *commands):
+        """Runs skiff commands in parallel. Returns the exit code and output of each."""
+        started = [self.spawn(*command.split()) for command in commands]
+        said = [process.communicate(timeout=300)[0] for process in started]
+        return [(process.returncode, text) for process, text in zip(started, said)]
+
+    def on(self, cluster, *words, **kwargs):
+        return self.run(self.kubectl_file, "--context", f"skiff-{cluster}", *words, **kwargs)
+
+    def apply(self, cluster, *objects, **kwargs):
+        texts = [o if isinstance(o, str) else json.dumps(o) for o in objects]
+        (self.home / "manifest.yaml").write_text("\n---\n".join(texts))
+        return self.on(cluster, "apply", "-f", "manifest.yaml", **kwargs)

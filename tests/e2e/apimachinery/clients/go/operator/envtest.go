@@ -10,7 +10,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/envtest"
 	"sigs.k8s.io/controller-runtime/pkg/webhook"
@@ -33,9 +32,6 @@ func runInEnvtest(manifests string) error {
 	server := webhook.NewServer(webhook.Options{Host: hooks.LocalServingHost, Port: hooks.LocalServingPort, CertDir: hooks.LocalServingCertDir})
 	manager, err := newManager(config, server)
 	if err != nil {
-		return err
-	}
-	if err := ctrl.NewWebhookManagedBy(manager, &Garden{}).WithDefaulter(gardenWebhook{}).WithValidator(gardenWebhook{}).Complete(); err != nil {
 		return err
 	}
 	warnings, direct := &warningLog{}, *config

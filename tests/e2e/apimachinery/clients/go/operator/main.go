@@ -134,7 +134,14 @@ func newManager(config *rest.Config, webhooks webhook.Server) (ctrl.Manager, err
 	if err != nil {
 		return nil, err
 	}
-	if err := manager.AddReadyzCheck("ping", healthz.Ping); err != nil {
+	ready := healthz.Ping
+	if webhooks != nil {
+		if err := ctrl.NewWebhookManagedBy(manager, &Garden{}).WithDefaulter(gardenWebhook{}).WithValidator(gardenWebhook{}).Complete(); err != nil {
+			return nil, err
+		}
+		ready = webhooks.StartedChecker()
+	}
+	if err := manager.AddReadyzCheck("ready", ready); err != nil {
 		return nil, err
 	}
 	owner := func(o client.Object) []string {
@@ -155,7 +162,11 @@ func run() error {
 	if len(os.Args) > 1 {
 		return runInEnvtest(os.Args[1])
 	}
-	manager, err := newManager(ctrl.GetConfigOrDie(), nil)
+	var server webhook.Server
+	if certificates := os.Getenv("WEBHOOK_CERTIFICATES"); certificates != "" {
+		server = webhook.NewServer(webhook.Options{CertDir: certificates})
+	}
+	manager, err := newManager(ctrl.GetConfigOrDie(), server)
 	if err != nil {
 		return err
 	}

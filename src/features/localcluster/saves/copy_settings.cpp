@@ -1,0 +1,77 @@
+#include "saves/copy_settings.hpp"
+
+#include <algorithm>
+
+#include "skiff/base/text.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+using Settings = cli::LocalClusterSettings;
+
+// clang-format off
+constexpr std::string_view kFlagsOfOneCluster[] = {
+    "--agent-token", "--agent-token-file", "--audit-log-path", "--ingress-log", "--snapshot-dir",
+    "--snapshot-s3", "--token", "--token-file", "--write-kubeconfig"};
+constexpr std::string_view kPortableFlags[] = {
+    "--cluster-cidr", "--cluster-dns", "--cluster-domain", "--default-registry",
+    "--deleted-volume-retention", "--disable", "--disable-admission-plugins", "--durability",
+    "--enable-admission-plugins", "--encrypt", "--helm-job-image", "--history", "--history-bytes",
+    "--horizontal-pod-autoscaler-sync-period", "--ingress-ports", "--kubelet-port", "--log-level",
+    "--node-label", "--node-taint", "--pod-network", "--proxy-mode", "--service-cidr",
+    "--service-node-port-range", "--sim-nodes", "--snapshot-retention", "--snapshot-schedule"};
+// clang-format on
+
+// Copies the settings that the API's state depends on.
+void take_cluster_shape(const Settings& from, Settings& to) {
+  to.nodes = from.nodes;
+  to.labels = from.labels;
+  to.server_flags = from.server_flags;
+  to.original_registry_ports = from.original_registry_ports;
+}
+
+template <class Predicate>
+void omit_server_flags(CopiedSettings& copy, Predicate is_omitted) {
+  std::erase_if(copy.settings.server_flags, [&](const std::string& flag) {
+    const std::string name = flag.substr(0, flag.find('='));
+    if (name != flag && !is_omitted(name)) return false;
+    copy.omitted.push_back(name);
+    return true;
+  });
+}
+
+}  // namespace
+
+CopiedSettings settings_for_clone(const Settings& original) {
+  const Settings defaults;
+  CopiedSettings copy{original, {}};
+  Settings& s = copy.settings;
+  s.port = defaults.port;
+  s.registry_port = defaults.registry_port;
+  s.contexts.clear();
+  if (std::exchange(s.address, defaults.address) != defaults.address)
+    copy.omitted.emplace_back("--address");
+  if (!std::exchange(s.publish, {}).empty()) copy.omitted.emplace_back("--publish");
+  omit_server_flags(copy, [](const std::string& name) {
+    return std::ranges::count(kFlagsOfOneCluster, name) != 0;
+  });
+  return copy;
+}
+
+CopiedSettings portable_settings(const Settings& original) {
+  CopiedSettings copy = settings_for_clone(original);
+  const Settings cloned = std::exchange(copy.settings, {});
+  take_cluster_shape(cloned, copy.settings);
+  if (!cloned.mounts.empty()) copy.omitted.emplace_back("--mounts");
+  if (!cloned.allow_host_ports.empty()) copy.omitted.emplace_back("--allow-host-ports");
+  omit_server_flags(
+      copy, [](const std::string& name) { return std::ranges::count(kPortableFlags, name) == 0; });
+  return copy;
+}
+
+Settings settings_after_reset(Settings current, const Settings& saved) {
+  take_cluster_shape(saved, current);
+  return current;
+}
+
+}  // namespace skiff::localcluster

@@ -1,0 +1,131 @@
+#include "saves/layout.hpp"
+
+#include <fnmatch.h>
+
+#include <algorithm>
+#include <span>
+
+#include "skiff/base/text.hpp"
+#include "skiff/cli/local_cluster.hpp"
+#include "staging.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+// The lists hold glob(7) patterns, and each also covers everything below what it matches.
+using Patterns = std::span<const char* const>;
+
+// What is not listed is saved, so that a new kind of data is not lost.
+constexpr const char* kUnsavedOfCluster[] = {
+    "cgroup", "cluster.yaml*", "join-token*",      "lock",         "log",
+    "ports*", "proxy.env*",    "registry/uploads", kSaveDirectory, "skiff"};
+constexpr const char* kUnsavedOfNode[] = {
+    // The node's identity.
+    "agent.json*", "kubeconfig*", "node.json*", "pki*", "raft", "server.json", "servers*",
+    // The API's state is saved as a snapshot.
+    "before-upgrade", "damaged", "offline", "restoring", "saving-*", "state.db*",
+    // Deleted data.
+    "storage/.purging", "storage/.released",
+    // Created at each start.
+    "*config.json*", "host-changes", "images.lock", "images/builtin", "images/ingest",
+    "images/local-node.json*", "logs", "reserve", "run*", "root/etc/group", "root/etc/hosts",
+    "root/etc/passwd", "root/etc/resolv.conf", "root/host", "root/var/log/containers",
+    "root/var/run", "kubelet/pods/*/volume-subpaths",
+    "kubelet/pods/*/volumes/kubernetes.io~configmap",
+    "kubelet/pods/*/volumes/kubernetes.io~downward-api",
+    "kubelet/pods/*/volumes/kubernetes.io~projected",
+    "kubelet/pods/*/volumes/kubernetes.io~secret"};
+constexpr const char* kKeptByReset[] = {"audit", "crashes", "created-snapshots", "snapshots",
+                                        "uploaded-snapshots"};
+// These files are named after their content.
+constexpr const char* kImmutable[] = {"node-*/images/blobs", "node-*/images/layers",
+                                      "node-*/images/packed", "registry/blobs"};
+// What pods and images have written. Nodes follow no links in there.
+constexpr const char* kPodData[] = {"node-*/storage/*/*", "node-*/images/layers/*/*",
+                                    "node-*/kubelet/pods/*/volumes/kubernetes.io~empty-dir/*/*"};
+// Where a node writes in its own root directory, apart from the top level.
+constexpr const char* kWrittenInRoot[] = {"etc/*", "var/*", "var/lib/*"};
+
+bool matches_exactly(Patterns patterns, const std::string& path, int flags = 0) {
+  return std::ranges::any_of(patterns, [&](const char* pattern) {
+    return ::fnmatch(pattern, path.c_str(), FNM_PATHNAME | flags) == 0;
+  });
+}
+
+bool is_covered(Patterns patterns, std::string_view path) {
+  return matches_exactly(patterns, std::string(path), FNM_LEADING_DIR);
+}
+
+// The path relative to a node's data directory; "" if it is not in one.
+std::string_view path_in_node(std::string_view path) {
+  return cli::node_number(next_token(path, '/')) > 0 ? path : std::string_view();
+}
+
+bool is_unsaved(std::string_view path) {
+  const std::string_view in_node = path_in_node(path);
+  if (in_node.empty()) return is_covered(kUnsavedOfCluster, path) || describes_save(path);
+  return is_covered(kUnsavedOfNode, in_node) || outlives_reset(in_node);
+}
+
+// Whether a link, device or pipe may be here.
+bool allows_special_file(const TreeEntry& entry, const std::string& directory) {
+  if (is_covered(kPodData, entry.path)) return true;
+  const std::string_view in_node = path_in_node(entry.path);
+  if (constexpr std::string_view kLinks = "kubelet/pod-logs/"; in_node.starts_with(kLinks)) {
+    return entry.link_target == "/var/log/pods/" + std::string(in_node.substr(kLinks.size()));
+  }
+  if (!in_node.starts_with("root/")) return false;
+  const std::string in_root(in_node.substr(5));
+  const bool is_top_level = in_root.find('/') == std::string::npos;
+  return !is_top_level && !matches_exactly(kWrittenInRoot, in_root) &&
+         !(in_root + "/").starts_with("var/log/pods/") &&
+         !(directory + "/").starts_with("/" + in_root + "/");
+}
+
+}  // namespace
+
+bool describes_save(std::string_view path) {
+  return path == kSaveRecordFile || path == kSaveSnapshotFile ||
+         path == cli::LocalCluster::kSettingsFile;
+}
+
+bool outlives_reset(std::string_view name) { return is_covered(kKeptByReset, name); }
+
+Result<Transfer> saved_files(const TreeEntry& entry) {
+  if (is_unsaved(entry.path)) return Transfer::skip;
+  if (is_covered(kImmutable, entry.path)) return Transfer::share;
+  if (!S_ISLNK(entry.mode) || allows_special_file(entry, "")) return Transfer::copy;
+  const std::string_view in_node = path_in_node(entry.path);
+  if (in_node.starts_with("kubelet/")) return Transfer::skip;  // leads into /run
+  constexpr const char* kUsersLinks[] = {"manifests/*", "preload/*", "root/*", "static-pods/*"};
+  if (is_covered(kUsersLinks, in_node)) return Transfer::copy;
+  return invalid(entry.path + " is a symbolic link, so a copy would use the same files");
+}
+
+Result<void> check_portable(const TreeEntry& entry, const std::string& directory) {
+  const bool expected = describes_save(entry.path) ? S_ISREG(entry.mode) : !is_unsaved(entry.path);
+  if (!expected) return invalid(entry.path + " is not a part of a saved cluster");
+  if (S_ISREG(entry.mode) || S_ISDIR(entry.mode) || allows_special_file(entry, directory))
+    return {};
+  return invalid(entry.path + " is a link or special file where nodes write their own files");
+}
+
+bool adapt_xattrs(TreeEntry& entry, bool rootless) {
+  constexpr const char* kLayers[] = {"node-*/images/layers/*"};
+  bool complete = true;
+  for (auto& [name, value] : std::exchange(entry.xattrs, {})) {
+    std::string_view rest = name;
+    const std::string_view space = next_token(rest, '.');
+    if (rest.starts_with("overlay.") && is_covered(kLayers, entry.path)) {
+      entry.xattrs[(rootless ? "user." : "trusted.") + std::string(rest)] = std::move(value);
+    } else if (space == "user" || name == "security.capability" ||
+               name.starts_with("system.posix_acl_")) {
+      entry.xattrs[name] = std::move(value);
+    } else {
+      complete = false;
+    }
+  }
+  return complete;
+}
+
+}  // namespace skiff::localcluster

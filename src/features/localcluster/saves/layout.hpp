@@ -1,0 +1,32 @@
+// Which files of a local cluster belong to its saved state, and which of them a file from another
+// machine may contain. Paths are relative to the directory of a cluster or of a save. No I/O.
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "saves/tree.hpp"
+
+namespace skiff::localcluster {
+
+// The files of a save that a cluster's directory does not have in this form.
+inline constexpr const char* kSaveRecordFile = "save.json";
+inline constexpr const char* kSaveSnapshotFile = "state.snapshot";
+bool describes_save(std::string_view path);
+
+// For copying a cluster to a save, and back. Skips keys, the database, and what a start creates
+// again, and shares images. Fails for a link that would make two clusters use the same files.
+Result<Transfer> saved_files(const TreeEntry& entry);
+
+// For the entries of node-1 that a reset keeps, apart from its keys: backups and records.
+bool outlives_reset(std::string_view name);
+
+// Fails unless `entry` is a part of a save that cannot lead a node's own writes and deletions out
+// of the cluster's directory, which is `directory` on the nodes ("": not known yet).
+Result<void> check_portable(const TreeEntry& entry, const std::string& directory);
+
+// Gives the overlayfs attributes of image layers the prefix that the importing user's nodes read.
+// Returns false if it had to remove other attributes that need root.
+bool adapt_xattrs(TreeEntry& entry, bool rootless);
+
+}  // namespace skiff::localcluster

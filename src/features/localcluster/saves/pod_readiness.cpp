@@ -1,0 +1,79 @@
+#include "saves/pod_readiness.hpp"
+
+#include <cstdio>
+#include <set>
+
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/views/core.hpp"
+#include "skiff/api/views/discovery.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/cli/connection.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+struct PodProgress {
+  std::size_t ready = 0;
+  std::vector<std::string> waiting;
+  std::vector<std::string> failed;
+};
+
+Task<Result<PodProgress>> read_progress(client::HttpClient* client, const PodNames* wanted) {
+  const client::ListOptions all;
+  SKIFF_CO_TRY(const client::List pods, co_await client->list(client::resources::kPods, all));
+  SKIFF_CO_TRY(const client::List slices,
+               co_await client->list(client::resources::kEndpointSlices, all));
+  std::set<std::string> unpublished;  // UIDs
+  for (const client::ObjectPtr& slice : slices.items) {
+    for (const auto endpoint : api::discoveryv1::EndpointSlice(slice->root()).endpoints()) {
+      const auto conditions = endpoint.conditions();
+      if (conditions.has_ready() && !conditions.ready())
+        unpublished.insert(endpoint.target_ref().uid());
+    }
+  }
+  PodProgress out;
+  for (const client::ObjectPtr& object : pods.items) {
+    const api::corev1::Pod pod(object->root());
+    if (!wanted->contains(pod.uid()) || pod.deleting() || pod.status().phase() == "Succeeded")
+      continue;
+    if (pod.status().phase() == "Failed") {
+      out.failed.push_back(wanted->at(pod.uid()));
+    } else if (api::is_ready(pod) && !unpublished.contains(pod.uid())) {
+      ++out.ready;
+    } else {
+      out.waiting.push_back(wanted->at(pod.uid()));
+    }
+  }
+  co_return out;
+}
+
+}  // namespace
+
+Task<Result<void>> wait_for_pods(Env env, cli::LocalCluster cluster, PodNames pods,
+                                 Duration timeout) {
+  constexpr Duration kPollInterval = 50ms;
+  const TimePoint start = env.clock->now();
+  const std::string data_dir = cluster.file("node-1");
+  SKIFF_CO_TRY(const auto client, co_await cli::make_admin_client(env, data_dir));
+  for (;; co_await env.clock->sleep_for(kPollInterval)) {
+    const Result<PodProgress> progress = co_await read_progress(client.get(), &pods);
+    const Duration waited = env.clock->now() - start;
+    if (progress && progress->waiting.empty()) {
+      std::printf("%zu pod%s ready, after another %.2f s.\n", progress->ready,
+                  progress->ready == 1 ? " is" : "s are",
+                  std::chrono::duration<double>(waited).count());
+      if (progress->failed.empty()) co_return Result<void>();
+      std::printf("These pods do not restart, and have failed: %s\n",
+                  join(progress->failed, ", ").c_str());
+      co_return Result<void>();
+    }
+    // Requests fail for a moment if another command resets the cluster.
+    if (waited < timeout && cluster.exists()) continue;
+    if (!progress) co_return progress.error();
+    co_return Error{Code::timeout, "the cluster is running, but these pods are not ready: " +
+                                       join(progress->waiting, ", ") + "; run skiff status " +
+                                       cluster.name()};
+  }
+}
+
+}  // namespace skiff::localcluster

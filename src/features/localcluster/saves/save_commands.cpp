@@ -1,0 +1,376 @@
+// skiff save, reset, clone and export.
+#include <fcntl.h>
+#include <sys/sysmacros.h>
+#include <unistd.h>
+
+#include <csignal>
+#include <cstdio>
+
+#include "commands.hpp"
+#include "node_config.hpp"
+#include "saves/copy_settings.hpp"
+#include "saves/layout.hpp"
+#include "saves/pod_readiness.hpp"
+#include "saves/saved_cluster.hpp"
+#include "saves/tree_archive.hpp"
+#include "skiff/base/atomic_file.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/cli/confirm.hpp"
+#include "skiff/cli/connection.hpp"
+#include "skiff/cli/local_user.hpp"
+#include "skiff/cli/paths.hpp"
+#include "skiff/linux/system.hpp"
+#include "up_arguments.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+// The entry of a Staging that becomes a cluster's directory, and its save.
+constexpr const char* kStagedCluster = "cluster";
+constexpr const char* kStagedSave = "cluster/saved";
+
+struct SaveArguments {
+  std::vector<std::string> names;
+  std::string kubeconfig;
+  std::int64_t wait_seconds = 120;
+  bool current = false;
+  bool allow_host_paths = false;
+  bool yes = false;
+};
+
+void add_wait_flag(cli::Flags& flags, SaveArguments& a) {
+  flags.add("wait", &a.wait_seconds, "SECONDS",
+            "how long to wait for the pods that were ready; 0 does not wait (default 120)");
+}
+
+void add_current_flag(cli::Flags& flags, SaveArguments& a) {
+  flags.add("current", &a.current, "", "copy the cluster as it is now, even if it has a save");
+}
+
+// `run` returns the exit code.
+int run_save_command(const char* command, const char* usage, std::size_t names, cli::Flags& flags,
+                     SaveArguments& a, const std::vector<std::string>& args,
+                     Result<int> (*run)(const SaveArguments&)) {
+  bool help = false;
+  flags.add("help", &help, "", "show this help", 'h');
+  const auto parse_and_run = [&]() -> Result<int> {
+    SKIFF_TRY(a.names, flags.parse(args));
+    if (help || a.names.size() != names) {
+      std::fprintf(help ? stdout : stderr, "%s\n\nFlags:\n%s", usage, flags.help().c_str());
+      return help ? 0 : 1;
+    }
+    constexpr std::int64_t kMaxWaitSeconds = 86'400;
+    if (a.wait_seconds < 0 || a.wait_seconds > kMaxWaitSeconds) {
+      return bad_request("--wait: expected 0 to 86400 seconds");
+    }
+    return run(a);
+  };
+  const Result<int> code = parse_and_run();
+  if (code) return *code;
+  std::fflush(stdout);
+  std::fprintf(stderr, "skiff %s: %s\n", command, code.error().message.c_str());
+  return 1;
+}
+
+Result<cli::LocalCluster> existing_cluster(const std::string& name) {
+  cli::ClusterSelector selector;
+  SKIFF_CHECK(selector.set_name(name));
+  SKIFF_TRY(const cli::LocalCluster cluster, selector.select_local());
+  SKIFF_CHECK(cluster.become_owner());
+  return cluster;
+}
+
+void report_omitted(const CopiedSettings& copy) {
+  if (copy.omitted.empty()) return;
+  std::printf("The copy does not have these flags of the original: %s.\n",
+              join(copy.omitted, ", ").c_str());
+}
+
+// Puts the state that a copy of `cluster` starts from into kStagedSave.
+Result<SavedCluster> stage_copy_of(const cli::LocalCluster& cluster, const Staging& staging,
+                                   const SaveArguments& a) {
+  SKIFF_CHECK(files::make_private_directory(staging.file(kStagedCluster)));
+  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
+  if (a.current || !has_save(cluster)) {
+    std::printf("Copying \"%s\" as it is now.\n", cluster.name().c_str());
+    return SavedCluster::capture(cluster, staging, staging.file(kStagedSave));
+  }
+  SKIFF_TRY(SavedCluster saved, SavedCluster::read(cluster.file(kSaveDirectory)));
+  std::printf("Copying \"%s\" as it was saved at %s.\n", cluster.name().c_str(),
+              format_time(saved.time).c_str());
+  SKIFF_CHECK(saved.branch(staging.file(kStagedSave)));
+  return saved;
+}
+
+// The same for an exported file. `directory` is that of the new cluster.
+Result<SavedCluster> stage_file(const std::string& path, const Staging& staging,
+                                const std::string& directory) {
+  const UniqueFd file(::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
+  if (!file) return errno_error(errno, "failed to open the file");
+  SKIFF_CHECK(files::make_private_directory(staging.file(kStagedCluster)));
+  const auto admit = [&, rootless = ::geteuid() != 0](TreeEntry& entry) -> Result<bool> {
+    SKIFF_CHECK(check_portable(entry, directory));
+    const bool is_whiteout = S_ISCHR(entry.mode) && entry.device == makedev(0, 0);
+    if ((S_ISCHR(entry.mode) || S_ISBLK(entry.mode)) && !is_whiteout) {
+      std::fprintf(stderr, "warning: skipping the device %s\n", entry.path.c_str());
+      return false;
+    }
+    if (!adapt_xattrs(entry, rootless)) {
+      std::fprintf(stderr, "warning: skipping privileged attributes of %s\n", entry.path.c_str());
+    }
+    return true;
+  };
+  const std::string saved = staging.file(kStagedSave);
+  SKIFF_CHECK(run_as_cluster_root([&] { return extract_archive(file.get(), saved, admit); }));
+  return SavedCluster::read(saved);
+}
+
+// Both return the exit code.
+int start_cluster(const char* command, const cli::LocalCluster& cluster,
+                  const std::string& kubeconfig) {
+  UpArguments requested;
+  requested.name = cluster.name();
+  requested.create = false;
+  requested.kubeconfig = kubeconfig.empty() ? "" : cli::normal_path(kubeconfig);
+  return bring_up(command, requested);
+}
+
+int await_pods(const char* command, const cli::LocalCluster& cluster, const PodNames& pods,
+               const SaveArguments& a) {
+  if (pods.empty() || a.wait_seconds == 0) return 0;
+  return cli::run_command(command, [&](Env env) {
+    return wait_for_pods(env, cluster, pods, std::chrono::seconds(a.wait_seconds));
+  });
+}
+
+Result<int> save_cluster(const SaveArguments& a) {
+  const RealClock clock;
+  const TimePoint start = clock.now();
+  SKIFF_TRY(const cli::LocalCluster cluster, existing_cluster(a.names[0]));
+  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
+  const bool replaces = has_save(cluster);
+  SKIFF_TRY(const Staging staging, Staging::create(cluster));
+  SKIFF_TRY(const SavedCluster saved,
+            SavedCluster::capture(cluster, staging, staging.file(kSaveDirectory)));
+  SKIFF_CHECK(saved.write());
+  SKIFF_CHECK(staging.install(kSaveDirectory, cluster.file(kSaveDirectory)));
+  const char* name = cluster.name().c_str();
+  std::printf(
+      "Cluster \"%s\" is saved%s, after %.2f s.\nReturn to it: skiff reset %s    Copy it: skiff "
+      "clone %s NAME\n",
+      name, replaces ? " in place of its earlier save" : "",
+      std::chrono::duration<double>(clock.now() - start).count(), name, name);
+  return 0;
+}
+
+Result<void> check_nothing_is_mounted(const cli::LocalCluster& cluster) {
+  SKIFF_TRY(const std::string table, files::read("/proc/self/mountinfo", 64U << 20U));
+  const std::string prefix = real_directory(cluster) + "/";
+  for (const sys::MountEntry& mount : sys::parse_mountinfo(table)) {
+    if (!(mount.mount_point + "/").starts_with(prefix)) continue;
+    return Error{Code::conflict, mount.mount_point + " is a mount point; unmount it first"};
+  }
+  return {};
+}
+
+// Replaces the cluster's directory, which is stopped only once the large files are copied.
+Result<PodNames> replace_with_save(const cli::LocalCluster& cluster, const Staging& staging) {
+  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
+  SKIFF_TRY(const cli::LocalClusterSettings current, cluster.settings());
+  SKIFF_TRY(SavedCluster saved, SavedCluster::read(cluster.file(kSaveDirectory)));
+  SKIFF_CHECK(check_nothing_is_mounted(cluster));
+  const std::string staged = staging.file(kStagedCluster);
+  SKIFF_CHECK(saved.restore_files(staged));
+  SKIFF_CHECK(saved.branch(staging.file(kStagedSave)));
+  SKIFF_CHECK(cli::LocalCluster::at(staged).save(settings_after_reset(current, saved.settings)));
+  SKIFF_CHECK(stop_supervisor(cluster, SIGINT));  // its data is discarded
+  const auto replace = [&]() -> Result<PodNames> {
+    SKIFF_TRY(const auto last, carry_over(cluster, staged));
+    const store::Revision revision = last.value_or(saved.state.revision + backup::kRevisionBump);
+    SKIFF_TRY(PodNames pods, saved.restore_database(staged, cluster, revision));
+    SKIFF_CHECK(staging.install(kStagedCluster, real_directory(cluster)));
+    return pods;
+  };
+  Result<PodNames> pods = replace();
+  if (!pods) {
+    return Error{pods.error().code, pods.error().message + "; the cluster is stopped, and skiff " +
+                                        "start " + cluster.name() + " starts it with its data"};
+  }
+  std::printf("Discarded all changes to \"%s\" since %s.\n", cluster.name().c_str(),
+              format_time(saved.time).c_str());
+  return pods;
+}
+
+Result<int> reset_cluster(const SaveArguments& a) {
+  SKIFF_TRY(const cli::LocalCluster cluster, existing_cluster(a.names[0]));
+  const std::string& name = cluster.name();
+  if (!has_save(cluster)) {
+    return Error{Code::not_found,
+                 "the cluster \"" + name + "\" has no saved state; run skiff save " + name};
+  }
+  if (!a.yes) {
+    SKIFF_CHECK(cli::confirm_deletion("all changes to the cluster \"" + name +
+                                      "\" since it was saved, including those in its volumes"));
+  }
+  SKIFF_TRY(const Staging staging, Staging::create(cluster));  // the old files go last
+  SKIFF_TRY(const PodNames pods, replace_with_save(cluster, staging));
+  SKIFF_TRY(const cli::LocalClusterSettings settings, cluster.settings());
+  const int code = start_cluster(
+      "reset", cluster, settings.contexts.empty() ? "" : settings.contexts.back().kubeconfig);
+  return code != 0 ? code : await_pods("reset", cluster, pods, a);
+}
+
+Result<void> check_is_new(const cli::LocalCluster& cluster) {
+  if (!cluster.exists()) return check_directory_is_unused(cluster);
+  return Error{Code::already_exists, "the cluster \"" + cluster.name() +
+                                         "\" already exists; choose another name, or delete it"};
+}
+
+// Makes `saved` the state of the new cluster `target`.
+Result<void> adapt_to_clone(SavedCluster& saved, const cli::LocalCluster& target, bool from_file,
+                            const SaveArguments& a) {
+  const CopiedSettings copy =
+      from_file ? portable_settings(saved.settings) : settings_for_clone(saved.settings);
+  saved.settings = copy.settings;
+  if (from_file) {
+    saved.settings.user = cli::sudo_user() ? cli::sudo_user()->uid : ::geteuid();
+    if (a.allow_host_paths && cli::user_home().starts_with('/'))
+      saved.settings.home = cli::user_home();
+  }
+  SKIFF_CHECK(check_server_flags(saved.settings.server_flags));
+  backup::remove_published_keys(saved.state);
+  backup::remove_tokens(saved.state);
+  const std::string directory = real_directory(target);
+  relocate_objects(saved.state, std::exchange(saved.origin, directory), directory);
+  const std::vector<std::string> folders =
+      host_folders_in_use(saved.state, saved.settings, directory,
+                          from_file ? HostAccess::read_or_write : HostAccess::write);
+  if (!folders.empty() && !a.allow_host_paths) {
+    return Error{Code::forbidden,
+                 "the copy would use these folders of the host, which are not "
+                 "copied: " +
+                     join(folders, ", ") + "; pass --allow-host-paths to allow that"};
+  }
+  report_omitted(copy);
+  return saved.write();
+}
+
+Result<PodNames> create_clone(const std::optional<cli::LocalCluster>& source,
+                              const cli::LocalCluster& target, const SaveArguments& a) {
+  SKIFF_CHECK(check_is_new(target));
+  SKIFF_TRY(const Staging staging, Staging::create(target));
+  Result<SavedCluster> saved = source ? stage_copy_of(*source, staging, a)
+                                      : stage_file(a.names[0], staging, real_directory(target));
+  if (!saved) return annotate(saved.error(), a.names[0]);
+  SKIFF_CHECK(adapt_to_clone(*saved, target, !source, a));
+  const std::string staged = staging.file(kStagedCluster);
+  SKIFF_CHECK(saved->restore_files(staged));
+  SKIFF_TRY(PodNames pods, saved->restore_database(staged, target, 0));
+  SKIFF_CHECK(cli::LocalCluster::at(staged).save(saved->settings));
+  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(target));
+  SKIFF_CHECK(check_is_new(target));
+  SKIFF_CHECK(staging.install(kStagedCluster, real_directory(target)));
+  return pods;
+}
+
+Result<int> clone_cluster(const SaveArguments& a) {
+  std::optional<cli::LocalCluster> source;
+  if (a.names[0].find_first_of("./") == std::string::npos) {
+    SKIFF_TRY(source, existing_cluster(a.names[0]));
+  } else if (a.current) {
+    return bad_request("--current needs a cluster, not a file");
+  }
+  SKIFF_TRY(const cli::LocalCluster target, cli::LocalCluster::named(a.names[1]));
+  SKIFF_TRY(const PodNames pods, create_clone(source, target, a));
+  const int code = start_cluster("clone", target, a.kubeconfig);
+  if (code == 0) return await_pods("clone", target, pods, a);
+  // Like a new cluster of `skiff up`, one that fails to start is not kept.
+  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(target));
+  SKIFF_CHECK(stop_supervisor(target, SIGINT));
+  SKIFF_CHECK(remove_cluster(target));
+  return code;
+}
+
+Result<int> export_cluster(const SaveArguments& a) {
+  SKIFF_TRY(const cli::LocalCluster cluster, existing_cluster(a.names[0]));
+  const std::string& path = a.names[1];
+  if (struct stat status{}; ::stat(path.c_str(), &status) == 0 && !S_ISREG(status.st_mode)) {
+    return bad_request(path + " is not a regular file");
+  }
+  files::AtomicFile file(path);
+  SKIFF_CHECK(file.open());
+  SKIFF_TRY(const Staging staging, Staging::create(cluster));
+  SKIFF_TRY(SavedCluster saved, stage_copy_of(cluster, staging, a));
+  const CopiedSettings copy = portable_settings(saved.settings);
+  saved.settings = copy.settings;
+  backup::remove_tokens(saved.state);
+  SKIFF_CHECK(saved.write());
+  const auto portable = [](const TreeEntry& entry) -> Result<Transfer> {
+    SKIFF_CHECK(check_portable(entry, ""));
+    return Transfer::copy;
+  };
+  SKIFF_CHECK(
+      run_as_cluster_root([&] { return write_archive(saved.directory, portable, file.fd()); }));
+  SKIFF_CHECK(file.sync());
+  SKIFF_CHECK(file.commit());
+  report_omitted(copy);
+  const bool looks_like_name = path.find_first_of("./") == std::string::npos;
+  std::printf(
+      "Wrote %s, with the cluster's Secrets in the clear.\nStart it: skiff clone %s%s NAME\n",
+      path.c_str(), looks_like_name ? "./" : "", path.c_str());
+  return 0;
+}
+
+}  // namespace
+
+int save_main(std::vector<std::string> args) {
+  SaveArguments a;
+  cli::Flags flags;
+  return run_save_command(
+      "save",
+      "usage: skiff save NAME      save the local cluster NAME with its volumes and images\n\n"
+      "A cluster has one saved state, which this replaces. It is suspended while it is copied.",
+      1, flags, a, args, save_cluster);
+}
+
+int reset_main(std::vector<std::string> args) {
+  SaveArguments a;
+  cli::Flags flags;
+  add_wait_flag(flags, a);
+  flags.add("yes", &a.yes, "", "do not ask for confirmation on a terminal", 'y');
+  return run_save_command(
+      "reset",
+      "usage: skiff reset NAME      discard all changes since skiff save or skiff clone, and start",
+      1, flags, a, args, reset_cluster);
+}
+
+int clone_main(std::vector<std::string> args) {
+  SaveArguments a;
+  cli::Flags flags;
+  add_current_flag(flags, a);
+  flags.add("allow-host-paths", &a.allow_host_paths, "",
+            "let the copy's pods use folders of the host, which are not copied");
+  flags.add("kubeconfig", &a.kubeconfig, "FILE",
+            "kubeconfig file to add the context to (default: $KUBECONFIG, then ~/.kube/config)");
+  add_wait_flag(flags, a);
+  return run_save_command(
+      "clone",
+      "usage: skiff clone FROM NAME      start the new local cluster NAME as a copy of FROM\n\n"
+      "FROM is a local cluster, whose saved state is used if it has one, or a file of skiff "
+      "export.\nThe path of a file must contain a dot or a slash.",
+      2, flags, a, args, clone_cluster);
+}
+
+int export_main(std::vector<std::string> args) {
+  SaveArguments a;
+  cli::Flags flags;
+  add_current_flag(flags, a);
+  return run_save_command(
+      "export",
+      "usage: skiff export NAME FILE      write a local cluster to a file for skiff clone\n\n"
+      "The cluster's saved state is used if it has one. The file holds Secrets in the clear.",
+      2, flags, a, args, export_cluster);
+}
+
+}  // namespace skiff::localcluster

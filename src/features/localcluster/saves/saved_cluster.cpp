@@ -1,0 +1,193 @@
+#include "saves/saved_cluster.hpp"
+
+#include <sys/utsname.h>
+#include <unistd.h>
+
+#include <cstdio>
+
+#include "saves/freeze.hpp"
+#include "saves/layout.hpp"
+#include "skiff/base/atomic_file.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/program.hpp"
+#include "skiff/localcluster/namespace_init.hpp"
+#include "skiff/membership/encryption.hpp"
+#include "skiff/pki/certificate.hpp"
+#include "skiff/pki/keys.hpp"
+#include "skiff/process/data_dir.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+constexpr std::int64_t kSaveFormat = 1;
+
+std::string host_architecture() {
+  utsname names{};
+  ::uname(&names);
+  return names.machine;
+}
+
+template <class T>
+Task<void> store_result(Task<Result<T>> task, Result<T>* out) {
+  *out = co_await std::move(task);
+}
+
+// Runs `work` on the database in `data_dir`, with the keys there, which it creates if necessary.
+// No thread is left afterwards.
+template <class T>
+Result<T> with_database(const std::string& data_dir, std::vector<std::string> server_flags,
+                        const std::function<Task<Result<T>>(Env, store::SqliteOptions)>& work) {
+  server_flags.push_back("--data-dir=" + data_dir);
+  SKIFF_TRY(const process::ServerOptions options, process::parse_server_options(server_flags));
+  Result<T> out = Error{Code::canceled, "interrupted"};
+  const auto open = [&](Env env) -> Task<Result<T>> {
+    SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, options));
+    store::SqliteOptions sqlite;
+    sqlite.path = data_dir + "/state.db";
+    sqlite.encryptor = encryption->encryptor();
+    co_return co_await work(env, sqlite);
+  };
+  run_standalone([&](Env env) { return store_result<T>(open(env), &out); });
+  return out;
+}
+
+Result<void> check_can_be_saved(const cli::LocalCluster& cluster,
+                                const cli::LocalClusterSettings& settings) {
+  SKIFF_TRY(const process::ServerOptions options,
+            process::parse_server_options(settings.server_flags));
+  if (!options.encryption_keys.empty() || !options.encryption_keys_command.empty()) {
+    return bad_request(
+        "the cluster has its own encryption keys, but a save holds Secrets in the clear; use skiff "
+        "snapshot save");
+  }
+  if (process::NodeRecord::read(cluster.file("node-1")).datastore == "sqlite") return {};
+  return bad_request(
+      "the cluster has never started, or it uses --datastore or --cluster-init, whose state only "
+      "skiff snapshot save can copy");
+}
+
+Result<Transfer> database_files(const TreeEntry& entry) {
+  for (const char* path :
+       {"state.db", "state.db-wal", "state.db-mark", "pki", "pki/encryption.keys"}) {
+    if (entry.path == path) return Transfer::copy;
+  }
+  return Transfer::skip;
+}
+
+bool has_usable_keys(const std::string& directory) {
+  const auto authority = pki::load_key_pair(directory, "ca");
+  const auto signing = files::read(directory + "/service-account.key");
+  const auto encryption = files::read(directory + "/encryption.keys");
+  return authority && signing && pki::PrivateKey::from_pem(*signing) && encryption &&
+         pki::EncryptionKeys::parse(*encryption);
+}
+
+}  // namespace
+
+Result<SavedCluster> SavedCluster::capture(const cli::LocalCluster& cluster, const Staging& staging,
+                                           const std::string& directory) {
+  SavedCluster out;
+  out.directory = directory;
+  out.origin = real_directory(cluster);
+  out.time = RealClock().wall();
+  SKIFF_TRY(out.settings, cluster.settings());
+  SKIFF_CHECK(check_can_be_saved(cluster, out.settings));
+  std::vector<std::string>& ports = out.settings.original_registry_ports;
+  const std::string port = std::to_string(out.settings.registry_port);
+  if (std::ranges::count(ports, port) == 0) ports.push_back(port);
+  const std::string database = staging.file("database");
+  SKIFF_CHECK(while_frozen(cluster, [&] {
+    return run_as_cluster_root([&]() -> Result<void> {
+      SKIFF_CHECK(copy_tree(cluster.file("node-1"), database, database_files));
+      return copy_tree(cluster.directory(), directory, saved_files);
+    });
+  }));
+  SKIFF_TRY(out.state, with_database<backup::ClusterState>(database, out.settings.server_flags,
+                                                           backup::read_database));
+  backup::remove_published_keys(out.state);
+  return out;
+}
+
+Result<SavedCluster> SavedCluster::read(const std::string& directory) {
+  SKIFF_TRY(const std::string text, files::read(directory + "/" + kSaveRecordFile));
+  SKIFF_TRY(const api::Value record, api::parse_json(text));
+  if (record["format"].as_int() != kSaveFormat) {
+    return invalid("the cluster was saved by a newer version of skiff");
+  }
+  if (const std::string& saved = record["architecture"].as_string(); saved != host_architecture()) {
+    return invalid("the cluster's images are for " + saved + ", not " + host_architecture());
+  }
+  SavedCluster out;
+  out.directory = directory;
+  out.origin = record["origin"].as_string();
+  SKIFF_TRY(out.time, parse_time(record["time"].as_string()));
+  SKIFF_TRY(out.settings, cli::LocalCluster::at(directory).settings());
+  if (out.origin.size() < 2 || !out.origin.starts_with('/') || out.settings.nodes < 1 ||
+      out.settings.nodes > kMaxMachines) {
+    return invalid("the saved cluster has an invalid directory or number of nodes");
+  }
+  SKIFF_TRY(out.state, backup::read_snapshot(directory + "/" + kSaveSnapshotFile, {}));
+  return out;
+}
+
+Result<void> SavedCluster::write() const {
+  const api::Value record = api::Value::object({{"format", kSaveFormat},
+                                                {"time", format_time(time)},
+                                                {"origin", origin},
+                                                {"architecture", host_architecture()}});
+  SKIFF_CHECK(backup::write_snapshot(state, directory + "/" + kSaveSnapshotFile, {}, time));
+  SKIFF_CHECK(cli::LocalCluster::at(directory).save(settings));
+  return files::write_private(directory + "/" + kSaveRecordFile, api::to_json(record) + "\n");
+}
+
+Result<void> SavedCluster::branch(const std::string& to) {
+  const auto all = [](const TreeEntry&) { return Transfer::share; };
+  SKIFF_CHECK(run_as_cluster_root([&] { return copy_tree(directory, to, all); }));
+  directory = to;
+  return {};
+}
+
+Result<void> SavedCluster::restore_files(const std::string& staged) const {
+  return run_as_cluster_root([&] { return copy_tree(directory, staged, saved_files); });
+}
+
+Result<PodNames> SavedCluster::restore_database(const std::string& staged,
+                                                const cli::LocalCluster& cluster,
+                                                store::Revision min_revision) const {
+  backup::ClusterState restarted = state;
+  relocate_objects(restarted, origin, real_directory(cluster));
+  PodNames ready = mark_as_restarted(restarted, RealClock().wall());
+  const auto build = [&](Env env, store::SqliteOptions sqlite) {
+    return backup::build_database(env, std::move(sqlite), std::move(restarted.records),
+                                  std::max(min_revision, state.revision));
+  };
+  SKIFF_CHECK(files::make_private_directory(staged + "/node-1"));
+  SKIFF_CHECK(with_database<void>(staged + "/node-1", settings.server_flags, build));
+  return ready;
+}
+
+Result<std::optional<store::Revision>> carry_over(const cli::LocalCluster& cluster,
+                                                  const std::string& staged) {
+  const std::string server = cluster.file("node-1");
+  const bool keeps_keys = has_usable_keys(server + "/pki");
+  if (!keeps_keys)
+    std::fputs("warning: the cluster's keys are damaged; creating new ones\n", stderr);
+  const auto kept = [&](const TreeEntry& entry) {
+    // Without encryption.json, the server checks encryption at rest again.
+    const bool is_key = entry.path == "kubeconfig" || entry.path == "pki" ||
+                        (entry.path.starts_with("pki/") && entry.path != "pki/encryption.json");
+    return (is_key && keeps_keys) || outlives_reset(entry.path) ? Transfer::share : Transfer::skip;
+  };
+  if (::access(server.c_str(), F_OK) == 0) {
+    SKIFF_CHECK(run_as_cluster_root([&] { return copy_tree(server, staged + "/node-1", kept); }));
+  }
+  const auto proxy = [](const TreeEntry& entry) {
+    return entry.path == "proxy.env" ? Transfer::share : Transfer::skip;
+  };
+  SKIFF_CHECK(copy_tree(cluster.directory(), staged, proxy));
+  if (!keeps_keys) return std::optional<store::Revision>();
+  const auto old = with_database<backup::ClusterState>(server, {}, backup::read_database);
+  return old ? std::optional(old->revision) : std::nullopt;
+}
+
+}  // namespace skiff::localcluster

@@ -1,0 +1,50 @@
+// The saved state of a local cluster (docs/decisions/0070-saved-clusters.md). It is a directory
+// whose files are never changed in place, so that saves can share them:
+//
+//   save.json        when, where and on which architecture it was saved
+//   cluster.yaml     the cluster's settings
+//   state.snapshot   the API's state, in the format of `skiff snapshot`
+//   node-1/ ...      volumes, images and the other files that layout.hpp selects
+//
+// It has none of the cluster's keys. All functions block, and need a single-threaded caller.
+#pragma once
+
+#include <string>
+
+#include "saves/saved_objects.hpp"
+#include "staging.hpp"
+
+namespace skiff::localcluster {
+
+struct SavedCluster {
+  std::string directory;
+  std::string origin;  // the cluster directory that the objects refer to
+  WallTime time{};
+  cli::LocalClusterSettings settings;
+  backup::ClusterState state;
+
+  // Copies a running, paused or stopped cluster to the new `directory` in `staging`. Call write()
+  // to complete it. Requires the ClusterLock.
+  static Result<SavedCluster> capture(const cli::LocalCluster& cluster, const Staging& staging,
+                                      const std::string& directory);
+  // Verifies what it reads, which may come from another machine.
+  static Result<SavedCluster> read(const std::string& directory);
+  // Stores the members in `directory`.
+  Result<void> write() const;
+  // Continues in the new directory `to`, which shares the files. Call write() to complete it.
+  Result<void> branch(const std::string& to);
+
+  // The two steps that make `staged` the directory of a stopped cluster, apart from its settings.
+  Result<void> restore_files(const std::string& staged) const;
+  // Uses the keys in `staged`, if it has any. Revisions continue above `min_revision`. Returns the
+  // pods that were ready.
+  Result<PodNames> restore_database(const std::string& staged, const cli::LocalCluster& cluster,
+                                    store::Revision min_revision) const;
+};
+
+// Gives `staged` the keys, backups, logs and proxy settings of the stopped `cluster`, and returns
+// the last revision of its database, or nothing if that is damaged.
+Result<std::optional<store::Revision>> carry_over(const cli::LocalCluster& cluster,
+                                                  const std::string& staged);
+
+}  // namespace skiff::localcluster

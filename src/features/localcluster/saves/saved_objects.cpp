@@ -1,0 +1,128 @@
+#include "saves/saved_objects.hpp"
+
+#include <cctype>
+#include <filesystem>
+#include <set>
+
+#include "skiff/api/editors/coordination.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/helpers/condition_updates.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/wellknown/simulated_node.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+namespace corev1 = api::corev1;
+
+// As it appears inside a JSON string.
+std::string json_escaped(const std::string& text) {
+  const std::string quoted = api::to_json(api::Value(text));
+  return quoted.substr(1, quoted.size() - 2);
+}
+
+bool continues_file_name(char c) {
+  return std::isalnum(static_cast<unsigned char>(c)) != 0 || c == '-' || c == '_' || c == '.';
+}
+
+// Both are absolute.
+bool is_within(const std::string& path, const std::string& directory) {
+  const auto normal = [](const std::string& p) {
+    return std::filesystem::path(p + "/").lexically_normal().string();
+  };
+  return normal(path).starts_with(normal(directory));
+}
+
+bool mounts_writable(corev1::PodSpec pod, const std::string& volume) {
+  for (const auto containers : {pod.init_containers(), pod.containers()}) {
+    for (const auto container : containers) {
+      for (const auto mount : container.volume_mounts()) {
+        if (mount.name() == volume && !mount.read_only()) return true;
+      }
+    }
+  }
+  return false;
+}
+
+}  // namespace
+
+void relocate_objects(backup::ClusterState& state, const std::string& from, const std::string& to) {
+  if (from == to) return;
+  const std::string old_path = json_escaped(from);
+  const std::string new_path = json_escaped(to);
+  for (store::Record& record : state.records) {
+    const std::string& value = record.item->value;
+    std::string changed;
+    std::size_t copied = 0;
+    for (std::size_t at = value.find(old_path); at != std::string::npos;
+         at = value.find(old_path, at + old_path.size())) {
+      const std::size_t end = at + old_path.size();
+      if (at == 0 || continues_file_name(value[at - 1]) || continues_file_name(value[end]))
+        continue;
+      changed.append(value, copied, at - copied).append(new_path);
+      copied = end;
+    }
+    if (copied != 0) backup::set_value(record, changed.append(value, copied));
+  }
+}
+
+PodNames mark_as_restarted(backup::ClusterState& state, WallTime now) {
+  std::set<std::string> nodes;
+  backup::edit_objects<corev1::Node>(state, [&](api::Document<corev1::Node>& node) {
+    if (cli::node_number(node->name()) == 0 || wellknown::is_simulated(node.json())) return;
+    nodes.insert(node->name());
+    // No other key may take the name of a Node whose kubelet has reported.
+    node.edit().status().node_info().set_kubelet_version("");
+  });
+  PodNames ready;
+  backup::edit_objects<corev1::Pod>(state, [&](api::Document<corev1::Pod>& pod) {
+    if (!nodes.contains(pod->spec().node_name()) || !api::is_ready(*pod)) return;
+    if (!pod->deleting()) ready[pod->uid()] = pod->key().to_string();
+    const auto status = pod.edit().status();
+    for (const char* type : {"Ready", "ContainersReady"}) {
+      api::set_condition(status, {type, "False", "ContainersNotReady", ""}, now);
+    }
+    for (const auto container : status.container_statuses().items()) container.set_ready(false);
+  });
+  // Or each operator would wait for the Lease of its previous process to expire.
+  using api::coordinationv1::Lease;
+  backup::edit_objects<Lease>(state, [](api::Document<Lease>& lease) {
+    if (lease->key().ns == "kube-node-lease" || lease->spec().holder_identity().empty()) return;
+    lease.edit().spec().set_holder_identity("");
+  });
+  return ready;
+}
+
+std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
+                                             const cli::LocalClusterSettings& settings,
+                                             const std::string& directory, HostAccess access) {
+  std::vector<std::string> shared = {cli::kHostRoot};
+  if (!settings.home.empty()) shared.push_back(settings.home);
+  for (const std::string& text : settings.mounts) {
+    const auto mount = cli::NodeMount::parse(text);
+    if (mount && !mount->read_only) shared.push_back(mount->target);
+  }
+  std::vector<std::string> out;
+  const auto add = [&](const std::string& path, const std::string& user) {
+    const auto overlaps = [&](const std::string& folder) {
+      return is_within(path, folder) || is_within(folder, path);
+    };
+    if (path.empty() || is_within(path, directory) || std::ranges::none_of(shared, overlaps))
+      return;
+    out.push_back(path + " (" + user + ")");
+  };
+  backup::edit_objects<corev1::Pod>(state, [&](const api::Document<corev1::Pod>& pod) {
+    for (const auto volume : pod->spec().volumes()) {
+      if (access == HostAccess::write && !mounts_writable(pod->spec(), volume.name())) continue;
+      add(volume.host_path().path(), "pod " + pod->key().to_string());
+    }
+  });
+  using corev1::PersistentVolume;
+  backup::edit_objects<PersistentVolume>(state, [&](const api::Document<PersistentVolume>& volume) {
+    add(volume->spec().host_path().path(), "PersistentVolume " + volume->name());
+    add(volume->spec().local().path(), "PersistentVolume " + volume->name());
+  });
+  return out;
+}
+
+}  // namespace skiff::localcluster

@@ -1,0 +1,32 @@
+// What changes in the API objects of a saved cluster before it starts. No I/O.
+#pragma once
+
+#include <map>
+#include <string>
+#include <vector>
+
+#include "skiff/backup/cluster_state.hpp"
+#include "skiff/cli/local_cluster.hpp"
+
+namespace skiff::localcluster {
+
+// Replaces the cluster directory `from` by `to` in all objects. PersistentVolumes, and DaemonSets
+// that mount a kubelet's directory, would otherwise lead to the files of the original.
+void relocate_objects(backup::ClusterState& state, const std::string& from, const std::string& to);
+
+// "NAMESPACE/NAME" by UID.
+using PodNames = std::map<std::string, std::string>;
+
+// Records that no process of the cluster runs any more: pods are not ready, Leases are free, and
+// agents may join again with new keys. Returns the pods that were ready.
+PodNames mark_as_restarted(backup::ClusterState& state, WallTime now);
+
+enum class HostAccess : std::uint8_t { write, read_or_write };
+
+// The host's folders that pods and PersistentVolumes use, each as "PATH (pod NAMESPACE/NAME)".
+// `directory` is the cluster's own.
+std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
+                                             const cli::LocalClusterSettings& settings,
+                                             const std::string& directory, HostAccess access);
+
+}  // namespace skiff::localcluster
