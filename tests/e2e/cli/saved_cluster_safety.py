@@ -64,6 +64,7 @@ def write_version():
 
 
 def version_of(cluster):
+    wait_for("the pod", lambda: user.on(cluster, "exec", "holder", "--", "true", ok=False).returncode == 0, 60)
     in_api = user.on(cluster, "get", "pod/holder", "-o", "jsonpath={.metadata.annotations.version}").stdout
     in_volume = user.on(cluster, "exec", "holder", "--", "cat", "/data/version").stdout.strip()
     check(in_api == in_volume, f"{cluster} has version {in_api} in its API, and {in_volume} in its volume")
@@ -237,7 +238,6 @@ def killed_commands_lose_nothing():
         current = write_version()
         kill_when_staged(pattern, "reset", "one")
         user.up("start", "one")
-        wait_for("the pod", lambda: user.on("one", "exec", "holder", "--", "true", ok=False).returncode == 0, 60)
         check(version_of("one") in (saved, current), "the cluster is neither the old nor the saved one")
         kill_when_staged(pattern, "clone", "one", "two")
         user.up("down", "two", ok=False)
@@ -259,6 +259,7 @@ def parallel_commands_take_turns():
 
 
 def reset_asks_and_says_what_it_discards():
+    user.on("one", "wait", "--for=condition=Ready", "pod/holder", "--timeout=60s")
     user.up("save", "one")
     current = write_version()
     env = {**user.env, "SKIFF_CLUSTERS": str(user.clusters)}

@@ -45,7 +45,8 @@ Result<T> with_database(const std::string& data_dir, std::vector<std::string> se
     store::SqliteOptions sqlite;
     sqlite.path = data_dir + "/state.db";
     sqlite.encryptor = encryption->encryptor();
-    co_return co_await work(env, sqlite);
+    Task<Result<T>> task = work(env, std::move(sqlite));
+    co_return co_await std::move(task);
   };
   run_standalone([&](Env env) { return store_result<T>(open(env), &out); });
   return out;
@@ -60,10 +61,11 @@ Result<void> check_can_be_saved(const cli::LocalCluster& cluster,
         "the cluster has its own encryption keys, but a save holds Secrets in the clear; use skiff "
         "snapshot save");
   }
-  if (process::NodeRecord::read(cluster.file("node-1")).datastore == "sqlite") return {};
+  const bool uses_raft = process::NodeRecord::read(cluster.file("node-1")).datastore == "raft";
+  if (options.datastore == "sqlite" && !options.cluster_init && !uses_raft) return {};
   return bad_request(
-      "the cluster has never started, or it uses --datastore or --cluster-init, whose state only "
-      "skiff snapshot save can copy");
+      "the cluster uses --datastore or --cluster-init, whose state only skiff snapshot save can "
+      "copy");
 }
 
 Result<Transfer> database_files(const TreeEntry& entry) {
