@@ -397,6 +397,7 @@ def a_file_brings_no_access_to_the_host():
         "registryPort": 5005,
         "address": "0.0.0.0",
         "home": "/",
+        "shareHome": "rw",
         "mounts": [f"{outside}:/srv/outside"],
         "allowHostPorts": ["22"],
         "serverFlags": [f"--encryption-keys-command=touch {outside}/ran", f"--write-kubeconfig={outside}/written"],
@@ -409,10 +410,15 @@ def a_file_brings_no_access_to_the_host():
         check(flag in said, f"{flag} is not mentioned: {said}")
     stored = (user.clusters / "new/cluster.yaml").read_text()
     check("outside" not in stored and "0.0.0.0" not in stored and "allowHostPorts" not in stored, stored)
-    user.apply("new", pod_with({"hostPath": {"path": f"/host{outside}"}}, "reader"))
+    readers = {"through-host": f"/host{outside}", "through-home": str(outside)}
+    user.apply("new", *(pod_with({"hostPath": {"path": path}}, name) for name, path in readers.items()))
+    user.on("new", "wait", "--for=condition=Ready", *(f"pod/{name}" for name in readers), "--timeout=60s")
     user.up("export", "--current", "new", "one.skiff")
-    user.up("down", "new")
-    refused(f"/host{outside} (pod default/reader)", "clone", "one.skiff", "new")
+    user.up("clone", "one.skiff", "allowed", "--allow-host-paths")
+    for name in readers:
+        seen = [user.on(cluster, "exec", name, "--", "ls", "/data").stdout for cluster in ("new", "allowed")]
+        check(seen == ["", "canary\n"], f"{name} sees {seen}")
+    user.up("down", "new", "allowed")
     check(os.listdir(outside) == ["canary"], "the file has written to the host")
 
 

@@ -25,6 +25,8 @@ constexpr std::string_view kPortableFlags[] = {
 // Copies the settings that the API's state depends on.
 void take_cluster_shape(const Settings& from, Settings& to) {
   to.nodes = from.nodes;
+  to.node_sizes = from.node_sizes;
+  to.stopped_nodes = from.stopped_nodes;
   to.labels = from.labels;
   to.server_flags = from.server_flags;
   to.original_registry_ports = from.original_registry_ports;
@@ -62,6 +64,8 @@ CopiedSettings portable_settings(const Settings& original) {
   CopiedSettings copy = settings_for_clone(original);
   const Settings cloned = std::exchange(copy.settings, {});
   take_cluster_shape(cloned, copy.settings);
+  copy.settings.share_home = cli::HomeSharing::none;
+  copy.settings.logins = false;
   if (!cloned.mounts.empty()) copy.omitted.emplace_back("--mounts");
   if (!cloned.allow_host_ports.empty()) copy.omitted.emplace_back("--allow-host-ports");
   omit_server_flags(

@@ -16,7 +16,7 @@ struct CopiedSettings {
 // For a copy beside the original: without the host ports, output files and tokens of that.
 CopiedSettings settings_for_clone(const cli::LocalClusterSettings& original);
 
-// For a file: only what refers to nothing on the host. `original` is untrusted.
+// For a file: without the files, ports and registry logins of the host. `original` is untrusted.
 CopiedSettings portable_settings(const cli::LocalClusterSettings& original);
 
 // Nodes and server flags are those of the save. How the cluster connects to the host stays.

@@ -17,8 +17,8 @@ using Patterns = std::span<const char* const>;
 
 // What is not listed is saved, so that a new kind of data is not lost.
 constexpr const char* kUnsavedOfCluster[] = {
-    "cgroup", "cluster.yaml*", "join-token*",      "lock",         "log",
-    "ports*", "proxy.env*",    "registry/uploads", kSaveDirectory, "skiff"};
+    "cgroup", "connect", "resolv.conf*", "cluster.yaml*",    "join-token*",  "lock",
+    "log",    "ports*",  "proxy.env*",   "registry/uploads", kSaveDirectory, "skiff"};
 constexpr const char* kUnsavedOfNode[] = {
     // The node's identity.
     "agent.json*", "kubeconfig*", "node.json*", "pki*", "raft", "server.json", "servers*",
@@ -29,7 +29,7 @@ constexpr const char* kUnsavedOfNode[] = {
     // Created at each start.
     "*config.json*", "host-changes", "images.lock", "images/builtin", "images/ingest",
     "images/local-node.json*", "logs", "reserve", "run*", "root/etc/group", "root/etc/hosts",
-    "root/etc/passwd", "root/etc/resolv.conf", "root/host", "root/var/log/containers",
+    "root/etc/passwd", "root/etc/resolv.conf", "root/host", "root/.host", "root/var/log/containers",
     "root/var/run", "kubelet/pods/*/volume-subpaths",
     "kubelet/pods/*/volumes/kubernetes.io~configmap",
     "kubelet/pods/*/volumes/kubernetes.io~downward-api",

@@ -235,8 +235,8 @@ Result<void> adapt_to_clone(SavedCluster& saved, const cli::LocalCluster& target
   saved.settings = copy.settings;
   if (from_file) {
     saved.settings.user = cli::sudo_user() ? cli::sudo_user()->uid : ::geteuid();
-    if (a.allow_host_paths && cli::user_home().starts_with('/'))
-      saved.settings.home = cli::user_home();
+    if (cli::user_home().starts_with('/')) saved.settings.home = cli::user_home();
+    if (a.allow_host_paths) saved.settings.share_home = cli::HomeSharing::read_write;
   }
   SKIFF_CHECK(check_server_flags(saved.settings.server_flags));
   backup::remove_published_keys(saved.state);
@@ -244,15 +244,17 @@ Result<void> adapt_to_clone(SavedCluster& saved, const cli::LocalCluster& target
   const std::string directory = real_directory(target);
   relocate_objects(saved.state, std::exchange(saved.origin, directory), directory);
   const std::vector<std::string> folders =
-      host_folders_in_use(saved.state, saved.settings, directory,
-                          from_file ? HostAccess::read_or_write : HostAccess::write);
+      host_folders_in_use(saved.state, saved.settings, directory);
   if (!folders.empty() && !a.allow_host_paths) {
     return Error{Code::forbidden,
-                 "the copy would use these folders of the host, which are not "
+                 "the copy would write to these folders of the host, which are not "
                  "copied: " +
                      join(folders, ", ") + "; pass --allow-host-paths to allow that"};
   }
   report_omitted(copy);
+  if (from_file && !a.allow_host_paths) {
+    std::printf("Its nodes do not share the host's files; --allow-host-paths changes that.\n");
+  }
   return saved.write();
 }
 

@@ -95,12 +95,16 @@ PodNames mark_as_restarted(backup::ClusterState& state, WallTime now) {
 
 std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
                                              const cli::LocalClusterSettings& settings,
-                                             const std::string& directory, HostAccess access) {
-  std::vector<std::string> shared = {cli::kHostRoot};
-  if (!settings.home.empty()) shared.push_back(settings.home);
+                                             const std::string& directory) {
+  std::vector<std::string> shared;
+  if (settings.share_home == cli::HomeSharing::read_write) {
+    shared.emplace_back(cli::kHostRoot);
+    if (!settings.home.empty()) shared.push_back(settings.home);
+  }
   for (const std::string& text : settings.mounts) {
     const auto mount = cli::NodeMount::parse(text);
-    if (mount && !mount->read_only) shared.push_back(mount->target);
+    if (!mount || mount->read_only) continue;
+    shared.insert(shared.end(), {mount->target, cli::kHostRoot + mount->source});
   }
   std::vector<std::string> out;
   const auto add = [&](const std::string& path, const std::string& user) {
@@ -113,7 +117,7 @@ std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
   };
   backup::edit_objects<corev1::Pod>(state, [&](const api::Document<corev1::Pod>& pod) {
     for (const auto volume : pod->spec().volumes()) {
-      if (access == HostAccess::write && !mounts_writable(pod->spec(), volume.name())) continue;
+      if (!mounts_writable(pod->spec(), volume.name())) continue;
       add(volume.host_path().path(), "pod " + pod->key().to_string());
     }
   });

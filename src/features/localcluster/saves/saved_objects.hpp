@@ -21,12 +21,10 @@ using PodNames = std::map<std::string, std::string>;
 // agents may join again with new keys. Returns the pods that were ready.
 PodNames mark_as_restarted(backup::ClusterState& state, WallTime now);
 
-enum class HostAccess : std::uint8_t { write, read_or_write };
-
-// The host's folders that pods and PersistentVolumes use, each as "PATH (pod NAMESPACE/NAME)".
-// `directory` is the cluster's own.
+// The host's folders that pods and PersistentVolumes can write to, each as
+// "PATH (pod NAMESPACE/NAME)". `directory` is the cluster's own.
 std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
                                              const cli::LocalClusterSettings& settings,
-                                             const std::string& directory, HostAccess access);
+                                             const std::string& directory);
 
 }  // namespace skiff::localcluster
