@@ -23,6 +23,8 @@ enum class FlagMeaning : std::uint8_t {
   port,
   mount,
   k3s_argument,
+  cpus,
+  memory,
   renamed,      // `text` is the flag of `skiff up`
   unsupported,  // `text` says why
   unsupported_switch,
@@ -54,8 +56,10 @@ constexpr ForeignFlag kForeignFlags[] = {
      "not needed; skiff up returns when the nodes are ready"},
     {"--registry-create", FlagMeaning::unsupported,
      "not needed; each cluster has a registry, which skiff ls shows"},
-    {"--cpus --memory --servers-memory --agents-memory", FlagMeaning::unsupported,
-     "use --node-size, as in --node-size=cpu=2,memory=4Gi"},
+    {"--cpus", FlagMeaning::cpus},
+    {"--memory", FlagMeaning::memory},
+    {"--servers-memory --agents-memory", FlagMeaning::unsupported,
+     "use --node-size, as in --node-size=memory=2Gi,node-1:memory=4Gi"},
     {"--addons", FlagMeaning::unsupported,
      "Ingress, metrics, storage, a registry and a dashboard are built in; use Helm for others"},
     {"--ha", FlagMeaning::unsupported_switch, "only the first node of a local cluster is a server"},
@@ -73,6 +77,13 @@ std::optional<ForeignFlag> find_foreign_flag(std::string_view spelling, std::str
     if (std::ranges::count(split(flag.spellings, ' '), spelling) != 0) return flag;
   }
   return std::nullopt;
+}
+
+// minikube's units are powers of two, and a number alone is in megabytes.
+std::string memory_quantity(const std::string& size) {
+  const std::size_t unit = size.find_first_of("kmgKMG");
+  return unit == std::string::npos ? size + "Mi"
+                                   : size.substr(0, unit) + upper(size.substr(unit, 1)) + "i";
 }
 
 // A command line of kind, k3d or minikube.
@@ -156,6 +167,13 @@ class ForeignArguments {
         break;
       case FlagMeaning::k3s_argument:
         t.add_k3s_argument(value);
+        break;
+      case FlagMeaning::cpus:
+      case FlagMeaning::memory:
+        if (value == "max" || value == "no-limit") break;  // the default
+        t.flags.push_back(flag.meaning == FlagMeaning::cpus
+                              ? "--node-size=cpu=" + value
+                              : "--node-size=memory=" + memory_quantity(value));
         break;
       case FlagMeaning::renamed:
         t.flags.push_back(std::string(flag.text) + "=" + value);
@@ -313,9 +331,9 @@ std::optional<std::pair<ForeignCommand, ForeignArguments>> parse_foreign_command
 
 // The names of the hidden commands. After the name of a tool, its own command follows.
 constexpr std::string_view kForeignWords[] = {
-    "kind",       "k3d",     "minikube", "addons",  "cluster",    "create", "dashboard", "delete",
-    "docker-env", "export",  "get",      "ip",      "kubeconfig", "list",   "load",      "logs",
-    "mount",      "profile", "registry", "service", "ssh",        "tunnel", "unpause"};
+    "kind",       "k3d",      "minikube", "addons",     "cluster", "create", "dashboard", "delete",
+    "docker-env", "get",      "ip",       "kubeconfig", "list",    "load",   "logs",      "mount",
+    "profile",    "registry", "service",  "ssh",        "tunnel",  "unpause"};
 constexpr std::size_t kToolNames = 3;
 
 int print_translation(std::size_t word, std::vector<std::string> words) {

@@ -69,6 +69,8 @@ def habits_are_translated():
         ("create cluster --config absent.yaml", ["skiff up"], ["absent.yaml"]),
         ("cluster create x --servers 3 -v /a:/b@all", ["skiff up x --nodes=3 --mounts=/a:/b"], ["--servers"]),
         ("cluster create --k3s-arg --disable=traefik@server:0", ["skiff up -- --disable=traefik"], []),
+        ("start --cpus 2 --memory 4g", ["skiff up --node-size='cpu=2' --node-size='memory=4Gi'"], []),
+        ("start --cpus max --memory 4096", ["skiff up --node-size='memory=4096Mi'"], []),
         ("down --name dev", ["skiff down dev"], []),
         ("delete clusters --all", ["skiff down --all"], []),
         ("load docker-image a b -n x", ["skiff image load --cluster=x a", "skiff image load --cluster=x b"], []),
