@@ -107,10 +107,8 @@ class PlanCompiler {
     }
     const Value& first = config_["process"];
     if (!first["terminal"].as_bool()) chown_stdio(first);
-    working_directory(first);  // creates it while the root is writable
-    if (config_["root"]["readonly"].as_bool()) steps_.begin(Step::read_only_root);
     if (!userns_path_.empty()) enter_user_namespace();
-    SKIFF_CHECK(process(first, true));
+    SKIFF_CHECK(process(first, true, config_["root"]["readonly"].as_bool()));
     plan_.steps = steps_.finish();
     return std::move(plan_);
   }
@@ -126,7 +124,7 @@ class PlanCompiler {
         .number(CLONE_NEWNS | CLONE_NEWNET | CLONE_NEWIPC | CLONE_NEWUTS |
                 (has_cgroup_namespace_ ? CLONE_NEWCGROUP : 0U) |
                 (userns_path_.empty() ? 0U : CLONE_NEWUSER));
-    SKIFF_CHECK(process(process_object, false));
+    SKIFF_CHECK(process(process_object, false, false));
     plan_.steps = steps_.finish();
     return std::move(plan_);
   }
@@ -187,11 +185,6 @@ class PlanCompiler {
     steps_.begin(Step::join_userns);
     steps_.begin(Step::unshare)
         .number(CLONE_NEWNS | (creates_cgroup_namespace_ ? CLONE_NEWCGROUP : 0U));
-  }
-
-  void working_directory(const Value& process) {
-    const std::string& cwd = process["cwd"].as_string();
-    steps_.begin(Step::directory).text(cwd.empty() ? "/" : cwd);
   }
 
   std::uint64_t root_propagation() const {
@@ -356,7 +349,7 @@ class PlanCompiler {
     }
   }
 
-  Result<void> process(const Value& p, bool is_init_process) {
+  Result<void> process(const Value& p, bool is_init_process, bool read_only_root) {
     const Value& user = p["user"];
     auto uid = static_cast<std::uint64_t>(user["uid"].as_int());
     for (const auto& limit : p["rlimits"].items()) SKIFF_CHECK(rlimit(limit));
@@ -364,7 +357,9 @@ class PlanCompiler {
       steps_.begin(Step::terminal).number(uid).number(is_init_process && creates_dev_ ? 1 : 0);
       plan_.tty = true;
     }
-    working_directory(p);
+    const std::string& cwd = p["cwd"].as_string();
+    steps_.begin(Step::directory).text(cwd.empty() ? "/" : cwd);
+    if (read_only_root) steps_.begin(Step::read_only_root);
     steps_.begin(Step::umask)
         .number(user["umask"].is_int() ? static_cast<std::uint64_t>(user["umask"].as_int()) : 0022);
     const bool no_new_privileges = p["noNewPrivileges"].as_bool();
