@@ -123,6 +123,11 @@ Task<Result<void>> PvcBinder::find_volume(Ptr<Pvc> claim, Outcome* outcome) {
           "waiting for first consumer to be created before binding");
     co_return Result<void>();
   }
+  if (!class_name.empty() && !storage_class) {
+    event(*claim, "Warning", "ProvisioningFailed",
+          "storageclass.storage.k8s.io \"" + class_name + "\" not found");
+    co_return Result<void>();
+  }
   const std::string& provisioner = storage_class->provisioner();
   if (provisioner.empty() || provisioner == kNoProvisioner) {
     event(*claim, "Normal", "FailedBinding",
