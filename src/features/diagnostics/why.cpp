@@ -214,7 +214,10 @@ Task<Result<WhyReport>> explain_subject(kubectl::Session* session, const Subject
   report.subject = kubectl::display_name(*subject->resource, object.name()) +
                    (object.ns().empty() ? "" : " in " + object.ns());
   report.warnings = explain_health(*subject, related, nodes ? *nodes : Value());
-  report.last_event = co_await last_event_of(client, subject, report.warnings.empty());
+  const bool lacks_cause = report.warnings.size() <= 1;  // the first is usually only the symptom
+  if (lacks_cause) {
+    report.last_event = co_await last_event_of(client, subject, report.warnings.empty());
+  }
   const auto repeats_event = [&](const Health::Warning& w) {
     return w.what.find(report.last_event) != std::string::npos;
   };
