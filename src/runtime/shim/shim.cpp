@@ -40,7 +40,7 @@ void append_children(pid_t pid, std::vector<pid_t>& out) {
   }
 }
 
-// Kills the process, its descendants and the process groups that they lead. Its own group is not
+// Kills the process, its descendants and their process groups. Its own group is not
 // enough: timeout(1), shells with job control and external runtimes start others.
 void kill_process_tree(pid_t root) {
   constexpr std::size_t max_processes = 4096;
@@ -50,7 +50,10 @@ void kill_process_tree(pid_t root) {
     append_children(tree[i], tree);
   }
   for (const pid_t pid : tree) {
-    ::kill(-pid, SIGKILL);
+    // A process that has only just been forked is still in the shim's group.
+    if (const pid_t group = ::getpgid(pid); group > 1 && group != ::getpgrp()) {
+      ::kill(-group, SIGKILL);
+    }
     ::kill(pid, SIGKILL);
   }
 }

@@ -2,7 +2,9 @@
 """Images are built and containers run inside pods, with the host's buildah and Podman through hostPath mounts."""
 import json
 import os
+import pathlib
 import stat
+import struct
 
 import debian
 import harness
@@ -21,10 +23,17 @@ MOUNTS = {
 # AppArmor's default profile denies mount(2), also under containerd.
 NO_APPARMOR = {"appArmorProfile": {"type": "Unconfined"}}
 PREPARE = (
-    "export PATH=/usr/bin:/usr/sbin:/bin:/unpacked HOME=/var/home XDG_RUNTIME_DIR=/var/xdg; "
+    "export PATH=/mappers:/usr/bin:/usr/sbin:/bin:/unpacked HOME=/var/home XDG_RUNTIME_DIR=/var/xdg; "
     "mkdir -p /var/tmp $HOME $XDG_RUNTIME_DIR; "
 )
 BUILD = "--storage-driver vfs build --network host -q -t built"
+
+
+def id_mapper(name, capability):
+    """With a file capability, as in Podman's own image. Debian's setuid programs would need CAP_SYS_ADMIN."""
+    attribute = struct.pack("<5I", 0x02000001, 1 << capability, 0, 0, 0).decode(errors="surrogateescape")
+    headers = {"SCHILY.xattr.security.capability": attribute}
+    return entry(f"mappers/{name}", pathlib.Path("/usr/bin", name).read_bytes(), mode=0o755, pax_headers=headers)
 
 
 def start():
@@ -35,6 +44,8 @@ def start():
             link("lib", "usr/lib"),
             link("lib64", "usr/lib64"),
             directory("run", 0o1777),
+            id_mapper("newgidmap", 6),
+            id_mapper("newuidmap", 7),
             entry("etc/passwd", b"root:x:0:0::/var/home:/bin/sh\nuser:x:1000:1000::/var/home:/bin/sh\n"),
             entry("etc/group", b"root:x:0:\nuser:x:1000:\n"),
             *(entry(f"etc/{name}", b"root:1:65535\nuser:2000:60000\n") for name in ("subuid", "subgid")),

@@ -61,7 +61,8 @@ def timed_out_probes():
         started += sleeps
     for handler in "skiff", "crun", "runc":
         node.wait_until_ready(handler)
-    wait_for("the end of their processes", lambda: not any(process_with(*s) for s in started))
+    for words in started:
+        wait_for(f"the end of {words}", lambda: not process_with(*words))
 
 
 STEPS = [start, seccomp_default, every_listed_handler_runs, timed_out_probes]
