@@ -55,7 +55,7 @@ function isSpecChange(c: Change): boolean {
 
 // Whether a user, rather than a cluster component, made the change.
 export function isUserChange(c: Change): boolean {
-  return !/^system:(kube-|node:|apiserver|serviceaccount:kube-system:|admin\/skiff-supervisor$)/.test(c.author);
+  return !/^system:(kube-|node:|bootstrap:|helm-controller|apiserver|serviceaccount:kube-system:|admin\/skiff-supervisor$)/.test(c.author);
 }
 
 export function authorOf(c: Change): string {

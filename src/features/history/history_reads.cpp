@@ -32,7 +32,8 @@ bool starts_deletion(const Change& c) {
 
 bool is_by_system_component(const Change& c) {
   static constexpr std::string_view kComponents[] = {
-      "system:kube-", "system:node:", "system:apiserver", "system:serviceaccount:kube-system:"};
+      "system:kube-",           "system:node:",     "system:bootstrap:",
+      "system:helm-controller", "system:apiserver", "system:serviceaccount:kube-system:"};
   if (c.author == "system:admin/skiff-supervisor") return true;  // of a local cluster
   return std::any_of(std::begin(kComponents), std::end(kComponents),
                      [&](std::string_view name) { return c.author.starts_with(name); });
