@@ -48,7 +48,8 @@ struct Arguments {
   cli::ClusterSelector cluster;
   std::string data_dir;  // of the selected node, unless it is a local cluster's
   std::int64_t kubelet_port = 10250;
-  cli::LocalClusterSettings local;  // of the selected local cluster, if they can be read
+  std::optional<cli::LocalClusterSettings>
+      local;  // of the selected local cluster, if they can be read
   std::string name;
   cli::OutputFlag output;
   bool all = false;
@@ -157,7 +158,9 @@ Task<Result<std::vector<std::string>>> local_nodes(client::HttpClient* client,
   SKIFF_CO_TRY(const auto list, co_await client->list(client::resources::kNodes, options));
   std::vector<std::string> nodes;
   for (const client::ObjectPtr& node : list.items) nodes.push_back(node->name());
-  for (const std::string& stopped : args->local.stopped_nodes) std::erase(nodes, stopped);
+  if (args->local) {
+    for (const std::string& stopped : args->local->stopped_nodes) std::erase(nodes, stopped);
+  }
   std::ranges::sort(nodes, std::greater(), cli::node_number);
   if (!nodes.empty()) co_return nodes;
   co_return bad_request("the context \"" + client->access().context +
@@ -268,6 +271,35 @@ Task<Result<api::Value>> call_own_node(Env env, Arguments args, NodeCall call) {
                       "; set --kubelet-port, or run this command in its network namespace"};
 }
 
+// Keeps what the nodes still have, which a pod may have to pull on another node.
+Task<Result<void>> prune_local_registry(Env env, client::HttpClient* client,
+                                        std::vector<std::string> nodes, const Arguments* args) {
+  http::ClientRequest request;
+  request.method = http::Method::post;
+  request.url = fmt::format("http://127.0.0.1:{}/prune{}", args->local->registry_port,
+                            args->all ? "?all=true" : "");
+  request.timeout = 10min;
+  const NodeCall list{http::Method::get, "", {}};
+  for (const std::string& node : nodes) {
+    auto listing = call_node(client, node, list);
+    SKIFF_CO_TRY(const api::Value images, co_await std::move(listing));
+    for (const api::Value& image : images["items"].items()) {
+      for (const api::Value& name : image["digests"].items()) {
+        request.body += name.as_string().substr(name.as_string().find('@') + 1) + "\n";
+      }
+    }
+  }
+  http::Client http(env, http::ClientOptions());
+  SKIFF_CO_TRY(const auto response, co_await http.request(std::move(request)));
+  if (response.status != 200)
+    co_return unavailable("failed to prune the registry: " + response.body);
+  if (response.body != "0") {
+    std::fprintf(stderr, "manifests removed from the cluster's registry: %s\n",
+                 response.body.c_str());
+  }
+  co_return Result<void>();
+}
+
 Task<Result<api::Value>> run_prune(Env env, Arguments args) {
   const PruneScope scope = args.all ? PruneScope::all : PruneScope::untagged;
   PruneResult result;
@@ -276,6 +308,13 @@ Task<Result<api::Value>> run_prune(Env env, Arguments args) {
     SKIFF_CO_TRY(const std::vector<std::string> nodes, co_await local_nodes(client.get(), &args));
     auto pruning = prune_cluster_images(client.get(), nodes, scope);
     SKIFF_CO_TRY(result, co_await std::move(pruning));
+    if (args.local) {
+      auto pruning_registry = prune_local_registry(env, client.get(), nodes, &args);
+      SKIFF_CO_CHECK(co_await std::move(pruning_registry));
+    } else {
+      std::fputs("the cluster's registry was not pruned, because it belongs to another user\n",
+                 stderr);
+    }
   } else {
     // Only a running node knows which images its containers use.
     const NodeCall list{http::Method::get, "", {}};
@@ -309,7 +348,7 @@ Result<std::string> find_archive(Arguments& args, ImageSpool& spool, const std::
   }
   std::error_code ec;
   const std::string path = std::filesystem::canonical(source, ec);
-  const bool is_visible = args.local.share_home == cli::HomeSharing::read_write;
+  const bool is_visible = !args.local || args.local->share_home == cli::HomeSharing::read_write;
   if (is_visible && std::filesystem::is_regular_file(path, ec)) return path;
   return spool.copy(file.get(), directory);  // such as <(docker save NAME)
 }

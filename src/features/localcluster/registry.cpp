@@ -9,6 +9,7 @@
 #include <fstream>
 #include <sstream>
 
+#include "registry_prune.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
@@ -213,6 +214,8 @@ Task<Result<void>> LocalRegistry::dispatch(Call* call) {
     call->exchange->respond(std::move(response));
     co_return Result<void>();
   }
+  if (method == http::Method::post && call->request.path == "/prune")
+    co_return co_await prune(call);
   if (call->kind == "blobs/uploads") co_return co_await upload(call);
   if (call->kind == "manifests" && reads) co_return co_await get_manifest(call);
   if (call->kind == "manifests" && method == http::Method::put) {
@@ -281,6 +284,16 @@ Task<Result<void>> LocalRegistry::put_manifest(Call* call) {
   };
   SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(store)));
   call->exchange->respond(created(call->location("manifests"), hex));
+  co_return Result<void>();
+}
+
+Task<Result<void>> LocalRegistry::prune(Call* call) {
+  const auto digests = split_nonempty<std::string>(call->request.body, "\n");
+  const RegistryPrune wanted{{digests.begin(), digests.end()}, !call->request.query.has("all")};
+  // The pool's only thread also stores the manifests.
+  auto remove = [&] { return prune_registry(directory_, wanted); };
+  SKIFF_CO_TRY(const std::int64_t count, co_await env_.blocking->run(std::move(remove)));
+  call->exchange->respond(http::Response::text(200, std::to_string(count)));
   co_return Result<void>();
 }
 

@@ -1,5 +1,7 @@
 // The image registry of a local cluster: push and pull of the OCI distribution-spec v1.1, over
-// plain HTTP on 127.0.0.1. Listing and deletion are not supported.
+// plain HTTP on 127.0.0.1. Listing and deletion are not supported. `skiff image prune` sends
+// POST /prune[?all=true] with a digest to keep on each line, and gets the number of removed
+// manifests.
 //
 // A pushed image runs in the cluster, so only root and the cluster's owner may connect. Browsers
 // and proxies that run as them are refused, and nodes may only pull.
@@ -42,6 +44,7 @@ class LocalRegistry final : public http::BodyHandler {
   Task<Result<void>> get_manifest(Call* call);
   Task<Result<void>> put_manifest(Call* call);
   Task<Result<void>> upload(Call* call);
+  Task<Result<void>> prune(Call* call);
   Task<Result<std::uint64_t>> append_body(Call* call, std::string path);
 
   Env env_;

@@ -189,6 +189,36 @@ def replaced_images_are_collected():
     check(said.split() == ["shop:dev"] and len(laptop.images()) == 2, said)
 
 
+class ClusterRegistry(harness.Registry):
+    def __init__(self):
+        self.host, self.port, self.headers = "127.0.0.1", 5005, {}
+
+    def push_blob(self, repository, data):
+        self.call("POST", f"/v2/{repository}/blobs/uploads/?digest={harness.digest(data)}", data)
+
+
+def the_registry_is_pruned():
+    layers = {}
+
+    def push(tag, version):
+        layers[version] = harness.layer_of(version=version.encode())
+        ClusterRegistry().push("app", tag, ["sh"], [harness.busybox_rootfs(), layers[version]])
+
+    def stored():
+        blobs = {f"sha256:{path.name}" for path in (laptop.cluster / "registry/blobs").iterdir()}
+        return [version for version, layer in layers.items() if harness.digest(layer) in blobs]
+
+    push("dev", "running")
+    laptop.start_pods(busybox_pod("app", container={"image": "localhost:5005/app:dev"}, nodeName="node-3"))
+    push("dev", "replaced")
+    push("dev", "tagged")
+    laptop.up("image", "prune")
+    check(stored() == ["running", "tagged"], stored())
+    laptop.up("image", "pull", "localhost:5005/app:dev")
+    laptop.kubectl("delete", "pod/app")
+    wait_for("an empty registry", lambda: laptop.up("image", "prune", "--all") is not None and not stored())
+
+
 def failed_commands_change_nothing():
     before = sorted(os.listdir(laptop.data / "skiff"))
     laptop.refused("in use", "server")
@@ -367,6 +397,7 @@ def the_home_directory_can_be_withheld():
 
 STEPS = [
     replaced_images_are_collected,
+    the_registry_is_pruned,
     failed_commands_change_nothing,
     pods_know_the_hosts_names,
     the_host_reaches_services,
