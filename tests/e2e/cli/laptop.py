@@ -225,8 +225,14 @@ def failed_commands_change_nothing():
     left = set(os.listdir(laptop.data / "skiff")) - {*before, "run.error"}
     check(not left, f"the server left {left}")
     laptop.write("kubelet.yaml", "{kind: KubeletConfiguration, maxPods: many}")
-    laptop.refused("", "server", "--https-port", "7443", "--kubelet-config", "kubelet.yaml")  # fails later
-    check("node-3" in laptop.up("status") and "skiff/demo" in laptop.up("image", "ls"), "another cluster was chosen")
+    command = [laptop.skiff, "server", "--https-port", "7443", "--disable", "kubelet"]
+    with subprocess.Popen(command, env=laptop.env, user=UID, group=UID, stderr=subprocess.DEVNULL) as server:
+        try:
+            wait_for("the server", (laptop.data / "skiff/kubeconfig").exists)
+            laptop.refused("failed to choose a cluster", "image", "ls")
+        finally:
+            server.kill()
+    check("local/busybox" in laptop.up("image", "ls"), "a stopped server was chosen")
     laptop.refused("--images", "up", "new", "--images", "./missing.tar")
     laptop.refused("maxPods", "up", "new", "--", "--kubelet-config", "kubelet.yaml")
     check(laptop.up("ls", "-o", "name").split() == ["default"], "a failed command left a cluster")
@@ -247,7 +253,7 @@ def pods_know_the_hosts_names():
     with open("/etc/hosts", "a") as file:
         file.write("192.0.2.9 printer.test\n")
     for name, address in (("nas.test", LAN), ("wiki", LAN), ("printer.test", "192.0.2.9")):
-        said = laptop.shell("web", f"wget -T 5 -O- http://{name}:1/")
+        said = laptop.shell("web", f"busybox timeout 20 wget -O- http://{name}:1/")
         check(f"({address}:1)" in said, f"{name}: {said}")
     with open("/etc/resolv.conf", "a") as file:
         file.write("search corp.test vpn.test\n")
@@ -373,7 +379,9 @@ def deleted_nodes_come_back():
     laptop.kubectl("delete", "pod/web", "--ignore-not-found")
     laptop.start_pods(busybox_pod("web", "httpd -f -p 8080 -h /www", nodeName="node-2"))
     laptop.kubectl("label", "pod/web", "app=web")
-    wait_for("the pod network", lambda: laptop.shell("on-node-1", "wget -T 2 -qO- http://web") == HELLO, 60)
+    wait_for(
+        "the pod network", lambda: laptop.shell("on-node-1", "busybox timeout 2 wget -qO- http://web") == HELLO, 60
+    )
 
 
 def the_home_directory_can_be_withheld():
