@@ -108,7 +108,6 @@ class LoadBalancerController final : public LoopController {
     const std::vector<std::string> ports = balancer_ports(service);
     const PortNames names(ports.begin(), ports.end());
     for (const auto& node : nodes_.all()) {
-      if (is_forwarded(*node)) return {};
       std::string conflict = builtin_conflict(names, *node);
       if (!conflict.empty()) out[node->name()] = std::move(conflict);
     }
@@ -159,6 +158,7 @@ class LoadBalancerController final : public LoopController {
       const auto& [node, port] = *conflicts.begin();
       event(service, "Warning", "PortNotAvailable",
             "no address for this load balancer on " + node + ": port " + port);
+      if (is_forwarded(*nodes_.get("", node))) return {};
       std::erase_if(nodes, [&](const auto& n) { return conflicts.contains(n->name()); });
     }
     return balancer_status(service, nodes, with_endpoints);

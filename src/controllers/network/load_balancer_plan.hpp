@@ -29,7 +29,7 @@ std::vector<std::string> balancer_ports(corev1::Service service);
 std::map<std::string, std::string> builtin_ports(corev1::Node node);
 // Describes one of `ports` that is among them, or returns "".
 std::string builtin_conflict(const PortNames& ports, corev1::Node node);
-// Whether the node is one of a local cluster, whose load balancers use ports of the host instead.
+// Whether the node is one of a local cluster, whose nodes share the ports of their host.
 bool is_forwarded(corev1::Node node);
 
 // Returns true if `a` is older than `b` and so wins a port conflict.

@@ -1,6 +1,7 @@
 #include "skiff/controllers/port_users.hpp"
 
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/wellknown/forwarded_ports.hpp"
 #include "skiff/wellknown/reserved_ports.hpp"
 
 namespace skiff::controllers {
@@ -24,8 +25,11 @@ PortNames service_port_names(api::corev1::Service service) {
 
 PortNames balancer_ports_on(api::corev1::Service service, api::corev1::Node node) {
   for (const auto entry : service.status().load_balancer().ingress()) {
-    if (entry.ip_mode() == api::corev1::LoadBalancerIPMode::kProxy) continue;
-    if (is_address_of(node, entry.ip())) return service_port_names(service);
+    // The nodes of a local cluster share the ports of their host.
+    const bool on_node = entry.ip_mode() == api::corev1::LoadBalancerIPMode::kProxy
+                             ? entry.ip() == node.labels()[wellknown::kForwardedFrom]
+                             : is_address_of(node, entry.ip());
+    if (on_node && !entry.ip().empty()) return service_port_names(service);
   }
   return {};
 }

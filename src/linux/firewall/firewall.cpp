@@ -169,8 +169,10 @@ std::vector<Probe> probes_for(const PodTraffic& traffic, const Prefix& cidr) {
   std::vector<Probe> probes{
       {"DNS", {Hook::input, bridge, "", pod, host, IPPROTO_UDP, 53, false}},
       {"other pods", {Hook::forward, bridge, bridge, pod, peer, IPPROTO_TCP, kAnyPort, false}},
+      {nullptr, {Hook::forward, "uplink", bridge, external, pod, IPPROTO_TCP, kAnyPort, true}},
       // skiff's rules never accept this, so they are brought up to date in every inspection.
-      {nullptr, {Hook::forward, "uplink", bridge, external, pod, IPPROTO_TCP, kAnyPort, false}}};
+      {nullptr,
+       {Hook::forward, "uplink", "uplink", external, external, IPPROTO_TCP, kAnyPort, false}}};
   if (traffic.api_port != 0) {
     probes.push_back({"the API server",
                       {Hook::input, bridge, "", pod, host, IPPROTO_TCP, traffic.api_port, true}});

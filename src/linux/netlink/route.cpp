@@ -116,7 +116,8 @@ RouteEntry parse_route(const rtmsg& head, ByteView attributes, std::uint32_t& ta
   return route;
 }
 
-constexpr std::uint64_t kTunnelId = 1;  // VXLAN's network identifier
+constexpr std::uint64_t kTunnelId = 1;        // VXLAN's network identifier
+constexpr std::uint16_t kTunnelChecksum = 1;  // TUNNEL_CSUM of linux/if_tunnel.h
 
 void write_route(Writer& w, std::uint16_t type, std::uint16_t flags, const RouteEntry& route) {
   w.begin_message(type, flags);
@@ -140,6 +141,8 @@ void write_route(Writer& w, std::uint16_t type, std::uint16_t flags, const Route
     const auto nest = w.begin_nest(RTA_ENCAP);
     w.be64(LWTUNNEL_IP_ID, kTunnelId);
     w.attribute(LWTUNNEL_IP_DST, route.tunnel->view());
+    // Receivers drop UDP over IPv6 without a checksum.
+    if (route.tunnel->v6) w.be16(LWTUNNEL_IP6_FLAGS, kTunnelChecksum);
     w.end_nest(nest);
   }
   w.end_message();

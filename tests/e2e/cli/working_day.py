@@ -338,6 +338,13 @@ def ports_open_on_the_host():
     wait_for("the ports to close", lambda: ":700" not in dev.up("ls").replace(":7000", ""))
 
 
+def a_load_balancer_does_not_take_the_port_of_the_ingress():
+    dev.kubectl("create", "service", "loadbalancer", "late", "--tcp=80")
+    wait_for("an Event", lambda: "reserved by skiff (ingress)" in dev.kubectl("describe", "service/late"))
+    check(not dev.get("service/late", ".status.loadBalancer.ingress[*].ip"), "the Service has an address")
+    dev.kubectl("delete", "service/late")
+
+
 def pods_reach_the_host():
     class Database(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
@@ -541,6 +548,7 @@ STEPS = [
     the_registry_checks_its_clients,
     rebuild_and_load,
     ports_open_on_the_host,
+    a_load_balancer_does_not_take_the_port_of_the_ingress,
     pods_reach_the_host,
     break_and_diagnose,
     nodes_come_and_go,
