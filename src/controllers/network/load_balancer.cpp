@@ -50,7 +50,7 @@ class LoadBalancerController final : public LoopController {
       for (const std::string& port : ports) enqueue_port_users(queue, port);
     });
     nodes_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      if (!moves_addresses(*previous, *current) &&
+      if (!affects_balancer_addresses(*previous, *current) &&
           builtin_ports(*previous) == builtin_ports(*current))
         return;
       for (const auto service : services_.all()) {

@@ -105,7 +105,7 @@ std::vector<std::string> ignored_balancer_settings(corev1::Service service,
   return out;
 }
 
-bool moves_addresses(corev1::Node previous, corev1::Node current) {
+bool affects_balancer_addresses(corev1::Node previous, corev1::Node current) {
   if (has_k3s_label(previous) != has_k3s_label(current)) return true;  // for the warning
   if (forwarded_ports(previous) != forwarded_ports(current)) return true;
   if (accepts_traffic(previous) != accepts_traffic(current)) return true;

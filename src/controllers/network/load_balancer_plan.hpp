@@ -40,7 +40,7 @@ std::vector<std::string> ignored_balancer_settings(corev1::Service service,
                                                    std::span<const Ptr<corev1::Node>> nodes);
 
 // Whether a change of a node may change the addresses of load balancers. Either may be unset.
-bool moves_addresses(corev1::Node previous, corev1::Node current);
+bool affects_balancer_addresses(corev1::Node previous, corev1::Node current);
 
 // If a local cluster forwards any of `ports` from another number, lists the host's numbers for all
 // of them, in order, in this element of status.loadBalancer.ingress.

@@ -30,7 +30,7 @@ void watch_node_addresses(client::TypedInformer<corev1::Node> nodes, std::string
                           std::function<void(Duration delay)> changed) {
   nodes.add_handler(
       [nodes, annotation, changed = std::move(changed)](const auto& before, const auto& now) {
-        if (moves_addresses(*before, *now) ||
+        if (affects_balancer_addresses(*before, *now) ||
             wellknown::runs_upstream_kubelet(*before) != wellknown::runs_upstream_kubelet(*now) ||
             before->annotations()[annotation] != now->annotations()[annotation])
           changed(batch_period(nodes.size()));
