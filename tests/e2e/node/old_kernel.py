@@ -37,7 +37,9 @@ def start():
         (LOAD, 0, 0, 0),
         (IF_AT_LEAST, 0, 1, FIRST_OF_5_11),
         (RETURN, 0, 0, FAIL | errno.ENOSYS),
-        (IF_EQUAL, 3, 0, FSCONFIG),  # overlayfs takes no "lowerdir+"
+        (IF_EQUAL, 0, 2, FSCONFIG),
+        (LOAD, 0, 0, 24),  # the second argument
+        (IF_EQUAL, 3, 4, 0),  # FSCONFIG_SET_FLAG, which only overlayfs gets; it stands for "lowerdir+"
         (IF_EQUAL, 0, 3, CLOSE_RANGE),
         (LOAD, 0, 0, 32),  # the third argument
         (IF_BITS, 0, 1, 4),  # CLOSE_RANGE_CLOEXEC
@@ -117,6 +119,7 @@ def local_cluster():
     rootless.wait_for_service_account()
     script = "busybox awk '$5 == \"/v\" {print substr($6, 1, 2)}' /proc/self/mountinfo"
     rootless.expect("ro", rootless.load(), script, {"/v": {"hostPath": {"path": "/usr"}}})
+    rootless.as_user("down", "--all")
 
 
 def older_kernels():
