@@ -25,7 +25,7 @@ page.on("request", (request) => {
   if (!/^(data|blob):/.test(request.url()) && new URL(request.url()).origin !== origin) troubles.push("asked " + request.url());
 });
 
-const see = (text) => page.getByText(text, { exact: false }).first().waitFor();
+const see = (text) => page.getByText(text, { exact: false }).filter({ visible: true }).first().waitFor();
 const open = (address) => page.goto(`${origin}/#/${address}`);
 const row = (name) => page.locator(".rows .row", { hasText: name }).first();
 const main = page.locator("main");
@@ -129,7 +129,7 @@ const flows = {
     await page.locator(".rows").focus();
     await page.keyboard.press("ArrowDown");
     await page.keyboard.press("Enter");
-    await see("Details");
+    await page.getByRole("heading", { name: "Details" }).waitFor();
   },
 
   async "custom resources are listed"() {
