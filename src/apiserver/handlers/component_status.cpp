@@ -12,7 +12,7 @@ Result<http::Response> component_statuses(Context& c, store::Revision revision, 
   for (const std::string_view name : {"controller-manager", "etcd-0", "scheduler"}) {
     if (!c.info.name.empty() && c.info.name != name) continue;
     api::Document<api::corev1::ComponentStatus> doc;
-    doc.edit().metadata().set_name(name).json().set("creationTimestamp", nullptr);  // as upstream
+    doc.edit().metadata().set_name(name);
     doc.edit().conditions().add().set_type("Healthy").set_status("True").set_message("ok");
     auto item = std::make_shared<store::Item>();
     item->value = api::to_json(doc.json());

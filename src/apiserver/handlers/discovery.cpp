@@ -235,7 +235,7 @@ Value aggregated_group(const Group& g) {
     one.set("freshness", "Current");
     versions.push_back(std::move(one));
   }
-  Value metadata = Value::object({{"creationTimestamp", nullptr}});
+  Value metadata = Value::object();
   if (!g.name.empty()) metadata.set("name", g.name);
   Value out = Value::object({{"metadata", std::move(metadata)}});
   out.set("versions", std::move(versions));

@@ -3,7 +3,9 @@
 #include "read/current_kind.hpp"
 #include "read/read.hpp"
 #include "read/selection.hpp"
+#include "skiff/api/codec.hpp"
 #include "skiff/api/editors/meta.hpp"
+#include "skiff/api/null_fields.hpp"
 #include "skiff/registry/past_reads.hpp"
 #include "storage/conversion.hpp"
 #include "storage/encode.hpp"
@@ -11,6 +13,16 @@
 
 namespace skiff::registry {
 namespace {
+
+// Gives the required fields their zero values, because generated clients check even a bookmark for
+// them. Upstream also writes the optional `spec`, whose null lists those clients refuse.
+void add_required_fields(const api::Type& type, api::Value& doc) {
+  if (!api::decode(type, doc, nullptr)) return;
+  std::erase_if(doc.mutable_members(), [&](const api::Member& m) {
+    return m.value.is_object() && m.name != "metadata" && !type.field(m.name)->always;
+  });
+  api::add_null_fields(doc);
+}
 
 constexpr std::size_t kInitialChunk = 500;
 constexpr std::size_t kMaxBatchWork = 512 * 1024;
@@ -122,8 +134,8 @@ class SelectingWatcher final : public Watcher {
         .set_api_version(
             api::GroupVersion{std::string(served.group), std::string(served.version)}.to_string());
     const auto metadata = object.metadata().set_resource_version(std::to_string(sent_revision_));
-    metadata.json().set("creationTimestamp", nullptr);  // editors cannot write an explicit null
     if (initial_end) metadata.annotations().set(kInitialEventsEnd, "true");
+    if (!served.custom) add_required_fields(*served.type, doc);
     return make_item("", api::to_json(doc), 0, sent_revision_);
   }
 

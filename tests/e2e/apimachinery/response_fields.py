@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
 """Every response has the fields that OpenAPI calls required, and has `null` where upstream writes it."""
+import contextlib
+import http.client
 import json
 import sys
 
@@ -111,6 +113,23 @@ def also_in_other_versions_and_in_watches():
     expect_nulls(cluster.expect(200, "GET", autoscaler), "status.currentMetrics")
 
 
+def bookmarks_have_the_required_fields():
+    query = "?watch=true&labelSelector=none&allowWatchBookmarks=true"
+    query += "&sendInitialEvents=true&resourceVersionMatch=NotOlderThan"
+
+    def first_event(path):
+        connection = http.client.HTTPSConnection("127.0.0.1", cluster.port, timeout=60, context=cluster.tls)
+        with contextlib.closing(connection):
+            connection.request("GET", path + query, headers={"Authorization": "Bearer admin"})
+            return json.loads(connection.getresponse().readline())
+
+    for root, resource in seeds.built_in_resources(cluster):
+        if "watch" in resource["verbs"]:
+            event = first_event(f"{root}/{resource['name']}")
+            check(event["type"] == "BOOKMARK", event)
+            complete(event["object"])
+
+
 def null_in_embedded_json_is_data():
     path = "/apis/apps/v1/namespaces/default/controllerrevisions"
     data = {"apiVersion": "v1", "kind": "Event", "lastTimestamp": None}
@@ -145,6 +164,7 @@ sys.exit(
             also_in_other_versions_and_in_watches,
             null_in_embedded_json_is_data,
             reviews_and_discovery,
+            bookmarks_have_the_required_fields,  # kube-apiserver needs etcd 3.5.13 or later for this
         ],
         cluster,
     )
