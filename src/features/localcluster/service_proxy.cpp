@@ -99,12 +99,17 @@ void ServiceProxy::start(TaskGroup& group, client::Client& client) {
   group.spawn("Service proxy", accept());
 }
 
+void ServiceProxy::close() {
+  boost::system::error_code ignored;
+  acceptor_.close(ignored);
+}
+
 Task<void> ServiceProxy::accept() {
   for (;;) {
     boost::system::error_code ec;
     TcpSocket socket =
         co_await acceptor_.async_accept(asio::redirect_error(asio::use_awaitable, ec));
-    if (ec == asio::error::operation_aborted) co_return;
+    if (!acceptor_.is_open()) co_return;
     if (!ec) tasks_->spawn("Service connection", serve(std::move(socket)));
     if (ec) co_await env_.clock->sleep_for(100ms);  // too many open files: some will close
   }
@@ -114,6 +119,7 @@ Task<void> ServiceProxy::serve(TcpSocket outside) {
   constexpr Duration kTimeout = 30s;
   auto connecting = with_timeout(*env_.clock, kTimeout, "the connection", connect(&outside));
   Result<TcpSocket> inside = co_await std::move(connecting);
+  if (!acceptor_.is_open()) co_return;
   if (inside) {
     relay(*tasks_, std::move(outside), std::move(*inside));
     co_return;

@@ -29,6 +29,8 @@ class ServiceProxy {
   Result<void> listen(std::uint16_t port);
   // Serves connections in `group`, which must end before *this and `client`.
   void start(TaskGroup& group, client::Client& client);
+  // Call it before cancelling the group, so that no further task is started there.
+  void close();
 
  private:
   Task<void> accept();

@@ -105,6 +105,7 @@ class Supervisor {
       *exit_code = 1;
     }
     while (started && !exiting_) co_await changed_.wait();
+    service_proxy_.close();
     tasks_.cancel();
     co_await tasks_.join();
     if (ports_) co_await ports_->stop();
@@ -262,6 +263,7 @@ class Supervisor {
 
   Task<void> add_nodes() {
     co_await connect();
+    if (exiting_) co_return;  // tasks that start now would not be cancelled
     service_proxy_.start(tasks_, *client_);
     watch_nodes();
     tasks_.spawn("images", collect_replaced_images(env_, cluster_, client_.get(), &running_));

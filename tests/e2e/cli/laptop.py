@@ -403,6 +403,28 @@ def the_home_directory_can_be_withheld():
         laptop.refused("access denied", "image", "pull", "localhost:5000/private:helper")
 
 
+def a_cluster_of_root_limits_nodes_and_writes_as_the_user():
+    def sudo(*words):
+        env = {"PATH": os.environ["PATH"], "SUDO_UID": str(UID), "SKIFF_CLUSTERS": str(laptop.data / "root")}
+        done = subprocess.run([laptop.skiff, *words], capture_output=True, text=True, env=env, cwd=laptop.home)
+        check(done.returncode == 0, f"sudo skiff {' '.join(words)}: {done.stdout}{done.stderr}")
+        return done.stdout
+
+    laptop.up("down", "default")
+    name = f"sized-{os.getpid()}"
+    sudo("up", name, "--node-size", "cpu=2,memory=2Gi", "--mounts", "src:/src:squash")
+    try:
+        sudo("node", "shell", "node-1", "--cluster", name, "--", "touch", "/src/by-root")
+        check((laptop.home / "src/by-root").stat().st_uid == UID, "the file does not belong to the user")
+        # The test's /sys has no cgroups, so the supervisor has mounted them in the cluster's directory.
+        files = f".*/skiff-up-{name}-[^/]*/node-1/memory.(max|limit_in_bytes)"
+        script = f"find {laptop.data}/root/{name}/cgroup -regextype egrep -regex '{files}' 2> /dev/null | xargs cat"
+        limit = sudo("node", "shell", "node-1", "--cluster", name, "--", "sh", "-c", script)
+        check(limit.split() == [str(2 << 30)], f"the node's memory limit is {limit!r}")
+    finally:
+        sudo("down", name)
+
+
 STEPS = [
     replaced_images_are_collected,
     the_registry_is_pruned,
@@ -416,6 +438,7 @@ STEPS = [
     one_node_stops_and_starts,
     deleted_nodes_come_back,
     the_home_directory_can_be_withheld,
+    a_cluster_of_root_limits_nodes_and_writes_as_the_user,
 ]
 sys.exit(
     harness.run_steps("laptop", [start] + [s for s in STEPS if s.__name__ in sys.argv or not sys.argv[1:]], laptop)
