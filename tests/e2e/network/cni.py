@@ -208,11 +208,11 @@ def teardown_uses_the_original_plugin_chain():
 STEPS = [
     the_node_waits_for_a_plugin,
     pods_find_services_by_name,
-    policies_that_select_dns_or_the_ingress_are_reported,
     network_policies_get_a_warning,
     a_restart_calls_no_plugin,
     a_failure_is_reported_and_leaks_no_address,
     status_tests_the_plugins_network_if_it_can,
+    policies_that_select_dns_or_the_ingress_are_reported,
     a_reboot_leaks_no_address,
     teardown_uses_the_original_plugin_chain,
 ]

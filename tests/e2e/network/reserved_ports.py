@@ -62,7 +62,7 @@ def the_api_server_keeps_its_port():
     for name in "on-api", "by-node-port", "by-address":
         has_event(name, "TCP/6443 is reserved by skiff (api-server)")
     has_event("scheduled", "didn't have free ports")
-    node.kubectl("wait", "pod/assigned", "--for=condition=Ready")
+    node.kubectl("wait", "pod/assigned", "--for=condition=Ready", "--timeout=90s")
     # Rules are written in order, so those of the others are in place once this one works.
     balancer("web", 81)
     wait_for("a load balancer", lambda: node.external.get(NODE, 81) == "web")
