@@ -359,6 +359,7 @@ def without_root():
         user.kubectl("apply", "-f", readable(user))
         wait_for("pods", lambda: len(user.ready_pods("skiff-mine")) == 3, 60)
         check(answers(user, "mine") in user.ready_pods("skiff-mine"), "no answer")
+        wait_for("a green status", lambda: "Nothing needs attention" in user.up("status", "mine"), 120, 0.5)
         overlay_without_root(user)
         nodes_report_their_own_usage(user)
         nothing_is_left(user)
