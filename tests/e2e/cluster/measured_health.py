@@ -22,6 +22,7 @@ harness.enter_namespace()
 GREEN = "Nothing needs attention"
 PODS = "10.42.0.0/16"
 TOKEN = "chosen-for-the-agents"
+INGRESS = {"defaultBackend": {"service": {"name": "kubernetes", "port": {"number": 443}}}}
 testbed = TestCluster(DUAL_STACK, agents="b", behind_nat="c")
 a, b, c = testbed.servers.values()
 
@@ -110,7 +111,7 @@ def faults():
         "the switch drops UDP": (in_switch(f"ip saddr {PODS} ip protocol udp drop"), remote + r" \(node a\): UDP"),
         "the switch drops VXLAN": (in_switch("udp dport 8472 drop"), remote + r" \(node a\): TCP over IPv6"),
         "the path loses full-size packets": (
-            in_switch(f"ip saddr {PODS} ip length 1500 drop"),
+            in_switch(f"ip saddr {PODS} ip length > 1400 drop"),
             "b cannot exchange full-size packets with pods on other nodes",
         ),
         "large requests to the API server are lost": (
@@ -154,10 +155,9 @@ def a_healthy_cluster_is_green_despite_network_policies():
     a.start("--agent-token", TOKEN, "--sim-nodes", "2", seconds=60)
     join(b)
     deny = {"podSelector": {}, "policyTypes": ["Ingress", "Egress"]}
-    backend = {"service": {"name": "web", "port": {"number": 80}}}
     apply(
         *(networking("NetworkPolicy", "deny", deny, namespace) for namespace in ("default", "kube-system")),
-        networking("Ingress", "web", {"defaultBackend": backend}),
+        networking("Ingress", "web", INGRESS),
     )
     wanted = ["starts containers"] + [
         "reach " + target
@@ -249,7 +249,7 @@ def an_ingress_lists_only_nodes_that_serve_it():
         other_program.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         other_program.bind(("", 80))
         other_program.listen()
-        apply(networking("Ingress", "web", {"defaultBackend": {"service": {"name": "web", "port": {"number": 80}}}}))
+        apply(networking("Ingress", "web", INGRESS))
         wait_for("only the address of a", lambda: {a.ip, b.ip} & addresses() == {a.ip})
         check("! node b does not serve Ingresses or Gateways on port 80" in status(), "no warning")
     wait_for("both addresses again", lambda: {a.ip, b.ip} <= addresses())

@@ -13,6 +13,8 @@ from x509 import openssl
 
 harness.fetch_kubectl()
 harness.enter_namespace()
+# A registry on a loopback address would be tried without TLS. A later change would restart the server.
+subprocess.run("ip addr add 192.0.2.1/32 dev lo".split(), check=True)
 cluster = Cluster()
 IMAGE = "127.0.0.1:5000/app"
 
@@ -93,7 +95,6 @@ def the_pod_restarts_after_a_reboot_without_its_registry():
 
 
 def the_advice_fits_the_cause():
-    subprocess.run("ip addr add 192.0.2.1/32 dev lo".split(), check=True)
     serve_refusals(("127.0.0.1", 5001))
     serve_refusals(("192.0.2.1", 5002), tls=True)
     cases = {
