@@ -417,10 +417,16 @@ def a_cluster_of_root_limits_nodes_and_writes_as_the_user():
         sudo("node", "shell", "node-1", "--cluster", name, "--", "touch", "/src/by-root")
         check((laptop.home / "src/by-root").stat().st_uid == UID, "the file does not belong to the user")
         # The test's /sys has no cgroups, so the supervisor has mounted them in the cluster's directory.
-        files = f".*/skiff-up-{name}-[^/]*/node-1/memory.(max|limit_in_bytes)"
-        script = f"find {laptop.data}/root/{name}/cgroup -regextype egrep -regex '{files}' 2> /dev/null | xargs cat"
-        limit = sudo("node", "shell", "node-1", "--cluster", name, "--", "sh", "-c", script)
-        check(limit.split() == [str(2 << 30)], f"the node's memory limit is {limit!r}")
+        shell = ["node", "shell", "node-1", "--cluster", name, "--", "sh", "-c"]
+        groups = set(re.findall(r":(/.*?/node-1)", sudo(*shell, "cat /proc/1/cgroup")))
+        files = [
+            f"{laptop.data}/root/{name}/cgroup{hierarchy}{group}/memory.{file}"
+            for group in groups
+            for hierarchy in ("", "/*")
+            for file in ("max", "limit_in_bytes")
+        ]
+        limit = sudo(*shell, f"cat {' '.join(files)} || true")
+        check(set(limit.split()) == {str(2 << 30)}, f"the node's memory limit is {limit!r}")
     finally:
         sudo("down", name)
 
