@@ -117,7 +117,6 @@ class Server {
       options_.bind_address = "::";
     SKIFF_CO_CHECK(check_cluster_range());
     SKIFF_CO_CHECK(agent::check_cidrs_of_new_cluster(options_));
-    SKIFF_CO_CHECK(check_port_of_new_server(options_));
     choose_node_ip();
     process::exempt_cluster_from_proxy(options_);
     SKIFF_CO_TRY(scheduler_,
@@ -128,6 +127,7 @@ class Server {
     if (options_.datastore == "sqlite") {  // before anything is written to the data directory
       SKIFF_CO_CHECK(store::reject_obsolete_database(options_.data_dir + "/state.db"));
     }
+    SKIFF_CO_CHECK(check_port_of_new_server(options_));
     SKIFF_CO_CHECK(process::claim_data_dir(options_.data_dir));
     if (ipv6_only) SKIFF_CO_CHECK(agent::record_ipv6_only(options_.data_dir));
     // If the previous process keeps running, a later step fails with a specific error.
