@@ -54,9 +54,9 @@ def a_directive_in_a_new_map():
 def empty_is_not_a_change():
     create("/apis/storage.k8s.io/v1/storageclasses", "a", provisioner="a")
     cluster.expect(either(422, 200), "PATCH", "/apis/storage.k8s.io/v1/storageclasses/a", {"parameters": {}})
-    create(ROLES, "unset")
     role = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "unset"}, "rules": []}
     headers = {"Content-Type": "application/apply-patch+yaml"}
+    cluster.expect(201, "PATCH", ROLES + "/unset?fieldManager=first", role, headers=headers)
     cluster.expect(either(409, 200), "PATCH", ROLES + "/unset?fieldManager=other", role, headers=headers)
 
 
@@ -112,7 +112,7 @@ def a_ready_node_is_not_tainted():
 def the_job_controller_may_write_any_status():
     jobs = "/apis/batch/v1/namespaces/default/jobs"
     create(jobs, "a", spec={"template": {"spec": {"restartPolicy": "Never", "containers": CONTAINERS}}})
-    job = {**cluster.expect(200, "GET", jobs + "/a"), "status": {"completionTime": "2030-01-01T00:00:00Z"}}
+    job = {**cluster.expect(200, "GET", jobs + "/a"), "status": {"ready": 1}}
     cluster.expect(422, "PUT", jobs + "/a/status", job)
     controller = {"Impersonate-User": "system:serviceaccount:kube-system:job-controller"}
     cluster.expect(either(422, 200), "PUT", jobs + "/a/status", job, headers=controller)
