@@ -158,7 +158,7 @@ Result<PodNames> SavedCluster::restore_database(const std::string& staged,
                                                 store::Revision min_revision) const {
   backup::ClusterState restarted = state;
   relocate_objects(restarted, origin, real_directory(cluster));
-  PodNames ready = mark_as_restarted(restarted, RealClock().wall());
+  PodNames ready = mark_as_restarted(restarted, settings, RealClock().wall());
   const auto build = [&](Env env, store::SqliteOptions sqlite) {
     return backup::build_database(env, std::move(sqlite), std::move(restarted.records),
                                   std::max(min_revision, state.revision));

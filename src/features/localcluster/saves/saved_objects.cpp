@@ -66,7 +66,8 @@ void relocate_objects(backup::ClusterState& state, const std::string& from, cons
   }
 }
 
-PodNames mark_as_restarted(backup::ClusterState& state, WallTime now) {
+PodNames mark_as_restarted(backup::ClusterState& state, const cli::LocalClusterSettings& settings,
+                           WallTime now) {
   std::set<std::string> nodes;
   backup::edit_objects<corev1::Node>(state, [&](api::Document<corev1::Node>& node) {
     if (cli::node_number(node->name()) == 0 || wellknown::is_simulated(node.json())) return;
@@ -77,7 +78,9 @@ PodNames mark_as_restarted(backup::ClusterState& state, WallTime now) {
   PodNames ready;
   backup::edit_objects<corev1::Pod>(state, [&](api::Document<corev1::Pod>& pod) {
     if (!nodes.contains(pod->spec().node_name()) || !api::is_ready(*pod)) return;
-    if (!pod->deleting()) ready[pod->uid()] = pod->key().to_string();
+    const bool is_stopped =
+        std::ranges::count(settings.stopped_nodes, pod->spec().node_name()) != 0;
+    if (!pod->deleting() && !is_stopped) ready[pod->uid()] = pod->key().to_string();
     const auto status = pod.edit().status();
     for (const char* type : {"Ready", "ContainersReady"}) {
       api::set_condition(status, {type, "False", "ContainersNotReady", ""}, now);

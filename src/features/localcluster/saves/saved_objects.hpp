@@ -18,8 +18,9 @@ void relocate_objects(backup::ClusterState& state, const std::string& from, cons
 using PodNames = std::map<std::string, std::string>;
 
 // Records that no process of the cluster runs any more: pods are not ready, Leases are free, and
-// agents may join again with new keys. Returns the pods that were ready.
-PodNames mark_as_restarted(backup::ClusterState& state, WallTime now);
+// agents may join again with new keys. Returns the pods that were ready on nodes that will start.
+PodNames mark_as_restarted(backup::ClusterState& state, const cli::LocalClusterSettings& settings,
+                           WallTime now);
 
 // The host's folders that pods and PersistentVolumes can write to, each as
 // "PATH (pod NAMESPACE/NAME)". `directory` is the cluster's own.
