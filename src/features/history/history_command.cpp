@@ -28,7 +28,7 @@ constexpr const char* kUndoUsage =
     "revision\n"
     "       skiff undo namespace NAME          restore a deleted namespace with its objects and "
     "volumes\n\n"
-    "skiff history shows the revisions and times. An undo is a new write, which "
+    "For revisions and times, see skiff history. An undo is a new write, which "
     "--before-revision can revert.\n\n"
     "Flags:\n";
 
