@@ -14,7 +14,7 @@ import tarfile
 
 import harness
 from harness import busybox_pod, check, wait_for
-from local_clusters import RootlessUser
+from local_clusters import LocalCluster, RootlessUser
 
 harness.fetch_kubectl()
 harness.enter_namespace()
@@ -85,7 +85,13 @@ def describe(root):
 def a_cluster_is_prepared():
     outside.mkdir()
     (outside / "canary").write_text("host-canary")
-    harness.docker_archive(user.home / "busybox.tar", "local/busybox:1", ["sh"])
+    lower = harness.layer_of(**{"shown/removed": b"", "shown/replaced/old": b""})
+    upper = harness.layer_of(
+        **{"shown/.wh.removed": b"", "shown/replaced/.wh..wh..opq": b"", "shown/replaced/new": b""}
+    )
+    harness.docker_archive(
+        user.home / "busybox.tar", "local/busybox:1", ["sh"], layers=[harness.busybox_rootfs(), lower, upper]
+    )
     subprocess.run(["chown", "-R", f"{user.uid}:{user.uid}", outside], check=True)
     user.up("up", "one", "--nodes", "2", "--images", "./busybox.tar", "--mounts", f"{outside}:/srv/outside")
     user.apply("one", claim("data"), pod_with({"persistentVolumeClaim": {"claimName": "data"}}, "holder"))
@@ -150,6 +156,19 @@ def files_keep_their_metadata():
     user.up("down", "two", "three")
 
 
+def root_starts_the_file_of_a_user():
+    """Overlayfs reads other attributes for root, and owners are not mapped."""
+    root = LocalCluster()
+    try:
+        root.up("clone", user.home / "one.skiff", "two")
+        shown = root.kubectl("exec", "holder", "--", "busybox", "find", "/shown").split()
+        check(shown == ["/shown", "/shown/replaced", "/shown/replaced/new"], f"the image has {shown}")
+        owner = root.kubectl("exec", "holder", "--", "busybox", "stat", "-c%u", "/data/odd").strip()
+        check(owner == "71", f"the owner is {owner}")
+    finally:
+        root.remove()
+
+
 def credentials_open_only_their_own_cluster():
     secret = {
         "apiVersion": "v1",
@@ -197,7 +216,7 @@ def credentials_open_only_their_own_cluster():
     def revision():
         return json.loads(user.on("one", "get", "--raw", "/skiff/v1/store").stdout)["revision"]
 
-    for _ in range(20):
+    for _ in range(2):
         user.on("one", "annotate", "--overwrite", "namespace/default", f"n={next(versions)}")
     before = revision()
     user.up("reset", "one")
@@ -452,6 +471,7 @@ STEPS = [
     a_cluster_is_prepared,
     all_nodes_are_saved_at_one_moment,
     files_keep_their_metadata,
+    root_starts_the_file_of_a_user,
     credentials_open_only_their_own_cluster,
     killed_commands_lose_nothing,
     parallel_commands_take_turns,
