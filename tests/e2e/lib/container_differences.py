@@ -56,6 +56,8 @@ def is_comparable(key, here, recorded):
 def agree(key, theirs, ours, pod, here, recorded):
     if key.startswith("status Cap"):
         return (int(theirs, 16) ^ int(ours, 16)) & here["capabilities"] & recorded["capabilities"] == 0
+    if key == "content /etc/resolv.conf":  # the kubelet writes the options in a random order
+        theirs, ours = (re.sub(r"(?<=options )[^|]*", lambda m: str(sorted(m[0].split())), v) for v in (theirs, ours))
     if theirs == ours or not is_comparable(key, here, recorded):
         return True
     intended = intended_value(key, theirs, pod)

@@ -278,6 +278,8 @@ def process_view(raw):
         if 900 < score < 1000
         else str(score)
     )
+    nice = os.getpriority(os.PRIO_PROCESS, 0)
+    view["process"] = re.sub(r"nice (-?\d+)", lambda found: f"nice {int(found[1]) - nice}", raw.pop("process"))
     keyring = int(raw.pop("keyring"))
     hosts = keyctl(GET_KEYRING_ID, SESSION_KEYRING, 0)
     view["keyring"] = "unavailable" if keyring < 0 else "the host's" if keyring == hosts else "its own"
