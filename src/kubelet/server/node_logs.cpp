@@ -195,7 +195,7 @@ Task<void> serve_node_log(Env env, std::string root, bool allow_query, const htt
     exchange->respond(http::Response::text(status, opened.error().message + "\n"));
     co_return;
   }
-  const std::shared_ptr<NodeLog> log = *opened;
+  const std::shared_ptr<NodeLog>& log = *opened;
   if (!log->file) {
     http::Buffers body;
     body.emplace_back(std::move(log->text));

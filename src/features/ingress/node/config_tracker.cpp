@@ -253,7 +253,7 @@ void ConfigTracker::refresh_identities() {
     const bool reuses_last =
         pair == previous && last.ports == c.ports && !last.names.empty() && !names.empty();
     std::size_t bytes = reuses_last ? 0 : pair->certificate_pem.size() + pair->key_pem.size();
-    for (const std::string& name : names) bytes += sizeof name + name.size();
+    for (const std::string& name : names) bytes += sizeof(std::string) + name.size();
     if (!budget.take(c.use.secret.ns, bytes)) {
       log_oversized("secret/" + c.use.secret.to_string());
     } else if (reuses_last) {
