@@ -19,8 +19,8 @@
 #include "skiff/ingress/support.hpp"
 #include "skiff/network/explain.hpp"
 #include "skiff/network/routes.hpp"
-#include "skiff/wellknown/simulated_node.hpp"
 #include "skiff/wellknown/network_policy_support.hpp"
+#include "skiff/wellknown/simulated_node.hpp"
 
 namespace skiff::diagnostics {
 namespace {
