@@ -76,7 +76,10 @@ Result<void> check_kind(const Target& target, Value& doc, std::string_view kind,
       reason = fmt::format("the {0} in the data ({1}) does not match the expected {0} ({2})", what,
                            text, expected);
     }
-    if (!reason.empty()) return merged ? bad_patch(*patch, doc, reason) : bad_request(reason);
+    if (!reason.empty()) {
+      if (merged) return bad_patch(*patch, doc, reason);
+      return bad_request(expected == kind ? cannot_handle(target, doc, reason) : reason);
+    }
     doc.set(field, expected);
   }
   return {};
