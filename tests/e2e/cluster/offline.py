@@ -156,7 +156,7 @@ def a_server_must_prove_that_it_knows_the_token():
     join = ["--server", f"https://{a.ip}:6443", "--data-dir", str(HOME / "spare")]
     line = c.refused(*join, "--token", "not-the-chosen-token")
     check("did not prove" in line, line)
-    line = a.refused(*join, "--node-name", "spare", "--token", AGENT_TOKEN)
+    line = a.refused(*join, "--https-port", "7443", "--node-name", "spare", "--token", AGENT_TOKEN)
     check("admits only agents" in line, line)
     (HOME / "empty").write_text("\n")
     for name in ("empty", "missing"):
