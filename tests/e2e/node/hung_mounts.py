@@ -150,10 +150,31 @@ def request_of_kubelet(verb, path, *words):
     return clients[-1].stdout
 
 
+def stop_daemon_between_requests(daemon, point):
+    """The kernel cannot kill a thread whose request the daemon has already read, so the server could not exit."""
+    connections = HOME / "connections"
+    connections.mkdir()
+    waiting = connections / str(os.minor(point.stat().st_dev)) / "waiting"
+
+    def stops_while_idle():
+        daemon.send_signal(signal.SIGSTOP)
+        os.waitpid(daemon.pid, os.WUNTRACED)
+        if int(waiting.read_text()) == 0:
+            return True
+        daemon.send_signal(signal.SIGCONT)
+        return False
+
+    subprocess.run(["mount", "-t", "fusectl", "fusectl", connections], check=True)
+    try:
+        wait_for("an idle FUSE daemon", stops_while_idle, 60)
+    finally:
+        subprocess.run(["umount", connections], check=True)
+
+
 def the_mount_hangs():
     downloads = [request_of_kubelet("get", "logs/remote/large.log") for _ in MANY]
     check(all(download.read(1) for download in downloads), "a log is not served")
-    daemons[0].send_signal(signal.SIGSTOP)
+    stop_daemon_between_requests(daemons[0], HUNG)
     for i, download in enumerate(downloads):
         clients.append(subprocess.Popen(["cat"], stdin=download, stdout=subprocess.DEVNULL))
         request_of_kubelet("create", f"images/import?path={HUNG}/{i}.tar", "-f", "/dev/null")
