@@ -35,7 +35,7 @@ struct ValidationResult {
     TimeLimit::check();
     if (full()) return;
     bytes += violation.path.size() + violation.detail.size();
-    for (const std::string& text : violation.allowed) bytes += sizeof text + text.size();
+    for (const std::string& text : violation.allowed) bytes += sizeof(std::string) + text.size();
     violations.push_back(std::move(violation));
   }
   void merge(ValidationResult other) {

@@ -168,7 +168,7 @@ Result<Value> ReviewHandler::rules_review(const Context& c, Value doc) {
   for (const PolicyRule* rule : found.rules) {
     for (const auto* list :
          {&rule->verbs, &rule->groups, &rule->resources, &rule->names, &rule->urls}) {
-      for (const std::string& text : *list) bytes.spend(sizeof text + text.size());
+      for (const std::string& text : *list) bytes.spend(sizeof(std::string) + text.size());
     }
     if (bytes.exceeded()) break;
     add_rule(status, *rule);

@@ -163,7 +163,7 @@ class PodTopologySpread final : public FilterPlugin, public ScorePlugin {
 // podAffinity and podAntiAffinity, of the pod and of existing pods.
 class InterPodAffinity final : public FilterPlugin, public ScorePlugin {
  public:
-  explicit InterPodAffinity(InterPodAffinityArgs args = {}) : args_(std::move(args)) {}
+  explicit InterPodAffinity(InterPodAffinityArgs args = {}) : args_(args) {}
   std::string_view name() const override { return "InterPodAffinity"; }
   Reuse reuse() const override { return Reuse::state; }
   bool should_skip(const CycleState&, const PodInfo&) const override;
