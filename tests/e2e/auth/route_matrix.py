@@ -76,6 +76,9 @@ KUBELET_ROUTES = [
         for method in ("GET", "POST")
         for stream, container in (("exec", "/a"), ("attach", "/a"), ("portForward", ""))
     ),
+    ("POST", "/test-pods", KUBELET_ADMINS, None),
+    ("GET", "/test-pods", KUBELET_READERS, 404),
+    *((method, "/test-pods/absent", KUBELET_ADMINS, 404) for method in ("POST", "DELETE")),
     ("GET", "/images", KUBELET_ADMINS, 200),
     ("GET", "/images/pulls", KUBELET_ADMINS, 200),
     ("GET", "/images/layers/a/b", KUBELET_ADMINS | {"node"}, 404),
