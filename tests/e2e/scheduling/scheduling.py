@@ -97,9 +97,9 @@ def unschedulable_message(name):
     return next((c.get("message", "") for c in conditions if c["type"] == "PodScheduled"), "")
 
 
-def why(name):
+def why(name, *flags):
     return cluster.skiff_command(
-        "why", name, "--kubeconfig", str(cluster.kubeconfig), "--scheduler-config", str(config)
+        "why", name, *flags, "--kubeconfig", str(cluster.kubeconfig), "--scheduler-config", str(config)
     ).stdout
 
 
@@ -122,7 +122,9 @@ def profiles_have_their_own_rules():
     node = node_of("plain")
     cluster.kubectl("label", "node", node, "packed=yes")
     wait_for("the packed pod's node", lambda: node_of("packed") == node)
-    check(f"is on {node}" in why("packed"), why("packed"))
+    # Without the flag, the scheduling is left out while the pod has another problem.
+    text = why("packed", "--all-nodes")
+    check(f"is on {node}" in text, text)
 
 
 def explains_an_unschedulable_pod():
