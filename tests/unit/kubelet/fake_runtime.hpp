@@ -19,6 +19,7 @@ class FakeRuntime final : public runtime::Runtime {
   std::map<std::string, runtime::SandboxStatus> sandboxes;
   bool create_throws = false;
   std::map<std::string, runtime::ContainerStatus> containers;
+  std::function<void(const runtime::ContainerStatus&)> on_start;  // may be empty
   int exec_exit_code = 0;
   Duration stop_takes{};
   std::vector<Duration> grace_periods;  // of each "stop" in the history
@@ -96,6 +97,7 @@ class FakeRuntime final : public runtime::Runtime {
     s.state = runtime::ContainerState::running;
     s.started_at = env_.clock->wall();
     history.push_back("run " + s.config.name);
+    if (on_start) on_start(s);
     co_return Result<void>();
   }
   Task<Result<void>> stop_container(std::string id, Duration grace) override {

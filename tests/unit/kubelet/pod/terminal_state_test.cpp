@@ -1,5 +1,7 @@
 #include "pod/terminal_state.hpp"
 
+#include <fstream>
+
 #include "unit/kubelet/pod/worker_fixture.hpp"
 
 using namespace skiff;
@@ -36,6 +38,32 @@ TEST_CASE("a reboot restarts a running container only if its policy allows") {
     reboot(node);
     CHECK(node.runtime.running() == (policy == "Never" ? 0 : 1));
     CHECK(node.status()["phase"].as_string() == (policy == "Never" ? "Failed" : "Running"));
+  }
+}
+
+TEST_CASE("a container that exits while it is started reports its termination message") {
+  for (const int code : {0, 1}) {
+    CAPTURE(code);
+    Node node("{restartPolicy: Never, containers: [{name: a, terminationMessagePath: /said, " +
+              kDemo + "}], initContainers: [{name: s, restartPolicy: Always, " + kDemo + "}]}");
+    node.runtime.stop_takes = 5s;  // the sidecar delays the final status
+    node.runtime.on_start = [&](const runtime::ContainerStatus& container) {
+      if (container.config.name != "a") return;
+      for (const auto& mount : container.config.mounts) {
+        if (mount.container_path == "/said") std::ofstream(mount.host_path) << "done";
+      }
+      node.runtime.exit("a", code);
+    };
+    node.start();
+    for (int second = 0; second < 10; ++second) {
+      const api::Value status = node.status();
+      for (const api::Value& container : status["containerStatuses"].items()) {
+        const api::Value& terminated = container["state"]["terminated"];
+        if (!terminated.is_null()) CHECK(terminated["message"].as_string() == "done");
+      }
+      node.loop.run(1s);
+    }
+    CHECK(node.status()["phase"].as_string() == (code == 0 ? "Succeeded" : "Failed"));
   }
 }
 
