@@ -162,6 +162,14 @@ Task<void> ContainerRecords::prune(std::string name) {
   }
 }
 
+bool ContainerRecords::has_unread_termination_messages() const {
+  return std::ranges::any_of(all_newest(), [this](const auto& entry) {
+    const runtime::ContainerStatus& status = entry.second;
+    return status.state == runtime::ContainerState::exited &&
+           !termination_messages_.contains(status.id);
+  });
+}
+
 Task<void> ContainerRecords::read_termination_messages() {
   for (const auto& [name, list] : instances_) {
     const auto status = newest(name);

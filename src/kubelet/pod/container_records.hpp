@@ -43,6 +43,7 @@ class ContainerRecords {
   Task<void> prune(std::string name);
   // Reads the termination message of each instance that has exited since the last call.
   Task<void> read_termination_messages();
+  bool has_unread_termination_messages() const;
 
   // Returns the pod with the last known statuses of its containers.
   Task<api::Document<corev1::Pod>> restore();

@@ -347,6 +347,12 @@ StatusPatch PodWorker::status(bool ended) const {
 void PodWorker::publish_status() {
   if (pod_.removed() || pod_.suspended()) return;
   StatusPatch current = status(false);
+  // A terminal status is never updated, so it waits for the sync that reads the messages.
+  const bool terminal = current->phase() == "Succeeded" || current->phase() == "Failed";
+  if (terminal && containers_.has_unread_termination_messages()) {
+    pod_.sync_trigger().request();
+    return;
+  }
   if (first_seen_ && current->phase() == "Running") {
     record_pod_start(ctx_.env, *std::exchange(first_seen_, std::nullopt));
   }
