@@ -16,7 +16,7 @@ struct AdapterMetric : api::View {
   }
 };
 
-ListView<AdapterMetric> adapter_metrics(const Value& list) {
+inline ListView<AdapterMetric> adapter_metrics(const Value& list) {
   return ListView<AdapterMetric>(list["items"]);
 }
 
