@@ -348,8 +348,7 @@ void PodWorker::publish_status() {
   if (pod_.removed() || pod_.suspended()) return;
   StatusPatch current = status(false);
   // A terminal status is never updated, so it waits for the sync that reads the messages.
-  const bool terminal = current->phase() == "Succeeded" || current->phase() == "Failed";
-  if (terminal && containers_.has_unread_termination_messages()) {
+  if (api::is_terminal_phase(current->phase()) && containers_.has_unread_termination_messages()) {
     pod_.sync_trigger().request();
     return;
   }
