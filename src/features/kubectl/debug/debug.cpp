@@ -3,6 +3,7 @@
 
 #include "generate.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/helpers/pod.hpp"
 #include "skiff/base/text.hpp"
 #include "verbs.hpp"
 
@@ -200,7 +201,7 @@ Task<Result<bool>> wait_for_container(Session* s, client::Ref ref, std::string n
         std::fprintf(stderr, "Warning: container %s: %s\n", name.c_str(), message.c_str());
       }
     }
-    if (status.phase() == "Failed" || status.phase() == "Succeeded") {
+    if (api::is_terminal_phase(status.phase())) {
       co_return bad_request("pod " + ref.name + " ended before container " + name + " started");
     }
     co_await s->env.clock->sleep_for(100ms);
