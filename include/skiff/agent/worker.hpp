@@ -30,6 +30,7 @@ struct WorkerCidrs {
   std::vector<netlink::IpAddress> node_addresses;
   bool node_ip_detected = false;  // of a server, which then publishes its other addresses
   std::vector<netlink::IpAddress> server_addresses;  // of an agent: those in --server
+  std::string cluster_dns;  // with --kubeconfig: the address of the Service kube-dns, or ""
 };
 
 class Worker {

@@ -105,6 +105,9 @@ struct Options {
   bool autonomous = false;
   // A container whose registry is unreachable restarts with the image that it ran last.
   bool reuse_last_image = false;
+  // The cluster has no skiff servers, so the node has only the permissions of upstream's kubelet.
+  // It then has no local-path volumes, and does not exchange image layers with other nodes.
+  bool upstream_cluster = false;
   // The kubelet's HTTPS API. Clients must present a certificate issued by `tls.client_ca_pem` whose
   // organization is system:masters or whose name is in `api_clients`.
   std::string bind_address = "0.0.0.0";

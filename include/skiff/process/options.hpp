@@ -89,6 +89,10 @@ struct ServerOptions {
   std::string server;                 // the server to join, using `token`
   // For an agent: all configured servers. `server` is the current one.
   std::vector<std::string> servers;
+  // For an agent: the file of --kubeconfig, with which it joins a cluster without skiff servers.
+  std::string join_kubeconfig;
+  std::string kubelet_client_ca;            // a file; "": the CA in `join_kubeconfig`
+  bool rotate_server_certificates = false;  // else such an agent signs its serving certificate
   std::string scheduler_config;  // a file with a KubeSchedulerConfiguration
   std::string autoscaler_period = "15s";
   Duration autoscaler_interval{};  // the same as a duration
@@ -108,6 +112,8 @@ struct ServerOptions {
 
   bool disabled(std::string_view component) const;
   bool external_datastore() const;  // etcd
+  // Returns true if this agent is only a kubelet and a container runtime, in another distribution.
+  bool kubelet_only() const { return !join_kubeconfig.empty(); }
   // Returns true if the server listens only on `bind_address`.
   bool binds_one_address() const { return bind_address != "0.0.0.0" && bind_address != "::"; }
   // https://NODE-IP:PORT, where other servers reach this one. `node_ip` must be known by then.
