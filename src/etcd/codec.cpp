@@ -14,6 +14,13 @@ store::Range Keys::objects(const store::Range& range) const {
   return out;
 }
 
+bool Keys::is_own(std::string_view etcd_key) const {
+  for (const std::string* key : {&format, &cluster, &compaction, &instance, &leader, &newest}) {
+    if (etcd_key == *key) return true;
+  }
+  return etcd_key.starts_with(servers) || is_object(etcd_key);
+}
+
 Envelope Codec::envelope(const store::Op& op) const {
   Envelope e;
   e.erase = op.type == store::Op::Type::erase;

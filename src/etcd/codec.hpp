@@ -27,6 +27,8 @@ class Keys {
 
   std::string object(std::string_view key) const { return objects_ + std::string(key); }
   bool is_object(std::string_view etcd_key) const { return etcd_key.starts_with(objects_); }
+  // Whether skiff writes this key.
+  bool is_own(std::string_view etcd_key) const;
   std::string_view store_key(std::string_view etcd_key) const {
     return etcd_key.substr(objects_.size());
   }

@@ -22,6 +22,24 @@ Revision to_revision(std::string_view text) {
   return std::max<Revision>(out, 0);
 }
 
+// skiff would start an empty cluster among another program's keys, and compact their history.
+Task<Result<void>> check_prefix_is_own(Gateway* gateway, std::string prefix) {
+  const Keys keys(prefix);
+  const RangeRequest format{keys.format};
+  SKIFF_CO_TRY(const RangeResponse marked, co_await gateway->range(format));
+  if (!marked.kvs.empty()) co_return Result<void>();
+  const store::Range all = store::Range::prefix(prefix + "/");
+  const RangeRequest first{all.begin, all.end, 0, 1, true};
+  SKIFF_CO_TRY(const RangeResponse found, co_await gateway->range(first));
+  // Another server may be starting at the same time.
+  if (found.kvs.empty() || keys.is_own(found.kvs[0].key)) co_return Result<void>();
+  co_return Error{Code::conflict,
+                  "etcd at " + gateway->endpoint() + ": \"" + prefix +
+                      "\" contains keys of another Kubernetes or application, such as \"" +
+                      found.kvs[0].key.substr(0, 100) +
+                      "\"; skiff cannot read them and has changed nothing; choose another prefix"};
+}
+
 }  // namespace
 
 Task<Result<EtcdLog::Listing>> EtcdLog::list(store::Range range, Revision at, std::size_t limit) {
@@ -74,6 +92,7 @@ Task<Result<std::string>> EtcdLog::put_if_absent(std::string key, std::string va
 // The first server records the data format and cluster ID. Later servers write nothing unless both
 // match.
 Task<Result<void>> EtcdLog::check_format() {
+  SKIFF_CO_CHECK(co_await check_prefix_is_own(&gateway_, options_.prefix));
   const std::string& name = codec_.keys.format;
   const std::string wanted = std::to_string(kFormat);
   SKIFF_CO_TRY(const std::string format, co_await put_if_absent(name, wanted));
@@ -98,6 +117,7 @@ Task<Result<void>> EtcdLog::check_format() {
 Task<Result<std::string>> read_cluster(Env env, EtcdOptions options) {
   SKIFF_CO_CHECK(check_options(options));
   Gateway gateway(env, options);
+  SKIFF_CO_CHECK(co_await check_prefix_is_own(&gateway, options.prefix));
   const Keys keys(options.prefix);
   const RangeRequest request{keys.cluster};
   const auto response = co_await gateway.range(request);

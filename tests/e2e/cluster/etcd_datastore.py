@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Two servers over one etcd as docs/guides/external-etcd.md says, with a real kubectl and Debian's etcd on loopback: made,
 used, and hurt. What was acknowledged must be there afterwards, and watches tell everything once."""
+import base64
 import http.client
 import json
 import pathlib
@@ -320,6 +321,29 @@ def another_cluster_is_kept_out():
     line = stranger.refused("--datastore-prefix", "/skiff")
     check("belongs to another cluster" in line, line)
     check(len(ready_pods()) == 3, "pods")
+
+
+def the_prefix_of_another_kubernetes_is_refused():
+    """For a new data directory and for a used one, and also inside that prefix."""
+
+    def encoded(text):
+        return base64.b64encode(text.encode()).decode()
+
+    def registry():
+        return etcd.call("/v3/kv/range", {"key": encoded("/registry"), "range_end": encoded("/registrz")})["kvs"]
+
+    for key in ("/registry/namespaces/default", "/registry/secrets/default/pass"):
+        etcd.call("/v3/kv/put", {"key": encoded(key), "value": encoded("k8s\0")})
+    before, used, new = registry(), more[-1], Server("k", etcd, 20, OTHERS)
+    more.insert(0, new)
+    for server, prefix in ((new, "/registry"), (new, "/registry/secrets"), (used, "/registry")):
+        line = server.refused("--datastore-prefix", prefix)
+        check("keys of another Kubernetes" in line and f'such as "{prefix}/' in line, line)
+    check(registry() == before, "the other cluster's keys were changed")
+    check(not (new.data / "pki/ca.crt").exists(), "a cluster was created")
+    new.flags += ["--datastore-prefix", "/reg"]  # only the start of its name is the same
+    new.start()
+    new.stop()
 
 
 def a_new_ca_keeps_the_cluster():
@@ -660,6 +684,7 @@ STEPS = [
     one_server_with_pods,
     another_joins,
     another_cluster_is_kept_out,
+    the_prefix_of_another_kubernetes_is_refused,
     a_new_ca_keeps_the_cluster,
     one_writes_and_the_other_sees,
     no_increment_is_lost,
