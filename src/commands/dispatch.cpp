@@ -19,16 +19,15 @@
 #include "skiff/base/terminal.hpp"
 #include "skiff/cli/config_files.hpp"
 #include "skiff/cli/flags.hpp"
-#include "skiff/cli/output_flag.hpp"
 #include "skiff/cli/paths.hpp"
 #include "skiff/commands/commands.hpp"
 #include "skiff/network/cni_plugin.hpp"
 #include "skiff/process/command_line.hpp"
 #include "skiff/process/options.hpp"
 #include "skiff/process/start_error.hpp"
-#include "skiff/process/version.hpp"
 #include "skiff/runtime/shim.hpp"
 #include "skiff/server/server.hpp"
+#include "version.hpp"
 
 namespace skiff::commands {
 namespace {
@@ -75,32 +74,6 @@ int unexpected_argument(const std::string& argument) {
   return 1;
 }
 
-int version_main(std::vector<std::string> args) {
-  cli::OutputFlag output;
-  bool help = false;
-  cli::Flags flags;
-  output.add_to(flags);
-  flags.add("help", &help, "", "show this help", 'h');
-  const auto rest = flags.parse(args);
-  if (const auto valid = rest ? output.check() : rest.error(); !valid) {
-    std::fprintf(stderr, "skiff version: %s\n", valid.error().message.c_str());
-    return 1;
-  }
-  if (!rest->empty()) return unexpected_argument(rest->front());
-  const std::string git_version = process::kubernetes_version();
-  if (help) {
-    std::printf("usage: skiff version      print the version\n\nFlags:\n%s", flags.help().c_str());
-  } else if (output.json()) {
-    cli::print_json(api::Value::object(
-        {{"version", git_version.substr(git_version.find('.', git_version.find('+')) + 1)},
-         {"kubernetesVersion", git_version.substr(0, git_version.find('+'))},
-         {"gitVersion", git_version}}));
-  } else {
-    std::printf("skiff %s\n", git_version.c_str());
-  }
-  return 0;
-}
-
 // In the order of `skiff --help`: by section, and there the features' before the built-in ones.
 std::vector<Command> all_commands() {
   std::vector<Command> commands;
@@ -117,7 +90,7 @@ std::vector<Command> all_commands() {
        {"image", image_main, nodes, "import, load, pull, list and remove container images"},
        {"encryption", encryption_main, nodes, "show and rotate the keys for encryption at rest"},
        {"completion", completion_main, management, "print a shell completion script"},
-       {"version", version_main, troubleshooting, "print the version"},
+       {"version", version_main, troubleshooting, "print the version and the linked libraries"},
        {"demo", demo_main, development, "run the test web server of the skiff/demo image"},
        {agent::kProbeCommand, agent::network_probe_main, hidden, "",
         Command::Invocation::helper_process}});
@@ -207,7 +180,10 @@ int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
     return linked->run(std::move(args));
   }
   if (!args.empty()) args.erase(args.begin());
-  if (command == "--version") return version_main(std::move(args));
+  if (command == "--version") {
+    args.emplace_back("--short");
+    return version_main(std::move(args));
+  }
   if (const Command* known = find(Command::Invocation::subcommand, command)) {
     return known->run(std::move(args));
   }

@@ -221,7 +221,7 @@ const flows = {
     await listTwoWebPods();
     await row("web-").click();
     await page.getByRole("link", { name: "Terminal" }).click();
-    await page.getByLabel("Command").fill("/skiff version");
+    await page.getByLabel("Command").fill("/skiff version --short");
     // Each click replaces the terminal before any timer of the previous one has fired.
     await page.getByRole("button", { name: "Run" }).evaluate(async (button) => {
       for (let i = 0; i < 4; i++) await button.click();
