@@ -113,7 +113,7 @@ Result<void> record_binaries() {
   for (const std::string& path : sys::missing_directories(fs::path(program).parent_path())) {
     SKIFF_CHECK(install_record().add({sys::HostChange::Kind::directory, path}));
   }
-  for (const std::string& path : {program, program + ".new", std::string(kPreviousProgram)}) {
+  for (const std::string& path : {program, program + ".new", previous_program(program)}) {
     SKIFF_CHECK(install_record().add({sys::HostChange::Kind::file, path}));
   }
   return {};
@@ -122,7 +122,7 @@ Result<void> record_binaries() {
 // Copies this binary next to the installed one. It replaces that with commit().
 Result<void> stage_binary(files::AtomicFile& program) {
   std::error_code ec;
-  fs::create_directories(fs::path(kInstalledProgram).parent_path(), ec);
+  fs::create_directories(fs::path(program.temporary_path()).parent_path(), ec);
   SKIFF_CHECK(program.open(0755));
   fs::copy_file(kOwnProgram, program.temporary_path(), fs::copy_options::overwrite_existing, ec);
   if (ec) return filesystem_error("copy the skiff binary to " + program.temporary_path(), ec);
@@ -131,13 +131,13 @@ Result<void> stage_binary(files::AtomicFile& program) {
 }
 
 // A link instead of a rename, so that a power failure never leaves the service without a binary.
-Result<void> keep_previous_binary() {
+Result<void> keep_previous_binary(const std::string& program) {
+  const std::string previous = previous_program(program);
   std::error_code ec;
-  fs::remove(kPreviousProgram, ec);
-  fs::create_hard_link(kInstalledProgram, kPreviousProgram, ec);
-  if (ec)
-    return filesystem_error("keep the previous binary as " + std::string(kPreviousProgram), ec);
-  return files::sync_parent_directory(kPreviousProgram);
+  fs::remove(previous, ec);
+  fs::create_hard_link(program, previous, ec);
+  if (ec) return filesystem_error("keep the previous binary as " + previous, ec);
+  return files::sync_parent_directory(previous);
 }
 
 // An agent that has not joined yet may wait for its server for any time, so it only has to run.
@@ -191,7 +191,15 @@ Task<void> wait_for_node(Env env, std::string data_dir) {
   std::printf("\nThe node is not ready yet: %s\n", ready.error().message.c_str());
 }
 
+// Who has written the service and its configuration.
+enum class Installer : std::uint8_t { skiff, package };
+
+const char* program_of(Installer installer) {
+  return installer == Installer::package ? kPackagedProgram : kInstalledProgram;
+}
+
 struct Installation {
+  Installer installer = Installer::skiff;
   std::vector<std::string> flags;
   process::ServerOptions options;  // with `flags` applied
 };
@@ -234,9 +242,8 @@ ServiceSpec service_spec(const process::ServerOptions& options) {
                  " --config " + cli::kInstalledConfig;
   std::error_code ec;
   // The previous binary does it, because the new one may not run at all.
-  if (fs::exists(kPreviousProgram, ec)) {
-    spec.before_start = std::string(kPreviousProgram) + " install --recover";
-  }
+  const std::string previous = previous_program(kInstalledProgram);
+  if (fs::exists(previous, ec)) spec.before_start = previous + " install --recover";
   spec.data_dir = options.data_dir;
   return spec;
 }
@@ -245,8 +252,10 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
                                    Installation requested) {
   const bool agent = requested.options.agent;
   const std::string data_dir = cli::installed_data_dir();
-  SKIFF_CO_CHECK(keep_previous_binary());
-  SKIFF_CO_CHECK(service->install(service_spec(requested.options)));
+  const bool packaged = requested.installer == Installer::package;
+  const std::string path = program_of(requested.installer);
+  SKIFF_CO_CHECK(keep_previous_binary(path));
+  if (!packaged) SKIFF_CO_CHECK(service->install(service_spec(requested.options)));
   SKIFF_CO_CHECK(service->stop());
   // A newer version may change how the state is written. A Raft member must keep the state it has
   // acknowledged, however, so its data is never rolled back.
@@ -259,7 +268,7 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
     SKIFF_CO_CHECK(service->restart());
     co_return annotate(begun.error(), "the upgrade was cancelled");
   }
-  Result<void> done = write_settings(requested);
+  Result<void> done = packaged ? Result<void>() : write_settings(requested);
   if (done) done = program->commit();
   const std::string cause = done ? "the new version failed to become ready" : done.error().message;
   if (done) done = co_await start_service(env, service, agent);
@@ -268,7 +277,7 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
     co_return done;
   }
   SKIFF_CO_CHECK(service->stop());
-  SKIFF_CO_CHECK(upgrade.roll_back());
+  SKIFF_CO_CHECK(upgrade.roll_back(path));
   const Result<void> restored = co_await start_service(env, service, agent);
   if (restored) co_return unavailable(cause + "; rolled back to the previous version");
   co_return unavailable(
@@ -278,7 +287,7 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
 
 // Rolls back an upgrade whose `skiff install` has ended before the new version started. `service`
 // is null if the service manager calls this before a start.
-Result<void> recover_upgrade(ServiceManager* service) {
+Result<void> recover_upgrade(ServiceManager* service, Installer installer) {
   Upgrade upgrade(cli::installed_data_dir());
   if (!upgrade.lock()) {
     if (service == nullptr) return {};
@@ -286,9 +295,20 @@ Result<void> recover_upgrade(ServiceManager* service) {
   }
   if (upgrade.pending() && service != nullptr) SKIFF_CHECK(service->stop());
   if (!upgrade.pending()) return {};
-  SKIFF_CHECK(upgrade.roll_back());
+  SKIFF_CHECK(upgrade.roll_back(program_of(installer)));
   std::fprintf(stderr, "skiff install: rolled back an interrupted upgrade; run it again\n");
   return service != nullptr ? service->restart() : Result<void>();
+}
+
+// Replaces only the binary: the service and its configuration belong to the package.
+Task<Result<void>> upgrade_package(Env env, ServiceManager* service, bool agent) {
+  Installation requested;
+  requested.installer = Installer::package;
+  const std::vector<std::string> config_flags{"--config", cli::kInstalledConfig};
+  SKIFF_CO_TRY(requested.options, parse_options(agent, config_flags));
+  files::AtomicFile program(kPackagedProgram, ".new");
+  SKIFF_CO_CHECK(stage_binary(program));
+  co_return co_await upgrade_service(env, service, &program, requested);
 }
 
 Task<Result<void>> install(Env env, ServiceManager* service, Installation requested) {
@@ -356,12 +376,15 @@ int fail_command(const char* command, const std::string& reason) {
 int install_main(std::vector<std::string> args) {
   bool agent = false;
   bool recover = false;
+  bool packaged = false;
   bool help = false;
   cli::Flags flags;
   flags.add("agent", &agent, "",
             "install an agent node instead of a server; an upgrade keeps the role");
   flags.add("recover", &recover, "",
             "only roll back an interrupted upgrade, as the service does before it starts");
+  flags.add("packaged", &packaged, "",
+            "upgrade the service of the Debian package, as the package does when it is installed");
   flags.add("help", &help, "", "show this help", 'h');
   auto rest = flags.parse(args);
   if (!rest) return fail_command("install", rest.error().message);
@@ -377,15 +400,22 @@ int install_main(std::vector<std::string> args) {
     return 0;
   }
   if (::geteuid() != 0) return fail_command("install", "must be run as root");
+  if (packaged && !rest->empty()) return fail_command("install", "--packaged takes no settings");
+  const Installer installer = packaged ? Installer::package : Installer::skiff;
   if (recover) {
-    const Result<void> recovered = recover_upgrade(nullptr);
+    const Result<void> recovered = recover_upgrade(nullptr, installer);
     return recovered ? 0 : fail_command("install", recovered.error().message);
   }
   // A lost terminal must not leave the service stopped. Unlike SIG_IGN, a handler is not inherited.
   ::signal(SIGHUP, [](int) {});
   const auto service = ServiceManager::find();
-  const Result<void> recovered = service ? recover_upgrade(service->get()) : service.error();
+  const Result<void> recovered =
+      service ? recover_upgrade(service->get(), installer) : service.error();
   if (!recovered) return fail_command("install", recovered.error().message);
+  if (packaged) {
+    return cli::run_command("install",
+                            [&](Env env) { return upgrade_package(env, service->get(), agent); });
+  }
   const auto requested = plan_installation(*rest, agent || (*service)->runs_agent());
   if (!requested) return fail_command("install", requested.error().message);
   return cli::run_command("install",

@@ -88,7 +88,7 @@ Result<void> Upgrade::begin(bool with_state) {
 
 bool Upgrade::pending() const { return file_exists(directory_ + kPendingMarker); }
 
-Result<void> Upgrade::roll_back() {
+Result<void> Upgrade::roll_back(const std::string& program) {
   if (!pending()) {
     SKIFF_CHECK(files::rename_durably(directory_ + kConfirmedMarker, directory_ + kPendingMarker));
   }
@@ -103,7 +103,7 @@ Result<void> Upgrade::roll_back() {
       }
     }
   }
-  SKIFF_CHECK(replace_with_link(kPreviousProgram, kInstalledProgram));
+  SKIFF_CHECK(replace_with_link(previous_program(program), program));
   if (!file_exists(saved_copy(directory_, kEnvironmentFile))) ::unlink(kEnvironmentFile);
   SKIFF_CHECK(restore_settings(directory_, kEnvironmentFile));
   SKIFF_CHECK(restore_settings(directory_, cli::kInstalledConfig));

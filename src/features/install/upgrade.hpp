@@ -10,7 +10,12 @@
 namespace skiff::install {
 
 inline constexpr const char* kInstalledProgram = "/usr/local/bin/skiff";
-inline constexpr const char* kPreviousProgram = "/usr/local/bin/skiff.previous";
+// What the Debian package's service runs. It is a copy, because a rollback must not change a file
+// that belongs to dpkg.
+inline constexpr const char* kPackagedProgram = "/usr/lib/skiff/skiff";
+
+// Where an upgrade keeps the binary that it replaces.
+inline std::string previous_program(const std::string& program) { return program + ".previous"; }
 
 // DATA_DIR/before-upgrade: what is needed to undo an upgrade. Locked while this object exists, once
 // lock() or begin() has succeeded.
@@ -21,13 +26,13 @@ class Upgrade {
   // Returns false if another process is upgrading.
   bool lock();
   // Saves the configuration and, with `with_state`, the database; the upgrade is then pending. The
-  // service must be stopped, and kPreviousProgram must be its binary.
+  // service must be stopped, and previous_program() must be its binary.
   Result<void> begin(bool with_state);
   // Whether the new version has yet to complete a start.
   bool pending() const;
-  // Restores what begin() saved, and the previous binary. The service must be stopped. If this is
-  // interrupted, the upgrade is pending and the call can be repeated.
-  Result<void> roll_back();
+  // Restores what begin() saved, and the previous version of `program`. The service must be
+  // stopped. If this is interrupted, the upgrade is pending and the call can be repeated.
+  Result<void> roll_back(const std::string& program);
   // Keeps the installed version, and removes the saved files.
   void finish();
 
