@@ -19,6 +19,13 @@ add_compile_options(-fPIE -fstack-protector-strong -fstack-clash-protection)
 add_compile_definitions(_GLIBCXX_ASSERTIONS $<$<CONFIG:Release>:_FORTIFY_SOURCE=2>)
 add_link_options(-Wl,-z,relro,-z,now,-z,noexecstack -Wl,--build-id=sha1)
 
+# The binary must not depend on the checkout's path. Under ./dev, ccache makes paths relative to the build directory.
+# Without ccache, these options give the same names, so that `./dev reproduce` gets the same bytes. They would keep
+# checkouts from sharing a cache.
+if(CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT CMAKE_CXX_COMPILER_LAUNCHER AND NOT CMAKE_CROSSCOMPILING)
+  add_compile_options(-ffile-prefix-map=${CMAKE_SOURCE_DIR}/=../ -ffile-prefix-map=${CMAKE_BINARY_DIR}/=)
+endif()
+
 add_compile_options(-Wall -Wextra -Wno-missing-field-initializers
                     "$<$<COMPILE_LANGUAGE:CXX>:-Wno-maybe-uninitialized;-Wno-mismatched-new-delete>" -fpch-preprocess)
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND CMAKE_CXX_COMPILER_VERSION VERSION_GREATER_EQUAL 13)

@@ -3,13 +3,9 @@
 a tarball, a container image, a bill of materials (SPDX 2.3) and the install script. SHA256SUMS
 covers all files in DIRECTORY, including those for other architectures.
 
-usage: make.py BINARY DIRECTORY [PACKAGES]
-
-PACKAGES lists the libraries that a cross build linked (packaging/sysroot.py); the default is the
-host's.
-
 The output is reproducible: files are sorted, owned by root, and have the time of the last commit
 (or SOURCE_DATE_EPOCH)."""
+import argparse
 import gzip
 import hashlib
 import io
@@ -22,7 +18,8 @@ import sys
 import tarfile
 import time
 
-import sysroot
+import libraries
+import sbom
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 ARCHITECTURES = {62: "amd64", 183: "arm64"}  # e_machine in an ELF header
@@ -41,25 +38,29 @@ Description: lightweight Kubernetes distribution in a single binary
  The service is not started automatically. To start it, run
  "systemctl enable --now skiff".
 """
-# Restart a running service with the new binary. Pods keep running.
-POSTINST = """#!/bin/sh
-set -e
-if [ -d /run/systemd/system ]; then
-  systemctl daemon-reload
-  systemctl try-restart skiff.service
-fi
-"""
-PRERM = """#!/bin/sh
-set -e
-if [ "$1" = remove ] && [ -d /run/systemd/system ]; then systemctl disable --now skiff.service; fi
-"""
+# packaging/debian/postinst makes the copy that the package's service runs.
+PACKAGED_START = """ExecStartPre=-/usr/lib/skiff/skiff.previous install --packaged --recover
+ExecStart=/usr/lib/skiff/skiff"""
+
+
+def git(*arguments):
+    return subprocess.run(["git", "-C", str(ROOT), *arguments], capture_output=True, text=True).stdout.split()
 
 
 def epoch():
     if "SOURCE_DATE_EPOCH" in os.environ:
         return int(os.environ["SOURCE_DATE_EPOCH"])
-    done = subprocess.run(["git", "-C", str(ROOT), "log", "-1", "--format=%ct"], capture_output=True, text=True)
-    return int(done.stdout.strip() or 0)
+    if not (committed := git("log", "-1", "--format=%ct")):
+        sys.exit("failed to read the time of the last commit; set SOURCE_DATE_EPOCH")
+    return int(committed[0])
+
+
+def project_version():
+    version = re.search(r"project\(skiff VERSION (\S+)", (ROOT / "CMakeLists.txt").read_text()).group(1)
+    tags = git("tag", "--points-at", "HEAD", "v*")
+    if tags and f"v{version}" not in tags:
+        sys.exit(f"the commit has the tag {tags[0]}, but CMakeLists.txt has the version {version}")
+    return version
 
 
 def archive(files, when):
@@ -96,68 +97,15 @@ def ar(members, when):
     return out
 
 
-def linked_packages(listed):
-    """The Debian packages whose libraries are in the executable, with their versions: those `listed`, or the installed ones."""
-    if listed is None:
-        names = [name for name, _ in sysroot.libraries()]
-        listed = subprocess.run(
-            ["dpkg-query", "-W", "-f", "${Package} ${Version}\n"] + names, capture_output=True, text=True
-        ).stdout
-    return [line.split() for line in listed.splitlines() if len(line.split()) == 2]
-
-
-def dashboard_packages():
-    """Returns the npm packages that are bundled in the dashboard, without development
-    dependencies."""
-    lock = json.loads((ROOT / "web" / "package-lock.json").read_text())
-    return [
-        (path.rpartition("node_modules/")[2], p["version"])
-        for path, p in lock["packages"].items()
-        if path and not p.get("dev")
-    ]
-
-
-def bill_of_materials(version, binary, when, listed):
-    def package(name, number, supplier):
-        return {
-            "SPDXID": "SPDXRef-" + re.sub(r"[^A-Za-z0-9.-]", "-", name),
-            "name": name,
-            "versionInfo": number,
-            "supplier": supplier,
-            "downloadLocation": "NOASSERTION",
-            "filesAnalyzed": False,
-        }
-
-    own = package("skiff", version, "Organization: The skiff authors")
-    own["checksums"] = [{"algorithm": "SHA256", "checksumValue": hashlib.sha256(binary).hexdigest()}]
-    own["licenseDeclared"] = "Apache-2.0"
-    parts = [package(name, number, "Organization: Debian") for name, number in linked_packages(listed)]
-    parts += [package(name, number, "NOASSERTION") for name, number in dashboard_packages()]
-    links = [
-        {"spdxElementId": "SPDXRef-DOCUMENT", "relationshipType": "DESCRIBES", "relatedSpdxElement": own["SPDXID"]}
-    ]
-    links += [
-        {"spdxElementId": own["SPDXID"], "relationshipType": "STATIC_LINK", "relatedSpdxElement": p["SPDXID"]}
-        for p in parts
-    ]
-    return (
-        json.dumps(
-            {
-                "spdxVersion": "SPDX-2.3",
-                "dataLicense": "CC0-1.0",
-                "SPDXID": "SPDXRef-DOCUMENT",
-                "name": f"skiff-{version}",
-                "documentNamespace": f"urn:skiff:{version}:{own['checksums'][0]['checksumValue'][:16]}",
-                "creationInfo": {
-                    "created": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(when)),
-                    "creators": ["Tool: packaging/make.py"],
-                },
-                "packages": [own] + parts,
-                "relationships": links,
-            },
-            indent=1,
-        ).encode()
-        + b"\n"
+def refuse_outdated(linked, architecture):
+    pending = libraries.pending_updates(linked["libraries"], architecture)
+    if not pending:
+        return
+    lines = [f"  {each['package']} {each['version']}: {suite} has {version}" for each, version, suite in pending]
+    sys.exit(
+        "failed to package skiff: it was built with libraries that Debian has updated:\n"
+        + "\n".join(lines)
+        + "\nRun ./dev update-libraries and package again. For packages that you will not publish, add --allow-outdated."
     )
 
 
@@ -233,23 +181,12 @@ def container_image(version, architecture, binary, when):
     return archive(files, when)
 
 
-def main():
-    if len(sys.argv) not in (3, 4):
-        sys.exit(__doc__)
-    binary = pathlib.Path(sys.argv[1]).read_bytes()
-    target = pathlib.Path(sys.argv[2])
-    target.mkdir(parents=True, exist_ok=True)
-    architecture = ARCHITECTURES.get(int.from_bytes(binary[18:20], "little"))
-    if binary[:4] != b"\x7fELF" or architecture is None:
-        sys.exit(f"{sys.argv[1]} is not an executable for {' or '.join(ARCHITECTURES.values())}")
-    symbols = pathlib.Path(sys.argv[1] + ".debug").read_bytes()
-    if b"skiff_page_asset0" not in symbols:
-        sys.exit(f"{sys.argv[1]} was built without the dashboard; make npm and its packages available, and build again")
-    version = re.search(r"project\(skiff VERSION (\S+)", (ROOT / "CMakeLists.txt").read_text()).group(1)
-    when = epoch()
-    listed = pathlib.Path(sys.argv[3]).read_text() if len(sys.argv) == 4 else None
-    materials = bill_of_materials(version, binary, when, listed)
-    service = (ROOT / "configs" / "skiff.service").read_text().replace("/usr/local/bin/", "/usr/bin/").encode()
+def release_files(binary, symbols, architecture, linked):
+    """Returns the files by their names."""
+    version, when = project_version(), epoch()
+    materials = sbom.document(version, binary, linked, when)
+    service = (ROOT / "configs" / "skiff.service").read_text()
+    service = service.replace("ExecStart=/usr/local/bin/skiff", PACKAGED_START).encode()
     license_text = (ROOT / "LICENSE").read_bytes()
     installed = {
         "usr/bin/skiff": (binary, 0o755),
@@ -262,8 +199,7 @@ def main():
     control = {
         "control": (CONTROL.format(version=version, architecture=architecture, size=size).encode(), 0o644),
         "conffiles": (b"/etc/skiff.yaml\n", 0o644),  # upgrades keep local changes
-        "postinst": (POSTINST.encode(), 0o755),
-        "prerm": (PRERM.encode(), 0o755),
+        **{name: ((ROOT / "packaging" / "debian" / name).read_bytes(), 0o755) for name in ("postinst", "prerm")},
         "md5sums": (
             "".join(
                 f"{hashlib.md5(data).hexdigest()}  {path}\n" for path, (data, _) in sorted(installed.items())
@@ -282,7 +218,7 @@ def main():
             "skiff.spdx.json": (materials, 0o644),
         }.items()
     }
-    made = {
+    return {
         f"skiff_{version}_{architecture}.deb": ar(
             [
                 ("debian-binary", b"2.0\n"),
@@ -299,6 +235,31 @@ def main():
         "install.sh": (ROOT / "packaging" / "install.sh").read_bytes(),
         "skiff.apparmor": (ROOT / "configs" / "apparmor" / "skiff").read_bytes(),
     }
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binary", metavar="BINARY")
+    parser.add_argument("target", metavar="DIRECTORY", type=pathlib.Path)
+    parser.add_argument("--allow-outdated", action="store_true", help="do not check for updates of the libraries")
+    options = parser.parse_args()
+    binary, target = pathlib.Path(options.binary).read_bytes(), options.target
+    architecture = ARCHITECTURES.get(int.from_bytes(binary[18:20], "little"))
+    if binary[:4] != b"\x7fELF" or architecture is None:
+        sys.exit(f"{options.binary} is not an executable for {' or '.join(ARCHITECTURES.values())}")
+    symbols = pathlib.Path(options.binary + ".debug").read_bytes()
+    if b"skiff_page_asset0" not in symbols:
+        sys.exit(
+            f"{options.binary} was built without the dashboard; make npm and its packages available, and build again"
+        )
+    linked = libraries.embedded(binary)
+    if not linked or not linked["libraries"]:
+        sys.exit(f"{options.binary} does not list its libraries; build it on Debian with ./dev build")
+    if not options.allow_outdated:
+        refuse_outdated(linked, architecture)
+    made = release_files(binary, symbols, architecture, linked)
+    target.mkdir(parents=True, exist_ok=True)
+    (target / "SHA256SUMS.sig").unlink(missing_ok=True)
     for name, data in made.items():
         (target / name).write_bytes(data)
     (target / f"skiff-linux-{architecture}").chmod(0o755)

@@ -3,7 +3,7 @@
 
 Unpacks Debian's packages for ARCHITECTURE into DIRECTORY, using the host's apt sources. apt uses a
 private list directory and dpkg's database is not touched, so the host is unchanged and root is not
-needed. DIRECTORY/packages lists them, one "NAME VERSION" per line, for the bill of materials."""
+needed. DIRECTORY/packages lists them for packaging/libraries.py."""
 import pathlib
 import shutil
 import subprocess
@@ -11,6 +11,7 @@ import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 LIBRARIES = ("lib", "rapidjson", "zlib", "nettle")  # name prefixes of linked packages
+PACKAGE_FORMAT = "${Package} ${Version} ${Architecture} ${source:Package} ${source:Version}\n"
 
 
 def release():
@@ -29,8 +30,11 @@ def libraries():
     return [(name.partition("/")[0], name.endswith("/backports")) for name in names]
 
 
-def apt_options(architecture, state):
-    """Returns the apt options for a foreign architecture, with apt's state in `state`."""
+def private_apt(architecture, state):
+    """Creates an empty state for apt in `state`, and returns the options that select it and the architecture."""
+    for folder in ("state/lists/partial", "cache/archives/partial"):
+        (state / folder).mkdir(parents=True)
+    (state / "status").touch()
     return [
         "-q",
         "-o",
@@ -63,10 +67,8 @@ def fill(architecture, target):
     fresh = target.with_name(target.name + ".new")
     for folder in (state, fresh):
         shutil.rmtree(folder, ignore_errors=True)
-    for folder in ("state/lists/partial", "cache/archives/partial", "packages"):
-        (state / folder).mkdir(parents=True)
-    (state / "status").touch()
-    options = apt_options(architecture, state)
+    options = private_apt(architecture, state)
+    (state / "packages").mkdir()
     subprocess.run(["apt-get", *options, "update"], check=True, stdout=subprocess.DEVNULL)
     subprocess.run(
         ["apt-get", *options, "download", *wanted()], check=True, stdout=subprocess.DEVNULL, cwd=state / "packages"
@@ -87,10 +89,7 @@ def fill(architecture, target):
             sys.exit(f"{package.name} is damaged")
         taken.append(
             subprocess.run(
-                ["dpkg-deb", "-W", "--showformat=${Package} ${Version}\n", package],
-                check=True,
-                capture_output=True,
-                text=True,
+                ["dpkg-deb", "-W", "--showformat", PACKAGE_FORMAT, package], check=True, capture_output=True, text=True
             ).stdout
         )
     (fresh / "packages").write_text("".join(taken))

@@ -3,7 +3,8 @@
 #   limactl start --name skiff --set '.param.release = "/Users/me/skiff-release"' skiff.yaml
 #   export KUBECONFIG=$(limactl list skiff --format '{{.Dir}}/copied-from-guest/kubeconfig')
 #
-# `release` is a directory below your home directory, or a URL, with the files of a release.
+# `release` is a directory below your home directory, or a URL, with the files of a release. Its signature is
+# not verified.
 base: template://debian-12
 containerd: {system: false, user: false}
 param: {release: ""}
@@ -14,7 +15,7 @@ provision:
     set -eu
     command -v skiff >/dev/null && exit 0
     case $PARAM_release in /*) url=file://$PARAM_release ;; *) url=$PARAM_release ;; esac
-    curl -fsSL "$url/install.sh" | sh -s -- "$url"
+    curl -fsSL "$url/install.sh" | sh -s -- --unsigned "$url"
     skiff install
 probes:
 - script: |

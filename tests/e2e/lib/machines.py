@@ -19,16 +19,19 @@ def systemctl(home):
     and `silent` runs without ever answering."""
     return f"""#!/bin/sh
 unit=/etc/systemd/system/skiff.service
+[ -f $unit ] || unit=/lib/systemd/system/skiff.service
 pid={home}/pid
 stop() {{ [ ! -f $pid ] || {{ kill $(cat $pid); while kill -0 $(cat $pid); do sleep 0.05; done; rm $pid; }} 2>/dev/null; }}
 case "$1" in
   restart)
     stop
     $(sed -n 's/^ExecStartPre=-//p' $unit) >>{home}/log 2>&1
-    cmp -s {home}/broken /usr/local/bin/skiff && exit 1
     command=$(sed -n 's/^ExecStart=//p' $unit)
-    cmp -s {home}/silent /usr/local/bin/skiff && command="sleep 1000"
+    cmp -s {home}/broken ${{command%% *}} && exit 1
+    cmp -s {home}/silent ${{command%% *}} && command="sleep 1000"
     setsid $command >>{home}/log 2>&1 & echo $! >$pid ;;
+  try-restart) [ ! -f $pid ] || exec "$0" restart ;;
+  show) grep ^ExecStart= $unit ;;
   stop) [ "$2" != skiff ] || stop; true ;;
   is-active) [ -f $pid ] && kill -0 $(cat $pid) ;;
   disable) stop; true ;;

@@ -14,11 +14,11 @@ import select
 import shutil
 import socket
 import subprocess
-import sys
 import tempfile
 import time
 
 import harness
+import releases
 import vm
 from harness import busybox_pod, check, wait_for
 
@@ -119,7 +119,7 @@ class Machine:
         (self.home / "initrd").write_bytes(vm.initramfs(self.home / "root", self.release, modules, INIT, prepare))
         vm.output("mke2fs", "-q", "-t", "ext4", self.home / "disk", "2G")
         harness.docker_archive(self.home / "box.tar", "local/box:1", ["sh"])
-        vm.output(sys.executable, harness.ROOT / "packaging" / "make.py", SKIFF, self.home / "package")
+        releases.package(SKIFF, self.home / "package")
 
     def boot(self, clock="utc", kernel_flags=""):
         self.shell, guest = socket.socketpair()
@@ -203,6 +203,7 @@ class Machine:
 machine = None
 READY = "skiff kubectl get --raw /readyz"
 INSTALLED = "/usr/local/bin/skiff"
+PACKAGED = "/usr/lib/skiff/skiff"
 TRACE = "/var/lib/skiff/test/trace"
 
 
@@ -270,6 +271,17 @@ def a_package_upgrade_keeps_pods():
     with pod_events(""):
         machine.run(f"dpkg --admindir /tmp/dpkg -i {machine.home}/package/skiff_*.deb")
     check(machine.run("systemctl show -p MainPID skiff") != process, "skiff was not restarted")
+
+
+def a_failed_package_upgrade_is_rolled_back():
+    with pod_events(""):
+        # The service fails for as long as the binary is the new copy.
+        machine.run(
+            f"""mkdir /etc/systemd/system/skiff.service.d
+            printf '[Service]\\nExecStartPre=test {PACKAGED} -ef {PACKAGED}.previous\\n' > /etc/systemd/system/skiff.service.d/fail.conf
+            dpkg --admindir /tmp/dpkg -i {machine.home}/package/skiff_*.deb 2>&1 | tee /dev/stderr | grep 'rolled back to the previous'
+            rm -r /etc/systemd/system/skiff.service.d; dpkg --admindir /tmp/dpkg --configure skiff"""
+        )
 
 
 def limits_are_set_and_enforced():
@@ -419,6 +431,7 @@ STEPS = [
     certificates_and_cron_jobs_follow_clock_steps,
     systemd_keeps_restarting,
     a_package_upgrade_keeps_pods,
+    a_failed_package_upgrade_is_rolled_back,
     limits_are_set_and_enforced,
     a_reboot_is_graceful,
     a_shutdown_is_graceful_and_the_clock_may_be_lost,

@@ -6,10 +6,10 @@ import http.server
 import os
 import pathlib
 import subprocess
-import sys
 import threading
 
 import harness
+import releases
 from harness import Cluster, check, wait_for
 
 harness.fetch_kubectl()
@@ -23,10 +23,7 @@ def run(*words, **options):
 
 
 def the_checksums_cover_every_file():
-    check(
-        run(sys.executable, harness.ROOT / "packaging/make.py", cluster.skiff, RELEASE).returncode == 0,
-        "packaging failed",
-    )
+    releases.package(cluster.skiff, RELEASE)
     verified = run("sha256sum", "--check", "SHA256SUMS", cwd=RELEASE)
     check(verified.returncode == 0 and verified.stdout.count("OK") == len(list(RELEASE.iterdir())) - 1, verified.stdout)
 
@@ -38,20 +35,44 @@ def the_install_script_verifies_the_binary():
     threading.Thread(target=server.serve_forever, daemon=True).start()
     url, target = f"http://127.0.0.1:{server.server_port}", cluster.data / "bin"
 
-    def install():
-        return run("sh", "-c", f"curl -fsSL {url}/install.sh | sh -s -- {url} {target}", env={"PATH": "/usr/bin:/bin"})
+    key, other_key = releases.new_key(cluster.data / "key"), releases.new_key(cluster.data / "other")
 
-    done = install()
-    check(done.returncode == 0 and "Installed skiff v1." in done.stdout, done.stderr)
+    def install(*flags):
+        script = f'curl -fsSL {url}/install.sh | sh -s -- "$@" {url} {target}'
+        return run("sh", "-c", script, "sh", *flags, env={"PATH": "/usr/bin:/bin"})
+
+    def installs(*flags):
+        done = install(*flags)
+        check(done.returncode == 0 and "Installed skiff v1." in done.stdout, done.stderr)
+
+    def refuses(message, *flags):
+        done = install(*flags)
+        check(done.returncode == 1 and message in done.stderr, f"expected {message}: {done.stderr}")
+        check(
+            [path.name for path in target.iterdir()] == ["skiff"] and (target / "skiff").read_bytes() == installed,
+            "something was changed",
+        )
+
+    installs("--unsigned")
     installed = (target / "skiff").read_bytes()
+    refuses("usage")
+    refuses("usage", "--key", "")
+    refuses("failed to download", "--key", key)
+    releases.sign(RELEASE, RELEASE_KEY=(cluster.data / "key").read_text())
+    installs("--key", key)
+    installs("--key", cluster.data / "key.pub")
+    for wrong in (other_key, "/dev/null", cluster.data / "missing.pub"):
+        refuses("is not signed with this key", "--key", wrong)
     binary = next(path for path in RELEASE.glob("skiff-linux-*") if not path.suffix)
     binary.write_bytes(installed + b"changed")
-    done = install()
-    check(done.returncode == 1 and "does not match" in done.stderr, done.stderr)
-    check(
-        [path.name for path in target.iterdir()] == ["skiff"] and (target / "skiff").read_bytes() == installed,
-        "something was changed",
-    )
+    refuses("does not match", "--key", key)
+    refuses("does not match", "--unsigned")
+    # Whoever controls the server can replace the checksums too, and reuse what the key has signed for another purpose.
+    (RELEASE / "SHA256SUMS").write_text(run("sha256sum", binary.name, cwd=RELEASE).stdout)
+    refuses("is not signed with this key", "--key", key)
+    (RELEASE / "SHA256SUMS.sig").unlink()
+    run("ssh-keygen", "-Y", "sign", "-n", "git", "-f", cluster.data / "key", RELEASE / "SHA256SUMS", check=True)
+    refuses("is not signed with this key", "--key", key)
     server.shutdown()
 
 
