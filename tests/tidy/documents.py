@@ -141,11 +141,25 @@ def uncounted_metrics():
                     yield f"configs/grafana/skiff.json: {panel['title']}: nobody counts {name}"
 
 
+def commands_outside_dev():
+    """Workflows and the action run only commands of ./dev, so that contributors can run the same."""
+    known = re.findall(r"^  ([a-z-]+) ", (ROOT / "dev").read_text().split("EOF")[1], re.M)
+    for path in [*ROOT.glob(".github/workflows/*.yml"), ROOT / "packaging/action/action.yml"]:
+        text = path.read_text()
+        matrix = "".join(re.findall(r"^ +command: \[(.*)\]$", text, re.M)).split(", ")
+        for line in re.findall(r"^[ -]+run: (.*)$", text, re.M):
+            for command in {line.replace("${{ matrix.command }}", each) for each in matrix}:
+                called = re.fullmatch(r"\S*\./dev ([a-z-]+)[^;&|]*", command)
+                if not called or called[1] not in known:
+                    yield f"{path.relative_to(ROOT)}: not a command of ./dev: {command}"
+
+
 def main():
     flags = known_flags()
     tests = known_tests()
     breaches = list(uncounted_metrics()) + ["docs/migrating-from-k3s.md: " + what for what in wrong_translations(flags)]
     breaches += missing_security_tests(tests) + missing_difference_tests(tests) + uncompiled_example()
+    breaches += commands_outside_dev()
     for path in documents():
         text = path.read_text()
         shown = path.relative_to(ROOT)
