@@ -1,6 +1,7 @@
 #include "explanation.hpp"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <set>
 
@@ -69,6 +70,7 @@ class StatusCheck {
     if (r.is("networking.k8s.io", "ingresses"))
       return check_ingress(api::networkingv1::Ingress(object_));
     if (r.is("", "nodes")) return;  // machine_warnings() has the rules
+    check_webhooks(related);
     // The kind is not known here. The Gateway API has conditions for each parent and listener.
     check_conditions(object_["status"]);
     for (const char* part : {"parents", "listeners"}) {
@@ -176,6 +178,36 @@ class StatusCheck {
       if (name.empty() || std::ranges::any_of(pods, has_it)) continue;
       add("has the target port " + name + ", but none of its pods has a port of that name");
     }
+    check_target_numbers(spec, pods);
+  }
+
+  // A pod may listen on more ports than it declares, so only a Service without any match is named.
+  void check_target_numbers(corev1::ServiceSpec service, const std::vector<corev1::Pod>& pods) {
+    std::set<std::int64_t> declared;
+    for (const corev1::Pod pod : pods) {
+      for (const auto port : declared_ports(pod)) declared.insert(port.container_port());
+    }
+    std::set<std::int64_t> targets;
+    for (const auto port : service.ports()) {
+      if (!port.target_port().is_int() || declared.contains(port.target_port().as_int())) return;
+      targets.insert(port.target_port().as_int());
+    }
+    if (declared.empty() || targets.empty()) return;
+    add(fmt::format("has the target port {}, but its pods declare only {}",
+                    fmt::join(targets, ", "), fmt::join(declared, ", ")),
+        "set targetPort to the port that they listen on: skiff kubectl edit " + argument());
+  }
+
+  void check_webhooks(const Workloads& related) {
+    if (related.services.is_null()) return;
+    std::set<api::NamespacedName> missing = webhook_services(resource_, object_);
+    for (const auto service : corev1::ServiceList(related.services).items()) {
+      missing.erase(service.key());
+    }
+    for (const api::NamespacedName& service : missing) {
+      add("calls the Service " + service.to_string() + ", which does not exist",
+          "install it or, if its operator was removed: skiff kubectl delete " + argument());
+    }
   }
 
   void check_ingress(api::networkingv1::Ingress ingress) {
@@ -186,15 +218,18 @@ class StatusCheck {
         "set spec.ingressClassName to one of: skiff kubectl get ingressclasses");
   }
 
-  static bool has_named_port(corev1::Pod pod, const std::string& name) {
+  static std::vector<corev1::ContainerPort> declared_ports(corev1::Pod pod) {
+    std::vector<corev1::ContainerPort> out;
     for (const auto containers : api::container_lists(pod.spec())) {
       for (const auto container : containers) {
-        for (const auto port : container.ports()) {
-          if (port.name() == name) return true;
-        }
+        for (const auto port : container.ports()) out.push_back(port);
       }
     }
-    return false;
+    return out;
+  }
+
+  static bool has_named_port(corev1::Pod pod, const std::string& name) {
+    return std::ranges::any_of(declared_ports(pod), [&](auto port) { return port.name() == name; });
   }
 
   void check_conditions(const Value& status) {

@@ -6,6 +6,7 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/batch.hpp"
 #include "skiff/api/views/policy.hpp"
@@ -81,6 +82,21 @@ bool selects_pod(api::corev1::Service service, api::corev1::Pod pod) {
   return service.ns() == pod.ns() && !selector.empty() && selector.matches(pod.labels().json());
 }
 
+std::set<api::NamespacedName> webhook_services(const api::Resource& resource,
+                                               const api::Value& object) {
+  std::set<api::NamespacedName> out;
+  const auto add = [&]<class T>(T configuration) {
+    if (!resource.is(T::kResource.group, T::kResource.resource)) return;
+    for (const auto webhook : configuration.webhooks()) {
+      const auto service = webhook.client_config().service();
+      if (service.is_set()) out.insert({service.namespace_(), service.name()});
+    }
+  };
+  add(api::admissionregistrationv1::ValidatingWebhookConfiguration(object));
+  add(api::admissionregistrationv1::MutatingWebhookConfiguration(object));
+  return out;
+}
+
 Workloads related_workloads(const Subject& subject, const Workloads& all,
                             const api::Value& deployments) {
   namespace corev1 = api::corev1;
@@ -88,8 +104,10 @@ Workloads related_workloads(const Subject& subject, const Workloads& all,
   RelatedObjects related(subject);
   Workloads out{.events = all.events, .now = all.now, .unreadable = all.unreadable};
   out.ingresses = related.keep(all.ingresses);
-  out.services = related.keep<corev1::Service>(
-      all.services, [&](corev1::Service service) { return is_backend_of(service, out.ingresses); });
+  const auto called = webhook_services(*subject.resource, subject.object);
+  out.services = related.keep<corev1::Service>(all.services, [&](corev1::Service service) {
+    return is_backend_of(service, out.ingresses) || called.contains(service.key());
+  });
   related.keep(deployments);
   out.replica_sets = related.keep(all.replica_sets);
   out.stateful_sets = related.keep(all.stateful_sets);

@@ -9,6 +9,7 @@
 #include "explanation.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/api/views/networking.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/flags.hpp"
@@ -184,6 +185,25 @@ Task<std::string> last_event_of(client::HttpClient* client, const Subject* subje
   co_return message;
 }
 
+// Adds a warning for each TLS Secret that the subject, if it is an Ingress, names in vain. A user
+// who may not read Secrets gets none.
+Task<void> check_certificates(client::HttpClient* client, const Subject* subject,
+                              WhyReport* report) {
+  if (!subject->resource->is("networking.k8s.io", "ingresses")) co_return;
+  const api::networkingv1::Ingress ingress(subject->object);
+  for (const auto tls : ingress.spec().tls()) {
+    if (tls.secret_name().empty()) continue;
+    const client::Ref ref = client::resources::kSecrets.at(ingress.ns(), tls.secret_name());
+    const auto secret = co_await client->get(ref);
+    if (secret || secret.error().code != Code::not_found) continue;
+    report->warnings.push_back(
+        {cli::one_line("ingress " + ingress.key().to_string() + " names the TLS Secret " +
+                       tls.secret_name() + ", which does not exist"),
+         cli::one_line("skiff kubectl create secret tls -n " + cli::shell_word(ingress.ns()) + " " +
+                       cli::shell_word(tls.secret_name()) + " --cert=FILE --key=FILE")});
+  }
+}
+
 // The pod whose scheduling is of interest: one without a node, or the subject if it has no problem.
 std::optional<api::NamespacedName> pod_to_schedule(const Subject& subject, const Workloads& related,
                                                    bool include_scheduled) {
@@ -214,6 +234,7 @@ Task<Result<WhyReport>> explain_subject(kubectl::Session* session, const Subject
   report.subject = kubectl::display_name(*subject->resource, object.name()) +
                    (object.ns().empty() ? "" : " in " + object.ns());
   report.warnings = explain_health(*subject, related, nodes ? *nodes : Value());
+  co_await check_certificates(client, subject, &report);
   const bool lacks_cause = report.warnings.size() <= 1;  // the first is usually only the symptom
   if (lacks_cause) {
     report.last_event = co_await last_event_of(client, subject, report.warnings.empty());

@@ -56,13 +56,20 @@ def ingress(name, backend, port=80, **spec):
     return document("networking.k8s.io/v1", "Ingress", name, spec)
 
 
+def webhook(name, kind="Validating"):
+    hook = {"name": "a.b.test", "admissionReviewVersions": ["v1"], "sideEffects": "None"}
+    hook["clientConfig"] = {"service": {"namespace": "default", "name": name}}
+    head = {"apiVersion": "admissionregistration.k8s.io/v1", "kind": kind + "WebhookConfiguration"}
+    return head | {"metadata": {"name": name}, "webhooks": [hook]}
+
+
 def causes_are_found_in_related_objects():
     cluster.start()
     cluster.import_busybox()
     claim = {"storageClassName": "absent", "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": 1}}}
     failing = busybox_pod("job", "exit 9", restartPolicy="Never")["spec"]
     cluster.apply(
-        deployment("good"),
+        deployment("good", container={"ports": [{"containerPort": 80}]}),
         deployment("crash", script="echo bad flag; exit 7"),
         deployment("no-account", serviceAccountName="absent"),
         deployment("no-volume", volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]),
@@ -72,6 +79,11 @@ def causes_are_found_in_related_objects():
         service("crash", "crash"),
         service("typo", "god"),
         service("port", "good", "http"),
+        service("number", "good", 8080),
+        webhook("good"),
+        webhook("crash"),
+        webhook("absent", "Mutating"),
+        ingress("tls", "good", tls=[{"secretName": "absent"}]),
         ingress("good", "good"),
         ingress("crash", "crash"),
         ingress("nowhere", "absent"),
@@ -89,12 +101,16 @@ def causes_are_found_in_related_objects():
         "job/job": "exited with code 9",
         "service/typo": "none that runs has the labels app=god",
         "service/port": "has the target port http",
+        "service/number": "has the target port 8080, but its pods declare only 80",
+        "validatingwebhookconfiguration/crash": "exited with code 7",
+        "mutatingwebhookconfiguration/absent": "calls the Service default/absent, which does not exist",
+        "ingress/tls": "names the TLS Secret absent, which does not exist",
         "ingress/nowhere": "the Service absent, which does not exist",
         "ingress/class": "no controller serves its class absent",
         "ingress/port": "has no port 81",
     }.items():
         explained(name, "needs attention", cause)
-    for name in "deployment/good", "service/good", "ingress/good":
+    for name in "deployment/good", "service/good", "ingress/good", "validatingwebhookconfiguration/good":
         explained(name, "shows no problem")
     status = cluster.skiff_command("status", "--data-dir", str(cluster.data)).stdout
     check("ingress default/nowhere leads to" in status and "ingress default/good" not in status, status)
