@@ -324,24 +324,22 @@ def the_tour():
 
 def nothing_is_left(who=None):
     who = who or local_cluster
+    clusters = who.data / "skiff" / "clusters"
+    marks = [harness.state_dir(directory).rpartition("-")[2] for directory in clusters.iterdir()]
+
+    def groups():
+        return sum(harness.count_groups(f"skiff-up-*-{mark}") for mark in marks)
+
+    check(who.uid != 0 or groups(), "the cgroups of the running clusters are not found")
     who.up("down", "--all")
     check("No clusters" in who.up("ls"), "a cluster is left")
-    clusters = who.data / "skiff" / "clusters"
     check(not clusters.exists(), f"files are left: {list(clusters.rglob('*'))[:5]}")
     check(not processes(str(clusters)), "processes are left")
     mounts = [line for line in open("/proc/self/mounts") if str(who.home) in line]
     check(not mounts, f"mounts are left: {mounts}")
     links = subprocess.run(["ip", "-o", "link"], capture_output=True, text=True).stdout.splitlines()
     check(len(links) == 1, f"links are left: {links}")
-    # A network namespace has a /sys of its own, without cgroups.
-    marks = [harness.state_dir(clusters / name).rpartition("-")[2] for name in ("default", "other", "mine")]
-    found = subprocess.run(
-        ["nsenter", "--mount=/proc/1/ns/mnt", "find", "/sys/fs/cgroup", "-name", "skiff-up-*"],
-        capture_output=True,
-        text=True,
-    ).stdout.split()
-    groups = [path for path in found if path.endswith(tuple(marks))]
-    check(not groups, f"cgroups are left: {groups}")
+    check(not groups(), "cgroups are left")
     check(who.kubectl("config", "get-contexts", "-o", "name").split() == ["work"], "contexts are left")
     check(who.kubectl("config", "current-context").strip() == "work", "another context than before is current")
 

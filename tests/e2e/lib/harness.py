@@ -197,9 +197,8 @@ def shims_of(state):
     return found
 
 
-def pod_groups(state):
-    """Counts the pod cgroups of the server with this state directory. Mounts the hierarchy again,
-    because a network namespace's /sys shows none."""
+def count_groups(pattern):
+    """Counts the cgroups whose path matches. Mounts the hierarchy again, because a network namespace's /sys shows none."""
     with tempfile.TemporaryDirectory(prefix="skiff-e2e-groups-") as place:
         for kind in (["cgroup", "-o", "pids"], ["cgroup2"]):
             if subprocess.run(["mount", "-t", *kind, "none", place], capture_output=True).returncode == 0:
@@ -207,9 +206,14 @@ def pod_groups(state):
         else:
             raise Failure("no cgroups can be seen")
         try:
-            return sum(group.is_dir() for group in pathlib.Path(place).glob(f"{group_name(state)}/kubepods/**/pod*"))
+            return sum(group.is_dir() for group in pathlib.Path(place).glob(pattern))
         finally:
             subprocess.run(["umount", place], check=True)
+
+
+def pod_groups(state):
+    """Counts the pod cgroups of the server with this state directory."""
+    return count_groups(f"{group_name(state)}/kubepods/**/pod*")
 
 
 def children_of(pid):
