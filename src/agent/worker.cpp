@@ -25,6 +25,7 @@
 #include "skiff/process/version.hpp"
 #include "skiff/process/zpages.hpp"
 #include "skiff/wellknown/autonomous_node.hpp"
+#include "skiff/wellknown/forwarded_ports.hpp"
 
 namespace skiff::agent {
 namespace {
@@ -418,7 +419,6 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   add_network_annotations(o);
   o.zpages = process::kubelet_zpages(env_.clock, &options_);
   o.autonomous = options_.autonomous;
-  o.reuse_last_image = options_.autonomous || !options_.agent;
   o.node_annotations[wellknown::kAutonomousNode] = options_.autonomous ? "true" : "";
   if (!options_.agent) o.node_labels = {{"node-role.kubernetes.io/control-plane", ""}};
   o.port = static_cast<std::uint16_t>(options_.kubelet_port);
@@ -429,6 +429,8 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   std::filesystem::create_directories(o.root_dir, ec);
   o.root_alias = kubelet_alias(o.root_dir, options_.data_dir == cli::default_data_dir());
   SKIFF_CO_CHECK(configure(options_, o));
+  o.reuse_last_image =
+      options_.autonomous || !options_.agent || o.node_labels.contains(wellknown::kLocalCluster);
   kubelet_options_ = std::move(o);
   make_test_pods(kDemoImage);
   create_kubelet();

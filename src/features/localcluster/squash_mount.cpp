@@ -396,7 +396,7 @@ Result<void> mount_squashed(const std::string& directory, uid_t owner) {
   const pid_t pid = ::fork();
   if (pid < 0) return errno_error(errno, "failed to start the server for " + directory);
   if (pid > 0) return {};
-  ::prctl(PR_SET_NAME, "skiff-squash");
+  ::prctl(PR_SET_NAME, kSquashProcessName);
   ::umask(0);  // the kernel has applied the caller's
   if (user && (::setgroups(0, nullptr) != 0 || ::setgid(user->gid) != 0 || ::setuid(owner) != 0)) {
     ::_exit(1);

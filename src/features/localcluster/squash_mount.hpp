@@ -15,6 +15,9 @@
 
 namespace skiff::localcluster {
 
+// The name, as in /proc/PID/comm, of the process that serves a view.
+inline constexpr const char* kSquashProcessName = "skiff-squash";
+
 // Mounts the view over `directory`, and forks a process that serves it. `owner` is a UID of the
 // host. The caller must be single-threaded, and root in its user namespace.
 Result<void> mount_squashed(const std::string& directory, uid_t owner);

@@ -324,6 +324,10 @@ def any_user_writes_to_the_source_folder():
     check({(s.st_uid, s.st_gid) for s in files.values()} == {(UID, UID)}, "files have other owners")
     check(files["busybox"].st_mode & 0o7777 == 0o755 and files["old"].st_mtime < 1e9, "wrong attributes")
     laptop.run("rm", "-r", "src/out")
+    laptop.shell("user", "(while :; do busybox dd if=/dev/zero of=/v/busy bs=4k count=99; done) > /dev/null 2>&1 &")
+    wait_for("the writer", (laptop.home / "src/busy").exists)
+    for _ in range(3):  # a process that waits for the mount cannot be suspended
+        laptop.up("save", "default")
     laptop.kubectl("delete", "pod/user", "pod/admin")
 
 

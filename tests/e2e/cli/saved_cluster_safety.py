@@ -292,7 +292,12 @@ def reset_asks_and_says_what_it_discards():
 
 
 def host_folders_are_neither_copied_nor_deleted():
-    user.apply("one", pod_with({"hostPath": {"path": "/srv/outside"}}, "editor"))
+    editor = pod_with({"hostPath": {"path": "/srv/outside"}}, "editor")
+    job = {"spec": {"template": {"spec": {**editor["spec"], "restartPolicy": "Never"}}}}
+    nightly = {"schedule": "@daily", "suspend": True, "jobTemplate": job}
+    user.apply("one", {"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "later"}, "spec": nightly})
+    refused("/srv/outside (CronJob default/later)", "clone", "--current", "one", "two")
+    user.apply("one", editor)
     user.on("one", "wait", "--for=condition=Ready", "pod/editor", "--timeout=60s")
     refused("/srv/outside (pod default/editor)", "clone", "--current", "one", "two")
     user.up("clone", "--current", "--allow-host-paths", "one", "two")
@@ -311,17 +316,34 @@ def host_folders_are_neither_copied_nor_deleted():
     check(os.listdir(outside) == ["canary"], "the folder has changed")
 
 
+def lost_keys_get_the_same_context():
+    user.up("clone", "one", "two")
+    user.up("stop", "two")
+    shutil.rmtree(user.clusters / "two/node-1")
+    check("keys are damaged" in user.run(user.skiff, "reset", "two").stderr, "there is no warning")
+    check(version_of("two") == version_of("one"), "the data is not back")
+    user.up("down", "two")
+    check("skiff-two" not in user.config.read_text(), "a context is left")
+
+
 def a_copy_pulls_from_its_own_registry():
     address = json.loads(user.up("ls", "-o", "json"))[0]["registry"]
     harness.Registry.at(int(address.split(":")[1])).push("pushed", "1", ["sleep", "1000"])
     user.on("one", "run", "pushed", f"--image={address}/pushed:1", "--image-pull-policy=Always")
     user.on("one", "wait", "--for=condition=Ready", "pod/pushed", "--timeout=60s")
+    remote = harness.Registry(user.home)
+    try:
+        remote.push("remote", "latest", ["sleep", "1000"])
+        user.apply("one", busybox_pod("remote", container={"image": "localhost:5000/remote"}, nodeName="node-2"))
+        user.on("one", "wait", "--for=condition=Ready", "pod/remote", "--timeout=60s")
+    finally:
+        remote.stop()  # the copies must do without it, although the pull policy is Always
     user.up("export", "--current", "one", "one.skiff")
     user.up("down", "one")
-    check("2 pods are ready" in user.up("clone", "one.skiff", "two"), "the pod is not running")
+    check("3 pods are ready" in user.up("clone", "one.skiff", "two"), "the pod is not running")
     # A first clone takes the free port of the original, and a second one cannot.
     user.up("stop", "two")
-    check("2 pods are ready" in user.up("clone", "one.skiff", "three"), "the pod is not running")
+    check("3 pods are ready" in user.up("clone", "one.skiff", "three"), "the pod is not running")
     user.up("down", "two", "three")
 
 
@@ -477,6 +499,7 @@ STEPS = [
     parallel_commands_take_turns,
     reset_asks_and_says_what_it_discards,
     host_folders_are_neither_copied_nor_deleted,
+    lost_keys_get_the_same_context,
     a_copy_pulls_from_its_own_registry,
     hostile_files_are_refused,
     a_file_brings_no_access_to_the_host,

@@ -13,6 +13,7 @@
 #include "skiff/base/scope_exit.hpp"
 #include "skiff/base/unique_fd.hpp"
 #include "skiff/linux/system.hpp"
+#include "squash_mount.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -28,6 +29,12 @@ bool is_suspended(pid_t pid) {
     return name_end == std::string::npos ||  // it has exited
            std::string_view("TtZX").find((*stat)[name_end + 2]) != std::string_view::npos;
   });
+}
+
+// A process cannot stop while it waits for this server, which changes only the host's files.
+bool serves_squash_mount(pid_t pid) {
+  const Result<std::string> name = files::read("/proc/" + std::to_string(pid) + "/comm");
+  return name && *name == kSquashProcessName + std::string("\n");
 }
 
 // Uses signals, because a rootless cluster may have no cgroups.
@@ -60,7 +67,7 @@ class Freezer {
       pid_t running = 0;
       // The supervisor and the namespace init go on, so that clients wait and do not fail.
       for (std::size_t i = 2; i < tree.size(); ++i) {
-        if (is_suspended(tree[i])) continue;
+        if (is_suspended(tree[i]) || serves_squash_mount(tree[i])) continue;
         running = tree[i];
         stopped_.insert(running);
         ::kill(running, SIGSTOP);

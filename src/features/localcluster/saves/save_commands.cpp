@@ -18,8 +18,10 @@
 #include "skiff/base/text.hpp"
 #include "skiff/cli/confirm.hpp"
 #include "skiff/cli/connection.hpp"
+#include "skiff/cli/kubeconfig_file.hpp"
 #include "skiff/cli/local_user.hpp"
 #include "skiff/cli/paths.hpp"
+#include "skiff/cli/user_kubeconfig.hpp"
 #include "skiff/linux/system.hpp"
 #include "up_arguments.hpp"
 
@@ -174,6 +176,21 @@ Result<void> check_nothing_is_mounted(const cli::LocalCluster& cluster) {
   return {};
 }
 
+// Removes a context whose keys are lost, or the new keys would get a context with another name.
+// Without the keys, only the server's port shows that the entries are still the cluster's.
+Result<void> remove_outdated_context(const cli::AddedContext& added, std::int64_t port) {
+  SKIFF_TRY(const api::Value config, cli::read_kubeconfigs(added.kubeconfig));
+  api::Value outdated = api::Value::object();
+  for (const char* list : {"clusters", "users"}) {
+    for (const api::Value& entry : config[list].items()) {
+      if (entry["name"].as_string() == added.name) outdated.member(list).push_back(entry);
+    }
+  }
+  const api::Value& cluster = std::as_const(outdated)["clusters"][std::size_t{0}]["cluster"];
+  if (!cluster["server"].as_string().ends_with(":" + std::to_string(port))) return {};
+  return cli::unmerge_kubeconfig(added, outdated);
+}
+
 // Replaces the cluster's directory, which is stopped only once the large files are copied.
 Result<PodNames> replace_with_save(const cli::LocalCluster& cluster, const Staging& staging) {
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
@@ -186,10 +203,16 @@ Result<PodNames> replace_with_save(const cli::LocalCluster& cluster, const Stagi
   SKIFF_CHECK(cli::LocalCluster::at(staged).save(settings_after_reset(current, saved.settings)));
   SKIFF_CHECK(stop_supervisor(cluster, SIGINT));  // its data is discarded
   const auto replace = [&]() -> Result<PodNames> {
-    SKIFF_TRY(const auto last, carry_over(cluster, staged));
-    const store::Revision revision = last.value_or(saved.state.revision + backup::kRevisionBump);
+    SKIFF_TRY(const CarriedOver old, carry_over(cluster, staged));
+    const store::Revision revision =
+        old.revision.value_or(saved.state.revision + backup::kRevisionBump);
     SKIFF_TRY(PodNames pods, saved.restore_database(staged, cluster, revision));
     SKIFF_CHECK(staging.install(kStagedCluster, real_directory(cluster)));
+    if (old.has_keys) return pods;
+    for (const cli::AddedContext& added : current.contexts) {
+      const Result<void> removed = remove_outdated_context(added, current.port);
+      if (!removed) std::fprintf(stderr, "warning: %s\n", removed.error().message.c_str());
+    }
     return pods;
   };
   Result<PodNames> pods = replace();

@@ -168,8 +168,7 @@ Result<PodNames> SavedCluster::restore_database(const std::string& staged,
   return ready;
 }
 
-Result<std::optional<store::Revision>> carry_over(const cli::LocalCluster& cluster,
-                                                  const std::string& staged) {
+Result<CarriedOver> carry_over(const cli::LocalCluster& cluster, const std::string& staged) {
   const std::string server = cluster.file("node-1");
   const bool keeps_keys = has_usable_keys(server + "/pki");
   if (!keeps_keys)
@@ -187,9 +186,9 @@ Result<std::optional<store::Revision>> carry_over(const cli::LocalCluster& clust
     return entry.path == "proxy.env" ? Transfer::share : Transfer::skip;
   };
   SKIFF_CHECK(copy_tree(cluster.directory(), staged, proxy));
-  if (!keeps_keys) return std::optional<store::Revision>();
+  if (!keeps_keys) return CarriedOver();
   const auto old = with_database<backup::ClusterState>(server, {}, backup::read_database);
-  return old ? std::optional(old->revision) : std::nullopt;
+  return CarriedOver{true, old ? std::optional(old->revision) : std::nullopt};
 }
 
 }  // namespace skiff::localcluster

@@ -42,9 +42,12 @@ struct SavedCluster {
                                     store::Revision min_revision) const;
 };
 
-// Gives `staged` the keys, backups, logs and proxy settings of the stopped `cluster`, and returns
-// the last revision of its database, or nothing if that is damaged.
-Result<std::optional<store::Revision>> carry_over(const cli::LocalCluster& cluster,
-                                                  const std::string& staged);
+struct CarriedOver {
+  bool has_keys = false;                    // false if they are damaged
+  std::optional<store::Revision> revision;  // the last of the database, unless that is damaged
+};
+
+// Gives `staged` the keys, backups, logs and proxy settings of the stopped `cluster`.
+Result<CarriedOver> carry_over(const cli::LocalCluster& cluster, const std::string& staged);
 
 }  // namespace skiff::localcluster

@@ -4,6 +4,8 @@
 #include <filesystem>
 #include <set>
 
+#include "skiff/api/editors/apps.hpp"
+#include "skiff/api/editors/batch.hpp"
 #include "skiff/api/editors/coordination.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
@@ -42,6 +44,12 @@ bool mounts_writable(corev1::PodSpec pod, const std::string& volume) {
     }
   }
   return false;
+}
+
+corev1::PodTemplateSpec pod_template_of(auto workload) { return workload.spec().template_(); }
+
+corev1::PodTemplateSpec pod_template_of(api::batchv1::CronJob job) {
+  return job.spec().job_template().spec().template_();
 }
 
 }  // namespace
@@ -110,20 +118,33 @@ std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
     shared.insert(shared.end(), {mount->target, cli::kHostRoot + mount->source});
   }
   std::vector<std::string> out;
+  std::set<std::string> named;
   const auto add = [&](const std::string& path, const std::string& user) {
     const auto overlaps = [&](const std::string& folder) {
       return is_within(path, folder) || is_within(folder, path);
     };
     if (path.empty() || is_within(path, directory) || std::ranges::none_of(shared, overlaps))
       return;
-    out.push_back(path + " (" + user + ")");
+    if (named.insert(path).second) out.push_back(path + " (" + user + ")");
+  };
+  const auto add_pod = [&](corev1::PodSpec pod, const std::string& user) {
+    for (const auto volume : pod.volumes()) {
+      if (mounts_writable(pod, volume.name())) add(volume.host_path().path(), user);
+    }
   };
   backup::edit_objects<corev1::Pod>(state, [&](const api::Document<corev1::Pod>& pod) {
-    for (const auto volume : pod->spec().volumes()) {
-      if (!mounts_writable(pod->spec(), volume.name())) continue;
-      add(volume.host_path().path(), "pod " + pod->key().to_string());
-    }
+    add_pod(pod->spec(), "pod " + pod->key().to_string());
   });
+  // A workload may have no pod at the moment of the save.
+  const auto add_workload = [&]<class T>(const api::Document<T>& workload) {
+    add_pod(pod_template_of(*workload).spec(),
+            std::string(T::kResource.kind) + " " + workload->key().to_string());
+  };
+  backup::edit_objects<api::appsv1::Deployment>(state, add_workload);
+  backup::edit_objects<api::appsv1::StatefulSet>(state, add_workload);
+  backup::edit_objects<api::appsv1::DaemonSet>(state, add_workload);
+  backup::edit_objects<api::batchv1::Job>(state, add_workload);
+  backup::edit_objects<api::batchv1::CronJob>(state, add_workload);
   using corev1::PersistentVolume;
   backup::edit_objects<PersistentVolume>(state, [&](const api::Document<PersistentVolume>& volume) {
     add(volume->spec().host_path().path(), "PersistentVolume " + volume->name());

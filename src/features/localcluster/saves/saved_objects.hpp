@@ -22,7 +22,7 @@ using PodNames = std::map<std::string, std::string>;
 PodNames mark_as_restarted(backup::ClusterState& state, const cli::LocalClusterSettings& settings,
                            WallTime now);
 
-// The host's folders that pods and PersistentVolumes can write to, each as
+// The host's folders that pods, workloads and PersistentVolumes can write to, each once, as
 // "PATH (pod NAMESPACE/NAME)". `directory` is the cluster's own.
 std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
                                              const cli::LocalClusterSettings& settings,
