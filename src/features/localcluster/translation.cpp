@@ -9,6 +9,7 @@
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/quoting.hpp"
+#include "skiff/linux/netlink.hpp"
 #include "up_arguments.hpp"
 
 namespace skiff::localcluster {
@@ -21,6 +22,7 @@ enum class FlagMeaning : std::uint8_t {
   servers,
   configuration,  // a file
   port,
+  api_port,  // [HOST:]PORT
   mount,
   k3s_argument,
   cpus,
@@ -45,7 +47,7 @@ constexpr ForeignFlag kForeignFlags[] = {
     {"--ports", FlagMeaning::port},
     {"--volume -v --mount-string", FlagMeaning::mount},
     {"--k3s-arg", FlagMeaning::k3s_argument},
-    {"--api-port --apiserver-port", FlagMeaning::renamed, "--port"},
+    {"--api-port --apiserver-port", FlagMeaning::api_port},
     {"--listen-address", FlagMeaning::renamed, "--address"},
     {"--registry-config", FlagMeaning::renamed, "--registries"},
     {"--driver --vm-driver --container-runtime", FlagMeaning::unsupported,
@@ -162,6 +164,9 @@ class ForeignArguments {
       case FlagMeaning::port:
         for (const std::string_view port : split(value, ',')) t.add_port(port);
         break;
+      case FlagMeaning::api_port:
+        add_api_port(spelling, value);
+        break;
       case FlagMeaning::mount:
         t.add_mount(value);
         break;
@@ -183,6 +188,16 @@ class ForeignArguments {
         t.notes.push_back(spelling + ": " + std::string(flag.text));
         break;
     }
+  }
+
+  void add_api_port(const std::string& spelling, const std::string& value) {
+    const std::size_t colon = value.rfind(':');
+    translation.flags.push_back("--port=" + value.substr(colon + 1));
+    if (colon == std::string::npos || colon == 0) return;
+    const std::string host = value.substr(0, colon);
+    if (netlink::IpAddress::parse(host)) return translation.flags.push_back("--address=" + host);
+    translation.server_flags.push_back("--tls-san=" + host);
+    translation.notes.push_back(spelling + ": listens on 127.0.0.1 unless you add --address");
   }
 
   void add_file(const std::string& file) {
@@ -233,6 +248,8 @@ constexpr ForeignCommand kForeignCommands[] = {
     {"export logs,logs", "support", Operands::none},
     {"load docker-image,image import,image load,cache add", "image load", Operands::each},
     {"load image-archive", "image import", Operands::each},
+    {"image rm,image remove,cache delete", "image rm", Operands::each},
+    {"image pull", "image pull", Operands::each},
     {"image list,image ls", "image ls", Operands::none},
     {"docker-env,podman-env,image build,load", "image load IMAGE", Operands::none,
      "build with Docker or Podman first, or push to the registry that skiff ls shows"},
@@ -242,7 +259,10 @@ constexpr ForeignCommand kForeignCommands[] = {
     {"addons", "status", Operands::none,
      "Ingress, metrics, storage, a registry and a dashboard are built in; use Helm for others"},
     {"ssh", "node shell node-1", Operands::none},
-    {"node add,node create", "up NAME --nodes=N", Operands::no_cluster},
+    {"node stop", "node stop node-N", Operands::none},
+    {"node start", "node start node-N", Operands::none},
+    {"version", "version", Operands::no_cluster},
+    {"node add,node create,node delete", "up NAME --nodes=N", Operands::no_cluster},
     {"mount", "up NAME --mounts=SOURCE:TARGET", Operands::no_cluster, "stop the cluster first"},
 };
 
@@ -313,20 +333,36 @@ std::string translate_arguments(const ForeignCommand& command, ForeignArguments 
 }
 
 // The command that `words` begin with, and its arguments.
-std::optional<std::pair<ForeignCommand, ForeignArguments>> parse_foreign_command(
+std::optional<std::pair<ForeignCommand, ForeignArguments>> parse_leading_command(
     std::span<const std::string> words) {
   for (const ForeignCommand& command : kForeignCommands) {
     for (const std::string_view spelling : split(command.spellings, ',')) {
       const std::size_t length = split(spelling, ' ').size();
       if (words.size() < length || join(words.first(length), " ") != spelling) continue;
       const bool creates = command.operands == Operands::new_cluster;
-      ForeignArguments arguments(words.subspan(length), creates);
+      std::vector<std::string> rest(words.begin() + std::ssize(split(spelling, ' ')), words.end());
+      // Only there is -n a node, and not kind's name of the cluster.
+      if (spelling == "ssh") std::ranges::replace(rest, std::string("-n"), std::string("--node"));
+      ForeignArguments arguments(rest, creates);
       // minikube's delete and logs take no operands, unlike kubectl's.
       if ((spelling == "delete" || spelling == "logs") && !arguments.positional.empty()) continue;
       return std::pair(command, std::move(arguments));
     }
   }
   return std::nullopt;
+}
+
+// The same, but flags may come first, as in `minikube -p shop start`.
+std::optional<std::pair<ForeignCommand, ForeignArguments>> parse_foreign_command(
+    std::vector<std::string> words) {
+  for (std::size_t moved = 0; moved < words.size() && words[0].starts_with('-');) {
+    const bool has_next_value =
+        words[0].find('=') == std::string::npos && words.size() > 1 && !words[1].starts_with('-');
+    const int length = has_next_value ? 2 : 1;
+    std::ranges::rotate(words, words.begin() + length);
+    moved += static_cast<std::size_t>(length);
+  }
+  return parse_leading_command(words);
 }
 
 // The names of the hidden commands. After the name of a tool, its own command follows.

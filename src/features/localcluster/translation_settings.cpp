@@ -143,7 +143,7 @@ void Translation::add_mount(std::string_view mapping) {
 
 void Translation::add_k3s_argument(std::string_view argument) {
   const std::string flag(argument.substr(0, argument.rfind('@')));
-  if (flag.starts_with("--disable=")) {
+  if (flag.starts_with("--disable=") || flag.starts_with("--tls-san=")) {
     server_flags.push_back(flag);
   } else {
     notes.push_back(flag + ": if skiff server --help lists it, add it after --");
