@@ -1,5 +1,6 @@
 // Translates ports, mounts and the configuration files of kind and k3d.
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include "skiff/api/codec.hpp"
 #include "skiff/base/text.hpp"
@@ -120,7 +121,9 @@ void Translation::add_port(std::string_view mapping) {
   const std::string suffix = protocol.empty() || protocol == "tcp" ? "" : "/" + protocol;
   const std::string port =
       parts.size() < 2 ? "" : fmt::format("{}:{}{}", parts[parts.size() - 2], parts.back(), suffix);
-  if (!cli::PublishedPort::parse(port)) {
+  const auto published = cli::PublishedPort::parse(port);
+  constexpr std::uint16_t kFirstUnprivilegedPort = 1024;
+  if (!published || (published->host < kFirstUnprivilegedPort && ::geteuid() != 0)) {
     notes.push_back("port " + std::string(mapping) +
                     ": not translated; ports are forwarded without it, and skiff ls shows them");
     return;
