@@ -3,6 +3,7 @@
 #include <boost/asio/signal_set.hpp>
 #include <filesystem>
 
+#include "kubeconfig_connection.hpp"
 #include "offline_client.hpp"
 #include "skiff/agent/addresses.hpp"
 #include "skiff/agent/server_connection.hpp"
@@ -94,9 +95,25 @@ class Agent {
     // If the previous process keeps running, a later step fails with a specific error.
     co_await process::wait_for_predecessor(env_.clock, options_.data_dir);
     process::free_space_if_full(options_.data_dir);
+    if (options_.kubelet_only()) {
+      SKIFF_CO_CHECK(co_await start_with_kubeconfig());
+    } else {
+      SKIFF_CO_CHECK(co_await start_with_servers());
+    }
+    supervise(env_, "disk-reserve", tasks_, [this](TaskGroup& group) {
+      group.spawn("disk reserve", process::restore_reserve(env_, options_.data_dir));
+    });
+    supervise(env_, "memory-trimming", tasks_, [this](TaskGroup& group) {
+      group.spawn("trim memory", process::trim_memory(&clock_));
+    });
+    co_return Result<void>();
+  }
+
+  Task<Result<void>> start_with_servers() {
     auto resolving = resolve_servers(env_, options_.servers);
     ranges_.server_addresses = co_await std::move(resolving);
     choose_node_ip();
+    choose_second_node_ip();
     connection_ = std::make_unique<ServerConnection>(env_, clock_, options_);
     SKIFF_CO_CHECK(co_await connection_->open());
     SKIFF_CO_CHECK(apply_settings());
@@ -107,27 +124,45 @@ class Agent {
     if (options_.autonomous) pods_client = offline_client_.get();
     worker_ =
         std::make_unique<Worker>(env_, options_, ranges_, *pods_client, offline_client_.get());
-    SKIFF_CO_CHECK(co_await worker_->make(worker_identity()));
-    // A server reports its own failed components directly.
-    worker_->problems().add_source([this]() -> NodeProblems::Problem {
-      const Result<void> running = supervision_.check();
-      return {running ? "" : running.error().message, "that node's log names the cause"};
-    });
     worker_->problems().add_source([this]() -> NodeProblems::Problem {
       if (!offline_store_->failing()) return {};
       return {"failed to write the offline cache, so pods may not start without a server",
               "free disk space in " + options_.data_dir + ", and see the log"};
     });
-    SKIFF_CO_CHECK(co_await worker_->start(tasks_));
-    supervise(env_, "disk-reserve", tasks_, [this](TaskGroup& group) {
-      group.spawn("disk reserve", process::restore_reserve(env_, options_.data_dir));
-    });
+    SKIFF_CO_CHECK(co_await start_worker());
     connection_->start(tasks_, ranges_.cluster,
                        [this] { worker_->set_identity(worker_identity()); });
-    supervise(env_, "memory-trimming", tasks_, [this](TaskGroup& group) {
-      group.spawn("trim memory", process::trim_memory(&clock_));
-    });
     co_return Result<void>();
+  }
+
+  Task<Result<void>> start_with_kubeconfig() {
+    kubeconfig_ = std::make_unique<KubeconfigConnection>(env_, options_);
+    SKIFF_CO_TRY(options_.server, co_await kubeconfig_->load());
+    auto resolving = resolve_servers(env_, {options_.server});
+    ranges_.server_addresses = co_await std::move(resolving);
+    choose_node_ip();
+    const bool v6 = (options_.node_ip + options_.second_node_ip).find(':') != std::string::npos;
+    if (v6 && options_.bind_address == "0.0.0.0") options_.bind_address = "::";
+    process::exempt_cluster_from_proxy(options_);
+    SKIFF_CO_CHECK(co_await kubeconfig_->open());
+    ranges_.cluster_dns = kubeconfig_->cluster_dns();
+    supervision_.start(tasks_, kubeconfig_->client(), true);
+    worker_ = std::make_unique<Worker>(env_, options_, ranges_, kubeconfig_->client());
+    worker_->problems().add_source([this] { return kubeconfig_->problem(); });
+    SKIFF_CO_CHECK(co_await start_worker());
+    kubeconfig_->start(tasks_, [this] { worker_->set_identity(worker_identity()); });
+    co_return Result<void>();
+  }
+
+  Task<Result<void>> start_worker() {
+    const membership::Identity identity = worker_identity();
+    SKIFF_CO_CHECK(co_await worker_->make(identity));
+    // A server reports its own failed components directly.
+    worker_->problems().add_source([this]() -> NodeProblems::Problem {
+      const Result<void> running = supervision_.check();
+      return {running ? "" : running.error().message, "that node's log names the cause"};
+    });
+    co_return co_await worker_->start(tasks_);
   }
 
   Result<void> open_offline_cache() {
@@ -156,8 +191,11 @@ class Agent {
     }
     if (options_.node_ip.empty()) options_.node_ip = any_host_address();
     if (options_.node_ip.empty()) options_.node_ip = "127.0.0.1";
-    // Whether the cluster has both families is known after joining; the certificate has to name all
-    // addresses before.
+  }
+
+  // Whether the cluster has both families is known after joining; the certificate has to name all
+  // addresses before.
+  void choose_second_node_ip() {
     const bool v6 = options_.node_ip.find(':') != std::string::npos;
     if (options_.second_node_ip.empty()) {
       options_.second_node_ip = host_address("skiff0", !v6);
@@ -190,6 +228,7 @@ class Agent {
   }
 
   membership::Identity worker_identity() const {
+    if (kubeconfig_) return kubeconfig_->identity();
     membership::Identity out;
     out.ca_pem = connection_->identity().ca_pem;
     out.kubelet = connection_->identity().serving;
@@ -204,6 +243,7 @@ class Agent {
     worker_.reset();
     if (offline_store_) co_await offline_store_->flush();
     connection_.reset();
+    kubeconfig_.reset();
   }
 
   process::ServerOptions options_;
@@ -218,6 +258,7 @@ class Agent {
   TaskGroup tasks_;
   WorkerCidrs ranges_;
   std::unique_ptr<ServerConnection> connection_;
+  std::unique_ptr<KubeconfigConnection> kubeconfig_;  // replaces it and the offline cache
   std::unique_ptr<OfflineStore> offline_store_;
   std::unique_ptr<OfflineClient> offline_client_;
   std::unique_ptr<Worker> worker_;

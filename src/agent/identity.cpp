@@ -3,12 +3,11 @@
 #include <algorithm>
 #include <filesystem>
 
-#include "skiff/api/editors/certificates.hpp"
-#include "skiff/base/backoff.hpp"
+#include "certificate_requests.hpp"
+#include "kubeconfig_connection.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/yaml_file.hpp"
-#include "skiff/client/resource.hpp"
 #include "skiff/http/proxy.hpp"
 #include "skiff/membership/join.hpp"
 #include "skiff/membership/shared_tokens.hpp"
@@ -19,90 +18,10 @@ namespace skiff::agent {
 namespace {
 
 using api::Value;
-using api::certificatesv1::KeyUsage;
-using Csr = api::certificatesv1::CertificateSigningRequest;
-
-constexpr const char* kClientSigner = "kubernetes.io/kube-apiserver-client-kubelet";
-constexpr const char* kServingSigner = "kubernetes.io/kubelet-serving";
-constexpr Duration kApprovalWarningDelay = 20s;  // the wait is logged after this time
 
 std::string pki_dir(const process::ServerOptions& options) { return options.data_dir + "/pki"; }
 std::string settings_file(const process::ServerOptions& options) {
   return options.data_dir + "/agent.json";
-}
-std::string user_name(const process::ServerOptions& options) {
-  return "system:node:" + options.node_name;
-}
-
-// The contents and signer of a CSR.
-struct CsrSpec {
-  const char* signer;
-  KeyUsage::Constant usage;
-  std::vector<std::string> dns_names;
-  std::vector<std::string> addresses;
-};
-
-api::Document<Csr> request_for(const CsrSpec& csr_spec, const std::string& csr_pem) {
-  api::Document<Csr> request;
-  request.edit().metadata().set_generate_name("node-csr-");
-  const auto spec = request.edit().spec();
-  spec.set_request(base64_encode(csr_pem)).set_signer_name(csr_spec.signer);
-  spec.usages().add(KeyUsage::kDigitalSignature);
-  spec.usages().add(csr_spec.usage);
-  return request;
-}
-
-// Returns the issued certificate, or "" while the CSR is pending.
-Result<std::string> certificate_in(Csr request) {
-  for (const auto c : request.status().conditions()) {
-    if (c.type() != "Denied" && c.type() != "Failed") continue;
-    return Error{Code::forbidden, "the node's CertificateSigningRequest was rejected (" + c.type() +
-                                      ", " + request.name() + "): " + c.message()};
-  }
-  return base64_decode(request.status().certificate());
-}
-
-Task<Result<std::string>> await_certificate(Env env, client::Client* client, std::string name) {
-  const TimePoint begin = env.clock->now();
-  const client::Resource<Csr> requests(*client);
-  const api::NamespacedName key{"", name};
-  bool warned = false;
-  for (Backoff backoff(50ms, 5s);;) {
-    co_await env.clock->sleep_for(backoff.next());
-    const Result<api::Ptr<Csr>> request = co_await requests.get(key);
-    // Old requests are garbage-collected, and a clock step can make any request look old.
-    if (!request && request.error().code == Code::not_found) {
-      co_return unavailable("the node's CertificateSigningRequest " + name + " was deleted");
-    }
-    if (!request) co_return request.error();
-    SKIFF_CO_TRY(std::string certificate, certificate_in(**request));
-    if (!certificate.empty()) co_return certificate;
-    if (warned || env.clock->now() - begin < kApprovalWarningDelay) continue;
-    warned = true;
-    log::warn("agent", "waiting for approval of the node's CertificateSigningRequest",
-              {{"command", "kubectl certificate approve " + name}});
-  }
-}
-
-// Requests a certificate for `key`.
-Task<Result<pki::KeyPair>> request_certificate(Env env, client::Client* client, std::string user,
-                                               pki::PrivateKey key, CsrSpec csr_spec) {
-  const pki::Subject subject{std::move(user), {"system:nodes"}};
-  const client::Resource<Csr> requests(*client);
-  api::Document<Csr> request = request_for(
-      csr_spec, pki::make_signing_request(key, subject, csr_spec.dns_names, csr_spec.addresses));
-  SKIFF_CO_TRY(const api::Ptr<Csr> created, co_await requests.create(std::move(request)));
-  const std::string name = created->name();
-  SKIFF_CO_TRY(std::string certificate, co_await await_certificate(env, client, name));
-  co_return pki::KeyPair{std::move(certificate), key.to_pem()};
-}
-
-// Never a loopback address, for which the certificate would pass for a server's.
-std::vector<std::string> addresses_of(const process::ServerOptions& options) {
-  if (options.node_ip == "127.0.0.1") return {};
-  std::vector<std::string> out{options.node_ip};
-  if (!options.second_node_ip.empty()) out.push_back(options.second_node_ip);
-  return out;
 }
 
 // The node's name is bound to this key, so the key is saved before its first use and never changes.
@@ -121,27 +40,23 @@ Result<pki::PrivateKey> load_or_create_node_key(const Env& env,
   return key;
 }
 
-Task<Result<pki::KeyPair>> request_client_certificate(Env env, client::Client* client,
-                                                      process::ServerOptions options) {
+Task<Result<pki::KeyPair>> certify_node_key(Env env, client::Client* client,
+                                            process::ServerOptions options) {
   SKIFF_CO_TRY(const pki::PrivateKey key, load_or_create_node_key(env, options));
-  const std::string user = user_name(options);
-  const CsrSpec spec{kClientSigner, KeyUsage::kClientAuth, {}, {}};
-  co_return co_await request_certificate(env, client, user, key, spec);
+  co_return co_await request_client_certificate(env, client, options.node_name, key);
 }
 
 // An address may be refused because another machine has it too, as happens behind NAT. The API
 // server verifies kubelets by name, so a certificate without addresses still works.
-Task<Result<pki::KeyPair>> request_serving_certificate(Env env, client::Client* client,
-                                                       process::ServerOptions options) {
-  const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
-  const std::string user = user_name(options);
-  CsrSpec spec{kServingSigner, KeyUsage::kServerAuth, {options.node_name}, addresses_of(options)};
-  auto pair = co_await request_certificate(env, client, user, key, spec);
-  if (pair || pair.error().code != Code::forbidden || spec.addresses.empty()) co_return pair;
+Task<Result<pki::KeyPair>> certify_kubelet(Env env, client::Client* client,
+                                           process::ServerOptions options) {
+  std::vector<std::string> addresses = certified_addresses(options);
+  auto pair = co_await request_serving_certificate(env, client, options.node_name, addresses);
+  if (pair || pair.error().code != Code::forbidden || addresses.empty()) co_return pair;
   log::warn("agent", "requesting a kubelet serving certificate without IP addresses",
             {{"reason", pair.error()}});
-  spec.addresses.clear();
-  co_return co_await request_certificate(env, client, user, key, spec);
+  addresses.clear();
+  co_return co_await request_serving_certificate(env, client, options.node_name, addresses);
 }
 
 // A certificate is due at once if it is unreadable or not from the signing CA, the first in
@@ -153,11 +68,6 @@ WallTime renewal_time(const pki::KeyPair& pair, const std::string& ca_pem) {
       certificate && signer &&
       pki::verify_chain(pair.certificate_pem, signer->to_pem(), certificate->not_after() - 1s);
   return current ? certificate->renew_at() : WallTime{};
-}
-
-bool covers_node_addresses(const pki::KeyPair& pair, const process::ServerOptions& options) {
-  const auto certificate = pki::Certificate::from_pem(pair.certificate_pem);
-  return certificate && certificate->ip_addresses() == addresses_of(options);
 }
 
 Result<void> read_credentials(const std::string& directory, NodeIdentity& out) {
@@ -183,7 +93,8 @@ Result<void> restore_credentials(const process::ServerOptions& options) {
   SKIFF_TRY(const std::string ca, ca_in_kubeconfig(options));
   SKIFF_TRY(const auto certificate, pki::Certificate::from_pem(pair.certificate_pem));
   SKIFF_CHECK(pki::PrivateKey::from_pem(pair.key_pem));
-  if (certificate.subject().common_name != user_name(options)) return invalid("not this node's");
+  if (certificate.subject().common_name != node_user(options.node_name))
+    return invalid("not this node's");
   SKIFF_CHECK(files::write_public(pki_dir(options) + "/ca.crt", ca));
   return pki::save_key_pair(pki_dir(options), "node", pair);
 }
@@ -247,6 +158,11 @@ Result<NodeIdentity> load_node_identity(const process::ServerOptions& options) {
                                      " is the data directory of a server: start the agent with "
                                      "another --data-dir"};
   }
+  if (has_joined_with_kubeconfig(options.data_dir)) {
+    return Error{Code::conflict, options.data_dir +
+                                     " belongs to a node that joined with --kubeconfig: use that "
+                                     "flag, or another --data-dir"};
+  }
   NodeIdentity out;
   Result<void> read = read_credentials(directory, out);
   // Removing the whole directory is how an administrator resets the node's identity.
@@ -264,7 +180,7 @@ Result<NodeIdentity> load_node_identity(const process::ServerOptions& options) {
     if (auto settings = api::parse_json(*text)) out.settings = std::move(*settings);
   }
   SKIFF_TRY(const auto certificate, pki::Certificate::from_pem(out.client.certificate_pem));
-  if (certificate.subject().common_name != user_name(options)) {
+  if (certificate.subject().common_name != node_user(options.node_name)) {
     return Error{Code::conflict, options.data_dir + " belongs to the node " +
                                      certificate.subject().common_name.substr(12) +
                                      "; use that name as --node-name, or use another --data-dir"};
@@ -316,13 +232,13 @@ Task<Result<NodeIdentity>> renew_node_identity(Env env, process::ServerOptions o
   client::HttpClient client(env, old.access(options.server));
   NodeIdentity out = old;
   if (all || renewal_time(old.client, old.ca_pem) <= now) {
-    SKIFF_CO_TRY(out.client, co_await request_client_certificate(env, &client, options));
+    SKIFF_CO_TRY(out.client, co_await certify_node_key(env, &client, options));
     // In case the next request fails. An error is reported below.
     (void)pki::save_key_pair(pki_dir(options), "node", out.client);
   }
   if (all || renewal_time(old.serving, old.ca_pem) <= now ||
       !covers_node_addresses(old.serving, options)) {
-    SKIFF_CO_TRY(out.serving, co_await request_serving_certificate(env, &client, options));
+    SKIFF_CO_TRY(out.serving, co_await certify_kubelet(env, &client, options));
   }
   // A full or read-only disk must not let the certificates expire.
   save_node_certificates(options, out);
@@ -339,7 +255,7 @@ Task<Result<NodeIdentity>> join_as_node(Env env, process::ServerOptions options,
   access.tls.identity = {};
   access.token = token.id + "." + token.secret;
   client::HttpClient client(env, std::move(access));
-  auto pair = co_await request_client_certificate(env, &client, options);
+  auto pair = co_await certify_node_key(env, &client, options);
   if (!pair && pair.error().code == Code::unauthorized) {
     co_return Error{Code::unauthorized,
                     "cannot join: the token is unknown or has expired; create a new one with skiff "

@@ -147,12 +147,16 @@ Task<Result<void>> Worker::make(const membership::Identity& identity) {
     disable_route_localnet();  // until the proxy has written its rules
   }
   const bool pods = !options_.disabled("kubelet") && !options_.disabled("network");
-  if (pods || !options_.disabled("proxy")) SKIFF_CO_CHECK(detect_nftables());
+  if (options_.kubelet_only()) {
+    nftables_ = false;  // all rules are the cluster's
+  } else if (pods || !options_.disabled("proxy")) {
+    SKIFF_CO_CHECK(detect_nftables());
+  }
   if (!options_.disabled("proxy")) {
     watch_server_addresses();
     make_proxy();
   }
-  make_feature_controllers();
+  if (!options_.kubelet_only()) make_feature_controllers();
   if (!options_.disabled("kubelet")) {
     if (const Result<void> open = make_dns(); !open) {
       log::warn("agent", "failed to start cluster DNS; pods on this node cannot resolve Services",
@@ -175,7 +179,16 @@ Task<Result<void>> Worker::make(const membership::Identity& identity) {
 }
 
 void Worker::collect_problems() {
-  problems_.expect_node(informers_.get(client::resources::kNodes));
+  client::ListOptions readable;  // upstream's Node authorizer lets a node read only itself
+  if (options_.kubelet_only()) readable.field_selector = "metadata.name=" + options_.node_name;
+  problems_.expect_node(informers_.get(client::resources::kNodes, readable));
+  if (options_.kubelet_only() && kubelet_options_.cluster_dns.empty()) {
+    const NodeProblems::Problem problem{
+        "pods use the host's name servers, because there is no Service kube-system/kube-dns",
+        "restart skiff once it exists, or set --cluster-dns"};
+    log::warn("agent", problem.what, {{"advice", problem.advice}});
+    problems_.add(problem);
+  }
   // A rootless node has no cgroups at all, which `skiff up` says.
   if (const sys::Finding cgroups = check_controllers();
       !cgroups.ok && sys::user_range().maps_all_uids) {
@@ -410,13 +423,18 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   o.memory_dir = process::runtime_state_dir(options_.data_dir) + "/volumes";
   o.node_log_dir = "/var/log";
   o.deleted_volume_retention = options_.deleted_volume_age;
-  o.cluster_dns = options_.cluster_dns();
+  o.cluster_dns = options_.kubelet_only() ? ranges_.cluster_dns : options_.cluster_dns();
   o.policies = policies_.get();
   o.static_pods = options_.data_dir + "/static-pods";
   o.cluster_domain = options_.cluster_domain;
   o.version = process::kubernetes_version();
   o.default_registry = options_.default_registry;
-  add_network_annotations(o);
+  o.upstream_cluster = options_.kubelet_only();
+  if (o.upstream_cluster) {
+    o.api_clients.clear();  // the cluster authorizes its API server
+  } else {
+    add_network_annotations(o);
+  }
   o.zpages = process::kubelet_zpages(env_.clock, &options_);
   o.autonomous = options_.autonomous;
   o.node_annotations[wellknown::kAutonomousNode] = options_.autonomous ? "true" : "";
@@ -432,7 +450,7 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   o.reuse_last_image =
       options_.autonomous || !options_.agent || o.node_labels.contains(wellknown::kLocalCluster);
   kubelet_options_ = std::move(o);
-  make_test_pods(kDemoImage);
+  if (!options_.kubelet_only()) make_test_pods(kDemoImage);
   create_kubelet();
   co_return Result<void>();
 }

@@ -74,7 +74,9 @@ network::CniOptions cni_options_of(const process::ServerOptions& options,
   o.plugin_dirs = options.cni_plugin_dirs;
   o.state_dir = options.data_dir + "/cni";
   o.host_ports = options.disabled("proxy");
-  o.v6_first = cluster.list.front().address.v6;
+  // Where the cluster's ranges are unknown, the node's first family decides, as upstream.
+  o.v6_first = cluster.list.empty() ? options.node_ip.find(':') != std::string::npos
+                                    : cluster.list.front().address.v6;
   return o;
 }
 

@@ -111,6 +111,10 @@ Task<Result<std::optional<api::Value>>> call_local_kubelet(Env env, Arguments ar
   http::ClientOptions options;
   options.tls = access.tls;
   options.tls.server_name = kubelet_name(args.data_dir);
+  // With --kubeconfig, the kubelet's certificate may be followed by a CA of its own.
+  if (const auto chain = files::read(args.data_dir + "/pki/kubelet.crt")) {
+    options.tls.ca_pem += "\n" + *chain;
+  }
   http::Client http(env, std::move(options));
   http::ClientRequest request;
   request.method = method;

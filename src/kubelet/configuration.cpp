@@ -71,6 +71,15 @@ constexpr Field kFields[] = {
        }
        return {};
      }},
+    {"clusterDomain",
+     [](auto f, const Value& v, Options& o) -> Result<void> {
+       const std::string& domain = v.as_string();
+       if (domain.empty() || domain.find_first_of(" \t\n") != std::string::npos) {
+         return field_error(f, "expected a domain such as cluster.local");
+       }
+       o.cluster_domain = domain;
+       return {};
+     }},
     {"podPidsLimit",
      [](auto f, const Value& v, Options& o) -> Result<void> {
        SKIFF_TRY(o.pod_pids_limit, integer_in_range(f, v, -1, INT32_MAX));

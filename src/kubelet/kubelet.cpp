@@ -43,6 +43,13 @@ http::ClientOptions probe_options() {
   return options;
 }
 
+std::shared_ptr<PeerImageMirror> make_peers(Env env, client::InformerFactory& informers,
+                                            const Options& options) {
+  if (options.upstream_cluster) return nullptr;
+  const client::TypedInformer<corev1::Node> nodes(informers);
+  return std::make_shared<PeerImageMirror>(env, nodes, options);
+}
+
 }  // namespace
 
 class Kubelet::Impl {
@@ -72,8 +79,7 @@ class Kubelet::Impl {
                   [this] { return workers(); }),
         probes_(env, probe_options()),
         services_(informers.get(resources::kServices)),
-        peers_(std::make_shared<PeerImageMirror>(
-            env, client::TypedInformer<corev1::Node>(informers), options_)),
+        peers_(make_peers(env, informers, options_)),
         pod_informer_(env, client, resources::kPods, on_node(options_.node_name)),
         static_pods_(env, client, pods_, statuses_, options_),
         context_{env,
@@ -100,7 +106,7 @@ class Kubelet::Impl {
         server_(env, api_, server_options()),
         registration_(env.executor),
         worker_tasks_(env.executor) {
-    if (!options_.client_identity.empty()) {
+    if (peers_ && !options_.client_identity.empty()) {
       images.set_peers([all = std::weak_ptr(peers_)](std::string image, runtime::LayerDigests layer,
                                                      std::uint64_t from) {
         return PeerImageMirror::request_layer(all.lock(), std::move(image), std::move(layer), from);
@@ -170,7 +176,7 @@ class Kubelet::Impl {
 
   Result<void> set_tls(http::TlsServerOptions tls, http::TlsIdentity client_identity) {
     options_.tls = tls;  // for the expiry metrics
-    SKIFF_CHECK(peers_->set_tls(tls.client_ca_pem, client_identity));
+    if (peers_) SKIFF_CHECK(peers_->set_tls(tls.client_ca_pem, client_identity));
     options_.client_identity = std::move(client_identity);
     return server_.set_tls(std::move(tls));
   }

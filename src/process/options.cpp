@@ -8,6 +8,7 @@
 #include <charconv>
 
 #include "cluster_options.hpp"
+#include "kubeconfig_options.hpp"
 #include "network_options.hpp"
 #include "node_identity.hpp"
 #include "skiff/api/quantity.hpp"
@@ -147,6 +148,7 @@ void add_agent_flags(cli::Flags& f, ServerOptions& o) {
         "pre-shared token, or join token from skiff token create --agent; required only on the "
         "first start");
   f.add("token-file", &o.access->join_token_file, "FILE", "file with the token; overrides --token");
+  add_kubeconfig_flags(f, o);
   f.group("General");
   f.add("data-dir", &o.data_dir, "DIR", "data directory (default " + cli::default_data_dir() + ")",
         'd');
@@ -319,12 +321,13 @@ Result<void> check(ServerOptions& o) {
 
 Result<void> check_agent(ServerOptions& o) {
   const std::string missing_server = "skiff agent requires --server https://HOST:6443";
-  if (o.servers.empty()) return bad_request(missing_server);
+  if (o.servers.empty() && !o.kubelet_only())
+    return bad_request(missing_server + " or --kubeconfig");
   for (std::string& server : o.servers) {
     while (server.ends_with('/')) server.pop_back();
     if (!server.starts_with("https://")) return bad_request(missing_server + ", not " + server);
   }
-  o.server = o.servers.front();
+  if (!o.servers.empty()) o.server = o.servers.front();
   o.agent = true;
   SKIFF_CHECK(check_network_options(o));
   SKIFF_CHECK(check_builtins(o));
@@ -348,6 +351,7 @@ Result<ServerOptions> parse(std::span<const std::string> args,
     SKIFF_TRY(const auto document, cli::read_config_files(options.config));
     SKIFF_CHECK(flags.load(document, options.config));
   }
+  if (agent) SKIFF_CHECK(apply_kubeconfig_flags(flags, options));
   if (options.data_dir.empty()) options.data_dir = cli::default_data_dir();
   options.data_dir = cli::normal_path(options.data_dir);
   SKIFF_CHECK(read_join_token_files(options));
@@ -457,7 +461,8 @@ Result<ServerOptions> parse_agent_options(std::span<const std::string> args,
 }
 
 std::string agent_help() {
-  return "usage: skiff agent --server URL --token TOKEN [FLAGS]\n\n"
+  return "usage: skiff agent --server URL --token TOKEN [FLAGS]\n"
+         "       skiff agent --kubeconfig FILE [FLAGS]\n\n"
          "Runs an agent (worker) node that joins an existing cluster." +
          help_of(true);
 }

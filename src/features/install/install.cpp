@@ -58,7 +58,8 @@ Value as_settings(const std::vector<std::string>& flags) {
     } else if (i + 1 < flags.size() && !flags[i + 1].starts_with('-')) {
       value = flags[++i];
     }
-    const bool path = key == "data-dir" || key.ends_with("token-file");
+    const bool path = key == "data-dir" || key == "kubeconfig" || key == "client-ca-file" ||
+                      key.ends_with("token-file");
     if (path && value.is_string() && !value.as_string().empty())
       value = cli::normal_path(value.as_string());
     // A repeated flag is a list.

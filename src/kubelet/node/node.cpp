@@ -256,7 +256,11 @@ Document<corev1::Node> NodeReporter::make_node() const {
   labels.set("kubernetes.io/os", "linux");
   for (const auto& [key, value] : options_.node_labels) labels.set(key, value);
   // Publishes the directory in which the local-path provisioner creates volumes.
-  metadata.annotations().set("skiff.io/local-path", options_.storage_dir);
+  if (!options_.upstream_cluster) {
+    metadata.annotations().set("skiff.io/local-path", options_.storage_dir);
+  }
+  // Without it, kube-controller-manager attaches no volumes to the node.
+  metadata.annotations().set("volumes.kubernetes.io/controller-managed-attach-detach", "true");
   for (const auto& [key, value] : options_.node_annotations) {
     if (!value.empty()) metadata.annotations().set(key, value);
   }

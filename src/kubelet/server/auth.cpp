@@ -105,7 +105,8 @@ Task<Result<void>> KubeletAuth::check(const http::Request* request) {
     const auto& groups = certificate->organizations;
     const auto& names = options_.api_clients;
     // Knowing a layer's digests implies that the registry granted access to it.
-    const bool layer = request->method == http::Method::get && is_layer_path(request->path);
+    const bool layer = !options_.upstream_cluster && request->method == http::Method::get &&
+                       is_layer_path(request->path);
     if ((layer && std::ranges::find(groups, "system:nodes") != groups.end()) ||
         std::ranges::find(groups, "system:masters") != groups.end() ||
         std::ranges::find(names, certificate->common_name) != names.end() ||

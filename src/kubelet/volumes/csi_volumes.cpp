@@ -18,6 +18,8 @@ namespace {
 namespace storagev1 = api::storagev1;
 
 constexpr Duration kRepublish = 1min;
+// Finds an expansion where the node may not watch claims. Upstream syncs pods as often.
+constexpr Duration kClaimPollPeriod = 1min;
 constexpr Duration kInfeasibleRetry = 5min;
 constexpr std::int64_t kResourceExhausted = 8;  // a gRPC status code
 constexpr ErrorReason kAttachLimit{"VolumeAttachmentLimitExceeded"};
@@ -146,8 +148,10 @@ Task<Result<std::string>> CsiVolumes::publish_claim(PodPtr pod, corev1::Volume s
   mount->stage_secret = secret_key(csi.node_stage_secret_ref(), *pod);
   mount->publish_secret = secret_key(csi.node_publish_secret_ref(), *pod);
   mount->expand_secret = secret_key(csi.node_expand_secret_ref(), *pod);
-  // Watch the PVC, so that the pod is notified of expansion.
-  objects_.use(pod->uid(), client::resources::kPersistentVolumeClaims.at(claim->key()));
+  // Watch the PVC, so that the pod is notified of expansion. Otherwise, see next_renewal().
+  if (!options_.upstream_cluster) {
+    objects_.use(pod->uid(), client::resources::kPersistentVolumeClaims.at(claim->key()));
+  }
   SKIFF_CO_TRY(std::string target, co_await publish(mount));
   SKIFF_CO_CHECK(co_await expand_volume(mount, claim, volume));
   co_return target;
@@ -202,7 +206,8 @@ Task<Result<void>> CsiVolumes::attach(MountPtr mount) {
   mount->checkpoint.attachment = name;
   const client::Resource<storagev1::VolumeAttachment> attachments(client_);
   const api::NamespacedName key{"", name};
-  objects_.use(r.uid, attachments.ref().at(key));
+  // Where the node may not watch attachments, the pod's retries find the change.
+  if (!options_.upstream_cluster) objects_.use(r.uid, attachments.ref().at(key));
   // The Node is read first: the controller can list a volume again whose attachment it has deleted.
   const client::Resource<corev1::Node> nodes(client_);
   const api::NamespacedName node_key{"", options_.node_name};
@@ -535,6 +540,9 @@ TimePoint CsiVolumes::next_renewal(const std::string& uid) const {
   for (auto it = mounted_.lower_bound(uid + "/"); it != mounted_.end(); ++it) {
     if (!it->first.starts_with(uid + "/")) break;
     soonest = std::min(soonest, it->second->republish_at);
+    if (options_.upstream_cluster && !it->second->checkpoint.ephemeral) {
+      soonest = std::min(soonest, env_.clock->now() + kClaimPollPeriod);
+    }
   }
   return soonest;
 }

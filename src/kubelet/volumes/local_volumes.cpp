@@ -89,6 +89,7 @@ LocalVolumes::LocalVolumes(Env env, client::Client& client, const Options& optio
       changed_(env.executor) {}
 
 void LocalVolumes::start(TaskGroup& group) {
+  if (options_.upstream_cluster) return;
   client::run_reconciler(env_, group, *this, informers_);
   informers_.start(group);
   group.spawn("released volumes", expire());
@@ -150,6 +151,7 @@ Task<bool> LocalVolumes::purge(std::string released_name) {
 }
 
 Task<bool> LocalVolumes::purge_oldest() {
+  if (options_.upstream_cluster) co_return false;
   if (!volumes_.synced())
     co_await race(volumes_.wait_synced(), env_.clock->sleep_for(kCacheSyncTimeout));
   if (!volumes_.synced()) co_return false;

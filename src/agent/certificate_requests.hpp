@@ -1,0 +1,29 @@
+// Obtains a node's certificates through CertificateSigningRequests (CSRs), as a kubelet does.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "skiff/client/client.hpp"
+#include "skiff/pki/certificate.hpp"
+#include "skiff/process/options.hpp"
+
+namespace skiff::agent {
+
+// The user name of a node, which is the common name of its certificates.
+inline std::string node_user(const std::string& node_name) { return "system:node:" + node_name; }
+
+// Both wait until the CSR is signed, and fail with forbidden if it is denied. `client` outlives the
+// call.
+Task<Result<pki::KeyPair>> request_client_certificate(Env env, client::Client* client,
+                                                      std::string node_name, pki::PrivateKey key);
+// For a new key.
+Task<Result<pki::KeyPair>> request_serving_certificate(Env env, client::Client* client,
+                                                       std::string node_name,
+                                                       std::vector<std::string> addresses);
+
+// The IP addresses that belong in the node's serving certificate.
+std::vector<std::string> certified_addresses(const process::ServerOptions& options);
+bool covers_node_addresses(const pki::KeyPair& pair, const process::ServerOptions& options);
+
+}  // namespace skiff::agent
