@@ -26,7 +26,7 @@ using pki::Certificate;
 
 constexpr const char* kSelfSigner = "skiff-kubelet-ca";
 
-bool is_present(const std::string& path) { return ::access(path.c_str(), F_OK) == 0; }
+bool file_exists(const std::string& path) { return ::access(path.c_str(), F_OK) == 0; }
 
 // DATA_DIR/agent.json, or null.
 Value read_join_record(const std::string& data_dir) {
@@ -117,13 +117,13 @@ bool has_joined_with_kubeconfig(const std::string& data_dir) {
 }
 
 Task<Result<std::string>> KubeconfigConnection::load() {
-  if (is_present(options_.data_dir + "/pki/ca.crt")) {
+  if (file_exists(options_.data_dir + "/pki/ca.crt")) {
     co_return Error{Code::conflict, options_.data_dir +
                                         " belongs to a node of a skiff cluster: use another "
                                         "--data-dir with --kubeconfig"};
   }
   const std::string own = options_.kubeconfig();
-  if (has_joined_with_kubeconfig(options_.data_dir) && is_present(own)) {
+  if (has_joined_with_kubeconfig(options_.data_dir) && file_exists(own)) {
     Result<ClusterAccess> saved = co_await client::load_kubeconfig(env_, own, "");
     const auto certificate =
         saved ? node_certificate_in(*saved, options_.node_name) : saved.error();
@@ -142,7 +142,7 @@ Task<Result<void>> KubeconfigConnection::read_given_kubeconfig() {
   const std::string path = options_.join_kubeconfig;
   const auto current = Certificate::from_pem(access_.tls.identity.certificate_pem);
   bootstrap_.reset();
-  if (current && !is_present(path)) co_return Result<void>();
+  if (current && !file_exists(path)) co_return Result<void>();
   Result<ClusterAccess> given = co_await client::load_kubeconfig(env_, path, "");
   const Result<void> usable = given ? check_access(*given) : given.error();
   const auto offered = usable ? node_certificate_in(*given, options_.node_name) : usable.error();

@@ -2,37 +2,21 @@
 
 #include <algorithm>
 
+#include "skiff/base/text.hpp"
+
 namespace skiff::process {
 namespace {
 
 // The flags that have an effect with --kubeconfig. All others are refused, so that a new flag or a
 // feature's is never ignored.
 bool is_kubelet_flag(std::string_view name) {
-  constexpr std::string_view kFlags[] = {"bind-address",
-                                         "client-ca-file",
-                                         "cluster-dns",
-                                         "cni-bin-dir",
-                                         "cni-conf-dir",
-                                         "config",
-                                         "container-runtime-endpoint",
-                                         "data-dir",
-                                         "default-registry",
-                                         "disable",
-                                         "help",
-                                         "image-credential-provider-bin-dir",
-                                         "image-credential-provider-config",
-                                         "kubeconfig",
-                                         "kubelet-config",
-                                         "kubelet-port",
-                                         "log-level",
-                                         "node-external-ip",
-                                         "node-ip",
-                                         "node-label",
-                                         "node-name",
-                                         "node-taint",
-                                         "registries",
-                                         "rotate-server-certificates"};
-  return std::ranges::find(kFlags, name) != std::end(kFlags);
+  constexpr std::string_view kFlags =
+      "bind-address client-ca-file cluster-dns cni-bin-dir cni-conf-dir config "
+      "container-runtime-endpoint data-dir default-registry disable help "
+      "image-credential-provider-bin-dir image-credential-provider-config kubeconfig "
+      "kubelet-config kubelet-port log-level node-external-ip node-ip node-label node-name "
+      "node-taint registries rotate-server-certificates";
+  return std::ranges::count(split_nonempty<std::string_view>(kFlags, " "), name) != 0;
 }
 
 std::string why_refused_with_kubeconfig(std::string_view name) {

@@ -224,7 +224,13 @@ def moment(minutes):
 
 def expire(agent):
     """What a year does to the certificate of a machine that is switched off."""
-    pki, ca = agent.data / "pki", agent.testbed.servers["a"].data / "pki"
+    pki = agent.data / "pki"
+    (pki / "node.crt").write_text(node_certificate(agent, pki / "node.key", moment(50), moment(10)))
+
+
+def node_certificate(agent, key, start, end):
+    """Returns a client certificate of server a's CA for the file `key`."""
+    ca = agent.testbed.servers["a"].data / "pki"
     work = pathlib.Path(tempfile.mkdtemp(dir=agent.testbed.directory))
     (work / "index").write_text("")
     (work / "serial").write_text("1000\n")
@@ -249,7 +255,7 @@ extendedKeyUsage = clientAuth
     )
     subject = f"/O=system:nodes/CN=system:node:{agent.name}"
     for words in (
-        ["req", "-new", "-key", str(pki / "node.key"), "-subj", subject, "-out", str(work / "csr")],
+        ["req", "-new", "-key", str(key), "-subj", subject, "-out", str(work / "csr")],
         [
             "ca",
             "-batch",
@@ -265,14 +271,14 @@ extendedKeyUsage = clientAuth
             str(work / "crt"),
             "-notext",
             "-startdate",
-            moment(50),
+            start,
             "-enddate",
-            moment(10),
+            end,
         ],
     ):
         done = subprocess.run(["openssl"] + words, capture_output=True, text=True)
         check(done.returncode == 0, done.stderr)
-    (pki / "node.crt").write_bytes((work / "crt").read_bytes())
+    return (work / "crt").read_text()
 
 
 class Etcd:

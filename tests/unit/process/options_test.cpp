@@ -69,6 +69,30 @@ TEST_CASE("agent flags are parsed") {
   CHECK_FALSE(agent({"--server", "https://a:6443", "--cluster-init"}).has_value());
 }
 
+TEST_CASE("an agent with --kubeconfig leaves the network to the cluster") {
+  const auto with_kubeconfig = [](std::vector<std::string> args) {
+    args.insert(args.end(), {"--kubeconfig", "/k"});
+    return parse_agent_options(args);
+  };
+  const auto o = with_kubeconfig({"--pod-network", "cni", "--cluster-dns", "10.96.0.10"});
+  REQUIRE(o.has_value());
+  CHECK(o->kubelet_only());
+  CHECK(o->pod_network == "cni");
+  for (const char* name : {"proxy", "dns", "ingress", "network-policy"}) CHECK(o->disabled(name));
+  for (const std::string flag :
+       {"--server=https://a:6443", "--token=t", "--token-file=/t", "--autonomous=true",
+        "--pod-network=vxlan", "--proxy-mode=nftables", "--deleted-volume-retention=1h"}) {
+    const auto refused = with_kubeconfig({flag});
+    REQUIRE_FALSE(refused.has_value());
+    CHECK(refused.error().message.starts_with(flag.substr(0, flag.find('=')) +
+                                              " cannot be used with --kubeconfig: "));
+  }
+  const std::vector<std::string> args{"--kubeconfig=/k"}, environment{"SKIFF_TOKEN=t"};
+  CHECK_FALSE(parse_agent_options(args, environment).has_value());
+  const std::vector<std::string> without{"--server=https://a:6443", "--client-ca-file=/ca"};
+  CHECK(parse_agent_options(without).error().message == "--client-ca-file requires --kubeconfig");
+}
+
 TEST_CASE("duration flags are parsed") {
   CHECK(parse_duration_flag("0").value() == Duration::zero());
   CHECK(parse_duration_flag("7d").value() == std::chrono::hours(168));
