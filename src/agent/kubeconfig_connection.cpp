@@ -82,6 +82,12 @@ Result<std::optional<Certificate>> node_certificate_in(const ClusterAccess& acce
                                    "; use that name as --node-name"};
 }
 
+// Tells a certificate that an administrator has put in the file from one that was rotated since.
+bool replaces(const Certificate& offered, const Certificate& current, WallTime now) {
+  if (current.renew_at() <= now) return offered.not_after() > current.not_after();
+  return offered.renew_at() > now && offered.not_before() > current.not_before();
+}
+
 // A renewed CA certificate keeps its key, and a rotation passes through a bundle with both CAs.
 bool share_a_ca(const std::string& one_pem, const std::string& other_pem) {
   const auto one = Certificate::all_from_pem(one_pem);
@@ -154,10 +160,8 @@ Task<Result<void>> KubeconfigConnection::read_given_kubeconfig() {
                         options_.kubeconfig()};
   }
   if (!*offered) bootstrap_ = *given;
-  const WallTime now = env_.clock->wall();
   const bool is_better =
-      *offered && (!current || (*offered)->not_before() > current->not_before() ||
-                   (current->renew_at() <= now && (*offered)->not_after() > current->not_after()));
+      *offered && (!current || replaces(**offered, *current, env_.clock->wall()));
   if (!is_better) given->tls.identity = access_.tls.identity;
   given->token.clear();
   access_ = std::move(*given);
