@@ -14,6 +14,7 @@ import re
 import subprocess
 import sys
 import tarfile
+import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e" / "lib"))
 import debian
@@ -283,31 +284,38 @@ def a_csi_volume_is_attached_and_expanded():
 def certificates_rotate():
     wait_for("a new key", lambda: saved_credential(b, "client-key") != first_keys["b"], 120)
     check(not serving_certificate_verifies(c, CA), "a certificate without approval")
-    check("request is pending" in get("node/c")["metadata"]["annotations"]["skiff.io/problems"], "no problem")
+    status = testbed.command("status", at="c", ok=False)
+    check("the serving certificate is not renewed: its request is pending" in status.stdout, status)
     pending = get("csr", "--field-selector=spec.signerName=kubernetes.io/kubelet-serving")["items"]
     check([request["spec"]["username"] for request in pending] == ["system:node:c"], pending)
     a.kubectl("certificate", "approve", pending[0]["metadata"]["name"])
     wait_for("the serving certificate", lambda: serving_certificate_verifies(c, CA), 60, 1)
 
 
-def an_agent_restarts_without_its_token():
+def print_memory(when):
     status = pathlib.Path(f"/proc/{b.process.pid}/status").read_text()
-    print("     agent b:", *(" ".join(line.split()) for line in re.findall(r"^(?:VmRSS|RssAnon):.*", status, re.M)))
+    print(f"     {when}:", *(" ".join(line.split()) for line in re.findall(r"^(?:VmRSS|RssAnon):.*", status, re.M)))
+
+
+def an_agent_restarts_without_its_token():
+    print_memory("after these steps")
     b.stop()
     b.begin("--kubeconfig", str(HOME / "bootstrap.conf"), *cni_flags(b))
     wait_for("exec", lambda: in_pod("on-b", "hostname") == "on-b\n", 60, 1)
     check(get("pod/on-b")["status"]["containerStatuses"][0]["restartCount"] == 0, "the pod was restarted")
+    time.sleep(30)
+    print_memory("30 s after a restart")
 
 
 def no_request_was_refused():
     events = [event for agent in (b, c) for event in audited_requests(HOME / "audit.log", agent)]
-    # The Node authorizer learns of a pod's objects shortly after the node does.
-    may_lag = "configmaps", "secrets", "serviceaccounts", "persistentvolumeclaims", "volumeattachments"
+    # The API server's caches learn of a pod shortly after the node does, and the node cancels requests for a deleted pod.
+    harmless = "no relationship found", "bound to a pod scheduled on a different node", "context canceled"
     refused = {
         f"{event['verb']} {event['requestURI']}: {event['responseStatus']}"
         for event in events
         if event["responseStatus"]["code"] in (400, 403, 422, 500)
-        and not (event["objectRef"]["resource"] in may_lag and "no relationship" in event["responseStatus"]["message"])
+        and not any(text in event["responseStatus"]["message"] for text in harmless)
     }
     print(f"     {len(events)} requests")
     check(events and not refused, "\n".join(refused))

@@ -2,10 +2,12 @@
 """A server and two agents, each in its own network namespace on one bridge. The agents join with a
 token, run configs/examples, serve logs, keep PVC data, and recover when they or the server are
 killed."""
+import base64
 import json
 import shutil
 import subprocess
 from concurrent import futures
+from datetime import datetime
 
 import harness
 from harness import check, wait_for
@@ -94,6 +96,27 @@ def two_agents_join():
         str(testbed.directory / "nobody"),
     )
     check("the token is unknown" in words, words)
+
+
+def join_tokens_expire():
+    (secret,) = objects("secrets", "-n", "kube-system", "--field-selector=type=bootstrap.kubernetes.io/token")
+    created, expires = secret["metadata"]["creationTimestamp"], base64.b64decode(secret["data"]["expiration"]).decode()
+    lifetime = datetime.fromisoformat(expires) - datetime.fromisoformat(created)
+    check(round(lifetime.total_seconds() / 3600) == 24, lifetime)
+    whoami = ["auth", "whoami", "--kubeconfig=/dev/null", f"--certificate-authority={a.data}/pki/ca.crt", "--token"]
+    long, short = (
+        testbed.command("token", "create", "--agent", "--ttl", ttl).stdout.strip().rpartition("::")[2]
+        for ttl in ("1h", "1s")
+    )
+    wait_for("the token's end", lambda: "Unauthorized" in a.kubectl(*whoami, short, ok=False).stderr)
+    a.kubectl(*whoami, long)
+
+
+def nodes_have_upstreams_role_label_and_no_ttl():
+    nodes = {node["metadata"]["name"]: node["metadata"] for node in objects("nodes")}
+    roles = {name: node["labels"].get("node-role.kubernetes.io/control-plane") for name, node in nodes.items()}
+    check(roles == {"a": "", "b": None, "c": None}, roles)
+    check(not any("node.alpha.kubernetes.io/ttl" in node["annotations"] for node in nodes.values()), "a ttl-controller")
 
 
 def pods_and_logs_work_on_every_node():
@@ -269,7 +292,9 @@ def a_node_is_drained_and_removed():
 
 STEPS = [
     two_agents_join,
+    join_tokens_expire,
     pods_and_logs_work_on_every_node,
+    nodes_have_upstreams_role_label_and_no_ttl,
     an_agent_counts_its_api_requests,
     layers_come_from_peers,
     ingress_works_on_every_node,

@@ -24,7 +24,8 @@ harness.enter_namespace()
 
 testbed = TestCluster(agents="bc")
 a, b, c = (testbed.servers[name] for name in "abc")
-CA, GIVEN, KEY, CERTIFICATE = a.data / "pki/ca.crt", *(testbed.directory / name for name in ("given", "key", "crt"))
+CA = a.data / "pki/ca.crt"
+GIVEN, KEY, CERTIFICATE, OTHER = (testbed.directory / name for name in ("given", "key", "crt", "other-ca"))
 FLAGS = "--kubeconfig", str(GIVEN), *cni_flags(b)
 # What upstream lets a node list or watch, and the field selector that it requires.
 WATCHABLE = {
@@ -52,14 +53,15 @@ def in_pod(*command):
 
 
 def give(**user):
-    GIVEN.write_text(kubeconfig(a, CA, **user))
+    GIVEN.write_text(kubeconfig(a.ip, CA, **user))
 
 
 def give_certificate(start, end):
     """Makes the node start from a kubeconfig with a certificate for its current key, valid between these minutes ago."""
     KEY.write_text(saved_credential(b, "client-key") or KEY.read_text())
-    CERTIFICATE.write_text(node_certificate(b, KEY, moment(start), moment(end)))
-    give(client_certificate=CERTIFICATE, client_key=KEY)
+    # As in kubelet.conf, one file holds both.
+    CERTIFICATE.write_text(node_certificate(b, KEY, moment(start), moment(end)) + KEY.read_text())
+    give(client_certificate=CERTIFICATE, client_key=CERTIFICATE)
     (b.data / "kubeconfig").unlink(missing_ok=True)
 
 
@@ -106,12 +108,13 @@ def it_runs_pods_and_nothing_else():
     check(ports == {"10250"}, ports)
 
 
-def the_cluster_authorizes_clients_of_the_kubelet():
-    def status(subject, path):
-        stem = testbed.directory / "client"
-        x509.issue(a.data / "pki/ca", stem, subject)
-        return kubelet_status(b, path, "--cert", f"{stem}.crt", "--key", f"{stem}.key")
+def status(subject, path, ca=a.data / "pki/ca"):
+    stem = testbed.directory / "client"
+    x509.issue(ca, stem, subject)
+    return kubelet_status(b, path, "--cert", f"{stem}.crt", "--key", f"{stem}.key")
 
+
+def the_cluster_authorizes_clients_of_the_kubelet():
     check(kubelet_status(b, "/pods") == 401, "anonymous")
     check(status("/CN=kube-apiserver-kubelet-client", "/pods") == 200, "the API server")
     check(status("/CN=kube-apiserver-kubelet-client", "/images") == 403, "a name alone is trusted")
@@ -136,10 +139,13 @@ def an_expired_certificate_is_an_error():
 
 def a_given_certificate_is_used_and_rotated():
     give_certificate(50, -10)
-    b.begin(*FLAGS)
+    (testbed.directory / "kubelet.yaml").write_text("{kind: KubeletConfiguration, clusterDomain: other.test}")
+    b.begin(*FLAGS, "--kubelet-config", str(testbed.directory / "kubelet.yaml"))
     wait_for("a new key", lambda: saved_credential(b, "client-key") not in ("", KEY.read_text()))
     a.kubectl("create", "-f", "-", stdin=json.dumps(busybox_pod("later")))
     a.kubectl("wait", "--for=condition=Ready", "--timeout=50s", "pod/later")
+    resolver = a.kubectl("exec", "later", "--", "cat", "/etc/resolv.conf").stdout
+    check("default.svc.other.test" in resolver, resolver)
     check(get("pod/box")["status"]["containerStatuses"][0]["restartCount"] == 0, "the pod was restarted")
     rotated = saved_credential(b, "client-key")
     b.stop()
@@ -148,15 +154,21 @@ def a_given_certificate_is_used_and_rotated():
     check(saved_credential(b, "client-key") == rotated, "the older certificate of the file came back")
 
 
+def the_client_ca_can_be_replaced():
+    x509.openssl("req", "-x509", *x509.NEW_KEY, "-keyout", f"{OTHER}.key", "-out", f"{OTHER}.crt", "-subj", "/CN=other")
+    b.stop()
+    b.begin(*FLAGS, "--client-ca-file", f"{OTHER}.crt")
+    wait_for("a client of that CA", lambda: status("/O=system:masters/CN=x", "/pods", OTHER) == 200)
+    check(status("/O=system:masters/CN=x", "/pods") == 401, "the kubeconfig's CA is still trusted")
+
+
 def identities_are_not_mixed():
     b.stop()
     expect_refusal(c, "the certificate belongs to the node b", *FLAGS)
     expect_refusal(b, "joined with --kubeconfig", "--server", f"https://{a.ip}:6443", "--token", "0123456789abcdef")
-    other = testbed.directory / "other"
-    x509.openssl("req", "-x509", *x509.NEW_KEY, "-keyout", f"{other}.key", "-out", f"{other}.crt", "-subj", "/CN=other")
-    GIVEN.write_text(kubeconfig(a, f"{other}.crt", token="abcdef.0123456789abcdef"))
+    GIVEN.write_text(kubeconfig(a.ip, f"{OTHER}.crt", token="abcdef.0123456789abcdef"))
     expect_refusal(b, "the CA of another cluster", *FLAGS)
-    x509.issue(other, testbed.directory / "foreign", x509.node_subject("c"))
+    x509.issue(OTHER, testbed.directory / "foreign", x509.node_subject("c"))
     give(client_certificate=testbed.directory / "foreign.crt", client_key=testbed.directory / "foreign.key")
     expect_refusal(c, "set --client-ca-file", *FLAGS)
     c.begin("--server", f"https://{a.ip}:6443", "--token", testbed.command("token", "create", "--agent").stdout.strip())
@@ -185,6 +197,7 @@ sys.exit(
             it_restarts_without_the_file_and_gets_a_serving_certificate,
             an_expired_certificate_is_an_error,
             a_given_certificate_is_used_and_rotated,
+            the_client_ca_can_be_replaced,
             identities_are_not_mixed,
             it_watched_only_what_a_kubelet_may,
         ],

@@ -4,13 +4,13 @@ import json
 import pathlib
 import re
 import ssl
+import subprocess
 
 import debian
-from multinode import run
 
 
-def kubeconfig(server, ca_file, **user):
-    cluster = {"server": f"https://{server.ip}:6443", "certificate-authority": str(ca_file)}
+def kubeconfig(server_ip, ca_file, **user):
+    cluster = {"server": f"https://{server_ip}:6443", "certificate-authority": str(ca_file)}
     return json.dumps(
         {
             "apiVersion": "v1",
@@ -50,9 +50,10 @@ def serving_certificate_verifies(agent, ca_file):
 
 
 def kubelet_status(agent, path, *curl_flags):
-    """The status code of a request straight to the kubelet's API."""
+    """The status code of a request straight to the kubelet's API, or 0 without an answer."""
     url = f"https://{agent.ip}:10250{path}"
-    return int(run("curl", "-sk", "-o", "/dev/null", "-w", "%{http_code}", *map(str, curl_flags), url).stdout)
+    command = ["curl", "-sk", "-o", "/dev/null", "-w", "%{http_code}", *curl_flags, url]
+    return int(subprocess.run(command, capture_output=True).stdout)
 
 
 def audited_requests(log_file, agent):

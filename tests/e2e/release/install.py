@@ -9,7 +9,9 @@ import sys
 import tempfile
 
 import harness
+import x509
 from harness import check, wait_for
+from kubeconfig_agent import kubeconfig
 from machines import SKIFF, systemctl
 
 harness.fetch_kubectl()
@@ -265,6 +267,15 @@ def an_upgrade_keeps_an_agent_an_agent():
     check("skiff agent" in harness.text_of(UNIT), harness.text_of(UNIT))
 
 
+def an_agent_is_installed_with_a_kubeconfig():
+    skiff(SKIFF, "uninstall", "--yes")
+    x509.openssl("req", "-x509", *x509.NEW_KEY, "-keyout", home / "ca.key", "-out", home / "ca.crt", "-subj", "/CN=ca")
+    (home / "join.conf").write_text(kubeconfig("127.0.0.1", home / "ca.crt", token="abcdef.0123456789abcdef"))
+    flags = "--data-dir", str(disk), "--kubeconfig", os.path.relpath(home / "join.conf")
+    check("has not joined" in skiff(SKIFF, "install", "--agent", "--", *flags).stdout, "it claims to have joined")
+    check(f"kubeconfig: {home}/join.conf" in harness.text_of("/etc/skiff.yaml").replace('"', ""), "a relative path")
+
+
 STEPS = [
     it_runs_as_a_service,
     an_upgrade_keeps_pods,
@@ -273,5 +284,6 @@ STEPS = [
     an_upgrade_that_has_started_is_kept_without_its_installer,
     nothing_is_left,
     an_upgrade_keeps_an_agent_an_agent,
+    an_agent_is_installed_with_a_kubeconfig,
 ]
 sys.exit(harness.run_steps("install", STEPS, TestCluster()))

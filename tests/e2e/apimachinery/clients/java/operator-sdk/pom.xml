@@ -1,0 +1,19 @@
+<!-- Only lists the dependencies of Main.java, which tests/e2e/lib/languages.py compiles. -->
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>io.skiff</groupId>
+  <artifactId>clients</artifactId>
+  <version>1</version>
+  <dependencies>
+    <dependency>
+      <groupId>io.javaoperatorsdk</groupId>
+      <artifactId>operator-framework-core</artifactId>
+      <version>5.5.0</version>
+    </dependency>
+    <dependency>
+      <groupId>org.slf4j</groupId>
+      <artifactId>slf4j-simple</artifactId>
+      <version>2.0.18</version>
+    </dependency>
+  </dependencies>
+</project>
