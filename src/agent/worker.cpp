@@ -430,11 +430,8 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   o.version = process::kubernetes_version();
   o.default_registry = options_.default_registry;
   o.upstream_cluster = options_.kubelet_only();
-  if (o.upstream_cluster) {
-    o.api_clients.clear();  // the cluster authorizes its API server
-  } else {
-    add_network_annotations(o);
-  }
+  if (o.upstream_cluster) o.api_clients.clear();  // the cluster authorizes its API server
+  if (!o.upstream_cluster) add_network_annotations(o);
   o.zpages = process::kubelet_zpages(env_.clock, &options_);
   o.autonomous = options_.autonomous;
   o.node_annotations[wellknown::kAutonomousNode] = options_.autonomous ? "true" : "";

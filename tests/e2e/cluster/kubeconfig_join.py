@@ -84,7 +84,11 @@ def unusable_kubeconfigs_are_refused():
 
 def a_token_joins_and_the_node_waits_for_a_cni_plugin():
     token = testbed.command("token", "create", "--agent").stdout.strip().rpartition("::")[2]
-    give(token=token)
+    guide = (harness.ROOT / "docs/guides/join-another-cluster.md").read_text()
+    recipe = guide.split("```")[1].replace("SERVER", a.ip).replace("$(kubeadm token create)", token)
+    recipe = recipe.replace("/etc/kubernetes/pki/ca.crt", str(CA)).replace("bootstrap.conf", str(GIVEN))
+    GIVEN.unlink()
+    run("sh", "-ec", f"PATH={harness.tools_dir()}:$PATH" + recipe)
     b.begin(*FLAGS)
     wait_for("an unready node", lambda: node_ready() == "False", 60)
     check(token not in (b.data / "kubeconfig").read_text(), "the token was saved")
