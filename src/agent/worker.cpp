@@ -22,6 +22,7 @@
 #include "skiff/pki/keys.hpp"
 #include "skiff/process/data_dir.hpp"
 #include "skiff/process/process.hpp"
+#include "skiff/process/runtime_handlers.hpp"
 #include "skiff/process/version.hpp"
 #include "skiff/process/zpages.hpp"
 #include "skiff/wellknown/autonomous_node.hpp"
@@ -387,6 +388,8 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   runtime_options.state_dir = process::runtime_state_dir(options_.data_dir);
   runtime_options.data_dir = options_.data_dir + "/runtime";
   runtime_options.netns_dir = runtime::kStandardNetnsDirectory;
+  SKIFF_CO_TRY(runtime_options.handlers,
+               process::parse_runtime_handlers(options_.runtime_handlers));
   runtime_options.seccomp_profile_root = options_.data_dir + "/kubelet/seccomp";
   auto created = runtime::make_runtime(component_env(env_, "runtime"), std::move(runtime_options));
   if (!created) {

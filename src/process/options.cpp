@@ -21,6 +21,7 @@
 #include "skiff/process/access_options.hpp"
 #include "skiff/process/data_dir.hpp"
 #include "skiff/process/flag_list.hpp"
+#include "skiff/process/runtime_handlers.hpp"
 
 namespace skiff::process {
 namespace {
@@ -190,6 +191,9 @@ void add_node_flags(cli::Flags& f, ServerOptions& o) {
   f.add("node-label", &o.node_labels, "KEY=VALUE,...", "labels to set on this node");
   f.add("node-taint", &o.node_taints, "KEY=VALUE:EFFECT,...",
         "taints to set when this node first registers");
+  f.add("runtime-handler", &o.runtime_handlers, "NAME=PATH,...",
+        "RuntimeClass handlers; PATH is the absolute path of a runc-compatible OCI runtime, or "
+        "skiff for the built-in runtime");
   f.add("deleted-volume-retention", &o.deleted_volume_retention, "DURATION",
         "how long this node keeps the data of deleted local-path volumes for skiff undo; 0 removes "
         "it at once (default: --history on a server, 24h on an agent)");
@@ -282,6 +286,7 @@ Result<void> check_node(ServerOptions& o, std::span<const std::string_view> comp
       return bad_request("--node-label " + label + ": expected KEY=VALUE");
   }
   SKIFF_CHECK(check_node_metadata(o));
+  SKIFF_CHECK(parse_runtime_handlers(o.runtime_handlers));
   for (const std::string& taint : o.node_taints) {
     const bool effect = taint.ends_with(":NoSchedule") || taint.ends_with(":PreferNoSchedule") ||
                         taint.ends_with(":NoExecute");

@@ -37,12 +37,18 @@ def start():
     for path in CANARY.iterdir():
         os.chown(path, rootless.UID, rootless.UID)
     start.canary = canary_state()
+    # A runtime that loses the race: a mount point becomes a link after skiff has checked it.
+    swapping = SHARED / "swapping"
+    swapping.write_text(f'#!/bin/sh\ncd {SHARED}/swapped && mv d moved && ln -s /proc/sys d\nexec crun "$@"\n')
+    swapping.chmod(0o755)
+    as_root.flags += ["--runtime-handler", f"swapping={swapping}"]
     signal.signal(signal.SIGIO, signal.SIG_IGN)  # announces that a lease blocks a process
     for testbed in (as_root, rootless):
         testbed.start()
         testbed.wait_for_service_account()
         testbed.load(name=IMAGE)
     as_root.add_runtime_class("crun")
+    as_root.add_runtime_class("swapping")
 
 
 def canary_state():
@@ -420,6 +426,10 @@ def external_runtime():
 
 def external_runtime_and_nested_volumes():
     """CVE-2021-30465, CVE-2025-52881"""
+    (SHARED / "swapped/d").mkdir(parents=True)
+    mounts = {"/v": {"hostPath": {"path": str(SHARED / "swapped")}}, "/v/d/kernel": {"emptyDir": {}}}
+    script = "busybox grep -c ' /proc/sys[^ ]* [^p]' /proc/mounts"
+    as_root.expect("0", IMAGE, script, mounts, {"runtimeClassName": "swapping"})
     (SHARED / "outer/a").mkdir(parents=True)
     volumes = [{"name": "outer", "hostPath": {"path": str(SHARED / "outer")}}, {"name": "empty", "emptyDir": {}}]
     mounts = [
