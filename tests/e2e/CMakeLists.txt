@@ -18,7 +18,8 @@ endforeach()
 # These compile client-go and controller-runtime first, into a shared cache. They are the longest, so they start first.
 set_tests_properties(e2e.client_libraries e2e.envtest_go e2e.sample_operator e2e.saved_clusters
   PROPERTIES TIMEOUT ${go_timeout} RESOURCE_LOCK go_cache COST 1000)
-# Both use the default data directory, and so the same cgroup. Uninstalling in one would kill the pods of the other.
+# Both use the default data directory, and so the same cgroup. A server that starts kills the containers
+# in it that it does not know.
 set_tests_properties(e2e.documents e2e.installers PROPERTIES RESOURCE_LOCK default_cgroup)
 # It must complete thousands of TLS handshakes within the server's timeout for a first request.
 set_tests_properties(e2e.anonymous_memory PROPERTIES RUN_SERIAL ON)
