@@ -403,16 +403,11 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   }
   runtime_ = std::move(*created);
   SKIFF_CO_CHECK(co_await runtime_->recover());
-  runtime::Runtime* runtime = runtime_.get();
-  images_->set_in_use([runtime](const std::string& image_id) {
-    for (const runtime::ContainerStatus& c : runtime->list_containers()) {
+  images_->set_in_use([runtime = runtime_.get()](const std::string& image_id) {
+    return std::ranges::any_of(runtime->list_containers(), [&](const runtime::ContainerStatus& c) {
       const auto& mounted = c.config.volume_images;
-      if (c.config.image_id == image_id ||
-          std::find(mounted.begin(), mounted.end(), image_id) != mounted.end()) {
-        return true;
-      }
-    }
-    return false;
+      return c.config.image_id == image_id || std::ranges::count(mounted, image_id) != 0;
+    });
   });
   if (!options_.disabled("network")) SKIFF_CO_CHECK(co_await make_network());
 

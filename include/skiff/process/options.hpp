@@ -93,7 +93,7 @@ struct ServerOptions {
   std::string join_kubeconfig;
   std::string kubelet_client_ca;            // a file; "": the CA in `join_kubeconfig`
   bool rotate_server_certificates = false;  // else such an agent signs its serving certificate
-  std::string scheduler_config;  // a file with a KubeSchedulerConfiguration
+  std::string scheduler_config;             // a file with a KubeSchedulerConfiguration
   std::string autoscaler_period = "15s";
   Duration autoscaler_interval{};  // the same as a duration
   // Not a flag: set by skiff fork. Pods are reported as running, and node failures are ignored.
