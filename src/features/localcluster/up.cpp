@@ -4,6 +4,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <boost/asio/signal_set.hpp>
 #include <cerrno>
 #include <csignal>
 #include <cstdio>
@@ -357,6 +358,25 @@ Result<void> restore_settings(const cli::LocalCluster& cluster, cli::LocalCluste
   return {};
 }
 
+Task<void> wait_for_interruption(boost::asio::signal_set* signals) {
+  co_await signals->async_wait(boost::asio::use_awaitable);
+}
+
+Task<void> store_result(Task<Result<void>> work, Result<void>* result) {
+  Result<void> done = co_await std::move(work);
+  co_await yield();  // a cancelled request must not replace the cause
+  *result = std::move(done);
+}
+
+// Turns SIGINT and SIGTERM into a failure of `work`, so that the caller undoes its changes.
+Task<Result<void>> unless_interrupted(Env env, Task<Result<void>> work) {
+  boost::asio::signal_set signals(env.executor, SIGINT, SIGTERM);
+  Result<void> result = Error{Code::canceled, "interrupted"};
+  auto working = store_result(std::move(work), &result);
+  co_await race(std::move(working), wait_for_interruption(&signals));
+  co_return result;
+}
+
 Task<Result<void>> up(Env env, UpArguments requested) {
   SKIFF_CO_TRY(const cli::LocalCluster cluster, resolve_cluster(requested.name));
   SKIFF_CO_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
@@ -374,9 +394,10 @@ Task<Result<void>> up(Env env, UpArguments requested) {
   }
   const TimePoint start_time = env.clock->now();
   const PortChoice ports = port_choice(cluster, requested);
-  const Result<void> ready = co_await reconcile_cluster(env, cluster, before, settings, ports);
+  auto reconciling = reconcile_cluster(env, cluster, before, settings, ports);
+  const Result<void> ready = co_await unless_interrupted(env, std::move(reconciling));
   if (!ready) {
-    const bool ended = cluster.supervisor() == 0;
+    const bool ended = cluster.supervisor() == 0 && ready.error().code != Code::canceled;
     const Result<void> undone =
         is_new ? discard_cluster(cluster) : restore_settings(cluster, before);
     if (!undone) std::fprintf(stderr, "warning: %s\n", undone.error().message.c_str());

@@ -7,6 +7,7 @@ import http.client
 import json
 import os
 import re
+import signal
 import socket
 import ssl
 import subprocess
@@ -235,6 +236,13 @@ def failed_commands_change_nothing():
     check("local/busybox" in laptop.up("image", "ls"), "a stopped server was chosen")
     laptop.refused("--images", "up", "new", "--images", "./missing.tar")
     laptop.refused("maxPods", "up", "new", "--", "--kubelet-config", "kubelet.yaml")
+    # The command keeps the server from becoming ready.
+    command = [laptop.skiff, "up", "interrupted", "--", "--encryption-keys-command", "sleep 100"]
+    with subprocess.Popen(command, env=laptop.env, user=UID, group=UID, stderr=subprocess.PIPE, text=True) as up:
+        wait_for("the new cluster", lambda: "interrupted" in laptop.up("ls", "-o", "name"))
+        up.send_signal(signal.SIGINT)
+        said = up.stderr.read()
+    check("skiff up: interrupted" in said, said)
     check(laptop.up("ls", "-o", "name").split() == ["default"], "a failed command left a cluster")
 
 
