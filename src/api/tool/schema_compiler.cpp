@@ -5,10 +5,15 @@
 #include <algorithm>
 #include <cstdio>
 #include <fstream>
+#include <sstream>
 
 namespace {
 
+// An unchanged file keeps its timestamp, so that the code that includes it is not recompiled.
 void write_file(const std::string& path, const std::string& text) {
+  std::ostringstream previous;
+  previous << std::ifstream(path).rdbuf();
+  if (previous.str() == text) return;
   std::ofstream out(path);
   out << text;
   out.close();
