@@ -55,8 +55,15 @@ int remember_failure(int ok, X509_STORE_CTX* store) {
   return 1;
 }
 
-int select_alpn(SSL* /*ssl*/, const unsigned char** out, unsigned char* out_size,
+// Set for the sessions of decline_alpn().
+int no_alpn_index() {
+  static const int index = SSL_get_ex_new_index(0, nullptr, nullptr, nullptr, nullptr);
+  return index;
+}
+
+int select_alpn(SSL* ssl, const unsigned char** out, unsigned char* out_size,
                 const unsigned char* in, unsigned in_size, void* /*arg*/) {
+  if (SSL_get_ex_data(ssl, no_alpn_index()) != nullptr) return SSL_TLSEXT_ERR_NOACK;
   auto* chosen = const_cast<unsigned char*>(*out);
   if (SSL_select_next_proto(&chosen, out_size, kServerAlpn, sizeof kServerAlpn - 1, in, in_size) !=
       OPENSSL_NPN_NEGOTIATED) {
@@ -254,6 +261,8 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::for_client(const TlsClient
   self->cache_sessions();
   return std::shared_ptr<const TlsContext>(std::move(self));
 }
+
+void decline_alpn(ssl_st& ssl) noexcept { SSL_set_ex_data(&ssl, no_alpn_index(), &ssl); }
 
 void offer_http2(ssl_st& ssl) noexcept {
   static constexpr unsigned char kHttp2[] = "\x02h2";

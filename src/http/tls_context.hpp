@@ -4,6 +4,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -71,6 +72,15 @@ class TlsContext {
   bool verify_ = true;
 };
 
+// The SNI name, in lower case, of the ClientHello that `bytes` start with. It is "" if there is
+// none or the bytes are not TLS, and nullopt if more bytes are needed.
+std::optional<std::string> server_name_in_hello(std::string_view bytes);
+// Before the handshake: makes a server ask for a certificate, and accept any or none.
+void request_any_certificate(ssl_st& ssl) noexcept;
+// After the handshake: the client's certificates, leaf first; "" if it has sent none.
+std::string client_chain_pem(const ssl_st& ssl);
+// Before the handshake: makes a server select no application protocol.
+void decline_alpn(ssl_st& ssl) noexcept;
 // Before the handshake: makes a client offer only HTTP/2.
 void offer_http2(ssl_st& ssl) noexcept;
 // Before the handshake: a client will try to resume an earlier session.

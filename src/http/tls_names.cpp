@@ -1,4 +1,5 @@
 // Selects the server certificate, and whether to ask for the client's, by SNI (RFC 6066 section 3).
+#include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
 
@@ -89,24 +90,32 @@ const TlsContext* TlsContext::for_name(std::string_view name) const {
   return find_by_server_name(by_name_, name);
 }
 
-void TlsContext::request_certificate(ssl_st* session, std::string_view name) const {
+void request_any_certificate(ssl_st& ssl) noexcept {
   constexpr long kMaxChainBytes = 32 * 1024;
+  SSL_set_verify(&ssl, SSL_VERIFY_PEER, [](int, X509_STORE_CTX*) { return 1; });
+  SSL_set_max_cert_list(&ssl, kMaxChainBytes);
+  // A ticket does not keep the intermediate certificates.
+  SSL_set_options(&ssl, SSL_OP_NO_TICKET);
+  SSL_set_num_tickets(&ssl, 0);
+}
+
+void TlsContext::request_certificate(ssl_st* session, std::string_view name) const {
   const CaNames* names = find_by_server_name(certificate_requests_, name);
   if (names == nullptr) return;
-  SSL_set_verify(session, SSL_VERIFY_PEER, [](int, X509_STORE_CTX*) { return 1; });
+  request_any_certificate(*session);
   SSL_set_client_CA_list(session, SSL_dup_CA_list(names->list));
-  SSL_set_max_cert_list(session, kMaxChainBytes);
-  // A ticket does not keep the intermediate certificates.
-  SSL_set_options(session, SSL_OP_NO_TICKET);
-  SSL_set_num_tickets(session, 0);
 }
 
 void TlsContext::describe_requested_certificate(const ssl_st& ssl, ConnectionInfo& info) const {
   const char* name = SSL_get_servername(&ssl, TLSEXT_NAMETYPE_host_name);
   if (name == nullptr || find_by_server_name(certificate_requests_, name) == nullptr) return;
   info.server_name = canonical_server_name(name);
+  info.unverified_chain_pem = client_chain_pem(ssl);
+}
+
+std::string client_chain_pem(const ssl_st& ssl) {
   X509* leaf = SSL_get0_peer_certificate(&ssl);
-  if (leaf == nullptr) return;
+  if (leaf == nullptr) return "";
   const std::unique_ptr<BIO, OpensslFree<BIO_free_all>> pem(BIO_new(BIO_s_mem()));
   PEM_write_bio_X509(pem.get(), leaf);
   const STACK_OF(X509)* intermediates = SSL_get_peer_cert_chain(&ssl);
@@ -115,7 +124,47 @@ void TlsContext::describe_requested_certificate(const ssl_st& ssl, ConnectionInf
   }
   char* text = nullptr;
   const long size = BIO_get_mem_data(pem.get(), &text);
-  info.unverified_chain_pem.assign(text, static_cast<std::size_t>(size));
+  return std::string(text, static_cast<std::size_t>(size));
+}
+
+// Stores the name in the session's application data, and ends the handshake.
+static int capture_server_name(SSL* ssl, int* /*alert*/, void* /*argument*/) {
+  constexpr std::size_t kPrefixBytes =
+      5;  // the list's length, and its only entry's type and length
+  const unsigned char* data = nullptr;
+  std::size_t size = 0;
+  if (SSL_client_hello_get0_ext(ssl, TLSEXT_TYPE_server_name, &data, &size) == 1 &&
+      size > kPrefixBytes && size - kPrefixBytes <= TLSEXT_MAXLEN_host_name &&
+      data[3] * 256U + data[4] == size - kPrefixBytes) {
+    const std::string_view name(reinterpret_cast<const char*>(data), size);
+    *static_cast<std::string*>(SSL_get_app_data(ssl)) =
+        canonical_server_name(name.substr(kPrefixBytes));
+  }
+  return SSL_CLIENT_HELLO_ERROR;
+}
+
+// A throwaway session parses the bytes, so fragmented records are read as in a real handshake.
+std::optional<std::string> server_name_in_hello(std::string_view bytes) {
+  static SSL_CTX* const context = [] {
+    init_openssl();
+    SSL_CTX* created = SSL_CTX_new(TLS_server_method());
+    SKIFF_ENSURE(created != nullptr, "failed to create a TLS context");
+    SSL_CTX_set_client_hello_cb(created, capture_server_name, nullptr);
+    return created;
+  }();
+  const SslPtr ssl(SSL_new(context));
+  SKIFF_ENSURE(ssl != nullptr, "failed to create a TLS session");
+  BIO* source = BIO_new_mem_buf(bytes.data(), static_cast<int>(bytes.size()));
+  SKIFF_ENSURE(source != nullptr, "failed to create an OpenSSL BIO");
+  BIO_set_mem_eof_return(source, -1);  // the end means "try again"
+  SSL_set_bio(ssl.get(), source, BIO_new(BIO_s_null()));
+  std::string name;
+  SSL_set_app_data(ssl.get(), &name);
+  ERR_clear_error();
+  const int error = SSL_get_error(ssl.get(), SSL_accept(ssl.get()));
+  ERR_clear_error();
+  if (error == SSL_ERROR_WANT_READ) return std::nullopt;
+  return name;
 }
 
 }  // namespace skiff::http

@@ -1,60 +1,24 @@
 #include "client/response_reader.hpp"
 
+#include "skiff/http/tls_routing.hpp"
+#include "stream_bytes.hpp"
 #include "write.hpp"
 
 namespace skiff::http {
 namespace {
 
-// The client's end of an upgraded connection.
-class UpgradedConnection final : public ByteStream {
+// A connection that has left its pool for good.
+class DetachedConnection final : public StreamBytes {
  public:
-  UpgradedConnection(std::shared_ptr<Pool> pool, std::unique_ptr<Stream> stream,
+  DetachedConnection(std::shared_ptr<Pool> pool, std::unique_ptr<Stream> stream,
                      std::string buffered)
-      : pool_(std::move(pool)), stream_(std::move(stream)), buffered_(std::move(buffered)) {}
-
-  Task<Result<std::size_t>> read_some(std::span<char> into) override {
-    if (!buffered_.empty()) {
-      const std::size_t n = std::min(buffered_.size(), into.size());
-      std::copy_n(buffered_.begin(), n, into.begin());
-      buffered_.erase(0, n);
-      co_return n;
-    }
-    const IoResult read = co_await stream_->read_some(into);
-    if (read.status == IoStatus::ok || read.status == IoStatus::closed) co_return read.bytes;
-    co_return connection_lost();
-  }
-
-  Task<Result<std::string>> read() override {
-    if (!buffered_.empty()) co_return std::exchange(buffered_, std::string());
-    const std::span<char> scratch = pool_->scratch.input;
-    const auto bytes = co_await read_some(scratch);
-    if (!bytes) co_return bytes.error();
-    co_return std::string(scratch.data(), *bytes);
-  }
-
-  Task<Result<void>> write(Buffers data) override {
-    Outgoing out;
-    out.body = std::move(data);
-    for (;;) {
-      const IoStatus status = stream_->write_now(out);
-      if (status == IoStatus::ok) co_return Result<void>{};
-      if (status != IoStatus::would_block) co_return connection_lost();
-      co_await stream_->writable();
-    }
-  }
-
-  void finish() noexcept override { stream_->shutdown_write(); }
-  void close() noexcept override {
-    stream_->shutdown_write();
-    stream_->close();
-  }
+      : StreamBytes(*stream, pool->scratch, std::move(buffered)),
+        pool_(std::move(pool)),
+        owned_(std::move(stream)) {}
 
  private:
-  static Error connection_lost() { return {Code::unavailable, "the connection was lost"}; }
-
   std::shared_ptr<Pool> pool_;
-  std::unique_ptr<Stream> stream_;
-  std::string buffered_;  // bytes read with the response header
+  std::unique_ptr<Stream> owned_;
 };
 
 }  // namespace
@@ -197,7 +161,20 @@ Task<Result<std::string>> ResponseReader::read_all(std::size_t limit) {
 std::unique_ptr<ByteStream> ResponseReader::upgraded() {
   SKIFF_ENSURE(complete_ && stream_ && status() == 101,
                "the connection can only be taken after an upgrade");
-  return std::make_unique<UpgradedConnection>(pool_, std::move(stream_), std::move(input_));
+  return std::make_unique<DetachedConnection>(pool_, std::move(stream_), std::move(input_));
+}
+
+Dialer::Dialer(Env env) : pool_(std::make_shared<Pool>(std::move(env), ClientOptions())) {}
+
+Task<Result<std::unique_ptr<ByteStream>>> Dialer::connect(std::string authority) {
+  Result<Url> url = Url::parse("http://" + authority);
+  if (!url) co_return url.error();
+  auto connecting = pool_->connect_tcp(std::move(*url));
+  Result<std::unique_ptr<Stream>> stream = co_await std::move(connecting);
+  if (!stream) co_return stream.error();
+  std::unique_ptr<ByteStream> bytes =
+      std::make_unique<DetachedConnection>(pool_, std::move(*stream), "");
+  co_return std::move(bytes);
 }
 
 }  // namespace skiff::http

@@ -10,6 +10,7 @@
 #include "skiff/base/contain.hpp"
 #include "skiff/base/scope_exit.hpp"
 #include "sockets.hpp"
+#include "stream_bytes.hpp"
 
 namespace skiff::http {
 namespace {
@@ -143,20 +144,72 @@ Task<void> Connection::run(Version plaintext_version) {
   }
 }
 
+Task<std::optional<std::string>> Connection::peek_server_name() {
+  constexpr int kMaxAttempts = 64;  // after a half-close, the socket stays readable
+  const auto wake_at = [this](int bytes) {
+    ::setsockopt(stream.native(), SOL_SOCKET, SO_RCVLOWAT, &bytes, sizeof bytes);
+  };
+  for (int attempt = 0; attempt < kMaxAttempts && deadline_ != TimePoint::max(); ++attempt) {
+    const std::span<char> buffer = core.scratch.input;
+    const ssize_t size = ::recv(stream.native(), buffer.data(), buffer.size(), MSG_PEEK);
+    if (size == 0 || (size < 0 && errno != EAGAIN)) break;
+    if (size > 0) {
+      auto name = server_name_in_hello({buffer.data(), static_cast<std::size_t>(size)});
+      wake_at(name ? 1 : static_cast<int>(size) + 1);
+      if (name) co_return name;
+    }
+    co_await stream.readable();
+  }
+  co_return std::nullopt;
+}
+
+Task<void> Connection::relay(TlsRouter* router, const ConnectionInfo* described, TlsAction action) {
+  disarm();
+  MemoryCharge buffers(memory);
+  const std::size_t bytes_in_flight = 2 * core.scratch.input.size();  // one read in each direction
+  buffers.set(bytes_in_flight, bytes_in_flight);
+  StreamBytes bytes(stream, core.scratch);
+  const RawConnection raw{described, action, &bytes, [this] { memory.mark_authenticated(); }};
+  co_await router->relay(&raw);
+}
+
+Task<bool> Connection::open_tls(std::shared_ptr<const TlsContext> tls, ConnectionInfo* described) {
+  arm(core.options.limits.handshake);
+  TlsAction action = TlsAction::serve;
+  auto* router = core.remote == nullptr ? dynamic_cast<TlsRouter*>(&core.handler) : nullptr;
+  if (router != nullptr && router->routes_port(described->local_port)) {
+    std::optional<std::string> name = co_await peek_server_name();
+    if (!name) co_return false;
+    described->server_name = std::move(*name);
+    action = router->route(*described);
+  }
+  if (action == TlsAction::pass_through) co_await relay(router, described, action);
+  if (action == TlsAction::pass_through || action == TlsAction::reject) co_return false;
+  SslPtr session = tls->server_session(core.env.clock->wall());
+  if (action == TlsAction::serve_with_certificate) request_any_certificate(*session);
+  if (action == TlsAction::terminate) decline_alpn(*session);
+  stream.set_tls(std::move(session));
+  const Result<void> handshake = co_await stream.handshake();
+  disarm();
+  if (!handshake) {
+    if (handshake.error().code == Code::bad_request) stream.send_plain(kPlainOnTls);
+    log::debug("http", "TLS handshake failed",
+               {{"peer", described->peer_address}, {"error", handshake.error()}});
+    co_return false;
+  }
+  tls->describe(*stream.tls(), core.env.clock->wall(), *described);
+  if (action == TlsAction::terminate) co_await relay(router, described, action);
+  if (action != TlsAction::serve_with_certificate) co_return action == TlsAction::serve;
+  described->unverified_chain_pem = client_chain_pem(*stream.tls());
+  co_return router->admits(*described);
+}
+
 Task<bool> Connection::open(Version* version) {
   auto connection_info = std::make_shared<ConnectionInfo>(addresses_of(stream.native()));
   if (const auto tls = core.tls.load()) {
-    stream.set_tls(tls->server_session(core.env.clock->wall()));
-    arm(core.options.limits.handshake);
-    const Result<void> handshake = co_await stream.handshake();
-    disarm();
-    if (!handshake) {
-      if (handshake.error().code == Code::bad_request) stream.send_plain(kPlainOnTls);
-      log::debug("http", "TLS handshake failed",
-                 {{"peer", connection_info->peer_address}, {"error", handshake.error()}});
-      co_return false;
-    }
-    tls->describe(*stream.tls(), core.env.clock->wall(), *connection_info);
+    Task<bool> opening = open_tls(tls, connection_info.get());
+    const bool speaks_http = co_await std::move(opening);
+    if (!speaks_http) co_return false;
     if (connection_info->client_certificate) {
       memory.mark_authenticated();
       memory.set_tenant(connection_info->client_certificate->common_name);

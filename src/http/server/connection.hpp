@@ -6,6 +6,7 @@
 #include <memory>
 
 #include "server/server_core.hpp"
+#include "skiff/http/tls_routing.hpp"
 
 namespace skiff::http {
 
@@ -72,6 +73,11 @@ class Connection {
  private:
   Task<void> run(Version plaintext_version);
   Task<bool> open(Version* version);
+  // Returns true if HTTP follows.
+  Task<bool> open_tls(std::shared_ptr<const TlsContext> tls, ConnectionInfo* described);
+  // Leaves the ClientHello in the socket. Returns nullopt if it does not arrive.
+  Task<std::optional<std::string>> peek_server_name();
+  Task<void> relay(TlsRouter* router, const ConnectionInfo* described, TlsAction action);
   std::function<void()> eviction_callback();
   void evict();
 
