@@ -39,8 +39,7 @@ struct ApiServer::State {
   Options options;
 
   Authenticator authenticator{env, registry, tokens, options.static_tokens};
-  Authorizer authorizer{registry.store(), configured_authorizers(options),
-                        options.node_secret_rules};
+  Authorizer authorizer{registry.store(), configured_authorizers(options), options.node_read_rules};
   ServerAdmission admission{env, registry, authorizer, options};
   FlowControl flow_control{env, registry, flow_options(options)};
   Aggregator aggregator{env, registry, options.front_proxy, options.isolated};

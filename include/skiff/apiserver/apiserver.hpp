@@ -129,7 +129,7 @@ struct Options {
   // and ResourceQuota.
   std::vector<std::shared_ptr<registry::AdmissionPlugin>> admission_plugins;
   std::vector<PermissionRule> permission_rules;
-  std::vector<NodeSecretRule> node_secret_rules;  // for the Node authorizer; one match suffices
+  std::vector<NodeReadRule> node_read_rules;  // for the Node authorizer; one match suffices
   std::vector<Route> routes;
   std::vector<HealthCheck> checks;
   // For a copy of another cluster's state, whose addresses lead to that cluster. The server then

@@ -66,8 +66,10 @@ struct RequiredPermission {
 using PermissionRule =
     std::function<std::vector<RequiredPermission>(const registry::AdmissionRequest&)>;
 
-// Whether every node may read this Secret, although none of its pods refers to it.
-using NodeSecretRule = std::function<bool(const std::string& ns, const std::string& name)>;
+// Whether every node may read this object, although none of its pods refers to it. `resource` is
+// "secrets" or "configmaps".
+using NodeReadRule =
+    std::function<bool(std::string_view resource, const std::string& ns, const std::string& name)>;
 
 // Returns 200 with the content type application/json.
 http::Response json_text_response(std::string text);

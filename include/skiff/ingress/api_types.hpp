@@ -19,7 +19,7 @@ using api::NamespacedName;
 using api::Ptr;
 using api::Value;
 
-// An HTTPRoute or a GRPCRoute. Only their matches differ in shape.
+// An HTTPRoute, a GRPCRoute or a TLSRoute. Only their matches differ in shape.
 using GatewayRoute = gatewayv1::HTTPRoute;
 
 }  // namespace skiff::ingress

@@ -43,8 +43,10 @@ UnsupportedSettings unsupported_with_backends(networkingv1::Ingress ingress,
                                               const ServiceOf& service_of);
 UnsupportedSettings unsupported_in_route_rule(gatewayv1::HTTPRouteRule rule);
 UnsupportedSettings unsupported_in_http_route(GatewayRoute route);  // all rules
-UnsupportedSettings unsupported_in_listener(gatewayv1::Gateway gateway,
-                                            gatewayv1::Listener listener);
-UnsupportedSettings unsupported_in_gateway(gatewayv1::Gateway gateway);  // all listeners
+UnsupportedSettings unsupported_in_listener(gatewayv1::Listener listener);
+// With all of its listeners. Also takes a ListenerSet.
+UnsupportedSettings unsupported_in_gateway(gatewayv1::Gateway gateway);
+UnsupportedSettings unsupported_in_class(gatewayv1::GatewayClass gateway_class);
+UnsupportedSettings unsupported_in_policy(gatewayv1::BackendTLSPolicy policy);
 
 }  // namespace skiff::ingress

@@ -33,8 +33,8 @@ class Authorizer {
 
   // `store` outlives this.
   Authorizer(store::Store& store, std::vector<Member> members,
-             std::vector<NodeSecretRule> node_secret_rules)
-      : members_(std::move(members)), nodes_(store, std::move(node_secret_rules)), rbac_(store) {}
+             std::vector<NodeReadRule> node_read_rules)
+      : members_(std::move(members)), nodes_(store, std::move(node_read_rules)), rbac_(store) {}
 
   // `user` and `a` outlive the call.
   Task<Authorization> authorize(const User* user, const Attributes* a);

@@ -155,13 +155,18 @@ bool NodeAuthorizer::is_related_in_core_group(const std::string& node, const Att
   // Every node needs routes to all others.
   if (kind == "nodes") return is_read(a) || a.verb == "create" || a.name == node;
   if (kind == "persistentvolumes") return may_access_volume(node, a);
+  const auto allows = [&](const NodeReadRule& rule) { return rule(kind, a.ns, a.name); };
   if (kind == "secrets") {
     return uses(node, kind, a.ns, a.name) || is_volume_secret(node, a.ns, a.name) ||
-           std::ranges::any_of(secret_rules_, [&](const auto& rule) { return rule(a.ns, a.name); });
+           std::ranges::any_of(read_rules_, allows);
   }
   // Configures each node's DNS server.
   if (kind == "configmaps" && a.ns == "kube-system" && a.name == "kube-dns") return is_read(a);
-  if (kind == "configmaps" || kind == "serviceaccounts" || kind == "persistentvolumeclaims") {
+  if (kind == "configmaps") {
+    return uses(node, kind, a.ns, a.name) ||
+           (is_read(a) && std::ranges::any_of(read_rules_, allows));
+  }
+  if (kind == "serviceaccounts" || kind == "persistentvolumeclaims") {
     return uses(node, kind, a.ns, a.name);
   }
   return true;

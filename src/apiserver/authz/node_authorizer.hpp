@@ -25,8 +25,8 @@ struct Attributes;
 
 class NodeAuthorizer {
  public:
-  NodeAuthorizer(store::Store& store, std::vector<NodeSecretRule> secret_rules)
-      : store_(store), secret_rules_(std::move(secret_rules)) {}
+  NodeAuthorizer(store::Store& store, std::vector<NodeReadRule> read_rules)
+      : store_(store), read_rules_(std::move(read_rules)) {}
 
   // Returns the node name if `user` is a node, else "".
   static std::string node_of(const registry::User& user);
@@ -61,7 +61,7 @@ class NodeAuthorizer {
   bool is_volume_secret(const std::string& node, const std::string& ns, const std::string& name);
 
   store::Store& store_;
-  std::vector<NodeSecretRule> secret_rules_;
+  std::vector<NodeReadRule> read_rules_;
   std::unordered_map<std::string, NodeReferences> nodes_;
 };
 

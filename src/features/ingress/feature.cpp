@@ -11,7 +11,7 @@
 #include "proxy/main.hpp"
 #include "server/controllers.hpp"
 #include "server/gateway_crds.hpp"
-#include "server/node_secrets.hpp"
+#include "server/node_access.hpp"
 #include "server/warnings.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/cli/flags.hpp"
@@ -121,7 +121,7 @@ class IngressFeature final : public Feature {
   }
 
   Result<void> add_routes(const ServerContext& server, apiserver::Options& api_server) override {
-    api_server.node_secret_rules.emplace_back(
+    api_server.node_read_rules.emplace_back(
         std::bind_front(is_needed_by_nodes, std::cref(server.registry.store())));
     return {};
   }

@@ -1,5 +1,7 @@
-# Embeds the Gateway API CRDs, in the order in which they are installed.
-set(gateway_crds gatewayclasses gateways httproutes grpcroutes referencegrants)
+# Embeds the Gateway API CRDs, in the order in which they are installed, after the definitions that they share.
+# The controller starts once the last one is served.
+set(gateway_crds common gatewayclasses gateways httproutes grpcroutes tlsroutes listenersets backendtlspolicies
+    referencegrants)
 list(TRANSFORM gateway_crds REPLACE ".+" "${root}/crds/\\0.yaml")
 set(gateway_crd_table ${CMAKE_BINARY_DIR}/generated/ingress/gateway_crds.cpp)
 file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/generated/ingress)

@@ -393,7 +393,7 @@ system:node
   get,list,watch core namespaces
   get,list,watch networking.k8s.io networkpolicies,ingresses,ingressclasses
   get,list,watch gateway.networking.k8s.io gatewayclasses,gateways,grpcroutes,httproutes,
-      referencegrants
+      referencegrants,tlsroutes,listenersets,backendtlspolicies
   list,watch storage.k8s.io volumeattachments
   delete,list resource.k8s.io resourceslices
 system:controller:apiservice-controller
@@ -435,12 +435,18 @@ system:controller:ingress-controller
   create apiextensions.k8s.io customresourcedefinitions
   get,update apiextensions.k8s.io customresourcedefinitions gateways.gateway.networking.k8s.io,
       gatewayclasses.gateway.networking.k8s.io,httproutes.gateway.networking.k8s.io,
-      grpcroutes.gateway.networking.k8s.io,referencegrants.gateway.networking.k8s.io
+      grpcroutes.gateway.networking.k8s.io,referencegrants.gateway.networking.k8s.io,
+      tlsroutes.gateway.networking.k8s.io,listenersets.gateway.networking.k8s.io,
+      backendtlspolicies.gateway.networking.k8s.io
   create,get,list,watch gateway.networking.k8s.io gatewayclasses
-  get,list,watch gateway.networking.k8s.io gateways,grpcroutes,httproutes,referencegrants
+  get,list,watch gateway.networking.k8s.io gateways,grpcroutes,httproutes,referencegrants,
+      tlsroutes,listenersets,backendtlspolicies
   update gateway.networking.k8s.io gatewayclasses/status,gateways/status,grpcroutes/status,
-      httproutes/status
+      httproutes/status,tlsroutes/status,listenersets/status,backendtlspolicies/status
   get core secrets
+  list,watch core configmaps
+  create,delete,update core services
+  create,delete,update discovery.k8s.io endpointslices
 system:controller:job-controller
   delete batch jobs
   update core pods

@@ -98,13 +98,14 @@ def route_on_many_listeners():
         kind="Gateway",
         spec={"gatewayClassName": "skiff", "listeners": listeners},
     )
+    parents = [{"name": "g", "sectionName": f"l{i}"} for i in range(32)]
     rules = [{"matches": [{"path": {"value": f"/{r}/{m}"}} for m in range(8)]} for r in range(16)]
     create(
         api + "httproutes",
         "huge",
         apiVersion=version,
         kind="HTTPRoute",
-        spec={"parentRefs": [{"name": "g"}] * 32, "hostnames": [f"h{i}.example" for i in range(16)], "rules": rules},
+        spec={"parentRefs": parents, "hostnames": [f"h{i}.example" for i in range(16)], "rules": rules},
     )
     create(api + "httproutes", "small", apiVersion=version, kind="HTTPRoute", spec={"parentRefs": [{"name": "g"}]})
     wait_for_text(api + "httproutes/huge", "too many combinations")

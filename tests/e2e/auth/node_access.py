@@ -73,7 +73,7 @@ def ingress_secrets():
 
 
 def gateway_secrets():
-    def gateway(name, gateway_class="skiff", protocol="HTTPS", **ref):
+    def gateway(name, gateway_class="skiff", protocol="HTTPS", mode="Terminate", **ref):
         create(
             GATEWAY + "/namespaces/default/gateways",
             name,
@@ -86,7 +86,7 @@ def gateway_secrets():
                         "name": "a",
                         "port": 443,
                         "protocol": protocol,
-                        "tls": {"certificateRefs": [{"name": name, **ref}]},
+                        "tls": {"mode": mode, "certificateRefs": [{"name": name, **ref}]},
                     }
                 ],
             },
@@ -108,7 +108,8 @@ def gateway_secrets():
         ("own", 404, {}),
         ("class", 403, {"gateway_class": "unknown"}),
         ("kind", 403, {"kind": "ConfigMap"}),
-        ("protocol", 403, {"protocol": "TLS"}),
+        ("terminated", 404, {"protocol": "TLS"}),
+        ("passthrough", 403, {"protocol": "TLS", "mode": "Passthrough"}),
     ):
         gateway(name, **settings)
         as_node(status, "GET", f"{CORE}/secrets/{name}")
@@ -121,6 +122,35 @@ def gateway_secrets():
     ):
         grant(name, *settings)
         as_node(status, "GET", "/api/v1/namespaces/other/secrets/remote")
+
+
+def gateway_config_maps():
+    def add(kind, plural, name, **spec):
+        path = f"{GATEWAY}/namespaces/default/{plural}"
+        create(path, name, apiVersion="gateway.networking.k8s.io/v1", kind=kind, spec=spec)
+
+    ref = {"group": "", "kind": "ConfigMap"}
+    refs = [{**ref, "name": "clients"}, {**ref, "name": "clients", "namespace": "other"}]
+    add(
+        "Gateway",
+        "gateways",
+        "validating",
+        gatewayClassName="skiff",
+        listeners=[{"name": "a", "port": 80, "protocol": "HTTP"}],
+        tls={"frontend": {"default": {"validation": {"caCertificateRefs": refs}}}},
+    )
+    add(
+        "BackendTLSPolicy",
+        "backendtlspolicies",
+        "policy",
+        targetRefs=[{"group": "", "kind": "Service", "name": "web"}],
+        validation={"hostname": "web", "caCertificateRefs": [{**ref, "name": "backends"}]},
+    )
+    for name in "clients", "backends":
+        as_node(404, "GET", f"{CORE}/configmaps/{name}")
+        as_node(403, "GET", f"{CORE}/secrets/{name}")
+        as_node(403, "GET", f"/api/v1/namespaces/other/configmaps/{name}")
+    as_node(403, "GET", f"{CORE}/configmaps/own")
 
 
 def volume_secrets():
@@ -298,6 +328,7 @@ sys.exit(
             start,
             ingress_secrets,
             gateway_secrets,
+            gateway_config_maps,
             volume_secrets,
             token_audiences,
             pods_of_other_nodes,

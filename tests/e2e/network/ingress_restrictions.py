@@ -372,6 +372,7 @@ def main():
                             "protocol": "HTTPS",
                             "tls": {"certificateRefs": [{"name": "c"}]},
                         },
+                        {"name": "options", "port": 8443, "protocol": "HTTPS", "tls": {"options": {"a": "b"}}},
                     ],
                 },
             ),
@@ -392,9 +393,9 @@ def main():
         )
         wait_for("a rule's filter", lambda: get("gateway", "/rule")[0] == 403)
         check(get("gateway", "/backend")[0] == 403, "a backend's filter")
-        check(get("gateway", tls=True)[0] == 403, "client certificate validation")
+        check(get("gateway", tls=True)[0] == 403, "client certificate validation without a CA")
         check(get("gateway")[0] == 200, "other rules and listeners are served")
-        check_reported(["Middleware/auth", "spec.tls.frontend"], warnings, "TrafficRefused")
+        check_reported(["Middleware/auth", "tls.options"], warnings, "TrafficRefused")
 
     return run_steps(
         "ingress_restrictions",

@@ -32,7 +32,7 @@ Result<void> load_users(corev1::Secret secret, bool key_per_user, Credentials& o
 }
 
 // Without the text that may surround the certificates.
-Result<std::string> ca_bundle_of(corev1::Secret secret) {
+static Result<std::string> ca_bundle_of(corev1::Secret secret) {
   if (!secret_value(secret, "ca.crl").empty()) return invalid("ca.crl is not implemented");
   const auto certificates = pki::Certificate::all_from_pem(secret_value(secret, "ca.crt"));
   if (!certificates) return invalid("ca.crt is missing or invalid");
@@ -92,6 +92,25 @@ Credentials load_credentials(const nginx::Annotations& annotations, const Secret
     return load_backend_tls(secret, annotations.backend.verify, out);
   });
   return out;
+}
+
+Result<std::string> ca_bundle_of(const Ptr<corev1::ConfigMap>& config_map) {
+  constexpr std::size_t kMaxBundleBytes = 256 * 1024;
+  if (!config_map) return Error{Code::not_found, "not found"};
+  const std::string& text = config_map->data()["ca.crt"];
+  if (text.size() > kMaxBundleBytes) return Error{Code::too_large, "ca.crt exceeds 256 KiB"};
+  const auto certificates = pki::Certificate::all_from_pem(text);
+  if (!certificates) return Error{Code::invalid, "ca.crt does not hold valid PEM certificates"};
+  std::string pem;
+  for (const pki::Certificate& certificate : *certificates) pem += certificate.to_pem();
+  return pem;
+}
+
+const Result<std::string>& CaBundles::get(const Ptr<corev1::ConfigMap>& config_map) {
+  used_.insert(unused_.extract(config_map.object()));
+  const auto known = used_.find(config_map.object());
+  if (known != used_.end()) return known->second;
+  return used_.emplace(config_map.object(), ca_bundle_of(config_map)).first->second;
 }
 
 }  // namespace skiff::ingress

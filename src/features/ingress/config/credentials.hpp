@@ -29,4 +29,17 @@ Credentials load_credentials(const nginx::Annotations& annotations, const Secret
 // The decoded value of `key`; "" if there is none.
 std::string secret_value(corev1::Secret secret, std::string_view key);
 
+// Reads the CAs of ConfigMaps, and parses each version of a ConfigMap once.
+class CaBundles {
+ public:
+  // The certificates in "ca.crt" as PEM, without anything else that it holds. Fails if there is
+  // none, or if they are too large. `config_map` may be null.
+  const Result<std::string>& get(const Ptr<corev1::ConfigMap>& config_map);
+  // Forgets those that were not read since the last call.
+  void forget_unused() { unused_ = std::exchange(used_, {}); }
+
+ private:
+  std::map<api::ObjectPtr, Result<std::string>> used_, unused_;
+};
+
 }  // namespace skiff::ingress

@@ -4,7 +4,9 @@
 //   {"identities": [...], "certificateRequests": {...}}   all TLS settings (route.hpp)
 //   {"pools": {NAME: {...}}}   endpoints of the pools named here; null: the pool is gone
 //   {"policies": {NAME: {...}}}   the same for the annotations and credentials of Ingresses
-//   {"routes": [...], "more": false}   all routes, or with "more" a part of them
+//   {"tlsSettings": {NAME: {...}}}   the same for the CAs and client certificates of Gateways
+//   {"routes": [...], "more": false}   all routes, or with "more" a part of them; the last part
+//                                      also has the "listeners" of all Gateways
 //   {"listen": 443, "tls": true}   with a socket that listens there
 //   {"close": 443}             no new connections on that port
 //   {"log": true}              with the file for the access log

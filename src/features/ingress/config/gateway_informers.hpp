@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <vector>
 
-#include "config/gateway.hpp"
+#include "config/gateway_ports.hpp"
 #include "skiff/client/typed_informer.hpp"
 
 namespace skiff::ingress {
@@ -26,24 +26,31 @@ std::vector<Ptr<T>> oldest_first(client::TypedInformer<T> informer) {
 // Whether a change of an object may change the evaluation of Gateways. Either may be null.
 template <class T>
 bool affects_gateways(const Ptr<T>& before, const Ptr<T>& now) {
-  return !before || !now || before->spec() != now->spec() || before->labels() != now->labels() ||
-         before->deleting() != now->deleting();
+  if (!before || !now) return true;
+  if constexpr (std::same_as<decltype(now->spec()), gatewayv1::GatewaySpec> ||
+                std::same_as<decltype(now->spec()), gatewayv1::ListenerSetSpec>) {
+    if (port_records(before->status()) != port_records(now->status())) return true;
+  }
+  return before->uid() != now->uid() || before->spec() != now->spec() ||
+         before->labels() != now->labels() || before->deleting() != now->deleting();
 }
 
 struct GatewayInformers {
   client::TypedInformer<gatewayv1::GatewayClass> classes;
   client::TypedInformer<gatewayv1::Gateway> gateways;
   client::TypedInformer<GatewayRoute> http_routes;
-  // Never syncs if older CRDs from another source are installed.
-  client::TypedInformer<GatewayRoute> grpc_routes;
   client::TypedInformer<gatewayv1::ReferenceGrant> grants;
+  // These four never sync if older CRDs from another source are installed.
+  client::TypedInformer<GatewayRoute> grpc_routes, tls_routes;
+  client::TypedInformer<gatewayv1::ListenerSet> listener_sets;
+  client::TypedInformer<gatewayv1::BackendTLSPolicy> backend_policies;
   client::TypedInformer<corev1::Namespace> namespaces;
   client::TypedInformer<corev1::Service> services;
 
   // Where each informer comes from, so that they can start at different times.
   struct Factories {
     client::InformerFactory& gateways;
-    client::InformerFactory& grpc_routes;
+    client::InformerFactory& optional_kinds;
     client::InformerFactory& other_gateway_kinds;
     client::InformerFactory& namespaces;
     client::InformerFactory& services;
@@ -57,11 +64,17 @@ struct GatewayInformers {
     gateways.add_handler(handler);
     http_routes.add_handler(handler);
     grpc_routes.add_handler(handler);
+    tls_routes.add_handler(handler);
     grants.add_handler(handler);
+    listener_sets.add_handler(handler);
+    backend_policies.add_handler(handler);
   }
 
-  // Returns the current cache contents, valid as long as the informers. Treats all certificates as
-  // valid.
+  // Waits for those of the optional kinds that the API serves, whose informers have been started.
+  // An evaluation without the policies, for example, would send requests in plain text.
+  Task<void> wait_for_optional_kinds(Env env, client::Client* client) const;
+
+  // Returns the current cache contents, valid as long as the informers.
   GatewayInputs inputs() const;
 };
 

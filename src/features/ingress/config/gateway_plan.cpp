@@ -2,37 +2,14 @@
 
 #include <algorithm>
 
+#include "config/gateway_ports.hpp"
 #include "config/namespace_budget.hpp"
-#include "config/reference_grant.hpp"
 #include "skiff/api/regex.hpp"
-#include "skiff/api/selector.hpp"
 #include "skiff/base/activity.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::ingress {
 namespace {
-
-struct Listener {
-  gatewayv1::Gateway gateway;
-  gatewayv1::Listener spec;
-  std::uint16_t port = 0;  // on the node
-  bool tls = false;
-  std::optional<api::LabelSelector> namespaces;  // of allowedRoutes, if it is valid
-  std::set<std::string> routes;                  // attached ones
-  const Value* last_route = nullptr;             // that a parentRef has named
-  bool allows_last_route = false, matches_last_route_host = false;
-  bool serves = false;
-  bool refuses = false;  // its port is open, and its routes answer 403
-  ListenerResult result;
-
-  const std::string& host() const { return spec.hostname(); }
-};
-
-// An absent group or kind matches.
-template <class Reference>
-bool is_kind(Reference ref, std::string_view group, std::string_view kind) {
-  return (!ref.has_group() || ref.group() == group) && (!ref.has_kind() || ref.kind() == kind);
-}
 
 Activity::View activity_of(api::ObjectView object, std::string_view resource) {
   return {"rules", resource, object.ns(), object.name(), object.uid()};
@@ -53,8 +30,8 @@ std::size_t size_per_host(GatewayRoute route) {
 // The proxy compiles a pattern once, however many listeners and hosts share it.
 std::vector<std::string> patterns_of_route(GatewayRoute object) {
   std::vector<std::string> out;
-  const auto no_backend = [](gatewayv1::BackendObjectReference) { return false; };
-  for (Route& route : routes_of(object, {""}, 0, no_backend)) {
+  const auto no_backend = [](gatewayv1::BackendObjectReference) { return BackendTarget(); };
+  for (Route& route : routes_of(object, {""}, no_backend)) {
     if (route.pattern) out.push_back(std::move(route.path));
     for (Fields* fields : {&route.header_patterns, &route.query_patterns}) {
       for (auto& field : *fields) out.push_back(std::move(field.second));
@@ -63,200 +40,176 @@ std::vector<std::string> patterns_of_route(GatewayRoute object) {
   return out;
 }
 
+std::vector<gatewayv1::BackendObjectReference> backends_of_route(GatewayRoute route) {
+  std::vector<gatewayv1::BackendObjectReference> out;
+  for (const auto rule : route.spec().rules()) {
+    for (const auto backend : rule.backend_refs()) out.emplace_back(backend.json());
+    for (const auto filter : rule.filters()) {
+      if (filter.type() == "RequestMirror") out.push_back(filter.request_mirror().backend_ref());
+    }
+  }
+  return out;
+}
+
+std::vector<std::string> hosts_on_listener(const PlannedListener& l, GatewayRoute route) {
+  const auto own = route.spec().hostnames();
+  if (own.empty()) return {l.host()};
+  std::vector<std::string> hosts;
+  for (const std::string& host : own) {
+    if (auto common = common_host(l.host(), host)) hosts.push_back(std::move(*common));
+  }
+  return hosts;
+}
+
+std::vector<std::uint16_t> ports_of_listener(const PlannedListener& l) {
+  std::vector<std::uint16_t> ports{l.shared_port, l.own_port};
+  std::erase(ports, 0);
+  if (!l.is_open()) ports.clear();
+  return ports;
+}
+
+void bind_to_listener(Route& route, const PlannedListener& l) {
+  route.ports = ports_of_listener(l);
+  route.listener = l.host();
+  route.listener_port = l.port();
+  route.refused = route.refused || l.state == PlannedListener::State::refusing;
+}
+
+GatewayResult rejected_listener_set(const char* reason, const char* message) {
+  return {{{"Accepted", false, reason, message}, {"Programmed", false, reason, message}}};
+}
+
 class Planner {
  public:
   Planner(const GatewayInputs& inputs, const WebPorts& web_ports)
-      : inputs_(inputs), web_ports_(web_ports) {}
+      : inputs_(inputs), references_(inputs), ports_(web_ports, inputs.allocates_ports) {}
 
   Task<GatewayPlan> run() {
     constexpr std::size_t kGrantsPerTurn = 256;
     for (std::size_t i = 0; i < inputs_.grants.size(); ++i) {
-      index_grant(inputs_.grants[i]);
+      references_.add(inputs_.grants[i]);
       if ((i + 1) % kGrantsPerTurn == 0) co_await yield();
     }
-    for (const auto& gateway : inputs_.gateways) {
-      if (gateway->deleting() || !has_builtin_class(*gateway)) continue;
-      isolate(activity_of(*gateway, "gateway.networking.k8s.io/v1/gateways"),
-              [&] { add_gateway(*gateway); });
+    for (const auto& policy : inputs_.backend_policies) {
+      references_.add(policy);
       co_await yield();
     }
+    co_await add_listeners();
     for (const auto& route : inputs_.routes) {
       if (route->deleting()) continue;
       co_await add_route(*route);
       co_await yield();
     }
-    for (auto& [gateway, listeners] : listeners_) {
-      for (Listener& l : listeners) {
-        l.result.routes = l.routes.size();
-        plan_.results.gateways[gateway].listeners.push_back(std::move(l.result));
-      }
-    }
+    summarize();
     co_return std::move(plan_);
   }
 
  private:
-  bool has_builtin_class(gatewayv1::Gateway gateway) const {
-    const std::string& name = gateway.spec().gateway_class_name();
-    return std::ranges::any_of(inputs_.classes, [&](const auto& c) {
-      return c->name() == name && c->spec().controller_name() == kGatewayController;
-    });
-  }
+  using Listeners = std::vector<PlannedListener*>;
 
-  void index_grant(const Ptr<gatewayv1::ReferenceGrant>& grant) {
-    for (const auto target : grant->spec().to()) {
-      auto& grants = grants_[{grant->ns(), target.name()}];
-      if (grants.empty() || grants.back() != grant) grants.push_back(grant);
+  Task<void> add_listeners() {
+    for (const auto& gateway : inputs_.gateways) {
+      isolate(activity_of(*gateway, "gateway.networking.k8s.io/v1/gateways"),
+              [&] { add_gateway(*gateway); });
+      co_await yield();
     }
-  }
-
-  // Whether a reference from one namespace into another is allowed there.
-  bool is_reference_allowed(std::string_view group, std::string_view kind, const std::string& from,
-                            std::string_view to_group, std::string_view to_kind,
-                            const NamespacedName& to) const {
-    return from == to.ns || has_grant(group, kind, from, to_group, to_kind, {to.ns, ""}) ||
-           has_grant(group, kind, from, to_group, to_kind, to);
-  }
-
-  // Searches the grants that list the name of `to`, which is empty for grants of all names.
-  bool has_grant(std::string_view group, std::string_view kind, const std::string& from,
-                 std::string_view to_group, std::string_view to_kind,
-                 const NamespacedName& to) const {
-    const auto grants = grants_.find(to);
-    if (grants == grants_.end()) return false;
-    const auto [known, added] =
-        granted_.try_emplace({std::string(kind), from, std::string(to_kind), to}, false);
-    if (!added) return known->second;
-    return known->second = std::ranges::any_of(grants->second, [&](const auto& grant) {
-             return grants_reference(*grant, {group, kind, from, ""},
-                                     {to_group, to_kind, to.ns, to.name});
-           });
+    for (const auto& set : inputs_.listener_sets) {
+      isolate(activity_of(*set, "gateway.networking.k8s.io/v1/listenersets"),
+              [&] { add_listener_set(*set); });
+      co_await yield();
+    }
+    for (PlannedGateway& gateway : gateways_) {
+      ports_.keep_recorded(gateway);
+      co_await yield();
+    }
+    for (PlannedGateway& gateway : gateways_) {
+      ports_.assign(gateway);
+      for (const PlannedListener& l : gateway.listeners) open_listener(l);
+      co_await yield();
+    }
   }
 
   void add_gateway(gatewayv1::Gateway gateway) {
-    bool any = false, all = true;
-    for (const auto spec : gateway.spec().listeners()) {
-      Listener& l = listeners_[gateway.key()].emplace_back(Listener{gateway, spec});
-      l.result.name = spec.name();
-      auto selector =
-          api::LabelSelector::from(spec.allowed_routes().namespaces().selector().json());
-      if (selector) l.namespaces = std::move(*selector);
-      evaluate_listener(l);
-      any = any || l.serves;
-      all = all && l.serves;
-    }
-    GatewayResult& result = plan_.results.gateways[gateway.key()];
-    result.conditions = {
-        {"Accepted", any, all ? "Accepted" : "ListenersNotValid",
-         all ? "The Gateway is accepted" : "Some listeners are invalid; see their conditions"},
-        {"Programmed", any, any ? "Programmed" : "Invalid",
-         any ? "Programmed in the ingress proxy on every node" : "No listener is valid"}};
+    const auto builtin = std::ranges::find_if(inputs_.classes, [&](const auto& c) {
+      return c->name() == gateway.spec().gateway_class_name() &&
+             c->spec().controller_name() == kGatewayController;
+    });
+    if (gateway.deleting() || builtin == inputs_.classes.end()) return;
+    PlannedGateway& planned = gateways_.emplace_back(gateway, **builtin, references_);
+    gateways_by_key_[gateway.key()] = &planned;
+    gateway_listeners_[gateway.key()] = planned.add_listeners(gateway, references_);
   }
 
-  void evaluate_listener(Listener& l) {
-    const std::string& protocol = l.spec.protocol();
-    const std::int64_t port = l.spec.port();
-    l.tls = protocol == "HTTPS";
-    l.port = port == 80    ? web_ports_.http
-             : port == 443 ? web_ports_.https
-                           : static_cast<std::uint16_t>(port);
-    Condition accepted{"Accepted", true, "Accepted", "The listener is accepted"};
-    if (protocol != "HTTP" && !l.tls) {
-      accepted = {"Accepted", false, "UnsupportedProtocol", "Only HTTP and HTTPS are supported"};
-    } else if (l.tls && !l.spec.tls().mode().empty() && l.spec.tls().mode() != "Terminate") {
-      accepted = {"Accepted", false, "UnsupportedValue", "Only TLS mode Terminate is supported"};
+  void add_listener_set(gatewayv1::ListenerSet set) {
+    const auto ref = set.spec().parent_ref();
+    const auto parent = gateways_by_key_.find(target_of(ref, set.ns()));
+    auto& rejected = plan_.results.listener_sets;
+    if (set.deleting() || !is_kind(ref, kGatewayGroup, "Gateway") ||
+        parent == gateways_by_key_.end()) {
+      if (port_records(set.status()).empty()) return;  // it may belong to another controller
+      rejected[set.key()] = rejected_listener_set("ParentNotAccepted", "The Gateway is gone");
+      return;
     }
-    const Condition refs = evaluate_references(l);
-    const auto known = plan_.ports.find(l.port);
-    const bool conflict = known != plan_.ports.end() && known->second != l.tls;
-    if (conflict)
-      accepted = {"Accepted", false, "PortUnavailable",
-                  "The port is in use with a different protocol"};
-    l.serves = accepted.status && refs.status;
-    if (l.serves) plan_.ports.emplace(l.port, l.tls);
-    const std::string rejection = unsupported_in_listener(l.gateway, l.spec).rejection_message();
-    if (l.serves && !rejection.empty()) {
-      accepted = {"Accepted", false, "UnsupportedValue", rejection};
-      refuse_listener(l);
+    PlannedGateway& gateway = *parent->second;
+    Listeners& listeners = set_listeners_[set.key()];
+    if (!gateway.set_namespaces.allows(set.ns(), inputs_)) {
+      rejected[set.key()] = rejected_listener_set(
+          "NotAllowed", "The Gateway's allowedListeners do not include this namespace");
+    } else if (gateway.rejection) {
+      rejected[set.key()] =
+          rejected_listener_set("ParentNotAccepted", "The Gateway is not served; see its status");
+    } else {
+      listeners = gateway.add_listeners(ListenerOwner(set.json()), references_);
     }
-    l.result.conditions = {
-        accepted,
-        refs,
-        {"Programmed", l.serves, l.serves ? "Programmed" : "Invalid",
-         l.serves ? "Programmed in the ingress proxy on every node" : "The listener is not valid"},
-        {"Conflicted", conflict, conflict ? "ProtocolConflict" : "NoConflicts",
-         conflict ? "The port is in use with a different protocol"
-                  : "No conflicts with other listeners"}};
   }
 
-  void refuse_listener(Listener& l) {
-    l.serves = false;
-    l.refuses = true;
-    if (l.host().empty()) return;
+  void open_listener(const PlannedListener& l) {
+    for (const std::uint16_t port : ports_of_listener(l)) {
+      plan_.ports.emplace(port, l.tls);
+      plan_.listeners.emplace_back(l.settings).port = port;
+      for (const NamespacedName& secret : l.certificates) {
+        CertificateUse use{secret, {}};
+        if (!l.host().empty()) use.hosts = {l.host()};
+        plan_.certificates.push_back({port, std::move(use)});
+      }
+    }
+    if (l.is_open() && !l.client_ca_bundles.empty()) {
+      plan_.tls[l.settings.client_ca] = {l.gateway->object.ns(), l.client_ca_bundles};
+    }
+    // Its requests must not reach an Ingress instead.
+    if (l.state != PlannedListener::State::refusing || l.host().empty()) return;
     Route& catch_all = plan_.routes.emplace_back();
-    catch_all.name = "gateway/" + l.gateway.key().to_string();
-    catch_all.ports = {l.port};
+    catch_all.name = "gateway/" + l.owner.key().to_string();
     catch_all.host = l.host();
-    catch_all.multi_label_wildcard = catch_all.refused = true;
+    catch_all.multi_label_wildcard = true;
+    bind_to_listener(catch_all, l);
   }
 
-  Condition evaluate_references(Listener& l) {
-    const auto kinds = l.spec.allowed_routes().kinds();
-    Condition out{"ResolvedRefs", true, "ResolvedRefs", "All references are resolved"};
-    const std::vector<std::string> supported = {"HTTPRoute", "GRPCRoute"};
-    if (kinds.empty()) l.result.kinds = supported;
-    for (const auto kind : kinds) {
-      const std::string& name = kind.kind();
-      if ((kind.has_group() && kind.group() != kGatewayGroup) ||
-          std::ranges::count(supported, name) == 0) {
-        out = {"ResolvedRefs", false, "InvalidRouteKinds",
-               "Only HTTPRoute and GRPCRoute are supported"};
-      } else if (std::ranges::count(l.result.kinds, name) == 0) {
-        l.result.kinds.push_back(name);
-      }
+  void summarize() {
+    for (const auto& [key, listeners] : set_listeners_) {
+      if (listeners.empty()) continue;
+      const GatewayResult& result = plan_.results.listener_sets[key] =
+          summarize_listener_set(listeners);
+      PlannedGateway* parent = gateways_by_key_.at(listeners.front()->gateway->object.key());
+      if (result.conditions.front().status) ++parent->result.listener_sets;
     }
-    if (!l.tls) return out;
-    for (const auto ref : l.spec.tls().certificate_refs()) {
-      const NamespacedName secret = target_of(ref, l.gateway.ns());
-      if (!is_kind(ref, "", "Secret")) {
-        return {"ResolvedRefs", false, "InvalidCertificateRef",
-                "A certificateRef must refer to a Secret"};
-      }
-      if (!is_reference_allowed(kGatewayGroup, "Gateway", l.gateway.ns(), "", "Secret", secret)) {
-        return {"ResolvedRefs", false, "RefNotPermitted",
-                "No ReferenceGrant in " + secret.ns + " allows the Secret " + secret.name};
-      }
-      const std::string problem = inputs_.certificate_error(secret);
-      if (!problem.empty()) {
-        return {"ResolvedRefs", false, "InvalidCertificateRef",
-                "Secret " + secret.to_string() + ": " + problem};
-      }
-      CertificateUse use{secret, {}};
-      if (!l.host().empty()) use.hosts = {l.host()};
-      plan_.certificates.push_back({l.port, std::move(use)});
+    for (const auto& [key, listeners] : gateway_listeners_) {
+      PlannedGateway& gateway = *gateways_by_key_.at(key);
+      summarize_gateway(gateway, listeners);
+      plan_.results.gateways[key] = std::move(gateway.result);
     }
-    if (l.spec.tls().certificate_refs().empty()) {
-      return {"ResolvedRefs", false, "InvalidCertificateRef", "HTTPS needs a certificateRef"};
-    }
-    return out;
-  }
-
-  bool allows_route(const Listener& l, GatewayRoute route) const {
-    const std::string& from = l.spec.allowed_routes().namespaces().from();
-    if (std::ranges::count(l.result.kinds, route.kind()) == 0) return false;
-    if (from == "All") return true;
-    if (from.empty() || from == "Same") return route.ns() == l.gateway.ns();
-    return from == "Selector" && l.namespaces &&
-           l.namespaces->matches(inputs_.find_namespace(route.ns())->labels().json());
+    plan_.results.backend_policies = references_.policy_results();
   }
 
   // The listeners that a route is attached to, each once, with the hosts that it serves there.
-  using Attachments = std::vector<std::pair<Listener*, std::vector<std::string>>>;
+  using Attachments = std::vector<std::pair<PlannedListener*, std::vector<std::string>>>;
 
   struct AttachedRoute {
     Attachments attachments;
     std::vector<ParentResult> parents;
     std::vector<std::string> patterns;
     std::string limit_error;  // why the route is not served
+    std::string omission;     // what has no effect in a route that is served
   };
 
   Task<void> add_route(GatewayRoute route) {
@@ -271,6 +224,9 @@ class Planner {
         auto checking = api::check_regex_offloading(std::move(pattern), api::RegexUse::route);
         verdict = co_await std::move(checking);
       }
+      if (!verdict.valid) {
+        attached.omission = "Dropped Rule: a regular expression is not valid RE2 or is too large";
+      }
       if (pattern_budget_.spend(route.ns(), [&] { return verdict.cost; })) continue;
       attached.limit_error = "The regular expressions of the namespace's routes are too expensive";
       break;
@@ -278,128 +234,143 @@ class Planner {
     isolate(view, [&] { serve_route(route, std::move(attached)); });
   }
 
+  // Null if the parent is not skiff's.
+  const Listeners* listeners_of(gatewayv1::ParentReference parent, const std::string& ns) const {
+    const bool is_gateway = is_kind(parent, kGatewayGroup, "Gateway");
+    if (!is_gateway && !is_kind(parent, kGatewayGroup, "ListenerSet")) return nullptr;
+    const auto& parents = is_gateway ? gateway_listeners_ : set_listeners_;
+    const auto found = parents.find(target_of(parent, ns));
+    return found == parents.end() ? nullptr : &found->second;
+  }
+
   AttachedRoute attach_route(GatewayRoute route) {
-    const Condition refs = evaluate_backends(route);
     AttachedRoute out;
-    auto& [attachments, parents, patterns, limit_error] = out;
     for (const auto parent : route.spec().parent_refs()) {
-      if (!is_kind(parent, kGatewayGroup, "Gateway")) continue;
-      const NamespacedName key = target_of(parent, route.ns());
-      if (!plan_.results.gateways.contains(key)) continue;
-      parents.push_back(
-          {Document(parent), {attach(route, parent, listeners_[key], attachments), refs}});
+      const Listeners* listeners = listeners_of(parent, route.ns());
+      if (listeners == nullptr) continue;
+      out.parents.push_back(
+          {Document(parent), {attach(route, parent, *listeners, out.attachments)}});
     }
+    if (out.parents.empty()) return out;
+    const Condition refs = evaluate_backends(route, out.attachments);
+    for (ParentResult& parent : out.parents) parent.conditions.push_back(refs);
+    out.omission = unsupported_in_http_route(route).ignored_message();
     std::size_t hosts = 0;
-    for (const auto& attachment : attachments) hosts += attachment.second.size();
+    for (const auto& attachment : out.attachments) hosts += attachment.second.size();
     if (hosts > 0 && !budget_.take(route.ns(), hosts * size_per_host(route))) {
-      limit_error = "The namespace has too many combinations of listeners, hostnames and matches";
+      out.limit_error =
+          "The namespace has too many combinations of listeners, hostnames and matches";
     } else if (hosts > 0) {
-      patterns = patterns_of_route(route);
+      out.patterns = patterns_of_route(route);
     }
     return out;
   }
 
   void serve_route(GatewayRoute route, AttachedRoute attached) {
-    auto& [attachments, parents, patterns, limit_error] = attached;
-    if (!limit_error.empty()) attachments.clear();
-    for (ParentResult& parent : parents) {
-      if (limit_error.empty() || !parent.conditions.front().status) continue;
-      parent.conditions.front() = {"Accepted", false, "UnsupportedValue", limit_error};
+    if (!attached.limit_error.empty()) attached.attachments.clear();
+    for (ParentResult& parent : attached.parents) {
+      if (!parent.conditions.front().status) continue;
+      if (!attached.limit_error.empty()) {
+        parent.conditions.front() = {"Accepted", false, "UnsupportedValue", attached.limit_error};
+      } else if (!attached.omission.empty()) {
+        parent.conditions.push_back(
+            {"PartiallyInvalid", true, "UnsupportedValue", attached.omission});
+      }
     }
-    const auto usable = [&](gatewayv1::BackendObjectReference b) {
-      return evaluate_backend(route, b).status;
-    };
-    for (const auto& [l, names] : attachments) {
-      l->routes.insert(route_name(route));
-      if (!l->serves && !l->refuses) continue;
-      for (Route& created : ingress::routes_of(route, names, l->port, usable)) {
-        created.refused = created.refused || l->refuses;
+    for (const auto& attachment : attached.attachments) {
+      PlannedListener& l = *attachment.first;
+      ++l.result.routes;
+      if (ports_of_listener(l).empty()) continue;
+      const auto resolve = [&](gatewayv1::BackendObjectReference backend) {
+        return resolve_backend(route, l, backend);
+      };
+      for (Route& created : ingress::routes_of(route, attachment.second, resolve)) {
+        bind_to_listener(created, l);
         plan_.routes.push_back(std::move(created));
       }
     }
-    if (!parents.empty()) plan_.results.routes[route_name(route)] = std::move(parents);
+    if (attached.parents.empty()) return;
+    plan_.results.routes[route_name(route)] = std::move(attached.parents);
   }
 
   Condition attach(GatewayRoute route, gatewayv1::ParentReference parent,
-                   std::vector<Listener>& listeners, Attachments& attachments) {
+                   const Listeners& listeners, Attachments& attachments) const {
     bool named = false, allowed = false, host_matches = false;
-    for (Listener& l : listeners) {
-      if ((parent.has_section_name() && parent.section_name() != l.spec.name()) ||
-          (parent.has_port() && parent.port() != l.spec.port())) {
+    for (PlannedListener* l : listeners) {
+      if ((parent.has_section_name() && parent.section_name() != l->spec.name()) ||
+          (parent.has_port() && parent.port() != l->spec.port())) {
         continue;
       }
       named = true;
-      if (std::exchange(l.last_route, &route.json()) != &route.json()) {
-        l.allows_last_route = allows_route(l, route);
+      if (std::exchange(l->last_route, &route.json()) != &route.json()) {
+        l->allows_last_route = l->state != PlannedListener::State::rejected &&
+                               std::ranges::count(l->result.kinds, route.kind()) > 0 &&
+                               l->route_namespaces.allows(route.ns(), inputs_);
         std::vector<std::string> hosts;
-        if (l.allows_last_route) hosts = hosts_of(l, route);
-        l.matches_last_route_host = !hosts.empty();
-        if (l.matches_last_route_host) attachments.emplace_back(&l, std::move(hosts));
+        if (l->allows_last_route) hosts = hosts_on_listener(*l, route);
+        l->matches_last_route_host = !hosts.empty();
+        if (l->matches_last_route_host) attachments.emplace_back(l, std::move(hosts));
       }
-      allowed = allowed || l.allows_last_route;
-      host_matches = host_matches || l.matches_last_route_host;
+      allowed = allowed || l->allows_last_route;
+      host_matches = host_matches || l->matches_last_route_host;
     }
     if (host_matches) return {"Accepted", true, "Accepted", "The route is accepted"};
-    if (!named) return {"Accepted", false, "NoMatchingParent", "The Gateway has no such listener"};
+    if (!named) return {"Accepted", false, "NoMatchingParent", "The parent has no such listener"};
     if (!allowed) {
-      return {"Accepted", false, "NotAllowedByListeners", "No listener allows this route"};
+      return {"Accepted", false, "NotAllowedByListeners", "No valid listener allows this route"};
     }
     return {"Accepted", false, "NoMatchingListenerHostname",
             "No listener matches the route's hostnames"};
   }
 
-  static std::vector<std::string> hosts_of(const Listener& l, GatewayRoute route) {
-    const auto own = route.spec().hostnames();
-    if (own.empty()) return {l.host()};
-    std::vector<std::string> hosts;
-    for (const std::string& host : own) {
-      if (auto common = common_host(l.host(), host)) hosts.push_back(std::move(*common));
-    }
-    return hosts;
-  }
-
-  Condition evaluate_backend(GatewayRoute route, gatewayv1::BackendObjectReference backend) const {
+  // A backend with a policy that cannot be applied is not used at all.
+  BackendTarget resolve_backend(GatewayRoute route, const PlannedListener& l,
+                                gatewayv1::BackendObjectReference backend) {
+    if (!references_.check_backend({route.kind(), route.ns()}, backend).status) return {};
     const NamespacedName service = target_of(backend, route.ns());
-    if (!is_kind(backend, "", "Service")) {
-      return {"ResolvedRefs", false, "InvalidKind", "A backendRef must refer to a Service"};
+    BackendTarget out{PoolSource{service, std::to_string(backend.port())}.name(), ""};
+    if (l.settings.mode == GatewayListener::Mode::pass_through) return out;
+    const gatewayv1::Gateway gateway = l.gateway->object;
+    const auto* policy = references_.use_backend(gateway.key(), service, backend.port());
+    if (policy == nullptr) return out;
+    if (policy->ca_bundles.empty() || !l.gateway->refs.status ||
+        l.settings.mode == GatewayListener::Mode::terminate) {
+      return {};
     }
-    if (!is_reference_allowed(kGatewayGroup, route.kind(), route.ns(), "", "Service", service)) {
-      return {"ResolvedRefs", false, "RefNotPermitted",
-              "No ReferenceGrant in " + service.ns + " allows the Service " + service.name};
+    TlsSource source{service.ns, policy->ca_bundles,
+                     policy->object->spec().validation().hostname()};
+    out.tls = "backendtlspolicy/" + policy->object->key().to_string();
+    if (const auto ref = gateway.spec().tls().backend().client_certificate_ref(); ref.is_set()) {
+      source.client_certificate = target_of(ref, gateway.ns());
+      out.tls += " secret/" + source.client_certificate->to_string();
     }
-    if (!inputs_.has_service(service)) {
-      return {
-          "ResolvedRefs", false, "BackendNotFound",
-          "The Service " + service.to_string() + " does not exist or has the type ExternalName"};
-    }
-    return {"ResolvedRefs", true, "ResolvedRefs", "All references are resolved"};
+    plan_.tls.emplace(out.tls, std::move(source));
+    return out;
   }
 
-  Condition evaluate_backends(GatewayRoute route) const {
+  Condition evaluate_backends(GatewayRoute route, const Attachments& attachments) const {
     const std::string rejection = unsupported_in_http_route(route).rejection_message();
     if (!rejection.empty()) return {"ResolvedRefs", false, "InvalidKind", rejection};
-    for (const auto rule : route.spec().rules()) {
-      for (const auto backend : rule.backend_refs()) {
-        Condition resolved =
-            evaluate_backend(route, gatewayv1::BackendObjectReference(backend.json()));
-        if (!resolved.status) return resolved;
-      }
-      for (const auto filter : rule.filters()) {
-        if (filter.type() != "RequestMirror") continue;
-        Condition resolved = evaluate_backend(route, filter.request_mirror().backend_ref());
-        if (!resolved.status) return resolved;
+    const bool is_terminated = std::ranges::any_of(attachments, [](const auto& attachment) {
+      return attachment.first->settings.mode == GatewayListener::Mode::terminate;
+    });
+    for (const auto backend : backends_of_route(route)) {
+      Condition resolved = references_.check_backend({route.kind(), route.ns()}, backend);
+      if (!resolved.status) return resolved;
+      if (is_terminated && references_.policy_of(target_of(backend, route.ns()), backend.port())) {
+        return {"ResolvedRefs", false, "UnsupportedProtocol",
+                "A terminated TLSRoute cannot use a Service that has a BackendTLSPolicy"};
       }
     }
-    return {"ResolvedRefs", true, "ResolvedRefs", "All references are resolved"};
+    return resolved_refs();
   }
 
   const GatewayInputs& inputs_;
-  const WebPorts& web_ports_;
-  std::map<NamespacedName, std::vector<Listener>> listeners_;                     // by Gateway
-  std::map<NamespacedName, std::vector<Ptr<gatewayv1::ReferenceGrant>>> grants_;  // by target
-  // By the kind and namespace that refer, and the kind and name of the target.
-  mutable std::map<std::tuple<std::string, std::string, std::string, NamespacedName>, bool>
-      granted_;
+  GatewayReferences references_;
+  PortAssigner ports_;
+  std::deque<PlannedGateway> gateways_;  // oldest first
+  std::map<NamespacedName, PlannedGateway*> gateways_by_key_;
+  std::map<NamespacedName, Listeners> gateway_listeners_, set_listeners_;  // by their owner
   NamespaceBudget budget_;
   PatternBudget pattern_budget_;
   GatewayPlan plan_;
@@ -423,12 +394,6 @@ std::optional<std::string> common_host(const std::string& listener, const std::s
 Task<GatewayPlan> plan_gateways(GatewayInputs inputs, WebPorts web_ports) {
   Planner planner(inputs, web_ports);
   co_return co_await planner.run();
-}
-
-Task<GatewayResults> evaluate_gateways(GatewayInputs inputs) {
-  Task<GatewayPlan> planning = plan_gateways(std::move(inputs), WebPorts());
-  GatewayPlan plan = co_await std::move(planning);
-  co_return std::move(plan.results);
 }
 
 }  // namespace skiff::ingress

@@ -1,14 +1,16 @@
 // Translates Gateways and their routes into ingress proxy configuration. Pure functions.
 #pragma once
 
-#include "config/gateway.hpp"
+#include "config/gateway_references.hpp"
 #include "config/plan.hpp"
 
 namespace skiff::ingress {
 
 struct GatewayPlan {
   std::vector<Route> routes;
-  std::map<std::uint16_t, bool> ports;  // ports to open, and whether each uses TLS
+  std::vector<GatewayListener> listeners;
+  std::map<std::string, TlsSource> tls;  // by the names that routes and listeners use
+  std::map<std::uint16_t, bool> ports;   // ports to open, and whether each uses TLS
   struct Certificate {
     std::uint16_t port = 0;
     CertificateUse use;  // without hosts, it is the port's default
@@ -25,11 +27,16 @@ Task<GatewayPlan> plan_gateways(GatewayInputs inputs, WebPorts web_ports);
 // host.
 std::optional<std::string> common_host(const std::string& listener, const std::string& route);
 
-using IsUsableBackend = std::function<bool(gatewayv1::BackendObjectReference)>;
+// Where a backendRef leads, as in WeightedBackend. The pool is "" if it cannot be used.
+struct BackendTarget {
+  std::string pool, tls;
+};
+using ResolveBackend = std::function<BackendTarget(gatewayv1::BackendObjectReference)>;
 
-// Routes of one HTTPRoute or GRPCRoute, for every host of `hosts` on `port`. A backend that cannot
-// be used gets its share of the requests and answers 500, as the API has it.
+// Routes of one HTTPRoute, GRPCRoute or TLSRoute for every host of `hosts`, without their ports and
+// listener. A backend that cannot be used gets its share of the requests and answers 500, as the
+// API has it.
 std::vector<Route> routes_of(GatewayRoute object, const std::vector<std::string>& hosts,
-                             std::uint16_t port, const IsUsableBackend& usable);
+                             const ResolveBackend& resolve);
 
 }  // namespace skiff::ingress

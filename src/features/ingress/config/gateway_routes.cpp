@@ -1,9 +1,10 @@
-// The rules of one HTTPRoute or GRPCRoute: matches, filters, backends.
+// The rules of one route: matches, filters, backends.
 #include <re2/re2.h>
 
 #include <algorithm>
 
 #include "config/gateway_plan.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/base/text.hpp"
 
@@ -38,12 +39,17 @@ Redirect redirect_of(gatewayv1::HTTPRequestRedirectFilter filter) {
   return out;
 }
 
-std::string backend_pool(gatewayv1::BackendObjectReference backend, const std::string& ns) {
-  return PoolSource{target_of(backend, ns), std::to_string(backend.port())}.name();
+CorsFilter cors_of(gatewayv1::HTTPCORSFilter filter) {
+  const auto text = [](ListView<std::string> list) { return join(api::to_vector(list), ", "); };
+  CorsFilter out{api::to_vector(filter.allow_origins()), text(filter.allow_methods()),
+                 text(filter.allow_headers()), text(filter.expose_headers()),
+                 filter.allow_credentials()};
+  if (filter.has_max_age()) out.max_age = static_cast<std::uint32_t>(filter.max_age());
+  return out;
 }
 
-Mirror mirror_of(gatewayv1::HTTPRequestMirrorFilter filter, const std::string& ns) {
-  Mirror out{backend_pool(filter.backend_ref(), ns)};
+Mirror mirror_of(gatewayv1::HTTPRequestMirrorFilter filter, BackendTarget target) {
+  Mirror out{.pool = std::move(target.pool), .tls = std::move(target.tls)};
   if (filter.has_percent()) {
     out.numerator = static_cast<std::uint32_t>(filter.percent());
     out.denominator = 100;
@@ -56,8 +62,8 @@ Mirror mirror_of(gatewayv1::HTTPRequestMirrorFilter filter, const std::string& n
   return out;
 }
 
-void apply_filters(ListView<gatewayv1::RouteFilter> filters, const std::string& ns, Route& route,
-                   const IsUsableBackend& usable) {
+void apply_filters(ListView<gatewayv1::RouteFilter> filters, Route& route,
+                   const ResolveBackend& resolve) {
   for (const auto filter : filters) {
     add_header_changes(filter, route.request, route.response);
     if (filter.type() == "RequestRedirect") {
@@ -65,17 +71,19 @@ void apply_filters(ListView<gatewayv1::RouteFilter> filters, const std::string& 
     } else if (filter.type() == "URLRewrite") {
       route.rewrite = path_of(filter.url_rewrite().path());
       route.new_host = filter.url_rewrite().hostname();
-    } else if (filter.type() == "RequestMirror" && usable(filter.request_mirror().backend_ref())) {
-      route.mirrors.push_back(mirror_of(filter.request_mirror(), ns));
+    } else if (filter.type() == "CORS") {
+      route.cors = cors_of(filter.cors());
+    } else if (filter.type() == "RequestMirror") {
+      const auto mirror = filter.request_mirror();
+      BackendTarget target = resolve(mirror.backend_ref());
+      if (!target.pool.empty()) route.mirrors.push_back(mirror_of(mirror, std::move(target)));
     }
   }
 }
 
-WeightedBackend backend_of(gatewayv1::BackendRef backend, const std::string& ns,
-                           const IsUsableBackend& usable) {
-  const gatewayv1::BackendObjectReference target(backend.json());
-  WeightedBackend out;
-  if (usable(target)) out.pool = backend_pool(target, ns);
+WeightedBackend backend_of(gatewayv1::BackendRef backend, const ResolveBackend& resolve) {
+  BackendTarget target = resolve(gatewayv1::BackendObjectReference(backend.json()));
+  WeightedBackend out{.pool = std::move(target.pool), .tls = std::move(target.tls)};
   if (backend.has_weight()) out.weight = static_cast<std::uint32_t>(backend.weight());
   for (const auto filter : backend.filters()) add_header_changes(filter, out.request, out.response);
   return out;
@@ -143,18 +151,18 @@ std::string route_name(GatewayRoute route) {
 }
 
 std::vector<Route> routes_of(GatewayRoute object, const std::vector<std::string>& hosts,
-                             std::uint16_t port, const IsUsableBackend& usable) {
+                             const ResolveBackend& resolve) {
   std::vector<Route> out;
   for (const auto rule : object.spec().rules()) {
     Route base;
     base.name = route_name(object);
-    base.ports = {port};
+    base.is_tls_route = object.kind() == "TLSRoute";
     base.multi_label_wildcard = true;
     base.refused = !unsupported_in_route_rule(rule).restricting.empty();
     base.timeout = timeout_of(rule.timeouts());
-    apply_filters(rule.filters(), object.ns(), base, usable);
+    apply_filters(rule.filters(), base, resolve);
     for (const auto backend : rule.backend_refs()) {
-      base.backends.push_back(backend_of(backend, object.ns(), usable));
+      base.backends.push_back(backend_of(backend, resolve));
     }
     // A rule without matches has one that is unset, and applies to all requests.
     const std::size_t matches = std::max<std::size_t>(rule.matches().size(), 1);

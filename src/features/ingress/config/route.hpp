@@ -28,6 +28,7 @@ struct WeightedBackend {
   std::string pool;
   std::uint32_t weight = 1;
   HeaderChanges request, response;
+  std::string tls;  // names the TlsSettings of a BackendTLSPolicy; "": none
   bool operator==(const WeightedBackend&) const = default;
 };
 
@@ -36,6 +37,7 @@ struct WeightedBackend {
 struct Mirror {
   std::string pool;
   std::uint32_t numerator = 1, denominator = 1;
+  std::string tls;  // as in WeightedBackend
   bool operator==(const Mirror&) const = default;
 };
 
@@ -52,6 +54,15 @@ struct Redirect {
   std::optional<PathChange> path;
   int status = 302;
   bool operator==(const Redirect&) const = default;
+};
+
+// The CORS filter of an HTTPRoute. The texts are header values, in which "*" allows everything.
+struct CorsFilter {
+  std::vector<std::string> origins;
+  std::string methods, headers, expose_headers;
+  bool credentials = false;
+  std::uint32_t max_age = 5;  // seconds
+  bool operator==(const CorsFilter&) const = default;
 };
 
 // Around an Ingress path, makes a pattern that matches the start of a path in any case.
@@ -88,6 +99,11 @@ struct Route {
   std::string canary_policy, canary_pool;
   std::string redirect_template;  // nginx::Template; answers with `redirect->status`
   std::string rewrite_template;   // the same; may refer to the groups of a pattern
+  // Only for the routes of Gateways.
+  std::optional<std::string> listener;  // the host of its GatewayListener
+  std::uint16_t listener_port = 0;      // as in the Gateway's spec
+  bool is_tls_route = false;            // matches connections by their SNI name, and no requests
+  std::optional<CorsFilter> cors;
   bool operator==(const Route&) const = default;
 
   // The namespace in `name`.
@@ -95,6 +111,36 @@ struct Route {
     const std::string_view key = std::string_view(name).substr(name.find('/') + 1);
     return key.substr(0, key.find('/'));
   }
+};
+
+// The ports of the nodes to which the Services of Gateways lead (gateway_ports.hpp). They are below
+// the default ranges of node ports and ephemeral ports.
+inline constexpr std::uint16_t kFirstOwnPort = 28000, kOwnPorts = 2000;
+constexpr bool is_own_port(std::uint16_t port) {
+  return port >= kFirstOwnPort && port < kFirstOwnPort + kOwnPorts;
+}
+
+// A Gateway's listener on one port of the node. Of the Gateway API's routes, a request can only
+// match those of the listener with the most specific host.
+struct GatewayListener {
+  enum class Mode : std::uint8_t { http, pass_through, terminate };  // the last two: protocol TLS
+  enum class ClientCertificates : std::uint8_t { ignored, requested, required };
+
+  std::uint16_t port = 0;
+  std::string host;  // as in Route; a wildcard stands for any number of labels
+  Mode mode = Mode::http;
+  ClientCertificates client_certificates = ClientCertificates::ignored;
+  std::string client_ca;  // names TlsSettings
+  bool operator==(const GatewayListener&) const = default;
+};
+
+// The CAs that verify a peer and, if the peer is a backend, how to connect to it. The proxy refuses
+// the traffic that needs settings which it does not have.
+struct TlsSettings {
+  std::string ca_pem;
+  std::string server_name;
+  std::string certificate_pem, key_pem;  // may be empty
+  bool operator==(const TlsSettings&) const = default;
 };
 
 // What the proxy builds an Ingress's Policy from.
@@ -112,7 +158,7 @@ struct Pool {
   // "10.42.0.7:80" or "[fd00::7]:80", after kH2c or kHttps if the Service asks for that protocol.
   std::vector<std::string> endpoints;
   std::string server_name;  // for TLS
-  bool external = false;    // not the endpoints of a Service, so possibly this proxy itself
+  bool external = false;    // a host name or a Gateway's Service, so possibly this proxy itself
   bool refused = false;     // the Service may restrict access, so it has no endpoints here
   bool operator==(const Pool&) const = default;
 };
@@ -128,6 +174,10 @@ struct ServerIdentity {
 
 Value to_value(const Route& route);
 Route route_from(const Value& value);
+Value to_value(const GatewayListener& listener);
+GatewayListener listener_from(const Value& value);
+Value to_value(const TlsSettings& settings);
+TlsSettings tls_settings_from(const Value& value);
 Value to_value(const Pool& pool);
 Pool pool_from(const Value& value);
 Value to_value(const PolicySource& source);

@@ -63,12 +63,14 @@ Value to_value(const WeightedBackend& backend) {
   return Value::object({{"pool", backend.pool},
                         {"weight", backend.weight},
                         {"request", to_value(backend.request)},
-                        {"response", to_value(backend.response)}});
+                        {"response", to_value(backend.response)},
+                        {"tls", backend.tls}});
 }
 
 WeightedBackend backend_from(const Value& value) {
   return {value["pool"].as_string(), static_cast<std::uint32_t>(value["weight"].as_int()),
-          changes_from(value["request"]), changes_from(value["response"])};
+          changes_from(value["request"]), changes_from(value["response"]),
+          value["tls"].as_string()};
 }
 
 Value to_value(const Redirect& redirect) {
@@ -83,6 +85,21 @@ Redirect redirect_from(const Value& value) {
   return {value["scheme"].as_string(), value["host"].as_string(),
           static_cast<std::uint16_t>(value["port"].as_int()), path_from(value["path"]),
           static_cast<int>(value["status"].as_int())};
+}
+
+Value to_value(const CorsFilter& cors) {
+  return Value::object({{"origins", list_of(cors.origins)},
+                        {"methods", cors.methods},
+                        {"headers", cors.headers},
+                        {"exposeHeaders", cors.expose_headers},
+                        {"credentials", cors.credentials},
+                        {"maxAge", cors.max_age}});
+}
+
+CorsFilter cors_from(const Value& value) {
+  return {strings_from(value["origins"]), value["methods"].as_string(),
+          value["headers"].as_string(),   value["exposeHeaders"].as_string(),
+          value["credentials"].as_bool(), static_cast<std::uint32_t>(value["maxAge"].as_int())};
 }
 
 constexpr std::pair<const char*, std::string Route::*> kPolicyFields[] = {
@@ -133,11 +150,19 @@ Value to_value(const Route& route) {
   out.set("backends", std::move(backends));
   Value mirrors = Value::array();
   for (const Mirror& m : route.mirrors) {
-    mirrors.push_back(Value::object(
-        {{"pool", m.pool}, {"numerator", m.numerator}, {"denominator", m.denominator}}));
+    mirrors.push_back(Value::object({{"pool", m.pool},
+                                     {"numerator", m.numerator},
+                                     {"denominator", m.denominator},
+                                     {"tls", m.tls}}));
   }
   out.set("mirrors", std::move(mirrors));
   if (route.redirect) out.set("redirect", to_value(*route.redirect));
+  if (route.cors) out.set("cors", to_value(*route.cors));
+  if (route.listener) {
+    out.set("listener", *route.listener);
+    out.set("listenerPort", route.listener_port);
+    out.set("isTLSRoute", route.is_tls_route);
+  }
   return out;
 }
 
@@ -157,9 +182,9 @@ Route route_from(const Value& value) {
   route.header_patterns = fields_from(value["headerPatterns"]);
   route.query_patterns = fields_from(value["queryPatterns"]);
   for (const Value& m : value["mirrors"].items()) {
-    route.mirrors.push_back({m["pool"].as_string(),
-                             static_cast<std::uint32_t>(m["numerator"].as_int()),
-                             static_cast<std::uint32_t>(m["denominator"].as_int())});
+    route.mirrors.push_back(
+        {m["pool"].as_string(), static_cast<std::uint32_t>(m["numerator"].as_int()),
+         static_cast<std::uint32_t>(m["denominator"].as_int()), m["tls"].as_string()});
   }
   for (const Value& backend : value["backends"].items())
     route.backends.push_back(backend_from(backend));
@@ -174,7 +199,38 @@ Route route_from(const Value& value) {
   route.restricted = value["restricted"].as_bool();
   for (const auto& [key, field] : kPolicyFields) route.*field = value[key].as_string();
   route.is_default_backend = value["isDefaultBackend"].as_bool();
+  if (value.has("cors")) route.cors = cors_from(value["cors"]);
+  if (value.has("listener")) route.listener = value["listener"].as_string();
+  route.listener_port = static_cast<std::uint16_t>(value["listenerPort"].as_int());
+  route.is_tls_route = value["isTLSRoute"].as_bool();
   return route;
+}
+
+Value to_value(const GatewayListener& listener) {
+  return Value::object({{"port", listener.port},
+                        {"host", listener.host},
+                        {"mode", static_cast<int>(listener.mode)},
+                        {"clientCertificates", static_cast<int>(listener.client_certificates)},
+                        {"clientCA", listener.client_ca}});
+}
+
+GatewayListener listener_from(const Value& value) {
+  return {static_cast<std::uint16_t>(value["port"].as_int()), value["host"].as_string(),
+          static_cast<GatewayListener::Mode>(value["mode"].as_int()),
+          static_cast<GatewayListener::ClientCertificates>(value["clientCertificates"].as_int()),
+          value["clientCA"].as_string()};
+}
+
+Value to_value(const TlsSettings& settings) {
+  return Value::object({{"ca", settings.ca_pem},
+                        {"serverName", settings.server_name},
+                        {"certificate", settings.certificate_pem},
+                        {"key", settings.key_pem}});
+}
+
+TlsSettings tls_settings_from(const Value& value) {
+  return {value["ca"].as_string(), value["serverName"].as_string(),
+          value["certificate"].as_string(), value["key"].as_string()};
 }
 
 Value to_value(const Pool& pool) {

@@ -40,6 +40,8 @@ constexpr std::string_view kRestrictingWords =
     "*auth* allow* *whitelist* *blacklist* *blocklist* *deny* *cidrs *snippet* *waf* plugin* "
     "policy security-groups client-ca";
 
+constexpr const char* kNoParameters = "no kind of parameters is supported";
+
 bool matches_pattern_list(std::string_view patterns, std::string_view text) {
   while (!patterns.empty()) {
     const std::string_view pattern = next_token(patterns, ' '), literal = trim(pattern, "*");
@@ -196,7 +198,7 @@ UnsupportedSettings unsupported_with_backends(networkingv1::Ingress ingress,
 
 UnsupportedSettings unsupported_in_route_rule(gatewayv1::HTTPRouteRule rule) {
   UnsupportedSettings out;
-  add_unsupported_filters(rule.filters(), "RequestRedirect URLRewrite RequestMirror", out);
+  add_unsupported_filters(rule.filters(), "RequestRedirect URLRewrite RequestMirror CORS", out);
   for (const auto backend : rule.backend_refs()) {
     add_unsupported_filters(backend.filters(), "", out);
   }
@@ -213,16 +215,8 @@ UnsupportedSettings unsupported_in_http_route(GatewayRoute route) {
   return out;
 }
 
-UnsupportedSettings unsupported_in_listener(gatewayv1::Gateway gateway,
-                                            gatewayv1::Listener listener) {
+UnsupportedSettings unsupported_in_listener(gatewayv1::Listener listener) {
   UnsupportedSettings out;
-  if (listener.protocol() != "HTTPS") return out;
-  const auto frontend = gateway.spec().tls().frontend();
-  gatewayv1::TLSConfig tls = frontend.default_();
-  for (const auto entry : frontend.per_port()) {
-    if (entry.port() == listener.port()) tls = entry.tls();
-  }
-  if (tls.has_validation()) out.restricting.insert("spec.tls.frontend validation");
   if (listener.tls().has_frontend_validation()) out.restricting.insert("tls.frontendValidation");
   // Some implementations require client certificates through these.
   if (!listener.tls().options().empty()) out.restricting.insert("tls.options");
@@ -231,13 +225,28 @@ UnsupportedSettings unsupported_in_listener(gatewayv1::Gateway gateway,
 
 UnsupportedSettings unsupported_in_gateway(gatewayv1::Gateway gateway) {
   UnsupportedSettings out;
-  const auto spec = gateway.spec();
-  for (const auto listener : spec.listeners()) {
-    merge_settings(out, unsupported_in_listener(gateway, listener));
+  for (const auto listener : gateway.spec().listeners()) {
+    merge_settings(out, unsupported_in_listener(listener));
   }
-  if (spec.tls().has_backend()) out.ignored.insert("spec.tls.backend");
-  if (!spec.addresses().empty()) out.ignored.insert("spec.addresses");
-  if (!spec.infrastructure().json().empty()) out.ignored.insert("spec.infrastructure");
+  if (gateway.spec().infrastructure().has_parameters_ref()) {
+    out.invalid["spec.infrastructure.parametersRef"] = kNoParameters;
+  }
+  return out;
+}
+
+UnsupportedSettings unsupported_in_class(gatewayv1::GatewayClass gateway_class) {
+  UnsupportedSettings out;
+  if (gateway_class.spec().has_parameters_ref()) out.invalid["spec.parametersRef"] = kNoParameters;
+  return out;
+}
+
+UnsupportedSettings unsupported_in_policy(gatewayv1::BackendTLSPolicy policy) {
+  UnsupportedSettings out;
+  const auto validation = policy.spec().validation();
+  if (!validation.subject_alt_names().empty()) out.restricting.insert("subjectAltNames");
+  if (validation.has_well_known_ca_certificates())
+    out.restricting.insert("wellKnownCACertificates");
+  if (!policy.spec().options().empty()) out.restricting.insert("options");
   return out;
 }
 

@@ -1,381 +1,281 @@
-# Installed if the cluster has none. Written from the Gateway API's reference (gateway-api.sigs.k8s.io/reference/spec),
-# standard channel. The descriptions are the text of `kubectl explain`, and say what skiff does.
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata:
-  name: gateways.gateway.networking.k8s.io
-  annotations:
-    api-approved.kubernetes.io: https://github.com/kubernetes-sigs/gateway-api
-    gateway.networking.k8s.io/bundle-version: v1.4.0
-    gateway.networking.k8s.io/channel: standard
-spec:
-  group: gateway.networking.k8s.io
-  names:
-    plural: gateways
-    singular: gateway
-    shortNames: [gtw]
-    kind: Gateway
-    listKind: GatewayList
-    categories: [gateway-api]
-  scope: Namespaced
-  versions:
-  - name: v1
-    served: true
-    storage: true
-    schema: &schema
-      openAPIV3Schema:
-        description: >-
-          Ports that receive traffic for the routes attached to them. skiff opens them on every node, and Gateways on
-          the same port share their routes.
-        type: object
-        required: [spec]
-        properties:
-          apiVersion: {type: string}
-          kind: {type: string}
-          metadata: {type: object}
-          spec:
-            description: The class and the listeners of the Gateway.
-            type: object
-            required: [gatewayClassName, listeners]
-            properties:
-              addresses:
-                description: Addresses to request. skiff ignores them and uses those of the nodes.
-                type: array
-                maxItems: 16
-                items:
-                  type: object
-                  properties:
-                    type:
-                      description: Form of the address, such as Hostname. Defaults to IPAddress.
-                      type: string
-                      default: IPAddress
-                    value:
-                      description: The IP address or host name.
-                      type: string
-                      maxLength: 253
-                x-kubernetes-list-type: atomic
-              gatewayClassName:
-                description: The GatewayClass whose controller serves this Gateway, such as skiff.
-                type: string
-                maxLength: 253
-                minLength: 1
-              infrastructure:
-                description: Settings for resources that a controller creates for a Gateway. skiff ignores them.
-                type: object
-                properties:
-                  annotations:
-                    description: Annotations for those resources. skiff ignores them.
+- <<: *crd
+  metadata: {name: gateways.gateway.networking.k8s.io, annotations: *annotations}
+  spec:
+    <<: *namespaced
+    names: {kind: Gateway, listKind: GatewayList, plural: gateways, singular: gateway, shortNames: [gtw],
+            categories: [gateway-api]}
+    versions:
+    - &gatewayVersion
+      <<: *v1
+      additionalPrinterColumns:
+      - {name: Class, type: string, jsonPath: .spec.gatewayClassName}
+      - {name: Address, type: string, jsonPath: '.status.addresses[*].value'}
+      - *programmedColumn
+      - *ageColumn
+      schema:
+        openAPIV3Schema:
+          description: >-
+            Ports that receive traffic for the routes attached to them. skiff opens them on every node. A Gateway whose
+            port and hostname overlap with another's gets the address of a Service instead.
+          type: object
+          required: [spec]
+          properties:
+            <<: *objectFields
+            spec:
+              description: The class and the listeners of the Gateway.
+              type: object
+              required: [gatewayClassName, listeners]
+              properties:
+                gatewayClassName: {<<: *text253, description: 'The GatewayClass that serves this Gateway, such as skiff.'}
+                addresses:
+                  <<: *list
+                  description: Addresses to request. skiff supports one IP address, which must be free in the Service CIDR.
+                  maxItems: 16
+                  items: &address
                     type: object
-                    maxProperties: 8
-                    additionalProperties: {type: string}
-                  labels:
-                    description: Labels for those resources. skiff ignores them.
-                    type: object
-                    maxProperties: 8
-                    additionalProperties: {type: string}
-                  parametersRef:
-                    description: An object with settings for a particular controller. skiff ignores it.
-                    type: object
-                    required: [group, kind, name]
                     properties:
-                      group:
-                        description: API group of the referenced object; empty for the core group.
-                        type: string
-                        maxLength: 253
-                        pattern: ^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
-                      kind:
-                        description: Kind of the referenced object.
-                        type: string
-                        maxLength: 63
-                        minLength: 1
-                        pattern: ^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$
-                      name:
-                        description: Name of the referenced object.
-                        type: string
-                        maxLength: 253
-                        minLength: 1
-              listeners:
-                description: From 1 to 64 combinations of port, protocol and host name that accept traffic.
-                type: array
-                maxItems: 64
-                minItems: 1
-                items:
+                      type: &addressType
+                        <<: *text253
+                        description: Form of the address, such as Hostname. Defaults to IPAddress.
+                        default: IPAddress
+                        pattern: ^Hostname|IPAddress|NamedAddress|[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*\/[A-Za-z0-9\/\-._~%!$&'()*+,;=:]+$
+                      value: {description: The IP address or host name. Defaults to any., type: string, maxLength: 253}
+                    oneOf:
+                    - properties: {type: {enum: [IPAddress]}, value: {anyOf: [{format: ipv4}, {format: ipv6}]}}
+                    - properties: {type: {not: {enum: [IPAddress]}}}
+                    x-kubernetes-validations:
+                    - message: an address of the type Hostname must be a DNS name in lower case
+                      rule: >-
+                        self.type != 'Hostname' || !has(self.value) ||
+                        self.value.matches('^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
+                  x-kubernetes-validations:
+                  - message: an IP address or host name must not be repeated
+                    rule: >-
+                      self.all(a, !has(a.value) || !(a.type in ['IPAddress', 'Hostname']) ||
+                      self.exists_one(b, has(b.value) && a.type == b.type && a.value == b.value))
+                allowedListeners:
+                  description: Which ListenerSets may add listeners. Defaults to none.
                   type: object
-                  required: [name, port, protocol]
                   properties:
-                    allowedRoutes:
-                      description: >-
-                        Which routes may attach to the listener. Defaults to those in the Gateway's namespace.
+                    namespaces:
+                      description: Namespaces whose ListenerSets may attach. Defaults to none.
                       type: object
-                      default: {namespaces: {from: Same}}
+                      default: {from: None}
                       properties:
-                        kinds:
-                          description: >-
-                            Kinds of route that may attach. Defaults to HTTPRoute and GRPCRoute; skiff supports no
-                            others.
-                          type: array
-                          maxItems: 8
-                          items:
-                            type: object
-                            required: [kind]
-                            properties:
-                              group:
-                                description: API group of the routes. Defaults to gateway.networking.k8s.io.
-                                type: string
-                                default: gateway.networking.k8s.io
-                                maxLength: 253
-                                pattern: ^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
-                              kind:
-                                description: Kind of the routes, such as HTTPRoute.
-                                type: string
-                                maxLength: 63
-                                minLength: 1
-                                pattern: ^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$
-                          x-kubernetes-list-type: atomic
-                        namespaces:
-                          description: Namespaces whose routes may attach. Defaults to the Gateway's.
+                        from:
+                          description: None (the default), Same for the Gateway's namespace, All, or Selector.
+                          type: string
+                          default: None
+                          enum: [All, Selector, Same, None]
+                        selector: &namespaceSelector
+                          description: Labels that a namespace must have. Used only if from is Selector.
                           type: object
-                          default: {from: Same}
+                          x-kubernetes-map-type: atomic
                           properties:
-                            from:
-                              description: >-
-                                Same (the default) allows the Gateway's namespace, All allows every namespace, Selector
-                                those that match selector, and None no namespace.
-                              type: string
-                              default: Same
-                              enum: [All, Selector, Same, None]
-                            selector:
-                              description: Labels that a namespace must have. Used only if from is Selector.
+                            matchExpressions:
+                              <<: *list
+                              description: Conditions on labels that must all hold.
+                              items:
+                                type: object
+                                required: [key, operator]
+                                properties:
+                                  key: {description: The label to test., type: string}
+                                  operator: {description: 'One of In, NotIn, Exists and DoesNotExist.', type: string}
+                                  values:
+                                    <<: *list
+                                    description: Values for In and NotIn; empty for the other operators.
+                                    items: {type: string}
+                            matchLabels:
+                              description: Labels that must all be present with these values.
                               type: object
+                              additionalProperties: {type: string}
+                infrastructure:
+                  description: Settings for what a controller creates. With labels or annotations, skiff creates a Service.
+                  type: object
+                  properties:
+                    annotations:
+                      <<: *options
+                      description: Annotations for the Gateway's Service.
+                      x-kubernetes-validations: &metadataKeyRules
+                      - message: a key must be a name of up to 63 characters, optionally after a DNS subdomain and a slash
+                        rule: >-
+                          self.all(k, k.matches(
+                          '^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?([[:alnum:]][-[:word:].]{0,61})?[[:alnum:]]$'))
+                      - message: the prefix of a key must be shorter than 253 characters
+                        rule: self.all(k, !k.matches('^[^/]{253}'))
+                    labels:
+                      description: Labels for the Gateway's Service.
+                      type: object
+                      maxProperties: 8
+                      additionalProperties:
+                        {type: string, minLength: 0, maxLength: 63, pattern: '^(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?$'}
+                      x-kubernetes-validations: *metadataKeyRules
+                    parametersRef:
+                      <<: *localRef
+                      description: An object with settings for a particular controller. skiff accepts no Gateway that has one.
+                listeners: &listeners
+                  <<: *listByName
+                  description: From 1 to 64 combinations of port, protocol and host name that accept traffic.
+                  minItems: 1
+                  maxItems: 64
+                  items:
+                    type: object
+                    required: [name, port, protocol]
+                    properties:
+                      name: &listenerName
+                        {<<: *subdomain, description: 'Name of the listener, unique in its list. Routes use it as sectionName.'}
+                      hostname:
+                        <<: *hostname
+                        description: Host to serve; a leading "*." matches subdomains of any depth. Defaults to all hosts.
+                      port:
+                        <<: *port
+                        description: TCP port to listen on. On the nodes, 80 and 443 stand for the ports of --ingress-ports.
+                      protocol:
+                        description: Protocol that clients use. skiff accepts HTTP, HTTPS and TLS.
+                        type: string
+                        minLength: 1
+                        maxLength: 255
+                        pattern: ^[a-zA-Z0-9]([-a-zA-Z0-9]*[a-zA-Z0-9])?$|[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*\/[A-Za-z0-9]+$
+                      allowedRoutes:
+                        description: Which routes may attach to the listener. Defaults to those in the same namespace.
+                        type: object
+                        default: {namespaces: {from: Same}}
+                        properties:
+                          kinds: &routeKinds
+                            <<: *list
+                            description: Kinds of route that may attach. Defaults to all that suit the protocol.
+                            maxItems: 8
+                            items:
+                              type: object
+                              required: [kind]
                               properties:
-                                matchExpressions:
-                                  description: Conditions on labels that must all hold.
-                                  type: array
-                                  items:
-                                    type: object
-                                    required: [key, operator]
-                                    properties:
-                                      key:
-                                        description: The label to test.
-                                        type: string
-                                      operator:
-                                        description: One of In, NotIn, Exists and DoesNotExist.
-                                        type: string
-                                      values:
-                                        description: Values for In and NotIn; empty for the other operators.
-                                        type: array
-                                        items: {type: string}
-                                        x-kubernetes-list-type: atomic
-                                  x-kubernetes-list-type: atomic
-                                matchLabels:
-                                  description: Labels that must all be present with these values.
-                                  type: object
-                                  additionalProperties: {type: string}
-                              x-kubernetes-map-type: atomic
-                    hostname:
-                      description: Host to serve; a leading "*." matches subdomains of any depth. Defaults to all hosts.
-                      type: string
-                      maxLength: 253
-                      minLength: 1
-                      pattern: ^(\*\.)?[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
-                    name:
-                      description: Name of the listener, unique in the Gateway. Routes use it as sectionName.
-                      type: string
-                      maxLength: 253
-                      minLength: 1
-                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
-                    port:
-                      description: TCP port to listen on. skiff replaces 80 and 443 with the ports of --ingress-ports.
-                      type: integer
-                      format: int32
-                      maximum: 65535
-                      minimum: 1
-                    protocol:
-                      description: Protocol that clients use. skiff accepts only HTTP and HTTPS.
-                      type: string
-                      maxLength: 255
-                      minLength: 1
-                    tls:
-                      description: TLS settings. Required for HTTPS, and not allowed for HTTP, TCP and UDP.
+                                group: *gatewayGroup
+                                kind: {<<: *kind, description: 'Kind of the routes, such as HTTPRoute.'}
+                          namespaces:
+                            description: Namespaces whose routes may attach. Defaults to this object's.
+                            type: object
+                            default: {from: Same}
+                            properties:
+                              from:
+                                description: Same (the default) for this object's namespace, All, or Selector.
+                                type: string
+                                default: Same
+                                enum: [All, Selector, Same]
+                              selector: *namespaceSelector
+                      tls:
+                        description: TLS settings. Needed for HTTPS and TLS, and not allowed for HTTP, TCP and UDP.
+                        type: object
+                        properties:
+                          certificateRefs:
+                            <<: *list
+                            description: Secrets with the listener's certificates and keys. Terminate needs at least one.
+                            maxItems: 64
+                            items: *secretRef
+                          # Dropped from the API and not implemented, but pruning it would hide a restriction.
+                          frontendValidation:
+                            description: Replaced by the Gateway's spec.tls.frontend. skiff refuses the traffic if it is set.
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          mode:
+                            description: >-
+                              Terminate (the default) decrypts traffic at the Gateway. Passthrough, for the protocol TLS,
+                              forwards it encrypted.
+                            type: string
+                            default: Terminate
+                            enum: [Terminate, Passthrough]
+                          options:
+                            <<: *options
+                            description: Settings for a particular controller. skiff refuses the traffic if any is set.
+                        x-kubernetes-validations:
+                        - message: the mode Terminate needs certificateRefs or options
+                          rule: >-
+                            self.mode == 'Passthrough' || (has(self.certificateRefs) && size(self.certificateRefs) > 0) ||
+                            (has(self.options) && size(self.options) > 0)
+                    x-kubernetes-validations:
+                    - message: the protocols HTTP, TCP and UDP cannot have tls, and the protocol TLS needs it
+                      rule: "has(self.tls) ? !(self.protocol in ['HTTP', 'TCP', 'UDP']) : self.protocol != 'TLS'"
+                    - message: the protocol HTTPS needs the tls mode Terminate
+                      rule: self.protocol != 'HTTPS' || !has(self.tls) || self.tls.mode == 'Terminate'
+                    - message: the protocols TCP and UDP cannot have a hostname
+                      rule: "!has(self.hostname) || !(self.protocol in ['TCP', 'UDP'])"
+                  x-kubernetes-validations:
+                  - message: listeners must differ in port, protocol or hostname
+                    rule: >-
+                      self.all(a, self.exists_one(b, a.port == b.port && a.protocol == b.protocol &&
+                      (has(a.hostname) ? has(b.hostname) && a.hostname == b.hostname : !has(b.hostname))))
+                tls:
+                  description: TLS settings for all listeners.
+                  type: object
+                  properties:
+                    backend:
+                      description: Settings for connections to Services that have a BackendTLSPolicy.
                       type: object
                       properties:
-                        certificateRefs:
-                          description: Secrets with the listener's certificates and keys. HTTPS needs at least one.
+                        clientCertificateRef: {<<: *secretRef, description: The certificate and key to present to them.}
+                    frontend:
+                      description: Validation of the certificates of clients on HTTPS listeners.
+                      type: object
+                      required: [default]
+                      properties:
+                        default: &frontendTLS
+                          description: Settings for the ports that perPort does not list.
+                          type: object
+                          properties:
+                            validation:
+                              description: If set, clients are asked for a certificate.
+                              type: object
+                              required: [caCertificateRefs]
+                              properties:
+                                caCertificateRefs:
+                                  <<: *list
+                                  description: ConfigMaps with the trusted CAs in the key ca.crt.
+                                  minItems: 1
+                                  maxItems: 16
+                                  items: *objectRef
+                                mode:
+                                  description: >-
+                                    AllowValidOnly (the default) refuses clients without a valid certificate.
+                                    AllowInsecureFallback serves them too.
+                                  type: string
+                                  default: AllowValidOnly
+                                  enum: [AllowValidOnly, AllowInsecureFallback]
+                        perPort:
+                          description: Settings that replace the default for single ports.
                           type: array
                           maxItems: 64
+                          x-kubernetes-list-type: map
+                          x-kubernetes-list-map-keys: [port]
                           items:
                             type: object
-                            required: [name]
+                            required: [port, tls]
                             properties:
-                              group:
-                                description: API group of the object. Defaults to the core group (empty).
-                                type: string
-                                default: ''
-                                maxLength: 253
-                                pattern: ^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
-                              kind:
-                                description: Kind of the object. Defaults to Secret, the only kind that skiff supports.
-                                type: string
-                                default: Secret
-                                maxLength: 63
-                                minLength: 1
-                                pattern: ^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$
-                              name:
-                                description: Name of the referenced object.
-                                type: string
-                                maxLength: 253
-                                minLength: 1
-                              namespace:
-                                description: >-
-                                  Namespace of the Secret. Defaults to the Gateway's; any other needs a ReferenceGrant.
-                                type: string
-                                maxLength: 63
-                                minLength: 1
-                                pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
-                          x-kubernetes-list-type: atomic
-                        # Not implemented, but pruning it would hide a restriction.
-                        frontendValidation:
-                          description: >-
-                            Validation of client certificates. skiff does not support it, and answers with status 403 if
-                            it is set.
-                          type: object
-                          x-kubernetes-preserve-unknown-fields: true
-                        mode:
-                          description: >-
-                            Terminate (the default) decrypts traffic at the Gateway. Passthrough forwards it encrypted;
-                            skiff does not support it.
-                          type: string
-                          default: Terminate
-                          enum: [Terminate, Passthrough]
-                        options:
-                          description: >-
-                            Settings for a particular controller. skiff supports none, and answers with status 403 if
-                            any is set.
-                          type: object
-                          maxProperties: 16
-                          additionalProperties: {type: string}
-                x-kubernetes-list-map-keys: [name]
-                x-kubernetes-list-type: map
-                x-kubernetes-validations:
-                - rule: 'self.all(l, l.protocol in [''HTTP'', ''TCP'', ''UDP''] ? !has(l.tls) : true)'
-                  message: tls must not be specified for protocols ['HTTP', 'TCP', 'UDP']
-              # Not implemented, but pruning it would hide a restriction.
-              tls:
-                description: >-
-                  TLS settings for all listeners. skiff ignores backend, and answers with status 403 on HTTPS listeners
-                  for which frontend asks for client certificate validation.
-                type: object
-                x-kubernetes-preserve-unknown-fields: true
-          status:
-            description: The state that the controller last reported.
-            type: object
-            properties:
-              addresses:
-                description: Where clients reach the Gateway. skiff lists up to 16 node addresses.
-                type: array
-                maxItems: 16
-                items:
-                  type: object
-                  required: [value]
-                  properties:
-                    type:
-                      description: Form of the address, such as Hostname. Defaults to IPAddress.
-                      type: string
-                      default: IPAddress
-                    value:
-                      description: The IP address or host name.
-                      type: string
-                x-kubernetes-list-type: atomic
-              conditions: &conditions
-                description: Results of the controller's checks, one for each type.
-                type: array
-                maxItems: 8
-                items:
-                  type: object
-                  required: [lastTransitionTime, message, reason, status, type]
-                  properties:
-                    lastTransitionTime:
-                      description: When the status last changed, in RFC 3339 format.
-                      type: string
-                      format: date-time
-                    message:
-                      description: Cause of the status as text, for people.
-                      type: string
-                      maxLength: 32768
-                    observedGeneration:
-                      description: The metadata.generation of the object that was checked.
-                      type: integer
-                      format: int64
-                      minimum: 0
-                    reason:
-                      description: Cause of the status as one CamelCase word, for programs.
-                      type: string
-                      maxLength: 1024
-                      minLength: 1
-                    status:
-                      description: Whether the condition holds (True, False or Unknown).
-                      type: string
-                      enum: ['True', 'False', Unknown]
-                    type:
-                      description: What was checked, such as Accepted, Programmed or ResolvedRefs.
-                      type: string
-                      maxLength: 316
-                x-kubernetes-list-map-keys: [type]
-                x-kubernetes-list-type: map
-              listeners:
-                description: The state of each listener.
-                type: array
-                maxItems: 64
-                items:
-                  type: object
-                  required: [attachedRoutes, conditions, name]
-                  properties:
-                    attachedRoutes:
-                      description: Number of routes that are attached to the listener.
-                      type: integer
-                      format: int32
-                    conditions: *conditions
-                    name:
-                      description: Name of the listener, unique in the Gateway. Routes use it as sectionName.
-                      type: string
-                      maxLength: 253
-                      minLength: 1
-                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
-                    supportedKinds:
-                      description: Kinds of route that the listener allows and the controller supports.
-                      type: array
-                      maxItems: 8
-                      items:
-                        type: object
-                        required: [kind]
-                        properties:
-                          group:
-                            description: API group of the routes.
-                            type: string
-                            maxLength: 253
-                            pattern: ^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
-                          kind:
-                            description: Kind of the routes.
-                            type: string
-                            maxLength: 63
-                            minLength: 1
-                            pattern: ^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$
-                      x-kubernetes-list-type: atomic
-                x-kubernetes-list-map-keys: [name]
-                x-kubernetes-list-type: map
-    subresources: {status: {}}
-    additionalPrinterColumns:
-    - {name: Class, type: string, jsonPath: .spec.gatewayClassName}
-    - {name: Address, type: string, jsonPath: '.status.addresses[*].value'}
-    - {name: Programmed, type: string, jsonPath: '.status.conditions[?(@.type=="Programmed")].status'}
-    - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
-  - name: v1beta1
-    served: true
-    storage: false
-    schema: *schema
-    subresources: {status: {}}
-    additionalPrinterColumns:
-    - {name: Class, type: string, jsonPath: .spec.gatewayClassName}
-    - {name: Address, type: string, jsonPath: '.status.addresses[*].value'}
-    - {name: Programmed, type: string, jsonPath: '.status.conditions[?(@.type=="Programmed")].status'}
-    - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
+                              port: {<<: *port, description: The port of the listeners.}
+                              tls: {<<: *frontendTLS, description: Settings for that port.}
+            status:
+              <<: *status
+              default: &pendingStatus {conditions: &pendingConditions [*pending, {<<: *pending, type: Programmed}]}
+              properties:
+                addresses:
+                  <<: *list
+                  description: Where clients reach the Gateway. These are the nodes' addresses, or that of its Service.
+                  maxItems: 16
+                  items:
+                    <<: *address
+                    required: [value]
+                    properties: {type: *addressType, value: {<<: *text253, description: The IP address or host name.}}
+                attachedListenerSets: {<<: *int32, description: Number of accepted ListenerSets.}
+                conditions: &gatewayConditions {<<: *conditions, default: *pendingConditions}
+                listeners: &listenerStatuses
+                  <<: *listByName
+                  description: The state of each listener.
+                  maxItems: 64
+                  items:
+                    type: object
+                    required: [attachedRoutes, conditions, name]
+                    properties:
+                      attachedRoutes: {<<: *int32, description: Number of routes that are attached to the listener.}
+                      conditions: *conditions
+                      name: *listenerName
+                      supportedKinds:
+                        {<<: *routeKinds, description: Kinds of route that the listener allows and the controller supports.}
+    - {<<: *gatewayVersion, name: v1beta1, storage: false}

@@ -64,11 +64,9 @@ ConfigTracker::ConfigTracker(Env env, client::Client& client, client::InformerFa
       ingresses_(informers),
       classes_(informers),
       pools_(env, informers, std::move(cluster_domain), on_change_),
-      secrets_(env, client,
-               [this] {
-                 identities_stale_ = true;
-                 on_change_();
-               }),
+      secrets_(env, client, client::resources::kSecrets, [this] { mark_identities_stale(); }),
+      config_maps_(env, client, client::resources::kConfigMaps,
+                   [this] { mark_identities_stale(); }),
       gateways_(env, client, informers, [this] {
         routes_stale_ = true;
         on_change_();
@@ -80,6 +78,11 @@ ConfigTracker::ConfigTracker(Env env, client::Client& client, client::InformerFa
   };
   ingresses_.add_handler(routes);
   classes_.add_handler(routes);
+}
+
+void ConfigTracker::mark_identities_stale() {
+  identities_stale_ = true;
+  on_change_();
 }
 
 Task<void> ConfigTracker::wait_synced() {
@@ -109,6 +112,7 @@ Task<void> ConfigTracker::refresh(TaskGroup* group) {
   if (std::exchange(identities_stale_, false)) {
     refresh_identities();
     refresh_policies();
+    refresh_tls_settings();
   }
   pools_.refresh();
 }
@@ -150,7 +154,21 @@ void ConfigTracker::refresh_routes(IngressPlan served, GatewayPlan plan, TaskGro
     certificates_.push_back({std::move(c.use), {c.port}, is_default});
   }
   ports_.merge(plan.ports);
-  std::set<NamespacedName> secrets;
+  listeners_ = std::move(plan.listeners);
+  tls_sources_ = std::move(plan.tls);
+  track_objects(group);
+  for (const NamespacedName& service : pools_.track(pools_of(routes_))) {
+    log_oversized("service/" + service.to_string());
+  }
+}
+
+void ConfigTracker::track_objects(TaskGroup& group) {
+  std::set<NamespacedName> secrets, config_maps;
+  for (const auto& [name, source] : tls_sources_) {
+    config_maps.insert(source.ca_bundles.begin(), source.ca_bundles.end());
+    if (source.client_certificate) secrets.insert(*source.client_certificate);
+  }
+  config_maps_.track(config_maps, group);
   for (const Certificate& c : certificates_) secrets.insert(c.use.secret);
   for (const auto& [policy, ingress] : policy_ingresses_) {
     for (const std::string& name : nginx::parse_annotations(*ingress).secrets()) {
@@ -161,9 +179,33 @@ void ConfigTracker::refresh_routes(IngressPlan served, GatewayPlan plan, TaskGro
   std::erase_if(checked_secrets_,
                 [&](const auto& entry) { return !secrets.contains(entry.first); });
   identities_stale_ = true;
-  for (const NamespacedName& service : pools_.track(pools_of(routes_))) {
-    log_oversized("service/" + service.to_string());
+}
+
+// Settings that are incomplete are left out, so the proxy refuses the traffic that needs them.
+void ConfigTracker::refresh_tls_settings() {
+  tls_settings_.clear();
+  NamespaceBudget budget;
+  for (const auto& [name, source] : tls_sources_) {
+    TlsSettings settings{.server_name = source.server_name};
+    for (const NamespacedName& key : source.ca_bundles) {
+      const auto& pem = ca_bundles_.get(Ptr<corev1::ConfigMap>(config_maps_.get(key, nullptr)));
+      if (pem) settings.ca_pem += *pem;
+    }
+    if (settings.ca_pem.empty()) continue;
+    if (source.client_certificate) {
+      const ServerIdentity* pair = key_pair(*source.client_certificate);
+      if (pair == nullptr) continue;
+      settings.certificate_pem = pair->certificate_pem;
+      settings.key_pem = pair->key_pem;
+    }
+    if (budget.take(source.ns, settings.ca_pem.size() + settings.certificate_pem.size() +
+                                   settings.key_pem.size())) {
+      tls_settings_.emplace(name, std::move(settings));
+    } else {
+      log_oversized(name);
+    }
   }
+  ca_bundles_.forget_unused();
 }
 
 // The proxy refuses the routes of a policy that it does not have.
@@ -174,7 +216,7 @@ void ConfigTracker::refresh_policies() {
   for (const auto& [name, ingress] : policy_ingresses_) {
     const auto annotations = nginx::parse_annotations(*ingress);
     const auto secret_named = [this, &ns = ingress->ns()](const std::string& secret) {
-      return secrets_.get({ns, secret}, nullptr);
+      return Ptr<corev1::Secret>(secrets_.get({ns, secret}, nullptr));
     };
     std::vector<api::ObjectPtr> inputs{ingress.object()};
     std::size_t bytes = ingress->annotations().json().footprint();
@@ -208,7 +250,7 @@ void ConfigTracker::refresh_policies() {
 
 const ServerIdentity* ConfigTracker::key_pair(const NamespacedName& key) {
   bool known = false;
-  const Ptr<corev1::Secret> secret = secrets_.get(key, &known);
+  const Ptr<corev1::Secret> secret(secrets_.get(key, &known));
   if (!known) return nullptr;
   const auto [entry, added] = checked_secrets_.try_emplace(key);
   CheckedSecret& checked = entry->second;
@@ -229,7 +271,7 @@ const ServerIdentity* ConfigTracker::key_pair(const NamespacedName& key) {
   };
   if (secret) isolate({"rules", "v1/secrets", key.ns, key.name, secret->uid()}, check);
   if (checked.key_pair) return &*checked.key_pair;
-  log::warn("ingress", "failed to load TLS Secret; using the default certificate",
+  log::warn("ingress", "failed to load TLS Secret; listeners use the default certificate instead",
             {{"secret", key.to_string()}, {"error", problem}});
   return nullptr;
 }
@@ -290,10 +332,12 @@ Task<Result<void>> ConfigTracker::send_changes(std::function<Task<Result<void>>(
   }
   add_differences("pools", pools_.pools(), sent_pools_, frames, removals);
   add_differences("policies", policies_, sent_policies_, frames, removals);
+  add_differences("tlsSettings", tls_settings_, sent_tls_settings_, frames, removals);
   for (Value& frame : frames) SKIFF_CO_CHECK(co_await send(std::move(frame)));
-  if (sent_routes_ != routes_) {
+  if (sent_routes_ != routes_ || sent_listeners_ != listeners_) {
     constexpr std::size_t kRoutesPerFrame = 256;
     sent_routes_.emplace();
+    sent_listeners_ = listeners_;
     for (bool more = true; more;) {
       Value list = Value::array();
       while (list.size() < kRoutesPerFrame && sent_routes_->size() < routes_.size()) {
@@ -301,6 +345,10 @@ Task<Result<void>> ConfigTracker::send_changes(std::function<Task<Result<void>>(
       }
       more = sent_routes_->size() < routes_.size();
       Value frame = Value::object({{"routes", std::move(list)}, {"more", more}});
+      if (!more) {
+        for (const GatewayListener& l : listeners_)
+          frame.member("listeners").push_back(to_value(l));
+      }
       SKIFF_CO_CHECK(co_await send(std::move(frame)));
       if (more) co_await yield();  // sending does not have to suspend
     }
@@ -313,6 +361,7 @@ void ConfigTracker::forget_sent() {
   sent_routes_.reset();
   sent_identities_.reset();
   sent_pools_.clear();
+  sent_tls_settings_.clear();
   sent_policies_.clear();
 }
 

@@ -10,8 +10,8 @@
 
 #include "config/plan.hpp"
 #include "node/gateway_watcher.hpp"
+#include "node/object_watcher.hpp"
 #include "node/pool_tracker.hpp"
-#include "node/secret_watcher.hpp"
 #include "skiff/client/typed_informer.hpp"
 
 namespace skiff::ingress {
@@ -52,6 +52,9 @@ class ConfigTracker {
   void refresh_routes(IngressPlan served, GatewayPlan plan, TaskGroup& group);
   void refresh_identities();
   void refresh_policies();
+  void refresh_tls_settings();
+  void track_objects(TaskGroup& group);
+  void mark_identities_stale();
   void log_refused_hosts(const std::map<std::string, std::string>& hosts);
   ServerIdentity default_identity() const;
   std::vector<Ptr<networkingv1::Ingress>> served_ingresses() const;
@@ -65,14 +68,18 @@ class ConfigTracker {
   client::TypedInformer<networkingv1::Ingress> ingresses_;
   client::TypedInformer<networkingv1::IngressClass> classes_;
   PoolTracker pools_;
-  SecretWatcher secrets_;
+  ObjectWatcher secrets_, config_maps_;
   GatewayWatcher gateways_;
   ServerIdentity default_identity_;  // used when no certificate matches the SNI name
 
   bool routes_stale_ = true;
-  bool identities_stale_ = true;  // and the policies, which also depend on Secrets
+  bool identities_stale_ = true;  // and all else that depends on Secrets or ConfigMaps
 
   std::vector<Route> routes_;
+  std::vector<GatewayListener> listeners_;
+  std::map<std::string, TlsSource> tls_sources_;
+  std::map<std::string, TlsSettings> tls_settings_;
+  CaBundles ca_bundles_;
   std::map<std::string, std::string> refused_hosts_;  // already logged
   std::map<std::string, std::string> client_auth_hosts_;
   std::map<std::string, Ptr<networkingv1::Ingress>> policy_ingresses_;
@@ -92,6 +99,8 @@ class ConfigTracker {
   std::optional<std::vector<Route>> sent_routes_;
   std::optional<std::vector<ServerIdentity>> sent_identities_;
   CertificateRequests sent_certificate_requests_;
+  std::vector<GatewayListener> sent_listeners_;
+  std::map<std::string, TlsSettings> sent_tls_settings_;
   Pools sent_pools_;
   std::map<std::string, PolicySource> sent_policies_;
 };

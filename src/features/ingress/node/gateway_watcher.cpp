@@ -13,7 +13,7 @@ GatewayWatcher::GatewayWatcher(Env env, client::Client& client, client::Informer
       gateways_factory_(env, client),
       others_factory_(env, client),
       informers_({.gateways = gateways_factory_,
-                  .grpc_routes = others_factory_,
+                  .optional_kinds = others_factory_,
                   .other_gateway_kinds = others_factory_,
                   .namespaces = others_factory_,
                   .services = shared}) {
@@ -25,7 +25,10 @@ GatewayWatcher::GatewayWatcher(Env env, client::Client& client, client::Informer
   informers_.add_gateway_api_handler(handler);
   informers_.namespaces.add_handler(handler);
   informers_.services.add_handler([handler](const auto& before, const auto& now) {
-    if (!before || !now || before->spec().type() != now->spec().type()) handler(before, now);
+    if (!before || !now || before->spec().type() != now->spec().type() ||
+        before->spec().ports() != now->spec().ports()) {
+      handler(before, now);
+    }
   });
 }
 
@@ -45,6 +48,7 @@ Task<void> GatewayWatcher::run(TaskGroup* group) {
   co_await informers_.http_routes.wait_synced();
   co_await informers_.grants.wait_synced();
   co_await informers_.namespaces.wait_synced();
+  co_await informers_.wait_for_optional_kinds(env_, &client_);
   ready_ = true;
   changed_();
 }

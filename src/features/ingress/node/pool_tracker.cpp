@@ -1,5 +1,6 @@
 #include "node/pool_tracker.hpp"
 
+#include "config/gateway.hpp"
 #include "skiff/base/activity.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/ingress/support.hpp"
@@ -130,6 +131,9 @@ Pool PoolTracker::look_up(const std::string& name) {
     isolate({"rules", "v1/services", service->ns(), service->name(), service->uid()}, [&] {
       const auto slices = slices_.by_index(kByService, source.service.to_string());
       pool.endpoints = endpoints_of(source, *service, slices, max);
+      pool.external = std::ranges::any_of(slices, [](const auto& slice) {
+        return slice->labels()[kSliceManagerLabel] == kGatewayManager;
+      });
     });
     break;
   }

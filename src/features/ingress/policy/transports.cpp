@@ -45,4 +45,16 @@ TransportPtr Transports::get(const Policy* policy, const Endpoint& endpoint, boo
   return transport;
 }
 
+TransportPtr Transports::get(const NamedTls& tls) {
+  TransportPtr& transport = others_[tls.id];
+  if (transport) return transport;
+  http::ClientOptions options = default_client_options();
+  options.max_idle_per_host = 16;
+  options.tls = {.ca_pem = tls.settings.ca_pem,
+                 .identity = {tls.settings.certificate_pem, tls.settings.key_pem},
+                 .server_name = tls.settings.server_name};
+  transport = std::make_shared<Transport>(env_, group_, options);
+  return transport;
+}
+
 }  // namespace skiff::ingress

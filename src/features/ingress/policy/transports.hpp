@@ -4,6 +4,7 @@
 
 #include <memory>
 
+#include "policy/gateway_tls.hpp"
 #include "policy/policy.hpp"
 #include "routing/backends.hpp"
 #include "skiff/base/lru_map.hpp"
@@ -29,6 +30,8 @@ class Transports {
 
   // `policy` may be null. The server's certificate is verified only if the policy says so.
   TransportPtr get(const Policy* policy, const Endpoint& endpoint, bool tls);
+  // For a BackendTLSPolicy, which always verifies the server's certificate.
+  TransportPtr get(const NamedTls& tls);
 
  private:
   static constexpr std::size_t kMaxTransports = 256;

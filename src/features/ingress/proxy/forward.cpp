@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "policy/cors.hpp"
 #include "policy/traffic_split.hpp"
 #include "policy/variables.hpp"
 #include "proxy/capacity.hpp"
@@ -13,7 +14,6 @@
 namespace skiff::ingress {
 namespace {
 
-constexpr std::size_t kMaxAttempts = 4;    // endpoints for one request
 constexpr std::size_t kMaxMirrored = 200;  // mirrored requests in flight
 constexpr Duration kTimeout = 120s;        // time to first response byte
 // Requests and responses below this size are buffered instead of streamed.
@@ -30,7 +30,9 @@ bool is_grpc(const http::Request& request) {
 }
 
 // The responses that need neither a policy nor a backend.
-Verdict direct_response_of(const http::Request& request, const Route* route) {
+Verdict direct_response_of(Admission& admission) {
+  const http::Request& request = *admission.request;
+  const Route* route = admission.route;
   if (route == nullptr) {
     return DirectResponse{404, "No Ingress or Gateway serves this host and path."};
   }
@@ -38,23 +40,15 @@ Verdict direct_response_of(const http::Request& request, const Route* route) {
     return DirectResponse{403, "The route has invalid or unimplemented settings; see its Events."};
   }
   if (is_looping(request)) return DirectResponse{508, "The route leads back to this proxy."};
+  if (route->cors) {
+    if (Verdict preflight = apply_cors(*route->cors, request, admission.to_client))
+      return preflight;
+  }
   if (!route->redirect) return {};
   const std::string& url = route->redirect_template;
   return DirectResponse::redirect(route->redirect->status, url.empty()
                                                                ? redirect_url(request, *route)
                                                                : expand_for(url, request, *route));
-}
-
-// Null if all weights are 0.
-const WeightedBackend* pick_backend(const Route& route, Random& random) {
-  std::uint64_t all = 0;
-  for (const WeightedBackend& backend : route.backends) all += backend.weight;
-  std::uint64_t drawn = all == 0 ? 0 : random.below(all);
-  for (const WeightedBackend& backend : route.backends) {
-    if (drawn < backend.weight) return &backend;
-    drawn -= backend.weight;
-  }
-  return nullptr;
 }
 
 // 0 seconds: no limit, and no timer.
@@ -73,7 +67,8 @@ struct Forwarder::RequestState : RouteMatch {
   Admission admission;
   std::string target;  // for the backend
   const std::string* pool = nullptr;
-  EndpointPtr endpoint;  // of the current attempt
+  EndpointPtr endpoint;     // of the current attempt
+  NamedTlsPtr backend_tls;  // of a BackendTLSPolicy
   TransportPtr transport;
   http::Exchange* exchange = nullptr;
   AccessLogEntry log_entry;
@@ -87,7 +82,9 @@ struct Forwarder::RequestState : RouteMatch {
     static const nginx::Backend defaults;
     return admission.policy ? admission.policy->settings.backend : defaults;
   }
-  bool uses_tls(const Endpoint& to) const { return to.tls || backend_settings().tls; }
+  bool uses_tls(const Endpoint& to) const {
+    return backend_tls || to.tls || backend_settings().tls;
+  }
 
   http::Headers headers_for_client(const http::ResponseStream& response) const {
     http::Headers headers = response_headers(response.headers(), *route, *chosen_backend);
@@ -111,7 +108,9 @@ Forwarder::Forwarder(Env env, TaskGroup& group, BlockingPool& hashing, BlockingP
       access_(env, hashing, policies_, backends_, transports_),
       log_(env),
       timeouts_(env, group),
-      routing_(env.executor, matching) {}
+      routing_(env.executor, matching),
+      gateway_tls_(env),
+      dialer_(env) {}
 
 bool Forwarder::reads_body(const http::Request& header) {
   const auto length = content_length(header.headers);
@@ -166,7 +165,10 @@ Task<void> Forwarder::forward(RequestState* state) {
   if (route != nullptr) state->log_entry.route = route->name;
   state->admission.request = &state->request;
   state->admission.route = route;
-  Verdict verdict = direct_response_of(state->request, route);
+  Verdict verdict;
+  if (route == nullptr || route->listener)
+    verdict = gateway_tls_.check(state->request, *state->router);
+  if (!verdict) verdict = direct_response_of(state->admission);
   if (!verdict && (route->restricted || !route->policy.empty())) {
     verdict = co_await access_.admit(&state->admission);
   }
@@ -196,6 +198,12 @@ Verdict Forwarder::choose_destination(RequestState& state) {
   if (backends_.is_refused(state.chosen_backend->pool)) {
     return DirectResponse{403, "The Service has unimplemented annotations that restrict access."};
   }
+  if (!state.chosen_backend->tls.empty()) {
+    state.backend_tls = gateway_tls_.find(state.chosen_backend->tls);
+    if (!state.backend_tls) {
+      return DirectResponse{status, "The backend's BackendTLSPolicy is invalid; see its status."};
+    }
+  }
   const PolicyPtr canary = policies_.find(route.canary_policy);
   const bool to_canary =
       canary && goes_to_canary(state.admission, *canary, backends_, *env_.random);
@@ -212,7 +220,9 @@ Task<void> Forwarder::try_endpoints(RequestState* state) {
     if (!endpoint) endpoint = backends_.pick(*state->pool, tried);
     if (!endpoint) break;
     state->endpoint = endpoint;
-    state->transport = transports_.get(state->policy(), *endpoint, state->uses_tls(*endpoint));
+    state->transport = state->backend_tls ? transports_.get(*state->backend_tls)
+                                          : transports_.get(state->policy(), *endpoint,
+                                                            state->uses_tls(*endpoint));
     state->h2c = (endpoint->h2c || state->backend_settings().http2 || is_grpc(state->request)) &&
                  !http::is_upgrade_request(state->request);
     if (state->body != nullptr || state->h2c) {
@@ -234,12 +244,14 @@ void Forwarder::mirror(const RequestState& state) {
     if (state.body != nullptr || m.denominator == 0) continue;
     if (env_.random->below(m.denominator) >= m.numerator) continue;
     const EndpointPtr endpoint = backends_.pick(m.pool, {});
-    if (!endpoint) continue;
+    const NamedTlsPtr tls = gateway_tls_.find(m.tls);
+    if (!endpoint || (!tls && !m.tls.empty())) continue;
     Shares::Lease lease = mirror_slots_.acquire(state.route->ns());
     if (!lease) continue;
-    http::ClientRequest request = request_for(state, *endpoint);
+    http::ClientRequest request = request_for(state, *endpoint, tls || endpoint->tls);
     request.body = state.request.body;
-    TransportPtr transport = transports_.get(nullptr, *endpoint, endpoint->tls);
+    TransportPtr transport =
+        tls ? transports_.get(*tls) : transports_.get(nullptr, *endpoint, endpoint->tls);
     group_.spawn("copy of a request",
                  send_mirror(std::move(transport), std::move(request), std::move(lease)));
   }
@@ -251,12 +263,12 @@ Task<void> Forwarder::send_mirror(TransportPtr transport, http::ClientRequest re
   (void)co_await race_for(std::move(sending), lease.revoked());
 }
 
-http::ClientRequest Forwarder::request_for(const RequestState& state,
-                                           const Endpoint& endpoint) const {
+http::ClientRequest Forwarder::request_for(const RequestState& state, const Endpoint& endpoint,
+                                           bool tls) const {
   http::ClientRequest request;
   request.method = state.request.method;
   request.method_name = state.request.method_name;
-  const std::string_view scheme = state.uses_tls(endpoint) ? "https://" : "http://";
+  const std::string_view scheme = tls ? "https://" : "http://";
   request.url.reserve(scheme.size() + endpoint.authority.size() + state.target.size());
   request.url.append(scheme).append(endpoint.authority).append(state.target);
   request.headers = request_headers(state.request, *state.route, *state.chosen_backend);
@@ -266,22 +278,11 @@ http::ClientRequest Forwarder::request_for(const RequestState& state,
   return request;
 }
 
-namespace {
-
-// Counts a request in flight to an endpoint.
-struct InFlight {
-  Endpoint& endpoint;
-  explicit InFlight(Endpoint& e) : endpoint(e) { ++e.active; }
-  ~InFlight() { --endpoint.active; }
-};
-
-}  // namespace
-
 Task<void> Forwarder::send_request(RequestState* state, EndpointPtr endpoint) {
   const InFlight in_flight(*endpoint);
   state->log_entry.endpoint = endpoint->authority;
   bool sent = false;
-  http::ClientRequest request = request_for(*state, *endpoint);
+  http::ClientRequest request = request_for(*state, *endpoint, state->uses_tls(*endpoint));
   request.body = state->request.body;
   request.sent = &sent;
   // Safe methods (RFC 9110 section 9.2.1) may be retried if the first backend fails.
@@ -317,7 +318,7 @@ Task<void> Forwarder::stream_request(RequestState* state, EndpointPtr endpoint) 
   const InFlight in_flight(*endpoint);
   state->log_entry.endpoint = endpoint->authority;
   bool sent = false;
-  http::ClientRequest request = request_for(*state, *endpoint);
+  http::ClientRequest request = request_for(*state, *endpoint, state->uses_tls(*endpoint));
   request.sent = &sent;
   const auto length =
       state->body ? content_length(state->request.headers) : state->request.body.size();

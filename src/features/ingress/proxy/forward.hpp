@@ -5,15 +5,17 @@
 #include <memory>
 
 #include "policy/access_control.hpp"
+#include "policy/gateway_tls.hpp"
 #include "proxy/access_log.hpp"
 #include "proxy/response_timeouts.hpp"
 #include "routing/backends.hpp"
 #include "routing/routing.hpp"
 #include "skiff/base/shares.hpp"
+#include "skiff/http/tls_routing.hpp"
 
 namespace skiff::ingress {
 
-class Forwarder final : public http::BodyHandler {
+class Forwarder final : public http::BodyHandler, public http::TlsRouter {
  public:
   // `group` runs work that continues after a response. *this must outlive it. Up to `tunnels`
   // upgraded connections are exempted from the server's memory budget. Password hashes run on
@@ -24,6 +26,7 @@ class Forwarder final : public http::BodyHandler {
   Routing& routing() noexcept { return routing_; }
   Backends& backends() noexcept { return backends_; }
   Policies& policies() noexcept { return policies_; }
+  GatewayTls& gateway_tls() noexcept { return gateway_tls_; }
   AccessLog& log() noexcept { return log_; }
   ResponseTimeouts& timeouts() noexcept { return timeouts_; }
 
@@ -31,14 +34,24 @@ class Forwarder final : public http::BodyHandler {
   bool reads_body(const http::Request& header) override;
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
 
+  // The TLS connections of Gateways (tls_routes.cpp).
+  bool routes_port(std::uint16_t local_port) const override;
+  http::TlsAction route(const http::ConnectionInfo& connection) const override;
+  bool admits(const http::ConnectionInfo& connection) override;
+  Task<void> relay(const http::RawConnection* connection) override;
+
  private:
+  Task<void> relay_to_pool(const http::RawConnection* connection, const Route* route,
+                           std::string pool, AccessLogEntry* entry);
+
   struct RequestState;
   Task<void> forward(RequestState* state);
   Verdict choose_destination(RequestState& state);
   Task<void> try_endpoints(RequestState* state);
   void mirror(const RequestState& state);
   Task<void> send_mirror(TransportPtr transport, http::ClientRequest request, Shares::Lease lease);
-  http::ClientRequest request_for(const RequestState& state, const Endpoint& endpoint) const;
+  http::ClientRequest request_for(const RequestState& state, const Endpoint& endpoint,
+                                  bool tls) const;
   Task<void> send_request(RequestState* state, EndpointPtr endpoint);
   Task<void> stream_request(RequestState* state, EndpointPtr endpoint);
   Task<void> upload(RequestState* state, http::RequestStream* to);
@@ -62,6 +75,8 @@ class Forwarder final : public http::BodyHandler {
   AccessLog log_;
   ResponseTimeouts timeouts_;
   Routing routing_;
+  GatewayTls gateway_tls_;
+  http::Dialer dialer_;
 };
 
 }  // namespace skiff::ingress

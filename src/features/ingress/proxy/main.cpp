@@ -65,17 +65,24 @@ class Proxy {
         certificate_requests_.emplace(host.name, host.value.as_string());
       }
       for (auto& [port, listener] : listeners_) {
-        if (listener.tls) log_listen_result(port, listener.server->set_tls(tls_for(port)));
+        http::TlsServerOptions tls = tls_for(port);
+        if (!listener.tls || tls.identity.empty()) continue;  // a port without one is closed next
+        log_listen_result(port, listener.server->set_tls(std::move(tls)));
       }
     } else if (v.has("pools")) {
       forwarder_.backends().update(v["pools"]);
     } else if (v.has("policies")) {
       forwarder_.policies().update(v["policies"]);
+    } else if (v.has("tlsSettings")) {
+      forwarder_.gateway_tls().update(v["tlsSettings"]);
     } else if (v.has("routes")) {
+      std::vector<GatewayListener> gateways;
+      for (const api::Value& l : v["listeners"].items()) gateways.push_back(listener_from(l));
       for (const api::Value& r : v["routes"].items()) next_routes_.push_back(route_from(r));
       Task<void> next = v["more"].as_bool()
                             ? yield()  // receiving does not have to suspend
-                            : forwarder_.routing().set_routes(std::exchange(next_routes_, {}));
+                            : forwarder_.routing().set_routes(std::exchange(next_routes_, {}),
+                                                              std::move(gateways));
       co_await std::move(next);
     } else if (v.has("listen")) {
       listen(static_cast<std::uint16_t>(v["listen"].as_int()), v["tls"].as_bool(), frame.fd);

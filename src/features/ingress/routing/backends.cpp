@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "config/route.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::ingress {
@@ -19,6 +18,17 @@ EndpointPtr make_endpoint(const std::string& authority) {
 }
 
 }  // namespace
+
+const WeightedBackend* pick_backend(const Route& route, Random& random) {
+  std::uint64_t all = 0;
+  for (const WeightedBackend& backend : route.backends) all += backend.weight;
+  std::uint64_t drawn = all == 0 ? 0 : random.below(all);
+  for (const WeightedBackend& backend : route.backends) {
+    if (drawn < backend.weight) return &backend;
+    drawn -= backend.weight;
+  }
+  return nullptr;
+}
 
 void Backends::update(const api::Value& pools) {
   for (const api::Member& pool : pools.members()) {

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/api/value.hpp"
+#include "config/route.hpp"
 #include "skiff/base/env.hpp"
 
 namespace skiff::ingress {
@@ -22,6 +22,18 @@ struct Endpoint {
   bool external = false;    // the same
 };
 using EndpointPtr = std::shared_ptr<Endpoint>;
+
+// Chooses by weight. Null if all weights are 0.
+const WeightedBackend* pick_backend(const Route& route, Random& random);
+
+// Counts a request or a relayed connection to an endpoint.
+struct InFlight {
+  Endpoint& endpoint;
+  explicit InFlight(Endpoint& e) : endpoint(e) { ++e.active; }
+  ~InFlight() { --endpoint.active; }
+};
+
+inline constexpr std::size_t kMaxAttempts = 4;  // endpoints for one request or connection
 
 class Backends {
  public:

@@ -66,6 +66,12 @@ std::size_t hops_of(const http::Request& request) {
   return hops;
 }
 
+// Clients reach a Gateway's own port through its Service, which has the listener's port.
+std::uint16_t port_for_client(const http::Request& request, const Route& route) {
+  const std::uint16_t port = request.connection->local_port;
+  return route.listener && is_own_port(port) ? route.listener_port : port;
+}
+
 // Replaces the whole path, or the prefix that the route matched.
 std::string apply_path_change(std::string_view path, const Route& route, const PathChange& change) {
   if (!change.prefix) return change.text;
@@ -143,7 +149,7 @@ http::Headers request_headers(const http::Request& request, const Route& route,
   const std::string host(request.headers.get("Host"));
   out.add("X-Forwarded-For", from.peer_address);
   out.add("X-Forwarded-Host", host);
-  out.add("X-Forwarded-Port", std::to_string(from.local_port));
+  out.add("X-Forwarded-Port", std::to_string(port_for_client(request, route)));
   out.add("X-Forwarded-Proto", over_tls(request) ? "https" : "http");
   out.add("X-Real-IP", from.peer_address);
   if (!route.new_host.empty()) out.set("Host", route.new_host);
@@ -183,7 +189,7 @@ std::string redirect_url(const http::Request& request, const Route& route) {
       !to.scheme.empty() ? to.scheme : std::string(over_tls(request) ? "https" : "http");
   std::uint16_t port = to.port;
   // A new scheme implies its default port; otherwise keep the current port.
-  if (port == 0 && to.scheme.empty()) port = request.connection->local_port;
+  if (port == 0 && to.scheme.empty()) port = port_for_client(request, route);
   std::string url = scheme + "://";
   url += to.host.empty() ? host_name(request.headers.get("Host")) : to.host;
   const std::uint16_t default_port = scheme == "https" ? 443 : 80;

@@ -52,6 +52,18 @@ bool more_specific(const Route* a, const Route* b) {
   return weight(a) > weight(b);
 }
 
+// Returns the first result of `find` that is not null, for the host patterns of the Gateway API
+// that match `host`, from the most specific one to "".
+template <class Find>
+auto find_by_host(std::string_view host, const Find& find) {
+  auto found = host.empty() ? nullptr : find(host);
+  for (std::size_t dot = host.find('.', 1); found == nullptr && dot != std::string_view::npos;
+       dot = host.find('.', dot + 1)) {
+    found = find("*" + std::string(host.substr(dot)));
+  }
+  return found != nullptr ? found : find("");
+}
+
 }  // namespace
 
 std::string normalize_path(std::string_view path) {
@@ -110,7 +122,8 @@ struct Router::Patterns {
 
 Router::~Router() = default;
 
-Router::Router(std::vector<Route> routes) : routes_(std::move(routes)) {
+Router::Router(std::vector<Route> routes, std::vector<GatewayListener> listeners)
+    : routes_(std::move(routes)) {
   std::erase_if(Patterns::in_use, [](const auto& entry) { return entry.second.expired(); });
   for (const Route& route : routes_) {
     if (!route.pattern && route.header_patterns.empty() && route.query_patterns.empty()) continue;
@@ -128,8 +141,16 @@ Router::Router(std::vector<Route> routes) : routes_(std::move(routes)) {
   for (const Route& route : routes_) {
     for (const std::uint16_t port : route.ports) {
       Port& at = ports_[port];
-      (route.is_default_backend ? at.default_backends : at.hosts[route.host]).push_back(&route);
+      Hosts& hosts = route.is_tls_route ? at.tls_routes : at.hosts;
+      (route.is_default_backend ? at.default_backends : hosts[route.host]).push_back(&route);
+      at.users.ingresses |= !route.listener;
     }
+  }
+  for (const GatewayListener& listener : listeners) {
+    Port& at = ports_[listener.port];
+    at.listeners.emplace(listener.host, listener);
+    at.users.gateways = true;
+    at.users.http_listeners |= listener.mode == GatewayListener::Mode::http;
   }
   for (auto& [number, port] : ports_) {
     for (auto& [host, list] : port.hosts) std::ranges::stable_sort(list, more_specific);
@@ -137,8 +158,36 @@ Router::Router(std::vector<Route> routes) : routes_(std::move(routes)) {
   }
 }
 
+Router::PortUsers Router::users_of(std::uint16_t number) const {
+  const auto port = ports_.find(number);
+  return port == ports_.end() ? PortUsers() : port->second.users;
+}
+
+const GatewayListener* Router::find_listener(std::uint16_t number, std::string_view host) const {
+  const auto port = ports_.find(number);
+  if (port == ports_.end()) return nullptr;
+  return find_by_host(host, [&](std::string_view pattern) -> const GatewayListener* {
+    const auto found = port->second.listeners.find(pattern);
+    return found == port->second.listeners.end() ? nullptr : &found->second;
+  });
+}
+
+const Route* Router::find_tls_route(const GatewayListener& listener, std::string_view host) const {
+  const Hosts& hosts = ports_.at(listener.port).tls_routes;
+  return find_by_host(host, [&](std::string_view pattern) -> const Route* {
+    const auto found = hosts.find(pattern);
+    if (found == hosts.end()) return nullptr;
+    const auto route = std::ranges::find_if(
+        found->second, [&](const Route* r) { return r->listener == listener.host; });
+    return route == found->second.end() ? nullptr : *route;
+  });
+}
+
 bool Router::matches(const Route& route, std::string_view path, const http::Request& request,
                      Steps& steps) const {
+  if (route.listener && (steps.listener == nullptr || steps.listener->host != *route.listener)) {
+    return false;
+  }
   const auto known = patterns_.find(&route);
   const Patterns* patterns = known == patterns_.end() ? nullptr : known->second.get();
   if (patterns != nullptr && steps.last_tried != nullptr) *steps.last_tried = &route;
@@ -186,6 +235,9 @@ const Route* Router::find(std::uint16_t number, const http::Request& request,
   const std::string path = normalize_path(request.path);
   constexpr std::size_t kMaxSteps = 100'000'000;
   Steps steps{Budget(kMaxSteps), last_tried};
+  if (port->second.users.gateways) {
+    steps.listener = find_listener(number, host_name(request.headers.get("Host")));
+  }
   const Route* route = find_path(port->second, path, request, steps);
   constexpr std::string_view kAmbiguous(";\\\0", 3);
   if (route == nullptr || route->refused || path.find_first_of(kAmbiguous) == std::string::npos) {

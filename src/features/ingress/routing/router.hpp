@@ -25,7 +25,7 @@ std::string host_name(std::string_view authority);
 class Router {
  public:
   // Among equivalent routes, a refused one takes precedence, otherwise the first.
-  explicit Router(std::vector<Route> routes);
+  explicit Router(std::vector<Route> routes, std::vector<GatewayListener> listeners = {});
   ~Router();
   Router(const Router&) = delete;
   Router& operator=(const Router&) = delete;
@@ -39,16 +39,29 @@ class Router {
   // What the groups $0 to $9 of the route's pattern match in `path`, a normalize_path().
   std::vector<std::string> groups(const Route& route, std::string_view path) const;
 
+  // These take a host_name() or an SNI name, and return null if nothing matches.
+  const GatewayListener* find_listener(std::uint16_t port, std::string_view host) const;
+  const Route* find_tls_route(const GatewayListener& listener, std::string_view host) const;
+
+  struct PortUsers {
+    bool ingresses = false, gateways = false;
+    bool http_listeners = false;  // of Gateways
+  };
+  PortUsers users_of(std::uint16_t port) const;
+
  private:
   using Hosts = std::map<std::string, std::vector<const Route*>, std::less<>>;
   struct Port {
-    Hosts hosts;
+    Hosts hosts, tls_routes;
+    std::map<std::string, GatewayListener, std::less<>> listeners;  // by host
+    PortUsers users;
     std::vector<const Route*> default_backends;
   };
 
   struct Patterns;  // a route's regular expressions
   struct Steps : Budget {
     const Route** last_tried;
+    const GatewayListener* listener = nullptr;  // of the request's host
   };
   // These spend `steps` on patterns, which match nothing once it is exceeded.
   bool matches(const Route& route, std::string_view path, const http::Request& request,

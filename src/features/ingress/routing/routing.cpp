@@ -13,8 +13,10 @@ void find_match(const http::Request& request, RouteMatch& match, const Route** l
 
 }  // namespace
 
-Task<void> Routing::set_routes(std::vector<Route> routes) {
-  auto build = [&routes] { return std::make_shared<const Router>(std::move(routes)); };
+Task<void> Routing::set_routes(std::vector<Route> routes, std::vector<GatewayListener> listeners) {
+  auto build = [&routes, &listeners] {
+    return std::make_shared<const Router>(std::move(routes), std::move(listeners));
+  };
   router_ = co_await thread_.run(build);
 }
 

@@ -20,7 +20,8 @@ class Routing {
       : thread_(thread), matching_(std::move(executor), thread) {}
 
   // Applies to new requests, once it has returned. One call at a time.
-  Task<void> set_routes(std::vector<Route> routes);
+  Task<void> set_routes(std::vector<Route> routes, std::vector<GatewayListener> listeners = {});
+  const std::shared_ptr<const Router>& router() const noexcept { return router_; }
 
   // Returns false if the request needs find_on_thread(), whose `queue` it then sets.
   bool find_on_loop(const http::Request& request, RouteMatch& match, std::string& queue) const;

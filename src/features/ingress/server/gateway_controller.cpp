@@ -2,17 +2,17 @@
 // statuses. The nodes serve the routes.
 #include "config/credentials.hpp"
 #include "config/gateway_informers.hpp"
+#include "config/gateway_plan.hpp"
 #include "server/controllers.hpp"
 #include "server/gateway_crds.hpp"
+#include "server/gateway_services.hpp"
+#include "server/gateway_status.hpp"
 #include "server/unsupported_reporter.hpp"
 #include "skiff/api/editors/apiextensions.hpp"
 #include "skiff/api/editors/gateway.hpp"
-#include "skiff/api/helpers/condition_updates.hpp"
-#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/controllers/node_addresses.hpp"
 #include "skiff/http/tls.hpp"
-#include "skiff/ingress/node_ports.hpp"
 #include "skiff/wellknown/gateway_crds.hpp"
 
 namespace skiff::ingress {
@@ -20,15 +20,39 @@ namespace {
 
 using client::Outcome;
 
+constexpr Duration kGatewayPollPeriod = 15s;
+
+// The ConfigMaps that any Gateway or BackendTLSPolicy names.
+std::set<NamespacedName> ca_references(const GatewayInputs& inputs) {
+  std::set<NamespacedName> out;
+  for (const auto& gateway : inputs.gateways) {
+    for (const auto ref : client_ca_refs(*gateway)) out.insert(target_of(ref, gateway->ns()));
+  }
+  for (const auto& policy : inputs.backend_policies) {
+    for (const auto ref : policy->spec().validation().ca_certificate_refs()) {
+      out.insert(target_of(ref, policy->ns()));
+    }
+  }
+  return out;
+}
+
+// One object that cannot be written must not hold up the others.
+void retry_if_failed(const Result<void>& written, Outcome* outcome) {
+  if (!written) outcome->retry = written.error();
+}
+
 class GatewayController final : public controllers::LoopController {
  public:
   explicit GatewayController(controllers::Context context)
       : LoopController(context),
         required_factory_(context.env, *context.client),
         optional_factory_(context.env, *context.client),
+        config_map_factory_(context.env, *context.client),
         nodes_(*context.informers),
+        config_maps_(config_map_factory_),
+        services_(*context.client, *context.informers),
         informers_({.gateways = required_factory_,
-                    .grpc_routes = optional_factory_,
+                    .optional_kinds = optional_factory_,
                     .other_gateway_kinds = required_factory_,
                     .namespaces = *context.informers,
                     .services = *context.informers}) {}
@@ -52,6 +76,10 @@ class GatewayController final : public controllers::LoopController {
     controllers::watch_node_addresses(nodes_, kPortsAnnotation, [this, &queue](Duration delay) {
       if (informers_.gateways.size() > 0) queue.add_after({"", kGatewayClass}, delay);
     });
+    config_maps_.add_handler([this, &queue](const auto& before, const auto& now) {
+      if (ca_references_.contains((now ? now : before)->key())) queue.add({"", kGatewayClass});
+    });
+    services_.watch([&queue] { queue.add({"", kGatewayClass}); });
     queue.add({"", kGatewayClass});
   }
 
@@ -62,27 +90,38 @@ class GatewayController final : public controllers::LoopController {
   Task<Result<void>> install(Document<Crd> crd) const;
   Task<bool> is_served(client::Ref ref) const;
   Task<Result<void>> ensure_class(Outcome* outcome);
-  Task<void> check_certificates();
-  GatewayInputs current_inputs() const;
-  template <class Status>
-  void set_conditions(Editor<Status> status, const Conditions& conditions,
-                      api::ObjectView object) const;
-  Document<gatewayv1::GatewayStatus> status_of(gatewayv1::Gateway gateway,
-                                               const GatewayResult& result) const;
-  Document<gatewayv1::RouteStatus> status_of(GatewayRoute route,
-                                             std::span<const ParentResult> results) const;
+  Task<void> check_certificates(const GatewayInputs* inputs);
+  Task<void> check_ca_bundles(const GatewayInputs* inputs);
+  Task<GatewayResults> evaluate(GatewayInputs inputs);
+  std::vector<std::string> node_addresses_of(const GatewayResult& result) const;
+  Task<Result<void>> sync_gateway(Ptr<gatewayv1::Gateway> gateway, GatewayResult result,
+                                  Outcome* outcome);
+  Task<void> sync_listener_owners(const GatewayInputs* inputs, const GatewayResults* results,
+                                  Outcome* outcome);
+  Task<void> sync_routes(const GatewayInputs* inputs, const GatewayResults* results,
+                         Outcome* outcome);
+  Task<void> sync_policies(const GatewayInputs* inputs, const GatewayResults* results,
+                           Outcome* outcome);
   template <class T>
   client::CachedResource<T> writer(client::TypedInformer<T> informer) const {
     return client::CachedResource<T>(*context_.client, informer.untyped());
   }
 
-  // These start once the CRDs are installed. Nothing waits for the optional one.
+  // These two start once the CRDs are installed.
   client::InformerFactory required_factory_;
   client::InformerFactory optional_factory_;
+  client::InformerFactory config_map_factory_;  // starts with the first reference to a ConfigMap
+  TaskGroup* group_ = nullptr;
+  bool watches_config_maps_ = false;
   client::TypedInformer<corev1::Node> nodes_;
+  client::TypedInformer<corev1::ConfigMap> config_maps_;
+  GatewayServices services_;
   GatewayInformers informers_;
   UnsupportedReporter unsupported_{context_.events};
   std::map<NamespacedName, std::string> certificate_errors_;  // "" for a valid one
+  std::set<NamespacedName> ca_references_;
+  std::map<NamespacedName, std::string> ca_errors_;
+  CaBundles ca_bundles_;
 };
 
 Task<bool> GatewayController::is_served(client::Ref ref) const {
@@ -106,6 +145,9 @@ Task<Result<void>> GatewayController::install(Document<Crd> crd) const {
   }
   Document<Crd> next(*existing);
   next.edit().spec().set_versions(crd->spec().versions());
+  for (const auto& entry : crd->annotations()) {
+    next.edit().metadata().annotations().set(entry.first, entry.second);
+  }
   const auto updated = co_await crds.update(std::move(next));
   if (!updated) co_return updated.error();
   co_return Result<void>();
@@ -140,6 +182,8 @@ Task<void> GatewayController::install_crds_and_run(TaskGroup* group) {
   co_await informers_.services.wait_synced();
   co_await informers_.namespaces.wait_synced();
   co_await nodes_.wait_synced();
+  co_await services_.wait_synced();
+  group_ = group;
   client::LoopOptions options;
   options.workers = 1;
   client::run_reconciler(context_.env, *group, *this, required_factory_, options);
@@ -147,151 +191,165 @@ Task<void> GatewayController::install_crds_and_run(TaskGroup* group) {
   optional_factory_.start(*group);
 }
 
-GatewayInputs GatewayController::current_inputs() const {
-  GatewayInputs inputs = informers_.inputs();
-  inputs.certificate_error = [this](const NamespacedName& key) {
-    const auto found = certificate_errors_.find(key);
-    return found == certificate_errors_.end() ? std::string() : found->second;
+Task<void> GatewayController::check_certificates(const GatewayInputs* inputs) {
+  std::set<NamespacedName> keys;
+  const auto add = [&keys](ListenerOwner owner) {
+    for (const auto ref : certificate_refs(owner)) keys.insert(target_of(ref, owner.ns()));
   };
-  return inputs;
-}
-
-Task<void> GatewayController::check_certificates() {
+  for (const auto& gateway : inputs->gateways) add(*gateway);
+  for (const auto& set : inputs->listener_sets) add(ListenerOwner(set->json()));
   const client::Resource<corev1::Secret> secrets(*context_.client);
   certificate_errors_.clear();
-  for (const auto& gateway : oldest_first(informers_.gateways)) {
-    for (const auto listener : gateway->spec().listeners()) {
-      for (const auto ref : listener.tls().certificate_refs()) {
-        const NamespacedName key = target_of(ref, gateway->ns());
-        if (!certificate_errors_.try_emplace(key).second) continue;
-        co_await yield();  // an in-process client does not have to suspend
-        const auto secret = co_await secrets.get(key);
-        if (!secret) {
-          certificate_errors_[key] = "Secret not found";
-          continue;
-        }
-        const http::TlsIdentity identity{secret_value(**secret, "tls.crt"),
-                                         secret_value(**secret, "tls.key")};
-        const auto usable = http::check_identity(identity);
-        if (!usable) certificate_errors_[key] = usable.error().message;
-      }
+  for (const NamespacedName& key : keys) {
+    co_await yield();  // an in-process client does not have to suspend
+    const auto secret = co_await secrets.get(key);
+    if (!secret) {
+      certificate_errors_[key] = "Secret not found";
+      continue;
     }
+    const http::TlsIdentity identity{secret_value(**secret, "tls.crt"),
+                                     secret_value(**secret, "tls.key")};
+    const auto usable = http::check_identity(identity);
+    certificate_errors_[key] = usable ? "" : usable.error().message;
   }
 }
 
-template <class Status>
-void GatewayController::set_conditions(Editor<Status> status, const Conditions& conditions,
-                                       api::ObjectView object) const {
-  for (const Condition& c : conditions) {
-    const api::ConditionUpdate update{c.type, c.status ? "True" : "False", c.reason, c.message};
-    api::set_condition(status, update, now());
-  }
-  for (const auto condition : status.conditions().items()) {
-    condition.set_observed_generation(object.generation());
+Task<void> GatewayController::check_ca_bundles(const GatewayInputs* inputs) {
+  ca_references_ = ca_references(*inputs);
+  ca_errors_.clear();
+  ca_bundles_.forget_unused();
+  if (ca_references_.empty()) co_return;
+  if (!std::exchange(watches_config_maps_, true)) config_map_factory_.start(*group_);
+  co_await config_maps_.wait_synced();
+  for (const NamespacedName& key : ca_references_) {
+    const Result<std::string>& bundle = ca_bundles_.get(config_maps_.get(key));
+    if (!bundle) ca_errors_[key] = bundle.error().message;
+    co_await yield();
   }
 }
 
-// Why the node has not opened the port; "" if it has, or has not tried.
-std::string port_error(corev1::Node node, std::int64_t number) {
-  for (const NodePort& port : node_ports(node)) {
-    if (port.number == number) return port.error;
-  }
-  return "";
+Task<GatewayResults> GatewayController::evaluate(GatewayInputs inputs) {
+  co_await check_certificates(&inputs);
+  co_await check_ca_bundles(&inputs);
+  inputs.certificate_error = [this](const NamespacedName& key) { return certificate_errors_[key]; };
+  inputs.ca_error = [this](const NamespacedName& key) { return ca_errors_[key]; };
+  inputs.allocates_ports = true;
+  Task<GatewayPlan> planning = plan_gateways(std::move(inputs), WebPorts());
+  GatewayPlan plan = co_await std::move(planning);
+  co_return std::move(plan.results);
 }
 
-// Why no node serves the port; "" if one does, or none has tried.
-std::string port_error(std::span<const Ptr<corev1::Node>> nodes, std::int64_t number) {
-  std::string error;
-  for (const Ptr<corev1::Node>& node : nodes) {
-    for (const NodePort& port : node_ports(*node)) {
-      if (port.number != number || !api::is_ready(*node)) continue;
-      if (port.error.empty()) return "";
-      error = port.error;
-    }
-  }
-  return error;
-}
-
-// Replaces the condition of the same type if it is true.
-void refute(Conditions& conditions, Condition refutation) {
-  const auto found = std::ranges::find(conditions, refutation.type, &Condition::type);
-  if (found != conditions.end() && found->status) *found = std::move(refutation);
-}
-
-// Corrects the planned conditions of listeners whose port no node could open.
-GatewayResult with_port_errors(GatewayResult result, gatewayv1::Gateway gateway,
-                               std::span<const Ptr<corev1::Node>> nodes) {
-  bool any_served = false;
-  for (const auto spec : gateway.spec().listeners()) {
-    const auto listener = std::ranges::find(result.listeners, spec.name(), &ListenerResult::name);
-    if (listener == result.listeners.end()) continue;
-    if (const std::string error = port_error(nodes, spec.port()); !error.empty()) {
-      refute(listener->conditions, {"Accepted", false, "PortUnavailable", error});
-      refute(listener->conditions, {"Programmed", false, "Pending", error});
-    }
-    any_served |= std::ranges::any_of(listener->conditions, [](const Condition& c) {
-      return c.type == "Programmed" && c.status;
-    });
-  }
-  if (!any_served) {
-    refute(result.conditions, {"Programmed", false, "Pending", "No listener's port is open"});
-  }
-  return result;
-}
-
-Document<gatewayv1::GatewayStatus> GatewayController::status_of(
-    gatewayv1::Gateway gateway, const GatewayResult& planned) const {
-  constexpr std::size_t kMaxAddresses = 16;  // the CRD's limit
-  const GatewayResult result = with_port_errors(planned, gateway, nodes_.list());
-  Document<gatewayv1::GatewayStatus> out(gateway.status());
-  const auto status = out.edit();
-  set_conditions(status, result.conditions, gateway);
-  status.addresses().reset();
+std::vector<std::string> GatewayController::node_addresses_of(const GatewayResult& result) const {
+  std::vector<std::string> out;
+  if (!result.on_nodes) return out;
   const auto serves = [&](corev1::Node node) {
-    for (const auto listener : gateway.spec().listeners()) {
-      if (port_error(node, listener.port()).empty()) return true;
-    }
-    return false;
+    return std::ranges::any_of(result.listeners, [&](const ListenerResult& listener) {
+      return find_node_port(node, listener.node_port).value_or(NodePort()).error.empty();
+    });
   };
   const auto addresses = controllers::node_addresses(nodes_, {}, serves);
-  for (const auto address : addresses->ingress()) {
-    if (out->addresses().size() == kMaxAddresses) break;
-    status.addresses().add().set_type("IPAddress").set_value(address.ip());
-  }
-  status.listeners().reset();
-  for (const ListenerResult& listener : result.listeners) {
-    const auto entry = status.listeners().add().set_name(listener.name);
-    for (const auto old : gateway.status().listeners()) {
-      if (old.name() == listener.name) entry.set_conditions(old.conditions());
-    }
-    set_conditions(entry, listener.conditions, gateway);
-    entry.set_attached_routes(listener.routes).supported_kinds().reset();
-    for (const std::string& kind : listener.kinds) {
-      entry.supported_kinds().add().set_group(kGatewayGroup).set_kind(kind);
-    }
-  }
+  for (const auto address : addresses->ingress()) out.push_back(address.ip());
   return out;
 }
 
-Document<gatewayv1::RouteStatus> GatewayController::status_of(
-    GatewayRoute route, std::span<const ParentResult> results) const {
-  Document<gatewayv1::RouteStatus> out;
-  const auto parents = out.edit().parents();
-  parents.reset();
-  for (const auto old : route.status().parents()) {
-    if (old.controller_name() != kGatewayController) parents.add(old);
-  }
-  for (const ParentResult& result : results) {
-    const auto entry =
-        parents.add().set_parent_ref(*result.parent).set_controller_name(kGatewayController);
-    for (const auto old : route.status().parents()) {
-      if (old.controller_name() == kGatewayController && old.parent_ref() == *result.parent) {
-        entry.set_conditions(old.conditions());
-      }
+Task<Result<void>> GatewayController::sync_gateway(Ptr<gatewayv1::Gateway> gateway,
+                                                   GatewayResult result, Outcome* outcome) {
+  constexpr std::size_t kMaxAddresses = 16;  // the CRD's limit
+  unsupported_.report(*gateway, unsupported_in_gateway(*gateway));
+  std::vector<std::string> addresses = node_addresses_of(result);
+  addresses.resize(std::min(addresses.size(), kMaxAddresses - (result.own_ports.empty() ? 0 : 1)));
+  if (!result.own_ports.empty()) {
+    Task<Result<std::string>> syncing = services_.sync(gateway, &result, outcome);
+    const Result<std::string> address = co_await std::move(syncing);
+    if (address) {
+      addresses.push_back(*address);
+    } else {
+      const char* reason =
+          result.requested_address.empty() ? "AddressNotAssigned" : "AddressNotUsable";
+      refute(result.conditions, {"Programmed", false, reason,
+                                 "The Gateway has no Service: " + address.error().message});
+      outcome->requeue_after = kGatewayPollPeriod;
     }
-    set_conditions(entry, result.conditions, route);
   }
-  return out;
+  apply_node_ports(result, nodes_.list());
+  Document<gatewayv1::GatewayStatus> status = listeners_status(*gateway, result, now());
+  status.edit().addresses().reset();
+  for (const std::string& address : addresses) {
+    status.edit().addresses().add().set_type("IPAddress").set_value(address);
+  }
+  // Older CRDs have neither field, and would prune the count after each write.
+  status.edit().clear_attached_listener_sets();
+  if (gateway->spec().has_allowed_listeners()) {
+    status.edit().set_attached_listener_sets(result.listener_sets);
+  }
+  const auto gateways = writer(informers_.gateways);
+  co_return co_await gateways.store_status(gateway, std::move(status), outcome);
+}
+
+Task<void> GatewayController::sync_listener_owners(const GatewayInputs* inputs,
+                                                   const GatewayResults* results,
+                                                   Outcome* outcome) {
+  const auto sets = writer(informers_.listener_sets);
+  for (const auto& set : inputs->listener_sets) {
+    co_await yield();  // an unchanged status is not written
+    const auto found = results->listener_sets.find(set->key());
+    if (found == results->listener_sets.end()) continue;
+    const ListenerOwner owner(set->json());
+    unsupported_.report(*set, unsupported_in_gateway(owner));
+    GatewayResult result = found->second;
+    apply_node_ports(result, nodes_.list());
+    auto storing = sets.store_status(set, listeners_status(owner, result, now()), outcome);
+    retry_if_failed(co_await std::move(storing), outcome);
+  }
+  for (const auto& gateway : inputs->gateways) {
+    co_await yield();
+    const auto found = results->gateways.find(gateway->key());
+    if (found == results->gateways.end() || found->second.own_ports.empty()) {
+      auto removing = services_.remove(gateway, outcome);
+      retry_if_failed(co_await std::move(removing), outcome);
+    }
+    if (found == results->gateways.end()) continue;
+    auto syncing = sync_gateway(gateway, found->second, outcome);
+    retry_if_failed(co_await std::move(syncing), outcome);
+  }
+}
+
+Task<void> GatewayController::sync_routes(const GatewayInputs* inputs,
+                                          const GatewayResults* results, Outcome* outcome) {
+  for (const Ptr<GatewayRoute>& route : inputs->routes) {
+    co_await yield();
+    std::span<const ParentResult> parents;
+    const auto found = results->routes.find(route_name(*route));
+    if (found != results->routes.end()) {
+      parents = found->second;
+      unsupported_.report(*route, unsupported_in_http_route(*route));
+    } else if (route->status().parents().empty()) {
+      continue;
+    }
+    const auto routes = writer(route->kind() == "GRPCRoute"  ? informers_.grpc_routes
+                               : route->kind() == "TLSRoute" ? informers_.tls_routes
+                                                             : informers_.http_routes);
+    auto storing = routes.store_status(route, route_status(*route, parents, now()), outcome);
+    retry_if_failed(co_await std::move(storing), outcome);
+  }
+}
+
+Task<void> GatewayController::sync_policies(const GatewayInputs* inputs,
+                                            const GatewayResults* results, Outcome* outcome) {
+  const auto policies = writer(informers_.backend_policies);
+  for (const auto& policy : inputs->backend_policies) {
+    co_await yield();
+    std::span<const ParentResult> ancestors;
+    const auto found = results->backend_policies.find(policy->key());
+    if (found != results->backend_policies.end()) {
+      ancestors = found->second;
+      unsupported_.report(*policy, unsupported_in_policy(*policy));
+    } else if (policy->status().ancestors().empty()) {
+      continue;
+    }
+    auto storing = policies.store_status(policy, policy_status(*policy, ancestors, now()), outcome);
+    retry_if_failed(co_await std::move(storing), outcome);
+  }
 }
 
 Task<Result<void>> GatewayController::ensure_class(Outcome* outcome) {
@@ -309,43 +367,21 @@ Task<Result<void>> GatewayController::ensure_class(Outcome* outcome) {
 Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
   Outcome outcome;
   SKIFF_CO_CHECK(co_await ensure_class(&outcome));
-  co_await check_certificates();
   const auto classes = writer(informers_.classes);
-  const Conditions accepted = {
-      {"Accepted", true, "Accepted", "Handled by the built-in ingress proxy"}};
-  for (const auto& gateway_class : oldest_first(informers_.classes)) {
-    if (gateway_class->spec().controller_name() != kGatewayController) continue;
-    Document<gatewayv1::GatewayClassStatus> status(gateway_class->status());
-    set_conditions(status.edit(), accepted, *gateway_class);
-    SKIFF_CO_CHECK(co_await classes.store_status(gateway_class, std::move(status), &outcome));
+  for (const auto& object : oldest_first(informers_.classes)) {
+    if (object->spec().controller_name() != kGatewayController) continue;
+    auto storing = classes.store_status(object, class_status(*object, now()), &outcome);
+    retry_if_failed(co_await std::move(storing), &outcome);
   }
-  const GatewayInputs inputs = current_inputs();
-  Task<GatewayResults> evaluating = evaluate_gateways(inputs);
+  co_await informers_.wait_for_optional_kinds(context_.env, context_.client);
+  const GatewayInputs inputs = informers_.inputs();
+  Task<GatewayResults> evaluating = evaluate(inputs);
   const GatewayResults results = co_await std::move(evaluating);
-  const auto gateways = writer(informers_.gateways);
-  for (const auto& [key, result] : results.gateways) {
-    const Ptr<gatewayv1::Gateway> gateway = gateways.get(key);
-    if (!gateway) continue;  // deleted while an earlier status was being written
-    unsupported_.report(*gateway, unsupported_in_gateway(*gateway));
-    auto status = status_of(*gateway, result);
-    SKIFF_CO_CHECK(co_await gateways.store_status(gateway, std::move(status), &outcome));
-  }
-  for (const Ptr<GatewayRoute>& route : inputs.routes) {
-    co_await yield();  // an unchanged status is not written
-    std::span<const ParentResult> parents;
-    if (const auto found = results.routes.find(route_name(*route)); found != results.routes.end()) {
-      parents = found->second;
-      unsupported_.report(*route, unsupported_in_http_route(*route));
-    } else if (route->status().parents().empty()) {
-      continue;
-    }
-    auto status = status_of(*route, parents);
-    const auto routes =
-        writer(route->kind() == "GRPCRoute" ? informers_.grpc_routes : informers_.http_routes);
-    SKIFF_CO_CHECK(co_await routes.store_status(route, std::move(status), &outcome));
-  }
+  co_await sync_listener_owners(&inputs, &results, &outcome);
+  co_await sync_routes(&inputs, &results, &outcome);
+  co_await sync_policies(&inputs, &results, &outcome);
   // Secrets are read, not watched: there may be many, and few are certificates.
-  if (!certificate_errors_.empty()) outcome.requeue_after = 15s;
+  if (!certificate_errors_.empty()) outcome.requeue_after = kGatewayPollPeriod;
   co_return outcome;
 }
 

@@ -6,7 +6,7 @@
 
 namespace skiff::ingress {
 
-// The YAML text of each CustomResourceDefinition.
+// The YAML text of common.yaml, and then of each CustomResourceDefinition.
 std::span<const std::string_view> gateway_crd_files();
 
 }  // namespace skiff::ingress

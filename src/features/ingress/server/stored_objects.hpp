@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <string>
 
-#include "skiff/ingress/classes.hpp"
+#include "config/gateway.hpp"
 #include "skiff/registry/registry.hpp"
 
 namespace skiff::ingress {
@@ -16,6 +16,8 @@ inline const std::string kIngressKeys = "/networking.k8s.io/ingresses/";
 inline const std::string kIngressClassKeys = "/networking.k8s.io/ingressclasses/";
 inline const std::string kGatewayKeys = "/gateway.networking.k8s.io/gateways/";
 inline const std::string kGatewayClassKeys = "/gateway.networking.k8s.io/gatewayclasses/";
+inline const std::string kListenerSetKeys = "/gateway.networking.k8s.io/listenersets/";
+inline const std::string kBackendPolicyKeys = "/gateway.networking.k8s.io/backendtlspolicies/";
 inline const std::string kReferenceGrantKeys = "/gateway.networking.k8s.io/referencegrants/";
 
 // Null if there is none.
@@ -45,6 +47,11 @@ inline bool has_builtin_class(const store::Store& store, gatewayv1::Gateway gate
   const std::string key = kGatewayClassKeys + gateway.spec().gateway_class_name();
   return find_stored<gatewayv1::GatewayClass>(store, key)->spec().controller_name() ==
          kGatewayController;
+}
+
+inline bool has_builtin_class(const store::Store& store, gatewayv1::ListenerSet set) {
+  const std::string key = kGatewayKeys + target_of(set.spec().parent_ref(), set.ns()).to_string();
+  return has_builtin_class(store, *find_stored<gatewayv1::Gateway>(store, key));
 }
 
 }  // namespace skiff::ingress

@@ -40,9 +40,17 @@ class WarningPlugin final : public registry::AdmissionPlugin {
         out.ignored.insert("spec.parameters");
       }
     } else if (kind.is(kGatewayGroup, "gatewayclasses")) {
-      const auto spec = gatewayv1::GatewayClass(object).spec();
-      if (spec.controller_name() == kGatewayController && spec.has_parameters_ref()) {
-        out.ignored.insert("spec.parametersRef");
+      const gatewayv1::GatewayClass gateway_class(object);
+      if (gateway_class.spec().controller_name() == kGatewayController) {
+        out = unsupported_in_class(gateway_class);
+      }
+    } else if (kind.is(kGatewayGroup, "listenersets")) {
+      if (has_builtin_class(store_, gatewayv1::ListenerSet(object))) {
+        out = unsupported_in_gateway(ListenerOwner(object));
+      }
+    } else if (kind.is(kGatewayGroup, "backendtlspolicies")) {
+      if (store_.get(kGatewayClassKeys + kGatewayClass).has_value()) {
+        out = unsupported_in_policy(gatewayv1::BackendTLSPolicy(object));
       }
     } else if (kind.is(kGatewayGroup, "gateways")) {
       const gatewayv1::Gateway gateway(object);

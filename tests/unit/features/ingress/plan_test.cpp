@@ -117,7 +117,7 @@ TEST_CASE("a route's timeout of zero is the longest one") {
   const auto milliseconds = [](const std::string& timeouts) {
     const auto route =
         object<GatewayRoute>("{kind: HTTPRoute, spec: {rules: [{timeouts: " + timeouts + "}]}}");
-    return routes_of(*route, {"a"}, 80, [](auto) { return true; }).at(0).timeout;
+    return routes_of(*route, {"a"}, [](auto) { return BackendTarget(); }).at(0).timeout;
   };
   constexpr auto kMaxTimeout = std::numeric_limits<std::uint32_t>::max();
   CHECK(milliseconds("{}") == 0);  // the proxy's default

@@ -1,0 +1,39 @@
+// Watches individual Secrets or ConfigMaps by name, because a node may read only those it needs.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <set>
+
+#include "skiff/client/client.hpp"
+#include "skiff/ingress/api_types.hpp"
+
+namespace skiff::ingress {
+
+class ObjectWatcher {
+ public:
+  // `changed` is called when one of the objects is created, updated or deleted.
+  ObjectWatcher(Env env, client::Client& client, client::Ref resource,
+                std::function<void()> changed);
+  ~ObjectWatcher();
+
+  // Sets the objects to watch. The watches run in `group`.
+  void track(const std::set<NamespacedName>& wanted, TaskGroup& group);
+  // Null when there is none. `synced` (may be null) says whether that is certain yet.
+  api::ObjectPtr get(const NamespacedName& key, bool* synced) const;
+
+ private:
+  struct WatchedObject;
+  static Task<void> start(Env env, client::Client* client, TaskGroup* group,
+                          std::vector<std::shared_ptr<WatchedObject>> added);
+  static Task<void> run(Env env, client::Client* client, std::shared_ptr<WatchedObject> watched);
+
+  Env env_;
+  client::Client& client_;
+  client::Ref resource_;
+  std::function<void()> changed_;
+  std::map<NamespacedName, std::shared_ptr<WatchedObject>> tracked_;
+};
+
+}  // namespace skiff::ingress

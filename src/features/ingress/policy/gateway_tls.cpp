@@ -1,0 +1,54 @@
+#include "policy/gateway_tls.hpp"
+
+#include "routing/headers.hpp"
+#include "skiff/pki/certificate.hpp"
+
+namespace skiff::ingress {
+
+void GatewayTls::update(const Value& settings) {
+  for (const api::Member& entry : settings.members()) {
+    settings_.erase(entry.name);
+    NamedTls tls{"gateway-" + std::to_string(++last_id_), tls_settings_from(entry.value)};
+    if (tls.settings.ca_pem.empty()) continue;
+    settings_.emplace(entry.name, std::make_shared<const NamedTls>(std::move(tls)));
+  }
+}
+
+NamedTlsPtr GatewayTls::find(const std::string& name) const {
+  const auto found = settings_.find(name);
+  return found == settings_.end() ? nullptr : found->second;
+}
+
+bool GatewayTls::admits(const GatewayListener& listener, const http::ConnectionInfo& connection) {
+  using Certificates = GatewayListener::ClientCertificates;
+  constexpr Duration kLifetime = 10s;  // how long an expiry can go unnoticed
+  if (listener.client_certificates == Certificates::ignored) return true;
+  const NamedTlsPtr tls = find(listener.client_ca);
+  if (!tls) return false;
+  if (listener.client_certificates == Certificates::requested) return true;
+  const std::string& chain = connection.unverified_chain_pem;
+  if (chain.empty()) return false;
+  Verification& entry = verified_[tls->id + " " + pki::sha256(chain)];
+  if (entry.expires <= env_.clock->now()) {
+    const Result<void> verified =
+        pki::verify_chain(chain, tls->settings.ca_pem, env_.clock->wall(), pki::Purpose::client);
+    entry = {verified.has_value(), env_.clock->now() + kLifetime};
+  }
+  return entry.valid;
+}
+
+Verdict GatewayTls::check(const http::Request& request, const Router& router) {
+  if (!over_tls(request)) return {};
+  const http::ConnectionInfo& connection = *request.connection;
+  const GatewayListener* listener =
+      router.find_listener(connection.local_port, host_name(request.headers.get("Host")));
+  if (listener == nullptr) return {};
+  if (!connection.server_name.empty() &&
+      router.find_listener(connection.local_port, connection.server_name) != listener) {
+    return DirectResponse{421, "This host requires a TLS connection of its own."};
+  }
+  if (admits(*listener, connection)) return {};
+  return DirectResponse{403, "The Gateway requires a valid client certificate."};
+}
+
+}  // namespace skiff::ingress
